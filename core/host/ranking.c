@@ -6,7 +6,7 @@
 #include "proc/process.h"
 #include "proc/request.h"
 #include "proc/send.h"
-#include "sched/worker.h"
+#include "sched/round.h"
 #include "term/build.h"
 #include "term/read.h"
 

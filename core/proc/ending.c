@@ -1,7 +1,5 @@
-/* ending.c - the second half of process.h: how a process ends, and what is said of one that has ended. */
-#include "proc/process.h"
+#include "proc/ending.h"
 
-#include <stdio.h>
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
@@ -10,6 +8,7 @@
 #include "proc/part.h"
 #include "proc/request.h"
 #include "proc/send.h"
+#include "proc/wait.h"
 
 void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, unsigned how)
 {
@@ -222,87 +221,4 @@ void process_kill_orphan(struct thread *t, struct proc *p)
         return;
     process_begin_exit(t, p, t->rt->reasons[REASON_KILLED], PROC_NO_TERMINATE);
     part_kill_all(t, p);
-}
-
-/* --- dozor.info --- */
-
-static const char *status_of(const struct proc *p)
-{
-    if (p->flags & PROC_EXITING)
-        return "stopping";
-    if (!(p->flags & PROC_STARTED))
-        return "starting";
-    static const char *const names[] = {
-        [PROC_IDLE] = "idle",       [PROC_READY] = "ready",    [PROC_RUNNING] = "running",
-        [PROC_WAITING] = "waiting", [PROC_ENDED] = "stopping",
-    };
-    return names[p->state];
-}
-
-static void build_others(struct build *b, const struct nodes *nodes, const struct proc *p,
-                         enum link_kind kind, uint32_t count)
-{
-    build_array(b, count);
-    if (!p->links)
-        return;
-    list_each(&p->links->all, it)
-    {
-        const struct proc_link *l = list_entry(it, struct proc_link, all);
-        if (l->kind == kind)
-            build_pid_of(b, nodes, l->other);
-    }
-}
-
-static void build_name(struct build *b, struct rt *rt, const struct proc *p)
-{
-    char name[NAME_BYTES_MAX + 1];
-    build_key(b, "name");
-    build_cstring(b, names_find_by_pid(&rt->names, p->pid, name) ? name : NULL);
-}
-
-int process_info(struct thread *t, struct proc *p, struct buf *out)
-{
-    struct rt *rt = t->rt;
-    struct build b;
-    const char *behavior = NULL;
-    size_t memory = sizeof *p + sizeof *p->slot;
-    p->kind->describe(t, p, &behavior, &memory);
-    build_init(&b, out);
-    bool system = p->flags & PROC_SYSTEM; /* on no worker */
-    build_map(&b, system ? 14 : 16);
-    if (!system) {
-        build_kint(&b, "worker", t->index);
-        build_kint(&b, "worker_memory_bytes",
-                   (int64_t)atomic_load_explicit(&t->lua_bytes, memory_order_relaxed));
-    }
-    build_kstring(&b, "behavior", behavior);
-    build_name(&b, rt, p);
-    build_key(&b, "pid");
-    build_pid_of(&b, &rt->nodes, p->pid);
-    build_key(&b, "global"); /* which one, the registry knows */
-    build_bool(&b, system || (p->flags & PROC_GLOBAL));
-    build_kstring(&b, "node_id", nodes_self_id(&rt->nodes));
-    build_kstring(&b, "status", status_of(p));
-    build_kint(&b, "mailbox", table_messages(p->slot));
-    build_kint(&b, "mailbox_bytes", (int64_t)table_bytes(p->slot));
-    build_kint(&b, "memory_bytes", (int64_t)memory);
-    build_kint(&b, "handled", p->handled);
-    build_key(&b, "links");
-    build_others(&b, &rt->nodes, p, LINK_MUTUAL, p->links ? p->links->link_count : 0);
-    build_key(&b, "monitors");
-    build_others(&b, &rt->nodes, p, LINK_MONITORS, p->links ? p->links->monitor_count : 0);
-    build_key(&b, "supervisor");
-    build_pid_of(&b, &rt->nodes, p->parent);
-    build_kint(&b, "started_at", (int64_t)p->started_ms);
-    return build_done(&b);
-}
-
-void process_describe_child(const struct nodes *nodes, const struct proc *p, char parent[PID_TEXT_MAX],
-                            char attempt[12])
-{
-    parent[0] = attempt[0] = '\0';
-    if (!pid_is_none(p->parent))
-        pid_format(nodes, p->parent, parent);
-    if (p->attempt)
-        snprintf(attempt, 12, "%u", p->attempt - 1u);
 }

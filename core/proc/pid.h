@@ -119,6 +119,12 @@ static inline uint32_t nodes_resolve(const struct nodes *n, uint32_t number)
 {
     return nodes_get(n, number)->host;
 }
+/* True for two pids of one process, whichever names of its host they carry. */
+static inline bool pid_same(const struct nodes *n, struct pid a, struct pid b)
+{
+    return a.slot == b.slot && a.gen == b.gen &&
+           (a.node == b.node || nodes_resolve(n, a.node) == nodes_resolve(n, b.node));
+}
 static inline bool nodes_is_self(const struct nodes *n, uint32_t number)
 {
     /* relaxed: what new pids carry is this host's, whenever it was read; and most pids carry it. */

@@ -1,5 +1,6 @@
 #include "proc/process.h"
 
+#include <stdio.h>
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
@@ -91,72 +92,7 @@ void process_rest(struct thread *t, struct proc *p)
         p->state = PROC_IDLE;
 }
 
-/* --- waiting --- */
-
-static void wait_timed_out(struct thread *t, struct timer *timer)
-{
-    struct wait *w = container_of(timer, struct wait, timer);
-    w->timed_out = true;
-    process_wake(t, w->proc);
-}
-
-void process_time_wait(struct thread *t, struct wait *w, uint64_t timeout_ns)
-{
-    ASSERT(!w->timed);
-    w->timed = true;
-    timer_init(&w->timer, wait_timed_out);
-    timer_start_lazy(t, &w->timer, timeout_ns);
-}
-
-void process_unwait(struct thread *t, struct proc *p)
-{
-    struct wait *w = p->wait;
-    ASSERT(w);
-    p->wait = NULL;
-    if (w->timed)
-        timer_stop(t, &w->timer);
-    if (w->listed)
-        list_remove(&w->remote);
-    if (w->kind == WAIT_REPLY && !w->answered)
-        process_settle(t, p->pid, w->target, w->ref, PID_NONE);
-    if (w->reply)
-        msg_free(w->reply);
-    w->reply = NULL;
-}
-
 /* --- arrival --- */
-
-static bool same_process(const struct nodes *n, struct pid a, struct pid b)
-{
-    return a.slot == b.slot && a.gen == b.gen &&
-           (a.node == b.node || nodes_resolve(n, a.node) == nodes_resolve(n, b.node));
-}
-
-void process_settle(struct thread *t, struct pid asker, struct pid asked, uint64_t ref, struct pid by)
-{
-    if (!same_process(&t->rt->nodes, asked, by))
-        proc_send_signal(t, MSG_ANSWERED, asker, asked, ref, NULL);
-}
-
-void process_drop_late(struct thread *t, struct msg *reply)
-{
-    if (reply->code == REPLY_STARTED && !(reply->flags & (MSG_FAILED | MSG_WIRE)))
-        proc_send_stop(t, PID_NONE, reply->from, t->rt->reasons[REASON_SHUTDOWN], ORPHAN_LIMIT_MS);
-    msg_free(reply);
-}
-
-void process_take_reply(struct thread *t, struct proc *p, struct msg *m)
-{
-    struct wait *w = p->wait;
-    if (!w || w->kind != WAIT_REPLY || w->ref != m->ref || w->answered || w->timed_out) {
-        process_drop_late(t, m);
-        return;
-    }
-    w->answered = true;
-    process_settle(t, p->pid, w->target, w->ref, m->from);
-    w->reply = m;
-    process_wake(t, p);
-}
 
 static void exit_by(struct thread *t, struct proc *p, struct msg *m, unsigned how)
 {
@@ -229,7 +165,7 @@ static void limit_stop(struct thread *t, struct proc *p, const struct msg *m)
     uint64_t patience = stop_patience_ms(m->code);
     if (patience != TIME_FOREVER)
         delay_notice(t, p->pid, REQ_BREAK_OFF, 0, patience);
-    if (w && w->kind == WAIT_REPLY && same_process(&t->rt->nodes, w->target, m->from))
+    if (w && w->kind == WAIT_REPLY && pid_same(&t->rt->nodes, w->target, m->from))
         delay_notice(t, p->pid, REQ_BREAK_OFF, w->ref, STANDSTILL_MS);
 }
 
@@ -244,7 +180,7 @@ static void take_break_off(struct thread *t, struct proc *p, const struct msg *m
  * process has. A plain process that waits, or an init, ends where it stands. */
 static void take_stop(struct thread *t, struct proc *p, struct msg *m)
 {
-    bool by_parent = !pid_is_none(p->parent) && same_process(&t->rt->nodes, p->parent, m->from);
+    bool by_parent = !pid_is_none(p->parent) && pid_same(&t->rt->nodes, p->parent, m->from);
     bool plain = p->flags & PROC_PLAIN;
     if (plain && (p->flags & PROC_TRAPS) && by_parent && !(p->flags & PROC_EXITING)) {
         struct msg *notice = msg_new_copy(MSG_EXIT, m->data, m->len);
@@ -450,4 +386,87 @@ void process_deliver(struct thread *t, struct proc *p, struct msg *m)
     default:
         process_mail(t, p, m);
     }
+}
+
+/* --- dozor.info --- */
+
+static const char *status_of(const struct proc *p)
+{
+    if (p->flags & PROC_EXITING)
+        return "stopping";
+    if (!(p->flags & PROC_STARTED))
+        return "starting";
+    static const char *const names[] = {
+        [PROC_IDLE] = "idle",       [PROC_READY] = "ready",    [PROC_RUNNING] = "running",
+        [PROC_WAITING] = "waiting", [PROC_ENDED] = "stopping",
+    };
+    return names[p->state];
+}
+
+static void build_others(struct build *b, const struct nodes *nodes, const struct proc *p,
+                         enum link_kind kind, uint32_t count)
+{
+    build_array(b, count);
+    if (!p->links)
+        return;
+    list_each(&p->links->all, it)
+    {
+        const struct proc_link *l = list_entry(it, struct proc_link, all);
+        if (l->kind == kind)
+            build_pid_of(b, nodes, l->other);
+    }
+}
+
+static void build_name(struct build *b, struct rt *rt, const struct proc *p)
+{
+    char name[NAME_BYTES_MAX + 1];
+    build_key(b, "name");
+    build_cstring(b, names_find_by_pid(&rt->names, p->pid, name) ? name : NULL);
+}
+
+int process_info(struct thread *t, struct proc *p, struct buf *out)
+{
+    struct rt *rt = t->rt;
+    struct build b;
+    const char *behavior = NULL;
+    size_t memory = sizeof *p + sizeof *p->slot;
+    p->kind->describe(t, p, &behavior, &memory);
+    build_init(&b, out);
+    bool system = p->flags & PROC_SYSTEM; /* on no worker */
+    build_map(&b, system ? 14 : 16);
+    if (!system) {
+        build_kint(&b, "worker", t->index);
+        build_kint(&b, "worker_memory_bytes",
+                   (int64_t)atomic_load_explicit(&t->lua_bytes, memory_order_relaxed));
+    }
+    build_kstring(&b, "behavior", behavior);
+    build_name(&b, rt, p);
+    build_key(&b, "pid");
+    build_pid_of(&b, &rt->nodes, p->pid);
+    build_key(&b, "global"); /* which one, the registry knows */
+    build_bool(&b, system || (p->flags & PROC_GLOBAL));
+    build_kstring(&b, "node_id", nodes_self_id(&rt->nodes));
+    build_kstring(&b, "status", status_of(p));
+    build_kint(&b, "mailbox", table_messages(p->slot));
+    build_kint(&b, "mailbox_bytes", (int64_t)table_bytes(p->slot));
+    build_kint(&b, "memory_bytes", (int64_t)memory);
+    build_kint(&b, "handled", p->handled);
+    build_key(&b, "links");
+    build_others(&b, &rt->nodes, p, LINK_MUTUAL, p->links ? p->links->link_count : 0);
+    build_key(&b, "monitors");
+    build_others(&b, &rt->nodes, p, LINK_MONITORS, p->links ? p->links->monitor_count : 0);
+    build_key(&b, "supervisor");
+    build_pid_of(&b, &rt->nodes, p->parent);
+    build_kint(&b, "started_at", (int64_t)p->started_ms);
+    return build_done(&b);
+}
+
+void process_describe_child(const struct nodes *nodes, const struct proc *p, char parent[PID_TEXT_MAX],
+                            char attempt[12])
+{
+    parent[0] = attempt[0] = '\0';
+    if (!pid_is_none(p->parent))
+        pid_format(nodes, p->parent, parent);
+    if (p->attempt)
+        snprintf(attempt, 12, "%u", p->attempt - 1u);
 }

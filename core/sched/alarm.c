@@ -1,4 +1,3 @@
-/* alarm.c - see alarm.h. */
 #include "sched/alarm.h"
 
 #include <stdio.h>

@@ -1,4 +1,3 @@
-/* dump.c - see dump.h. */
 #include "sched/dump.h"
 
 #include <dirent.h>
@@ -6,8 +5,7 @@
 #include <string.h>
 
 #include "sched/guard.h"
-#include "sched/sched.h"
-#include "sched/worker.h"
+#include "sched/round.h"
 
 #define NS_PER_MS 1000000u
 

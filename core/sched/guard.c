@@ -1,43 +1,16 @@
-/* guard.c - see guard.h. */
 #include "sched/guard.h"
 
-#include <string.h>
 #include <time.h>
 
 #include "base/assert.h"
 #include "sched/alarm.h"
 #include "sched/loss.h"
-#include "sched/sched.h"
-#include "sched/worker.h"
+#include "sched/round.h"
 
-#define NS_PER_MS  1000000u
-#define SOON_NS    (10 * NS_PER_MS) /* the next look at a turn that is to end */
-#define AT_ONCE_NS NS_PER_MS        /* and at a thread that is to leave the core */
-
-void guard_init(struct guard *g)
-{
-    memset(g, 0, sizeof *g);
-}
-
-void guard_enable(struct sched *s, uint64_t max_turn_ms, const struct guard_hooks *hooks)
-{
-    ASSERT(!s->started);
-    s->guard.enabled = s->options.threads;
-    s->guard.hooks = *hooks;
-    watchdog_set_limits(&s->guard.limits, max_turn_ms);
-    section_prepare();
-}
-
-void guarded_init(struct guarded *g)
-{
-    pthread_mutex_init(&g->lock, NULL);
-}
-
-void guarded_fini(struct guarded *g)
-{
-    ASSERT(!g->on);
-    pthread_mutex_destroy(&g->lock);
-}
+#define GUARD_SECTION_MS 10000u /* a thread that stays in the core this long is stuck in C code of a user */
+#define NS_PER_MS        1000000u
+#define SOON_NS          (10 * NS_PER_MS) /* the next look at a turn that is to end */
+#define AT_ONCE_NS       NS_PER_MS        /* and at a thread that is to leave the core */
 
 static void look_again_in(struct guard *g, uint64_t ns)
 {
@@ -172,21 +145,14 @@ static void on_timer(struct thread *t, struct timer *timer)
     look(worker_of_thread(t));
 }
 
-bool guard_called(const struct worker *system)
+void guard_enable(struct sched *s, uint64_t max_turn_ms, const struct guard_hooks *hooks)
 {
-    /* seq_cst: pairs with call_guard, as worker_wake demands. */
-    return atomic_load_explicit(&((struct worker *)(uintptr_t)system)->sched->guard.called,
-                                memory_order_seq_cst);
-}
-
-void guard_look_if_called(struct worker *system)
-{
-    struct guard *g = &system->sched->guard;
-    /* relaxed, the common case; the exchange is what synchronises. */
-    if (!atomic_load_explicit(&g->called, memory_order_relaxed))
-        return;
-    if (atomic_exchange_explicit(&g->called, false, memory_order_seq_cst) && g->enabled)
-        look(system);
+    ASSERT(!s->started);
+    s->guard.enabled = s->options.threads;
+    s->guard.hooks = *hooks;
+    watchdog_set_limits(&s->guard.limits, max_turn_ms);
+    timer_init(&s->guard.timer, on_timer);
+    section_prepare();
 }
 
 void guard_trace(struct worker *w)
@@ -204,43 +170,6 @@ void guard_trace(struct worker *w)
 }
 
 /* --- the worker's side --- */
-
-void guard_begin(struct worker *w)
-{
-    struct guard *g = &w->sched->guard;
-    if (!g->enabled)
-        return;
-    if (w->thread.index == THREAD_SYSTEM) {
-        timer_init(&g->timer, on_timer);
-        timer_start_must(&w->thread, &g->timer, w->thread.now_ns + g->limits.every_ns);
-        return;
-    }
-    pthread_mutex_lock(&w->guarded.lock);
-    w->guarded.on = true;
-    pthread_mutex_unlock(&w->guarded.lock);
-}
-
-void guard_end(struct worker *w)
-{
-    struct guard *g = &w->sched->guard;
-    if (g->enabled && w->thread.index == THREAD_SYSTEM) {
-        timer_stop(&w->thread, &g->timer);
-        return;
-    }
-    pthread_mutex_lock(&w->guarded.lock);
-    bool given_up = w->guarded.given_up;
-    w->guarded.on = given_up;
-    pthread_mutex_unlock(&w->guarded.lock);
-    if (given_up) /* the guard ends its processes, and says that it has ended */
-        section_stand_still(&w->section);
-}
-
-void guard_failed(struct worker *w)
-{
-    struct guard *g = &w->sched->guard;
-    if (g->enabled && w->replaces)
-        g->hooks.failed(g->hooks.ctx, &w->thread, "the new worker did not start");
-}
 
 static void call_guard(struct sched *s)
 {

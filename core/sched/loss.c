@@ -1,4 +1,3 @@
-/* loss.c - see loss.h. */
 #include "sched/loss.h"
 
 #include <unistd.h>
@@ -7,6 +6,7 @@
 #include "base/assert.h"
 #include "base/map.h"
 #include "proc/request.h"
+#include "proc/send.h"
 #include "sched/alarm.h"
 #include "sched/worker.h"
 #include "term/build.h"
@@ -153,7 +153,7 @@ static int put_fresh(struct sched *s, struct worker *old)
     atomic_store_explicit(&w->may_block, atomic_load_explicit(&old->may_block, memory_order_relaxed),
                           memory_order_relaxed);
     w->owner = old->owner;
-    /* seq_cst: pairs with the load in worker_at. Who posted to the old one did so before the new one looks.
+    /* seq_cst: pairs with the load in sched_worker. Who posted to the old one did so before the new one looks.
      */
     atomic_store_explicit(&s->workers[w->thread.index], w, memory_order_seq_cst);
     return worker_start(w);

@@ -5,7 +5,10 @@
 #ifndef SCHED_LOSS_H
 #define SCHED_LOSS_H
 
-#include "sched/sched.h"
+#include "sched/state.h"
+
+/* The host ends with this many lost workers: stack, heap and some descriptors of each are gone for good. */
+#define LOST_MAX 8u
 
 /* The section of `w` is closed and empty: its thread does nothing to the core any more. Ends its processes
  * (reason worker_stuck or out_of_memory), tells each supervisor once, and puts a fresh worker in its place unless

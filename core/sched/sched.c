@@ -1,7 +1,3 @@
-/* sched.c - all threads of a host: made, started, stopped; and the ports through which the rest reaches them.
- * Owns:    the workers.
- * Threads: init, start, stop and fini the owner's; add_worker and the ports any.
- * Fails:   ERR_NOMEM, ERR_IO, ERR_TOOLARGE, ERR_SHUTDOWN. */
 #include "sched/sched.h"
 
 #include <stddef.h>
@@ -11,6 +7,7 @@
 #include "base/err.h"
 #include "proc/inbox.h"
 #include "sched/cores.h"
+#include "sched/standin.h"
 #include "sched/worker.h"
 
 #define BUSIER_FACTOR         2u /* a parent's worker is clearly busier above 2 * the least load + 32 */
@@ -18,19 +15,6 @@
 #define LONG_TURN_LOAD_PER_MS 8u /* what a turn that goes on counts as, for each millisecond */
 
 /* --- ports --- */
-
-static struct worker *worker_at(struct sched *s, uint32_t index)
-{
-    /* acquire: pairs with the release in add. */
-    ASSERT(index < atomic_load_explicit(&s->count, memory_order_acquire));
-    /* seq_cst: pairs with the store in put_fresh (loss.c), see post. */
-    return atomic_load_explicit(&s->workers[index], memory_order_seq_cst);
-}
-
-struct worker *sched_worker(struct sched *s, uint32_t thread)
-{
-    return worker_at(s, thread);
-}
 
 /* Does somebody have to wake that thread? */
 static bool must_wake(struct thread *from, uint32_t thread, struct worker *w)
@@ -47,13 +31,13 @@ static void post(void *ctx, struct thread *from, uint32_t thread, struct msg *ms
     struct sched *s = from->rt->ports.sched;
     struct pid target = msg->to;
     bool kill = msg->kind == MSG_KILL;
-    mpsc_push(&worker_at(s, thread)->inbox->queue, &msg->node); /* seq_cst, as worker_wake demands */
+    mpsc_push(&sched_worker(s, thread)->inbox->queue, &msg->node); /* seq_cst, as worker_wake demands */
     /* Looked up again: a worker that was replaced before this finds the message in the inbox it goes on with,
      * one that is replaced later need not be woken. */
-    if (must_wake(from, thread, worker_at(s, thread)))
-        worker_wake(worker_at(s, thread));
+    if (must_wake(from, thread, sched_worker(s, thread)))
+        worker_wake(sched_worker(s, thread));
     if (kill)
-        guard_note_kill(worker_at(s, thread), target);
+        guard_note_kill(sched_worker(s, thread), target);
 }
 
 /* How busy a worker is: processes waiting for their turn, and the turn they wait for. All relaxed or acquire:
@@ -81,7 +65,7 @@ static struct worker *least_loaded(struct sched *s, uint64_t *least)
     uint64_t now = env_now_ns(s->rt->env);
     struct worker *best = NULL;
     for (uint32_t i = 0; i < workers; i++) {
-        struct worker *w = worker_at(s, THREAD_WORKER + (first + i) % workers);
+        struct worker *w = sched_worker(s, THREAD_WORKER + (first + i) % workers);
         if (!takes_processes(w))
             continue;
         uint64_t load = load_of(w, now);
@@ -123,7 +107,7 @@ static int add(struct sched *s, bool exclusive, struct worker **out)
         return err;
     atomic_store_explicit(&(*out)->exclusive, exclusive, memory_order_relaxed);
     atomic_store_explicit(&s->workers[index], *out, memory_order_relaxed);
-    /* release: pairs with the acquire in worker_at and least_loaded. */
+    /* release: pairs with the acquire in sched_worker and least_loaded. */
     atomic_store_explicit(&s->count, index + 1, memory_order_release);
     return 0;
 }
@@ -131,7 +115,7 @@ static int add(struct sched *s, bool exclusive, struct worker **out)
 static void delete_all(struct sched *s)
 {
     for (uint32_t i = atomic_load_explicit(&s->count, memory_order_relaxed); i-- > 0;)
-        worker_delete(worker_at(s, i));
+        worker_delete(sched_worker(s, i));
     pthread_mutex_destroy(&s->lock);
 }
 
@@ -155,7 +139,6 @@ int sched_init(struct sched *s, struct rt *rt, const struct sched_options *optio
     fill_defaults(&s->options);
     if (hooks)
         s->hooks = *hooks;
-    guard_init(&s->guard);
     pthread_mutex_init(&s->lock, NULL);
     for (uint32_t i = 0; i <= s->options.workers; i++) {
         struct worker *w;
@@ -184,12 +167,12 @@ void sched_fini(struct sched *s)
 static void stop_all(struct sched *s, uint32_t count)
 {
     for (uint32_t i = THREAD_WORKER; i < count; i++)
-        worker_ask_stop(worker_at(s, i));
+        worker_ask_stop(sched_worker(s, i));
     for (uint32_t i = THREAD_WORKER; i < count; i++)
-        worker_join(worker_at(s, i));
+        worker_join(sched_worker(s, i));
     if (count > THREAD_SYSTEM) {
-        worker_ask_stop(worker_at(s, THREAD_SYSTEM));
-        worker_join(worker_at(s, THREAD_SYSTEM));
+        worker_ask_stop(sched_worker(s, THREAD_SYSTEM));
+        worker_join(sched_worker(s, THREAD_SYSTEM));
     }
 }
 
@@ -202,10 +185,10 @@ int sched_start(struct sched *s)
     uint32_t begun = 0;
     int err = 0;
     while (begun < count && !err)
-        if ((err = worker_start(worker_at(s, begun))) == 0)
+        if ((err = worker_start(sched_worker(s, begun))) == 0)
             begun++;
     for (uint32_t i = 0; i < begun; i++) {
-        int failed = worker_await(worker_at(s, i));
+        int failed = worker_await(sched_worker(s, i));
         err = err ? err : failed;
     }
     if (err) {
@@ -231,7 +214,7 @@ static struct worker *vacant(struct sched *s)
 {
     uint32_t count = atomic_load_explicit(&s->count, memory_order_relaxed);
     for (uint32_t i = THREAD_WORKER; i < count; i++) {
-        struct worker *w = worker_at(s, i);
+        struct worker *w = sched_worker(s, i);
         if (!takes_processes(w) && !w->claimed && !table_find(&s->rt->table, w->owner))
             return w;
     }
@@ -280,25 +263,8 @@ int sched_add_worker(struct sched *s)
 void sched_own(struct sched *s, uint32_t thread, struct pid owner)
 {
     pthread_mutex_lock(&s->lock);
-    struct worker *w = worker_at(s, thread);
+    struct worker *w = sched_worker(s, thread);
     w->owner = owner;
     w->claimed = false;
     pthread_mutex_unlock(&s->lock);
-}
-
-void sched_each_process(struct worker *w, void (*visit)(void *ctx, struct thread *t, struct proc *p),
-                        void *ctx)
-{
-    struct table *table = &w->thread.rt->table;
-    struct slot *slot;
-    for (uint32_t i = 1; (slot = table_slot(table, i)); i++) {
-        /* acquire: pairs with the release in table_reserve. The same generation before and after: the
-         * thread is that life's. */
-        uint32_t gen = atomic_load_explicit(&slot->gen, memory_order_acquire);
-        bool here = atomic_load_explicit(&slot->thread, memory_order_acquire) == w->thread.index;
-        if (!here || gen % 2 == 0 || atomic_load_explicit(&slot->gen, memory_order_relaxed) != gen)
-            continue;
-        if (slot->proc)
-            visit(ctx, &w->thread, slot->proc);
-    }
 }

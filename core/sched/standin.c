@@ -1,6 +1,4 @@
-/* standin.c - see standin.h.
- *
- * What a visit leaves undone (a watcher that libuv has not registered yet, a timer due later) waits for the next
+/* Work that a visit leaves undone (a watcher that libuv has not registered yet, a timer due later) waits for the next
  * visit, or for the system thread, which is back after a tick without one. */
 #include "sched/standin.h"
 
@@ -8,7 +6,7 @@
 #include <time.h>
 
 #include "base/assert.h"
-#include "sched/worker.h"
+#include "sched/round.h"
 
 #define VISIT_ROUNDS 8u /* as long as there is work; then the worker's own turn comes */
 
@@ -95,11 +93,6 @@ bool standin_lend(struct worker *system)
     }
     atomic_store_explicit(&system->asleep, 0, memory_order_seq_cst);
     return true;
-}
-
-void standin_expect_more(struct worker *system)
-{
-    system->sched->standin.patience = STANDIN_PATIENCE;
 }
 
 void standin_note_fed(struct worker *w)

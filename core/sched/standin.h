@@ -18,46 +18,15 @@
 #ifndef SCHED_STANDIN_H
 #define SCHED_STANDIN_H
 
-#include <stdatomic.h>
-#include <stdbool.h>
-#include <stdint.h>
-#include <uv.h>
+#include "sched/state.h"
 
 #define STANDIN_TICK_MS  1u       /* how often the system thread looks whether it is needed */
-#define STANDIN_PATIENCE 16u      /* ticks without a visit or a message until it sleeps in its loop */
 #define STANDIN_CYCLE_NS 1000000u /* between two waits of a worker that count as one pattern */
 #define STANDIN_CYCLES   8u       /* so many in a row, and the worker gets the loop */
-
-struct thread;
-struct worker;
-
-/* Of a scheduler. */
-struct standin {
-    _Atomic uint32_t rounds; /* whose they are, see standin.c */
-    _Atomic(struct worker *)
-        by; /* watches the loop; changes only while the rounds are the system thread's own */
-    _Atomic uint32_t visits;
-    /* Of whoever has the rounds: */
-    uint32_t patience;  /* ticks left */
-    struct worker *fed; /* the last worker that waited and was sent something, */
-    uint64_t fed_ns;    /* when that was known, */
-    uint32_t cycles;    /* and how many times in a row it was the same one */
-};
-
-/* Of a worker; its thread's own. */
-struct standin_watch {
-    uv_poll_t poll; /* on its loop, for the system thread's */
-    bool made;
-    bool on;
-    bool resting; /* in its loop for want of work; one that only looks at it in passing visits nobody */
-    bool posted;  /* a message waits for the system thread, which was not woken */
-};
 
 /* The system thread has nothing to do. Lends its rounds if that may be of use, and returns true when it has them
  * back; false at once if not. */
 bool standin_lend(struct worker *system);
-/* Whoever has the rounds found messages: more may follow. */
-void standin_expect_more(struct worker *system);
 /* The system thread's rounds have sent `w` something. */
 void standin_note_fed(struct worker *w);
 /* A worker's thread has put a message into the system thread's inbox. True: it will care for it when its turn is over,

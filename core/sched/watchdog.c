@@ -1,4 +1,3 @@
-/* watchdog.c - see watchdog.h. */
 #include "sched/watchdog.h"
 
 #include "base/assert.h"

@@ -1,158 +1,20 @@
-/* worker.c - one thread: its rounds, its spinning and sleeping, its turns.
- * Owns:    the worker, its loop, its inbox and what waits there.
- * Threads: rounds and turns the thread's own; wake and stop any; the rest the owner's.
- * Fails:   ERR_NOMEM, ERR_IO. */
 #include "sched/worker.h"
 
 #include <malloc.h>
 #include <stddef.h>
-#include <time.h>
 
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/delay.h"
-#include "proc/inbox.h"
+#include "sched/standin.h"
 
-#define LOOP_EVERY_NS 1000000u /* how often a busy thread looks at its loop */
+/* Free memory goes back to the system after TRIM_AFTER_NS without a turn, if more than TRIM_TURNS ran before. */
+#define TRIM_AFTER_NS 500000000u
+#define TRIM_TURNS    1000u
 /* Of address space, for a thread's stack. Functions of C that call Lua, string.gsub most of all with 9 KiB, can be inside each
  * other until the Lua stack is full, which raises an error. */
 #define STACK_BYTES (128u << 20)
-
-static bool is_system(const struct worker *w)
-{
-    return w->thread.index == THREAD_SYSTEM;
-}
-
-static uint64_t look_at_clock(struct worker *w)
-{
-    return w->thread.now_ns = env_now_ns(w->thread.rt->env);
-}
-
-/* --- turns --- */
-
-void sched_turn_end(struct worker *w)
-{
-    w->thread.in_turn = false;
-    /* release: pairs with the watchdog's acquire: it does not blame a turn for what comes after it. */
-    atomic_store_explicit(&w->turn, 0, memory_order_release);
-}
-
-struct pid worker_running(struct worker *w)
-{
-    /* acquire: pairs with sched_turn_begin. */
-    uint64_t turn = atomic_load_explicit(&w->turn, memory_order_acquire);
-    uint64_t running = atomic_load_explicit(&w->turn_of, memory_order_relaxed);
-    struct slot *slot = turn ? table_slot(&w->thread.rt->table, (uint32_t)(running >> 32)) : NULL;
-    return slot ? (struct pid){slot->node, slot->index, (uint32_t)running} : PID_NONE;
-}
-
-bool sched_slice_over(struct worker *w)
-{
-    uint64_t now = look_at_clock(w);
-    return now >= w->slice_end_ns || now >= timers_next(&w->thread);
-}
-
-bool sched_slice_overrun(struct worker *w)
-{
-    struct timespec now;
-    if (!w->sched->options.threads || clock_gettime(CLOCK_MONOTONIC_COARSE, &now))
-        return false;
-    if ((uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec < w->slice_end_ns)
-        return false;
-    w->slice_left = 0;
-    return true;
-}
-
-/* --- rounds --- */
-
-static bool drain_inbox(struct worker *w)
-{
-    struct mpsc_node *node;
-    unsigned n = 0;
-    while (n < INBOX_BATCH && (node = mpsc_pop(&w->inbox->queue))) {
-        inbox_deliver(&w->thread, container_of(node, struct msg, node));
-        n++;
-    }
-    if (n > 0 && is_system(w))
-        standin_expect_more(w);
-    return n > 0;
-}
-
-static bool run_processes(struct worker *w)
-{
-    bool any = false;
-    w->slice_left = SLICE_STRETCHES - 1; /* the first is not asked for */
-    w->slice_end_ns = w->thread.now_ns + SLICE_NS;
-    for (struct proc *p; (p = sched_next(w));) {
-        p->kind->run(&w->thread, p);
-        sched_turn_end(w);
-        any = true;
-        if (sched_should_yield(w))
-            break;
-    }
-    return any;
-}
-
-static void measure_load(struct worker *w)
-{
-    uint32_t load = 0;
-    for (struct list *it = w->thread.runq.next; it != &w->thread.runq && load < LOAD_MAX; it = it->next)
-        load++;
-    /* relaxed: a hint for choose_thread. */
-    atomic_store_explicit(&w->load, load, memory_order_relaxed);
-}
-
-/* A busy thread serves its loop now and then; one that sleeps does so in it. */
-static void look_at_loop(struct worker *w)
-{
-    bool threads = w->sched->options.threads;
-    if (threads && w->thread.now_ns < w->next_loop_ns)
-        return;
-    w->next_loop_ns = w->thread.now_ns + LOOP_EVERY_NS;
-    measure_load(w);
-    if (threads)
-        uv_run(&w->loop, UV_RUN_NOWAIT);
-}
-
-/* The cluster gathers what a round sends, so that many messages make one write. */
-static void flush(struct worker *w)
-{
-    const struct ports *ports = &w->thread.rt->ports;
-    if (!w->thread.unflushed)
-        return;
-    w->thread.unflushed = false;
-    if (ports->flush)
-        ports->flush(ports->remote, &w->thread);
-}
-
-bool sched_step(struct worker *w)
-{
-    uint64_t now = look_at_clock(w);
-    bool any = drain_inbox(w);
-    any |= timers_run(&w->thread, now) > 0;
-    if (is_system(w))
-        guard_look_if_called(w);
-    any |= run_processes(w);
-    look_at_loop(w);
-    flush(w);
-    return any;
-}
-
-uint64_t sched_next_ns(struct worker *w)
-{
-    return list_empty(&w->thread.lazy) ? timers_next(&w->thread) : w->thread.now_ns;
-}
-
-/* --- waiting --- */
-
-/* seq_cst throughout: each pairs with a producer that publishes first and looks at `asleep` after that. */
-bool worker_has_work(struct worker *w)
-{
-    return !mpsc_empty(&w->inbox->queue) || atomic_load_explicit(&w->stopping, memory_order_seq_cst) ||
-           !list_empty(&w->thread.runq) || w->thread.unflushed || section_is_closed(&w->section) ||
-           (is_system(w) && guard_called(w));
-}
 
 /* --- memory --- */
 
@@ -180,6 +42,8 @@ static uint64_t trim_when_idle(struct worker *w)
     return TIME_FOREVER;
 }
 
+/* --- waiting --- */
+
 static void relax(void)
 {
 #if defined(__x86_64__) || defined(__i386__)
@@ -198,7 +62,7 @@ static bool spin(struct worker *w, uint64_t until)
                 return true;
             relax();
         }
-    } while (look_at_clock(w) < until);
+    } while (worker_read_clock(w) < until);
     return false;
 }
 
@@ -246,12 +110,12 @@ static uint64_t sleep_in_loop(struct worker *w, uint64_t began)
     atomic_store_explicit(&w->asleep, 1, memory_order_seq_cst);
     uint64_t due = sched_next_ns(w), look = trim_when_idle(w);
     due = look < due ? look : due;
-    bool slept = !worker_has_work(w) && look_at_clock(w) < due;
+    bool slept = !worker_has_work(w) && worker_read_clock(w) < due;
     if (slept) {
         arm_alarm(w, due);
         standin_before_sleep(w);
         uv_run(&w->loop, UV_RUN_ONCE);
-        look_at_clock(w);
+        worker_read_clock(w);
     }
     /* acq_rel: pairs with the exchange in worker_wake. */
     bool signalled = atomic_exchange_explicit(&w->asleep, 0, memory_order_acq_rel) == 0;
@@ -266,36 +130,24 @@ static uint64_t sleep_in_loop(struct worker *w, uint64_t began)
 /* Nothing to do at the moment, but for timers and the loop. */
 static void wait_for_work(struct worker *w)
 {
-    uint64_t began = look_at_clock(w);
+    uint64_t began = worker_read_clock(w);
     uint64_t spin_ns = standin_is(w) ? 0 : spin_limit_ns(&w->spin);
     uint64_t due = sched_next_ns(w);
     uint64_t until = due < began + spin_ns ? due : began + spin_ns;
-    if (due <= began || (is_system(w) && standin_lend(w)))
+    if (due <= began || (worker_is_system(w) && standin_lend(w)))
         return;
     if (began < until && spin(w, until)) {
         spin_waited(&w->spin, w->thread.now_ns - began); /* as of the spin's last look: near enough */
         return;
     }
     struct sched_hooks *hooks = &w->sched->hooks;
-    while (!is_system(w) && hooks->idle && hooks->idle(hooks->ctx, w)) {
+    while (!worker_is_system(w) && hooks->idle && hooks->idle(hooks->ctx, w)) {
         standin_glance(w);
         if (worker_has_work(w))
             return;
     }
     atomic_store_explicit(&w->load, 0, memory_order_relaxed); /* a hint, see measure_load */
     spin_waited(&w->spin, sleep_in_loop(w, began));
-}
-
-void worker_wake(struct worker *w)
-{
-    /* seq_cst: pairs with the store in sleep_in_loop. The load keeps producers off the line while the thread
-     * is awake. */
-    if (atomic_load_explicit(&w->asleep, memory_order_seq_cst) == 0)
-        return;
-    if (atomic_exchange_explicit(&w->asleep, 0, memory_order_acq_rel) == 0)
-        return;
-    atomic_store_explicit(&w->woken_ns, env_now_ns(w->sched->rt->env), memory_order_relaxed);
-    uv_async_send(&w->wake);
 }
 
 /* --- the thread --- */
@@ -308,19 +160,50 @@ static void name_thread(uint32_t index)
     (void)pthread_setname_np(pthread_self(), name);
 }
 
+/* From now on the guard watches this worker. The system thread starts the guard's timer instead. */
+static void begin_guarded(struct worker *w)
+{
+    struct guard *g = &w->sched->guard;
+    if (!g->enabled)
+        return;
+    if (w->thread.index == THREAD_SYSTEM) {
+        timer_start_must(&w->thread, &g->timer, w->thread.now_ns + g->limits.every_ns);
+        return;
+    }
+    pthread_mutex_lock(&w->guarded.lock);
+    w->guarded.on = true;
+    pthread_mutex_unlock(&w->guarded.lock);
+}
+
+/* Once this has returned, the guard's hooks are not called for the worker any more. */
+static void end_guarded(struct worker *w)
+{
+    struct guard *g = &w->sched->guard;
+    if (g->enabled && w->thread.index == THREAD_SYSTEM) {
+        timer_stop(&w->thread, &g->timer);
+        return;
+    }
+    pthread_mutex_lock(&w->guarded.lock);
+    bool given_up = w->guarded.given_up;
+    w->guarded.on = given_up;
+    pthread_mutex_unlock(&w->guarded.lock);
+    if (given_up) /* the guard ends its processes, and says that it has ended */
+        section_stand_still(&w->section);
+}
+
 static void thread_main(void *arg)
 {
     struct worker *w = arg;
     struct sched_hooks *hooks = &w->sched->hooks;
     name_thread(w->thread.index);
-    look_at_clock(w);
+    worker_read_clock(w);
     section_enter(&w->section);
     int err = hooks->thread_start ? hooks->thread_start(hooks->ctx, w) : 0;
     w->start_error = err;
-    if (err)
-        guard_failed(w);
-    else
-        guard_begin(w);
+    if (!err)
+        begin_guarded(w);
+    else if (w->replaces)
+        w->sched->guard.hooks.failed(w->sched->guard.hooks.ctx, &w->thread, "the new worker did not start");
     uv_sem_post(&w->started);
     if (err) {
         uv_sem_post(&w->ended);
@@ -334,7 +217,7 @@ static void thread_main(void *arg)
         if (!worker_has_work(w))
             wait_for_work(w);
     }
-    guard_end(w);
+    end_guarded(w);
     if (hooks->thread_stop)
         hooks->thread_stop(hooks->ctx, w);
     uv_sem_post(&w->ended);
@@ -343,7 +226,7 @@ static void thread_main(void *arg)
 static int start_stepped(struct worker *w)
 {
     struct sched_hooks *hooks = &w->sched->hooks;
-    look_at_clock(w);
+    worker_read_clock(w);
     w->start_error = hooks->thread_start ? hooks->thread_start(hooks->ctx, w) : 0;
     w->hooked = w->start_error == 0;
     return 0;
@@ -458,9 +341,9 @@ int worker_new(struct sched *s, uint32_t index, struct inbox *inbox, struct work
     w->inbox = made;
     if (!inbox)
         mpsc_init(&made->queue);
-    guarded_init(&w->guarded);
+    pthread_mutex_init(&w->guarded.lock, NULL);
     spin_init(&w->spin, (uint64_t)s->options.spin_us * 1000u);
-    look_at_clock(w);
+    worker_read_clock(w);
     *out = w;
     return 0;
 }
@@ -477,7 +360,8 @@ void worker_delete(struct worker *w)
         return;
     if (!close_loop(w))
         return;
-    guarded_fini(&w->guarded);
+    ASSERT(!w->guarded.on);
+    pthread_mutex_destroy(&w->guarded.lock);
     uv_sem_destroy(&w->started);
     uv_sem_destroy(&w->ended);
     delay_drop_all(&w->thread);

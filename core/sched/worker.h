@@ -1,11 +1,12 @@
-/* worker.h - one thread of the scheduler: how it is made, started, woken and ended.
+/* worker.h - one thread of the scheduler: how it is made, started and ended. A thread with nothing to do
+ * spins for a moment if its recent waits were short, then sleeps in its loop.
  * Owns:    the struct worker, its loop and its thread.
- * Threads: new, start, await, join and delete the owner's; wake and ask_stop any.
+ * Threads: new, start, await, join and delete the owner's; ask_stop any.
  * Fails:   ERR_NOMEM, ERR_IO. */
 #ifndef SCHED_WORKER_H
 #define SCHED_WORKER_H
 
-#include "sched/sched.h"
+#include "sched/round.h"
 
 /* `inbox`: the one to go on with, left to the caller on failure; or NULL. */
 int worker_new(struct sched *s, uint32_t index, struct inbox *inbox, struct worker **out);
@@ -21,12 +22,4 @@ int worker_await(struct worker *w);
 void worker_ask_stop(struct worker *w);
 /* Waits for that; without threads calls thread_stop. Nothing happens when the worker does not run. */
 void worker_join(struct worker *w);
-/* Wakes the thread if it sleeps. What it should see was published before, with seq_cst. */
-void worker_wake(struct worker *w);
-/* The process whose turn it is; none between turns. Any thread: the turn may just have ended. */
-struct pid worker_running(struct worker *w);
-/* Somebody has work for this thread, or it has some itself. With seq_cst: whoever has set `asleep` before finds
- * here what producers published without a signal. The thread's own. */
-bool worker_has_work(struct worker *w);
-
 #endif

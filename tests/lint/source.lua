@@ -1,14 +1,12 @@
---- source.lua - reads core/ as a whole: `dozor run tests/lint/source.lua SOURCE_DIR [circles]`. Fails when
+--- source.lua - reads core/ as a whole: `dozor run tests/lint/source.lua SOURCE_DIR`. Fails when
 ---   - a folder includes what does not stand left of it, or a foreign header is let in where it has no place;
 ---   - the modules of a folder include each other in a circle, or a file is named x_parts.h;
 ---   - x.h declares a function that another file than x.c defines: that would hide a circle;
 ---   - a file of the core has no unit tests: core/LAYER/FILE.c is mirrored by tests/unit/LAYER/test_FILE.c;
 ---   - a comment names an identifier that does not exist: it was renamed, the comment was not;
 ---   - the comment at the top of a file says no more than where else to look.
---- `circles` lists all circles, also those of folders where they are still allowed.
-
-local root, command = ...
-assert(root, "usage: dozor run tests/lint/source.lua SOURCE_DIR [circles]")
+local root = ...
+assert(root, "usage: dozor run tests/lint/source.lua SOURCE_DIR")
 
 local FOLDERS = { "core", "tests", "lua", "behaviors", "examples", "scripts" }
 --- Names of the world outside that comments may speak of.
@@ -80,12 +78,6 @@ local function check_includes(path, code)
     end
   end
 end
-
---- Folders whose modules may still include each other in circles, and have files named x_parts.h.
---- A folder that has neither any more must leave this list.
-local CIRCLES_ALLOWED = {
-  sched = true,
-}
 
 --- A module is x.c and x.h. Gives edges[module][other] = "FILE:LINE" for the modules of one folder.
 local function module_includes(folder, files)
@@ -170,24 +162,10 @@ end
 
 local function check_circles(files)
   for _, folder in ipairs(sorted_keys(LAYERS)) do
-    local found = find_circles(folder, files)
-    for _, text in ipairs(find_parts(folder, files)) do found[#found + 1] = text end
-    if command == "circles" then
-      for _, text in ipairs(found) do print(text) end
-    elseif not CIRCLES_ALLOWED[folder] then
-      for _, text in ipairs(found) do problem("%s", text) end
-    elseif #found == 0 then
-      problem("core/%s has no circles any more: take it off the list CIRCLES_ALLOWED", folder)
-    end
+    for _, text in ipairs(find_circles(folder, files)) do problem("%s", text) end
+    for _, text in ipairs(find_parts(folder, files)) do problem("%s", text) end
   end
 end
-
---- Folders where a header may still declare functions of another module's file. A folder without such has to leave
---- this list.
-local STRANGERS_ALLOWED = {
-  proc = true,
-  sched = true,
-}
 
 --- Names at the beginning of a line that are followed by a list of parameters and by `ending`.
 local function functions_of(code, ending)
@@ -199,7 +177,7 @@ local function functions_of(code, ending)
 end
 
 local function check_declarations(files)
-  local declared_in, strange = {}, {}
+  local declared_in = {}
   for _, path in ipairs(sorted_keys(files)) do
     if path:find("%.h$") then
       for _, name in ipairs(functions_of(files[path], "%s*;")) do declared_in[name] = path end
@@ -210,14 +188,8 @@ local function check_declarations(files)
     for _, name in ipairs(folder and functions_of(files[path], "%s*{") or {}) do
       local header = declared_in[name]
       if header and header:find("^core/" .. folder .. "/") and header ~= path:gsub("c$", "h") then
-        strange[folder] = true
-        if not STRANGERS_ALLOWED[folder] then problem("%s declares %s, which %s defines", header, name, path) end
+        problem("%s declares %s, which %s defines", header, name, path)
       end
-    end
-  end
-  for folder in pairs(STRANGERS_ALLOWED) do
-    if not strange[folder] then
-      problem("the headers of core/%s declare only what is theirs now: take it off the list STRANGERS_ALLOWED", folder)
     end
   end
 end
@@ -255,25 +227,12 @@ local function check_comments(comments, known)
   end
 end
 
---- Folders where files may still begin with "x.c - see x.h" or "Owns: see x.h". A folder without such heads has to
---- leave this list.
-local EMPTY_HEADS_ALLOWED = {
-  sched = true,
-}
-
 local function check_heads(comments)
-  local empty = {}
-  for _, path in ipairs(sorted_keys(comments)) do
-    local head, folder = comments[path][1] or "", path:match("^core/([%w_]+)/")
+  for path, list in pairs(comments) do
+    local head = list[1] or ""
     if head:find("%.[ch] %- see [%w_]+%.h") or head:find("%u%l+:%s+see [%w_]+%.h") then
-      empty[folder] = true
-      if not EMPTY_HEADS_ALLOWED[folder] then
-        problem("%s: its first comment only names another file: say something there, or nothing", path)
-      end
+      problem("%s: its first comment only names another file: say something there, or nothing", path)
     end
-  end
-  for folder in pairs(EMPTY_HEADS_ALLOWED) do
-    if not empty[folder] then problem("core/%s has no empty heads any more: take it off the list EMPTY_HEADS_ALLOWED", folder) end
   end
 end
 

@@ -350,4 +350,13 @@ static inline void rig_fini(struct rig *rig)
     rt_fini(&rig->rt);
 }
 
+/* `a` calls `to` in a turn of its own. A timeout of 0 is none. */
+static inline void rig_call(struct rig *rig, struct actor *a, uint32_t thread, struct pid to, int64_t n,
+                            uint64_t timeout_ms)
+{
+    rig_enter(a);
+    actor_call(&rig->threads[thread], a, to, n, timeout_ms ? timeout_ms * RIG_MS : TIME_FOREVER);
+    rig_leave(rig, thread, a);
+}
+
 #endif

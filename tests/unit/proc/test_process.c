@@ -13,14 +13,6 @@ static void slow_terminate(struct thread *t, struct actor *a)
 static const struct actor_role slow_role = {
     .message = rig_message, .resume = rig_resume, .terminate = slow_terminate, .gone = rig_gone};
 
-static void call(struct rig *rig, struct actor *a, uint32_t thread, struct pid to, int64_t n,
-                 uint64_t timeout_ms)
-{
-    rig_enter(a);
-    actor_call(&rig->threads[thread], a, to, n, timeout_ms ? timeout_ms * RIG_MS : TIME_FOREVER);
-    rig_leave(rig, thread, a);
-}
-
 /* --- turns --- */
 
 static void messages_are_handled_in_the_order_of_their_arrival(void **state)
@@ -70,160 +62,6 @@ static void a_long_mailbox_lets_the_neighbours_run(void **state)
     rig_turn(&rig);
     static const char end[] = "a cast 1;b cast 2;a cast 1;";
     assert_string_equal(rig.journal + rig.len - strlen(end), end);
-    rig_fini(&rig);
-}
-
-/* --- waiting --- */
-
-static void a_call_ends_with_its_reply(void **state)
-{
-    (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    call(&rig, a, 1, b->proc.pid, 5, 1000);
-    rig_expect(&rig, "b call 5;a reply 5;");
-    assert_int_equal(b->proc.calls.count, 0);
-    assert_int_equal(a->proc.state, PROC_IDLE);
-    rig_fini(&rig);
-}
-
-static void a_call_ends_when_its_time_is_up_and_the_late_reply_is_dropped(void **state)
-{
-    (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    call(&rig, a, 1, b->proc.pid, -1, 10);
-    rig_expect(&rig, "b call -1;");
-    assert_int_equal(a->proc.state, PROC_WAITING);
-    uint64_t ref = a->wait.ref;
-    rig_pass_ms(&rig, 9);
-    rig_expect(&rig, "");
-    rig_pass_ms(&rig, 1);
-    rig_expect(&rig, "a timeout;");
-    assert_int_equal(b->proc.calls.count, 0); /* it was told */
-    proc_send_reply(&rig.threads[2], b->proc.pid, a->proc.pid, ref, NULL, 0);
-    rig_turn(&rig);
-    rig_expect(&rig, "");
-    rig_fini(&rig);
-}
-
-static void a_process_started_too_late_for_who_asked_is_stopped(void **state)
-{
-    (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    struct msg *m = msg_new_must(MSG_REPLY, NULL, 0);
-    m->code = REPLY_STARTED;
-    m->from = b->proc.pid;
-    m->to = a->proc.pid;
-    m->ref = 77;
-    proc_send_must(&rig.threads[2], m);
-    rig_turn(&rig);
-    rig_expect(&rig, "b stop shutdown;b terminate shutdown;b gone;");
-    rig_fini(&rig);
-}
-
-static void a_reply_to_another_question_wakes_nobody(void **state)
-{
-    (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    call(&rig, a, 1, b->proc.pid, -1, 0);
-    proc_send_reply(&rig.threads[2], b->proc.pid, a->proc.pid, a->wait.ref + 1, NULL, 0);
-    rig_turn(&rig);
-    assert_int_equal(a->proc.state, PROC_WAITING);
-    rig_expect(&rig, "b call -1;");
-    rig_fini(&rig);
-}
-
-static void two_replies_in_one_moment_count_once(void **state)
-{
-    (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    call(&rig, a, 1, b->proc.pid, -1, 0);
-    rig_expect(&rig, "b call -1;");
-    static const uint8_t one[] = {1}, two[] = {2};
-    proc_send_reply(&rig.threads[2], b->proc.pid, a->proc.pid, a->wait.ref, one, 1);
-    proc_send_reply(&rig.threads[2], b->proc.pid, a->proc.pid, a->wait.ref, two, 1);
-    rig_turn(&rig);
-    rig_expect(&rig, "a reply 1;");
-    rig_fini(&rig);
-}
-
-static void messages_wait_while_their_process_does(void **state)
-{
-    (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
-    rig_enter(a);
-    actor_sleep(&rig.threads[1], a, 10 * RIG_MS);
-    rig_leave(&rig, 1, a);
-    actor_send(&rig.threads[2], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
-    rig_turn(&rig);
-    rig_expect(&rig, "");
-    rig_pass_ms(&rig, 10);
-    rig_expect(&rig, "a timeout;a cast 1;");
-    rig_fini(&rig);
-}
-
-static void a_behaviour_in_receive_is_woken_by_sends_but_not_by_casts(void **state)
-{
-    (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
-    rig_enter(a);
-    a->wait = (struct wait){.kind = WAIT_MESSAGE};
-    process_wait(&rig.threads[1], &a->proc, &a->wait, TIME_FOREVER);
-    rig_leave(&rig, 1, a);
-    actor_send(&rig.threads[2], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
-    rig_turn(&rig);
-    assert_int_equal(a->proc.state, PROC_WAITING);
-    actor_send(&rig.threads[2], MSG_SEND, PID_NONE, a->proc.pid, 0, 2);
-    rig_turn(&rig);
-    rig_expect(&rig, "a woken;a cast 1;a send 2;");
-    rig_fini(&rig);
-}
-
-static void the_kind_itself_may_end_a_wait(void **state)
-{
-    (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
-    process_wake(&rig.threads[1], &a->proc); /* nobody waits: nothing */
-    rig_enter(a);
-    a->wait = (struct wait){.kind = WAIT_EVENT};
-    process_wait(&rig.threads[1], &a->proc, &a->wait, TIME_FOREVER);
-    rig_leave(&rig, 1, a);
-    process_wake(&rig.threads[1], &a->proc);
-    process_wake(&rig.threads[1], &a->proc);
-    rig_turn(&rig);
-    rig_expect(&rig, "a woken;");
-    rig_fini(&rig);
-}
-
-static void a_wait_that_ended_within_the_turn_never_parks(void **state)
-{
-    (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
-    rig_enter(a);
-    a->wait = (struct wait){.kind = WAIT_EVENT};
-    process_wait(&rig.threads[1], &a->proc, &a->wait, 5 * RIG_MS);
-    process_wake(&rig.threads[1], &a->proc);
-    process_rest(&rig.threads[1], &a->proc);
-    assert_int_equal(a->proc.state, PROC_READY);
-    rig_turn(&rig);
-    rig_expect(&rig, "a woken;");
     rig_fini(&rig);
 }
 
@@ -284,7 +122,7 @@ static void a_handler_that_waits_is_broken_off_when_half_the_time_to_stop_is_ove
     struct rig rig;
     rig_init(&rig);
     struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    call(&rig, a, 1, b->proc.pid, -1, 0);
+    rig_call(&rig, a, 1, b->proc.pid, -1, 0);
     actor_send(&rig.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
     stop_within(&rig, a, PID_NONE, 1000);
     rig_pass_ms(&rig, 499);
@@ -301,7 +139,7 @@ static void a_handler_that_waits_finishes_before_the_stop_is_taken(void **state)
     struct rig rig;
     rig_init(&rig);
     struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    call(&rig, a, 1, b->proc.pid, -1, 50);
+    rig_call(&rig, a, 1, b->proc.pid, -1, 50);
     actor_send(&rig.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
     stop_within(&rig, a, PID_NONE, TIME_FOREVER);
     actor_send(&rig.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 2); /* behind the stop */
@@ -317,7 +155,7 @@ static void who_waits_for_the_one_that_stops_it_does_not_wait_for_long(void **st
     struct rig rig;
     rig_init(&rig);
     struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    call(&rig, a, 1, b->proc.pid, -1, 0);
+    rig_call(&rig, a, 1, b->proc.pid, -1, 0);
     stop_within(&rig, a, b->proc.pid, TIME_FOREVER);
     rig_expect(&rig, "b call -1;");
     rig_pass_ms(&rig, 101);
@@ -402,11 +240,11 @@ static void everybody_owed_an_answer_hears_of_the_end(void **state)
     struct rig rig;
     rig_init(&rig);
     struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b'), *c = rig_actor(&rig, 1, 'c');
-    call(&rig, a, 1, b->proc.pid, -1, 0); /* taken, not answered */
+    rig_call(&rig, a, 1, b->proc.pid, -1, 0); /* taken, not answered */
     rig_enter(b);
     actor_sleep(&rig.threads[2], b, TIME_FOREVER);
     rig_leave(&rig, 2, b);
-    call(&rig, c, 1, b->proc.pid, -2, 0); /* waits in the mailbox */
+    rig_call(&rig, c, 1, b->proc.pid, -2, 0); /* waits in the mailbox */
     rig_signal(&rig, MSG_KILL, PID_NONE, b->proc.pid, 0);
     rig_expect(&rig, "b call -1;b gone;a failed call_failed;c failed call_failed;");
     rig_fini(&rig);
@@ -418,7 +256,7 @@ static void one_who_wants_the_answer_no_more_is_owed_nothing(void **state)
     struct rig rig;
     rig_init(&rig);
     struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    call(&rig, a, 1, b->proc.pid, -1, 0);
+    rig_call(&rig, a, 1, b->proc.pid, -1, 0);
     assert_int_equal(b->proc.calls.count, 1);
     rig_signal(&rig, MSG_KILL, PID_NONE, a->proc.pid, 0);
     assert_int_equal(b->proc.calls.count, 0);
@@ -448,8 +286,6 @@ static void questions_are_owed_until_taken_back_one_by_one(void **state)
     rig_fini(&rig);
 }
 
-/* --- names and the moment of the end --- */
-
 /* --- plain processes --- */
 
 static struct actor *plain(struct rig *rig, char name, unsigned flags)
@@ -473,7 +309,7 @@ static void a_plain_process_is_stopped_in_turn_or_where_it_waits(void **state)
     ask(&rig, c, 2, MSG_STOP, b->proc.pid); /* traps, but it is not its supervisor who asks */
     rig_expect(&rig, "b stop shutdown;b gone;c reply nil;");
     struct actor *d = plain(&rig, 'd', 0);
-    call(&rig, d, 1, c->proc.pid, -1, 0);
+    rig_call(&rig, d, 1, c->proc.pid, -1, 0);
     actor_send(&rig.threads[1], MSG_SEND, PID_NONE, d->proc.pid, 0, 1);
     stop_within(&rig, d, PID_NONE, TIME_FOREVER);
     rig_expect(&rig, "c call -1;d gone;");
@@ -574,8 +410,8 @@ static void a_call_to_a_lost_node_ends_with_noconnection(void **state)
     struct rig rig;
     rig_init(&rig);
     struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b'), *c = rig_actor(&rig, 1, 'c');
-    call(&rig, a, 1, rig_remote_pid(&rig), 1, 0);
-    call(&rig, c, 1, b->proc.pid, -1, 0);
+    rig_call(&rig, a, 1, rig_remote_pid(&rig), 1, 0);
+    rig_call(&rig, c, 1, b->proc.pid, -1, 0);
     rig.len = 0;
     loss_of_answers(&rig.threads[1], rig.remote);
     rig_turn(&rig);
@@ -591,15 +427,6 @@ int main(void)
         cmocka_unit_test(messages_are_handled_in_the_order_of_their_arrival),
         cmocka_unit_test(a_process_goes_from_ready_over_running_to_idle),
         cmocka_unit_test(a_long_mailbox_lets_the_neighbours_run),
-        cmocka_unit_test(a_call_ends_with_its_reply),
-        cmocka_unit_test(a_call_ends_when_its_time_is_up_and_the_late_reply_is_dropped),
-        cmocka_unit_test(a_process_started_too_late_for_who_asked_is_stopped),
-        cmocka_unit_test(a_reply_to_another_question_wakes_nobody),
-        cmocka_unit_test(two_replies_in_one_moment_count_once),
-        cmocka_unit_test(messages_wait_while_their_process_does),
-        cmocka_unit_test(a_behaviour_in_receive_is_woken_by_sends_but_not_by_casts),
-        cmocka_unit_test(the_kind_itself_may_end_a_wait),
-        cmocka_unit_test(a_wait_that_ended_within_the_turn_never_parks),
         cmocka_unit_test(a_stop_takes_its_place_among_the_messages),
         cmocka_unit_test(whoever_asked_for_the_stop_hears_when_it_is_done),
         cmocka_unit_test(a_handler_that_waits_is_broken_off_when_half_the_time_to_stop_is_over),

@@ -11,6 +11,7 @@
 #include "proc/links.h"
 #include "proc/request.h"
 #include "sched/guard.h"
+#include "sched/loss.h"
 #include "world.h"
 
 #define LIMIT_MS 100u

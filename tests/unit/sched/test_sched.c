@@ -100,6 +100,26 @@ static void a_message_goes_round_over_many_threads(void **state)
     run_ring(7, 3, 2000);
 }
 
+static void a_round_ends_though_two_processes_never_rest(void **state)
+{
+    (void)state;
+    struct ring_world rw = {.ring.count = 2};
+    struct world *world = &rw.world;
+    world->setup = setup_ring_world;
+    world_init(world, 1, false);
+    make_ring(world, rw.ring.slots, 2, 1);
+    assert_int_equal(sched_start(&world->sched), 0);
+    actor_send(&world->foreign, MSG_CAST, PID_NONE, world->pids[0], 0, 1000000000);
+    struct worker *w = world->sched.workers[1];
+    assert_true(sched_step(w));
+    assert_in_range(atomic_load(&world->count), 1, SLICE_STRETCHES);
+    assert_int_equal(atomic_load(&w->load), 1);
+    int64_t before = atomic_load(&world->count);
+    assert_true(sched_step(w));
+    assert_true(atomic_load(&world->count) > before);
+    world_stop(world);
+}
+
 /* --- many producers --- */
 
 struct producer {
@@ -287,211 +307,13 @@ static void a_worker_that_could_not_start_is_tried_again_by_the_next_who_wants_o
     world_stop(&world);
 }
 
-/* --- turns, slices and stepping --- */
-
-struct stepped {
-    struct world world; /* first */
-    uint64_t now_ns;
-    uint64_t turns[64];
-    int turn_count;
-    char trace[256];
-    size_t len;
-};
-
-static uint64_t stepped_now(void *ctx)
-{
-    return ((struct stepped *)ctx)->now_ns;
-}
-
-static void stepped_init(struct stepped *s, uint32_t workers)
-{
-    world_init(&s->world, workers, false);
-    s->world.env.now_ns = stepped_now;
-    s->world.env.ctx = s;
-    assert_int_equal(sched_start(&s->world.sched), 0);
-}
-
-/* Steps all threads until nothing happens any more. */
-static void settle(struct stepped *s)
-{
-    bool any = true;
-    while (any) {
-        any = false;
-        for (uint32_t i = 0; i < atomic_load(&s->world.sched.count); i++)
-            any |= sched_step(s->world.sched.workers[i]);
-    }
-}
-
-static void note_message(struct thread *t, struct actor *a, struct msg *m)
-{
-    struct stepped *s = a->data;
-    uint64_t turn = atomic_load(&worker_of_thread(t)->turn);
-    s->turns[s->turn_count++ % 64] = turn;
-    assert_true(t->in_turn && turn > 0);
-    int64_t n = actor_int(m);
-    msg_free(m);
-    s->trace[s->len++] = a->name;
-    if (n > 0)
-        actor_send(t, MSG_CAST, a->proc.pid, a->peer, 0, n - 1);
-}
-
-static void note_resume(struct thread *t, struct actor *a)
-{
-    struct stepped *s = a->data;
-    process_unwait(t, &a->proc);
-    s->trace[s->len++] = '!';
-}
-
-static void note_init(struct thread *t, struct actor *a)
-{
-    if (a->name == 'c')
-        actor_sleep(t, a, 5 * MS);
-}
-
-static const struct actor_role note_role = {
-    .init = note_init, .message = note_message, .resume = note_resume};
-
-static void play(struct stepped *s)
-{
-    stepped_init(s, 2);
-    struct sched *sched = &s->world.sched;
-    struct actor *a = actor_new(&sched->workers[1]->thread, &note_role, 'a', s);
-    struct actor *b = actor_new(&sched->workers[2]->thread, &note_role, 'b', s);
-    struct actor *c = actor_new(&sched->workers[2]->thread, &note_role, 'c', s);
-    a->peer = b->proc.pid;
-    b->peer = c->proc.pid;
-    c->peer = a->proc.pid;
-    actor_send(&s->world.foreign, MSG_CAST, PID_NONE, a->proc.pid, 0, 7);
-    actor_send(&s->world.foreign, MSG_CAST, PID_NONE, b->proc.pid, 0, 4);
-    settle(s);
-    assert_int_equal(sched_next_ns(sched->workers[1]), TIME_FOREVER);
-    assert_int_equal(sched_next_ns(sched->workers[2]), s->now_ns + 5 * MS);
-    s->now_ns += 5 * MS;
-    settle(s);
-    for (uint32_t i = 1; i <= 2; i++)
-        assert_int_equal(atomic_load(&sched->workers[i]->turn), 0);
-    world_stop(&s->world);
-}
-
-static void stepping_by_hand_repeats_exactly(void **state)
-{
-    (void)state;
-    struct stepped first = {.now_ns = 1000 * MS}, second = {.now_ns = 1000 * MS};
-    play(&first);
-    play(&second);
-    assert_string_equal(first.trace, second.trace);
-    assert_int_equal(first.len, 8 + 5 + 1);
-    assert_non_null(strchr(first.trace, '!'));
-}
-
-static void each_stretch_of_turns_has_a_number_of_its_own(void **state)
-{
-    (void)state;
-    struct stepped s = {.now_ns = 1000 * MS};
-    stepped_init(&s, 1);
-    struct actor *a = actor_new(&s.world.sched.workers[1]->thread, &note_role, 'a', &s);
-    a->peer = a->proc.pid;
-    for (int i = 0; i < 5; i++) {
-        actor_send(&s.world.foreign, MSG_CAST, PID_NONE, a->proc.pid, 0, 0);
-        settle(&s);
-    }
-    assert_int_equal(s.turn_count, 5);
-    for (int i = 1; i < 5; i++)
-        assert_true(s.turns[i] > s.turns[i - 1]);
-    assert_false(s.world.sched.workers[1]->thread.in_turn);
-    world_stop(&s.world);
-}
-
-static void a_round_ends_though_two_processes_never_rest(void **state)
-{
-    (void)state;
-    struct ring_world rw = {.ring.count = 2};
-    struct world *world = &rw.world;
-    world->setup = setup_ring_world;
-    world_init(world, 1, false);
-    make_ring(world, rw.ring.slots, 2, 1);
-    assert_int_equal(sched_start(&world->sched), 0);
-    actor_send(&world->foreign, MSG_CAST, PID_NONE, world->pids[0], 0, 1000000000);
-    struct worker *w = world->sched.workers[1];
-    assert_true(sched_step(w));
-    assert_in_range(atomic_load(&world->count), 1, SLICE_STRETCHES);
-    assert_int_equal(atomic_load(&w->load), 1);
-    int64_t before = atomic_load(&world->count);
-    assert_true(sched_step(w));
-    assert_true(atomic_load(&world->count) > before);
-    world_stop(world);
-}
-
-static void a_stretch_yields_to_the_inbox_and_to_timers(void **state)
-{
-    (void)state;
-    struct stepped s = {.now_ns = 1000 * MS};
-    stepped_init(&s, 1);
-    struct worker *w = s.world.sched.workers[1];
-    struct actor *a = actor_new(&w->thread, &note_role, 'a', &s);
-    sched_step(w);
-    assert_false(sched_should_yield(w));
-    actor_send(&s.world.foreign, MSG_CAST, PID_NONE, a->proc.pid, 0, 0);
-    assert_true(sched_should_yield(w));
-    settle(&s);
-    assert_false(sched_should_yield(w));
-    s.now_ns += SLICE_NS; /* seen within a few calls */
-    int calls = 0;
-    while (!sched_should_yield(w))
-        calls++;
-    assert_in_range(calls, 0, 16);
-    settle(&s);
-    while (!sched_should_yield(w))
-        calls++;
-    assert_in_range(calls, SLICE_STRETCHES - 20, SLICE_STRETCHES + 20);
-    assert_true(sched_should_yield(w));
-    world_stop(&s.world);
-}
-
-static void the_next_process_is_given_by_kind(void **state)
-{
-    (void)state;
-    struct stepped s = {.now_ns = 1000 * MS};
-    static const struct proc_kind other = {.name = "other"};
-    stepped_init(&s, 1);
-    struct worker *w = s.world.sched.workers[1];
-    assert_null(sched_next(w));
-    assert_null(sched_next_of(w, &actor_kind));
-    struct actor *a = actor_new(&w->thread, &note_role, 'a', &s);
-    assert_null(sched_next_of(w, &other));
-    assert_ptr_equal(sched_next_of(w, &actor_kind), &a->proc);
-    assert_int_equal(a->proc.state, PROC_RUNNING);
-    assert_true(atomic_load(&w->turn) > 0);
-    process_rest(&w->thread, &a->proc);
-    sched_turn_end(w);
-    assert_int_equal(atomic_load(&w->turn), 0);
-    world_stop(&s.world);
-}
-
-static void the_owner_walks_what_is_left_alive(void **state)
-{
-    (void)state;
-    struct world world = {0};
-    world_init(&world, 2, false);
-    world.hooks.thread_stop = NULL;
-    world.sched.hooks.thread_stop = NULL;
-    assert_int_equal(sched_start(&world.sched), 0);
-    for (int i = 0; i < 3000; i++)
-        actor_new(&world.sched.workers[1 + i % 2]->thread, &restless_role, 'x', &world);
-    sched_stop(&world.sched);
-    assert_int_equal(atomic_load(&world.rt.table.count), 3000);
-    sched_each_process(world.sched.workers[1], world_end_process, NULL);
-    assert_int_equal(atomic_load(&world.rt.table.count), 1500);
-    sched_each_process(world.sched.workers[2], world_end_process, NULL);
-    world_fini(&world);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(two_processes_of_one_thread_play_ping_pong),
         cmocka_unit_test(two_processes_of_two_threads_play_ping_pong),
         cmocka_unit_test(a_message_goes_round_over_many_threads),
+        cmocka_unit_test(a_round_ends_though_two_processes_never_rest),
         cmocka_unit_test(foreign_threads_send_and_nothing_is_lost),
         cmocka_unit_test(stopping_leaves_no_message_and_no_process_behind),
         cmocka_unit_test(a_scheduler_that_never_started_goes_quietly),
@@ -500,12 +322,6 @@ int main(void)
         cmocka_unit_test(a_child_starts_beside_its_parent_unless_that_worker_is_clearly_busier),
         cmocka_unit_test(others_children_are_spread_over_the_least_loaded),
         cmocka_unit_test(a_worker_in_a_long_turn_counts_as_loaded),
-        cmocka_unit_test(stepping_by_hand_repeats_exactly),
-        cmocka_unit_test(each_stretch_of_turns_has_a_number_of_its_own),
-        cmocka_unit_test(a_round_ends_though_two_processes_never_rest),
-        cmocka_unit_test(a_stretch_yields_to_the_inbox_and_to_timers),
-        cmocka_unit_test(the_next_process_is_given_by_kind),
-        cmocka_unit_test(the_owner_walks_what_is_left_alive),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,60 @@
+#include "proc/wait.h"
+
+#include "proc/send.h"
+
+static void wait_timed_out(struct thread *t, struct timer *timer)
+{
+    struct wait *w = container_of(timer, struct wait, timer);
+    w->timed_out = true;
+    process_wake(t, w->proc);
+}
+
+void process_time_wait(struct thread *t, struct wait *w, uint64_t timeout_ns)
+{
+    ASSERT(!w->timed);
+    w->timed = true;
+    timer_init(&w->timer, wait_timed_out);
+    timer_start_lazy(t, &w->timer, timeout_ns);
+}
+
+void process_unwait(struct thread *t, struct proc *p)
+{
+    struct wait *w = p->wait;
+    ASSERT(w);
+    p->wait = NULL;
+    if (w->timed)
+        timer_stop(t, &w->timer);
+    if (w->listed)
+        list_remove(&w->remote);
+    if (w->kind == WAIT_REPLY && !w->answered)
+        process_settle(t, p->pid, w->target, w->ref, PID_NONE);
+    if (w->reply)
+        msg_free(w->reply);
+    w->reply = NULL;
+}
+
+void process_settle(struct thread *t, struct pid asker, struct pid asked, uint64_t ref, struct pid by)
+{
+    if (!pid_same(&t->rt->nodes, asked, by))
+        proc_send_signal(t, MSG_ANSWERED, asker, asked, ref, NULL);
+}
+
+void process_drop_late(struct thread *t, struct msg *reply)
+{
+    if (reply->code == REPLY_STARTED && !(reply->flags & (MSG_FAILED | MSG_WIRE)))
+        proc_send_stop(t, PID_NONE, reply->from, t->rt->reasons[REASON_SHUTDOWN], ORPHAN_LIMIT_MS);
+    msg_free(reply);
+}
+
+void process_take_reply(struct thread *t, struct proc *p, struct msg *m)
+{
+    struct wait *w = p->wait;
+    if (!w || w->kind != WAIT_REPLY || w->ref != m->ref || w->answered || w->timed_out) {
+        process_drop_late(t, m);
+        return;
+    }
+    w->answered = true;
+    process_settle(t, p->pid, w->target, w->ref, m->from);
+    w->reply = m;
+    process_wake(t, p);
+}

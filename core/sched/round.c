@@ -1,0 +1,172 @@
+#include "sched/round.h"
+
+#include <time.h>
+
+#include "proc/inbox.h"
+
+#define LOOP_EVERY_NS 1000000u /* how often a busy thread looks at its loop */
+
+/* --- turns --- */
+
+void sched_turn_end(struct worker *w)
+{
+    w->thread.in_turn = false;
+    /* release: pairs with the watchdog's acquire: it does not blame a turn for what comes after it. */
+    atomic_store_explicit(&w->turn, 0, memory_order_release);
+}
+
+struct pid worker_running(struct worker *w)
+{
+    /* acquire: pairs with sched_turn_begin. */
+    uint64_t turn = atomic_load_explicit(&w->turn, memory_order_acquire);
+    uint64_t running = atomic_load_explicit(&w->turn_of, memory_order_relaxed);
+    struct slot *slot = turn ? table_slot(&w->thread.rt->table, (uint32_t)(running >> 32)) : NULL;
+    return slot ? (struct pid){slot->node, slot->index, (uint32_t)running} : PID_NONE;
+}
+
+bool sched_slice_over(struct worker *w)
+{
+    uint64_t now = worker_read_clock(w);
+    return now >= w->slice_end_ns || now >= timers_next(&w->thread);
+}
+
+bool sched_slice_overrun(struct worker *w)
+{
+    struct timespec now;
+    if (!w->sched->options.threads || clock_gettime(CLOCK_MONOTONIC_COARSE, &now))
+        return false;
+    if ((uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec < w->slice_end_ns)
+        return false;
+    w->slice_left = 0;
+    return true;
+}
+
+/* --- rounds --- */
+
+static bool drain_inbox(struct worker *w)
+{
+    struct mpsc_node *node;
+    unsigned n = 0;
+    while (n < INBOX_BATCH && (node = mpsc_pop(&w->inbox->queue))) {
+        inbox_deliver(&w->thread, container_of(node, struct msg, node));
+        n++;
+    }
+    if (n > 0 && worker_is_system(w))
+        w->sched->standin.patience = STANDIN_PATIENCE; /* more may follow */
+    return n > 0;
+}
+
+static bool run_processes(struct worker *w)
+{
+    bool any = false;
+    w->slice_left = SLICE_STRETCHES - 1; /* the first is not asked for */
+    w->slice_end_ns = w->thread.now_ns + SLICE_NS;
+    for (struct proc *p; (p = sched_next(w));) {
+        p->kind->run(&w->thread, p);
+        sched_turn_end(w);
+        any = true;
+        if (sched_should_yield(w))
+            break;
+    }
+    return any;
+}
+
+static void measure_load(struct worker *w)
+{
+    uint32_t load = 0;
+    for (struct list *it = w->thread.runq.next; it != &w->thread.runq && load < LOAD_MAX; it = it->next)
+        load++;
+    /* relaxed: a hint for choose_thread. */
+    atomic_store_explicit(&w->load, load, memory_order_relaxed);
+}
+
+/* A busy thread serves its loop now and then; one that sleeps does so in it. */
+static void look_at_loop(struct worker *w)
+{
+    bool threads = w->sched->options.threads;
+    if (threads && w->thread.now_ns < w->next_loop_ns)
+        return;
+    w->next_loop_ns = w->thread.now_ns + LOOP_EVERY_NS;
+    measure_load(w);
+    if (threads)
+        uv_run(&w->loop, UV_RUN_NOWAIT);
+}
+
+/* The cluster gathers what a round sends, so that many messages make one write. */
+static void flush(struct worker *w)
+{
+    const struct ports *ports = &w->thread.rt->ports;
+    if (!w->thread.unflushed)
+        return;
+    w->thread.unflushed = false;
+    if (ports->flush)
+        ports->flush(ports->remote, &w->thread);
+}
+
+/* Makes the guard's timer due if another thread has called for the guard. */
+static void hurry_guard(struct worker *system, uint64_t now)
+{
+    struct guard *g = &system->sched->guard;
+    /* relaxed, the common case; the exchange is what synchronises. */
+    if (!atomic_load_explicit(&g->called, memory_order_relaxed))
+        return;
+    if (atomic_exchange_explicit(&g->called, false, memory_order_seq_cst) && g->enabled)
+        timer_start_must(&system->thread, &g->timer, now);
+}
+
+bool sched_step(struct worker *w)
+{
+    uint64_t now = worker_read_clock(w);
+    bool any = drain_inbox(w);
+    if (worker_is_system(w))
+        hurry_guard(w, now);
+    any |= timers_run(&w->thread, now) > 0;
+    any |= run_processes(w);
+    look_at_loop(w);
+    flush(w);
+    return any;
+}
+
+uint64_t sched_next_ns(struct worker *w)
+{
+    return list_empty(&w->thread.lazy) ? timers_next(&w->thread) : w->thread.now_ns;
+}
+
+void sched_each_process(struct worker *w, void (*visit)(void *ctx, struct thread *t, struct proc *p),
+                        void *ctx)
+{
+    struct table *table = &w->thread.rt->table;
+    struct slot *slot;
+    for (uint32_t i = 1; (slot = table_slot(table, i)); i++) {
+        /* acquire: pairs with the release in table_reserve. The same generation before and after: the
+         * thread is that life's. */
+        uint32_t gen = atomic_load_explicit(&slot->gen, memory_order_acquire);
+        bool here = atomic_load_explicit(&slot->thread, memory_order_acquire) == w->thread.index;
+        if (!here || gen % 2 == 0 || atomic_load_explicit(&slot->gen, memory_order_relaxed) != gen)
+            continue;
+        if (slot->proc)
+            visit(ctx, &w->thread, slot->proc);
+    }
+}
+
+/* --- waking --- */
+
+/* seq_cst throughout: each pairs with a producer that publishes first and looks at `asleep` after that. */
+bool worker_has_work(struct worker *w)
+{
+    return !mpsc_empty(&w->inbox->queue) || atomic_load_explicit(&w->stopping, memory_order_seq_cst) ||
+           !list_empty(&w->thread.runq) || w->thread.unflushed || section_is_closed(&w->section) ||
+           (worker_is_system(w) && atomic_load_explicit(&w->sched->guard.called, memory_order_seq_cst));
+}
+
+void worker_wake(struct worker *w)
+{
+    /* seq_cst: pairs with the store in sleep_in_loop. The load keeps producers off the line while the thread
+     * is awake. */
+    if (atomic_load_explicit(&w->asleep, memory_order_seq_cst) == 0)
+        return;
+    if (atomic_exchange_explicit(&w->asleep, 0, memory_order_acq_rel) == 0)
+        return;
+    atomic_store_explicit(&w->woken_ns, env_now_ns(w->sched->rt->env), memory_order_relaxed);
+    uv_async_send(&w->wake);
+}

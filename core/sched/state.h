@@ -1,0 +1,202 @@
+/* state.h - the data of a scheduler and its threads. The files that share it use each other in this order only:
+ * sched, guard, loss, worker, standin, round.
+ * Threads: as each struct says. */
+#ifndef SCHED_STATE_H
+#define SCHED_STATE_H
+
+#include <pthread.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <uv.h>
+#include "proc/process.h"
+#include "proc/rt.h"
+#include "sched/section.h"
+#include "sched/spin.h"
+#include "sched/watchdog.h"
+
+struct worker;
+
+/* --- the guard (guard.h) --- */
+
+/* Called on the system thread while the worker's thread is known to run rounds (but for `failed`). */
+struct guard_hooks {
+    void *ctx;
+    /* The thread is to look at w->guarded.asks, if it can, and to note that it was heard. */
+    void (*interrupt)(void *ctx, struct worker *w);
+    /* The worker is lost, its thread is outside the core for good. Its processes are about to be ended by this
+     * thread, through w->thread: nothing of theirs that users' code may still use is to be touched. */
+    void (*take)(void *ctx, struct worker *w);
+    /* The host cannot go on: too many workers were lost, or one cannot be replaced. Any thread of the host. */
+    void (*failed)(void *ctx, struct thread *t, const char *why);
+};
+
+enum guard_ask {
+    ASK_REPORT = 1, /* tell where the turn is */
+    ASK_END = 2,    /* end its process: killed if somebody did, else runaway */
+};
+
+/* What the guard knows of one worker. */
+struct guarded {
+    pthread_mutex_t
+        lock; /* held while the guard is at work on it, and by the thread when it begins and ends */
+    bool on;  /* lock: it runs rounds */
+    struct watchdog watch;
+    bool given_up; /* its section is closed */
+    bool lost;     /* its processes were taken away: another worker has its index, or it was stopping */
+    uint64_t given_up_ns;
+    enum reason reason;
+    _Atomic bool exhausted; /* out of memory; see guard_exhausted */
+    /* To the thread, which clears what it did: */
+    _Atomic uint32_t asks;       /* enum guard_ask, */
+    _Atomic uint64_t asked_turn; /* about this turn, */
+    _Atomic uint64_t age_ms;     /* and how long that had lasted */
+    _Atomic bool heard;          /* from the thread: it was interrupted */
+};
+
+struct guard {
+    bool enabled;
+    struct guard_hooks hooks;
+    struct watchdog_limits limits;
+    struct timer timer;
+    _Atomic bool called; /* somebody wants a look at once */
+    uint64_t next_ns;    /* how long until the next look */
+    uint32_t lost_count;
+};
+
+/* --- the stand-in (standin.h) --- */
+
+#define STANDIN_PATIENCE 16u /* ticks without a visit or a message until it sleeps in its loop */
+
+/* Of a scheduler. */
+struct standin {
+    _Atomic uint32_t rounds; /* whose they are, see standin.c */
+    _Atomic(struct worker *)
+        by; /* watches the loop; changes only while the rounds are the system thread's own */
+    _Atomic uint32_t visits;
+    /* Of whoever has the rounds: */
+    uint32_t patience;  /* ticks left */
+    struct worker *fed; /* the last worker that waited and was sent something, */
+    uint64_t fed_ns;    /* when that was known, */
+    uint32_t cycles;    /* and how many times in a row it was the same one */
+};
+
+/* Of a worker; its thread's own. */
+struct standin_watch {
+    uv_poll_t poll; /* on its loop, for the system thread's */
+    bool made;
+    bool on;
+    bool resting; /* in its loop for want of work; one that only looks at it in passing visits nobody */
+    bool posted;  /* a message waits for the system thread, which was not woken */
+};
+
+/* --- threads --- */
+
+/* The messages for one thread index. It outlives a worker that is lost: the next one goes on with it. */
+struct inbox {
+    char pad0[64];
+    struct mpsc queue;
+    char pad1[64];
+};
+
+struct worker {
+    struct thread thread; /* first member: thread * and worker * convert */
+    struct sched *sched;
+    uv_loop_t loop; /* Lua code's luv lives on it, too */
+    uv_async_t wake;
+    uv_timer_t alarm; /* armed before sleeping, for thread.timers */
+    uint64_t alarm_due_ns;
+    uv_prepare_t before_poll;
+    struct inbox *inbox;
+    char pad0[64];
+    _Atomic uint32_t asleep; /* 1: a producer must signal `wake` */
+    _Atomic uint32_t load;   /* processes in the run queue at the last look; LOAD_MAX: that or more */
+    _Atomic uint64_t turn;   /* number of the turn under way, 0 between turns; never repeats on this worker */
+    _Atomic uint64_t turn_of;         /* slot << 32 | gen of the process whose turn it is, or was */
+    _Atomic uint64_t turn_started_ns; /* the last look at the clock before it: up to a slice early */
+    _Atomic uint64_t woken_ns;        /* when a producer last signalled `wake` */
+    _Atomic bool stopping;
+    _Atomic bool exclusive; /* choose_thread passes it over */
+    _Atomic bool may_block; /* of its turns only what they compute is counted */
+    struct section section; /* the scheduler is part of the core */
+    char pad1[64];
+    /* The thread's own: */
+    struct spin spin;
+    uint64_t turns; /* how many there were */
+    uint64_t slice_end_ns;
+    uint32_t slice_left; /* calls of sched_should_yield until the slice is over */
+    uint64_t next_loop_ns;
+    uint64_t idle_ns;       /* since when there was no turn, */
+    uint64_t idle_turns;    /* and how many there were by then */
+    uint64_t trimmed_turns; /* and when free memory was last given back */
+    struct guarded guarded;
+    struct standin_watch watch;
+    /* Of an exclusive one, under the scheduler's lock: */
+    struct pid owner; /* while it lives nobody else gets this worker, */
+    bool claimed;     /* nor until it is known who that is */
+    /* The owner's: */
+    uv_thread_t id;
+    uv_sem_t started; /* posted once thread_start has returned */
+    uv_sem_t ended;   /* posted when the thread has no more to do, or is given up */
+    int start_error;  /* what thread_start returned */
+    bool replaces;    /* a lost worker: nobody awaits its start */
+    bool running;     /* a thread exists and was not joined */
+    bool hooked;      /* without threads: thread_start was called, thread_stop was not */
+};
+
+struct sched_hooks {
+    void *ctx;
+    /* On the thread itself (the system thread, too), before its first round and after its last: the vm makes
+     * and frees its Lua state here. thread_stop is not called where thread_start failed. */
+    int (*thread_start)(void *ctx, struct worker *w);
+    void (*thread_stop)(void *ctx, struct worker *w);
+    /* The worker has nothing to do and is about to sleep: a moment for garbage. True: call again before
+     * sleeping. */
+    bool (*idle)(void *ctx, struct worker *w);
+};
+
+struct sched_options {
+    uint32_t workers; /* 0: one per core */
+    uint32_t spin_us; /* 0: never spin; usually SPIN_DEFAULT_US */
+    bool threads;     /* false: stepped by the owner */
+};
+#define SPIN_DEFAULT_US 20u
+
+struct sched {
+    struct rt *rt;
+    struct sched_hooks hooks;
+    struct sched_options options;
+    _Atomic(struct worker *) workers[THREADS_MAX]; /* [0] is the system thread; valid below count */
+    _Atomic uint32_t count;                        /* system thread included */
+    _Atomic uint32_t next_worker;                  /* turn of the ties in choose_thread */
+    pthread_mutex_t lock;                          /* growing, replacing and stopping */
+    bool started;
+    bool stopped;
+    struct guard guard;
+    struct standin standin;
+};
+
+static inline struct worker *worker_of_thread(struct thread *t)
+{
+    return (struct worker *)(void *)t;
+}
+
+/* The present worker of a thread index. Any thread. */
+static inline struct worker *sched_worker(struct sched *s, uint32_t index)
+{
+    /* acquire: pairs with the release in add (sched.c). */
+    ASSERT(index < atomic_load_explicit(&s->count, memory_order_acquire));
+    /* seq_cst: pairs with the store in put_fresh (loss.c), see post (sched.c). */
+    return atomic_load_explicit(&s->workers[index], memory_order_seq_cst);
+}
+
+static inline bool worker_is_system(const struct worker *w)
+{
+    return w->thread.index == THREAD_SYSTEM;
+}
+
+static inline uint64_t worker_read_clock(struct worker *w)
+{
+    return w->thread.now_ns = env_now_ns(w->thread.rt->env);
+}
+
+#endif

@@ -1,0 +1,171 @@
+#include "proc/wait.h"
+
+#include "rig.h"
+
+static void a_call_ends_with_its_reply(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig);
+    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
+    rig_call(&rig, a, 1, b->proc.pid, 5, 1000);
+    rig_expect(&rig, "b call 5;a reply 5;");
+    assert_int_equal(b->proc.calls.count, 0);
+    assert_int_equal(a->proc.state, PROC_IDLE);
+    rig_fini(&rig);
+}
+
+static void a_call_ends_when_its_time_is_up_and_the_late_reply_is_dropped(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig);
+    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
+    rig_call(&rig, a, 1, b->proc.pid, -1, 10);
+    rig_expect(&rig, "b call -1;");
+    assert_int_equal(a->proc.state, PROC_WAITING);
+    uint64_t ref = a->wait.ref;
+    rig_pass_ms(&rig, 9);
+    rig_expect(&rig, "");
+    rig_pass_ms(&rig, 1);
+    rig_expect(&rig, "a timeout;");
+    assert_int_equal(b->proc.calls.count, 0); /* it was told */
+    proc_send_reply(&rig.threads[2], b->proc.pid, a->proc.pid, ref, NULL, 0);
+    rig_turn(&rig);
+    rig_expect(&rig, "");
+    rig_fini(&rig);
+}
+
+static void a_process_started_too_late_for_who_asked_is_stopped(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig);
+    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
+    struct msg *m = msg_new_must(MSG_REPLY, NULL, 0);
+    m->code = REPLY_STARTED;
+    m->from = b->proc.pid;
+    m->to = a->proc.pid;
+    m->ref = 77;
+    proc_send_must(&rig.threads[2], m);
+    rig_turn(&rig);
+    rig_expect(&rig, "b stop shutdown;b terminate shutdown;b gone;");
+    rig_fini(&rig);
+}
+
+static void a_reply_to_another_question_wakes_nobody(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig);
+    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
+    rig_call(&rig, a, 1, b->proc.pid, -1, 0);
+    proc_send_reply(&rig.threads[2], b->proc.pid, a->proc.pid, a->wait.ref + 1, NULL, 0);
+    rig_turn(&rig);
+    assert_int_equal(a->proc.state, PROC_WAITING);
+    rig_expect(&rig, "b call -1;");
+    rig_fini(&rig);
+}
+
+static void two_replies_in_one_moment_count_once(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig);
+    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
+    rig_call(&rig, a, 1, b->proc.pid, -1, 0);
+    rig_expect(&rig, "b call -1;");
+    static const uint8_t one[] = {1}, two[] = {2};
+    proc_send_reply(&rig.threads[2], b->proc.pid, a->proc.pid, a->wait.ref, one, 1);
+    proc_send_reply(&rig.threads[2], b->proc.pid, a->proc.pid, a->wait.ref, two, 1);
+    rig_turn(&rig);
+    rig_expect(&rig, "a reply 1;");
+    rig_fini(&rig);
+}
+
+static void messages_wait_while_their_process_does(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig);
+    struct actor *a = rig_actor(&rig, 1, 'a');
+    rig_enter(a);
+    actor_sleep(&rig.threads[1], a, 10 * RIG_MS);
+    rig_leave(&rig, 1, a);
+    actor_send(&rig.threads[2], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
+    rig_turn(&rig);
+    rig_expect(&rig, "");
+    rig_pass_ms(&rig, 10);
+    rig_expect(&rig, "a timeout;a cast 1;");
+    rig_fini(&rig);
+}
+
+static void a_behaviour_in_receive_is_woken_by_sends_but_not_by_casts(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig);
+    struct actor *a = rig_actor(&rig, 1, 'a');
+    rig_enter(a);
+    a->wait = (struct wait){.kind = WAIT_MESSAGE};
+    process_wait(&rig.threads[1], &a->proc, &a->wait, TIME_FOREVER);
+    rig_leave(&rig, 1, a);
+    actor_send(&rig.threads[2], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
+    rig_turn(&rig);
+    assert_int_equal(a->proc.state, PROC_WAITING);
+    actor_send(&rig.threads[2], MSG_SEND, PID_NONE, a->proc.pid, 0, 2);
+    rig_turn(&rig);
+    rig_expect(&rig, "a woken;a cast 1;a send 2;");
+    rig_fini(&rig);
+}
+
+static void the_kind_itself_may_end_a_wait(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig);
+    struct actor *a = rig_actor(&rig, 1, 'a');
+    process_wake(&rig.threads[1], &a->proc); /* nobody waits: nothing */
+    rig_enter(a);
+    a->wait = (struct wait){.kind = WAIT_EVENT};
+    process_wait(&rig.threads[1], &a->proc, &a->wait, TIME_FOREVER);
+    rig_leave(&rig, 1, a);
+    process_wake(&rig.threads[1], &a->proc);
+    process_wake(&rig.threads[1], &a->proc);
+    rig_turn(&rig);
+    rig_expect(&rig, "a woken;");
+    rig_fini(&rig);
+}
+
+static void a_wait_that_ended_within_the_turn_never_parks(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig);
+    struct actor *a = rig_actor(&rig, 1, 'a');
+    rig_enter(a);
+    a->wait = (struct wait){.kind = WAIT_EVENT};
+    process_wait(&rig.threads[1], &a->proc, &a->wait, 5 * RIG_MS);
+    process_wake(&rig.threads[1], &a->proc);
+    process_rest(&rig.threads[1], &a->proc);
+    assert_int_equal(a->proc.state, PROC_READY);
+    rig_turn(&rig);
+    rig_expect(&rig, "a woken;");
+    rig_fini(&rig);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_call_ends_with_its_reply),
+        cmocka_unit_test(a_call_ends_when_its_time_is_up_and_the_late_reply_is_dropped),
+        cmocka_unit_test(a_process_started_too_late_for_who_asked_is_stopped),
+        cmocka_unit_test(a_reply_to_another_question_wakes_nobody),
+        cmocka_unit_test(two_replies_in_one_moment_count_once),
+        cmocka_unit_test(messages_wait_while_their_process_does),
+        cmocka_unit_test(a_behaviour_in_receive_is_woken_by_sends_but_not_by_casts),
+        cmocka_unit_test(the_kind_itself_may_end_a_wait),
+        cmocka_unit_test(a_wait_that_ended_within_the_turn_never_parks),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -6,7 +6,8 @@
 
 #include "api/api.h"
 
-/* A request is about to be made with this answer; its number. Answers to earlier ones are dropped from now on. */
+/* Prepares the answer for a new request, and returns that request's number. Replies to earlier requests are
+ * dropped from now on. */
 uint64_t answer_begin(dz_answer *answer, const dz_host *host);
 /* The request has ended. Once for each answer_begin; an answer deleted meanwhile is freed with the last of them. */
 void answer_end(dz_answer *answer, uint64_t request, int err, const dz_reader *value);

@@ -1,4 +1,4 @@
-/* api.c - what programs register by name. */
+/* api.c - the host's maps of things that a program registers by name. */
 #include "api/api.h"
 
 #include <string.h>

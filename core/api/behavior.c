@@ -80,7 +80,8 @@ bool behavior_exists(void *host, const char *name, size_t len)
 
 /* --- what callbacks may do --- */
 
-/* Around all that a callback asks of the core: a callback whose worker was lost meanwhile stands still here. */
+/* Encloses each call of a callback into the core. If the worker was lost meanwhile, the thread blocks here
+ * for ever. */
 static void enter_core(const dz_context *context)
 {
     section_enter(&worker_of_thread(context->t)->section);
@@ -395,8 +396,8 @@ void dz_context_log(dz_context *context, const char *level, const char *text)
 
 enum callback { CALL_INIT, CALL_CALL, CALL_CAST, CALL_INFO, CALL_TERMINATE, CALL_FREE };
 
-/* The only way into the user's code. Where the worker is lost meanwhile, there is no way back; what the
- * callback was handed is not freed then (behavior_worker_lost). */
+/* The only way into the user's code. It never returns if the worker is lost meanwhile; the callback's
+ * arguments are not freed then (behavior_worker_lost). */
 static int enter(struct dz_context *context, enum callback which, dz_reader *value, dz_from from,
                  struct dz_builder *reply)
 {
@@ -451,7 +452,7 @@ static void exit_with_result(struct dz_context *context, int err)
     exit_with_error(context->t, context->c, context->failure[0] ? context->failure : known);
 }
 
-/* After each callback: what it returned, what it asked for. */
+/* Acts on the result of a callback, and on an exit that the callback has asked for. */
 static void settle(struct dz_context *context, int err)
 {
     struct c_process *c = context->c;
@@ -726,7 +727,7 @@ static void dispose(struct thread *t, struct proc *p)
     struct c_process *c = (struct c_process *)(void *)p;
     bool lost = t->vm && vm_is_lost(t->vm);
     drop_timers(t, c);
-    if (lost) { /* on the system thread, which the user's code must not hold up; the one it is in is left to it */
+    if (lost) { /* no callbacks: this is the system thread */
         if (interrupt_c_process(t->vm) != p)
             mem_free(c);
         return;

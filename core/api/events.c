@@ -64,7 +64,7 @@ struct dz_subscription {
     uint64_t began_ns; /* of the handler's call; 0: none is under way */
     bool told;         /* the log knows of this call */
     bool ended;        /* the process: nothing more will come */
-    bool closed;       /* by the subscriber: what waits is dropped */
+    bool closed;       /* by the subscriber; queued events are dropped */
     unsigned refs;
 };
 

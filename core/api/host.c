@@ -93,7 +93,7 @@ static int read_settings(struct host_settings *s, const dz_host_options *o, stru
     return err ? err : check_behaviors(o, error);
 }
 
-/* An older program's struct is shorter; what it does not know has its default. */
+/* The struct of an older program is shorter. The missing fields get their defaults. */
 static int copy_options(dz_host_options *out, const dz_host_options *options, struct config_error *error)
 {
     dz_host_options_init(out);
@@ -298,7 +298,7 @@ int dz_host_run_code(dz_host *host, const char *name, const char *code, size_t l
     return run(host, vm_code_message(&host->core.rt, name, code, len, argc, argv), NULL);
 }
 
-/* --- what it is --- */
+/* --- queries --- */
 
 const char *dz_host_node(const dz_host *host)
 {

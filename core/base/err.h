@@ -5,8 +5,8 @@
 #ifndef BASE_ERR_H
 #define BASE_ERR_H
 
-/* X(symbol, number, short name, text). Numbers are never reused: they travel on the wire. -1 is none of them:
- * it is what C code returns that only wants to say that it failed. */
+/* X(symbol, number, short name, text). Numbers are never reused: they travel on the wire. -1 is not used:
+ * users' C code often returns it for any failure. */
 #define ERRORS(X)                                                                                            \
     X(ERR_ARGUMENT, -2, "bad_argument", "bad argument")                                                      \
     X(ERR_MESSAGE, -3, "bad_message", "the value cannot be sent")                                            \

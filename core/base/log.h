@@ -38,7 +38,7 @@ struct log_fd {
     int json;      /* one JSON object per line instead */
     bool terminal; /* found out by log_init_fd; the variables NO_COLOR and CLICOLOR_FORCE change it */
     const struct env *env;
-    struct log_queue *queue; /* a thread writes the lines; NULL: whoever logs does */
+    struct log_queue *queue; /* NULL: the thread that logs writes the line */
 };
 void log_init_fd(struct log *log, struct log_fd *to, enum log_level level);
 /* When no line may follow: tells how many were dropped for a reader that is behind. */

@@ -22,7 +22,7 @@ struct log_queue {
     pthread_cond_t changed;
     struct buf waiting; /* lock */
     struct buf written; /* the thread's */
-    struct buf kept;    /* lock: the last lines, for who asks */
+    struct buf kept;    /* lock: the last lines, for `dozor logs` */
     uint64_t total;     /* lock: bytes pushed so far */
     size_t dropped;     /* lock */
     bool has_thread;    /* lock */
@@ -112,7 +112,7 @@ static void *run(void *arg)
     return NULL;
 }
 
-/* Every signal is for threads that know what to do with it. */
+/* The log thread blocks all signals. */
 static void start_thread(struct log_queue *q)
 {
     sigset_t all, old;
@@ -136,7 +136,7 @@ static void keep(struct log_queue *q, const void *line, size_t len)
         const uint8_t *end = memchr(q->kept.data + LOG_KEPT_BYTES, '\n', q->kept.len - LOG_KEPT_BYTES);
         buf_consume(&q->kept, end ? (size_t)(end + 1 - q->kept.data) : q->kept.len);
     }
-    if (buf_append(&q->kept, line, len)) /* no memory: what is there would end with a gap */
+    if (buf_append(&q->kept, line, len)) /* no memory: the kept lines would have a gap */
         buf_clear(&q->kept);
     q->total += len;
 }

@@ -24,10 +24,10 @@ bool log_queue_wait(struct log_queue *q, unsigned ms);
 void log_queue_delete(struct log_queue *q, unsigned ms);
 /* A whole line with its end. */
 void log_queue_push(struct log_queue *q, const void *line, size_t len);
-/* Twice LOG_QUEUE_BYTES may wait from now on: for what is said at the end of a program. */
+/* Raises the queue's limit to twice LOG_QUEUE_BYTES, for the last lines of a program. */
 void log_queue_make_room(struct log_queue *q);
-/* Appends what is still known of the lines behind the first `after` bytes that were pushed; *total: how many that is
- * by now. The last LOG_KEPT_BYTES are known for certain. */
+/* Appends the kept lines that follow the first `after` bytes ever pushed. *total is the number of bytes
+ * pushed so far. At least the last LOG_KEPT_BYTES are kept. */
 int log_queue_read(struct log_queue *q, uint64_t after, struct buf *out, uint64_t *total);
 /* How many lines were dropped since the last answer, as soon as there is room to say so; 0 until then. */
 size_t log_queue_take_dropped(struct log_queue *q);

@@ -145,7 +145,7 @@ static int make_room(struct table_of *t, const struct kind *k, bool must)
     return 0;
 }
 
-/* The entry behind the others, which the caller has filled, is one of the table's. */
+/* Adds the entry that the caller has filled at the end to the index. */
 static void take_in(struct table_of *t, uint32_t hash)
 {
     index_add(t->index, t->mask, hash, t->used);

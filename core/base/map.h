@@ -12,7 +12,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* What both kinds are; `entries` has the type of its kind. */
+/* The part that both kinds of map share. The type of `entries` depends on the kind. */
 struct table_of {
     void *entries; /* in insertion order; removed ones marked */
     uint32_t *index;

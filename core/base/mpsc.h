@@ -24,7 +24,7 @@ void mpsc_push(struct mpsc *q, struct mpsc_node *node);
 /* NULL when empty, or when a producer stands between its two steps: then mpsc_empty is false and the node
  * is there soon. */
 struct mpsc_node *mpsc_pop(struct mpsc *q);
-/* Visits what a pop would give, oldest first, without taking it. The consumer only. */
+/* Visits the queued nodes, oldest first, and leaves them there. The consumer only. */
 void mpsc_each(struct mpsc *q, void (*visit)(void *ctx, struct mpsc_node *node), void *ctx);
 /* True only if every finished push has been popped. */
 static inline bool mpsc_empty(struct mpsc *q)

@@ -124,7 +124,7 @@ void boot_fini(struct boot *boot)
 
 /* --- the node's side: starting --- */
 
-/* lua/dozor/script.lua has what the process "@boot" does. */
+/* The process "@boot" is written in lua/dozor/script.lua. */
 int boot_begin(const struct boot *boot, struct dz_host *host)
 {
     struct buf args;

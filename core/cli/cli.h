@@ -16,7 +16,7 @@
 
 struct cli_option {
     const char *name;  /* "--node" */
-    const char *value; /* what its value is called in the help; NULL: it takes none */
+    const char *value; /* name of the value in the help; NULL: takes none */
     const char *help;  /* NULL: not shown */
     int (*take)(void *ctx, const char *value, struct buf *why);
 };
@@ -52,8 +52,8 @@ int cli_parse(const struct cli_command *command, int argc, char **argv, void *ct
 void cli_help(const struct cli_command *command);
 /* "dozor: text" on stderr; returns `code`. */
 int cli_fail(int code, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* The cluster config a file returns, into `up` (zeroed; the caller's to fini, also after a failure). What is
- * wrong is told on stderr, `hint` behind it; 0 or EXIT_FAILED. */
+/* Reads the cluster config that a file returns into `up` (zeroed; the caller's to fini, also after a
+ * failure). Errors go to stderr, followed by `hint`. Returns 0 or EXIT_FAILED. */
 int cli_read_config(const char *path, const char *hint, struct up_settings *up);
 
 #endif

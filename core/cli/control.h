@@ -17,7 +17,7 @@ struct dz_host;
 struct control {
     struct dz_host *host;
     uv_poll_t poll;
-    uv_signal_t trace; /* SIGQUIT: what the threads do goes to standard error, whether or not they answer */
+    uv_signal_t trace; /* SIGQUIT: dumps the threads to stderr, even if they hang */
     int fd;            /* -1: none */
     int spare;         /* given up to turn a connection away when no more files may be open */
     int worker;        /* 0: not started */

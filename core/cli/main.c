@@ -13,7 +13,7 @@
 #include "vm/eval.h"
 
 #define EXIT_PIPE 141  /* 128 and SIGPIPE: nobody reads what is printed */
-#define WORDS_MAX 4000 /* of a command line; what Lua's stack takes */
+#define WORDS_MAX 4000 /* of a command line; they must fit on Lua's stack */
 
 static const struct cli_command *const commands[] = {&cli_run, &cli_up, &cli_check, &cli_sim, &cli_test};
 #define COMMANDS (sizeof commands / sizeof commands[0])
@@ -73,7 +73,7 @@ static int run(int argc, char **argv)
     return run_lua(argc, argv);
 }
 
-/* What was printed may still be in C's buffer. */
+/* Flushes stdout at the end, so that a failed write changes the exit code. */
 int main(int argc, char **argv)
 {
     startup();

@@ -1,4 +1,4 @@
-/* notify.c - looks at the host now and then, and tells the service manager what is new. */
+/* notify.c - polls the host's state, and reports changes to the service manager. */
 #include "cli/notify.h"
 
 #include <stddef.h>

@@ -101,7 +101,7 @@ static int take_seeds(void *ctx, const char *value, struct buf *why)
     return OK;
 }
 
-/* NULL, or why what was read cannot be a secret. errno is still that of the reading. */
+/* The reason why the bytes read are no secret, or NULL. errno is still that of the read. */
 static const char *check_secret(FILE *f, const char *secret, size_t len)
 {
     if (!f || ferror(f))

@@ -13,8 +13,8 @@
 #include <stdbool.h>
 #include <uv.h>
 
-#define SIGNALS_TWIN_MS  100u  /* what comes later than this after the first is a request of its own */
-#define SIGNALS_LIMIT_MS 2000u /* what the orderly stop has left when a twin has come */
+#define SIGNALS_TWIN_MS  100u  /* a second signal within this time repeats the first */
+#define SIGNALS_LIMIT_MS 2000u /* time left for the orderly stop after such a repeat */
 
 struct signals {
     uv_signal_t handles[3];

@@ -10,7 +10,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 
-/* Detection, redials up to 30 s apart, what is superseded stops. */
+/* Time for failure detection, for redials up to 30 s apart, and for superseded copies to stop. */
 #define CALM_MS    60000u
 #define SETTLED_MS 20000u
 #define END_MS     60000u
@@ -20,7 +20,7 @@
 #define WORKERS       2
 #define LOG_MAX_BYTES 65536u
 #define DATABASE      "postgresql://"
-#define FREE_PORTS    40000u /* what port 0 gives: this and the host's number */
+#define FREE_PORTS    40000u /* port 0 becomes this plus the host's number */
 
 void sim_run_fail(struct sim_run *run, const char *format, ...)
 {

@@ -49,7 +49,7 @@ struct sim_run {
     struct sim_faults faults;
     struct sim_node *nodes[SIM_HOSTS_MAX]; /* NULL: down */
     struct sim_disk disks[SIM_HOSTS_MAX];  /* with a database for all it is the first */
-    struct sim_disk notes;                 /* what scripts gave dozor.sim.remember */
+    struct sim_disk notes;                 /* values given to dozor.sim.remember */
     uint32_t lives;
     enum sim_part part;
     struct sim_checked *checked;

@@ -48,7 +48,8 @@ static void allow_descriptors(void)
     setrlimit(RLIMIT_NOFILE, &limit);
 }
 
-/* Programs that scripts start get SIGPIPE's usual meaning back: they inherit what is ignored, but no handler. */
+/* Programs that scripts start get SIGPIPE's default action: an ignored signal is inherited, a handler is
+ * not. */
 static void settle_signals(void)
 {
     sigset_t none;

@@ -52,7 +52,7 @@ void claim_copy(struct claim *to, const struct claim *from, char *texts)
     to->place.epoch = keep(&texts, from->place.epoch, from->place.epoch_len);
 }
 
-/* --- who wins --- */
+/* --- conflicts --- */
 
 bool claims_is_alive(const struct claims *t, struct pid pid)
 {

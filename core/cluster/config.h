@@ -23,8 +23,8 @@ struct cluster_callbacks {
     uint32_t (*thread_count)(void *ctx);
     /* The SHA-256 of this node's behaviour file of that name; false: there is no such file. May be NULL. */
     bool (*behavior_hash)(void *ctx, const char *name, size_t len, uint8_t hash[32]);
-    /* Makes a thread for one process of that behaviour; its index, or an error. `own_thread` names the process
-     * afterwards; none: the thread is not needed. Any thread. NULL: ERR_SIMULATION. */
+    /* Makes a thread for one process of that behaviour. Returns its index, or an error. `own_thread` names
+     * the process afterwards, or none if the thread is not needed. Any thread. NULL: ERR_SIMULATION. */
     int (*add_thread)(void *ctx, const char *name, size_t len);
     void (*own_thread)(void *ctx, uint32_t thread, struct pid pid);
     /* A node takes processes from now on, or is lost; `node` is its number (proc/pid.h). All processes know it already.
@@ -36,7 +36,7 @@ struct cluster_callbacks {
 /* Copied by cluster_start. 0: the default. */
 struct cluster_config {
     const char *node_id;
-    uint64_t incarnation;     /* the one that the transport was started with */
+    uint64_t incarnation;     /* as given to the transport */
     const char *const *seeds; /* node ids; this node's own is ignored */
     size_t seed_count;
     uint32_t heartbeat_ms;

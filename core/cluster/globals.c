@@ -119,7 +119,7 @@ static void broadcast_free(struct globals *g, const struct claim *c)
     frame_broadcast(&f, g->routes, 0);
 }
 
-/* --- who has a name --- */
+/* --- looking up names --- */
 
 struct pid globals_whereis(struct globals *g, const char *name, size_t len)
 {
@@ -344,7 +344,7 @@ int globals_merge(struct globals *g, struct read *r)
     return learn(g, &c);
 }
 
-/* --- registration: answers to the one who registers --- */
+/* --- registration: replies --- */
 
 static void reply_error(struct globals *g, struct pid from, uint64_t ref, int err, const char *text)
 {

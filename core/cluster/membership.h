@@ -59,7 +59,7 @@ struct membership_action {
     bool close;           /* LOST: the transport does not know yet */
     bool announce;        /* LOST: the node was up */
     bool verdict;         /* LOST: the other nodes have to know it before anything else is done */
-    bool given_up; /* LOST: that node had lost this one before, and starts elsewhere what it had here */
+    bool given_up;        /* LOST: that node lost this one first, and moves its children away */
 };
 
 struct membership {

@@ -21,7 +21,7 @@ enum node_status {
     NODE_REFUSED, /* one of the two nodes refuses the connection */
 };
 
-/* What each heartbeat contains. */
+/* The contents of a heartbeat. */
 struct node_figures {
     uint64_t processes;
     uint64_t uptime_ms;

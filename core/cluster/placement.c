@@ -222,7 +222,7 @@ static int heard(struct placement *p, const struct place_key *key)
     return 0;
 }
 
-/* --- who is older --- */
+/* --- older copies --- */
 
 static bool is_of_remote(const struct placement *p, const struct copy *c, bool lost)
 {

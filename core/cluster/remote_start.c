@@ -115,7 +115,7 @@ static void send_cancel(struct remote_starts *r, struct pid cancel, unsigned kin
     build_array(&f.build, 2);
     build_uint(&f.build, cancel.gen);
     build_uint(&f.build, kind);
-    /* Without a route the node is lost, and ends by itself what it started for this one. */
+    /* Without a route the node is lost, and itself ends the processes it started for this one. */
     (void)frame_send(&f, r->routes, routes_get(r->routes, cancel.node));
 }
 

@@ -14,7 +14,7 @@
 #include "proc/pid.h"
 #include "proc/rt.h"
 
-/* What one thread has sent since its last flush. */
+/* Destinations that one thread has sent to since its last flush. */
 #define ROUTES_GATHERED 8u
 struct gathering {
     uint32_t count;
@@ -24,7 +24,7 @@ struct gathering {
     char pad[64];
 };
 #define ROUTES_SCRATCH 65536u /* a larger buffer is freed after use */
-/* After this time the system thread writes what a thread in a long turn has sent. */
+/* After this time the system thread writes the messages that a thread in a long turn has sent. */
 #define ROUTES_FLUSH_MS 1u
 
 struct routes {
@@ -32,7 +32,7 @@ struct routes {
     /* Called when routes_next is sooner than before. */
     void (*wake)(void *ctx, struct thread *from);
     void *ctx;
-    /* When the system thread writes what waits; TIME_FOREVER: nothing waits. */
+    /* The time of the system thread's next flush; TIME_FOREVER: no message waits. */
     _Atomic uint64_t flush_ms;
     pthread_rwlock_t lock; /* of all below; shared while the transport is used */
     struct transport *transport;
@@ -71,7 +71,7 @@ struct buf *routes_borrow(struct routes *r, struct thread *from, struct buf *spa
 void routes_give_back(struct buf *buf, const struct buf *spare);
 /* Writes what the thread has sent. */
 void routes_flush(struct routes *r, struct thread *t);
-/* Writes what waits on all routes, if that is due; and when it is due. */
+/* Flushes all routes if that is due; and the time when it is. */
 void routes_tick(struct routes *r, uint64_t now_ms);
 uint64_t routes_next(const struct routes *r);
 /* False when a send of that size without SEND_RESERVED would fail with ERR_OVERLOADED now. */

@@ -44,7 +44,7 @@ struct start_server {
     pthread_mutex_t lock;    /* of all below */
     struct map served;       /* asking node and request -> struct served */
     struct list all;         /* in their order */
-    struct list held;        /* those that wait for older copies */
+    struct list held;        /* starts that wait for older copies to end */
     uint64_t due_ms;         /* no deadline is earlier */
 };
 

@@ -22,12 +22,12 @@ struct view {
 
 void view_init(struct view *v, struct rt *rt, const struct membership *m);
 void view_fini(struct view *v);
-/* What this host says of itself; the attributes are copied. ERR_NOMEM: there are none. */
+/* Sets this host's own record. The attributes are copied. After ERR_NOMEM it has no attributes. */
 int view_set_self(struct view *v, const uint8_t *attributes, size_t len, uint64_t incarnation);
 /* Whether this host takes no new children. */
 void view_set_draining(struct view *v, bool draining);
 bool view_is_draining(const struct view *v);
-/* What it tells the others. */
+/* This host's figures for its next heartbeat. */
 struct node_figures view_own_figures(const struct view *v);
 
 /* This host, the nodes that are up or suspect, then those that were lost. How many there are, of which at most `cap`

@@ -34,9 +34,9 @@ struct host_cluster {
     char node_id[NODE_ID_MAX];
     struct msg *asked;                /* CLUSTER_START, until it is answered */
     struct cluster_settings settings; /* of it, until the listener is open */
-    int failure; /* what it is answered with once the transport is closed; 0: nothing went wrong */
+    int failure;                      /* error to answer with once the transport is closed, or 0 */
     char why[512];
-    struct list leaving; /* those who wait until the node has left */
+    struct list leaving; /* requests that wait until the node has left */
 };
 
 /* The pointers before `state` are set. */
@@ -44,8 +44,8 @@ void host_cluster_init(struct host_cluster *c);
 void host_cluster_fini(struct host_cluster *c);
 /* A REQUEST CLUSTER_START with the config map. Takes the message. */
 void host_cluster_start(struct host_cluster *c, struct thread *t, struct msg *msg);
-/* Ends what supervisors of other nodes have here, says goodbye and closes everything; `done` runs on the system thread,
- * also when there was nothing to leave. */
+/* Ends the children of remote supervisors, says goodbye and closes everything. `done` runs on the system
+ * thread, also when there was no cluster to leave. */
 void host_cluster_leave(struct host_cluster *c, struct thread *t, void (*done)(void *ctx, struct thread *t),
                         void *ctx);
 bool host_cluster_is_on(const struct host_cluster *c);

@@ -127,7 +127,7 @@ static bool same_option(const char *option, const char *name)
     return *option == *name;
 }
 
-/* The text becomes what the field is read from, if it can. */
+/* Converts the text of an option to a value of the field's type, if possible. */
 static int build_option(struct buf *buf, const struct config_field *f, const char *value)
 {
     struct build b;

@@ -23,7 +23,7 @@ typedef void (*config_tell)(void *ctx, const struct config_error *error);
 
 struct config_reader {
     struct config_error *error;
-    config_tell tell; /* NULL: reading ends at the first error, else it goes on behind what was wrong */
+    config_tell tell; /* gets each error; NULL: reading ends at the first */
     void *ctx;
     char path[128];
 };
@@ -37,7 +37,7 @@ enum config_type {
     CONFIG_TEXTS, /* struct config_list */
     CONFIG_TERM,  /* struct config_term */
     CONFIG_TABLE, /* the fields of `table`, in the same target */
-    CONFIG_OWN,   /* what `read` says */
+    CONFIG_OWN,   /* read by the field's own function, `read` */
 };
 
 struct config_field {
@@ -52,10 +52,11 @@ struct config_field {
     size_t table_count;
     /* Takes exactly one value. */
     int (*read)(struct config_reader *x, struct read *r, const struct config_field *field, void *target);
-    /* Looks at what was read; r is where it began. NULL: all is good. */
+    /* Checks the value after it was read; r is at its beginning. May be NULL. */
     int (*check)(struct config_reader *x, const struct read *r, const struct config_field *field,
                  void *target);
-    /* On the command line, where - stands for _: what its value is called, and what the field is for. */
+    /* For the help of the command line, where - stands for _: the name of the value, and the field's
+     * purpose. */
     const char *value;
     const char *help;
 };

@@ -703,7 +703,7 @@ void host_stop(struct host *host, int exit_code)
     host_shutdown_begin(&host->shutdown, &t, exit_code);
 }
 
-/* All processes have ended. The event hub hands on what it was told before it ends. */
+/* All processes have ended. The event hub passes on its queued events before it ends. */
 static void join_threads(struct host *host)
 {
     struct thread t;

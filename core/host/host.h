@@ -40,7 +40,7 @@ struct host_drive {
 
 /* Functions that run processes written in C. */
 struct host_extension {
-    /* Does what the SPAWN asks for, if that is written in C. Takes the message when true. */
+    /* Starts the process if its behaviour is written in C. Takes the message when true. */
     bool (*spawn)(struct host *host, struct thread *t, struct slot *slot, const struct spawn *s,
                   struct msg *msg);
     /* The worker of this thread is lost; its processes are about to be ended on the system thread. */
@@ -93,11 +93,11 @@ struct host {
     enum host_phase phase;
     int exit_code;
     bool has_script;
-    struct msg *script; /* its SPAWN, until the host runs */
+    struct msg *script; /* the script's SPAWN, until the host runs */
     char *script_dir;
     uint32_t script_worker;
     struct pid main;        /* the script's process */
-    struct blob *main_exit; /* its reason, once it has ended */
+    struct blob *main_exit; /* the script's exit reason, once it has ended */
 };
 
 /* The host is zeroed memory. */
@@ -117,7 +117,7 @@ bool host_is_running(struct host *host);
 bool host_is_inside(const struct host *host);
 /* A context for sending from any thread. */
 void host_thread(struct host *host, struct thread *t);
-/* Writes what ends the program to the log, whatever its level. Any thread. */
+/* Logs the reason why the program ends, at any log level. Any thread. */
 void host_log_failure(struct host *host, const char *what, const char *traceback);
 
 /* Runs the script whose SPAWN this is as the process `main`. `dir`: where its modules are looked for first, or NULL; workers

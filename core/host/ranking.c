@@ -24,7 +24,7 @@ struct ranked {
     struct proc *proc;
 };
 
-/* What all processes of one behaviour have together. */
+/* Totals of all processes of one behaviour. */
 struct sum {
     uint32_t processes;
     uint64_t messages;

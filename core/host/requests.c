@@ -29,7 +29,7 @@ struct monitor {
     request_down down;
     void (*drop)(void *ctx);
     void *ctx;
-    bool made;      /* the system process's: its side of the monitor stands */
+    bool made;      /* the system process has made its side of the monitor */
     bool cancelled; /* lock */
 };
 
@@ -284,7 +284,7 @@ int requests_monitor(struct requests *r, struct thread *t, struct pid pid, reque
     return OK;
 }
 
-/* Only the system process removes monitors, so what it found stays good for its turn. */
+/* Only the system process removes monitors, so the result stays valid during its turn. */
 static struct monitor *find_monitor(struct requests *r, uint64_t ref)
 {
     pthread_mutex_lock(&r->lock);

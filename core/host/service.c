@@ -131,7 +131,7 @@ static int supervisors(struct service_parts *host, struct service_request *q)
     return pids ? OK : ERR_NOMEM;
 }
 
-/* Whoever asks may be stopped by it, so the answer goes out first. */
+/* The shutdown may stop the requester, so the reply goes out first. */
 static void shut_down(struct service_parts *host, struct thread *t, const struct msg *m)
 {
     struct read r;

@@ -132,8 +132,8 @@ static void process_stopped(void *ctx, struct thread *t, int err, const uint8_t 
     stop_all(s, t, SHUTDOWN_KILL_MS);
 }
 
-/* Supervisors on other nodes take the goodbye for what it is, our loss; they would take our stopping their
- * children for crashes and start them here again. */
+/* The goodbye comes first, so that remote supervisors move their children. If we stopped those, they would
+ * restart them here. */
 static void cluster_left(void *ctx, struct thread *t)
 {
     stop_all(ctx, t, SHUTDOWN_PROCESS_MS);
@@ -199,7 +199,7 @@ static void hook_too_slow(void *ctx, struct thread *t, int err, const uint8_t *d
     kill_process(t, s->hook);
 }
 
-/* The limit first: it is what lets a hook that hears nothing end. */
+/* The time limit is set first: without it a hook that hangs would never end. */
 static int run_hook(struct host_shutdown *s, struct thread *t, struct pid pid)
 {
     struct buf buf;
@@ -218,7 +218,7 @@ static int run_hook(struct host_shutdown *s, struct thread *t, struct pid pid)
     if (!err) {
         proc_send(t, &m);
         err = requests_monitor(s->requests, t, pid, hook_ended, NULL, s, NULL);
-        if (err) /* its limit would kill the next one */
+        if (err) /* this hook's time limit would kill the next hook */
             requests_cancel(s->requests, s->hook_limit);
     }
     msg_free(m);
@@ -302,7 +302,7 @@ void host_shutdown_look(void *shutdown, struct thread *t)
 {
     struct host_shutdown *s = shutdown;
     uint64_t ref;
-    int err = requests_open(s->requests, t, 0, look, s, &ref); /* its time is over at once */
+    int err = requests_open(s->requests, t, 0, look, s, &ref); /* a request that times out at once */
     if (err == ERR_NOMEM)
         log_error(t->rt->log, "out of memory: the host will not end by itself", NULL);
 }

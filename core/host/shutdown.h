@@ -42,7 +42,7 @@ struct host_shutdown {
     size_t hook_count; /* lock */
     bool script_done;  /* lock, to write */
     /* The rest belongs to the callbacks. */
-    struct pid *pids; /* what the present step stops */
+    struct pid *pids; /* processes that the present step stops */
     size_t pid_count;
     size_t next;
     _Atomic size_t waiting; /* answers still to come */

@@ -51,8 +51,8 @@ extern "C" {
 /* The version of the library in use, "0.1.0". Static storage. Any thread. */
 DZ_API const char *dz_version(void);
 
-/* What functions return, and what dz_done and dz_context callbacks are given: the name is the `code` of Lua's errors in
- * capitals. Numbers never change their meaning. */
+/* Error codes: results of functions, and arguments of dz_done and dz_context callbacks. Each name is the
+ * `code` of a Lua error in capitals. Numbers never change their meaning. */
 typedef enum dz_error {
     DZ_ERROR_NONE = 0,
     DZ_ERROR_BAD_ARGUMENT = -2,                /* bad argument */
@@ -125,8 +125,8 @@ typedef struct dz_host_options {
      * logs, on several at once, and until dz_host_free returns; it must not wait. */
     void (*log)(void *log_ctx, const char *level, const char *line);
     void *log_ctx;
-    /* Where it is kept what processes save (behaviours with `durable`): a directory, "postgresql://..." or "memory".
-     * Default (also for NULL) the directory dozor-state beside the script, made when it is needed. */
+    /* The store of behaviours with `durable`: a directory, "postgresql://..." or "memory". Default (also
+     * for NULL) the directory dozor-state beside the script, made when it is needed. */
     const char *store;
     int store_flush; /* not 0: each change is on the disk before it counts as saved. Default 0: within a second */
     const char *
@@ -140,8 +140,9 @@ typedef struct dz_host_options {
 /* Sets every field to its default. */
 DZ_API void dz_host_options_init(dz_host_options *options);
 
-/* What dz_host_new would say to these options: 0, bad_argument (`size` is wrong) or invalid_config. `why` gets a
- * text that names the field and what would be valid ("" for 0), cut to `size` bytes; it may be NULL with size 0. */
+/* Checks options as dz_host_new does: 0, bad_argument (`size` is wrong) or invalid_config. `why` gets a
+ * text that names the field and what would be valid ("" for 0), cut to `size` bytes; it may be NULL with
+ * size 0. */
 DZ_API int dz_host_options_check(const dz_host_options *options, char *why, size_t size);
 
 /* Makes a host; no thread runs yet. `options` may be NULL for the defaults. Errors: bad_argument,
@@ -251,7 +252,7 @@ typedef enum dz_type {
 typedef struct dz_reader {
     const uint8_t *at;
     const uint8_t *end;
-    const dz_host *host; /* whose process ids it reads; NULL in a reader of a builder */
+    const dz_host *host; /* resolves process ids; NULL in a reader of a builder */
 } dz_reader;
 
 /* The type of the next value; DZ_TYPE_NONE at the end. */
@@ -261,8 +262,8 @@ DZ_API bool dz_reader_bool(dz_reader *reader, bool *out);
 /* A whole number within int64, boxed 64-bit integers too. */
 DZ_API bool dz_reader_int(dz_reader *reader, int64_t *out);
 DZ_API bool dz_reader_number(dz_reader *reader, double *out);
-/* The bytes are not zero-terminated. The text of a process id or ref counts as well: in Lua these are strings, so
- * whatever text a user gives may be one. Who wants to tell them apart looks at the type first. */
+/* The bytes are not zero-terminated. The text of a process id or ref counts as well: in Lua these are
+ * strings, so whatever text a user gives may be one. To tell them apart, look at the type first. */
 DZ_API bool dz_reader_string(dz_reader *reader, const char **out, size_t *len);
 /* The text form of a process id or ref. */
 DZ_API bool dz_reader_id_text(dz_reader *reader, const char **out, size_t *len);
@@ -336,7 +337,7 @@ typedef void (*dz_done)(void *ctx, int err, const dz_reader *value);
  * A call that could not ask leaves its error in the answer, so its result need not be looked at. */
 typedef struct dz_answer dz_answer;
 DZ_API dz_answer *
-dz_answer_new(void); /* NULL when out of memory: who asks with it and waits for it gets that error */
+dz_answer_new(void); /* NULL when out of memory; asking and waiting with NULL gives that error */
 DZ_API void dz_answer_done(void *answer, int err, const dz_reader *value);
 /* Waits for the answer; returns its err. *value (may be NULL) reads it until the next question or dz_answer_delete.
  * With a question that nobody asked it waits for ever. On the threads of the host that was asked: cannot_wait. */
@@ -387,7 +388,7 @@ DZ_API int dz_host_call(dz_host *host, dz_process to, const dz_builder *message,
 DZ_API int dz_host_end(dz_host *host, dz_process process, const dz_builder *reason, uint64_t timeout_ms,
                        dz_done done, void *ctx);
 
-/* Who has a name: locally registered, else cluster-wide; none when nobody. Does not wait. */
+/* The process with this name: locally registered, else cluster-wide, else none. Does not wait. */
 DZ_API dz_process dz_host_whereis(dz_host *host, const char *name);
 
 /* A process ended: exactly once for each monitor, unless it was taken back first. `reason` reads its exit
@@ -473,14 +474,14 @@ DZ_API int dz_host_register_selector(dz_host *host, const char *name, dz_selecto
 /* The process a callback runs for; good inside that callback only. */
 typedef struct dz_context dz_context;
 
-/* Who asked, for an answer that comes later; may be kept and copied, and used once, in any callback of any
- * process of this host. */
+/* The sender of a call, for an answer that comes later. It may be kept and copied, and used once, in any
+ * callback of any process of this host. */
 typedef struct dz_from {
     uint32_t opaque[4];
     uint64_t number;
 } dz_from;
 
-/* What a `call` callback may return besides 0 (the reply was built) and errors. */
+/* Results of a `call` callback besides 0 (the reply was built) and errors. */
 #define DZ_NO_REPLY  1 /* the answer comes later, with dz_context_reply */
 #define DZ_UNHANDLED 2 /* the message was not taken: the caller gets unhandled_call, the process lives */
 

@@ -1,4 +1,4 @@
-/* Length and type are checked as soon as they are there: nobody waits for the bytes of a hostile length. */
+/* Length and type are checked as soon as they arrive, so a hostile length is refused before its bytes come. */
 #include "net/frame.h"
 #include "base/assert.h"
 #include "base/err.h"

@@ -36,7 +36,7 @@ enum conn_phase {
     CONN_CLOSED,
 };
 
-/* One connection. Part of what the port allocates, which calls conn_fini before it frees that. */
+/* One connection. It is part of a struct of the port, which calls conn_fini before freeing it. */
 struct conn {
     struct list node; /* in hub.conns until closed */
     struct hub *hub;
@@ -53,7 +53,7 @@ struct conn {
     struct link *link;  /* accepted: NULL until the HELLO */
     uint64_t dial;      /* the number of the dial */
     uint64_t session;   /* the offered one */
-    uint64_t challenge; /* accepted: what the READY must repeat */
+    uint64_t challenge; /* accepted: the READY must repeat this */
     uint64_t asked_ms;  /* when our HELLO or HELLO_ACK was written */
     uint64_t number;    /* the peer's number, while established */
     struct channel channel;
@@ -63,7 +63,7 @@ struct conn {
     char detail[NET_MAX_DETAIL]; /* a text that explains why the handshake failed */
 };
 
-/* What the hub needs of the sockets. The loop's thread, but for `link`. */
+/* The socket functions that the hub uses. All but `link` run on the loop's thread. */
 struct port {
     /* Connects to host:port; conn_connected or conn_dial_failed follows, never within the call. The hub calls
      * conn_init. NULL: out of memory. */

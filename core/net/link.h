@@ -37,7 +37,7 @@ struct link_port {
 
 struct hub;
 
-/* What becomes due on the loop's thread; the hub sets and cancels it. */
+/* A timer on the loop's thread. The hub sets and cancels it. */
 struct deadline {
     struct heap_node node;
     void (*due)(struct deadline *deadline);

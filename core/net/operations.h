@@ -12,7 +12,7 @@ extern const struct transport_ops hub_operations;
 
 /* Called by the port after link_port.attention: looks at the connections that asked for it. */
 void hub_attention(struct hub *hub);
-/* Called by the port with what came, and when the connection has ended: PEER_EOF or PEER_ERROR. */
+/* Called by the port with received bytes, and when the connection has ended: PEER_EOF or PEER_ERROR. */
 void conn_bytes(struct conn *conn, const uint8_t *data, size_t len);
 void conn_ended(struct conn *conn, enum peer_closed why);
 

@@ -37,7 +37,7 @@ struct tls_context {
 
 struct tls {
     SSL *ssl;
-    struct wire in; /* of the caller's bytes, what is not read yet */
+    struct wire in; /* the unread rest of the caller's bytes */
     struct buf *out;
     bool must_use_psk;
     char reason[160];
@@ -149,7 +149,7 @@ static int read_bytes(BIO *bio, char *out, size_t len, size_t *read)
 static long control(BIO *bio, int command, long number, void *pointer)
 {
     (void)bio, (void)number, (void)pointer;
-    return command == BIO_CTRL_FLUSH; /* what else there is to ask is not for bytes in memory */
+    return command == BIO_CTRL_FLUSH; /* no other command applies to bytes in memory */
 }
 
 static BIO_METHOD *io_method(void)
@@ -231,7 +231,7 @@ static int no_passphrase(char *out, int size, int writing, void *ctx)
     return -1;
 }
 
-/* NULL, or what is unusable; *path is its file. */
+/* Returns NULL, or the text of an error; *path is then the file at fault. */
 static const char *load_files(SSL_CTX *ctx, const struct file files[FILES], const char **path)
 {
     SSL_CTX_set_default_passwd_cb(ctx, no_passphrase);

@@ -42,7 +42,7 @@ struct peer_info {
     bool secured;   /* the connection uses TLS */
     const uint8_t *attributes;
     size_t attributes_len;
-    const uint8_t *known; /* what else the node's owner put into the hello */
+    const uint8_t *known; /* further bytes that the node's owner put into the hello */
     size_t known_len;
 };
 

@@ -15,7 +15,7 @@
 /* A list is a ring: the last message, whose next one is the first. */
 struct calls {
     union {
-        struct msg *last;   /* size 0: the one list */
+        struct msg *last;   /* the only list while size is 0 */
         struct msg **lasts; /* the lists by ref */
     };
     uint32_t count;
@@ -55,13 +55,13 @@ static inline struct msg *calls_remove(struct calls *c, struct pid from, uint64_
 }
 /* The oldest one of this kind, taken out. */
 struct msg *calls_remove_kind(struct calls *c, enum msg_kind kind);
-/* The one with this ref, left where it is. */
+/* Finds the pending call with this sender and ref. It stays pending. */
 struct msg *calls_find(const struct calls *c, struct pid from, uint64_t ref);
 /* A question of this kind, or NULL. */
 struct msg *calls_find_kind(const struct calls *c, enum msg_kind kind);
 /* All of them, as a list that ends with NULL. */
 struct msg *calls_take_all(struct calls *c);
-/* The one behind `m`; the first for NULL; NULL at the end. */
+/* The pending call after `m`; the first for NULL; NULL at the end. */
 struct msg *calls_next(const struct calls *c, const struct msg *m);
 
 #endif

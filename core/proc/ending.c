@@ -84,7 +84,7 @@ void process_answer_ahead(struct thread *t, struct proc *p, struct msg *m)
 {
     ASSERT(m->kind == MSG_CALL && (p->flags & PROC_EXITING));
     fail_with_reason(t, p, m, ERR_CALLFAILED);
-    m->kind = MSG_CAST; /* what is left of it asks for nothing */
+    m->kind = MSG_CAST; /* needs no answer any more */
 }
 
 /* Supervisors treat three ends apart from other crashes: of superseded children, of those that ask for a
@@ -150,7 +150,7 @@ void process_refuse_with(struct thread *t, struct slot *slot, struct msg *spawn,
     msg_free(spawn);
 }
 
-/* The process named in m was made for one that is gone. Nobody else would end it. */
+/* Ends the process whose pid is in m. It was started for a parent that is gone. */
 static void end_pid_in(struct thread *t, const struct msg *m, uint64_t shutdown_ms)
 {
     struct read r;

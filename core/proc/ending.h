@@ -21,8 +21,8 @@ void process_end_orphan(struct thread *t, struct proc *p, struct blob *reason, u
 /* That time is over (REQ_END_ORPHAN). */
 void process_kill_orphan(struct thread *t, struct proc *p);
 
-/* The process ends before init has returned: who asked for it gets this error table once the process is gone. `error`
- * NULL: the table of the code `err`. */
+/* Fails the start of a process whose init has not returned. The spawner gets this error table once the
+ * process is gone. `error` NULL: the table of the code `err`. */
 void process_fail_start(struct proc *p, const uint8_t *error, size_t len, int err);
 /* A spawn that never became a process (unknown behaviour, name taken, ...): answers with the error table,
  * frees the slot and the message. */

@@ -17,7 +17,7 @@ enum link_kind {
     LINK_PARENT,    /* `other` is this process's supervisor on another node, whose loss ends it */
 };
 
-/* What `other` of a LINK_MONITORS record is to this process (part.h). */
+/* Whether `other` of a LINK_MONITORS record is a part of this process (part.h), and of which kind. */
 enum part { PART_NONE, PART_PROCESS, PART_SUPERVISOR };
 
 struct proc_link {

@@ -10,7 +10,7 @@ static void lose(struct thread *t, struct proc *p, struct proc_link *l, bool giv
 {
     struct blob *reason = t->rt->reasons[REASON_NOCONNECTION];
     if (l->kind == LINK_PARENT) {
-        p->parent = PID_NONE; /* nobody is left there to hear of the end */
+        p->parent = PID_NONE; /* the lost parent gets no exit report */
         process_end_orphan(t, p, given_up ? t->rt->reasons[REASON_SUPERSEDED] : reason, l->allowed_ms);
     }
     if (l->kind == LINK_PARENT || l->kind == LINK_MONITORED) {

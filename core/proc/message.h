@@ -21,9 +21,9 @@ enum msg_kind {
     MSG_CAST,     /* data: the value */
     MSG_CALL,     /* data: the value; from + ref: where the reply goes */
     MSG_INFO,     /* a notice to handle_info, made by the core (name_conflict): data: the value */
-    MSG_STOP, /* orderly end; data: reason; from + ref: who wants to hear (ref 0: nobody); code: stop_code (send.h) */
+    MSG_STOP, /* orderly end; data: reason; from + ref: reply address (ref 0: no reply); code: stop_code (send.h) */
     MSG_REQUEST, /* to core processes: code: the operation, data: arguments, from + ref as in CALL */
-    MSG_NOTICE,  /* to core processes: code: what happened; no answer */
+    MSG_NOTICE,  /* to core processes; code: from request.h; no answer */
     /* Answered or acted upon where the process lives, never in the mailbox. */
     MSG_REPLY, /* ref: of the question; data: the value, or with MSG_FAILED an error table; code: 0, or
                           REPLY_CHILD */

@@ -13,16 +13,16 @@
 void part_add(struct thread *t, struct proc *p, struct pid part, uint64_t shutdown_ms);
 /* The same for `whole`, another process of this host: `by` hands over a part of its own. */
 void part_give(struct thread *t, struct proc *by, struct pid whole, struct pid part, uint64_t shutdown_ms);
-/* That message has arrived. */
+/* Handles the PART that part_give has sent. */
 void part_take(struct thread *t, struct proc *p, const struct msg *m);
 
 /* p ends, and its parts are told to end. True: some are still alive. p then stays, as PROC_ENDED, until the
  * last one is gone. */
 bool part_end_all(struct thread *t, struct proc *p);
-/* Nobody waits for them any more. */
+/* Stops waiting for the parts of p. */
 void part_forget_all(struct proc *p);
-/* For a p that waits for its parts: its supervisor is gone, or somebody kills it. Nothing happens to
- * others. */
+/* For a p that waits for its parts, when its supervisor is gone (hurry) or it is killed (kill_all). No
+ * effect on any other p. */
 void part_hurry(struct thread *t, struct proc *p);
 void part_kill_all(struct thread *t, struct proc *p);
 

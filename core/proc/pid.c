@@ -125,7 +125,7 @@ static int obtain_host(struct nodes *n, uint64_t life, struct node_entry **out)
     int err = add_name(n, NULL, life, LOCAL_NODE_ID, strlen(LOCAL_NODE_ID), out);
     if (!err && map_put(&n->by_life, life, *out)) {
         remove_host(n, *out);
-        free_host(*out); /* nobody has heard of it yet */
+        free_host(*out); /* not published yet */
         err = ERR_NOMEM;
     }
     return err;
@@ -184,7 +184,7 @@ void nodes_end(struct nodes *n, uint32_t host, uint64_t now_ms)
     ASSERT(host != 0);
     pthread_mutex_lock(&n->lock);
     if (e != &n->unknown)
-        list_remove(&e->ended); /* its time begins anew */
+        list_remove(&e->ended); /* the time until its removal begins anew */
     while ((old = take_old(&n->removed, now_ms)) != NULL)
         free_host(old);
     while ((old = take_old(&n->ended, now_ms)) != NULL) {
@@ -206,7 +206,7 @@ int nodes_name_self(struct nodes *n, const char *id)
     uint32_t host;
     struct node_entry *self = nodes_get(n, 0);
     int err = nodes_learn(n, self->life, id, strlen(id), &host);
-    /* release: whoever makes a pid of it finds the name (acquire in spawning). */
+    /* release: a thread that makes a pid with this number finds the name (acquire in spawning). */
     if (!err)
         atomic_store_explicit(&n->self, atomic_load_explicit(&self->named, memory_order_relaxed),
                               memory_order_release);

@@ -64,7 +64,7 @@ struct node_entry {
     char text[NODE_ID_MAX];        /* the name itself */
     struct node_entry *next;       /* the host's next name */
     /* Of a first name only: */
-    _Atomic uint32_t named;  /* the number of what the host is called now */
+    _Atomic uint32_t named;  /* the number of the host's present name */
     _Atomic uint64_t route;  /* the session that leads there, 0: none (cluster/routes.h) */
     atomic_bool unreachable; /* of that session, too */
     atomic_bool overrun;
@@ -87,7 +87,7 @@ struct nodes {
     uint32_t next;
     struct list ended;         /* hosts that are gone, the first one first */
     struct list removed;       /* no longer in the table; other threads may still read them */
-    _Atomic uint32_t self;     /* what new pids carry: this host's present name */
+    _Atomic uint32_t self;     /* number of this host's present name; new pids carry it */
     struct node_entry unknown; /* for NODE_UNKNOWN, and for numbers whose records are gone */
 };
 
@@ -114,7 +114,7 @@ void nodes_build_former(const struct nodes *n, struct build *b);
 bool nodes_has(const struct nodes *n, uint32_t number);
 /* The name of that number; never NULL. */
 struct node_entry *nodes_get(const struct nodes *n, uint32_t number);
-/* What stands for the host, the same for all its names. 0: this host. */
+/* The number of the host that has this name; it is the same for all its names. 0: this host. */
 static inline uint32_t nodes_resolve(const struct nodes *n, uint32_t number)
 {
     return nodes_get(n, number)->host;
@@ -127,7 +127,7 @@ static inline bool pid_same(const struct nodes *n, struct pid a, struct pid b)
 }
 static inline bool nodes_is_self(const struct nodes *n, uint32_t number)
 {
-    /* relaxed: what new pids carry is this host's, whenever it was read; and most pids carry it. */
+    /* relaxed: every value that `self` ever had names this host. Most pids carry the present one. */
     return number == 0 ||
            number == atomic_load_explicit(&((struct nodes *)(uintptr_t)n)->self, memory_order_relaxed) ||
            nodes_resolve(n, number) == 0;

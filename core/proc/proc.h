@@ -51,7 +51,7 @@ enum proc_flag {
     PROC_UNSAVED = 32768, /* keeps a record, and has saved nothing since its start */
 };
 
-/* What a process waits for. It has one wait at a time, which its kind fills and process_wake ends. */
+/* Kinds of waits. A process has one wait at a time, which its kind fills and process_wake ends. */
 enum wait_kind {
     WAIT_REPLY,   /* a REPLY with `ref` */
     WAIT_MESSAGE, /* a message for receive: SEND or INFO (and CAST, CALL for a plain process) */
@@ -76,7 +76,7 @@ struct wait {
 
 struct proc;
 
-/* What a kind of process does. */
+/* The functions of one kind of process. */
 struct proc_kind {
     const char *name;
     /* One stretch of turns: the process is RUNNING. Takes messages with process_take, ends the process

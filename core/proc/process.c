@@ -30,8 +30,8 @@ void process_init(struct thread *t, struct proc *p, const struct proc_kind *kind
         process_ready(t, p);
 }
 
-/* Tells who asked that the process has started. A SPAWN of this host has room for the answer, and becomes
- * it. Takes the SPAWN. */
+/* Replies to a SPAWN with the new pid. A SPAWN of this host has room for the reply, and becomes it. Takes
+ * the SPAWN. */
 static void answer_started(struct thread *t, struct pid pid, struct msg *m)
 {
     struct buf room = {.data = m->bytes, .cap = m->len, .limit = m->len};
@@ -219,7 +219,7 @@ static void take_answered(struct thread *t, struct proc *p, struct msg *m)
 {
     struct msg *question = calls_remove(&p->calls, m->from, m->ref);
     if (question && question->kind == MSG_SPAWN) {
-        calls_add(&p->calls, question); /* kept until the end: who cancelled the start may wait for that */
+        calls_add(&p->calls, question); /* answered at the end, which the spawner may wait for */
         process_begin_exit(t, p, t->rt->reasons[REASON_KILLED], PROC_NO_TERMINATE);
     } else {
         msg_free(question);
@@ -293,7 +293,7 @@ static void answer_info(struct thread *t, struct proc *p, struct msg *m)
 {
     struct buf buf;
     buf_init(&buf);
-    /* Who kills a process and then asks finds it gone. */
+    /* A killed process counts as gone at once. */
     int err = p->flags & PROC_NO_TERMINATE ? ERR_NOPROC : process_info(t, p, &buf);
     if (!err)
         err = proc_send_reply(t, p->pid, m->from, m->ref, buf.data, buf.len);

@@ -20,7 +20,7 @@ void process_started(struct thread *t, struct proc *p);
 
 /* --- arrival: called by send and by the inbox --- */
 
-/* The process ends in order, for the reason in this STOP; who sent it hears of that. Takes it. */
+/* Begins an orderly end, for the reason in this STOP. The sender gets a reply at the end. Takes the STOP. */
 void process_stop(struct thread *t, struct proc *p, struct msg *stop);
 /* The same for the STOP that waits in the mailbox, whatever else is there. */
 void process_heed_stop(struct thread *t, struct proc *p);
@@ -35,7 +35,7 @@ bool process_leaves(struct proc *p, const struct msg *m);
 
 /* --- turns: called by kinds --- */
 
-/* Refuses a CALL beyond the limit of pending calls: who asked gets `overloaded`. Takes it. */
+/* Answers a CALL beyond the limit of pending calls with `overloaded`. Takes it. */
 void process_refuse_call(struct thread *t, struct proc *p, struct msg *call);
 /* The turn is over: IDLE, READY (messages left, exiting; goes to the end of the run queue) or WAITING (has a
  * wait). */

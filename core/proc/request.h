@@ -30,10 +30,10 @@ enum request {
     REQ_STATS_HOST,         /* nil -> figures of workers, memory, links */
     REQ_ON_SHUTDOWN, /* nil -> nil: when the host stops, before its supervisors do, `from` gets { type = "shutdown" }
                                   as SEND and is waited for until it has ended (5 s, then it is killed) */
-    REQ_LOG_LINES, /* n -> { text =, total = }: what is still known of the log behind its first n bytes */
+    REQ_LOG_LINES, /* n -> { text =, total = }: the kept part of the log after its first n bytes */
     REQ_DRAIN,     /* bool -> nil: this node is draining, or takes new children again */
     REQ_PROCESSES, /* see host/ranking.h: the processes of one thread with the most to do */
-    REQ_RUNNING,   /* nil -> pids: whose turn it is at this moment */
+    REQ_RUNNING,   /* nil -> pids of the processes that are in a turn */
     REQ_DUMP,      /* nil -> text: what every thread does; those in a turn tell where as `long_turn` */
 
     /* to rt->events */
@@ -50,21 +50,21 @@ enum request {
     REQ_SELECT,      /* to a selector's helper process: { nodes, child_id } -> node id */
     REQ_WORKER_LOST, /* NOTICE to a supervisor: [reason, string of struct pid]: these children ended with
                              their worker; from: the one of them that was running, or none. Stays on this host */
-    REQ_STARTS_TREE, /* NOTICE to a supervisor: child id: what this child's name stands for is a supervisor spec, which is
-                             starting now: that takes the time its children take */
-    REQ_BREAK_OFF, /* NOTICE to any process: its STOP is heeded now: half of the time for that is over, or (ref) it still waits for
-                             the answer to this question of the one that stops it */
-    REQ_END_ORPHAN, /* NOTICE to any process: its supervisor is gone, and the time it had to end is over */
+    REQ_STARTS_TREE, /* NOTICE to a supervisor: child id: this child has turned out to be a supervisor,
+                        whose start takes as long as its children's */
+    REQ_BREAK_OFF,   /* NOTICE to any process: act on the STOP in the mailbox now. Half of its time is over,
+                      or the process still waits for the answer (ref) of the STOP's sender */
+    REQ_END_ORPHAN,  /* NOTICE to any process: its supervisor is gone, and the time it had to end is over */
 };
 
-/* What the hub does with the event of a NOTICE. */
+/* The hub's use of the event in a NOTICE. */
 enum event_use {
     EVENT_TELL_AND_KEEP,
     EVENT_TELL, /* it happens all the time, and nobody asks for it later */
-    EVENT_KEEP, /* for those who ask later only */
+    EVENT_KEEP, /* goes into the history only */
 };
 
-/* The types of events: what subscribers may ask for. */
+/* The types of events that can be subscribed to. */
 #define EVENT_TYPES                                                                                          \
     "supervisor_started", "supervisor_stopped", "child_started", "child_stopped", "child_restarted",         \
         "child_migrated", "child_pending", "node_failure_detected", "node_up", "node_down",                  \

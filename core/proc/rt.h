@@ -84,18 +84,18 @@ struct ports {
     int (*wire_named)(void *remote, struct thread *from, const char *node_id, size_t node_len,
                       const char *name, size_t name_len, struct msg **take);
     /* Sends a packed SPAWN (from and ref set) to another node; the REPLY comes to `from` like a local one.
-     * *cancel (may be NULL) gets what proc_send of a KILL or ANSWERED to it cancels the start with. */
+     * *cancel (may be NULL) gets a pid: a KILL or ANSWERED sent to it cancels the start. */
     int (*spawn_remote)(void *remote, struct thread *from, const char *node_id, size_t node_len,
                         struct msg **take, struct pid *cancel);
     /* Sends what this thread has collected for other nodes in this round. NULL: nothing is collected. */
     void (*flush)(void *remote, struct thread *t);
-    /* There is a session with that life of a node. Who makes a link or monitor with a process there asks this
-     * afterwards: either the node's loss ends the link, or this says no. Any thread. */
+    /* True while there is a session with that life of a node. Ask after making a link or monitor with a
+     * process there: either the node's loss ends the link, or this returns false. Any thread. */
     bool (*reachable)(void *remote, uint32_t node);
     /* The thread a new process should live on: the parent's own (`from`) unless it is clearly busier. Any
      * thread. */
     uint32_t (*choose_thread)(void *ctx, struct thread *from);
-    /* Who has the cluster-wide name, as far as this node knows; none when nobody. Any thread. */
+    /* The owner of a cluster-wide name as far as this node knows, or none. Any thread. */
     struct pid (*global_whereis)(void *remote, const char *name, size_t len);
     /* A SPAWN message reached the thread it was meant for: make the process (process.h). Takes the
      * message. */

@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "proc/proc.h"
 
-/* What an error table takes beside its message: keys, the code, the code's own text. */
+/* Bytes of an error table without its message: keys, the code, the code's own text. */
 #define ERROR_ROOM 512u
 #define PID_ROOM   (PID_TEXT_MAX + 8u)
 

@@ -22,7 +22,7 @@ void proc_send_must(struct thread *t, struct msg *msg);
  * the reply and tries again later. Any other reply becomes an `overloaded` one then. */
 int proc_send_patiently(struct thread *t, struct msg **take);
 
-/* Shorthands for what never fails. `from` is the sender (none for the core itself). */
+/* Sends that never fail. `from` is the sender (none for the core itself). */
 void proc_send_signal(struct thread *t, enum msg_kind kind, struct pid from, struct pid to, uint64_t ref,
                       struct blob *payload);
 /* A STOP that nobody waits for. The process has `timeout_ms` to end in; TIME_FOREVER: all the time it takes. */

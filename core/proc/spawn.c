@@ -63,7 +63,7 @@ struct msg *spawn_pack(const struct nodes *nodes, const struct spawn *s)
     return m;
 }
 
-/* Copies what the field points to behind what is there; an absent one stays absent. */
+/* Copies a field's bytes to *at, and advances that. An absent field stays absent. */
 static const void *keep(uint8_t **at, const void *data, size_t len)
 {
     const void *kept = *at;

@@ -45,9 +45,8 @@ struct spawn {
     uint64_t monitor_ref;
     uint32_t max_messages; /* 0: default */
     uint64_t max_bytes;    /* 0: default */
-    uint64_t
-        timeout_ms;    /* for init; TIME_FOREVER none. Enforced by who asks; a remote node enforces it too */
-    struct pid parent; /* supervisor, or none */
+    uint64_t timeout_ms;   /* for init, or TIME_FOREVER. Enforced by the spawner, and by a remote node */
+    struct pid parent;     /* supervisor, or none */
     struct str child_id;
     uint32_t attempt;     /* which process of that child it is, from 1 on; 0: of none, or not known */
     struct str path;      /* "root/child/child", '/' and '%' inside an id written %2F and %25; or absent */
@@ -79,12 +78,11 @@ int spawn_send(struct thread *t, uint32_t thread, struct msg **take, struct pid 
 
 /* Notes in the process table whose child the process in this slot is. */
 void spawn_note_parent(const struct rt *rt, struct slot *slot, struct pid parent);
-/* What a process of any kind takes over from the request before init runs: limits, local name, supervisor,
- * and its side of the link and the monitor (the asking side makes its own record when the pid is known, see
- * below). ERR_NAMETAKEN with *owner, ERR_NOCONNECTION (the supervisor's node is lost), ERR_NOMEM: the caller
- * refuses the start (begin_exit with the error, or process_refuse before process_init). The asker adds its
- * LINK or WATCHES record for the reserved pid before it sends the request, so that an end during init is
- * seen. */
+/* Applies a spawn request to a new process before init runs: limits, local name, supervisor, and its side
+ * of the link and the monitor. The spawner adds its own side for the reserved pid before it sends the
+ * request, so that it sees an end during init. ERR_NAMETAKEN with *owner, ERR_NOCONNECTION (the
+ * supervisor's node is lost), ERR_NOMEM: the caller refuses the start (process_begin_exit with the error,
+ * or process_refuse before process_init). */
 int spawn_apply(struct thread *t, struct proc *p, const struct spawn *s, struct pid from, struct pid *owner);
 /* The error table for a start whose name `owner` has. */
 void spawn_build_name_taken(struct build *b, const struct nodes *nodes, struct str name, struct pid owner);

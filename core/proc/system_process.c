@@ -69,7 +69,7 @@ static void deliver(struct thread *t, struct proc *p, struct msg *m)
         if (m->kind == MSG_REPLY) /* it may name a process that was made for this one, and has to end */
             process_bounce(t, m);
         else
-            calls_add(&p->calls, m); /* who asks is answered at the end */
+            calls_add(&p->calls, m); /* answered when the process has ended */
         return;
     }
     drop_record(p, m);

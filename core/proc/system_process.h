@@ -40,7 +40,7 @@ void system_process_finish(struct thread *t, struct system_process *n, struct bl
 bool system_process_each(struct thread *t,
                          void (*visit)(void *ctx, struct thread *t, const struct system_process *n),
                          void *ctx);
-/* The one with this pid, or NULL. Under rt->system_processes_lock, and good as long as that is held. */
+/* The system process with this pid, or NULL. Valid while the caller holds rt->system_processes_lock. */
 struct system_process *system_process_find(const struct rt *rt, struct pid pid);
 
 /* A NODE_LOST for each. */

@@ -39,7 +39,7 @@ static void append_free(struct table *t, struct slot *s)
     t->last_free = s->index;
 }
 
-/* Under the lock: one more chunk, its slots in the free queue. Slot 0 is nobody's. */
+/* Under the lock: adds a chunk and puts its slots into the free queue. Slot 0 is never used. */
 static int grow(struct table *t)
 {
     if (t->chunk_count == TABLE_MAX / TABLE_CHUNK)
@@ -87,7 +87,7 @@ int table_reserve(struct table *t, uint32_t thread, bool hidden, uint32_t node, 
     table_set_limits(s, 0, 0);
     /* release: pairs with proc_send_to_slot, whose sender may have found the process that was here before. */
     atomic_store_explicit(&s->thread, thread, memory_order_release);
-    /* release: whoever finds the generation (table_find) sees the thread. */
+    /* release: a thread that finds the generation (table_find) sees `thread`, too. */
     atomic_store_explicit(&s->gen, gen + 1, memory_order_release);
     if (!hidden)
         atomic_fetch_add_explicit(&t->count, 1, memory_order_relaxed);

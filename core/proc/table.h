@@ -63,7 +63,7 @@ int table_reserve(struct table *t, uint32_t thread, bool hidden, uint32_t node, 
 /* The end: the pid is dead for everybody once this returns. The caller holds the names lock (names.h). */
 void table_release(struct table *t, struct slot *slot);
 
-/* The slot of an index, NULL if there never was one. Slot 0 is nobody's. */
+/* The slot of an index, NULL if there never was one. Slot 0 is never used. */
 static inline struct slot *table_slot(const struct table *t, uint32_t index)
 {
     if (index == 0 || index >= TABLE_MAX)
@@ -93,7 +93,7 @@ static inline bool table_is_killed(const struct table *t, struct pid pid)
     return s && atomic_load_explicit(&s->killed, memory_order_relaxed);
 }
 
-/* Its names will soon be free. Any thread. */
+/* Marks the process as ending: its names will soon be free. Any thread. */
 static inline void table_set_ending(struct slot *s)
 {
     atomic_store_explicit(&s->ending, 1, memory_order_relaxed);

@@ -7,7 +7,7 @@
 
 #include "proc/rt.h"
 
-/* A turn goes on and on. `pid` may be none, `traceback` NULL: not known. */
+/* Reports a long turn. `pid` may be none, `traceback` NULL: not known. */
 void alarm_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t age_ms,
                      const char *traceback);
 /* A process is ended for what it does: runaway or out_of_memory. */

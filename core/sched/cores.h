@@ -7,8 +7,8 @@
 
 /* At least 1: the processors it may run on, or fewer where a container's limit allows less time than they have. */
 uint32_t usable_cores(void);
-/* What the control groups listed in `groups` (/proc/self/cgroup) allow, whose files are below `root`
- * (/sys/fs/cgroup); UINT32_MAX: no limit. */
+/* The number of cores allowed by the control groups listed in `groups` (/proc/self/cgroup), whose files are
+ * below `root` (/sys/fs/cgroup). UINT32_MAX: no limit. */
 uint32_t cores_of_groups(const char *groups, const char *root);
 
 #endif

@@ -41,7 +41,7 @@ static void read_line(const char *task, const char *file, char *out, size_t size
     out[strcspn(out, "\n")] = '\0';
 }
 
-/* As the kernel sees it: its state, and where in the kernel it waits. */
+/* Appends the kernel's view of a thread: its state, and where it waits. */
 static void dump_task(const char *task, struct buf *out)
 {
     char stat[256], name[64], where[64];

@@ -10,7 +10,7 @@
 #define GUARD_SECTION_MS 10000u /* a thread that stays in the core this long is stuck in C code of a user */
 #define NS_PER_MS        1000000u
 #define SOON_NS          (10 * NS_PER_MS) /* the next look at a turn that is to end */
-#define AT_ONCE_NS       NS_PER_MS        /* and at a thread that is to leave the core */
+#define AT_ONCE_NS       NS_PER_MS        /* the next look at a thread that is to leave the core */
 
 static void look_again_in(struct guard *g, uint64_t ns)
 {
@@ -26,7 +26,7 @@ static void give_up(struct worker *w, enum reason reason, uint64_t now)
     d->given_up_ns = now;
     d->reason = reason;
     section_close(&w->section);
-    worker_wake(w); /* its turn may be over: it sleeps inside the core then */
+    worker_wake(w); /* its turn may be over, and it may sleep inside the core */
 }
 
 static void go_on_losing(struct worker *system, struct worker *w, uint64_t now)
@@ -186,7 +186,7 @@ void guard_note_kill(struct worker *w, struct pid target)
 
 void guard_exhausted(struct worker *w)
 {
-    if (!w->guarded.on) /* nobody would take its processes; the thread alone changes it */
+    if (!w->guarded.on) /* not watched; only this thread changes `on` */
         return;
     if (!atomic_exchange_explicit(&w->guarded.exhausted, true, memory_order_acq_rel))
         call_guard(w->sched);

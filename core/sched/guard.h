@@ -8,15 +8,14 @@
 
 /* Before sched_start. */
 void guard_enable(struct sched *s, uint64_t max_turn_ms, const struct guard_hooks *hooks);
-/* The worker has used up its memory: it is lost. Returns where the thread is inside the core, which it leaves
- * soon; else it stands still. */
+/* Gives up the worker, which has used up its memory. Returns if the thread is inside the core, which it
+ * leaves soon. Otherwise it never returns. */
 void guard_exhausted(struct worker *w);
 
-/* A KILL was posted to a process of this worker. One whose turn goes on is interrupted: a kill waits for nobody's
- * code. */
+/* A KILL was posted to a process of this worker. If the process is in a turn, that is interrupted. */
 void guard_note_kill(struct worker *w, struct pid target);
 
-/* Has the turn under way told of, with its traceback, however short it is. Any thread; waits for nobody. */
+/* Reports the running turn with its traceback, however short it is. Any thread; never blocks. */
 void guard_trace(struct worker *w);
 
 #endif

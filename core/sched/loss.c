@@ -11,7 +11,7 @@
 #include "sched/worker.h"
 #include "term/build.h"
 
-/* What one supervisor is told. */
+/* The lost children of one supervisor. */
 struct batch {
     struct pid parent;
     struct pid running; /* if it is one of its children, else none */
@@ -33,8 +33,7 @@ static struct batch *batch_of(struct loss *l, struct pid parent)
     if (b && pid_eq(b->parent, parent))
         return b;
     if (b)
-        return NULL; /* of one that ended and one that came into its slot: the rare second one is told one by
-                        one */
+        return NULL; /* a second supervisor with this slot gets single reports */
     b = mem_zalloc(1, sizeof *b);
     if (!b)
         return NULL;
@@ -105,14 +104,13 @@ static void begin_exit(void *ctx, struct thread *t, struct proc *p)
     l->count++;
 }
 
-/* A question that reached the inbox while its process lived is told how that ended, as if it had been mailed;
- * the next worker would only find nobody there. */
+/* Fails a call in the inbox with its receiver's exit reason. The next worker could only answer noproc. */
 static void answer_question(void *ctx, struct mpsc_node *node)
 {
     struct worker *w = ctx;
     struct msg *m = container_of(node, struct msg, node);
     struct slot *slot = m->kind == MSG_CALL ? table_find(&w->thread.rt->table, m->to) : NULL;
-    /* acquire: pairs with the release of who reserved the slot. */
+    /* acquire: pairs with the release in table_reserve. */
     bool here = slot && atomic_load_explicit(&slot->thread, memory_order_acquire) == w->thread.index;
     if (here && slot->proc)
         process_answer_ahead(&w->thread, slot->proc, m);
@@ -126,8 +124,8 @@ static void finish(void *ctx, struct thread *t, struct proc *p)
 
 /* --- descriptors --- */
 
-/* Only what faces outwards: the loop's own descriptors are known to libuv's threads and signal handler, which
- * write to them. The replacements of the processes may want the same ports. */
+/* Closes sockets and pipes: restarted processes may want the same ports. The loop's own descriptors stay
+ * open, for libuv's threads and signal handler write to them. */
 static void close_socket(uv_handle_t *handle, void *arg)
 {
     uv_handle_type type = uv_handle_get_type(handle);
@@ -153,8 +151,7 @@ static int put_fresh(struct sched *s, struct worker *old)
     atomic_store_explicit(&w->may_block, atomic_load_explicit(&old->may_block, memory_order_relaxed),
                           memory_order_relaxed);
     w->owner = old->owner;
-    /* seq_cst: pairs with the load in sched_worker. Who posted to the old one did so before the new one looks.
-     */
+    /* seq_cst: pairs with the load in sched_worker. The new worker sees all messages posted to the old one. */
     atomic_store_explicit(&s->workers[w->thread.index], w, memory_order_seq_cst);
     return worker_start(w);
 }
@@ -169,7 +166,7 @@ static void replace(struct worker *system, struct worker *w)
     int err = stopping ? 0 : put_fresh(s, w);
     if (!stopping && !err)
         pthread_detach(w->id);
-    uv_sem_post(&w->ended); /* when the scheduler stops, somebody waits for it, and detaches it */
+    uv_sem_post(&w->ended); /* a stopping scheduler waits for this in worker_join */
     pthread_mutex_unlock(&s->lock);
     g->lost_count++;
     if (err)

@@ -11,7 +11,7 @@
 void sched_turn_end(struct worker *w)
 {
     w->thread.in_turn = false;
-    /* release: pairs with the watchdog's acquire: it does not blame a turn for what comes after it. */
+    /* release: pairs with the watchdog's acquire, so that later work is not counted as part of this turn. */
     atomic_store_explicit(&w->turn, 0, memory_order_release);
 }
 
@@ -80,7 +80,7 @@ static void measure_load(struct worker *w)
     atomic_store_explicit(&w->load, load, memory_order_relaxed);
 }
 
-/* A busy thread serves its loop now and then; one that sleeps does so in it. */
+/* A busy thread polls its loop now and then. An idle one sleeps in it. */
 static void look_at_loop(struct worker *w)
 {
     bool threads = w->sched->options.threads;

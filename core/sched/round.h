@@ -10,16 +10,16 @@
 #define SLICE_STRETCHES 1024u    /* stretches of turns in one round */
 #define SLICE_NS        1000000u /* how long one round may run processes */
 #define SLICE_LOOKS     16u      /* turns between two looks at the clock; a power of two */
-#define SLICE_GLANCES   4u       /* and between two at the kernel's coarse clock, which costs little */
+#define SLICE_GLANCES   4u       /* turns between two looks at the cheap, coarse clock */
 #define INBOX_BATCH     4096u    /* messages of the inbox delivered in one round */
 #define LOAD_MAX        256u
 
-/* Wakes the thread if it sleeps. What it should see was published before, with seq_cst. */
+/* Wakes the thread if it sleeps. Publish its work first, with seq_cst. Any thread. */
 void worker_wake(struct worker *w);
 /* The process whose turn it is; none between turns. Any thread: the turn may just have ended. */
 struct pid worker_running(struct worker *w);
-/* Somebody has work for this thread, or it has some itself. With seq_cst: whoever has set `asleep` before finds
- * here what producers published without a signal. The thread's own. */
+/* True when the thread has something to do. Called after setting `asleep`, it finds all work that producers
+ * have published without a signal (seq_cst). */
 bool worker_has_work(struct worker *w);
 
 /* One round of a thread without waiting. True if anything happened. */
@@ -31,8 +31,8 @@ uint64_t sched_next_ns(struct worker *w);
 void sched_each_process(struct worker *w, void (*visit)(void *ctx, struct thread *t, struct proc *p),
                         void *ctx);
 
-/* A turn begins or ends that the scheduler cannot see (a callback of the loop); sched_next begins one by
- * itself. */
+/* Marks the begin and end of a turn that the scheduler cannot see, such as a callback of the loop.
+ * sched_next begins a turn by itself. */
 static inline void sched_turn_begin(struct worker *w, const struct proc *p)
 {
     w->thread.in_turn = true;
@@ -63,16 +63,18 @@ static inline struct proc *sched_next_of(struct worker *w, const struct proc_kin
         return NULL;
     return sched_next(w);
 }
-/* Must the present stretch of turns end: slice used up, messages in the inbox, timer due.
- * Cheap: it looks at the clock now and then only. Ask once between two turns. */
+/* True when the slice is used up or a timer is due. Reads the clock. */
 bool sched_slice_over(struct worker *w);
 /* The slice was over some time ago: turns take long. Then nothing more is run in this round. */
 bool sched_slice_overrun(struct worker *w);
-/* Must a process with `turns_left` stop for that? To be asked before each of its turns but the first. */
+/* True when a process has to pause because the slice is overrun. Ask before each of its turns but the
+ * first. */
 static inline bool sched_must_pause(struct worker *w, uint32_t turns_left)
 {
     return turns_left % SLICE_GLANCES == SLICE_GLANCES - 1 && sched_slice_overrun(w);
 }
+/* True when the present stretch of turns has to end: slice used up, messages in the inbox, timer due. It reads the
+ * clock only now and then. Ask once between two turns. */
 static inline bool sched_should_yield(struct worker *w)
 {
     if (w->slice_left == 0)

@@ -12,11 +12,11 @@
 
 #define BUSIER_FACTOR         2u /* a parent's worker is clearly busier above 2 * the least load + 32 */
 #define BUSIER_OFFSET         32u
-#define LONG_TURN_LOAD_PER_MS 8u /* what a turn that goes on counts as, for each millisecond */
+#define LONG_TURN_LOAD_PER_MS 8u /* load added for each millisecond of the running turn */
 
 /* --- ports --- */
 
-/* Does somebody have to wake that thread? */
+/* False when the sender will run the system thread's round itself (standin.h). */
 static bool must_wake(struct thread *from, uint32_t thread, struct worker *w)
 {
     if (from->index == THREAD_SYSTEM && thread != THREAD_SYSTEM)
@@ -32,8 +32,8 @@ static void post(void *ctx, struct thread *from, uint32_t thread, struct msg *ms
     struct pid target = msg->to;
     bool kill = msg->kind == MSG_KILL;
     mpsc_push(&sched_worker(s, thread)->inbox->queue, &msg->node); /* seq_cst, as worker_wake demands */
-    /* Looked up again: a worker that was replaced before this finds the message in the inbox it goes on with,
-     * one that is replaced later need not be woken. */
+    /* The worker is looked up again, for it may have been replaced. A replacement that starts later finds
+     * the message without being woken. */
     if (must_wake(from, thread, sched_worker(s, thread)))
         worker_wake(sched_worker(s, thread));
     if (kill)
@@ -60,7 +60,7 @@ static bool takes_processes(struct worker *w)
 /* The least loaded worker; of several the next one in turn. */
 static struct worker *least_loaded(struct sched *s, uint64_t *least)
 {
-    uint32_t workers = s->options.workers; /* those added later are somebody's own */
+    uint32_t workers = s->options.workers; /* without the script's and exclusive ones */
     uint32_t first = atomic_fetch_add_explicit(&s->next_worker, 1, memory_order_relaxed);
     uint64_t now = env_now_ns(s->rt->env);
     struct worker *best = NULL;
@@ -78,7 +78,7 @@ static struct worker *least_loaded(struct sched *s, uint64_t *least)
     return best;
 }
 
-/* A child starts beside its parent, for they will talk; what supervisors start is spread. */
+/* A process starts on its spawner's worker, for they will talk. Children of supervisors are spread. */
 static uint32_t choose_thread(void *ctx, struct thread *from)
 {
     (void)ctx;
@@ -127,7 +127,7 @@ static void fill_defaults(struct sched_options *o)
     if (o->workers > WORKERS_MAX)
         o->workers = WORKERS_MAX;
     if (!o->threads || cores < 2)
-        o->spin_us = 0; /* whoever we wait for needs our core */
+        o->spin_us = 0; /* the thread we would wait for needs this core */
 }
 
 int sched_init(struct sched *s, struct rt *rt, const struct sched_options *options,
@@ -230,7 +230,7 @@ static int start(struct worker *w)
     return err;
 }
 
-/* Under the lock. One more worker, which is its owner's to block, running if the others are. */
+/* Under the lock: adds a worker that may block, and starts it if the scheduler runs. */
 static int grow(struct sched *s, bool exclusive, struct worker **out)
 {
     int err = s->stopped ? ERR_SHUTDOWN : add(s, exclusive, out);

@@ -21,11 +21,11 @@ int sched_start(struct sched *s);
 void sched_stop(struct sched *s);
 /* Frees what was never delivered and closes the loops. Before rt_fini; nobody may post any more. */
 void sched_fini(struct sched *s);
-/* A worker beyond options.workers for a process that starts others, the script: what it starts stays beside
- * it unless it is clearly busier, nothing else is placed there. Its index, or an error. */
+/* Adds the script's worker. Processes spawned from it stay there unless it is clearly busier than others;
+ * nothing else is placed there. Returns its index, or an error. */
 int sched_add_home(struct sched *s);
-/* A worker for `own_worker`, a new one or one whose owner has ended; its index, or an error. choose_thread
- * never gives it to others. It is claimed until sched_own says whose it is (none: nobody's). */
+/* Reserves a worker for `own_worker`: a new one, or one whose owner has ended. Returns its index, or an
+ * error. sched_own then names its owner, or frees it with no pid. choose_thread never picks it. */
 int sched_add_worker(struct sched *s);
 void sched_own(struct sched *s, uint32_t thread, struct pid owner);
 

@@ -25,8 +25,8 @@ struct spin {
 void spin_init(struct spin *s, uint64_t limit_ns);
 /* How long to spin in the wait that begins now. */
 uint64_t spin_limit_ns(struct spin *s);
-/* The wait is over; it lasted that long until somebody had work for us (UINT64_MAX: it was the loop or a
- * timer). */
+/* Records how long a wait lasted until another thread had work for this one. UINT64_MAX: the loop or a
+ * timer ended it. */
 void spin_waited(struct spin *s, uint64_t waited_ns);
 
 #endif

@@ -12,21 +12,21 @@
 
 enum rounds {
     ROUNDS_OWN = 0, /* the system thread's */
-    ROUNDS_LENT,    /* nobody's at the moment; a worker may take them, the system thread take them back */
+    ROUNDS_LENT,    /* free: a worker or the system thread may take them */
     ROUNDS_TAKEN,   /* a worker's, for one visit */
 };
 
 static bool pass(struct standin *s, uint32_t from, uint32_t to)
 {
-    /* seq_cst: whoever gets the rounds sees all that the one before did in them, and all messages that were left for
-     * them, see standin_leave. */
+    /* seq_cst: the next holder of the rounds sees all that the previous one did, and all messages left for
+     * it (standin_leave). */
     return atomic_compare_exchange_strong_explicit(&s->rounds, &from, to, memory_order_seq_cst,
                                                    memory_order_relaxed);
 }
 
 /* --- the system thread --- */
 
-/* True if something has come on the loop, which nobody looks at who only visits for messages. */
+/* Waits for one tick. True if the loop has events that no worker is watching for. */
 static bool wait_tick(struct worker *system)
 {
     struct pollfd fd = {.fd = uv_backend_fd(&system->loop), .events = POLLIN};
@@ -79,7 +79,7 @@ bool standin_lend(struct worker *system)
     if (!watcher && s->patience == 0)
         return false;
     s->patience -= s->patience > 0;
-    /* seq_cst: producers signal the loop from here on; what came before that is found as in sleep_in_loop. */
+    /* seq_cst: producers signal the loop from here on. Earlier messages are found as in sleep_in_loop. */
     atomic_store_explicit(&system->asleep, 1, memory_order_seq_cst);
     if (!worker_has_work(system)) {
         atomic_store_explicit(&s->by, watcher, memory_order_seq_cst);
@@ -146,7 +146,7 @@ static bool visit(struct worker *w, bool loop)
         return false;
     bool allowed = !w->guarded.given_up, more = false;
     if (allowed) {
-        atomic_store_explicit(&w->asleep, 0, memory_order_seq_cst); /* what comes for us needs no signal */
+        atomic_store_explicit(&w->asleep, 0, memory_order_seq_cst); /* awake: producers need not signal */
         more = run_rounds(system, loop);
         atomic_fetch_add_explicit(&s->visits, 1, memory_order_relaxed);
     }

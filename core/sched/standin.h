@@ -29,14 +29,14 @@
 bool standin_lend(struct worker *system);
 /* The system thread's rounds have sent `w` something. */
 void standin_note_fed(struct worker *w);
-/* A worker's thread has put a message into the system thread's inbox. True: it will care for it when its turn is over,
- * nobody need be woken. */
+/* A worker has put a message into the system thread's inbox. True: the worker will serve it after its
+ * round, so the system thread need not be woken. */
 bool standin_leave(struct thread *from);
-/* Between two rounds of the worker: cares for what it left. */
+/* Between two rounds of the worker: serves the messages it left for the system thread, or wakes that. */
 void standin_serve(struct worker *w);
 /* The worker is about to sleep in its loop: has it watch the system thread's as long as that is lent to it. */
 void standin_before_sleep(struct worker *w);
-/* The worker has something of its own to do that can wait: looks whether anything came meanwhile. */
+/* Between two steps of idle work: polls the system thread's loop, if this worker watches it. */
 void standin_glance(struct worker *w);
 /* Does this worker watch the system thread's loop? Then it should sleep rather than spin. The worker's own. */
 bool standin_is(const struct worker *w);

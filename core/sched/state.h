@@ -21,10 +21,10 @@ struct worker;
 /* Called on the system thread while the worker's thread is known to run rounds (but for `failed`). */
 struct guard_hooks {
     void *ctx;
-    /* The thread is to look at w->guarded.asks, if it can, and to note that it was heard. */
+    /* Interrupts the thread, which then sets w->guarded.heard and acts on w->guarded.asks. */
     void (*interrupt)(void *ctx, struct worker *w);
-    /* The worker is lost, its thread is outside the core for good. Its processes are about to be ended by this
-     * thread, through w->thread: nothing of theirs that users' code may still use is to be touched. */
+    /* The worker is lost: its thread is outside the core for good. The calling thread is about to end its
+     * processes through w->thread. Memory that the user's code may still use must not be touched. */
     void (*take)(void *ctx, struct worker *w);
     /* The host cannot go on: too many workers were lost, or one cannot be replaced. Any thread of the host. */
     void (*failed)(void *ctx, struct thread *t, const char *why);
@@ -32,21 +32,21 @@ struct guard_hooks {
 
 enum guard_ask {
     ASK_REPORT = 1, /* tell where the turn is */
-    ASK_END = 2,    /* end its process: killed if somebody did, else runaway */
+    ASK_END = 2,    /* end its process: `killed` after a kill, else `runaway` */
 };
 
-/* What the guard knows of one worker. */
+/* The guard's record of one worker. */
 struct guarded {
     pthread_mutex_t
         lock; /* held while the guard is at work on it, and by the thread when it begins and ends */
     bool on;  /* lock: it runs rounds */
     struct watchdog watch;
     bool given_up; /* its section is closed */
-    bool lost;     /* its processes were taken away: another worker has its index, or it was stopping */
+    bool lost;     /* its processes have been ended by the system thread */
     uint64_t given_up_ns;
     enum reason reason;
     _Atomic bool exhausted; /* out of memory; see guard_exhausted */
-    /* To the thread, which clears what it did: */
+    /* Requests to the thread, which clears them: */
     _Atomic uint32_t asks;       /* enum guard_ask, */
     _Atomic uint64_t asked_turn; /* about this turn, */
     _Atomic uint64_t age_ms;     /* and how long that had lasted */
@@ -58,7 +58,7 @@ struct guard {
     struct guard_hooks hooks;
     struct watchdog_limits limits;
     struct timer timer;
-    _Atomic bool called; /* somebody wants a look at once */
+    _Atomic bool called; /* another thread asks for a look at once */
     uint64_t next_ns;    /* how long until the next look */
     uint32_t lost_count;
 };
@@ -67,25 +67,25 @@ struct guard {
 
 #define STANDIN_PATIENCE 16u /* ticks without a visit or a message until it sleeps in its loop */
 
-/* Of a scheduler. */
+/* The system thread's side of standing in. */
 struct standin {
-    _Atomic uint32_t rounds; /* whose they are, see standin.c */
+    _Atomic uint32_t rounds; /* enum rounds of standin.c */
     _Atomic(struct worker *)
         by; /* watches the loop; changes only while the rounds are the system thread's own */
     _Atomic uint32_t visits;
-    /* Of whoever has the rounds: */
+    /* Used by the thread that has the rounds: */
     uint32_t patience;  /* ticks left */
     struct worker *fed; /* the last worker that waited and was sent something, */
     uint64_t fed_ns;    /* when that was known, */
     uint32_t cycles;    /* and how many times in a row it was the same one */
 };
 
-/* Of a worker; its thread's own. */
+/* A worker's side of standing in. Used by its own thread only. */
 struct standin_watch {
     uv_poll_t poll; /* on its loop, for the system thread's */
     bool made;
     bool on;
-    bool resting; /* in its loop for want of work; one that only looks at it in passing visits nobody */
+    bool resting; /* sleeps in its loop; a busy worker that only polls makes no visit */
     bool posted;  /* a message waits for the system thread, which was not woken */
 };
 
@@ -116,29 +116,29 @@ struct worker {
     _Atomic uint64_t woken_ns;        /* when a producer last signalled `wake` */
     _Atomic bool stopping;
     _Atomic bool exclusive; /* choose_thread passes it over */
-    _Atomic bool may_block; /* of its turns only what they compute is counted */
+    _Atomic bool may_block; /* only the CPU time of its turns is limited */
     struct section section; /* the scheduler is part of the core */
     char pad1[64];
     /* The thread's own: */
     struct spin spin;
-    uint64_t turns; /* how many there were */
+    uint64_t turns; /* number of turns so far */
     uint64_t slice_end_ns;
     uint32_t slice_left; /* calls of sched_should_yield until the slice is over */
     uint64_t next_loop_ns;
-    uint64_t idle_ns;       /* since when there was no turn, */
-    uint64_t idle_turns;    /* and how many there were by then */
-    uint64_t trimmed_turns; /* and when free memory was last given back */
+    uint64_t idle_ns;       /* when the thread became idle */
+    uint64_t idle_turns;    /* `turns` at that time */
+    uint64_t trimmed_turns; /* `turns` when free memory was last given back */
     struct guarded guarded;
     struct standin_watch watch;
-    /* Of an exclusive one, under the scheduler's lock: */
-    struct pid owner; /* while it lives nobody else gets this worker, */
-    bool claimed;     /* nor until it is known who that is */
+    /* For exclusive workers, under the scheduler's lock: */
+    struct pid owner; /* has this worker to itself while it lives */
+    bool claimed;     /* reserved for an owner that is not known yet */
     /* The owner's: */
     uv_thread_t id;
     uv_sem_t started; /* posted once thread_start has returned */
     uv_sem_t ended;   /* posted when the thread has no more to do, or is given up */
-    int start_error;  /* what thread_start returned */
-    bool replaces;    /* a lost worker: nobody awaits its start */
+    int start_error;  /* result of thread_start */
+    bool replaces;    /* replaces a lost worker, so its start is not awaited */
     bool running;     /* a thread exists and was not joined */
     bool hooked;      /* without threads: thread_start was called, thread_stop was not */
 };

@@ -21,7 +21,8 @@ void watchdog_set_limits(struct watchdog_limits *l, uint64_t max_turn_ms)
     l->end_ns = limit * NS_PER_MS;
 }
 
-/* A signal would cut a system call short: a turn that does not compute is told of without one, later. */
+/* A signal would cut a system call short. So a turn that does not compute is reported later, without a
+ * signal. */
 static enum watchdog_verdict report(const struct watchdog *d, const struct watchdog_limits *l,
                                     uint64_t computed)
 {

@@ -31,13 +31,13 @@ struct watchdog_limits {
     uint64_t end_ns;
 };
 
-/* What one look at a worker sees. */
+/* One observation of a worker. */
 struct watchdog_sight {
     uint64_t now_ns;
     uint64_t turn;   /* 0: between turns */
     uint64_t cpu_ns; /* how long its thread has computed, ever */
     bool may_block;  /* only the time in which it computes counts */
-    bool killed;     /* the process whose turn it is */
+    bool killed;     /* the running process was sent a KILL */
     bool heard;      /* the thread took an interruption since the last look */
 };
 
@@ -52,7 +52,7 @@ struct watchdog {
     uint64_t waited_ns;         /* and how long ago that, or else the first END, is */
 };
 
-/* All times from the one limit; 0 (no limit): every_ns alone is set, the rest never comes. */
+/* Derives all times from max_turn_ms. With 0 (no limit) only every_ns is set. */
 void watchdog_set_limits(struct watchdog_limits *l, uint64_t max_turn_ms);
 enum watchdog_verdict watchdog_look(struct watchdog *d, const struct watchdog_limits *l,
                                     const struct watchdog_sight *seen);

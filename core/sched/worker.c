@@ -12,13 +12,13 @@
 /* Free memory goes back to the system after TRIM_AFTER_NS without a turn, if more than TRIM_TURNS ran before. */
 #define TRIM_AFTER_NS 500000000u
 #define TRIM_TURNS    1000u
-/* Of address space, for a thread's stack. Functions of C that call Lua, string.gsub most of all with 9 KiB, can be inside each
- * other until the Lua stack is full, which raises an error. */
+/* Address space for a thread's stack. C functions that call Lua (string.gsub takes 9 KiB) can nest until
+ * the Lua stack is full, which raises an error. The C stack has to last that long. */
 #define STACK_BYTES (128u << 20)
 
 /* --- memory --- */
 
-/* The C library keeps what was freed, as much as a mailbox full of messages. */
+/* The C library keeps freed memory, which may be as much as a full mailbox. */
 static void give_back_memory(void)
 {
 #ifdef __GLIBC__
@@ -79,8 +79,8 @@ static void on_wake(uv_async_t *wake)
     (void)wake; /* the round that follows finds the work */
 }
 
-/* Runs behind the loop's timers and before it polls: what those (the script's own timers, too) gave this
- * thread to do must not wait for the poll to end. Stopped, the loop polls without waiting. */
+/* Runs after the loop's timers and before it polls. Work that those timers made must not wait for the poll
+ * to end. A stopped loop polls without waiting. */
 static void before_poll(uv_prepare_t *prepare)
 {
     struct worker *w = prepare->data;
@@ -211,7 +211,7 @@ static void thread_main(void *arg)
     }
     /* acquire: pairs with worker_ask_stop; the loop would see it a round later, too. */
     while (!atomic_load_explicit(&w->stopping, memory_order_acquire)) {
-        section_enter(&w->section); /* given up between two turns, it stands still here */
+        section_enter(&w->section); /* blocks for ever if the worker was given up */
         sched_step(w);
         standin_serve(w);
         if (!worker_has_work(w))
@@ -232,7 +232,7 @@ static int start_stepped(struct worker *w)
     return 0;
 }
 
-/* Too many open files, or threads: the system's reason is what helps. */
+/* Logs the system's reason, such as too many open files or threads. */
 static int no_worker(struct sched *s, int uv_err)
 {
     log_error(s->rt->log, "a worker cannot be made", "why", uv_strerror(uv_err), NULL);
@@ -356,7 +356,7 @@ void worker_delete(struct worker *w)
         msg_free(container_of(node, struct msg, node));
     ASSERT(mpsc_empty(&w->inbox->queue));
     mem_free(w->inbox);
-    if (w->guarded.lost) /* its thread stands there for ever, in the midst of it */
+    if (w->guarded.lost) /* its thread may still use the rest */
         return;
     if (!close_loop(w))
         return;

@@ -8,10 +8,10 @@
 
 #include "sched/round.h"
 
-/* `inbox`: the one to go on with, left to the caller on failure; or NULL. */
+/* `inbox`: that of the lost worker which this one replaces, or NULL. It stays the caller's on failure. */
 int worker_new(struct sched *s, uint32_t index, struct inbox *inbox, struct worker **out);
-/* Its thread was joined. Frees what waits in the inbox, closes what is left on the loop. Of a lost worker it
- * frees the inbox alone. */
+/* After worker_join: frees the messages in the inbox and closes the loop's handles. Of a lost worker only
+ * the inbox is freed. */
 void worker_delete(struct worker *w);
 /* Starts the thread, or without threads calls thread_start. */
 int worker_start(struct worker *w);

@@ -20,16 +20,16 @@
 #define LINGER_MS    2000u /* for the client to take the last answer and close */
 #define ANSWER_BYTES 512u  /* room for a usual one */
 
-/* It only goes on. */
+/* A connection's phase only moves forward. */
 enum phase {
     PHASE_OPEN,
     PHASE_ANSWERING, /* no more questions are taken */
-    PHASE_CLOSING,   /* no more answers will come: what is written goes out */
+    PHASE_CLOSING,   /* no more answers will come; the output is being sent */
     PHASE_LINGERING, /* the client knows, and has a moment to close */
     PHASE_CUT,       /* it is over */
 };
 
-/* What a full socket did not take yet. */
+/* Output that a full socket has not taken yet. */
 struct sending {
     uv_write_t request;
     struct buf data;
@@ -40,9 +40,9 @@ struct connection {
     struct proc proc;
     uv_tcp_t tcp;
     struct serve_options *options;
-    struct pid handler; /* none: it has ended */
+    struct pid handler; /* none once it has ended */
     uint64_t asked;     /* number of the last question, */
-    uint64_t answered;  /* and of the last one whose answer is written */
+    uint64_t answered;  /* number of the last question whose answer is written */
     struct msg *early;  /* answers that wait for one before theirs */
     struct stream stream;
     struct buf in;  /* a message that has not come as a whole, or waits for answers before it */
@@ -122,7 +122,7 @@ static void watch(struct connection *c)
         enter(c, PHASE_CUT); /* a client without a limit is none to keep */
 }
 
-/* What the client has not taken yet, here and in the system's buffer. */
+/* Bytes that the client has not read yet, here and in the kernel's buffer. */
 static size_t count_unsent(const struct connection *c)
 {
     int fd, queued = 0;
@@ -131,7 +131,7 @@ static size_t count_unsent(const struct connection *c)
     return uv_stream_get_write_queue_size((const uv_stream_t *)&c->tcp) + (size_t)queued;
 }
 
-/* Has the client taken some of what it is sent? However slow it is, it then has more time. */
+/* True if the client has read some of its output. However slow it is, it then gets more time. */
 static bool takes_some(struct connection *c)
 {
     size_t left = c->sending ? count_unsent(c) : 0;
@@ -159,7 +159,7 @@ static void on_time(struct thread *t, struct timer *timer)
     wake(c);
 }
 
-/* --- what the client sends --- */
+/* --- input --- */
 
 static void keep_reading(struct connection *c);
 static void wrote(struct connection *c, int err);
@@ -176,7 +176,7 @@ static struct msg *new_question(struct thread *t, const struct buf *value)
     return m;
 }
 
-/* The question goes to the handler; one that cannot, is answered here. */
+/* Sends the question to the handler. If that fails, the error is the answer. */
 static void ask(struct connection *c, const struct buf *value, const struct found *found)
 {
     struct thread *t = thread_of(c);
@@ -229,7 +229,7 @@ static bool may_ask(const struct connection *c)
     return c->phase == PHASE_OPEN && c->asked - c->answered < c->options->max_pending;
 }
 
-/* Asks what may be asked now. How many bytes that took. */
+/* Passes complete messages to the handler while there is room. Returns the bytes used. */
 static size_t take_messages(struct connection *c, const uint8_t *data, size_t len)
 {
     size_t at = 0, used = 1;
@@ -247,7 +247,7 @@ static size_t take_messages(struct connection *c, const uint8_t *data, size_t le
     return c->phase == PHASE_OPEN ? at : len;
 }
 
-/* What was kept, once there is room for questions, or more has come. */
+/* Reads on in the kept input, once there is room for questions or more bytes have come. */
 static void take_kept(struct connection *c)
 {
     if (c->in.len == 0)
@@ -298,8 +298,8 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
         keep_reading(c);
 }
 
-/* A client that asks more than is answered, or does not take its answers, has to wait. What comes behind the last question
- * is thrown away. */
+/* Reading pauses while too many questions are open or the client does not read its answers. Input after the
+ * last question is thrown away. */
 static void keep_reading(struct connection *c)
 {
     uv_stream_t *stream = (uv_stream_t *)&c->tcp;
@@ -313,10 +313,10 @@ static void keep_reading(struct connection *c)
         enter(c, PHASE_CUT);
 }
 
-/* --- what it is sent --- */
+/* --- output --- */
 
-/* Counts what waits in memory for a client that does not take it. A connection may have as much as all together leave free: so
- * the largest are cut off first, and nobody who reads. */
+/* Counts the output held in memory for this client. A connection may hold as much as all together leave
+ * free. So the largest are cut off first, and clients that read are not. */
 static void count_held(struct connection *c)
 {
     struct serve_options *o = c->options;
@@ -543,7 +543,7 @@ static void take(struct thread *t, struct connection *c, struct msg *m)
     case MSG_CALL:
         proc_send_error(t, c->proc.pid, m->from, m->ref, ERR_UNHANDLED, "a connection takes casts only");
         break;
-    case MSG_CHILD_EXIT: /* what it did not answer fails: that comes behind this */
+    case MSG_CHILD_EXIT: /* failures of its unanswered calls follow this message */
         c->handler = PID_NONE;
         enter(c, PHASE_ANSWERING);
         break;

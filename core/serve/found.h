@@ -18,7 +18,7 @@ enum found_flag {
 struct found {
     size_t used;         /* bytes of it */
     unsigned flags;      /* enum found_flag */
-    bool empty;          /* it asks for nothing */
+    bool empty;          /* no message for the handler */
     int err;             /* it is answered with this error instead of being handled, */
     char why[160];       /* and this text */
     const char *interim; /* to be sent at once, or NULL; also where there is no message. May lie in `why` */

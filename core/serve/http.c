@@ -32,7 +32,7 @@ struct http {
     size_t parsed;
     struct span target, body;
     struct buf chunks; /* the body, if it came in chunks */
-    const char *wrong; /* what is, if the parser did not see it */
+    const char *wrong; /* an error that the parser did not see */
     int err;
     bool in_value, has_head, complete, keeps_alive, told_to_go_on;
     uint32_t count;
@@ -53,7 +53,7 @@ static int refuse(struct http *h, int err, const char *why)
     return -1;
 }
 
-/* A piece follows the one before. Header values that go on in the next line do not, and are no longer allowed. */
+/* Extends a span by the piece that follows it. Folded header values leave a gap, and are refused. */
 static int extend(struct http *h, struct span *s, const char *at, size_t len)
 {
     uint32_t from = (uint32_t)((const uint8_t *)at - h->data);
@@ -194,7 +194,7 @@ static int hex(char c)
     return c >= '0' && c <= '9' ? c - '0' : (c | 32) >= 'a' && (c | 32) <= 'f' ? (c | 32) - 'a' + 10 : -1;
 }
 
-/* A text of the target with its escapes (%20) resolved; what is no escape stays. */
+/* Builds a part of the target with its escapes (%20) resolved. Malformed escapes stay as they are. */
 static void build_decoded(struct build *b, const char *s, size_t len, bool plus_is_space)
 {
     struct buf text;
@@ -282,7 +282,7 @@ static bool same_name(const struct http *h, const struct field *a, const struct 
            strncasecmp(text_of(h, a->name), text_of(h, b->name), a->name.len) == 0;
 }
 
-/* The first of that name stands for all. */
+/* True if an earlier header has the same name. */
 static bool is_repeated(const struct http *h, uint32_t i)
 {
     for (uint32_t n = 0; n < i; n++)
@@ -378,7 +378,7 @@ static void init(struct http *h)
     http_parser_init(&h->parser, HTTP_REQUEST);
 }
 
-/* Goes on where the last read ended. What is wrong, or NULL. */
+/* Goes on where the last read ended. Returns the text of an error, or NULL. */
 static const char *parse(struct http *h, const struct serve_options *o, const uint8_t *data, size_t len)
 {
     bool had_head = h->has_head;
@@ -403,7 +403,7 @@ static const char *parse(struct http *h, const struct serve_options *o, const ui
     return NULL;
 }
 
-/* Is the word one of those between the commas? */
+/* True if the header's comma-separated list contains the word. */
 static bool lists(const struct http *h, const char *name, const char *word)
 {
     const struct field *f = find(h, name);
@@ -440,7 +440,7 @@ static void finish(struct http *h, struct build *value, struct found *out, struc
     out->flags |= *upgrade ? FOUND_UPGRADE : 0u;
 }
 
-/* The rest of the request is to come: what is known of it has to last. */
+/* Keeps the state of an incomplete request until the next read. */
 static bool keep(struct http **request, const struct http *h)
 {
     if (!*request)
@@ -504,7 +504,7 @@ static bool is_word(const struct value *v, const char *word)
            memcmp(v->as.str.bytes, word, v->as.str.len) == 0;
 }
 
-/* A table that has no other keys than a response. Anything else is its body. */
+/* True for a table that has only the keys of a response. Any other value is a body. */
 static bool read_response(const uint8_t *data, size_t len, struct response *out)
 {
     struct read r;
@@ -572,7 +572,8 @@ static int write_header(struct buf *out, const struct value *name, struct read *
     return err ? err : buf_append(out, "\r\n", 2);
 }
 
-/* How long the body is, and whether the connection goes on, is ours to say: `close` is heeded, the rest left out. */
+/* The server sets the body's length and keep-alive itself. Of such headers of the user's only `close` has
+ * an effect. */
 static int write_headers(struct buf *out, struct response *response, bool *has_type, bool *last)
 {
     struct read *r = &response->headers;
@@ -692,7 +693,7 @@ static int write_response(struct response *response, unsigned flags, uint64_t no
     return err;
 }
 
-/* The headers are those of the response; from then on it is the WebSocket's turn. */
+/* Writes the response that accepts a WebSocket. Frames follow from then on. */
 static int write_upgrade(struct response *response, struct websocket *upgrade, struct buf *out, bool *last)
 {
     bool has_type = false;
@@ -706,7 +707,7 @@ static int write_upgrade(struct response *response, struct websocket *upgrade, s
     return err;
 }
 
-/* What a failure is for a client. The reason of a crash is the log's. */
+/* The HTTP status for an error. The reason of a crash goes to the log only. */
 static int64_t status_of(int err)
 {
     switch (err) {
@@ -775,7 +776,7 @@ static int write_any(const struct msg *answer, unsigned flags, struct websocket 
     return write_response(&response, flags, now_s, out, last);
 }
 
-/* An answer that is no response is the server's fault: the client is told so, and the caller what was wrong. */
+/* A malformed response is the server's fault: the client gets a 500, and the caller the reason. */
 int http_write(const struct msg *answer, unsigned flags, struct websocket *upgrade, uint64_t now_s,
                struct buf *out, bool *last)
 {

@@ -31,7 +31,7 @@ struct listener {
     uint64_t accepted;
     uint32_t next; /* worker, in turn */
     bool polling;
-    bool ends; /* nobody is accepted any more */
+    bool ends; /* accepts no more connections */
     bool told; /* that there are too many */
     char address[PEER_TEXT];
 };
@@ -64,7 +64,7 @@ static void format_address(const struct sockaddr_storage *address, char out[PEER
     }
 }
 
-/* The next worker in turn: so each gets as many, whoever connects. */
+/* The next worker in turn, so that each gets as many connections. */
 static uint32_t next_thread(struct listener *l)
 {
     const struct sched *s = thread_of(l)->rt->ports.sched;
@@ -119,7 +119,7 @@ static void cannot_accept(struct listener *l, const char *why)
     l->told = true;
 }
 
-/* Those that are not accepted wait in the system's backlog. */
+/* Connections beyond the limit wait in the kernel's backlog. */
 static void on_ready(uv_poll_t *poll, int status, int events)
 {
     struct listener *l = poll->data;
@@ -337,7 +337,7 @@ static int resolve(const struct serve_options *o, struct sockaddr_storage *out, 
     return inet_pton(AF_INET6, host, &v6->sin6_addr) == 1 ? 0 : EINVAL;
 }
 
-/* The socket, or -1 with errno. What is accepted has its options. */
+/* The listening socket, or -1 with errno. Accepted sockets inherit its options. */
 static int listen_at(const struct sockaddr_storage *address, socklen_t len)
 {
     int one = 1;

@@ -62,7 +62,7 @@ int serve_options_new(struct serve_options **out, const uint8_t *args, size_t le
     if (!o)
         return ERR_NOMEM;
     size_t head = len - (size_t)(r.end - r.at);
-    const uint8_t *map = memcpy(o->bytes, args + head, len - head); /* what is found points into it */
+    const uint8_t *map = memcpy(o->bytes, args + head, len - head); /* the options point into this copy */
     len -= head;
     atomic_init(&o->refs, 1);
     int err = read_framing(map, len, &o->framing);
@@ -86,7 +86,7 @@ struct serve_options *serve_options_ref(struct serve_options *o)
 
 void serve_options_unref(struct serve_options *o)
 {
-    /* acq_rel: whoever frees it sees that all others are done with it. */
+    /* acq_rel: the thread that frees it sees that all others are done with it. */
     if (o && atomic_fetch_sub_explicit(&o->refs, 1, memory_order_acq_rel) == 1)
         mem_free(o);
 }

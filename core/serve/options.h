@@ -36,7 +36,7 @@ struct serve_options {
     uint64_t max_unsent_total_bytes; /* of all connections together */
     uint64_t idle_timeout_ms;        /* without a message */
     uint64_t message_timeout_ms;     /* from the first byte of a message to its last, */
-    uint64_t write_timeout_ms;       /* and until a client has taken something of what it is sent */
+    uint64_t write_timeout_ms;       /* time for a client to read some of its output */
     uint8_t bytes[];
 };
 

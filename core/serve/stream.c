@@ -153,8 +153,8 @@ static bool has_code(const struct msg *answer, int err)
            memcmp(code, err_name(err), len) == 0;
 }
 
-/* A message that the behaviour did not take has no answer. One that is no JSON has; behind anything else the connection
- * ends: the process is gone, or does not keep up. */
+/* An unhandled message gets no answer, and invalid JSON gets an error. Any other failure ends the
+ * connection: the process is gone, or does not keep up. */
 static int write_failure(const struct serve_options *o, const struct msg *answer, struct buf *out, bool *last)
 {
     if (has_code(answer, ERR_UNHANDLED))
@@ -194,7 +194,7 @@ int stream_push(struct stream *s, const struct serve_options *o, const uint8_t *
 {
     if (o->framing != FRAMING_HTTP)
         return write_value(o, value, len, out);
-    /* A response without a request is none. */
+    /* Plain HTTP has no response without a request. */
     return speaks_frames(s) ? websocket_push(s->websocket, value, len, out) : ERR_ARGUMENT;
 }
 

@@ -13,14 +13,14 @@
 struct stream {
     size_t scanned;              /* so many bytes of the message under way hold no end */
     struct http *http;           /* the request under way, or NULL */
-    struct websocket *websocket; /* what the connection may become, or has; or NULL */
+    struct websocket *websocket; /* after a request for an upgrade; else NULL */
 };
 
 /* The next message in these bytes, which begin with it: its value is added to `value`. False: more bytes are needed, and
  * come behind the same ones next time. */
 bool stream_read(struct stream *f, const struct serve_options *o, const uint8_t *data, size_t len,
                  struct build *value, struct found *out);
-/* Adds what an answer (a REPLY) is on the line. *last: the connection ends behind it. `now_s`: since 1970. */
+/* Appends a REPLY in the stream's framing. *last: the connection ends after it. `now_s`: since 1970. */
 int stream_write(struct stream *s, const struct serve_options *o, const struct msg *answer, unsigned flags,
                  uint64_t now_s, struct buf *out, bool *last);
 /* The same for a value that no message has asked for. */
@@ -31,7 +31,7 @@ int stream_push(struct stream *s, const struct serve_options *o, const uint8_t *
 bool stream_waits(const struct stream *s);
 /* Adds a question whether the client is still there, which it answers by itself. False: it would not understand. */
 bool stream_ping(struct stream *s, struct buf *out);
-/* Adds what says that no more will come, where there is such a thing. */
+/* Appends the framing's goodbye, if it has one. */
 int stream_end(struct stream *s, struct buf *out);
 /* Forgets the message under way. */
 void stream_fini(struct stream *f);

@@ -118,7 +118,7 @@ static bool read_head(const uint8_t *data, size_t len, struct frame_head *h)
     return true;
 }
 
-/* What the head alone tells. */
+/* The checks that need the frame's head only. */
 static bool is_allowed(const struct websocket *w, const uint8_t *data, const struct frame_head *h)
 {
     bool masked = data[1] >> 7, extended = data[0] & 0x70;

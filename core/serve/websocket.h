@@ -18,7 +18,7 @@ struct websocket {
     bool is_text;       /* the message under way */
     bool begun;         /* there is one */
     uint16_t code;      /* why the client is sent away; 0: it is not */
-    struct buf message; /* its pieces so far */
+    struct buf message; /* fragments received so far */
     char accept[32];    /* the answer to the client's key */
 };
 

@@ -24,7 +24,7 @@ struct sim_disk {
  * the data is there all the same, as with a connection that breaks before the answer. */
 bool sim_disk_write(struct sim_disk *d, struct sim_rand *rand, uint64_t now_ns, size_t at, const void *data,
                     size_t len);
-/* What was written so far outlives a power cut. */
+/* Makes all earlier writes outlive a power cut. */
 void sim_disk_flush(struct sim_disk *d);
 void sim_disk_cut_power(struct sim_disk *d, struct sim_rand *rand);
 void sim_disk_fini(struct sim_disk *d);

@@ -114,7 +114,7 @@ static uint64_t cost_ns(struct sim_rand *r, bool system)
     return sim_rand_between(r, 1000, 30000);
 }
 
-/* Who is busy until a certain time comes gets there: the longer nobody waits, the more time a turn takes. */
+/* Turns take longer the longer no thread has waited. So a loop that polls the clock reaches its time. */
 static uint64_t exact_cost_ns(struct sim_env *e)
 {
     static const uint64_t costs_ns[] = {1, SIM_MS / 100, SIM_MS / 10, SIM_MS};

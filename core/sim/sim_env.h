@@ -13,7 +13,7 @@
 #include "sim/sim_rand.h"
 #include "sim/sim_trace.h"
 
-/* What a thread was last seen to have ahead. */
+/* The work that a thread had ahead when it was last looked at. */
 struct sim_ahead {
     uint64_t change; /* good while sim_env.change is the same */
     uint64_t due_local_ns;
@@ -26,10 +26,10 @@ struct sim_env {
     uint64_t wall_offset_ms;
     struct sim_trace *trace;
     const char *name; /* the host's, in the trace */
-    bool silent;      /* dead for all others: what it logs nobody reads */
+    bool silent;      /* dead for all others; its log is dropped */
     uint64_t frozen_until_ns;
     uint64_t busy_until_ns[THREADS_MAX];
-    uint64_t change; /* counts what may give a thread of the host something to do */
+    uint64_t change; /* counts events that may give a thread of the host work */
     struct sim_ahead ahead[THREADS_MAX];
     uint64_t stepped_ns; /* with an exact clock: the last turn, */
     uint32_t turns;      /* and how many there were since all had nothing to do */

@@ -60,7 +60,7 @@ static inline uint64_t sim_faults_next(const struct sim_faults *f)
 void sim_faults_step(struct sim_faults *f);
 /* A host that went by itself comes back then. */
 void sim_faults_bring_back(struct sim_faults *f, int host, uint64_t at_ns);
-/* No more troubles; what there is ends now. */
+/* Ends all faults, and begins no new ones. */
 void sim_faults_heal(struct sim_faults *f);
 
 #endif

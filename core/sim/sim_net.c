@@ -9,7 +9,7 @@
 
 #define WINDOW      60000u /* bytes under way on one connection */
 #define ADDRESS_MAX 300
-#define NOWHERE     SIM_HOSTS_MAX /* the peer of who dials an address that no host has */
+#define NOWHERE     SIM_HOSTS_MAX /* the peer of a dial to an address that no host has */
 
 enum parcel_kind { PARCEL_ACCEPT, PARCEL_CONNECTED, PARCEL_REFUSED, PARCEL_BYTES, PARCEL_EOF, PARCEL_ERROR };
 
@@ -135,7 +135,7 @@ static int index_of(const struct sim_net *net, const char *host, uint16_t port)
     for (int i = 0; i < SIM_HOSTS_MAX; i++)
         if (net->listening[i] && strcmp(net->listening[i]->address, address) == 0)
             return i;
-    /* Nobody is there now; whoever was shall be thought of, for that way may be blocked. */
+    /* No host listens there now. Find the last one that did, for the path to it may be blocked. */
     for (int i = 0; i < SIM_HOSTS_MAX; i++)
         if (strcmp(net->last_address[i], address) == 0)
             return i;
@@ -196,7 +196,7 @@ static void port_finish(struct conn *conn)
     e->finished = true;
 }
 
-/* What the kernel does with a closed descriptor. */
+/* Closes one end of a connection, as the kernel does. */
 static void hang_up(struct end *e)
 {
     if (e->other) {
@@ -506,7 +506,7 @@ static void break_end(struct end *e)
     put(e, PARCEL_ERROR, *e->station->net->now_ns, NULL, 0);
 }
 
-/* A connection one side of which is not told yet is left alone: its first parcel may not be lost. */
+/* A connection that one side does not know of yet is left alone: its first parcel may not be lost. */
 void sim_net_cut(struct sim_net *net, int a, int b)
 {
     struct sim_station *s = net->listening[a];
@@ -522,7 +522,7 @@ void sim_net_cut(struct sim_net *net, int a, int b)
     }
 }
 
-/* A SYN has arrived; true if it has. */
+/* Delivers the SYN of a connection. False: it has not arrived yet. */
 static bool arrive(struct sim_net *net, struct end *e)
 {
     int here = e->station->index;

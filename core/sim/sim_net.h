@@ -31,14 +31,14 @@ void sim_net_delete(struct sim_net *net);
 struct sim_net_way *sim_net_way(struct sim_net *net, int from, int to);
 /* Every connection between the two breaks. */
 void sim_net_cut(struct sim_net *net, int a, int b);
-/* What the kernels do by themselves. True if they did anything. */
+/* Runs the simulated kernels. True if they did anything. */
 bool sim_net_step(struct sim_net *net);
 /* When they next will. */
 uint64_t sim_net_next(const struct sim_net *net);
 uint64_t sim_net_carried(const struct sim_net *net);
 
-/* A host's place on the network; it listens nowhere yet. Of the config what libuv and TLS would need is not
- * looked at. */
+/* A host's place on the network; it listens nowhere yet. The config's settings for libuv and TLS are
+ * ignored. */
 struct sim_station *sim_station_new(struct sim_net *net, int index, const struct sim_clock *clock,
                                     const struct transport_uv_config *config);
 /* Listens where the node id says. ERR_NODEID, ERR_ADDRINUSE. */
@@ -46,11 +46,11 @@ int sim_station_start(struct sim_station *s, const char *id, uint64_t incarnatio
 /* No event comes any more; `closed` is called in a later step, and may delete the station. */
 void sim_station_close(struct sim_station *s, void (*closed)(void *ctx), void *ctx);
 struct transport *sim_station_transport(struct sim_station *s);
-/* Nobody listens any more, and what the host still sends reaches nobody. */
+/* The host stops listening, and all that it still sends is dropped. */
 void sim_station_mute(struct sim_station *s);
 /* Every connection ends. */
 void sim_station_delete(struct sim_station *s);
-/* The transport's turn: what has arrived, what became due. True if there was anything. */
+/* The transport's turn: handles arrivals and due timers. True if there were any. */
 bool sim_station_step(struct sim_station *s);
 uint64_t sim_station_next(const struct sim_station *s);
 

@@ -10,7 +10,7 @@
 
 struct sim_trace {
     bool print;
-    bool silent; /* nobody wants the notes, in the hash neither */
+    bool silent; /* notes are neither printed nor hashed */
     uint64_t hash;
     uint64_t lines;
     uint64_t steps;

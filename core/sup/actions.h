@@ -60,7 +60,7 @@ enum sup_action_type {
     SUP_STOP,
     SUP_KILL,  /* the process has not ended within its shutdown_timeout */
     SUP_TIMER, /* call sup_tick at this time; replaces the timer set before */
-    SUP_READY, /* the static children run; the one who started the supervisor gets its pid */
+    SUP_READY, /* the static children run; the starter gets the supervisor's pid */
     SUP_REPLY,
     SUP_EVENT,
     SUP_RELEASE, /* the Lua states may forget the functions that a start_child named: its record is gone */
@@ -141,7 +141,7 @@ struct sup_reply {
 };
 
 struct sup_release {
-    const uint8_t *functions; /* what EXT_FUNCTION carries, one behind the other, as often as it was named */
+    const uint8_t *functions; /* payloads of EXT_FUNCTION, one after another, one for each mention */
     size_t len;
 };
 

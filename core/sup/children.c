@@ -121,7 +121,7 @@ void children_free(struct sup_child *c)
 #define TO_START  (TO(IS_SELECTING) | TO(IS_THROTTLED) | TO(IS_STARTING))
 #define TO_WAIT   (TO(IS_DELAYED) | TO(IS_RETRYING) | TO(IS_UNPLACED))
 
-/* What may follow each phase. */
+/* The phases that may follow each phase. */
 static const uint32_t next_phases[] = {
     [IS_IDLE] = TO_START | TO_WAIT | TO(IS_HELD) | TO(IS_IN_GROUP),
     [IS_HELD] = TO(IS_SELECTING) | TO(IS_IDLE),

@@ -72,7 +72,7 @@ void children_release_node(struct sup *s, struct sup_node *n);
 /* Sorts a list linked through `group` by start order. */
 void children_sort(struct list *group);
 
-/* Ends its process with a STOP; it has its shutdown_timeout for that. */
+/* Sends the child's process a STOP, and starts its shutdown_timeout. */
 void children_stop(struct sup *s, struct sup_child *c);
 /* The same for an operation, which goes on when the process is gone. False: the child has none. */
 bool children_stop_for_op(struct sup *s, struct sup_child *c);

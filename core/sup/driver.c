@@ -277,7 +277,7 @@ static unsigned levels_of(const struct str *path)
     return levels;
 }
 
-/* Its path is what led there. */
+/* Refuses a supervisor that is nested too deeply. The error shows its path. */
 static void refuse_level(struct thread *t, struct slot *slot, struct msg *m, const struct str *path)
 {
     struct spec_error error = {.code = ERR_SPEC};
@@ -344,7 +344,7 @@ bool driver_gave_up(struct driver *d)
     return atomic_load_explicit(&d->gave_up, memory_order_acquire) && driver_list(d, true, NULL, 0) == 0;
 }
 
-/* Under system_processes_lock, which keeps it alive. Its path never changes. */
+/* Under system_processes_lock, which keeps the supervisor alive. Its path never changes. */
 static const struct supervisor *find(const struct rt *rt, struct pid pid)
 {
     const struct system_process *n = system_process_find(rt, pid);

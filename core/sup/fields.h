@@ -22,7 +22,7 @@ struct fields {
     size_t child_id_len;
 };
 
-/* What a field is read into. */
+/* The C type that a field is read into. */
 enum field_type {
     FIELD_BOOL,       /* bool */
     FIELD_NAME,       /* char *: 1 to 255 bytes */
@@ -42,7 +42,7 @@ struct field {
     uint32_t mark; /* set in `given` when the field is there */
     double least;
     double most;
-    const char *expected;     /* what would be valid; NULL: the type's own text */
+    const char *expected;     /* describes valid values; NULL: the type's own text */
     const char *const *words; /* FIELD_WORD: up to NULL */
     int (*read)(struct fields *x, struct read *r, void *target);
 };

@@ -313,7 +313,7 @@ bool info_answer(struct thread *t, struct supervisor *s, const struct msg *m)
 
 /* --- events --- */
 
-/* What an event shows behind its type. */
+/* The fields of an event besides its type. */
 enum shown {
     SHOWN_ALL, /* the end of the list */
     SHOW_REF,

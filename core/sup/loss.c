@@ -16,7 +16,7 @@ static struct sup_child *child_at(struct list *group)
     return list_entry(group, struct sup_child, group);
 }
 
-/* Notes that the child's process is gone with its node or worker. What follows waits in the queue. */
+/* Notes that the child's process is gone with its node or worker. Its restart waits in the queue. */
 static void mark_dead(struct sup *s, struct sup_child *c, const uint8_t *reason, size_t len)
 {
     children_detach(s, c, IS_ENDED, reason, len);

@@ -174,7 +174,7 @@ void sup_start(struct sup *s, uint64_t now_ms)
     pump(s);
 }
 
-/* --- what the world answers, by operation --- */
+/* --- results of starts and stops, by operation --- */
 
 /* Gives the result of a start to the operation that it belongs to. */
 static void outcome_of(struct sup *s, struct sup_child *c, enum sup_outcome outcome,

@@ -69,7 +69,7 @@ void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t 
 
 /* --- events: placement and starts, named by the token of the action --- */
 
-/* Notes who has to be told when the START or ASK of that token is not wanted any more. */
+/* Notes the process to notify if the START or ASK of that token is cancelled. */
 void sup_sent(struct sup *s, uint64_t token, struct pid starter);
 /* Answer to ASK: the node id the function gave (NULL: nil); or, when it raised or does not exist, node_id NULL and
  * `failure` the cause as one term. */
@@ -84,7 +84,7 @@ void sup_start_failed(struct sup *s, uint64_t now_ms, uint64_t token, const stru
 
 /* --- events: ends --- */
 
-/* A pid that is nobody's now is ignored. */
+/* A pid that belongs to no child any more is ignored. */
 void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *reason, size_t len,
                 enum sup_how how);
 /* `node` is the index children were placed on. */

@@ -17,7 +17,7 @@ void place_abandon(struct sup *s, struct sup_child *c);
 /* Children that wait for their turn on a lost node select another one. */
 void place_release_throttled(struct sup *s, struct sup_node *n);
 
-/* Each returns what came of the start, if that is decided now. */
+/* Each returns the result of the start, if that is decided now. */
 
 /* Chooses a node for the one that has waited longest. */
 struct start_result place_select(struct sup *s);

@@ -76,7 +76,7 @@ static void reply(struct thread *t, struct supervisor *s, struct pid by, const s
 {
     struct pending_request *q = (struct pending_request *)(uintptr_t)r->requester;
     if (!q)
-        return; /* nobody waits */
+        return; /* no reply is wanted */
     list_remove(&q->open);
     if (q->ref)
         send_reply(t, s->driver->rt, by, r, q);
@@ -94,7 +94,7 @@ static uint64_t keep_request(struct supervisor *s, const struct msg *m)
     return (uint64_t)(uintptr_t)q;
 }
 
-/* --- those who would wait for us while we wait for them --- */
+/* --- deadlocks: requests from processes that the supervisor waits for --- */
 
 /* The child of this supervisor that is `pid` or stands above it. None when there is no such child, or when
  * it cannot be seen from this node. */

@@ -12,7 +12,7 @@ void supervisor_begin(struct thread *t, struct supervisor *s);
 void supervisor_take(struct thread *t, struct supervisor *s, const struct msg *m);
 /* Ends the supervisor without stopping its children: everything below ends at once, for the same reason. */
 void supervisor_abandon(struct thread *t, struct supervisor *s, struct blob *reason);
-/* Answers those who still wait, once the supervisor is gone. */
+/* Answers the requests that are still open when the supervisor has ended. */
 void supervisor_last_replies(struct thread *t, struct supervisor *s, struct pid by);
 
 #endif

@@ -86,7 +86,7 @@ static int read_args(struct sup *s, const uint8_t *term, size_t len, struct sup_
     return err;
 }
 
-/* What is to be started. */
+/* The child that a request asks to start. */
 struct wanted {
     const uint8_t *term; /* a child spec, or the list of args under simple_one_for_one */
     size_t len;

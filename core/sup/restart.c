@@ -41,7 +41,7 @@ static void restart_one(struct sup *s, struct sup_child *c)
     restart_begin(s, false);
 }
 
-/* --- what an end, or a retry that is due, leads to --- */
+/* --- exits and due retries --- */
 
 static void wait_for_node(struct sup *s, struct sup_child *c, const struct sup_failure *failure);
 
@@ -175,7 +175,7 @@ static void wait_for_node(struct sup *s, struct sup_child *c, const struct sup_f
     c->excluded = SUP_NO_NODE;
     list_push_back(&s->unplaced, &c->group);
     heap_push_must(&s->timers, &c->timer, s->now_ms + delay_ms);
-    sup_reason_failure(&c->failure, failure); /* for those who ask why */
+    sup_reason_failure(&c->failure, failure); /* for `dozor why` */
     if (c->unplaced_step++ == 0)
         report_pending(s, c, failure);
 }

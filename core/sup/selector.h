@@ -26,7 +26,7 @@ struct dz_selector {
     struct sup_function function;
 };
 
-/* What is known of a node at this moment. In lists the local node comes first, then peers by id. */
+/* A node as a selector sees it. In lists the local node comes first, then peers by id. */
 struct candidate {
     uint32_t node; /* index */
     const char *id;
@@ -51,7 +51,7 @@ struct selector_query {
     bool local_only;   /* the spec holds functions: only this host can run it */
 };
 
-/* What selector_choose found besides a node. */
+/* Results of selector_choose other than a node. */
 #define SELECTOR_ASK 1 /* a function decides; see selector_check_answer */
 
 /* OK: nodes[*chosen]. SELECTOR_ASK: a function decides. ERR_NONODE: *cause has the reason, as static text.

@@ -147,8 +147,8 @@ static struct sup_child *starting_child(struct sup *s)
     return map_next(&s->by_token, &it, &token, &value) ? value : NULL;
 }
 
-/* Answers those who wait for a start under way. If the supervisor itself was starting, the error has the
- * reason of its end: its own supervisor has to recognise `superseded`. */
+/* Answers the requests that wait for a start under way. If the supervisor itself was starting, the error
+ * has the reason of its end: its own supervisor has to recognise `superseded`. */
 static void answer_waiting(struct sup *s, const uint8_t *reason, size_t len)
 {
     struct sup_failure own = *report_broken_off();

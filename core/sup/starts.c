@@ -22,7 +22,7 @@ int starts_escape(struct buf *path, const char *id, size_t len)
     return err;
 }
 
-/* --- what a SPAWN says --- */
+/* --- building a SPAWN --- */
 
 static void put_u32(uint8_t *at, uint32_t v)
 {
@@ -272,7 +272,7 @@ static void ask_answered(struct supervisor *s, const struct msg *m)
     struct read r;
     struct value v;
     read_init(&r, m->data, m->len);
-    if (m->flags & MSG_FAILED) { /* what the function raised is the `reason` of its process's end */
+    if (m->flags & MSG_FAILED) { /* the function's error is its process's exit `reason` */
         if (!read_find(m->data, m->len, "reason", &r))
             (void)read_find(m->data, m->len, "message", &r);
         term_reason_text(r.at, (size_t)(r.end - r.at), text, sizeof text);
@@ -291,7 +291,7 @@ static void ask_answered(struct supervisor *s, const struct msg *m)
     }
 }
 
-/* --- what an answer says --- */
+/* --- reading replies --- */
 
 static int code_of(const struct msg *m)
 {
@@ -455,7 +455,7 @@ static void start_succeeded(struct thread *t, struct supervisor *s, const struct
         sup_start_failed(s->sup, supervisor_now(s), m->ref, &failure);
         return;
     }
-    if (returns_process(c) && children_by_pid(s->sup, started.pid)) { /* one that has ended */
+    if (returns_process(c) && children_by_pid(s->sup, started.pid)) { /* a process that has ended */
         taken_by_child(s, m->ref, started.pid);
         return;
     }

@@ -20,7 +20,7 @@ struct sup_blob {
     size_t len;
 };
 
-/* Where a child stands; children.c has the table of what may follow what. */
+/* The phase of a child. children.c has the table of allowed transitions. */
 enum child_phase {
     IS_IDLE,      /* no process, and nothing lies ahead of it */
     IS_HELD,      /* stopped by stop_child: only restart_child starts it again */
@@ -73,7 +73,7 @@ struct start_result {
 struct sup_child {
     struct list order;      /* sup.children, then sup.removed */
     struct list group;      /* children of its node, of a loss entry, or sup.unplaced */
-    struct list todo;       /* what an operation is still to start, sup.selecting, or what a node throttles */
+    struct list todo;       /* op.todo, sup.selecting, or sup_node.throttled */
     struct pid_node by_pid; /* sup.by_pid, while it has a process */
     struct heap_node timer; /* sup.timers: when the time of its phase is over */
     uint64_t seq;           /* its place in the start order */
@@ -82,7 +82,7 @@ struct sup_child {
     struct child_spec *own_spec; /* of a child added by start_child */
     struct sup_blob args;        /* none: the spec's */
     enum child_phase phase;
-    enum sup_status status; /* what users see */
+    enum sup_status status; /* as shown to users */
     enum stop_reason stop_reason;
     uint64_t stop_requester; /* gets a reply when that is done; not for STOP_OWN */
     bool is_supervisor;
@@ -92,12 +92,11 @@ struct sup_child {
     struct sup_entry *queued; /* its end in the queue */
 
     uint64_t token;     /* of the start under way */
-    struct pid starter; /* who is told when that is not wanted any more */
+    struct pid starter; /* gets the CANCEL of that start */
     struct child_place target;
-    const struct sup_failure
-        *late;         /* why the start has failed, while its unwanted process still ends; NULL: it has not */
-    uint32_t excluded; /* a node that is not to be selected */
-    uint32_t refusals; /* nodes that did not take it since it was launched */
+    const struct sup_failure *late; /* a failed start whose process still ends; or NULL */
+    uint32_t excluded;              /* a node that is not to be selected */
+    uint32_t refusals;              /* nodes that did not take it since it was launched */
 
     bool end_told;   /* an event has told what followed the last end */
     bool lost;       /* the last end was its node's loss */
@@ -116,7 +115,7 @@ struct sup_child {
     struct sup_blob failure;   /* why the last restart attempt failed */
 };
 
-/* What happens on one node. */
+/* The supervisor's children and starts on one node. */
 struct sup_node {
     uint32_t node;
     uint32_t count; /* children with a process there */
@@ -144,7 +143,7 @@ struct sup_entry {
     uint64_t requester;
     char *id;                /* TERMINATE_CHILD, RESTART_CHILD, RETRY */
     struct sup_blob term;    /* START_CHILD: a spec, or args; read in its turn, as OTP does */
-    struct sup_child *child; /* EXIT; WORKER_LOSS: whose turn it was, or NULL */
+    struct sup_child *child; /* EXIT; WORKER_LOSS: the one in a turn, or NULL */
     enum sup_how how;
     struct list lost; /* losses: sup_child.group */
     uint64_t to;      /* RESTART_CHILD: as in sup_op */
@@ -164,8 +163,7 @@ enum sup_op_kind {
 struct sup_op {
     enum sup_op_kind kind;
     uint64_t requester;
-    struct sup_child
-        *child; /* START_CHILD, TERMINATE_CHILD, RESTART_CHILD: whose; RESTART_GROUP: whose crash */
+    struct sup_child *child;   /* the request's child; RESTART_GROUP: the crashed one */
     struct sup_child *waiting; /* its STOP is out */
     struct sup_child *cursor;  /* RESTART_GROUP: the next to stop (backwards) or to start */
     struct sup_child *last;    /* RESTART_GROUP: where stopping ends; NULL: all */
@@ -224,11 +222,11 @@ struct sup {
 
     bool gave_up; /* the reason is too many restarts */
     struct sup_blob exit_reason;
-    int start_error_code; /* while booting: what start raises */
+    int start_error_code; /* while booting: the error that start raises */
     struct sup_blob start_error;
 
     struct sup_nodes *candidates;
-    struct sup_action current; /* the one that sup_next_action returned */
+    struct sup_action current; /* last result of sup_next_action */
     struct sup_action *actions;
     uint32_t action_first;
     uint32_t action_count;

@@ -29,7 +29,7 @@ struct supervisor {
     struct system_process *process;
     struct sup *sup;
     enum supervisor_phase phase;
-    struct pid starter; /* who asked for the supervisor */
+    struct pid starter; /* sent the SPAWN of this supervisor */
     bool ready;
     bool gave_up;      /* more restarts than its intensity allows */
     bool root;         /* it had no supervisor when it ended */

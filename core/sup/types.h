@@ -40,7 +40,7 @@ struct sup_function {
     char kind; /* 'f' function, 't' table */
 };
 
-/* What is wrong with a spec. */
+/* One error in a spec. */
 struct spec_error {
     int code;
     /* Path: `children[2].restart`, `restart_intensity.max_restarts`; empty: the value itself. */

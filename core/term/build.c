@@ -224,8 +224,7 @@ static void head_of(struct build *b, uint32_t count, uint8_t fix, uint8_t wide)
 void build_array(struct build *b, uint32_t count)
 {
     if (count == 0)
-        build_raw(b, (const uint8_t *)TERM_EMPTY_LIST,
-                  3); /* what is built here as a list is one in JSON, too */
+        build_raw(b, (const uint8_t *)TERM_EMPTY_LIST, 3); /* an empty list stays a list in JSON */
     else
         head_of(b, count, 0x90, 0xdc);
 }

@@ -242,7 +242,7 @@ static inline uint64_t children(const struct value *v)
 /* Passes over the inside of the table whose head was read; `at` may stand anywhere after an error. */
 static int skip_table(const uint8_t **at, const uint8_t *end, const struct value *head)
 {
-    uint64_t open[TERM_MAX_DEPTH]; /* what is still to come in each table around us */
+    uint64_t open[TERM_MAX_DEPTH]; /* elements left in each enclosing table */
     size_t depth = 1;
     open[0] = children(head);
     while (depth > 0) {

@@ -474,7 +474,7 @@ static void put_news(struct out *o, const char *s, size_t len)
         put_part(o, s, len);
 }
 
-/* The fields of an error that hold what was behind it. */
+/* The fields of an error that hold its cause. */
 static const char *const behind[] = {"reason", "cause"};
 
 static void put_error(struct out *o, const uint8_t *data, size_t len, unsigned depth)

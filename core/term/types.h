@@ -13,7 +13,7 @@ enum term_ext {
     EXT_UINT64 = 4,
     EXT_FUNCTION = 5, /* a function or table of one Lua state: worker u32, generation u32, number u32, then
                             the byte 'f' or 't'. Only inside specs and spawns on one host; refused in messages */
-    EXT_NULL = 6,     /* no bytes: JSON's null, which a table can hold. Whoever reads it from C sees a nil */
+    EXT_NULL = 6,     /* no bytes: JSON's null, which a table can hold. C reads it as nil */
 };
 
 /* An empty table that is a list for JSON: an array of no elements whose head is longer than it need be. */

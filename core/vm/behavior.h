@@ -33,7 +33,7 @@ struct behavior {
     uint32_t thread;
     uint32_t generation;
     bool registered;           /* by register(); else found by its name */
-    struct behavior *replaced; /* what the name stood for before its file was read again */
+    struct behavior *replaced; /* the version before its file was read again */
 };
 
 struct behaviors {
@@ -68,7 +68,7 @@ int behaviors_register_file(struct behaviors *b, const char *name, size_t len, c
  * them. */
 int behaviors_read_again(struct behaviors *b, const char *name, size_t len, uint8_t **source,
                          size_t *source_len);
-/* Makes these bytes what the name stands for. */
+/* Replaces the code of the behaviour with this name. */
 int behaviors_replace(struct behaviors *b, const char *name, size_t len, const char *source,
                       size_t source_len);
 /* name -> a table of the Lua state (thread, generation). Each state may register its own table under one name
@@ -80,7 +80,7 @@ int behaviors_register_table(struct behaviors *b, const char *name, size_t len, 
 uint32_t behaviors_thread(struct behaviors *b, const char *name, size_t len);
 /* The content hash of a file behaviour; false for tables and unknown names. */
 bool behaviors_hash(struct behaviors *b, const char *name, size_t len, uint8_t out[BEHAVIOR_HASH]);
-/* Keeps a value for all Lua states; the one of that name before it is forgotten. */
+/* Keeps a value for all Lua states. It replaces an earlier value of that name. */
 int behaviors_set(struct behaviors *b, const char *name, size_t len, struct blob *value);
 /* The oldest setting above *number, which becomes its own; the caller has a share of the value, the name is valid until fini.
  * NULL: none. */

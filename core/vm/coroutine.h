@@ -18,10 +18,10 @@ static inline bool co_is_reusable(const struct vm *vm, const struct co *co)
 void co_put(struct vm *vm, struct co *co);
 /* Frees a coroutine that will not go on: it has raised an error, or its process is ending. */
 void co_drop(struct vm *vm, struct co *co);
-/* Drops the idle ones. Each still has the arguments of its last handler on its stack: a collection that is to
- * find what dead processes left must not meet them. */
+/* Drops the idle coroutines. Their stacks still hold their last handler's arguments, which would keep the
+ * objects of dead processes from being collected. */
 void co_empty_pool(struct vm *vm);
-/* Frees what it held for the turn that is over. */
+/* Frees the data that the coroutine held for its last turn. */
 void co_clear(struct co *co);
 
 #endif

@@ -15,7 +15,7 @@ struct vm;
 enum encode_flag {
     ENCODE_FUNCTIONS = 1, /* functions become references (specs); tables of functions stay tables */
     ENCODE_LOSSY =
-        2, /* what cannot be sent becomes its tostring: for exit reasons and logs; never raises for it */
+        2, /* unsendable values become their tostring instead of an error: for exit reasons and logs */
     ENCODE_JSON =
         4, /* for a JSON text: errors are bad_argument and say so, there may be 64 MiB, and lists are marked */
 };
@@ -24,7 +24,8 @@ enum encode_flag {
 void encode_value(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out);
 /* Appends the table at idx as an array up to its largest integer key: arguments. nil and none give an empty one. */
 void encode_args(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out);
-/* Writes the value at idx if it is a plain scalar: nil, a boolean, a number, a short string. Its bytes, else 0. Never raises. */
+/* Writes the value at idx if it is a plain scalar: nil, a boolean, a number, a short string. Returns the
+ * number of bytes, else 0. Never raises. */
 #define ENCODE_SCALAR 32
 size_t encode_scalar(lua_State *L, int idx, uint8_t out[ENCODE_SCALAR]);
 /* A new message holding the value; never NULL (raises). `t` is the thread the state runs on. */

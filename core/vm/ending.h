@@ -6,8 +6,8 @@
 
 #include "vm/state.h"
 
-/* The process is exiting and RUNNING: its coroutine goes, terminate begins in a new one (returned), or the end
- * is made (NULL). */
+/* Drops the coroutine of a process that is exiting and RUNNING. Returns a new one that will run terminate,
+ * or NULL when the process has been finished. */
 struct co *ending_begin(struct vm *vm, struct proc *p);
 /* The coroutine died of the error on top of its stack. The process is exiting with it. */
 void ending_crash(struct vm *vm, struct co *co);

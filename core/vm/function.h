@@ -42,7 +42,7 @@ void function_named(lua_State *L, int idx);
 void function_hold(lua_State *L, struct pid owner);
 void function_free_all(struct vm *vm);
 
-/* The `release` port (rt.h): what `owner` was sent by their states and has named so far is kept for it no more. Any thread. */
+/* The `release` port (rt.h): the Lua states stop keeping these functions for `owner`. Any thread. */
 void vm_release_functions(struct thread *t, struct pid owner, const uint8_t *functions, size_t len);
 
 #endif

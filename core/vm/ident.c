@@ -32,7 +32,7 @@ static const struct text *find(struct vm *vm, const char *s, size_t len)
         fresh.is_ref = true;
     }
     if (fresh.ref.owner.node == NODE_UNKNOWN)
-        fresh.address = NULL; /* its host may be met: the next look is at the bytes */
+        fresh.address = NULL; /* not cached: its host may become known */
     memcpy(fresh.text, s, len);
     *e = fresh;
     return e;

@@ -118,8 +118,8 @@ static inline struct tab_size tab_measure(const GCtab *t)
     return s;
 }
 
-/* The entry at *at or behind it, in the order of `pairs`; false behind the last one. What changes the table meanwhile may hide
- * entries, and does no harm. */
+/* The entry at *at or after it, in the order of `pairs`; false after the last one. Changing the table
+ * meanwhile is safe, but may hide entries. */
 static inline bool tab_next(const GCtab *t, uint32_t *at, tvalue *key, tvalue *value)
 {
     for (; *at < t->asize; ++*at) {

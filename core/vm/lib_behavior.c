@@ -108,7 +108,7 @@ static int behavior_replace(lua_State *L)
     return err ? vm_raise(L, err, "%s", err_text(err)) : 0;
 }
 
-/* behavior_forget(name): the next process of that name binds it anew; those that run keep what they have. */
+/* behavior_forget(name): the next process of that name binds it anew. Running processes keep their code. */
 static int behavior_forget(lua_State *L)
 {
     size_t len;

@@ -49,7 +49,7 @@ static bool goes_to_file(struct printer *p)
     return to == A_FILE;
 }
 
-/* Writes as much as the reader takes. What io.write has left in C's buffer goes first. */
+/* Writes as much as the reader takes. Text that io.write has left in C's buffer goes first. */
 static ssize_t write_some(struct printer *p, const char *text, size_t len)
 {
     bool to_file = goes_to_file(p);

@@ -59,8 +59,8 @@ static void fill_what(lua_State *L, struct spawn *s, uint8_t term[FUNCTION_TERM]
     s->function_len = FUNCTION_TERM;
 }
 
-/* The worker for it. Names that belong to one Lua state go there; what is known here already is not looked up
- * again. */
+/* Chooses the worker for a spawn. A behaviour that belongs to one Lua state runs there. Behaviours that
+ * this state knows are not looked up again. */
 static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
 {
     struct rt *rt = vm->shared->rt;
@@ -268,7 +268,7 @@ static int push_late(lua_State *L, struct vm *vm, struct proc *p, struct pid slo
     return 2;
 }
 
-/* spawn_result(flags) -> pid [, ref]; or nil, pid: it has run out of time; raises what else hindered the start. */
+/* spawn_result(flags) -> pid [, ref]; or nil, pid after a timeout. Raises any other failure of the start. */
 static int spawn_result(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -416,7 +416,7 @@ static int node_of(lua_State *L)
     if (!vm_to_pid(L, 1, &pid))
         return vm_raise_argument(L, "pid", "a pid", 1);
     const char *text = lua_tostring(L, 1);
-    if (pid.node == NODE_UNKNOWN) /* what it says itself: "<name@host:port/..." */
+    if (pid.node == NODE_UNKNOWN) /* read from its text: "<name@host:port/..." */
         lua_pushlstring(L, text + 1, strcspn(text, "/") - 1);
     else
         lua_pushstring(L, nodes_get(&rt->nodes, nodes_resolve(&rt->nodes, pid.node))->id);

@@ -57,7 +57,7 @@ static int call(lua_State *L)
     return 1;
 }
 
-/* The loader of a function: what `require` gives is the function itself. */
+/* The loader of a C function: `require` returns the function itself. */
 static int give(lua_State *L)
 {
     lua_pushvalue(L, lua_upvalueindex(1));

@@ -189,7 +189,7 @@ int wait_give(struct vm *vm, struct co *co, struct proc *p)
     return 2;
 }
 
-/* result_sender() -> who answered; nil when the answer was nil. */
+/* result_sender() -> the pid that answered; nil when the answer was nil. */
 static int result_sender(lua_State *L)
 {
     const struct proc *p = vm_self(L);

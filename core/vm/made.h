@@ -11,9 +11,9 @@
 void made_reserve(lua_State *L, struct vm *vm);
 /* The spawn was sent with this ref. */
 void made_expect(struct co *co, uint64_t ref);
-/* An answer, if it was the one to that. */
+/* Notes the new process if this is the expected reply. */
 void made_take(struct vm *vm, struct co *co, const struct msg *m);
-/* The start function of the process has not returned, and never will: what it has spawned ends with it. */
+/* Ends all that a start function has spawned, when the function will never return. */
 void made_abandon(struct vm *vm, struct proc *p);
 
 #endif

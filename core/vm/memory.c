@@ -24,7 +24,7 @@ void memory_set_limit(struct memory *h, uint64_t soft_mb)
     h->alarm = h->soft;
 }
 
-/* --- who takes it --- */
+/* --- the processes that allocate most --- */
 
 static void remember(struct memory *h, struct pid pid, size_t bytes)
 {
@@ -142,7 +142,7 @@ void memory_relieve(lua_State *L, struct vm *vm)
     size_t step = (h->hard - h->soft) / 4;
     lua_gc(L, LUA_GCCOLLECT, 0);
     lua_gc(L, LUA_GCSETSTEPMUL, MEMORY_GC_STEPMUL);
-    if (h->turn_start > h->used) /* what was collected is not the present turn's gain */
+    if (h->turn_start > h->used) /* the collection does not count for the present turn */
         h->turn_start = h->used;
     h->asked = false;
     if (h->used > h->soft)

@@ -38,8 +38,8 @@ void memory_relieve(lua_State *L, struct vm *vm);
 /* After a collection while idle. */
 void memory_rest(struct memory *h);
 
-/* Pure: who is to end when `used` is left after a collection. `current` is the process running (or none);
- * `alive` tells of each of the remembered ones. None: nobody known. */
+/* Chooses the process to end when a collection has not freed enough. `current` is the running process, or
+ * none; `alive` is asked about each remembered one. None: no process is known. Pure. */
 struct pid memory_blame(const struct memory *h, struct pid current, bool (*alive)(void *ctx, struct pid pid),
                         void *ctx);
 

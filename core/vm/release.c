@@ -29,7 +29,8 @@ static void add_own(struct vm *vm, uint64_t metatable)
         vm->own_types[vm->own_type_count++] = metatable;
 }
 
-/* It holds no more than memory: a buffer of string.buffer, or ours. That of luv is closed with its process (lib_uv.c). */
+/* True for userdata that need no collection: a string.buffer and ours hold only memory, and luv's handles
+ * are closed with their process (lib_uv.c). */
 static bool is_harmless(const struct vm *vm, const GCudata *u)
 {
     return !gcrefu(u->metatable) || u->udtype == UDTYPE_BUFFER || is_own(vm, gcrefu(u->metatable));

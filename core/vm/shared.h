@@ -22,19 +22,19 @@ struct selectors;
 struct printer {
     _Atomic uint64_t line_of; /* slot << 32 | gen of the process whose line is half written; 0: none */
     _Atomic bool failing;     /* the last line was lost, which was logged */
-    _Atomic int to;           /* enum of output.c: what stdout is */
+    _Atomic int to;           /* kind of descriptor that stdout is (enum of output.c) */
 };
 
 /* Files that outlive the hosts of a simulator: the node's store, and what the run was told to remember. */
 enum vm_file { VM_FILE_STORE, VM_FILE_NOTES };
 
-/* What a simulator gives Lua code, as `dozor.sim`. Called from turns. */
+/* The simulator's functions behind `dozor.sim`. Called from turns. */
 struct vm_simulation {
     void *ctx;
     uint64_t seed;
     /* "storm", "calm" (all has healed), "settled" (long enough ago); a static text. NULL in a run without faults. */
     const char *(*phase)(void *ctx);
-    /* A check was made known; its number. The text is copied. */
+    /* Registers a check and returns its number. The text is copied. */
     uint32_t (*check)(void *ctx, const char *name, size_t len);
     /* The check held in this round. */
     void (*held)(void *ctx, uint32_t number);
@@ -58,7 +58,8 @@ struct vm_module {
     void *function;            /* the module is a function that vm_shared.call_function calls */
 };
 
-/* What all Lua states of a host share. Filled by the host before the first vm_new, constant afterwards. */
+/* The data that all Lua states of a host share. Filled by the host before the first vm_new, constant
+ * afterwards. */
 struct vm_shared {
     struct rt *rt;
     struct sched *sched;          /* for own_worker; NULL: refused */

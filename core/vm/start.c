@@ -1,7 +1,7 @@
-/* start.c - the first turn of a process: its behaviour, its names and links, init, and the answer to who
- * asked for it. lua/dozor/boot.lua calls core.prepare() until that returns init itself; what needs Lua or
- * waits (compiling a behaviour, a cluster-wide name, a supervisor spec) is a step in between, written in Lua.
- */
+/* start.c - the first turn of a process: its behaviour, its names and links, init, and the reply to the
+ * spawner. lua/dozor/boot.lua calls core.prepare() until that returns init itself. Steps that need Lua or
+ * wait (compiling a behaviour, a cluster-wide name, a supervisor spec) run in between, and are written in
+ * Lua. */
 #include "vm/start.h"
 
 #include <stdio.h>
@@ -291,7 +291,7 @@ static bool answers_child_of(const struct vm *vm, struct pid supervisor)
     return false;
 }
 
-/* A supervisor of this host looks itself at who asks. */
+/* A local supervisor checks its direct requesters itself. */
 void start_check_request(lua_State *L, struct pid to, uint16_t code)
 {
     struct vm *vm = vm_state(L);
@@ -316,7 +316,7 @@ void start_check_request(lua_State *L, struct pid to, uint16_t code)
 
 /* --- the answers --- */
 
-/* Wakes the process whose turn stands still around this one, if it waits for this start. */
+/* Wakes the process in whose turn this one is nested, if it waits for this start. */
 static bool tell_asker(struct vm *vm, const struct proc *p, const struct msg *spawn)
 {
     struct co *asker = vm->asker;
@@ -459,7 +459,7 @@ void vm_start_failed(struct vm *vm, struct proc *p, bool preparing, struct blob 
 {
     start_unlink(vm, p);
     if (p->links && p->links->parts)
-        return; /* it has failed when they are gone: process_finish answers */
+        return; /* process_finish reports the failure when they are gone */
     struct msg *spawn = calls_remove_kind(&p->calls, MSG_SPAWN);
     if (!spawn)
         return;
@@ -492,7 +492,7 @@ static int start_args(lua_State *L)
     return decode_args(L, s.args, s.args ? s.args_len : 0, ENCODE_FUNCTIONS);
 }
 
-/* The supervisor that wants it as a child gives it the time of one. */
+/* Notifies the parent that this child is a supervisor, so that it gets a supervisor's start timeout. */
 static void tell_parent(struct vm *vm, const struct spawn *s)
 {
     struct buf buf;

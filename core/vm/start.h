@@ -34,7 +34,8 @@ void start_function_returned(lua_State *L, struct vm *vm, struct co *co);
 /* The first turn raised the value whose reason is given: the spawn gets `error` (a term) as it is, or
  * init_failed. */
 void vm_start_failed(struct vm *vm, struct proc *p, bool preparing, struct blob *reason);
-/* Before a process that waits in its first turn ends: what it is starting in its place answers for it. */
+/* Before a process that waits in its first turn ends: the process that it is starting in its place will
+ * answer the spawn. */
 void start_hand_over(struct vm *vm, struct proc *p);
 /* Sends the packed SPAWN to this worker and waits for its answer without a deadline; `return` the result at once. NULL is out
  * of memory. Check with vm_check_wait before. */

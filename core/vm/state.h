@@ -37,14 +37,14 @@
 #define VM_ARGS_MAX        4000       /* arguments of a process: Lua's stack has no room for more */
 #define VM_UNUSED          64u        /* bound behaviour tables kept without a process */
 
-/* What a coroutine runs. */
+/* The code that a coroutine is running. */
 enum phase {
     PHASE_NONE,    /* no code: it looks for the next message */
     PHASE_BEGIN,   /* a new process, its first turn not begun */
-    PHASE_PREPARE, /* behaviour, names and links; what it raises is the answer to the spawn */
+    PHASE_PREPARE, /* behaviour, names and links; an error here answers the spawn */
     PHASE_INIT,
     PHASE_PLAIN, /* the function of a plain process */
-    PHASE_START, /* a child's start function: what it returns is the answer to the spawn */
+    PHASE_START, /* a child's start function; its result answers the spawn */
     PHASE_CALL,
     PHASE_CAST,
     PHASE_INFO,
@@ -64,8 +64,8 @@ enum stage {
     STAGE_SUPERVISOR
 };
 
-/* What a parked primitive returns when its wait is over. If that is not at hand it returns nothing, and Lua
- * asks. */
+/* The result that a parked primitive returns when its wait is over. If that is not at hand it returns
+ * nothing, and Lua asks for it. */
 enum wants {
     WANTS_NOTHING,
     WANTS_REPLY,
@@ -240,7 +240,7 @@ struct vm {
     int spawning;           /* slot -> function or table a start on its way runs, */
     int pinned;             /* list of the strings in dests and known_texts, */
     int named;              /* list of what the message just encoded names, */
-    int body, start;        /* what coroutines run, the first turn of a process, */
+    int body, start;        /* the body of all coroutines, the first turn of a process, */
     int steps, internals; /* parts of the first turn written in Lua, plain processes of our own ("@name"), */
     int reason;           /* the function that makes an exit reason of an error, */
     int error_meta;       /* the metatable of error tables */

@@ -7,7 +7,7 @@
 #include "vm/stack.h"
 
 #define MAX_DEPTH  32
-#define MAX_WEIGHT (1u << 20) /* bytes, about; what is larger is left to the codec */
+#define MAX_WEIGHT (1u << 20) /* bytes, about; larger tables are encoded */
 
 struct copying {
     lua_State *L;

@@ -131,8 +131,8 @@ bool turn_share(lua_State *L, int idx)
     return true;
 }
 
-/* The one who asked stands still around this turn, in the same Lua state: its answer goes from stack to
- * stack. */
+/* Moves the answer straight to the caller's stack, if this turn is nested in the caller's. False: it is
+ * not. */
 static bool answer_asker(lua_State *L, struct vm *vm, struct co *co)
 {
     struct co *asker = vm->asker;
@@ -292,7 +292,7 @@ static void detach(struct co *co)
     co->proc = NULL;
 }
 
-/* Turns of the process this coroutine has; 0 when it has none any more. */
+/* Pushes the next turn of the coroutine's process. 0: there is none, and the process is detached. */
 static int next_of_process(lua_State *L, struct vm *vm, struct co *co)
 {
     struct proc *p = co->proc;
@@ -392,8 +392,8 @@ static int plain_handler(const struct handlers *h, uint8_t kind)
     }
 }
 
-/* The turn begins; its handler and message lie on the coroutine's stack, the state follows. How many
- * values. */
+/* Begins a turn whose handler and message are on the coroutine's stack, and pushes the state. Returns the
+ * number of values. */
 static inline int begin_given(struct vm *vm, struct co *co, struct proc *p, struct msg *m)
 {
     push_state(co->L, vm, p);
@@ -410,8 +410,8 @@ static inline int begin_given(struct vm *vm, struct co *co, struct proc *p, stru
     return 3;
 }
 
-/* What turn_next would return if the coroutine asked for its first turn, where that needs no memory of
- * Lua's and so cannot raise: then it need not ask. 0: it has to. */
+/* Pushes the first turn before the coroutine is resumed, which saves it a call of turn_next. That is
+ * possible only where nothing is allocated, so that nothing can raise. Returns the number of values, or 0. */
 static int give_turn(struct vm *vm, struct co *co, struct proc *p)
 {
     struct msg *m = mailbox_peek(&p->mail);
@@ -446,8 +446,8 @@ static int write_bytes(lua_State *L)
     return 0;
 }
 
-/* The question of `from` was handed over by the stack, and is not answered yet: now it gets its bytes, for
- * whoever reports a crash. Where there is no memory it stays without. */
+/* Encodes a pending call of `from` that was passed on the stack, so that a crash report can show it.
+ * Without memory the call stays empty. */
 static void write_question(struct vm *vm, const struct proc *p, struct pid from, uint64_t ref)
 {
     struct co *asker = vm->asker;
@@ -462,8 +462,8 @@ static void write_question(struct vm *vm, const struct proc *p, struct pid from,
 
 /* --- the kind --- */
 
-/* The coroutine yielded with its process still in it. One that let another process run inside its turn is at
- * rest already. */
+/* The coroutine has yielded while it still has its process. After a nested turn, that process's turn is
+ * ended already. */
 static void parked(struct vm *vm, struct co *co)
 {
     struct proc *p = co->proc;
@@ -579,7 +579,7 @@ bool turn_takes_shared(const struct proc *p)
     return plain_handler(p->kind_state, MSG_CALL) != LUA_NOREF;
 }
 
-/* The question for the coroutine to begin with: from stack to stack, or by the mailbox. */
+/* Hands a call to the nested turn: from stack to stack, or through the mailbox. */
 static int give_question(struct vm *vm, struct co *co, struct proc *p, struct msg *m, bool shared)
 {
     if (!shared) {
@@ -592,8 +592,8 @@ static int give_question(struct vm *vm, struct co *co, struct proc *p, struct ms
     return begin_given(vm, co, p, m);
 }
 
-/* The running process is at rest, its turn stands still around that of `p`. The coroutine for that; NULL when
- * out of memory. */
+/* Suspends the running turn for a nested turn of `p`. Returns the coroutine for that; NULL when out of
+ * memory. */
 static struct co *stand_still(struct vm *vm, struct proc *p)
 {
     struct co *asker = vm->running;
@@ -608,14 +608,14 @@ static struct co *stand_still(struct vm *vm, struct proc *p)
     return co_get(vm, p);
 }
 
-/* The turn inside is over. True: so is the wait of the one around it, which goes on. */
+/* Ends a nested turn. True: the outer process's wait is over, and its turn goes on. */
 static bool move_on(struct vm *vm, struct co *asker, struct co *around)
 {
     vm->nested--;
     vm->asker = around;
     vm->running = asker;
     vm->current = asker->proc;
-    if (vm->pending) /* exiting: its end is the next stretch's */
+    if (vm->pending) /* exiting: it ends in a turn of its own */
         process_rest(vm->thread, vm->pending);
     vm->pending = NULL;
     sched_turn_begin(worker_of_thread(vm->thread), asker->proc);
@@ -651,12 +651,12 @@ bool turn_start(struct vm *vm, struct proc *p)
     struct co *co = stand_still(vm, p);
     sched_turn_begin(worker_of_thread(vm->thread), p);
     if (co) {
-        co->turns_left = 0; /* init only: what waits in its mailbox has its turn in the run queue */
+        co->turns_left = 0; /* init only: messages wait for the run queue */
         resume(vm, co, 0);
     } else {
         out_of_memory(vm, p);
     }
-    /* One that raised is gone, and its name free again, before its spawner hears of it. */
+    /* A process whose init raised is gone, and its name free, before its spawner hears of it. */
     struct proc *failed = vm->pending;
     if (failed && !(failed->flags & PROC_STARTED)) {
         vm->pending = NULL;

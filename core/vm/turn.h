@@ -16,10 +16,10 @@ struct proc *turn_idle(struct vm *vm, struct pid to);
 bool turn_share(lua_State *L, int idx);
 /* May a question to this process go by the stack? */
 bool turn_takes_shared(const struct proc *p);
-/* The running process waits for the answer to this CALL: the idle process handles it in a turn inside the
- * present one. `shared`: what it asks is on top of its stack (popped), and at idx as it was; else in the
- * message. True: the wait is over. Else the running process is at rest and has to be parked. Takes the
- * message. */
+/* Lets the idle process handle this CALL in a turn nested in that of the running process, the caller.
+ * `shared`: a copy of the question is on top of the caller's stack (popped), the original at idx; else it
+ * is in the message. True: the caller's wait is over. False: its turn is ended, and it has to be parked.
+ * Takes the message. */
 bool turn_ask(struct vm *vm, struct proc *idle, struct msg *call, bool shared, int idx);
 /* May the running process stand still around the first turn of one it has just made? */
 bool turn_may_start(const struct vm *vm);

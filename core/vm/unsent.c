@@ -110,8 +110,8 @@ static int send_unsent(struct vm *vm, struct unsent *u)
     return u->to.node_len ? named_send(&u->to, vm->thread, &u->msg) : proc_send(vm->thread, &u->msg);
 }
 
-/* Asks again; the wait for the answer begins before, for it may be there at once. What hinders the question
- * for good is its answer. */
+/* Sends the call again. The wait begins first, for the answer may come at once. A lasting failure becomes
+ * the answer. */
 static void ask_again(struct vm *vm, struct co *co)
 {
     struct unsent *u = co->unsent;

@@ -119,7 +119,7 @@ static int new_weak_table(lua_State *L, const char *mode)
     return luaL_ref(L, LUA_REGISTRYINDEX);
 }
 
-/* Runs boot.lua with the table of primitives; what it returns is what the C side calls. */
+/* Runs boot.lua with the table of primitives. It returns the Lua functions that C calls. */
 static void boot(lua_State *L, struct vm *vm)
 {
     vm_open_core(L);
@@ -228,7 +228,7 @@ static int setup(lua_State *L)
 {
     struct vm *vm = lua_touserdata(L, 1);
     luaL_openlibs(L);
-    if (vm->shared->simulation) /* what is compiled depends on the time it takes */
+    if (vm->shared->simulation) /* the compiler's choices depend on real time */
         luaJIT_setmode(L, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
     if (!vm_check_compiler(L) && vm->generation == 1)
         log_warn(vm->shared->rt->log, "this system lets no program make code: Lua is interpreted, and slower",

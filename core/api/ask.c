@@ -204,8 +204,8 @@ static int choose_thread(struct host *host, struct thread *t, const struct spawn
     return (int)(owner ? owner : host->rt.ports.choose_thread(host->rt.ports.ctx, t));
 }
 
-static int spawn_here(struct host *host, struct thread *t, const struct spawn *s, struct msg **take,
-                      struct pid *pid)
+static int spawn_local(struct host *host, struct thread *t, const struct spawn *s, struct msg **take,
+                       struct pid *pid)
 {
     int thread = choose_thread(host, t, s);
     if (thread < 0)
@@ -235,7 +235,7 @@ int ask_spawn(dz_host *host, const struct spawn *s, const char *node, dz_done do
         m->from = core->requests.pid;
         m->ref = ref;
         err = node ? cluster_spawn_remote(core->cluster.cluster, &t, node, strlen(node), &m, &pid)
-                   : spawn_here(core, &t, s, &m, &pid);
+                   : spawn_local(core, &t, s, &m, &pid);
     }
     if (!err)
         requests_sent_to(&core->requests, ref, pid); /* giving up cancels the start */

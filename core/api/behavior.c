@@ -289,7 +289,7 @@ struct asked {
 };
 
 /* The answer goes to `info` in reserved room, so that a full mailbox does not lose it. */
-static void tell_answer(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+static void on_answer(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
     struct asked *a = ctx;
     struct buf buf;
@@ -320,7 +320,7 @@ static int ask(dz_context *context, struct pid to, const dz_builder *message, ui
     if (m) {
         *a = (struct asked){context->c->proc.pid, number};
         m->to = to;
-        err = requests_send(&context->c->host->core.requests, context->t, &m, timeout_ms, tell_answer, a);
+        err = requests_send(&context->c->host->core.requests, context->t, &m, timeout_ms, on_answer, a);
     }
     msg_free(m);
     if (err)
@@ -453,7 +453,7 @@ static void exit_with_result(struct dz_context *context, int err)
 }
 
 /* Acts on the result of a callback, and on an exit that the callback has asked for. */
-static void settle(struct dz_context *context, int err)
+static void after_callback(struct dz_context *context, int err)
 {
     struct c_process *c = context->c;
     if (err)
@@ -521,7 +521,7 @@ static void run_init(struct thread *t, struct c_process *c)
     dz_reader args = c->args ? reader_of(c, c->args, c->args_len) : reader_of(c, empty, sizeof empty);
     int err = enter_with(&context, CALL_INIT, &args);
     c->initialised = err == 0;
-    settle(&context, err);
+    after_callback(&context, err);
     if (!(c->proc.flags & PROC_EXITING))
         process_started(t, &c->proc);
 }
@@ -555,7 +555,7 @@ static int failure_of(int result)
     return result == DZ_NO_REPLY || result == DZ_UNHANDLED ? OK : result;
 }
 
-static void take_call(struct thread *t, struct c_process *c, struct msg *m)
+static void on_call(struct thread *t, struct c_process *c, struct msg *m)
 {
     if (!process_may_take_call(&c->proc)) {
         process_refuse_call(t, &c->proc, m);
@@ -573,27 +573,27 @@ static void take_call(struct thread *t, struct c_process *c, struct msg *m)
     if (err == OK || err == DZ_UNHANDLED)
         answer(&context, from, err == OK ? &reply : NULL);
     builder_fini(&reply);
-    settle(&context, failure_of(err));
+    after_callback(&context, failure_of(err));
 }
 
-static void take_cast(struct thread *t, struct c_process *c, const struct msg *m)
+static void on_cast(struct thread *t, struct c_process *c, const struct msg *m)
 {
     struct dz_context context = context_of(t, c);
     dz_reader reader = reader_of(c, m->data, m->len);
     if (c->behavior->callbacks.cast)
-        settle(&context, failure_of(enter_with(&context, CALL_CAST, &reader)));
+        after_callback(&context, failure_of(enter_with(&context, CALL_CAST, &reader)));
 }
 
-static void take_info(struct thread *t, struct c_process *c, const uint8_t *data, size_t len)
+static void on_info(struct thread *t, struct c_process *c, const uint8_t *data, size_t len)
 {
     struct dz_context context = context_of(t, c);
     dz_reader reader = reader_of(c, data, len);
     if (c->behavior->callbacks.info)
-        settle(&context, failure_of(enter_with(&context, CALL_INFO, &reader)));
+        after_callback(&context, failure_of(enter_with(&context, CALL_INFO, &reader)));
 }
 
 /* DOWN and EXIT as the tables a behaviour sees. */
-static void take_signal(struct thread *t, struct c_process *c, const struct msg *m)
+static void on_signal(struct thread *t, struct c_process *c, const struct msg *m)
 {
     struct buf buf;
     struct build b;
@@ -612,31 +612,31 @@ static void take_signal(struct thread *t, struct c_process *c, const struct msg 
     build_pid_of(&b, &t->rt->nodes, m->from);
     build_kraw(&b, "reason", m->data, m->len);
     if (build_done(&b) == OK)
-        take_info(t, c, buf.data, buf.len);
+        on_info(t, c, buf.data, buf.len);
     else
         process_begin_exit(t, &c->proc, t->rt->reasons[REASON_OUT_OF_MEMORY], 0);
     buf_fini(&buf);
 }
 
-static void take(struct thread *t, struct c_process *c, struct msg *m)
+static void on_message(struct thread *t, struct c_process *c, struct msg *m)
 {
     switch (m->kind) {
     case MSG_CALL:
-        take_call(t, c, m);
+        on_call(t, c, m);
         return;
     case MSG_STOP:
         process_stop(t, &c->proc, m);
         return;
     case MSG_CAST:
-        take_cast(t, c, m);
+        on_cast(t, c, m);
         break;
     case MSG_SEND:
     case MSG_INFO:
-        take_info(t, c, m->data, m->len);
+        on_info(t, c, m->data, m->len);
         break;
     case MSG_DOWN:
     case MSG_EXIT:
-        take_signal(t, c, m);
+        on_signal(t, c, m);
         break;
     case MSG_REQUEST:
         proc_send_error(t, c->proc.pid, m->from, m->ref, ERR_UNHANDLED, NULL);
@@ -655,7 +655,7 @@ static void log_left_out(void *ctx, struct thread *t, int err, const uint8_t *da
     struct c_behavior *b = ctx;
     (void)err, (void)data, (void)len;
     pthread_mutex_lock(&b->host->lock);
-    crash_rate_tell(&b->crashes, t->rt->log, b->name);
+    crash_rate_report(&b->crashes, t->rt->log, b->name);
     pthread_mutex_unlock(&b->host->lock);
 }
 
@@ -715,11 +715,11 @@ static void run(struct thread *t, struct proc *p)
         start(t, c);
     while ((p->flags & PROC_STARTED) && !(p->flags & PROC_EXITING) && left &&
            !sched_must_pause(worker_of_thread(t), left--) && (m = process_take(p)) != NULL)
-        take(t, c, m);
+        on_message(t, c, m);
     if (p->flags & PROC_EXITING)
         end(t, c);
     else
-        process_rest(t, p);
+        process_end_turn(t, p);
 }
 
 static void dispose(struct thread *t, struct proc *p)

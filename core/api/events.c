@@ -88,7 +88,7 @@ static void unref(struct dz_subscription *s)
 /* --- the thread --- */
 
 /* Under the lock. Once a call of the handler. */
-static void tell_if_slow(struct dz_subscription *s)
+static void warn_if_slow(struct dz_subscription *s)
 {
     if (s->told || s->began_ns == 0 || env_now_ns(s->host->core.rt.env) - s->began_ns < PATIENCE_NS)
         return;
@@ -123,7 +123,7 @@ static void *run(void *arg)
         msg_free(m);
         pthread_mutex_lock(&s->lock);
         if (!s->closed)
-            tell_if_slow(s);
+            warn_if_slow(s);
         s->began_ns = 0;
     }
     pthread_mutex_unlock(&s->lock);
@@ -166,7 +166,7 @@ static void close_subscription(struct dz_subscription *s)
 static void push(struct dz_subscription *s, struct msg *m)
 {
     pthread_mutex_lock(&s->lock);
-    tell_if_slow(s);
+    warn_if_slow(s);
     bool full = s->waiting >= MAILBOX_MAX_MESSAGES;
     if (!full && !s->closed) {
         msg_set_next(m, NULL);

@@ -37,7 +37,7 @@ dz_type dz_reader_type(const dz_reader *reader)
 }
 
 /* The next value if it is a scalar of this public type; the reader then stands behind it. */
-static bool take(dz_reader *reader, dz_type type, struct value *v)
+static bool read_typed(dz_reader *reader, dz_type type, struct value *v)
 {
     struct read r = cursor(reader);
     if (dz_reader_type(reader) != type || read_next(&r, v))
@@ -49,13 +49,13 @@ static bool take(dz_reader *reader, dz_type type, struct value *v)
 bool dz_reader_nil(dz_reader *reader)
 {
     struct value v;
-    return take(reader, DZ_TYPE_NIL, &v);
+    return read_typed(reader, DZ_TYPE_NIL, &v);
 }
 
 bool dz_reader_bool(dz_reader *reader, bool *out)
 {
     struct value v;
-    if (!take(reader, DZ_TYPE_BOOL, &v))
+    if (!read_typed(reader, DZ_TYPE_BOOL, &v))
         return false;
     if (out)
         *out = v.as.boolean;
@@ -110,13 +110,15 @@ static bool give_text(bool found, const struct value *v, const char **out, size_
 bool dz_reader_string(dz_reader *reader, const char **out, size_t *len)
 {
     struct value v;
-    return dz_reader_id_text(reader, out, len) || give_text(take(reader, DZ_TYPE_STRING, &v), &v, out, len);
+    return dz_reader_id_text(reader, out, len) ||
+           give_text(read_typed(reader, DZ_TYPE_STRING, &v), &v, out, len);
 }
 
 bool dz_reader_id_text(dz_reader *reader, const char **out, size_t *len)
 {
     struct value v;
-    return give_text(take(reader, DZ_TYPE_PROCESS, &v) || take(reader, DZ_TYPE_REF, &v), &v, out, len);
+    return give_text(read_typed(reader, DZ_TYPE_PROCESS, &v) || read_typed(reader, DZ_TYPE_REF, &v), &v, out,
+                     len);
 }
 
 static const struct nodes *nodes_of(const dz_host *host)
@@ -137,10 +139,10 @@ bool dz_reader_process(dz_reader *reader, dz_process *out)
     return found;
 }
 
-static bool take_head(dz_reader *reader, dz_type type, uint32_t *count)
+static bool read_table_head(dz_reader *reader, dz_type type, uint32_t *count)
 {
     struct value v;
-    bool found = take(reader, type, &v);
+    bool found = read_typed(reader, type, &v);
     if (count)
         *count = found ? v.as.count : 0;
     return found;
@@ -148,12 +150,12 @@ static bool take_head(dz_reader *reader, dz_type type, uint32_t *count)
 
 bool dz_reader_array(dz_reader *reader, uint32_t *count)
 {
-    return take_head(reader, DZ_TYPE_ARRAY, count);
+    return read_table_head(reader, DZ_TYPE_ARRAY, count);
 }
 
 bool dz_reader_map(dz_reader *reader, uint32_t *count)
 {
-    return take_head(reader, DZ_TYPE_MAP, count);
+    return read_table_head(reader, DZ_TYPE_MAP, count);
 }
 
 bool dz_reader_skip(dz_reader *reader)

@@ -318,7 +318,7 @@ static void write_line(const struct log_fd *to, enum log_level level, const char
 }
 
 /* The first line after a pause of the reader is preceded by how many it has missed. */
-static void tell_dropped(const struct log_fd *to)
+static void report_dropped(const struct log_fd *to)
 {
     char count[24];
     size_t dropped = to->queue ? log_queue_take_dropped(to->queue) : 0;
@@ -333,7 +333,7 @@ static void fd_sink(void *ctx, enum log_level level, const char *text, const str
                     size_t count)
 {
     const struct log_fd *to = ctx;
-    tell_dropped(to);
+    report_dropped(to);
     write_line(to, level, text, fields, count);
 }
 
@@ -341,7 +341,7 @@ void log_fd_end(const struct log_fd *to)
 {
     if (to->queue)
         log_queue_make_room(to->queue);
-    tell_dropped(to);
+    report_dropped(to);
 }
 
 void log_fd_failure(struct log_fd *to, const char *what, const char *traceback)

@@ -146,7 +146,7 @@ static int make_room(struct table_of *t, const struct kind *k, bool must)
 }
 
 /* Adds the entry that the caller has filled at the end to the index. */
-static void take_in(struct table_of *t, uint32_t hash)
+static void index_last(struct table_of *t, uint32_t hash)
 {
     index_add(t->index, t->mask, hash, t->used);
     t->used++;
@@ -210,7 +210,7 @@ static int map_insert(struct map *m, uint64_t key, void *value, bool must)
     if (err)
         return err;
     m->entries[m->used] = (struct map_entry){.key = key, .value = value};
-    take_in(&m->table, hash_number(key));
+    index_last(&m->table, hash_number(key));
     return 0;
 }
 
@@ -330,7 +330,7 @@ int smap_put(struct smap *m, const char *key, size_t len, void *value)
     }
     m->entries[m->used] =
         (struct smap_entry){.key = copy, .len = (uint32_t)len, .hash = hash, .value = value};
-    take_in(&m->table, hash);
+    index_last(&m->table, hash);
     return 0;
 }
 

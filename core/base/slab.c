@@ -46,7 +46,7 @@ void slab_fini(struct slab *s)
 {
     ASSERT(s->used == 0);
     while (!list_empty(&s->all)) /* pages that nobody has taken from yet */
-        slab_rest(s, list_entry(s->all.next, struct slab_page, all));
+        slab_release_page(s, list_entry(s->all.next, struct slab_page, all));
 }
 
 static struct slab_page *page_of(struct slab_pool *pool)
@@ -75,7 +75,7 @@ bool slab_grow(struct slab *s)
     return true;
 }
 
-void slab_rest(struct slab *s, struct slab_page *page)
+void slab_release_page(struct slab *s, struct slab_page *page)
 {
     struct slab_pool *pool = s->pool;
     list_remove(&page->all);

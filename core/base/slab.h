@@ -61,7 +61,7 @@ void slab_fini(struct slab *s);
 /* One more page to take from; false when out of memory. */
 bool slab_grow(struct slab *s);
 /* The page has no blocks any more. */
-void slab_rest(struct slab *s, struct slab_page *page);
+void slab_release_page(struct slab *s, struct slab_page *page);
 
 static inline struct slab_page *slab_page_of(void *block)
 {
@@ -99,7 +99,7 @@ static inline void slab_give(struct slab *s, void *block)
     if (page->used-- == s->per_page)
         list_push_front(&s->open, &page->open);
     if (page->used == 0)
-        slab_rest(s, page);
+        slab_release_page(s, page);
 }
 
 #endif

@@ -47,7 +47,7 @@ struct place {
     char spec[48];
 };
 
-static void tell_of_spec(void *ctx, const struct spec_error *error)
+static void print_spec_error(void *ctx, const struct spec_error *error)
 {
     const struct place *p = ctx;
     cli_fail(EXIT_FAILED, "%s: %s%s: %s", p->path, p->spec, err_name(error->code), error->message);
@@ -55,7 +55,7 @@ static void tell_of_spec(void *ctx, const struct spec_error *error)
 
 static int check_spec(struct place *p, const uint8_t *data, size_t len)
 {
-    return sup_spec_check(data, len, tell_of_spec, p) ? EXIT_FAILED : 0;
+    return sup_spec_check(data, len, print_spec_error, p) ? EXIT_FAILED : 0;
 }
 
 static int check_specs(const char *path, const struct config_term *specs)
@@ -77,7 +77,7 @@ static int check_specs(const char *path, const struct config_term *specs)
     return code;
 }
 
-static void tell_of_config(void *ctx, const struct config_error *error)
+static void print_config_error(void *ctx, const struct config_error *error)
 {
     cli_fail(EXIT_FAILED, "%s: %s: %s", (const char *)ctx, err_name(error->code), error->message);
 }
@@ -124,7 +124,7 @@ static int check_files(const char *path, const struct up_settings *up)
 static int check_config(const char *path, const struct buf *value)
 {
     struct up_settings up;
-    int err = up_settings_check(&up, value->data, value->len, tell_of_config, (void *)(uintptr_t)path);
+    int err = up_settings_check(&up, value->data, value->len, print_config_error, (void *)(uintptr_t)path);
     int code = (err ? EXIT_FAILED : 0) | check_specs(path, &up.supervisors) | check_files(path, &up);
     up_settings_fini(&up);
     return code ? code : good(path, "a cluster config");

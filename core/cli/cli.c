@@ -81,7 +81,7 @@ static int unknown_option(const struct cli_command *command, const char *name, s
     return cli_fail(EXIT_USAGE, "unknown option %.*s; see dozor %s --help", (int)len, name, command->name);
 }
 
-static int take_host_option(struct cli_host *host, const char *name, const char *value)
+static int parse_host_option(struct cli_host *host, const char *name, const char *value)
 {
     struct config_error error;
     int err = host_settings_set(&host->settings, name + 2, value, &error);
@@ -95,7 +95,7 @@ static int take_host_option(struct cli_host *host, const char *name, const char 
     return cli_fail(EXIT_USAGE, "%s%s", name, what ? what : "");
 }
 
-static int take_option(const struct cli_option *o, void *ctx, const char *value)
+static int parse_option(const struct cli_option *o, void *ctx, const char *value)
 {
     struct buf why;
     buf_init(&why);
@@ -119,11 +119,11 @@ static int parse_one(const struct cli_command *command, int argc, char **argv, v
         return unknown_option(command, word, len);
     snprintf(name, sizeof name, "%.*s", (int)len, word);
     if (o && !o->value)
-        return equals ? cli_fail(EXIT_USAGE, "%s takes no value", name) : take_option(o, ctx, NULL);
+        return equals ? cli_fail(EXIT_USAGE, "%s takes no value", name) : parse_option(o, ctx, NULL);
     const char *value = equals ? equals + 1 : *i + 1 < argc ? argv[++*i] : NULL;
     if (!value)
         return cli_fail(EXIT_USAGE, "%s needs a value", name);
-    return of_host ? take_host_option(host, name, value) : take_option(o, ctx, value);
+    return of_host ? parse_host_option(host, name, value) : parse_option(o, ctx, value);
 }
 
 int cli_parse(const struct cli_command *command, int argc, char **argv, void *ctx, struct cli_host *host,

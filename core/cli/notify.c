@@ -34,7 +34,7 @@ static int connect_to(const char *name)
     return -1;
 }
 
-static void tell(const struct notify *n, const char *text)
+static void send_state(const struct notify *n, const char *text)
 {
     (void)send(n->fd, text, strlen(text), MSG_NOSIGNAL);
 }
@@ -63,7 +63,7 @@ static void feed_watchdog(struct notify *n, uint64_t now_ms)
     if (atomic_load(&n->answer) == ANSWERED) {
         n->fed_ms = now_ms;
         atomic_store(&n->answer, NOT_ASKED);
-        tell(n, "WATCHDOG=1");
+        send_state(n, "WATCHDOG=1");
     } else if (atomic_load(&n->answer) == NOT_ASKED) {
         atomic_store(&n->answer, ASKED);
         if (dz_host_cluster_nodes(n->host, answered, n))
@@ -79,10 +79,10 @@ static bool has_returned(struct host_shutdown *s)
     return done;
 }
 
-static void tell_of_stop(struct notify *n)
+static void send_stopping(struct notify *n)
 {
     if (!n->stopping)
-        tell(n, "STOPPING=1");
+        send_state(n, "STOPPING=1");
     n->stopping = true;
 }
 
@@ -92,10 +92,10 @@ static void look(uv_timer_t *timer)
     struct host_shutdown *shutdown = &n->host->core.shutdown;
     uint64_t now_ms = uv_now(timer->loop);
     if (host_shutdown_begun(shutdown))
-        tell_of_stop(n);
+        send_stopping(n);
     else if (!n->ready && (has_returned(shutdown) || now_ms - n->started_ms > READY_MS)) {
         n->ready = true;
-        tell(n, "READY=1");
+        send_state(n, "READY=1");
     }
     feed_watchdog(n, now_ms);
 }
@@ -121,7 +121,7 @@ void notify_close(struct notify *n)
 {
     if (n->fd < 0)
         return;
-    tell_of_stop(n);
+    send_stopping(n);
     uv_timer_stop(&n->timer);
     close(n->fd);
     n->fd = -1;

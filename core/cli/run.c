@@ -49,7 +49,7 @@ struct run {
 
 /* --- options --- */
 
-static int take_node(void *ctx, const char *value, struct buf *why)
+static int parse_node(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
     struct config_error error;
@@ -71,7 +71,7 @@ static int check_address(const char *value, struct buf *why)
     return ERR_CONFIG;
 }
 
-static int take_listen(void *ctx, const char *value, struct buf *why)
+static int parse_listen(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
     int err = check_address(value, why);
@@ -82,7 +82,7 @@ static int take_listen(void *ctx, const char *value, struct buf *why)
     return run->cluster.listen ? OK : ERR_NOMEM;
 }
 
-static int take_seeds(void *ctx, const char *value, struct buf *why)
+static int parse_seeds(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
     while (*value) {
@@ -114,7 +114,7 @@ static const char *check_secret(FILE *f, const char *secret, size_t len)
 }
 
 /* The file's bytes without the ends of lines behind them. */
-static int take_secret_file(void *ctx, const char *value, struct buf *why)
+static int parse_secret_file(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
     char secret[SECRET_MAX + 1];
@@ -135,7 +135,7 @@ static int take_secret_file(void *ctx, const char *value, struct buf *why)
     return bad ? ERR_CONFIG : run->cluster.secret ? OK : ERR_NOMEM;
 }
 
-static int take_behaviors(void *ctx, const char *value, struct buf *why)
+static int parse_behaviors(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
     struct stat st;
@@ -146,14 +146,14 @@ static int take_behaviors(void *ctx, const char *value, struct buf *why)
     return config_list_push(&run->behaviors, value, strlen(value));
 }
 
-static int take_plugin(void *ctx, const char *value, struct buf *why)
+static int parse_plugin(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
     (void)why;
     return config_list_push(&run->plugins, value, strlen(value));
 }
 
-static int take_keep(void *ctx, const char *value, struct buf *why)
+static int parse_keep(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
     (void)value;
@@ -162,7 +162,7 @@ static int take_keep(void *ctx, const char *value, struct buf *why)
     return OK;
 }
 
-static int take_boot_fd(void *ctx, const char *value, struct buf *why)
+static int parse_boot_fd(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
     (void)why;
@@ -171,14 +171,14 @@ static int take_boot_fd(void *ctx, const char *value, struct buf *why)
 }
 
 static const struct cli_option run_options[] = {
-    {"--node", "NAME@HOST:PORT", "join a cluster under this node id before the script runs", take_node},
-    {"--listen", "HOST:PORT", "listen there instead of at the address in the node id", take_listen},
-    {"--seeds", "ID,ID", "nodes to meet first", take_seeds},
-    {"--secret-file", "FILE", "the cluster's secret, 32 bytes at least off loopback", take_secret_file},
-    {"--behaviors", "DIR", "one more directory searched for behaviours (may be repeated)", take_behaviors},
-    {"--plugin", "FILE.so", "a plug-in with behaviours in C (may be repeated)", take_plugin},
-    {"--keep", NULL, "stay when the last supervisor has given up, instead of ending with code 1", take_keep},
-    {"--boot-fd", "N", NULL, take_boot_fd}, /* from `dozor up`: see boot.h */
+    {"--node", "NAME@HOST:PORT", "join a cluster under this node id before the script runs", parse_node},
+    {"--listen", "HOST:PORT", "listen there instead of at the address in the node id", parse_listen},
+    {"--seeds", "ID,ID", "nodes to meet first", parse_seeds},
+    {"--secret-file", "FILE", "the cluster's secret, 32 bytes at least off loopback", parse_secret_file},
+    {"--behaviors", "DIR", "one more directory searched for behaviours (may be repeated)", parse_behaviors},
+    {"--plugin", "FILE.so", "a plug-in with behaviours in C (may be repeated)", parse_plugin},
+    {"--keep", NULL, "stay when the last supervisor has given up, instead of ending with code 1", parse_keep},
+    {"--boot-fd", "N", NULL, parse_boot_fd}, /* from `dozor up`: see boot.h */
     {NULL, NULL, NULL, NULL},
 };
 
@@ -252,7 +252,7 @@ static void on_wake(uv_async_t *async)
     uv_stop(async->loop);
 }
 
-static void tell_finished(void *ctx)
+static void on_host_finished(void *ctx)
 {
     struct run *run = ctx;
     atomic_store(&run->is_finished, true);
@@ -365,7 +365,7 @@ static int join_cluster(struct run *run)
 
 static int run_host(struct run *run, const char *script, int argc, char **argv)
 {
-    run->host->core.on_finished = tell_finished;
+    run->host->core.on_finished = on_host_finished;
     run->host->core.on_finished_ctx = run;
     int err = dz_host_start(run->host);
     if (err)

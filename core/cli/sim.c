@@ -40,7 +40,7 @@ struct sim {
 
 /* --- options --- */
 
-static int take_number(uint64_t *out, const char *value, uint64_t least, uint64_t most, struct buf *why)
+static int parse_number(uint64_t *out, const char *value, uint64_t least, uint64_t most, struct buf *why)
 {
     char *end;
     errno = 0;
@@ -53,36 +53,36 @@ static int take_number(uint64_t *out, const char *value, uint64_t least, uint64_
     return OK;
 }
 
-static int take_seed(void *ctx, const char *value, struct buf *why)
+static int parse_seed(void *ctx, const char *value, struct buf *why)
 {
     struct sim *sim = ctx;
     sim->single = true;
-    return take_number(&sim->first, value, 0, UINT64_MAX, why);
+    return parse_number(&sim->first, value, 0, UINT64_MAX, why);
 }
 
-static int take_seeds(void *ctx, const char *value, struct buf *why)
+static int parse_seeds(void *ctx, const char *value, struct buf *why)
 {
-    return take_number(&((struct sim *)ctx)->seeds, value, 1, UINT32_MAX, why);
+    return parse_number(&((struct sim *)ctx)->seeds, value, 1, UINT32_MAX, why);
 }
 
-static int take_first(void *ctx, const char *value, struct buf *why)
+static int parse_first(void *ctx, const char *value, struct buf *why)
 {
-    return take_number(&((struct sim *)ctx)->first, value, 0, UINT64_MAX, why);
+    return parse_number(&((struct sim *)ctx)->first, value, 0, UINT64_MAX, why);
 }
 
-static int take_time(void *ctx, const char *value, struct buf *why)
+static int parse_time(void *ctx, const char *value, struct buf *why)
 {
-    return take_number(&((struct sim *)ctx)->run.storm_ms, value, 1, 24u * 3600u * 1000u, why);
+    return parse_number(&((struct sim *)ctx)->run.storm_ms, value, 1, 24u * 3600u * 1000u, why);
 }
 
-static int take_nodes(void *ctx, const char *value, struct buf *why)
+static int parse_nodes(void *ctx, const char *value, struct buf *why)
 {
-    return take_number(&((struct sim *)ctx)->nodes, value, 1, SIM_HOSTS_MAX, why);
+    return parse_number(&((struct sim *)ctx)->nodes, value, 1, SIM_HOSTS_MAX, why);
 }
 
-static int take_jobs(void *ctx, const char *value, struct buf *why)
+static int parse_jobs(void *ctx, const char *value, struct buf *why)
 {
-    return take_number(&((struct sim *)ctx)->jobs, value, 1, JOBS_MAX, why);
+    return parse_number(&((struct sim *)ctx)->jobs, value, 1, JOBS_MAX, why);
 }
 
 static bool find_fault(const char *word, size_t len, unsigned *kind)
@@ -94,7 +94,7 @@ static bool find_fault(const char *word, size_t len, unsigned *kind)
     return false;
 }
 
-static int take_faults(void *ctx, const char *value, struct buf *why)
+static int parse_faults(void *ctx, const char *value, struct buf *why)
 {
     struct sim *sim = ctx;
     unsigned kind;
@@ -115,7 +115,7 @@ static int take_faults(void *ctx, const char *value, struct buf *why)
     return OK;
 }
 
-static int take_behaviors(void *ctx, const char *value, struct buf *why)
+static int parse_behaviors(void *ctx, const char *value, struct buf *why)
 {
     struct stat st;
     if (stat(value, &st) != 0 || !S_ISDIR(st.st_mode)) {
@@ -125,48 +125,48 @@ static int take_behaviors(void *ctx, const char *value, struct buf *why)
     return config_list_push(&((struct sim *)ctx)->behaviors, value, strlen(value));
 }
 
-static int take_trace(void *ctx, const char *value, struct buf *why)
+static int parse_trace(void *ctx, const char *value, struct buf *why)
 {
     (void)value, (void)why;
     ((struct sim *)ctx)->run.trace = true;
     return OK;
 }
 
-static int take_replay(void *ctx, const char *value, struct buf *why)
+static int parse_replay(void *ctx, const char *value, struct buf *why)
 {
     (void)value, (void)why;
     ((struct sim *)ctx)->replay = true;
     return OK;
 }
 
-static int take_stop(void *ctx, const char *value, struct buf *why)
+static int parse_stop(void *ctx, const char *value, struct buf *why)
 {
     (void)value, (void)why;
     ((struct sim *)ctx)->stop = true;
     return OK;
 }
 
-static int take_one(void *ctx, const char *value, struct buf *why)
+static int parse_one(void *ctx, const char *value, struct buf *why)
 {
     struct sim *sim = ctx;
     sim->here = true;
-    return take_number(&sim->run.seed, value, 0, UINT64_MAX, why);
+    return parse_number(&sim->run.seed, value, 0, UINT64_MAX, why);
 }
 
 static const struct cli_option sim_options[] = {
-    {"--seeds", "N", "so many runs, each with a seed of its own (default 100)", take_seeds},
-    {"--first", "S", "the first of these seeds (default 1)", take_first},
-    {"--seed", "S", "one run", take_seed},
-    {"--stop", NULL, "stop at the first run that fails", take_stop},
-    {"--trace", NULL, "tell what happens in it", take_trace},
-    {"--replay", NULL, "play it twice: is it the same run?", take_replay},
-    {"--time", "MS", "simulated time in which faults come (default 30000)", take_time},
+    {"--seeds", "N", "so many runs, each with a seed of its own (default 100)", parse_seeds},
+    {"--first", "S", "the first of these seeds (default 1)", parse_first},
+    {"--seed", "S", "one run", parse_seed},
+    {"--stop", NULL, "stop at the first run that fails", parse_stop},
+    {"--trace", NULL, "tell what happens in it", parse_trace},
+    {"--replay", NULL, "play it twice: is it the same run?", parse_replay},
+    {"--time", "MS", "simulated time in which faults come (default 30000)", parse_time},
     {"--faults", "KIND,...",
-     "cut, stall, partition, freeze, crash, slow, power, store or none (default: all)", take_faults},
-    {"--nodes", "N", "the file is a script, to be run on so many nodes", take_nodes},
-    {"--behaviors", "DIR", "one more directory searched for behaviours (may be repeated)", take_behaviors},
-    {"--jobs", "N", "runs at once (default: one per core)", take_jobs},
-    {"--one", "S", NULL, take_one}, /* the process of one run */
+     "cut, stall, partition, freeze, crash, slow, power, store or none (default: all)", parse_faults},
+    {"--nodes", "N", "the file is a script, to be run on so many nodes", parse_nodes},
+    {"--behaviors", "DIR", "one more directory searched for behaviours (may be repeated)", parse_behaviors},
+    {"--jobs", "N", "runs at once (default: one per core)", parse_jobs},
+    {"--one", "S", NULL, parse_one}, /* the process of one run */
     {NULL, NULL, NULL, NULL},
 };
 
@@ -302,7 +302,7 @@ static int begin_run(const struct sim *sim, uint64_t seed, struct job *job)
     return job->pid > 0 ? 0 : cli_fail(EXIT_FAILED, "%s", strerror(errno));
 }
 
-static void tell_how_to_replay(const struct sim *sim, uint64_t seed)
+static void print_replay(const struct sim *sim, uint64_t seed)
 {
     printf("  replay: dozor sim --seed %" PRIu64 " --trace", seed);
     for (int i = 0; i < sim->argc; i++) {
@@ -328,7 +328,7 @@ static bool end_run(const struct sim *sim, struct job *job, int status, uint64_t
     if (WIFSIGNALED(status))
         printf("seed %" PRIu64 ": ended by signal %d\n", job->seed, WTERMSIG(status));
     if (!sim->run.trace)
-        tell_how_to_replay(sim, job->seed);
+        print_replay(sim, job->seed);
     return false;
 }
 

@@ -453,7 +453,7 @@ static void switch_nodes(struct sim_run *run)
     run->switched_on = run->switched_off = 0;
 }
 
-static void take_turn(struct sim_run *run, struct turn turn)
+static void run_turn(struct sim_run *run, struct turn turn)
 {
     if (!turn.node) {
         sim_net_step(run->net);
@@ -491,7 +491,7 @@ static void go_on(struct sim_run *run, enum sim_part part, uint64_t ms)
         if (fault <= turn.at_ns)
             sim_faults_step(&run->faults);
         else
-            take_turn(run, turn);
+            run_turn(run, turn);
     }
     if (run->now_ns < end_ns && !is_over(run))
         run->now_ns = end_ns;

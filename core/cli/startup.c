@@ -50,7 +50,7 @@ static void allow_descriptors(void)
 
 /* Programs that scripts start get SIGPIPE's default action: an ignored signal is inherited, a handler is
  * not. */
-static void settle_signals(void)
+static void reset_signals(void)
 {
     sigset_t none;
     handle(SIGPIPE, ignore_error);
@@ -96,6 +96,6 @@ void startup(void)
     open_missing_descriptors();
     if (getpid() == 1)
         leave_process_1();
-    settle_signals();
+    reset_signals();
     allow_descriptors();
 }

@@ -37,14 +37,14 @@ struct tests {
 
 /* --- options --- */
 
-static int take_filter(void *ctx, const char *value, struct buf *why)
+static int parse_filter(void *ctx, const char *value, struct buf *why)
 {
     (void)why;
     ((struct tests *)ctx)->filter = value;
     return OK;
 }
 
-static int take_real_time(void *ctx, const char *value, struct buf *why)
+static int parse_real_time(void *ctx, const char *value, struct buf *why)
 {
     (void)value, (void)why;
     ((struct tests *)ctx)->real_time = true;
@@ -52,8 +52,8 @@ static int take_real_time(void *ctx, const char *value, struct buf *why)
 }
 
 static const struct cli_option test_options[] = {
-    {"--filter", "TEXT", "only tests whose name holds this text", take_filter},
-    {"--real-time", NULL, "on the real clock, for tests that use dozor.uv", take_real_time},
+    {"--filter", "TEXT", "only tests whose name holds this text", parse_filter},
+    {"--real-time", NULL, "on the real clock, for tests that use dozor.uv", parse_real_time},
     {NULL, NULL, NULL, NULL},
 };
 

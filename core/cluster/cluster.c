@@ -67,7 +67,7 @@ static void wake(void *ctx, struct thread *from)
 
 /* --- what others see of this node, and this node of others --- */
 
-static void tell_figures(struct thread *t, void *arg)
+static void send_figures(struct thread *t, void *arg)
 {
     struct cluster *c = arg;
     (void)t;
@@ -79,13 +79,13 @@ static void tell_figures(struct thread *t, void *arg)
 void cluster_set_draining(struct cluster *c, struct thread *t, bool on)
 {
     view_set_draining(&c->view, on);
-    thread_post_must(t, THREAD_SYSTEM, tell_figures, c);
+    thread_post_must(t, THREAD_SYSTEM, send_figures, c);
 }
 
 uint32_t cluster_begin_leaving(struct cluster *c, struct pid **pids)
 {
     c->view.leaving = true;
-    tell_figures(c->system, c);
+    send_figures(c->system, c);
     return placement_of_others(&c->placement, pids);
 }
 
@@ -101,7 +101,7 @@ static bool takes_from_others(void *ctx, const struct spawn *s)
 }
 
 /* { type =, node_id =, incarnation =, reason = } to the event hub. */
-static void tell_event(struct cluster *c, const char *type, const struct membership_action *action)
+static void emit_event(struct cluster *c, const char *type, const struct membership_action *action)
 {
     struct buf buf;
     struct build b;
@@ -160,7 +160,7 @@ static void came_up(struct cluster *c, const struct membership_action *action)
     build_cstring(&b, n->id);
     system_process_notify_all(c->system, REQ_NODE_UP, n->index, buf.data, buf.len);
     buf_fini(&buf);
-    tell_event(c, "node_up", action);
+    emit_event(c, "node_up", action);
     if (c->callbacks.node_up)
         c->callbacks.node_up(c->callbacks.ctx, n->index, n->id, action->reason);
 }
@@ -180,14 +180,14 @@ static void lost(struct cluster *c, const struct membership_action *action)
         return;
     log_info(c->rt->log, "node lost", "node", n->id, "reason", action->reason, NULL);
     if (action->verdict)
-        exchange_tell_verdict(&c->exchange, n->id, action->incarnation, n->figures.returns);
+        exchange_send_verdict(&c->exchange, n->id, action->incarnation, n->figures.returns);
     globals_node_lost(&c->globals, index, action->peer);
     remote_starts_node_lost(&c->asked, index);
     start_server_node_lost(&c->served, index);
-    sessions_tell_loss(&c->sessions, index, action->given_up);
+    sessions_announce_loss(&c->sessions, index, action->given_up);
     if (!action->announce)
         return;
-    tell_event(c, "node_down", action);
+    emit_event(c, "node_down", action);
     if (c->callbacks.node_down)
         c->callbacks.node_down(c->callbacks.ctx, index, n->id, action->reason);
 }
@@ -250,7 +250,7 @@ void cluster_perform(struct cluster *c)
     while ((a = membership_next_action(&c->membership)) != NULL)
         perform_one(c, a);
     c->performing = false;
-    if (c->done && membership_is_settled(&c->membership))
+    if (c->done && membership_tried_all(&c->membership))
         call_done(c);
     if (c->transport)
         schedule(c);

@@ -217,7 +217,7 @@ int exchange_receive(const struct exchange *x, uint64_t peer, const uint8_t *dat
 
 /* --- verdicts --- */
 
-void exchange_tell_verdict(const struct exchange *x, const char *id, uint64_t incarnation, uint64_t returns)
+void exchange_send_verdict(const struct exchange *x, const char *id, uint64_t incarnation, uint64_t returns)
 {
     struct frame_out f;
     frame_begin(&f, CLUSTER_VERDICT);

@@ -34,7 +34,7 @@ int exchange_send(const struct exchange *x, uint64_t peer);
 int exchange_receive(const struct exchange *x, uint64_t peer, const uint8_t *data, size_t len);
 
 /* Tells all nodes that this life of a node is down, which had come back `returns` times. */
-void exchange_tell_verdict(const struct exchange *x, const char *id, uint64_t incarnation, uint64_t returns);
+void exchange_send_verdict(const struct exchange *x, const char *id, uint64_t incarnation, uint64_t returns);
 int exchange_receive_verdict(const struct exchange *x, const uint8_t *data, size_t len);
 
 /* Urgent messages: this host's figures, the list of nodes, a question about a suspect node. */

@@ -162,7 +162,7 @@ static struct pid owner_of(struct globals *g, const struct claim *c, bool *over)
 /* --- names that are lost to another claim --- */
 
 /* { type = "name_conflict", name =, winner = } to a process of this host that lost its name. */
-static void tell_loser(struct globals *g, const struct claim *c)
+static void notify_loser(struct globals *g, const struct claim *c)
 {
     struct buf buf;
     struct build b;
@@ -198,7 +198,7 @@ static bool is_asked_for(struct globals *g, const struct claim *c)
     return false;
 }
 
-/* Puts the claim into the table, which is locked. *losers: claims of this host that it has replaced, for tell_losers
+/* Puts the claim into the table, which is locked. *losers: claims of this host that it has replaced, for notify_losers
  * when the table is unlocked; the other nodes know of them. ERR_NOMEM. */
 static int put_claim(struct globals *g, const struct claim *c, struct claim_entry **losers)
 {
@@ -214,13 +214,13 @@ static int put_claim(struct globals *g, const struct claim *c, struct claim_entr
     return err;
 }
 
-static void tell_losers(struct globals *g, struct claim_entry *losers)
+static void notify_losers(struct globals *g, struct claim_entry *losers)
 {
     while (losers) {
         struct claim_entry *e = losers;
         losers = e->rival;
         if (!is_asked_for(g, &e->claim))
-            tell_loser(g, &e->claim);
+            notify_loser(g, &e->claim);
         mem_free(e);
     }
 }
@@ -232,7 +232,7 @@ static int learn(struct globals *g, const struct claim *c)
     globals_hold(g);
     int err = put_claim(g, c, &losers);
     globals_release(g);
-    tell_losers(g, losers);
+    notify_losers(g, losers);
     return err;
 }
 
@@ -407,14 +407,14 @@ static void finish(struct globals *g, struct ask *a)
 
 /* --- registration: the two rounds --- */
 
-/* Lists the nodes that have to answer what tell_peers sends next. ERR_NOMEM. */
+/* Lists the nodes that have to answer what send_to_peers sends next. ERR_NOMEM. */
 static int list_peers(struct globals *g, struct ask *a)
 {
     mem_free(a->peers);
     return routes_list(g->routes, &a->peers, &a->peer_count);
 }
 
-static void tell_peers(struct globals *g, struct ask *a, enum frame_kind kind)
+static void send_to_peers(struct globals *g, struct ask *a, enum frame_kind kind)
 {
     a->frame.data[0] = (uint8_t)kind;
     routes_broadcast(g->routes, 0, CLUSTER_KEY, a->frame.data, a->frame.len);
@@ -461,10 +461,10 @@ static void enter(struct globals *g, struct ask *a)
         a->entered = true;
         a->again_ms = 0;
         a->outdone = false;
-        tell_peers(g, a, CLUSTER_GLOBAL_SET);
+        send_to_peers(g, a, CLUSTER_GLOBAL_SET);
     }
     globals_release(g);
-    tell_losers(g, losers);
+    notify_losers(g, losers);
     if (err) {
         fail(g, a, err, NULL);
     } else if (lost) {
@@ -487,7 +487,7 @@ static void next_round(struct globals *g, struct ask *a)
 
 static void ask_peers(struct globals *g, struct ask *a)
 {
-    tell_peers(g, a, CLUSTER_GLOBAL_ASK);
+    send_to_peers(g, a, CLUSTER_GLOBAL_ASK);
     if (a->peer_count == 0)
         enter(g, a);
 }

@@ -620,7 +620,7 @@ bool membership_would_judge(const struct membership *m, uint64_t now_ms)
     return false;
 }
 
-bool membership_is_settled(const struct membership *m)
+bool membership_tried_all(const struct membership *m)
 {
     for (uint32_t i = 0; i < m->count; i++)
         if (!m->nodes[i]->settled && !m->nodes[i]->gone)

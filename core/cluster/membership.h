@@ -137,7 +137,7 @@ uint64_t membership_next(const struct membership *m);
 /* True when a tick at `now_ms` would end a session. The owner reads all sockets first. */
 bool membership_would_judge(const struct membership *m, uint64_t now_ms);
 /* True when there was a session or a failure with every seed, and with every node that they know. */
-bool membership_is_settled(const struct membership *m);
+bool membership_tried_all(const struct membership *m);
 struct node *membership_find(const struct membership *m, const char *id, size_t len);
 struct node *membership_of_peer(const struct membership *m, uint64_t peer);
 

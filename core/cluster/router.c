@@ -176,7 +176,7 @@ static int send_named_local(struct router *r, struct thread *t, const char *name
                             struct msg **take)
 {
     struct msg *m = *take;
-    m->to = rt_whereis_here(r->rt, name, len);
+    m->to = rt_whereis_local(r->rt, name, len);
     if (!pid_is_none(m->to))
         return proc_send(t, take);
     *take = NULL;

@@ -120,7 +120,7 @@ static void pass_barrier(struct thread *t, void *arg)
         thread_post_must(t, THREAD_SYSTEM, thread_is_through, arg);
 }
 
-void sessions_tell_loss(struct sessions *s, uint32_t node, bool given_up)
+void sessions_announce_loss(struct sessions *s, uint32_t node, bool given_up)
 {
     struct barrier *b = zalloc_must(1, sizeof *b);
     uint32_t threads = s->ports.thread_count(s->ports.ctx);

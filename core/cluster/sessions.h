@@ -40,7 +40,7 @@ void sessions_open(struct sessions *s, struct node *n);
 int sessions_message(struct sessions *s, uint64_t peer, const uint8_t *data, size_t len, struct buf *block);
 
 /* Tells every thread that the node is lost. `given_up`: that node had lost this one before. */
-void sessions_tell_loss(struct sessions *s, uint32_t node, bool given_up);
+void sessions_announce_loss(struct sessions *s, uint32_t node, bool given_up);
 /* Stops waiting for a thread that has not processed a loss in time. */
 void sessions_tick(struct sessions *s, uint64_t now_ms);
 uint64_t sessions_next(const struct sessions *s);

@@ -221,7 +221,7 @@ static int launch(struct start_server *s, struct thread *t, const struct spawn *
 }
 
 /* Logs that the files differ, once for each behaviour and node. */
-static void tell_difference(struct start_server *s, const struct str *name, const char *peer)
+static void log_difference(struct start_server *s, const struct str *name, const char *peer)
 {
     char told[512], text[256];
     int len = snprintf(told, sizeof told, "%.*s@%s", name->len < 128 ? (int)name->len : 128, name->s, peer);
@@ -245,7 +245,7 @@ static int check_version(struct start_server *s, uint32_t node, const struct spa
     if (!s->host->behavior_hash(s->host->ctx, spawn->name.s, spawn->name.len, own) ||
         memcmp(own, spawn->hash.s, sizeof own) == 0)
         return 0;
-    tell_difference(s, &spawn->name, nodes_get(&s->rt->nodes, node)->id);
+    log_difference(s, &spawn->name, nodes_get(&s->rt->nodes, node)->id);
     if (!s->strict_versions)
         return 0;
     *message = "the behaviour's file differs from the one of the node that asked (strict_versions)";

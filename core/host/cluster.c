@@ -85,7 +85,7 @@ static void answer_node_id(struct host_cluster *c, struct thread *t)
 
 /* --- starting --- */
 
-static void tell_leavers(struct host_cluster *c)
+static void answer_leavers(struct host_cluster *c)
 {
     struct list *node;
     while ((node = list_pop_front(&c->leaving)) != NULL) {
@@ -107,7 +107,7 @@ static void transport_closed(void *ctx)
         answer_error(system_thread(c), c->asked, c->failure, NULL, c->why);
     msg_free(c->asked);
     c->asked = NULL;
-    tell_leavers(c);
+    answer_leavers(c);
 }
 
 /* Answers the start. When that was cancelled meanwhile, transport_closed answers it. */
@@ -262,12 +262,12 @@ void host_cluster_start(struct host_cluster *c, struct thread *t, struct msg *ms
 
 struct drain {
     struct host_cluster *cluster;
-    struct pid *guests;
+    struct pid *children;
     uint32_t count;
     bool killing;
-    _Atomic uint64_t limit; /* the request whose deadline is that of all guests */
-    _Atomic uint32_t users; /* monitors, the limit, threads asked, and drain_guests itself */
-    _Atomic uint32_t left;  /* guests alive, threads asked, and one for drain_guests */
+    _Atomic uint64_t limit; /* the request whose deadline is that of all children */
+    _Atomic uint32_t users; /* monitors, the limit, threads asked, and drain_children itself */
+    _Atomic uint32_t left;  /* children alive, threads asked, and one for drain_children */
     _Atomic bool over;      /* say_goodbye is on its way */
 };
 
@@ -290,7 +290,7 @@ static void drain_unref(void *ctx)
     /* acq_rel: the last one frees what the others have used. */
     if (atomic_fetch_sub_explicit(&d->users, 1, memory_order_acq_rel) > 1)
         return;
-    mem_free(d->guests);
+    mem_free(d->children);
     mem_free(d);
 }
 
@@ -311,7 +311,7 @@ static void one_less(struct drain *d, struct thread *t)
         drain_unref(d);
 }
 
-static void guest_gone(void *ctx, struct thread *t, struct pid pid, const uint8_t *reason, size_t len)
+static void on_child_gone(void *ctx, struct thread *t, struct pid pid, const uint8_t *reason, size_t len)
 {
     (void)pid;
     (void)reason;
@@ -339,14 +339,14 @@ static void too_slow(void *ctx, struct thread *t, int err, const uint8_t *data, 
     bool again = err != ERR_CLOSED && !d->killing;
     d->killing = true;
     for (uint32_t i = 0; again && i < d->count; i++)
-        proc_send_signal(t, MSG_KILL, PID_NONE, d->guests[i], 0, NULL);
+        proc_send_signal(t, MSG_KILL, PID_NONE, d->children[i], 0, NULL);
     if (again && set_limit(d, t, CLUSTER_KILL_MS) == OK)
         return;
     drain_end(d, t);
     drain_unref(d);
 }
 
-static void end_guest(void *ctx, struct thread *t, struct pid pid)
+static void end_child(void *ctx, struct thread *t, struct pid pid)
 {
     struct drain *d = ctx;
     struct msg *m = msg_new_must(MSG_PARENT_EXIT, t->rt->reasons[REASON_NOCONNECTION], 0);
@@ -354,7 +354,7 @@ static void end_guest(void *ctx, struct thread *t, struct pid pid)
     m->code = EXIT_NODE_LOST;
     atomic_fetch_add_explicit(&d->users, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&d->left, 1, memory_order_relaxed);
-    if (requests_monitor(d->cluster->requests, t, pid, guest_gone, drain_unref, d, NULL)) {
+    if (requests_monitor(d->cluster->requests, t, pid, on_child_gone, drain_unref, d, NULL)) {
         one_less(d, t);
         drain_unref(d);
     }
@@ -365,18 +365,18 @@ static void end_guest(void *ctx, struct thread *t, struct pid pid)
 static void end_adopted(struct thread *t, void *arg)
 {
     struct drain *d = arg;
-    links_each_adopted(t, end_guest, d);
+    links_each_adopted(t, end_child, d);
     one_less(d, t);
     drain_unref(d);
 }
 
-/* Ends the guests within their time. If there is no memory for that limit the node leaves at once, which ends
+/* Ends the children within their time. If there is no memory for that limit the node leaves at once, which ends
  * them, too. */
-static void drain_guests(struct host_cluster *c, struct thread *t)
+static void drain_children(struct host_cluster *c, struct thread *t)
 {
     struct drain *d = zalloc_must(1, sizeof *d);
     uint32_t threads = atomic_load_explicit(&c->sched->count, memory_order_acquire);
-    d->count = cluster_begin_leaving(c->cluster, &d->guests);
+    d->count = cluster_begin_leaving(c->cluster, &d->children);
     d->cluster = c;
     atomic_init(&d->users, 2 + threads);
     atomic_init(&d->left, 1 + threads);
@@ -385,7 +385,7 @@ static void drain_guests(struct host_cluster *c, struct thread *t)
         drain_unref(d);
     }
     for (uint32_t i = 0; i < d->count; i++)
-        end_guest(d, t, d->guests[i]);
+        end_child(d, t, d->children[i]);
     for (uint32_t i = 0; i < threads; i++)
         thread_post_must(t, i, end_adopted, d);
     one_less(d, t);
@@ -400,12 +400,12 @@ static void leave(struct thread *t, void *arg)
     struct host_cluster *c = l->cluster;
     list_push_back(&c->leaving, &l->all);
     if (c->state == CLUSTER_OFF) {
-        tell_leavers(c);
+        answer_leavers(c);
     } else if (c->state != CLUSTER_LEAVING) {
         c->state = CLUSTER_LEAVING;
         c->failure = ERR_SHUTDOWN;
         snprintf(c->why, sizeof c->why, "the node left the cluster before it had joined it");
-        drain_guests(c, t);
+        drain_children(c, t);
     }
 }
 

@@ -96,7 +96,7 @@ static void hand_on(struct thread *t, struct hub *h, const uint8_t *event, size_
     blob_unref(blob);
 }
 
-static int take_event(struct thread *t, struct hub *h, const struct msg *m, enum event_use use)
+static int on_event(struct thread *t, struct hub *h, const struct msg *m, enum event_use use)
 {
     struct event event = {m->data, m->len, env_wall_ms(t->rt->env), use == EVENT_KEEP ? h->seq : ++h->seq};
     const char *type;
@@ -148,7 +148,7 @@ static void ask_peer(struct thread *t, struct hub *h, struct peer *peer, uint16_
 }
 
 /* Brings every peer's subscription into line with whether anybody here listens. */
-static void settle_peers(struct thread *t, struct hub *h)
+static void update_peers(struct thread *t, struct hub *h)
 {
     bool wanted = h->cluster_subscribers > 0;
     list_each(&h->peers, it)
@@ -171,7 +171,7 @@ static void forget_peer(struct hub *h, uint32_t node, const char *id, size_t len
     }
 }
 
-static void take_node_up(struct thread *t, struct hub *h, const struct msg *m)
+static void on_node_up(struct thread *t, struct hub *h, const struct msg *m)
 {
     const struct node_entry *entry = nodes_get(&t->rt->nodes, (uint32_t)m->ref);
     size_t len = entry ? strlen(entry->id) : 0;
@@ -185,7 +185,7 @@ static void take_node_up(struct thread *t, struct hub *h, const struct msg *m)
     peer->len = len;
     memcpy(peer->id, entry->id, len);
     list_push_back(&h->peers, &peer->all);
-    settle_peers(t, h);
+    update_peers(t, h);
 }
 
 /* --- subscribers --- */
@@ -215,7 +215,7 @@ static void drop_subscriber(struct thread *t, struct hub *h, struct subscriber *
     atomic_fetch_sub_explicit(&t->rt->event_listeners, 1, memory_order_release);
     h->cluster_subscribers -= s->cluster;
     subscriber_delete(s);
-    settle_peers(t, h);
+    update_peers(t, h);
 }
 
 static int read_types(struct subscriber *s, struct read *r)
@@ -271,7 +271,7 @@ static int subscribe(struct thread *t, struct hub *h, const struct msg *m, bool 
     h->cluster_subscribers += s->cluster;
     if (old)
         drop_subscriber(t, h, old);
-    settle_peers(t, h);
+    update_peers(t, h);
     return OK;
 }
 
@@ -289,7 +289,7 @@ static bool wants_event(const void *filter, const char *type, size_t len)
     return wants(filter, type, len);
 }
 
-static void tell_history(struct thread *t, struct hub *h, const struct msg *m)
+static void answer_history(struct thread *t, struct hub *h, const struct msg *m)
 {
     struct pid self = h->process->proc.pid;
     struct subscriber *filter = mem_zalloc(1, sizeof *filter);
@@ -313,7 +313,7 @@ static void tell_history(struct thread *t, struct hub *h, const struct msg *m)
     buf_fini(&buf);
 }
 
-static void take_request(struct thread *t, struct hub *h, const struct msg *m)
+static void on_request(struct thread *t, struct hub *h, const struct msg *m)
 {
     struct pid self = h->process->proc.pid;
     int err = ERR_ARGUMENT;
@@ -328,9 +328,9 @@ static void take_request(struct thread *t, struct hub *h, const struct msg *m)
             drop_subscriber(t, h, s);
         err = OK;
     } else if (m->code == REQ_EVENT) {
-        err = take_event(t, h, m, EVENT_TELL_AND_KEEP);
+        err = on_event(t, h, m, EVENT_TELL_AND_KEEP);
     } else if (m->code == REQ_HISTORY) {
-        tell_history(t, h, m);
+        answer_history(t, h, m);
         return;
     }
     if (err)
@@ -339,7 +339,7 @@ static void take_request(struct thread *t, struct hub *h, const struct msg *m)
         proc_send_reply(t, self, m->from, m->ref, NULL, 0);
 }
 
-static void take_down(struct thread *t, struct hub *h, const struct msg *m)
+static void on_down(struct thread *t, struct hub *h, const struct msg *m)
 {
     struct subscriber *s = map_get(&h->by_ref, m->ref);
     if (s)
@@ -353,15 +353,15 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
     struct hub *h = n->data;
     h->process = n;
     if (m->kind == MSG_NOTICE && m->code == REQ_EVENT)
-        (void)take_event(t, h, m, (enum event_use)m->ref);
+        (void)on_event(t, h, m, (enum event_use)m->ref);
     else if (m->kind == MSG_NOTICE && m->code == REQ_NODE_UP)
-        take_node_up(t, h, m);
+        on_node_up(t, h, m);
     else if (m->kind == MSG_REQUEST)
-        take_request(t, h, m);
+        on_request(t, h, m);
     else if (m->kind == MSG_SEND && !nodes_is_self(&t->rt->nodes, m->from.node))
         hand_on(t, h, m->data, m->len, true);
     else if (m->kind == MSG_DOWN)
-        take_down(t, h, m);
+        on_down(t, h, m);
     else if (m->kind == MSG_NODE_LOST)
         forget_peer(h, (uint32_t)m->ref, NULL, 0);
     else if (m->kind == MSG_STOP) {

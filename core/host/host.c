@@ -335,7 +335,7 @@ static void interrupt(void *ctx, struct worker *w)
     interrupt_signal(w->thread.vm);
 }
 
-static void take_lost(void *ctx, struct worker *w)
+static void on_worker_lost(void *ctx, struct worker *w)
 {
     struct host *host = ctx;
     host->extension->worker_lost(&w->thread);
@@ -359,7 +359,7 @@ static int init_sched(struct host *host)
     struct sched_hooks hooks = {
         .ctx = host, .thread_start = thread_start, .thread_stop = thread_stop, .idle = idle};
     struct guard_hooks guard = {
-        .ctx = host, .interrupt = interrupt, .take = take_lost, .failed = on_guard_failed};
+        .ctx = host, .interrupt = interrupt, .take = on_worker_lost, .failed = on_guard_failed};
     int err = sched_init(&host->sched, &host->rt, &options, &hooks);
     if (!err && !host->driven)
         guard_enable(&host->sched, host->settings.max_turn_ms, &guard);

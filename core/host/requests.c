@@ -212,7 +212,7 @@ static void tick(struct requests *r, struct thread *t)
     uint64_t now_ms = env_now_ms(t->rt->env);
     struct open_request *q;
     while ((q = take_due(r, now_ms)) != NULL) {
-        process_settle(t, r->pid, q->target, q->ref, PID_NONE);
+        process_end_call(t, r->pid, q->target, q->ref, PID_NONE);
         answer_error(t, q, ERR_TIMEOUT);
     }
     pthread_mutex_lock(&r->lock);
@@ -237,14 +237,14 @@ static int code_of(const uint8_t *data, size_t len)
 }
 
 /* Takes the message. */
-static void take_reply(struct requests *r, struct thread *t, struct msg *m)
+static void on_reply(struct requests *r, struct thread *t, struct msg *m)
 {
     struct open_request *q = take_request(r, m->ref);
     if (!q) {
         process_drop_late(t, m);
         return;
     }
-    process_settle(t, r->pid, q->target, q->ref, m->from);
+    process_end_call(t, r->pid, q->target, q->ref, m->from);
     answer(t, q, m->flags & MSG_FAILED ? code_of(m->data, m->len) : OK, m->data, m->len);
     msg_free(m);
 }
@@ -342,7 +342,7 @@ static void drop_monitor(struct requests *r, struct thread *t, struct system_pro
     end_monitor(r, t, m, NULL, 0);
 }
 
-static void take_down(struct requests *r, struct thread *t, const struct msg *down)
+static void on_down(struct requests *r, struct thread *t, const struct msg *down)
 {
     struct monitor *m = find_monitor(r, down->ref);
     if (m)
@@ -355,11 +355,11 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
 {
     struct requests *r = n->data;
     if (m->kind == MSG_REPLY) {
-        take_reply(r, t, m);
+        on_reply(r, t, m);
         return;
     }
     if (m->kind == MSG_DOWN)
-        take_down(r, t, m);
+        on_down(r, t, m);
     else if (m->kind == MSG_NODE_LOST)
         end_all(t, take_all(r, &t->rt->nodes, &(uint32_t){(uint32_t)m->ref}), ERR_NOCONNECTION);
     else if (m->kind == MSG_NOTICE && m->code == REQ_TICK)

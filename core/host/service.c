@@ -275,7 +275,7 @@ static void answer(struct service_parts *host, struct thread *t, const struct ms
 }
 
 /* Takes the message. */
-static void take_request(struct service_parts *host, struct thread *t, struct msg *m)
+static void on_request(struct service_parts *host, struct thread *t, struct msg *m)
 {
     if (m->code == REQ_CLUSTER_START && !host_shutdown_begun(host->shutdown)) {
         host_cluster_start(host->cluster, t, m);
@@ -299,10 +299,10 @@ static void take_request(struct service_parts *host, struct thread *t, struct ms
 }
 
 /* A stop or an exit signal does not end the service, which lives as long as the system thread. Takes the message. */
-static void take(struct service *s, struct thread *t, struct msg *m)
+static void on_message(struct service *s, struct thread *t, struct msg *m)
 {
     if (m->kind == MSG_REQUEST) {
-        take_request(&s->parts, t, m);
+        on_request(&s->parts, t, m);
         return;
     }
     if (m->kind == MSG_CALL || (m->kind == MSG_STOP && m->ref))
@@ -319,8 +319,8 @@ static void run(struct thread *t, struct proc *p)
         return;
     }
     while ((m = process_take(p)) != NULL)
-        take(s, t, m);
-    process_rest(t, p);
+        on_message(s, t, m);
+    process_end_turn(t, p);
 }
 
 static void dispose(struct thread *t, struct proc *p)

@@ -316,7 +316,7 @@ static bool is_text(const uint8_t *data, size_t len, const char *text)
     return read_string(&r, &s, &n) == OK && n == strlen(text) && memcmp(s, text, n) == 0;
 }
 
-static void tell_failure(struct host_shutdown *s, const uint8_t *reason, size_t len)
+static void log_failure(struct host_shutdown *s, const uint8_t *reason, size_t len)
 {
     const char *found;
     size_t n, room = len + 256; /* the text has no field twice */
@@ -354,7 +354,7 @@ static void count_what_runs(struct thread *t, struct buf *names, size_t *process
     }
 }
 
-static void tell_what_runs(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+static void log_remaining(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
     struct host_shutdown *s = ctx;
     struct buf text, names;
@@ -393,13 +393,13 @@ void host_shutdown_script_done(struct host_shutdown *s, struct thread *t, const 
         uint64_t ref;
         check_work(s, t);
         if (!host_shutdown_begun(s))
-            (void)requests_open(s->requests, t, SHUTDOWN_WONDER_MS, tell_what_runs, s, &ref);
+            (void)requests_open(s->requests, t, SHUTDOWN_WONDER_MS, log_remaining, s, &ref);
         return;
     }
     const char *message;
     size_t message_len;
     bool raised = read_find_string(reason, len, "message", &message, &message_len);
     if (!host_shutdown_begun(s) || (raised && !term_is_by_shutdown(reason, len)))
-        tell_failure(s, reason, len);
+        log_failure(s, reason, len);
     host_shutdown_begin(s, t, 1);
 }

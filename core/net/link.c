@@ -367,21 +367,21 @@ bool link_ack(struct link *l)
     bool due = l->open && session_ack_due(&l->session);
     if (due)
         queue_ack(l);
-    bool owed = l->open && session_ack_owed(&l->session);
+    bool pending = l->open && session_ack_pending(&l->session);
     pthread_mutex_unlock(&l->queue);
     if (due)
         link_pump(l);
-    return owed;
+    return pending;
 }
 
 void link_flush_acks(struct link *l)
 {
     pthread_mutex_lock(&l->queue);
-    bool owed = l->open && session_ack_owed(&l->session);
-    if (owed)
+    bool pending = l->open && session_ack_pending(&l->session);
+    if (pending)
         queue_ack(l);
     pthread_mutex_unlock(&l->queue);
-    if (owed)
+    if (pending)
         link_pump(l);
 }
 

@@ -220,7 +220,7 @@ bool session_ack_due(const struct session *s)
     return s->unacked_bytes >= SESSION_ACK_EVERY;
 }
 
-bool session_ack_owed(const struct session *s)
+bool session_ack_pending(const struct session *s)
 {
     return s->ack_told < s->received;
 }

@@ -74,7 +74,7 @@ int session_receive(struct session *s, const struct frame *frame, const uint8_t 
 int session_acknowledged(struct session *s, uint64_t number);
 /* An acknowledgement is due at once; or it is owed, and may wait for the next frame a short while. */
 bool session_ack_due(const struct session *s);
-bool session_ack_owed(const struct session *s);
+bool session_ack_pending(const struct session *s);
 /* The number to acknowledge; the caller sends it. */
 uint64_t session_ack(struct session *s);
 

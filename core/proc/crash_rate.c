@@ -19,7 +19,7 @@ bool crash_rate_admit(struct crash_rate *r, uint64_t now_ns, uint64_t *over_ns)
     return false;
 }
 
-void crash_rate_tell(struct crash_rate *r, const struct log *log, const char *behavior)
+void crash_rate_report(struct crash_rate *r, const struct log *log, const char *behavior)
 {
     char count[16];
     if (r->left_out == 0)

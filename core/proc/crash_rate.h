@@ -19,9 +19,9 @@ struct crash_rate {
 };
 
 /* True when this crash may be told. The first one that may not be sets *over_ns to the end of its second,
- * when crash_rate_tell is due; all others set it to 0. */
+ * when crash_rate_report is due; all others set it to 0. */
 bool crash_rate_admit(struct crash_rate *r, uint64_t now_ns, uint64_t *over_ns);
 /* Tells how many were left out, if any. */
-void crash_rate_tell(struct crash_rate *r, const struct log *log, const char *behavior);
+void crash_rate_report(struct crash_rate *r, const struct log *log, const char *behavior);
 
 #endif

@@ -54,6 +54,6 @@ void loss_of_answers(struct thread *t, uint32_t node)
         if (w->answered || nodes_resolve(&t->rt->nodes, w->target.node) != node)
             continue;
         struct msg *m = proc_send_make_error(w->target, w->proc->pid, w->ref, ERR_NOCONNECTION, NULL);
-        process_take_reply(t, w->proc, m);
+        process_on_reply(t, w->proc, m);
     }
 }

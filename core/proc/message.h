@@ -55,10 +55,10 @@ enum msg_kind {
 #define DOWN_NODE_LOST 1u
 
 enum msg_flag {
-    MSG_FAILED = 1,         /* a REPLY that carries an error */
-    MSG_RESERVED = 2,       /* counted in the slot's `load`, */
-    MSG_RESERVED_HERE = 32, /* or in its `load_here`; given back when the message is taken */
-    MSG_WIRE = 4,           /* came from another node */
+    MSG_FAILED = 1,          /* a REPLY that carries an error */
+    MSG_RESERVED = 2,        /* counted in the slot's `load`, */
+    MSG_RESERVED_LOCAL = 32, /* or in its `load_local`; given back when the message is taken */
+    MSG_WIRE = 4,            /* came from another node */
     MSG_PATIENT =
         16, /* a REPLY for another node whose sender waits for room on the link (proc_send_patiently) */
     MSG_HOST = 64, /* a SPAWN in the form that stays on this host (spawn.h) */

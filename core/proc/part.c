@@ -43,7 +43,7 @@ void part_give(struct thread *t, struct proc *by, struct pid whole, struct pid p
     proc_send_must(t, m);
 }
 
-void part_take(struct thread *t, struct proc *p, const struct msg *m)
+void part_on_message(struct thread *t, struct proc *p, const struct msg *m)
 {
     struct read r;
     struct pid part;

@@ -14,7 +14,7 @@ void part_add(struct thread *t, struct proc *p, struct pid part, uint64_t shutdo
 /* The same for `whole`, another process of this host: `by` hands over a part of its own. */
 void part_give(struct thread *t, struct proc *by, struct pid whole, struct pid part, uint64_t shutdown_ms);
 /* Handles the PART that part_give has sent. */
-void part_take(struct thread *t, struct proc *p, const struct msg *m);
+void part_on_message(struct thread *t, struct proc *p, const struct msg *m);
 
 /* p ends, and its parts are told to end. True: some are still alive. p then stays, as PROC_ENDED, until the
  * last one is gone. */

@@ -427,7 +427,7 @@ size_t ref_format(const struct nodes *n, struct ref ref, char *out)
 }
 
 /* The decimal number that starts at *s; well-formedness was checked before. */
-static uint64_t take_number(const char **s)
+static uint64_t parse_number(const char **s)
 {
     uint64_t v = 0;
     while (is_digit(**s))
@@ -437,7 +437,7 @@ static uint64_t take_number(const char **s)
 
 /* Reads the node of a pid; *s points behind "<" or "<ref ", and then at the slot. Only the life decides
  * which host it is: the name in front of it may be one that its host has not told. */
-static uint32_t take_node(const struct nodes *n, const char **s, const char *end)
+static uint32_t parse_node(const struct nodes *n, const char **s, const char *end)
 {
     uint32_t self = atomic_load_explicit(&((struct nodes *)(uintptr_t)n)->self, memory_order_acquire);
     const struct node_entry *e = nodes_get(n, self);
@@ -449,7 +449,7 @@ static uint32_t take_node(const struct nodes *n, const char **s, const char *end
     }
     const char *slash = memchr(from, '/', len), *at = slash + 1;
     ASSERT(slash);
-    uint64_t life = take_number(&at);
+    uint64_t life = parse_number(&at);
     *s = at + 1;
     pthread_mutex_lock(&((struct nodes *)(uintptr_t)n)->lock);
     e = smap_get(&n->by_prefix, from, (size_t)(at - from));
@@ -459,12 +459,12 @@ static uint32_t take_node(const struct nodes *n, const char **s, const char *end
     return node;
 }
 
-static void take_place(const struct nodes *n, const char **s, const char *end, struct pid *pid)
+static void parse_place(const struct nodes *n, const char **s, const char *end, struct pid *pid)
 {
-    pid->node = take_node(n, s, end);
-    pid->slot = (uint32_t)take_number(s);
+    pid->node = parse_node(n, s, end);
+    pid->slot = (uint32_t)parse_number(s);
     (*s)++;
-    pid->gen = (uint32_t)take_number(s);
+    pid->gen = (uint32_t)parse_number(s);
     (*s)++;
 }
 
@@ -482,7 +482,7 @@ int pid_parse(const struct nodes *n, const char *s, size_t len, struct pid *pid)
     if (!term_is_pid(s, len) || !has_slot(s, len))
         return ERR_FORMAT;
     const char *at = s + 1;
-    take_place(n, &at, s + len, pid);
+    parse_place(n, &at, s + len, pid);
     return 0;
 }
 
@@ -491,8 +491,8 @@ int ref_parse(const struct nodes *n, const char *s, size_t len, struct ref *ref)
     if (!term_is_ref(s, len) || !has_slot(s, len))
         return ERR_FORMAT;
     const char *at = s + 5;
-    take_place(n, &at, s + len, &ref->owner);
-    ref->num = take_number(&at);
+    parse_place(n, &at, s + len, &ref->owner);
+    ref->num = parse_number(&at);
     return 0;
 }
 

@@ -80,7 +80,7 @@ struct proc;
 struct proc_kind {
     const char *name;
     /* One stretch of turns: the process is RUNNING. Takes messages with process_take, ends the process
-     * when it finds it exiting. Before it returns it calls process_rest or has called process_finish. */
+     * when it finds it exiting. Before it returns it calls process_end_turn or has called process_finish. */
     void (*run)(struct thread *t, struct proc *p);
     /* The process is gone for everybody: free what the kind keeps of it, and the struct. */
     void (*dispose)(struct thread *t, struct proc *p);
@@ -137,9 +137,9 @@ static inline void slot_give_back(struct slot *slot, struct msg *msg)
 {
     if (msg->flags & MSG_RESERVED)
         table_give_back(slot, msg->len);
-    else if (msg->flags & MSG_RESERVED_HERE)
-        table_give_back_here(slot, msg->len);
-    msg->flags &= (uint8_t) ~(MSG_RESERVED | MSG_RESERVED_HERE);
+    else if (msg->flags & MSG_RESERVED_LOCAL)
+        table_give_back_local(slot, msg->len);
+    msg->flags &= (uint8_t) ~(MSG_RESERVED | MSG_RESERVED_LOCAL);
 }
 /* For kinds that take a message out of the middle: gives its room back and counts it. */
 static inline void process_taken(struct proc *p, struct msg *msg)

@@ -77,7 +77,7 @@ void process_refuse_call(struct thread *t, struct proc *p, struct msg *m)
     msg_free(m);
 }
 
-void process_rest(struct thread *t, struct proc *p)
+void process_end_turn(struct thread *t, struct proc *p)
 {
     ASSERT(p->state == PROC_RUNNING);
     bool ending = p->flags & PROC_EXITING;
@@ -101,7 +101,7 @@ static void exit_by(struct thread *t, struct proc *p, struct msg *m, unsigned ho
     blob_unref(reason);
 }
 
-static void take_exit(struct thread *t, struct proc *p, struct msg *m)
+static void on_linked_exit(struct thread *t, struct proc *p, struct msg *m)
 {
     struct proc_link *link = links_find(p, LINK_MUTUAL, m->from, 0);
     if (!link) {
@@ -118,7 +118,7 @@ static void take_exit(struct thread *t, struct proc *p, struct msg *m)
     msg_free(m);
 }
 
-static void take_down(struct thread *t, struct proc *p, struct msg *m)
+static void on_down(struct thread *t, struct proc *p, struct msg *m)
 {
     if (part_down(t, p, m)) {
         msg_free(m);
@@ -169,7 +169,7 @@ static void limit_stop(struct thread *t, struct proc *p, const struct msg *m)
         delay_notice(t, p->pid, REQ_BREAK_OFF, w->ref, STANDSTILL_MS);
 }
 
-static void take_break_off(struct thread *t, struct proc *p, const struct msg *m)
+static void on_break_off(struct thread *t, struct proc *p, const struct msg *m)
 {
     bool waits_still = p->state == PROC_WAITING && p->wait->kind == WAIT_REPLY && p->wait->ref == m->ref;
     if (!(p->flags & PROC_EXITING) && (m->ref == 0 || waits_still))
@@ -178,7 +178,7 @@ static void take_break_off(struct thread *t, struct proc *p, const struct msg *m
 
 /* A STOP takes its turn in the mailbox. Handlers may wait before that, for half of the time that the
  * process has. A plain process that waits, or an init, ends where it stands. */
-static void take_stop(struct thread *t, struct proc *p, struct msg *m)
+static void on_stop(struct thread *t, struct proc *p, struct msg *m)
 {
     bool by_parent = !pid_is_none(p->parent) && pid_same(&t->rt->nodes, p->parent, m->from);
     bool plain = p->flags & PROC_PLAIN;
@@ -205,7 +205,7 @@ static void take_stop(struct thread *t, struct proc *p, struct msg *m)
     process_mail(t, p, m);
 }
 
-static void take_request(struct thread *t, struct proc *p, struct msg *m)
+static void on_request(struct thread *t, struct proc *p, struct msg *m)
 {
     if (!p->kind->no_requests) {
         process_mail(t, p, m);
@@ -215,7 +215,7 @@ static void take_request(struct thread *t, struct proc *p, struct msg *m)
     msg_free(m);
 }
 
-static void take_answered(struct thread *t, struct proc *p, struct msg *m)
+static void on_answered(struct thread *t, struct proc *p, struct msg *m)
 {
     struct msg *question = calls_remove(&p->calls, m->from, m->ref);
     if (question && question->kind == MSG_SPAWN) {
@@ -228,7 +228,7 @@ static void take_answered(struct thread *t, struct proc *p, struct msg *m)
 }
 
 /* The sender of this MONITOR becomes the parent: its start function had this process made. */
-static void take_parent(struct thread *t, struct proc *p, const struct msg *m)
+static void set_parent(struct thread *t, struct proc *p, const struct msg *m)
 {
     struct proc_link *l;
     struct read r;
@@ -248,7 +248,7 @@ static void take_parent(struct thread *t, struct proc *p, const struct msg *m)
         l->allowed_ms = shutdown_ms;
 }
 
-static void take_link_signal(struct thread *t, struct proc *p, struct msg *m)
+static void on_link_signal(struct thread *t, struct proc *p, struct msg *m)
 {
     struct proc_link *l = NULL;
     int err = 0;
@@ -265,7 +265,7 @@ static void take_link_signal(struct thread *t, struct proc *p, struct msg *m)
         return;
     }
     if (m->kind == MSG_MONITOR && m->code && pid_is_none(p->parent))
-        take_parent(t, p, m);
+        set_parent(t, p, m);
     if (l && (m->kind == MSG_UNLINK || m->kind == MSG_DEMONITOR))
         links_drop(p, l);
     msg_free(m);
@@ -279,7 +279,7 @@ bool process_leaves(struct proc *p, const struct msg *m)
     return leaves;
 }
 
-static void take_parent_exit(struct thread *t, struct proc *p, struct msg *m)
+static void on_parent_exit(struct thread *t, struct proc *p, struct msg *m)
 {
     struct blob *reason = m->blob ? blob_ref(m->blob) : blob_new(m->data, m->len);
     bool leaves = process_leaves(p, m);
@@ -310,10 +310,10 @@ bool process_deliver_signal(struct thread *t, struct proc *p, struct msg *m)
     case MSG_UNLINK:
     case MSG_MONITOR:
     case MSG_DEMONITOR:
-        take_link_signal(t, p, m);
+        on_link_signal(t, p, m);
         return true;
     case MSG_ANSWERED:
-        take_answered(t, p, m);
+        on_answered(t, p, m);
         return true;
     case MSG_GET_INFO:
         answer_info(t, p, m);
@@ -324,7 +324,7 @@ bool process_deliver_signal(struct thread *t, struct proc *p, struct msg *m)
         msg_free(m);
         return true;
     case MSG_PART:
-        part_take(t, p, m);
+        part_on_message(t, p, m);
         msg_free(m);
         return true;
     default:
@@ -346,27 +346,27 @@ void process_deliver(struct thread *t, struct proc *p, struct msg *m)
         if (p->kind->takes_replies)
             process_mail(t, p, m);
         else
-            process_take_reply(t, p, m);
+            process_on_reply(t, p, m);
         return;
     }
     if (process_deliver_signal(t, p, m))
         return;
     switch (m->kind) {
     case MSG_EXIT:
-        take_exit(t, p, m);
+        on_linked_exit(t, p, m);
         break;
     case MSG_DOWN:
-        take_down(t, p, m);
+        on_down(t, p, m);
         break;
     case MSG_STOP:
-        take_stop(t, p, m);
+        on_stop(t, p, m);
         break;
     case MSG_PARENT_EXIT:
-        take_parent_exit(t, p, m);
+        on_parent_exit(t, p, m);
         msg_free(m);
         break;
     case MSG_REQUEST:
-        take_request(t, p, m);
+        on_request(t, p, m);
         break;
     case MSG_NOTICE:
         if (m->code != REQ_BREAK_OFF && m->code != REQ_END_ORPHAN) {
@@ -374,7 +374,7 @@ void process_deliver(struct thread *t, struct proc *p, struct msg *m)
             break;
         }
         if (m->code == REQ_BREAK_OFF)
-            take_break_off(t, p, m);
+            on_break_off(t, p, m);
         else
             process_kill_orphan(t, p);
         msg_free(m);

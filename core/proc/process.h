@@ -39,7 +39,7 @@ bool process_leaves(struct proc *p, const struct msg *m);
 void process_refuse_call(struct thread *t, struct proc *p, struct msg *call);
 /* The turn is over: IDLE, READY (messages left, exiting; goes to the end of the run queue) or WAITING (has a
  * wait). */
-void process_rest(struct thread *t, struct proc *p);
+void process_end_turn(struct thread *t, struct proc *p);
 /* The following four let a process run within the turn of one that waits for its answer, past mailbox and
  * run queue. process_begin: a process that is idle or new is RUNNING at once. */
 static inline void process_begin(struct proc *p)

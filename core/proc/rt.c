@@ -102,7 +102,7 @@ struct pid rt_whereis(struct rt *rt, const char *name, size_t len)
     return pid;
 }
 
-struct pid rt_whereis_here(struct rt *rt, const char *name, size_t len)
+struct pid rt_whereis_local(struct rt *rt, const char *name, size_t len)
 {
     struct pid pid = rt_whereis(rt, name, len);
     return nodes_is_self(&rt->nodes, pid.node) ? pid : PID_NONE;

@@ -146,7 +146,7 @@ void thread_fini(struct thread *t);
  * Any thread. */
 struct pid rt_whereis(struct rt *rt, const char *name, size_t len);
 /* The same, but only if the process lives on this host: for { name =, node = } with this node's id. */
-struct pid rt_whereis_here(struct rt *rt, const char *name, size_t len);
+struct pid rt_whereis_local(struct rt *rt, const char *name, size_t len);
 
 /* A supervisor or another process of the core (system_process.h). Any thread. */
 static inline bool slot_is_system(const struct slot *slot)

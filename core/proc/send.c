@@ -44,9 +44,9 @@ int proc_send_to_slot(struct thread *t, struct slot *slot, struct msg **take)
     uint32_t thread = atomic_load_explicit(&slot->thread, memory_order_acquire);
     bool here = thread == t->index && thread != THREAD_SYSTEM;
     if (is_counted(m)) {
-        if (!(here ? table_take_room_here(slot, m->len) : table_take_room(slot, m->to.gen, m->len)))
+        if (!(here ? table_reserve_room_local(slot, m->len) : table_reserve_room(slot, m->to.gen, m->len)))
             return refuse(t, slot, m);
-        m->flags |= here ? MSG_RESERVED_HERE : MSG_RESERVED;
+        m->flags |= here ? MSG_RESERVED_LOCAL : MSG_RESERVED;
     } else if (m->kind == MSG_KILL) {
         table_set_ending(slot);
     }

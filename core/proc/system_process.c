@@ -165,7 +165,7 @@ struct news {
 };
 
 /* Must arrive: a supervisor would wait for ever. */
-static void tell(void *ctx, struct thread *t, const struct system_process *n)
+static void notify(void *ctx, struct thread *t, const struct system_process *n)
 {
     const struct news *news = ctx;
     struct msg *m = msg_new_must(news->kind, NULL, news->len);
@@ -179,10 +179,10 @@ static void tell(void *ctx, struct thread *t, const struct system_process *n)
 
 void system_process_node_lost(struct thread *t, uint32_t node, bool given_up)
 {
-    system_process_each(t, tell, &(struct news){.kind = MSG_NODE_LOST, .code = given_up, .ref = node});
+    system_process_each(t, notify, &(struct news){.kind = MSG_NODE_LOST, .code = given_up, .ref = node});
 }
 
 void system_process_notify_all(struct thread *t, uint16_t code, uint64_t ref, const uint8_t *data, size_t len)
 {
-    system_process_each(t, tell, &(struct news){MSG_NOTICE, code, ref, data, len});
+    system_process_each(t, notify, &(struct news){MSG_NOTICE, code, ref, data, len});
 }

@@ -77,7 +77,7 @@ int table_reserve(struct table *t, uint32_t thread, bool hidden, uint32_t node, 
     s->proc = NULL;
     s->node = node;
     atomic_store_explicit(&s->load, owner_of(gen + 1), memory_order_relaxed);
-    atomic_store_explicit(&s->load_here, 0, memory_order_relaxed);
+    atomic_store_explicit(&s->load_local, 0, memory_order_relaxed);
     atomic_store_explicit(&s->dropped, 0, memory_order_relaxed);
     atomic_store_explicit(&s->named, 0, memory_order_relaxed);
     atomic_store_explicit(&s->hidden, hidden, memory_order_relaxed);
@@ -152,12 +152,12 @@ static void undo(struct slot *s, uint64_t owner, uint64_t mine)
     }
 }
 
-bool table_take_room(struct slot *s, uint32_t gen, uint32_t bytes)
+bool table_reserve_room(struct slot *s, uint32_t gen, uint32_t bytes)
 {
     uint64_t mine = load_of(1, bytes);
     uint64_t load = atomic_fetch_add_explicit(&s->load, mine, memory_order_relaxed) + mine;
     bool ended = load / LOAD_OWNER != owner_of(gen) / LOAD_OWNER;
-    if (!ended && table_fits(s, load + atomic_load_explicit(&s->load_here, memory_order_relaxed)))
+    if (!ended && table_fits(s, load + atomic_load_explicit(&s->load_local, memory_order_relaxed)))
         return true;
     undo(s, load, mine);
     return ended;

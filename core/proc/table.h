@@ -22,8 +22,8 @@ struct slot {
     _Atomic uint32_t gen;    /* odd while a process lives here or the slot is reserved for one */
     _Atomic uint32_t thread; /* index of the thread the process lives on (rt.h) */
     _Atomic uint64_t load; /* room reserved from any thread, inbox and mailbox together, see LOAD_MESSAGE; */
-    _Atomic uint64_t load_here; /* and from the thread the process lives on, which alone writes it */
-    _Atomic uint64_t limit;     /* the same form */
+    _Atomic uint64_t load_local; /* and from the thread the process lives on, which alone writes it */
+    _Atomic uint64_t limit;      /* the same form */
     union {
         struct proc *proc;  /* the living process; its own thread only */
         uint32_t next_free; /* while free; under the table's lock */
@@ -129,7 +129,7 @@ void table_set_limits(struct slot *s, uint32_t messages, uint64_t bytes);
 static inline uint64_t table_load(const struct slot *s)
 {
     return (atomic_load_explicit(&s->load, memory_order_relaxed) +
-            atomic_load_explicit(&s->load_here, memory_order_relaxed)) %
+            atomic_load_explicit(&s->load_local, memory_order_relaxed)) %
            LOAD_OWNER;
 }
 /* Messages and bytes waiting. */
@@ -143,7 +143,7 @@ static inline uint64_t table_bytes(const struct slot *s)
 }
 /* Room for one message of `bytes` to the process of generation `gen`: false when its mailbox is full. Given back
  * with table_give_back. True without room when the process has ended: the message will find nobody. */
-bool table_take_room(struct slot *s, uint32_t gen, uint32_t bytes);
+bool table_reserve_room(struct slot *s, uint32_t gen, uint32_t bytes);
 void table_give_back(struct slot *s, uint32_t bytes);
 static inline bool table_fits(const struct slot *s, uint64_t load)
 {
@@ -153,18 +153,18 @@ static inline bool table_fits(const struct slot *s, uint64_t load)
 }
 /* The same without a bus-locked instruction, on the thread that the process lives on. Not for system
  * processes. */
-static inline bool table_take_room_here(struct slot *s, uint32_t bytes)
+static inline bool table_reserve_room_local(struct slot *s, uint32_t bytes)
 {
-    uint64_t here = atomic_load_explicit(&s->load_here, memory_order_relaxed) + LOAD_MESSAGE + bytes;
+    uint64_t here = atomic_load_explicit(&s->load_local, memory_order_relaxed) + LOAD_MESSAGE + bytes;
     if (!table_fits(s, here + atomic_load_explicit(&s->load, memory_order_relaxed)))
         return false;
-    atomic_store_explicit(&s->load_here, here, memory_order_relaxed);
+    atomic_store_explicit(&s->load_local, here, memory_order_relaxed);
     return true;
 }
-static inline void table_give_back_here(struct slot *s, uint32_t bytes)
+static inline void table_give_back_local(struct slot *s, uint32_t bytes)
 {
-    uint64_t here = atomic_load_explicit(&s->load_here, memory_order_relaxed);
-    atomic_store_explicit(&s->load_here, here - LOAD_MESSAGE - bytes, memory_order_relaxed);
+    uint64_t here = atomic_load_explicit(&s->load_local, memory_order_relaxed);
+    atomic_store_explicit(&s->load_local, here - LOAD_MESSAGE - bytes, memory_order_relaxed);
 }
 
 /* Pids of all living, visible processes in slot order; *index starts at 0; false at the end. */

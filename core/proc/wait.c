@@ -27,13 +27,13 @@ void process_unwait(struct thread *t, struct proc *p)
     if (w->listed)
         list_remove(&w->remote);
     if (w->kind == WAIT_REPLY && !w->answered)
-        process_settle(t, p->pid, w->target, w->ref, PID_NONE);
+        process_end_call(t, p->pid, w->target, w->ref, PID_NONE);
     if (w->reply)
         msg_free(w->reply);
     w->reply = NULL;
 }
 
-void process_settle(struct thread *t, struct pid asker, struct pid asked, uint64_t ref, struct pid by)
+void process_end_call(struct thread *t, struct pid asker, struct pid asked, uint64_t ref, struct pid by)
 {
     if (!pid_same(&t->rt->nodes, asked, by))
         proc_send_signal(t, MSG_ANSWERED, asker, asked, ref, NULL);
@@ -46,7 +46,7 @@ void process_drop_late(struct thread *t, struct msg *reply)
     msg_free(reply);
 }
 
-void process_take_reply(struct thread *t, struct proc *p, struct msg *m)
+void process_on_reply(struct thread *t, struct proc *p, struct msg *m)
 {
     struct wait *w = p->wait;
     if (!w || w->kind != WAIT_REPLY || w->ref != m->ref || w->answered || w->timed_out) {
@@ -54,7 +54,7 @@ void process_take_reply(struct thread *t, struct proc *p, struct msg *m)
         return;
     }
     w->answered = true;
-    process_settle(t, p->pid, w->target, w->ref, m->from);
+    process_end_call(t, p->pid, w->target, w->ref, m->from);
     w->reply = m;
     process_wake(t, p);
 }

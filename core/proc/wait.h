@@ -8,7 +8,7 @@
 /* Gives a wait a timeout, counted from now. */
 void process_time_wait(struct thread *t, struct wait *w, uint64_t timeout_ns);
 /* The process (RUNNING) will wait. `w` is the kind's memory, zeroed, with kind, ref and target set;
- * timeout_ns relative, TIME_FOREVER none. process_rest then makes it WAITING. The timer is only armed when
+ * timeout_ns relative, TIME_FOREVER none. process_end_turn then makes it WAITING. The timer is only armed when
  * the wait lasts. */
 static inline void process_wait(struct thread *t, struct proc *p, struct wait *w, uint64_t timeout_ns)
 {
@@ -27,10 +27,10 @@ static inline void process_wait(struct thread *t, struct proc *p, struct wait *w
 void process_unwait(struct thread *t, struct proc *p);
 
 /* Ends the wait that this REPLY answers; drops it if there is none. Takes it. */
-void process_take_reply(struct thread *t, struct proc *p, struct msg *reply);
+void process_on_reply(struct thread *t, struct proc *p, struct msg *reply);
 /* Ends the question `ref` of `asker`, which `by` has answered, or nobody (none). `asked` is told unless it
  * has answered itself; a start under way is cancelled by that. */
-void process_settle(struct thread *t, struct pid asker, struct pid asked, uint64_t ref, struct pid by);
+void process_end_call(struct thread *t, struct pid asker, struct pid asked, uint64_t ref, struct pid by);
 /* Takes a REPLY that comes too late. If it tells of a new process, that is stopped. */
 void process_drop_late(struct thread *t, struct msg *reply);
 

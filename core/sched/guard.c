@@ -35,7 +35,7 @@ static void go_on_losing(struct worker *system, struct worker *w, uint64_t now)
     struct guarded *d = &w->guarded;
     if (section_is_empty(&w->section)) {
         g->hooks.take(g->hooks.ctx, w);
-        loss_take(system, w);
+        loss_of_worker(system, w);
         return;
     }
     look_again_in(g, AT_ONCE_NS);

@@ -60,7 +60,7 @@ static void note_for_parent(struct loss *l, struct thread *t, struct proc *p)
     p->parent = PID_NONE;
 }
 
-static void tell_supervisor(struct loss *l, struct thread *t, struct batch *b)
+static void notify_supervisor(struct loss *l, struct thread *t, struct batch *b)
 {
     struct buf buf;
     struct build build;
@@ -78,14 +78,14 @@ static void tell_supervisor(struct loss *l, struct thread *t, struct batch *b)
     proc_send_must(t, m);
 }
 
-static void tell_supervisors(struct loss *l, struct thread *t)
+static void notify_supervisors(struct loss *l, struct thread *t)
 {
     uint32_t it = 0;
     uint64_t key;
     void *value;
     while (map_next(&l->batches, &it, &key, &value)) {
         struct batch *b = value;
-        tell_supervisor(l, t, b);
+        notify_supervisor(l, t, b);
         buf_fini(&b->pids);
         mem_free(b);
     }
@@ -175,7 +175,7 @@ static void replace(struct worker *system, struct worker *w)
         g->hooks.failed(g->hooks.ctx, &system->thread, "too many workers were lost");
 }
 
-void loss_take(struct worker *system, struct worker *w)
+void loss_of_worker(struct worker *system, struct worker *w)
 {
     struct thread *t =
         &w->thread; /* in the place of its own thread: messages and timers of its processes belong to it */
@@ -190,7 +190,7 @@ void loss_take(struct worker *system, struct worker *w)
     sched_each_process(w, begin_exit, &l);
     mpsc_each(&w->inbox->queue, answer_question, w);
     sched_each_process(w, finish, &l);
-    tell_supervisors(&l, t);
+    notify_supervisors(&l, t);
     alarm_worker_lost(t, t->index, l.running, reason, l.count);
     ASSERT(list_empty(&t->remote) && list_empty(&t->remote_waits) && list_empty(&t->runq));
     replace(system, w);

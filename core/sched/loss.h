@@ -14,6 +14,6 @@
  * (reason worker_stuck or out_of_memory), tells each supervisor once, and puts a fresh worker in its place unless
  * the scheduler stops. Nothing of the old one is freed: its thread may be anywhere. The guard's lock of the worker
  * is held. */
-void loss_take(struct worker *system, struct worker *w);
+void loss_of_worker(struct worker *system, struct worker *w);
 
 #endif

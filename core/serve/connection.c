@@ -70,7 +70,7 @@ static struct thread *thread_of(const struct connection *c)
     return &((struct worker *)c->tcp.loop->data)->thread;
 }
 
-static bool owes_answers(const struct connection *c)
+static bool has_pending_calls(const struct connection *c)
 {
     return c->asked != c->answered;
 }
@@ -98,7 +98,7 @@ static uint64_t due_ns(const struct connection *c)
         ms = LINGER_MS;
     else if (c->sending)
         ms = o->write_timeout_ms;
-    else if (owes_answers(c))
+    else if (has_pending_calls(c))
         return TIME_FOREVER;
     else
         ms = c->in.len > 0 ? o->message_timeout_ms : o->idle_timeout_ms;
@@ -202,7 +202,7 @@ static void ask(struct connection *c, const struct buf *value, const struct foun
 }
 
 /* One message of these bytes; `room` is for its value. How many it takes; 0: there is no whole one. */
-static size_t take_message(struct connection *c, const uint8_t *data, size_t len, struct buf *room)
+static size_t parse_message(struct connection *c, const uint8_t *data, size_t len, struct buf *room)
 {
     struct build value;
     struct found found;
@@ -215,7 +215,7 @@ static size_t take_message(struct connection *c, const uint8_t *data, size_t len
     }
     if (whole && !found.empty)
         ask(c, room, &found);
-    if (found.interim && (found.empty || !owes_answers(c))) {
+    if (found.interim && (found.empty || !has_pending_calls(c))) {
         wrote(c, buf_append(&c->out, found.interim, found.interim_len));
         wake(c);
     }
@@ -230,13 +230,13 @@ static bool may_ask(const struct connection *c)
 }
 
 /* Passes complete messages to the handler while there is room. Returns the bytes used. */
-static size_t take_messages(struct connection *c, const uint8_t *data, size_t len)
+static size_t parse_messages(struct connection *c, const uint8_t *data, size_t len)
 {
     size_t at = 0, used = 1;
     struct buf room;
     buf_init(&room);
     while (at < len && used > 0 && may_ask(c)) {
-        used = take_message(c, data + at, len - at, &room);
+        used = parse_message(c, data + at, len - at, &room);
         at += used;
     }
     buf_fini(&room);
@@ -248,11 +248,11 @@ static size_t take_messages(struct connection *c, const uint8_t *data, size_t le
 }
 
 /* Reads on in the kept input, once there is room for questions or more bytes have come. */
-static void take_kept(struct connection *c)
+static void parse_kept(struct connection *c)
 {
     if (c->in.len == 0)
         return;
-    size_t used = take_messages(c, c->in.data, c->in.len);
+    size_t used = parse_messages(c, c->in.data, c->in.len);
     buf_consume(&c->in, used);
     if (c->in.len == 0)
         buf_fini(&c->in);
@@ -260,14 +260,14 @@ static void take_kept(struct connection *c)
         watch(c);
 }
 
-static void take_input(struct connection *c, const uint8_t *data, size_t len)
+static void on_input(struct connection *c, const uint8_t *data, size_t len)
 {
     bool had_some = c->in.len > 0;
-    size_t used = had_some ? 0 : take_messages(c, data, len);
+    size_t used = had_some ? 0 : parse_messages(c, data, len);
     if (used < len && buf_append(&c->in, data + used, len - used))
         enter(c, PHASE_CUT);
     if (had_some)
-        take_kept(c);
+        parse_kept(c);
     else if (c->in.len > 0)
         watch(c);
 }
@@ -284,7 +284,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 {
     struct connection *c = stream->data;
     if (n > 0 && c->phase == PHASE_OPEN)
-        take_input(c, (const uint8_t *)buffer->base, (size_t)n);
+        on_input(c, (const uint8_t *)buffer->base, (size_t)n);
     mem_free(buffer->base);
     if (n < 0) {
         uv_read_stop(stream);
@@ -438,10 +438,10 @@ static struct msg *take_early(struct connection *c)
 }
 
 /* Answers come in any order, from anybody, and are written in the order of their questions. Takes the message. */
-static void take_answer(struct thread *t, struct connection *c, struct msg *m)
+static void on_answer(struct thread *t, struct connection *c, struct msg *m)
 {
     uint64_t number = m->ref >> NUMBER_SHIFT;
-    process_settle(t, c->proc.pid, c->handler, m->ref, m->from);
+    process_end_call(t, c->proc.pid, c->handler, m->ref, m->from);
     if (number <= c->answered || number > c->asked) {
         msg_free(m);
     } else if (number != c->answered + 1) {
@@ -510,7 +510,7 @@ static void log_no_start(struct thread *t, const struct connection *c, const str
 }
 
 /* Takes the answer to its start. A client may have left before that. */
-static void take_started(struct thread *t, struct connection *c, struct msg *m)
+static void on_started(struct thread *t, struct connection *c, struct msg *m)
 {
     if (m->flags & MSG_FAILED) {
         if (!(c->proc.flags & PROC_EXITING))
@@ -523,14 +523,14 @@ static void take_started(struct thread *t, struct connection *c, struct msg *m)
 
 /* --- turns --- */
 
-static void take(struct thread *t, struct connection *c, struct msg *m)
+static void on_message(struct thread *t, struct connection *c, struct msg *m)
 {
     switch (m->kind) {
     case MSG_REPLY:
         if (m->ref == START_REF)
-            take_started(t, c, m);
+            on_started(t, c, m);
         else
-            take_answer(t, c, m);
+            on_answer(t, c, m);
         return;
     case MSG_STOP:
         process_stop(t, &c->proc, m);
@@ -569,8 +569,8 @@ static void linger(struct connection *c)
 
 static void go_on(struct connection *c)
 {
-    take_kept(c);
-    if (c->phase == PHASE_ANSWERING && !owes_answers(c)) {
+    parse_kept(c);
+    if (c->phase == PHASE_ANSWERING && !has_pending_calls(c)) {
         wrote(c, stream_end(&c->stream, &c->out));
         enter(c, PHASE_CLOSING);
     }
@@ -604,7 +604,7 @@ static void run(struct thread *t, struct proc *p)
         process_started(t, p);
     do {
         while ((m = process_take(p)) != NULL)
-            take(t, c, m);
+            on_message(t, c, m);
         go_on(c); /* may answer questions itself */
     } while (mailbox_peek(&p->mail));
     if (c->phase == PHASE_CUT)
@@ -612,7 +612,7 @@ static void run(struct thread *t, struct proc *p)
     if ((p->flags & PROC_EXITING) && may_end(t, c))
         process_finish(t, p);
     else
-        process_rest(t, p);
+        process_end_turn(t, p);
 }
 
 /* --- the beginning and the end --- */

@@ -204,7 +204,7 @@ static void answer(struct thread *t, const struct listener *l, const struct msg 
     buf_fini(&buf);
 }
 
-static void take(struct thread *t, struct listener *l, struct msg *m)
+static void on_message(struct thread *t, struct listener *l, struct msg *m)
 {
     if (m->kind == MSG_STOP) {
         process_stop(t, &l->proc, m);
@@ -271,11 +271,11 @@ static void run(struct thread *t, struct proc *p)
     if (!(p->flags & PROC_STARTED))
         process_started(t, p);
     while ((m = process_take(p)) != NULL)
-        take(t, l, m);
+        on_message(t, l, m);
     if ((p->flags & PROC_EXITING) && may_end(t, l))
         process_finish(t, p);
     else
-        process_rest(t, p);
+        process_end_turn(t, p);
 }
 
 static void on_closed(uv_handle_t *handle)

@@ -135,8 +135,8 @@ static void unmask(uint8_t *data, size_t len, const uint8_t mask[4])
         data[i] ^= mask[i % 4];
 }
 
-static bool take_control(struct websocket *w, const struct frame_head *h, const uint8_t *body,
-                         struct found *out)
+static bool on_control(struct websocket *w, const struct frame_head *h, const uint8_t *body,
+                       struct found *out)
 {
     if (h->opcode == OP_CLOSE)
         return refuse(w, out->used, ERR_CLOSED, CLOSE_NORMAL, out);
@@ -152,8 +152,8 @@ static bool take_control(struct websocket *w, const struct frame_head *h, const 
     return true;
 }
 
-static bool take_data(struct websocket *w, const struct frame_head *h, const uint8_t *body,
-                      struct build *value, struct found *out)
+static bool on_data(struct websocket *w, const struct frame_head *h, const uint8_t *body, struct build *value,
+                    struct found *out)
 {
     size_t from = w->message.len;
     if (buf_append(&w->message, body, h->body))
@@ -185,8 +185,8 @@ bool websocket_read(struct websocket *w, const struct serve_options *o, const ui
     if (len - h.len < h.body)
         return false;
     out->used = h.len + h.body;
-    return h.opcode >= OP_CLOSE ? take_control(w, &h, data + h.len, out)
-                                : take_data(w, &h, data + h.len, value, out);
+    return h.opcode >= OP_CLOSE ? on_control(w, &h, data + h.len, out)
+                                : on_data(w, &h, data + h.len, value, out);
 }
 
 /* --- writing --- */

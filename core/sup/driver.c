@@ -73,7 +73,7 @@ static void fail_name_taken(struct thread *t, struct supervisor *s, struct str n
 }
 
 /* Registers the local name, links and place that the request asks for. False: the start has failed. */
-static bool take_place(struct thread *t, struct supervisor *s, const struct spawn *spawn)
+static bool apply_spawn(struct thread *t, struct supervisor *s, const struct spawn *spawn)
 {
     struct place_ports *ports = &s->driver->ports;
     struct proc *p = &s->process->proc;
@@ -94,7 +94,7 @@ static bool take_place(struct thread *t, struct supervisor *s, const struct spaw
 static void begin(struct thread *t, struct supervisor *s, const struct spawn *spawn)
 {
     const char *name = s->sup->spec->name;
-    if (!take_place(t, s, spawn))
+    if (!apply_spawn(t, s, spawn))
         return;
     if (!name) {
         start_machine(t, s);
@@ -136,7 +136,7 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
         return;
     }
     ASSERT(s->phase == SUPERVISOR_RUNNING);
-    supervisor_take(t, s, m);
+    supervisor_on_message(t, s, m);
     msg_free(m);
 }
 

@@ -26,8 +26,8 @@ static void mark_dead(struct sup *s, struct sup_child *c, const uint8_t *reason,
 
 /* Notes the ends of all `victims` before anything follows from one of them, because a group restart may
  * reach several. */
-static void take_dead(struct sup *s, struct list *victims, enum sup_entry_type type,
-                      struct sup_child *culprit, const uint8_t *reason, size_t len, struct list *stopped)
+static void mark_all_dead(struct sup *s, struct list *victims, enum sup_entry_type type,
+                          struct sup_child *culprit, const uint8_t *reason, size_t len, struct list *stopped)
 {
     struct list dead, *node;
     list_init(&dead);
@@ -79,7 +79,7 @@ void loss_node(struct sup *s, uint32_t node, struct list *stopped, struct list *
     report_node_failure(s, node, &n->children, n->count);
     list_splice_back(&victims, &n->children);
     list_each(&victims, it) child_at(it)->excluded = node;
-    take_dead(s, &victims, ENTRY_NODE_LOSS, NULL, node_down, sizeof node_down, stopped);
+    mark_all_dead(s, &victims, ENTRY_NODE_LOSS, NULL, node_down, sizeof node_down, stopped);
 }
 
 void loss_worker(struct sup *s, const struct pid *pids, size_t count, const struct pid *running,
@@ -99,7 +99,7 @@ void loss_worker(struct sup *s, const struct pid *pids, size_t count, const stru
             culprit = c;
     }
     children_sort(&victims);
-    take_dead(s, &victims, ENTRY_WORKER_LOSS, culprit, reason, len, stopped);
+    mark_all_dead(s, &victims, ENTRY_WORKER_LOSS, culprit, reason, len, stopped);
 }
 
 /* --- their turn --- */

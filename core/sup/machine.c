@@ -206,7 +206,7 @@ static void outcome_of(struct sup *s, struct sup_child *c, enum sup_outcome outc
     ASSERT(!"no operation has a start under way");
 }
 
-static void take_result(struct sup *s, struct start_result r)
+static void on_start_result(struct sup *s, struct start_result r)
 {
     if (r.child)
         outcome_of(s, r.child, r.outcome, r.failure);
@@ -224,7 +224,7 @@ static void stopped(struct sup *s, struct sup_child *c)
     if (c->stop_reason != STOP_OWN)
         outcome_of(s, c, OUTCOME_BROKEN, NULL);
     else if (c->late != NULL)
-        take_result(s, place_late_gone(s, c));
+        on_start_result(s, place_late_gone(s, c));
     else if (s->op.kind == OP_RESTART_GROUP)
         restart_stopped(s, c);
     else
@@ -250,7 +250,7 @@ static void time_is_over(struct sup *s, struct sup_child *c)
     if (child_has_process(c))
         children_kill(s, c);
     else if (child_is_starting(c))
-        take_result(s, place_overdue(s, c));
+        on_start_result(s, place_overdue(s, c));
     else if (s->phase != PHASE_STOPPING)
         sup_enqueue_retry(s, c);
 }
@@ -359,7 +359,7 @@ void sup_selected(struct sup *s, uint64_t now_ms, uint64_t token, const char *no
 {
     if (!enter(s, now_ms))
         return;
-    take_result(s, place_selected(s, token, node_id, failure, failure_len));
+    on_start_result(s, place_selected(s, token, node_id, failure, failure_len));
     pump(s);
 }
 
@@ -374,7 +374,7 @@ void sup_started(struct sup *s, uint64_t now_ms, uint64_t token, const struct su
 {
     if (!enter(s, now_ms))
         return;
-    take_result(s, place_started(s, token, started));
+    on_start_result(s, place_started(s, token, started));
     pump(s);
 }
 
@@ -383,7 +383,7 @@ void sup_start_failed(struct sup *s, uint64_t now_ms, uint64_t token, const stru
     if (!enter(s, now_ms))
         return;
     ASSERT(failure->code != OK);
-    take_result(s, place_failed(s, token, failure));
+    on_start_result(s, place_failed(s, token, failure));
     pump(s);
 }
 
@@ -428,7 +428,7 @@ void sup_node_lost(struct sup *s, uint64_t now_ms, uint32_t node)
     while ((it = list_pop_front(&gone)) != NULL)
         stopped(s, list_entry(it, struct sup_child, group));
     while ((it = list_pop_front(&starting)) != NULL)
-        take_result(s, place_lost(s, list_entry(it, struct sup_child, group)));
+        on_start_result(s, place_lost(s, list_entry(it, struct sup_child, group)));
     pump(s);
 }
 
@@ -458,7 +458,7 @@ const struct sup_action *sup_next_action(struct sup *s)
 {
     /* One child after the other: each start counts when a node is chosen for the next child. */
     while (!report_has_action(s) && !list_empty(&s->selecting)) {
-        take_result(s, place_select(s));
+        on_start_result(s, place_select(s));
         pump(s);
     }
     const struct sup_action *a = report_next_action(s);

@@ -267,7 +267,7 @@ void supervisor_last_replies(struct thread *t, struct supervisor *s, struct pid 
 
 /* --- messages --- */
 
-static void take_child_exit(struct supervisor *s, const struct msg *m, uint64_t now)
+static void on_child_exit(struct supervisor *s, const struct msg *m, uint64_t now)
 {
     struct pid pid = m->from;
     bool lost = m->code == EXIT_WORKER_LOST || m->code == EXIT_WORKER_STUCK;
@@ -287,7 +287,7 @@ static void take_child_exit(struct supervisor *s, const struct msg *m, uint64_t 
 }
 
 /* Many ends that are one event. */
-static void take_worker_lost(struct supervisor *s, const struct msg *m, uint64_t now)
+static void on_worker_lost(struct supervisor *s, const struct msg *m, uint64_t now)
 {
     struct read r;
     uint32_t fields;
@@ -327,7 +327,7 @@ static bool breaks_off_start(const struct supervisor *s, const struct msg *m)
     return c && (child_is_starting(c) || c->late);
 }
 
-static void take_request(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
+static void on_request(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
 {
     const char *id = NULL, *node = NULL;
     size_t len = 0, node_len = 0;
@@ -354,7 +354,7 @@ static void take_request(struct thread *t, struct supervisor *s, const struct ms
     sup_restart_child(s->sup, now, keep_request(s, m), id, len, node, node_len);
 }
 
-static void take_tick(struct thread *t, struct supervisor *s, uint64_t now)
+static void on_tick(struct thread *t, struct supervisor *s, uint64_t now)
 {
     s->armed_ms = TIME_INFINITY;
     if (s->tick_ms <= now) {
@@ -379,7 +379,7 @@ static void handle_parent_exit(struct thread *t, struct supervisor *s, const str
 }
 
 /* The end of an adopted child. Losses of nodes come as NODE_LOST. */
-static void take_child_down(struct supervisor *s, const struct msg *m)
+static void on_child_down(struct supervisor *s, const struct msg *m)
 {
     if (m->code != DOWN_NODE_LOST || m->flags & MSG_WIRE)
         sup_exited(s->sup, supervisor_now(s), m->from, m->data, m->len, SUP_EXITED);
@@ -404,7 +404,7 @@ static void handle_info(struct supervisor *s, const struct msg *m)
 }
 
 /* Stops the supervisor. One of its own processes is answered at once, because it has to end first. */
-static void take_stop(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
+static void on_stop(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
 {
     uint64_t question = keep_request(s, m);
     if (m->ref && !pid_is_none(branch_of(s, m->from))) {
@@ -414,26 +414,26 @@ static void take_stop(struct thread *t, struct supervisor *s, const struct msg *
     sup_stop(s->sup, now, question, m->data, m->len);
 }
 
-void supervisor_take(struct thread *t, struct supervisor *s, const struct msg *m)
+void supervisor_on_message(struct thread *t, struct supervisor *s, const struct msg *m)
 {
     uint64_t now = supervisor_now(s);
     const char *id;
     size_t len;
     switch (m->kind) {
     case MSG_REQUEST:
-        take_request(t, s, m, now);
+        on_request(t, s, m, now);
         break;
     case MSG_REPLY:
         starts_answered(t, s, m);
         break;
     case MSG_CHILD_EXIT:
-        take_child_exit(s, m, now);
+        on_child_exit(s, m, now);
         break;
     case MSG_DOWN:
-        take_child_down(s, m);
+        on_child_down(s, m);
         break;
     case MSG_STOP:
-        take_stop(t, s, m, now);
+        on_stop(t, s, m, now);
         break;
     case MSG_EXIT:
         handle_exit(s, m, now);
@@ -446,13 +446,13 @@ void supervisor_take(struct thread *t, struct supervisor *s, const struct msg *m
         break;
     case MSG_NOTICE:
         if (m->code == REQ_TICK)
-            take_tick(t, s, now);
+            on_tick(t, s, now);
         else if (m->code == REQ_STARTS_TREE && id_of(m, &id, &len))
             sup_starts_tree(s->sup, now, id, len);
         else if (m->code == REQ_NODE_UP)
             sup_node_up(s->sup, now);
         else if (m->code == REQ_WORKER_LOST && !(m->flags & MSG_WIRE))
-            take_worker_lost(s, m, now);
+            on_worker_lost(s, m, now);
         break;
     case MSG_CALL:
         proc_send_error(t, supervisor_pid(s), m->from, m->ref, ERR_UNHANDLED, "a supervisor takes no calls");

@@ -9,7 +9,7 @@
 /* The machine's first event. */
 void supervisor_begin(struct thread *t, struct supervisor *s);
 /* The caller still owns the message. */
-void supervisor_take(struct thread *t, struct supervisor *s, const struct msg *m);
+void supervisor_on_message(struct thread *t, struct supervisor *s, const struct msg *m);
 /* Ends the supervisor without stopping its children: everything below ends at once, for the same reason. */
 void supervisor_abandon(struct thread *t, struct supervisor *s, struct blob *reason);
 /* Answers the requests that are still open when the supervisor has ended. */

@@ -183,7 +183,7 @@ static struct sup_blob functions_in(const struct sup_blob *term)
 
 /* Handles ensure_child for a child that has a record. If it ended by itself it starts again; else the
  * requester gets its pid, if there is one. */
-static void take_known(struct sup *s, const struct sup_entry *e, struct sup_child *c)
+static void ensure_known(struct sup *s, const struct sup_entry *e, struct sup_child *c)
 {
     if (c->status != CHILD_STOPPED || c->phase == IS_HELD || child_has_process(c)) {
         report_duplicate(s, e->requester, c);
@@ -198,7 +198,7 @@ static struct sup_child *add(struct sup *s, const struct sup_entry *e, const str
 {
     struct sup_child *known = wanted->id ? children_find(s, wanted->id, strlen(wanted->id)) : NULL;
     if (known) {
-        take_known(s, e, known);
+        ensure_known(s, e, known);
         return NULL;
     }
     return s->spec->strategy == SIMPLE_ONE_FOR_ONE ? add_simple(s, e, wanted) : add_given(s, e, wanted);
@@ -225,7 +225,7 @@ void requests_handle_start(struct sup *s, struct sup_entry *e)
     if (wanted.held)
         children_set_phase(s, c, IS_HELD);
     if (wanted.held || wanted.restored) {
-        take_known(s, e, c);
+        ensure_known(s, e, c);
         return;
     }
     sup_op_begin(s, OP_START_CHILD);

@@ -253,7 +253,7 @@ void starts_ask(struct thread *t, struct supervisor *s, const struct sup_select 
 }
 
 /* Tells the machine that the selector function chose no node, and why. */
-static void tell_none(struct supervisor *s, uint64_t token, const char *why)
+static void select_none(struct supervisor *s, uint64_t token, const char *why)
 {
     struct buf buf;
     struct build b;
@@ -276,13 +276,13 @@ static void ask_answered(struct supervisor *s, const struct msg *m)
         if (!read_find(m->data, m->len, "reason", &r))
             (void)read_find(m->data, m->len, "message", &r);
         term_reason_text(r.at, (size_t)(r.end - r.at), text, sizeof text);
-        tell_none(s, m->ref, text);
+        select_none(s, m->ref, text);
     } else if (m->len == 0 || (read_peek(&r, &v) == OK && v.type == TERM_NIL)) {
         sup_selected(s->sup, supervisor_now(s), m->ref, NULL, NULL, 0);
     } else if (read_string(&r, &id, &len) || len >= NODE_ID_MAX) {
         term_print(m->data, m->len, got, sizeof got);
         snprintf(text, sizeof text, "the selector returned %s, not the id of a node", got);
-        tell_none(s, m->ref, text);
+        select_none(s, m->ref, text);
     } else {
         char node[NODE_ID_MAX];
         memcpy(node, id, len);

@@ -31,7 +31,7 @@ struct reader {
     int depth;
 };
 
-static void take_value(struct reader *r);
+static void parse_value(struct reader *r);
 
 static void fail(struct reader *r, int err, const char *expected)
 {
@@ -52,7 +52,7 @@ static void skip_space(struct reader *r)
         r->at++;
 }
 
-static bool take(struct reader *r, const char *word)
+static bool skip_word(struct reader *r, const char *word)
 {
     size_t len = strlen(word);
     bool here = (size_t)(r->end - r->at) >= len && memcmp(r->at, word, len) == 0;
@@ -60,7 +60,7 @@ static bool take(struct reader *r, const char *word)
     return here;
 }
 
-static inline bool take_char(struct reader *r, char c)
+static inline bool skip_char(struct reader *r, char c)
 {
     bool here = r->at < r->end && *r->at == c;
     r->at += here;
@@ -122,10 +122,10 @@ static double parse_double(const char *from, size_t len)
     return strtod(text, NULL);
 }
 
-static void take_number(struct reader *r)
+static void parse_number(struct reader *r)
 {
     const char *from = r->at;
-    bool negative = take_char(r, '-');
+    bool negative = skip_char(r, '-');
     const char *digits = r->at;
     if (!skip_digits(r))
         return;
@@ -136,15 +136,15 @@ static void take_number(struct reader *r)
         return;
     }
     bool whole = true;
-    if (take_char(r, '.')) {
+    if (skip_char(r, '.')) {
         whole = false;
         skip_digits(r);
     }
     if (peek(r) == 'e' || peek(r) == 'E') {
         whole = false;
         r->at++;
-        if (!take_char(r, '+'))
-            (void)take_char(r, '-');
+        if (!skip_char(r, '+'))
+            (void)skip_char(r, '-');
         skip_digits(r);
     }
     size_t len = (size_t)(r->at - from);
@@ -247,7 +247,7 @@ static void read_escaped(struct reader *r, const char *from)
         const char *plain = r->at;
         r->at = plain_end(r);
         (void)buf_append(&r->text, plain, (size_t)(r->at - plain));
-        if (take_char(r, '\\'))
+        if (skip_char(r, '\\'))
             read_escape(r);
         else if (peek(r) != '"')
             fail(r, ERR_FORMAT, "the end of a string, or an escape for this character,");
@@ -257,7 +257,7 @@ static void read_escaped(struct reader *r, const char *from)
 }
 
 /* Most are short, and are copied while their end is looked for. False: it is not one of those. */
-static bool take_short_text(struct reader *r, const char *from)
+static bool parse_short_text(struct reader *r, const char *from)
 {
     struct buf *b = r->out->buf;
     size_t left = (size_t)(r->end - from), len = 0;
@@ -274,10 +274,10 @@ static bool take_short_text(struct reader *r, const char *from)
     return true;
 }
 
-static void take_text(struct reader *r)
+static void parse_text(struct reader *r)
 {
     const char *from = ++r->at;
-    if (take_short_text(r, from))
+    if (parse_short_text(r, from))
         return;
     r->at = plain_end(r);
     if (peek(r) == '"')
@@ -313,7 +313,7 @@ static bool goes_on(struct reader *r, char end)
     skip_space(r);
     if (r->err || r->out->err)
         return false;
-    if (take_char(r, ','))
+    if (skip_char(r, ','))
         return true;
     if (peek(r) == end)
         r->at++;
@@ -322,20 +322,20 @@ static bool goes_on(struct reader *r, char end)
     return false;
 }
 
-static void take_key(struct reader *r)
+static void parse_key(struct reader *r)
 {
     skip_space(r);
     if (peek(r) != '"') {
         fail(r, ERR_FORMAT, "a key in quotes");
         return;
     }
-    take_text(r);
+    parse_text(r);
     skip_space(r);
-    if (!r->err && !take_char(r, ':'))
+    if (!r->err && !skip_char(r, ':'))
         fail(r, ERR_FORMAT, "':'");
 }
 
-static void take_elements(struct reader *r, bool map)
+static void parse_elements(struct reader *r, bool map)
 {
     size_t head = r->out->buf->len;
     char end = map ? '}' : ']';
@@ -353,15 +353,15 @@ static void take_elements(struct reader *r, bool map)
     build_nil(r->out);
     do {
         if (map)
-            take_key(r);
+            parse_key(r);
         if (!r->err)
-            take_value(r);
+            parse_value(r);
         count++;
     } while (goes_on(r, end));
     close_head(r, head, map ? 0x80 : 0x90, map ? 0xde : 0xdc, count);
 }
 
-static void take_value(struct reader *r)
+static void parse_value(struct reader *r)
 {
     skip_space(r);
     char c = peek(r);
@@ -369,17 +369,17 @@ static void take_value(struct reader *r)
         if (++r->depth > MAX_LEVELS)
             fail(r, ERR_TOODEEP, "at most 60 levels");
         else
-            take_elements(r, c == '{');
+            parse_elements(r, c == '{');
         r->depth--;
     } else if (c == '"') {
-        take_text(r);
+        parse_text(r);
     } else if (c == '-' || is_digit(c)) {
-        take_number(r);
-    } else if (take(r, "true")) {
+        parse_number(r);
+    } else if (skip_word(r, "true")) {
         build_bool(r->out, true);
-    } else if (take(r, "false")) {
+    } else if (skip_word(r, "false")) {
         build_bool(r->out, false);
-    } else if (take(r, "null")) {
+    } else if (skip_word(r, "null")) {
         build_ext(r->out, EXT_NULL, NULL, 0);
     } else {
         fail(r, ERR_FORMAT, "a value");
@@ -390,7 +390,7 @@ int json_read(struct build *out, const char *text, size_t len, const char **why,
 {
     struct reader r = {.begin = text, .at = text, .end = text + len, .out = out};
     buf_init(&r.text);
-    take_value(&r);
+    parse_value(&r);
     skip_space(&r);
     if (!r.err && r.at != r.end)
         fail(&r, ERR_FORMAT, "the end of the text");

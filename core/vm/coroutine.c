@@ -14,7 +14,7 @@ static int make(lua_State *L)
     co->L = lua_newthread(L);
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->body);
     lua_xmove(L, co->L, 1);
-    if ((co->anchor = pages_take(L, &vm->threads)) == 0)
+    if ((co->anchor = pages_reserve(L, &vm->threads)) == 0)
         return vm_raise(L, ERR_NOMEM, "out of memory");
     pages_set(L, &vm->threads, co->anchor);
     return 0;

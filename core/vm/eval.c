@@ -75,7 +75,7 @@ static int read_value(lua_State *L)
 }
 
 /* The error is on top: a text, or an error table. */
-static int tell(struct reader *r, lua_State *L, int status)
+static int keep_error(struct reader *r, lua_State *L, int status)
 {
     if (lua_istable(L, -1))
         lua_getfield(L, -1, "message");
@@ -115,7 +115,7 @@ static int run(struct reader *r)
     if (!err) {
         lua_State *L = vm_main(sched_worker(&r->sched, 1)->thread.vm);
         int status = lua_cpcall(L, read_value, r);
-        err = status ? tell(r, L, status) : OK;
+        err = status ? keep_error(r, L, status) : OK;
         sched_stop(&r->sched);
     }
     sched_fini(&r->sched);

@@ -73,7 +73,7 @@ struct sup_function function_parse(const uint8_t bytes[VM_FUNCTION_BYTES])
     return (struct sup_function){get32(bytes), get32(bytes + 4), get32(bytes + 8), (char)bytes[12]};
 }
 
-bool function_is_here(const struct vm *vm, const uint8_t bytes[VM_FUNCTION_BYTES])
+bool function_is_local(const struct vm *vm, const uint8_t bytes[VM_FUNCTION_BYTES])
 {
     return get32(bytes) == vm->thread->index && get32(bytes + 4) == vm->generation;
 }
@@ -81,7 +81,7 @@ bool function_is_here(const struct vm *vm, const uint8_t bytes[VM_FUNCTION_BYTES
 bool vm_function_push(lua_State *L, const uint8_t *bytes, size_t len)
 {
     struct vm *vm = vm_state(L);
-    if (len != VM_FUNCTION_BYTES || !function_is_here(vm, bytes))
+    if (len != VM_FUNCTION_BYTES || !function_is_local(vm, bytes))
         return false;
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->functions);
     lua_rawgeti(L, -1, (int)get32(bytes + 8));

@@ -25,7 +25,7 @@ void vm_function_ref(lua_State *L, int idx, uint8_t out[VM_FUNCTION_BYTES]);
 bool vm_function_push(lua_State *L, const uint8_t *bytes, size_t len);
 struct sup_function function_parse(const uint8_t bytes[VM_FUNCTION_BYTES]);
 /* The reference was given out by this state. */
-bool function_is_here(const struct vm *vm, const uint8_t bytes[VM_FUNCTION_BYTES]);
+bool function_is_local(const struct vm *vm, const uint8_t bytes[VM_FUNCTION_BYTES]);
 /* The value at idx is what the start of `pid` runs: kept until function_spawned. A number alone keeps
  * nothing. */
 void function_spawning(lua_State *L, struct pid pid, int idx);

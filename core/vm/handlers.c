@@ -21,7 +21,7 @@ static void delete (struct handlers *h)
     mem_free(h);
 }
 
-void handlers_take(struct vm *vm, struct handlers *h, struct proc *p)
+void handlers_attach(struct vm *vm, struct handlers *h, struct proc *p)
 {
     ASSERT(!p->kind_state);
     p->kind_state = h;

@@ -11,7 +11,7 @@
  * NULL. Raises invalid callbacks. */
 struct handlers *handlers_bind(lua_State *L, struct vm *vm, const char *name, size_t len, uint32_t number);
 /* The process runs these from now on, until release. */
-void handlers_take(struct vm *vm, struct handlers *h, struct proc *p);
+void handlers_attach(struct vm *vm, struct handlers *h, struct proc *p);
 void handlers_release(struct vm *vm, struct handlers *h);
 /* Forgets the behaviour bound to the name: the next process binds it anew. */
 void handlers_forget(struct vm *vm, const char *name, size_t len);

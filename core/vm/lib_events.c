@@ -54,7 +54,7 @@ static int spawn_hidden(lua_State *L)
     build_ext(&b, EXT_FUNCTION, reference, sizeof reference);
     s.function = buf.data;
     s.function_len = buf.len;
-    return start_here(L, spawn_hold(&s));
+    return start_on_this_worker(L, spawn_hold(&s));
 }
 
 const luaL_Reg lib_events[] = {

@@ -63,10 +63,10 @@ static bool find_target(lua_State *L, struct vm *vm, int idx, struct pid *pid, s
         return known;
     }
     struct rt *rt = vm->shared->rt;
-    if (!named_is_here(n, rt))
+    if (!named_is_local(n, rt))
         return true;
     *remote = false;
-    *pid = rt_whereis_here(rt, n->name, n->name_len);
+    *pid = rt_whereis_local(rt, n->name, n->name_len);
     return !pid_is_none(*pid);
 }
 
@@ -91,7 +91,7 @@ static inline void fetch_receiver(const struct vm *vm, const struct slot *slot)
 }
 
 /* To a process known by its pid that lives here. */
-static int one_way_here(lua_State *L, struct vm *vm, struct slot *slot, struct msg *m)
+static int one_way_local(lua_State *L, struct vm *vm, struct slot *slot, struct msg *m)
 {
     if (proc_send_to_slot(vm->thread, slot, &m)) {
         msg_free(m); /* its mailbox is full: counted there */
@@ -124,7 +124,7 @@ static int one_way(lua_State *L, enum msg_kind kind)
     struct rt *rt = vm->shared->rt;
     struct slot *slot = !remote && nodes_is_self(&rt->nodes, to.node) ? table_find(&rt->table, to) : NULL;
     if (slot)
-        return one_way_here(L, vm, slot, m);
+        return one_way_local(L, vm, slot, m);
     bool abroad = remote || !nodes_is_self(&vm->shared->rt->nodes, to.node);
     int err = remote ? named_send(&n, vm->thread, &m) : proc_send(vm->thread, &m);
     if (err == ERR_OVERLOADED && abroad && vm->running && lua_isyieldable(L))
@@ -219,7 +219,7 @@ static int call_idle(lua_State *L, struct vm *vm, struct proc *idle, uint64_t ti
 }
 
 /* vm_ask, but the answer may be the primitive's result. */
-static int ask_here(lua_State *L, struct vm *vm, struct msg **take, uint64_t timeout)
+static int ask_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t timeout)
 {
     struct msg *m = *take;
     m->from = vm->current->pid;
@@ -262,7 +262,7 @@ static int call(lua_State *L)
         return vm_raise_argument(L, "dest", "another process", 1);
     }
     m->to = to;
-    return remote ? ask_named(L, &n, &m, timeout) : ask_here(L, vm, &m, timeout);
+    return remote ? ask_named(L, &n, &m, timeout) : ask_local(L, vm, &m, timeout);
 }
 
 /* ask(kind, dest, value, timeout_ms): STOP and GET_INFO, then result(). An unknown name is answered false,
@@ -399,13 +399,8 @@ static int request(lua_State *L)
 }
 
 const luaL_Reg lib_message[] = {
-    {"ask", ask},
-    {"reply", reply},
-    {"request", request},
-    {"request_codes", request_codes},
-    {"keep", keep},
-    {"let_go", let_go},
-    {NULL, NULL},
+    {"ask", ask},   {"reply", reply},   {"request", request}, {"request_codes", request_codes},
+    {"keep", keep}, {"let_go", let_go}, {NULL, NULL},
 };
 
 INSIDE_FUNCTION(send_)

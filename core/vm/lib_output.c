@@ -65,7 +65,7 @@ static ssize_t write_some(struct printer *p, const char *text, size_t len)
 }
 
 /* A full disk is no reason to end a process, but one to be told. */
-static void tell_lost(struct printer *p, const struct log *log, const char *why)
+static void log_lost(struct printer *p, const struct log *log, const char *why)
 {
     if (!atomic_exchange_explicit(&p->failing, true, memory_order_relaxed))
         log_warn(log, "lines of print are lost", "why", why, NULL);
@@ -103,7 +103,7 @@ static int print(lua_State *L)
     if (at == len)
         atomic_store_explicit(&p->failing, false, memory_order_relaxed);
     else if (!waits)
-        tell_lost(p, rt->log, n < 0 ? strerror((int)-n) : "the reader pauses, and one cannot wait here");
+        log_lost(p, rt->log, n < 0 ? strerror((int)-n) : "the reader pauses, and one cannot wait here");
     lua_pushinteger(L, (lua_Integer)(waits ? at : len));
     return 1;
 }

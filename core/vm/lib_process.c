@@ -125,7 +125,7 @@ static void drop_early(struct proc *p, struct pid target, uint64_t monitor)
 }
 
 /* Gives the worker made for `own_worker` to its process; none: the spawn failed, and the worker is free. */
-static void settle_owner(struct vm *vm, const struct spawn *s, uint32_t thread, struct pid owner)
+static void assign_worker(struct vm *vm, const struct spawn *s, uint32_t thread, struct pid owner)
 {
     if (s->flags & SPAWN_OWN_WORKER)
         sched_own(vm->shared->sched, thread, owner);
@@ -156,7 +156,8 @@ static int start_inside(lua_State *L, struct vm *vm, struct proc *p, unsigned fl
     return 1 + push_ref(L, vm, flags, co->token);
 }
 
-static int spawn_here(lua_State *L, struct vm *vm, const struct spawn *s, struct msg **take, uint64_t timeout)
+static int spawn_local(lua_State *L, struct vm *vm, const struct spawn *s, struct msg **take,
+                       uint64_t timeout)
 {
     struct co *co = vm->running;
     uint32_t thread = (uint32_t)lua_tonumber(L, ARG_THREAD);
@@ -164,7 +165,7 @@ static int spawn_here(lua_State *L, struct vm *vm, const struct spawn *s, struct
     (*take)->ref = vm_wait_reply(L, PID_NONE, timeout);
     made_expect(vm->running, (*take)->ref);
     int err = spawn_send(vm->thread, thread, take, &co->wait.target);
-    settle_owner(vm, s, thread, err ? PID_NONE : co->wait.target);
+    assign_worker(vm, s, thread, err ? PID_NONE : co->wait.target);
     if (!err)
         err = link_early(vm, co, s);
     struct proc *made = err ? NULL : start_resolved(vm, co->wait.target);
@@ -218,11 +219,11 @@ static int spawn(lua_State *L)
     struct msg *m = remote ? spawn_pack(&vm->shared->rt->nodes, &s) : spawn_hold(&s);
     if (!m) {
         if (!remote)
-            settle_owner(vm, &s, (uint32_t)lua_tonumber(L, ARG_THREAD), PID_NONE);
+            assign_worker(vm, &s, (uint32_t)lua_tonumber(L, ARG_THREAD), PID_NONE);
         return vm_raise(L, ERR_NOMEM, "out of memory");
     }
     vm->running->token = s.monitor_ref;
-    return remote ? spawn_remote(L, vm, &m, timeout) : spawn_here(L, vm, &s, &m, timeout);
+    return remote ? spawn_remote(L, vm, &m, timeout) : spawn_local(L, vm, &s, &m, timeout);
 }
 
 /* Links and monitors a process that is not the one in the reserved slot: a supervisor, or a process of
@@ -248,7 +249,7 @@ static void push_started(lua_State *L, struct vm *vm, struct co *co, struct proc
     co->wait.reply = NULL;
     process_unwait(vm->thread, p);
     if (co->made)
-        made_take(vm, co, m);
+        made_on_reply(vm, co, m);
     msg_free(co->held);
     co->held = m; /* pushing may raise */
     read_init(&r, m->data, m->len);
@@ -361,8 +362,8 @@ static int whereis_dest(lua_State *L)
     return 1;
 }
 
-/* alive_here(dest) -> true, false, or nil: the process is on another node. */
-static int alive_here(lua_State *L)
+/* alive_local(dest) -> true, false, or nil: the process is on another node. */
+static int alive_local(lua_State *L)
 {
     struct pid pid;
     struct rt *rt = vm_rt(L);
@@ -430,7 +431,7 @@ const luaL_Reg lib_process[] = {
     {"check_exiting", check_exiting},
     {"self", self},
     {"thread", thread},
-    {"alive_here", alive_here},
+    {"alive_local", alive_local},
     {"awaits", awaits},
     {"own_info", own_info},
     {"processes", processes},

@@ -21,7 +21,7 @@ static int spawn_supervisor(lua_State *L)
         .what = SPAWN_SUPERVISOR, .timeout_ms = TIME_FOREVER, .spec = spec->data, .spec_len = spec->len};
     struct msg *m = spawn_hold(&s);
     msg_free(spec);
-    return start_here(L, m);
+    return start_on_this_worker(L, m);
 }
 
 /* register_selector(name, fn) -> true, or false when the name is taken by another function. */

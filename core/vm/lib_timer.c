@@ -36,7 +36,7 @@ static bool is_here(const struct send_timer *timer, const struct rt *rt)
 {
     if (timer->to.node_len == 0)
         return nodes_is_self(&rt->nodes, timer->msg->to.node);
-    return named_is_here(&timer->to, rt);
+    return named_is_local(&timer->to, rt);
 }
 
 /* A full mailbox drops it like any send. */

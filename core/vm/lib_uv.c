@@ -28,7 +28,7 @@
 /* Keys of the registry: their addresses. The functions and the table that open_uv was given, and luv's `close`; */
 static const char run_key, lose_key, ended_key, threads_key, close_key;
 /* the function that takes a traceback, the traceback, and a coroutine on which errors are looked at. */
-static const char handler_key, trace_key, desk_key;
+static const char handler_key, trace_key, helper_key;
 
 static void registry_get(lua_State *L, const char *key)
 {
@@ -79,13 +79,13 @@ static int keep_trace(lua_State *L)
 /* Takes the error on top. It is looked at on a coroutine of its own: the main one, where callbacks run, is not free. */
 static void leave_failed(lua_State *L, struct vm *vm, struct vm_frame *frame)
 {
-    registry_get(L, &desk_key);
-    lua_State *desk = lua_tothread(L, -1);
+    registry_get(L, &helper_key);
+    lua_State *helper = lua_tothread(L, -1);
     lua_pop(L, 1);
     registry_get(L, &trace_key);
     lua_insert(L, -2);
-    lua_xmove(L, desk, 2);
-    vm_leave(vm, frame, desk, true);
+    lua_xmove(L, helper, 2);
+    vm_leave(vm, frame, helper, true);
 }
 
 /* Calls run(function, ...) as the process; the function is below nargs values. On failure it has ended the process and nothing is
@@ -134,7 +134,7 @@ static int call_callback(lua_State *L, int nargs, int nresults, int flags)
 
 /* --- the end of a process --- */
 
-static int tell_end(lua_State *L)
+static int notify_end(lua_State *L)
 {
     const struct pid *pid = lua_touserdata(L, 1);
     registry_get(L, &ended_key);
@@ -147,7 +147,7 @@ static void process_ended(struct vm *vm, void *pid)
 {
     int top = lua_gettop(vm->L);
     if (lua_checkstack(vm->L, 8))
-        (void)lua_cpcall(vm->L, tell_end, pid);
+        (void)lua_cpcall(vm->L, notify_end, pid);
     lua_settop(vm->L, top);
     mem_free(pid);
 }
@@ -243,7 +243,7 @@ static int open_uv(lua_State *L)
     lua_pushcfunction(L, keep_trace);
     registry_set(L, &handler_key);
     lua_newthread(L);
-    registry_set(L, &desk_key);
+    registry_set(L, &helper_key);
     release_know_luv(L);
     return 1;
 }

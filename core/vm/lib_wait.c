@@ -113,7 +113,7 @@ static int take_reply(lua_State *L, struct vm *vm, struct co *co, struct proc *p
     if (!m)
         return raise_timeout(L);
     if (co->made)
-        made_take(vm, co, m);
+        made_on_reply(vm, co, m);
     msg_free(co->held);
     co->held = m;
     if (m->flags & MSG_FAILED)

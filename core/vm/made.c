@@ -47,7 +47,7 @@ static struct pid named_in(struct vm *vm, const struct msg *m)
     return read_pid_of(&r, &vm->shared->rt->nodes, &pid) ? PID_NONE : pid;
 }
 
-void made_take(struct vm *vm, struct co *co, const struct msg *m)
+void made_on_reply(struct vm *vm, struct co *co, const struct msg *m)
 {
     struct made *made = co->made;
     struct pid pid = made && m->ref == made->ref ? named_in(vm, m) : PID_NONE;

@@ -12,7 +12,7 @@ void made_reserve(lua_State *L, struct vm *vm);
 /* The spawn was sent with this ref. */
 void made_expect(struct co *co, uint64_t ref);
 /* Notes the new process if this is the expected reply. */
-void made_take(struct vm *vm, struct co *co, const struct msg *m);
+void made_on_reply(struct vm *vm, struct co *co, const struct msg *m);
 /* Ends all that a start function has spawned, when the function will never return. */
 void made_abandon(struct vm *vm, struct proc *p);
 

@@ -56,8 +56,8 @@ static size_t eaten_by(const struct memory *h, struct pid pid)
     return 0;
 }
 
-struct pid memory_blame(const struct memory *h, struct pid current, bool (*alive)(void *ctx, struct pid pid),
-                        void *ctx)
+struct pid memory_choose_victim(const struct memory *h, struct pid current,
+                                bool (*alive)(void *ctx, struct pid pid), void *ctx)
 {
     size_t excess = h->used > h->soft ? h->used - h->soft : 0;
     size_t present = h->used > h->turn_start ? h->used - h->turn_start : 0;
@@ -105,7 +105,7 @@ void *vm_alloc(void *ctx, void *p, size_t old_size, size_t new_size)
     return q;
 }
 
-void memory_rest(struct memory *h)
+void memory_note_collected(struct memory *h)
 {
     if (!h->asked && h->used < h->soft)
         h->alarm = h->soft;
@@ -120,7 +120,7 @@ static bool is_alive(void *ctx, struct pid pid)
 static void end_eater(lua_State *L, struct vm *vm)
 {
     struct proc *current = vm->current;
-    struct pid pid = memory_blame(&vm->memory, current ? current->pid : PID_NONE, is_alive, vm);
+    struct pid pid = memory_choose_victim(&vm->memory, current ? current->pid : PID_NONE, is_alive, vm);
     struct proc *p = vm_process(vm, pid);
     if (!p || (p->flags & PROC_NO_TERMINATE))
         return;

@@ -36,11 +36,11 @@ static inline void memory_note_turn(struct memory *h, struct pid pid)
 /* In the hook: collects, and when that is not enough ends the process that took most. */
 void memory_relieve(lua_State *L, struct vm *vm);
 /* After a collection while idle. */
-void memory_rest(struct memory *h);
+void memory_note_collected(struct memory *h);
 
 /* Chooses the process to end when a collection has not freed enough. `current` is the running process, or
  * none; `alive` is asked about each remembered one. None: no process is known. Pure. */
-struct pid memory_blame(const struct memory *h, struct pid current, bool (*alive)(void *ctx, struct pid pid),
-                        void *ctx);
+struct pid memory_choose_victim(const struct memory *h, struct pid current,
+                                bool (*alive)(void *ctx, struct pid pid), void *ctx);
 
 #endif

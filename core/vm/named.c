@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 
-bool named_is_here(const struct named *n, const struct rt *rt)
+bool named_is_local(const struct named *n, const struct rt *rt)
 {
     const char *self = nodes_self_id(&rt->nodes);
     return strlen(self) == n->node_len && memcmp(self, n->node, n->node_len) == 0;

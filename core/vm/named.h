@@ -13,7 +13,7 @@ struct named {
     size_t name_len, node_len; /* node_len 0: on no node in particular */
 };
 
-bool named_is_here(const struct named *n, const struct rt *rt);
+bool named_is_local(const struct named *n, const struct rt *rt);
 /* A pid that stands for the node only: a wait for it ends when the node is lost. */
 struct pid named_someone(const struct named *n, const struct nodes *nodes);
 /* Copies the texts into `room`, which has name_len + node_len bytes. */

@@ -54,7 +54,7 @@ static bool grow_free(struct pages *p)
     return true;
 }
 
-uint32_t pages_take(lua_State *L, struct pages *p)
+uint32_t pages_reserve(lua_State *L, struct pages *p)
 {
     if (p->free_count)
         return p->free[--p->free_count];

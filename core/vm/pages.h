@@ -24,7 +24,7 @@ struct pages {
 };
 
 /* A number for a value, which is nil; 0, or an error of Lua's: out of memory. */
-uint32_t pages_take(lua_State *L, struct pages *p);
+uint32_t pages_reserve(lua_State *L, struct pages *p);
 /* The value is dropped, the number free again. */
 void pages_give(lua_State *L, struct pages *p, uint32_t number);
 /* Pushes the page behind the direct ones. */

@@ -19,14 +19,14 @@ static const char *name_of(const struct handlers *h)
     return h->name ? h->name : "(function)";
 }
 
-static void tell_left_out(struct vm *vm, struct handlers *h)
+static void log_left_out(struct vm *vm, struct handlers *h)
 {
-    crash_rate_tell(&h->crashes.rate, vm->shared->rt->log, name_of(h));
+    crash_rate_report(&h->crashes.rate, vm->shared->rt->log, name_of(h));
 }
 
 static void second_over(struct thread *t, struct timer *timer)
 {
-    tell_left_out(t->vm, container_of(timer, struct handlers, crashes.timer));
+    log_left_out(t->vm, container_of(timer, struct handlers, crashes.timer));
 }
 
 void report_init(struct handlers *h)
@@ -37,7 +37,7 @@ void report_init(struct handlers *h)
 void report_fini(struct vm *vm, struct handlers *h)
 {
     timer_stop(vm->thread, &h->crashes.timer);
-    tell_left_out(vm, h);
+    log_left_out(vm, h);
 }
 
 /* May this crash of the behaviour be reported? */

@@ -92,7 +92,7 @@ static int resolve_named(lua_State *L, struct vm *vm, struct co *co, const struc
     bool fresh = (s->flags & SPAWN_FRESH) && !co->read_again;
     struct handlers *h = fresh ? NULL : handlers_named(vm, s);
     if (h) {
-        handlers_take(vm, h, p);
+        handlers_attach(vm, h, p);
         return 0;
     }
     co->read_again = fresh;
@@ -109,7 +109,7 @@ static int resolve_table(lua_State *L, struct vm *vm, struct co *co, const struc
     uint32_t number = function_parse(bytes).number;
     struct handlers *h = map_get(&vm->tables, number);
     if (h) {
-        handlers_take(vm, h, co->proc);
+        handlers_attach(vm, h, co->proc);
         function_spawned(L, co->proc->pid);
         lua_pop(L, 1);
         return 0;
@@ -317,7 +317,7 @@ void start_check_request(lua_State *L, struct pid to, uint16_t code)
 /* --- the answers --- */
 
 /* Wakes the process in whose turn this one is nested, if it waits for this start. */
-static bool tell_asker(struct vm *vm, const struct proc *p, const struct msg *spawn)
+static bool wake_asker(struct vm *vm, const struct proc *p, const struct msg *spawn)
 {
     struct co *asker = vm->asker;
     if (!asker || !pid_eq(asker->proc->pid, spawn->from) || !process_awaits(asker->proc, spawn->ref) ||
@@ -332,11 +332,11 @@ void start_init_returned(lua_State *L, struct vm *vm, struct co *co)
 {
     struct proc *p = co->proc;
     lua_settop(L, 1);
-    if ((p->kind_index = pages_take(L, &vm->states)) == 0)
+    if ((p->kind_index = pages_reserve(L, &vm->states)) == 0)
         vm_raise(L, ERR_NOMEM, "out of memory");
     pages_set(L, &vm->states, p->kind_index);
     struct msg *spawn = start_spawn_of(p);
-    if (spawn && spawn->ref && tell_asker(vm, p, spawn))
+    if (spawn && spawn->ref && wake_asker(vm, p, spawn))
         spawn->ref = 0; /* answered */
     process_started(vm->thread, p);
 }
@@ -470,7 +470,7 @@ void vm_start_failed(struct vm *vm, struct proc *p, bool preparing, struct blob 
     msg_free(spawn);
 }
 
-int start_here(lua_State *L, struct msg *spawn)
+int start_on_this_worker(lua_State *L, struct msg *spawn)
 {
     if (!spawn)
         return vm_raise(L, ERR_NOMEM, "out of memory");
@@ -493,7 +493,7 @@ static int start_args(lua_State *L)
 }
 
 /* Notifies the parent that this child is a supervisor, so that it gets a supervisor's start timeout. */
-static void tell_parent(struct vm *vm, const struct spawn *s)
+static void notify_parent(struct vm *vm, const struct spawn *s)
 {
     struct buf buf;
     struct build b;
@@ -538,7 +538,7 @@ static int start_other(lua_State *L)
         return vm_raise(L, ERR_NOMEM, "out of memory");
     co->stage = s.what == SPAWN_SUPERVISOR ? STAGE_SUPERVISOR : STAGE_PASSED_ON;
     if (s.what == SPAWN_SUPERVISOR)
-        tell_parent(vm, &s);
+        notify_parent(vm, &s);
     return vm_ask_spawn(L, thread ? thread : vm->thread->index, &m, TIME_FOREVER);
 }
 
@@ -573,10 +573,10 @@ static void resolve_early(struct vm *vm, struct proc *p, const struct spawn *s)
         return;
     if (s->what == SPAWN_BEHAVIOR && s->name.len > 0 && s->name.s[0] != '@')
         h = handlers_named(vm, s);
-    else if (s->what == SPAWN_TABLE && function_bytes(s, &bytes) && function_is_here(vm, bytes))
+    else if (s->what == SPAWN_TABLE && function_bytes(s, &bytes) && function_is_local(vm, bytes))
         h = map_get(&vm->tables, function_parse(bytes).number);
     if (h)
-        handlers_take(vm, h, p);
+        handlers_attach(vm, h, p);
 }
 
 struct proc *start_resolved(const struct vm *vm, struct pid pid)

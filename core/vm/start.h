@@ -39,6 +39,6 @@ void vm_start_failed(struct vm *vm, struct proc *p, bool preparing, struct blob 
 void start_hand_over(struct vm *vm, struct proc *p);
 /* Sends the packed SPAWN to this worker and waits for its answer without a deadline; `return` the result at once. NULL is out
  * of memory. Check with vm_check_wait before. */
-int start_here(lua_State *L, struct msg *spawn);
+int start_on_this_worker(lua_State *L, struct msg *spawn);
 
 #endif

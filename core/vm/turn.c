@@ -309,7 +309,7 @@ static int next_of_process(lua_State *L, struct vm *vm, struct co *co)
         struct msg *m = goes_on ? process_take(p) : NULL;
         if (!m) {
             detach(co);
-            process_rest(vm->thread, p);
+            process_end_turn(vm->thread, p);
             return 0;
         }
         begin_turn(vm, co);
@@ -474,7 +474,7 @@ static void parked(struct vm *vm, struct co *co)
     }
     ASSERT(p->wait || co->ended);
     if (p->state == PROC_RUNNING)
-        process_rest(vm->thread, p);
+        process_end_turn(vm->thread, p);
 }
 
 static void resume(struct vm *vm, struct co *co, int values)
@@ -552,7 +552,7 @@ static void run(struct thread *t, struct proc *p)
 
 /* --- a turn inside a turn --- */
 
-static bool may_stand_still(const struct vm *vm)
+static bool may_nest(const struct vm *vm)
 {
     return vm->nested < VM_NESTED && vm->running->turns_left &&
            !(vm->current->flags & (PROC_EXITING | PROC_STOP_MAILED));
@@ -561,7 +561,7 @@ static bool may_stand_still(const struct vm *vm)
 struct proc *turn_idle(struct vm *vm, struct pid to)
 {
     struct rt *rt = vm->shared->rt;
-    if (!may_stand_still(vm))
+    if (!may_nest(vm))
         return NULL;
     struct slot *slot = nodes_is_self(&rt->nodes, to.node) ? table_find(&rt->table, to) : NULL;
     /* relaxed: a process of this thread stays here. */
@@ -594,13 +594,13 @@ static int give_question(struct vm *vm, struct co *co, struct proc *p, struct ms
 
 /* Suspends the running turn for a nested turn of `p`. Returns the coroutine for that; NULL when out of
  * memory. */
-static struct co *stand_still(struct vm *vm, struct proc *p)
+static struct co *begin_nested(struct vm *vm, struct proc *p)
 {
     struct co *asker = vm->running;
     asker->turns_left--;
     asker->given = false;
     asker->asked = 0;
-    process_rest(vm->thread, asker->proc);
+    process_end_turn(vm->thread, asker->proc);
     memory_note_turn(&vm->memory, asker->proc->pid);
     process_begin(p);
     vm->asker = asker;
@@ -609,14 +609,14 @@ static struct co *stand_still(struct vm *vm, struct proc *p)
 }
 
 /* Ends a nested turn. True: the outer process's wait is over, and its turn goes on. */
-static bool move_on(struct vm *vm, struct co *asker, struct co *around)
+static bool end_nested(struct vm *vm, struct co *asker, struct co *around)
 {
     vm->nested--;
     vm->asker = around;
     vm->running = asker;
     vm->current = asker->proc;
     if (vm->pending) /* exiting: it ends in a turn of its own */
-        process_rest(vm->thread, vm->pending);
+        process_end_turn(vm->thread, vm->pending);
     vm->pending = NULL;
     sched_turn_begin(worker_of_thread(vm->thread), asker->proc);
     return process_go_on(asker->proc);
@@ -626,7 +626,7 @@ bool turn_ask(struct vm *vm, struct proc *p, struct msg *call, bool shared, int 
 {
     struct co *asker = vm->running, *around = vm->asker;
     struct proc *self = asker->proc;
-    struct co *co = stand_still(vm, p);
+    struct co *co = begin_nested(vm, p);
     asker->asked = shared ? idx : 0;
     if (co) {
         co->turns_left = 1;
@@ -637,18 +637,18 @@ bool turn_ask(struct vm *vm, struct proc *p, struct msg *call, bool shared, int 
     }
     if (!self->wait->woken)
         write_question(vm, vm_process(vm, self->wait->target), self->pid, self->wait->ref);
-    return move_on(vm, asker, around);
+    return end_nested(vm, asker, around);
 }
 
 bool turn_may_start(const struct vm *vm)
 {
-    return may_stand_still(vm) && !sched_should_yield(worker_of_thread(vm->thread));
+    return may_nest(vm) && !sched_should_yield(worker_of_thread(vm->thread));
 }
 
 bool turn_start(struct vm *vm, struct proc *p)
 {
     struct co *asker = vm->running, *around = vm->asker;
-    struct co *co = stand_still(vm, p);
+    struct co *co = begin_nested(vm, p);
     sched_turn_begin(worker_of_thread(vm->thread), p);
     if (co) {
         co->turns_left = 0; /* init only: messages wait for the run queue */
@@ -663,7 +663,7 @@ bool turn_start(struct vm *vm, struct proc *p)
         struct co *ending = ending_begin(vm, failed);
         ASSERT(!ending);
     }
-    return move_on(vm, asker, around);
+    return end_nested(vm, asker, around);
 }
 
 static void describe(struct thread *t, struct proc *p, const char **behavior, size_t *memory)

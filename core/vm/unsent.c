@@ -164,7 +164,7 @@ bool unsent_retry(struct vm *vm, struct co *co)
         unsent_wait(vm);
     vm->running = NULL;
     vm->current = NULL;
-    process_rest(vm->thread, co->proc);
+    process_end_turn(vm->thread, co->proc);
     return false;
 }
 

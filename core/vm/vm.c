@@ -56,7 +56,7 @@ bool vm_idle(struct vm *vm)
     if (!vm->idle_finished)
         return true;
     vm->idle_memory = vm->memory.used;
-    memory_rest(&vm->memory);
+    memory_note_collected(&vm->memory);
     atomic_store_explicit(&vm->thread->lua_bytes, vm->memory.used, memory_order_relaxed);
     return false;
 }

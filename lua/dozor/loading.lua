@@ -20,7 +20,7 @@ local function is_called(fn, co)
 end
 
 local function is_loading(load)
-  return (load.process == nil or core.alive_here(load.process)) and is_called(load.fn, load.coroutine)
+  return (load.process == nil or core.alive_local(load.process)) and is_called(load.fn, load.coroutine)
 end
 
 --- For what `loaded` will hold by name: wait(name) gives it, or nil when the caller is to load it; then load(name, fn) calls

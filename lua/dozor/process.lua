@@ -61,7 +61,7 @@ end
 local LATE_MS = 100
 
 local function raise_late(pid, timeout_ms)
-  if pid and core.alive_here(pid) and core.ask("stop", pid, "killed", LATE_MS) ~= false then pcall(result) end
+  if pid and core.alive_local(pid) and core.ask("stop", pid, "killed", LATE_MS) ~= false then pcall(result) end
   error(core.make_error("timeout", ("the process did not start within %s ms"):format(timeout_ms),
     { timeout_ms = timeout_ms }), 0)
 end
@@ -329,7 +329,7 @@ function M.kill(dest)
   if pid == nil and dest ~= nil then return end
   core.kill(pid)
   core.check_exiting()
-  if core.alive_here(pid) then pcall(wait_for_stop, pid, "killed", 1000) end
+  if core.alive_local(pid) then pcall(wait_for_stop, pid, "killed", 1000) end
 end
 
 -- -------------------------------------------------------------------------------------------------------- questions --
@@ -375,7 +375,7 @@ end
 ---@return boolean
 function M.alive(dest)
   if type(dest) ~= "table" then
-    local here = core.alive_here(dest)
+    local here = core.alive_local(dest)
     if here ~= nil then return here end
   end
   return M.info(dest) ~= nil

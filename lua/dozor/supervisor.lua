@@ -86,7 +86,7 @@ end
 --- Functions and behaviour tables may be in what is sent only when the supervisor is on this host.
 local function is_here(sup)
   if type(sup) == "table" then return sup.node == core.node() end
-  return core.alive_here(sup) ~= nil
+  return core.alive_local(sup) ~= nil
 end
 
 local function stays_here(err)

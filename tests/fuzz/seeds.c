@@ -334,7 +334,7 @@ static void let_it_live(struct world *w)
     rig_enter(a);
     FUZZ_CHECK(process_monitor(t, &a->proc, remote, &ref) == 0);
     FUZZ_CHECK(process_link(t, &a->proc, remote) == 0);
-    process_rest(t, &a->proc);
+    process_end_turn(t, &a->proc);
     cluster_global_register(w->hosts[1].cluster, "name", 4, b->proc.pid, PID_NONE, 0);
     world_run(w, 50);
     (void)cluster_global_unregister(w->hosts[1].cluster, "name", 4);

@@ -400,7 +400,7 @@ static void run(struct thread *t, struct proc *p)
     fault_alloc_pause();
     live(t, c);
     fault_alloc_resume();
-    process_rest(t, p);
+    process_end_turn(t, p);
 }
 
 static void dispose(struct thread *t, struct proc *p)

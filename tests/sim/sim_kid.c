@@ -180,7 +180,7 @@ static void end(struct thread *t, struct kid *k)
         process_unwait(t, p);
     }
     if (runs && p->wait && !(p->flags & PROC_NO_TERMINATE)) {
-        process_rest(t, p);
+        process_end_turn(t, p);
         return;
     }
     if (!(p->flags & PROC_STARTED) && sim_trace_wants_notes(&k->life->sim->trace))
@@ -222,7 +222,7 @@ static void run(struct thread *t, struct proc *p)
     if (p->flags & PROC_EXITING)
         end(t, k);
     else
-        process_rest(t, p);
+        process_end_turn(t, p);
 }
 
 static void dispose(struct thread *t, struct proc *p)

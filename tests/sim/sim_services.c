@@ -48,7 +48,7 @@ static void run(struct thread *t, struct proc *p)
     }
     while ((m = process_take(p)) != NULL)
         take((struct service *)(void *)p, t, m);
-    process_rest(t, p);
+    process_end_turn(t, p);
 }
 
 static void dispose(struct thread *t, struct proc *p)

@@ -364,7 +364,7 @@ M.plain = plain
 function M.find(word)
   local found, known, pid = {}, {}, nil
   local ok, named = pcall(core.whereis_dest, word)
-  if ok and named and core.alive_here(named) then pid = named end
+  if ok and named and core.alive_local(named) then pid = named end
   each_supervisor(core.now() + LOOK_MS, function(stats, sup)
     if stats.path == word or stats.id == word or sup == pid then
       known[sup] = true

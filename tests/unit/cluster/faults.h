@@ -136,7 +136,7 @@ static inline void faults_wait(struct world *w, struct actor *a, struct pid targ
     rig_enter(a);
     a->wait = (struct wait){.kind = WAIT_REPLY, .ref = ref, .target = target};
     process_wait(faults_thread(w, 0), &a->proc, &a->wait, patience_ms * RIG_MS);
-    process_rest(faults_thread(w, 0), &a->proc);
+    process_end_turn(faults_thread(w, 0), &a->proc);
 }
 
 static inline void faults_ask(struct world *w, struct actor *a, struct pid to, enum msg_kind kind,

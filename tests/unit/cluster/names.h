@@ -16,7 +16,7 @@ static inline void ask_name(struct world *w, int i, struct actor *a, const char 
     rig_enter(a);
     a->wait = (struct wait){.kind = WAIT_REPLY, .ref = ref};
     process_wait(t, &a->proc, &a->wait, TIME_FOREVER);
-    process_rest(t, &a->proc);
+    process_end_turn(t, &a->proc);
     cluster_global_register(h->cluster, name, strlen(name), a->proc.pid, a->proc.pid, ref);
 }
 

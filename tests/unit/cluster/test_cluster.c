@@ -72,7 +72,7 @@ static void a_node_remembered_as_newer_takes_a_later_incarnation_though_others_k
     uint64_t ref;
     rig_enter(a);
     assert_int_equal(process_monitor(&w.hosts[0].rig.threads[1], &a->proc, seen, &ref), 0);
-    process_rest(&w.hosts[0].rig.threads[1], &a->proc);
+    process_end_turn(&w.hosts[0].rig.threads[1], &a->proc);
     world_run(&w, 10);
     host_expect(&w, 0, "up b joined;");
     host_expect(&w, 1, "up a joined;");

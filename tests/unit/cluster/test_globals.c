@@ -172,7 +172,7 @@ static void a_process_of_an_earlier_life_is_no_process(void **state)
     rig_enter(a);
     a->wait = (struct wait){.kind = WAIT_REPLY, .ref = ref};
     process_wait(&h->rig.threads[1], &a->proc, &a->wait, TIME_FOREVER);
-    process_rest(&h->rig.threads[1], &a->proc);
+    process_end_turn(&h->rig.threads[1], &a->proc);
     cluster_global_register(h->cluster, "n", 1, pid, a->proc.pid, ref);
     world_settle(&w);
     host_expect(&w, 0, "A failed noproc;");

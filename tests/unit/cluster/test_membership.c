@@ -295,18 +295,18 @@ static void start_is_settled_when_all_seeds_and_theirs_were_met_or_failed(void *
     struct script s;
     (void)state;
     begin(&s);
-    assert_true(membership_is_settled(&s.m));
+    assert_true(membership_tried_all(&s.m));
     assert_int_equal(membership_seed(&s.m, "b@h:2", 0), 0);
     assert_int_equal(membership_seed(&s.m, "c@h:3", 0), 0);
-    assert_false(membership_is_settled(&s.m));
+    assert_false(membership_tried_all(&s.m));
     membership_failed(&s.m, "c@h:3", REFUSAL_CONNECT, 1);
     session(&s, "b@h:2", 1, 7, 1);
-    assert_false(membership_is_settled(&s.m));
+    assert_false(membership_tried_all(&s.m));
     membership_learnt(&s.m, "d@h:4", 5, 1, 1);
     membership_exchanged(&s.m, 1, 1);
-    assert_false(membership_is_settled(&s.m));
+    assert_false(membership_tried_all(&s.m));
     membership_failed(&s.m, "d@h:4", REFUSAL_CONNECT, 2);
-    assert_true(membership_is_settled(&s.m));
+    assert_true(membership_tried_all(&s.m));
     expect(&s, "dial b;dial c;dial d;up b joined;forget d;");
     membership_tick(&s.m, 3);
     assert_null(membership_find(&s.m, "d@h:4", 5));
@@ -378,13 +378,13 @@ static void nobody_known_is_settled_and_a_dialled_one_is_not(void **state)
     (void)state;
     struct script s;
     begin(&s);
-    assert_true(membership_is_settled(&s.m));
+    assert_true(membership_tried_all(&s.m));
     assert_int_equal(membership_seed(&s.m, "b@h:2", 0), 0);
-    assert_false(membership_is_settled(&s.m));
+    assert_false(membership_tried_all(&s.m));
     session(&s, "b@h:2", 1, 7, 1);
-    assert_false(membership_is_settled(&s.m));
+    assert_false(membership_tried_all(&s.m));
     membership_exchanged(&s.m, 1, 1);
-    assert_true(membership_is_settled(&s.m));
+    assert_true(membership_tried_all(&s.m));
     end(&s);
 }
 

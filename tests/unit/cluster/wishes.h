@@ -53,7 +53,7 @@ static inline struct pid spawn(struct world *w, struct actor *a, int to, const s
     assert_null(m);
     a->wait = (struct wait){.kind = WAIT_REPLY, .ref = ref, .target = cancel};
     process_wait(t, &a->proc, &a->wait, TIME_FOREVER);
-    process_rest(t, &a->proc);
+    process_end_turn(t, &a->proc);
     return cancel;
 }
 

@@ -273,7 +273,7 @@ static inline void host_call(struct world *w, int i, struct actor *a, struct pid
 {
     rig_enter(a);
     actor_call(&w->hosts[i].rig.threads[1], a, to, n, 5000 * RIG_MS);
-    process_rest(&w->hosts[i].rig.threads[1], &a->proc);
+    process_end_turn(&w->hosts[i].rig.threads[1], &a->proc);
     world_settle(w);
 }
 

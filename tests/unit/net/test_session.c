@@ -69,10 +69,10 @@ static void messages_arrive_once_in_order_and_are_freed_when_acknowledged(void *
     assert_int_equal(seen.count, 500);
     assert_int_equal(seen.wrong, 0);
     assert_true(a.pending > 0);
-    assert_true(session_ack_owed(&b));
+    assert_true(session_ack_pending(&b));
     assert_true(session_ack_due(&b));
     assert_int_equal(session_acknowledged(&a, session_ack(&b)), 0);
-    assert_false(session_ack_owed(&b) || session_ack_due(&b));
+    assert_false(session_ack_pending(&b) || session_ack_due(&b));
     assert_int_equal(a.pending, 0);
     session_fini(&a);
     session_fini(&b);

@@ -91,7 +91,7 @@ static inline void actor_end(struct thread *t, struct actor *a)
         a->role->resume(t, a);
     }
     if (p->wait && !(p->flags & PROC_NO_TERMINATE) && !finishes)
-        process_rest(t, p);
+        process_end_turn(t, p);
     else
         process_finish(t, p);
 }
@@ -112,7 +112,7 @@ static inline void actor_run(struct thread *t, struct proc *p)
     if (p->flags & PROC_EXITING)
         actor_end(t, a);
     else
-        process_rest(t, p);
+        process_end_turn(t, p);
 }
 
 static inline void actor_dispose(struct thread *t, struct proc *p)

@@ -312,7 +312,7 @@ static inline void rig_enter(struct actor *a)
 
 static inline void rig_leave(struct rig *rig, uint32_t thread, struct actor *a)
 {
-    process_rest(&rig->threads[thread], &a->proc);
+    process_end_turn(&rig->threads[thread], &a->proc);
     rig_turn(rig);
 }
 

@@ -34,8 +34,8 @@ static void what_was_left_out_is_told_once(void **state)
     env_system(&env);
     to.fd = fileno(file);
     log_init_fd(&log, &to, LOG_INFO);
-    crash_rate_tell(&r, &log, "worker");
-    crash_rate_tell(&r, &log, "worker");
+    crash_rate_report(&r, &log, "worker");
+    crash_rate_report(&r, &log, "worker");
     rewind(file);
     size_t len = fread(text, 1, sizeof text - 1, file);
     fclose(file);

@@ -58,7 +58,7 @@ static void await(struct rig *rig, struct actor *a, uint64_t ref)
     rig_enter(a);
     a->wait = (struct wait){.kind = WAIT_REPLY, .ref = ref};
     process_wait(&rig->threads[1], &a->proc, &a->wait, TIME_FOREVER);
-    process_rest(&rig->threads[1], &a->proc);
+    process_end_turn(&rig->threads[1], &a->proc);
 }
 
 static void everyone_who_asked_gets_the_answer_of_its_kind(void **state)

@@ -222,8 +222,8 @@ static void a_spawn_is_answered_with_the_pid_once_init_returned(void **state)
     assert_true(pid_eq(names_whereis(&rig.rt.names, "db", 2), pid));
     assert_true(slot->proc->flags & PROC_STARTED);
     assert_int_equal(slot->proc->calls.count, 0);
-    assert_true(table_take_room(slot, slot->gen, 1) && table_take_room(slot, slot->gen, 1) &&
-                !table_take_room(slot, slot->gen, 1));
+    assert_true(table_reserve_room(slot, slot->gen, 1) && table_reserve_room(slot, slot->gen, 1) &&
+                !table_reserve_room(slot, slot->gen, 1));
     rig_fini(&rig);
 }
 

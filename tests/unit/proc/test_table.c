@@ -128,17 +128,17 @@ static void room_is_bounded_by_messages_and_by_bytes(void **state)
     table_init(&t);
     struct slot *s = reserve(&t, &pid);
     table_set_limits(s, 3, 100);
-    assert_true(table_take_room(s, s->gen, 40));
-    assert_true(table_take_room(s, s->gen, 60));
-    assert_false(table_take_room(s, s->gen, 1));
-    assert_true(table_take_room(s, s->gen, 0));
-    assert_false(table_take_room(s, s->gen, 0));
+    assert_true(table_reserve_room(s, s->gen, 40));
+    assert_true(table_reserve_room(s, s->gen, 60));
+    assert_false(table_reserve_room(s, s->gen, 1));
+    assert_true(table_reserve_room(s, s->gen, 0));
+    assert_false(table_reserve_room(s, s->gen, 0));
     assert_int_equal(table_messages(s), 3);
     assert_int_equal(table_bytes(s), 100);
     table_give_back(s, 40);
     assert_int_equal(table_messages(s), 2);
     assert_int_equal(table_bytes(s), 60);
-    assert_true(table_take_room(s, s->gen, 40));
+    assert_true(table_reserve_room(s, s->gen, 40));
     table_fini(&t);
 }
 
@@ -151,12 +151,12 @@ static void limits_of_zero_are_the_defaults(void **state)
     struct slot *s = reserve(&t, &pid);
     table_set_limits(s, 1, 1);
     table_set_limits(s, 0, 0);
-    assert_true(table_take_room(s, s->gen, MAILBOX_MAX_BYTES));
-    assert_false(table_take_room(s, s->gen, 1));
+    assert_true(table_reserve_room(s, s->gen, MAILBOX_MAX_BYTES));
+    assert_false(table_reserve_room(s, s->gen, 1));
     table_give_back(s, MAILBOX_MAX_BYTES);
     for (uint32_t i = 0; i < MAILBOX_MAX_MESSAGES; i++)
-        assert_true(table_take_room(s, s->gen, 1));
-    assert_false(table_take_room(s, s->gen, 1));
+        assert_true(table_reserve_room(s, s->gen, 1));
+    assert_false(table_reserve_room(s, s->gen, 1));
     table_fini(&t);
 }
 
@@ -171,10 +171,10 @@ static void a_message_to_who_has_ended_takes_no_room_of_the_next_one(void **stat
     while (reserve(&t, &pid) != s) /* slots are used again in turn */
         ;
     table_set_limits(s, 1, 0);
-    assert_true(table_take_room(s, old.gen, 5));
+    assert_true(table_reserve_room(s, old.gen, 5));
     assert_int_equal(table_messages(s), 0);
-    assert_true(table_take_room(s, pid.gen, 5));
-    assert_false(table_take_room(s, pid.gen, 5));
+    assert_true(table_reserve_room(s, pid.gen, 5));
+    assert_false(table_reserve_room(s, pid.gen, 5));
     assert_int_equal(table_messages(s), 1);
     table_fini(&t);
 }
@@ -209,7 +209,7 @@ static void *churn(void *arg)
         struct slot *s;
         struct pid pid;
         if (table_reserve(t, 1, false, 0, &s, &pid) || table_find(t, pid) != s ||
-            !table_take_room(s, s->gen, 10))
+            !table_reserve_room(s, s->gen, 10))
             return arg;
         table_give_back(s, 10);
         table_release(t, s);

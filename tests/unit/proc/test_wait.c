@@ -147,7 +147,7 @@ static void a_wait_that_ended_within_the_turn_never_parks(void **state)
     a->wait = (struct wait){.kind = WAIT_EVENT};
     process_wait(&rig.threads[1], &a->proc, &a->wait, 5 * RIG_MS);
     process_wake(&rig.threads[1], &a->proc);
-    process_rest(&rig.threads[1], &a->proc);
+    process_end_turn(&rig.threads[1], &a->proc);
     assert_int_equal(a->proc.state, PROC_READY);
     rig_turn(&rig);
     rig_expect(&rig, "a woken;");

@@ -159,7 +159,7 @@ static void the_next_process_is_given_by_kind(void **state)
     assert_ptr_equal(sched_next_of(w, &actor_kind), &a->proc);
     assert_int_equal(a->proc.state, PROC_RUNNING);
     assert_true(atomic_load(&w->turn) > 0);
-    process_rest(&w->thread, &a->proc);
+    process_end_turn(&w->thread, &a->proc);
     sched_turn_end(w);
     assert_int_equal(atomic_load(&w->turn), 0);
     world_stop(&s.world);

@@ -49,8 +49,8 @@ static void those_of_a_table_stay_while_a_process_runs_them(void **state)
     struct proc p = {.kind = &vm_kind}, q = {.kind = &vm_kind};
     struct handlers *h = bound(m, "{ init = print }", NULL, 5000);
     assert_int_equal(vm->unused_count, 1);
-    handlers_take(vm, h, &p);
-    handlers_take(vm, h, &q);
+    handlers_attach(vm, h, &p);
+    handlers_attach(vm, h, &q);
     assert_int_equal(vm->unused_count, 0);
     assert_ptr_equal(p.kind_state, h);
     for (uint32_t i = 1; i <= 3 * VM_UNUSED; i++)
@@ -74,7 +74,7 @@ static void those_of_a_name_stay_as_long_as_the_state(void **state)
     struct vm *vm = machine_vm(m, 1);
     struct proc p = {.kind = &vm_kind};
     struct handlers *h = bound(m, "{ init = print }", "named", 0);
-    handlers_take(vm, h, &p);
+    handlers_attach(vm, h, &p);
     handlers_release(vm, h);
     assert_int_equal(vm->unused_count, 0);
     assert_ptr_equal(smap_get(&vm->handlers, "named", 5), h);

@@ -157,8 +157,9 @@ static void what_is_asked_without_a_message_knows_the_dead_and_the_far(void **st
         "local pid = dozor.spawn(function() dozor.receive() end, nil, { name = 'n' })\n"
         "local far = '<b@127.0.0.1:4000/5.1.1>'\n"
         "eq(core.whereis_dest('n'), pid) eq(core.whereis_dest(pid), pid) eq(core.whereis_dest('none'), nil)\n"
-        "eq(core.alive_here(pid), true) eq(core.alive_here('n'), true) eq(core.alive_here('none'), false)\n"
-        "eq(core.alive_here(far), nil) eq(core.current(), dozor.self())\n"
+        "eq(core.alive_local(pid), true) eq(core.alive_local('n'), true) eq(core.alive_local('none'), "
+        "false)\n"
+        "eq(core.alive_local(far), nil) eq(core.current(), dozor.self())\n"
         "eq(dozor.node_of(far), 'b@127.0.0.1:4000')\n"
         "wrong('pid', 'a pid', '\"n\"', function() dozor.node_of('n') end)\n"
         "dozor.kill(pid) eq(dozor.alive(pid), false) eq(dozor.alive('n'), false) eq(dozor.info(pid), nil)\n");

@@ -29,7 +29,7 @@ static void turn(struct memory *m, uint32_t slot, size_t bytes)
 
 static void expect_blame(const struct memory *m, struct pid current, struct pid *dead, uint32_t slot)
 {
-    assert_int_equal(memory_blame(m, current, lives, dead).slot, slot);
+    assert_int_equal(memory_choose_victim(m, current, lives, dead).slot, slot);
 }
 
 static void the_hard_limit_is_a_quarter_above_but_at_least_64_megabytes(void **state)

@@ -23,8 +23,8 @@ static void a_name_on_this_node_is_here(void **state)
     struct machine *m = machine_new();
     struct named here = there("till", nodes_self_id(&m->rt.nodes)), away = there("till", "b@127.0.0.1:4000");
     (void)state;
-    assert_true(named_is_here(&here, &m->rt));
-    assert_false(named_is_here(&away, &m->rt));
+    assert_true(named_is_local(&here, &m->rt));
+    assert_false(named_is_local(&away, &m->rt));
     assert_false(nodes_is_self(&m->rt.nodes, named_someone(&away, &m->rt.nodes).node));
     machine_delete(m);
 }

@@ -22,7 +22,7 @@ static void a_value_is_found_by_its_number_on_every_page(void **state)
     lua_State *L = luaL_newstate();
     struct pages p = {0};
     for (uint32_t i = 1; i <= MANY; i++) {
-        assert_int_equal(pages_take(L, &p), i);
+        assert_int_equal(pages_reserve(L, &p), i);
         lua_pushnumber(L, i);
         pages_set(L, &p, i);
     }
@@ -65,18 +65,18 @@ static void a_number_given_back_drops_its_value_and_comes_again(void **state)
     lua_State *L = luaL_newstate();
     struct pages p = {0};
     uint32_t remote = REFERENCE_PAGE * PAGES_DIRECT + 7;
-    while (pages_take(L, &p) < remote)
+    while (pages_reserve(L, &p) < remote)
         ;
     set_watched(L, &p, remote);
     check_collected(L, false);
     pages_give(L, &p, remote);
     check_collected(L, true);
     pages_give(L, &p, 3);
-    assert_int_equal(pages_take(L, &p), 3);
-    assert_int_equal(pages_take(L, &p), remote);
+    assert_int_equal(pages_reserve(L, &p), 3);
+    assert_int_equal(pages_reserve(L, &p), remote);
     pages_push(L, &p, remote);
     assert_true(lua_isnil(L, -1));
-    assert_int_equal(pages_take(L, &p), remote + 1);
+    assert_int_equal(pages_reserve(L, &p), remote + 1);
     lua_close(L);
     pages_fini(&p);
 }
@@ -87,7 +87,7 @@ static void the_registry_stays_small_however_many_there_are(void **state)
     lua_State *L = luaL_newstate();
     struct pages p = {0};
     for (uint32_t i = 1; i <= MANY; i++)
-        (void)pages_take(L, &p);
+        (void)pages_reserve(L, &p);
     lua_pushboolean(L, 1);
     int next = luaL_ref(L, LUA_REGISTRYINDEX);
     assert_in_range(next, PAGES_DIRECT, PAGES_DIRECT + 16);
@@ -97,7 +97,7 @@ static void the_registry_stays_small_however_many_there_are(void **state)
 
 static int take_one(lua_State *L)
 {
-    return pages_take(L, lua_touserdata(L, 1)) ? 0 : luaL_error(L, "out of memory");
+    return pages_reserve(L, lua_touserdata(L, 1)) ? 0 : luaL_error(L, "out of memory");
 }
 
 /* Every allocation of ours fails once, until one try needs no more of them. */

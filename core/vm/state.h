@@ -1,5 +1,6 @@
-/* state.h - the inside of one Lua state, which most files of core/vm look into: its data. What is done with them is declared by the
- * header of the file that does it.
+/* state.h - the data of one Lua state, shared by most files of core/vm. Each function on them is declared by the
+ * header of the file that defines it. From the outside in: vm and open make a state, lib_* are called by Lua; turn,
+ * callback, ending and start run processes; unsent and wait park them; encode and decode carry their values.
  * Threads: the worker's own.
  *
  * A Lua process is a bare struct proc: kind_data is its coroutine while it has one (struct co),

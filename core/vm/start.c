@@ -302,9 +302,8 @@ void start_check_request(lua_State *L, struct pid to, uint16_t code)
     bool changes = ends || code == REQ_START_CHILD || code == REQ_RESTART_CHILD;
     if (changes && answers_child_of(vm, to))
         vm_raise(L, ERR_CANNOTWAIT,
-                 "who waits for this answer is a child that the supervisor starts or ends, and it would "
-                 "answer only "
-                 "after that");
+                 "the supervisor is starting or ending a child that waits for this process, "
+                 "and would answer only after that");
     if (!changes || !p || (p->flags & PROC_STARTED) || !pid_eq(p->parent, to) ||
         nodes_is_self(&vm->shared->rt->nodes, to.node) || !unpack(vm, p, &s))
         return;

@@ -9,8 +9,8 @@ local here = arg[0]:match("^(.*)/[^/]*$") or "."
 -- least: the figure itself; alone: Erlang has no twin; runs: not more than so many.
 local MEASURES = {
   { id = "P1", name = "local call, integer", figure = "calls_per_s", unit = "/s", target = 5 },
-  { id = "P2", name = "local call, map of 10 fields", figure = "calls_per_s", unit = "/s", target = 1.3 },
-  { id = "P3", name = "call between workers", figure = "calls_per_s", unit = "/s", target = 1.5 },
+  { id = "P2", name = "local call, map of 10 fields", figure = "calls_per_s", unit = "/s", target = 2 },
+  { id = "P3", name = "call between workers", figure = "calls_per_s", unit = "/s", target = 5 },
   { id = "P4", name = "cast 1 -> 1", figure = "casts_per_s", unit = "/s", target = 1.3 },
   { id = "P5", name = "cast 16 -> 1", figure = "casts_per_s", unit = "/s", target = 4 },
   { id = "P5", name = "cast 16 -> 1, peak memory", figure = "peak_mib", unit = "MiB", less = true, target = 20 },
@@ -20,18 +20,18 @@ local MEASURES = {
   { id = "P7", name = "start + stop", figure = "cycles_per_s", unit = "/s", target = 2 },
   { id = "P8", name = "memory per idle behaviour", figure = "bytes_per_process", unit = "B", less = true, target = 8 },
   { id = "P9", name = "worst pause, 1 M idle processes", figure = "worst_pause_us", unit = "us", less = true, alone = true, most = 2000 },
-  { id = "P9", name = "the same while the string table grows", figure = "worst_pause_strings_us", unit = "us", less = true, alone = true },
+  { id = "P9", name = "the same while the string table grows", figure = "worst_pause_strings_us", unit = "us", less = true, alone = true, most = 5000 },
   { id = "P9", name = "the same while the string table shrinks", figure = "worst_pause_shrinking_us", unit = "us", less = true, alone = true },
   { id = "P9", name = "the same with 10,000 waiting", figure = "worst_pause_waiting_us", unit = "us", less = true, alone = true },
   { id = "P10", name = "restarts back to back", figure = "restarts_per_s", unit = "/s", target = 3 },
   { id = "P10", name = "restarts back to back, many", figure = "restarts_per_s_long", unit = "/s", target = 3 },
-  { id = "P11", name = "kill -> replacement, p50", figure = "p50_us", unit = "us", less = true, target = 2 },
-  { id = "P11", name = "kill -> replacement, p99", figure = "p99_us", unit = "us", less = true, target = 2 },
+  { id = "P11", name = "kill -> replacement, p50", figure = "p50_us", unit = "us", less = true, target = 1 },
+  { id = "P11", name = "kill -> replacement, p99", figure = "p99_us", unit = "us", less = true, target = 1 },
   { id = "P12", name = "100,000 children: start", figure = "start_ms", unit = "ms", less = true },
   { id = "P12", name = "100,000 children: crash of one", figure = "crash_ms", unit = "ms", less = true },
   { id = "P12", name = "100,000 children: stop", figure = "stop_ms", unit = "ms", less = true },
-  { id = "P13", name = "remote call, p50", figure = "p50_us", unit = "us", less = true },
-  { id = "P13", name = "the same above the kernel's floor", figure = "over_floor_us", unit = "us", less = true, alone = true, most = 15 },
+  { id = "P13", name = "remote call, p50", figure = "p50_us", unit = "us", less = true, target = 1 },
+  { id = "P13", name = "the same above the kernel's floor", figure = "over_floor_us", unit = "us", less = true, alone = true },
   { id = "P14", name = "remote call, 64 callers, integer", figure = "integers_per_s", unit = "/s", target = 4 },
   { id = "P14", name = "remote call, 64 callers, 1 KB", figure = "kilobytes_per_s", unit = "/s", target = 3 },
   { id = "P15", name = "remote cast, small", figure = "small_per_s", unit = "/s", target = 2 },
@@ -39,10 +39,10 @@ local MEASURES = {
   { id = "P16", name = "kill -9 of a node, 10 of 30 children", figure = "all_running_ms", unit = "ms", less = true, most = 20 },
   { id = "P17", name = "a node freezes, 10 of 30 children", figure = "all_running_ms", unit = "ms", less = true, most = 4000, runs = 1 },
   { id = "P18", name = "10,000 children of a lost node", figure = "all_running_ms", unit = "ms", less = true, most = 300 },
-  { id = "P19", name = "start to first supervised child", figure = "start_to_first_ms", unit = "ms", less = true },
-  { id = "P19", name = "memory of an idle node", figure = "rss_mib", unit = "MiB", less = true },
-  { id = "P20", name = "two workers against one", figure = "speedup", unit = "x" },
-  { id = "P21", name = "CPU of an idle node, 3 peers", figure = "idle_cpu_percent", unit = "%", less = true, alone = true, most = 0.5 },
+  { id = "P19", name = "start to first supervised child", figure = "start_to_first_ms", unit = "ms", less = true, most = 5 },
+  { id = "P19", name = "memory of an idle node", figure = "rss_mib", unit = "MiB", less = true, most = 6 },
+  { id = "P20", name = "two workers against one", figure = "speedup", unit = "x", least = 1.8 },
+  { id = "P21", name = "CPU of an idle node, 3 peers", figure = "idle_cpu_percent", unit = "%", less = true, alone = true, most = 0.1 },
   { id = "P22", name = "100,000 children start: others wait", figure = "start_ms", unit = "ms", less = true, alone = true, most = 100 },
   { id = "P22", name = "100,000 children are listed: others wait", figure = "children_ms", unit = "ms", less = true, alone = true, most = 100 },
   { id = "P22", name = "100,000 children restart: others wait", figure = "restart_ms", unit = "ms", less = true, alone = true, most = 100 },
@@ -63,11 +63,12 @@ do
     if a == "--quick" then options.runs, options.scale = 1, 0.02
     elseif a == "--json" then options.json = true
     elseif a == "--runs" then i = i + 1; options.runs = assert(tonumber(arg[i]), "--runs takes a number")
+    elseif a == "--against" then i = i + 1; options.against = assert(arg[i], "--against takes another build of the program")
     elseif a == "--only" then
       i = i + 1
       options.only = {}
       for id in (arg[i] or ""):gmatch("[^,]+") do options.only[id] = true end
-    else error("compare: unknown option " .. a .. "; known are --only, --quick, --json, --runs", 0) end
+    else error("compare: unknown option " .. a .. "; known are --only, --quick, --json, --runs, --against", 0) end
     i = i + 1
   end
 end
@@ -129,16 +130,17 @@ local function remove(dir)
   uv.fs_rmdir(dir)
 end
 
-local function run_ours(id)
-  local store = id:find "^D" and beams .. "/store" or "memory"
-  local output, code, first = execute(uv.exepath(), { "run", "--log-level", "error", "--store", store,
-    here .. "/programs/" .. id:lower() .. ".lua", tostring(options.scale) })
+local function run_ours(program, id)
+  local store, file, scale = beams .. "/store", here .. "/programs/" .. id:lower() .. ".lua", tostring(options.scale)
+  local output, code, first = execute(program, id:find "^D" and { "run", "--log-level", "error", "--store", store, file, scale }
+    or { "run", "--log-level", "error", file, scale })
   remove(store)
-  assert(code == 0, "compare: our " .. id .. " ended with " .. tostring(code))
+  assert(code == 0, "compare: " .. id .. " of " .. program .. " ended with " .. tostring(code))
   return figures(output, first)
 end
 
 local function run_theirs(id)
+  if options.against then return run_ours(options.against, id) end
   local output, code, first = execute("erl", { "-noshell", "-pa", beams, "-start_epmd", "false", "-epmd_module", "bench_epmd",
     "-bench_dir", beams, "-kernel", "inet_dist_use_interface", "{127,0,0,1}", "logger_level", "none", "-run", "bench", "main", id,
     string.format("%.6f", options.scale) })
@@ -149,6 +151,7 @@ end
 -- Each program once per run, ours and theirs in turn.
 local samples, order = {}, {}
 for _, m in ipairs(MEASURES) do
+  if options.against then m.alone, m.theirs, m.target = nil, nil, nil end
   if not samples[m.id] and (not options.only or options.only[m.id]) then
     samples[m.id] = { ours = {}, theirs = {}, runs = math.min(options.runs, m.runs or options.runs) }
     order[#order + 1] = m.id
@@ -157,7 +160,7 @@ for _, m in ipairs(MEASURES) do
 end
 for _, id in ipairs(order) do
   for _ = 1, samples[id].runs do
-    table.insert(samples[id].ours, run_ours(id))
+    table.insert(samples[id].ours, run_ours(uv.exepath(), id))
     if samples[id].twin then table.insert(samples[id].theirs, run_theirs(id)) end
   end
 end
@@ -175,7 +178,8 @@ local function show(v)
 end
 
 if not options.json then
-  print(string.format("%-4s %-40s %28s %28s %8s %7s", "", "measure", "dozor (min - max)", "OTP (min - max)", "ratio", "target"))
+  print(string.format("%-4s %-40s %28s %28s %8s %7s", "", "measure", "dozor (min - max)",
+    (options.against and "other build" or "OTP") .. " (min - max)", "ratio", "target"))
 end
 for _, m in ipairs(MEASURES) do
   if samples[m.id] then

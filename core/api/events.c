@@ -151,11 +151,12 @@ static void end_thread(struct dz_subscription *s)
         pthread_join(s->thread, NULL);
 }
 
-/* No call of the handler begins after this, and none is under way but the caller's own. */
+/* No call of the handler begins after this, and none is under way but the caller's own. If the host has
+ * ended, its last events are handled first: they say how it ended. */
 static void close_subscription(struct dz_subscription *s)
 {
     pthread_mutex_lock(&s->lock);
-    s->closed = true;
+    s->closed = !s->ended || pthread_equal(pthread_self(), s->thread);
     pthread_cond_signal(&s->changed);
     pthread_mutex_unlock(&s->lock);
     end_thread(s);

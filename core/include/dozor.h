@@ -454,7 +454,8 @@ typedef struct dz_subscription dz_subscription;
 DZ_API int dz_host_subscribe(dz_host *host, const char *const *types, size_t count, bool cluster,
                              dz_event handler, void *ctx, dz_subscription **out);
 /* No call of the handler begins after this returns. Frees the subscription; NULL is fine. Waits for a handler
- * that runs on another thread; the handler itself may call it. */
+ * that runs on another thread; the handler itself may call it. After dz_host_wait, the handler first gets the
+ * events that are left. */
 DZ_API void dz_host_unsubscribe(dz_host *host, dz_subscription *subscription);
 
 /* A node as a selector sees it: read from the list `nodes`, the local node first, of maps with id, name,

@@ -5,14 +5,16 @@
 #include <string.h>
 #include <sys/mman.h>
 
-#define FIRST    ((uintptr_t)1 << 45) /* far from where the system puts things */
-#define MOST     4096u                /* arenas at a time */
+/* The first address tried: far from the system's own mappings, yet low enough for ThreadSanitizer and for kernels with
+ * 39-bit addresses. AddressSanitizer has taken the first half of the places. */
+#define FIRST    ((uintptr_t)1 << 36)
+#define PLACES   8192u
 #define SMALLEST 16u
 
 bool arena_open(struct arena *a)
 {
     memset(a, 0, sizeof *a);
-    for (uintptr_t i = 0; i < MOST; i++) {
+    for (uintptr_t i = 0; i < PLACES; i++) {
         void *wanted = (void *)(FIRST + i * ARENA_BYTES);
         void *got = mmap(wanted, ARENA_BYTES, PROT_READ | PROT_WRITE,
                          MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_FIXED_NOREPLACE, -1, 0);

@@ -33,11 +33,15 @@ local function put(list, name, path, data)
 end
 
 out:write '#include "vm/embed.h"\n\n'
-for _, file in ipairs { select(3, ...) } do
+-- Code and sources lie apart: the kernel maps the pages around each one that is read, and most sources are never read.
+local files = { select(3, ...) }
+for _, file in ipairs(files) do
   local name, path, is_module = describe(file)
-  local source = read(root .. "/" .. file)
-  put("sources", name, path, source)
-  if is_module then put("code", name, path, string.dump(assert(loadstring(source, "=" .. path)))) end
+  if is_module then put("code", name, path, string.dump(assert(loadstring(read(root .. "/" .. file), "=" .. path)))) end
+end
+for _, file in ipairs(files) do
+  local name, path = describe(file)
+  put("sources", name, path, read(root .. "/" .. file))
 end
 for _, list in ipairs { "sources", "code" } do
   out:write(("\nconst struct embedded embedded_%s[] = {\n%s    {0, 0, 0, 0},\n};\n"):format(list, table.concat(entries[list])))

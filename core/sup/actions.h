@@ -90,6 +90,7 @@ struct sup_event {
     uint32_t node;
     uint32_t from_node;
     uint32_t attempt;
+    bool ensured; /* CHILD_STOPPED: ensure_child started it */
     uint64_t epoch;
     const char *const *affected; /* child ids in start order */
     size_t affected_count;

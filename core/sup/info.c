@@ -356,6 +356,12 @@ static void put_supervisor_ref(struct build *b, const struct supervisor *s)
     build_kstring(b, "node_id", nodes_self_id(&s->driver->rt->nodes));
 }
 
+static void put_own_pid(struct build *b, const struct supervisor *s, const char *key)
+{
+    build_key(b, key);
+    build_pid_of(b, &s->driver->rt->nodes, supervisor_pid(s));
+}
+
 static void put_affected(struct build *b, const struct sup_event *e)
 {
     build_key(b, "affected_children");
@@ -423,11 +429,13 @@ static void put_event(struct build *b, const struct supervisor *s, const struct 
     uint32_t count = 0;
     while (shown[count])
         count++;
-    build_map(b, 2 + count);
+    build_map(b, 2 + count + e->ensured);
     build_kstring(b, "type", events[e->type].name);
     put_path(b, &s->path, e->child_id);
     for (uint32_t i = 0; i < count; i++)
         put_shown(b, s, e, shown[i]);
+    if (e->ensured)
+        put_own_pid(b, s, "kept_by");
 }
 
 /* Events that nobody asks for later are only told: starts, orderly ends, and node failures, because each

@@ -165,6 +165,7 @@ void report_child_stopped(struct sup *s, struct sup_child *c)
     struct sup_event *e = event(s, EVENT_CHILD_STOPPED, c);
     e->reason = reason;
     e->ended = c->pid;
+    e->ensured = c->ensured;
     c->end_told = true;
 }
 

@@ -158,22 +158,21 @@ end
 
 local function has_name(id) return not id:find "^sup_%d+@" end
 
-local function key_of(event)
-  return "child/" .. M.path(question(event.supervisor_id, request.STATS).path, event.child_id)
-end
+local function key_of(event) return "child/" .. event.path end
 
 local handlers = {}
 
 function handlers.supervisor_started(event) restore(event.ref.id) end
 
 --- A child has ended, and nothing followed: a person has stopped it, or it is over. Should it have been started anew meanwhile, its
---- record is another one, and stays.
+--- record is another one, and stays. The supervisor is asked by its pid: the next one of its name may not have the child yet.
 function handlers.child_stopped(event)
-  if not question(event.supervisor_id, request.IS_SUPERVISOR) then return end -- it is stopping: its children come back with it
+  local function runs() return question(event.kept_by, request.IS_SUPERVISOR) end
   local key = key_of(event)
-  local value = records.ask("get", key)
+  local value = runs() and records.ask("get", key)
   if not value then return end
-  local child = question(event.supervisor_id, request.CHILD, event.child_id)
+  local child = question(event.kept_by, request.CHILD, event.child_id)
+  if not runs() then return end -- it is stopping: its children come back with it
   if child and (child.held or child.pid) then
     mark(key, value, child.held or false)
   elseif not child or child.status == "stopped" then
@@ -193,6 +192,7 @@ handlers.child_restarted = handlers.child_started
 local function handle(event)
   local starts = event.type == "child_started" or event.type == "child_restarted"
   if starts and next(held) == nil or not has_name(event.supervisor_id or event.ref.id) then return end
+  if event.type == "child_stopped" and not event.kept_by then return end
   core.spawn_hidden(function()
     local ok, err = pcall(handlers[event.type], event)
     if not ok and not M.GONE[err.code] then -- what is kept stays as it is

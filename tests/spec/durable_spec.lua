@@ -463,6 +463,7 @@ describe("ensure_child", function()
     end
     equal(created, 1)
     equal(S.child(sup, "a").pid, pid)
+    S.forget_child(sup, "a")
     S.stop(sup)
   end)
 
@@ -546,6 +547,18 @@ describe("ensure_child", function()
     release()
     equal(expect_message(), "forgotten")
     equal(S.child(sup, "a"), nil)
+    S.stop(sup)
+  end)
+
+  it("has all of them again under a supervisor that is started right after the last one has stopped", function()
+    local function start() return S.start { name = "hotel", strategy = "simple_one_for_one", child_template = { behavior = "ensured" } } end
+    local sup = start()
+    for i = 1, 300 do S.ensure_child(sup, "r" .. i) end
+    for _ = 1, 3 do
+      S.stop(sup)
+      sup = start()
+      wait_until(function() return S.count_children(sup).active == 300 end)
+    end
     S.stop(sup)
   end)
 

@@ -191,6 +191,7 @@
 ---@field path? string of the child, else of the supervisor, as the commands take it: "site/pages/news"
 ---@field node_id? string
 ---@field pid? dozor.Pid
+---@field kept_by? dozor.Pid child_stopped of a child of ensure_child: its supervisor
 ---@field ended? dozor.Pid child_stopped, child_restarted: the process that is gone
 ---@field epoch? string as in ChildRecord
 ---@field attempt? integer 1-based, per child

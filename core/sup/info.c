@@ -317,6 +317,7 @@ bool info_answer(struct thread *t, struct supervisor *s, const struct msg *m)
 enum shown {
     SHOWN_ALL, /* the end of the list */
     SHOW_REF,
+    SHOW_OWN_PID,
     SHOW_SUPERVISOR,
     SHOW_CHILD,
     SHOW_NODE,
@@ -336,7 +337,7 @@ static const struct {
     const char *name;
     uint8_t shown[7];
 } events[] = {
-    [EVENT_SUPERVISOR_STARTED] = {"supervisor_started", {SHOW_REF}},
+    [EVENT_SUPERVISOR_STARTED] = {"supervisor_started", {SHOW_REF, SHOW_OWN_PID}},
     [EVENT_SUPERVISOR_STOPPED] = {"supervisor_stopped", {SHOW_REF, SHOW_REASON}},
     [EVENT_CHILD_STARTED] = {"child_started", {SHOW_SUPERVISOR, SHOW_CHILD, SHOW_NODE, SHOW_PID, SHOW_EPOCH}},
     [EVENT_CHILD_STOPPED] = {"child_stopped", {SHOW_SUPERVISOR, SHOW_CHILD, SHOW_REASON, SHOW_ENDED}},
@@ -377,6 +378,9 @@ static void put_shown(struct build *b, const struct supervisor *s, const struct 
         return;
     case SHOW_REF:
         put_supervisor_ref(b, s);
+        return;
+    case SHOW_OWN_PID:
+        put_own_pid(b, s, "pid");
         return;
     case SHOW_SUPERVISOR:
         build_kstring(b, "supervisor_id", s->id);

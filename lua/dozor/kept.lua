@@ -36,6 +36,11 @@ function M.id_in(path)
   return (path:match "[^/]*$":gsub("%%2F", "/"):gsub("%%25", "%%"))
 end
 
+--- Has the root of this path a name? Only then is the path the same after a restart of the host.
+---@param path string
+---@return boolean
+function M.is_named(path) return not path:find "^sup_%d+@" end
+
 --- Where the records of a supervisor are: on its node, unless all nodes share one store.
 local function ask(node, name, key, owner, value)
   if node == core.node() or records.shared() then return records.ask(name, key, owner, value) end
@@ -156,13 +161,11 @@ end
 
 -- -------------------------------------------------------------------------------------------------------------- events --
 
-local function has_name(id) return not id:find "^sup_%d+@" end
-
 local function key_of(event) return "child/" .. event.path end
 
 local handlers = {}
 
-function handlers.supervisor_started(event) restore(event.ref.id) end
+function handlers.supervisor_started(event) restore(event.pid) end
 
 --- A child has ended, and nothing followed: a person has stopped it, or it is over. Should it have been started anew meanwhile, its
 --- record is another one, and stays. The supervisor is asked by its pid: the next one of its name may not have the child yet.
@@ -191,7 +194,7 @@ handlers.child_restarted = handlers.child_started
 --- Children come back at the same time under different supervisors; their own events wait behind that.
 local function handle(event)
   local starts = event.type == "child_started" or event.type == "child_restarted"
-  if starts and next(held) == nil or not has_name(event.supervisor_id or event.ref.id) then return end
+  if starts and next(held) == nil or not M.is_named(event.path) then return end
   if event.type == "child_stopped" and not event.kept_by then return end
   core.spawn_hidden(function()
     local ok, err = pcall(handlers[event.type], event)
@@ -217,7 +220,7 @@ function M.init()
   events.on_event(handle, { types = { "supervisor_started", "child_stopped", "child_started", "child_restarted" } })
   for _, sup in ipairs(question(core.system(), request.SUPERVISORS)) do
     local ok, stats = pcall(question, sup, request.STATS)
-    if ok then handle { type = "supervisor_started", ref = { id = stats.id } } end
+    if ok then handle { type = "supervisor_started", pid = sup, path = stats.path } end
   end
   return process.self()
 end

@@ -191,8 +191,8 @@ end
 --- The node and the path of a supervisor whose children are kept.
 local function place_of(sup)
   local stats = M.stats(sup)
-  if stats.id:find "^sup_%d+@" then
-    error(core.make_error("invalid_spec", "name: a supervisor has to have one, so that its children are found again after a restart",
+  if not require("dozor.kept").is_named(stats.path) then
+    error(core.make_error("invalid_spec", "name: the root supervisor has to have one, so that children are found again after a restart",
       { field = "name", supervisor_id = stats.id }), 0)
   end
   if type(sup) == "table" then return sup.node, stats.path end
@@ -209,7 +209,7 @@ local function not_running(sup, id)
 end
 
 --- The child of this id: the one that runs, or started now. One that ended by itself starts again. Whoever asks at once, and from
---- wherever, gets the same. The supervisor needs a name: after a restart of the host it has these children again.
+--- wherever, gets the same. The root supervisor needs a name: after a restart of the host these children are there again.
 ---@param sup dozor.Dest
 ---@param id string
 ---@param child? dozor.ChildSpec|any[] under simple_one_for_one the args that follow the template's, default { id }; else its spec

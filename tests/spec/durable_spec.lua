@@ -562,6 +562,23 @@ describe("ensure_child", function()
     S.stop(sup)
   end)
 
+  it("needs a name for the root only", function()
+    local function start(root, inner)
+      local sup = S.start { name = root, children = { { id = "wing",
+        supervisor = { name = inner, strategy = "simple_one_for_one", child_template = { behavior = "ensured" } } } } }
+      return sup, S.child(sup, "wing").pid
+    end
+    local sup, wing = start "castle"
+    S.ensure_child(wing, "a")
+    S.stop(sup)
+    sup, wing = start "castle"
+    wait_until(function() return S.child(wing, "a") end)
+    S.stop(sup)
+    sup, wing = start(nil, "wing")
+    equal(raises("invalid_spec", S.ensure_child, wing, "a").field, "name")
+    S.stop(sup)
+  end)
+
   it("needs a supervisor with a name, and a spec that can be saved", function()
     local sup = S.start { strategy = "simple_one_for_one", child_template = { behavior = "ensured" } }
     equal(raises("invalid_spec", S.ensure_child, sup, "a").field, "name")

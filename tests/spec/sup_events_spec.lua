@@ -4,7 +4,7 @@ local dozor = require "dozor"
 local S = dozor.supervisor
 
 local FIELDS = {
-  supervisor_started = { ref = "table", path = "string" },
+  supervisor_started = { ref = "table", path = "string", pid = "string" },
   supervisor_stopped = { ref = "table", path = "string", reason = "string" },
   child_started = { supervisor_id = "string", child_id = "string", path = "string", node_id = "string", pid = "string", epoch = "any" },
   child_stopped = { supervisor_id = "string", child_id = "string", path = "string", reason = "string", ended = "string" },

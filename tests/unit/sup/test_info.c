@@ -45,10 +45,11 @@ static void events_have_the_fields_that_are_promised(void **state)
     tree_init(&w);
     w.full_events = true;
     tree_start(&w, "{ name = \"top\", children = { { id = \"a\", behavior = \"ok\" } } }");
-    tree_expect(&w, "register top;init a;"
-                    "{type=child_started,path=top/"
-                    "a,supervisor_id=top,child_id=a,node_id=local@127.0.0.1:0,pid=<pid>,epoch=7.1};"
-                    "{type=supervisor_started,path=top,ref={id=top,node_id=local@127.0.0.1:0}};#1 <pid>;");
+    tree_expect(
+        &w, "register top;init a;"
+            "{type=child_started,path=top/"
+            "a,supervisor_id=top,child_id=a,node_id=local@127.0.0.1:0,pid=<pid>,epoch=7.1};"
+            "{type=supervisor_started,path=top,ref={id=top,node_id=local@127.0.0.1:0},pid=<pid>};#1 <pid>;");
     tree_crash(&w, "a");
     tree_expect(
         &w,

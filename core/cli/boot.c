@@ -124,6 +124,14 @@ void boot_fini(struct boot *boot)
 
 /* --- the node's side: starting --- */
 
+/* The process "@store" is written in lua/dozor/script.lua. */
+int boot_open_store(struct dz_host *host)
+{
+    struct spawn s = {
+        .what = SPAWN_BEHAVIOR, .flags = SPAWN_HIDDEN, .name = {"@store", 6}, .timeout_ms = TIME_FOREVER};
+    return ask_spawn(host, &s, NULL, NULL, NULL);
+}
+
 /* The process "@boot" is written in lua/dozor/script.lua. */
 int boot_begin(const struct boot *boot, struct dz_host *host)
 {

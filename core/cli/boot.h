@@ -34,5 +34,7 @@ int boot_write(struct buf *out, const struct up_settings *up, size_t node);
 /* Starts a process that starts the supervisors one after another, once all nodes are up. One that does not start ends the host with
  * exit code 1. */
 int boot_begin(const struct boot *boot, struct dz_host *host);
+/* Opens the store of a node that has no script, so that supervisors there get their kept children back. */
+int boot_open_store(struct dz_host *host);
 
 #endif

@@ -270,6 +270,8 @@ static void joined(void *ctx, int err, const dz_reader *value)
                                  (const char *const *)n->config->args.items);
     if (err)
         sim_run_fail(n->run, "%s: %s cannot be run: %s", n->config->id, n->config->script, err_text(err));
+    else if (!n->config->script && (err = boot_open_store(n->host)) != OK)
+        sim_run_fail(n->run, "%s: the store cannot be opened: %s", n->config->id, err_text(err));
     else if ((err = boot_begin(&n->boot, n->host)) != OK)
         sim_run_fail(n->run, "%s: the supervisors cannot be started: %s", n->config->id, err_text(err));
 }

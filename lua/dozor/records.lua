@@ -21,6 +21,21 @@ local await_token, await_park, await_wake = core.await_token, core.await_park, c
 
 local store -- the pid of the process that is asked: this worker's connection to the agent, or the host's process for the store
 
+--- Where a store is that is this node's own.
+---@return string
+function M.directory() return core.store or (core.script_dir or ".") .. "/dozor-state" end
+
+local function file_name()
+  local node = core.node()
+  if not node:find "^local@" then return node:match "^[^@]+" end
+  return ((arg and arg[0] or "dozor"):match "[^/]*$":gsub("%.lua$", ""))
+end
+
+--- One file for each node; without a cluster it is named after the script. A script may join a cluster or leave it, so the first named
+--- supervisor settles the name.
+---@return string
+function M.file_name() return require("dozor.setup").fixed("store_file", file_name) end
+
 --- A process of the host under this name: the one there is, or started now.
 local function the_one(behavior, name, flags)
   local ok, found = pcall(function()
@@ -53,9 +68,68 @@ function M.open()
   end
 end
 
---- Is there anything saved that this host has to do with?
+--- Has this host opened its store? The process "$store" does not tell: it ends with each agent.
 ---@return boolean
-function M.are_used() return store ~= nil or core.whereis_dest "$store" ~= nil end
+function M.are_used() return store ~= nil or core.whereis_dest "$kept" ~= nil end
+
+local function is_there(path)
+  local file = io.open(path)
+  if file then file:close() end
+  return file ~= nil
+end
+
+--- May there be records: of this host, of an earlier one, or of another node?
+---@return boolean
+function M.may_exist()
+  if M.are_used() then return true end
+  if core.store == "memory" then return false end
+  if core.simulated then return core.sim_read("store", 0) ~= "" end
+  local shared = core.store and core.store:match "^shared:(.*)$"
+  if shared then return is_there(shared .. ".db") end
+  return core.store ~= nil or is_there(M.directory())
+end
+
+--- A named supervisor starts: it may have children to get back.
+function M.open_for_supervisor()
+  M.file_name()
+  if not M.are_used() and M.may_exist() then M.open() end
+end
+
+--- The process that does so for supervisors that no script starts: another node has placed them here, say.
+local opener = {}
+
+function opener.init()
+  local me = self()
+  local function started(path)
+    if require("dozor.kept").is_named(path) then core.cast(me, "open") end
+  end
+  require("dozor.events").on_event(function(event) started(event.path) end, { types = { "supervisor_started" } })
+  local supervisor = require "dozor.supervisor"
+  for _, sup in ipairs(supervisor.list()) do
+    local ok, stats = pcall(supervisor.stats, sup)
+    if ok then started(stats.path) end
+  end
+end
+
+function opener.handle_cast()
+  M.open_for_supervisor()
+  if M.are_used() then core.exit "normal" end
+end
+
+--- Is there a directory to write in? It is made if need be.
+local function is_usable(directory)
+  local uv = require "dozor.uv"
+  uv.fs_mkdir(directory, 448) -- rwx for the owner
+  return uv.fs_access(directory .. "/", "W")
+end
+
+--- The host starts. The store is opened now, so that what hinders it is told at once, unless the name of its file is not settled or
+--- another node has yet to make it.
+function M.open_for_host()
+  local exists, is_settled = M.may_exist(), M.shared() or not core.node():find "^local@"
+  if exists and (is_settled or core.store and not is_usable(core.store)) then return M.open() end
+  if exists or M.shared() then the_one(opener, "$opener", HIDDEN) end
+end
 
 local function ask(dest, message, timeout_ms)
   local answer, given = call(dest, message, timeout_ms)
@@ -73,7 +147,7 @@ M.TROUBLE = "?"
 --- Why the store does not work; nil: it does, or there is none.
 ---@return string?
 function M.trouble()
-  if not M.are_used() then return end
+  if not core.whereis_dest "$store" then return end
   return ask("$store", M.TROUBLE, 500) or nil
 end
 

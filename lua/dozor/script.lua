@@ -44,13 +44,11 @@ local function tell_of_unused(value)
   end
 end
 
---- What was saved before the host ended is looked at before the script starts its supervisors.
+--- A host without a store loads no code for one.
 local function open_store()
-  if core.store == "memory" or core.simulated and core.sim_read("store", 0) == "" then return end
-  local shared = core.store and core.store:match "^shared:(.*)$"
-  local file = shared and io.open(shared .. ".db") or not core.store and io.open((core.script_dir or ".") .. "/dozor-state")
-  if file then file:close() end
-  if file or core.store and not shared then require("dozor.records").open() end
+  local directory = not core.store and io.open((core.script_dir or ".") .. "/dozor-state")
+  if directory then directory:close() end
+  if directory or core.store then require("dozor.records").open_for_host() end
 end
 
 ---@param internals table<string, function> name -> what the process "@name" runs
@@ -64,6 +62,9 @@ return function(internals)
     tell_of_unused(chunk(...))
     wait_for_handles()
   end
+
+  --- Opens the store of a node that has no script.
+  internals.store = open_store
 
   --- Starts the supervisors of a cluster config once all of its nodes are up.
   function internals.boot(nodes, supervisors)

@@ -112,6 +112,10 @@ function take.run(_, packed)
   if packed.module then require(packed.module) else unpacked(packed)() end
 end
 
+local fixed = {}
+
+function take.fixed(name, value) fixed[name] = value end
+
 function take.behavior(name)
   require("dozor.registry").forget(name)
 end
@@ -149,6 +153,19 @@ end
 local function set_everywhere(name, value)
   mine[name] = true
   core.set_everywhere(name, value)
+end
+
+--- A value that is the same on all workers while the host runs: what `make` gave when it was first asked for.
+---@param name string
+---@param make fun(): any
+---@return any
+function M.fixed(name, make)
+  M.catch_up()
+  if fixed[name] == nil then
+    fixed[name] = make()
+    set_everywhere("fixed:" .. name, fixed[name])
+  end
+  return fixed[name]
 end
 
 -- ------------------------------------------------------------------------------------------------------- the script --

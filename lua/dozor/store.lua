@@ -16,18 +16,6 @@ local STARTS = 10 -- of an agent that is killed again and again before it has op
 
 -- -------------------------------------------------------------------------------------------------------- where it is --
 
---- The last part of a path, without its ending.
-local function base_of(path)
-  return (path:match "([^/]+)$" or path):gsub("%.lua$", "")
-end
-
---- One file for each node; without a cluster it is named after the script.
-local function file_name()
-  local node = core.node()
-  if node:find "^local@" then return base_of(arg and arg[0] or "dozor") end
-  return node:match "^[^@]+"
-end
-
 local function make_directory(uv, dir, told)
   if uv.fs_stat(dir) then return end
   local ok, err = uv.fs_mkdir(dir, 448) -- rwx for the owner
@@ -40,7 +28,7 @@ local function settings_of(uv)
   local where = core.store
   if where and where:find "^postgresql://" then return { url = where, host = core.self():match "/(%d+)" } end
   local shared = where and where:match "^shared:(.*)$"
-  local path = shared or (where or (core.script_dir or ".") .. "/dozor-state") .. "/" .. file_name()
+  local path = shared or records.directory() .. "/" .. records.file_name()
   make_directory(uv, path:match "^(.*)/", shared or not where)
   return { path = path .. ".db", shared = shared ~= nil, flush = core.store_flush }
 end

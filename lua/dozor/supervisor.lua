@@ -114,7 +114,9 @@ function M.start(spec, args)
   if type(spec) ~= "table" then
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
-  core.spawn_supervisor(specs.prepare(spec, name))
+  spec = specs.prepare(spec, name)
+  if spec.name or spec.global then require("dozor.records").open_for_supervisor() end
+  core.spawn_supervisor(spec)
   return core.result()
 end
 

@@ -365,9 +365,53 @@ stopping_does_not_wait_for_a_store_that_does_not_work() {
   wait_until 20 "$dozor" run --store "$work/g" "$work/count.lua" 1 >"$work/next.log" 2>&1 || fail "the next host does not get the store"
 }
 
+a_script_that_joins_a_cluster_itself_finds_its_records_again() {
+  write joins/main.lua <<'LUA'
+local dozor = require "dozor"
+local function join(when) if arg[1] == when then dozor.cluster.start { node_name = when, port = 0 } end end
+join "before"
+dozor.supervisor.start { name = "meters", strategy = "simple_one_for_one", child_template = { behavior = "meter" } }
+join "after"
+print("answer " .. dozor.call(dozor.supervisor.ensure_child("meters", "c-1"), 1))
+dozor.shutdown()
+LUA
+  for when in before after; do
+    rm -rf "$work/joins/dozor-state"
+    for n in 1 2; do
+      run 0 "$dozor" run --behaviors "$work/behaviors" "$work/joins/main.lua" "$when"
+      expect out "answer $n"
+    done
+  done
+}
+
+a_supervisor_on_a_node_without_a_script_has_its_children_again() {
+  local port
+  port="$(free_port 3)"
+  write far.lua <<LUA
+return { nodes = { { id = "a@127.0.0.1:$port", script = "far_main.lua" }, { id = "b@127.0.0.1:$((port + 1))" }, { id = "c@127.0.0.1:$((port + 2))" } } }
+LUA
+  write far_main.lua <<'LUA'
+local dozor = require "dozor"
+local S = dozor.supervisor
+while #dozor.cluster.nodes() < 3 do dozor.sleep(5) end
+local nodes = dozor.cluster.nodes()
+S.start { name = "site", children = { { id = "meters", node_selector = { node = nodes[2].id },
+  supervisor = { strategy = "simple_one_for_one", child_template = { behavior = "meter" } } } } }
+dozor.call(S.ensure_child(S.child("site", "meters").pid, "c-1"), 5)
+local moved = S.restart_child("site", "meters", nodes[3].id)
+while S.count_children(moved).active == 0 do dozor.sleep(5) end
+print("answer " .. dozor.call(S.child(moved, "c-1").pid, 0))
+dozor.shutdown()
+LUA
+  run 0 "$dozor" up --store "$work/far" "$work/far.lua"
+  expect out "answer 5"
+}
+
 run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large with_store_flush_each_change_is_on_the_disk_before_its_answer_leaves stopping_does_not_wait_for_a_store_that_does_not_work an_operator_sees_moves_and_deletes_what_is_saved \
   a_child_that_starts_while_the_store_does_not_work_is_pending_until_it_does a_child_that_begins_anew_has_its_old_record_kept_aside children_of_ensure_child_are_there_again_after_a_restart what_a_killed_host_has_answered_is_there_when_it_is_started_again an_agent_that_is_killed_costs_no_answer \
   an_agent_that_is_killed_before_it_has_opened_the_store_costs_no_answer_either \
   the_default_is_a_directory_beside_the_script_and_the_log_says_so a_store_that_cannot_be_opened_is_named_with_the_reason \
   a_corrupt_file_is_named_and_never_begun_anew a_file_that_is_cut_to_nothing_is_named_and_begun_anew_when_it_is_deleted a_file_that_is_deleted_under_a_host_ends_it a_store_has_one_owner_at_a_time \
-  while_the_disk_is_full_answers_are_late_and_none_is_lost
+  while_the_disk_is_full_answers_are_late_and_none_is_lost \
+  a_script_that_joins_a_cluster_itself_finds_its_records_again \
+  a_supervisor_on_a_node_without_a_script_has_its_children_again

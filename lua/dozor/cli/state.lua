@@ -136,7 +136,7 @@ function M.state(ask)
   local action = actions[ask.words[1]]
   if not action then serve.refuse "what? dozor state ls | show | mv | forget | backup" end
   if ask.words[1] ~= "ls" and not ask.words[2] then serve.refuse("which? dozor state %s PATH", ask.words[1]) end
-  if not records.are_used() then serve.refuse("%s has no store: nothing here saves its state", core.node()) end
+  if not records.may_exist() then serve.refuse("%s has no store: nothing here saves its state", core.node()) end
   local trouble = records.trouble()
   if trouble then
     ask.err(("dozor: the store of %s does not answer: %s\n"):format(text.short(core.node()), text.line(trouble)))

@@ -84,6 +84,14 @@ function M.keep(node, path, id, with, pid, is_new)
   see(pid)
 end
 
+--- What is kept of a child that its supervisor may not have got back yet.
+---@return any? with
+---@return boolean? stopped
+function M.look_up(node, path, id)
+  local value = ask(node, "get", "child/" .. M.path(path, id))
+  if value then return unpack(core.unpack(value), 2, 3) end
+end
+
 local held = {} -- keys of the children that a person has stopped
 
 --- Changes nothing when the record says so already.

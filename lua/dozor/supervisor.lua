@@ -201,13 +201,19 @@ local function place_of(sup)
   return core.node_of(core.whereis_dest(sup)), stats.path
 end
 
+local HELD = "stopped by a person"
+
+local function refuse(id, cause)
+  local text = type(cause) == "table" and (cause.message or cause.code) or cause
+  error(core.make_error("child_start_failed", ("the child %s does not run: %s"):format(id, tostring(text)),
+    { child_id = id, cause = cause }), 0)
+end
+
 --- There is a record, and no process: why?
 local function not_running(sup, id)
   local child = M.child(sup, id)
-  if child and child.pid then return child.pid end
-  local cause = child and (child.held and "stopped by a person" or child.last_failure) or child and child.status or "it has just ended"
-  error(core.make_error("child_start_failed", ("the child %s does not run: %s"):format(id, tostring(cause)),
-    { child_id = id, cause = cause }), 0)
+  if not child then refuse(id, "it has just ended") end
+  return child.pid or refuse(id, child.held and HELD or child.last_failure or child.last_exit or child.status)
 end
 
 --- The child of this id: the one that runs, or started now. One that ended by itself starts again. Whoever asks at once, and from
@@ -227,10 +233,16 @@ function M.ensure_child(sup, id, child)
     with.id = id
     with = specs.prepare_child(with)
   end
+  local kept = require "dozor.kept"
   local node, path = place_of(sup)
+  if not ask(sup, request.CHILD, id) then
+    local kept_with, stopped = kept.look_up(node, path, id)
+    if stopped then refuse(id, HELD) end
+    if child == nil then with = kept_with or with end
+  end
   local ok, answer = pcall(ask, sup, request.START_CHILD, { ensure = id, with = with })
   if ok then
-    require("dozor.kept").keep(node, path, id, with, answer[1], true)
+    kept.keep(node, path, id, with, answer[1], true)
     return answer[1], true
   end
   if type(answer) == "table" and answer.code == "bad_message" then
@@ -239,7 +251,7 @@ function M.ensure_child(sup, id, child)
       "behaviour tables cannot be in it; give a behaviour's name", { field = field }), 0)
   end
   if type(answer) ~= "table" or answer.code ~= "duplicate_child" then error(answer, 0) end
-  if answer.ensured and answer.pid then require("dozor.kept").keep(node, path, id, with, answer.pid, false) end
+  if answer.ensured and answer.pid then kept.keep(node, path, id, with, answer.pid, false) end
   return answer.pid or not_running(sup, id), false
 end
 

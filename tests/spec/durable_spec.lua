@@ -230,6 +230,7 @@ it("a record of an older version goes through upgrade, one of a newer version st
       return only.status == "pending" and only
     end)
     contains(waits.last_exit.message, "was saved by version 1, and this is version 0")
+    contains(raises("child_start_failed", S.ensure_child, sup, "only").message, "was saved by version 1")
     equal(S.stats(sup).total_restarts, 0)
     S.stop(sup)
   end)
@@ -576,6 +577,22 @@ describe("ensure_child", function()
     S.stop(sup)
     sup, wing = start(nil, "wing")
     equal(raises("invalid_spec", S.ensure_child, wing, "a").field, "name")
+    S.stop(sup)
+  end)
+
+  it("knows a child's args, and that it was stopped, before its supervisor has it back", function()
+    dozor.behaviors.register("labelled", { init = function(label) return label end, handle_call = function(_, label) return label end })
+    local function start() return S.start { name = "inn", strategy = "simple_one_for_one", child_template = { behavior = "labelled" } } end
+    local sup = start()
+    S.ensure_child(sup, "a")
+    S.ensure_child(sup, "b", { "blue" })
+    S.stop_child(sup, "a")
+    S.stop(sup)
+    store.holds = "list"
+    sup = start()
+    contains(raises("child_start_failed", S.ensure_child, sup, "a"), "stopped by a person")
+    equal(dozor.call(S.ensure_child(sup, "b"), "label"), "blue")
+    release()
     S.stop(sup)
   end)
 

@@ -84,7 +84,7 @@ static void copy_plain(struct build *b, struct read *r)
 /* The fields about the child's last end and its next start. */
 static uint32_t count_history(const struct sup_child *c)
 {
-    return (c->phase == IS_HELD) + (c->end.data != NULL) + (c->failure.data != NULL) +
+    return (c->phase == IS_HELD) + c->ensured + (c->end.data != NULL) + (c->failure.data != NULL) +
            (child_retry_ms(c) > 0);
 }
 
@@ -93,6 +93,8 @@ static void put_history(struct build *b, const struct supervisor *s, const struc
     uint64_t now = supervisor_now(s), retry_ms = child_retry_ms(c);
     if (c->phase == IS_HELD)
         build_kbool(b, "held", true);
+    if (c->ensured)
+        build_kbool(b, "kept", true);
     if (c->end.data)
         build_kraw(b, "last_exit", c->end.data, c->end.len);
     if (c->failure.data)

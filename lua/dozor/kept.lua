@@ -50,6 +50,12 @@ local function ask(node, name, key, owner, value)
     { node = node }), 0)
 end
 
+--- The same, but it does not wait for this node's store while that does not work: see records.try.
+local function try(node, ...)
+  if node == core.node() or records.shared() then return records.try(...) end
+  return ask(node, ...)
+end
+
 local function question(sup, code, value)
   core.request(sup, code, value, "infinity")
   return core.result()
@@ -78,43 +84,53 @@ end
 ---@param with any what it was started from
 ---@param pid dozor.Pid
 ---@param is_new boolean false: somebody else has started it, and may not have come to this yet
+---@return table? trouble the store does not work
 function M.keep(node, path, id, with, pid, is_new)
   if seen[pid] and not is_new then return end
-  ask(node, is_new and "put" or "add", "child/" .. M.path(path, id), nil, core.pack({ next_order(), with, false }, "child"))
-  see(pid)
+  local _, trouble = try(node, is_new and "put" or "add", "child/" .. M.path(path, id), nil, core.pack({ next_order(), with, false }, "child"))
+  if not trouble then see(pid) end
+  return trouble
 end
 
 --- What is kept of a child that its supervisor may not have got back yet.
 ---@return any? with
 ---@return boolean? stopped
+---@return table? trouble the store does not work, so that is not known
 function M.look_up(node, path, id)
-  local value = ask(node, "get", "child/" .. M.path(path, id))
+  local value, trouble = try(node, "get", "child/" .. M.path(path, id))
   if value then return unpack(core.unpack(value), 2, 3) end
+  if not trouble then return end
+  local ok, has_all = pcall(process.call, { name = "$kept", node = node }, path)
+  if not (ok and has_all) then return nil, nil, trouble end
 end
 
 local held = {} -- keys of the children that a person has stopped
 
 --- Changes nothing when the record says so already.
-local function mark(key, value, stopped)
+local function mark(key, value, stopped, how)
   local order, with, was_stopped = unpack(core.unpack(value))
   held[key] = stopped or nil
-  if stopped ~= was_stopped then records.ask("put", key, nil, core.pack { order, with, stopped }) end
+  if stopped ~= was_stopped then return (how or records.ask)("put", key, nil, core.pack { order, with, stopped }) end
 end
 
 --- Somebody on this node has stopped the child, or started it again: so it is after a restart of the host, too. On another node the
 --- process of this module sees that.
+--- A stop does not wait for a store that does not work: that process records it later.
+---@return table? trouble
 function M.mark(sup, id, stopped)
   local ok, stats = pcall(question, sup, request.STATS)
-  local key = ok and "child/" .. M.path(stats.path, id)
-  local value = key and records.ask("get", key)
-  if value then mark(key, value, stopped) end
+  if not ok then return end
+  local key, how = "child/" .. M.path(stats.path, id), stopped and records.try or records.ask
+  local value, trouble = how("get", key)
+  if value then trouble = select(2, mark(key, value, stopped, how)) end
+  return trouble
 end
 
 --- Somebody on this node has terminated the child: it is not started with the host any more. On another node the process of this
---- module sees that.
+--- module sees that; so it does here while the store does not work.
 function M.drop(sup, id)
   local ok, stats = pcall(question, sup, request.STATS)
-  if ok then records.ask("drop", "child/" .. M.path(stats.path, id)) end
+  if ok then records.try("drop", "child/" .. M.path(stats.path, id)) end
 end
 
 --- Deletes what the child, and what is below it, has saved.
@@ -157,6 +173,8 @@ local function end_forgotten(sup, path, started)
   end
 end
 
+local restored = {} -- by path, the supervisors that have got all their children back
+
 --- One that cannot start is `stopped`, with its cause, and hinders nobody.
 local function restore(sup)
   local ok, stats = pcall(question, sup, request.STATS)
@@ -165,6 +183,7 @@ local function restore(sup)
   for _, child in ipairs(children) do pcall(question, sup, request.START_CHILD, child.term) end
   if #children > 0 then end_forgotten(sup, stats.path, children) end
   if #children > 0 then log.info("children are there again", { supervisor = stats.path, children = #children }) end
+  if core.alive_local(sup) then restored[stats.path] = sup end
 end
 
 -- -------------------------------------------------------------------------------------------------------------- events --
@@ -201,6 +220,10 @@ handlers.child_restarted = handlers.child_started
 
 --- Children come back at the same time under different supervisors; their own events wait behind that.
 local function handle(event)
+  if event.type == "supervisor_stopped" then
+    restored[event.path] = nil
+    return
+  end
   local starts = event.type == "child_started" or event.type == "child_restarted"
   if starts and next(held) == nil or not M.is_named(event.path) then return end
   if event.type == "child_stopped" and not event.kept_by then return end
@@ -224,8 +247,11 @@ function M.handle_cast()
   end
 end
 
+--- Has the supervisor of this path got all its children back?
+function M.handle_call(path) return restored[path] ~= nil and core.alive_local(restored[path]) end
+
 function M.init()
-  events.on_event(handle, { types = { "supervisor_started", "child_stopped", "child_started", "child_restarted" } })
+  events.on_event(handle, { types = { "supervisor_started", "supervisor_stopped", "child_stopped", "child_started", "child_restarted" } })
   for _, sup in ipairs(question(core.system(), request.SUPERVISORS)) do
     local ok, stats = pcall(question, sup, request.STATS)
     if ok then handle { type = "supervisor_started", pid = sup, path = stats.path } end

@@ -199,14 +199,23 @@ function M.ask(name, key, owner, value)
   return insist(begin(name, key, owner) .. encode(value or false), 1)[1]
 end
 
+--- The same, but while the store does not work it gives nil and the error store_unavailable. The operation may still be done later.
+---@return any
+---@return { code: string, message: string }?
+function M.try(name, key, owner, value)
+  local answer = insist(begin(name, key, owner) .. encode(value or false), 1, nil, true)
+  if answer.cause then return nil, { code = "store_unavailable", message = answer.cause } end
+  return answer[1]
+end
+
 --- Makes the record the process's own, and gives what was saved, or false. Raises store_unavailable while the store does not work.
 ---@param key string
 ---@param owner dozor.Pid
 ---@return string|false
 function M.claim(key, owner)
-  local answer = insist(begin("claim", key, owner) .. encode(false), 1, nil, true)
-  if answer.cause then error({ code = "store_unavailable", message = answer.cause }, 0) end
-  return answer[1]
+  local value, trouble = M.try("claim", key, owner)
+  if trouble then error(trouble, 0) end
+  return value
 end
 
 -- -------------------------------------------------------------------------------------------------------------- changes --

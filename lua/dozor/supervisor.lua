@@ -155,23 +155,38 @@ local function check_id(id)
   if id:byte() == 60 and pcall(process.node_of, id) then check.fail("id", "a child's id, not its pid", id) end
 end
 
+--- The child's record if ensure_child started it, and this host has a store. Other children never wait for one.
+local function kept_child(sup, id)
+  local child = core.whereis_dest "$kept" and M.child(sup, id)
+  return child and child.kept and child
+end
+
 --- Ends the child wherever it lives, removes its record and never restarts it.
 ---@param sup dozor.Dest
 ---@param id string
 function M.terminate_child(sup, id)
   check_id(id)
+  local is_kept = kept_child(sup, id)
   ask(sup, request.TERMINATE_CHILD, id)
-  if core.whereis_dest "$store" then require("dozor.kept").drop(sup, id) end
+  if is_kept then require("dozor.kept").drop(sup, id) end
 end
 
 --- Ends the child wherever it lives and keeps its record, `stopped`: nothing but restart_child starts it again, also not a
---- restart of all its siblings. Does not consume restart intensity.
+--- restart of all its siblings. Does not consume restart intensity. Raises `store_unavailable` when a child of ensure_child is
+--- stopped and that cannot be saved yet.
 ---@param sup dozor.Dest
 ---@param id string
 function M.stop_child(sup, id)
   check_id(id)
+  local is_kept = kept_child(sup, id)
   ask(sup, request.STOP_CHILD, id)
-  if core.whereis_dest "$store" then require("dozor.kept").mark(sup, id, true) end
+  local trouble = is_kept and require("dozor.kept").mark(sup, id, true)
+  if trouble then
+    local err = core.make_error("bad_argument", ("%s is stopped; that is saved when the store works again: %s"):format(id, trouble.message),
+      { child_id = id })
+    err.code = trouble.code -- the core has no number for it
+    error(err, 0)
+  end
 end
 
 --- Stops the child if it runs, selects a node again and starts it there. Does not consume restart intensity.
@@ -182,7 +197,7 @@ end
 function M.restart_child(sup, id, node)
   check_id(id)
   if node ~= nil then check.text("node", node) end
-  local child = core.whereis_dest "$store" and M.child(sup, id)
+  local child = kept_child(sup, id)
   local pid = ask(sup, request.RESTART_CHILD, node and { id = id, node = node } or id)
   if child and child.held then require("dozor.kept").mark(sup, id, false) end
   return pid
@@ -236,22 +251,24 @@ function M.ensure_child(sup, id, child)
   local kept = require "dozor.kept"
   local node, path = place_of(sup)
   if not ask(sup, request.CHILD, id) then
-    local kept_with, stopped = kept.look_up(node, path, id)
-    if stopped then refuse(id, HELD) end
+    local kept_with, stopped, trouble = kept.look_up(node, path, id)
+    if stopped or trouble then refuse(id, trouble or HELD) end
     if child == nil then with = kept_with or with end
   end
-  local ok, answer = pcall(ask, sup, request.START_CHILD, { ensure = id, with = with })
-  if ok then
-    kept.keep(node, path, id, with, answer[1], true)
-    return answer[1], true
+  local function recorded(pid, is_new)
+    local trouble = kept.keep(node, path, id, with, pid, is_new)
+    if trouble then refuse(id, trouble) end
+    return pid, is_new
   end
+  local ok, answer = pcall(ask, sup, request.START_CHILD, { ensure = id, with = with })
+  if ok then return recorded(answer[1], true) end
   if type(answer) == "table" and answer.code == "bad_message" then
     local field = tostring(answer.path):gsub("^argument%.with%.?", "")
     error(core.make_error("invalid_spec", field .. ": the child is started again with the host, so its spec is saved: functions and " ..
       "behaviour tables cannot be in it; give a behaviour's name", { field = field }), 0)
   end
   if type(answer) ~= "table" or answer.code ~= "duplicate_child" then error(answer, 0) end
-  if answer.ensured and answer.pid then kept.keep(node, path, id, with, answer.pid, false) end
+  if answer.ensured and answer.pid then return recorded(answer.pid, false) end
   return answer.pid or not_running(sup, id), false
 end
 

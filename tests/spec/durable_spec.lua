@@ -15,7 +15,8 @@ dozor.behaviors.register("test_store", {
   handle_call = function(message, _, from)
     local values = frame.values(message[1])
     store.saves = store.saves + (values[1] == "save" and message[2] or 0)
-    if values[1] == store.holds then
+    if store.holds == "all" and message[3] then return { cause = "the disk is full" } end
+    if values[1] == store.holds or store.holds == "all" then
       store.held[#store.held + 1] = { from, values }
       return dozor.NOREPLY
     end
@@ -592,6 +593,30 @@ describe("ensure_child", function()
     sup = start()
     contains(raises("child_start_failed", S.ensure_child, sup, "a"), "stopped by a person")
     equal(dozor.call(S.ensure_child(sup, "b"), "label"), "blue")
+    release()
+    S.stop(sup)
+  end)
+
+  it("does not wait for a store that does not work, and neither does who stops a child", function()
+    local function start() return S.start { name = "motel", children = { { id = "plain", behavior = "counter" } } } end
+    local function record(id) return store.memory:commit({ "get", "child/motel/" .. id, false, false })[1] end
+    local sup, child = start(), { behavior = "ensured" }
+    for _, id in ipairs { "a", "b" } do dozor.call(S.ensure_child(sup, id, child), 1) end
+    wait_until(function() return dozor.call("$kept", "motel") end)
+    store.holds = "all"
+    S.stop_child(sup, "plain")
+    S.terminate_child(sup, "plain")
+    S.terminate_child(sup, "a")
+    contains(raises("store_unavailable", S.stop_child, sup, "b"), "b is stopped")
+    equal(raises("child_start_failed", S.ensure_child, sup, "c", child).cause.code, "store_unavailable")
+    wait_until(function() return S.child(sup, "c").status == "pending" end)
+    release()
+    wait_until(function() return not record "a" and core.unpack(record "b")[3] end)
+    S.stop(sup)
+    store.holds = "all"
+    sup = start()
+    raises("child_start_failed", S.ensure_child, sup, "b", child)
+    equal(S.child(sup, "b"), nil)
     release()
     S.stop(sup)
   end)

@@ -121,6 +121,7 @@
 ---@field spec dozor.ChildSpec
 ---@field epoch? string numbers with dots between, compared number by number: the newer copy of a child has the greater one
 ---@field held? boolean with `child` only, as what follows: stopped by stop_child
+---@field kept? boolean started by ensure_child
 ---@field last_exit? any the reason of its last end
 ---@field last_failure? any why its last restart failed
 ---@field retry_in_ms? integer until a delayed restart or the next search for a node

@@ -230,6 +230,10 @@ local function refuse_cut(path)
   end
 end
 
+local function refuse_deleted(path)
+  if C.access(path, 0) ~= 0 then fail(path .. ": has been deleted while the host used it", true) end
+end
+
 --- Those who share a store write in turn. SQLite itself would let them sleep and try again.
 local function take_turn(engine)
   while engine.turn and C.flock(engine.turn, LOCK_EX) ~= 0 do
@@ -241,32 +245,31 @@ local function end_turn(engine)
   if engine.turn then C.flock(engine.turn, LOCK_UN) end
 end
 
---- SQLite writes commits to this file. The kernel has them then, and the disk when it is flushed.
-local function open_log(path)
-  local fd = C.open(path .. "-wal", bit.bor(O_RDWR, O_CLOEXEC))
-  if fd < 0 then fail(path .. "-wal: " .. M.error_text(ffi.errno()), true) end
-  return fd
-end
-
---- What has to be done about a file every second: flush the log, if there is one. What is written to a deleted file is lost, and no
---- write says so.
-local function looks_after(path, log)
+--- What has to be done about a file every second: flush SQLite's log of commits, unless each commit does. What is written to a deleted
+--- file is lost, and no write says so.
+local function looks_after(path, flushes)
+  local log = -1
   return function()
-    if log and C.fdatasync(log) ~= 0 then fail(path .. ": " .. M.error_text(ffi.errno()), false) end
-    if C.access(path, 0) ~= 0 then fail(path .. ": has been deleted while the host used it", true) end
+    refuse_deleted(path)
+    if not flushes then return end
+    if log < 0 then log = C.open(path .. "-wal", bit.bor(O_RDWR, O_CLOEXEC)) end
+    if log < 0 then fail(path .. "-wal: " .. M.error_text(ffi.errno()), true) end
+    if C.fdatasync(log) ~= 0 then fail(path .. ": " .. M.error_text(ffi.errno()), false) end
   end
 end
 
 --- Opens what the settings name: { url = "postgresql://...", host = ID } or { path = FILE }, with `flush` and `shared`.
+--- With `again` the host has had an agent before. A store that does not work is then waited for, as that one would have.
 local function open(settings)
-  if settings.url then return require("dozor.store_postgres").open(settings.url, settings.host) end
+  if settings.url then return require("dozor.store_postgres").open(settings.url, settings.host, settings.again) end
   local held = lock(settings.path .. ".lock", settings.shared)
+  if settings.again then refuse_deleted(settings.path) end
   refuse_cut(settings.path)
   local turn = settings.shared and open_lock(settings.path .. ".turn") or nil
-  local engine = require("dozor.store_sqlite").open(settings.path, settings.flush)
+  local engine = require("dozor.store_sqlite").open(settings.path, settings.flush, settings.again)
   C.write(held, "opened\n", 7)
   engine.turn = turn
-  engine.look_after = looks_after(settings.path, not settings.flush and open_log(settings.path))
+  engine.look_after = looks_after(settings.path, not settings.flush)
   return engine
 end
 

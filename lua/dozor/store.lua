@@ -60,6 +60,7 @@ end
 local function start_agent(s)
   local uv = require "dozor.uv"
   local settings = settings_of(uv)
+  settings.again = records.are_used()
   s.pipe = uv.new_pipe(true)
   local agent, err = uv.spawn(core.agent or "dozor", { args = { "agent" }, stdio = { 2, 2, 2, [AGENT_FD] = s.pipe } }, function() end)
   if not agent then error({ message = ("cannot start '%s agent': %s"):format(core.agent or "dozor", err), fatal = true }, 0) end

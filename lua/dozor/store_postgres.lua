@@ -9,7 +9,6 @@ ffi.cdef [[
 typedef struct PGconn PGconn;
 typedef struct PGresult PGresult;
 PGconn *PQconnectdb(const char *);
-void PQreset(PGconn *);
 void PQfinish(PGconn *);
 int PQstatus(const PGconn *);
 char *PQerrorMessage(const PGconn *);
@@ -57,6 +56,7 @@ local STATEMENTS = {
 
 ---@private
 function M:fail()
+  self.is_ready = false -- also a connection that stands may be of no use: its server has become a standby, say
   local text = ffi.string(self.lib.PQerrorMessage(self.connection)):gsub("%s+$", "")
   error({ message = "PostgreSQL: " .. text, fatal = false }, 0)
 end
@@ -89,22 +89,27 @@ function M:end_earlier()
   while #self:rows(self.lib.PQexec(self.connection, END_EARLIER), 1) > 0 do end
 end
 
+--- The table is made at the start of a host only: one that is gone later is not begun anew.
 ---@private
-function M:prepare()
+function M:connect(makes_table)
+  self:close()
+  self.connection = self.lib.PQconnectdb(self.url)
   if self.lib.PQstatus(self.connection) ~= CONNECTED then self:fail() end
   self:end_earlier()
-  self:rows(self.lib.PQexec(self.connection, TABLE), 0)
+  if makes_table then self:rows(self.lib.PQexec(self.connection, TABLE), 0) end
   for name, sql in pairs(STATEMENTS) do self:rows(self.lib.PQprepare(self.connection, name, sql, 0, nil), 0) end
+  self.is_ready = true
 end
 
 --- Raises { message =, fatal = } as every function here.
 ---@param url string "postgresql://user@host/database"
 ---@param host string what this life of the host has for itself
-function M.open(url, host)
+---@param later? boolean the first commit connects
+function M.open(url, host, later)
   local found, lib = pcall(ffi.load, "libpq.so.5")
   if not found then error({ message = "this store needs PostgreSQL's library (Debian's libpq5): " .. lib, fatal = true }, 0) end
-  local self = setmetatable({ lib = lib, connection = lib.PQconnectdb(url), host = host }, M)
-  self:prepare()
+  local self = setmetatable({ lib = lib, url = url, host = host }, M)
+  if not later then self:connect(true) end
   return self
 end
 
@@ -193,13 +198,8 @@ function operations.backup() return "PostgreSQL has a program for that: pg_dump 
 
 function operations.list(self, after, before) return self:run("list", 2, after, before) end
 
----@param batch any[] four values each, see agent.lua
----@return any[] results
-function M:commit(batch)
-  if self.lib.PQstatus(self.connection) ~= CONNECTED then
-    self.lib.PQreset(self.connection)
-    self:prepare()
-  end
+---@private
+function M:apply(batch)
   local results = {}
   self:claim(batch, results)
   self:save(batch, results)
@@ -208,6 +208,18 @@ function M:commit(batch)
     if operation then results[(i + 3) / 4] = operation(self, batch[i + 1], batch[i + 2], batch[i + 3]) end
   end
   return results
+end
+
+--- A connection that was lost while nothing was saved is no outage: a new one is tried at once.
+---@param batch any[] four values each, see agent.lua
+---@return any[] results
+function M:commit(batch)
+  if self.is_ready then
+    local ok, results = pcall(self.apply, self, batch)
+    if ok then return results end
+  end
+  self:connect()
+  return self:apply(batch)
 end
 
 return M

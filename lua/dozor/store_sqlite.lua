@@ -71,22 +71,29 @@ function M:prepare(sql)
   return out[0]
 end
 
+---@private
+function M:set_up()
+  self:exec "PRAGMA journal_mode = WAL"
+  self:exec("PRAGMA synchronous = " .. (self.flush and "FULL" or "NORMAL"))
+  self:exec "CREATE TABLE IF NOT EXISTS dozor (key TEXT PRIMARY KEY, owner TEXT, value BLOB) WITHOUT ROWID"
+  for name, sql in pairs(STATEMENTS) do self.statements[name] = self.statements[name] or self:prepare(sql) end
+  self.is_ready = true
+end
+
 --- Opens the file, or makes it. Raises { message =, fatal = } as every function here.
 ---@param path string
 ---@param flush boolean is each commit on the disk when it is acknowledged, or only safe from a crash of the program?
-function M.open(path, flush)
+---@param later? boolean what needs room on the disk is left to the first commit
+function M.open(path, flush, later)
   local found, lib = pcall(ffi.load, "libsqlite3.so.0")
   if not found then error({ message = "a store needs SQLite (Debian's libsqlite3-0): " .. lib, fatal = true }, 0) end
   local out = ffi.new "sqlite3 *[1]"
-  local self = setmetatable({ lib = lib, path = path, statements = {} }, M)
+  local self = setmetatable({ lib = lib, path = path, flush = flush, statements = {} }, M)
   local code = lib.sqlite3_open_v2(path, out, READWRITE + CREATE, nil)
   self.db = out[0]
   if code ~= OK then self:fail(code) end
   lib.sqlite3_busy_timeout(self.db, BUSY_MS)
-  self:exec "PRAGMA journal_mode = WAL"
-  self:exec("PRAGMA synchronous = " .. (flush and "FULL" or "NORMAL"))
-  self:exec "CREATE TABLE IF NOT EXISTS dozor (key TEXT PRIMARY KEY, owner TEXT, value BLOB) WITHOUT ROWID"
-  for name, sql in pairs(STATEMENTS) do self.statements[name] = self:prepare(sql) end
+  if not later then self:set_up() end
   return self
 end
 
@@ -165,6 +172,7 @@ function operations.list(self, after, before) return self:run("list", after, bef
 ---@param batch any[]
 ---@return any[] results
 function M:commit(batch)
+  if not self.is_ready then self:set_up() end
   local results, n = {}, 0
   local ok, err = pcall(function()
     self:run "begin"

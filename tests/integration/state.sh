@@ -407,6 +407,17 @@ LUA
   expect out "answer 5"
 }
 
+an_agent_that_is_killed_while_the_disk_is_full_does_not_end_the_host() {
+  start both bash -c 'exec "$@" > >(cat) 2>&1' - "$dozor" run --store "$work/both" "$work/count.lua" 1000000 1 # a pipe has no limit
+  local host="$started"
+  wait_until 10 has_answered both 5 || fail "no answers"
+  prlimit --fsize=1000:unlimited --pid "$host" # the next agent inherits it
+  kill -9 "$(pgrep -P "$host" -f 'agent$')"
+  wait_until 10 says both store_unavailable || fail "nobody says that the store does not work"
+  prlimit --fsize=unlimited --pid "$(pgrep -P "$host" -f 'agent$')"
+  ends_in_order both "$host"
+}
+
 run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large with_store_flush_each_change_is_on_the_disk_before_its_answer_leaves stopping_does_not_wait_for_a_store_that_does_not_work an_operator_sees_moves_and_deletes_what_is_saved \
   a_child_that_starts_while_the_store_does_not_work_is_pending_until_it_does a_child_that_begins_anew_has_its_old_record_kept_aside children_of_ensure_child_are_there_again_after_a_restart what_a_killed_host_has_answered_is_there_when_it_is_started_again an_agent_that_is_killed_costs_no_answer \
   an_agent_that_is_killed_before_it_has_opened_the_store_costs_no_answer_either \
@@ -414,4 +425,5 @@ run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large wit
   a_corrupt_file_is_named_and_never_begun_anew a_file_that_is_cut_to_nothing_is_named_and_begun_anew_when_it_is_deleted a_file_that_is_deleted_under_a_host_ends_it a_store_has_one_owner_at_a_time \
   while_the_disk_is_full_answers_are_late_and_none_is_lost \
   a_script_that_joins_a_cluster_itself_finds_its_records_again \
-  a_supervisor_on_a_node_without_a_script_has_its_children_again
+  a_supervisor_on_a_node_without_a_script_has_its_children_again \
+  an_agent_that_is_killed_while_the_disk_is_full_does_not_end_the_host

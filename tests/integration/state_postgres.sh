@@ -48,4 +48,22 @@ what_a_killed_agent_was_about_to_save_does_not_replace_what_is_saved_later() {
   grep "^answer" "$work/killed.log" | awk '$2 != NR { exit 1 }' || fail "an answer is missing, or came twice"
 }
 
-run_tests what_a_killed_agent_was_about_to_save_does_not_replace_what_is_saved_later
+has_said() { [ "$(grep -c "$1" "$work/killed.log")" -ge "$2" ]; }
+is_read_only() { ask "ALTER ROLE dozor SET default_transaction_read_only = $1"; }
+
+a_server_that_takes_no_writes_for_a_while_is_waited_for_also_by_a_new_agent() {
+  start killed "$dozor" run --store "$POSTGRES" "$work/count.lua"
+  local host="$started"
+  export PGOPTIONS="-c default_transaction_read_only=off"
+  wait_until 20 has_answered 5 || fail "no answers"
+  for round in 1 2; do
+    is_read_only on
+    if [ "$round" = 1 ]; then ask "SELECT pg_terminate_backend($(sessions ""))" >/dev/null; else kill -9 "$(pgrep -P "$host" -f 'agent$')"; fi
+    wait_until 20 has_said "store_unavailable cause=.*read-only" "$round" || fail "nobody says that the store does not work"
+    is_read_only off
+    wait_until 20 has_answered $(($(grep -c "^answer" "$work/killed.log") + 5)) || fail "it does not go on"
+  done
+}
+
+run_tests what_a_killed_agent_was_about_to_save_does_not_replace_what_is_saved_later \
+  a_server_that_takes_no_writes_for_a_while_is_waited_for_also_by_a_new_agent

@@ -8,7 +8,7 @@ local buffer = require "string.buffer"
 ffi.cdef [[
 typedef struct PGconn PGconn;
 typedef struct PGresult PGresult;
-PGconn *PQconnectdb(const char *);
+PGconn *PQconnectdbParams(const char *const *, const char *const *, int);
 void PQfinish(PGconn *);
 int PQstatus(const PGconn *);
 char *PQerrorMessage(const PGconn *);
@@ -28,6 +28,9 @@ M.__index = M
 
 local CONNECTED, COMMAND_OK, TUPLES_OK = 0, 1, 2
 local BYTEA, BINARY = 17, 1
+
+--- A server whose machine is gone says nothing, and TCP by itself waits up to two hours. What the URL says goes before these.
+local LIMITS = { connect_timeout = "10", keepalives_idle = "5", keepalives_interval = "1", tcp_user_timeout = "10000" }
 
 local TABLE = [[
 SET client_min_messages = warning;
@@ -89,11 +92,21 @@ function M:end_earlier()
   while #self:rows(self.lib.PQexec(self.connection, END_EARLIER), 1) > 0 do end
 end
 
+--- The list as C has it, with NULL at its end.
+local function texts_of(list)
+  local texts = ffi.new("const char *[?]", #list + 1)
+  for i, text in ipairs(list) do texts[i - 1] = text end
+  return texts
+end
+
 --- The table is made at the start of a host only: one that is gone later is not begun anew.
 ---@private
 function M:connect(makes_table)
   self:close()
-  self.connection = self.lib.PQconnectdb(self.url)
+  local names, values = {}, {}
+  for name, value in pairs(LIMITS) do names[#names + 1], values[#values + 1] = name, value end
+  names[#names + 1], values[#values + 1] = "dbname", self.url
+  self.connection = self.lib.PQconnectdbParams(texts_of(names), texts_of(values), 1)
   if self.lib.PQstatus(self.connection) ~= CONNECTED then self:fail() end
   self:end_earlier()
   if makes_table then self:rows(self.lib.PQexec(self.connection, TABLE), 0) end

@@ -208,6 +208,14 @@ function M.try(name, key, owner, value)
   return answer[1]
 end
 
+--- Copies the whole store. That is asked once, however long it takes: a second copy would find its file taken.
+---@param file string
+---@return true|string done or why not
+function M.backup(file)
+  M.ask("get", "") -- finds the agent, should there be a new one
+  return ask_store({ begin("backup", file) .. encode(false), 1 }, "infinity")[1]
+end
+
 --- Makes the record the process's own, and gives what was saved, or false. Raises store_unavailable while the store does not work.
 ---@param key string
 ---@param owner dozor.Pid

@@ -445,6 +445,19 @@ it("another behaviour's record is not laid over", function()
   end
 end)
 
+it("a backup that takes long is not begun a second time", function()
+  local me = dozor.self()
+  store.holds = "backup"
+  dozor.spawn(function() dozor.send(me, records.backup "/copy") end)
+  wait_until(function() return #store.held == 1 end)
+  store.holds = "clear"
+  dozor.spawn(function() dozor.send(me, records.ask("clear", "a", "a")) end)
+  wait_until(function() return #store.held == 3 end) -- what was asked later has been asked again
+  equal(dozor.receive(0), nil)
+  release()
+  for _ = 1, 2 do expect_message() end
+end)
+
 describe("ensure_child", function()
   dozor.behaviors.register("ensured", counter())
   local function rooms(restart)

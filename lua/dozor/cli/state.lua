@@ -126,7 +126,7 @@ end
 
 function actions.backup(ask, file)
   if file:sub(1, 1) ~= "/" then serve.refuse("the node may run elsewhere: give the whole path of the file") end
-  local done = records.ask("backup", file)
+  local done = records.backup(file)
   if done ~= true then serve.refuse("%s", done) end
   ask.out("saved to " .. file .. "\n")
 end

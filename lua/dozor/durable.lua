@@ -147,6 +147,18 @@ end
 
 -- ------------------------------------------------------------------------------------------------------------ callbacks --
 
+--- The table that init made stays the state: it may have a metatable, and callbacks may hold it.
+local function lay_over_whole(state, fields, saved)
+  if type(state) ~= "table" or type(saved) ~= "table" then return saved end
+  if fields == true then
+    for field in pairs(state) do state[field] = nil end
+  else
+    for _, field in ipairs(fields) do state[field] = nil end
+  end
+  for field, value in pairs(saved) do state[field] = value end
+  return state
+end
+
 --- What was saved, laid over the state that init made. Also fields that were nil.
 local function lay_over(self, behavior, value)
   local record = unpack_value(value)
@@ -156,9 +168,12 @@ local function lay_over(self, behavior, value)
     core.pause_after_crash(true) -- the child is pending, and tried again from time to time
     error({ code = "saved_by_newer", message = ("%s was saved by version %s, and this is version %s"):format(self.key, version, mine) }, 0)
   end
-  if version < mine and behavior.upgrade then saved = behavior.upgrade(saved, version) end
+  if version < mine and behavior.upgrade then
+    local upgraded = behavior.upgrade(saved, version)
+    if upgraded ~= nil then saved = upgraded end
+  end
   if behavior.durable == true then
-    self.state = saved
+    self.state = lay_over_whole(self.state, fields, saved)
   else
     local known = {}
     for _, field in ipairs(fields == true and {} or fields) do known[field] = true end

@@ -458,6 +458,25 @@ it("a backup that takes long is not begun a second time", function()
   for _ = 1, 2 do expect_message() end
 end)
 
+it("the whole state is laid over init's table, too, also after an upgrade that returns nothing", function()
+  local methods = { __index = { show = function(s) return { s.n, s.unit or "nil" } end } }
+  local M = { durable = true, version = 2 }
+  function M.init() return setmetatable({ n = 0, unit = "Wh" }, methods) end
+  function M.upgrade(saved) saved.n = saved.n * 1000 end
+  function M.handle_call(msg, s)
+    if msg then s.unit = nil end
+    return s:show()
+  end
+  with(M, function(child)
+    records.ask("put", require("dozor.durable").key(child.name .. "/only", child.name), nil, core.pack { child.name, 1, { "n" }, { n = 7 } })
+    child.crash()
+    equal(child.ask(false), { 7000, "Wh" })
+    child.ask(true)
+    child.crash()
+    equal(child.ask(false), { 7000, "nil" })
+  end)
+end)
+
 describe("ensure_child", function()
   dozor.behaviors.register("ensured", counter())
   local function rooms(restart)

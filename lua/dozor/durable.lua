@@ -17,7 +17,7 @@ local WARN_BYTES, MAX_BYTES = 64 * 1024, 1024 * 1024
 -- ------------------------------------------------------------------------------------------------------------- identity --
 
 local function invalid(field, text)
-  error(core.make_error("invalid_spec", text, { field = field }), 0)
+  error(core.make_error("invalid_spec", text, { field = field, durable = true }), 0)
 end
 
 --- Is the child always on this node? Its supervisor knows.

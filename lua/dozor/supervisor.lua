@@ -67,13 +67,23 @@ local function not_found(sup)
     { supervisor = sup }), 0)
 end
 
+--- That a durable child cannot have a record shows when it starts, and is a mistake of the spec all the same.
+local function raise(err)
+  local cause, id = err, nil
+  while type(cause) == "table" and cause.code == "child_start_failed" do cause, id = cause.cause, cause.child_id end
+  if type(cause) == "table" and cause.code == "invalid_spec" and cause.durable then
+    err = core.make_error("invalid_spec", cause.message, { field = cause.field, child_id = id })
+  end
+  error(err, 0)
+end
+
 --- The answer of the supervisor; these questions have no deadline of their own.
 local function ask(sup, code, value, functions)
   if sup == nil then check.fail("supervisor", "a pid, a name or { name =, node = }", sup) end
   local ok, answer = pcall(question, sup, code, value, functions)
   if ok then return answer end
   if type(answer) == "table" and GONE[answer.code] then not_found(sup) end
-  error(answer, 0)
+  raise(answer)
 end
 
 --- Does a process live there that is no supervisor? One that does not answer may be one.
@@ -117,7 +127,8 @@ function M.start(spec, args)
   spec = specs.prepare(spec, name)
   if spec.name or spec.global then require("dozor.records").open_for_supervisor() end
   core.spawn_supervisor(spec)
-  return core.result()
+  local ok, answer = pcall(core.result)
+  return ok and answer or raise(answer)
 end
 
 --- Stops the children in reverse order of their start, then the supervisor. When this returns none of its

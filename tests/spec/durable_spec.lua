@@ -421,7 +421,6 @@ it("a record belongs to a path under a named supervisor, with an id of one's own
   local function refused(field, fn, ...)
     local ok_, err = pcall(fn, ...)
     truthy(not ok_)
-    while err.cause or err.reason do err = err.cause or err.reason end
     equal({ err.code, err.field }, { "invalid_spec", field })
   end
   local pid = dozor.spawn "homeless" -- nobody's to start again

@@ -32,8 +32,7 @@ static int unpack(lua_State *L)
     return 1;
 }
 
-/* start_path() -> the path of the process that starts, "root/child", and whether its supervisor is on this host; nil: it has
- * none. */
+/* start_path() -> the path of the process that starts, "root/child"; nil: it has none. */
 static int start_path(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -42,8 +41,7 @@ static int start_path(lua_State *L)
     if (!m || spawn_unpack(&vm->shared->rt->nodes, m, &s) || !s.path.s)
         return 0;
     lua_pushlstring(L, s.path.s, s.path.len);
-    lua_pushboolean(L, nodes_is_self(&vm->shared->rt->nodes, s.parent.node));
-    return 2;
+    return 1;
 }
 
 static int set_flag(lua_State *L, enum proc_flag flag)

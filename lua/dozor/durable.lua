@@ -20,13 +20,17 @@ local function invalid(field, text)
   error(core.make_error("invalid_spec", text, { field = field, durable = true }), 0)
 end
 
---- Is the child always on this node? Its supervisor knows.
-local function is_pinned(path)
-  local sup = core.own_info().supervisor
-  core.request(sup, require("dozor.request").CHILD, require("dozor.kept").id_in(path), "infinity")
-  local child = core.result()
-  local selector = child and child.spec.node_selector
-  return type(selector) == "table" and selector.node ~= nil
+local STAYS = { local_first = true, ["local"] = true }
+
+--- Does the child of this path always start on this node? Its selector says so, and those of the supervisors above it.
+local function stays_here(sup, path)
+  local supervisor = require "dozor.supervisor"
+  local child = supervisor.child(sup, require("dozor.kept").id_in(path))
+  local selector = child and child.spec.node_selector or supervisor.stats(sup).node_selector or "local_first"
+  if type(selector) == "table" then return selector.node == core.node() end
+  if not STAYS[selector] or core.node_of(sup) ~= core.node() then return false end
+  path = path:match "^(.*)/"
+  return not path:find "/" or stays_here(require("dozor.process").info(sup).supervisor, path)
 end
 
 local told = {}
@@ -41,14 +45,14 @@ end
 --- The key of the record of the process that starts. It is found again after a restart of the host, so its path has to be the same.
 --- nil: it has none.
 local function key_of(name)
-  local path, here = core.start_path()
+  local path = core.start_path()
   local why = ("'%s' saves its state: "):format(name)
   if not path then return tell_unsaved(name) end
   if path:find "^sup_%d+@[^/]*#" then invalid("name", why .. "its supervisor, or the one above all others, needs a name") end
   if path:find "/child_%d+$" then invalid("id", why .. "it needs an id of its own (supervisor.ensure_child gives it one)") end
-  if not here and not records.shared() and not is_pinned(path) then
-    invalid("store", why .. ("this is %s, and its supervisor is on another node: it could start where its record is not. Give all " ..
-      "nodes one store (postgresql://...), or the child node_selector = \"local\" or { node = ... }"):format(core.node()))
+  if not records.shared() and not core.node():find "^local@" and not stays_here(core.own_info().supervisor, path) then
+    invalid("store", why .. ("on %s it could start where its record is not. Give all nodes one store (postgresql://...), or the child " ..
+      "and the supervisors above it node_selector = \"local\" or { node = ... }"):format(core.node()))
   end
   return M.key(path, name)
 end

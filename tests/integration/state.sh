@@ -418,6 +418,31 @@ an_agent_that_is_killed_while_the_disk_is_full_does_not_end_the_host() {
   ends_in_order both "$host"
 }
 
+without_a_shared_store_a_child_is_refused_that_could_start_on_another_node() {
+  local port
+  port="$(free_port 2)"
+  write own.lua <<LUA
+return { nodes = { { id = "a@127.0.0.1:$port", script = "own_main.lua" }, { id = "b@127.0.0.1:$((port + 1))" } } }
+LUA
+  write own_main.lua <<'LUA'
+local dozor = require "dozor"
+local S = dozor.supervisor
+while #dozor.cluster.nodes() < 2 do dozor.sleep(5) end
+local meters, b = { { id = "c-1", behavior = "meter" } }, { node = dozor.cluster.nodes()[2].id }
+local function refused(...)
+  local ok, err = pcall(...)
+  assert(not ok and err.code == "invalid_spec" and err.field == "store", tostring(err))
+end
+for id, children in pairs { ["c-1"] = meters, inner = { { id = "inner", supervisor = { children = meters } } } } do
+  refused(S.start, { name = "roams-" .. id, node_selector = "round_robin", children = children })
+  S.start { name = "stays-" .. id, children = children }
+  refused(S.restart_child, S.start { name = "pinned-" .. id, node_selector = b, children = children }, id, dozor.node())
+end
+dozor.shutdown()
+LUA
+  run 0 "$dozor" up --store memory "$work/own.lua"
+}
+
 run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large with_store_flush_each_change_is_on_the_disk_before_its_answer_leaves stopping_does_not_wait_for_a_store_that_does_not_work an_operator_sees_moves_and_deletes_what_is_saved \
   a_child_that_starts_while_the_store_does_not_work_is_pending_until_it_does a_child_that_begins_anew_has_its_old_record_kept_aside children_of_ensure_child_are_there_again_after_a_restart what_a_killed_host_has_answered_is_there_when_it_is_started_again an_agent_that_is_killed_costs_no_answer \
   an_agent_that_is_killed_before_it_has_opened_the_store_costs_no_answer_either \
@@ -426,4 +451,5 @@ run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large wit
   while_the_disk_is_full_answers_are_late_and_none_is_lost \
   a_script_that_joins_a_cluster_itself_finds_its_records_again \
   a_supervisor_on_a_node_without_a_script_has_its_children_again \
-  an_agent_that_is_killed_while_the_disk_is_full_does_not_end_the_host
+  an_agent_that_is_killed_while_the_disk_is_full_does_not_end_the_host \
+  without_a_shared_store_a_child_is_refused_that_could_start_on_another_node

@@ -118,7 +118,7 @@ void restart_handle_exit(struct sup *s, struct sup_child *c, enum sup_how how)
     if (how == SUP_UNSAVED)
         pause_ms = pause_after_unsaved(s, c);
     else
-        c->unsaved_crashes = 0;
+        c->unsaved_crashes = 1; /* the first of a row, if nothing is saved before the next */
     restart(s, c, delay_ms > pause_ms ? delay_ms : pause_ms);
 }
 

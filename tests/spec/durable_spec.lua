@@ -400,7 +400,7 @@ it("a crash before anything was saved is not counted, and the third in a row is 
   end }, function(child)
     equal(child.ask(5), 5)
     child.crash() -- it has saved something since its start, so this one is counted
-    for i = 1, 3 do
+    for i = 1, 2 do
       dozor.cast(child.pid(), "go")
       wait_until(function() return crashes == i end)
     end
@@ -409,7 +409,7 @@ it("a crash before anything was saved is not counted, and the third in a row is 
       return only.status == "restarting" and only.retry_in_ms and only
     end)
     truthy(waits.retry_in_ms > 500)
-    equal(S.stats(child.sup).total_restarts, 4)
+    equal(S.stats(child.sup).total_restarts, 3)
     equal(S.stats(child.sup).restarts_left, 99)
     equal(child.ask(1), 6) -- after the pause
     S.stop_child(child.sup, "only")

@@ -416,6 +416,7 @@ static struct encoder begin(lua_State *L, const char *what, unsigned flags, stru
 {
     struct encoder e = {.L = L, .vm = vm_state(L), .out = out, .what = what, .flags = flags};
     e.limit = flags & ENCODE_JSON ? JSON_MAX_BYTES : TERM_MAX_BYTES;
+    e.depth = flags & ENCODE_ITEM ? 1 : 0;
     if (!out->data && buf_reserve(out, 1))
         vm_raise(L, ERR_NOMEM, "out of memory");
     resume(&e);

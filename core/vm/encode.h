@@ -18,6 +18,7 @@ enum encode_flag {
         2, /* unsendable values become their tostring instead of an error: for exit reasons and logs */
     ENCODE_JSON =
         4, /* for a JSON text: errors are bad_argument and say so, there may be 64 MiB, and lists are marked */
+    ENCODE_ITEM = 8, /* the caller puts the value into a list, which is one of its levels */
 };
 
 /* Appends the value at idx to `out`. `what` begins the path in errors ("message", "args", "spec"). */

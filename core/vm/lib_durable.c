@@ -16,7 +16,7 @@ static int pack(lua_State *L)
     const char *head = luaL_optlstring(L, 3, "", &len);
     if (buf_append(b, head, len))
         return vm_raise(L, ERR_NOMEM, "out of memory");
-    encode_value(L, 1, luaL_optstring(L, 2, "value"), 0, b);
+    encode_value(L, 1, luaL_optstring(L, 2, "value"), len > 0 ? ENCODE_ITEM : 0, b);
     lua_pushlstring(L, (const char *)b->data, b->len);
     return 1;
 }

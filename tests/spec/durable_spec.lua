@@ -476,6 +476,15 @@ it("the whole state is laid over init's table, too, also after an upgrade that r
   end)
 end)
 
+it("a state is refused before it is too deep to be read again", function()
+  with({ durable = true, init = function() return {} end, handle_call = function(grows, s) return true, grows and { s } or s end }, function(child)
+    raises("call_failed", function()
+      while true do child.ask(true) end
+    end)
+    truthy(child.ask(false))
+  end)
+end)
+
 describe("ensure_child", function()
   dozor.behaviors.register("ensured", counter())
   local function rooms(restart)

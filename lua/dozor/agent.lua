@@ -264,11 +264,13 @@ local function open(settings)
   if settings.url then return require("dozor.store_postgres").open(settings.url, settings.host, settings.again) end
   local held = lock(settings.path .. ".lock", settings.shared)
   if settings.again then refuse_deleted(settings.path) end
-  refuse_cut(settings.path)
   local turn = settings.shared and open_lock(settings.path .. ".turn") or nil
+  take_turn { turn = turn, path = settings.path } -- a file that another node is making is empty, too
+  refuse_cut(settings.path)
   local engine = require("dozor.store_sqlite").open(settings.path, settings.flush, settings.again)
   C.write(held, "opened\n", 7)
   engine.turn = turn
+  end_turn(engine)
   engine.look_after = looks_after(settings.path, not settings.flush)
   return engine
 end

@@ -443,6 +443,21 @@ LUA
   run 0 "$dozor" up --store memory "$work/own.lua"
 }
 
+waits_for_turn() { [[ "$(ls -l "/proc/$(agent_of "$1")/fd" 2>&1)" == *.db.turn* ]]; }
+
+a_shared_file_that_another_node_is_making_is_not_taken_for_one_that_was_cut() {
+  run 0 "$dozor" run --store "shared:$work/made" "$work/count.lua" 1
+  mv "$work/made.db" "$work/whole"
+  : >"$work/made.db"
+  exec 9<"$work/made.db.turn"
+  flock 9
+  start second bash -c 'exec "$@" 9<&-' - "$dozor" run --store "shared:$work/made" "$work/count.lua" 1
+  wait_until 10 waits_for_turn "$started" || fail "it does not wait for the other node"
+  cp "$work/whole" "$work/made.db"
+  flock -u 9
+  wait_until 10 says second "answer 2" || fail "it does not go on"
+}
+
 run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large with_store_flush_each_change_is_on_the_disk_before_its_answer_leaves stopping_does_not_wait_for_a_store_that_does_not_work an_operator_sees_moves_and_deletes_what_is_saved \
   a_child_that_starts_while_the_store_does_not_work_is_pending_until_it_does a_child_that_begins_anew_has_its_old_record_kept_aside children_of_ensure_child_are_there_again_after_a_restart what_a_killed_host_has_answered_is_there_when_it_is_started_again an_agent_that_is_killed_costs_no_answer \
   an_agent_that_is_killed_before_it_has_opened_the_store_costs_no_answer_either \
@@ -452,4 +467,5 @@ run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large wit
   a_script_that_joins_a_cluster_itself_finds_its_records_again \
   a_supervisor_on_a_node_without_a_script_has_its_children_again \
   an_agent_that_is_killed_while_the_disk_is_full_does_not_end_the_host \
-  without_a_shared_store_a_child_is_refused_that_could_start_on_another_node
+  without_a_shared_store_a_child_is_refused_that_could_start_on_another_node \
+  a_shared_file_that_another_node_is_making_is_not_taken_for_one_that_was_cut

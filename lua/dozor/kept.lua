@@ -205,7 +205,7 @@ function handlers.child_stopped(event)
   if not runs() then return end -- it is stopping: its children come back with it
   if child and (child.held or child.pid) then
     mark(key, value, child.held or false)
-  elseif not child or child.status == "stopped" then
+  elseif not child or child.status == "stopped" and not child.last_failure then
     records.ask("drop", key, nil, value)
   end
 end

@@ -661,6 +661,20 @@ describe("ensure_child", function()
     S.stop(sup)
   end)
 
+  it("keeps a child on the list that restart_child could not start", function()
+    local is_broken = false
+    dozor.behaviors.register("moody", { init = function() assert(not is_broken, "out of order") end })
+    local sup = S.start { name = "hostel" }
+    S.ensure_child(sup, "a", { behavior = "moody" })
+    local pid = S.ensure_child(sup, "b", { behavior = "moody", restart = "transient" })
+    is_broken = true
+    raises("child_start_failed", S.restart_child, sup, "a")
+    dozor.stop(pid)
+    wait_until(function() return not records.ask("get", "child/hostel/b") end)
+    truthy(records.ask("get", "child/hostel/a"))
+    S.stop(sup)
+  end)
+
   it("needs a supervisor with a name, and a spec that can be saved", function()
     local sup = S.start { strategy = "simple_one_for_one", child_template = { behavior = "ensured" } }
     equal(raises("invalid_spec", S.ensure_child, sup, "a").field, "name")

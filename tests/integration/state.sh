@@ -458,6 +458,21 @@ a_shared_file_that_another_node_is_making_is_not_taken_for_one_that_was_cut() {
   wait_until 10 says second "answer 2" || fail "it does not go on"
 }
 
+without_a_shared_store_a_drained_node_keeps_the_children_that_save() {
+  export XDG_RUNTIME_DIR="$work/run"
+  mkdir -p "$XDG_RUNTIME_DIR"
+  local port
+  port="$(free_port 2)"
+  start a "$dozor" run --store memory --node "a@127.0.0.1:$port" "$work/office.lua"
+  wait_until 10 says a ready || fail "it does not start"
+  write joined.lua <<<'local dozor = require "dozor" while #dozor.cluster.nodes() < 2 do dozor.sleep(5) end print "ready"'
+  start b "$dozor" run --store memory --node "b@127.0.0.1:$((port + 1))" --seeds "a@127.0.0.1:$port" "$work/joined.lua"
+  wait_until 10 says b ready || fail "it does not join"
+  run 1 "$dozor" drain a --node b
+  expect out "2 children may run there only"
+  answers 42 meters/c-1 0 --node a || fail "it does not run any more"
+}
+
 run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large with_store_flush_each_change_is_on_the_disk_before_its_answer_leaves stopping_does_not_wait_for_a_store_that_does_not_work an_operator_sees_moves_and_deletes_what_is_saved \
   a_child_that_starts_while_the_store_does_not_work_is_pending_until_it_does a_child_that_begins_anew_has_its_old_record_kept_aside children_of_ensure_child_are_there_again_after_a_restart what_a_killed_host_has_answered_is_there_when_it_is_started_again an_agent_that_is_killed_costs_no_answer \
   an_agent_that_is_killed_before_it_has_opened_the_store_costs_no_answer_either \
@@ -468,4 +483,5 @@ run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large wit
   a_supervisor_on_a_node_without_a_script_has_its_children_again \
   an_agent_that_is_killed_while_the_disk_is_full_does_not_end_the_host \
   without_a_shared_store_a_child_is_refused_that_could_start_on_another_node \
-  a_shared_file_that_another_node_is_making_is_not_taken_for_one_that_was_cut
+  a_shared_file_that_another_node_is_making_is_not_taken_for_one_that_was_cut \
+  without_a_shared_store_a_drained_node_keeps_the_children_that_save

@@ -356,6 +356,21 @@ static bool ran_out_of_time(const struct sup_child *c, const struct msg *m)
     return c->late && (says(m, "reason", "killed") || !returns_process(c));
 }
 
+/* True when the child, or one below it, is durable and its record is not on that node: see durable.lua. */
+static bool misses_its_store(const uint8_t *error, size_t len)
+{
+    struct read r;
+    const char *field;
+    size_t field_len;
+    while (error && read_find(error, len, "cause", &r)) {
+        error = r.at;
+        len = (size_t)(r.end - r.at);
+    }
+    return error && read_find(error, len, "durable", &r) &&
+           read_find_string(error, len, "field", &field, &field_len) && field_len == 5 &&
+           memcmp(field, "store", 5) == 0;
+}
+
 static void start_failed(struct supervisor *s, const struct sup_child *c, const struct msg *m)
 {
     bool timed_out = ran_out_of_time(c, m);
@@ -381,6 +396,7 @@ static void start_failed(struct supervisor *s, const struct sup_child *c, const 
         read_skip(&reason, NULL, NULL);
         failure.detail_len = (size_t)(reason.at - failure.detail);
     }
+    failure.refused = failure.refused || misses_its_store(failure.detail, failure.detail_len);
     /* The node has a newer copy of this child, so there is a newer supervisor of this name, and this one
      * ends. A child that was superseded before only asks whether that copy still lives. */
     if (failure.code == ERR_SUPERSEDED && !c->superseded) {

@@ -471,6 +471,10 @@ without_a_shared_store_a_drained_node_keeps_the_children_that_save() {
   run 1 "$dozor" drain a --node b
   expect out "2 children may run there only"
   answers 42 meters/c-1 0 --node a || fail "it does not run any more"
+  run 1 "$dozor" call meters/c-1 true --node a # it crashes
+  wait_until 10 tells_why pending meters/c-1 --node a || fail "it does not wait for its node"
+  run 0 "$dozor" undrain a --node a
+  wait_until 20 answers 42 meters/c-1 0 --node a || fail "it does not go on from its record"
 }
 
 run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large with_store_flush_each_change_is_on_the_disk_before_its_answer_leaves stopping_does_not_wait_for_a_store_that_does_not_work an_operator_sees_moves_and_deletes_what_is_saved \

@@ -17,6 +17,7 @@ write count.lua <<'LUA'
 local dozor = require "dozor"
 local times, pause_ms = tonumber(arg[1]), tonumber(arg[2] or 0)
 dozor.supervisor.start { name = "meters", children = { { id = "c-1", behavior = "meter", global = "c-1" } } }
+dozor.on_event(function(event) print("event: " .. event.cause) end, { types = { "store_unavailable" } })
 for _ = 1, times do
   print("answer " .. dozor.call("c-1", 1, 20000))
   dozor.sleep(pause_ms)
@@ -137,6 +138,7 @@ while_the_disk_is_full_answers_are_late_and_none_is_lost() {
   agent="$(agent_of "$host")"
   prlimit --fsize=1000:unlimited --pid "$agent" || fail "cannot limit the agent's files"
   wait_until 10 says full store_unavailable || fail "nobody says that the store does not work"
+  wait_until 10 says full "event: $work/d/count.db" || fail "there is no event"
   stuck="$(answered full)"
   wait_until 20 is_degraded "local-$host" || fail "dozor status does not say so"
   expect out "cannot save: $work/d/count.db"

@@ -148,6 +148,7 @@ struct sup_release {
 
 /* Trouble that no reply tells of. */
 enum sup_trouble_type {
+    TROUBLE_RESTORE_FAILED, /* a kept child does not start, and stays stopped */
     TROUBLE_RESTART_FAILED,
     TROUBLE_GIVES_UP, /* more restarts than the intensity allows */
 };

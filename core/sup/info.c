@@ -551,6 +551,11 @@ void info_log_trouble(struct supervisor *s, const struct sup_trouble *t)
     const struct sup_spec *spec = s->sup->spec;
     char reason[TEXT_MAX], most[24], within[24];
     term_error_text(t->reason, t->len, reason, sizeof reason);
+    if (t->type == TROUBLE_RESTORE_FAILED) {
+        log_error(log_of(s), "a kept child does not start", "supervisor", s->id, "child", t->child_id,
+                  "cause", reason, NULL);
+        return;
+    }
     if (t->type == TROUBLE_RESTART_FAILED) {
         restart_failed(s, t, reason);
         return;

@@ -311,7 +311,7 @@ struct start_result place_started(struct sup *s, uint64_t token, const struct su
  * connected, another one is chosen. */
 static struct start_result failed(struct sup *s, struct sup_child *c, const struct sup_failure *failure)
 {
-    bool replacing = s->op.kind == OP_RESTART || s->op.kind == OP_RESTART_GROUP;
+    bool replacing = s->op.kind == OP_RESTART || s->op.kind == OP_RESTART_GROUP || s->op.kind == OP_RESTORE;
     c->late = NULL;
     if (!failure->draining && !(failure->refused && replacing))
         return (struct start_result){c, OUTCOME_FAILED, failure};

@@ -157,6 +157,7 @@ enum sup_op_kind {
     OP_RESTART_CHILD,
     OP_RESTART, /* starts what is in `todo` */
     OP_RESTART_GROUP,
+    OP_RESTORE, /* starts kept children side by side, after a restart of the host */
     OP_SHUTDOWN,
 };
 
@@ -172,7 +173,7 @@ struct sup_op {
     uint64_t to;               /* RESTART_CHILD: the hash of the node it moves to; 0: the selector decides */
     bool resume;               /* a group restart goes on afterwards, which this child kept waiting */
     struct list todo;          /* RESTART */
-    uint32_t under_way;        /* RESTART: starts */
+    uint32_t under_way;        /* RESTART, RESTORE: starts */
     bool serial;               /* RESTART: one after another */
     size_t boot_index;
 };

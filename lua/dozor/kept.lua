@@ -180,9 +180,13 @@ local function restore(sup)
   local ok, stats = pcall(question, sup, request.STATS)
   if not ok then return end
   local children = kept_below(stats.path)
-  for _, child in ipairs(children) do pcall(question, sup, request.START_CHILD, child.term) end
+  for _, child in ipairs(children) do
+    local begun, err = pcall(question, sup, request.START_CHILD, child.term)
+    if not begun and M.GONE[err.code] then return end
+    if not begun then log.error("a kept child does not start", { supervisor = stats.path, child = child.term.ensure, cause = tostring(err) }) end
+  end
   if #children > 0 then end_forgotten(sup, stats.path, children) end
-  if #children > 0 then log.info("children are there again", { supervisor = stats.path, children = #children }) end
+  if #children > 0 then log.info("kept children start again", { supervisor = stats.path, children = #children }) end
   if core.alive_local(sup) then restored[stats.path] = sup end
 end
 

@@ -569,6 +569,22 @@ describe("ensure_child", function()
     S.stop(sup)
   end)
 
+  it("starts them side by side: an init that hangs holds up no other, and can be broken off", function()
+    local hangs = false
+    dozor.behaviors.register("sleepy", { init = function(id) if hangs and id:find "^slow" then dozor.receive "infinity" end end })
+    local spec = { name = "beds", strategy = "simple_one_for_one", child_template = { behavior = "sleepy", start_timeout = "infinity" } }
+    local sup, ids = S.start(spec), { "slow-1", "slow-2" }
+    for i = 1, 200 do ids[#ids + 1] = "quick-" .. i end
+    for _, id in ipairs(ids) do S.ensure_child(sup, id) end
+    S.stop(sup)
+    hangs = true
+    sup = S.start(spec)
+    wait_until(function() return #S.children(sup, { status = "running" }) == 200 end)
+    S.stop_child(sup, "slow-1")
+    equal({ S.child(sup, "slow-1").status, S.child(sup, "slow-2").status }, { "stopped", "starting" })
+    S.stop(sup)
+  end)
+
   it("does not bring back a child that is forgotten while its supervisor starts", function()
     local sup = rooms()
     S.ensure_child(sup, "a")

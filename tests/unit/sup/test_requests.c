@@ -339,10 +339,10 @@ static void a_restored_child_keeps_its_record_when_it_does_not_start(void **stat
     struct world *w = world_started(WORLD_THREE);
     world_fail(w, "d", 1);
     world_start_child(w, 1, "{ ensure = \"d\", with = { id = \"d\", behavior = \"w\" }, restored = true }");
-    world_expect(w, "start d@0\nreply 1 child_start_failed no luck\n");
+    world_expect(w, "reply 1 ok\nstart d@0\n");
     world_start_child(
         w, 2, "{ ensure = \"e\", with = { id = \"e\", behavior = \"w\" }, restored = true, held = true }");
-    world_expect(w, "reply 2 duplicate_child\n");
+    world_expect(w, "reply 2 ok\n");
     world_expect_children(w, "a:running b:running c:running d:stopped e:stopped");
     world_restart_child(w, 3, "e");
     world_expect(w, "start e@0\n+ started e\nreply 3 ok e\n");

@@ -163,18 +163,23 @@ local function lay_over_whole(state, fields, saved)
   return state
 end
 
+--- Decodes a record. One of an older version goes through `upgrade`.
+local function open_record(behavior, value)
+  local _, version, fields, saved = unpack(unpack_value(value), 1, 4)
+  if version < (behavior.version or 1) and behavior.upgrade then
+    local upgraded = behavior.upgrade(saved, version)
+    if upgraded ~= nil then saved = upgraded end
+  end
+  return { value = value, version = version, fields = fields, saved = saved }
+end
+
 --- What was saved, laid over the state that init made. Also fields that were nil.
-local function lay_over(self, behavior, value)
-  local record = unpack_value(value)
-  local version, fields, saved = record[2], record[3], record[4]
+local function lay_over(self, behavior, record)
+  local version, fields, saved = record.version, record.fields, record.saved
   local mine = behavior.version or 1
   if version > mine then
     core.pause_after_crash(true) -- the child is pending, and tried again from time to time
     error({ code = "saved_by_newer", message = ("%s was saved by version %s, and this is version %s"):format(self.key, version, mine) }, 0)
-  end
-  if version < mine and behavior.upgrade then
-    local upgraded = behavior.upgrade(saved, version)
-    if upgraded ~= nil then saved = upgraded end
   end
   if behavior.durable == true then
     self.state = lay_over_whole(self.state, fields, saved)
@@ -197,8 +202,10 @@ local function load(self, behavior)
   local value = records.claim(self.key, self.owner)
   core.pause_after_crash(false)
   self.changes = records.changes_of(self.key, self.owner)
+  local peeked = self.peeked
+  self.peeked = nil
   if not value then return end
-  lay_over(self, behavior, value)
+  lay_over(self, behavior, peeked and peeked.value == value and peeked or open_record(behavior, value))
   if behavior.restored then behavior.restored(self.state) end
 end
 
@@ -209,9 +216,11 @@ local function init(name, behavior, read)
     local key, me = key_of(name), core.self()
     local state = behavior.init(...)
     if not key then return { state = state, read = nothing, changes = "" } end
+    local value = behavior.upgrade and records.peek(key) -- now, so that an upgrade that raises fails the start
+    local peeked = value and open_record(behavior, value)
     core.cast(me, LOAD)
     core.is_unsaved(true) -- should a bad record make it crash, its supervisor takes its time
-    return { key = key, owner = me, state = state, fields = behavior.durable, read = read, unsaved = true }
+    return { key = key, owner = me, state = state, fields = behavior.durable, read = read, unsaved = true, peeked = peeked }
   end
 end
 

@@ -216,6 +216,18 @@ function M.backup(file)
   return ask_store({ begin("backup", file) .. encode(false), 1 }, "infinity")[1]
 end
 
+local is_prompt = true -- false from a peek that took too long until the next claim is answered
+
+--- The record, without claiming it; nil when there is none, or the store does not give it soon.
+---@param key string
+---@return string?
+function M.peek(key)
+  if not is_prompt then return nil end
+  local ok, answer = pcall(ask_store, { begin("get", key) .. encode(false), 1, true }, PATIENCE_MS)
+  is_prompt = ok
+  return ok and answer[1] or nil
+end
+
 --- Makes the record the process's own, and gives what was saved, or false. Raises store_unavailable while the store does not work.
 ---@param key string
 ---@param owner dozor.Pid
@@ -223,6 +235,7 @@ end
 function M.claim(key, owner)
   local value, trouble = M.try("claim", key, owner)
   if trouble then error(trouble, 0) end
+  is_prompt = true
   return value
 end
 

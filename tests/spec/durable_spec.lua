@@ -237,7 +237,7 @@ it("a record of an older version goes through upgrade, one of a newer version st
   end)
 end)
 
-it("an upgrade that raises leaves the record as it was, for one that works", function()
+it("an upgrade that raises fails the start and leaves the record as it was, for one that works", function()
   local works = false
   with(counter { version = 2, upgrade = function(saved)
     saved.n = saved.n * 10
@@ -251,14 +251,22 @@ it("an upgrade that raises leaves the record as it was, for one that works", fun
     record[2] = 1 -- the version
     local older = core.pack(record)
     store.memory:commit { "put", key, false, older }
-    S.restart_child(child.sup, "only")
-    wait_until(function()
-      local last = S.child(child.sup, "only").last_exit
-      return last and tostring(last.message):find "no such unit"
-    end)
+    contains(tostring(raises("child_start_failed", S.restart_child, child.sup, "only")), "no such unit")
     equal(store.memory:commit({ "get", key, false, false })[1], older)
     works = true
+    S.restart_child(child.sup, "only")
     equal(child.ask(1), 71)
+  end)
+end)
+
+it("a slow store does not fail the start of a behaviour with upgrade", function()
+  with(counter { version = 2, upgrade = function() end }, function(child)
+    equal(child.ask(7), 7)
+    store.holds = "get"
+    S.restart_child(child.sup, "only")
+    truthy(#store.held > 0, "a read that is not answered")
+    release()
+    equal(child.ask(1), 8)
   end)
 end)
 

@@ -156,7 +156,7 @@ static void end_thread(struct dz_subscription *s)
 static void close_subscription(struct dz_subscription *s)
 {
     pthread_mutex_lock(&s->lock);
-    s->closed = !s->ended || pthread_equal(pthread_self(), s->thread);
+    s->closed |= !s->ended || pthread_equal(pthread_self(), s->thread);
     pthread_cond_signal(&s->changed);
     pthread_mutex_unlock(&s->lock);
     end_thread(s);
@@ -316,8 +316,15 @@ void dz_host_unsubscribe(dz_host *host, dz_subscription *subscription)
     if (!host || !subscription)
         return;
     pthread_mutex_lock(&host->lock);
+    bool listed = !list_empty(&subscription->all);
     list_remove(&subscription->all);
     pthread_mutex_unlock(&host->lock);
+    if (!listed) { /* called by the handler: another thread waits for it, and frees the subscription */
+        pthread_mutex_lock(&subscription->lock);
+        subscription->closed = true;
+        pthread_mutex_unlock(&subscription->lock);
+        return;
+    }
     close_subscription(subscription);
     pthread_mutex_lock(&subscription->lock);
     bool lives = !subscription->ended;
@@ -328,11 +335,19 @@ void dz_host_unsubscribe(dz_host *host, dz_subscription *subscription)
     unref(subscription);
 }
 
+static struct list *pop_subscription(struct dz_host *host)
+{
+    pthread_mutex_lock(&host->lock);
+    struct list *node = list_pop_front(&host->subscriptions);
+    pthread_mutex_unlock(&host->lock);
+    return node;
+}
+
 /* Events from before this call are still delivered. */
 void events_drop_subscriptions(struct dz_host *host)
 {
     struct list *node;
-    while ((node = list_pop_front(&host->subscriptions)) != NULL) {
+    while ((node = pop_subscription(host)) != NULL) {
         struct dz_subscription *s = list_entry(node, struct dz_subscription, all);
         mark_ended(s);
         end_thread(s);

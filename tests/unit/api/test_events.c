@@ -1,6 +1,8 @@
 /* test_events.c - an embedder's subscriptions: what they are told, and that nothing comes after they end. */
 #include "hosted.h"
 
+#include <sched.h>
+
 static const char spec[] =
     "{ name = \"s\", children = { { id = \"c\", behavior = \"ear\", name = \"c\" } } }";
 
@@ -117,6 +119,56 @@ static void a_subscription_may_outlive_the_running_host_and_is_freed_then(void *
     dz_host_unsubscribe(f->host, NULL);
 }
 
+struct late {
+    dz_host *host;
+    dz_subscription *subscription;
+    bool unsubscribes;
+    struct seen seen;
+};
+
+/* Handles an event only once another thread has begun to end the subscription. */
+static void on_event_late(void *ctx, const dz_reader *event)
+{
+    struct late *l = ctx;
+    for (bool ending = false; !ending; sched_yield()) {
+        pthread_mutex_lock(&l->host->lock);
+        ending = list_empty(&l->host->subscriptions);
+        pthread_mutex_unlock(&l->host->lock);
+    }
+    if (l->unsubscribes)
+        dz_host_unsubscribe(l->host, l->subscription);
+    on_event(&l->seen, event);
+}
+
+static void end_host_with_events_left(struct hosted *f, struct late *l)
+{
+    dz_process sup;
+    l->host = f->host;
+    assert_int_equal(dz_host_subscribe(f->host, NULL, 0, false, on_event_late, l, &l->subscription), 0);
+    assert_int_equal(hosted_supervise(f, spec, &sup), 0);
+    dz_host_stop(f->host, 0);
+    dz_host_wait(f->host);
+}
+
+static void unsubscribing_from_an_ended_host_hands_over_its_last_events(void **state)
+{
+    struct late l = {.seen = SEEN_INIT};
+    end_host_with_events_left(*state, &l);
+    dz_host_unsubscribe(l.host, l.subscription);
+    assert_string_equal(l.seen.all,
+                        "\"child_started\";\"supervisor_started\";\"child_stopped\";\"supervisor_stopped\";");
+}
+
+static void a_handler_may_unsubscribe_while_it_gets_the_last_events(void **state)
+{
+    struct hosted *f = *state;
+    struct late l = {.unsubscribes = true, .seen = SEEN_INIT};
+    end_host_with_events_left(f, &l);
+    dz_host_free(f->host);
+    f->host = NULL;
+    assert_string_equal(l.seen.all, "\"child_started\";");
+}
+
 /* That they are, LeakSanitizer says. */
 static void what_nobody_has_ended_is_freed_with_the_host(void **state)
 {
@@ -151,6 +203,8 @@ int main(void)
         HOSTED(a_handler_that_blocks_delays_nobody_else),
         HOSTED(nothing_comes_after_the_subscription_has_ended),
         HOSTED(a_subscription_may_outlive_the_running_host_and_is_freed_then),
+        HOSTED(unsubscribing_from_an_ended_host_hands_over_its_last_events),
+        HOSTED(a_handler_may_unsubscribe_while_it_gets_the_last_events),
         HOSTED(what_nobody_has_ended_is_freed_with_the_host),
         HOSTED_NEW(bad_arguments_and_a_host_that_does_not_run_are_refused),
     };

@@ -1,6 +1,6 @@
 /* cluster.h - takes a host into a cluster and out of it: its settings become a transport and a membership.
  * Owns:    the transport while there is one, and the requests of those who wait for the start or the end.
- * Threads: leave, drain and is_on any; the rest the system thread.
+ * Threads: leave and is_on any; the rest the system thread.
  * Fails:   a start that cannot be is answered with an error table (invalid_config, invalid_node_id, address_in_use,
  *          already_started) and leaves nothing behind. */
 #ifndef HOST_CLUSTER_H

@@ -132,8 +132,8 @@ static void process_stopped(void *ctx, struct thread *t, int err, const uint8_t 
     stop_all(s, t, SHUTDOWN_KILL_MS);
 }
 
-/* The goodbye comes first, so that remote supervisors move their children. If we stopped those, they would
- * restart them here. */
+/* The cluster is left first, so that remote supervisors move their children. If stop_all ended those, they
+ * would restart them here. */
 static void cluster_left(void *ctx, struct thread *t)
 {
     stop_all(ctx, t, SHUTDOWN_PROCESS_MS);

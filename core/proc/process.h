@@ -1,4 +1,4 @@
-/* process.h - making processes, how messages and signals act on them, and their turns.
+/* process.h - making processes, how messages and signals act on them, their turns, and their info.
  * Threads: the one the process lives on.
  * Fails:   functions that allocate return ERR_NOMEM. */
 #ifndef PROC_PROCESS_H

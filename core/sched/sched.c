@@ -60,7 +60,7 @@ static bool takes_processes(struct worker *w)
 /* The least loaded worker; of several the next one in turn. */
 static struct worker *least_loaded(struct sched *s, uint64_t *least)
 {
-    uint32_t workers = s->options.workers; /* without the script's and exclusive ones */
+    uint32_t workers = s->options.workers; /* without the workers added later */
     uint32_t first = atomic_fetch_add_explicit(&s->next_worker, 1, memory_order_relaxed);
     uint64_t now = env_now_ns(s->rt->env);
     struct worker *best = NULL;

@@ -21,8 +21,8 @@ int sched_start(struct sched *s);
 void sched_stop(struct sched *s);
 /* Frees what was never delivered and closes the loops. Before rt_fini; nobody may post any more. */
 void sched_fini(struct sched *s);
-/* Adds the script's worker. Processes spawned from it stay there unless it is clearly busier than others;
- * nothing else is placed there. Returns its index, or an error. */
+/* Adds a worker for the script, commands or the dashboard. Processes spawned from it stay there unless it is
+ * clearly busier than others; nothing else is placed there. Returns its index, or an error. */
 int sched_add_home(struct sched *s);
 /* Reserves a worker for `own_worker`: a new one, or one whose owner has ended. Returns its index, or an
  * error. sched_own then names its owner, or frees it with no pid. choose_thread never picks it. */

@@ -52,7 +52,7 @@ struct watchdog {
     uint64_t waited_ns;         /* and how long ago that, or else the first END, is */
 };
 
-/* Derives all times from max_turn_ms. With 0 (no limit) only every_ns is set. */
+/* Derives all times from max_turn_ms. With 0 (no limit) no turn is reported or ended for its length. */
 void watchdog_set_limits(struct watchdog_limits *l, uint64_t max_turn_ms);
 enum watchdog_verdict watchdog_look(struct watchdog *d, const struct watchdog_limits *l,
                                     const struct watchdog_sight *seen);

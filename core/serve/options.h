@@ -35,12 +35,13 @@ struct serve_options {
     uint64_t max_unsent_bytes;
     uint64_t max_unsent_total_bytes; /* of all connections together */
     uint64_t idle_timeout_ms;        /* without a message */
-    uint64_t message_timeout_ms;     /* from the first byte of a message to its last, */
+    uint64_t message_timeout_ms;     /* from the first byte of a message to its last */
     uint64_t write_timeout_ms;       /* time for a client to read some of its output */
     uint8_t bytes[];
 };
 
-/* Reads the map that `args` (an array term) begins with; lua/dozor/serve.lua has checked it and filled in the defaults. */
+/* Reads the map that `args` (an array term) begins with; lua/dozor/listener.lua has checked it and
+ * filled in the defaults. */
 int serve_options_new(struct serve_options **out, const uint8_t *args, size_t len);
 struct serve_options *serve_options_ref(struct serve_options *o);
 void serve_options_unref(struct serve_options *o); /* NULL is fine */

@@ -116,7 +116,7 @@ void place_launch(struct sup *s, struct sup_child *c, enum place_how how)
     start_or_throttle(s, c);
 }
 
-/* Clears the bookkeeping of a start attempt. The caller changes the phase. */
+/* Ends a start attempt, and begins the next throttled start on its node. The caller changes the phase. */
 static void end_start(struct sup *s, struct sup_child *c)
 {
     map_remove(&s->by_token, c->token);

@@ -9,6 +9,7 @@
 #include <stdint.h>
 #include "sup/types.h"
 
+/* The kinds that a spec names by a word come first, in the order of `words` in read_selector (spec.c). */
 enum selector_kind {
     SELECT_LOCAL_FIRST,
     SELECT_LOCAL,

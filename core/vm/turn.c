@@ -132,7 +132,7 @@ bool turn_share(lua_State *L, int idx)
 }
 
 /* Moves the answer straight to the caller's stack, if this turn is nested in the caller's. False: it is
- * not. */
+ * not, the caller no longer waits, or the value has to be encoded. */
 static bool answer_asker(lua_State *L, struct vm *vm, struct co *co)
 {
     struct co *asker = vm->asker;

@@ -31,7 +31,7 @@ dozor.sleep "infinity"
 LUA
 write cluster.lua <<LUA
 return {
-  cluster = { seeds = { "a@127.0.0.1:$port" } }, behaviors = { "behaviors" }, host = { log_level = "off" },
+  cluster = { seeds = { "a@127.0.0.1:$port" }, down_after_ms = 60000 }, behaviors = { "behaviors" }, host = { log_level = "off" },
   nodes = { { id = "a@127.0.0.1:$port", script = "main.lua" }, { id = "b@127.0.0.1:$((port + 1))" },
     { id = "c@127.0.0.1:$((port + 2))" } },
 }
@@ -115,6 +115,8 @@ nodes_that_are_stopped_or_killed_are_told_of_at_once() {
   run 1 "$dozor" status
   expect out "b  does not answer; its process $b is stopped"
   expect out "kill -CONT $b"
+  run 1 "$dozor" drain c
+  expect out "c  may still have children of supervisors there"
   kill -9 "$b"
   kill -9 "$c"
   wait_until 10 tells "1 of 3 nodes up, 13 of 13 children run" status || fail "the losses are not told"

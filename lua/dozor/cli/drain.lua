@@ -86,7 +86,8 @@ function M.drain(ask)
     ask.out "  what runs there stays: no other node is up\n"
     return 1
   end
-  for _, answer in ipairs((nodes.ask("supervisors_of", node.id))) do
+  local answers, silent = nodes.ask("supervisors_of", node.id)
+  for _, answer in ipairs(answers) do
     for _, sup in ipairs(answer.value) do
       local ok, moving, tied = pcall(children_on, sup, node.id) -- it may have moved with the one above it
       if ok and #moving > 0 then stays = stays + move_all(ask, sup, moving, node.id) end
@@ -99,6 +100,11 @@ function M.drain(ask)
   for _, path in ipairs(nodes.ask_one("roots", nil, node.id)) do
     stays = stays + 1
     ask.out(("  %s  stays: a script on %s has started this supervisor\n"):format(path, node.name))
+  end
+  if #silent > 0 then
+    nodes.tell_silent(ask.err, silent)
+    ask.out(("%s  may still have children of supervisors there; try again: dozor drain %s\n"):format(node.name, node.name))
+    return 1
   end
   ask.out(stays == 0 and ("%s  is empty and can be stopped\n"):format(node.name)
     or ("%s  still has something; dozor tree shows it, dozor undrain %s takes it back\n"):format(node.name, node.name))

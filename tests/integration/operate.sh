@@ -81,6 +81,14 @@ a_node_is_emptied_before_it_is_stopped() {
   run 0 "$dozor" status
   expect out "b  is draining"
   run 0 "$dozor" undrain b
+  run 0 "$dozor" shell --node a <<'LUA'
+function on_b(nodes) for _, node in ipairs(nodes) do if node.name == "b" then return node.id end end end
+dozor.supervisor.start { name = "tied", node_selector = on_b, children = { { id = "x", behavior = "meter" }, { id = "y", behavior = "meter" } } }
+LUA
+  run 1 "$dozor" drain b
+  expect err "dozor undrain b; dozor start tied/x"
+  run 0 "$dozor" call tied/y x
+  run 0 "$dozor" undrain b
   run 1 "$dozor" drain a # its script has started the supervisors
   expect out "a script on a has started this supervisor"
 }

@@ -54,23 +54,26 @@ local function children_on(sup, node)
   return moving, tied
 end
 
---- Moves them one after another; returns how many did not start elsewhere.
+--- Moves them one after another, until one does not start elsewhere: the next might not either. Returns how many have not moved.
 local function move_all(ask, sup, ids, node)
-  local began, told, failed = core.now(), core.now(), 0
+  local began, told, moved = core.now(), core.now(), 0
   for i, id in ipairs(ids) do
     local ok, err = pcall(supervisor.restart_child, sup.pid, id)
-    if not ok then
-      failed = failed + 1
-      ask.err(("dozor: %s is stopped now: %s\n"):format(child_path(sup.path, id), text.line(text.reason(err))))
+    if not ok and err.code ~= "child_not_found" then
+      local path = child_path(sup.path, id)
+      ask.err(("dozor: %s is stopped now: %s\n"):format(path, text.line(text.reason(err))))
+      ask.err(("  to have it back: dozor undrain %s; dozor start %s\n"):format(text.short(node), path))
+      break
     end
+    moved = i
     if core.now() - told > TELL_MS then
       told = core.now()
       ask.out(("  %s  %s of %s\n"):format(sup.path, text.number(i), text.number(#ids)))
     end
   end
-  ask.out(("  %s  %s moved off %s in %s\n"):format(sup.path, text.plural(#ids - failed, "child", "children"), text.short(node),
+  ask.out(("  %s  %s moved off %s in %s\n"):format(sup.path, text.plural(moved, "child", "children"), text.short(node),
     text.duration(core.now() - began)))
-  return failed
+  return #ids - moved
 end
 
 ---@param ask dozor.cli.Ask

@@ -71,6 +71,10 @@ children_are_stopped_started_killed_moved_and_asked() {
   run 0 "$dozor" events
   expect out "kill meters/c-1"
   expect out "move meters/c-1 to b"
+  sed -i 's/msg == "pid"/msg == "new" or &/' "$work/behaviors/meter.lua"
+  run 0 "$dozor" reload meter --node c
+  expect out "13 children run with the new code"
+  [ "$("$dozor" call c-1 new)" = "$("$dozor" call c-1 pid)" ] || fail "it has the old code"
 }
 
 a_node_is_emptied_before_it_is_stopped() {

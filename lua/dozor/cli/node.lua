@@ -336,19 +336,8 @@ function M.restore_behavior(args)
   require("dozor.setup").renew(args.name)
 end
 
---- The children of this node's supervisors that run the behaviour.
----@param name string
-function M.children_with(name)
-  local found = {}
-  each_supervisor(core.now() + LOOK_MS, function(stats, pid)
-    require("dozor.cli.find").each_child(pid, function(child)
-      if child.spec.behavior == name then
-        found[#found + 1] = { sup = pid, id = child.id, path = child_path(stats.path, child.id) }
-      end
-    end, "running")
-  end)
-  return found
-end
+--- The supervisors of this node.
+M.supervisors = supervisor.list
 
 -- ------------------------------------------------------------------------------------------------------------- children --
 

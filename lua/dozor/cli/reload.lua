@@ -2,6 +2,8 @@
 --- then the children that run the behaviour start again with it, one after the other, until one crashes.
 
 local core = require "dozor.core"
+local find = require "dozor.cli.find"
+local kept = require "dozor.kept"
 local nodes = require "dozor.cli.nodes"
 local process = require "dozor.process"
 local serve = require "dozor.cli.serve"
@@ -30,6 +32,25 @@ local function load_everywhere(ask, name)
     ask.out(("%s  is read and checked; %s new code\n"):format(name, changed == 1 and "1 node has" or changed .. " nodes have"))
   end
   return changed, before
+end
+
+--- The children that run the behaviour, and the nodes that did not answer. Listing many takes longer than a node has for an answer.
+local function children_with(name)
+  local children = {}
+  local function add_those_of(sup)
+    local path = supervisor.stats(sup).path
+    find.each_child(sup, function(child)
+      if child.spec.behavior == name then children[#children + 1] = { sup = sup, id = child.id, path = kept.path(path, child.id) } end
+    end, "running")
+  end
+  local answers, silent = nodes.ask "supervisors"
+  for _, answer in ipairs(answers) do
+    for _, sup in ipairs(answer.value) do
+      local ok, err = pcall(add_those_of, sup)
+      if not ok and not kept.GONE[err.code] then error(err, 0) end
+    end
+  end
+  return children, silent
 end
 
 --- Has one of those that were started again ended by itself?
@@ -79,15 +100,11 @@ function M.reload(ask)
     return 0
   end
   ask.note("reload", name)
-  local children = {}
-  for _, answer in ipairs((nodes.ask("children_with", name))) do
-    for _, child in ipairs(answer.value) do children[#children + 1] = child end
-  end
-  if #children == 0 then
-    ask.out "no child runs it\n"
-    return 0
-  end
-  return restart_all(ask, name, children, before)
+  local children, silent = children_with(name)
+  nodes.tell_silent(ask.err, silent)
+  if #children == 0 then ask.out "no child runs it; new processes, such as those of new connections, have the new code\n" end
+  local code = #children > 0 and restart_all(ask, name, children, before) or 0
+  return #silent > 0 and 1 or code
 end
 
 return M

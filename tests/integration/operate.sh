@@ -104,6 +104,8 @@ who_gives_up_is_told_with_the_cause_and_can_be_started_again() {
   run 0 "$dozor" why tariffs
   expect out "crashed in handle_call"
   expect out 'if msg == "crash" then return msg.none.field end'
+  run 0 "$dozor" why billing
+  expect out "dozor why billing/tariffs"
   run 1 "$dozor" call tariffs crash
   wait_until 10 tells "billing  gave up" status || fail "nobody knows that it gave up"
   run 1 "$dozor" status

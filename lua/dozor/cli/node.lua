@@ -412,6 +412,20 @@ function M.restarts(args)
   return { count = #list, list = list, silent = 0 }
 end
 
+--- The last restart of each of a supervisor's children, the newest first.
+---@param args { supervisor: string, limit: integer }
+function M.last_restarts(args)
+  local events, seen, list = history { "child_restarted" }, {}, {}
+  for i = #events, 1, -1 do
+    local event = events[i]
+    if event.supervisor_id == args.supervisor and not seen[event.path] and #list < args.limit then
+      seen[event.path] = true
+      list[#list + 1] = { path = event.path, id = event.child_id, at = event.timestamp, reason = event.reason }
+    end
+  end
+  return list
+end
+
 local TRACE_MS = 300 -- how long a thread may take to say where it is
 
 --- What every thread does, and where the turns are that were under way.

@@ -129,6 +129,11 @@ local function tell_child(out, target, known)
   tell_past(out, known.runs, known.crashes)
 end
 
+local function last_restarts(sup)
+  local answer = nodes.ask("last_restarts", { supervisor = supervisor.stats(sup).id, limit = SHOWN }, process.node_of(sup))[1]
+  return require("dozor.json").list(answer and answer.value or {})
+end
+
 local function tell_supervisor(out, target)
   local stats, states = supervisor.stats(target.inner), {}
   for status, count in pairs(stats.children_by_status) do states[#states + 1] = text.number(count) .. " " .. status end
@@ -139,6 +144,9 @@ local function tell_supervisor(out, target)
     for _, child in ipairs(supervisor.children(target.inner, { status = status, limit = SHOWN })) do
       out(("  %s is %s    dozor why %s\n"):format(child.id, status, child_path(target.path, child.id)))
     end
+  end
+  for _, child in ipairs(target.restarted) do
+    out(("  %s  %s restarted: %s    dozor why %s\n"):format(text.clock(child.at), child.id, text.line(text.reason(child.reason), 100), child.path))
   end
 end
 
@@ -181,6 +189,7 @@ function M.why(ask)
   if not target and tell_departed(ask, ask.words[1]) then return 0 end
   target = target or find.one(ask.words[1]) -- says that there is none
   local known = target.child and describe_child(target)
+  target.restarted = target.inner and last_restarts(target.inner)
   if ask.options.json then
     target.past, target.stats = known and known.runs, known and known.stats
     for _, run in ipairs(target.past or {}) do run.crash = known.crashes[run.event.ended] end

@@ -45,6 +45,9 @@ function crashOf(crash) {
     crash.traceback && h('details', {}, h('summary', {}, 'traceback'), h('pre', {}, crash.traceback.replace(/^stack traceback:\n/, '').replace(/^\t/gm, '')))]
 }
 
+const restart = child => h('li', { key: child.path }, sign('child_restarted'), h('div', {},
+  h('p', {}, h('time', {}, clock(child.at)), ' ', whyLink(child.path, h('b', {}, child.id))), h('p', { class: 'reason' }, reason(child.reason))))
+
 function run(past, index) {
   const { event, crash } = past
   const what = past.type === 'child_migrated' ? `moved from ${short(event.from_node)} to ${short(event.to_node)}` : crash ? `crashed in ${crash.in}` : WHAT[past.type] || past.type
@@ -134,8 +137,9 @@ function contents(render) {
   const found = view.answer.found
   if (!found) return h('p', { class: 'empty' }, view.answer.text)
   if (found.events) return departed(found, render)
-  const past = list(found.past)
+  const past = list(found.past), restarted = list(found.restarted)
   return [facts(found, view.answer.info), actions(found, render),
+    restarted.length > 0 && [h('h3', {}, 'Restarted last'), h('ol', { class: 'past' }, restarted.map(restart))],
     found.child && h('h3', {}, 'What happened'),
     found.child && (past.length > 0 ? h('ol', { class: 'past' }, past.map(run)) : h('p', { class: 'empty' }, 'It has never ended.'))]
 }

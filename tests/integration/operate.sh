@@ -15,6 +15,9 @@ return {
   end,
 }
 LUA
+write behaviors/account.lua <<'LUA'
+return { durable = { "sum" }, init = function() return { sum = 0 } end, handle_call = function(sum, state) state.sum = sum return sum end }
+LUA
 write main.lua <<'LUA'
 local dozor = require "dozor"
 while #dozor.cluster.nodes() < 3 do dozor.sleep(10) end
@@ -147,6 +150,16 @@ a_node_that_is_stopping_is_no_silent_one() {
   rm "$work/hold"
 }
 
+saved_state_is_shown_by_a_node_that_has_saved_none() {
+  start_cluster
+  echo 'dozor.supervisor.start { name = "bank", children = { { id = "ann", behavior = "account" } } }' | run 0 "$dozor" shell --node c
+  run 0 "$dozor" call ann 5
+  run 0 "$dozor" state show ann
+  expect out "{ sum = 5 }"
+  run 0 "$dozor" state ls --node b
+  expect out "bank/ann"
+}
+
 run_tests children_are_stopped_started_killed_moved_and_asked a_node_is_emptied_before_it_is_stopped \
   who_gives_up_is_told_with_the_cause_and_can_be_started_again nodes_that_are_stopped_or_killed_are_told_of_at_once \
-  a_node_that_is_stopping_is_no_silent_one
+  saved_state_is_shown_by_a_node_that_has_saved_none a_node_that_is_stopping_is_no_silent_one

@@ -381,6 +381,8 @@ function M.record(args) return require("dozor.records").ask(unpack(args, 1, 4)) 
 
 function M.evaluate(source) return require("dozor.cli.call").evaluate(source) end
 
+function M.saved(path) return require("dozor.cli.state").saved(path) end
+
 function M.set_aside(path) return require("dozor.cli.state").set_aside(path) end
 
 -- ---------------------------------------------------------------------------------------------------- what has happened --

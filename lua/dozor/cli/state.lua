@@ -3,6 +3,7 @@
 local core = require "dozor.core"
 local find = require "dozor.cli.find"
 local kept = require "dozor.kept"
+local nodes = require "dozor.cli.nodes"
 local records = require "dozor.records"
 local serve = require "dozor.cli.serve"
 local show = require("dozor.cli.call").show
@@ -80,8 +81,21 @@ function actions.ls(ask, path)
   if count > 0 then ask.out(text.columns(rows)) else ask.out "nothing is saved\n" end
 end
 
-function actions.show(ask, path)
-  local found = of(path)
+--- What this node's store has of the path.
+---@param path string
+function M.saved(path)
+  local trouble = records.trouble()
+  if trouble then error(("the store of %s does not answer: %s"):format(text.short(core.node()), text.line(trouble)), 0) end
+  return records.may_exist() and of(path) or {}
+end
+
+--- A child's state is asked of the node where it runs, or ran last.
+function actions.show(ask, word)
+  local target = find.maybe(word)
+  local path = target and target.path or word
+  local node = not ask.options.node and target and target.child and target.child.node
+  local answer = node and nodes.ask("saved", path, node)[1]
+  local found = answer and answer.value or M.saved(path)
   if #found == 0 then serve.refuse("%s has saved nothing: dozor state ls", path) end
   for _, one in ipairs(found) do
     if ask.options.json then
@@ -136,6 +150,7 @@ function M.state(ask)
   local action = actions[ask.words[1]]
   if not action then serve.refuse "what? dozor state ls | show | mv | forget | backup" end
   if ask.words[1] ~= "ls" and not ask.words[2] then serve.refuse("which? dozor state %s PATH", ask.words[1]) end
+  if action == actions.show then return action(ask, ask.words[2]) end
   if not records.may_exist() then serve.refuse("%s has no store: nothing here saves its state", core.node()) end
   local trouble = records.trouble()
   if trouble then

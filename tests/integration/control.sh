@@ -335,9 +335,19 @@ without_words_a_terminal_gets_a_shell() {
   exec 7>&-
 }
 
+recent_log_lines_are_found_in_any_time_zone() {
+  local zone
+  for zone in EAST-2 WEST+2; do
+    TZ=$zone start_shop
+    run 0 "$dozor" logs --node "$node" --since 10m
+    expect out "info  ready"
+  done
+}
+
 run_tests questions_are_answered_from_outside lua_is_typed_into_a_running_node \
   what_is_typed_harms_nobody_else a_child_has_one_name_in_all_commands a_child_that_ended_in_order_says_so output_that_cannot_be_written_is_told a_monitor_gets_figures_over_http \
   the_dashboard_is_there_as_long_as_its_command the_nodes_of_a_config_serve_at_ports_in_a_row who_follows_waits_while_nothing_happens \
   who_goes_away_leaves_nothing_behind a_stopped_node_holds_nobody_up \
   one_of_several_nodes_has_to_be_chosen misuse_is_told_before_a_node_is_looked_for without_words_a_terminal_gets_a_shell clients_that_misbehave_hurt_nobody \
-  a_node_that_may_open_no_more_files_turns_questions_away
+  a_node_that_may_open_no_more_files_turns_questions_away \
+  recent_log_lines_are_found_in_any_time_zone

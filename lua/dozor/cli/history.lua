@@ -34,27 +34,13 @@ end
 
 -- ----------------------------------------------------------------------------------------------------------------- logs --
 
---- When a log line was written, as text that sorts: it begins with that, or has it as JSON.
-local function time_of(line)
-  return line:match '^{"time":"([^"]+)"' or line:match "^%d%d:%d%d:%d%d[%d.]*"
-end
-
---- A text line has the time of day only.
-local function is_since(line, since_ms)
-  local time = time_of(line)
-  if since_ms == 0 or not time then return true end
-  if #time > 15 then return time >= os.date("!%Y-%m-%dT%H:%M:%S", since_ms / 1000) end
-  return os.time() * 1000 - since_ms >= 86400000 or time >= os.date("%H:%M:%S", since_ms / 1000)
-end
-
 --- The lines of several nodes in the order of their times; each node's own stay in theirs.
 local function merge(answers, since_ms)
   local all = {}
   for _, answer in ipairs(answers) do
-    local at = ""
-    for _, line in ipairs(answer.value.lines) do
-      at = time_of(line) or at
-      if is_since(line, since_ms) then all[#all + 1] = { at = at, number = #all, node = answer.node, line = line } end
+    for i, line in ipairs(answer.value.lines) do
+      local at = answer.value.times[i]
+      if at >= since_ms then all[#all + 1] = { at = at, number = #all, node = answer.node, line = line } end
     end
   end
   table.sort(all, function(a, b)

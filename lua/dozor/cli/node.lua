@@ -501,15 +501,38 @@ local function holds_one(line, words)
   return #words == 0
 end
 
---- Log lines behind the first `after` bytes, those that hold one of the words.
+local DISORDER_MS = 60000 -- by so much a line may seem younger than the next
+
+--- When each line was written, in ms since 1970 that never go back. Lines have UTC, and as text no date: then it is the last day
+--- that fits the next line.
+---@param lines string[]
+---@param now number
+function M.times_of(lines, now)
+  local times, at = {}, now
+  for i = #lines, 1, -1 do
+    local date, rest = lines[i]:match '^{"time":"([%d-]+)T([^"]*)'
+    local hour, minute, second, ms = (rest or lines[i]):match "^(%d%d):(%d%d):(%d%d)%.(%d%d%d)"
+    if hour then
+      local latest = at + DISORDER_MS
+      local own = latest - (latest - ((hour * 60 + minute) * 60 + second) * 1000 - ms) % DAY_MS
+      while date and own > 0 and os.date("!%Y-%m-%d", math.floor(own / 1000)) > date do own = own - DAY_MS end
+      at = math.min(at, own)
+    end
+    times[i] = at
+  end
+  return times
+end
+
+--- Log lines behind the first `after` bytes, those that hold one of the words, with their times.
 ---@param args { words: string[], after?: integer }
 function M.log(args)
   core.request(core.system(), request.LOG_LINES, args.after or 0)
-  local answer, lines = core.result(), {}
-  for line in answer.text:gmatch "[^\n]+" do
-    if holds_one(line, args.words) then lines[#lines + 1] = line end
+  local answer, all, lines, times = core.result(), {}, {}, {}
+  for line in answer.text:gmatch "[^\n]+" do all[#all + 1] = line end
+  for i, at in ipairs(M.times_of(all, core.wall_ms())) do
+    if holds_one(all[i], args.words) then lines[#lines + 1], times[#times + 1] = all[i], at end
   end
-  return { lines = lines, total = answer.total }
+  return { lines = lines, times = times, total = answer.total }
 end
 
 return M

@@ -344,10 +344,23 @@ recent_log_lines_are_found_in_any_time_zone() {
   done
 }
 
+the_log_of_a_child_is_followed_over_its_restarts() {
+  write behaviors/frail.lua <<<'return { init = function() return {} end, handle_call = function(text) error(text) end }'
+  start_shop
+  echo 'dozor.supervisor.start_child("shop", { id = "f-1", behavior = "frail" })' | run 0 "$dozor" shell --node "$node"
+  start logs "$dozor" logs -f f-1 --node "$node"
+  local word
+  for word in first second third; do
+    run 1 "$dozor" call f-1 "$word" --node "$node"
+    wait_until 10 says logs "$word" || fail "the $word crash is not shown"
+  done
+}
+
 run_tests questions_are_answered_from_outside lua_is_typed_into_a_running_node \
   what_is_typed_harms_nobody_else a_child_has_one_name_in_all_commands a_child_that_ended_in_order_says_so output_that_cannot_be_written_is_told a_monitor_gets_figures_over_http \
   the_dashboard_is_there_as_long_as_its_command the_nodes_of_a_config_serve_at_ports_in_a_row who_follows_waits_while_nothing_happens \
   who_goes_away_leaves_nothing_behind a_stopped_node_holds_nobody_up \
   one_of_several_nodes_has_to_be_chosen misuse_is_told_before_a_node_is_looked_for without_words_a_terminal_gets_a_shell clients_that_misbehave_hurt_nobody \
   a_node_that_may_open_no_more_files_turns_questions_away \
-  recent_log_lines_are_found_in_any_time_zone
+  recent_log_lines_are_found_in_any_time_zone \
+  the_log_of_a_child_is_followed_over_its_restarts

@@ -57,7 +57,7 @@ The processes with the most to do, once a second. By `cpu` and `handled` it show
 
   { name = "logs", usage = "logs [-f] [TEXT]", file = "history", options = { FOLLOW, SINCE, JSON, NODE }, most = 1,
     summary = "the last log lines",
-    help = "The last log lines of all nodes, or those that hold TEXT. Of a child also those of its processes." },
+    help = "The last log lines of all nodes, or those that hold TEXT. Of a child also its crashes." },
 
   { name = "events", usage = "events [-f] [--since 1h]", file = "history", options = { FOLLOW, SINCE, JSON, NODE },
     summary = "what changed before it broke",

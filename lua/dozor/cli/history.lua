@@ -2,6 +2,7 @@
 
 local core = require "dozor.core"
 local find = require "dozor.cli.find"
+local holds_one = require("dozor.cli.node").holds_one
 local nodes = require "dozor.cli.nodes"
 local process = require "dozor.process"
 local serve = require "dozor.cli.serve"
@@ -62,7 +63,7 @@ local function show_lines(ask, entries, several)
   if #lines > 0 then ask.out(table.concat(lines)) end
 end
 
---- The text itself; for a child also the process ids it has and had, which its crashes are logged with.
+--- The text itself; for a child also the process ids it has and had, which its crashes are logged with, and the child itself.
 local function words_for(text_given)
   if not text_given then return {} end
   local words = { text_given }
@@ -73,12 +74,17 @@ local function words_for(text_given)
   local answers = known and nodes.ask("past", { supervisor = stats.id, child = target.child.id, limit = PAST },
     process.node_of(target.sup)) or {}
   for _, event in ipairs(answers[1] and answers[1].value or {}) do words[#words + 1] = event.ended end
-  return words
+  return words, target
+end
+
+local function pid_of(target)
+  local ok, child = pcall(require("dozor.supervisor").child, target.sup, target.child.id)
+  return ok and child and child.pid or nil
 end
 
 ---@param ask dozor.cli.Ask
 function M.logs(ask)
-  local since_ms, words = since(ask), words_for(ask.words[1])
+  local since_ms, words, target = since(ask), words_for(ask.words[1])
   local answers, silent = nodes.ask("log", { words = words }, ask.options.node)
   local several, after = #answers + #silent > 1, {}
   nodes.tell_silent(ask.err, silent)
@@ -87,16 +93,21 @@ function M.logs(ask)
   if #lines == 0 and not ask.options.follow then
     ask.err(ask.words[1] and ("dozor: no log line holds '%s'\n"):format(ask.words[1]) or "dozor: no log lines\n")
   end
-  for _, answer in ipairs(answers) do after[answer.node] = answer.value.total end
   while ask.options.follow do
-    core.sleep(FOLLOW_MS)
-    core.result()
-    local more = {}
-    for node, total in pairs(after) do
-      local answer = nodes.ask("log", { words = words, after = total }, node)[1]
-      if answer then more[#more + 1], after[node] = answer, answer.value.total end
+    for _, answer in ipairs(answers) do after[answer.value.host] = answer.value.total end
+    local pid = target and pid_of(target) -- while a child waits for its restart, nobody else knows which process it had
+    process.sleep(FOLLOW_MS)
+    answers = nodes.ask("log", { words = {}, after = after }, ask.options.node, true)
+    lines = merge(answers, since_ms)
+    if target and #lines > 0 then
+      words = words_for(ask.words[1])
+      words[#words + 1] = pid
     end
-    show_lines(ask, merge(more, 0), several)
+    local wanted = {}
+    for _, entry in ipairs(lines) do
+      if holds_one(entry.line, words) then wanted[#wanted + 1] = entry end
+    end
+    show_lines(ask, wanted, several)
   end
   return 0
 end

@@ -500,6 +500,7 @@ local function holds_one(line, words)
   end
   return #words == 0
 end
+M.holds_one = holds_one
 
 local DISORDER_MS = 60000 -- by so much a line may seem younger than the next
 
@@ -523,16 +524,18 @@ function M.times_of(lines, now)
   return times
 end
 
---- Log lines behind the first `after` bytes, those that hold one of the words, with their times.
----@param args { words: string[], after?: integer }
+--- The log lines that hold one of the words, with their times. `after` has the `total` of earlier answers by their `host`, which is
+--- another one when a node has started again.
+---@param args { words: string[], after?: table<string, integer> }
 function M.log(args)
-  core.request(core.system(), request.LOG_LINES, args.after or 0)
+  local host = tostring(core.system())
+  core.request(core.system(), request.LOG_LINES, args.after and args.after[host] or 0)
   local answer, all, lines, times = core.result(), {}, {}, {}
   for line in answer.text:gmatch "[^\n]+" do all[#all + 1] = line end
   for i, at in ipairs(M.times_of(all, core.wall_ms())) do
     if holds_one(all[i], args.words) then lines[#lines + 1], times[#times + 1] = all[i], at end
   end
-  return { lines = lines, times = times, total = answer.total }
+  return { lines = lines, times = times, total = answer.total, host = host }
 end
 
 return M

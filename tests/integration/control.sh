@@ -79,6 +79,8 @@ LUA
   wait_until 10 says site ready || fail "it did not start"
   run 0 "$dozor" kill --node "local-$started" news
   expect out "site/pages/news  runs on local"
+  run 0 "$dozor" tree --json --node "local-$started"
+  expect out '"id":"news"'
   local command
   for command in events "ps" "ps --by restarts" "why news"; do
     run 0 "$dozor" $command --node "local-$started"

@@ -36,7 +36,11 @@ function M.tree(ask)
     if only and path == only or not only and not (above and trees[above]) then roots[#roots + 1] = tree end
   end
   table.sort(roots, function(a, b) return a.path < b.path end)
+  nodes.tell_silent(ask.err, silent)
   if ask.options.json then
+    for _, tree in pairs(trees) do
+      for _, child in ipairs(tree.children) do child.supervisor = trees[child_path(tree.path, child.id)] end
+    end
     ask.json(require("dozor.json").list(roots))
     return 0
   end
@@ -45,7 +49,6 @@ function M.tree(ask)
     show(ask.out, trees, root, "  ")
   end
   if #roots == 0 then ask.out "no supervisors\n" end
-  nodes.tell_silent(ask.err, silent)
   return 0
 end
 

@@ -6,4 +6,10 @@ describe("cli", function()
     equal(times_of({ "23:59:59.000 a", "00:00:01.002 b", "00:00:01.001 c" }, 9 * DAY + 5000), { 9 * DAY - 1000, 9 * DAY + 1001, 9 * DAY + 1001 })
     equal(times_of({ '{"time":"1970-01-03T00:00:01.000Z"}' }, 9 * DAY + 5000), { 2 * DAY + 1000 })
   end)
+
+  it("tells garbage on the control socket from half a frame", function()
+    local first = require("dozor.cli.frames").first
+    for _, text in ipairs { "\0", "GET /", "q" .. ("1"):rep(20) } do equal(first(text, 100), false) end
+    for _, text in ipairs { "", "q", "q2", "q2\na" } do equal(first(text, 100), nil) end
+  end)
 end)

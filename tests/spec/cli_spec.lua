@@ -12,4 +12,10 @@ describe("cli", function()
     for _, text in ipairs { "\0", "GET /", "q" .. ("1"):rep(20) } do equal(first(text, 100), false) end
     for _, text in ipairs { "", "q", "q2", "q2\na" } do equal(first(text, 100), nil) end
   end)
+
+  it("tells each loss of a node once, whoever saw it", function()
+    local function event(type, reason) return { type = type, reason = reason, node_id = "c@h:1", incarnation = 7 } end
+    local lost, echo, back = event("node_down", "timeout"), event("node_down", "reported"), event("node_up", "healed")
+    equal(require("dozor.cli.timeline").without_echoes { lost, echo, back, back, lost }, { lost, back, lost })
+  end)
 end)

@@ -122,9 +122,9 @@ function M.without_echoes(events)
     if event.ended then told[event.ended] = true end
   end
   for _, event in ipairs(events) do
-    local key = event.node_id and event.incarnation and event.type .. event.node_id .. event.incarnation .. event.reason
-    if not (event.type == "process_crashed" and told[event.pid]) and not (key and seen[key]) then kept[#kept + 1] = event end
-    if key then seen[key] = true end
+    local key = event.node_id and event.incarnation and event.node_id .. "/" .. event.incarnation
+    if not (event.type == "process_crashed" and told[event.pid]) and not (key and seen[key] == event.type) then kept[#kept + 1] = event end
+    if key then seen[key] = event.type end
   end
   return kept
 end

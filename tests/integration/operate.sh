@@ -66,6 +66,8 @@ children_are_stopped_started_killed_moved_and_asked() {
   run 0 "$dozor" move c-1 b
   run 0 "$dozor" call c-1 '{ op = "read", 1 }'
   expect out "{ 1, { 1, op = \"read\" }, \"b@127.0.0.1:$((port + 1))\" }"
+  run 0 "$dozor" call c-1 -5
+  expect out "{ 1, -5,"
   for _ in 1 2 3 4 5; do run 0 "$dozor" kill c-1; done # more than the supervisor's intensity allows
   run 0 "$dozor" why c-1
   expect out "3 left"

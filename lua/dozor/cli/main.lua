@@ -70,7 +70,7 @@ local function parse(command, typed)
       break
     elseif word == "--help" or word == "-h" then
       return nil
-    elseif word:find "^%-." then
+    elseif word:find "^%-[^%d]" then
       local name, value = word:match "^([^=]*)=(.*)$"
       name = name or word
       local option = find(command.options, name) or unknown_option(command, name)

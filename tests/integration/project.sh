@@ -13,7 +13,7 @@ a_new_project_is_valid_and_its_tests_pass() {
 }
 
 a_bad_name_and_a_folder_that_is_there_are_refused() {
-  run 1 "$dozor" new '9shop!x'
+  run 2 "$dozor" new '9shop!x'
   expect err "'9shop!x' cannot be a project's name: a letter, then letters, digits, _ and -"
   expect err "for example 'shop-x'"
   mkdir taken

@@ -65,6 +65,7 @@ local function describe_nodes(answers, silent)
       local entry = by_id[lost.node]
       if entry.status == "lost" then
         entry.moved, entry.moved_ms = entry.moved + lost.moved, math.max(entry.moved_ms, lost.moved_ms)
+        entry.more = entry.more or lost.more
       end
     end
     for id, count in pairs(answer.value.by_node) do

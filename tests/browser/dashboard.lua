@@ -89,6 +89,7 @@ step "a killed node appears"
 call "plug"
 page:wait_until "document.querySelector('.node.gone')?.innerText.includes('box-2')"
 page:wait_until "document.querySelector('.state-of-all.degraded')"
+page:wait_until "document.querySelector('.node.gone').innerText.includes('at least')" -- more than events are kept
 assert(page:run "return window.same === document.querySelector('.sups')", "the page changes in place")
 
 step "it is as wide as the screen"

@@ -9,6 +9,6 @@ dozor.supervisor.start { name = "shop", children = {
 } }
 local meters = {}
 for i = 1, 10000 do meters[i] = { id = "c-" .. i, behavior = "counter" } end
-dozor.supervisor.start { name = "meters", children = meters }
+dozor.supervisor.start { name = "meters", node_selector = function(nodes) return nodes[#nodes].id end, children = meters }
 dozor.spawn("plug", {}, { name = "plug", node = dozor.cluster.nodes()[2].id })
 print "the shop is open"

@@ -166,17 +166,20 @@ end
 
 local MOVE_MS = 60000 -- then what was on a lost node has moved, as far as it can
 local moves = {}      -- what is known of such a loss, because thousands of events tell it
+local KEPT = 8000     -- HISTORY_CHILDREN of core/host/history.h
 
---- How many children of supervisors here moved from that node since then, and how long that took.
+--- How many children of supervisors here moved from that node since then, how long that took, and whether there may be more than
+--- the kept events tell.
 local function moved_from(node, since)
   local key = node .. since
-  if moves[key] then return moves[key].count, moves[key].took end
-  local count, last = 0, since
-  for _, event in ipairs(history({ "child_migrated" }, since)) do
-    if event.from_node == node then count, last = count + 1, event.timestamp end
+  if moves[key] then return unpack(moves[key]) end
+  local count, last, events = 0, since, history(nil, since)
+  for _, event in ipairs(events) do
+    if event.type == "child_migrated" and event.from_node == node then count, last = count + 1, event.timestamp end
   end
-  if core.wall_ms() - since > MOVE_MS then moves[key] = { count = count, took = last - since } end
-  return count, last - since
+  local found = { count, last - since, #events >= KEPT }
+  if core.wall_ms() - since > MOVE_MS then moves[key] = found end
+  return unpack(found)
 end
 
 --- Nodes that were lost within a day and have not come back, as seen from here; those that left in order are not missed.
@@ -186,8 +189,8 @@ local function lost_nodes()
     lost[event.node_id] = event.type == "node_down" and event.reason ~= "goodbye" and event or nil
   end
   for node, event in pairs(lost) do
-    local count, took = moved_from(node, event.timestamp)
-    list[#list + 1] = { node = node, at = event.timestamp, reason = event.reason, moved = count, moved_ms = took }
+    local count, took, more = moved_from(node, event.timestamp)
+    list[#list + 1] = { node = node, at = event.timestamp, reason = event.reason, moved = count, moved_ms = took, more = more }
   end
   return list
 end

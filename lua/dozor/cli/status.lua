@@ -76,7 +76,7 @@ local function losses(answers)
       local known = by_node[lost.node]
       if known then
         known.moved, known.moved_ms = known.moved + lost.moved, math.max(known.moved_ms, lost.moved_ms)
-        known.at = math.min(known.at, lost.at)
+        known.at, known.more = math.min(known.at, lost.at), known.more or lost.more
       else
         by_node[lost.node], list[#list + 1] = lost, lost
       end
@@ -101,8 +101,8 @@ local function collect(answers, silent, outside)
   end
   for _, lost in ipairs(losses(answers)) do
     if not seen[lost.node] then
-      add(NODE_SILENT, text.short(lost.node), ("lost %s%s"):format(text.clock(lost.at), lost.moved > 0 and ("; %s moved in %s")
-        :format(text.plural(lost.moved, "child", "children"), text.duration(lost.moved_ms)) or ""), nil, lost.at)
+      add(NODE_SILENT, text.short(lost.node), ("lost %s%s"):format(text.clock(lost.at), lost.moved > 0 and ("; %s%s moved in %s")
+        :format(lost.more and "at least " or "", text.plural(lost.moved, "child", "children"), text.duration(lost.moved_ms)) or ""), nil, lost.at)
     end
   end
   for _, answer in ipairs(answers) do

@@ -28,7 +28,7 @@ function nodeCard(node, all) {
   const gone = node.status === 'lost'
   const facts = gone
     ? [h('p', {}, `lost ${clock(node.since)}, ${duration(Math.max(0, state.now.time - node.since))} ago`),
-        h('p', {}, node.moved > 0 ? `${plural(node.moved, 'child', 'children')} moved in ${duration(node.moved_ms)}` : String(node.reason || ''))]
+        h('p', {}, node.moved > 0 ? `${node.more ? 'at least ' : ''}${plural(node.moved, 'child', 'children')} moved in ${duration(node.moved_ms)}` : String(node.reason || ''))]
     : [h('p', {}, node.processes === undefined ? node.why || ' ' : `${plural(node.processes, 'process', 'processes')}, ${bytes(node.memory_bytes)}`),
         h('p', {}, node.uptime_ms === undefined ? ' ' : `for ${duration(node.uptime_ms)}${node.workers_lost > 0 ? `, ${plural(node.workers_lost, 'worker')} lost` : ''}`)]
   return h('li', { key: node.id, class: `node ${gone ? 'gone' : ''}` },

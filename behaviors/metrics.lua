@@ -2,7 +2,8 @@
 ---
 ---     { id = "metrics", behavior = "http_server", args = { { port = 9464, behavior = "metrics" } } }
 ---
---- GET /metrics    figures of this node in the OpenMetrics format, with the labels node, supervisor, status and behavior
+--- GET /metrics    figures of this node in the OpenMetrics format, with the labels node, supervisor, status and behavior;
+---                 in Prometheus' text format where a header Accept does not name OpenMetrics
 --- GET /healthz    200 while the node answers
 --- GET /readyz     200 when its script has begun, its supervisors run and it is not draining; else 503 and what is missing
 
@@ -12,6 +13,7 @@ local figures = require "dozor.cli.figures"
 local M = { version = 1 }
 
 local TYPE = "application/openmetrics-text; version=1.0.0; charset=utf-8"
+local PLAIN = "text/plain; version=0.0.4; charset=utf-8"
 
 function M.init() return {} end
 
@@ -20,7 +22,9 @@ function M.handle_call(request)
     return { status = 405, headers = { allow = "GET" }, body = "only GET\n" }
   end
   if request.path == "/metrics" then
-    return { status = 200, headers = { ["content-type"] = TYPE }, body = figures.text(dozor.node()) }
+    local accept = request.headers and request.headers.accept
+    local plain = accept and not accept:find "openmetrics"
+    return { status = 200, headers = { ["content-type"] = plain and PLAIN or TYPE }, body = figures.text(dozor.node(), plain) }
   end
   if request.path == "/healthz" then return "ok\n" end
   if request.path == "/readyz" then

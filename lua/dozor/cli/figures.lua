@@ -20,14 +20,15 @@ local function escape(value)
 end
 
 --- A family: { name, type, help, samples }, each sample { value, label, its value, ... }.
-local function write_family(out, family, node_id)
+local function write_family(out, family, node_id, plain)
   local name, kind, help, samples = unpack(family)
+  local sample_name = kind == "counter" and name .. "_total" or name
+  if plain then name = sample_name end
   out[#out + 1] = ("# TYPE %s %s\n# HELP %s %s\n"):format(name, kind, name, help)
   for _, sample in ipairs(samples) do
     local labels = { ('node="%s"'):format(escape(node_id)) }
     for i = 2, #sample, 2 do labels[#labels + 1] = ('%s="%s"'):format(sample[i], escape(sample[i + 1])) end
-    out[#out + 1] = ("%s%s{%s} %s\n"):format(name, kind == "counter" and "_total" or "", table.concat(labels, ","),
-      ("%.17g"):format(sample[1]))
+    out[#out + 1] = ("%s{%s} %.17g\n"):format(sample_name, table.concat(labels, ","), sample[1])
   end
 end
 
@@ -90,8 +91,9 @@ end
 
 --- This node's figures as text.
 ---@param node_id string
+---@param plain? boolean in Prometheus' text format, where a counter is called as its samples are
 ---@return string
-function M.text(node_id)
+function M.text(node_id, plain)
   core.request(core.system(), request.STATS_HOST)
   local host, out = core.result(), {}
   local lua_bytes, nodes = 0, {}
@@ -100,7 +102,7 @@ function M.text(node_id)
   local states = {}
   for _, status in ipairs { "up", "suspect", "draining" } do states[#states + 1] = { nodes[status] or 0, "status", status } end
   local fullest = node.processes({ by = "mailbox", limit = 1 }).list[1]
-  local function add(...) write_family(out, { ... }, node_id) end
+  local function add(...) write_family(out, { ... }, node_id, plain) end
   add("dozor_uptime_seconds", "gauge", "Since the host started.", { { host.uptime_ms / 1000 } })
   add("dozor_processes", "gauge", "Processes of this node.", { { host.processes } })
   add("dozor_memory_bytes", "gauge", "Memory the program has in RAM.", { { host.memory_bytes } })

@@ -48,6 +48,7 @@ static int listen_at(const char *path)
     bool taken = connect(fd, (const struct sockaddr *)&address, sizeof address) == 0 || errno == EAGAIN;
     address.sun_path[len] = '~';
     unlink(address.sun_path);
+    (void)fchmod(fd, 0600);
     if (!taken && bind(fd, (const struct sockaddr *)&address, sizeof address) == 0 &&
         listen(fd, BACKLOG) == 0 && rename(address.sun_path, path) == 0)
         return fd;

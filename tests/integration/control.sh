@@ -18,6 +18,8 @@ LUA
 
 questions_are_answered_from_outside() {
   start_shop
+  wait_until 10 test -S "$work/dozor/$node.sock" || fail "there is no socket"
+  [ "$(stat -c %a "$work/dozor/$node.sock")" = 600 ] || fail "the socket is not its user's alone"
   run 0 "$dozor" status --node "$node"
   expect out "fine  1 of 1 node up, 1 of 1 child run"
   run 0 "$dozor" status --node "$node" --json

@@ -14,6 +14,7 @@ local M = {}
 local FOLD = 20        -- children that a page gets with their supervisor
 local ROWS = 500       -- of the time line
 local HOUR_MS = 3600000
+local SAVED_BYTES = 4000
 local IDLE_MS = 60000
 local INFO_MS = 1000   -- a process in a long turn does not say how it is
 
@@ -159,7 +160,11 @@ function questions.why(query)
   local found = answer.values[1]
   local pid = found and found.pid
   local known = pid and nodes.at_once({ pid }, require("dozor.process").info, INFO_MS)[1]
-  return { found = found, info = known and known.ok and known.value or nil, text = answer.text }
+  local node = found and found.child and found.child.node
+  local saved = node and nodes.ask("saved_text", found.path, node, true)[1]
+  saved = saved and saved.value
+  if saved and #saved > SAVED_BYTES then saved = saved:sub(1, SAVED_BYTES) .. "\n... the rest: dozor state show " .. found.path end
+  return { found = found, info = known and known.ok and known.value or nil, saved = saved, text = answer.text }
 end
 
 function questions.processes(query)

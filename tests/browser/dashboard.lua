@@ -75,6 +75,7 @@ page:wait_until "[...document.querySelectorAll('.events li')].some(row => row.in
 page:run "[...document.querySelectorAll('.events a')].find(link => link.innerText.includes('shop/clerk')).click()"
 page:wait_until "document.querySelector('.panel .past')?.innerText.includes('crashed in handle_call')"
 page:wait_until "document.querySelector('.panel .source').innerText.includes('price.tariff')"
+page:wait_until "document.querySelector('.panel .saved')?.innerText === '{ sold = 7 }'"
 page:run "document.dispatchEvent(new KeyboardEvent('keydown', { key: 'Escape', bubbles: true }))"
 page:wait_until "!document.querySelector('.panel')"
 
@@ -91,6 +92,14 @@ page:wait_until "document.querySelector('.node.gone')?.innerText.includes('box-2
 page:wait_until "document.querySelector('.state-of-all.degraded')"
 page:wait_until "document.querySelector('.node.gone').innerText.includes('at least')" -- more than events are kept
 assert(page:run "return window.same === document.querySelector('.sups')", "the page changes in place")
+
+step "a child leads to its log"
+page:run "location.hash = 'why=clerk'"
+page:wait_until [[document.querySelector('.panel [href="#log"]')?.isConnected]]
+page:run [[document.querySelector('.panel [href="#log"]').click()]]
+page:wait_until "document.querySelector('.search input')?.value === 'shop/clerk'"
+page:run "location.hash = 'overview'"
+page:wait_until "document.querySelector('.sups')"
 
 step "it is as wide as the screen"
 for _, width in ipairs { 1280, 400 } do

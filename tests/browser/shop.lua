@@ -7,6 +7,7 @@ dozor.supervisor.start { name = "shop", children = {
   { id = "till", behavior = "counter" },
   { id = "clerk", name = "clerk", behavior = "clerk" },
 } }
+dozor.cast("clerk", 7)
 local meters = {}
 for i = 1, 10000 do meters[i] = { id = "c-" .. i, behavior = "counter" } end
 dozor.supervisor.start { name = "meters", node_selector = function(nodes) return nodes[#nodes].id end, children = meters }

@@ -386,6 +386,12 @@ function M.evaluate(source) return require("dozor.cli.call").evaluate(source) en
 
 function M.saved(path) return require("dozor.cli.state").saved(path) end
 
+--- The same as text. It opens no store where none is used.
+function M.saved_text(path)
+  local one = require("dozor.records").are_used() and M.saved(path)[1]
+  return one and require("dozor.cli.call").show(one.record[4], "") or nil
+end
+
 function M.set_aside(path) return require("dozor.cli.state").set_aside(path) end
 
 -- ---------------------------------------------------------------------------------------------------- what has happened --

@@ -60,7 +60,7 @@ function score(by, info) {
 }
 
 function processRow(by, info, most) {
-  const name = by === 'restarts' ? info.path : info.name || info.behavior || 'a process'
+  const name = by === 'restarts' ? info.path : info.child || info.name || info.behavior || 'a process'
   const target = by === 'restarts' ? info.path : info.pid
   return h('tr', { key: String(target) },
     h('td', { class: 'score' }, h('span', { class: 'amount', style: { width: `${Math.round(100 * info.score / Math.max(1, most))}%` } }), h('span', {}, score(by, info))),
@@ -90,12 +90,18 @@ export function events() {
 
 const LEVEL = /\b(ERROR|WARN|error|warn)\b/
 
+/** What the log shows when it is opened next. */
+export function searchLog(of) {
+  log.hide()
+  Object.assign(log, { query: { of }, answer: null })
+}
+
 export function logView(render) {
   log.show(render)
   const lines = list(log.answer?.lines)
   const several = list(state.now?.nodes).length > 1
   return h('section', { key: 'log', class: 'wide' },
-    h('label', { class: 'search' }, 'Lines that name ', h('input', { type: 'search', placeholder: 'a child, a process, a word',
+    h('label', { class: 'search' }, 'Lines that name ', h('input', { type: 'search', key: log.query.of, value: log.query.of, placeholder: 'a child, a process, a word',
       onchange: event => log.change({ of: event.target.value.trim() }, render) })),
     log.fault && !log.answer ? empty(log.fault) : !log.answer ? loading() : lines.length === 0 ? empty('No such line is kept.')
       : h('ol', { class: 'log', tabindex: 0 }, lines.map(entry => {

@@ -3,9 +3,11 @@
 import { h } from './dom.js'
 import { bytes, clock, duration, list, number, plural, reason, short } from './format.js'
 import { act, ask, refresh, state } from './data.js'
+import { searchLog } from './lists.js'
 import { loading, nodeMark, sign, whyLink } from './parts.js'
 
 const AGAIN_MS = 2000
+const LINKS = 5
 
 const view = { target: null, answer: null, fault: null, timer: 0, sure: null, doing: null, said: null }
 
@@ -110,12 +112,15 @@ function facts(found, info) {
     add('waiting', plural(info.mailbox, 'message'))
     add('memory', bytes(info.memory_bytes))
     add('handled', plural(info.handled, 'message'))
+    const links = list(info.links)
+    if (links.length > 0) add('links', links.slice(0, LINKS).map(pid => whyLink(pid, pid)), links.length > LINKS && `and ${number(links.length - LINKS)} more`)
   }
   const stats = found.stats
   if (stats) {
     const limit = stats.max_restarts === undefined ? 'never gives up' : `gives up at ${plural(stats.max_restarts + 1, 'restart')}${stats.within_ms >= 0 ? ` in ${duration(stats.within_ms)}` : ''}, ${stats.restarts_left} left`
     add('supervisor', whyLink(stats.path, stats.path), h('span', { class: 'dim' }, ` ${limit}`))
   }
+  add('log', h('a', { class: 'why', href: '#log', onclick: () => searchLog(found.path) }, 'lines about it'))
   return h('dl', {}, rows)
 }
 
@@ -139,6 +144,7 @@ function contents(render) {
   if (found.events) return departed(found, render)
   const past = list(found.past), restarted = list(found.restarted)
   return [facts(found, view.answer.info), actions(found, render),
+    view.answer.saved && [h('h3', {}, 'What it has saved'), h('pre', { class: 'saved' }, view.answer.saved)],
     restarted.length > 0 && [h('h3', {}, 'Restarted last'), h('ol', { class: 'past' }, restarted.map(restart))],
     found.child && h('h3', {}, 'What happened'),
     found.child && (past.length > 0 ? h('ol', { class: 'past' }, past.map(run)) : h('p', { class: 'empty' }, 'It has never ended.'))]

@@ -13,7 +13,7 @@ local M = {}
 
 local FOLD = 20        -- children that a page gets with their supervisor
 local ROWS = 500       -- of the time line
-local HOUR_MS = 3600000
+local DAY_MS = 86400000
 local SAVED_BYTES = 4000
 local IDLE_MS = 60000
 local INFO_MS = 1000   -- a process in a long turn does not say how it is
@@ -145,13 +145,13 @@ function questions.children(query)
   return { from = from, children = list }
 end
 
---- The newest of the last hour.
+--- The newest of the last day.
 function questions.events()
-  local events = require("dozor.cli.history").collect((nodes.ask("history", { since = core.wall_ms() - HOUR_MS })))
+  local events = require("dozor.cli.history").collect((nodes.ask("history", { since = core.wall_ms() - DAY_MS })))
   local rows = M.rows(events)
   local list = {}
   for i = math.max(1, #rows - ROWS + 1), #rows do list[#list + 1] = rows[i] end
-  return { rows = list, since = core.wall_ms() - HOUR_MS }
+  return { rows = list, since = core.wall_ms() - DAY_MS }
 end
 
 function questions.why(query)

@@ -93,6 +93,10 @@ page:wait_until "document.querySelector('.state-of-all.degraded')"
 page:wait_until "document.querySelector('.node.gone').innerText.includes('at least')" -- more than events are kept
 assert(page:run "return window.same === document.querySelector('.sups')", "the page changes in place")
 
+step "the time line has a lane for each node"
+page:run "location.hash = 'events'"
+page:wait_until [[document.querySelector('.lane [aria-label^="box-2 in the last day"] rect')]]
+
 step "a child leads to its log"
 page:run "location.hash = 'why=clerk'"
 page:wait_until [[document.querySelector('.panel [href="#log"]')?.isConnected]]

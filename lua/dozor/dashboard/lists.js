@@ -4,7 +4,7 @@ import { h } from './dom.js'
 import { bytes, list, number, short } from './format.js'
 import { ask, state } from './data.js'
 import { empty, loading, nodeMark, whyLink } from './parts.js'
-import { newest } from './overview.js'
+import { DAY, lane, newest } from './overview.js'
 
 const BY = { mailbox: 'waiting', memory: 'memory', cpu: 'CPU', handled: 'messages/s', restarts: 'restarts' }
 
@@ -83,9 +83,16 @@ export function processes(render) {
         h('tbody', {}, found.map(info => processRow(by, info, found[0].score)))))
 }
 
+/** A node's coming and going is in its own lane, whoever saw it. */
+const placeOf = row => row.type.startsWith('node_') ? row.subject : row.node
+
+const lanes = () => h('div', { class: 'lanes' },
+  list(state.now.nodes).map(node => lane(state.events.filter(row => placeOf(row) === node.name), DAY, node.name, 'info')),
+  h('div', { class: 'lane' }, h('span', {}, 'a day ago'), h('span', {}, 'now')))
+
 export function events() {
   return h('section', { key: 'events', class: 'wide' },
-    !state.events ? loading() : state.events.length === 0 ? empty('Nothing has happened in the last hour.') : h('ol', { class: 'events all' }, newest(500)))
+    !state.events ? loading() : state.events.length === 0 ? empty('Nothing has happened in the last day.') : [lanes(), h('ol', { class: 'events all' }, newest(500))])
 }
 
 const LEVEL = /\b(ERROR|WARN|error|warn)\b/

@@ -107,21 +107,23 @@ function supervisors(now, render) {
 
 // ----------------------------------------------------------------------------------------------------------- what happens --
 
-const MINUTES = 60, WIDTH = 360, LANE = 34
+const WIDTH = 360, LANE = 34
+const HOUR = { name: 'hour', bars: 60, ms: 60000 }
+export const DAY = { name: 'day', bars: 96, ms: 900000 }
 
-/** One lane of bars, a minute each; the highest fills it. */
-function lane(rows, type, now, label, kind) {
-  const counts = new Array(MINUTES).fill(0)
+/** One lane of bars for the rows; the highest fills it. */
+export function lane(rows, span, label, kind) {
+  const counts = new Array(span.bars).fill(0)
   for (const row of rows) {
-    const ago = Math.floor((now - row.at) / 60000)
-    if (row.type === type && ago >= 0 && ago < MINUTES) counts[MINUTES - 1 - ago] += row.count
+    const ago = Math.max(0, Math.floor((state.now.time - row.at) / span.ms))
+    if (ago < span.bars) counts[span.bars - 1 - ago] += row.count
   }
-  const most = Math.max(1, ...counts), sum = counts.reduce((a, b) => a + b, 0), step = WIDTH / MINUTES
+  const most = Math.max(1, ...counts), sum = counts.reduce((a, b) => a + b, 0), step = WIDTH / span.bars
   return h('div', { class: 'lane' }, h('span', {}, label), h('b', {}, number(sum)),
-    h('svg', { viewBox: `0 0 ${WIDTH} ${LANE}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${label} in the last hour: ${number(sum)}` },
+    h('svg', { viewBox: `0 0 ${WIDTH} ${LANE}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${label} in the last ${span.name}: ${number(sum)}` },
       h('line', { class: 'ground', x1: 0, x2: WIDTH, y1: LANE - 0.5, y2: LANE - 0.5 }),
       counts.map((count, i) => count > 0 && h('rect', { key: i, class: kind, x: i * step + 0.5, width: step - 1,
-        y: LANE - 1 - Math.max(3, count / most * (LANE - 2)), height: Math.max(3, count / most * (LANE - 2)) }, h('title', {}, `${number(count)}, ${MINUTES - 1 - i} min ago`)))))
+        y: LANE - 1 - Math.max(3, count / most * (LANE - 2)), height: Math.max(3, count / most * (LANE - 2)) }, h('title', {}, `${number(count)} until ${clock(state.now.time - (span.bars - 1 - i) * span.ms)}`)))))
 }
 
 /** A supervisor without a name is called sup_7@box-1@10.0.0.1:4369 in events: `reports` says more, where that is known. */
@@ -145,10 +147,11 @@ export function newest(count) {
   return events.map((row, i) => eventRow(row, state.events.length - events.length + i >= old)).reverse()
 }
 
-function happenings(now) {
+function happenings() {
   if (!state.events) return loading()
-  return [h('div', { class: 'lanes' }, lane(state.events, 'child_restarted', now.time, 'restarts', 'warn'), lane(state.events, 'child_migrated', now.time, 'moves', 'info')),
-    state.events.length === 0 ? empty('Nothing has happened in the last hour.') : h('ol', { class: 'events' }, newest(40))]
+  const of = type => state.events.filter(row => row.type === type)
+  return [h('div', { class: 'lanes' }, lane(of('child_restarted'), HOUR, 'restarts', 'warn'), lane(of('child_migrated'), HOUR, 'moves', 'info')),
+    state.events.length === 0 ? empty('Nothing has happened in the last day.') : h('ol', { class: 'events' }, newest(40))]
 }
 
 export function overview(render) {
@@ -160,5 +163,5 @@ export function overview(render) {
       h('section', { 'aria-label': 'What needs attention' }, troubles(now)),
       h('section', {}, h('h2', {}, 'Nodes'), h('ul', { class: 'nodes' }, nodes.map(node => nodeCard(node, all)))),
       h('section', {}, h('h2', {}, 'Supervisors'), supervisors(now, render))),
-    h('section', { class: 'side' }, h('h2', {}, 'What happens'), happenings(now)))
+    h('section', { class: 'side' }, h('h2', {}, 'What happens'), happenings()))
 }

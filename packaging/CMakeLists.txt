@@ -1,4 +1,7 @@
 # What a system gets besides the program: manual page, completion, service; and the package, by `cpack -G DEB`.
+# What `sudo cmake --install` left in the build is root's: a user can remove it, but not write it.
+install(CODE "execute_process(COMMAND find \"${CMAKE_CURRENT_BINARY_DIR}/dozor.1\" \"${PROJECT_BINARY_DIR}/install_manifest.txt\"
+    ! -writable -delete ERROR_QUIET)")
 # The manual page says what the program says of itself, and is written when it is installed.
 install(CODE "execute_process(COMMAND \"$<TARGET_FILE:dozor-bin>\" run --log-level off \"${CMAKE_CURRENT_SOURCE_DIR}/manual.lua\"
     \"$<TARGET_FILE:dozor-bin>\" ${PROJECT_VERSION} OUTPUT_FILE \"${CMAKE_CURRENT_BINARY_DIR}/dozor.1\" COMMAND_ERROR_IS_FATAL ANY)")

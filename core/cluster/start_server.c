@@ -57,6 +57,12 @@ static uint64_t now_ms(const struct start_server *s)
     return env_now_ms(s->rt->env);
 }
 
+/* The deadline of an answered record is a whole second: each deadline costs a walk over all records. */
+static uint64_t kept_until(const struct start_server *s)
+{
+    return (now_ms(s) + START_KEEP_MS + 999) / 1000 * 1000;
+}
+
 /* --- records; under the lock --- */
 
 static uint64_t key_of(uint32_t node, uint64_t ref)
@@ -384,7 +390,7 @@ void start_note_reply(struct start_server *s, const struct msg *msg)
         r->answered = true;
         r->pid = pid_in(s, msg);
         r->confirmed = r->confirmed || pid_is_none(r->pid);
-        set_deadline(s, r, r->confirmed ? now_ms(s) + START_KEEP_MS : TIME_FOREVER);
+        set_deadline(s, r, r->confirmed ? kept_until(s) : TIME_FOREVER);
     }
     pthread_mutex_unlock(&s->lock);
 }
@@ -404,7 +410,7 @@ int start_receive_cancel(struct start_server *s, uint32_t node, const uint8_t *d
     struct served was = r ? *r : (struct served){.answered = true, .confirmed = true};
     if (kind == START_CONFIRMED && was.answered && !was.confirmed) {
         r->confirmed = true;
-        set_deadline(s, r, now_ms(s) + START_KEEP_MS);
+        set_deadline(s, r, kept_until(s));
     }
     pthread_mutex_unlock(&s->lock);
     if (kind == START_CONFIRMED)

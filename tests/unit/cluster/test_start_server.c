@@ -1,5 +1,6 @@
 /* test_start_server.c - processes started for other nodes: answered, cancelled, too late, held back by older
  * copies. */
+#include "cluster/state.h"
 #include "wishes.h"
 
 static int spare_thread(void *ctx, const char *name, size_t len)
@@ -121,6 +122,29 @@ static void what_was_confirmed_outlives_the_session(void **state)
     world_run(&w, 4000);
     host_expect(&w, 1, "down a timeout;");
     assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 1);
+    world_fini(&w);
+}
+
+static void answered_starts_are_forgotten_together(void **state)
+{
+    struct world w;
+    struct wish wish = {0};
+    (void)state;
+    begin(&w, 2);
+    struct actor *a = host_actor(&w, 0, 'A');
+    for (int i = 0; i < 6; i++) {
+        spawn(&w, a, 1, &wish);
+        world_run(&w, 20);
+    }
+    struct start_server *server = &w.hosts[1].cluster->served;
+    assert_int_equal(server->served.count, 6);
+    unsigned rounds = 0;
+    while (server->served.count > 0) {
+        size_t before = server->served.count;
+        start_server_tick(server, start_server_next(server, 0));
+        rounds += server->served.count < before;
+    }
+    assert_in_range(rounds, 1, 2);
     world_fini(&w);
 }
 
@@ -391,6 +415,7 @@ int main(void)
         cmocka_unit_test(what_a_lost_node_had_asked_for_is_killed),
         cmocka_unit_test(what_started_and_was_not_confirmed_is_stopped_with_the_session),
         cmocka_unit_test(what_was_confirmed_outlives_the_session),
+        cmocka_unit_test(answered_starts_are_forgotten_together),
         cmocka_unit_test(a_process_with_a_worker_of_its_own_gets_it_on_the_other_node),
         cmocka_unit_test(a_newer_placement_waits_until_the_older_copy_is_gone),
         cmocka_unit_test(a_draining_node_takes_no_children_and_its_peers_know_at_once),

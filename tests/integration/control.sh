@@ -316,6 +316,10 @@ misuse_is_told_before_a_node_is_looked_for() {
   run 2 "$dozor" logs text -f --node nobody
   expect err "no node nobody runs here, nor in the cluster of one that does"
   run 2 "$dozor" agent x
+  local user=()
+  [ "$(id -u)" != 0 ] || user=(setpriv --reuid 65534 --clear-groups)
+  XDG_RUNTIME_DIR="$work/none" ASAN_OPTIONS=detect_leaks=0 run 2 "${user[@]}" /proc/self/fd/6 status 6<"$dozor"
+  expect err "a service is asked with sudo"
   run 0 "$dozor" status --help
   expect out "usage: dozor status"
 }

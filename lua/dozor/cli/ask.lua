@@ -46,7 +46,7 @@ end
 
 local function tell_all_silent(question, nodes)
   for _, node in ipairs(nodes) do tell_silent(question, node) end
-  if #nodes == 0 then M.say "no node runs here" end
+  if #nodes == 0 then M.say("no node runs here%s", uv.getuid() ~= 0 and " as this user; a service is asked with sudo" or "") end
 end
 
 --- The one that is called so; else one whose cluster has such a node, which passes the question on.

@@ -140,11 +140,13 @@ local function take_all()
   end
 end
 
---- Takes over what was set since the last time, in that order. Code that is run for it may load modules itself.
+--- Takes over what was set since the last time, in that order. Code that is run for it may load modules itself, and wait:
+--- a Lua state that is being made leaves it to its first process.
 function M.catch_up()
-  if taker and taker == core.current() or not core.next_setting(seen) then return end
+  local me = core.current()
+  if not me or taker == me or not core.next_setting(seen) then return end
   wait "settings"
-  taker = core.current()
+  taker = me
   local ok, err = pcall(load, "settings", take_all)
   taker = nil
   if not ok then error(err, 0) end

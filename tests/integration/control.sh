@@ -364,6 +364,19 @@ the_log_of_a_child_is_followed_over_its_restarts() {
   done
 }
 
+workers_can_be_made_after_a_reload_and_after_every_worker() {
+  write behaviors/late.lua <<<'return { init = function() return {} end, handle_call = function() return "old " .. UNIT end }'
+  start_shop
+  echo 'dozor.spawn "late"' | run 0 "$dozor" shell --node "$node"
+  sed -i s/old/new/ "$work/behaviors/late.lua"
+  run 0 "$dozor" reload late --node "$node"
+  run 0 "$dozor" shell --node "$node" <<'LUA'
+dozor.every_worker(function() require("dozor").sleep(1) _G.UNIT = "kWh" end)
+for i = 1, 3 do print(i .. dozor.call(dozor.spawn("late", {}, { own_worker = true }), "x")) end
+LUA
+  expect out "3new kWh"
+}
+
 run_tests questions_are_answered_from_outside lua_is_typed_into_a_running_node \
   what_is_typed_harms_nobody_else a_child_has_one_name_in_all_commands a_child_that_ended_in_order_says_so output_that_cannot_be_written_is_told a_monitor_gets_figures_over_http \
   the_dashboard_is_there_as_long_as_its_command the_nodes_of_a_config_serve_at_ports_in_a_row who_follows_waits_while_nothing_happens \
@@ -371,4 +384,5 @@ run_tests questions_are_answered_from_outside lua_is_typed_into_a_running_node \
   one_of_several_nodes_has_to_be_chosen misuse_is_told_before_a_node_is_looked_for without_words_a_terminal_gets_a_shell clients_that_misbehave_hurt_nobody \
   a_node_that_may_open_no_more_files_turns_questions_away \
   recent_log_lines_are_found_in_any_time_zone \
-  the_log_of_a_child_is_followed_over_its_restarts
+  the_log_of_a_child_is_followed_over_its_restarts \
+  workers_can_be_made_after_a_reload_and_after_every_worker

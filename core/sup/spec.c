@@ -96,7 +96,7 @@ static int read_selector(struct fields *x, struct read *r, void *target)
     static const char *const words[] = {"local_first", "local", "round_robin", "least_loaded", "random"};
     struct dz_selector *s = target;
     struct value head;
-    for (int i = 0; i < 5; i++) {
+    for (size_t i = 0; i < COUNT(words); i++) {
         if (fields_is(r, words[i])) {
             s->kind = (enum selector_kind)i;
             return OK;

@@ -251,7 +251,7 @@ end
 ---@return boolean created
 function M.ensure_child(sup, id, child)
   check.text("id", id)
-  if id:find "%z" then check.fail("id", "text without a zero byte", id) end
+  if #id > 255 or id:find "%z" then check.fail("id", "text of at most 255 bytes, none of them zero", id) end
   if child ~= nil and type(child) ~= "table" then check.fail("child", "a child spec or a list of args", child) end
   local with = {}
   for key, value in pairs(specs.whole(child or { id })) do with[key] = value end

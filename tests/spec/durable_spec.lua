@@ -706,6 +706,7 @@ describe("ensure_child", function()
     sup = S.start { name = "others" }
     equal(raises("invalid_spec", S.ensure_child, sup, "a", { start = function() end }).field, "start")
     equal(raises("bad_argument", S.ensure_child, sup, "a\0b").argument, "id") -- it would be the child "a"
+    equal(raises("bad_argument", S.ensure_child, sup, ("a"):rep(256)).argument, "id")
     equal(raises("bad_argument", S.ensure_child, sup, "a", { id = "b", behavior = "ensured" }).argument, "child.id")
     S.stop(sup)
   end)

@@ -64,6 +64,14 @@ static void fill_what(lua_State *L, struct spawn *s, uint8_t term[FUNCTION_TERM]
 static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
 {
     struct rt *rt = vm->shared->rt;
+    if (lua_type(L, ARG_NODE) == LUA_TNUMBER) { /* a worker of this node, as dozor.info numbers them */
+        lua_Integer worker = lua_tointeger(L, ARG_NODE);
+        const struct sched *sched = vm->shared->sched;
+        if (!sched || worker < THREAD_WORKER ||
+            worker >= atomic_load_explicit(&sched->count, memory_order_acquire))
+            vm_raise_argument(L, "worker", "the number of a worker", ARG_NODE);
+        return (uint32_t)worker;
+    }
     bool internal = s->what == SPAWN_BEHAVIOR && s->name.s[0] == '@'; /* every Lua state has these */
     if (s->what != SPAWN_BEHAVIOR || (internal && !(s->flags & SPAWN_OWN_WORKER)))
         return vm->thread->index;
@@ -396,6 +404,19 @@ static int own_info(lua_State *L)
     return 1;
 }
 
+/* state_of(pid) -> true and the state itself of a behaviour on this worker; nothing for any other process. */
+static int state_of(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct pid pid;
+    const struct proc *p = vm_to_pid(L, 1, &pid) ? vm_process(vm, pid) : NULL;
+    if (!p || !p->kind_index || !(p->flags & PROC_STARTED))
+        return 0;
+    lua_pushboolean(L, true);
+    pages_push(L, &vm->states, p->kind_index);
+    return 2;
+}
+
 static int processes(lua_State *L)
 {
     struct rt *rt = vm_rt(L);
@@ -434,6 +455,7 @@ const luaL_Reg lib_process[] = {
     {"alive_local", alive_local},
     {"awaits", awaits},
     {"own_info", own_info},
+    {"state_of", state_of},
     {"processes", processes},
     {"node_of", node_of},
     {"current", current},

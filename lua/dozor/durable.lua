@@ -211,7 +211,18 @@ end
 
 local function nothing() end
 
+local is_reader = setmetatable({ [nothing] = true }, { __mode = "k" }) -- tells our states from those of other behaviours
+
+--- The state as the behaviour's callbacks see it, given the core's.
+---@return boolean known false: its record has not been read yet
+---@return any state
+function M.unwrap(state)
+  if type(state) ~= "table" or not is_reader[rawget(state, "read")] then return true, state end
+  return state.changes ~= nil, state.state
+end
+
 local function init(name, behavior, read)
+  is_reader[read] = true
   return function(...)
     local key, me = key_of(name), core.self()
     local state = behavior.init(...)

@@ -3,54 +3,23 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local excerpt = require "dozor.excerpt"
 
 local M = {}
 
 local write = core.log
 
 local LONGEST = 8192 -- bytes of a table's text, about
-local DEEPEST = 50
-
-local function as_text(value)
-  local ok, text = pcall(tostring, value)
-  return ok and text or type(value)
-end
-
---- The value in a form that JSON has, cut where `room.left` ends. `above` has the names of the tables it lies in.
-local function plain(value, name, above, depth, room)
-  room.left = room.left - 8
-  local kind = type(value)
-  if kind == "number" or kind == "boolean" or value == core.json_null then return value end
-  if kind ~= "table" or (getmetatable(value) or {}).__tostring or depth > DEEPEST then
-    local text = as_text(value)
-    room.left = room.left - #text
-    return room.left < 0 and text:sub(1, LONGEST) or text
-  end
-  if above[value] then return "<" .. above[value] .. ">" end
-  local copy = {}
-  above[value] = name
-  for key, element in next, value do
-    if room.left < 0 then
-      copy[#copy > 0 and #copy + 1 or "..."] = "..."
-      break
-    end
-    local inside = type(key) == "string" and name .. "." .. key or ("%s[%s]"):format(name, as_text(key))
-    if type(key) == "table" or type(key) == "userdata" or type(key) == "function" then key = as_text(key) end
-    copy[key] = plain(element, inside, above, depth + 1, room)
-  end
-  above[value] = nil
-  return getmetatable(value) == core.json_list and setmetatable(copy, core.json_list) or copy
-end
 
 --- The value as text, and whether that is JSON. Tables are shown as JSON; one that contains itself is told by its name there.
 local function shown(name, value)
   local kind = type(value)
   if kind == "string" then return value, false end
-  if kind == "cdata" then return (as_text(value):gsub("^(%-?%d+)U?LL$", "%1")), false end
+  if kind == "cdata" then return (excerpt.as_text(value):gsub("^(%-?%d+)U?LL$", "%1")), false end
   if kind == "number" and value - value ~= 0 then return tostring(value), false end
   if kind == "number" or kind == "boolean" or value == core.json_null then return core.json_encode(value), true end
-  if kind ~= "table" or (getmetatable(value) or {}).__tostring then return as_text(value), false end
-  return core.json_encode(plain(value, name, {}, 1, { left = LONGEST })), true
+  if kind ~= "table" or (getmetatable(value) or {}).__tostring then return excerpt.as_text(value), false end
+  return core.json_encode(excerpt.of(value, name, LONGEST)), true
 end
 
 local function write_line(level, text, fields)

@@ -105,6 +105,17 @@ return function(internals)
     require("dozor.cli.shell").evaluate(front)
   end
 
+  --- Answers one call with the state of a process of the same worker, for `dozor state show`.
+  function internals.inspect()
+    local process = require "dozor.process"
+    local question = process.receive(10000)
+    if not question then return end
+    local found, state = core.state_of(question.message.pid)
+    if found then found, state = require("dozor.durable").unwrap(state) end
+    if state ~= nil then state = require("dozor.excerpt").of(state, "state", question.message.bytes) end
+    process.reply(question.from, found and { state = state })
+  end
+
   --- Answers what a command on another node wants to know of this one.
   function internals.answer()
     require("dozor.cli.nodes").answer()

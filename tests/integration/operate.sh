@@ -157,7 +157,10 @@ saved_state_is_shown_by_a_node_that_has_saved_none() {
   echo 'dozor.supervisor.start { name = "bank", children = { { id = "ann", behavior = "account" } } }' | run 0 "$dozor" shell --node c
   run 0 "$dozor" call ann 5
   run 0 "$dozor" state show ann
-  expect out "{ sum = 5 }"
+  expect out "account, live: { sum = 5 }"
+  run 0 "$dozor" stop ann
+  run 0 "$dozor" state show ann
+  expect out "account, version 1: { sum = 5 }"
   run 0 "$dozor" state ls --node b
   expect out "bank/ann"
 }

@@ -266,7 +266,7 @@ an_operator_sees_moves_and_deletes_what_is_saved() {
   ask 0 ls
   expect out "meters/c-1  meter     1"
   ask 0 show meters/c-1
-  expect out "meter, version 1: { kwh = 42 }"
+  expect out "meter, live: { kwh = 42 }"
   ask 0 backup "$work/copy.db"
   [ -s "$work/copy.db" ] || fail "there is no copy"
   ask 2 mv meters/c-1 meters/old

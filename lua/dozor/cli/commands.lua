@@ -128,7 +128,7 @@ does not answer is asked by signal (SIGQUIT) and writes it to its own standard e
     help = [[
 What processes have saved, in the store of the node that answers.
   state ls [PATH]        whose state there is, with its size
-  state show CHILD       what a child has saved, on whichever node; or what is saved at a PATH
+  state show CHILD       its live state, on whichever node; if it does not run, what it has saved
   state forget PATH      deletes that; a child that runs has to be stopped first
   state mv PATH PATH     the child of another path goes on from it; neither may run
   state backup FILE      copies the whole store while it is in use (SQLite)]] },

@@ -384,6 +384,8 @@ function M.record(args) return require("dozor.records").ask(unpack(args, 1, 4)) 
 
 function M.evaluate(source) return require("dozor.cli.call").evaluate(source) end
 
+function M.live_state(pid) return require("dozor.cli.state").live(pid) end
+
 function M.saved(path) return require("dozor.cli.state").saved(path) end
 
 --- The same as text. It opens no store where none is used.

@@ -4,6 +4,7 @@ local core = require "dozor.core"
 local find = require "dozor.cli.find"
 local kept = require "dozor.kept"
 local nodes = require "dozor.cli.nodes"
+local process = require "dozor.process"
 local records = require "dozor.records"
 local serve = require "dozor.cli.serve"
 local show = require("dozor.cli.call").show
@@ -11,6 +12,10 @@ local supervisor = require "dozor.supervisor"
 local text = require "dozor.cli.text"
 
 local M = {}
+
+local HIDDEN = 4
+local LIVE_BYTES = 1024 * 1024 -- of a live state that are shown
+local LIVE_MS = 500
 
 --- Calls visit(path, behavior, record, bytes) for each record whose path is this one, or below it; all of them without one.
 local function each(path, visit)
@@ -89,9 +94,31 @@ function M.saved(path)
   return records.may_exist() and of(path) or {}
 end
 
+--- The state of a process of this node, read on its worker. Its mailbox is not waited for. False: it has none.
+---@param pid dozor.Pid
+---@return { behavior: string, state: any, live: true }|false
+function M.live(pid)
+  local info = process.info(pid)
+  if not info or not info.worker then return false end
+  local reader = core.spawn("@inspect", {}, nil, nil, HIDDEN, LIVE_MS, 0, 0, info.worker) or core.spawn_result(HIDDEN)
+  if not reader then error("its worker is busy", 0) end
+  local found = process.call(reader, { pid = pid, bytes = LIVE_BYTES }, LIVE_MS)
+  return found and { behavior = info.behavior or "(table)", state = found.state, live = true } or false
+end
+
+local function show_live(ask, pid)
+  local answers, silent = nodes.ask("live_state", pid, process.node_of(pid))
+  nodes.tell_silent(ask.err, silent)
+  local found = answers[1] and answers[1].value
+  if not found then return false end
+  if ask.options.json then ask.json(found) else ask.out(("%s, live: %s\n"):format(found.behavior, (show(found.state, "")))) end
+  return true
+end
+
 --- A child's state is asked of the node where it runs, or ran last.
 function actions.show(ask, word)
   local target = find.maybe(word)
+  if target and target.pid and show_live(ask, target.pid) then return end
   local path = target and target.path or word
   local node = not ask.options.node and target and target.child and target.child.node
   local answer = node and nodes.ask("saved", path, node)[1]

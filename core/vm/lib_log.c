@@ -1,6 +1,7 @@
 /* lib_log.c - the host's log and lua-cjson. */
 #include <lauxlib.h>
 #include <lua-cjson.h>
+#include <string.h>
 
 #include "base/log.h"
 #include "vm/lib.h"
@@ -32,6 +33,20 @@ static size_t read_fields(lua_State *L, struct log_field *fields)
     return count;
 }
 
+/* Adds the pid of a supervised process to its lines, by which `dozor logs CHILD` finds them. Returns the new count. */
+static size_t add_process(lua_State *L, struct log_field *fields, size_t count, char text[PID_TEXT_MAX])
+{
+    const struct proc *p = vm_current(L);
+    if (!p || pid_is_none(p->parent))
+        return count;
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(fields[i].name, "process") == 0)
+            return count;
+    text[pid_format(&vm_rt(L)->nodes, p->pid, text)] = '\0';
+    fields[count] = (struct log_field){.name = "process", .value = text};
+    return count + 1;
+}
+
 /* log(level, text [, names, values [, json]]): level 0 debug .. 3 error; both lists hold strings. Without the lists it
  * only tells whether such a line would be written when `text` is nil. */
 static int log_line(lua_State *L)
@@ -40,8 +55,9 @@ static int log_line(lua_State *L)
     int level = (int)luaL_checkinteger(L, 1);
     bool wanted = level >= LOG_DEBUG && level < LOG_OFF && level >= (int)log->level;
     if (wanted && !lua_isnoneornil(L, 2)) {
-        struct log_field fields[MAX_FIELDS];
-        size_t count = read_fields(L, fields);
+        struct log_field fields[MAX_FIELDS + 1];
+        char pid[PID_TEXT_MAX];
+        size_t count = add_process(L, fields, read_fields(L, fields), pid);
         log_write(log, (enum log_level)level, luaL_checkstring(L, 2), fields, count);
     }
     lua_pushboolean(L, wanted);

@@ -353,7 +353,7 @@ recent_log_lines_are_found_in_any_time_zone() {
 }
 
 the_log_of_a_child_is_followed_over_its_restarts() {
-  write behaviors/frail.lua <<<'return { init = function() return {} end, handle_call = function(text) error(text) end }'
+  write behaviors/frail.lua <<<'return { init = function() require("dozor").log.info "awake" end, handle_call = function(text) error(text) end }'
   start_shop
   echo 'dozor.supervisor.start_child("shop", { id = "f-1", behavior = "frail" })' | run 0 "$dozor" shell --node "$node"
   start logs "$dozor" logs -f f-1 --node "$node"
@@ -362,6 +362,7 @@ the_log_of_a_child_is_followed_over_its_restarts() {
     run 1 "$dozor" call f-1 "$word" --node "$node"
     wait_until 10 says logs "$word" || fail "the $word crash is not shown"
   done
+  says logs "awake process=<" || fail "its own lines are not shown"
 }
 
 workers_can_be_made_after_a_reload_and_after_every_worker() {

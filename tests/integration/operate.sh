@@ -80,6 +80,17 @@ children_are_stopped_started_killed_moved_and_asked() {
   run 0 "$dozor" reload meter --node c
   expect out "13 children run with the new code"
   [ "$("$dozor" call c-1 new)" = "$("$dozor" call c-1 pid)" ] || fail "it has the old code"
+  local command
+  for command in {restart,stop,start,kill}" c-1" "move c-1 b" {drain,undrain}" b" "reload meter"; do
+    run 0 "$dozor" $command --json
+    [ "$(wc -l <"$work/out.log")" -eq 1 ] || fail "$command says more than one object"
+    expect out '"ok":true'
+    expect out '"steps":["'
+    expect out '"errors":[]'
+  done
+  run 2 "$dozor" move c-1 d --json
+  expect out '"ok":false'
+  expect out '"errors":["there is no node'
 }
 
 a_node_is_emptied_before_it_is_stopped() {

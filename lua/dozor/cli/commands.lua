@@ -17,6 +17,7 @@
 ---@field most? integer and how many it takes (0)
 ---@field missing? string said when there are too few
 ---@field acts? boolean it changes something, or goes on: it may take its time
+---@field steps? boolean it tells its steps as text, of which serve.lua makes the answer to --json
 ---@field file string which answers, in the node
 
 local JSON = { "--json", "answer in JSON" }
@@ -63,43 +64,43 @@ The processes with the most to do, once a second. By `cpu` and `handled` it show
     summary = "what changed before it broke",
     help = "What changed before it broke: nodes, crashes, moves and what operators did, on one time line." },
 
-  { name = "restart", usage = "restart CHILD", file = "change", options = { FRESH, NODE }, acts = true,
+  { name = "restart", usage = "restart CHILD", file = "change", options = { FRESH, JSON, NODE }, acts = true, steps = true,
     least = 1, most = 1, missing = "restart " .. WHOM,
     summary = "stop a child and start it again",
     help = [[
 Stops a child and starts it again, where its selector says; of a supervisor without one above it all
 children, one after the other, but those that were stopped by hand. Counts in no restart intensity.]] },
 
-  { name = "stop", usage = "stop CHILD", file = "change", options = { NODE }, acts = true,
+  { name = "stop", usage = "stop CHILD", file = "change", options = { JSON, NODE }, acts = true, steps = true,
     least = 1, most = 1, missing = "stop " .. WHOM,
     summary = "stop a child; it stays stopped",
     help = [[
 Stops a child, also one that waits for its restart. It stays stopped until `dozor start`, whatever happens
 to its siblings.]] },
 
-  { name = "start", usage = "start CHILD", file = "change", options = { NODE }, acts = true,
+  { name = "start", usage = "start CHILD", file = "change", options = { JSON, NODE }, acts = true, steps = true,
     least = 1, most = 1, missing = "start whom? supervisor/child",
     summary = "start what was stopped or has given up",
     help = "Starts a child that was stopped, or a supervisor that gave up or was stopped." },
 
-  { name = "kill", usage = "kill CHILD", file = "change", options = { NODE }, acts = true,
+  { name = "kill", usage = "kill CHILD", file = "change", options = { JSON, NODE }, acts = true, steps = true,
     least = 1, most = 1, missing = "kill " .. WHOM,
     summary = "end a process at once; its supervisor starts it again",
     help = "Ends a process at once: `terminate` does not run. A child starts again, which counts in no restart intensity." },
 
-  { name = "drain", usage = "drain NODE", file = "drain", options = { NODE }, acts = true,
+  { name = "drain", usage = "drain NODE", file = "drain", options = { JSON, NODE }, acts = true, steps = true,
     least = 1, most = 1, missing = "drain which node?",
     summary = "move everything off a node",
     help = [[
 The node takes no new children from now on, and those that run there move to other nodes, one after the
 other. Exit code 1: something stays.]] },
 
-  { name = "undrain", usage = "undrain NODE", file = "drain", options = { NODE }, acts = true,
+  { name = "undrain", usage = "undrain NODE", file = "drain", options = { JSON, NODE }, acts = true, steps = true,
     least = 1, most = 1, missing = "undrain which node?",
     summary = "let a node take children again",
     help = "The node takes new children again. Those that left stay where they are." },
 
-  { name = "move", usage = "move CHILD NODE", file = "drain", options = { NODE }, acts = true,
+  { name = "move", usage = "move CHILD NODE", file = "drain", options = { JSON, NODE }, acts = true, steps = true,
     least = 2, most = 2, missing = "move whom, and where to?",
     summary = "start a child on another node",
     help = "Stops a child and starts it on the node, whatever its selector says." },
@@ -109,7 +110,7 @@ other. Exit code 1: something stays.]] },
     summary = "send a message, print the answer",
     help = "Calls a process. MESSAGE is a Lua value: `read`, '{ op = \"close\", id = 7 }'." },
 
-  { name = "reload", usage = "reload BEHAVIOR", file = "reload", options = { NODE }, acts = true,
+  { name = "reload", usage = "reload BEHAVIOR", file = "reload", options = { JSON, NODE }, acts = true, steps = true,
     least = 1, most = 1, missing = "reload which behaviour?",
     summary = "new code for running children",
     help = [[

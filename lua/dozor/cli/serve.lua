@@ -97,13 +97,18 @@ local function parse(bytes)
   return ask
 end
 
+local function command_of(ask)
+  for _, command in ipairs(require "dozor.cli.commands") do
+    if command.name == ask.command then return command end
+  end
+end
+
 --- Raises what is wrong.
 ---@param ask dozor.cli.Ask
 ---@return integer exit_code
 function M.run(ask)
-  for _, command in ipairs(require "dozor.cli.commands") do
-    if command.name == ask.command then return require("dozor.cli." .. command.file)[command.name](ask) or 0 end
-  end
+  local command = command_of(ask)
+  if command then return require("dozor.cli." .. command.file)[command.name](ask) or 0 end
   ask.err(("dozor: %s does not know the command %s: it is of another version\n"):format(core.node(), tostring(ask.command)))
   return 2
 end
@@ -120,6 +125,24 @@ local function exit_code(ask, ok, result)
   ask.err("dozor: " .. tostring(type(result) == "table" and result.message or result) .. "\n")
   local usage = type(result) == "table" and result.code == "usage"
   return ask.command == "status" and 3 or usage and 2 or 1
+end
+
+local function collector(lines)
+  return function(text)
+    for line in text:gmatch "%S[^\n]*" do lines[#lines + 1] = line:gsub("^dozor: ", "") end
+  end
+end
+
+--- Runs the command; the exit code. With --json the steps of a change are told at its end, as one object.
+local function answer(ask)
+  local command = command_of(ask)
+  if not (ask.options.json and command and command.steps) then return exit_code(ask, pcall(M.run, ask)) end
+  local json = require "dozor.json"
+  local out, steps, errors = ask.out, json.list {}, json.list {}
+  ask.out, ask.err = collector(steps), collector(errors)
+  local code = exit_code(ask, pcall(M.run, ask))
+  out(json.encode { command = ask.command, args = ask.words, ok = code == 0, code = code, steps = steps, errors = errors } .. "\n")
+  return code
 end
 
 --- The asker's mistake, told without a traceback.
@@ -141,7 +164,7 @@ function M.serve(fd)
   function ask.complete(text) line.write("c", text) end
   function ask.json(value) ask.out(require("dozor.json").encode(value) .. "\n") end
   function ask.note(command, target) M.note(ask.options.user or "somebody", command, target) end
-  line.write("x", tostring(exit_code(ask, pcall(M.run, ask))))
+  line.write("x", tostring(answer(ask)))
 end
 
 return M

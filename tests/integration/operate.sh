@@ -113,6 +113,20 @@ LUA
   expect out "a script on a has started this supervisor"
 }
 
+the_events_of_one_node_are_followed() {
+  start_cluster
+  start near "$dozor" events -f --node b
+  wait_until 10 says near joined || fail "b does not answer"
+  mv "$work"/dozor/b@*.sock "$work/away" # as if b were on another machine
+  start far "$dozor" events -f --node b
+  wait_until 10 says far joined || fail "nobody passes the question on"
+  mv "$work/away" "$work/dozor/b@127.0.0.1:$((port + 1)).sock"
+  is_followed() { "$dozor" restart "$1" --node b >/dev/null && says near "restart meters/$1" && says far "restart meters/$1"; }
+  wait_until 20 is_followed c-1 || fail "events of b are missing"
+  run 0 "$dozor" restart tariffs --node a
+  wait_until 20 is_followed c-2 || fail "events of b are missing"
+  ! says near tariffs && ! says far tariffs || fail "events of a are shown"
+}
 
 who_gives_up_is_told_with_the_cause_and_can_be_started_again() {
   start_cluster
@@ -178,4 +192,4 @@ saved_state_is_shown_by_a_node_that_has_saved_none() {
 
 run_tests children_are_stopped_started_killed_moved_and_asked a_node_is_emptied_before_it_is_stopped \
   who_gives_up_is_told_with_the_cause_and_can_be_started_again nodes_that_are_stopped_or_killed_are_told_of_at_once \
-  saved_state_is_shown_by_a_node_that_has_saved_none a_node_that_is_stopping_is_no_silent_one
+  saved_state_is_shown_by_a_node_that_has_saved_none a_node_that_is_stopping_is_no_silent_one the_events_of_one_node_are_followed

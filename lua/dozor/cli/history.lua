@@ -150,6 +150,25 @@ local function follow(ask)
   end
 end
 
+--- Goes on with the events that one node keeps, until that node is gone.
+local function follow_one(ask, node)
+  local me, hub = process.self(), nodes.ask_one("event_hub", nil, node)
+  local watch = process.monitor(hub)
+  core.request(hub, require("dozor.request").SUBSCRIBE, {})
+  core.result()
+  if node ~= core.node() then -- a node tells no other one who comes and goes
+    require("dozor.events").on_event(function(event) process.send(me, event) end, { types = { "node_up", "node_down" } })
+  end
+  while true do
+    local event = process.receive "infinity"
+    if event.ref == watch then break end
+    event.node = node
+    show_events(ask, { event })
+  end
+  ask.err(("dozor: %s has ended, or is not reachable\n"):format(node))
+  return 2
+end
+
 --- What changed: the last hour, or since the time given; with -f also what comes.
 ---@param ask dozor.cli.Ask
 function M.events(ask)
@@ -157,6 +176,7 @@ function M.events(ask)
   nodes.tell_silent(ask.err, silent)
   local events = M.collect(answers)
   show_events(ask, events)
+  if ask.options.follow and ask.options.node then return answers[1] and follow_one(ask, answers[1].node) or 2 end
   if ask.options.follow then return follow(ask) end
   if #events == 0 and not ask.options.json then ask.out "nothing has happened\n" end
   return 0

@@ -398,6 +398,9 @@ function M.set_aside(path) return require("dozor.cli.state").set_aside(path) end
 
 -- ---------------------------------------------------------------------------------------------------- what has happened --
 
+--- The process at which this node's events are subscribed to.
+M.event_hub = core.events
+
 --- The events this node keeps, in order.
 ---@param args { since: number, types?: string[], limit?: integer }
 function M.history(args)

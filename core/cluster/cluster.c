@@ -205,6 +205,7 @@ static void perform_one(struct cluster *c, const struct membership_action *a)
         c->transport->ops->forget(c->transport, a->node->id);
         break;
     case MEMBER_UP:
+        c->joined = true;
         came_up(c, a);
         break;
     case MEMBER_LOST:
@@ -613,6 +614,11 @@ enum cluster_status cluster_status(const struct cluster *c)
     return (enum cluster_status)atomic_load_explicit(&writable->status, memory_order_relaxed);
 }
 
+bool cluster_awaits_seeds(const struct cluster *c)
+{
+    return cluster_status(c) != CLUSTER_STOPPED && !c->joined;
+}
+
 const char *cluster_status_name(enum cluster_status status)
 {
     static const char *const names[] = {
@@ -668,6 +674,7 @@ int cluster_start(struct cluster *c, struct transport *transport, const struct c
         return err;
     c->transport = transport;
     c->incarnation = config->incarnation;
+    c->joined = config->seed_count == 0 || strcmp(config->seeds[0], config->node_id) == 0;
     c->served.strict_versions = config->strict_versions;
     c->done = done;
     c->done_ctx = ctx;

@@ -68,6 +68,8 @@ const char *cluster_status_name(enum cluster_status status);
 
 /* --- nodes --- */
 
+/* True until the first node is met. A node without seeds, or that is the first of them, waits for none. */
+bool cluster_awaits_seeds(const struct cluster *c);
 /* The list of records: this node, then by id those that are up or suspect. */
 void cluster_nodes(struct cluster *c, struct build *b);
 /* The record of a node with any status; nil: it is unknown. */

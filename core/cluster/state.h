@@ -49,6 +49,7 @@ struct cluster {
     struct timer timer;
     _Atomic uint64_t malformed; /* see struct cluster_stats */
     _Atomic uint64_t superseded;
+    bool joined; /* it has met a node since its start, or begins the cluster */
 };
 
 static inline uint64_t cluster_now(const struct cluster *c)

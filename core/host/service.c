@@ -154,7 +154,8 @@ static void build_cluster_figures(struct service_parts *host, struct build *b)
     struct cluster_stats s;
     cluster_stats(host->cluster->cluster, &s);
     build_key(b, "cluster");
-    build_map(b, 6);
+    build_map(b, 7);
+    build_kbool(b, "awaits_seeds", cluster_awaits_seeds(host->cluster->cluster));
     build_kint(b, "messages_in", (int64_t)s.messages_in);
     build_kint(b, "messages_out", (int64_t)s.messages_out);
     build_kint(b, "malformed", (int64_t)s.malformed);

@@ -156,6 +156,29 @@ LUA
   expect err '--metrics: expected an IP address of this machine and a port, as in 127.0.0.1:9464, got "here"'
 }
 
+a_node_is_ready_once_it_has_joined() {
+  local port first
+  port=$(free_port 4)
+  write idle.lua <<<''
+  start_node() { start "$1" "$dozor" run --node "$1@127.0.0.1:$2" --seeds "$3" --metrics "127.0.0.1:$(($2 + 2))" "$work/idle.lua"; }
+  start_node late $((port + 1)) "first@127.0.0.1:$port"
+  wait_until 30 answers $((port + 3)) /readyz "has not joined" 2>/dev/null || fail "it is ready alone"
+  wait_until 10 test -S "$work/dozor/late@127.0.0.1:$((port + 1)).sock" || fail "there is no socket"
+  run 1 "$dozor" status --node late
+  expect out "late  has not joined"
+  local late=$started
+  kill -STOP "$late"
+  start_node first "$port" "first@127.0.0.1:$port,absent@127.0.0.1:1"
+  first=$started
+  wait_until 30 test -S "$work/dozor/first@127.0.0.1:$port.sock" || fail "there is no socket"
+  wait_until 30 answers $((port + 2)) /readyz "200 OK" 2>/dev/null || fail "the first seed is not ready alone"
+  kill -CONT "$late"
+  wait_until 30 answers $((port + 3)) /readyz "200 OK" || fail "it is not ready"
+  kill "$first"
+  wait "$first"
+  answers $((port + 3)) /readyz "200 OK" || fail "it is not ready without its seed"
+}
+
 # Runs a function of this file as the user nobody, whose output is kept all the same.
 somebody_else() {
   local text
@@ -381,7 +404,7 @@ LUA
 run_tests questions_are_answered_from_outside lua_is_typed_into_a_running_node \
   what_is_typed_harms_nobody_else a_child_has_one_name_in_all_commands a_child_that_ended_in_order_says_so output_that_cannot_be_written_is_told a_monitor_gets_figures_over_http \
   the_dashboard_is_there_as_long_as_its_command the_nodes_of_a_config_serve_at_ports_in_a_row who_follows_waits_while_nothing_happens \
-  who_goes_away_leaves_nothing_behind a_stopped_node_holds_nobody_up \
+  who_goes_away_leaves_nothing_behind a_stopped_node_holds_nobody_up a_node_is_ready_once_it_has_joined \
   one_of_several_nodes_has_to_be_chosen misuse_is_told_before_a_node_is_looked_for without_words_a_terminal_gets_a_shell clients_that_misbehave_hurt_nobody \
   a_node_that_may_open_no_more_files_turns_questions_away \
   recent_log_lines_are_found_in_any_time_zone \

@@ -124,6 +124,7 @@ function M.missing()
   core.request(core.system(), request.STATS_HOST)
   local host = core.result()
   if process.whereis "main" and host.uptime_ms < STARTED_MS then return "the script has just begun" end
+  if host.cluster.awaits_seeds then return "the node has not joined: it has met none of its seeds" end
   for _, record in ipairs(require("dozor.cluster").nodes()) do
     if record.id == core.node() and record.status == "draining" then return "the node is draining" end
   end

@@ -218,7 +218,7 @@ function M.summary()
   local host = core.result()
   local found = { processes = host.processes, uptime_ms = host.uptime_ms, workers_lost = host.workers_lost,
     memory_bytes = host.memory_bytes, supervisors = 0, children = 0, running = 0, stopped = 0, by_node = {},
-    telling = {} }
+    awaits_seeds = host.cluster.awaits_seeds, telling = {} }
   local running = {}
   found.complete = each_supervisor(deadline, function(stats, pid)
     local by = stats.children_by_status

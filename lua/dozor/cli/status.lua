@@ -107,6 +107,7 @@ local function collect(answers, silent, outside)
   end
   for _, answer in ipairs(answers) do
     local found = answer.value
+    if found.awaits_seeds then add(PENDING, text.short(answer.node), "has not joined: it has met none of its seeds", "dozor logs") end
     for _, sup in ipairs(found.ended) do
       local hint = sup.again and "dozor start " .. sup.path or "dozor events"
       if sup.by_hand then

@@ -91,9 +91,9 @@ end
 local answer_asked = dozor.http.routes {
   ["GET /"] = function() return file "index.html" end,
   ["GET /:file"] = function(request) return file(request.params.file) end,
-  ["GET /ask/:question"] = function(request)
+  ["GET /ask/:question"] = function(request, state)
     local question = dashboard.questions[request.params.question]
-    return question and answer(question(request.query))
+    return question and answer(question(request.query, state.server))
   end,
   ["POST /do/:action"] = function(request) return answer(dashboard.act(request.params.action, request.query.to)) end,
   ["GET /live"] = function(_, state)
@@ -102,10 +102,10 @@ local answer_asked = dozor.http.routes {
   end,
 }
 
----@param options? { key?: string }
+---@param options? { key?: string, server?: dozor.Pid } the nodes keep their last day until `server` ends; by default, until this node does
 function M.init(options, connection)
   if not connection then options, connection = {}, options end
-  return { key = options.key, connection = connection.pid, peer = connection.peer, live = {} }
+  return { key = options.key, server = options.server, connection = connection.pid, peer = connection.peer, live = {} }
 end
 
 function M.handle_call(request, state)

@@ -154,6 +154,15 @@ function questions.events()
   return { rows = list, since = core.wall_ms() - DAY_MS }
 end
 
+--- The rings of all nodes as one list. They are kept as long as `server` lives; without one, as long as this node does.
+function questions.pulse(_, server)
+  local slots = {}
+  for _, answer in ipairs((nodes.ask("pulse", server or core.system(), nil, true))) do
+    for _, slot in ipairs(answer.value) do slots[#slots + 1], slot.node = slot, text.short(answer.node) end
+  end
+  return { slots = slots }
+end
+
 function questions.why(query)
   if not query.of then return end
   local answer = run("why", { query.of }, { json = true })
@@ -268,7 +277,7 @@ local function serve_at(address, behavior, key)
       { address = address })
     return
   end
-  local ok, result = pcall(M.listen, address, behavior, { { key = key } })
+  local ok, result = pcall(M.listen, address, behavior, { { key = key, server = core.self() } })
   if not ok then
     log.error(("the %s %s not served"):format(behavior, behavior == "metrics" and "are" or "is"), { address = address, cause = tostring(result) })
   elseif behavior == "dashboard" then
@@ -285,6 +294,7 @@ function M.serve(metrics, dashboard)
   local key = os.getenv "DOZOR_DASHBOARD_KEY"
   if dashboard ~= "" then serve_at(dashboard, "dashboard", key ~= "" and key or nil) end
   if metrics ~= "" and metrics ~= dashboard then serve_at(metrics, "metrics") end
+  pcall(require("dozor.cli.pulse").keep, core.self()) -- the host may be stopping already
   require("dozor.process").receive "infinity"
 end
 

@@ -100,6 +100,11 @@ return function(internals)
     require("dozor.dashboard").serve(metrics, dashboard)
   end
 
+  --- Keeps the last day of mailboxes and workers for the dashboard.
+  function internals.pulse(server)
+    require("dozor.cli.pulse").run(server)
+  end
+
   --- Runs what is typed into `dozor shell`.
   function internals.evaluate(front)
     require("dozor.cli.shell").evaluate(front)

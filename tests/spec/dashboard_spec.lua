@@ -43,6 +43,25 @@ describe("dashboard", function()
     dozor.stop(server)
   end)
 
+  it("keeps the fullest mailbox over connections, as long as it is served", function()
+    local deaf = dozor.spawn(function() dozor.sleep "infinity" end)
+    for i = 1, 70 do dozor.send(deaf, i) end
+    local server, port = start { server = deaf }
+    wait_until(function()
+      local slots = select(3, ask(port, "GET /ask/pulse")).slots
+      return slots[1] and slots[#slots].mailbox == 70 and slots[#slots].answer_ms >= 0
+    end)
+    dozor.kill(deaf)
+    wait_until(function() return not dozor.whereis "dozor.pulse" end)
+    dozor.stop(server)
+  end)
+
+  it("keeps the worst of each quarter of an hour, for a day", function()
+    local ring = {}
+    for minute = 0, 25 * 60 - 1 do require("dozor.cli.pulse").note(ring, minute * 60000, minute, 15 - minute % 15) end
+    equal({ #ring, ring[1] }, { 96, { at = 3600000, mailbox = 74, answer_ms = 15 } })
+  end)
+
   it("answers its own user, and whoever brings the key", function()
     local server, port = start { key = "k1" }
     local here = ("Host: 127.0.0.1:%d\r\n"):format(port)

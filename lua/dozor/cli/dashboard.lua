@@ -29,9 +29,10 @@ end
 function M.dashboard(ask)
   local port, key = ask.options.port or "0", new_key()
   if not port:find "^%d+$" or tonumber(port) > 65535 then serve.refuse("--port: expected a number from 0 to 65535, got '%s'", port) end
-  local address, server = dashboard.listen("127.0.0.1:" .. port, "dashboard", { { key = key } })
+  local address, server = dashboard.listen("127.0.0.1:" .. port, "dashboard", { { key = key, server = process.self() } })
   end_with_me(server)
   ask.out(("http://%s/?key=%s\nWhoever has this address may look and act, until this command ends (Ctrl-C).\n"):format(address, key))
+  require("dozor.cli.nodes").ask("pulse", process.self())
   ask.read "infinity"
   return 0
 end

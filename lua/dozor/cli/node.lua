@@ -266,6 +266,8 @@ function M.board(args)
   return { summary = M.summary(), trees = M.trees(args) }
 end
 
+function M.pulse(server) return require("dozor.cli.pulse").keep(server) end
+
 --- Those that have children on the node, with what decides where these run.
 ---@param node string
 function M.supervisors_of(node)

@@ -6,6 +6,7 @@ import { list, plural } from './format.js'
 const ASK_MS = 3000      // between two questions for the whole state
 const SOON_MS = 700      // after an event
 const HIDDEN_MS = 15000  // the same while nobody sees the page
+const PULSE_MS = 10000   // between two questions for the last day
 const PATIENCE_MS = 6000 // then a question has failed
 const MOST_EVENTS = 1000
 const PAGE = 100         // children asked for at once
@@ -16,6 +17,7 @@ export const state = {
   fault: null,        // why there is no newer one
   live: false,        // do events arrive?
   events: null,       // rows of the time line, the newest last
+  pulse: [],          // the worst of each quarter of an hour on each node
   fresh: 0,           // so many of them came while the page was open
   children: new Map() // pid of a supervisor -> { status, pages: Map(from -> rows), asked: Set }
 }
@@ -42,7 +44,16 @@ export const act = (action, to) => call(`do/${action}?${words({ to })}`, { metho
 
 // ---------------------------------------------------------------------------------------------------------- the whole state --
 
-let timer, asking = false, again = false
+let timer, asking = false, again = false, pulseAsked = 0
+
+async function renewPulse() {
+  if (state.pulse.length > 0 && Date.now() - pulseAsked < PULSE_MS) return
+  pulseAsked = Date.now()
+  try {
+    state.pulse = list((await ask('pulse')).slots)
+    changed()
+  } catch { /* asked for again with a later state */ }
+}
 
 export async function refresh() {
   if (asking) {
@@ -56,6 +67,7 @@ export async function refresh() {
     state.heard = Date.now()
     state.fault = null
     renewChildren()
+    renewPulse()
   } catch (error) {
     state.fault = error.message
   }

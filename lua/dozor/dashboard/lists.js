@@ -4,7 +4,7 @@ import { h } from './dom.js'
 import { bytes, list, number, short } from './format.js'
 import { ask, state } from './data.js'
 import { empty, loading, nodeMark, whyLink } from './parts.js'
-import { DAY, lane, newest } from './overview.js'
+import { DAY, axis, lane, newest } from './overview.js'
 
 const BY = { mailbox: 'waiting', memory: 'memory', cpu: 'CPU', handled: 'messages/s', restarts: 'restarts' }
 
@@ -88,7 +88,7 @@ const placeOf = row => row.type.startsWith('node_') ? row.subject : row.node
 
 const lanes = () => h('div', { class: 'lanes' },
   list(state.now.nodes).map(node => lane(state.events.filter(row => placeOf(row) === node.name), DAY, node.name, 'info')),
-  h('div', { class: 'lane' }, h('span', {}, 'a day ago'), h('span', {}, 'now')))
+  axis('a day ago'))
 
 export function events() {
   return h('section', { key: 'events', class: 'wide' },

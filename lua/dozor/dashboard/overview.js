@@ -111,20 +111,42 @@ const WIDTH = 360, LANE = 34
 const HOUR = { name: 'hour', bars: 60, ms: 60000 }
 export const DAY = { name: 'day', bars: 96, ms: 900000 }
 
-/** One lane of bars for the rows; the highest fills it. */
+/** A lane with a bar for each `{ value, title }`; the highest fills it. */
+function bars(items, span, label, figure, kind) {
+  const most = Math.max(1, ...items.map(item => item?.value || 0)), step = WIDTH / span.bars
+  const bar = ({ value, title }, i) => {
+    const height = value > 0 ? Math.max(3, value / most * (LANE - 2)) : 1
+    return h('rect', { key: i, class: kind, x: i * step + 0.5, width: step - 1, y: LANE - 1 - height, height }, h('title', {}, title))
+  }
+  return h('div', { class: 'lane' }, h('span', {}, label), h('b', {}, figure),
+    h('svg', { viewBox: `0 0 ${WIDTH} ${LANE}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${label} in the last ${span.name}: ${figure}` },
+      h('line', { class: 'ground', x1: 0, x2: WIDTH, y1: LANE - 0.5, y2: LANE - 0.5 }), items.map((item, i) => item && bar(item, i))))
+}
+
+/** A lane that counts the rows. */
 export function lane(rows, span, label, kind) {
   const counts = new Array(span.bars).fill(0)
   for (const row of rows) {
     const ago = Math.max(0, Math.floor((state.now.time - row.at) / span.ms))
     if (ago < span.bars) counts[span.bars - 1 - ago] += row.count
   }
-  const most = Math.max(1, ...counts), sum = counts.reduce((a, b) => a + b, 0), step = WIDTH / span.bars
-  return h('div', { class: 'lane' }, h('span', {}, label), h('b', {}, number(sum)),
-    h('svg', { viewBox: `0 0 ${WIDTH} ${LANE}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${label} in the last ${span.name}: ${number(sum)}` },
-      h('line', { class: 'ground', x1: 0, x2: WIDTH, y1: LANE - 0.5, y2: LANE - 0.5 }),
-      counts.map((count, i) => count > 0 && h('rect', { key: i, class: kind, x: i * step + 0.5, width: step - 1,
-        y: LANE - 1 - Math.max(3, count / most * (LANE - 2)), height: Math.max(3, count / most * (LANE - 2)) }, h('title', {}, `${number(count)} until ${clock(state.now.time - (span.bars - 1 - i) * span.ms)}`)))))
+  const items = counts.map((value, i) => value > 0 && { value, title: `${number(value)} until ${clock(state.now.time - (span.bars - 1 - i) * span.ms)}` })
+  return bars(items, span, label, number(counts.reduce((a, b) => a + b, 0)), kind)
 }
+
+/** A lane with the worst `key` of all nodes; a time without probes has no bar. */
+function worstLane(key, label, asText) {
+  const worst = new Array(DAY.bars).fill(null)
+  for (const slot of state.pulse) {
+    const i = DAY.bars - 1 - Math.max(0, Math.floor((state.now.time - slot.at) / DAY.ms))
+    if (i >= 0 && (!worst[i] || slot[key] > worst[i][key])) worst[i] = slot
+  }
+  const items = worst.map(slot => slot && { value: slot[key], title: `${asText(slot[key])} on ${slot.node}, in the 15 min from ${clock(slot.at)}` })
+  const values = items.filter(Boolean).map(item => item.value)
+  return bars(items, DAY, label, values.length > 0 ? asText(Math.max(...values)) : '–', 'info')
+}
+
+export const axis = from => h('div', { class: 'lane axis' }, h('span', {}, from), h('span', {}, 'now'))
 
 /** A supervisor without a name is called sup_7@box-1@10.0.0.1:4369 in events: `reports` says more, where that is known. */
 function pathOf(subject) {
@@ -150,7 +172,9 @@ export function newest(count) {
 function happenings() {
   if (!state.events) return loading()
   const of = type => state.events.filter(row => row.type === type)
-  return [h('div', { class: 'lanes' }, lane(of('child_restarted'), HOUR, 'restarts', 'warn'), lane(of('child_migrated'), HOUR, 'moves', 'info')),
+  return [h('div', { class: 'lanes' }, lane(of('child_restarted'), HOUR, 'restarts', 'warn'), lane(of('child_migrated'), HOUR, 'moves', 'info'), axis('an hour ago'),
+    worstLane('mailbox', 'fullest mailbox', count => plural(count, 'message')),
+    worstLane('answer_ms', 'slowest answer of a worker to a probe', ms => ms < 1000 ? `${Math.ceil(ms)} ms` : duration(ms)), axis('a day ago')),
     state.events.length === 0 ? empty('Nothing has happened in the last day.') : h('ol', { class: 'events' }, newest(40))]
 }
 

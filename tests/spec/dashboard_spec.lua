@@ -43,6 +43,15 @@ describe("dashboard", function()
     dozor.stop(server)
   end)
 
+  it("reads the past of a child again only when something has happened to it", function()
+    local sup = S.start { name = "watched", children = { { id = "c", behavior = "counter" } } }
+    local function past() return require("dozor.cli.node").past { supervisor = "watched", child = "c", limit = 9 } end
+    wait_until(function() return rawequal(past(), past()) end)
+    dozor.kill(S.child(sup, "c").pid)
+    wait_until(function() return #past() == 1 end)
+    S.stop(sup)
+  end)
+
   it("keeps the fullest mailbox over connections, as long as it is served", function()
     local deaf = dozor.spawn(function() dozor.sleep "infinity" end)
     for i = 1, 70 do dozor.send(deaf, i) end

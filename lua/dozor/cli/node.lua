@@ -17,6 +17,22 @@ local function history(types, since)
   return core.result()
 end
 
+local REMEMBER_MS = 60000
+local answers, answers_since = {}, 0
+
+--- What compute() makes of the history; the same again while no event has come for which concerns(event) is true. A page asks every
+--- few seconds, and thousands of events take 10 ms to read.
+local function remembered(key, types, concerns, compute)
+  local now = core.wall_ms()
+  if core.now() - answers_since > REMEMBER_MS then answers, answers_since = {}, core.now() end
+  local known = answers[key]
+  local valid = known and known.at <= now
+  for _, event in ipairs(valid and history(types, known.at) or {}) do valid = valid and not concerns(event) end
+  local value = valid and known.value or compute()
+  answers[key] = { at = now, value = value }
+  return value
+end
+
 -- ------------------------------------------------------------------------------------------------------------ processes --
 
 local BUSY_MS = 400 -- how long is looked at what processes do
@@ -173,11 +189,14 @@ local KEPT = 8000     -- HISTORY_CHILDREN of core/host/history.h
 local function moved_from(node, since)
   local key = node .. since
   if moves[key] then return unpack(moves[key]) end
-  local count, last, events = 0, since, history(nil, since)
-  for _, event in ipairs(events) do
-    if event.type == "child_migrated" and event.from_node == node then count, last = count + 1, event.timestamp end
-  end
-  local found = { count, last - since, #events >= KEPT }
+  local function is_move(event) return event.type == "child_migrated" and event.from_node == node end
+  local found = remembered(key, { "child_migrated" }, is_move, function()
+    local count, last, events = 0, since, history(nil, since)
+    for _, event in ipairs(events) do
+      if is_move(event) then count, last = count + 1, event.timestamp end
+    end
+    return { count, last - since, #events >= KEPT }
+  end)
   if core.wall_ms() - since > MOVE_MS then moves[key] = found end
   return unpack(found)
 end
@@ -465,12 +484,16 @@ end
 --- What a child went through, as its supervisor here saw it: the last `limit` events.
 ---@param args { supervisor: string, child: string, limit: integer }
 function M.past(args)
-  local events = {}
-  for _, event in ipairs(history { "child_restarted", "child_migrated", "child_stopped", "child_pending" }) do
-    if event.supervisor_id == args.supervisor and event.child_id == args.child then events[#events + 1] = event end
-  end
-  for _ = 1, #events - args.limit do table.remove(events, 1) end
-  return events
+  local types = { "child_restarted", "child_migrated", "child_stopped", "child_pending" }
+  local function is_its(event) return event.supervisor_id == args.supervisor and event.child_id == args.child end
+  return remembered(args.limit .. " " .. child_path(args.supervisor, args.child), types, is_its, function()
+    local events = {}
+    for _, event in ipairs(history(types)) do
+      if is_its(event) then events[#events + 1] = event end
+    end
+    for _ = 1, #events - args.limit do table.remove(events, 1) end
+    return events
+  end)
 end
 
 --- What is known of one that is not there any more: a root supervisor's end, and the events of children that were called so.

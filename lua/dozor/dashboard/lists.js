@@ -45,9 +45,9 @@ function asker(question, ms) {
   return view
 }
 
-const ranking = asker('processes', 2000)
+const ranking = asker('processes', 4000)
 ranking.query = { by: 'mailbox' }
-const log = asker('log', 2000)
+const log = asker('log', 3000)
 
 export function leave(view) {
   if (view !== 'processes') ranking.hide()

@@ -6,7 +6,7 @@ import { act, ask, refresh, state } from './data.js'
 import { searchLog } from './lists.js'
 import { loading, nodeMark, sign, whyLink } from './parts.js'
 
-const AGAIN_MS = 2000
+const AGAIN_MS = 3000
 const LINKS = 5
 
 const view = { target: null, answer: null, fault: null, timer: 0, sure: null, doing: null, said: null }

@@ -1,8 +1,7 @@
 // format.js - numbers, times and reasons as text.
 
-const numbers = new Intl.NumberFormat('en-US')
-
-export const number = value => numbers.format(value ?? 0)
+/** A whole number with commas. Intl.NumberFormat takes 30 ms to start. */
+export const number = value => String(Math.round(value ?? 0)).replace(/\B(?=(\d{3})+$)/g, ',')
 export const plural = (count, one, many = one + 's') => `${number(count)} ${count === 1 ? one : many}`
 /** An empty Lua table may arrive as an object. */
 export const list = value => Array.isArray(value) ? value : Object.values(value || {})

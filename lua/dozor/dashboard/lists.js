@@ -39,6 +39,7 @@ function asker(question, ms) {
   }
   view.change = (query, render) => {
     view.query = query
+    drawn = 0
     view.load(render)
     render()
   }
@@ -49,7 +50,19 @@ const ranking = asker('processes', 4000)
 ranking.query = { by: 'mailbox' }
 const log = asker('log', 3000)
 
+const STEP = 15 // rows
+let drawn = 0, drawnIn = null
+
+/** How many of `count` rows to draw: a few more with each frame, for hundreds at once hold the page up. */
+function gradually(count, render) {
+  drawn = Math.min(count, drawn + STEP)
+  if (drawn < count) render()
+  return drawn
+}
+
 export function leave(view) {
+  if (view !== drawnIn) drawn = 0
+  drawnIn = view
   if (view !== 'processes') ranking.hide()
   if (view !== 'log') log.hide()
 }
@@ -80,7 +93,7 @@ export function processes(render) {
     ranking.fault && !answer ? empty(ranking.fault) : !answer ? loading() : found.length === 0 ? empty(by === 'cpu' ? 'No process computes at this moment.' : 'There is none.')
       : h('table', { class: 'ranking' },
         h('thead', {}, h('tr', {}, h('th', {}, BY[by]), h('th', {}, by === 'restarts' ? 'child' : 'process'), h('th', {}, by === 'restarts' ? 'last reason' : 'status'), h('th', {}, 'node'))),
-        h('tbody', {}, found.map(info => processRow(by, info, found[0].score)))))
+        h('tbody', {}, found.slice(0, gradually(found.length, render)).map(info => processRow(by, info, found[0].score)))))
 }
 
 /** A node's coming and going is in its own lane, whoever saw it. */
@@ -90,9 +103,9 @@ const lanes = () => h('div', { class: 'lanes' },
   list(state.now.nodes).map(node => lane(state.events.filter(row => placeOf(row) === node.name), DAY, node.name, 'info')),
   axis('a day ago'))
 
-export function events() {
+export function events(render) {
   return h('section', { key: 'events', class: 'wide' },
-    !state.events ? loading() : state.events.length === 0 ? empty('Nothing has happened in the last day.') : [lanes(), h('ol', { class: 'events all' }, newest(500))])
+    !state.events ? loading() : state.events.length === 0 ? empty('Nothing has happened in the last day.') : [lanes(), h('ol', { class: 'events all' }, newest(gradually(Math.min(500, state.events.length), render)))])
 }
 
 const LEVEL = /\b(ERROR|WARN|error|warn)\b/
@@ -106,13 +119,19 @@ export function searchLog(of) {
 export function logView(render) {
   log.show(render)
   const lines = list(log.answer?.lines)
+  const seen = new Map()
+  for (const entry of lines) { // with keys a new line leaves the others untouched
+    const text = entry.node + entry.line
+    seen.set(text, (seen.get(text) || 0) + 1)
+    entry.key = `${seen.get(text)} ${text}`
+  }
   const several = list(state.now?.nodes).length > 1
   return h('section', { key: 'log', class: 'wide' },
     h('label', { class: 'search' }, 'Lines that name ', h('input', { type: 'search', key: log.query.of, value: log.query.of, placeholder: 'a child, a process, a word',
       onchange: event => log.change({ of: event.target.value.trim() }, render) })),
     log.fault && !log.answer ? empty(log.fault) : !log.answer ? loading() : lines.length === 0 ? empty('No such line is kept.')
-      : h('ol', { class: 'log', tabindex: 0 }, lines.map(entry => {
+      : h('ol', { class: 'log', tabindex: 0 }, lines.slice(-gradually(lines.length, render)).map(entry => {
         const level = LEVEL.exec(entry.line)?.[0].toLowerCase()
-        return h('li', { class: level || '' }, several && h('span', { class: 'on' }, nodeMark(entry.node), short(entry.node)), h('code', {}, entry.line))
+        return h('li', { key: entry.key, class: level || '' }, several && h('span', { class: 'on' }, nodeMark(entry.node), short(entry.node)), h('code', {}, entry.line))
       }).reverse()))
 }

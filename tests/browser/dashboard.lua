@@ -105,6 +105,7 @@ page:run [[document.querySelector('.panel [href="#log"]').click()]]
 page:wait_until "document.querySelector('.search input')?.value === 'shop/clerk'"
 page:run "location.hash = 'overview'"
 page:wait_until "document.querySelector('.sups')"
+page:wait_until "document.querySelector('.long .child b')?.innerText === 'c-1'" -- it was left at its end
 
 step "it is as wide as the screen"
 for _, width in ipairs { 1280, 400 } do

@@ -172,6 +172,7 @@ export function childrenOf(pid, status, first, last) {
     state.children.set(pid, known)
   }
   known.seen = [first, last]
+  known.drawn = true
   const found = []
   for (let i = first; i <= last; i++) {
     const from = Math.floor(i / PAGE) * PAGE + 1
@@ -186,6 +187,11 @@ export const forgetChildren = pid => state.children.delete(pid)
 /** Only what is in sight stays, and is asked for again. */
 function renewChildren() {
   for (const [pid, known] of state.children) {
+    if (!known.drawn) {
+      forgetChildren(pid)
+      continue
+    }
+    known.drawn = false
     const [first, last] = known.seen
     for (const from of known.pages.keys()) {
       if (from + PAGE > first && from <= last + 1) loadPage(pid, known, from)

@@ -62,10 +62,11 @@ const tops = new Map()
 
 /** `count` rows of which only those in sight exist. `rowsOf(first, last)` gives them, counted from 0. */
 export function longList(key, count, rowsOf, render) {
-  const top = Math.min(tops.get(key) || 0, Math.max(0, count - SHOWN) * ROW)
+  const scrolled = tops.get(key) // a list that is made anew begins at its top
+  const top = Math.min(scrolled?.element.isConnected ? scrolled.top : 0, Math.max(0, count - SHOWN) * ROW)
   const first = Math.max(0, Math.floor(top / ROW) - 4), last = Math.min(count - 1, first + SHOWN + 8)
   const onscroll = event => {
-    tops.set(key, event.target.scrollTop)
+    tops.set(key, { element: event.target, top: event.target.scrollTop })
     render()
   }
   return h('div', { key, class: 'long', tabindex: 0, role: 'list', 'aria-label': plural(count, 'child', 'children'), onscroll,

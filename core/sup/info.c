@@ -251,9 +251,10 @@ static void put_stats(struct build *b, const struct supervisor *s)
     const struct sup_spec *spec = s->sup->spec;
     struct read selector;
     uint64_t wall = env_wall_ms(s->driver->rt->env);
-    bool selects = read_find(spec->source, spec->source_len, "node_selector", &selector);
+    bool selects = spec->selector_at > 0;
     build_map(b, 10 + selects + (spec->max_restarts == INTENSITY_UNLIMITED ? 0 : 3));
     if (selects) {
+        read_init(&selector, spec->source + spec->selector_at, spec->source_len - spec->selector_at);
         build_key(b, "node_selector");
         copy_plain(b, &selector);
     }

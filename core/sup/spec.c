@@ -533,8 +533,10 @@ static int note_functions(struct fields *x, struct sup_spec *s)
 
 static int read_into(struct fields *x, struct read *r, struct sup_spec *s)
 {
-    struct read before = *r;
+    struct read before = *r, selector;
     int err = copy_source(x, *r, &s->source, &s->source_len);
+    if (err == OK && read_find(s->source, s->source_len, "node_selector", &selector))
+        s->selector_at = (size_t)(selector.at - s->source);
     err = err ? err : fields_read(x, r, supervisor_fields, COUNT(supervisor_fields), s, NULL);
     if (err == OK || fields_go_on(x, r, &before)) {
         int lists = read_lists(x, s);

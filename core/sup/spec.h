@@ -84,6 +84,7 @@ struct sup_spec {
     char *function_at; /* as a child's; selector functions count, too */
     uint8_t *source;
     size_t source_len;
+    size_t selector_at; /* of `node_selector` in the source, where a search may pass all children; 0: none */
 };
 
 int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct spec_error *error);

@@ -7,6 +7,7 @@ const ASK_MS = 3000      // between two questions for the whole state
 const SOON_MS = 700      // after an event
 const HIDDEN_MS = 15000  // the same while nobody sees the page
 const PULSE_MS = 10000   // between two questions for the last day
+const CALM_MS = 15000    // the same for children, while nothing seems to change
 const PATIENCE_MS = 6000 // then a question has failed
 const MOST_EVENTS = 1000
 const PAGE = 100         // children asked for at once
@@ -158,6 +159,7 @@ async function loadPage(pid, known, from) {
     const answer = await ask('children', { of: pid, from, limit: PAGE, status: known.status })
     known.pages.set(from, list(answer.children))
   } catch { // shown as missing; asked for again with the next state
+    known.mark = null
     if (!known.pages.has(from)) known.pages.set(from, [])
   }
   known.asked.delete(from)
@@ -184,7 +186,7 @@ export function childrenOf(pid, status, first, last) {
 
 export const forgetChildren = pid => state.children.delete(pid)
 
-/** Only what is in sight stays, and is asked for again. */
+/** Only what is in sight stays, and is asked for again when something has changed: the last of 100,000 take 15 ms to find. */
 function renewChildren() {
   for (const [pid, known] of state.children) {
     if (!known.drawn) {
@@ -192,6 +194,10 @@ function renewChildren() {
       continue
     }
     known.drawn = false
+    const tree = list(state.now.supervisors).find(one => one.pid === pid)
+    const mark = JSON.stringify([tree?.by_status, tree?.by_node, tree?.restarts, state.events?.at(-1)?.at, Math.floor(Date.now() / CALM_MS)])
+    if (mark === known.mark) continue
+    known.mark = mark
     const [first, last] = known.seen
     for (const from of known.pages.keys()) {
       if (from + PAGE > first && from <= last + 1) loadPage(pid, known, from)

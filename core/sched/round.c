@@ -5,6 +5,7 @@
 #include "proc/inbox.h"
 
 #define LOOP_EVERY_NS 1000000u /* how often a busy thread looks at its loop */
+#define CLOCK_EVERY   8u       /* messages of the system thread's inbox between two looks at the clock */
 
 /* --- turns --- */
 
@@ -43,13 +44,17 @@ bool sched_slice_overrun(struct worker *w)
 
 /* --- rounds --- */
 
+/* Supervisors handle a message as it is delivered, which may take long, and heartbeats share their thread. */
 static bool drain_inbox(struct worker *w)
 {
+    uint64_t end_ns = w->thread.now_ns + SLICE_NS;
     struct mpsc_node *node;
     unsigned n = 0;
     while (n < INBOX_BATCH && (node = mpsc_pop(&w->inbox->queue))) {
         inbox_deliver(&w->thread, container_of(node, struct msg, node));
         n++;
+        if (n % CLOCK_EVERY == 0 && worker_is_system(w) && worker_read_clock(w) >= end_ns)
+            break;
     }
     if (n > 0 && worker_is_system(w))
         w->sched->standin.patience = STANDIN_PATIENCE; /* more may follow */

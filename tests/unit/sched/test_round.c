@@ -145,6 +145,36 @@ static void a_stretch_yields_to_the_inbox_and_to_timers(void **state)
     world_stop(&s.world);
 }
 
+static void deliver_slowly(struct thread *t, struct proc *p, struct msg *m)
+{
+    struct stepped *s = actor_of(p)->data;
+    (void)t;
+    process_taken(p, m);
+    msg_free(m);
+    s->now_ns += 20 * MS;
+    actor_of(p)->n++;
+}
+
+static void a_round_of_the_system_thread_ends_though_slow_messages_are_left(void **state)
+{
+    (void)state;
+    struct stepped s = {.now_ns = 1000 * MS};
+    struct proc_kind slow = actor_kind;
+    slow.deliver = deliver_slowly;
+    stepped_init(&s, 1);
+    struct worker *w = s.world.sched.workers[THREAD_SYSTEM];
+    struct actor *a = actor_new(&w->thread, &note_role, 'a', &s);
+    settle(&s);
+    a->proc.kind = &slow;
+    for (int i = 0; i < 200; i++)
+        actor_send(&s.world.foreign, MSG_CAST, PID_NONE, a->proc.pid, 0, 0);
+    sched_step(w);
+    assert_in_range(a->n, 1, 10);
+    settle(&s);
+    assert_int_equal(a->n, 200);
+    world_stop(&s.world);
+}
+
 static void the_next_process_is_given_by_kind(void **state)
 {
     (void)state;
@@ -189,6 +219,7 @@ int main(void)
         cmocka_unit_test(stepping_by_hand_repeats_exactly),
         cmocka_unit_test(each_stretch_of_turns_has_a_number_of_its_own),
         cmocka_unit_test(a_stretch_yields_to_the_inbox_and_to_timers),
+        cmocka_unit_test(a_round_of_the_system_thread_ends_though_slow_messages_are_left),
         cmocka_unit_test(the_next_process_is_given_by_kind),
         cmocka_unit_test(the_owner_walks_what_is_left_alive),
     };

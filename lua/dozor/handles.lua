@@ -116,6 +116,25 @@ local function release(thread)
   threads[thread] = nil
 end
 
+local function is_closed(handle)
+  if type(handle) ~= "userdata" then return false end
+  local is_handle, closing = pcall(luv.is_closing, handle)
+  return is_handle and closing
+end
+
+local NEEDS_OPEN = { start = true, stop = true, oneshot = true, connect = true, accept = true, open = true, bind = true, send = true }
+
+--- Handles close with their process, while others may still have them. libuv refuses a closed timer; for most other kinds it
+--- ends the program.
+local function unless_closed(verb, fn)
+  return function(...)
+    local handle, client = ...
+    if not (is_closed(handle) or verb == "accept" and is_closed(client)) then return fn(...) end
+    if verb == "stop" then return 0 end
+    return nil, "EINVAL: the handle is closed", "EINVAL"
+  end
+end
+
 --- A function of luv as processes may call it: what it is given to call back belongs to them, as the handle does that it makes.
 local function wrap(name, fn)
   if name == "spawn" then return spawn end
@@ -128,6 +147,8 @@ local function wrap(name, fn)
       return leave(fn(thread, ...))
     end
   end
+  local verb = name:match "[^_]*$"
+  if NEEDS_OPEN[verb] then fn = unless_closed(verb, fn) end
   if name:find "start" or name:find "again" then
     return function(...)
       luv.update_time() -- the loop's time stands still during turns

@@ -73,6 +73,22 @@ describe("uv", function()
     truthy(dozor.uv.is_closing(timer))
   end)
 
+  it("refuses a handle that has closed with its process", function()
+    local uv, made = dozor.uv, {}
+    local _, ref = dozor.spawn(function()
+      for _, kind in ipairs { "tcp", "pipe", "udp", "idle", "signal", "fs_poll" } do made[kind] = uv["new_" .. kind]() end
+    end, {}, { monitor = true })
+    truthy(dozor.receive(10000, function(msg) return type(msg) == "table" and msg.ref == ref end))
+    local function refused(ok, _, code) equal({ ok or false, code }, { false, "EINVAL" }) end
+    refused(made.tcp:connect("127.0.0.1", 1, error))
+    refused(uv.pipe_connect(made.pipe, "nowhere", error))
+    refused(made.udp:send("x", "127.0.0.1", 1, error))
+    refused(made.idle:start(error))
+    refused(made.signal:start("sigusr1", error))
+    refused(made.fs_poll:start(".", 1, error))
+    equal(made.signal:stop(), 0)
+  end)
+
   it("handles close when their process is killed", function()
     local timer, ticks = nil, 0
     local pid = dozor.spawn(function()

@@ -14,7 +14,7 @@ local function plain(value, name, above, depth, room)
   room.left = room.left - 8
   local kind = type(value)
   if kind == "number" or kind == "boolean" or value == core.json_null then return value end
-  if kind ~= "table" or (getmetatable(value) or {}).__tostring or depth > DEEPEST then
+  if kind ~= "table" or (debug.getmetatable(value) or {}).__tostring or depth > DEEPEST then
     local text = as_text(value)
     room.left = room.left - #text
     return room.left < 0 and text:sub(1, room.size) or text
@@ -28,7 +28,7 @@ local function plain(value, name, above, depth, room)
       break
     end
     local inside = type(key) == "string" and name .. "." .. key or ("%s[%s]"):format(name, as_text(key))
-    if type(key) == "table" or type(key) == "userdata" or type(key) == "function" then key = as_text(key) end
+    if type(key) ~= "string" and type(key) ~= "number" then key = as_text(key) end
     copy[key] = plain(element, inside, above, depth + 1, room)
   end
   above[value] = nil

@@ -36,11 +36,14 @@ static void tables_are_shown_whatever_is_in_them(void **state)
                 "dozor.log.info('page', { element = page.children[1] })\n"
                 "local wide = {} for i = 1, 40 do wide = { wide, wide } end\n"
                 "dozor.log.info('wide', { wide = wide })\n"
+                "local locked = setmetatable({ 1 }, { __metatable = true })\n"
+                "dozor.log.info('locked', { a = locked, b = { [coroutine.create(print)] = locked } })\n"
                 "dozor.log.info('odd', { a = { print }, b = { setmetatable({}, { __tostring = error }) } })");
     assert_non_null(
         strstr(m->logged,
                "element={\"parent\":{\"children\":[\"<element>\",{\"parent\":\"<element.parent>\"}]}}\n"));
     assert_non_null(strstr(m->logged, "\"...\""));
+    assert_non_null(strstr(m->logged, "locked a=[1] b={\"thread: "));
     assert_non_null(strstr(m->logged, "odd a=[\"function: "));
     assert_non_null(strstr(m->logged, "b=[\"table\"]\n"));
     machine_delete(m);

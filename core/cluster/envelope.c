@@ -176,10 +176,14 @@ static int make(struct envelope *out, uint8_t kind, const struct wire *payload, 
     if (!is_allowed(kind, payload->left > 0))
         return ERR_FORMAT;
     int err = payload->left ? term_check(payload->at, payload->left, 0) : 0;
-    if (err)
+    if (err && err != ERR_TOODEEP && err != ERR_TOOLARGE)
         return err;
     out->payload = payload->at;
     out->payload_len = payload->left;
+    if (err) { /* a user's value within the limits may be beyond them inside an error or a record */
+        out->msg = msg_new_must((enum msg_kind)kind, NULL, 0);
+        return err;
+    }
     if (block) {
         out->msg = msg_new_within((enum msg_kind)kind, block, payload->at, payload->left);
         return 0;

@@ -53,7 +53,7 @@ struct envelope {
     size_t payload_len;
 };
 /* `data` begins behind the frame byte. The message takes `block` over, if there is one (net/transport.h), else it is a
- * copy. ERR_FORMAT: an honest peer cannot have sent that. ERR_TOODEEP, ERR_TOOLARGE. After ERR_NOMEM out->msg has no
+ * copy. ERR_FORMAT: an honest peer cannot have sent that. After ERR_TOODEEP, ERR_TOOLARGE and ERR_NOMEM out->msg has no
  * payload, and the caller can still answer it; after other errors it is NULL. */
 int envelope_decode(const struct envelope_ends *ends, const uint8_t *data, size_t len, struct buf *block,
                     struct envelope *out);

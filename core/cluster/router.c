@@ -237,21 +237,22 @@ static void deliver(struct router *r, struct msg *m)
         turned_away(r, m, err);
 }
 
-/* There was no memory for the payload. A reply becomes an error, and an exit gets a short reason. NULL: any other
+/* The payload was not taken because of `err`. A reply becomes an error, and an exit gets a short reason. NULL: any other
  * message is dropped. */
-static struct msg *without_payload(struct router *r, struct envelope *e)
+static struct msg *without_payload(struct router *r, struct envelope *e, int err)
 {
     struct msg *m = e->msg;
     if (m->kind == MSG_REPLY) {
-        replace(&m, proc_send_make_error(m->from, m->to, m->ref, ERR_NOMEM,
-                                         "there is no memory to receive the answer"));
+        const char *why = err == ERR_NOMEM ? "there is no memory to receive the answer"
+                                           : "the answer is beyond the limits of a message";
+        replace(&m, proc_send_make_error(m->from, m->to, m->ref, err, why));
         return m;
     }
     if (has_reason(m)) {
         replace(&m, with_brief_reason((enum msg_kind)m->kind, e->payload, e->payload_len));
         return m;
     }
-    bounce(r, r->system, m, ERR_NOMEM);
+    bounce(r, r->system, m, err);
     return NULL;
 }
 
@@ -267,7 +268,7 @@ int router_receive(struct router *r, const struct envelope_ends *ends, const uin
         return ERR_FORMAT;
     }
     if (err)
-        e.msg = without_payload(r, &e);
+        e.msg = without_payload(r, &e, err);
     if (!e.msg)
         return 0;
     atomic_fetch_add_explicit(&r->received, 1, memory_order_relaxed);

@@ -265,7 +265,7 @@ static int check_place(struct start_server *s, const struct spawn *spawn, uint32
     *older = 0;
     if (!key.path)
         return 0;
-    int err = placement_check_key(&key);
+    int err = key.path_len > PLACEMENT_PATH_MAX ? ERR_TOOLARGE : placement_check_key(&key);
     err = err ? err : placement_may(s->placement, &key);
     return err ? err : placement_supersede(s->placement, &key, false, older);
 }

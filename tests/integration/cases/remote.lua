@@ -361,6 +361,25 @@ local function groups(w)
   w:wait_until(function() return members(a) == 0 and members(c) == 0 end, "a lost node takes its members along")
 end
 
+local function at_the_limits(w)
+  local a, b = w:cluster { "a", "b" }
+  local bystander = spawn(a, "bystander", b)
+  a:run([[S.watch = dozor.spawn(function(pid) dozor.link(pid) dozor.receive() end, { ... })
+          function S.deep(levels) return levels > 1 and { S.deep(levels - 1) } or {} end]], bystander)
+  a:raises("too_deep", "dozor.spawn('probe', { 'deep', S.deep(63) }, { node = ... })", b.id)
+  a:raises("too_large", "dozor.spawn('probe', { 'large', { ('x'):rep(2 ^ 24 - 20) } }, { node = ... })", b.id)
+  b:run("dozor.supervisor.start { name = 'there', children = {} }")
+  a:run("dozor.supervisor.start_child('there', { id = 'c', behavior = 'probe', args = { 'c', S.deep(61) } })")
+  a:raises("too_deep", "dozor.supervisor.children 'there'")
+  local err = a:raises("child_start_failed", [[
+    local child = { id = ('/'):rep(250), behavior = 'probe', node_selector = { node = ... } }
+    for _ = 1, 5 do child = { id = child.id, supervisor = { children = { child } } } end
+    dozor.supervisor.start { children = { child } }]], b.id)
+  while err.cause do err = err.cause end
+  w:equal(err.code, "too_large", "the child's path")
+  w:ok(a:run("return dozor.alive(S.watch)"), "the session has lasted")
+end
+
 return {
   { name = "process groups", fn = groups },
   { name = "spawn on another node: args, failures, deadlines", fn = spawns },
@@ -370,6 +389,7 @@ return {
   { name = "cluster-wide names", fn = names },
   { name = "names registered everywhere at once", fn = names_at_once },
   { name = "values survive, also 10 MB of them", fn = values },
+  { name = "a value at the limits of a message costs no session", fn = at_the_limits },
   { name = "order between two processes", fn = order },
   { name = "a burst beyond what a link holds is slowed down, not lost", fn = a_burst },
   { name = "answers of 1 MB to a hundred callers at once", fn = function(w) great_calls(w, "small") end },

@@ -175,7 +175,7 @@ static int child_supervisor(struct fields *x, struct read *r, void *target)
     if (err != OK || (v.type != TERM_MAP && v.type != TERM_ARRAY))
         return fields_wrong(x, r, "a supervisor spec or the name of a registered one");
     err = read_supervisor(x, r, &c->supervisor);
-    if (err != OK || c->supervisor->function_at == NULL)
+    if (err != OK || c->supervisor->function_at == NULL || c->function_at != NULL)
         return err;
     c->function_at = mem_strndup(c->supervisor->function_at, strlen(c->supervisor->function_at));
     return c->function_at ? OK : fields_no_memory(x);
@@ -193,7 +193,9 @@ static int child_start(struct fields *x, struct read *r, void *target)
 static int child_args(struct fields *x, struct read *r, void *target)
 {
     struct child_spec *c = target;
-    return args_read(x, r, &c->args, &c->args_len);
+    int err = args_read(x, r, &c->args, &c->args_len);
+    bool has_function = err == OK && term_check(c->args, c->args_len, 0) == ERR_FORMAT;
+    return has_function ? note_function(x, &c->function_at) : err;
 }
 
 static int child_shutdown(struct fields *x, struct read *r, void *target)

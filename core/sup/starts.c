@@ -174,6 +174,13 @@ static void fail_unsent(struct thread *t, struct supervisor *s, uint64_t token, 
 void starts_start(struct thread *t, struct supervisor *s, const struct sup_start *start)
 {
     struct pid starter = PID_NONE;
+    /* The args of a template's child are in no spec, so its selector does not know of their functions. */
+    if (!nodes_is_self(&t->rt->nodes, start->node) && start->args_len > 0 &&
+        term_check(start->args, start->args_len, 0) == ERR_FORMAT) {
+        fail_unsent(t, s, start->token, ERR_MESSAGE, "args: a function cannot be sent to another node");
+        sup_sent(s->sup, start->token, starter);
+        return;
+    }
     int err = build_and_send(t, s, start, &starter);
     /* Only a behaviour that is a table of one Lua state cannot have a worker of its own. */
     bool stays = err == ERR_ARGUMENT && start->spec->own_worker;

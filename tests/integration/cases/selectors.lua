@@ -122,6 +122,12 @@ local function functions_stay(w)
   err = a:raises("invalid_spec", [[dozor.supervisor.start_child('there',
     { id = 'f', behavior = 'probe', node_selector = function(nodes) return nodes[1].id end })]])
   w:equal(err.field, "node_selector")
+  err = a:raises("invalid_spec", [[dozor.supervisor.start_child(S.sup,
+    { id = 'f', behavior = 'probe', args = { 'f', { print } }, node_selector = { node = ... } })]], b.id)
+  w:equal(err.field, "args")
+  err = a:raises("child_start_failed", [[dozor.supervisor.start_child(dozor.supervisor.start { strategy = 'simple_one_for_one',
+    child_template = { behavior = 'probe', node_selector = { node = ... } } }, { 'f', { print } })]], b.id)
+  w:equal(err.cause.code, "bad_message")
   w:equal(a:run("return dozor.supervisor.count_children(S.sup)").specs, 0)
   a:raises("invalid_spec", "dozor.supervisor.start { on_supervisor_loss = 'keep', children = {} }")
   w:equal(w:live(), {})

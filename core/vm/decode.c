@@ -15,6 +15,8 @@
 #include "vm/function.h"
 #include "vm/state.h"
 
+#define AS_ARGS 0x8000u /* beside the flags of encode.h */
+
 struct decoder {
     lua_State *L;
     const struct vm *vm;
@@ -83,11 +85,13 @@ static tvalue boxed(lua_State *L, CTypeID type, uint64_t bits)
     return v.u64;
 }
 
-/* nil when the reference is another state's. */
+/* nil when the reference is another state's; in the args of a process that is an error. */
 static tvalue function(struct decoder *d, const struct value *v)
 {
     bool found = (d->flags & ENCODE_FUNCTIONS) &&
                  vm_function_push(d->L, (const uint8_t *)v->as.str.bytes, v->as.str.len);
+    if (!found && (d->flags & AS_ARGS))
+        vm_raise(d->L, ERR_MESSAGE, "args: a function cannot be sent to another worker");
     return found ? pop(d->L) : TVALUE_NIL;
 }
 
@@ -282,7 +286,7 @@ void decode_message(lua_State *L, struct vm *vm, const uint8_t *data, size_t len
 
 int decode_args(lua_State *L, const uint8_t *data, size_t len, unsigned flags)
 {
-    struct decoder d = {L, vm_state(L), {data, data + len}, flags};
+    struct decoder d = {L, vm_state(L), {data, data + len}, flags | AS_ARGS};
     uint32_t count;
     if (len == 0)
         return 0;

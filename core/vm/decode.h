@@ -20,7 +20,7 @@ void decode_value(lua_State *L, const uint8_t *data, size_t len, unsigned flags)
 bool decode_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len);
 /* Pushes the value of a message: decode_value, but a string that comes often is remembered. */
 void decode_message(lua_State *L, struct vm *vm, const uint8_t *data, size_t len);
-/* Pushes the elements of the array in the bytes one by one; returns how many. */
+/* Pushes the elements of the array in the bytes one by one; returns how many. Raises for another state's function. */
 int decode_args(lua_State *L, const uint8_t *data, size_t len, unsigned flags);
 
 #endif

@@ -479,7 +479,7 @@ int start_on_this_worker(lua_State *L, struct msg *spawn)
 
 /* --- a process that only starts another one --- */
 
-/* start_args() -> the arguments of this spawn; from now on the pid this first turn returns is its answer. */
+/* start_args(wanted) -> the arguments of this spawn, if wanted; from now on the pid this first turn returns is its answer. */
 static int start_args(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -488,7 +488,7 @@ static int start_args(lua_State *L)
     if (!co || co->phase != PHASE_PREPARE || !unpack(vm, co->proc, &s))
         return vm_raise(L, ERR_ARGUMENT, "not in a first turn");
     co->phase = PHASE_START;
-    return decode_args(L, s.args, s.args ? s.args_len : 0, ENCODE_FUNCTIONS);
+    return decode_args(L, s.args, s.args && lua_toboolean(L, 1) ? s.args_len : 0, ENCODE_FUNCTIONS);
 }
 
 /* Notifies the parent that this child is a supervisor, so that it gets a supervisor's start timeout. */

@@ -248,7 +248,7 @@ end
 
 local function spawn_spec(name, value)
   if type(value) == "function" then
-    value = M.evaluate(name, value, core.start_args())
+    value = M.evaluate(name, value, core.start_args(true))
   else
     core.start_args()
   end

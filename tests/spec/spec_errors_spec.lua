@@ -96,3 +96,17 @@ describe("a bad spec", function()
     equal(dozor.global.whereis("spec_refused"), nil)
   end)
 end)
+
+describe("a function in a child's args", function()
+  it("reaches a table that was registered on this worker", function()
+    local got
+    dozor.behaviors.register("spec_takes_function", { init = function(fn) got = fn return {} end })
+    dozor.supervisor.stop(dozor.supervisor.start { children = { { id = "c", behavior = "spec_takes_function", args = { print } } } })
+    equal(got, print)
+  end)
+
+  it("is refused on another worker, and does not become nil", function()
+    local child = { id = "c", behavior = "counter", args = { print }, own_worker = true }
+    contains(tostring(raises("child_start_failed", dozor.supervisor.start, { children = { child } })), "a function cannot be sent")
+  end)
+end)

@@ -89,7 +89,7 @@
 ---@field behavior? string|dozor.Behavior a registered name, or a table (this host only)
 ---@field supervisor? string|dozor.SupervisorSpec a nested supervisor
 ---@field start? fun(...): dozor.Pid gets args (this host only) and returns a process of this node that has no supervisor yet; a supervisor's pid makes this a supervisor child
----@field args? any[] to init at the first start, every restart, every migration
+---@field args? any[] to init at the first start, every restart, every migration; functions in them only with `start` or a behaviour table of this worker
 ---@field name? string local registered name
 ---@field global? string cluster-wide name
 ---@field restart? "permanent"|"transient"|"temporary" default permanent; a significant child: temporary

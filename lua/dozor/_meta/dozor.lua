@@ -14,7 +14,7 @@
 ---@field log dozor.log
 ---@field sim dozor.sim
 ---@field json dozor.json
----@field uv table luv on this worker's loop: a callback is a turn of the process that passed it, may not wait, and its error ends that process; handles close with it. The script's process stays while luv has work for it
+---@field uv table luv on this worker's loop: a callback is a turn of the process that passed it, may not wait, and its error ends that process; handles close with it. The script's process stays while luv has work for it. `chdir` holds for the whole host: relative paths of behaviours and of the store move with it
 local dozor = {}
 
 ---Starts a process and waits until its init has returned.

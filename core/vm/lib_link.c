@@ -51,6 +51,15 @@ static int link_(lua_State *L)
     return err ? vm_raise(L, err, "%s", err_text(err)) : 0;
 }
 
+/* A notice that is dropped may be the message that receive looked at last. A callback of luv runs while the
+ * process's coroutine waits there. */
+static void forget_seen(struct proc *p)
+{
+    struct co *co = p->kind_data;
+    if (co)
+        co->seen = NULL;
+}
+
 /* unlink(pid): an exit of that process that waits in the mailbox is not seen either (as in OTP). */
 static int unlink_(lua_State *L)
 {
@@ -66,8 +75,7 @@ static int unlink_(lua_State *L)
         msg_free(m);
         break;
     }
-    if (vm->running)
-        vm->running->seen = NULL;
+    forget_seen(p);
     return 0;
 }
 
@@ -113,8 +121,8 @@ static int demonitor(lua_State *L)
     if (!vm_to_ref(L, 1, &ref))
         return vm_raise_argument(L, "ref", "the ref of a monitor", 1);
     bool mine = pid_eq(ref.owner, p->pid);
-    if (mine && vm->running)
-        vm->running->seen = NULL; /* the notice may be the message receive looked at last */
+    if (mine)
+        forget_seen(p);
     lua_pushboolean(L, mine && process_demonitor(vm->thread, p, ref.num));
     return 1;
 }

@@ -455,6 +455,21 @@ describe("receive", function()
     equal(dozor.receive(0), "second")
   end)
 
+  it("with match goes on when a callback of luv has dropped the notice that it looked at last", function()
+    local me, timer = dozor.self(), dozor.uv.new_timer()
+    local _, ref = dozor.spawn(function() end, {}, { monitor = true })
+    local last = ("x"):rep(1000)
+    local function drop()
+      timer:close()
+      dozor.demonitor(ref)
+      dozor.send(me, last)
+    end
+    equal(dozor.receive(10000, function(msg)
+      if type(msg) == "table" and msg.ref == ref then timer:start(0, 0, drop) end
+      return msg == last
+    end), last)
+  end)
+
   it("with match waits for what fits", function()
     local me = dozor.self()
     dozor.spawn(function()

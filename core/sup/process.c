@@ -125,7 +125,7 @@ static void release_askers(struct thread *t, struct supervisor *s, struct pid ch
         if (q->code == REQ_START_CHILD || q->code == REQ_RESTART_CHILD)
             refuse_to_wait(t, s, q->from, q->ref);
         else
-            proc_send_small_reply(t, supervisor_pid(s), q->from, q->ref, NULL, 0);
+            proc_send_reply(t, supervisor_pid(s), q->from, q->ref, NULL, 0);
         q->ref = 0;
     }
 }
@@ -408,7 +408,7 @@ static void on_stop(struct thread *t, struct supervisor *s, const struct msg *m,
 {
     uint64_t question = keep_request(s, m);
     if (m->ref && !pid_is_none(branch_of(s, m->from))) {
-        proc_send_small_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);
+        proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);
         ((struct pending_request *)(uintptr_t)question)->ref = 0;
     }
     sup_stop(s->sup, now, question, m->data, m->len);

@@ -380,6 +380,20 @@ local function at_the_limits(w)
   w:ok(a:run("return dozor.alive(S.watch)"), "the session has lasted")
 end
 
+local function a_child_ends_itself(w)
+  local a, b = w:cluster { "a", "b" }
+  a:run("S.watch = dozor.spawn(function(pid) dozor.link(pid) dozor.receive() end, { ... })", spawn(a, "bystander", b))
+  b:run([[dozor.behaviors.register('quits', { init = function() return {} end,
+    handle_call = function(msg) dozor.supervisor[msg.how](msg.sup, 'q') return 'answered' end })]])
+  for _, how in ipairs { "terminate_child", "stop" } do
+    w:equal(a:run([[local at, how = ...
+      local sup = dozor.supervisor.start { children = { { id = 'q', behavior = 'quits', node_selector = { node = at } } } }
+      pcall(dozor.call, dozor.supervisor.child(sup, 'q').pid, { how = how, sup = sup })
+      dozor.supervisor.stop(sup)
+      return dozor.alive(S.watch)]], b.id, how), true, "the session has lasted: " .. how)
+  end
+end
+
 return {
   { name = "process groups", fn = groups },
   { name = "spawn on another node: args, failures, deadlines", fn = spawns },
@@ -390,6 +404,7 @@ return {
   { name = "names registered everywhere at once", fn = names_at_once },
   { name = "values survive, also 10 MB of them", fn = values },
   { name = "a value at the limits of a message costs no session", fn = at_the_limits },
+  { name = "a child over there asks its supervisor for its own end", fn = a_child_ends_itself },
   { name = "order between two processes", fn = order },
   { name = "a burst beyond what a link holds is slowed down, not lost", fn = a_burst },
   { name = "answers of 1 MB to a hundred callers at once", fn = function(w) great_calls(w, "small") end },

@@ -44,6 +44,7 @@ static void drop(struct sup *s, struct sup_child *c)
 {
     children_forget_plans(s, c);
     if (c->stop_reason != STOP_OWN) {
+        c->stop_reason = STOP_AND_REMOVE; /* the supervisor ends when it has no record left */
         children_end_terminate(s, c);
         return;
     }

@@ -646,3 +646,18 @@ describe("many children", function()
     dozor.supervisor.stop(sup)
   end)
 end)
+
+describe("a supervisor that is stopped during stop_child", function()
+  it("ends, also under simple_one_for_one", function()
+    local supervisor = dozor.supervisor
+    local slow = { init = function() return {} end, terminate = function() dozor.receive() end }
+    local sup = supervisor.start { strategy = "simple_one_for_one", child_template = { behavior = slow, shutdown_timeout = "infinity" } }
+    local pid, id = supervisor.start_child(sup)
+    dozor.spawn(function() supervisor.stop_child(sup, id) end)
+    wait_until(function() return supervisor.child(sup, id).status == "stopping" end)
+    dozor.spawn(function() supervisor.stop(sup) end)
+    raises("supervisor_not_found", supervisor.terminate_child, sup, "another") -- answered when the stop has begun
+    dozor.kill(pid)
+    wait_until(function() return not dozor.alive(sup) end)
+  end)
+end)

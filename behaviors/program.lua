@@ -14,7 +14,8 @@
 ---
 --- The process ends with the program: `normal` when its exit code is 0, else a table { code = "program_ended", exit_code = 3 } or
 --- { ..., signal = 9 }, so that restart = "transient" means what it says. The program runs in a process group of its own, and all of
---- that ends with the process, also when the host is killed. Only what makes itself a group of its own escapes.
+--- that ends with the process, also when the host is killed. Only what makes itself a group of its own escapes. When the process is
+--- killed, so is the program: it gets no stop_signal.
 ---
 ---     call "status"                            -> { pid = 4711, uptime_ms = 12000 }
 ---     call { op = "signal", signal = "sighup" }  -> true
@@ -162,6 +163,7 @@ local function start(options)
   end)
   if not handle then error(("%s cannot be started: %s"):format(program.name, pid), 0) end
   program.owner, program.pid, program.handle, program.guard = dozor.self(), pid, handle, guard
+  require("dozor.handles").kill_at_end(handle) -- its replacement starts at once, and needs its ports and files
   read_lines(program, out, "stdout")
   read_lines(program, err, "stderr")
   return program

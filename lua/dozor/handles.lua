@@ -11,6 +11,7 @@ local luv ---@type table luv as it is
 local owned = {} -- process -> its handles, which are the keys, each with whether it is a detached program. luv holds those that are open
 local exits = {} -- exit callback -> the handle of its program
 local threads = {} -- of new_thread, until they are joined: a thread reads its userdata as long as it runs
+local groups = setmetatable({}, { __mode = "k" }) -- handles of programs whose process group is killed with their process
 local watcher
 
 -- ------------------------------------------------------------------------------------------------------------- handles --
@@ -33,11 +34,19 @@ local function note(handle, detached)
   handles[handle] = detached or false
 end
 
+--- A detached program that still runs when its process ends is killed, with its process group.
+---@param handle userdata
+function M.kill_at_end(handle)
+  groups[handle] = true
+end
+
 --- The handle of a program that runs stays open until that has ended, else it would remain a zombie.
 local function close(handle, detached)
   if luv.is_closing(handle) then return end
   if luv.handle_get_type(handle) ~= "process" or not luv.is_active(handle) then
     luv.close(handle)
+  elseif groups[handle] then
+    luv.kill(-luv.process_get_pid(handle), "sigkill")
   elseif detached then
     luv.unref(handle)
   else

@@ -112,6 +112,13 @@ describe("program", function()
     dozor.stop((start { command = "head -c 3000000 /dev/zero; echo; echo done; exec sleep 1000", ready = { line = "^done$" } }))
   end)
 
+  it("is killed with its process, and does not stay beside its replacement", function()
+    local pid = start { command = "trap '' TERM; echo ready; exec sleep 60", ready = { line = "ready" }, stop_timeout_ms = 60000 }
+    local stubborn = program.status(pid).pid
+    dozor.kill(pid)
+    wait_until(function() return not is_running(stubborn) end)
+  end)
+
   it("takes signals", function()
     local pid, ref = start { command = "trap 'exit 5' USR1; echo ready; while :; do sleep 0.01; done", ready = { line = "ready" } }
     equal(raises("bad_argument", program.signal, pid, "usr1").argument, "signal")

@@ -34,8 +34,9 @@ local RETRY_MS = 50
 
 --- Runs as the program until it becomes it. In the background it waits for the end of descriptor 3, which this process holds:
 --- however that ends, the rest of the group goes. What the program starts does not have the descriptor.
+--- The outer parentheses make that no child of the program, which may wait for all its children.
 local GUARD = [[
-(trap '' TERM INT HUP QUIT USR1 USR2; read -r _ <&3; kill -TERM 0; sleep "$0"; kill -KILL 0) </dev/null >/dev/null 2>&1 &
+( (trap '' TERM INT HUP QUIT USR1 USR2; read -r _ <&3; kill -TERM 0; sleep "$0"; kill -KILL 0) </dev/null >/dev/null 2>&1 & )
 exec 3<&-
 exec "$@"]]
 

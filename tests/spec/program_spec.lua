@@ -119,6 +119,11 @@ describe("program", function()
     wait_until(function() return not is_running(stubborn) end)
   end)
 
+  it("has no child that it has not started", function()
+    local _, ref = start { command = { "perl", "-e", "exit(wait == -1 ? 0 : 1)" } }
+    equal(down(ref), "normal")
+  end)
+
   it("takes signals", function()
     local pid, ref = start { command = "trap 'exit 5' USR1; echo ready; while :; do sleep 0.01; done", ready = { line = "ready" } }
     equal(raises("bad_argument", program.signal, pid, "usr1").argument, "signal")

@@ -36,7 +36,7 @@ local RETRY_MS = 50
 --- however that ends, the rest of the group goes. What the program starts does not have the descriptor.
 --- The outer parentheses make that no child of the program, which may wait for all its children.
 local GUARD = [[
-( (trap '' TERM INT HUP QUIT USR1 USR2; read -r _ <&3; kill -TERM 0; sleep "$0"; kill -KILL 0) </dev/null >/dev/null 2>&1 & )
+( (trap '' TERM INT HUP QUIT USR1 USR2; read -r _ <&3; kill -TERM 0; command -p sleep "$0"; kill -KILL 0) </dev/null >/dev/null 2>&1 & )
 exec 3<&-
 exec "$@"]]
 
@@ -88,23 +88,23 @@ local function is_executable(path)
 end
 
 --- Raises when there is no such program: later only an exit code would tell.
-local function check_program(name, cwd)
+local function check_program(name, cwd, path)
   local found
   if name:find "/" then
     found = is_executable(name:sub(1, 1) == "/" and name or (cwd or ".") .. "/" .. name)
   else
-    for dir in (os.getenv "PATH" or "/usr/bin:/bin"):gmatch "[^:]+" do found = found or is_executable(dir .. "/" .. name) end
+    for dir in (path or os.getenv "PATH" or "/usr/bin:/bin"):gmatch "[^:]+" do found = found or is_executable(dir .. "/" .. name) end
   end
   if not found then check.fail("command[1]", "a program that exists and can be run", name) end
 end
 
 local function command_of(options)
   local command = options.command
-  if type(command) == "string" then return { "sh", "-c", command } end
+  if type(command) == "string" then return { "/bin/sh", "-c", command } end
   if type(command) ~= "table" or type(command[1]) ~= "string" then
     check.fail("command", "a list, the program's name first, or a string for sh", command)
   end
-  check_program(command[1], options.cwd)
+  check_program(command[1], options.cwd, options.env and options.env.PATH)
   local list = {}
   for i, word in ipairs(command) do list[i] = tostring(word) end
   return list
@@ -156,7 +156,7 @@ local function start(options)
   local out, err, guard = uv.new_pipe(false), uv.new_pipe(false), uv.new_pipe(false)
   local args = { "-c", GUARD, tostring(math.ceil(options.stop_timeout_ms / 1000)) }
   for _, word in ipairs(command) do args[#args + 1] = word end
-  local handle, pid = uv.spawn("sh", {
+  local handle, pid = uv.spawn("/bin/sh", {
     args = args, cwd = options.cwd, env = environment_of(options.env), stdio = { nil, out, err, guard }, detached = true,
   }, function(code, signal)
     program.ended = { exit_code = code, signal = signal ~= 0 and signal or nil }

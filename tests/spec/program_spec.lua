@@ -124,6 +124,15 @@ describe("program", function()
     equal(down(ref), "normal")
   end)
 
+  it("is looked for in the PATH that it is given, which needs no sh", function()
+    local dir = dozor.uv.fs_mkdtemp(dozor.uv.os_tmpdir() .. "/dozor-XXXXXX")
+    dozor.uv.fs_symlink("/bin/true", dir .. "/only-here")
+    local _, ref = start { command = { "only-here" }, env = { PATH = dir } }
+    equal(down(ref), "normal")
+    os.remove(dir .. "/only-here")
+    os.remove(dir)
+  end)
+
   it("takes signals", function()
     local pid, ref = start { command = "trap 'exit 5' USR1; echo ready; while :; do sleep 0.01; done", ready = { line = "ready" } }
     equal(raises("bad_argument", program.signal, pid, "usr1").argument, "signal")

@@ -30,6 +30,8 @@ local M = { version = 1 }
 local KNOWN = { "command", "cwd", "env", "ready", "ready_timeout_ms", "stop_signal", "stop_timeout_ms", "log_level" }
 local LEVELS = { debug = true, info = true, warn = true, error = true }
 local LONGEST_LINE = 8192
+local READ_BYTES = 65536 -- as libuv reads
+local LAST_READS = 8     -- more than a pipe holds
 local RETRY_MS = 50
 
 --- Runs as the program until it becomes it. In the background it waits for the end of descriptor 3, which this process holds:
@@ -119,7 +121,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------------------ output --
 
---- Each line goes to the log and, while the program starts, to whoever waits for one.
+--- Each line goes to the log and, while the program starts, to whoever waits for one. Returns a function that takes what is left.
 local function read_lines(program, pipe, stream)
   local rest = ""
   local function take(line)
@@ -127,7 +129,7 @@ local function read_lines(program, pipe, stream)
     if program.on_line then program.on_line(line) end
     if program.log then program.log(line, { program = program.name, stream = stream }) end
   end
-  pipe:read_start(function(_, data)
+  local function read(_, data)
     if not data then
       if rest ~= "" then take(rest) end
       pipe:close()
@@ -143,7 +145,23 @@ local function read_lines(program, pipe, stream)
       take(rest:sub(1, LONGEST_LINE))
       rest = ""
     end
-  end)
+  end
+  -- libuv reads up to 2 MiB in a row, which may be a million lines: the worker's other processes come in between.
+  local pause = dozor.uv.new_timer()
+  local function read_and_pause(err, data)
+    read(err, data)
+    if not data or #data < READ_BYTES then return end
+    pipe:read_stop()
+    pause:start(1, 0, function() pipe:read_start(read_and_pause) end)
+  end
+  pipe:read_start(read_and_pause)
+  return function()
+    for _ = 1, LAST_READS do
+      local data = not pipe:is_closing() and dozor.uv.fs_read(pipe:fileno(), READ_BYTES, -1)
+      if not data then return end
+      read(nil, data ~= "" and data or nil)
+    end
+  end
 end
 
 -- ------------------------------------------------------------------------------------------------------------- start --
@@ -159,14 +177,14 @@ local function start(options)
   local handle, pid = uv.spawn("/bin/sh", {
     args = args, cwd = options.cwd, env = environment_of(options.env), stdio = { nil, out, err, guard }, detached = true,
   }, function(code, signal)
+    for _, drain in ipairs(program.drains) do drain() end
     program.ended = { exit_code = code, signal = signal ~= 0 and signal or nil }
     if program.on_end then program.on_end() else dozor.send(program.owner, "program_ended") end
   end)
   if not handle then error(("%s cannot be started: %s"):format(program.name, pid), 0) end
   program.owner, program.pid, program.handle, program.guard = dozor.self(), pid, handle, guard
   require("dozor.handles").kill_at_end(handle) -- its replacement starts at once, and needs its ports and files
-  read_lines(program, out, "stdout")
-  read_lines(program, err, "stderr")
+  program.drains = { read_lines(program, out, "stdout"), read_lines(program, err, "stderr") }
   return program
 end
 

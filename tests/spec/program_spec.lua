@@ -133,6 +133,24 @@ describe("program", function()
     os.remove(dir)
   end)
 
+  it("lets other processes run between the parts of a flood of lines, and loses none", function()
+    local debug_line, lines, most, me = dozor.log.debug, 0, 0, dozor.self()
+    dozor.log.debug = function()
+      lines = lines + 1
+      if lines % 32768 == 0 then dozor.uv.sleep(5) end -- a log is slower than the program
+    end
+    local here = { init = program.init, handle_info = program.handle_info, terminate = function() dozor.send(me, "over") end }
+    dozor.spawn(here, { { command = { "perl", "-e", [[syswrite STDOUT, "y\n" x 1e6]] }, log_level = "debug" } })
+    dozor.log.debug = debug_line
+    local before = 0
+    repeat
+      local over = dozor.receive(1, function(msg) return msg == "over" end)
+      most, before = math.max(most, lines - before), lines
+    until over
+    equal(lines, 1000000)
+    truthy(most < 300000, most .. " lines in a row")
+  end)
+
   it("takes signals", function()
     local pid, ref = start { command = "trap 'exit 5' USR1; echo ready; while :; do sleep 0.01; done", ready = { line = "ready" } }
     equal(raises("bad_argument", program.signal, pid, "usr1").argument, "signal")

@@ -20,41 +20,17 @@ local function report(err)
   next_ms, left_out = now + EVERY_MS, 0
 end
 
-local function guarded(finaliser)
-  if type(finaliser) ~= "function" then return finaliser end
-  return function(object)
-    local ok, err = pcall(finaliser, object)
-    if not ok then pcall(report, err) end -- there is no log any more when the whole state goes
-  end
-end
-
--- A metatable for metatables: __gc is set after newproxy has returned.
-local watched = {
-  __newindex = function(metatable, key, value)
-    rawset(metatable, key, key == "__gc" and guarded(value) or value)
-  end,
-}
-
-local newproxy = newproxy
-
-function _G.newproxy(with)
-  local proxy = newproxy(with)
-  if with == true then setmetatable(getmetatable(proxy), watched) end
-  return proxy
-end
+debug.getregistry()._ERRFIN = report -- deps/luajit/finaliser-errors.patch
 
 local made = ffi.cast("uint8_t *", core.cdata_flag())
 local gc, metatype = ffi.gc, ffi.metatype
 
 function ffi.gc(cdata, finaliser)
   made[0] = 1
-  return gc(cdata, guarded(finaliser))
+  return gc(cdata, finaliser)
 end
 
 function ffi.metatype(ct, metatable)
-  if type(metatable) == "table" and metatable.__gc then
-    made[0] = 1
-    metatable.__gc = guarded(metatable.__gc)
-  end
+  if type(metatable) == "table" and metatable.__gc then made[0] = 1 end
   return metatype(ct, metatable)
 end

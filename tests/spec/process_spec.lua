@@ -665,6 +665,7 @@ describe("where one may not wait", function()
     for i = 1, 3000 do
       local handle = newproxy(true)
       getmetatable(handle).__gc = finalisers[i % 3 + 1]
+      debug.setmetatable(newproxy(), { __gc = finalisers[i % 3 + 1] })
       ffi.gc(ffi.new "int[1]", finalisers[i % 3 + 1])
       local garbage = {}
       for k = 1, 100 do garbage[k] = { k } end

@@ -390,6 +390,8 @@ static int request(lua_State *L)
         return raise_noproc(L, 1);
     if (!remote)
         start_check_request(L, to, code);
+    if (remote || !nodes_is_self(&vm_rt(L)->nodes, to.node))
+        flags = 0; /* a name may have moved since the caller looked, and other nodes refuse functions */
     struct msg *m = encode_message(L, vm_thread(L), 3, "argument", flags, MSG_REQUEST);
     m->to = to;
     m->code = code;

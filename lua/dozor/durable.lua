@@ -257,9 +257,15 @@ function M.wrap(name, behavior)
       return answer(self, call(msg, self.state, from))
     end
   end
+  local warned = false
   function wrapped.handle_cast(msg, self)
     if not self.changes then load(self, behavior) end
-    if not cast or msg == LOAD then return end
+    if msg == LOAD then return end
+    if not cast then
+      if not warned then log.warn("a cast is dropped: the behaviour has no handle_cast", { behavior = name }) end
+      warned = true
+      return
+    end
     keep(true)
     settle(self, (cast(msg, self.state)))
   end

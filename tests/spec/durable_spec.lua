@@ -259,6 +259,17 @@ it("an upgrade that raises fails the start and leaves the record as it was, for 
   end)
 end)
 
+it("a cast without a handler is warned of once, as for other behaviours", function()
+  with(counter(), function(child)
+    local warn, lines = dozor.log.warn, {}
+    dozor.log.warn = function(text) lines[#lines + 1] = text end
+    for _ = 1, 2 do dozor.cast(child.pid(), "unheard") end
+    child.ask(1)
+    dozor.log.warn = warn
+    equal(lines, { "a cast is dropped: the behaviour has no handle_cast" })
+  end)
+end)
+
 it("a slow store does not fail the start of a behaviour with upgrade", function()
   with(counter { version = 2, upgrade = function() end }, function(child)
     equal(child.ask(7), 7)

@@ -3,7 +3,7 @@
 ---
 ---     { id = "dashboard", behavior = "http_server", args = { { port = 8080, behavior = "dashboard", args = { { key = "..." } } } } }
 ---
---- Who may look, and act: processes of the user who runs this node, and of root, on this machine; and whoever brings the key, as
+--- Access is granted to processes of the user who runs this node, and of root, on this machine; and to clients that bring the key, as
 --- http://HOST:PORT/?key=... does. Without a key nobody else.
 ---
 --- GET /metrics, /healthz and /readyz answer everybody, as behaviors/metrics.lua does.

@@ -43,7 +43,7 @@ local function tell_others(msg)
   end
 end
 
---- What this node has, for another one; `ask`: it is to do the same.
+--- Sends this node's members to another node. `ask`: that node is to send its own.
 local function introduce(state, node, ask)
   local groups = {}
   for pid, member in pairs(state.here) do

@@ -13,7 +13,7 @@
 ---     { method = "GET", path = "/meters/17", query = { unit = "kwh" }, headers = { host = "localhost", ... }, body = "" }
 ---
 --- The names of headers are in lower case, escapes in path and query are resolved; `json` is the body's value when it is JSON.
---- What handle_call returns is the response:
+--- The result of handle_call is the response:
 ---
 ---     "text"                                              200, text/plain
 ---     { kwh = 12.5 }                                      200, application/json

@@ -188,7 +188,7 @@ local function start(options)
   return program
 end
 
---- What is left of the group.
+--- Kills the rest of the program's process group.
 local function kill_group(program)
   dozor.uv.kill(-program.pid, "sigkill")
 end

@@ -115,7 +115,7 @@ local function tell_all(bytes)
   for _, socket in ipairs(sockets) do write_to(socket, bytes) end
 end
 
---- Who waits for the store to work does not read, and so does not see the end of the first socket.
+--- Checks that the host lives: while the agent waits for the store it does not read, and would miss the socket's end.
 local function look_for_host()
   C.poll(watched, 1, 0)
   host_is_gone = host_is_gone or bit.band(watched[0].revents, POLLHUP) ~= 0

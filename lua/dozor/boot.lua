@@ -39,7 +39,7 @@ function M.start(news)
   return enter(prepare())
 end
 
---- What the process before has held is released at the end of a cycle of the collector that begins after its end: the second
+--- The previous process's userdata are released at the end of a cycle of the collector that begins after its end: the second
 --- one that ends from now on. All that wait share these: after the loss of a node they are thousands.
 function M.steps.release()
   local due = core.collections() + 2

@@ -1,6 +1,6 @@
 --- connection.lua - a worker's connection to the agent (agent.lua), and the process that has it. What is asked gathers while the agent
 --- commits what came before.
---- Its end is the end of the process. Who waits for answers then asks the next one.
+--- The process ends with the connection. Unanswered requests are then repeated on the next one.
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
@@ -49,7 +49,7 @@ local function give_up(self, askers)
   end
 end
 
---- What the agent has written: a batch's results, { message = } when the store does not work, or an empty list when it does again.
+--- A message of the agent: a batch's results, { message = } when the store does not work, or an empty list when it does again.
 ---@param value any[]|{ message: string }
 function M:heard(value)
   self.cause = value.message

@@ -43,7 +43,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------------------------ now --
 
---- What there is to say of each node, the lost ones last.
+--- A description of each node, the lost ones last.
 local function describe_nodes(answers, silent)
   local list, by_id = {}, {}
   local function add(id, entry)
@@ -196,7 +196,7 @@ M.questions = questions
 
 local ACTIONS = { restart = true, stop = true, start = true, kill = true }
 
---- What an operator does to one child, supervisor or process; nil for what cannot be done here.
+--- Runs an operator's action on a child, supervisor or process; nil for an action that is not offered here.
 ---@param action string
 ---@param target string
 function M.act(action, target)
@@ -287,7 +287,7 @@ local function serve_at(address, behavior, key)
   end
 end
 
---- What the host options ask for, until the host ends. The dashboard also answers what monitors ask, so both may have one address.
+--- Serves metrics and dashboard until the host ends. The dashboard serves the metrics, too, so both may have one address.
 ---@param metrics string HOST:PORT, or ""
 ---@param dashboard string the same
 function M.serve(metrics, dashboard)

@@ -91,7 +91,7 @@ end
 
 -- --------------------------------------------------------------------------------------------------------------- saving --
 
---- What is to be saved as the bytes of a record, which begin with `head`.
+--- Makes the function that packs a state's durable fields into a record, which begins with `head`.
 local function reader(fields, head)
   if fields == true then return function(state) return pack(state, "state", head) end end
   local picked = {}
@@ -173,7 +173,7 @@ local function open_record(behavior, value)
   return { value = value, version = version, fields = fields, saved = saved }
 end
 
---- What was saved, laid over the state that init made. Also fields that were nil.
+--- Lays the saved fields over the state that init made, also those that were nil.
 local function lay_over(self, behavior, record)
   local version, fields, saved = record.version, record.fields, record.saved
   local mine = behavior.version or 1

@@ -4,7 +4,7 @@ local meta = debug.getregistry()["dozor.error"]
 
 local M = {}
 
---- What a reason or a cause says, and what was behind that: a child's supervisor names its own child's failure.
+--- The text of a reason, with its causes: a child's supervisor names its own child's failure.
 local function reason_text(reason)
   if type(reason) ~= "table" then return tostring(reason) end
   local text = tostring(reason.message or reason.code or "a table")
@@ -40,7 +40,7 @@ local type, next, tostring, pcall = type, next, tostring, pcall -- as they are b
 local metatable_of = debug.getmetatable
 local BRIEF_BYTES = 4096
 
---- What an error object without a `message` says of itself; nil when that is nothing, or raises.
+--- The own text of an error object without a `message`; nil when it has none, or making it raises.
 local function own_text(err)
   local its = metatable_of(err)
   local to_text = type(its) == "table" and rawget(its, "__tostring")

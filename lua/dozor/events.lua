@@ -33,7 +33,7 @@ end
 --- The question whether all is ready: what has happened meanwhile may be in the mailbox before it.
 local function is_call(msg) return type(msg) == "table" and msg.type == "call" end
 
---- What the hidden process does. The script's own process ends when the script has been read to its end,
+--- The body of the hidden process. The script's own process ends when the script has been read to its end,
 --- while the host lives on: what it subscribed to stays. `sub` is shared with the unsubscribe function: both
 --- live in this Lua state.
 local function run(sub, handler, filter)

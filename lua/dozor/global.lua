@@ -47,7 +47,7 @@ function M.unregister(name)
   return ask(request.GLOBAL_UNREGISTER, name)
 end
 
---- Who has the name, as far as this node knows. Does not wait.
+--- The owner of the name, as far as this node knows. Does not wait.
 ---@param name string
 ---@return dozor.Pid?
 function M.whereis(name)

@@ -175,7 +175,7 @@ end
 
 local restored = {} -- by path, the supervisors that have got all their children back
 
---- One that cannot start is `stopped`, with its cause, and hinders nobody.
+--- Starts the kept children. A child that cannot start is `stopped`, with its cause, and hinders no other.
 local function restore(sup)
   local ok, stats = pcall(question, sup, request.STATS)
   if not ok then return end

@@ -13,7 +13,7 @@ local core_spawn, spawn_result = core.spawn, core.spawn_result
 local core_call, core_receive, result = core.call, core.receive, core.result
 local take, look, take_seen, wait_message, received = core.take, core.look, core.take_seen, core.wait_message, core.received
 
---- What handle_call returns to reply later.
+--- Returned by handle_call to reply later.
 M.NOREPLY = core.NOREPLY
 
 -- ------------------------------------------------------------------------------------------------------------ spawn --
@@ -66,7 +66,7 @@ local function raise_late(pid, timeout_ms)
     { timeout_ms = timeout_ms }), 0)
 end
 
---- What became of a start that was waited for.
+--- The result of a start that was waited for.
 local function started(flags, timeout_ms)
   local pid, ref = spawn_result(flags)
   if not pid then raise_late(ref, timeout_ms) end
@@ -359,7 +359,7 @@ local function with_global(info)
   return info
 end
 
---- What is known of a process, or nil.
+--- A process's status and figures, or nil.
 ---@param dest dozor.Dest
 ---@return dozor.ProcessInfo?
 function M.info(dest)

@@ -12,7 +12,7 @@ local function refuse(name)
   return function() error(("dozor.%s cannot be called while the file is read"):format(name), 2) end
 end
 
---- What needs a host raises; values can be read.
+--- Functions that need a host raise; values can be read.
 local function restrict(module, path)
   for name, value in pairs(module) do
     local field = path .. name
@@ -66,14 +66,14 @@ local function has_any(value, fields)
   end
 end
 
---- What is wrong with a behaviour's table, one text each.
+--- The problems of a behaviour's table, one text each.
 local function problems_of(path, value)
   local problems = {}
   registry.check_behavior(path, value, function(err) problems[#problems + 1] = err.message end)
   return problems
 end
 
---- What the file gives: its kind ("script", which is not run, "config", "behavior", "function" or "value") and the value, of a
+--- Reads a file. Returns its kind ("script", which is not run, "config", "behavior", "function" or "value") and the value, of a
 --- behaviour the list of what is wrong with it; or nil and why it cannot be read.
 ---@param path string
 ---@param text string

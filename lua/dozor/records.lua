@@ -1,5 +1,5 @@
 --- records.lua - the host's records: see agent.lua for the operations, store.lua for the process that is asked.
---- What the processes of a worker save at the same time goes there in one message.
+--- Changes that the processes of a worker save at the same time go there in one message.
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
@@ -277,7 +277,7 @@ local function carry(taken)
   wake(taken, 1, #taken)
 end
 
---- What goes wrong on the way is told to those whose changes are.
+--- An error on the way is passed to the processes whose changes were being sent.
 local function carry_all()
   if carriers == MOST_CARRIERS then return end
   carriers = carriers + 1
@@ -298,7 +298,7 @@ local function carry_all()
   end
 end
 
---- What a process saves the changes of its record with.
+--- Makes the means by which a process saves its record.
 ---@param key string
 ---@param owner dozor.Pid the process
 ---@return table

@@ -84,7 +84,7 @@ local function counts_args(init)
   return info.isvararg or info.nparams == nil
 end
 
---- What a module's code writes to must be declared: a forgotten `local` would be shared by all processes of the worker.
+--- A module must declare the variables it writes to: a forgotten `local` would be shared by all processes of the worker.
 local function environment()
   return setmetatable({}, {
     __index = _G,
@@ -235,7 +235,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------------- first turns --
 
---- What the registered function makes of its args. That it raises is said like an init that raises.
+--- Calls a registered function with its args. An error is reported like that of an init.
 ---@param name string
 ---@param fn function
 ---@return any

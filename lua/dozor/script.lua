@@ -34,7 +34,7 @@ local function load_script(script)
   return loadfile(script)
 end
 
---- Who runs a file that only describes something hears what it is for.
+--- Explains how to use a file that was run, but only describes something.
 local function tell_of_unused(value)
   if type(value) ~= "table" then return end
   if type(value.nodes) == "table" then

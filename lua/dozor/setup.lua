@@ -42,7 +42,7 @@ local function add_places()
   base.path, base.cpath = package.path, package.cpath
 end
 
---- What this worker's own modules have added stays behind the script's places.
+--- Entries that this worker's own modules have added stay, after the script's.
 local function take_path(key, value)
   package[key] = package[key] == base[key] and value or joined(value, package[key])
   base[key] = value

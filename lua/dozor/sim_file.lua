@@ -33,7 +33,7 @@ function M:add(value, flush)
   if core.sim_write(self.name, self.at, frame.wrap(buffer.encode(value)), flush) then return self:catch_up() end
 end
 
---- What power cuts leave of the file's end is not always there: from now on it is.
+--- Makes all earlier writes outlive a power cut.
 function M:flush()
   self:catch_up()
   core.sim_write(self.name, self.at, "", true)

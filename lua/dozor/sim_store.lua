@@ -19,7 +19,7 @@ local function take_time()
   process.sleep(math.random() * (math.random(ONE_IN) == 1 and LATE_MS or COMMIT_MS))
 end
 
---- What agent.lua expects of a store.
+--- Opens a store with the interface that agent.lua expects.
 local function open()
   local records = memory.open()
   local file = sim_file.open("store", function(batch) return records:commit(batch) end)
@@ -36,7 +36,7 @@ local function open()
   return engine
 end
 
---- What it has instead of a socket: its mailbox, and a function that hears its answers.
+--- The agent's replacement for a socket: its mailbox, and a function that hears its answers.
 local function host_of(hear)
   local came
   local host = { now_ms = core.now, pause = process.sleep }

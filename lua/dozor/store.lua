@@ -23,7 +23,7 @@ local function make_directory(uv, dir, told)
   if not ok and not uv.fs_stat(dir) then error({ message = dir .. ": " .. err, fatal = true }, 0) end -- else another node was faster
 end
 
---- What the agent opens.
+--- The settings of the store that the agent opens.
 local function settings_of(uv)
   local where = core.store
   if where and where:find "^postgresql://" then return { url = where, host = core.self():match "/(%d+)" } end
@@ -48,7 +48,7 @@ local function failed(s, why)
   process.cast(s.me, s.cause)
 end
 
---- What the agent has written: why it cannot commit, or anything else when it can.
+--- A message of the agent: why it cannot commit, or anything else when it can.
 local function heard(s, value)
   if value.message then return failed(s, value) end
   if not s.cause then return end

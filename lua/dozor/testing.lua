@@ -1,5 +1,5 @@
 --- testing.lua - `dozor test`: runs what files have given to dozor.test, one test after another, each in a process of its own.
---- What a test has started is ended behind it.
+--- The processes of a test are ended after it.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
@@ -40,7 +40,7 @@ end
 
 local loading_from
 
---- What a file gives to dozor.test.
+--- Registers a test of the file.
 ---@param name string
 ---@param fn function
 function M.collect(name, fn)
@@ -69,7 +69,7 @@ local function describe(err)
   return { at = at, text = text, trace = trace }
 end
 
---- What is there before a test, and is not to be touched behind it.
+--- Lists all that exists before a test, which the clean-up leaves alone.
 local function standing()
   local known = {}
   for _, pid in ipairs(process.processes()) do known[pid] = true end

@@ -35,7 +35,7 @@ function dozor.self() end
 ---@return boolean
 function dozor.alive(dest) end
 
----What is known of a process, or nil when it is gone. Waits.
+---A process's status and figures, or nil when it is gone. Waits.
 ---@param dest dozor.Dest
 ---@return dozor.ProcessInfo?
 function dozor.info(dest) end
@@ -211,7 +211,7 @@ local behaviors = {}
 ---@param what string|table|function
 function behaviors.register(name, what) end
 
----What has the name: registered, or found as NAME.lua or NAME/init.lua in the behaviour path. nil if nothing has.
+---The behaviour or spec with this name: registered, or found as NAME.lua or NAME/init.lua in the behaviour path. nil if there is none.
 ---@param name string
 ---@return table|function|nil
 function behaviors.get(name) end
@@ -432,7 +432,7 @@ function log.warn(text, fields) end
 ---@param fields? table<string, any>
 function log.error(text, fields) end
 
----What goes out comes back: numbers with all their digits, null, empty lists. NaN and infinity become null, 64-bit cdata integers text.
+---Values survive encoding and decoding: numbers with all their digits, null, empty lists. NaN and infinity become null, 64-bit cdata integers text.
 ---@class dozor.json
 ---@field null any a value that tables hold and messages carry; true in a condition
 ---@field empty_array table a new list each time, `[]` while it is empty
@@ -454,7 +454,7 @@ function json.decode(text) end
 ---@return table
 function json.list(list) end
 
----What scripts and behaviours have to do with `dozor sim`. Under `run` and `up` nothing of it does anything.
+---Checks and notes for `dozor sim`. Under `run` and `up` they have no effect.
 ---@class dozor.sim
 local sim = {}
 
@@ -483,7 +483,7 @@ function sim.check(name, fn, options) end
 ---@param value string|number|boolean
 function sim.remember(key, value) end
 
----What was remembered on all nodes, by key; empty without a simulator.
+---The values remembered on all nodes, by key; empty without a simulator.
 ---@return table<string, string|number|boolean>
 function sim.remembered() end
 

@@ -4,7 +4,7 @@
 ---A process. Opaque; `==` compares identity, it is a good table key, travels in messages and prints as `<name@host:port/...>`.
 ---@alias dozor.Pid string
 
----What `monitor` returns. Opaque like a pid.
+---A monitor's reference. Opaque like a pid.
 ---@alias dozor.Ref string
 
 ---Where a message goes: a pid, a registered name (looked up here, then cluster-wide), or a name on a certain node.
@@ -13,7 +13,7 @@
 ---Milliseconds; "infinity" and math.huge are the same.
 ---@alias dozor.Time number|"infinity"
 
----Who asked: handed to handle_call, good for one dozor.reply from any process.
+---The sender of a call: handed to handle_call, good for one dozor.reply from any process.
 ---@alias dozor.From any
 
 ---Every error that dozor raises. `tostring` reads well.
@@ -181,7 +181,7 @@
 ---@field tls? dozor.TlsFiles instead of a secret: nodes prove themselves with certificates
 ---@field insecure? boolean plain text beyond loopback
 
----What happened; plain data. Which other fields there are depends on the type.
+---An event, as plain data. Which other fields there are depends on the type.
 ---@class dozor.Event
 ---@field type string supervisor_started, supervisor_stopped, child_started, child_stopped, child_restarted, child_migrated, child_pending, node_failure_detected, node_up, node_down, mailbox_overflow, long_turn, worker_stuck, operator (somebody changed something with a command: user, command, target), store_unavailable (node_id, cause)
 ---@field timestamp integer ms since 1970, for people
@@ -203,7 +203,7 @@
 ---@field affected_children? string[]
 ---@field incarnation? integer
 
----What the handle_call of a behaviour gets that `http_server` runs. It returns a string, a table for JSON, nil for 404, or a
+---A request, as `http_server` passes it to handle_call. That returns a string, a table for JSON, nil for 404, or a
 ---dozor.Response.
 ---@class dozor.Request
 ---@field method string
@@ -219,7 +219,7 @@
 ---@field headers? table<string, string|number|string[]>
 ---@field body? any a string, or what is written as JSON
 
----What the behaviour `tcp_server` is started with: dozor.spawn("tcp_server", { options }).
+---Options of the behaviour `tcp_server`: dozor.spawn("tcp_server", { options }).
 ---@class dozor.TcpServerOptions
 ---@field port integer 0 takes a free one
 ---@field host? string an address; default "127.0.0.1"; "0.0.0.0" and "::" serve other machines, too
@@ -235,12 +235,12 @@
 ---@field message_timeout_ms? dozor.Time default 30000, from the first byte of a message to its last
 ---@field write_timeout_ms? dozor.Time default 30000, in which a client takes nothing
 
----What a connection's behaviour is told of it.
+---A connection, as its behaviour sees it.
 ---@class dozor.Connection
 ---@field pid dozor.Pid dozor.cast(connection.pid, value) sends without being asked
 ---@field peer string address and port of the client
 
----What the behaviour `program` is started with: dozor.spawn("program", { options }).
+---Options of the behaviour `program`: dozor.spawn("program", { options }).
 ---@class dozor.ProgramOptions
 ---@field command string[]|string the program and its arguments; a string is run by sh
 ---@field cwd? string

@@ -106,7 +106,7 @@ local function pack(question)
   return table.concat(words, "\0") .. "\0"
 end
 
---- What a tab completes, where lines are typed.
+--- Tab completion for the shell.
 local function completer(node)
   return function(before)
     node:write("c", before)
@@ -168,7 +168,7 @@ local function ask_all(question, nodes)
   return worst or DOWN
 end
 
---- Who asks, for the time line, and how wide the terminal is.
+--- Adds the user's name, for the time line, and the terminal's width.
 local function add_surroundings(options)
   local known, user = pcall(uv.os_get_passwd)
   options.user = os.getenv "SUDO_USER" or known and user and user.username or "somebody" -- a container has users without a name

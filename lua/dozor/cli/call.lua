@@ -11,7 +11,7 @@ local M = {}
 
 local KEYWORDS = { ["nil"] = true, ["true"] = true, ["false"] = true }
 
---- What a Lua expression stands for: a question that a process of its own answers, for the expression may loop.
+--- Evaluates a Lua expression. It runs in a process of its own, for it may loop.
 ---@param source string
 ---@return { value: any, error: string? }
 function M.evaluate(source)
@@ -41,7 +41,7 @@ local function key_text(key)
 end
 
 --- The value as a Lua program would write it, tables with sorted keys on lines of their own where they are long.
---- One that is there several times, in itself perhaps, is told once.
+--- A table that occurs several times, or contains itself, is shown once.
 local function show(value, indent, told)
   if type(value) == "string" then return ("%q"):format(value):gsub("\\\n", "\\n") end
   if type(value) ~= "table" then return tostring(value) end

@@ -59,7 +59,7 @@ local function restart_children(ask, target)
   end) and 1 or 0
 end
 
---- What the child has saved is where its process was, or where all nodes have it.
+--- The child's record is on the node where it ran, or in the shared store.
 local function set_aside(ask, target)
   local child = target.child
   if not child then serve.refuse("--fresh: %s is no child, so it has saved nothing", target.path) end

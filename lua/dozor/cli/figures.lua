@@ -118,7 +118,7 @@ function M.text(node_id, plain)
   return table.concat(out)
 end
 
---- What this node still lacks to be ready; nil when it is.
+--- The reason why this node is not ready; nil when it is.
 ---@return string?
 function M.missing()
   core.request(core.system(), request.STATS_HOST)

@@ -114,7 +114,7 @@ end
 
 -- --------------------------------------------------------------------------------------------------------------- events --
 
---- What all nodes keep, as one list in the order of their clocks.
+--- The events of all nodes, as one list in the order of their clocks.
 function M.collect(answers)
   local events = {}
   for _, answer in ipairs(answers) do
@@ -169,7 +169,7 @@ local function follow_one(ask, node)
   return 2
 end
 
---- What changed: the last hour, or since the time given; with -f also what comes.
+--- Prints the events of the last hour, or since the time given; with -f new ones, too.
 ---@param ask dozor.cli.Ask
 function M.events(ask)
   local answers, silent = nodes.ask("history", { since = since(ask, LONG_AGO_MS) }, ask.options.node)

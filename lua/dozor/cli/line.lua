@@ -33,7 +33,7 @@ local function read_plainly(prompt)
   return io.read "*l"
 end
 
---- What libedit calls must live as long as the editor, which is never closed: the program ends with it.
+--- Callbacks of libedit must live as long as the editor, which is never closed: the program ends with it.
 local kept = {}
 
 local function keep(type, value)

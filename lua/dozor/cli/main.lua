@@ -55,7 +55,7 @@ local function unknown_option(command, word)
   refuse("unknown option %s; see dozor %s --help", word, command.name)
 end
 
---- What is typed: options by their names, which may stand anywhere before a "--", and the other words. nil: help was asked for.
+--- Parses a command line: options by their names, which may stand anywhere before a "--", and the other words. nil: help was asked for.
 ---@param command dozor.cli.Command
 ---@param typed string[]
 ---@return table<string, string|true>? options

@@ -64,7 +64,7 @@ local function rank(args, marks)
   return found
 end
 
---- What the processes of each behaviour have together.
+--- Totals of the processes of each behaviour.
 ---@return table<string, { processes: integer, messages: integer, bytes: integer }>
 function M.behaviors()
   core.request(core.system(), request.STATS_HOST)
@@ -373,7 +373,7 @@ local function plain(child)
 end
 M.plain = plain
 
---- What is called `word` here: supervisors, children, registered processes.
+--- Finds the supervisors, children and registered processes of this node that are called `word`.
 function M.find(word)
   local found, known, pid = {}, {}, nil
   local ok, named = pcall(core.whereis_dest, word)
@@ -465,7 +465,7 @@ end
 
 local TRACE_MS = 300 -- how long a thread may take to say where it is
 
---- What every thread does, and where the turns are that were under way.
+--- The state of every thread, with tracebacks of the running turns.
 function M.dump()
   local began = core.wall_ms()
   core.request(core.system(), request.DUMP)
@@ -481,7 +481,7 @@ function M.dump()
   return found
 end
 
---- What a child went through, as its supervisor here saw it: the last `limit` events.
+--- The last `limit` events of a child whose supervisor runs here.
 ---@param args { supervisor: string, child: string, limit: integer }
 function M.past(args)
   local types = { "child_restarted", "child_migrated", "child_stopped", "child_pending" }
@@ -496,7 +496,7 @@ function M.past(args)
   end)
 end
 
---- What is known of one that is not there any more: a root supervisor's end, and the events of children that were called so.
+--- The history of a name that is gone: a root supervisor's end, and the events of children that were called so.
 ---@param args { word: string, limit: integer }
 function M.departed(args)
   local events, word = {}, args.word

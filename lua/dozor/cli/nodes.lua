@@ -11,7 +11,7 @@ M.LIMIT_MS = 1700
 
 local HIDDEN, OWN_WORKER = 4, 16
 
---- Who asks again and again has the same process answer: it costs 20 ms to start one. By node, those that are not asked now.
+--- Idle answering processes, by node. They are used again, for it costs 20 ms to start one.
 local waiting = {}
 
 local function start_answer(node, timeout_ms)
@@ -125,7 +125,7 @@ end
 
 local PATIENCE_MS = 5000 -- without another question it ends
 
---- What "@answer" runs.
+--- The body of the process "@answer".
 function M.answer()
   local node = require "dozor.cli.node"
   repeat

@@ -8,7 +8,7 @@ local text = require "dozor.cli.text"
 
 local M = {}
 
---- What can be ranked, and how its column is called.
+--- The keys to rank by, with the titles of their columns.
 local KEYS = { mailbox = "waiting", memory = "memory", handled = "handled/s", cpu = "cpu %", restarts = "restarts" }
 local UPDATE_MS, ROWS = 1000, 24
 

@@ -89,7 +89,7 @@ function Node:write(kind, bytes)
   self.pipe:write(frames.pack(kind, bytes))
 end
 
---- Its first frame says who it is. True when it has nothing more to say before it is asked.
+--- A node's first frame names it. True when it has nothing more to say before it is asked.
 local function has_said_all(node)
   if not node.knows and not node.absent then
     local kind, ids, rest = frames.first(node.text, FRAME_BYTES)
@@ -181,7 +181,7 @@ function M.find(folder, wanted)
   return find(folders)
 end
 
---- What a node that does not answer is doing: "stopping" if it has said so, else what the system knows of its process, "stopped",
+--- The state of a node that does not answer: "stopping" if it has said so, else what the system knows of its process, "stopped",
 --- say, or "gone".
 ---@param node dozor.cli.Running
 ---@return string

@@ -119,7 +119,7 @@ function M.note(user, command, target)
   core.result()
 end
 
---- What is raised with code "usage" is the asker's mistake.
+--- An error with the code "usage" is the user's mistake.
 local function exit_code(ask, ok, result)
   if ok then return result end
   ask.err("dozor: " .. tostring(type(result) == "table" and result.message or result) .. "\n")

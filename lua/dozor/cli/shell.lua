@@ -51,7 +51,7 @@ local function keys_of(value, start)
   return found
 end
 
---- What can follow `dozor.super`: see frames.lua, frame `c`.
+--- Completions for a beginning such as `dozor.super`: see frames.lua, frame `c`.
 local function complete(env, before)
   local path, start = (before:match "([%a_][%w_.:]*)$" or ""):match "^(.-)([%w_]*)$"
   local value = env
@@ -67,7 +67,7 @@ local function complete(env, before)
   return common:sub(#start + 1) .. "\n" .. table.concat(found, "  ")
 end
 
---- What the process "@evaluate" does: lines come as calls, what is printed goes back as messages.
+--- The process "@evaluate": lines come as calls, printed text goes back as messages.
 ---@param front dozor.Pid
 function M.evaluate(front)
   local env = setmetatable({ dozor = require "dozor" }, { __index = _G })

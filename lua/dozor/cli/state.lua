@@ -133,7 +133,7 @@ function actions.show(ask, word)
   end
 end
 
---- One that ensure_child started is gone then, one of its supervisor's spec begins with init.
+--- Deletes a record. A child of ensure_child is gone then; a child of its supervisor's spec begins with init.
 function actions.forget(ask, path)
   must_not_run(path)
   local ok, target = pcall(find.one, path)
@@ -148,7 +148,7 @@ function actions.forget(ask, path)
   ask.out(path .. " is forgotten\n")
 end
 
---- What the child at `from` has saved is what a child at `to` begins with.
+--- Moves a record: a child at `to` begins with the state saved at `from`.
 function actions.mv(ask, from, to)
   if not to then serve.refuse "where to? dozor state mv PATH PATH" end
   must_not_run(from)

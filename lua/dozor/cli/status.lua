@@ -155,7 +155,7 @@ local function add_up(answers, silent, outside)
   for _, answer in ipairs(answers) do
     for _, key in ipairs { "children", "running", "stopped", "processes" } do sum[key] = sum[key] + answer.value[key] end
     sum.complete = sum.complete and answer.value.complete
-    -- Nobody knows whether those run that are on a node that does not answer.
+    -- Children on a node that does not answer are not counted as running.
     for node in pairs(known) do sum.running = sum.running - (answer.value.by_node[node] or 0) end
   end
   return sum
@@ -178,7 +178,7 @@ local function headline(state, sum)
     text.plural(sum.children, "child", "children"), sum.complete and " run" or " run, as far as there was time to look")
 end
 
---- What the nodes' answers to the question `summary` come to.
+--- Sums up the nodes' answers to the question `summary`.
 ---@return { state: "fine"|"degraded"|"down", told: table[] } sum with the figures; `told` has the worst first
 function M.judge(answers, silent, outside)
   local told = collect(answers, silent, outside)

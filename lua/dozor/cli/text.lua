@@ -82,7 +82,7 @@ function M.columns(rows, right)
   return table.concat(lines)
 end
 
---- What a term says went wrong: a reason, or an error.
+--- An exit reason or an error as text.
 ---@param reason any
 function M.reason(reason)
   if type(reason) ~= "table" then return tostring(reason) end

@@ -13,7 +13,7 @@ local function reason(value)
   return text.line(text.reason(value), 120)
 end
 
---- What each type of event says.
+--- The text for each type of event.
 local SAY = {
   node_up = function(e) return text.short(e.node_id), e.reason == "joined" and "joined the cluster" or "is back (" .. e.reason .. ")" end,
   node_down = function(e)
@@ -53,7 +53,7 @@ local function describe(event)
   return say(event)
 end
 
---- What events have in common that are told as one.
+--- Events with the same key are shown as one line.
 local function group_of(event)
   if event.type == "child_started" then return "started " .. event.supervisor_id end
   if event.type == "child_stopped" then return "stopped " .. event.supervisor_id .. " " .. tostring(event.reason) end

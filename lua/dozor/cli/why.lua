@@ -150,7 +150,7 @@ local function tell_supervisor(out, target)
   end
 end
 
---- What a process that is nobody's child does.
+--- Describes a process without a supervisor.
 local function tell_process(out, target)
   local answer = nodes.at_once({ target.pid }, process.info, 1000)[1]
   if not answer then return out(("%s  is in a turn that does not end: dozor dump\n"):format(target.path)) end
@@ -160,7 +160,7 @@ local function tell_process(out, target)
     text.plural(info.mailbox, "message")))
 end
 
---- What was called so and is not there any more; false when nobody knows of it.
+--- Describes a child or supervisor that is gone. False when no node remembers it.
 local function tell_departed(ask, word)
   for _, answer in ipairs((nodes.ask("departed", { word = word, limit = PAST }))) do
     local ended, runs = answer.value.ended, runs_of(answer.value.events)

@@ -61,8 +61,7 @@ static int put_pid(struct buf *out, const struct envelope_ends *ends, struct pid
         err = err ? err : buf_append_u16(out, (uint16_t)len);
         return err ? err : buf_append(out, text, len);
     }
-    err = err ? err : buf_append_u32(out, pid.slot);
-    return err ? err : buf_append_u32(out, pid.gen);
+    return err ? err : buf_append_u64(out, (uint64_t)pid.slot << 32 | pid.gen);
 }
 
 static int put_name(struct buf *out, const char *name, size_t len)
@@ -79,9 +78,8 @@ int envelope_encode(struct buf *out, const struct envelope_ends *ends, const str
 {
     ASSERT(!(msg->flags & MSG_HOST));
     int err = buf_reserve(out, HEAD + 32 + msg->len);
-    err = err ? err : buf_append_u8(out, msg->kind);
-    err = err ? err : buf_append_u8(out, msg->flags & MSG_FAILED);
-    err = err ? err : buf_append_u16(out, msg->code);
+    uint32_t kind = msg->kind, flags = msg->flags & MSG_FAILED;
+    err = err ? err : buf_append_u32(out, kind << 24 | flags << 16 | msg->code);
     err = err ? err : buf_append_u64(out, msg->ref);
     err = err ? err : put_pid(out, ends, msg->from);
     err = err ? err : name ? put_name(out, name, name_len) : put_pid(out, ends, msg->to);

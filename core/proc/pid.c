@@ -8,23 +8,6 @@
 
 #define FORMER_MAX 64u
 
-static struct node_cell *cell_of(const struct nodes *n, uint32_t number)
-{
-    uint32_t at = number % NODES_MAX;
-    /* acquire: pairs with the release in take_cell. */
-    struct node_cell *chunk =
-        atomic_load_explicit(&((struct nodes *)(uintptr_t)n)->chunks[at / NODES_CHUNK], memory_order_acquire);
-    return chunk ? &chunk[at % NODES_CHUNK] : NULL;
-}
-
-struct node_entry *nodes_get(const struct nodes *n, uint32_t number)
-{
-    struct node_cell *cell = cell_of(n, number);
-    /* acquire: pairs with the release in add_name. */
-    struct node_entry *e = cell ? atomic_load_explicit(&cell->entry, memory_order_acquire) : NULL;
-    return e && e->number == number ? e : (struct node_entry *)(uintptr_t)&n->unknown;
-}
-
 bool nodes_has(const struct nodes *n, uint32_t number)
 {
     return nodes_get(n, number) != &n->unknown;
@@ -53,14 +36,14 @@ static void entry_init(struct node_entry *e, const char *id, size_t len, uint64_
 static int take_cell(struct nodes *n, struct node_cell **cell)
 {
     for (; n->count < NODES_MAX && n->next != NODE_UNKNOWN; n->next++) {
-        *cell = cell_of(n, n->next);
+        *cell = nodes_cell(n, n->next);
         if (!*cell) {
             struct node_cell *chunk = mem_zalloc(NODES_CHUNK, sizeof *chunk);
             if (!chunk)
                 return ERR_NOMEM;
-            /* release: pairs with the acquire in cell_of. */
+            /* release: pairs with the acquire in nodes_cell. */
             atomic_store_explicit(&n->chunks[n->next % NODES_MAX / NODES_CHUNK], chunk, memory_order_release);
-            *cell = cell_of(n, n->next);
+            *cell = nodes_cell(n, n->next);
         }
         if (!atomic_load_explicit(&(*cell)->entry, memory_order_relaxed))
             return 0;
@@ -103,7 +86,7 @@ static void remove_host(struct nodes *n, struct node_entry *host)
     map_remove(&n->by_life, host->life);
     for (struct node_entry *e = host; e; e = e->next) {
         smap_remove(&n->by_prefix, e->prefix + 1, e->prefix_len - 2);
-        atomic_store_explicit(&cell_of(n, e->number)->entry, NULL, memory_order_relaxed);
+        atomic_store_explicit(&nodes_cell(n, e->number)->entry, NULL, memory_order_relaxed);
         n->count--;
     }
 }

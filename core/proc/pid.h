@@ -112,8 +112,23 @@ void nodes_build_former(const struct nodes *n, struct build *b);
 
 /* False for numbers without a record. For numbers that come from outside. */
 bool nodes_has(const struct nodes *n, uint32_t number);
+/* The place of a number in the table; NULL if its chunk was never made. */
+static inline struct node_cell *nodes_cell(const struct nodes *n, uint32_t number)
+{
+    uint32_t at = number % NODES_MAX;
+    /* acquire: pairs with the release in take_cell. */
+    struct node_cell *chunk =
+        atomic_load_explicit(&((struct nodes *)(uintptr_t)n)->chunks[at / NODES_CHUNK], memory_order_acquire);
+    return chunk ? &chunk[at % NODES_CHUNK] : NULL;
+}
 /* The name of that number; never NULL. */
-struct node_entry *nodes_get(const struct nodes *n, uint32_t number);
+static inline struct node_entry *nodes_get(const struct nodes *n, uint32_t number)
+{
+    struct node_cell *cell = nodes_cell(n, number);
+    /* acquire: pairs with the release in add_name. */
+    struct node_entry *e = cell ? atomic_load_explicit(&cell->entry, memory_order_acquire) : NULL;
+    return e && e->number == number ? e : (struct node_entry *)(uintptr_t)&n->unknown;
+}
 /* The number of the host that has this name; it is the same for all its names. 0: this host. */
 static inline uint32_t nodes_resolve(const struct nodes *n, uint32_t number)
 {

@@ -48,6 +48,9 @@ end
 
 local function start()
   local found = the_one("dozor.store", "$store", core.simulated and HIDDEN or HIDDEN + OWN_WORKER)
+  if core.store ~= "memory" and not core.simulated then -- "$kept" means that the store has been open: wait for that
+    require("dozor.process").call(found, M.TROUBLE, "infinity")
+  end
   the_one("dozor.kept", "$kept", HIDDEN)
   if core.store == "memory" or core.simulated then return found end
   return the_one(require("dozor.connection").behavior, "$store/" .. core.own_info().worker, HIDDEN)

@@ -90,13 +90,13 @@ struct frame_head {
 };
 
 /* The connection ends with this code. */
-static bool refuse(struct websocket *w, size_t used, int err, enum close_code code, struct found *out)
+static bool refuse(struct websocket *w, size_t used, int err, unsigned code, struct found *out)
 {
     w->code = (uint16_t)code;
     out->used = used;
     out->err = err;
     out->flags = FOUND_LAST;
-    snprintf(out->why, sizeof out->why, "the WebSocket is closed with code %d", (int)code);
+    snprintf(out->why, sizeof out->why, "the WebSocket is closed with code %u", code);
     return true;
 }
 
@@ -108,7 +108,7 @@ static bool read_head(const uint8_t *data, size_t len, struct frame_head *h)
     unsigned wide = (data[1] & 127) == 126 ? 2 : (data[1] & 127) == 127 ? 8 : 0;
     h->is_last = data[0] >> 7;
     h->opcode = data[0] & 15;
-    h->len = 2 + wide + 4;
+    h->len = 2 + wide + (data[1] >> 7 ? 4 : 0);
     if (len < h->len)
         return false;
     h->body = wide ? 0 : data[1] & 127;
@@ -135,18 +135,39 @@ static void unmask(uint8_t *data, size_t len, const uint8_t mask[4])
         data[i] ^= mask[i % 4];
 }
 
-static bool on_control(struct websocket *w, const struct frame_head *h, const uint8_t *body,
+/* The codes that may travel in a close frame: RFC 6455, section 7.4, and those registered since. */
+static bool is_close_code(unsigned code)
+{
+    return (code >= 1000 && code <= 1003) || (code >= 1007 && code <= 1014) || (code >= 3000 && code <= 4999);
+}
+
+/* The client's code is sent back: a browser reports the code that it receives. */
+static bool on_close(struct websocket *w, const uint8_t *body, size_t len, struct found *out)
+{
+    if (len == 0)
+        return refuse(w, out->used, ERR_CLOSED, CLOSE_NORMAL, out);
+    unsigned code = len >= 2 ? (unsigned)body[0] << 8 | body[1] : 0;
+    if (!is_close_code(code))
+        return refuse(w, out->used, ERR_FORMAT, CLOSE_PROTOCOL, out);
+    if (!is_utf8(body + 2, len - 2))
+        return refuse(w, out->used, ERR_FORMAT, CLOSE_NO_TEXT, out);
+    return refuse(w, out->used, ERR_CLOSED, code, out);
+}
+
+static bool on_control(struct websocket *w, const struct frame_head *h, const uint8_t *masked,
                        struct found *out)
 {
+    uint8_t body[CONTROL_BYTES];
+    memcpy(body, masked, h->body);
+    unmask(body, h->body, h->mask);
     if (h->opcode == OP_CLOSE)
-        return refuse(w, out->used, ERR_CLOSED, CLOSE_NORMAL, out);
+        return on_close(w, body, h->body, out);
     out->empty = true;
     if (h->opcode == OP_PONG)
         return true;
     out->why[0] = (char)(0x80 | OP_PONG);
     out->why[1] = (char)h->body;
     memcpy(out->why + 2, body, h->body);
-    unmask((uint8_t *)out->why + 2, h->body, h->mask);
     out->interim = out->why;
     out->interim_len = 2 + h->body;
     return true;
@@ -180,7 +201,7 @@ bool websocket_read(struct websocket *w, const struct serve_options *o, const ui
         return false;
     if (!is_allowed(w, data, &h))
         return refuse(w, len, ERR_FORMAT, CLOSE_PROTOCOL, out);
-    if (h.body > o->max_message_bytes - w->message.len)
+    if (h.opcode < OP_CLOSE && h.body > o->max_message_bytes - w->message.len)
         return refuse(w, len, ERR_TOOLARGE, CLOSE_TOO_LARGE, out);
     if (len - h.len < h.body)
         return false;

@@ -84,12 +84,56 @@ static void answers_are_frames_with_the_shortest_length_and_none_follows_the_clo
     websocket_free(w);
 }
 
+static void a_close_is_answered_with_its_code_unless_it_is_malformed(void **state)
+{
+    (void)state;
+    static const struct {
+        uint8_t frame[9], len;
+        uint16_t answer;
+    } cases[] = {
+        {{0x88, 0x80, 0, 0, 0, 0}, 6, 1000},
+        {{0x88, 0x83, 1, 0, 0, 0, 0x0f ^ 1, 0xa1, 'x'}, 9, 4001},
+        {{0x88, 0x81, 0, 0, 0, 0, 0x03}, 7, 1002},             /* half a code */
+        {{0x88, 0x82, 0, 0, 0, 0, 0x03, 0xed}, 8, 1002},       /* 1005 is reserved */
+        {{0x88, 0x83, 0, 0, 0, 0, 0x03, 0xe8, 0xff}, 9, 1007}, /* the reason is not UTF-8 */
+        {{0x88, 0x00}, 2, 1002},                               /* no mask */
+    };
+    struct serve_options *o = test_options_new(&usual_options);
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct websocket *w = websocket_new(key, sizeof key - 1);
+        struct found found = {0};
+        assert_true(websocket_read(w, o, cases[i].frame, cases[i].len, NULL, &found));
+        assert_int_equal(found.flags, FOUND_LAST);
+        assert_int_equal(w->code, cases[i].answer);
+        websocket_free(w);
+    }
+    serve_options_unref(o);
+}
+
+static void a_ping_does_not_count_in_the_size_of_the_message_around_it(void **state)
+{
+    (void)state;
+    static const uint8_t fragment[] = {0x01, 0x81, 0, 0, 0, 0, 'a'}, ping[] = {0x89, 0x81, 0, 0, 0, 0, 'p'};
+    struct serve_options *o = test_options_new(&usual_options);
+    struct websocket *w = websocket_new(key, sizeof key - 1);
+    struct found found = {0};
+    o->max_message_bytes = 1;
+    assert_true(websocket_read(w, o, fragment, sizeof fragment, NULL, &found));
+    assert_true(websocket_read(w, o, ping, sizeof ping, NULL, &found));
+    assert_int_equal(found.err, 0);
+    assert_int_equal(found.interim_len, 3);
+    websocket_free(w);
+    serve_options_unref(o);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_answer_to_a_key_is_that_of_the_standard),
         cmocka_unit_test(a_message_is_the_same_wherever_it_was_cut),
         cmocka_unit_test(answers_are_frames_with_the_shortest_length_and_none_follows_the_close),
+        cmocka_unit_test(a_close_is_answered_with_its_code_unless_it_is_malformed),
+        cmocka_unit_test(a_ping_does_not_count_in_the_size_of_the_message_around_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -138,7 +138,7 @@ static void boot_next(struct sup *s)
 {
     const struct sup_spec *spec = s->spec;
     if (s->op.boot_index < spec->child_count) {
-        const struct child_spec *child = spec->children[s->op.boot_index++];
+        const struct child_spec *child = &spec->children[s->op.boot_index++];
         struct sup_child *c = children_add(s, child->id, child);
         if (c == NULL) {
             shutdown_boot_failed(s, NULL, &(struct sup_failure){.code = ERR_NOMEM});

@@ -193,7 +193,8 @@ static int child_start(struct fields *x, struct read *r, void *target)
 static int child_args(struct fields *x, struct read *r, void *target)
 {
     struct child_spec *c = target;
-    int err = args_read(x, r, &c->args, &c->args_len);
+    int err = args_read(x, r, &c->given_args, &c->args_len);
+    c->args = c->given_args;
     bool has_function = err == OK && term_check(c->args, c->args_len, 0) == ERR_FORMAT;
     return has_function ? note_function(x, &c->function_at) : err;
 }
@@ -284,9 +285,8 @@ static int check_child(struct fields *x, const struct child_spec *c, const struc
     return OK;
 }
 
-static int fill_defaults(struct fields *x, struct child_spec *c)
+static void fill_defaults(struct child_spec *c)
 {
-    static const uint8_t no_args[] = {0x90};
     bool is_patient = c->kind != CHILD_BEHAVIOR;
     if (c->significant && !(c->given & GIVEN_RESTART))
         c->restart = TEMPORARY;
@@ -295,40 +295,41 @@ static int fill_defaults(struct fields *x, struct child_spec *c)
     if (!(c->given & GIVEN_START_TIMEOUT))
         c->start_local_ms = is_patient ? TIME_INFINITY : 5000;
     c->start_remote_ms = c->given & GIVEN_START_TIMEOUT || is_patient ? c->start_local_ms : 10000;
-    if (c->args != NULL)
-        return OK;
-    c->args = mem_alloc(sizeof no_args);
-    if (c->args == NULL)
-        return fields_no_memory(x);
-    memcpy(c->args, no_args, sizeof no_args);
-    c->args_len = sizeof no_args;
-    return OK;
 }
 
-/* `parent` gives auto_shutdown. A template has no id. */
-static int read_child(struct fields *x, struct read *r, const struct sup_spec *parent, bool is_template,
-                      struct child_spec **out)
+static void child_fini(struct child_spec *c)
 {
+    mem_free(c->id);
+    mem_free(c->what);
+    sup_spec_delete(c->supervisor);
+    mem_free(c->given_args);
+    mem_free(c->name);
+    mem_free(c->global_name);
+    mem_free(c->selector.name);
+    mem_free(c->function_at);
+}
+
+/* `parent` gives auto_shutdown. A template has no id. The bytes must outlive `c`, which needs child_fini
+ * after a failure, too. */
+static int read_child(struct fields *x, struct read *r, const struct sup_spec *parent, bool is_template,
+                      struct child_spec *c)
+{
+    static const uint8_t no_args[] = {0x90};
     const char *outer_id = x->child_id;
     size_t outer_len = x->child_id_len;
-    struct child_spec *c = mem_zalloc(1, sizeof *c);
-    if (c == NULL)
-        return fields_no_memory(x);
+    struct read whole = *r;
+    *c = (struct child_spec){.args = no_args, .args_len = sizeof no_args};
+    int err = read_skip(&whole, &c->source, &c->source_len);
+    if (err != OK)
+        return fields_fail(x, err, "%s", err_text(err));
     x->child_id = NULL;
     x->child_id_len = 0;
-    int err = copy_source(x, *r, &c->source, &c->source_len);
-    if (err == OK) {
-        read_find_string(c->source, c->source_len, "id", &x->child_id, &x->child_id_len);
-        err = fields_read(x, r, child_fields, COUNT(child_fields), c, &c->given);
-    }
+    read_find_string(c->source, c->source_len, "id", &x->child_id, &x->child_id_len);
+    err = fields_read(x, r, child_fields, COUNT(child_fields), c, &c->given);
     err = err ? err : check_child(x, c, parent, is_template);
-    err = err ? err : fill_defaults(x, c);
+    fill_defaults(c);
     x->child_id = outer_id;
     x->child_id_len = outer_len;
-    if (err != OK)
-        child_spec_delete(c);
-    else
-        *out = c;
     return err;
 }
 
@@ -339,23 +340,24 @@ int child_spec_read(struct child_spec **out, const struct sup_spec *parent, cons
     struct read r;
     ASSERT(parent->strategy != SIMPLE_ONE_FOR_ONE);
     fields_init(&x, error);
-    read_init(&r, data, len);
-    return read_child(&x, &r, parent, false, out);
+    struct child_spec *c = mem_alloc(sizeof *c + len);
+    if (c == NULL)
+        return fields_no_memory(&x);
+    if (len > 0)
+        memcpy(c + 1, data, len);
+    read_init(&r, (const uint8_t *)(c + 1), len);
+    int err = read_child(&x, &r, parent, false, c);
+    if (err != OK)
+        child_spec_delete(c);
+    else
+        *out = c;
+    return err;
 }
 
 void child_spec_delete(struct child_spec *c)
 {
-    if (c == NULL)
-        return;
-    mem_free(c->id);
-    mem_free(c->what);
-    sup_spec_delete(c->supervisor);
-    mem_free(c->args);
-    mem_free(c->name);
-    mem_free(c->global_name);
-    mem_free(c->selector.name);
-    mem_free(c->function_at);
-    mem_free(c->source);
+    if (c != NULL)
+        child_fini(c);
     mem_free(c);
 }
 
@@ -428,11 +430,10 @@ static const struct field supervisor_fields[] = {
 
 static int add_child(struct fields *x, struct read *r, struct sup_spec *s, struct smap *ids)
 {
-    struct child_spec *c = NULL;
-    int err = read_child(x, r, s, false, &c);
+    struct child_spec *c = &s->children[s->child_count++];
+    int err = read_child(x, r, s, false, c);
     if (err != OK)
         return err;
-    s->children[s->child_count++] = c;
     x->child_id = c->id;
     x->child_id_len = strlen(c->id);
     if (smap_get(ids, c->id, x->child_id_len) != NULL)
@@ -468,6 +469,12 @@ static int read_children(struct fields *x, struct read *r, struct sup_spec *s)
     return err;
 }
 
+static int read_template(struct fields *x, struct read *r, struct sup_spec *s)
+{
+    s->child_template = mem_alloc(sizeof *s->child_template);
+    return s->child_template ? read_child(x, r, s, true, s->child_template) : fields_no_memory(x);
+}
+
 /* Reads the children after all other fields, because they depend on strategy and auto_shutdown. */
 static int read_lists(struct fields *x, struct sup_spec *s)
 {
@@ -489,8 +496,7 @@ static int read_lists(struct fields *x, struct sup_spec *s)
     if (!is_simple && !has_children)
         return OK;
     size_t mark = fields_enter(x, is_simple ? "child_template" : "children");
-    int err =
-        is_simple ? read_child(x, &template, s, true, &s->child_template) : read_children(x, &children, s);
+    int err = is_simple ? read_template(x, &template, s) : read_children(x, &children, s);
     fields_leave(x, mark);
     return err;
 }
@@ -524,7 +530,7 @@ static int note_functions(struct fields *x, struct sup_spec *s)
         err = note_child(x, s, s->child_template);
     for (size_t i = 0; i < s->child_count && err == OK && s->function_at == NULL; i++) {
         size_t inner = fields_enter_index(x, (uint32_t)i + 1);
-        err = note_child(x, s, s->children[i]);
+        err = note_child(x, s, &s->children[i]);
         fields_leave(x, inner);
     }
     fields_leave(x, mark);
@@ -599,8 +605,8 @@ void sup_spec_delete(struct sup_spec *s)
     if (s == NULL)
         return;
     for (size_t i = 0; i < s->child_count; i++)
-        child_spec_delete(s->children[i]);
-    mem_free((void *)s->children);
+        child_fini(&s->children[i]);
+    mem_free(s->children);
     child_spec_delete(s->child_template);
     mem_free(s->selector.name);
     mem_free(s->name);

@@ -49,10 +49,11 @@ struct child_spec {
     char *what;
     struct sup_function function;
     struct sup_spec *supervisor;
-    uint8_t *args; /* one array term, holes filled with nil */
+    const uint8_t *args; /* one array term, holes filled with nil */
     size_t args_len;
-    char *name;        /* local registered name or NULL */
-    char *global_name; /* cluster-wide name or NULL */
+    uint8_t *given_args; /* owns `args`; NULL when none were given */
+    char *name;          /* local registered name or NULL */
+    char *global_name;   /* cluster-wide name or NULL */
     enum restart restart;
     struct dz_selector selector; /* with GIVEN_SELECTOR, else the supervisor's counts */
     bool brutal_kill;
@@ -67,14 +68,14 @@ struct child_spec {
      * child on its host. NULL: any node may run it. */
     char *function_at;
     struct backoff backoff;
-    uint8_t *source; /* the term it was read from */
+    const uint8_t *source; /* its term: inside the supervisor's source, or behind this struct */
     size_t source_len;
 };
 
 struct sup_spec {
     enum strategy strategy;
     struct dz_selector selector;
-    struct child_spec **children;
+    struct child_spec *children;
     size_t child_count;
     struct child_spec *child_template; /* simple_one_for_one only */
     uint32_t max_restarts;             /* INTENSITY_UNLIMITED for "infinity" */

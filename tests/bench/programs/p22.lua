@@ -27,4 +27,5 @@ longest("restart_ms", function()
   repeat dozor.sleep(5) until dozor.supervisor.child(sup, "c1").pid ~= first and dozor.supervisor.count_children(sup).active == N
 end)
 longest("stop_ms", function() dozor.supervisor.stop(sup) end)
+dozor.stop(prober)
 dozor.shutdown(0)

@@ -34,7 +34,7 @@ static void every_field_is_taken(void **state)
         "start_timeout = 1.5, "
         "mailbox_limit = { messages = 10, bytes = 20 }, significant = true, "
         "backoff = { initial_ms = 1, max_ms = 9, factor = 3, jitter = 0.5, reset_after_ms = 7 } } } }");
-    const struct child_spec *a = s->children[0];
+    const struct child_spec *a = &s->children[0];
     char args[32];
     assert_int_equal(s->strategy, REST_FOR_ONE);
     assert_string_equal(s->selector.name, "b@h:2");
@@ -66,12 +66,12 @@ static void where_the_first_function_stands_is_remembered(void **state)
     struct sup_spec *s =
         read_spec("{ node_selector = function, children = { { id = \"a\", behavior = table } } }");
     assert_string_equal(s->function_at, "node_selector");
-    assert_string_equal(s->children[0]->function_at, "children[1].behavior");
+    assert_string_equal(s->children[0].function_at, "children[1].behavior");
     sup_spec_delete(s);
     s = read_spec("{ children = { { id = \"a\", behavior = \"w\" }, { id = \"b\", behavior = \"w\", "
                   "node_selector = function } } }");
     assert_string_equal(s->function_at, "children[2].node_selector");
-    assert_null(s->children[1]->function_at);
+    assert_null(s->children[1].function_at);
     sup_spec_delete(s);
     s = read_spec("{ strategy = \"simple_one_for_one\", child_template = { start = function } }");
     assert_string_equal(s->function_at, "child_template.start");
@@ -83,9 +83,9 @@ static void nested_specs_are_checked_before_anything_starts(void **state)
     (void)state;
     struct sup_spec *s = read_spec("{ children = { { id = \"in\", supervisor = { children = { { id = "
                                    "\"x\", start = function } } } } } }");
-    assert_string_equal(s->children[0]->function_at, "children[1].supervisor.children[1].start");
-    assert_string_equal(s->function_at, s->children[0]->function_at);
-    assert_string_equal(s->children[0]->supervisor->children[0]->id, "x");
+    assert_string_equal(s->children[0].function_at, "children[1].supervisor.children[1].start");
+    assert_string_equal(s->function_at, s->children[0].function_at);
+    assert_string_equal(s->children[0].supervisor->children[0].id, "x");
     sup_spec_delete(s);
     expect_error("{ children = { { id = \"in\", supervisor = { children = { { id = \"x\", behavior = \"w\", "
                  "restart = \"permanant\" } } } } } }",
@@ -224,7 +224,7 @@ static void a_child_has_every_default(void **state)
     struct sup_spec *s =
         read_spec("{ children = { { id = \"a\", behavior = \"w\" }, { id = \"s\", supervisor = \"other\" }, "
                   "{ id = \"f\", start = function } } }");
-    const struct child_spec *a = s->children[0];
+    const struct child_spec *a = &s->children[0];
     assert_string_equal(a->id, "a");
     assert_string_equal(a->what, "w");
     assert_int_equal(a->restart, PERMANENT);
@@ -236,11 +236,11 @@ static void a_child_has_every_default(void **state)
     assert_int_equal(a->backoff.initial_ms, 0);
     assert_int_equal(a->args_len, 1);
     assert_int_equal(a->args[0], 0x90);
-    const struct child_spec *sup = s->children[1];
+    const struct child_spec *sup = &s->children[1];
     assert_int_equal(sup->kind, CHILD_SUPERVISOR);
     assert_true(sup->shutdown_ms == TIME_INFINITY);
     assert_true(sup->start_local_ms == TIME_INFINITY && sup->start_remote_ms == TIME_INFINITY);
-    const struct child_spec *f = s->children[2];
+    const struct child_spec *f = &s->children[2];
     assert_int_equal(f->kind, CHILD_FUNCTION);
     assert_int_equal(f->function.number, 3);
     assert_true(f->start_local_ms == TIME_INFINITY);
@@ -255,8 +255,8 @@ static void a_child_gives_back_the_bytes_it_was_read_from(void **state)
     (void)state;
     struct buf child = literal("{ id = \"a\", behavior = \"w\", args = { 5 } }");
     struct sup_spec *s = read_spec("{ children = { { id = \"a\", behavior = \"w\", args = { 5 } } } }");
-    assert_int_equal(s->children[0]->source_len, child.len);
-    assert_memory_equal(s->children[0]->source, child.data, child.len);
+    assert_int_equal(s->children[0].source_len, child.len);
+    assert_memory_equal(s->children[0].source, child.data, child.len);
     buf_fini(&child);
     sup_spec_delete(s);
 }
@@ -266,7 +266,7 @@ static void significant_children_default_to_temporary(void **state)
     (void)state;
     struct sup_spec *s = read_spec("{ auto_shutdown = \"all_significant\", children = { "
                                    "{ id = \"a\", behavior = \"w\", significant = true } } }");
-    assert_int_equal(s->children[0]->restart, TEMPORARY);
+    assert_int_equal(s->children[0].restart, TEMPORARY);
     sup_spec_delete(s);
     expect_error("{ auto_shutdown = \"all_significant\", children = { { id = \"a\", behavior = \"w\", "
                  "significant = true, "
@@ -494,19 +494,19 @@ static void backoff_has_defaults_and_a_first_delay_may_be_longer_than_their_limi
 {
     (void)state;
     struct sup_spec *s = with_child("backoff = { initial_ms = 10 }");
-    struct backoff b = s->children[0]->backoff;
+    struct backoff b = s->children[0].backoff;
     assert_int_equal(b.initial_ms, 10);
     assert_int_equal(b.max_ms, 30000);
     assert_true(b.factor == 2 && b.jitter == 0.1);
     assert_int_equal(b.reset_after_ms, 5000);
     sup_spec_delete(s);
     s = with_child("backoff = { initial_ms = 60000 }");
-    assert_int_equal(s->children[0]->backoff.max_ms, 60000);
+    assert_int_equal(s->children[0].backoff.max_ms, 60000);
     sup_spec_delete(s);
     s = with_child(
         "backoff = { initial_ms = 1, max_ms = inf, factor = 1, jitter = 1, reset_after_ms = \"infinity\" }");
-    assert_true(s->children[0]->backoff.max_ms == TIME_INFINITY &&
-                s->children[0]->backoff.reset_after_ms == TIME_INFINITY);
+    assert_true(s->children[0].backoff.max_ms == TIME_INFINITY &&
+                s->children[0].backoff.reset_after_ms == TIME_INFINITY);
     sup_spec_delete(s);
 }
 
@@ -531,7 +531,7 @@ static void args_are(const char *args, const char *expected)
     char fields[256], text[256];
     snprintf(fields, sizeof fields, "args = %s", args);
     struct sup_spec *s = with_child(fields);
-    term_print(s->children[0]->args, s->children[0]->args_len, text, sizeof text);
+    term_print(s->children[0].args, s->children[0].args_len, text, sizeof text);
     assert_string_equal(text, expected);
     sup_spec_delete(s);
 }

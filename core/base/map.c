@@ -225,19 +225,6 @@ void map_put_must(struct map *m, uint64_t key, void *value)
     ASSERT(!err); /* not so many */
 }
 
-int map_reserve(struct map *m, uint32_t count)
-{
-    uint32_t cap = m->cap ? m->cap : FIRST_CAP;
-    while (cap < count && cap <= MAX_CAP)
-        cap *= 2;
-    if (cap == m->cap)
-        return 0;
-    int err = grow(&m->table, &map_kind, cap, false);
-    if (!err)
-        pack(&m->table, &map_kind);
-    return err;
-}
-
 void *map_remove(struct map *m, uint64_t key)
 {
     struct map_entry *e = map_find(m, key);

@@ -49,8 +49,6 @@ void *map_get(const struct map *m, uint64_t key);
 /* Inserts or replaces; `value` is not NULL. */
 int map_put(struct map *m, uint64_t key, void *value);
 void map_put_must(struct map *m, uint64_t key, void *value);
-/* Room for `count` entries: up to so many, no insertion fails. */
-int map_reserve(struct map *m, uint32_t count);
 /* The value removed, or NULL. Never fails. */
 void *map_remove(struct map *m, uint64_t key);
 /* *it starts at 0; false at the end. */

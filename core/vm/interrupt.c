@@ -66,14 +66,6 @@ int gate_pcall(struct vm *vm, lua_State *L, int nargs, int nresults, int handler
     return status;
 }
 
-void gate_call(struct vm *vm, lua_State *L, int nargs, int nresults)
-{
-    struct section *section = &worker_of(vm)->section;
-    section_leave(section, false);
-    lua_call(L, nargs, nresults);
-    section_enter(section);
-}
-
 bool vm_is_lost(const struct vm *vm)
 {
     return section_is_closed(&worker_of(vm)->section);

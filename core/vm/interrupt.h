@@ -31,15 +31,15 @@ void interrupt_signal(struct vm *vm);
 void interrupt_arm(struct vm *vm);
 /* The turn is over: the user's own hook is back. */
 void interrupt_disarm(struct vm *vm);
-/* Raises what takes a exiting process out of its code. */
+/* Raises the error that unwinds an exiting process. */
 int interrupt_raise(lua_State *L);
 
 /* Lets every function in the table on top of the stack run inside the core. */
 void interrupt_wrap(lua_State *L);
 
+/* lua_resume and lua_pcall, outside the core's section while the Lua code runs. */
 int gate_resume(struct vm *vm, lua_State *L, int values);
 int gate_pcall(struct vm *vm, lua_State *L, int nargs, int nresults, int handler);
-void gate_call(struct vm *vm, lua_State *L, int nargs, int nresults);
 
 /* The worker is given up: its thread runs no more of the core. */
 bool vm_is_lost(const struct vm *vm);

@@ -194,24 +194,6 @@ static void a_full_map_without_memory_uses_the_room_of_what_was_removed(void **s
     map_fini(&m);
 }
 
-static void a_map_with_room_for_as_many_takes_them_without_memory(void **state)
-{
-    (void)state;
-    struct map m;
-    map_init(&m);
-    fault_alloc_fail_at(1);
-    assert_int_equal(map_reserve(&m, 100), ERR_NOMEM);
-    assert_int_equal(map_put(&m, 0, &cells[0]), 0);
-    assert_int_equal(map_reserve(&m, 100), 0);
-    fault_alloc_reset();
-    for (uint64_t i = 1; i < 100; i++)
-        assert_int_equal(map_put(&m, i, &cells[i]), 0);
-    assert_int_equal(map_reserve(&m, 100), 0);
-    assert_int_equal(fault_alloc_total(), 0);
-    check_map(&m, 0, 100);
-    map_fini(&m);
-}
-
 /* The injector spares them, as it spares what aborts without memory. */
 static void what_may_not_be_missing_is_there(void **state)
 {
@@ -303,7 +285,6 @@ int main(void)
         cmocka_unit_test(a_heap_that_cannot_grow_is_unchanged),
         cmocka_unit_test(tables_that_only_pack_allocate_nothing),
         cmocka_unit_test(a_full_map_without_memory_uses_the_room_of_what_was_removed),
-        cmocka_unit_test(a_map_with_room_for_as_many_takes_them_without_memory),
         cmocka_unit_test(what_may_not_be_missing_is_there),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -19,7 +19,7 @@
 /* The worker of all C selectors. It stays claimed, so no process gets it as its `own_worker`. */
 static int make_worker(struct dz_host *host)
 {
-    int worker = host->core.driven ? (int)THREAD_WORKER : sched_add_worker(&host->core.sched);
+    int worker = host->core.driven ? (int)THREAD_WORKER : sched_add_worker(&host->core.sched, true);
     if (worker > 0)
         host->selector_worker = (uint32_t)worker;
     return worker < 0 ? worker : OK;

@@ -25,7 +25,7 @@ struct cluster_callbacks {
     bool (*behavior_hash)(void *ctx, const char *name, size_t len, uint8_t hash[32]);
     /* Makes a thread for one process of that behaviour. Returns its index, or an error. `own_thread` names
      * the process afterwards, or none if the thread is not needed. Any thread. NULL: ERR_SIMULATION. */
-    int (*add_thread)(void *ctx, const char *name, size_t len);
+    int (*add_thread)(void *ctx, const char *name, size_t len, bool hidden);
     void (*own_thread)(void *ctx, uint32_t thread, struct pid pid);
     /* A node takes processes from now on, or is lost; `node` is its number (proc/pid.h). All processes know it already.
      * May be NULL. They may not start or stop the cluster. */

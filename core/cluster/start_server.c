@@ -181,7 +181,9 @@ static int thread_for(const struct start_server *s, struct thread *t, const stru
         return THREAD_SYSTEM;
     if (!(spawn->flags & SPAWN_OWN_WORKER))
         return (int)s->rt->ports.choose_thread(s->rt->ports.ctx, t);
-    return host->add_thread ? host->add_thread(host->ctx, spawn->name.s, spawn->name.len) : ERR_SIMULATION;
+    if (!host->add_thread)
+        return ERR_SIMULATION;
+    return host->add_thread(host->ctx, spawn->name.s, spawn->name.len, spawn->flags & SPAWN_HIDDEN);
 }
 
 static int reserve(struct start_server *s, struct thread *t, const struct spawn *spawn, struct pid *reserved)

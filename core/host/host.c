@@ -194,12 +194,12 @@ static uint32_t thread_count(void *ctx)
 }
 
 /* A behaviour that is a table stays on the worker it was registered on. */
-static int add_thread(void *ctx, const char *name, size_t len)
+static int add_thread(void *ctx, const char *name, size_t len, bool hidden)
 {
     struct host *host = ctx;
     if (!name || behaviors_thread(&host->behaviors, name, len))
         return ERR_ARGUMENT;
-    return sched_add_worker(&host->sched);
+    return sched_add_worker(&host->sched, hidden);
 }
 
 static void own_thread(void *ctx, uint32_t thread, struct pid pid)

@@ -16,12 +16,13 @@
 #include "proc/pid.h"
 #include "proc/table.h"
 
-#define THREAD_SYSTEM  0u /* transport, membership, event hub, supervisors: no Lua */
-#define THREAD_WORKER  1u /* the first worker; worker n is thread n */
-#define THREADS_MAX    256u
-#define WORKERS_MAX    (THREADS_MAX - 2u) /* beside the system thread and the script's worker */
+#define THREAD_SYSTEM  0u                   /* transport, membership, event hub, supervisors: no Lua */
+#define THREAD_WORKER  1u                   /* the first worker; worker n is thread n */
+#define THREADS_USER   256u                 /* `own_worker` is refused beyond it */
+#define THREADS_MAX    (THREADS_USER + 16u) /* the rest is for commands and the store */
+#define WORKERS_MAX    (THREADS_USER - 2u)  /* beside the system thread and the script's worker */
 #define THREAD_SPARES  1024u
-#define THREAD_FOREIGN 256u /* an embedder's own thread: may send, nothing lives there */
+#define THREAD_FOREIGN THREADS_MAX /* an embedder's own thread: may send, nothing lives there */
 
 /* No timeout. */
 #define TIME_FOREVER UINT64_MAX

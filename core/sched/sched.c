@@ -209,10 +209,9 @@ void sched_stop(struct sched *s)
         stop_all(s, atomic_load_explicit(&s->count, memory_order_acquire));
 }
 
-/* Under the lock: an exclusive worker whose owner has ended. */
-static struct worker *vacant(struct sched *s)
+/* Under the lock: an exclusive worker whose owner has ended, among the first `count` threads. */
+static struct worker *vacant(struct sched *s, uint32_t count)
 {
-    uint32_t count = atomic_load_explicit(&s->count, memory_order_relaxed);
     for (uint32_t i = THREAD_WORKER; i < count; i++) {
         struct worker *w = sched_worker(s, i);
         if (!takes_processes(w) && !w->claimed && !table_find(&s->rt->table, w->owner))
@@ -248,11 +247,17 @@ int sched_add_home(struct sched *s)
     return err ? err : (int)w->thread.index;
 }
 
-int sched_add_worker(struct sched *s)
+int sched_add_worker(struct sched *s, bool internal)
 {
     pthread_mutex_lock(&s->lock);
-    struct worker *w = s->stopped ? NULL : vacant(s);
-    int err = !w ? grow(s, true, &w) : s->started && !w->running && !w->hooked ? start(w) : 0;
+    uint32_t count = atomic_load_explicit(&s->count, memory_order_relaxed);
+    bool is_full = !internal && count >= THREADS_USER;
+    struct worker *w = s->stopped ? NULL : vacant(s, is_full ? THREADS_USER : count);
+    int err = 0;
+    if (!w)
+        err = is_full ? ERR_TOOLARGE : grow(s, true, &w);
+    else if (s->started && !w->running && !w->hooked)
+        err = start(w);
     if (!err)
         w->claimed = true;
     uint32_t index = err ? 0 : w->thread.index;

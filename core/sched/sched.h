@@ -25,8 +25,9 @@ void sched_fini(struct sched *s);
  * clearly busier than others; nothing else is placed there. Returns its index, or an error. */
 int sched_add_home(struct sched *s);
 /* Reserves a worker for `own_worker`: a new one, or one whose owner has ended. Returns its index, or an
- * error. sched_own then names its owner, or frees it with no pid. choose_thread never picks it. */
-int sched_add_worker(struct sched *s);
+ * error. sched_own then names its owner, or frees it with no pid. choose_thread never picks it.
+ * Only the host's `internal` workers go beyond THREADS_USER. */
+int sched_add_worker(struct sched *s, bool internal);
 void sched_own(struct sched *s, uint32_t thread, struct pid owner);
 
 #endif

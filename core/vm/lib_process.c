@@ -79,8 +79,10 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
     uint32_t home = h && !h->local ? 0 : behaviors_thread(vm->shared->behaviors, s->name.s, s->name.len);
     if (s->flags & SPAWN_OWN_WORKER) {
         int added = home                ? ERR_ARGUMENT
-                    : vm->shared->sched ? sched_add_worker(vm->shared->sched)
+                    : vm->shared->sched ? sched_add_worker(vm->shared->sched, s->flags & SPAWN_HIDDEN)
                                         : ERR_SIMULATION;
+        if (added == ERR_TOOLARGE)
+            vm_raise(L, added, "own_worker: all %d threads of this host are taken", (int)THREADS_USER);
         if (added < 0)
             vm_raise(L, added, "own_worker: %s",
                      home ? "a table behaviour stays on its worker" : err_text(added));

@@ -168,6 +168,22 @@ nodes_that_are_stopped_or_killed_are_told_of_at_once() {
   expect out "c  lost"
 }
 
+commands_and_the_store_work_when_all_threads_are_taken() {
+  write full.lua <<'LUA'
+local dozor = require "dozor"
+local ok, err
+repeat ok, err = pcall(dozor.spawn, "counter", nil, { own_worker = true }) until not ok
+dozor.supervisor.start { name = "safe", children = { { id = "eve", behavior = "account" } } }
+print(err.message)
+LUA
+  start full prlimit --nofile=4096 "$dozor" run --store "$work/full" "$work/full.lua"
+  wait_until 60 says full "all 256 threads of this host are taken" || fail "the threads were not used up"
+  run 0 "$dozor" status
+  run 0 "$dozor" call eve 5
+  run 0 "$dozor" state show eve
+  expect out "sum = 5"
+}
+
 a_node_that_is_stopping_is_no_silent_one() {
   start_cluster
   run 0 "$dozor" call tariffs pid
@@ -190,6 +206,7 @@ saved_state_is_shown_by_a_node_that_has_saved_none() {
   expect out "bank/ann"
 }
 
-run_tests children_are_stopped_started_killed_moved_and_asked a_node_is_emptied_before_it_is_stopped \
+run_tests commands_and_the_store_work_when_all_threads_are_taken \
+  children_are_stopped_started_killed_moved_and_asked a_node_is_emptied_before_it_is_stopped \
   who_gives_up_is_told_with_the_cause_and_can_be_started_again nodes_that_are_stopped_or_killed_are_told_of_at_once \
   saved_state_is_shown_by_a_node_that_has_saved_none a_node_that_is_stopping_is_no_silent_one the_events_of_one_node_are_followed

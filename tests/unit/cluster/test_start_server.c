@@ -3,8 +3,9 @@
 #include "cluster/state.h"
 #include "wishes.h"
 
-static int spare_thread(void *ctx, const char *name, size_t len)
+static int spare_thread(void *ctx, const char *name, size_t len, bool hidden)
 {
+    assert_false(hidden);
     assert_int_equal(len, 5);
     assert_memory_equal(name, "thing", 5);
     rig_note(&((struct host *)ctx)->rig, "add");

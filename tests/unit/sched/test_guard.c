@@ -117,13 +117,13 @@ static void one_who_owns_a_worker_may_block(void **state)
 {
     (void)state;
     struct scene *s = scene_new(LIMIT_MS);
-    int index = sched_add_worker(&s->world.sched);
+    int index = sched_add_worker(&s->world.sched, false);
     assert_int_equal(index, 3);
     sched_own(&s->world.sched, 3, PID_NONE);
-    assert_int_equal(sched_add_worker(&s->world.sched), 3); /* nobody's: taken again */
-    assert_int_equal(sched_add_worker(&s->world.sched), 4);
+    assert_int_equal(sched_add_worker(&s->world.sched, false), 3); /* nobody's: taken again */
+    assert_int_equal(sched_add_worker(&s->world.sched, false), 4);
     sched_own(&s->world.sched, 3, s->stuck); /* while that lives it is not */
-    assert_int_equal(sched_add_worker(&s->world.sched), 5);
+    assert_int_equal(sched_add_worker(&s->world.sched, false), 5);
     scene_delete(s);
 }
 

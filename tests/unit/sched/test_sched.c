@@ -204,14 +204,14 @@ static void a_worker_added_later_runs_and_is_nobody_elses(void **state)
     (void)state;
     struct world world = {0};
     world_start(&world, 2);
-    assert_int_equal(sched_add_worker(&world.sched), 3);
+    assert_int_equal(sched_add_worker(&world.sched, false), 3);
     assert_int_equal(atomic_load(&world.started), 4);
     assert_int_equal(thread_post(&world.foreign, 3, announce_thread, &world), 0);
     assert_true(world_reaches(&world.done, 3));
     for (int i = 0; i < 20; i++)
         assert_in_range(world.rt.ports.choose_thread(NULL, &world.foreign), 1, 2);
     sched_stop(&world.sched);
-    assert_int_equal(sched_add_worker(&world.sched), ERR_SHUTDOWN);
+    assert_int_equal(sched_add_worker(&world.sched, false), ERR_SHUTDOWN);
     assert_int_equal(atomic_load(&world.stopped), 4);
     world_fini(&world);
 }
@@ -300,8 +300,8 @@ static void a_worker_that_could_not_start_is_tried_again_by_the_next_who_wants_o
     (void)state;
     struct world world = {.hooks.thread_start = fail_once};
     world_start(&world, 1);
-    assert_int_equal(sched_add_worker(&world.sched), ERR_NOMEM);
-    assert_int_equal(sched_add_worker(&world.sched), 2);
+    assert_int_equal(sched_add_worker(&world.sched, false), ERR_NOMEM);
+    assert_int_equal(sched_add_worker(&world.sched, false), 2);
     assert_int_equal(thread_post(&world.foreign, 2, say_done, &world), 0);
     assert_true(world_reaches(&world.done, 1));
     world_stop(&world);

@@ -253,7 +253,7 @@ static void json_line(struct line *l, uint64_t ms, enum log_level level, const c
         put_text(l, is_reserved(fields[i].name) ? ",\"_" : ",\"");
         put_escaped(l, fields[i].name, true, true);
         put(l, "\":", 2);
-        if (fields[i].is_json)
+        if (fields[i].is_json && strlen(fields[i].value) <= MAX_VALUE_BYTES) /* cut, it is no JSON */
             put_escaped(l, fields[i].value, false, true);
         else
             put_quoted(l, fields[i].value ? fields[i].value : "", true);

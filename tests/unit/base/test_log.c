@@ -128,6 +128,20 @@ static void json_keeps_what_is_json_already(void **state)
     close_log(&f);
 }
 
+static void json_that_is_cut_becomes_a_string(void **state)
+{
+    (void)state;
+    static char huge[20000];
+    struct buf out;
+    buf_init(&out);
+    memset(huge, '1', sizeof huge - 1);
+    assert_int_equal(log_format_line(&out, true, 0, LOG_INFO, "", &(struct log_field){"n", huge, true}, 1),
+                     0);
+    assert_int_equal(buf_append_u8(&out, 0), 0);
+    assert_non_null(strstr((const char *)out.data, "11...\"}"));
+    buf_fini(&out);
+}
+
 static void a_terminal_gets_colours_and_long_values_below(void **state)
 {
     (void)state;
@@ -252,6 +266,7 @@ int main(void)
         cmocka_unit_test(json_lines_are_one_object_each),
         cmocka_unit_test(a_json_field_never_hides_time_level_or_text),
         cmocka_unit_test(json_keeps_what_is_json_already),
+        cmocka_unit_test(json_that_is_cut_becomes_a_string),
         cmocka_unit_test(a_terminal_gets_colours_and_long_values_below),
         cmocka_unit_test(variables_say_whether_a_person_reads_a_pipe),
         cmocka_unit_test(lines_below_the_level_are_dropped),

@@ -11,6 +11,7 @@
 local dozor = require "dozor"
 local core = require "dozor.core"
 local dashboard = require "dozor.dashboard"
+local json_line = require("dozor.cli.text").json
 local metrics = dozor.behaviors.get "metrics"
 
 local M = { version = 1 }
@@ -72,7 +73,7 @@ function M.handle_info(message, state)
   if message ~= "tell" then return end
   local events = {}
   for i, event in ipairs(state.live) do events[i], state.live[i] = event, nil end
-  dozor.cast(state.connection, dashboard.rows(events))
+  dozor.cast(state.connection, json_line(dashboard.rows(events))) -- a browser hangs up on text that is no UTF-8
 end
 
 -- ---------------------------------------------------------------------------------------------------------------- requests --

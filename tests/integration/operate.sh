@@ -68,6 +68,8 @@ children_are_stopped_started_killed_moved_and_asked() {
   expect out "{ 1, { 1, op = \"read\" }, \"b@127.0.0.1:$((port + 1))\" }"
   run 0 "$dozor" call c-1 -5
   expect out "{ 1, -5,"
+  run 0 "$dozor" call c-1 '"a\255"' --json
+  expect out $'"a\xef\xbf\xbd"'
   for _ in 1 2 3 4 5; do run 0 "$dozor" kill c-1; done # more than the supervisor's intensity allows
   run 0 "$dozor" why c-1
   expect out "3 left"

@@ -13,6 +13,15 @@ describe("cli", function()
     for _, text in ipairs { "", "q", "q2", "q2\na" } do equal(first(text, 100), nil) end
   end)
 
+  it("writes JSON in UTF-8, and cuts no character in two", function()
+    local text = require "dozor.cli.text"
+    equal(text.json "aé€\u{10ffff}", '"aé€\u{10ffff}"\n')
+    for _, bad in ipairs { "\xff", "\x80", "\xc0\x80", "\xe2\x82", "\xe0\x80\x80", "\xed\xa0\x80", "\xf4\x90\x80\x80" } do
+      equal(text.json("é" .. bad .. "é"), '"é' .. ("\u{fffd}"):rep(#bad) .. 'é"\n')
+    end
+    equal({ text.line("€€€€", 8), text.line("€€€€", 9), text.line("abcdefg", 6) }, { "€...", "€€...", "abc..." })
+  end)
+
   it("tells each loss of a node once, whoever saw it", function()
     local function event(type, reason) return { type = type, reason = reason, node_id = "c@h:1", incarnation = 7 } end
     local lost, echo, back = event("node_down", "timeout"), event("node_down", "reported"), event("node_up", "healed")

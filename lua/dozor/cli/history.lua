@@ -55,7 +55,7 @@ local function show_lines(ask, entries, several)
   local lines = {}
   for i, entry in ipairs(entries) do
     if ask.options.json then
-      lines[i] = require("dozor.json").encode { node = entry.node, line = entry.line } .. "\n"
+      lines[i] = text.json { node = entry.node, line = entry.line }
     else
       lines[i] = (several and text.short(entry.node) .. " | " or "") .. entry.line .. "\n"
     end

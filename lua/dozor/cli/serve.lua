@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local frames = require "dozor.cli.frames"
+local json_line = require("dozor.cli.text").json
 
 local QUESTION_MS, WRITE_MS = 10000, 5000
 local FRAME_BYTES, CHUNK_BYTES = 65536, 32768
@@ -141,7 +142,7 @@ local function answer(ask)
   local out, steps, errors = ask.out, json.list {}, json.list {}
   ask.out, ask.err = collector(steps), collector(errors)
   local code = exit_code(ask, pcall(M.run, ask))
-  out(json.encode { command = ask.command, args = ask.words, ok = code == 0, code = code, steps = steps, errors = errors } .. "\n")
+  out(json_line { command = ask.command, args = ask.words, ok = code == 0, code = code, steps = steps, errors = errors })
   return code
 end
 
@@ -162,7 +163,7 @@ function M.serve(fd)
   function ask.err(text) line.write("e", text) end
   function ask.prompt(text) line.write("p", text) end
   function ask.complete(text) line.write("c", text) end
-  function ask.json(value) ask.out(require("dozor.json").encode(value) .. "\n") end
+  function ask.json(value) ask.out(json_line(value)) end
   function ask.note(command, target) M.note(ask.options.user or "somebody", command, target) end
   line.write("x", tostring(answer(ask)))
 end

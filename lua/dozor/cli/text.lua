@@ -49,12 +49,32 @@ function M.short(node)
   return (node:gsub("@.*", ""))
 end
 
---- One line, without control characters.
+--- The characters of more than one byte, as RFC 3629 has them.
+local CHARACTERS = {
+  "^[\xc2-\xdf].", "^\xe0[\xa0-\xbf].", "^[\xe1-\xec\xee\xef]..", "^\xed[\x80-\x9f].",
+  "^\xf0[\x90-\xbf]..", "^[\xf1-\xf3]...", "^\xf4[\x80-\x8f]..",
+}
+
+--- `bytes` is one byte with all continuation bytes behind it.
+local function mend(bytes)
+  local character
+  for _, pattern in ipairs(CHARACTERS) do character = character or bytes:match(pattern) end
+  character = character or ""
+  return character .. ("\u{fffd}"):rep(#bytes - #character)
+end
+
+--- The value as a line of JSON for strict parsers: bytes that are no UTF-8 become U+FFFD.
+---@param value any
+function M.json(value)
+  return require("dozor.json").encode(value):gsub("[\x80-\xff][\x80-\xbf]*", mend) .. "\n"
+end
+
+--- One line, without control characters. It is cut between two characters.
 ---@param text any
 ---@param most? integer bytes
 function M.line(text, most)
   text = tostring(text):gsub("%s*\n%s*", " "):gsub("%c", " ")
-  if most and #text > most then text = text:sub(1, most - 3) .. "..." end
+  if most and #text > most then text = text:sub(1, most - 2):gsub("[^\x80-\xbf][\x80-\xbf]*$", "") .. "..." end
   return text
 end
 

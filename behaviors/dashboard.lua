@@ -63,7 +63,7 @@ end
 local function follow(state)
   local me, live = dozor.self(), state.live
   dozor.on_event(function(event)
-    event.node = event.ref and event.ref.node_id or event.supervisor_id and event.node_id or dozor.node()
+    event.node = event.node or dozor.node()
     if #live == 0 then dozor.send_after(GATHER_MS, me, "tell") end
     live[#live + 1] = event
   end, { cluster = true })

@@ -121,6 +121,27 @@ static int on_event(struct thread *t, struct hub *h, const struct msg *m, enum e
 
 /* --- other nodes' hubs --- */
 
+/* Hands a peer's event on with one more field, `node`: the peer's id. */
+static void on_peer_event(struct thread *t, struct hub *h, const struct msg *m)
+{
+    const struct node_entry *peer = nodes_get(&t->rt->nodes, m->from.node);
+    struct read r;
+    struct buf buf;
+    struct build b;
+    uint32_t count;
+    read_init(&r, m->data, m->len);
+    if (!peer || read_map(&r, &count))
+        return;
+    buf_init(&buf);
+    build_init(&b, &buf);
+    build_map(&b, count + 1);
+    build_raw(&b, r.at, (size_t)(r.end - r.at));
+    build_kstring(&b, "node", peer->id);
+    if (build_done(&b) == OK)
+        hand_on(t, h, buf.data, buf.len, true);
+    buf_fini(&buf);
+}
+
 /* Subscribes to the peer's events, or ends that. No answer is waited for: a lost node forgets subscriptions,
  * and NODE_UP renews them. */
 static void ask_peer(struct thread *t, struct hub *h, struct peer *peer, uint16_t code)
@@ -359,7 +380,7 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
     else if (m->kind == MSG_REQUEST)
         on_request(t, h, m);
     else if (m->kind == MSG_SEND && !nodes_is_self(&t->rt->nodes, m->from.node))
-        hand_on(t, h, m->data, m->len, true);
+        on_peer_event(t, h, m);
     else if (m->kind == MSG_DOWN)
         on_down(t, h, m);
     else if (m->kind == MSG_NODE_LOST)

@@ -117,6 +117,11 @@ LUA
 
 the_events_of_one_node_are_followed() {
   start_cluster
+  mkdir -m 700 "$work/a" "$work/a/dozor" && ln "$work"/dozor/a@*.sock "$work/a/dozor" # a is the one that answers
+  start all env XDG_RUNTIME_DIR="$work/a" "$dozor" events -f
+  wait_until 10 says all joined || fail "a does not answer"
+  is_labelled() { "$dozor" restart c-3 --node c >/dev/null && grep -q '  c  .*restart meters/c-3' "$work/all.log"; }
+  wait_until 20 is_labelled || fail "an event of c does not say so"
   start near "$dozor" events -f --node b
   wait_until 10 says near joined || fail "b does not answer"
   mv "$work"/dozor/b@*.sock "$work/away" # as if b were on another machine

@@ -186,6 +186,7 @@
 ---@field type string supervisor_started, supervisor_stopped, child_started, child_stopped, child_restarted, child_migrated, child_pending, node_failure_detected, node_up, node_down, mailbox_overflow, long_turn, worker_stuck, operator (somebody changed something with a command: user, command, target), store_unavailable (node_id, cause)
 ---@field timestamp integer ms since 1970, for people
 ---@field seq integer grows with every event of a node
+---@field node? string the node that reported it, when that is not this one
 ---@field ref? { id: string, node_id: string } of supervisor_started, supervisor_stopped
 ---@field supervisor_id? string
 ---@field child_id? string

@@ -145,7 +145,7 @@ local function follow(ask)
   require("dozor.events").on_event(function(event) process.send(me, event) end, { cluster = true })
   while true do
     local event = process.receive "infinity"
-    event.node = event.ref and event.ref.node_id or event.supervisor_id and event.node_id or core.node()
+    event.node = event.node or core.node()
     show_events(ask, { event })
   end
 end

@@ -322,7 +322,12 @@ static void answer_history(struct thread *t, struct hub *h, const struct msg *m)
     int err = filter ? read_subscription(filter, m) : ERR_NOMEM;
     (void)read_find_int(m->data, m->len, "since", &since);
     if (!err) {
-        history_build(&h->history, &b, since > 0 ? (uint64_t)since : 0, wants_event, filter);
+        uint64_t since_ms = since > 0 ? (uint64_t)since : 0;
+        struct read r;
+        if (read_find(m->data, m->len, "counts", &r))
+            history_build_counts(&h->history, &b, since_ms);
+        else
+            history_build(&h->history, &b, since_ms, wants_event, filter);
         err = build_done(&b);
     }
     if (err)

@@ -81,9 +81,22 @@ static bool is_of_a_child(const char *type, size_t len)
     return (len > 6 && memcmp(type, "child_", 6) == 0) || (len > 8 && memcmp(type, "process_", 8) == 0);
 }
 
+static struct history_slot *slot_at(struct history *h, uint64_t ms)
+{
+    struct history_slot *slot = &h->slots[ms / HISTORY_SLOT_MS % HISTORY_SLOTS];
+    uint64_t at_ms = ms - ms % HISTORY_SLOT_MS;
+    if (slot->at_ms != at_ms)
+        *slot = (struct history_slot){.at_ms = at_ms};
+    return slot;
+}
+
 void history_add(struct history *h, const char *type, size_t type_len, const struct event *event)
 {
     struct history_ring *r = is_of_a_child(type, type_len) ? &h->children : &h->others;
+    if (type_len == 15 && memcmp(type, "child_restarted", 15) == 0)
+        slot_at(h, event->at_ms)->restarts++;
+    if (type_len == 14 && memcmp(type, "child_migrated", 14) == 0)
+        slot_at(h, event->at_ms)->moves++;
     while (r->count > 0 && (r->count >= r->most || r->bytes + event->len > HISTORY_BYTES))
         drop_oldest(r);
     if (r->count == r->cap && !grow(r))
@@ -123,4 +136,20 @@ void history_build(const struct history *h, struct build *b, uint64_t since_ms,
             if (is_wanted(e, since_ms, wants, ctx))
                 event_build(b, &e->event);
         }
+}
+
+void history_build_counts(const struct history *h, struct build *b, uint64_t since_ms)
+{
+    const struct history_slot *wanted[HISTORY_SLOTS];
+    uint32_t count = 0;
+    for (const struct history_slot *slot = h->slots; slot < h->slots + HISTORY_SLOTS; slot++)
+        if (slot->at_ms >= since_ms && (slot->restarts > 0 || slot->moves > 0))
+            wanted[count++] = slot;
+    build_array(b, count);
+    for (uint32_t i = 0; i < count; i++) {
+        build_map(b, 3);
+        build_kint(b, "at", (int64_t)wanted[i]->at_ms);
+        build_kint(b, "restarts", wanted[i]->restarts);
+        build_kint(b, "moves", wanted[i]->moves);
+    }
 }

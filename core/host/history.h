@@ -14,6 +14,16 @@
 /* The most bytes of children's events, and of others. */
 #define HISTORY_BYTES (4u << 20)
 
+/* Restarts and moves are counted by the quarter of an hour, for a day: a crash loop pushes their events out sooner. */
+#define HISTORY_SLOT_MS 900000u
+#define HISTORY_SLOTS   96u
+
+struct history_slot {
+    uint64_t at_ms; /* its beginning, since 1970 */
+    uint32_t restarts;
+    uint32_t moves;
+};
+
 struct history_ring {
     struct kept_event **events;
     uint32_t most;
@@ -37,6 +47,7 @@ void event_build(struct build *b, const struct event *event);
 struct history {
     struct history_ring children;
     struct history_ring others;
+    struct history_slot slots[HISTORY_SLOTS];
 };
 
 void history_init(struct history *h);
@@ -45,5 +56,7 @@ void history_add(struct history *h, const char *type, size_t type_len, const str
 /* The list of those from `since_ms` on for which `wants` is true (NULL: all); each sort in its order. */
 void history_build(const struct history *h, struct build *b, uint64_t since_ms,
                    bool (*wants)(const void *ctx, const char *type, size_t len), const void *ctx);
+/* The list of { at, restarts, moves } for the slots that count any and begin at `since_ms` or later, in no order. */
+void history_build_counts(const struct history *h, struct build *b, uint64_t since_ms);
 
 #endif

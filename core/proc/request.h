@@ -42,7 +42,8 @@ enum request {
                         timestamp and seq, counted while somebody listens */
     REQ_SUBSCRIBE,   /* { types = list or nil, cluster = bool } -> nil; from gets each event as SEND */
     REQ_UNSUBSCRIBE, /* nil -> nil */
-    REQ_HISTORY,     /* { types = list or nil, since = ms since 1970 } -> the events it keeps */
+    REQ_HISTORY,     /* { types = list or nil, since = ms since 1970 } -> the events it keeps;
+                      * { counts = true, since } -> restarts and moves by the quarter of an hour */
 
     /* between core parts */
     REQ_TICK = 96,   /* NOTICE by delay_notice: ref says which */

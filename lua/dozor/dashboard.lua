@@ -109,6 +109,10 @@ function M.now()
   local sum = status.judge(summaries, silent, {})
   sum.node, sum.time, sum.nodes_known = core.node(), core.wall_ms(), sum.nodes
   sum.nodes, sum.supervisors = describe_nodes(summaries, silent), describe_supervisors(answers)
+  sum.counts = {}
+  for _, answer in ipairs(answers) do
+    for _, slot in ipairs(answer.value.counts) do sum.counts[#sum.counts + 1] = slot end
+  end
   return sum
 end
 

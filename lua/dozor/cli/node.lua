@@ -280,9 +280,11 @@ function M.trees(args)
   return trees
 end
 
---- Both at once, for the dashboard.
+--- Both at once, with the restarts and moves of the last day, for the dashboard.
 function M.board(args)
-  return { summary = M.summary(), trees = M.trees(args) }
+  core.request(core.events(), request.HISTORY, { counts = true, since = math.floor(core.wall_ms() - DAY_MS) })
+  local counts = core.result()
+  return { summary = M.summary(), trees = M.trees(args), counts = counts }
 end
 
 function M.pulse(server) return require("dozor.cli.pulse").keep(server) end

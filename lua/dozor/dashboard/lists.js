@@ -1,10 +1,10 @@
 // lists.js - processes by what they use, all events, and the log.
 
 import { h } from './dom.js'
-import { bytes, list, number, short } from './format.js'
+import { bytes, list, number, plural, short } from './format.js'
 import { ask, state } from './data.js'
 import { empty, loading, nodeMark, whyLink } from './parts.js'
-import { DAY, axis, lane, newest } from './overview.js'
+import { axis, lane, newest } from './overview.js'
 
 const BY = { mailbox: 'waiting', memory: 'memory', cpu: 'CPU', handled: 'messages/s', restarts: 'restarts' }
 
@@ -100,8 +100,8 @@ export function processes(render) {
 const placeOf = row => row.type.startsWith('node_') ? row.subject : row.node
 
 const lanes = () => h('div', { class: 'lanes' },
-  list(state.now.nodes).map(node => lane(state.events.filter(row => placeOf(row) === node.name), DAY, node.name, 'info')),
-  axis('a day ago'))
+  list(state.now.nodes).map(node => lane(state.events.filter(row => placeOf(row) === node.name), 'count', node.name, 'info', count => plural(count, 'event'))),
+  axis())
 
 export function events(render) {
   return h('section', { key: 'events', class: 'wide' },

@@ -108,45 +108,47 @@ function supervisors(now, render) {
 // ----------------------------------------------------------------------------------------------------------- what happens --
 
 const WIDTH = 360, LANE = 34
-const HOUR = { name: 'hour', bars: 60, ms: 60000 }
-export const DAY = { name: 'day', bars: 96, ms: 900000 }
+const BARS = 96, BAR_MS = 900000 // a day
 
-/** A lane with a bar for each `{ value, title }`; the highest fills it. */
-function bars(items, span, label, figure, kind) {
-  const most = Math.max(1, ...items.map(item => item?.value || 0)), step = WIDTH / span.bars
+/** The number of a time's bar; negative when it is too long ago. */
+const barOf = at => BARS - 1 - Math.max(0, Math.floor(state.now.time / BAR_MS) - Math.floor(at / BAR_MS))
+const during = i => `in the 15 min from ${clock((Math.floor(state.now.time / BAR_MS) - (BARS - 1 - i)) * BAR_MS)}`
+
+/** A lane with a bar for each `{ value, title }`. The highest fills it, unless it is below `scale`. */
+function bars(items, label, figure, kind, scale) {
+  const most = Math.max(scale, ...items.map(item => item?.value || 0)), step = WIDTH / BARS
   const bar = ({ value, title }, i) => {
     const height = value > 0 ? Math.max(3, value / most * (LANE - 2)) : 1
     return h('rect', { key: i, class: kind, x: i * step + 0.5, width: step - 1, y: LANE - 1 - height, height }, h('title', {}, title))
   }
   return h('div', { class: 'lane' }, h('span', {}, label), h('b', {}, figure),
-    h('svg', { viewBox: `0 0 ${WIDTH} ${LANE}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${label} in the last ${span.name}: ${figure}` },
+    h('svg', { viewBox: `0 0 ${WIDTH} ${LANE}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${label} in the last day: ${figure}` },
       h('line', { class: 'ground', x1: 0, x2: WIDTH, y1: LANE - 0.5, y2: LANE - 0.5 }), items.map((item, i) => item && bar(item, i))))
 }
 
-/** A lane that counts the rows. */
-export function lane(rows, span, label, kind) {
-  const counts = new Array(span.bars).fill(0)
+/** A lane that adds up `key` of the rows. */
+export function lane(rows, key, label, kind, asText = number) {
+  const counts = new Array(BARS).fill(0)
   for (const row of rows) {
-    const ago = Math.max(0, Math.floor((state.now.time - row.at) / span.ms))
-    if (ago < span.bars) counts[span.bars - 1 - ago] += row.count
+    if (barOf(row.at) >= 0) counts[barOf(row.at)] += row[key]
   }
-  const items = counts.map((value, i) => value > 0 && { value, title: `${number(value)} until ${clock(state.now.time - (span.bars - 1 - i) * span.ms)}` })
-  return bars(items, span, label, number(counts.reduce((a, b) => a + b, 0)), kind)
+  const items = counts.map((value, i) => value > 0 && { value, title: `${asText(value)} ${during(i)}` })
+  return bars(items, label, asText(counts.reduce((a, b) => a + b, 0)), kind, 10)
 }
 
 /** A lane with the worst `key` of all nodes; a time without probes has no bar. */
 function worstLane(key, label, asText) {
-  const worst = new Array(DAY.bars).fill(null)
+  const worst = new Array(BARS).fill(null)
   for (const slot of state.pulse) {
-    const i = DAY.bars - 1 - Math.max(0, Math.floor((state.now.time - slot.at) / DAY.ms))
+    const i = barOf(slot.at)
     if (i >= 0 && (!worst[i] || slot[key] > worst[i][key])) worst[i] = slot
   }
-  const items = worst.map(slot => slot && { value: slot[key], title: `${asText(slot[key])} on ${slot.node}, in the 15 min from ${clock(slot.at)}` })
+  const items = worst.map((slot, i) => slot && { value: slot[key], title: `${asText(slot[key])} on ${slot.node}, ${during(i)}` })
   const values = items.filter(Boolean).map(item => item.value)
-  return bars(items, DAY, label, values.length > 0 ? asText(Math.max(...values)) : '–', 'info')
+  return bars(items, label, values.length > 0 ? asText(Math.max(...values)) : 'not probed yet', 'info', 100)
 }
 
-export const axis = from => h('div', { class: 'lane axis' }, h('span', {}, from), h('span', {}, 'now'))
+export const axis = () => h('div', { class: 'lane axis' }, h('span', {}, 'a day ago'), h('span', {}, 'now'))
 
 /** A supervisor without a name is called sup_7@box-1@10.0.0.1:4369 in events: `reports` says more, where that is known. */
 function pathOf(subject) {
@@ -171,10 +173,11 @@ export function newest(count) {
 
 function happenings() {
   if (!state.events) return loading()
-  const of = type => state.events.filter(row => row.type === type)
-  return [h('div', { class: 'lanes' }, lane(of('child_restarted'), HOUR, 'restarts', 'warn'), lane(of('child_migrated'), HOUR, 'moves', 'info'), axis('an hour ago'),
+  const counts = list(state.now.counts)
+  return [h('div', { class: 'lanes' }, lane(counts, 'restarts', 'restarts', 'warn'), lane(counts, 'moves', 'moves from lost nodes', 'info'),
     worstLane('mailbox', 'fullest mailbox', count => plural(count, 'message')),
-    worstLane('answer_ms', 'slowest answer of a worker to a probe', ms => ms < 1000 ? `${Math.ceil(ms)} ms` : duration(ms)), axis('a day ago')),
+    worstLane('answer_ms', 'slowest answer to a probe', ms => ms < 1000 ? `${Math.ceil(ms)} ms` : duration(ms)), axis(),
+    h('small', {}, 'Mailboxes and workers are probed every 10 s while a dashboard or metrics are served. Calls are not timed.')),
     state.events.length === 0 ? empty('Nothing has happened in the last day.') : h('ol', { class: 'events' }, newest(40))]
 }
 
@@ -187,5 +190,5 @@ export function overview(render) {
       h('section', { 'aria-label': 'What needs attention' }, troubles(now)),
       h('section', {}, h('h2', {}, 'Nodes'), h('ul', { class: 'nodes' }, nodes.map(node => nodeCard(node, all)))),
       h('section', {}, h('h2', {}, 'Supervisors'), supervisors(now, render))),
-    h('section', { class: 'side' }, h('h2', {}, 'What happens'), happenings()))
+    h('section', { class: 'side' }, h('h2', {}, 'The last day'), happenings()))
 }

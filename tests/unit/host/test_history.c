@@ -77,12 +77,37 @@ static void large_events_count_by_their_bytes(void **state)
     history_fini(&h);
 }
 
+static void restarts_and_moves_are_counted_for_a_day_however_many_there_are(void **state)
+{
+    (void)state;
+    struct history h;
+    struct buf buf;
+    struct build b;
+    char got[256];
+    history_init(&h);
+    add(&h, "child_restarted", 1, "");               /* its slot is used again */
+    add(&h, "child_restarted", HISTORY_SLOT_MS, ""); /* it is older than asked for */
+    for (unsigned i = 0; i <= HISTORY_CHILDREN; i++)
+        add(&h, "child_restarted", 2 * HISTORY_SLOT_MS + i, "");
+    add(&h, "child_migrated", HISTORY_SLOTS * HISTORY_SLOT_MS, "");
+    buf_init(&buf);
+    build_init(&b, &buf);
+    history_build_counts(&h, &b, 2 * HISTORY_SLOT_MS);
+    assert_int_equal(build_done(&b), OK);
+    term_print(buf.data, buf.len, got, sizeof got);
+    assert_string_equal(
+        got, "{{at = 86400000, restarts = 0, moves = 1}, {at = 1800000, restarts = 8001, moves = 0}}");
+    buf_fini(&buf);
+    history_fini(&h);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(events_are_told_from_a_time_on),
         cmocka_unit_test(many_events_of_children_push_out_the_oldest_of_these_only),
         cmocka_unit_test(large_events_count_by_their_bytes),
+        cmocka_unit_test(restarts_and_moves_are_counted_for_a_day_however_many_there_are),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

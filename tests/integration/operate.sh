@@ -163,9 +163,12 @@ nodes_that_are_stopped_or_killed_are_told_of_at_once() {
   b=$("$dozor" call c-2 pid)
   c=$("$dozor" call c-3 pid)
   kill -STOP "$b"
+  start drain "$dozor" drain b --node a
   run 1 "$dozor" status
   expect out "b  does not answer; its process $b is stopped"
   expect out "kill -CONT $b"
+  wait_until 10 tells "but b does not answer" why c-2 || fail "a child on a frozen node seems fine"
+  wait_until 10 says drain "does not answer" || fail "drain does not say why it fails"
   run 1 "$dozor" drain c
   expect out "c  may still have children of supervisors there"
   kill -9 "$b"

@@ -82,8 +82,8 @@ function M.drain(ask)
   for _, other in ipairs(require("dozor.cluster").nodes()) do
     if other.id ~= node.id and other.status == "up" then others = others + 1 end
   end
-  ask.note("drain", node.id)
   nodes.ask_one("drain", true, node.id)
+  ask.note("drain", node.id)
   ask.out(("%s  takes no new children from now on\n"):format(node.name))
   if others == 0 then
     ask.out "  what runs there stays: no other node is up\n"
@@ -117,8 +117,8 @@ end
 ---@param ask dozor.cli.Ask
 function M.undrain(ask)
   local node = node_named(ask.words[1])
-  ask.note("undrain", node.id)
   nodes.ask_one("drain", false, node.id)
+  ask.note("undrain", node.id)
   ask.out(("%s  takes new children again; those that left stay where they are\n"):format(node.name))
   return 0
 end

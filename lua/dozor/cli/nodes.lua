@@ -18,7 +18,7 @@ local function start_answer(node, timeout_ms)
   local flags = HIDDEN + OWN_WORKER
   local pid = core.spawn("@answer", {}, nil, nil, flags, timeout_ms, 0, 0, node ~= core.node() and node or nil)
   pid = pid or core.spawn_result(flags)
-  if not pid then error({ code = "timeout" }, 0) end
+  if not pid then error({ code = "timeout", message = node .. " does not answer" }, 0) end
   return pid
 end
 
@@ -83,7 +83,7 @@ function M.ask(question, args, only, again)
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if not only or node.id == only or node.name == only then
       if node.status == "suspect" then
-        silent[#silent + 1] = { node = node.id, why = "is suspect: nothing has been heard of it lately" }
+        silent[#silent + 1] = { node = node.id, why = "does not answer (suspect)" }
       else
         wanted[#wanted + 1] = node.id
       end
@@ -109,7 +109,7 @@ end
 ---@param write fun(text: string)
 ---@param silent { node: string, why: string }[]
 function M.tell_silent(write, silent)
-  for _, node in ipairs(silent) do write(("dozor: without %s, which %s\n"):format(node.node, node.why)) end
+  for _, node in ipairs(silent) do write(("dozor: %s %s, so it is left out\n"):format(node.node, node.why)) end
 end
 
 --- The same question to one node; raises what went wrong.

@@ -123,6 +123,9 @@ function actions.show(ask, word)
   local node = not ask.options.node and target and target.child and target.child.node
   local answer = node and nodes.ask("saved", path, node)[1]
   local found = answer and answer.value or M.saved(path)
+  if #found == 0 and node and not answer and not records.shared() then
+    error(("the state of %s is not known: %s does not answer"):format(path, text.short(node)), 0)
+  end
   if #found == 0 then serve.refuse("%s has saved nothing: dozor state ls", path) end
   for _, one in ipairs(found) do
     if ask.options.json then

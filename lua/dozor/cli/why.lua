@@ -119,11 +119,19 @@ local function tell_orderly_end(out, child, last)
   out(("  ended for good  %s\n"):format(text.line(text.reason(child.last_exit))))
 end
 
+--- A supervisor takes a child for running until its node is declared lost.
+local function tell_suspect(out, child)
+  for _, node in ipairs(require("dozor.cluster").nodes()) do
+    if node.id == child.node and node.status == "suspect" then out(("  but %s does not answer    dozor status\n"):format(node.name)) end
+  end
+end
+
 local function tell_child(out, target, known)
   local child = target.child
   local status, more = status_of(child)
   out(("%s  %s%s%s%s; %s\n"):format(target.path, status, child.node and " on " .. text.short(child.node) or "", more or "",
     child.restarts > 0 and ", restart " .. text.number(child.restarts) or "", limit_of(known.stats)))
+  if child.pid then tell_suspect(out, child) end
   if child.status ~= "running" and child.last_failure ~= nil then tell_failure(out, child.last_failure) end
   tell_orderly_end(out, child, known.runs[1])
   tell_past(out, known.runs, known.crashes)

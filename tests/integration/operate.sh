@@ -150,7 +150,13 @@ who_gives_up_is_told_with_the_cause_and_can_be_started_again() {
   run 0 "$dozor" why tariffs
   expect out "supervisor \`billing\` gave up"
   expect out "the same 2 times"
+  run 0 "$dozor" why billing
+  expect out "tariffs crashed in handle_call"
+  run 2 "$dozor" start tariffs
+  expect err "gave up; dozor start billing"
   run 0 "$dozor" start billing
+  run 0 "$dozor" stop billing
+  wait_until 10 tells "billing  runs on a" restart billing || fail "restart does not bring it back"
   run 0 "$dozor" status
   run 0 "$dozor" call tariffs x
 }

@@ -70,9 +70,27 @@ local function set_aside(ask, target)
   ask.out(("%s  begins anew; what it had saved: dozor state show %s\n"):format(path, aside))
 end
 
+--- A root supervisor that gave up or was stopped starts on the node where it was.
+local function start_ended(ask, word)
+  local answers = nodes.ask("ended", word)
+  for _, answer in ipairs(answers) do
+    if answer.value.known then
+      if not answer.value.again then
+        serve.refuse("%s cannot be started from here: its spec holds functions, or is too large; run its script again", word)
+      end
+      ask.note("start", word)
+      local began = core.now()
+      tell_running(ask, word, nodes.ask_one("start_ended", word, answer.node), began)
+      return 0
+    end
+  end
+  find.one(word) -- says that there is none
+end
+
 ---@param ask dozor.cli.Ask
 function M.restart(ask)
-  local target = find.one(ask.words[1])
+  local target = (ask.options.fresh and find.one or find.maybe)(ask.words[1])
+  if not target then return start_ended(ask, ask.words[1]) end
   if not target.child and not target.inner then
     serve.refuse("%s has no supervisor that would start it again", target.path)
   end
@@ -100,23 +118,6 @@ function M.stop(ask)
   ask.out(("%s  stopped%s\n"):format(target.path,
     (target.child or target.inner) and "; it stays so until: dozor start " .. target.path or ""))
   return 0
-end
-
---- A root supervisor that gave up or was stopped starts on the node where it was.
-local function start_ended(ask, word)
-  local answers = nodes.ask("ended", word)
-  for _, answer in ipairs(answers) do
-    if answer.value.known then
-      if not answer.value.again then
-        serve.refuse("%s cannot be started from here: its spec holds functions, or is too large; run its script again", word)
-      end
-      ask.note("start", word)
-      local began = core.now()
-      tell_running(ask, word, nodes.ask_one("start_ended", word, answer.node), began)
-      return 0
-    end
-  end
-  find.one(word) -- says that there is none
 end
 
 ---@param ask dozor.cli.Ask

@@ -103,14 +103,26 @@ function M.maybe(word)
   serve.refuse("%d are called '%s'; which one?%s", #targets, word, table.concat(lines, "", 1, math.min(#lines, 10)))
 end
 
+--- Refuses a name that is gone with its root supervisor, and says so.
+local function refuse_ended(word)
+  for _, answer in ipairs((nodes.ask("departed", { word = word, limit = 0 }))) do
+    local ended = answer.value.ended
+    if ended and not M.maybe(ended.path) then
+      serve.refuse("%s does not run: supervisor `%s` %s; dozor %s %s", word, ended.path, ended.gave_up and "gave up" or "has ended",
+        ended.again and "start" or "why", ended.path)
+    end
+  end
+end
+
 --- The same; that there is none is the asker's mistake, too.
 ---@param word string
 ---@return dozor.cli.Target
 function M.one(word)
   local target, silent = M.maybe(word)
   if target then return target end
+  if #silent == 0 then refuse_ended(word) end -- a silent node is not waited for twice
   local unasked = {}
-  for i, node in ipairs(silent or {}) do unasked[i] = node.node end
+  for i, node in ipairs(silent) do unasked[i] = node.node end
   serve.refuse("there is no child, supervisor or process '%s'%s; dozor tree shows what there is", word,
     #unasked > 0 and ", as far as is known without " .. table.concat(unasked, ", ") or "")
 end

@@ -71,7 +71,7 @@ local function tell_traceback(out, crash)
   end
 end
 
-local function tell_past(out, runs, crashes)
+local function tell_past(out, runs, crashes, with_names)
   for i, run in ipairs(runs) do
     local event, crash = run.event, crashes[run.event.ended]
     local what = WHAT[run.type] or ""
@@ -80,6 +80,7 @@ local function tell_past(out, runs, crashes)
     elseif crash then
       what = "crashed in " .. crash["in"]
     end
+    if with_names then what = event.child_id .. " " .. what end
     out(("  %s  %s%s\n"):format(text.clock(event.timestamp), what, run.type ~= "child_migrated" and "  " .. text.line(run.reason) or ""))
     if crash then tell_crash(out, crash) end
     if crash and i == 1 then tell_traceback(out, crash) end
@@ -184,7 +185,7 @@ local function tell_departed(ask, word)
       else
         ask.out(("%s  is not there any more\n"):format(word))
       end
-      tell_past(ask.out, runs, crashes_of(runs))
+      tell_past(ask.out, runs, crashes_of(runs), ended and ended.path == word)
       return true
     end
   end

@@ -159,6 +159,13 @@ who_gives_up_is_told_with_the_cause_and_can_be_started_again() {
   wait_until 10 tells "billing  runs on a" restart billing || fail "restart does not bring it back"
   run 0 "$dozor" status
   run 0 "$dozor" call tariffs x
+  run 0 "$dozor" shell --node a <<'LUA'
+dozor.supervisor.start { name = "slow", children = { { id = "s", behavior = "meter", backoff = { initial_ms = 1e6, max_ms = 1e6 } } } }
+LUA
+  run 1 "$dozor" call s crash
+  wait_until 10 tells "attempt to index" why s || fail "the crash is not told during the backoff"
+  run 0 "$dozor" events
+  grep -q ' meter  *crashed in' "$work/out.log" || fail "the time line does not say who crashed"
 }
 
 nodes_that_are_stopped_or_killed_are_told_of_at_once() {

@@ -32,7 +32,10 @@ local SAY = {
     return e.path, ("moved from %s to %s"):format(text.short(e.from_node or "?"), text.short(e.to_node or "?"))
   end,
   child_pending = function(e) return e.path, "waits: " .. reason(e.cause) end,
-  process_crashed = function(e) return e.name or e.behavior or e.pid, ("crashed in %s: %s"):format(e["in"] or "?", reason(e.reason)) end,
+  process_crashed = function(e)
+    local subject = e.name ~= "" and e.name or e.behavior ~= "" and e.behavior or e.pid
+    return subject, ("crashed in %s: %s"):format(e["in"] or "?", reason(e.reason))
+  end,
   mailbox_overflow = function(e)
     return e.pid, ("mailbox full at %s, %s dropped"):format(text.plural(e.messages, "message"), text.number(e.dropped))
   end,

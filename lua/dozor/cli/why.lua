@@ -120,6 +120,13 @@ local function tell_orderly_end(out, child, last)
   out(("  ended for good  %s\n"):format(text.line(text.reason(child.last_exit))))
 end
 
+--- The event of a crash comes with the restart; during a backoff only the child's record has the reason.
+local function tell_last_exit(out, child, last)
+  if child.status ~= "restarting" or child.last_exit == nil then return end
+  local reason = text.reason(child.last_exit)
+  if not last or last.reason ~= reason then out(("  last exit: %s\n"):format(text.line(reason))) end
+end
+
 --- A supervisor takes a child for running until its node is declared lost.
 local function tell_suspect(out, child)
   for _, node in ipairs(require("dozor.cluster").nodes()) do
@@ -134,6 +141,7 @@ local function tell_child(out, target, known)
     child.restarts > 0 and ", restart " .. text.number(child.restarts) or "", limit_of(known.stats)))
   if child.pid then tell_suspect(out, child) end
   if child.status ~= "running" and child.last_failure ~= nil then tell_failure(out, child.last_failure) end
+  tell_last_exit(out, child, known.runs[1])
   tell_orderly_end(out, child, known.runs[1])
   tell_past(out, known.runs, known.crashes)
 end

@@ -62,7 +62,7 @@ local function describe_nodes(answers, silent)
   end
   for _, answer in ipairs(answers) do
     for _, lost in ipairs(answer.value.lost) do
-      add(lost.node, { status = "lost", since = lost.at, reason = lost.reason, moved = 0, moved_ms = 0 })
+      add(lost.node, { status = "lost", since = lost.at, reason = timeline.loss(lost.reason), moved = 0, moved_ms = 0 })
       local entry = by_id[lost.node]
       if entry.status == "lost" then
         entry.moved, entry.moved_ms = entry.moved + lost.moved, math.max(entry.moved_ms, lost.moved_ms)

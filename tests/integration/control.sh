@@ -94,7 +94,7 @@ LUA
   expect out "pages  stopped" # until `dozor start`
   run 0 "$dozor" start --node "local-$started" site/pages
   run 0 "$dozor" kill --node "local-$started" site
-  expect out "nobody starts it again but you"
+  expect out "it stays down until: dozor start site"
   run 2 "$dozor" status --node "local-$started" # down
   expect out "dozor start site"
   run 0 "$dozor" start --node "local-$started" site

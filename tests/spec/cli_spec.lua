@@ -22,6 +22,11 @@ describe("cli", function()
     equal({ text.line("€€€€", 8), text.line("€€€€", 9), text.line("abcdefg", 6) }, { "€...", "€€...", "abc..." })
   end)
 
+  it("puts a child that waits for a node on none", function()
+    local place = require("dozor.cli.text").place
+    equal({ place { status = "running", node = "a@h:1" }, place { status = "pending", node = "a@h:1" } }, { " on a", ", last on a" })
+  end)
+
   it("tells each loss of a node once, whoever saw it", function()
     local function event(type, reason) return { type = type, reason = reason, node_id = "c@h:1", incarnation = 7 } end
     local lost, echo, back = event("node_down", "timeout"), event("node_down", "reported"), event("node_up", "healed")

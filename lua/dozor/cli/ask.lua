@@ -40,7 +40,7 @@ local function tell_silent(question, node)
   local process = node.process and ("its process " .. node.process) or "it"
   M.say("%s does not answer; %s is %s", node.name, process, running.look(node))
   if question.command.name == "dump" and node.process and uv.kill(node.process, "sigquit") then
-    M.say "what its threads do is in its own standard error (the journal, or the terminal it runs in)"
+    M.say "it was sent SIGQUIT, to write a dump of its threads to its standard error (the journal, or the terminal it runs in)"
   end
 end
 

@@ -20,7 +20,7 @@ local function patiently(ask, path, work)
   local done = false
   core.spawn_hidden(function()
     process.sleep(PATIENCE_MS)
-    if not done then ask.out(("%s  takes its time; meanwhile: dozor why %s\n"):format(path, path)) end
+    if not done then ask.out(("%s  is not done yet, still waiting; to see why: dozor why %s\n"):format(path, path)) end
   end)
   core.result()
   local ok, result = pcall(work)
@@ -155,7 +155,7 @@ function M.kill(ask)
   ask.note("kill", target.path)
   if target.child then return kill_child(ask, target) end
   process.kill(target.pid)
-  ask.out(("%s  killed%s\n"):format(target.path, target.inner and "; nobody starts it again but you: dozor start " .. target.path or ""))
+  ask.out(("%s  killed%s\n"):format(target.path, target.inner and "; it stays down until: dozor start " .. target.path or ""))
   return 0
 end
 

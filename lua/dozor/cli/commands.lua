@@ -22,8 +22,8 @@
 
 local JSON = { "--json", "answer in JSON" }
 local NODE = { "--node", "about this node only; `a` means a@HOST:PORT, too", value = "NODE" }
-local FOLLOW = { "-f", "go on with what comes", name = "follow" }
-local FRESH = { "--fresh", "without what it has saved, which is kept aside" }
+local FOLLOW = { "-f", "follow: print new ones as they come", name = "follow" }
+local FRESH = { "--fresh", "without its saved state; a copy of that is kept" }
 local SINCE = { "--since", "from so long ago (90s, 15m, 2h, 1d) or HH:MM on", value = "TIME" }
 local BY = { "--by", "mailbox (default), cpu, handled, memory or restarts", value = "KEY" }
 

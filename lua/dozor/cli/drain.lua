@@ -23,7 +23,7 @@ local function node_named(word)
     known[#known + 1] = node.name
   end
   table.sort(known)
-  serve.refuse("there is no node '%s' here; there are: %s", word, table.concat(known, ", "))
+  serve.refuse("there is no node '%s' that is up; there are: %s", word, table.concat(known, ", "))
 end
 
 --- A selector that allows this node only: `local` for the node of the supervisor.
@@ -86,7 +86,7 @@ function M.drain(ask)
   ask.note("drain", node.id)
   ask.out(("%s  takes no new children from now on\n"):format(node.name))
   if others == 0 then
-    ask.out "  what runs there stays: no other node is up\n"
+    ask.out "  its children stay: no other node is up\n"
     return 1
   end
   local answers, silent = nodes.ask("supervisors_of", node.id)
@@ -110,7 +110,7 @@ function M.drain(ask)
     return 1
   end
   ask.out(stays == 0 and ("%s  is empty and can be stopped\n"):format(node.name)
-    or ("%s  still has something; dozor tree shows it, dozor undrain %s takes it back\n"):format(node.name, node.name))
+    or ("%s  is not empty: see dozor tree; to end the drain: dozor undrain %s\n"):format(node.name, node.name))
   return stays == 0 and 0 or 1
 end
 

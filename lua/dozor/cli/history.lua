@@ -178,7 +178,7 @@ function M.events(ask)
   show_events(ask, events)
   if ask.options.follow and ask.options.node then return answers[1] and follow_one(ask, answers[1].node) or 2 end
   if ask.options.follow then return follow(ask) end
-  if #events == 0 and not ask.options.json then ask.out "nothing has happened\n" end
+  if #events == 0 and not ask.options.json then ask.out(("no events since %s\n"):format(text.clock(since(ask, LONG_AGO_MS)))) end
   return 0
 end
 

@@ -60,7 +60,7 @@ end
 local function tell_missing(write, found)
   nodes.tell_silent(write, found.silent)
   if found.busy > 0 then
-    write(("dozor: without those of %s whose turn does not end: dozor dump\n"):format(text.plural(found.busy, "worker")))
+    write(("dozor: the processes of %s in a long turn are left out; see dozor dump\n"):format(text.plural(found.busy, "worker")))
   end
 end
 

@@ -69,9 +69,9 @@ local function restart_all(ask, name, children, before)
     for node, source in pairs(before) do
       pcall(nodes.ask_one, "restore_behavior", { name = name, source = source }, node)
     end
-    ask.err(("  stopped there: %d of %d have the new code; the others, and who crashes from now on, go on with the old\n")
+    ask.err(("  reload stopped: %d of %d have the new code, until they start again; all others have the old code\n")
       :format(done, #children))
-    ask.err(("  mend the file, then: dozor reload %s; dozor start %s\n"):format(name, path))
+    ask.err(("  fix the file, then: dozor reload %s; dozor start %s\n"):format(name, path))
     return 1
   end
   for i, child in ipairs(children) do

@@ -49,6 +49,14 @@ function M.short(node)
   return (node:gsub("@.*", ""))
 end
 
+--- " on box-1", behind a child's status. A child without a process is on no node.
+---@param child { status: string, node?: string }
+function M.place(child)
+  if not child.node then return "" end
+  local gone = child.status == "pending" or child.status == "stopped" or child.status == "restarting"
+  return (gone and ", last on " or " on ") .. M.short(child.node)
+end
+
 --- The characters of more than one byte, as RFC 3629 has them.
 local CHARACTERS = {
   "^[\xc2-\xdf].", "^\xe0[\xa0-\xbf].", "^[\xe1-\xec\xee\xef]..", "^\xed[\x80-\x9f].",

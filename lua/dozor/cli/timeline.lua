@@ -13,11 +13,19 @@ local function reason(value)
   return text.line(text.reason(value), 120)
 end
 
+local LOSSES = {
+  refused = "its port refuses connections", timeout = "it stopped answering", reported = "another node reported it down",
+}
+
+--- The reason of a `node_down` in words.
+---@param code string
+function M.loss(code) return LOSSES[code] or tostring(code) end
+
 --- The text for each type of event.
 local SAY = {
   node_up = function(e) return text.short(e.node_id), e.reason == "joined" and "joined the cluster" or "is back (" .. e.reason .. ")" end,
   node_down = function(e)
-    return text.short(e.node_id), e.reason == "goodbye" and "left the cluster" or "lost (" .. tostring(e.reason) .. ")"
+    return text.short(e.node_id), e.reason == "goodbye" and "left the cluster" or "lost (" .. M.loss(e.reason) .. ")"
   end,
   supervisor_started = function(e) return e.path, "started" end,
   supervisor_stopped = function(e)
@@ -31,7 +39,7 @@ local SAY = {
   child_migrated = function(e)
     return e.path, ("moved from %s to %s"):format(text.short(e.from_node or "?"), text.short(e.to_node or "?"))
   end,
-  child_pending = function(e) return e.path, "waits: " .. reason(e.cause) end,
+  child_pending = function(e) return e.path, "waits for a node: " .. reason(e.cause) end,
   process_crashed = function(e)
     local subject = e.name ~= "" and e.name or e.behavior ~= "" and e.behavior or e.pid
     return subject, ("crashed in %s: %s"):format(e["in"] or "?", reason(e.reason))
@@ -42,7 +50,7 @@ local SAY = {
   long_turn = function(e) return e.pid or "?", "computes for a long time without a pause" end,
   worker_stuck = function(e) return "worker " .. tostring(e.worker), "lost to code that did not return" end,
   store_unavailable = function(e) return text.short(e.node_id), "cannot save: " .. e.cause end,
-  operator = function(e) return e.user, e.command .. (e.target and " " .. e.target or "") end,
+  operator = function(e) return e.user, "ran: " .. e.command .. (e.target and " " .. e.target or "") end,
 }
 
 --- Types that say nothing to a person which another does not say, too.

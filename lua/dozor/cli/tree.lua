@@ -13,7 +13,7 @@ local FOLD = 50
 local function show(out, trees, tree, indent)
   for _, child in ipairs(tree.children) do
     local below = trees[child_path(tree.path, child.id)]
-    local node = child.node and child.node ~= tree.node and " on " .. text.short(child.node) or ""
+    local node = child.node ~= tree.node and text.place(child) or ""
     local restarts = child.restarts > 0 and ", restarted " .. text.plural(child.restarts, "time") or ""
     out(("%s%s  %s%s%s\n"):format(indent, child.id, child.status, node, restarts))
     if below then show(out, trees, below, indent .. "  ") end

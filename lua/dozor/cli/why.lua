@@ -12,10 +12,10 @@ local M = {}
 
 local PAST, SHOWN = 200, 5 -- events looked at, and different ones told
 
---- `billing` gives up at 4 restarts in 5.0 s, 3 left
+--- `billing` allows 3 restarts in 5.0 s, 3 left
 local function limit_of(stats)
   if not stats.max_restarts then return ("supervisor `%s` never gives up"):format(stats.path) end
-  return ("supervisor `%s` gives up at %s%s, %s left"):format(stats.path, text.plural(stats.max_restarts + 1, "restart"),
+  return ("supervisor `%s` allows %s%s, %s left"):format(stats.path, text.plural(stats.max_restarts, "restart"),
     stats.within_ms >= 0 and " in " .. text.duration(stats.within_ms) or "", text.number(stats.restarts_left))
 end
 
@@ -52,7 +52,7 @@ local function crashes_of(runs)
   return crashes
 end
 
-local WHAT = { child_restarted = "ended", child_stopped = "ended for good", child_pending = "waits" }
+local WHAT = { child_restarted = "ended", child_stopped = "ended for good", child_pending = "waits for a node" }
 
 local SOURCE_AT = "\n\t[^%[\n][^:\n]*:(%d+):" -- the first call that is in a file: its line is the crash's `source`
 
@@ -137,7 +137,7 @@ end
 local function tell_child(out, target, known)
   local child = target.child
   local status, more = status_of(child)
-  out(("%s  %s%s%s%s; %s\n"):format(target.path, status, child.node and " on " .. text.short(child.node) or "", more or "",
+  out(("%s  %s%s%s%s; %s\n"):format(target.path, status, text.place(child), more or "",
     child.restarts > 0 and ", restart " .. text.number(child.restarts) or "", limit_of(known.stats)))
   if child.pid then tell_suspect(out, child) end
   if child.status ~= "running" and child.last_failure ~= nil then tell_failure(out, child.last_failure) end

@@ -117,7 +117,7 @@ function facts(found, info) {
   }
   const stats = found.stats
   if (stats) {
-    const limit = stats.max_restarts === undefined ? 'never gives up' : `gives up at ${plural(stats.max_restarts + 1, 'restart')}${stats.within_ms >= 0 ? ` in ${duration(stats.within_ms)}` : ''}, ${stats.restarts_left} left`
+    const limit = stats.max_restarts === undefined ? 'never gives up' : `allows ${plural(stats.max_restarts, 'restart')}${stats.within_ms >= 0 ? ` in ${duration(stats.within_ms)}` : ''}, ${stats.restarts_left} left`
     add('supervisor', whyLink(stats.path, stats.path), h('span', { class: 'dim' }, ` ${limit}`))
   }
   add('log', h('a', { class: 'why', href: '#log', onclick: () => searchLog(found.path) }, 'lines about it'))

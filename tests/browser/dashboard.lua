@@ -109,6 +109,16 @@ page:run "location.hash = 'overview'"
 page:wait_until "document.querySelector('.sups')"
 page:wait_until "document.querySelector('.long .child b')?.innerText === 'c-1'" -- it was left at its end
 
+step "a crash loop is one row, and a child that waits for its restart can be stopped"
+for count = 1, 2 do
+  call "clerk"
+  page:wait_until(("document.querySelector('.events li').innerText.includes('%s')"):format(count == 1 and "restart 2" or "restarted 2 times"))
+end
+call "slow"
+page:run "location.hash = 'why=shop/slow'"
+page:wait_until "document.querySelector('.panel dl')?.innerText.includes('attempt to index') && document.querySelector('.actions').innerText.includes('stop')"
+page:run "location.hash = 'overview'"
+
 step "it is as wide as the screen"
 for _, width in ipairs { 1280, 400 } do
   page:resize(width, 900)

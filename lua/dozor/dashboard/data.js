@@ -108,7 +108,10 @@ function goesOn(last, row) {
   return last.subject === supervisor && row.text.replace(MANY, '').startsWith(last.text.replace(MANY, ''))
 }
 
-/** Thousands of children that start or move are told in many parts. */
+/** The reason in `restart 3 on box-1: killed` and in `restarted 2 times: killed`. */
+const causeOf = row => /^restart.*?: (.*)/.exec(row.text)?.[1]
+
+/** Thousands of children that start or move are told in many parts, and so is a crash loop: each becomes one row. */
 function joined(events, rows) {
   const all = events.slice()
   for (const row of rows) {
@@ -116,6 +119,9 @@ function joined(events, rows) {
     if (goesOn(last, row)) {
       const count = last.count + row.count
       all[all.length - 1] = { ...last, at: row.at, count, text: `${plural(count, 'child', 'children')} ${last.text.replace(MANY, '')}` }
+    } else if (row.type === 'child_restarted' && last?.type === row.type && last.subject === row.subject && causeOf(last) && causeOf(last) === causeOf(row)) {
+      const count = last.count + row.count
+      all[all.length - 1] = { ...last, at: row.at, count, path: row.subject, text: `restarted ${plural(count, 'time')}: ${causeOf(row)}` }
     } else {
       all.push(row)
     }

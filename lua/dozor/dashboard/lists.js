@@ -6,7 +6,7 @@ import { ask, state } from './data.js'
 import { empty, loading, nodeMark, whyLink } from './parts.js'
 import { axis, lane, newest } from './overview.js'
 
-const BY = { mailbox: 'waiting', memory: 'memory', cpu: 'CPU', handled: 'messages/s', restarts: 'restarts' }
+const BY = { mailbox: 'mailbox', memory: 'memory', cpu: 'CPU', handled: 'messages/s', restarts: 'restarts' }
 
 /** A view that asks for its contents itself, again after each `ms`, while it is shown. */
 function asker(question, ms) {

@@ -22,7 +22,7 @@ function troubles(now) {
 
 // ------------------------------------------------------------------------------------------------------------------ nodes --
 
-const WORDS = { up: 'up', suspect: 'suspect', draining: 'draining', silent: 'does not answer', lost: 'lost' }
+const WORDS = { up: 'up', suspect: 'suspect', draining: 'draining', silent: 'no answer', lost: 'lost' }
 
 function nodeCard(node, all) {
   const gone = node.status === 'lost'
@@ -30,8 +30,8 @@ function nodeCard(node, all) {
     ? [h('p', {}, `lost ${clock(node.since)}, ${duration(Math.max(0, state.now.time - node.since))} ago`),
         h('p', {}, node.moved > 0 ? `${node.more ? 'at least ' : ''}${plural(node.moved, 'child', 'children')} moved in ${duration(node.moved_ms)}` : String(node.reason || ''))]
     : [h('p', {}, node.processes === undefined ? node.why || ' ' : `${plural(node.processes, 'process', 'processes')}, ${bytes(node.memory_bytes)}`),
-        h('p', {}, node.uptime_ms === undefined ? ' ' : `for ${duration(node.uptime_ms)}${node.workers_lost > 0 ? `, ${plural(node.workers_lost, 'worker')} lost` : ''}`)]
-  return h('li', { key: node.id, class: `node ${gone ? 'gone' : ''}` },
+        h('p', {}, node.uptime_ms === undefined ? ' ' : `up for ${duration(node.uptime_ms)}${node.workers_lost > 0 ? `, ${plural(node.workers_lost, 'worker')} lost` : ''}`)]
+  return h('li', { key: node.id, class: `node ${gone ? 'gone' : node.status === 'silent' ? 'silent' : ''}` },
     h('h3', {}, nodeMark(node.id), h('span', { title: node.id }, node.name), h('span', { class: 'state' }, sign(node.status), WORDS[node.status] || node.status)),
     h('p', { class: 'big' }, gone ? '–' : number(node.children), h('small', {}, node.children === 1 && !gone ? ' child' : ' children')),
     h('span', { class: 'bar thin', 'aria-hidden': 'true' },
@@ -49,7 +49,7 @@ function childRow(tree, child, index) {
   if (!child) return h('div', { key: index, class: 'child', role: 'listitem' }, h('span', { class: 'wait' }))
   return h('div', { key: index, class: 'child', role: 'listitem' }, whyLink(`${tree.path}/${escape(child.id)}`,
     sign(child.status), h('b', {}, child.id), h('span', { class: 'text' }, child.status,
-      child.restarts > 0 && `, restarted ${plural(child.restarts, 'time')}`), child.node && h('span', { class: 'on' }, nodeMark(child.node), short(child.node))))
+      child.restarts > 0 && `, restarted ${plural(child.restarts, 'time')}`), child.node && child.status === 'running' && h('span', { class: 'on' }, nodeMark(child.node), short(child.node))))
 }
 
 function troubledRow(tree, child) {
@@ -77,7 +77,8 @@ function supervisor(tree, below, render) {
   const depth = tree.path.split('/').length - 1
   const few = list(tree.children)
   const isOpen = open.get(tree.path) ?? few.length > 0
-  const running = tree.by_status.running || 0
+  const unsure = list(state.now.nodes).reduce((sum, node) => sum + (node.status === 'silent' && tree.by_node[node.id] || 0), 0)
+  const running = Math.max(0, (tree.by_status.running || 0) - unsure) // as the head of the page counts
   const troubled = list(tree.troubled)
   const toggle = () => {
     open.set(tree.path, !isOpen)

@@ -54,7 +54,7 @@ function run(past, index) {
   const { event, crash } = past
   const what = past.type === 'child_migrated' ? `moved from ${short(event.from_node)} to ${short(event.to_node)}` : crash ? `crashed in ${crash.in}` : WHAT[past.type] || past.type
   return h('li', { key: index }, sign(crash ? 'process_crashed' : past.type), h('div', {},
-    h('p', {}, h('time', {}, clock(event.timestamp)), ' ', h('b', {}, what)),
+    h('p', {}, h('time', {}, clock(event.timestamp)), ' ', h('b', {}, past.who ? `${past.who} ${what}` : what)),
     past.type !== 'child_migrated' && h('p', { class: 'reason' }, past.reason),
     crash && crashOf(crash),
     past.count > 1 && h('p', { class: 'dim' }, `the same ${plural(past.count, 'time')} since ${clock(past.since)}`)))
@@ -84,7 +84,8 @@ async function perform(action, render) {
 
 function actions(found, render) {
   const running = found.inner || found.child?.status === 'running'
-  const names = running ? ['restart', 'stop', 'kill'] : found.pid && !found.child ? ['stop', 'kill'] : ['start']
+  const waits = found.child && found.child.status !== 'stopped'
+  const names = running ? ['restart', 'stop', 'kill'] : waits ? ['start', 'stop'] : found.pid && !found.child ? ['stop', 'kill'] : ['start']
   const buttons = view.sure
     ? [h('span', {}, DOES[view.sure]), h('button', { key: 'yes', class: 'yes', onclick: () => perform(view.sure, render) }, `Yes, ${view.sure}`),
         h('button', { key: 'no', onclick: () => { view.sure = null; render() } }, 'No')]
@@ -102,9 +103,11 @@ function facts(found, info) {
     const since = child.status === 'running' && child.started_at ? ` for ${duration(state.now.time - child.started_at)}` : ''
     add('state', sign(child.status), child.held ? 'stopped by hand' : child.status + since)
     if (child.retry_in_ms) add('next try', `in ${duration(child.retry_in_ms)}`)
-    if (child.node) add('node', nodeMark(child.node), short(child.node))
+    if (child.node) add(child.pid ? 'node' : 'last node', nodeMark(child.node), short(child.node))
     add('restarts', number(child.restarts))
+    if (child.status === 'restarting' && child.last_exit) add('last exit', reason(child.last_exit))
     if (child.status !== 'running' && child.last_failure) add('last try', reason(child.last_failure))
+    if (child.status !== 'running' && child.last_failure?.nodes) add('each node', child.last_failure.nodes.split('; ').map(said => h('p', {}, said)))
   }
   if (info) {
     if (!child) add('state', info.status)
@@ -129,11 +132,11 @@ function departed(found, render) {
   const { ended } = found
   const events = list(found.events).slice(-20).reverse()
   return [
-    h('p', {}, ended ? `Its supervisor ${ended.path} ${ended.gave_up ? 'gave up' : 'ended'} ${clock(ended.at)}: ${reason(ended.reason?.cause ?? ended.reason)}` : 'It is not there any more.'),
+    h('p', {}, ended ? `Supervisor ${ended.path} ${ended.gave_up ? 'gave up' : 'ended'} at ${clock(ended.at)}: ${reason(ended.reason?.cause ?? ended.reason)}` : 'It is not there any more.'),
     ended?.again && view.target === ended.path && actions({}, render),
     h('h3', {}, 'What happened'),
     events.length === 0 ? h('p', { class: 'empty' }, 'Nothing is known.')
-      : h('ol', { class: 'past' }, events.map((event, i) => run({ type: event.type, event, reason: reason(event.reason ?? event.cause), count: 1 }, i)))]
+      : h('ol', { class: 'past' }, events.map((event, i) => run({ type: event.type, event, who: event.child_id, reason: reason(event.reason ?? event.cause), count: 1 }, i)))]
 }
 
 function contents(render) {
@@ -147,7 +150,7 @@ function contents(render) {
     view.answer.saved && [h('h3', {}, 'What it has saved'), h('pre', { class: 'saved' }, view.answer.saved)],
     restarted.length > 0 && [h('h3', {}, 'Restarted last'), h('ol', { class: 'past' }, restarted.map(restart))],
     found.child && h('h3', {}, 'What happened'),
-    found.child && (past.length > 0 ? h('ol', { class: 'past' }, past.map(run)) : h('p', { class: 'empty' }, 'It has never ended.'))]
+    found.child && (past.length > 0 ? h('ol', { class: 'past' }, past.map(run)) : h('p', { class: 'empty' }, 'No restart or move is on record.'))]
 }
 
 export function panel(render) {

@@ -1,4 +1,4 @@
---- dashboard.lua - what an http_server runs that shows the cluster in a browser. `dozor dashboard` and the host option `dashboard`
+--- dashboard.lua - a handler for http_server that shows the cluster in a browser. `dozor dashboard` and the host option `dashboard`
 --- start one.
 ---
 ---     { id = "dashboard", behavior = "http_server", args = { { port = 8080, behavior = "dashboard", args = { { key = "..." } } } } }

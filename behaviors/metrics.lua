@@ -1,4 +1,4 @@
---- metrics.lua - what an http_server runs that tells a monitor how this node is. `dozor run --metrics HOST:PORT` starts one.
+--- metrics.lua - a handler for http_server that tells a monitor how this node is. `dozor run --metrics HOST:PORT` starts one.
 ---
 ---     { id = "metrics", behavior = "http_server", args = { { port = 9464, behavior = "metrics" } } }
 ---

@@ -1,4 +1,4 @@
---- dashboard.lua - what the pages of behaviors/dashboard.lua ask for: the answers of `dozor status`, `why`, `ps` and their like as
+--- dashboard.lua - the back end of behaviors/dashboard.lua: the answers of `dozor status`, `why`, `ps` and their like as
 --- data. Also who may ask, and where the host options `dashboard` and `metrics` are served.
 
 local core = require "dozor.core"
@@ -265,7 +265,7 @@ function M.listen(address, behavior, args)
   local host, port = address:match "^%[?(.-)%]?:(%d+)$"
   local listener = require("dozor.listener").start({
     host = host, port = tonumber(port), behavior = behavior, args = args, max_connections = 1000,
-    idle_timeout_ms = IDLE_MS, message_timeout_ms = 2000, -- whoever asks for nothing must not keep /healthz from answering
+    idle_timeout_ms = IDLE_MS, message_timeout_ms = 2000, -- idle clients must not keep /healthz from answering
   }, { framing = "http", thread = core.thread() })
   return require("dozor.process").call(listener, "stats").address, listener
 end

@@ -126,7 +126,7 @@ local function put(stream, bytes)
   return FAILED
 end
 
---- Asks the node and prints what it answers; the exit code. What changes something says so step by step, and may take its time.
+--- Asks the node and prints what it answers; the exit code. A command that changes something says so step by step, and may take its time.
 local function ask(question, node)
   local streams = { o = io.stdout, e = io.stderr }
   local limit_ms = not question.command.acts and not question.options.follow and 2 * running.ANSWER_MS or nil

@@ -50,7 +50,7 @@ local function restart_child(ask, target, node)
 end
 M.restart_child = restart_child
 
---- All children of a root supervisor, in order; the first that does not start ends it. Whom a person has stopped stays so.
+--- All children of a root supervisor, in order; the first that does not start ends it. One stopped by hand stays so.
 local function restart_children(ask, target)
   return find.each_child(target.inner, function(child)
     local known = child.status == "stopped" and supervisor.child(target.inner, child.id)

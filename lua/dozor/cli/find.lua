@@ -1,4 +1,4 @@
---- find.lua - whom a word of the command line means: a path of supervisors (`meters/c-17`), a child's id, a name or a process id.
+--- find.lua - the target that a word of the command line names: a path of supervisors (`meters/c-17`), a child's id, a name or a process id.
 
 local core = require "dozor.core"
 local id_in = require("dozor.kept").id_in

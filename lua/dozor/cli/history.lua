@@ -13,7 +13,7 @@ local M = {}
 
 local FOLLOW_MS = 200
 local PAST = 100 -- earlier processes of a child whose log lines are looked for
-local LONG_AGO_MS = 3600 * 1000 -- what `events` begins with
+local LONG_AGO_MS = 3600 * 1000 -- the default of `events --since`
 
 -- --------------------------------------------------------------------------------------------------------------- since --
 

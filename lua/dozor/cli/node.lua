@@ -1,4 +1,4 @@
---- node.lua - what one node says of itself: the questions that a command asks each of them. All answers are plain data.
+--- node.lua - the questions that a command asks each node about itself. All answers are plain data.
 
 local core = require "dozor.core"
 local process = require "dozor.process"
@@ -20,7 +20,7 @@ end
 local REMEMBER_MS = 60000
 local answers, answers_since = {}, 0
 
---- What compute() makes of the history; the same again while no event has come for which concerns(event) is true. A page asks every
+--- The result of compute(), cached until an event comes for which concerns(event) is true. A page asks every
 --- few seconds, and thousands of events take 10 ms to read.
 local function remembered(key, types, concerns, compute)
   local now = core.wall_ms()
@@ -180,8 +180,8 @@ local function by_time(a, b)
   return a.seq < b.seq
 end
 
-local MOVE_MS = 60000 -- then what was on a lost node has moved, as far as it can
-local moves = {}      -- what is known of such a loss, because thousands of events tell it
+local MOVE_MS = 60000 -- the time in which the children of a lost node have moved, if they can
+local moves = {}      -- the final figures of each such loss: they take thousands of events to work out
 local KEPT = 8000     -- HISTORY_CHILDREN of core/host/history.h
 
 --- How many children of supervisors here moved from that node since then, how long that took, and whether there may be more than

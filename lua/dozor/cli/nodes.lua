@@ -1,5 +1,5 @@
---- nodes.lua - asks the nodes of the cluster, over the links there are, and all at once. What one answers is in node.lua; there
---- the process "@answer" does it, on a worker of its own.
+--- nodes.lua - asks the nodes of the cluster, over the links there are, and all at once. The questions are in node.lua; on
+--- another node the process "@answer" runs them, on a worker of its own.
 
 local core = require "dozor.core"
 local process = require "dozor.process"

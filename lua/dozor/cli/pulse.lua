@@ -43,7 +43,7 @@ local function probe(ring)
   end, "infinity")
 end
 
---- What "@pulse" runs. A call brings the pid of a server, and is answered with the ring.
+--- The body of the process "@pulse". A call brings the pid of a server, and is answered with the ring.
 ---@param first dozor.Pid
 function M.run(first)
   local ring, servers = {}, { [first] = process.monitor(first) }

@@ -86,7 +86,7 @@ function actions.ls(ask, path)
   if count > 0 then ask.out(text.columns(rows)) else ask.out "nothing is saved\n" end
 end
 
---- What this node's store has of the path.
+--- The path's records in this node's store.
 ---@param path string
 function M.saved(path)
   local trouble = records.trouble()

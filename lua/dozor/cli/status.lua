@@ -9,7 +9,7 @@ local M = {}
 
 local LINES = 15
 
---- How bad something is. What is worth less than DEGRADED is told, but nothing is broken by it.
+--- The weights of findings. One below DEGRADED is shown, and the state stays fine.
 local NODE_SILENT, GAVE_UP, PENDING, RESTARTING, WORKER_LOST, MAILBOX_FULL, NEAR_LIMIT, DEGRADED, DRAINING, STOPPED =
   100, 90, 80, 70, 60, 55, 50, 40, 20, 10
 

@@ -1,4 +1,4 @@
-// data.js - what the page knows, and how it stays true: the cluster's state is asked for again and again, events arrive by
+// data.js - the page's data: the cluster's state is asked for again and again, events arrive by
 // themselves.
 
 import { list, plural } from './format.js'
@@ -138,7 +138,7 @@ function take(rows) {
   refreshSoon()
 }
 
-/** What happened while there was no connection is asked for when there is one again. */
+/** Events that were missed without a connection are asked for when there is one again. */
 export function follow() {
   const socket = new WebSocket(new URL('live', location.href.replace(/^http/, 'ws').replace(/#.*/, '')))
   socket.onopen = () => {

@@ -28,7 +28,7 @@ export function clock(ms) {
   return at.toDateString() === new Date().toDateString() ? time : `${at.toLocaleDateString()} ${time}`
 }
 
-/** What a term says went wrong: a reason, or an error. */
+/** An exit reason or an error as text. */
 export function reason(value) {
   if (value === null || value === undefined) return ''
   if (typeof value !== 'object') return String(value)

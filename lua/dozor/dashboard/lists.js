@@ -110,7 +110,7 @@ export function events(render) {
 
 const LEVEL = /\b(ERROR|WARN|error|warn)\b/
 
-/** What the log shows when it is opened next. */
+/** Sets the search with which the log opens next. */
 export function searchLog(of) {
   log.hide()
   Object.assign(log, { query: { of }, answer: null })

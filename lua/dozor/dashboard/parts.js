@@ -1,4 +1,4 @@
-// parts.js - what several views are made of: signs for states, bars, lists with more rows than a page holds.
+// parts.js - the parts that views share: signs for states, bars, lists with more rows than a page holds.
 
 import { h } from './dom.js'
 import { number, plural, short } from './format.js'

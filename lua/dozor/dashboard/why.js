@@ -27,7 +27,7 @@ async function load(render) {
   view.timer = setTimeout(() => load(render), AGAIN_MS)
 }
 
-/** Whom the panel is about; null closes it. */
+/** Sets the target of the panel; null closes it. */
 export function about(target, render) {
   if (target === view.target) return
   clearTimeout(view.timer)
@@ -127,7 +127,7 @@ function facts(found, info) {
   return h('dl', {}, rows)
 }
 
-/** What is not there any more; a supervisor that gave up can be started again. */
+/** The panel of a target that is gone; a supervisor that gave up can be started again. */
 function departed(found, render) {
   const { ended } = found
   const events = list(found.events).slice(-20).reverse()

@@ -79,7 +79,14 @@ children_are_stopped_started_killed_moved_and_asked() {
   expect out "kill meters/c-1"
   expect out "move meters/c-1 to b"
   sed -i 's/msg == "pid"/msg == "new" or &/' "$work/behaviors/meter.lua"
+  sed -i '1i assert(not (io.open "'"$work"'/not_on_b" and require("dozor").node():find "^b@"), "not here")' "$work/behaviors/meter.lua"
+  touch "$work/not_on_b"
+  run 2 "$dozor" reload meter
+  expect err "nothing was changed; on b"
+  rm "$work/not_on_b"
   run 0 "$dozor" reload meter --node c
+  expect out "3 nodes have new code"
+  sed -i 1d "$work/behaviors/meter.lua"
   expect out "13 children run with the new code"
   [ "$("$dozor" call c-1 new)" = "$("$dozor" call c-1 pid)" ] || fail "it has the old code"
   local command

@@ -14,18 +14,24 @@ local M = {}
 
 local FIRST_MS, LAST_MS, TELL_MS = 500, 500, 1000 -- how long the first one, and all at the end, are watched
 
---- Loads the changed file on every node; returns how many have new code, and what each had before.
+local function restore(name, before)
+  for node, source in pairs(before) do pcall(nodes.ask_one, "restore_behavior", { name = name, source = source }, node) end
+end
+
+--- Loads the changed file on every node, or on none. Returns how many have new code, and the previous code of each.
 local function load_everywhere(ask, name)
   local changed, before = 0, {}
   for _, question in ipairs { "check_behavior", "load_behavior" } do
     changed = 0
     local answers, silent = nodes.ask(question, name)
-    for _, node in ipairs(silent) do serve.refuse("nothing was changed: %s %s", node.node, node.why) end
+    local failure = silent[1] and (": %s %s"):format(silent[1].node, silent[1].why)
     for _, answer in ipairs(answers) do
-      if answer.value.error then
-        serve.refuse("nothing was changed; on %s: %s", text.short(answer.node), text.line(answer.value.error))
-      end
+      if answer.value.error then failure = failure or ("; on %s: %s"):format(text.short(answer.node), text.line(answer.value.error)) end
       if answer.value.changed then changed, before[answer.node] = changed + 1, answer.value.before end
+    end
+    if failure then
+      restore(name, before)
+      serve.refuse("nothing was changed%s", failure)
     end
   end
   if changed > 0 then
@@ -66,9 +72,7 @@ local function restart_all(ask, name, children, before)
   local watched, told = {}, core.now()
   local function stop_at(path, why, done)
     ask.err(("dozor: %s crashed: %s\n"):format(path, text.line(why)))
-    for node, source in pairs(before) do
-      pcall(nodes.ask_one, "restore_behavior", { name = name, source = source }, node)
-    end
+    restore(name, before)
     ask.err(("  reload stopped: %d of %d have the new code, until they start again; all others have the old code\n")
       :format(done, #children))
     ask.err(("  fix the file, then: dozor reload %s; dozor start %s\n"):format(name, path))

@@ -69,6 +69,7 @@ struct sup_child *children_add(struct sup *s, const char *id, const struct child
         return NULL;
     }
     c->id = strndup_must(id, strlen(id));
+    c->down_ms = s->now_ms;
     list_push_back(&s->children, &c->order);
     list_init(&c->group);
     list_init(&c->todo);
@@ -229,6 +230,7 @@ void children_detach(struct sup *s, struct sup_child *c, enum child_phase next, 
     if (unwanted)
         return;
     sup_reason_set(&c->end, reason, len);
+    c->down_ms = s->now_ms;
     c->end_told = false;
     c->backoff_step = backoff_step_after(&c->spec->backoff, c->backoff_step, s->now_ms - c->started_ms);
 }

@@ -85,7 +85,7 @@ static void copy_plain(struct build *b, struct read *r)
 static uint32_t count_history(const struct sup_child *c)
 {
     return (c->phase == IS_HELD) + c->ensured + (c->end.data != NULL) + (c->failure.data != NULL) +
-           (child_retry_ms(c) > 0);
+           (child_retry_ms(c) > 0) + !child_has_process(c);
 }
 
 static void put_history(struct build *b, const struct supervisor *s, const struct sup_child *c)
@@ -99,6 +99,8 @@ static void put_history(struct build *b, const struct supervisor *s, const struc
         build_kraw(b, "last_exit", c->end.data, c->end.len);
     if (c->failure.data)
         build_kraw(b, "last_failure", c->failure.data, c->failure.len);
+    if (!child_has_process(c))
+        build_kint(b, "down_since", (int64_t)(s->sup->born_wall_ms + (c->down_ms - s->sup->born_ms)));
     if (retry_ms)
         build_kint(b, "retry_in_ms", retry_ms > now ? (int64_t)(retry_ms - now) : 0);
 }

@@ -187,6 +187,7 @@ nodes_that_are_stopped_or_killed_are_told_of_at_once() {
   run 1 "$dozor" status
   expect out "b  does not answer; its process $b is stopped"
   expect out "kill -CONT $b"
+  expect out "DEGRADED since"
   wait_until 10 tells "but b does not answer" why c-2 || fail "a child on a frozen node seems fine"
   wait_until 10 says drain "does not answer" || fail "drain does not say why it fails"
   run 1 "$dozor" drain c

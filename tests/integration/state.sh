@@ -475,6 +475,8 @@ without_a_shared_store_a_drained_node_keeps_the_children_that_save() {
   answers 42 meters/c-1 0 --node a || fail "it does not run any more"
   run 1 "$dozor" call meters/c-1 true --node a # it crashes
   wait_until 10 tells_why pending meters/c-1 --node a || fail "it does not wait for its node"
+  "$dozor" status --node a >"$work/out.log"
+  expect out " since "
   run 0 "$dozor" undrain a --node a
   wait_until 20 answers 42 meters/c-1 0 --node a || fail "it does not go on from its record"
 }

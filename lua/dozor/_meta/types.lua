@@ -120,10 +120,11 @@
 ---@field started_at? integer ms since 1970
 ---@field spec dozor.ChildSpec
 ---@field epoch? string numbers with dots between, compared number by number: the newer copy of a child has the greater one
----@field held? boolean with `child` only, as what follows: stopped by stop_child
+---@field held? boolean stopped by stop_child. Only `supervisor.child` gives this field and those below
 ---@field kept? boolean started by ensure_child
 ---@field last_exit? any the reason of its last end
 ---@field last_failure? any why its last restart failed
+---@field down_since? integer ms since 1970, while it has no process
 ---@field retry_in_ms? integer until a delayed restart or the next search for a node
 
 ---@class dozor.SupervisorStats

@@ -17,6 +17,12 @@ local function history(types, since)
   return core.result()
 end
 
+--- The time of the last event of this type, or nil.
+local function last_time(event_type)
+  local event = table.remove(history { event_type })
+  return event and event.timestamp
+end
+
 local REMEMBER_MS = 60000
 local answers, answers_since = {}, 0
 
@@ -168,7 +174,8 @@ local function examples(pid, status, count)
   local named = {}
   for _, child in ipairs(supervisor.children(pid, { status = status, limit = EXAMPLES })) do
     local known = supervisor.child(pid, child.id) or child
-    named[#named + 1] = { id = child.id, failure = known.last_failure, exit = known.last_exit, held = known.held, retry_in_ms = known.retry_in_ms }
+    named[#named + 1] = { id = child.id, failure = known.last_failure, exit = known.last_exit, held = known.held,
+      retry_in_ms = known.retry_in_ms, since = known.down_since }
   end
   return { count = count, children = named }
 end
@@ -262,6 +269,8 @@ function M.summary()
   found.lost, found.ended = lost_nodes(), ended(running)
   local ok, trouble = pcall(require("dozor.records").trouble)
   found.store = ok and trouble or nil
+  found.store_since = found.store and last_time "store_unavailable"
+  found.worker_lost_at = host.workers_lost > 0 and last_time "worker_stuck" or nil
   return found
 end
 

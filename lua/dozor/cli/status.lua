@@ -27,7 +27,7 @@ local function tell_group(add, sup, status, weight)
   local child = group.children[1]
   local cause = cause_of(child)
   add(weight, sup.path, ("%s %s%s"):format(text.number(group.count), status, cause and ": " .. cause or ""),
-    "dozor why " .. child_path(sup.path, child.id))
+    "dozor why " .. child_path(sup.path, child.id), child.since)
 end
 
 local function tell_held(add, sup)
@@ -36,7 +36,7 @@ local function tell_held(add, sup)
     if child.held then
       add(STOPPED, path, "stopped by hand", "dozor start " .. path)
     elseif child.failure ~= nil then
-      add(PENDING, path, "stopped; it did not start: " .. cause_of(child), "dozor start " .. path)
+      add(PENDING, path, "stopped; it did not start: " .. cause_of(child), "dozor start " .. path, child.since)
     end
   end
 end
@@ -54,6 +54,12 @@ local function tell_mailbox(add, process)
     text.plural(process.mailbox, "message") .. " wait for it", "dozor ps")
 end
 
+local function last_heartbeat(id)
+  for _, node in ipairs(require("dozor.cluster").nodes()) do
+    if node.id == id then return node.last_heartbeat_at end
+  end
+end
+
 --- "NAME PROCESS STATE", as the asker saw it.
 local function tell_outside(add, seen)
   local name, pid, state = seen:match "^(%S+) (%d+) (.*)$"
@@ -64,7 +70,7 @@ local function tell_outside(add, seen)
   end
   local hint = state == "stopped" and "kill -CONT " .. pid or "dozor dump --node " .. text.short(name)
   local process = pid == "0" and "it" or "its process " .. pid
-  add(NODE_SILENT, text.short(name), ("does not answer; %s is %s"):format(process, state), hint)
+  add(NODE_SILENT, text.short(name), ("does not answer; %s is %s"):format(process, state), hint, last_heartbeat(name))
   return name
 end
 
@@ -96,7 +102,9 @@ local function collect(answers, silent, outside)
     if name then seen[name] = true end
   end
   for _, node in ipairs(silent) do
-    if not seen[node.node] then add(node.stopping and DRAINING or NODE_SILENT, text.short(node.node), node.why) end
+    if not seen[node.node] then
+      add(node.stopping and DRAINING or NODE_SILENT, text.short(node.node), node.why, nil, last_heartbeat(node.node))
+    end
     seen[node.node] = true
   end
   for _, lost in ipairs(losses(answers)) do
@@ -118,10 +126,11 @@ local function collect(answers, silent, outside)
       end
     end
     if found.workers_lost > 0 then
-      add(WORKER_LOST, text.short(answer.node), ("lost %s to code that did not return"):format(text.plural(found.workers_lost, "worker")))
+      add(WORKER_LOST, text.short(answer.node), ("lost %s to code that did not return"):format(text.plural(found.workers_lost, "worker")),
+        nil, found.worker_lost_at)
     end
     if found.store then
-      add(GAVE_UP, text.short(answer.node), "cannot save: " .. text.line(found.store, 80), "dozor logs store_unavailable")
+      add(GAVE_UP, text.short(answer.node), "cannot save: " .. text.line(found.store, 80), "dozor logs store_unavailable", found.store_since)
     end
     tell_mailbox(add, found.fullest)
     for _, sup in ipairs(found.telling) do

@@ -25,7 +25,7 @@ static void queries_are_answered_while_an_init_is_slow(void **state)
         "d=b,behavior=ok},epoch=7.1},{id=s,pid=nil,node_id=nil,status=starting,restart_count=0,started_at=0,s"
         "pec={id=s,behavior=slow},epoch=7.1}];"
         "#4 {id=s,pid=nil,node_id=nil,status=starting,restart_count=0,started_at=0,spec={id=s,behavior=slow},"
-        "epoch=7.1};#5 nil;#6 {specs=3,active=2,supervisors=0,workers=3};"
+        "epoch=7.1,down_since=1000};#5 nil;#6 {specs=3,active=2,supervisors=0,workers=3};"
         "#7 {id=top,path=top,strategy=one_for_one,child_count=3,children_by_node={local@127.0.0.1:0=2},"
         "children_by_status={starting=1,running=2},max_restarts=3,within_ms=5000,restarts_left=3,total_"
         "restarts=0,node_failure_restarts=0,"

@@ -12,6 +12,28 @@ a_new_project_is_valid_and_its_tests_pass() {
   expect out "2 passed, 0 failed"
 }
 
+a_page_that_is_away_is_waited_for_and_never_unknown() {
+  run 0 "$dozor" new away
+  write away/away_test.lua <<'LUA'
+local dozor = require "dozor"
+local test = require "dozor.test"
+
+test("visitors", function()
+  local pages, web = dozor.supervisor.start "pages", dozor.spawn "web"
+  local function visit() return dozor.call(web, { method = "GET", path = "/news", query = { visitor = "Ann" } }) end
+  dozor.supervisor.stop_child(pages, "news")
+  test.equal(visit().status, 503)
+  dozor.spawn(function()
+    dozor.sleep(200)
+    dozor.supervisor.restart_child(pages, "news")
+  end)
+  test.equal(visit(), "Hello ANN, you are visitor 1 of news.\n")
+end)
+LUA
+  run 0 "$dozor" test away
+  expect out "3 passed, 0 failed"
+}
+
 a_bad_name_and_a_folder_that_is_there_are_refused() {
   run 2 "$dozor" new '9shop!x'
   expect err "'9shop!x' cannot be a project's name: a letter, then letters, digits, _ and -"
@@ -46,6 +68,7 @@ it_runs_and_goes_on_after_a_crash_until_it_is_stopped() {
   wait_until 10 greets 1 || fail "nobody greets"
   greets 2 || fail "visitors are not counted"
   answers nowhere 404 || fail "there is a page that is not there"
+  answers site 404 || fail "a supervisor is taken for a page"
   answers news 500 || fail "the page has not crashed"
   wait_until 10 greets 3 || fail "it does not count on"
   expect shop "attempt to index field 'visitor'"
@@ -195,5 +218,6 @@ LUA
 }
 
 run_tests a_new_project_is_valid_and_its_tests_pass a_bad_name_and_a_folder_that_is_there_are_refused it_runs_and_goes_on_after_a_crash_until_it_is_stopped it_runs_on_three_nodes \
+  a_page_that_is_away_is_waited_for_and_never_unknown \
   a_failing_test_shows_the_line_and_both_values other_nodes_start_and_crash_as_a_test_says \
   every_worker_finds_modules_of_luarocks_and_of_the_scripts_own_path a_test_that_ends_the_host_hides_none_behind_it what_a_test_has_saved_is_gone_behind_it

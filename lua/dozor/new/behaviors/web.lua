@@ -4,14 +4,32 @@ local dozor = require "dozor"
 
 local M = {}
 
+local function is_page(name)
+  for _, child in ipairs(dozor.behaviors.get("pages").children) do
+    if child.global == name then return true end
+  end
+end
+
+--- A page that starts again is away for a moment. Its visitors wait, a second at most.
+local function ask(page, msg)
+  for _ = 1, 100 do
+    local ok, answer = pcall(dozor.call, page, msg)
+    if ok then return answer end
+    if answer.code ~= "noproc" and answer.reason ~= "shutdown" then error(answer) end -- a crash is not repeated
+    dozor.sleep(10)
+  end
+  return { status = 503, body = "This page is down. Try again soon.\n" }
+end
+
 function M.init()
   return {}
 end
 
 M.handle_call = dozor.http.routes {
   ["GET /:page"] = function(request)
-    local page = dozor.global.whereis(request.params.page)
-    return page and dozor.call(page, { visitor = request.query.visitor }) -- nil: 404
+    local page = request.params.page
+    if is_page(page) then return ask(page, { visitor = request.query.visitor }) end
+    return nil -- 404
   end,
 }
 

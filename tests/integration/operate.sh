@@ -102,6 +102,21 @@ children_are_stopped_started_killed_moved_and_asked() {
   expect out '"errors":["there is no node'
 }
 
+children_are_told_apart_whatever_they_are_called() {
+  start_cluster
+  local node
+  for node in b c; do
+    echo 'dozor.supervisor.start { children = { { id = "web", behavior = "meter", args = { 0 } } } }' | run 0 "$dozor" shell --node $node
+  done
+  run 2 "$dozor" stop web
+  expect err "2 are called 'web'"
+  run 0 "$dozor" stop web --node c
+  run 0 "$dozor" why web --node b
+  expect out "running on b"
+  run 0 "$dozor" start web --node c
+  expect out "runs on c"
+}
+
 a_node_is_emptied_before_it_is_stopped() {
   start_cluster
   run 0 "$dozor" drain b
@@ -239,5 +254,6 @@ saved_state_is_shown_by_a_node_that_has_saved_none() {
 
 run_tests commands_and_the_store_work_when_all_threads_are_taken \
   children_are_stopped_started_killed_moved_and_asked a_node_is_emptied_before_it_is_stopped \
+  children_are_told_apart_whatever_they_are_called \
   who_gives_up_is_told_with_the_cause_and_can_be_started_again nodes_that_are_stopped_or_killed_are_told_of_at_once \
   saved_state_is_shown_by_a_node_that_has_saved_none a_node_that_is_stopping_is_no_silent_one the_events_of_one_node_are_followed

@@ -64,7 +64,7 @@ M.show = show
 
 ---@param ask dozor.cli.Ask
 function M.call(ask)
-  local target = find.one(ask.words[1])
+  local target = find.one(ask.words[1], ask.options.node)
   local message = message_of(ask.words[2])
   if not target.pid then serve.refuse("%s does not run: dozor why %s", target.path, target.path) end
   local ok, reply = pcall(process.call, target.pid, message)

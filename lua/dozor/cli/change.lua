@@ -89,7 +89,7 @@ end
 
 ---@param ask dozor.cli.Ask
 function M.restart(ask)
-  local target = (ask.options.fresh and find.one or find.maybe)(ask.words[1])
+  local target = (ask.options.fresh and find.one or find.maybe)(ask.words[1], ask.options.node)
   if not target then return start_ended(ask, ask.words[1]) end
   if not target.child and not target.inner then
     serve.refuse("%s has no supervisor that would start it again", target.path)
@@ -104,7 +104,7 @@ end
 
 ---@param ask dozor.cli.Ask
 function M.stop(ask)
-  local target = find.one(ask.words[1])
+  local target = find.one(ask.words[1], ask.options.node)
   ask.note("stop", target.path)
   patiently(ask, target.path, function()
     if target.child then
@@ -122,7 +122,7 @@ end
 
 ---@param ask dozor.cli.Ask
 function M.start(ask)
-  local target = find.maybe(ask.words[1])
+  local target = find.maybe(ask.words[1], ask.options.node)
   if not target then return start_ended(ask, ask.words[1]) end
   if not target.child or target.child.status == "running" then
     ask.out(("%s  runs already\n"):format(target.path))
@@ -150,7 +150,7 @@ end
 --- At once, without `terminate`. A child starts again, as its supervisor would do after a crash.
 ---@param ask dozor.cli.Ask
 function M.kill(ask)
-  local target = find.one(ask.words[1])
+  local target = find.one(ask.words[1], ask.options.node)
   if not target.pid then serve.refuse("%s does not run: dozor why %s", target.path, target.path) end
   ask.note("kill", target.path)
   if target.child then return kill_child(ask, target) end

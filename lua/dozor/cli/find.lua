@@ -3,8 +3,10 @@
 local core = require "dozor.core"
 local id_in = require("dozor.kept").id_in
 local nodes = require "dozor.cli.nodes"
+local process = require "dozor.process"
 local request = require "dozor.request"
 local serve = require "dozor.cli.serve"
+local text = require "dozor.cli.text"
 
 local M = {}
 
@@ -89,14 +91,26 @@ local function descend(path)
   return target
 end
 
+--- Those that run on the node, or ran there last; all, if none does.
+local function prefer(targets, node)
+  local there = {}
+  for _, target in ipairs(targets) do
+    local id = target.child and target.child.node or process.node_of(target.pid or target.sup)
+    if id == node or text.short(id) == node then there[#there + 1] = target end
+  end
+  return #there > 0 and there or targets
+end
+
 --- The one that is meant, or nil and the nodes that did not answer. Raises the asker's mistake: there are several.
 ---@param word string
+---@param node? string decides between several
 ---@return dozor.cli.Target?
-function M.maybe(word)
+function M.maybe(word, node)
   local target = descend(word)
   if target then return target end
   local answers, silent = nodes.ask("find", word)
   local targets = merge(answers)
+  if node and #targets > 1 then targets = prefer(targets, node) end
   if #targets <= 1 then return targets[1], silent end
   local lines = {}
   for i, one in ipairs(targets) do lines[i] = "\n  " .. one.path end
@@ -116,13 +130,14 @@ end
 
 --- The same; that there is none is the asker's mistake, too.
 ---@param word string
+---@param node? string
 ---@return dozor.cli.Target
-function M.one(word)
-  local target, silent = M.maybe(word)
+function M.one(word, node)
+  local target, silent = M.maybe(word, node)
   if target then return target end
   if #silent == 0 then refuse_ended(word) end -- a silent node is not waited for twice
   local unasked = {}
-  for i, node in ipairs(silent) do unasked[i] = node.node end
+  for i, one in ipairs(silent) do unasked[i] = one.node end
   serve.refuse("there is no child, supervisor or process '%s'%s; dozor tree shows what there is", word,
     #unasked > 0 and ", as far as is known without " .. table.concat(unasked, ", ") or "")
 end

@@ -117,7 +117,7 @@ end
 
 --- A child's state is asked of the node where it runs, or ran last.
 function actions.show(ask, word)
-  local target = find.maybe(word)
+  local target = find.maybe(word, ask.options.node)
   if target and target.pid and show_live(ask, target.pid) then return end
   local path = target and target.path or word
   local node = not ask.options.node and target and target.child and target.child.node

@@ -202,7 +202,7 @@ end
 
 ---@param ask dozor.cli.Ask
 function M.why(ask)
-  local target = find.maybe(ask.words[1])
+  local target = find.maybe(ask.words[1], ask.options.node)
   if not target and tell_departed(ask, ask.words[1]) then return 0 end
   target = target or find.one(ask.words[1]) -- says that there is none
   local known = target.child and describe_child(target)

@@ -115,6 +115,13 @@ children_are_told_apart_whatever_they_are_called() {
   expect out "running on b"
   run 0 "$dozor" start web --node c
   expect out "runs on c"
+  run 0 "$dozor" shell <<<'dozor.supervisor.start_child("meters", { id = "čaj\27[2J\n\255", behavior = "meter" })'
+  run 0 "$dozor" tree
+  expect out 'čaj\x1b[2J\n\xff  running'
+  run 0 "$dozor" ps 100
+  expect out 'meters/čaj\x1b[2J\n\xff'
+  run 0 "$dozor" tree --json
+  expect out '"čaj\u001b[2J\n'$'\xef\xbf\xbd"'
 }
 
 a_node_is_emptied_before_it_is_stopped() {

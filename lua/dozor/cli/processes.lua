@@ -80,8 +80,6 @@ function M.ps(ask)
   return 0
 end
 
-local CLEAR = "\27[H\27[2J"
-
 --- The same once a second, as many as the terminal has lines for.
 ---@param ask dozor.cli.Ask
 function M.top(ask)
@@ -94,10 +92,13 @@ function M.top(ask)
       text.plural(found.nodes, "node")), table_of(options, found.list) }
     tell_missing(function(line) page[#page + 1] = line end, found)
     local screen = table.concat(page)
-    if columns then
-      screen = CLEAR .. screen:gsub("[^\n]+", function(line) return line:sub(1, tonumber(columns)) end)
+    if ask.options.json then
+      ask.json(require("dozor.json").list(found.list))
+    elseif columns then
+      ask.screen((screen:gsub("[^\n]+", function(line) return text.cut(line, tonumber(columns)) end)))
+    else
+      ask.out(screen)
     end
-    if ask.options.json then ask.json(require("dozor.json").list(found.list)) else ask.out(screen) end
     process.sleep(math.max(1, UPDATE_MS - (core.now() - began)))
   end
 end

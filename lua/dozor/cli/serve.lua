@@ -4,9 +4,11 @@
 local core = require "dozor.core"
 local frames = require "dozor.cli.frames"
 local json_line = require("dozor.cli.text").json
+local printable = require("dozor.cli.text").printable
 
 local QUESTION_MS, WRITE_MS = 10000, 5000
 local FRAME_BYTES, CHUNK_BYTES = 65536, 32768
+local CLEAR = "\27[H\27[2J"
 
 local M = {}
 
@@ -70,6 +72,7 @@ end
 ---@field silent string[] nodes of the asker's machine that do not answer: "NAME PROCESS STATE"
 ---@field out fun(text: string)
 ---@field err fun(text: string)
+---@field screen fun(text: string) replaces what the terminal shows
 ---@field json fun(value: any) one line
 ---@field note fun(command: string, target: string) puts what the operator does on the time line
 ---@field prompt fun(text: string) asks for a line
@@ -159,8 +162,9 @@ function M.serve(fd)
   if kind ~= "q" then return end
   local ask = parse(bytes)
   ask.read = line.read
-  function ask.out(text) line.write("o", text) end
-  function ask.err(text) line.write("e", text) end
+  function ask.out(text) line.write("o", printable(text)) end
+  function ask.err(text) line.write("e", printable(text)) end
+  function ask.screen(text) line.write("o", CLEAR .. printable(text)) end
   function ask.prompt(text) line.write("p", text) end
   function ask.complete(text) line.write("c", text) end
   function ask.json(value) ask.out(json_line(value)) end

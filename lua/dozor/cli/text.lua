@@ -57,33 +57,55 @@ function M.place(child)
   return (gone and ", last on " or " on ") .. M.short(child.node)
 end
 
---- The characters of more than one byte, as RFC 3629 has them.
-local CHARACTERS = {
-  "^[\xc2-\xdf].", "^\xe0[\xa0-\xbf].", "^[\xe1-\xec\xee\xef]..", "^\xed[\x80-\x9f].",
-  "^\xf0[\x90-\xbf]..", "^[\xf1-\xf3]...", "^\xf4[\x80-\x8f]..",
-}
-
---- `bytes` is one byte with all continuation bytes behind it.
-local function mend(bytes)
-  local character
-  for _, pattern in ipairs(CHARACTERS) do character = character or bytes:match(pattern) end
-  character = character or ""
-  return character .. ("\u{fffd}"):rep(#bytes - #character)
+--- The first bytes of a text, without half a character at the end.
+---@param text string
+---@param most integer
+function M.cut(text, most)
+  while most > 0 and text:find("^[\x80-\xbf]", most + 1) do most = most - 1 end
+  return text:sub(1, most)
 end
 
---- The value as a line of JSON for strict parsers: bytes that are no UTF-8 become U+FFFD.
----@param value any
-function M.json(value)
-  return require("dozor.json").encode(value):gsub("[\x80-\xff][\x80-\xbf]*", mend) .. "\n"
-end
-
---- One line, without control characters. It is cut between two characters.
+--- One line, without control characters.
 ---@param text any
 ---@param most? integer bytes
 function M.line(text, most)
   text = tostring(text):gsub("%s*\n%s*", " "):gsub("%c", " ")
-  if most and #text > most then text = text:sub(1, most - 2):gsub("[^\x80-\xbf][\x80-\xbf]*$", "") .. "..." end
+  if most and #text > most then text = M.cut(text, most - 3) .. "..." end
   return text
+end
+
+--- The forms of a UTF-8 character of several bytes, without the control characters U+0080 to U+009F.
+local WIDE = {
+  "^\xc2[\xa0-\xbf]", "^[\xc3-\xdf].", "^\xe0[\xa0-\xbf].", "^[\xe1-\xec\xee\xef]..", "^\xed[\x80-\x9f].",
+  "^\xf0[\x90-\xbf]..", "^[\xf1-\xf3]...", "^\xf4[\x80-\x8f]..",
+}
+
+--- Escapes control characters other than tab and newline, and bytes that are not UTF-8. Ids and reasons may come from a client:
+--- they must not steer the operator's terminal, nor spoil JSON.
+---@param text string
+---@param is_json? boolean
+---@return string
+function M.printable(text, is_json)
+  local function escape(byte) return is_json and "\u{fffd}" or ("\\x%02x"):format(byte:byte()) end
+  return (text:gsub("[^\t\n -~][\x80-\xbf]*", function(bytes)
+    if is_json and (bytes == "\x7f" or bytes:find "^\xc2[\x80-\x9f]$") then return ("\\u%04x"):format(bytes:byte(-1)) end
+    local good
+    for _, form in ipairs(WIDE) do good = good or bytes:match(form) end
+    good = good or ""
+    return good .. bytes:sub(#good + 1):gsub(".", escape)
+  end))
+end
+
+--- The value as a line of JSON for strict parsers: bytes that are not UTF-8 become U+FFFD.
+---@param value any
+function M.json(value)
+  return M.printable(require("dozor.json").encode(value), true) .. "\n"
+end
+
+--- A name within a line.
+---@param name any
+function M.name(name)
+  return (M.printable(tostring(name)):gsub("\n", "\\n"))
 end
 
 --- Rows as lines with columns as wide as their widest cell. Cells that `right` names are set to the right.
@@ -93,16 +115,17 @@ end
 function M.columns(rows, right)
   local widths, lines = {}, {}
   for _, row in ipairs(rows) do
-    for i, cell in ipairs(row) do widths[i] = math.max(widths[i] or 0, #tostring(cell)) end
+    for i, cell in ipairs(row) do widths[i] = math.max(widths[i] or 0, #M.name(cell)) end
   end
   for _, row in ipairs(rows) do
     local cells = {}
     for i, cell in ipairs(row) do
-      local room = (" "):rep(widths[i] - #tostring(cell))
+      local shown = M.name(cell)
+      local room = (" "):rep(widths[i] - #shown)
       if right and right[i] then
-        cells[i] = room .. tostring(cell)
+        cells[i] = room .. shown
       else
-        cells[i] = i < #row and tostring(cell) .. room or tostring(cell)
+        cells[i] = i < #row and shown .. room or shown
       end
     end
     lines[#lines + 1] = table.concat(cells, "  "):gsub("%s+$", "") .. "\n"

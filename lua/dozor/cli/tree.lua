@@ -15,7 +15,7 @@ local function show(out, trees, tree, indent)
     local below = trees[child_path(tree.path, child.id)]
     local node = child.node ~= tree.node and text.place(child) or ""
     local restarts = child.restarts > 0 and ", restarted " .. text.plural(child.restarts, "time") or ""
-    out(("%s%s  %s%s%s\n"):format(indent, child.id, child.status, node, restarts))
+    out(("%s%s  %s%s%s\n"):format(indent, text.name(child.id), child.status, node, restarts))
     if below then show(out, trees, below, indent .. "  ") end
   end
   if tree.count > #tree.children then out(("%s... %s more\n"):format(indent, text.number(tree.count - #tree.children))) end

@@ -75,6 +75,12 @@ children_are_stopped_started_killed_moved_and_asked() {
   expect out "3 left"
   run 2 "$dozor" move c-1 d
   expect err "there are: a, b, c"
+  run 2 "$dozor" ps --node d
+  expect err "b@127.0.0.1:$((port + 1))"
+  run 2 "$dozor" call c-1 '{"op": "read"}'
+  expect err "a value like '{ op = "
+  run 2 "$dozor" reload behaviors/meter.lua
+  expect err "without folder and .lua"
   run 0 "$dozor" events
   expect out "kill meters/c-1"
   expect out "move meters/c-1 to b"

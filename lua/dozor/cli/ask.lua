@@ -51,8 +51,9 @@ end
 
 --- The one that is called so; else one whose cluster has such a node, which passes the question on.
 local function find_named(question, nodes)
-  local silent
-  for _, node in ipairs(nodes) do
+  local names, silent = {}, nil
+  for i, node in ipairs(nodes) do
+    names[i] = node.name
     if running.is_called(node.name, question.node) then
       if node.knows then
         if node.name:find "@" then question.options.node = node.name end
@@ -68,7 +69,8 @@ local function find_named(question, nodes)
       return node
     end
   end
-  M.say("no node %s runs here, nor in the cluster of one that does", question.node)
+  M.say("no node %s runs here, nor in the cluster of one that does%s", question.node,
+    #names > 0 and "; here run: " .. table.concat(names, ", ") or "")
 end
 
 --- One node of each cluster that has any here.

@@ -31,7 +31,7 @@ local function message_of(source)
   if source:find "^[%a_][%w_]*$" and not KEYWORDS[source] then return source end
   local ok, result = pcall(nodes.ask_apart, "evaluate", source)
   local err = not ok and text.reason(result) or result.error
-  if err then serve.refuse("the message is no Lua value: %s", err) end
+  if err then serve.refuse([[the message is no Lua value: %s; write a word, or a value like '{ op = "add", n = 2 }']], err) end
   return result.value
 end
 

@@ -86,7 +86,7 @@ local function parse(command, typed)
   end
   local most = command.most or 0
   if #words > most then refuse("'%s' is one word too many; usage: dozor %s", words[most + 1], command.usage) end
-  if #words < (command.least or 0) then refuse("%s; usage: dozor %s", command.missing, command.usage) end
+  if #words < (command.least or 0) then refuse("%s usage: dozor %s", (command.missing:gsub("[^?]$", "%0;")), command.usage) end
   return options, words
 end
 

@@ -350,7 +350,9 @@ end
 ---@param name string
 function M.check_behavior(name)
   local registry = require "dozor.registry"
-  if not registry.has(name) then return { error = ("there is no behaviour '%s'"):format(name) } end
+  if not registry.has(name) then
+    return { error = ("there is no behaviour '%s'; one is called as its file is, without folder and .lua"):format(name) }
+  end
   local source, path = core.behavior_changed(name)
   if not source then return { changed = false } end
   local chunk, err = loadstring(source, "@" .. tostring(path))

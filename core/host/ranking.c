@@ -9,6 +9,7 @@
 #include "sched/round.h"
 #include "term/build.h"
 #include "term/read.h"
+#include "vm/memory.h"
 
 enum key { BY_MAILBOX, BY_MEMORY, BY_HANDLED, BY_BEHAVIOR };
 
@@ -43,6 +44,7 @@ struct ranking {
     struct buf before; /* of the one before, in the order of their slots */
     size_t at;         /* in `before` */
     struct smap sums;  /* by behaviour */
+    struct weighed weighed[MEMORY_WEIGHED];
 };
 
 static void ranking_delete(struct ranking *r)
@@ -81,7 +83,7 @@ static uint64_t score_of(struct ranking *r, struct thread *t, struct proc *p)
         return table_messages(p->slot);
     case BY_MEMORY:
         p->kind->describe(t, p, &behavior, &memory);
-        return memory + table_bytes(p->slot);
+        return memory + table_bytes(p->slot) + memory_of_state(t->vm, p, r->weighed);
     case BY_HANDLED:
     case BY_BEHAVIOR:
         break;

@@ -75,6 +75,87 @@ struct pid memory_choose_victim(const struct memory *h, struct pid current,
     return worst;
 }
 
+/* --- the size of a state --- */
+
+#define SAMPLE_SLOTS  32u /* looked at in one table */
+#define SAMPLE_TABLES 32u /* looked into at one depth */
+#define SAMPLE_DEPTH  8u
+
+/* Some of the slots of a table. */
+struct sample {
+    const GCtab *table;
+    const struct sample *above; /* of the table that holds this one */
+    struct weighed *weighed;
+    uint32_t depth;
+    size_t string_bytes;
+    uint32_t count;
+    const GCtab **inner; /* room for a key and a value of each slot */
+};
+
+static void sample_add(struct sample *s, tvalue v)
+{
+    if (tvalue_type(v) == T_STRING)
+        s->string_bytes += sizeof(GCstr) + ((const GCstr *)tvalue_address(v))->len;
+    if (tvalue_type(v) != T_TABLE || s->depth == SAMPLE_DEPTH)
+        return;
+    for (const struct sample *at = s; at; at = at->above)
+        if (at->table == tvalue_address(v))
+            return;
+    s->inner[s->count++] = tvalue_address(v);
+}
+
+static double weigh_table(const GCtab *t, const struct sample *above, uint32_t tables);
+
+/* The strings and tables of a sample. At most `tables` are looked into; they stand for the others. */
+static double weigh_sample(const struct sample *s, uint32_t tables)
+{
+    uint32_t taken = s->count < tables ? s->count : tables;
+    double bytes = (double)s->string_bytes;
+    for (uint32_t i = 0; i < taken; i++)
+        bytes += weigh_table(s->inner[i * s->count / taken], s, tables / taken) * s->count / taken;
+    return bytes;
+}
+
+static double weigh_table(const GCtab *t, const struct sample *above, uint32_t tables)
+{
+    struct weighed *known = &above->weighed[(uintptr_t)t % MEMORY_WEIGHED];
+    if (known->table == t)
+        return known->bytes;
+    const GCtab *inner[2 * SAMPLE_SLOTS];
+    struct sample s = {
+        .table = t, .above = above, .weighed = above->weighed, .depth = above->depth + 1, .inner = inner};
+    uint32_t nodes = t->hmask ? t->hmask + 1 : 0;
+    uint32_t step = (t->asize + nodes + SAMPLE_SLOTS - 1) / SAMPLE_SLOTS;
+    uint32_t at = step / 2;
+    for (; at < t->asize; at += step)
+        sample_add(&s, tab_array(t)[at].u64);
+    for (at -= t->asize; at < nodes; at += step) {
+        const Node *n = &tab_nodes(t)[at];
+        if (tvalue_type(n->val.u64) == T_NIL)
+            continue;
+        sample_add(&s, n->val.u64);
+        if (step > 1) /* the keys of a small table are names of fields, which many share */
+            sample_add(&s, n->key.u64);
+    }
+    size_t own = sizeof *t + t->asize * sizeof(TValue) + nodes * sizeof(Node);
+    double bytes = (double)own + step * weigh_sample(&s, tables);
+    *known = (struct weighed){t, bytes};
+    return bytes;
+}
+
+size_t memory_of_state(struct vm *vm, const struct proc *p, struct weighed weighed[MEMORY_WEIGHED])
+{
+    const GCtab *inner;
+    struct sample s = {.weighed = weighed, .inner = &inner};
+    if (p->kind != &vm_kind || !p->kind_index)
+        return 0;
+    pages_push(vm->L, &vm->states, p->kind_index);
+    sample_add(&s, stack_get(vm->L, lua_gettop(vm->L)));
+    double bytes = weigh_sample(&s, SAMPLE_TABLES);
+    lua_pop(vm->L, 1);
+    return bytes < (double)vm->memory.used ? (size_t)bytes : vm->memory.used;
+}
+
 /* --- the limits --- */
 
 /* More than `alarm` would be in use. The collector is hurried on: the end of its marking takes a compiled

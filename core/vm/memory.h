@@ -38,6 +38,18 @@ void memory_relieve(lua_State *L, struct vm *vm);
 /* After a collection while idle. */
 void memory_note_collected(struct memory *h);
 
+/* A table that was looked into lately: many states may refer to it. */
+struct weighed {
+    const void *table;
+    double bytes;
+};
+#define MEMORY_WEIGHED 251u /* a prime, for addresses are divided by it */
+
+/* Estimates the tables and strings of a behaviour's state, from samples: the time does not grow with the
+ * state. What is referred to twice counts twice. 0 for other processes. Between two turns; `weighed` begins
+ * as zeros and is valid until Lua runs. */
+size_t memory_of_state(struct vm *vm, const struct proc *p, struct weighed weighed[MEMORY_WEIGHED]);
+
 /* Chooses the process to end when a collection has not freed enough. `current` is the running process, or
  * none; `alive` is asked about each remembered one. None: no process is known. Pure. */
 struct pid memory_choose_victim(const struct memory *h, struct pid current,

@@ -10,6 +10,10 @@ return {
   init = function(id) return { id = id } end,
   handle_call = function(msg, state)
     if msg == "pid" then return require("dozor").uv.os_getpid() end
+    if msg == "hoard" then
+      state.kept = {}
+      for i = 1, 2000 do state.kept[i] = { owner = state, text = ("x"):rep(1000) .. i } end
+    end
     if msg == "crash" then return msg.none.field end
     return { state.id, msg, require("dozor").node() }
   end,
@@ -70,6 +74,9 @@ children_are_stopped_started_killed_moved_and_asked() {
   expect out "{ 1, -5,"
   run 0 "$dozor" call c-1 '"a\255"' --json
   expect out $'"a\xef\xbf\xbd"'
+  run 0 "$dozor" call c-7 hoard
+  run 0 "$dozor" ps 1 --by memory
+  grep -qE '^2[0-9]{3} KiB .* meters/c-7 ' "$work/out.log" || fail "its state is not counted"
   for _ in 1 2 3 4 5; do run 0 "$dozor" kill c-1; done # more than the supervisor's intensity allows
   run 0 "$dozor" why c-1
   expect out "3 left"

@@ -86,7 +86,7 @@ return function(internals)
     end
     for _, spec in ipairs(supervisors) do
       local ok, err = pcall(require("dozor.supervisor").start, spec)
-      if not ok then return core.shutdown(1, ("a supervisor did not start: %s: %s"):format(err.code, err.message)) end
+      if not ok then return core.shutdown(1, "a supervisor did not start: " .. tostring(err)) end
     end
   end
 

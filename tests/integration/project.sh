@@ -72,6 +72,8 @@ it_runs_and_goes_on_after_a_crash_until_it_is_stopped() {
   answers news 500 || fail "the page has not crashed"
   wait_until 10 greets 3 || fail "it does not count on"
   expect shop "attempt to index field 'visitor'"
+  run 1 "$dozor" up cluster.lua
+  grep -q "a supervisor did not start: .*in use" "$work/out.log" "$work/err.log" || fail "the cause is not told"
   kill -TERM "$started"
   wait "$started" || fail "exit code $?"
 }

@@ -72,6 +72,11 @@ it_runs_and_goes_on_after_a_crash_until_it_is_stopped() {
   answers news 500 || fail "the page has not crashed"
   wait_until 10 greets 3 || fail "it does not count on"
   expect shop "attempt to index field 'visitor'"
+  sed -i '/id = "about"/s/about/help/g' behaviors/pages.lua
+  run 0 "$dozor" reload pages --node "local-$started"
+  expect out "dozor restart SUPERVISOR"
+  run 0 "$dozor" restart pages --node "local-$started"
+  answers "help?visitor=Ann" 200 || fail "the new page is not there"
   run 1 "$dozor" up cluster.lua
   grep -q "a supervisor did not start: .*in use" "$work/out.log" "$work/err.log" || fail "the cause is not told"
   kill -TERM "$started"

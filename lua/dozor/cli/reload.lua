@@ -6,6 +6,7 @@ local find = require "dozor.cli.find"
 local kept = require "dozor.kept"
 local nodes = require "dozor.cli.nodes"
 local process = require "dozor.process"
+local registry = require "dozor.registry"
 local serve = require "dozor.cli.serve"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.cli.text"
@@ -104,6 +105,12 @@ function M.reload(ask)
     return 0
   end
   ask.note("reload", name)
+  local loaded = registry.get(name)
+  if type(loaded) == "function" or registry.is_spec(loaded) then
+    ask.out "it describes a supervisor, and those that run stay as they are\n"
+    ask.out "  one below another takes it at: dozor restart SUPERVISOR; a root when its script runs again\n"
+    return 0
+  end
   local children, silent = children_with(name)
   nodes.tell_silent(ask.err, silent)
   if #children == 0 then ask.out "no child runs it; new processes, such as those of new connections, have the new code\n" end

@@ -51,11 +51,6 @@ local function library()
   return (found and found ~= packaged and ('"%s", '):format(found) or "") .. ('"%s"'):format(packaged)
 end
 
---- As systemd finds it: by its name, unless it is not installed.
-local function program()
-  return (PROGRAM:gsub("^/usr/bin/", ""):gsub("^/usr/local/bin/", ""))
-end
-
 --- As the user types it: by its name, if that finds it.
 local function typed()
   for dir in (os.getenv "PATH" or ""):gmatch "[^:]+" do
@@ -79,7 +74,7 @@ return function(path)
     local made, why = uv.fs_mkdir(path .. folder, FOLDER_MODE)
     if not made then refuse("%s", why) end
   end
-  local words = { NAME = name, LIBRARY = library(), PROGRAM = program() }
+  local words = { NAME = name, LIBRARY = library() }
   for _, file in ipairs(FILES) do
     local to = (file[2] or file[1]):gsub("@NAME@", name)
     write(path .. "/" .. to, (core.embedded("new/" .. file[1]):gsub("@(%u+)@", words)))

@@ -15,6 +15,7 @@ local FILES = {
   { "tests/page_test.lua" },
   { "luarc.json", ".luarc.json" },
   { "gitignore", ".gitignore" },
+  { "gitignore", ".dockerignore" },
   { "project.service", "@NAME@.service" },
   { "Dockerfile" },
 }

@@ -11,6 +11,7 @@ a_new_project_is_valid_and_its_tests_pass() {
   run 0 "$dozor" test
   expect out "2 passed, 0 failed"
   grep -q '^ExecStart=dozor ' shop.service || fail "its service names a build, which ProtectHome may hide"
+  grep -qx dozor-state/ .dockerignore || fail "its image would begin with what was saved here"
 }
 
 a_page_that_is_away_is_waited_for_and_never_unknown() {

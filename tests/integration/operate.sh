@@ -270,6 +270,13 @@ saved_state_is_shown_by_a_node_that_has_saved_none() {
   expect out "account, version 1: { sum = 5 }"
   run 0 "$dozor" state ls --node b
   expect out "bank/ann"
+  run 0 "$dozor" state backup "$work/backup.db"
+  [ -s "$work/backup.db" ] || fail "there is no backup"
+  run 2 "$dozor" state backup "$work/backup.db"
+  expect err "backup.db is there already"
+  cd "$work/behaviors" || exit 1
+  run 2 "$dozor" state backup /proc/self/cwd/backup.db # another folder for each, as a service's /tmp is
+  expect err "cannot write to your /proc/self/cwd/"
 }
 
 run_tests commands_and_the_store_work_when_all_threads_are_taken \

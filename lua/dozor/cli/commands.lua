@@ -18,6 +18,7 @@
 ---@field missing? string said when there are too few
 ---@field acts? boolean it changes something, or goes on: it may take its time
 ---@field steps? boolean it tells its steps as text, of which serve.lua makes the answer to --json
+---@field prepare? fun(words: string[], options: table) adds what only the program that is typed knows
 ---@field file string which answers, in the node
 
 local JSON = { "--json", "answer in JSON" }
@@ -28,6 +29,12 @@ local SINCE = { "--since", "from so long ago (90s, 15m, 2h, 1d) or HH:MM on", va
 local BY = { "--by", "mailbox (default), cpu, handled, memory or restarts", value = "KEY" }
 
 local WHOM = "whom? supervisor/child, a name or a process id"
+
+--- The folder of a backup as the asker sees it: a service has a /tmp of its own, which ends with it.
+local function add_folder(words, options)
+  local folder = words[1] == "backup" and words[2] and require("luv").fs_stat(words[2]:match "^.*/" or ".")
+  options.folder = folder and ("%d:%d"):format(folder.dev, folder.ino) or nil
+end
 
 ---@type dozor.cli.Command[]
 return {
@@ -123,7 +130,7 @@ after the other. Stops at the first one that crashes.]] },
 What every thread does at this moment, with a traceback of each turn under way. A node of this machine that
 does not answer is asked by signal (SIGQUIT) and writes it to its own standard error.]] },
 
-  { name = "state", usage = "state ls|show|mv|forget|backup", file = "state", options = { JSON, NODE }, acts = true,
+  { name = "state", usage = "state ls|show|mv|forget|backup", file = "state", options = { JSON, NODE }, acts = true, prepare = add_folder,
     least = 1, most = 3, missing = "do what with it? state ls, show, mv, forget or backup",
     summary = "what processes have saved",
     help = [[

@@ -122,6 +122,7 @@ local function run(command, typed, folder)
     return 0
   end
   if command.run then return command.run(unpack(words)) or 0 end
+  if command.prepare then command.prepare(words, options) end
   local node = options.node
   options.node = nil
   return ask.answer({ command = command, node = node, options = options, words = words }, folder)

@@ -10,6 +10,7 @@ local serve = require "dozor.cli.serve"
 local show = require("dozor.cli.call").show
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.cli.text"
+local uv = require "dozor.uv"
 
 local M = {}
 
@@ -168,8 +169,18 @@ function actions.mv(ask, from, to)
   ask.out(("%s begins with what %s has saved\n"):format(to, from))
 end
 
+local function must_share(folder, askers)
+  local own = uv.fs_stat(folder)
+  if own and ("%d:%d"):format(own.dev, own.ino) == askers and uv.fs_access(folder, "W") then return end
+  local writable = os.getenv "STATE_DIRECTORY" -- of systemd
+  serve.refuse("the node writes the backup, and cannot write to your %s%s", folder, writable and "; it can to " .. writable or "")
+end
+
 function actions.backup(ask, file)
   if file:sub(1, 1) ~= "/" then serve.refuse("the node may run elsewhere: give the whole path of the file") end
+  if ask.options.folder then must_share(file:match "^.*/", ask.options.folder) end
+  local there = uv.fs_stat(file)
+  if there and there.size > 0 then serve.refuse("%s is there already; a backup makes a new file", file) end
   local done = records.backup(file)
   if done ~= true then serve.refuse("%s", done) end
   ask.out("saved to " .. file .. "\n")

@@ -36,6 +36,15 @@ end
 ---@return string
 function M.file_name() return require("dozor.setup").fixed("store_file", file_name) end
 
+--- The message that asks "$store" why it does not work.
+M.TROUBLE = "?"
+
+local function ask(dest, message, timeout_ms)
+  local answer, given = call(dest, message, timeout_ms)
+  if given then return answer end
+  return result()
+end
+
 --- A process of the host under this name: the one there is, or started now.
 local function the_one(behavior, name, flags)
   local ok, found = pcall(function()
@@ -46,13 +55,14 @@ local function the_one(behavior, name, flags)
   error(found.reason or found, 0)
 end
 
+--- Starts the store's processes, and returns the one that this worker asks. "$kept" marks a store that has been open, so it starts only
+--- when "$store" has answered: somebody else may have started that, and it may still be opening the file.
 local function start()
+  local has_agent = core.store ~= "memory" and not core.simulated
   local found = the_one("dozor.store", "$store", core.simulated and HIDDEN or HIDDEN + OWN_WORKER)
-  if core.store ~= "memory" and not core.simulated then -- "$kept" means that the store has been open: wait for that
-    require("dozor.process").call(found, M.TROUBLE, "infinity")
-  end
+  if has_agent then ask(found, M.TROUBLE, "infinity") end
   the_one("dozor.kept", "$kept", HIDDEN)
-  if core.store == "memory" or core.simulated then return found end
+  if not has_agent then return found end
   return the_one(require("dozor.connection").behavior, "$store/" .. core.own_info().worker, HIDDEN)
 end
 
@@ -134,18 +144,10 @@ function M.open_for_host()
   if exists or M.shared() then the_one(opener, "$opener", HIDDEN) end
 end
 
-local function ask(dest, message, timeout_ms)
-  local answer, given = call(dest, message, timeout_ms)
-  if given then return answer end
-  return result()
-end
-
 local function ask_store(message, timeout_ms)
   store = store or start()
   return ask(store, message, timeout_ms)
 end
-
-M.TROUBLE = "?"
 
 --- Why the store does not work; nil: it does, or there is none.
 ---@return string?

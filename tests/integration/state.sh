@@ -481,6 +481,32 @@ without_a_shared_store_a_drained_node_keeps_the_children_that_save() {
   wait_until 20 answers 42 meters/c-1 0 --node a || fail "it does not go on from its record"
 }
 
+many_processes_open_a_new_store_at_once() {
+  write crowd/main.lua <<'LUA'
+local dozor = require "dozor"
+local S, me = dozor.supervisor, dozor.self()
+S.start { name = "meters", strategy = "simple_one_for_one", child_template = { behavior = "meter" } }
+local function add(id)
+  dozor.spawn(function() dozor.send(me, dozor.call(S.ensure_child("meters", id), 1, "infinity")) end)
+end
+-- The store's process has its name, and begins only when somebody has asked it, or has gone on without asking.
+local store = require "dozor.store"
+local function init()
+  for i = 1, 20 do add("c-" .. i) end
+  repeat dozor.sleep(1) until dozor.info(dozor.self()).mailbox > 0 or dozor.whereis "$kept"
+  return store.init()
+end
+dozor.spawn({ init = init, handle_call = store.handle_call, handle_cast = store.handle_cast }, nil, { name = "$store", timeout_ms = "infinity" })
+for _ = 1, 20 do assert(dozor.receive "infinity" == 1) end
+dozor.shutdown()
+LUA
+  run 0 "$dozor" run --behaviors "$work/behaviors" "$work/crowd/main.lua"
+  rm -r "$work/crowd/dozor-state"
+  ln -s nowhere "$work/crowd/dozor-state"
+  run 1 "$dozor" run --behaviors "$work/behaviors" "$work/crowd/main.lua"
+  expect err "the store cannot be opened"
+}
+
 run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large with_store_flush_each_change_is_on_the_disk_before_its_answer_leaves stopping_does_not_wait_for_a_store_that_does_not_work an_operator_sees_moves_and_deletes_what_is_saved \
   a_child_that_starts_while_the_store_does_not_work_is_pending_until_it_does a_child_that_begins_anew_has_its_old_record_kept_aside children_of_ensure_child_are_there_again_after_a_restart what_a_killed_host_has_answered_is_there_when_it_is_started_again an_agent_that_is_killed_costs_no_answer \
   an_agent_that_is_killed_before_it_has_opened_the_store_costs_no_answer_either \
@@ -492,4 +518,5 @@ run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large wit
   an_agent_that_is_killed_while_the_disk_is_full_does_not_end_the_host \
   without_a_shared_store_a_child_is_refused_that_could_start_on_another_node \
   a_shared_file_that_another_node_is_making_is_not_taken_for_one_that_was_cut \
-  without_a_shared_store_a_drained_node_keeps_the_children_that_save
+  without_a_shared_store_a_drained_node_keeps_the_children_that_save \
+  many_processes_open_a_new_store_at_once

@@ -144,7 +144,8 @@ local function read_some(socket)
   return n > 0 or n < 0 and (ffi.errno() == EINTR or ffi.errno() == EWOULDBLOCK)
 end
 
---- A socket comes with a byte. All of this is filled in by the kernel, so it stays in one place.
+--- A socket comes with a byte; a byte alone asks whether the store works.
+--- All of this is filled in by the kernel, so it stays in one place.
 local byte, control = ffi.new "char[1]", ffi.new "struct control"
 local parts = ffi.new("struct iovec[1]", { { byte, 1 } })
 local message = ffi.new "struct msghdr"
@@ -157,6 +158,8 @@ local function take_socket()
     sockets[#sockets + 1] = socket
     watch()
     write_to(socket, WORKS)
+  elseif n > 0 and not is_in_trouble then
+    tell_all(WORKS)
   end
   return n > 0 or n < 0 and ffi.errno() == EINTR
 end

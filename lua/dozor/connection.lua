@@ -8,9 +8,13 @@ local frame = require "dozor.frame"
 local process = require "dozor.process"
 
 local IN_FLIGHT = 2 -- batches: one is committed while the next one is written
+local LOOK_MS = 250 -- between two looks at batches without an answer
 
 local M = {}
 M.__index = M
+
+--- The time without an answer after which the store counts as unavailable.
+M.SILENT_MS = 5000
 
 ---@param pipe { write: fun(self: table, bytes: string) }
 ---@return table
@@ -71,6 +75,21 @@ function M:ask(message, from)
   return process.NOREPLY
 end
 
+--- Watches for an agent that is frozen, or hangs on its disk or database: it cannot say so itself. Looks are counted instead of time,
+--- for this worker may be the one that stood still. The timer runs only while batches wait.
+local function watch(self)
+  self.looks = 0
+  self.timer:start(LOOK_MS, LOOK_MS, function()
+    if self.first > self.last then
+      self.looks = nil
+      return self.timer:stop()
+    end
+    self.looks = self.looks + 1
+    if self.looks * LOOK_MS <= M.SILENT_MS or self.cause then return end
+    process.cast("$store", { message = ("the agent has not answered for %g s"):format(M.SILENT_MS / 1000), silent = true })
+  end)
+end
+
 --- The behaviour of the process. The host's process for the store gives the other end to the agent.
 M.behavior = {}
 
@@ -78,21 +97,32 @@ function M.behavior.init()
   local uv = require "dozor.uv"
   local ends, pipe, input = assert(uv.socketpair("stream", nil, { nonblock = true }, { nonblock = true })), uv.new_pipe(false), buffer.new()
   pipe:open(ends[1])
-  local ok, cause = pcall(process.call, "$store", { connection = ends[2] }, "infinity")
+  local ok, cause = pcall(process.call, "$store", { connection = ends[2], pid = core.self() }, "infinity")
   if not ok then
     uv.fs_close(ends[2])
     error(cause, 0)
   end
   local self = M.new(pipe)
   self.cause = cause or nil
+  self.timer = uv.new_timer()
   pipe:read_start(function(failure, part)
     if failure or not part then core.exit { code = "store_unavailable", message = "the agent has ended" } end
+    self.looks = self.looks and 0
     input:put(part)
     for bytes in frame.next, input do self:heard(buffer.decode(bytes)) end
   end)
   return self
 end
 
-function M.behavior.handle_call(message, self, from) return self:ask(message, from) end
+function M.behavior.handle_call(message, self, from)
+  if not self.looks then watch(self) end
+  return self:ask(message, from)
+end
+
+--- Takes the news that the agent is silent. The probe comes after it, so that the agent's answer does, too.
+function M.behavior.handle_cast(why, self)
+  self:heard(why)
+  process.cast("$store", { probe = true })
+end
 
 return M

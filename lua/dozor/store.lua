@@ -42,8 +42,8 @@ local function failed(s, why)
     core.shutdown(1)
     core.exit { code = "store_unavailable", message = why.message }
   end
-  if s.cause then return end
-  s.cause = why.message
+  if s.cause and not s.is_silent then return end
+  s.cause, s.is_silent = why.message, why.silent
   log.error("store_unavailable", { cause = s.cause })
   process.cast(s.me, s.cause)
 end
@@ -98,7 +98,7 @@ local M = {}
 
 function M.init()
   if core.store == "memory" then return { memory = require("dozor.store_memory").open() } end
-  local s = { me = core.self() }
+  local s = { me = core.self(), connections = {} }
   if core.simulated then -- it has one worker
     s.connection = connection.new(require("dozor.sim_store").start(function(value)
       heard(s, value)
@@ -117,24 +117,38 @@ function M.init()
   error({ code = "store_unavailable", message = err.message or tostring(err) }, 0)
 end
 
---- The store has stopped working: what watches the host hears of it.
-function M.handle_cast(cause)
+--- Sends the agent a byte, which it answers on all connections as soon as it works.
+local function probe(s) s.pipe:write "?" end
+
+--- Tells all workers that one of them gets no answer.
+local function on_silence(s, why)
+  if not s.cause then failed(s, why) end
+  for pid in pairs(s.connections) do process.cast(pid, why) end
+  probe(s)
+end
+
+--- Takes a worker's report of a silent agent, its wish for a probe, or the cause of an outage, which becomes an event.
+function M.handle_cast(cause, s)
+  if type(cause) == "table" and cause.probe then return probe(s) end
+  if type(cause) == "table" then return on_silence(s, cause) end
   core.request(core.events(), request.EVENT, { type = "store_unavailable", node_id = core.node(), cause = cause })
   core.result()
 end
 
 --- Gives the agent its end of a connection. The answer is what hinders the store, or false.
-local function pass(s, fd)
+local function pass(s, fd, pid)
+  for known in pairs(s.connections) do s.connections[known] = core.alive_local(known) or nil end
+  s.connections[pid] = true
   local other = require("dozor.uv").new_pipe(false)
   other:open(fd)
   s.pipe:write2("+", other, function() other:close() end)
   return s.cause or false
 end
 
---- The question what hinders the store; { connection = descriptor }; or operations, see connection.lua.
+--- The question what hinders the store; { connection = descriptor, pid = }; or operations, see connection.lua.
 function M.handle_call(message, s, from)
   if message == records.TROUBLE then return s.cause or false end
-  if message.connection then return pass(s, message.connection) end
+  if message.connection then return pass(s, message.connection, message.pid) end
   if s.memory then return s.memory:commit(frame.values(message[1])) end
   return s.connection:ask(message, from)
 end

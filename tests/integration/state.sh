@@ -507,6 +507,33 @@ LUA
   expect err "the store cannot be opened"
 }
 
+a_frozen_agent_is_a_store_that_does_not_work() {
+  export XDG_RUNTIME_DIR="$work/run"
+  mkdir -p "$XDG_RUNTIME_DIR"
+  write impatient.lua <<'LUA'
+local dozor = require "dozor"
+dozor.supervisor.start { name = "meters", children = { { id = "c-1", behavior = "meter", name = "c-1" } } }
+dozor.on_event(function(event) print("event: " .. event.cause) end, { types = { "store_unavailable" } })
+while true do
+  print("answer " .. dozor.call("c-1", 1, "infinity"))
+  require("dozor.connection").SILENT_MS = 250
+  dozor.sleep(2)
+end
+LUA
+  start frozen "$dozor" run --workers 1 --store "$work/frozen" "$work/impatient.lua"
+  local host="$started" agent
+  wait_until 10 has_answered frozen 5 || fail "no answers"
+  agent="$(agent_of "$host")"
+  children+=("$agent")
+  kill -STOP "$agent"
+  wait_until 10 says frozen "event: the agent has not answered" || fail "there is no event"
+  wait_until 10 says frozen store_unavailable || fail "the log does not say so"
+  wait_until 20 is_degraded "local-$host" || fail "dozor status does not say so"
+  kill -CONT "$agent"
+  wait_until 10 says frozen "the store works again" || fail "it does not go on"
+  ends_in_order frozen "$host"
+}
+
 run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large with_store_flush_each_change_is_on_the_disk_before_its_answer_leaves stopping_does_not_wait_for_a_store_that_does_not_work an_operator_sees_moves_and_deletes_what_is_saved \
   a_child_that_starts_while_the_store_does_not_work_is_pending_until_it_does a_child_that_begins_anew_has_its_old_record_kept_aside children_of_ensure_child_are_there_again_after_a_restart what_a_killed_host_has_answered_is_there_when_it_is_started_again an_agent_that_is_killed_costs_no_answer \
   an_agent_that_is_killed_before_it_has_opened_the_store_costs_no_answer_either \
@@ -519,4 +546,5 @@ run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large wit
   without_a_shared_store_a_child_is_refused_that_could_start_on_another_node \
   a_shared_file_that_another_node_is_making_is_not_taken_for_one_that_was_cut \
   without_a_shared_store_a_drained_node_keeps_the_children_that_save \
-  many_processes_open_a_new_store_at_once
+  many_processes_open_a_new_store_at_once \
+  a_frozen_agent_is_a_store_that_does_not_work

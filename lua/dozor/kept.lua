@@ -41,6 +41,13 @@ end
 ---@return boolean
 function M.is_named(path) return not path:find "^sup_%d+@" end
 
+--- The fields of a child's record. Nothing for a damaged one, which is logged: it must not hinder other children.
+local function fields_of(key, value)
+  local ok, record = pcall(core.unpack, value)
+  if ok and type(record) == "table" and type(record[1]) == "number" and type(record[2]) == "table" then return unpack(record, 1, 3) end
+  log.error("the record of a kept child is damaged; ensure_child writes a new one", { record = key })
+end
+
 --- Where the records of a supervisor are: on its node, unless all nodes share one store.
 local function ask(node, name, key, owner, value)
   if node == core.node() or records.shared() then return records.ask(name, key, owner, value) end
@@ -97,8 +104,9 @@ end
 ---@return boolean? stopped
 ---@return table? trouble the store does not work, so that is not known
 function M.look_up(node, path, id)
-  local value, trouble = try(node, "get", "child/" .. M.path(path, id))
-  if value then return unpack(core.unpack(value), 2, 3) end
+  local key = "child/" .. M.path(path, id)
+  local value, trouble = try(node, "get", key)
+  if value then return select(2, fields_of(key, value)) end
   if not trouble then return end
   local ok, has_all = pcall(process.call, { name = "$kept", node = node }, path)
   if not (ok and has_all) then return nil, nil, trouble end
@@ -151,8 +159,8 @@ local function kept_below(path)
     local rows = records.ask("list", after, "child/" .. path .. "0")
     for i = 1, #rows, 2 do
       local id = rows[i]:sub(#head + 1)
-      if not id:find("/", 1, true) then
-        local order, with, stopped = unpack(core.unpack(rows[i + 1]))
+      local order, with, stopped = fields_of(rows[i], rows[i + 1])
+      if order and not id:find("/", 1, true) then
         held[rows[i]] = stopped or nil
         id = M.id_in(id)
         found[#found + 1] = { order = order, term = { ensure = id, with = with, restored = true, held = stopped or nil } }

@@ -710,6 +710,18 @@ describe("ensure_child", function()
     S.stop(sup)
   end)
 
+  it("has the others again when the record of one is damaged", function()
+    local sup = rooms()
+    for _, id in ipairs { "a", "b" } do dozor.call(S.ensure_child(sup, id), 1) end
+    S.stop(sup)
+    records.ask("put", "child/rooms/a", nil, "\193")
+    sup = rooms()
+    wait_until(function() return S.child(sup, "b") end)
+    equal(dozor.call(S.ensure_child(sup, "a"), 0), 1)
+    for _, id in ipairs { "a", "b" } do S.forget_child(sup, id) end
+    S.stop(sup)
+  end)
+
   it("needs a supervisor with a name, and a spec that can be saved", function()
     local sup = S.start { strategy = "simple_one_for_one", child_template = { behavior = "ensured" } }
     equal(raises("invalid_spec", S.ensure_child, sup, "a").field, "name")

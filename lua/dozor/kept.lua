@@ -112,6 +112,16 @@ function M.look_up(node, path, id)
   if not (ok and has_all) then return nil, nil, trouble end
 end
 
+--- Is this a kept child that its supervisor has yet to get back?
+---@return boolean
+---@return table? trouble the store does not work, so that is not known
+function M.is_coming(node, path, id)
+  local ok, has_all = pcall(process.call, { name = "$kept", node = node }, path)
+  if not ok or has_all then return false end
+  local with, _, trouble = M.look_up(node, path, id)
+  return with ~= nil, trouble
+end
+
 local held = {} -- keys of the children that a person has stopped
 
 --- Changes nothing when the record says so already.

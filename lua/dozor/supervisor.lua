@@ -166,56 +166,6 @@ local function check_id(id)
   if id:byte() == 60 and pcall(process.node_of, id) then check.fail("id", "a child's id, not its pid", id) end
 end
 
---- The child's record if ensure_child started it, and this host has a store. Other children never wait for one.
-local function kept_child(sup, id)
-  local child = core.whereis_dest "$kept" and M.child(sup, id)
-  return child and child.kept and child
-end
-
---- Ends the child wherever it lives, removes its record and never restarts it.
----@param sup dozor.Dest
----@param id string
-function M.terminate_child(sup, id)
-  check_id(id)
-  local is_kept = kept_child(sup, id)
-  ask(sup, request.TERMINATE_CHILD, id)
-  if is_kept then require("dozor.kept").drop(sup, id) end
-end
-
---- Ends the child wherever it lives and keeps its record, `stopped`: nothing but restart_child starts it again, also not a
---- restart of all its siblings. Does not consume restart intensity. Raises `store_unavailable` when a child of ensure_child is
---- stopped and that cannot be saved yet.
----@param sup dozor.Dest
----@param id string
-function M.stop_child(sup, id)
-  check_id(id)
-  local is_kept = kept_child(sup, id)
-  ask(sup, request.STOP_CHILD, id)
-  local trouble = is_kept and require("dozor.kept").mark(sup, id, true)
-  if trouble then
-    local err = core.make_error("bad_argument", ("%s is stopped; that is saved when the store works again: %s"):format(id, trouble.message),
-      { child_id = id })
-    err.code = trouble.code -- the core has no number for it
-    error(err, 0)
-  end
-end
-
---- Stops the child if it runs, selects a node again and starts it there. Does not consume restart intensity.
----@param sup dozor.Dest
----@param id string
----@param node? string the node it is to start on, whatever its selector says
----@return dozor.Pid
-function M.restart_child(sup, id, node)
-  check_id(id)
-  if node ~= nil then check.text("node", node) end
-  local child = kept_child(sup, id)
-  local pid = ask(sup, request.RESTART_CHILD, node and { id = id, node = node } or id)
-  if child and child.held then require("dozor.kept").mark(sup, id, false) end
-  return pid
-end
-
--- ---------------------------------------------------------------------------------------------------------- ensure_child --
-
 --- The node and the path of a supervisor whose children are kept.
 local function place_of(sup)
   local stats = M.stats(sup)
@@ -226,6 +176,77 @@ local function place_of(sup)
   if type(sup) == "table" then return sup.node, stats.path end
   return core.node_of(core.whereis_dest(sup)), stats.path
 end
+
+local function raise_unavailable(id, text, trouble)
+  local err = core.make_error("bad_argument", ("%s %s: %s"):format(id, text, trouble.message), { child_id = id })
+  err.code = trouble.code -- the core has no number for it
+  error(err, 0)
+end
+
+local COMING_MS = 10 -- between two looks for a kept child
+
+--- Waits until a supervisor that has just started has its kept child back, if there is one of this id.
+local function await_kept(sup, id)
+  local is_named, node, path = pcall(place_of, sup)
+  while is_named and M.is_running(sup) and not M.child(sup, id) do
+    local is_coming, trouble = require("dozor.kept").is_coming(node, path, id)
+    if trouble then raise_unavailable(id, "may be a kept child, and the store does not work", trouble) end
+    if not is_coming then return end
+    process.sleep(COMING_MS)
+  end
+end
+
+--- Asks for a change of one child. Only children of ensure_child, and unknown ones, wait for a store.
+---@return any answer
+---@return { held: boolean? }|false? kept the child before the change, if the store may have it on its list
+local function change_child(sup, id, code, value)
+  if not core.whereis_dest "$kept" then return (ask(sup, code, value)) end
+  local child = M.child(sup, id)
+  if not child then
+    local ok, answer = pcall(ask, sup, code, value) -- raises cannot_wait where the wait below would never end
+    if ok then return answer, { held = true } end -- it has come back meanwhile, maybe as a stopped one
+    if answer.code ~= "child_not_found" then error(answer, 0) end
+    await_kept(sup, id)
+    child = M.child(sup, id)
+  end
+  return ask(sup, code, value), child and child.kept and child
+end
+
+--- Ends the child wherever it lives, removes its record and never restarts it.
+---@param sup dozor.Dest
+---@param id string
+function M.terminate_child(sup, id)
+  check_id(id)
+  local _, is_kept = change_child(sup, id, request.TERMINATE_CHILD, id)
+  if is_kept then require("dozor.kept").drop(sup, id) end
+end
+
+--- Ends the child wherever it lives and keeps its record, `stopped`: nothing but restart_child starts it again, also not a
+--- restart of all its siblings. Does not consume restart intensity. Raises `store_unavailable` when a child of ensure_child is
+--- stopped and that cannot be saved yet.
+---@param sup dozor.Dest
+---@param id string
+function M.stop_child(sup, id)
+  check_id(id)
+  local _, is_kept = change_child(sup, id, request.STOP_CHILD, id)
+  local trouble = is_kept and require("dozor.kept").mark(sup, id, true)
+  if trouble then raise_unavailable(id, "is stopped; that is saved when the store works again", trouble) end
+end
+
+--- Stops the child if it runs, selects a node again and starts it there. Does not consume restart intensity.
+---@param sup dozor.Dest
+---@param id string
+---@param node? string the node it is to start on, whatever its selector says
+---@return dozor.Pid
+function M.restart_child(sup, id, node)
+  check_id(id)
+  if node ~= nil then check.text("node", node) end
+  local pid, child = change_child(sup, id, request.RESTART_CHILD, node and { id = id, node = node } or id)
+  if child and child.held then require("dozor.kept").mark(sup, id, false) end
+  return pid
+end
+
+-- ---------------------------------------------------------------------------------------------------------- ensure_child --
 
 local HELD = "stopped by a person"
 

@@ -722,6 +722,25 @@ describe("ensure_child", function()
     S.stop(sup)
   end)
 
+  it("terminates, stops and restarts a child that its supervisor does not have back yet", function()
+    local sup, me, changes = rooms(), dozor.self(), { "terminate_child", "stop_child", "restart_child" }
+    for _, id in ipairs(changes) do S.ensure_child(sup, id) end
+    S.stop(sup)
+    store.holds = "list"
+    sup = rooms()
+    for _, id in ipairs(changes) do
+      dozor.spawn(function() dozor.send(me, (pcall(S[id], sup, id))) end)
+    end
+    raises("child_not_found", S.terminate_child, sup, "unknown")
+    release()
+    for _ in ipairs(changes) do equal(expect_message(), true) end
+    equal(S.child(sup, "terminate_child"), nil)
+    equal(records.ask("get", "child/rooms/terminate_child"), false)
+    equal(core.unpack(records.ask("get", "child/rooms/stop_child"))[3], true)
+    for _, id in ipairs(changes) do S.forget_child(sup, id) end
+    S.stop(sup)
+  end)
+
   it("needs a supervisor with a name, and a spec that can be saved", function()
     local sup = S.start { strategy = "simple_one_for_one", child_template = { behavior = "ensured" } }
     equal(raises("invalid_spec", S.ensure_child, sup, "a").field, "name")

@@ -148,7 +148,11 @@ end
 --- module sees that; so it does here while the store does not work.
 function M.drop(sup, id)
   local ok, stats = pcall(question, sup, request.STATS)
-  if ok then records.try("drop", "child/" .. M.path(stats.path, id)) end
+  if not ok then return end
+  local key = "child/" .. M.path(stats.path, id)
+  local value = records.try("get", key)
+  local runs, again = pcall(question, sup, request.CHILD, id) -- ensure_child may have started it anew
+  if value and not (runs and again and again.kept) then records.try("drop", key, nil, value) end
 end
 
 --- Deletes what the child, and what is below it, has saved.

@@ -741,6 +741,20 @@ describe("ensure_child", function()
     S.stop(sup)
   end)
 
+  it("keeps a child on the list that it starts while terminate_child has not returned", function()
+    local sup, me = rooms(), dozor.self()
+    S.ensure_child(sup, "a")
+    store.holds = "drop"
+    dozor.spawn(function() dozor.send(me, (pcall(S.terminate_child, sup, "a"))) end)
+    wait_until(function() return #store.held >= 2 end) -- the caller's, and that of "$kept"
+    S.ensure_child(sup, "a")
+    release()
+    equal(expect_message(), true)
+    truthy(records.ask("get", "child/rooms/a"))
+    S.forget_child(sup, "a")
+    S.stop(sup)
+  end)
+
   it("needs a supervisor with a name, and a spec that can be saved", function()
     local sup = S.start { strategy = "simple_one_for_one", child_template = { behavior = "ensured" } }
     equal(raises("invalid_spec", S.ensure_child, sup, "a").field, "name")

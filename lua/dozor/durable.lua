@@ -173,13 +173,20 @@ local function open_record(behavior, value)
   return { value = value, version = version, fields = fields, saved = saved }
 end
 
+--- The error for a record that the behaviour must not get; else nil.
+local function too_new(key, version, behavior)
+  local mine = behavior.version or 1
+  if version <= mine then return end
+  return { code = "saved_by_newer", message = ("%s was saved by version %s, and this is version %s"):format(key, version, mine) }
+end
+
 --- Lays the saved fields over the state that init made, also those that were nil.
 local function lay_over(self, behavior, record)
-  local version, fields, saved = record.version, record.fields, record.saved
-  local mine = behavior.version or 1
-  if version > mine then
+  local fields, saved = record.fields, record.saved
+  local refusal = too_new(self.key, record.version, behavior)
+  if refusal then
     core.pause_after_crash(true) -- the child is pending, and tried again from time to time
-    error({ code = "saved_by_newer", message = ("%s was saved by version %s, and this is version %s"):format(self.key, version, mine) }, 0)
+    error(refusal, 0)
   end
   if behavior.durable == true then
     self.state = lay_over_whole(self.state, fields, saved)
@@ -207,6 +214,22 @@ local function load(self, behavior)
   if not value then return end
   lay_over(self, behavior, peeked and peeked.value == value and peeked or open_record(behavior, value))
   if behavior.restored then behavior.restored(self.state) end
+end
+
+--- The error saved_by_newer, if a process that has just started ends with it. The process has the last word, for its node may have newer
+--- code. It is asked only when the record is too new for this node: its `restored` may take long.
+---@param pid dozor.Pid
+---@param path string
+---@param name string of its behaviour
+---@return table?
+function M.refusal_of(pid, path, name)
+  local behavior, key = require("dozor.registry").get(name), M.key(path, name)
+  if type(behavior) ~= "table" or not behavior.durable then return end
+  local value = (records.shared() or core.node_of(pid) == core.node()) and records.peek(key)
+  local refusal = value and too_new(key, unpack_value(value)[2], behavior)
+  if not refusal then return end
+  local ok, err = pcall(require("dozor.process").call, pid, LOAD)
+  if not ok and (err.code == "noproc" or err.code == "call_failed") then return refusal end
 end
 
 local function nothing() end
@@ -253,6 +276,7 @@ function M.wrap(name, behavior)
   if call then
     function wrapped.handle_call(msg, self, from)
       if not self.changes then load(self, behavior) end
+      if msg == LOAD then return true end
       keep(true)
       return answer(self, call(msg, self.state, from))
     end

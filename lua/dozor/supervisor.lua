@@ -263,6 +263,15 @@ local function not_running(sup, id)
   return child.pid or refuse(id, child.held and HELD or child.last_failure or child.last_exit or child.status)
 end
 
+--- A durable child reads its record after its start: raises if it ends there, because a newer version has saved it.
+local function check_version(sup, path, id, pid)
+  local child = M.child(sup, id)
+  local name = child and child.spec.behavior
+  if not name then return end
+  local ok, refusal = pcall(require("dozor.durable").refusal_of, pid, require("dozor.kept").path(path, id), name)
+  if ok and refusal then refuse(id, refusal) end
+end
+
 --- The child of this id: the one that runs, or started now. One that ended by itself starts again. Whoever asks at once, and from
 --- wherever, gets the same. The root supervisor needs a name: after a restart of the host these children are there again.
 ---@param sup dozor.Dest
@@ -283,7 +292,8 @@ function M.ensure_child(sup, id, child)
   end
   local kept = require "dozor.kept"
   local node, path = place_of(sup)
-  if not ask(sup, request.CHILD, id) then
+  local before = ask(sup, request.CHILD, id)
+  if not before then
     local kept_with, stopped, trouble = kept.look_up(node, path, id)
     if stopped or trouble then refuse(id, trouble or HELD) end
     if child == nil then with = kept_with or with end
@@ -291,6 +301,7 @@ function M.ensure_child(sup, id, child)
   local function recorded(pid, is_new)
     local trouble = kept.keep(node, path, id, with, pid, is_new)
     if trouble then refuse(id, trouble) end
+    if not before or before.pid ~= pid then check_version(sup, path, id, pid) end
     return pid, is_new
   end
   local ok, answer = pcall(ask, sup, request.START_CHILD, { ensure = id, with = with })

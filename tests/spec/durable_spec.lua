@@ -755,6 +755,15 @@ describe("ensure_child", function()
     S.stop(sup)
   end)
 
+  it("gives no pid of a child whose record is of a newer version", function()
+    local sup = rooms()
+    records.ask("put", require("dozor.durable").key("rooms/a", "ensured"), nil, core.pack { "ensured", 2, { "n" }, { n = 7 } })
+    equal(raises("child_start_failed", S.ensure_child, sup, "a").cause.code, "saved_by_newer")
+    wait_until(function() return S.child(sup, "a").status == "pending" end)
+    S.forget_child(sup, "a")
+    S.stop(sup)
+  end)
+
   it("needs a supervisor with a name, and a spec that can be saved", function()
     local sup = S.start { strategy = "simple_one_for_one", child_template = { behavior = "ensured" } }
     equal(raises("invalid_spec", S.ensure_child, sup, "a").field, "name")

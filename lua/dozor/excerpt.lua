@@ -14,7 +14,7 @@ local function plain(value, name, above, depth, room)
   room.left = room.left - 8
   local kind = type(value)
   if kind == "number" or kind == "boolean" or value == core.json_null then return value end
-  if kind ~= "table" or (debug.getmetatable(value) or {}).__tostring or depth > DEEPEST then
+  if kind ~= "table" or rawget(debug.getmetatable(value) or {}, "__tostring") or depth > DEEPEST then
     local text = as_text(value)
     room.left = room.left - #text
     return room.left < 0 and text:sub(1, room.size) or text

@@ -18,7 +18,7 @@ local function shown(name, value)
   if kind == "cdata" then return (excerpt.as_text(value):gsub("^(%-?%d+)U?LL$", "%1")), false end
   if kind == "number" and value - value ~= 0 then return tostring(value), false end
   if kind == "number" or kind == "boolean" or value == core.json_null then return core.json_encode(value), true end
-  if kind ~= "table" or (debug.getmetatable(value) or {}).__tostring then return excerpt.as_text(value), false end
+  if kind ~= "table" or rawget(debug.getmetatable(value) or {}, "__tostring") then return excerpt.as_text(value), false end
   return core.json_encode(excerpt.of(value, name, LONGEST)), true
 end
 

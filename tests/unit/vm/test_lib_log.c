@@ -38,12 +38,15 @@ static void tables_are_shown_whatever_is_in_them(void **state)
                 "dozor.log.info('wide', { wide = wide })\n"
                 "local locked = setmetatable({ 1 }, { __metatable = true })\n"
                 "dozor.log.info('locked', { a = locked, b = { [coroutine.create(print)] = locked } })\n"
+                "local strict = setmetatable({ 2 }, setmetatable({}, { __index = error }))\n"
+                "dozor.log.info('strict', { a = strict })\n"
                 "dozor.log.info('odd', { a = { print }, b = { setmetatable({}, { __tostring = error }) } })");
     assert_non_null(
         strstr(m->logged,
                "element={\"parent\":{\"children\":[\"<element>\",{\"parent\":\"<element.parent>\"}]}}\n"));
     assert_non_null(strstr(m->logged, "\"...\""));
     assert_non_null(strstr(m->logged, "locked a=[1] b={\"thread: "));
+    assert_non_null(strstr(m->logged, "strict a=[2]\n"));
     assert_non_null(strstr(m->logged, "odd a=[\"function: "));
     assert_non_null(strstr(m->logged, "b=[\"table\"]\n"));
     machine_delete(m);

@@ -29,6 +29,7 @@ local function plain(value, name, above, depth, room)
     end
     local inside = type(key) == "string" and name .. "." .. key or ("%s[%s]"):format(name, as_text(key))
     if type(key) ~= "string" and type(key) ~= "number" then key = as_text(key) end
+    if type(key) == "string" then room.left, key = room.left - #key, key:sub(1, room.size) end
     copy[key] = plain(element, inside, above, depth + 1, room)
   end
   above[value] = nil

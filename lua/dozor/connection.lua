@@ -25,6 +25,7 @@ end
 --- Sends what has gathered, if the agent can take more.
 local function flush(self)
   if self.last - self.first + 1 >= IN_FLIGHT or #self.askers == 0 then return end
+  for _, asker in ipairs(self.askers) do self.gathered:put(asker.operations) end
   self.pipe:write(frame.wrap(self.gathered:get()))
   self.last = self.last + 1
   self.flying[self.last], self.askers = self.askers, {}
@@ -43,14 +44,18 @@ local function answered(self, results)
   end
 end
 
---- The store has stopped working: some would rather know that than wait.
+--- Answers the askers that do not wait for a store that has stopped working. Returns the others.
 local function give_up(self, askers)
+  local waiting = {}
   for _, asker in ipairs(askers) do
-    if asker.gives_up and not asker.has_given_up then
+    if not asker.gives_up then
+      waiting[#waiting + 1] = asker
+    elseif not asker.has_given_up then
       asker.has_given_up = true
       process.reply(asker.from, { cause = self.cause })
     end
   end
+  return waiting
 end
 
 --- A message of the agent: a batch's results, { message = } when the store does not work, or an empty list when it does again.
@@ -60,7 +65,7 @@ function M:heard(value)
   if #value > 0 then return answered(self, value) end
   if not self.cause then return end
   for i = self.first, self.last do give_up(self, self.flying[i]) end
-  give_up(self, self.askers)
+  self.askers = give_up(self, self.askers) -- a claim that is sent late would take the record from the child's next process
 end
 
 --- The answer comes later, or at once.
@@ -69,8 +74,7 @@ end
 function M:ask(message, from)
   local operations, count, gives_up = message[1], message[2], message[3]
   if self.cause and gives_up then return { cause = self.cause } end
-  self.askers[#self.askers + 1] = { from = from, count = count, gives_up = gives_up }
-  self.gathered:put(operations)
+  self.askers[#self.askers + 1] = { from = from, operations = operations, count = count, gives_up = gives_up }
   flush(self)
   return process.NOREPLY
 end

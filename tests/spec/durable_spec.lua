@@ -463,6 +463,19 @@ it("another behaviour's record is not laid over", function()
   end
 end)
 
+it("a claim that was given up before it was sent is not sent when the store works again", function()
+  local sent, me = {}, dozor.self()
+  local connection = require("dozor.connection").new { write = function(_, bytes) sent[#sent + 1] = bytes end }
+  for _, operation in ipairs { "first", "second", "claim", "save" } do
+    dozor.spawn(function() dozor.call(me, { operation, 1, operation == "claim" }) end)
+    local call = expect_message()
+    connection:ask(call.message, call.from)
+  end
+  connection:heard { message = "the disk is full" }
+  for _ = 1, 3 do connection:heard { true } end
+  equal(sent[3], frame.wrap "save")
+end)
+
 it("a backup that takes long is not begun a second time", function()
   local me = dozor.self()
   store.holds = "backup"

@@ -15,6 +15,7 @@ enum request {
     REQ_STATS,           /* nil -> stats table */
     REQ_IS_SUPERVISOR,   /* nil -> true */
     REQ_STOP_CHILD,      /* id -> nil */
+    REQ_RETRY_PENDING,   /* nil -> nil: pending children are tried now */
 
     /* to rt->system */
     REQ_CLUSTER_START = 32, /* config map -> node id, once the first exchange is over */

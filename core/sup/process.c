@@ -333,6 +333,11 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
     size_t len = 0, node_len = 0;
     if (info_answer(t, s, m))
         return;
+    if (m->code == REQ_RETRY_PENDING) {
+        sup_node_up(s->sup, now);
+        proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);
+        return;
+    }
     if (waits_for_asker(s, m) && !breaks_off_start(s, m)) {
         refuse_to_wait(t, s, m->from, m->ref);
         return;

@@ -331,6 +331,7 @@ static const struct {
     REQUEST(COUNT_CHILDREN, "supervisor.count_children"),
     REQUEST(STATS, "supervisor.stats"),
     REQUEST(IS_SUPERVISOR, "supervisor.is_running"),
+    REQUEST(RETRY_PENDING, "a retry of pending children"),
     REQUEST(STOP_CHILD, "supervisor.stop_child"),
     REQUEST(CLUSTER_START, "cluster.start"),
     REQUEST(CLUSTER_STOP, "cluster.stop"),

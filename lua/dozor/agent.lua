@@ -111,8 +111,9 @@ end
 
 local WORKS = frame.wrap(buffer.encode {})
 
+--- The first socket comes last: its process has pending children started, whose workers must know by then that the store works.
 local function tell_all(bytes)
-  for _, socket in ipairs(sockets) do write_to(socket, bytes) end
+  for i = #sockets, 1, -1 do write_to(sockets[i], bytes) end
 end
 
 --- Checks that the host lives: while the agent waits for the store it does not read, and would miss the socket's end.

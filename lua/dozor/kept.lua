@@ -10,7 +10,6 @@ local log = require "dozor.log"
 local process = require "dozor.process"
 local records = require "dozor.records"
 local request = require "dozor.request"
-local supervisor = require "dozor.supervisor"
 
 local M = {}
 
@@ -264,13 +263,7 @@ end
 
 --- The store works again: children that could not read their record need not wait for their next try.
 function M.handle_cast()
-  for _, sup in ipairs(question(core.system(), request.SUPERVISORS)) do
-    local ok, waiting = pcall(supervisor.children, sup, { status = "pending" })
-    for _, child in ipairs(ok and waiting or {}) do
-      local why = child.last_exit
-      if type(why) == "table" and why.code == "store_unavailable" then pcall(supervisor.restart_child, sup, child.id) end
-    end
-  end
+  for _, sup in ipairs(question(core.system(), request.SUPERVISORS)) do pcall(question, sup, request.RETRY_PENDING) end
 end
 
 --- Has the supervisor of this path got all its children back?

@@ -54,7 +54,7 @@ local function heard(s, value)
   if not s.cause then return end
   log.info "the store works again"
   s.cause = nil
-  process.cast("$kept", "start who waits for the store")
+  process.cast("$kept", "store_works")
 end
 
 local function start_agent(s)

@@ -777,6 +777,18 @@ describe("ensure_child", function()
     S.stop(sup)
   end)
 
+  it("starts a pending child as soon as the store works again, not after its pause", function()
+    local sup = S.start { name = "lodge" }
+    dozor.call(S.ensure_child(sup, "a", { behavior = "ensured", backoff = { initial_ms = 600000, max_ms = 600000 } }), 1)
+    store.holds = "all"
+    S.restart_child(sup, "a")
+    wait_until(function() return S.child(sup, "a").status == "pending" end)
+    release()
+    dozor.cast("$kept", "store_works")
+    equal(dozor.call(wait_until(function() return S.child(sup, "a").pid end), 0), 1)
+    S.stop(sup)
+  end)
+
   it("needs a supervisor with a name, and a spec that can be saved", function()
     local sup = S.start { strategy = "simple_one_for_one", child_template = { behavior = "ensured" } }
     equal(raises("invalid_spec", S.ensure_child, sup, "a").field, "name")

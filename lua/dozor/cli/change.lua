@@ -117,6 +117,8 @@ function M.stop(ask)
   end)
   ask.out(("%s  stopped%s\n"):format(target.path,
     (target.child or target.inner) and "; it stays so until: dozor start " .. target.path or ""))
+  local known, child = pcall(supervisor.child, target.sup, target.child and target.child.id)
+  if known and child and not child.kept then ask.out "  or until its supervisor starts again, as after a restart of the host\n" end
   return 0
 end
 

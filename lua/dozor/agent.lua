@@ -165,7 +165,7 @@ local function take_socket()
   return n > 0 or n < 0 and ffi.errno() == EINTR
 end
 
---- No answer may go to who has the same number next.
+--- Closes a socket. Its descriptor is forgotten, so that no answer goes to a later socket with the same number.
 local function drop(i)
   C.close(sockets[i].fd)
   sockets[i].fd = -1
@@ -238,7 +238,7 @@ local function refuse_deleted(path)
   if C.access(path, 0) ~= 0 then fail(path .. ": has been deleted while the host used it", true) end
 end
 
---- Those who share a store write in turn. SQLite itself would let them sleep and try again.
+--- Agents that share a store write in turn. SQLite itself would let them sleep and try again.
 local function take_turn(engine)
   while engine.turn and C.flock(engine.turn, LOCK_EX) ~= 0 do
     if ffi.errno() ~= EINTR then fail(engine.path .. ": " .. M.error_text(ffi.errno()), false) end
@@ -249,8 +249,8 @@ local function end_turn(engine)
   if engine.turn then C.flock(engine.turn, LOCK_UN) end
 end
 
---- What has to be done about a file every second: flush SQLite's log of commits, unless each commit does. What is written to a deleted
---- file is lost, and no write says so.
+--- Makes the function that runs every second. It flushes SQLite's log of commits, unless each commit does. It also checks that the file
+--- is still there: writes to a deleted file succeed, and are lost.
 local function looks_after(path, flushes)
   local log = -1
   return function()
@@ -320,7 +320,7 @@ local function commit(engine, host, all, sizes)
   end
 end
 
---- False: there is no sense in going on.
+--- Runs the engine's periodic work. False: the store is lost, or the host has gone.
 local function look_after(engine, host)
   if not engine.look_after then return true end
   local ok, why = pcall(engine.look_after)

@@ -1,5 +1,5 @@
---- connection.lua - a worker's connection to the agent (agent.lua), and the process that has it. What is asked gathers while the agent
---- commits what came before.
+--- connection.lua - a worker's connection to the agent (agent.lua), and the process that has it. Requests gather while the agent
+--- commits earlier ones.
 --- The process ends with the connection. Unanswered requests are then repeated on the next one.
 
 local core = require "dozor.core"

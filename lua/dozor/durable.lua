@@ -35,7 +35,7 @@ end
 
 local told = {}
 
---- A process without a supervisor is nobody's to start again: it runs, and nothing is saved.
+--- A process without a supervisor is never started again: it runs, and nothing is saved.
 local function tell_unsaved(name)
   if told[name] or core.simulated then return end
   told[name] = true

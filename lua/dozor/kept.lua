@@ -47,7 +47,7 @@ local function fields_of(key, value)
   log.error("the record of a kept child is damaged; ensure_child writes a new one", { record = key })
 end
 
---- Where the records of a supervisor are: on its node, unless all nodes share one store.
+--- Does an operation in the store that has a supervisor's records: that of its node, unless all nodes share one store.
 local function ask(node, name, key, owner, value)
   if node == core.node() or records.shared() then return records.ask(name, key, owner, value) end
   local answers, silent = require("dozor.cli.nodes").ask("record", { name, key, owner or false, value or false }, node)
@@ -98,7 +98,7 @@ function M.keep(node, path, id, with, pid, is_new)
   return trouble
 end
 
---- What is kept of a child that its supervisor may not have got back yet.
+--- Reads the record of a child that its supervisor may not have got back yet.
 ---@return any? with
 ---@return boolean? stopped
 ---@return table? trouble the store does not work, so that is not known
@@ -130,8 +130,7 @@ local function mark(key, value, stopped, how)
   if stopped ~= was_stopped then return (how or records.ask)("put", key, nil, core.pack { order, with, stopped }) end
 end
 
---- Somebody on this node has stopped the child, or started it again: so it is after a restart of the host, too. On another node the
---- process of this module sees that.
+--- Records that the child was stopped, or started again. If another node's store has the record, the process of this module there does it.
 --- A stop does not wait for a store that does not work: that process records it later.
 ---@return table? trouble
 function M.mark(sup, id, stopped)
@@ -143,8 +142,8 @@ function M.mark(sup, id, stopped)
   return trouble
 end
 
---- Somebody on this node has terminated the child: it is not started with the host any more. On another node the process of this
---- module sees that; so it does here while the store does not work.
+--- Takes a terminated child off the list that starts with the host. The process of this module does it instead when another node's store
+--- has the record, or the store does not work.
 function M.drop(sup, id)
   local ok, stats = pcall(question, sup, request.STATS)
   if not ok then return end
@@ -254,7 +253,7 @@ local function handle(event)
   if event.type == "child_stopped" and not event.kept_by then return end
   core.spawn_hidden(function()
     local ok, err = pcall(handlers[event.type], event)
-    if not ok and not M.GONE[err.code] then -- what is kept stays as it is
+    if not ok and not M.GONE[err.code] then -- the records stay as they are
       log.error("kept children", { event = event.type, cause = tostring(err) })
     end
   end)

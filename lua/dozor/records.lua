@@ -9,7 +9,7 @@ local M = {}
 local HIDDEN, OWN_WORKER = 4, 16
 local GONE = { noproc = true, call_failed = true } -- the process that is asked: the agent was killed
 local PAUSE_MS = 20
-local PATIENCE_MS = 500 -- who waits longer can be stopped meanwhile
+local PATIENCE_MS = 500 -- a process that waits longer can be stopped meanwhile
 local MOST_CARRIERS = 2 -- of changes: one is at the store while the other gives out answers
 local MOST_BYTES = 16384 -- of the changes in one message, so that there is work for both
 
@@ -21,7 +21,7 @@ local await_token, await_park, await_wake = core.await_token, core.await_park, c
 
 local store -- the pid of the process that is asked: this worker's connection to the agent, or the host's process for the store
 
---- Where a store is that is this node's own.
+--- The directory of this node's own store.
 ---@return string
 function M.directory() return core.store or (core.script_dir or ".") .. "/dozor-state" end
 
@@ -108,7 +108,7 @@ function M.open_for_supervisor()
   if not M.are_used() and M.may_exist() then M.open() end
 end
 
---- The process that does so for supervisors that no script starts: another node has placed them here, say.
+--- The process that opens the store for supervisors that no script starts: another node has placed them here, say.
 local opener = {}
 
 function opener.init()
@@ -162,8 +162,8 @@ function M.shared()
   return core.store ~= nil and (core.store:find "^postgresql://" or core.store:find "^shared:") ~= nil
 end
 
---- Asks until there is an answer: each operation may be done twice, so it is asked again when the agent was killed. Who waits long
---- can be stopped meanwhile.
+--- Asks until there is an answer: each operation may be done twice, so it is asked again when the agent was killed. A process that
+--- waits long can be stopped meanwhile.
 ---@param operations string
 ---@param count integer how many there are
 ---@param on_late? fun() called when it takes long
@@ -326,7 +326,7 @@ function M.save(change, value)
   local carrier = remove(idle)
   if carrier then await_wake(carrier.pid, carrier.token) end
   while change.saved == nil and not change.err do
-    if is_late then core.give_way(true) end -- who stops this process need not wait for the store
+    if is_late then core.give_way(true) end -- a stop of this process need not wait for the store
     await_park(change.token, "infinity")
     result()
   end

@@ -35,7 +35,7 @@ end
 
 -- ---------------------------------------------------------------------------------------------------------- the agent --
 
---- Why the store does not work. The agent tries again, unless that is hopeless.
+--- Reports that the store does not work. The agent tries again; a fatal error ends the host.
 local function failed(s, why)
   if why.fatal then
     log.error("the store is lost", { cause = why.message })
@@ -145,7 +145,7 @@ local function pass(s, fd, pid)
   return s.cause or false
 end
 
---- The question what hinders the store; { connection = descriptor, pid = }; or operations, see connection.lua.
+--- Takes records.TROUBLE; { connection = descriptor, pid = }; or operations, see connection.lua.
 function M.handle_call(message, s, from)
   if message == records.TROUBLE then return s.cause or false end
   if message.connection then return pass(s, message.connection, message.pid) end

@@ -122,7 +122,7 @@ function M:run(name, a, b, value, columns)
     code = lib.sqlite3_step(statement)
   end
   lib.sqlite3_reset(statement)
-  lib.sqlite3_clear_bindings(statement) -- what is left out next time is NULL then
+  lib.sqlite3_clear_bindings(statement) -- a parameter that the next run leaves out is NULL
   if code ~= DONE then self:fail(code) end
   return rows
 end

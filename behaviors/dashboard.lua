@@ -19,7 +19,7 @@ local M = { version = 1 }
 local TYPES = { html = "text/html; charset=utf-8", css = "text/css; charset=utf-8", js = "text/javascript; charset=utf-8",
   svg = "image/svg+xml" }
 local POLICY = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; frame-ancestors 'none'"
-local GATHER_MS = 200 -- events of such a time are told together
+local GATHER_MS = 200 -- events within this time are sent together
 
 local REFUSED = [[
 This dashboard answers the user who runs the node, on its own machine.
@@ -28,7 +28,7 @@ Everybody else needs a key: `dozor dashboard` prints an address with one.
 
 -- ------------------------------------------------------------------------------------------------------------- who may ask --
 
---- A page elsewhere must not act through the browser of somebody who may, nor look under a name that leads here.
+--- Refuses requests from pages of other sites, and under other host names (DNS rebinding).
 local function is_foreign(request)
   local host, origin = request.headers.host or "", request.headers.origin
   return origin ~= nil and origin:gsub("^%a+://", "") ~= host
@@ -59,7 +59,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------------------- live events --
 
---- Sends what happens in the cluster, as rows of the time line.
+--- Sends the cluster's events, as rows of the time line.
 local function follow(state)
   local me, live = dozor.self(), state.live
   dozor.on_event(function(event)
@@ -110,7 +110,7 @@ function M.init(options, connection)
 end
 
 function M.handle_call(request, state)
-  if type(request) == "string" then return end -- over the WebSocket, on which only events are told
+  if type(request) == "string" then return end -- from the WebSocket, which only sends events
   if request.path == "/metrics" or request.path == "/healthz" or request.path == "/readyz" then return metrics.handle_call(request) end
   if state.key and request.query.key == state.key then
     return { status = 303, headers = { location = "/",

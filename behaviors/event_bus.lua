@@ -5,7 +5,7 @@
 ---     cast { op = "publish", topic = t, data = v }      (as a call: -> how many processes got it)
 ---     call "topics"                                     -> { [topic] = number of subscribers }
 ---
---- The same as functions, with `bus` from dozor.behaviors.get "event_bus"; who calls subscribes itself:
+--- The same as functions, with `bus` from dozor.behaviors.get "event_bus"; the caller is the subscriber:
 ---
 ---     bus.subscribe(pid, topic)  bus.unsubscribe(pid, topic)  bus.publish(pid, topic, data)  bus.topics(pid)
 ---

@@ -1,5 +1,5 @@
---- groups.lua - which processes are in which group, across the cluster: the process behind dozor.groups, one on each node.
---- Each node watches its own members and tells the others; what a node has is forgotten when it goes down.
+--- groups.lua - the process behind dozor.groups, one on each node. It monitors the members on its node and reports changes to the
+--- other nodes. A node's members are forgotten when it goes down.
 ---
 ---     call { op = "join", group = g, pid = p }    -> true; p lives on this node
 ---     call { op = "leave", group = g, pid = p }   -> was it a member
@@ -31,7 +31,7 @@ local function remove(state, group, pid)
   return true
 end
 
---- A node that cannot be reached hears of everything when it is met again.
+--- A failed send is harmless: the node gets the whole list when it is up again.
 local function tell(node, msg)
   msg.node = dozor.node()
   pcall(dozor.cast, { name = NAME, node = node }, msg)

@@ -12,9 +12,9 @@
 ---   log_level = "info",                       of what it writes: each line becomes one of the log; false: it is dropped
 --- }
 ---
---- The process ends with the program: `normal` when its exit code is 0, else a table { code = "program_ended", exit_code = 3 } or
---- { ..., signal = 9 }, so that restart = "transient" means what it says. The program runs in a process group of its own, and all of
---- that ends with the process, also when the host is killed. Only what makes itself a group of its own escapes. When the process is
+--- The process ends with the program: `normal` when its exit code is 0, else { code = "program_ended", exit_code = 3 } or { ...,
+--- signal = 9 }. So restart = "transient" restarts only a program that failed. The program runs in a process group of its own,
+--- which ends with the process, also when the host is killed. A descendant that leaves the group escapes. When the process is
 --- killed, so is the program: it gets no stop_signal.
 ---
 ---     call "status"                            -> { pid = 4711, uptime_ms = 12000 }
@@ -34,9 +34,9 @@ local READ_BYTES = 65536 -- as libuv reads
 local LAST_READS = 8     -- more than a pipe holds
 local RETRY_MS = 50
 
---- Runs as the program until it becomes it. In the background it waits for the end of descriptor 3, which this process holds:
---- however that ends, the rest of the group goes. What the program starts does not have the descriptor.
---- The outer parentheses make that no child of the program, which may wait for all its children.
+--- A shell script that starts a guard and then execs the program. The guard kills the process group when descriptor 3 closes,
+--- whose other end this process holds. The program does not inherit the descriptor. The outer parentheses keep the guard from
+--- being a child of the program, which may wait for all its children.
 local GUARD = [[
 ( (trap '' TERM INT HUP QUIT USR1 USR2; read -r _ <&3; kill -TERM 0; command -p sleep "$0"; kill -KILL 0) </dev/null >/dev/null 2>&1 & )
 exec 3<&-
@@ -69,7 +69,7 @@ local function check_ready(ready)
   end
 end
 
---- Raises what is wrong before anything is started.
+--- Checks the options before anything is started.
 local function check_all(o)
   if o.cwd ~= nil and (type(o.cwd) ~= "string" or (dozor.uv.fs_stat(o.cwd) or {}).type ~= "directory") then
     check.fail("cwd", "a directory that exists", o.cwd)
@@ -121,7 +121,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------------------ output --
 
---- Each line goes to the log and, while the program starts, to whoever waits for one. Returns a function that takes what is left.
+--- Logs each line and, during the start, checks it for readiness. Returns a function that flushes the rest.
 local function read_lines(program, pipe, stream)
   local rest = ""
   local function take(line)

@@ -43,7 +43,7 @@ local function delay_for(state, bucket, tokens)
   return math.max(0, math.ceil((tokens - bucket.tokens) * 1000 / state.rate))
 end
 
---- Answers those who wait for this bucket as far as its tokens go, then sets the timer for the next one.
+--- Answers the bucket's waiting callers as far as its tokens go, then sets the timer for the next one.
 local function serve(state, bucket)
   local first = bucket.waiting[1]
   while first and (not dozor.awaits(first.from) or bucket.tokens + 1e-9 >= first.tokens) do
@@ -72,7 +72,7 @@ function M.handle_call(msg, state, from)
   if type(msg) ~= "table" then return end
   if msg.op == "acquire" then
     local tokens, bucket = wanted(state, msg), bucket_of(state, msg.key)
-    serve(state, bucket) -- those who have given up are in nobody's way
+    serve(state, bucket) -- drops callers that have given up
     local allowed = #bucket.waiting == 0 and bucket.tokens >= tokens
     if allowed then bucket.tokens = bucket.tokens - tokens end
     local retry = allowed and 0 or delay_for(state, bucket, tokens)

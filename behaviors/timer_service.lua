@@ -1,5 +1,4 @@
---- timer_service.lua - messages later, once or again and again, that outlive who asked for them but not who
---- gets them.
+--- timer_service.lua - delayed and repeated messages. A timer outlives the process that set it, and ends with its receiver.
 ---
 ---     call { op = "after", ms = n, to = pid, message = v }   -> id
 ---     call { op = "every", ms = n, to = pid, message = v }   -> id; the first one after n ms; beats do not drift

@@ -1,11 +1,11 @@
-# What is built of the layers: dozor_core (static), dozor (shared), dozor-bin (the program), and how they are installed.
+# The targets made of the layers, and their installation: dozor_core (static), dozor (shared), dozor-bin (the program).
 set(layers base term proc sched sup net cluster serve vm host api)
 set(objects)
 foreach(layer IN LISTS layers)
   list(APPEND objects $<TARGET_OBJECTS:dz_${layer}>)
 endforeach()
 
-# The layers' own libraries give what is outside of the project; their archives add nothing to the objects.
+# Adds the include folders and external libraries that all three need.
 function(dz_whole target)
   target_include_directories(${target} PUBLIC $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/core/include>
     $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
@@ -42,7 +42,7 @@ target_link_options(dozor-bin PRIVATE ${all_of_lua})
 set_target_properties(dozor-bin PROPERTIES OUTPUT_NAME dozor ENABLE_EXPORTS ON
   RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
-# Who builds the program can install: nothing of what is installed is missing then.
+# Building the program builds everything that `cmake --install` needs.
 add_dependencies(dozor-bin dozor dozor_core)
 
 include(CMakePackageConfigHelpers)

@@ -1,4 +1,4 @@
-/* alloc.c - the single door to the heap, on malloc.
+/* alloc.c - all allocations of the core, by malloc.
  * Owns:    nothing.
  * Threads: any.
  * Fails:   NULL, or abort with a message in the _must forms.

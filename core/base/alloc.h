@@ -1,4 +1,4 @@
-/* alloc.h - the single door to the heap.
+/* alloc.h - all allocations of the core.
  * Owns:    nothing; the caller owns what it gets.
  * Threads: any.
  * Fails:   mem_alloc and friends return NULL; the _must forms abort with a message and are for small, fixed

@@ -1,5 +1,5 @@
-# What the program has inside: the modules of lua/dozor, the built-in behaviours, what `dozor new` makes a project of, and the pages of
-# the dashboard. A new file there is found by the next build.
+# Files embedded in the program: the modules of lua/dozor, the built-in behaviours, the templates of `dozor new` and the
+# dashboard. The next build finds new files.
 file(GLOB_RECURSE embedded LIST_DIRECTORIES false RELATIVE ${PROJECT_SOURCE_DIR} CONFIGURE_DEPENDS
   ${PROJECT_SOURCE_DIR}/lua/dozor/* ${PROJECT_SOURCE_DIR}/behaviors/*.lua)
 list(FILTER embedded EXCLUDE REGEX "^lua/dozor/_meta/")
@@ -21,5 +21,5 @@ dz_layer(vm
     lib_durable.c
     ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
   USES dz_sched dz_sup lua PkgConfig::OPENSSL)
-# Lua's errors pass through these, and must end what DZ_INSIDE began.
+# Lua's errors unwind through these files, and must run the cleanup that leaves the core's section.
 set_source_files_properties(interrupt.c lib_uv.c PROPERTIES COMPILE_OPTIONS -fexceptions)

@@ -45,7 +45,7 @@ int unsent_park(lua_State *L, struct msg **take, const struct named *to)
     return park(L, take, to, TIME_FOREVER);
 }
 
-/* A reply that waits leaves the question owed: should the process end first, the caller hears of that. */
+/* The call stays pending while its reply waits: if the process ends first, the caller gets call_failed. */
 static bool park_reply(struct co *co, struct msg *m)
 {
     struct unsent *u = mem_zalloc(1, sizeof *u);

@@ -122,8 +122,8 @@ local function look_for_host()
   host_is_gone = host_is_gone or bit.band(watched[0].revents, POLLHUP) ~= 0
 end
 
---- The results of a batch go to its socket; what hinders the store, and that it works again, to all. False: the host has gone, so
---- nobody was told that the batch is safe, and another agent may be at work.
+--- Sends a batch's results to its socket, and the store's failures and recoveries to all sockets. False: the host has gone, the
+--- batch was never acknowledged, and another agent may be at work.
 local function write(value)
   local bytes = frame.wrap(buffer.encode(value))
   if value.message then
@@ -173,7 +173,7 @@ local function drop(i)
   watch()
 end
 
---- Puts the batches that are complete into `input`, those of older sockets first: what a worker asks again goes behind the first time.
+--- Puts complete batches into `input`, older sockets first, so that a repeated request follows the original.
 local function gather(input)
   for i, socket in ipairs(sockets) do socket.is_ready = watched[i - 1].revents ~= 0 end
   local i = 2
@@ -188,7 +188,7 @@ local function gather(input)
   end
 end
 
---- False: the host has gone, and what it had handed over is in `input`.
+--- False: the host has gone; its last batches are in `input`.
 local function read(input)
   C.poll(watched, #sockets, -1)
   gather(input)
@@ -262,8 +262,8 @@ local function looks_after(path, flushes)
   end
 end
 
---- Opens what the settings name: { url = "postgresql://...", host = ID } or { path = FILE }, with `flush` and `shared`.
---- With `again` the host has had an agent before. A store that does not work is then waited for, as that one would have.
+--- Opens the store: { url = "postgresql://...", host = ID } or { path = FILE }, with `flush` and `shared`. `again` says that this
+--- agent replaces another one; it then waits for a store that does not work.
 local function open(settings)
   if settings.url then return require("dozor.store_postgres").open(settings.url, settings.host, settings.again) end
   local held = lock(settings.path .. ".lock", settings.shared)
@@ -305,7 +305,7 @@ local function answer(host, sizes, results)
   return true
 end
 
---- Commits them however long it takes. False: the host has gone, and nobody was told that they are safe.
+--- Commits the batches, however long it takes. False: the host has gone, and they were never acknowledged.
 local function commit(engine, host, all, sizes)
   local pause_ms = 50
   while true do
@@ -327,7 +327,7 @@ local function look_after(engine, host)
   return ok or host.write(why) and not why.fatal
 end
 
---- Serves until the host has gone. What it handed over before is committed then.
+--- Serves until the host has gone, then commits its last batches.
 ---@param engine table commit(engine, batch) as store_sqlite.lua has it; look_after(), if there is one, is called a second after commits
 ---@param host table the functions of `host` below, or what a simulator has instead
 ---@param input string.buffer what has come already

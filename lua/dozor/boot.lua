@@ -1,5 +1,5 @@
---- boot.lua - what the core runs in every Lua state before anything else: the loop of its coroutines, the first turn of a
---- process, and the standard functions that must let a wait pass (coroutine.resume, require, dofile).
+--- boot.lua - runs first in every Lua state: the loop of its coroutines, the first turn of a process, and the standard functions
+--- that must allow waiting (coroutine.resume, require, dofile).
 
 local core = require "dozor.core"
 local errors = require "dozor.errors"
@@ -9,7 +9,7 @@ local loading = require "dozor.loading" -- before coroutine.running is replaced:
 
 local WAIT = core.WAIT
 local next_turn, prepare = core.next, core.prepare
-core.next, core.prepare = nil, nil -- nobody else's to call
+core.next, core.prepare = nil, nil -- private to this file
 local resume, yield, create = coroutine.resume, coroutine.yield, coroutine.create
 local isyieldable, running = coroutine.isyieldable, coroutine.running
 
@@ -39,8 +39,8 @@ function M.start(news)
   return enter(prepare())
 end
 
---- The previous process's userdata are released at the end of a cycle of the collector that begins after its end: the second
---- one that ends from now on. All that wait share these: after the loss of a node they are thousands.
+--- Waits until the collector has released the previous process's userdata. That takes a cycle that begins after its end: the
+--- second one that ends from now on. All waiting processes share the cycles, for after the loss of a node they are thousands.
 function M.steps.release()
   local due = core.collections() + 2
   while core.collections() < due do core.release_step() end
@@ -63,7 +63,7 @@ function M.steps.table(behavior, number)
   return enter(prepare())
 end
 
---- The process that has the name this one is to get is ending; who asked for this one says how long that may take.
+--- Waits for the end of the process that still has this one's name. The start timeout limits the wait.
 function M.steps.wait(owner)
   require("dozor.process").stop(owner, "normal", "infinity")
   return enter(prepare())
@@ -146,7 +146,7 @@ function coroutine.wrap(fn)
   return function(...) return unwrap(resume_any(co, ...)) end
 end
 
---- Libraries keep things by coroutine: one that is known here is not used for another process.
+--- Libraries keep data by coroutine, so a coroutine that this function has returned is not reused for another process.
 ---@diagnostic disable-next-line: duplicate-set-field
 function coroutine.running()
   local co, is_main = running()
@@ -159,8 +159,8 @@ end
 local loaded = package.loaded
 local setup = require "dozor.setup"
 package.preload.cjson = core.open_cjson
-package.preload.luv = function() return require "dozor.uv" end -- another luv would have a loop that nobody runs
-table.insert(package.loaders, 2, core.find_module) -- what the program has registered: behind our own modules, before files
+package.preload.luv = function() return require "dozor.uv" end -- another copy of luv would have a loop that never runs
+table.insert(package.loaders, 2, core.find_module) -- modules registered from C: after our own, before files
 local wait, load = loading.once(loaded)
 
 local function search(name)

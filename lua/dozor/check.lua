@@ -1,5 +1,4 @@
---- check.lua - arguments of the Lua side of the API: what is wrong is raised as the core raises it, at the
---- caller's line.
+--- check.lua - argument checks for the Lua side of the API. Errors look like the core's, and name the caller's line.
 
 local core = require "dozor.core"
 

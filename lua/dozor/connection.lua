@@ -22,7 +22,7 @@ function M.new(pipe)
   return setmetatable({ pipe = pipe, gathered = buffer.new(), askers = {}, flying = {}, first = 1, last = 0 }, M)
 end
 
---- Sends what has gathered, if the agent can take more.
+--- Sends the queued requests, if the agent can take more.
 local function flush(self)
   if self.last - self.first + 1 >= IN_FLIGHT or #self.askers == 0 then return end
   for _, asker in ipairs(self.askers) do self.gathered:put(asker.operations) end

@@ -20,7 +20,7 @@ local INFO_MS = 1000   -- a process in a long turn does not say how it is
 
 -- --------------------------------------------------------------------------------------------------------- the commands --
 
---- Runs a command of the command line; what it says as JSON is a value here.
+--- Runs a command, and returns its JSON answer as a value.
 ---@param command string
 ---@param words string[]
 ---@param options? table<string, string>
@@ -76,7 +76,7 @@ local function describe_nodes(answers, silent)
   return list
 end
 
---- All supervisors, with the cause of what does not run; a nested one is below the one whose path its own begins with.
+--- All supervisors, with the causes of children that do not run. Paths show the nesting.
 local function describe_supervisors(answers)
   local list = {}
   for _, answer in ipairs(answers) do
@@ -245,7 +245,7 @@ function M.is_own_user(peer)
   for line in (address and read(path) or ""):gmatch "[^\n]+" do
     local from, state, user = line:match(LINE)
     if from == address and state ~= TIME_WAIT then
-      -- A socket that was closed already belongs to nobody, which is written as 0.
+      -- A closed socket has no owner, which the kernel shows as 0.
       found = state == ESTABLISHED and (tonumber(user) == me or user == "0")
       if not found then break end
     end

@@ -72,7 +72,7 @@ local function is_list_of_names(value)
   return true
 end
 
---- Raises what is wrong with the part of a behaviour that concerns its saved state.
+--- Checks the fields of a behaviour that concern its saved state; raises the first error.
 ---@param what string who it is, for the message
 ---@param behavior table
 function M.check(what, behavior)
@@ -131,7 +131,7 @@ local function check_size(self, bytes, state)
   log.warn("a large state is written whole with each change", { record = self.key, bytes = #bytes, largest_field = field })
 end
 
---- After a callback: saves what it has changed, then lets go what it said.
+--- After a callback: saves its changes, then sends the messages that were held back.
 local function settle(self, state)
   if state == nil then state = self.state end
   local bytes = self.read(state)
@@ -200,8 +200,8 @@ local function lay_over(self, behavior, record)
   self.saved = self.read(self.state)
 end
 
---- A process that starts casts itself this, which no receive takes: what is saved is read then, so that many who start one after
---- another read together.
+--- A starting process casts this to itself, and no receive takes it. The record is read then, so that many processes that start
+--- in a row share one read.
 local LOAD = "$load"
 
 local function load(self, behavior)

@@ -1,6 +1,5 @@
---- events.lua - subscriptions to what happens on this node, or in the whole cluster.
---- The handler runs in a hidden process of its own on the subscriber's worker: it sees the subscriber's
---- locals, and what goes wrong in it harms nobody else. The event hub sends it each event as a message.
+--- events.lua - subscriptions to the events of this node or the cluster. The handler runs in a hidden process on the subscriber's
+--- worker: it sees the subscriber's locals, and its errors end no other process. The event hub sends it each event as a message.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -30,12 +29,11 @@ local function report(err)
   log.error("an event handler raised an error and was unsubscribed: " .. tostring(err), fields)
 end
 
---- The question whether all is ready: what has happened meanwhile may be in the mailbox before it.
+--- Matches the subscriber's call that waits for readiness. Events may be in the mailbox before it.
 local function is_call(msg) return type(msg) == "table" and msg.type == "call" end
 
---- The body of the hidden process. The script's own process ends when the script has been read to its end,
---- while the host lives on: what it subscribed to stays. `sub` is shared with the unsubscribe function: both
---- live in this Lua state.
+--- The body of the hidden process. Subscriptions of the script outlive its process, which ends when the script returns. `sub` is
+--- shared with the unsubscribe function: both live in this Lua state.
 local function run(sub, handler, filter)
   core.request(core.events(), request.SUBSCRIBE, filter)
   core.result()
@@ -58,10 +56,9 @@ local function run(sub, handler, filter)
   sub.active = false
 end
 
---- Calls `handler(event)` for each event, in order. The subscription stands when this returns: what happens
---- in the next line is seen. It ends with the process that made it (one made by the script's main process
---- outlives the script's normal return), by the returned function, and when the handler raises. Nodes come and
---- go as seen from here, also with `cluster`.
+--- Calls `handler(event)` for each event, in order, from the moment this returns. The subscription ends by the returned function,
+--- when the handler raises, and with the process that made it; but it outlives the script's normal return. Nodes come and go as
+--- seen from this node, also with `cluster`.
 ---@param handler fun(event: dozor.Event)
 ---@param opts? { cluster?: boolean, types?: string[] } `cluster`: other nodes' events too; `types`: only these
 ---@return fun() unsubscribe

@@ -1,6 +1,6 @@
---- finalisers.lua - functions of a script that the collector calls, at any allocation of whoever runs then.
---- An error in one is logged: it must not end the process that happens to run, and LuaJIT cannot carry it out of compiled code.
---- That there is such cdata is noted, because a process that is replaced may hold something by it.
+--- finalisers.lua - a script's finalisers, which the collector may call in any process. Their errors are logged: they must not
+--- end the process that happens to run, and LuaJIT cannot carry them out of compiled code. Cdata with a finaliser is noted,
+--- because it may hold a resource that a restarted process needs.
 
 local core = require "dozor.core"
 local ffi = require "ffi"

@@ -15,7 +15,7 @@ function M.wrap(bytes)
   return ffi.string(length, 4) .. bytes
 end
 
---- The next bytes that were wrapped, taken out of what has come so far; nil while they are not complete.
+--- Takes the next frame's bytes out of the input; nil while it is incomplete.
 ---@param input string.buffer
 ---@return string?
 function M.next(input)

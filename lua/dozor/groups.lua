@@ -1,6 +1,6 @@
---- groups.lua - process groups across the cluster, as Erlang's pg has them: a process that ends has left, and a node that is lost
---- takes its members along. What changes on another node is known here a moment later. behaviors/groups.lua does the work, in a
---- process of its own on each node that uses groups.
+--- groups.lua - process groups across the cluster, like Erlang's pg. A process leaves its groups when it ends or its node is
+--- lost. Changes on another node arrive a moment later. behaviors/groups.lua does the work, in one process on each node that uses
+--- groups.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -10,7 +10,7 @@ local M = {}
 
 local NAME, HIDDEN = "dozor.groups", 4
 
---- The service of this node, started by the first who needs it.
+--- This node's service, started on first use.
 local function service()
   local pid = process.whereis(NAME)
   if pid then return pid end

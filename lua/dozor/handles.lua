@@ -1,5 +1,5 @@
---- handles.lua - luv for the processes of a worker: whose callbacks and handles they are, and what closes with a process. Loaded by
---- the first who asks for `dozor.uv`, which is the module that this one makes.
+--- handles.lua - makes `dozor.uv`: luv in which each callback and handle belongs to a process, and closes with it. Loaded on
+--- first use.
 
 local core = require "dozor.core"
 
@@ -144,7 +144,7 @@ local function unless_closed(verb, fn)
   end
 end
 
---- A function of luv as processes may call it: what it is given to call back belongs to them, as the handle does that it makes.
+--- Wraps a function of luv: its callbacks and the handle that it makes belong to the calling process.
 local function wrap(name, fn)
   if name == "spawn" then return spawn end
   if name == "new_thread" then return function(...) return hold(fn(...)) end end -- its functions run elsewhere

@@ -30,7 +30,7 @@ local function add(root, route, handler)
   node.methods[method] = { handler = handler, names = names }
 end
 
---- The node of a path, with what stands for `:name` in `found`. A text goes before a name, a name before the rest.
+--- The route node of a path, with the values of `:name` parts in `found`. A literal part wins over `:name`, and that over `*`.
 local function find(node, path, at, found)
   if at > #path then return node.methods and node end
   local stop = path:find("/", at + 1, true) or #path + 1
@@ -57,8 +57,8 @@ local function allowed(methods)
 end
 
 --- Makes a handle_call of routes: { ["GET /meters/:id"] = function(request, state, from) ... end }. `:id` is any text between two
---- slashes, found in request.params.id; `*` at the end is all the rest, in request.params.rest. HEAD asks GET's. `message` takes what
---- comes over a WebSocket, once a route has accepted it with { status = 101 }.
+--- slashes, found in request.params.id; `*` at the end is all the rest, in request.params.rest. HEAD uses the route of GET.
+--- `message` gets the messages of a WebSocket, once a route has accepted it with { status = 101 }.
 ---@param routes table<string, fun(request: dozor.Request, state: any, from: dozor.From): any, any>
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any, any
 function M.routes(routes)

@@ -41,7 +41,7 @@ function M.shutdown(code)
   core.shutdown(code)
 end
 
---- luv is opened by the first who asks for it: most workers never do.
+--- luv is loaded on first use: most workers never need it.
 setmetatable(M, {
   __index = function(self, key)
     if key ~= "uv" then return nil end

@@ -1,6 +1,6 @@
---- json.lua - values as JSON text and back; what goes out comes back.
---- Whole numbers have all their digits. NaN and infinities become null (JSON has neither), lists with holes lists with nulls
---- while they are not much longer than what they hold, 64-bit cdata integers text, as most readers of JSON would round them.
+--- json.lua - values as JSON text and back. Whole numbers keep all their digits. NaN and infinities become null. Holes in a list
+--- become null, unless the list is mostly holes. 64-bit cdata integers become text, because most readers of JSON would round
+--- them.
 
 local core = require "dozor.core"
 local check = require "dozor.check"

@@ -153,7 +153,7 @@ function M.drop(sup, id)
   if value and not (runs and again and again.kept) then records.try("drop", key, nil, value) end
 end
 
---- Deletes what the child, and what is below it, has saved.
+--- Deletes the records of the child and of its subtree.
 function M.forget(node, path, id)
   path = M.path(path, id)
   ask(node, "drop", "child/" .. path)
@@ -195,7 +195,7 @@ end
 
 local restored = {} -- by path, the supervisors that have got all their children back
 
---- Starts the kept children. A child that cannot start is `stopped`, with its cause, and hinders no other.
+--- Starts the kept children. A child that cannot start is `stopped`, with its cause; the others start all the same.
 local function restore(sup)
   local ok, stats = pcall(question, sup, request.STATS)
   if not ok then return end

@@ -1,5 +1,5 @@
---- launcher.lua - the OS processes of `dozor up`, one for each node: started, their output with the node's name in front, their ends
---- told, stopped in order. In the program that is typed: core/cli/launcher.c says what each node's command line is.
+--- launcher.lua - the OS processes of `dozor up`, one for each node. It starts them, prefixes their output with the node's name,
+--- reports their ends and stops them in order. core/cli/launcher.c makes their command lines.
 
 local buffer = require "string.buffer"
 local ffi = require "ffi"
@@ -18,7 +18,7 @@ local M = {}
 local RESTART_MS, RESTART_MAX_MS = 200, 10000 -- before a node is started again; doubled while it dies young
 local YOUNG_MS = 5000
 local LINE_BYTES = 1024 * 1024 -- a longer line is cut
-local READER_MS = 1000 -- after a signal, how long the end waits for who reads our output
+local READER_MS = 1000 -- after a signal, how long the exit waits for the reader of our output
 local RETRY_MS = 10
 local TWIN_MS, TWIN_LIMIT_MS = 100, 2000 -- as core/cli/signals.h has them
 local PIPE_BYTES = 4096 -- that a writable pipe takes without waiting
@@ -40,8 +40,8 @@ local stop_all
 
 -- ------------------------------------------------------------------------------------------------------------- output --
 
---- Our own stdout or stderr. While its reader pauses, the nodes' output that belongs there is not read either, so the nodes wait as
---- they would for that reader. The descriptors stay in blocking mode: that belongs to all who share them.
+--- Our stdout and stderr. While a reader pauses, the nodes' output for it is not read either, so the nodes wait as they would for
+--- that reader. The descriptors stay in blocking mode, because other programs share that mode.
 local sinks = { [STDOUT] = { fd = STDOUT, waiting = buffer.new() }, [STDERR] = { fd = STDERR, waiting = buffer.new() } }
 local retry
 
@@ -63,7 +63,7 @@ local function flush(sink)
     if n >= 0 then
       sink.waiting:skip(n)
     elseif ffi.errno() == EAGAIN then
-      return -- somebody who shares the descriptor has taken it out of blocking mode
+      return -- another program has made the descriptor non-blocking
     elseif ffi.errno() ~= EINTR then
       return lose_reader(sink)
     end
@@ -140,7 +140,8 @@ local function new_stream(node, sink)
     end)
   end
 
-  --- The node has ended. What it has written is here; programs that it started may hold the other end open for ever.
+  --- Drains the output of a node that has ended, without waiting for EOF: programs that it started may hold the pipe open for
+  --- ever.
   function stream.finish()
     local fd = open and pipe:fileno()
     local left = fd and uv.fs_read(fd, LINE_BYTES, -1)
@@ -162,8 +163,8 @@ local function tell_end(node, pid, status, signal)
   end
 end
 
---- The node stops in order when this pipe ends, also when that is our own end. A signal could meet one from somebody else, and two
---- signals mean the end at once.
+--- Closes the pipe whose end makes the node stop in order; our own exit closes it, too. A signal is not used: together with one
+--- from elsewhere it would end the node at once.
 local function ask_to_stop(node)
   if not node.life:is_closing() then node.life:close() end
 end
@@ -216,7 +217,7 @@ local handles = {}
 local function close_all()
   for _, node in ipairs(nodes) do node.timer:close() end
   for _, handle in ipairs(handles) do handle:close() end
-  if not signalled then return end -- else the end does not wait for who reads our output
+  if not signalled then return end -- after a signal the exit does not wait for the reader of our output
   local patience = uv.new_timer()
   patience:start(READER_MS, 0, function()
     lose_reader(sinks[STDOUT])
@@ -226,7 +227,7 @@ local function close_all()
   patience:unref()
 end
 
---- One node after another, each when the one before has ended. Also called when that has happened.
+--- Stops the nodes one after another. Called again each time a node has ended.
 function stop_all()
   stopping = true
   for _, node in ipairs(nodes) do
@@ -260,7 +261,7 @@ local function watch_signals()
   local first_ms, count, limit = nil, 0, uv.new_timer()
   handles[1] = limit
   local ignored = ffi.cast("void (*)(int)", 1)
-  local hangs_up = ffi.C.signal(SIGHUP, ignored) ~= ignored -- else somebody ignores it for us (nohup)
+  local hangs_up = ffi.C.signal(SIGHUP, ignored) ~= ignored -- false under nohup
   for _, name in ipairs { "sigint", "sigterm", hangs_up and "sighup" or nil } do
     local signal = uv.new_signal()
     handles[#handles + 1] = signal

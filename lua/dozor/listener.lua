@@ -1,5 +1,5 @@
---- listener.lua - what tcp_server and http_server have in common: their options, and the process in C that accepts connections,
---- starts a process for each and speaks to it (core/serve).
+--- listener.lua - the common part of tcp_server and http_server: their options, and the listener in C (core/serve) that starts a
+--- process for each connection.
 
 local core = require "dozor.core"
 local check = require "dozor.check"

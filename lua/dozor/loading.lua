@@ -23,8 +23,8 @@ local function is_loading(load)
   return (load.process == nil or core.alive_local(load.process)) and is_called(load.fn, load.coroutine)
 end
 
---- For what `loaded` will hold by name: wait(name) gives it, or nil when the caller is to load it; then load(name, fn) calls
---- fn(name) and returns its result.
+--- Makes sure that each name of `loaded` is loaded once. wait(name) returns the value, or nil when the caller is to load it; then
+--- load(name, fn) calls fn(name) and returns its result.
 ---@param loaded table<string, any>
 ---@return fun(name: string): any wait
 ---@return fun(name: string, fn: function): any load

@@ -11,7 +11,7 @@ local write = core.log
 
 local LONGEST = 8192 -- bytes of a table's text, about
 
---- The value as text, and whether that is JSON. Tables are shown as JSON; one that contains itself is told by its name there.
+--- The value as text, and whether that is JSON. Tables are shown as JSON; a cycle is shown by the table's name.
 local function shown(name, value)
   local kind = type(value)
   if kind == "string" then return value, false end

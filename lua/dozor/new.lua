@@ -28,7 +28,7 @@ local NEXT = [[
   @DOZOR@ test              its tests
   @DOZOR@ up cluster.lua    three nodes on this machine]]
 
---- Without /proc nobody knows where the program is.
+--- Without /proc the program's path is unknown.
 local PROGRAM = uv.exepath() or "/usr/bin/dozor"
 
 local function refuse(text, ...)

@@ -1,5 +1,5 @@
---- output.lua - `print`, `io.write` and `os.exit` as programs of many processes need them: lines are written whole and at
---- once, only who prints waits for a reader that pauses, and the end of the program is an orderly one.
+--- output.lua - `print`, `io.write` and `os.exit` for many processes. Lines are written whole and at once. A reader that pauses
+--- delays only the processes that print. `os.exit` stops the host in order.
 
 local core = require "dozor.core"
 
@@ -28,7 +28,7 @@ local function pause(ms)
   core.result()
 end
 
---- Without its reader a program ends. One that ends already may go on printing, to nobody.
+--- Ends the program when its output's reader has gone. Output during the shutdown is dropped.
 local function reader_gone()
   if core.shutdown(SIGPIPE_EXIT) then core.exit "shutdown" end
   if isyieldable() then pause(PAUSE_MS) end
@@ -70,7 +70,8 @@ local stdout = io.stdout
 local files = getmetatable(stdout).__index
 local write, file_write = io.write, files.write
 
---- The file knows better than the result: compiled code writes once more what has failed, into an empty buffer.
+--- Checks the file's error flag, not only the result: compiled code repeats a failed write, into an empty buffer, and that
+--- succeeds.
 local function check(file, ok, ...)
   if file == stdout and ferror(stdout) ~= 0 and core.reader_is_gone() then reader_gone() end
   return ok, ...

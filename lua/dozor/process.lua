@@ -127,8 +127,8 @@ M.cast = core.cast
 --- Answers a call, from any process.
 M.reply = core.reply
 
---- Does the one who asked still wait for the answer? False after a timeout, an answer, or its end. Only the process that was
---- asked knows.
+--- True while the caller still waits for the answer: false after a timeout, an answer, or its end. Only the process that was
+--- called can ask.
 ---@param from dozor.From
 ---@return boolean
 M.awaits = core.awaits
@@ -210,8 +210,8 @@ function M.await(fn, timeout_ms)
   return unpack(results, 1, count)
 end
 
---- Asks many at once and waits until all have answered, or the time is over. Both results are keyed by what `dests` holds; one
---- that answered nil is in neither.
+--- Calls many processes at once, and waits until all have answered or the time is over. Both results are keyed by the elements of
+--- `dests`; a process that answered nil is in neither.
 ---@param dests dozor.Dest[]
 ---@param msg any
 ---@param timeout_ms? number|"infinity" default 5000, for all together
@@ -263,7 +263,7 @@ function M.exit(reason)
   core.exit(reason)
 end
 
---- The pid of { name =, node = }; nil when nobody has the name there.
+--- The pid of { name =, node = }; nil if the name is not registered there.
 local function resolve(dest, argument)
   if type(dest) ~= "table" then return dest end
   if type(dest.name) ~= "string" or type(dest.node) ~= "string" then
@@ -421,7 +421,7 @@ function M.sleep(ms)
   result()
 end
 
---- Sends a message later. Returns what cancel_timer takes.
+--- Sends a message later. Returns a timer for cancel_timer.
 M.send_after = core.send_after
 M.cancel_timer = core.cancel_timer
 --- Milliseconds on the host's monotonic clock.

@@ -1,5 +1,5 @@
---- read.lua - the value of a file or text that describes something: a cluster config, a supervisor spec, a behaviour. It is read
---- before there is a host: of dozor it may use what needs none.
+--- read.lua - evaluates a cluster config, a supervisor spec or a behaviour before there is a host. The code may use those
+--- functions of dozor that need no host.
 
 local registry = require "dozor.registry"
 local spec = require "dozor.spec"
@@ -73,8 +73,8 @@ local function problems_of(path, value)
   return problems
 end
 
---- Reads a file. Returns its kind ("script", which is not run, "config", "behavior", "function" or "value") and the value, of a
---- behaviour the list of what is wrong with it; or nil and why it cannot be read.
+--- Reads a file. Returns its kind ("script", which is not run, "config", "behavior", "function" or "value") and its value, for a
+--- behaviour the list of its errors; or nil and why it cannot be read.
 ---@param path string
 ---@param text string
 ---@return string? kind
@@ -97,8 +97,8 @@ function M.file(path, text)
   return "value", value
 end
 
---- The value of an expression, or of a chunk that returns one. A text that begins like a table is nothing else: what is wrong in
---- it is told.
+--- The value of an expression, or of a chunk that returns one. A text that begins like a table is read as an expression only, and
+--- gets that error.
 ---@param text string
 ---@return string? kind
 ---@return any value

@@ -45,7 +45,7 @@ local function ask(dest, message, timeout_ms)
   return result()
 end
 
---- A process of the host under this name: the one there is, or started now.
+--- Returns the process of this name, and starts it if need be.
 local function the_one(behavior, name, flags)
   local ok, found = pcall(function()
     return core.spawn(behavior, nil, name, nil, flags, "infinity") or core.spawn_result(flags)
@@ -66,7 +66,7 @@ local function start()
   return the_one(require("dozor.connection").behavior, "$store/" .. core.own_info().worker, HIDDEN)
 end
 
---- Opens the host's store, unless it is open. Raises what hinders that; an agent that is killed meanwhile hinders nobody.
+--- Opens the host's store, unless it is open; raises if it cannot. Tries again if the agent is killed meanwhile.
 function M.open()
   while not store do
     local ok, found = pcall(start)
@@ -136,8 +136,8 @@ local function is_usable(directory)
   return uv.fs_access(directory .. "/", "W")
 end
 
---- The host starts. The store is opened now, so that what hinders it is told at once, unless the name of its file is not settled or
---- another node has yet to make it.
+--- Opens the store at the host's start, so that a failure is reported at once; but later if the name of its file is not settled
+--- or another node has yet to make it.
 function M.open_for_host()
   local exists, is_settled = M.may_exist(), M.shared() or not core.node():find "^local@"
   if exists and (is_settled or core.store and not is_usable(core.store)) then return M.open() end
@@ -233,7 +233,8 @@ function M.peek(key)
   return ok and answer[1] or nil
 end
 
---- Makes the record the process's own, and gives what was saved, or false. Raises store_unavailable while the store does not work.
+--- Makes the process the record's owner, and returns the saved value, or false. Raises store_unavailable while the store does not
+--- work.
 ---@param key string
 ---@param owner dozor.Pid
 ---@return string|false
@@ -246,8 +247,8 @@ end
 
 -- -------------------------------------------------------------------------------------------------------------- changes --
 
---- Each process that saves has a table { begun =, pid =, value =, token =, saved =, err = }. It adds that here and waits, so it
---- can be stopped or killed at any moment. Carriers are processes that take along what has gathered while they were away.
+--- The queue of changes, each { begun =, pid =, value =, token =, saved =, err = }. A saving process adds its change and waits,
+--- so it can be stopped or killed at any moment. Carriers are processes that send the queued changes to the store in batches.
 local changes, first, last = {}, 1, 0
 local carriers = 0
 local idle = {} -- carriers that wait, each with the token that wakes it

@@ -36,7 +36,7 @@ local function is_spec(value)
 end
 M.is_spec = is_spec
 
---- The callback a field was probably meant to be: one that is not there (`emit` beside an `init` is a function of its own).
+--- The missing callback that a field probably misspells. `emit` beside an `init` is no misspelling.
 local function meant(field, behavior)
   local best, distance = check.nearest(field, CALLBACKS)
   if field:find("^handle_") or distance <= 2 and behavior[best] == nil then return best end
@@ -128,7 +128,7 @@ local function compile(name, source, path)
   return value
 end
 
---- Turns the compiler off for the callbacks of a table and what they refer to.
+--- Turns the compiler off for the callbacks of a table and the functions that they refer to.
 local function interpret(fn, seen)
   if seen[fn] then return end
   seen[fn] = true
@@ -383,9 +383,9 @@ function M.public.has(name)
   return M.has(name)
 end
 
---- Loads a behaviour's file again if it has changed since it was loaded; as restart_child does for the child it starts.
---- Processes that run keep their code until they are restarted. Raises init_failed when the new code does not load: then the
---- old stays in use. What the file requires is not loaded again.
+--- Loads a behaviour's file again if it has changed, as restart_child does. Running processes keep their code until they are
+--- restarted. Raises init_failed when the new code does not load; the old code then stays in use. Modules that the file requires
+--- are not loaded again.
 ---@param name string
 ---@return boolean changed
 function M.public.reload(name)
@@ -394,7 +394,7 @@ function M.public.reload(name)
   return M.reload(name)
 end
 
---- Names registered, used so far or built in, sorted. Files in the behaviour path that nobody has asked for are not among them.
+--- The names that are registered, built in or used so far, sorted. Unused files in the behaviour path are not among them.
 ---@return string[]
 function M.public.names()
   local list = core.behavior_names()

@@ -105,7 +105,7 @@ return function(internals)
     require("dozor.cli.pulse").run(server)
   end
 
-  --- Runs what is typed into `dozor shell`.
+  --- Evaluates the input of `dozor shell`.
   function internals.evaluate(front)
     require("dozor.cli.shell").evaluate(front)
   end
@@ -121,12 +121,12 @@ return function(internals)
     process.reply(question.from, found and { state = state })
   end
 
-  --- Answers what a command on another node wants to know of this one.
+  --- Answers the questions of commands that run on other nodes.
   function internals.answer()
     require("dozor.cli.nodes").answer()
   end
 
-  --- Gives a process of this host a cluster-wide name for one who asks from another node; answers nil or the error.
+  --- Gives a process of this host a cluster-wide name, at another node's request; answers nil or the error.
   function internals.register_name()
     local process = require "dozor.process"
     local question = process.receive(10000)

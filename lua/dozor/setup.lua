@@ -1,6 +1,5 @@
---- setup.lua - each worker has a Lua state of its own; what the script sets up for its program holds in all of them:
---- package.path, package.cpath, package.preload, arg, and what it gives to dozor.every_worker.
---- A worker takes over what is new before it loads its next module or behaviour.
+--- setup.lua - copies the script's settings to the Lua states of all workers: package.path, package.cpath, package.preload, arg,
+--- and the functions of dozor.every_worker. A worker applies new settings before it loads its next module or behaviour.
 
 local core = require "dozor.core"
 local loading = require "dozor.loading"
@@ -56,8 +55,8 @@ local function module_name(value)
   end
 end
 
---- The function as plain data that makes it again in another Lua state. Locals from outside that it uses must be modules or
---- plain values; nil and the name of one that is neither.
+--- The function as plain data, for another Lua state. Its upvalues must be modules or plain values; else returns nil and the
+--- upvalue's name.
 local function pack(fn)
   local ok, code = pcall(string.dump, fn)
   if not ok then return nil, "a function in C" end
@@ -83,7 +82,7 @@ local function unpacked(packed)
   return fn
 end
 
---- Only the script's worker has it; who looks for it elsewhere reads why.
+--- A loader for a module that only the script's worker has: it says why.
 local function absent(name, why)
   return function(wanted)
     if wanted ~= name then return nil end
@@ -140,8 +139,7 @@ local function take_all()
   end
 end
 
---- Takes over what was set since the last time, in that order. Code that is run for it may load modules itself, and wait:
---- a Lua state that is being made leaves it to its first process.
+--- Applies the new settings, in order. Their code may load modules and wait, so a new Lua state leaves this to its first process.
 function M.catch_up()
   local me = core.current()
   if not me or taker == me or not core.next_setting(seen) then return end
@@ -157,7 +155,7 @@ local function set_everywhere(name, value)
   core.set_everywhere(name, value)
 end
 
---- A value that is the same on all workers while the host runs: what `make` gave when it was first asked for.
+--- A value that is the same on all workers while the host runs: the first result of `make`.
 ---@param name string
 ---@param make fun(): any
 ---@return any
@@ -172,7 +170,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------------- the script --
 
---- Called in the Lua state of the script, before it runs: from now on what it sets is every worker's.
+--- Called in the script's Lua state before it runs: from now on its settings are copied to all workers.
 function M.lead()
   set_everywhere("arg", arg)
   local paths = { path = package.path, cpath = package.cpath }

@@ -1,4 +1,4 @@
---- sim.lua - what a script and its behaviours say to `dozor sim`: what must be true of them.
+--- sim.lua - the checks that a script and its behaviours give to `dozor sim`.
 ---
 --- Under `dozor run` and `dozor up` a check is never looked at, so that it may stand where the program starts.
 
@@ -37,8 +37,8 @@ local function open_notes()
   return notes
 end
 
---- Keeps a value under a key, for the checks of all nodes and whatever becomes of this one: what was promised, for example. Nothing
---- outside of a simulator.
+--- Keeps a value under a key, such as an acknowledged sum, for the checks of all nodes. It survives any fault of this node. Does
+--- nothing outside the simulator.
 ---@param key string
 ---@param value string|number|boolean
 function M.remember(key, value)

@@ -13,7 +13,8 @@ function M.open(name, take)
   return setmetatable({ name = name, take = take, at = 0 }, M)
 end
 
---- Reads what is new. Gives what `take` made of the last value. A power cut may have left half a value behind: add() writes over it.
+--- Reads the new values, and returns the result of `take` for the last. A power cut may have left half a value: add() writes over
+--- it.
 ---@return any
 function M:catch_up()
   local input, last = buffer.new():put(core.sim_read(self.name, self.at)), nil
@@ -24,7 +25,7 @@ function M:catch_up()
   return last
 end
 
---- Adds a value, and gives what `take` made of it; nil when that has failed, or nobody can know.
+--- Adds a value, and returns the result of `take` for it; nil if the write failed or its outcome is unknown.
 ---@param value any
 ---@param flush boolean is it to outlive a power cut?
 ---@return any

@@ -36,7 +36,7 @@ local function open()
   return engine
 end
 
---- The agent's replacement for a socket: its mailbox, and a function that hears its answers.
+--- The simulated agent's socket: its mailbox, and a function that receives its answers.
 local function host_of(hear)
   local came
   local host = { now_ms = core.now, pause = process.sleep }

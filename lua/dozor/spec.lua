@@ -12,7 +12,7 @@ local getmetatable, pairs, type = getmetatable, pairs, type
 local FUNCTIONS = { start = true, node_selector = true } -- fields that may be one; others that are inherited are methods
 local PARTS = { "restart_intensity", "backoff", "mailbox_limit", "node_selector" }
 
---- A table has the fields that it inherits by `__index`, too: what is sent has no metatable.
+--- Copies fields inherited by `__index` into the table: messages carry no metatables.
 local function own(fields)
   local meta = getmetatable(fields)
   local inherited = type(meta) == "table" and meta.__index
@@ -88,7 +88,7 @@ local function leads_on(child)
   return child.supervisor ~= nil or type(child.behavior) == "string" and registry.known_spec(child.behavior) ~= nil
 end
 
---- A child's own field is told, not one of the specs behind it.
+--- An error names the child's own field, not a field of a nested spec.
 local function walk_child(child, field, where, way, seen)
   local function at(name)
     return where or { field = (field == "" and "" or field .. ".") .. name, child_id = child.id }
@@ -132,7 +132,7 @@ local function child_to_send(child, level)
   return copy
 end
 
---- One child's spec, ready to be sent. What is wrong with it, the core says.
+--- One child's spec, ready to be sent. The core checks it.
 ---@param child any
 ---@return any
 function M.prepare_child(child)

@@ -135,7 +135,7 @@ function M.handle_cast(cause, s)
   core.result()
 end
 
---- Gives the agent its end of a connection. The answer is what hinders the store, or false.
+--- Gives the agent its end of a connection. Returns why the store does not work, or false.
 local function pass(s, fd, pid)
   for known in pairs(s.connections) do s.connections[known] = core.alive_local(known) or nil end
   s.connections[pid] = true

@@ -1,6 +1,6 @@
---- store_postgres.lua - the agent's records in a PostgreSQL database, which several nodes share.
---- All keys and values are bytea, and go there in binary. What many processes save at once is one statement. There are no
---- transactions of several: each operation stands for itself, and can be repeated when the connection was lost.
+--- store_postgres.lua - the agent's records in a PostgreSQL database, which several nodes share. Keys and values are bytea, sent
+--- in binary. A batch of saves is one statement. No transaction spans statements: each can be repeated when the connection was
+--- lost.
 
 local ffi = require "ffi"
 local buffer = require "string.buffer"
@@ -29,7 +29,7 @@ M.__index = M
 local CONNECTED, COMMAND_OK, TUPLES_OK = 0, 1, 2
 local BYTEA, BINARY = 17, 1
 
---- A server whose machine is gone says nothing, and TCP by itself waits up to two hours. What the URL says goes before these.
+--- Timeouts for a server whose machine is gone: TCP alone waits up to two hours. The URL's own settings win.
 local LIMITS = { connect_timeout = "10", keepalives_idle = "5", keepalives_interval = "1", tcp_user_timeout = "10000" }
 
 local TABLE = [[
@@ -99,7 +99,7 @@ local function texts_of(list)
   return texts
 end
 
---- The table is made at the start of a host only: one that is gone later is not begun anew.
+--- The table is made only at a host's start. If it is missing later, that is an error.
 ---@private
 function M:connect(makes_table)
   self:close()
@@ -167,7 +167,7 @@ local function gather(batch, name)
   return places, keys, owners, values
 end
 
---- One statement changes a row only once: of several who claim the same record at once the last one has it.
+--- One statement changes a row only once: of several claims to one record in a batch, the last wins.
 ---@private
 function M:claim(batch, results)
   local places, keys, owners = gather(batch, "claim")

@@ -86,14 +86,14 @@ local function ask(sup, code, value, functions)
   raise(answer)
 end
 
---- Does a process live there that is no supervisor? One that does not answer may be one.
+--- True if the process lives and is no supervisor. False if it does not answer.
 local function is_plain(dest)
   if type(dest) ~= "table" and core.whereis_dest(dest) == core.self() then return true end
   local ok, answer = pcall(question, dest, request.IS_SUPERVISOR)
   return not ok and type(answer) == "table" and answer.code == "unhandled_call"
 end
 
---- Functions and behaviour tables may be in what is sent only when the supervisor is on this host.
+--- Functions and behaviour tables can be sent only to a supervisor on this host.
 local function is_here(sup)
   if type(sup) == "table" then return sup.node == core.node() end
   return core.alive_local(sup) ~= nil
@@ -106,10 +106,9 @@ local function stays_here(err)
     { field = field }), 0)
 end
 
---- Starts a supervisor and its children, in order. It is linked to nobody: it lives until it is stopped,
---- gives up, or the host goes. Waits until every child has started. What a child's `start` function
---- spawns, supervisors too, is a part of the child it returns and ends with it, whoever else uses it: what several
---- children use is a child of its own, before them.
+--- Starts a supervisor and its children, in order, and waits until all have started. The supervisor is not linked to the caller:
+--- it lives until it is stopped, gives up, or the host ends. Processes and supervisors that a child's `start` function spawns end
+--- with that child; so make a process that several children use a child of its own, before them.
 ---@param spec dozor.SupervisorSpec|string the spec, or the name of a registered one
 ---@param args? any[] for a registered spec that is a function
 ---@return dozor.Pid
@@ -131,9 +130,8 @@ function M.start(spec, args)
   return ok and answer or raise(answer)
 end
 
---- Stops the children in reverse order of their start, then the supervisor. When this returns none of its
---- processes lives on any reachable node. Stopping one that is gone does nothing; what is no supervisor is
---- `supervisor_not_found`, and lives on.
+--- Stops the children in reverse order of their start, then the supervisor. When this returns none of its processes lives on any
+--- reachable node. Does nothing if the supervisor is gone. Raises `supervisor_not_found` for any other process, which lives on.
 ---@param sup dozor.Dest
 ---@param reason? any default "normal"
 function M.stop(sup, reason)
@@ -143,7 +141,7 @@ function M.stop(sup, reason)
   process.stop(sup, reason, "infinity")
 end
 
---- Starts one more child, behind all others. `duplicate_child` carries the `pid` of the one that runs under this id.
+--- Starts one more child, after all others. The error `duplicate_child` carries the `pid` of the child that has this id.
 ---@param sup dozor.Dest
 ---@param child dozor.ChildSpec|any[] under simple_one_for_one: args that follow the template's
 ---@return dozor.Pid pid
@@ -160,7 +158,7 @@ function M.start_child(sup, child)
   error(answer, 0)
 end
 
---- A pid is text, too, and what start_child returns first.
+--- Refuses a pid: it is a string, too, and the first result of start_child.
 local function check_id(id)
   check.text("id", id)
   if id:byte() == 60 and pcall(process.node_of, id) then check.fail("id", "a child's id, not its pid", id) end
@@ -272,8 +270,8 @@ local function check_version(sup, path, id, pid)
   if ok and refusal then refuse(id, refusal) end
 end
 
---- The child of this id: the one that runs, or started now. One that ended by itself starts again. Whoever asks at once, and from
---- wherever, gets the same. The root supervisor needs a name: after a restart of the host these children are there again.
+--- Returns the running child of this id, and starts it if need be, also after it ended by itself. Concurrent callers on all nodes
+--- get the same process. The root supervisor needs a name, because these children come back after a restart of the host.
 ---@param sup dozor.Dest
 ---@param id string
 ---@param child? dozor.ChildSpec|any[] under simple_one_for_one the args that follow the template's, default { id }; else its spec
@@ -316,7 +314,7 @@ function M.ensure_child(sup, id, child)
   return answer.pid or not_running(sup, id), false
 end
 
---- Ends the child if it runs, and deletes what was saved of it and of all below it.
+--- Ends the child if it runs, and deletes its saved state and that of its subtree.
 ---@param sup dozor.Dest
 ---@param id string
 function M.forget_child(sup, id)
@@ -345,8 +343,7 @@ local function check_status(status)
   check.fail("status", "one of " .. table.concat(STATUSES, ", "), status)
 end
 
---- So many children are told in one answer: all supervisors of a host share a thread, and a long list would hold up the
---- others.
+--- Children in one answer. All supervisors of a host share a thread, and a longer list would hold up the others.
 local PAGE = 5000
 
 --- The children's records in start order.

@@ -1,4 +1,4 @@
---- test.lua - `require "dozor.test"`: what a project's tests are written with. `dozor test` runs them (testing.lua).
+--- test.lua - `require "dozor.test"`: the functions for a project's tests. `dozor test` runs them (testing.lua).
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -75,7 +75,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------------- for a test --
 
---- Tables are compared by what is in them.
+--- Tables are compared by content.
 ---@param got any
 ---@param expected any
 function M.equal(got, expected)

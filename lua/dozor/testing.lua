@@ -1,5 +1,5 @@
---- testing.lua - `dozor test`: runs what files have given to dozor.test, one test after another, each in a process of its own.
---- The processes of a test are ended after it.
+--- testing.lua - `dozor test`: runs the tests one after another, each in a process of its own. A test's processes are ended after
+--- it.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
@@ -18,7 +18,7 @@ local M = {}
 
 local tests = {}
 
---- os.clock is the simulated clock, too: what a test costs is asked of C.
+--- os.clock is simulated, too, so a test's CPU time comes from C.
 local ffi = require "ffi"
 ffi.cdef 'long dozor_cpu_time(void) __asm__("clock");'
 local function cpu_ms()
@@ -86,12 +86,12 @@ local function end_what_is_new(known)
   for _, pid in ipairs(process.processes()) do
     if not known[pid] and pid ~= process.self() then process.kill(pid) end
   end
-  if records.are_used() then records.ask("clear", "", "\255") end -- what processes have saved
+  if records.are_used() then records.ask("clear", "", "\255") end -- saved state
   while core.simulated and #cluster.nodes() > 1 do process.sleep(10) end
   while process.receive(0) do end
 end
 
---- nil, or what went wrong.
+--- Returns nil, or the failure.
 local function run(test)
   local me, problem = process.self(), nil
   local pid, ref = process.spawn(function()

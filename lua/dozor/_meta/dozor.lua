@@ -77,7 +77,7 @@ function dozor.call(dest, msg, timeout_ms) end
 ---@return table<dozor.Dest, dozor.Error> errors
 function dozor.call_all(dests, msg, timeout_ms) end
 
----Does the one who asked still wait for the answer? False after a timeout, an answer, or its end. Only the process that was asked knows.
+---True while the caller still waits for the answer: false after a timeout, an answer, or its end. Only the process that was called can ask.
 ---@param from dozor.From
 ---@return boolean
 function dozor.awaits(from) end

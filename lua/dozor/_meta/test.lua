@@ -1,6 +1,6 @@
 ---@meta dozor.test
---- Signatures of `require "dozor.test"`: what the files that `dozor test` runs are written with. Each test runs in a process of its own, on a simulated
---- clock that passes while everybody waits; what it has started is ended behind it.
+--- Signatures of `require "dozor.test"`, for the files that `dozor test` runs. Each test runs in a process of its own, on a
+--- simulated clock that advances while all processes wait. The processes that a test starts are ended after it.
 
 ---@class dozor.test
 ---@overload fun(name: string, fn: fun()) a test: fails when fn raises an error. Its name is a sentence

@@ -31,11 +31,11 @@
 ---@field handle_cast? fun(msg: any, state: any): any without it casts are dropped, and a line of the log says so once
 ---@field handle_info? fun(msg: any, state: any): any sends, timers, down, exit, name_conflict; without it they are dropped
 ---@field terminate? fun(reason: any, state: any) runs at every end but a kill
----@field durable? true|string[] the whole state, or these fields of it, survive the process and its host. What a turn has said leaves when its changes are saved. Needs a supervisor with a name and an id of one's own
+---@field durable? true|string[] the whole state, or these fields of it, survive the process and its host. A turn's answer and messages leave when its changes are saved. Needs a named root supervisor and an explicit child id
 ---@field restored? fun(state: any) after saved fields were laid over what `init` made: set timers again, go on with what was under way
----@field upgrade? fun(saved: any, from: number): any makes what version `from` has saved fit this one
+---@field upgrade? fun(saved: any, from: number): any converts the fields that version `from` saved
 ---@field version? number of the code; default 1 where state is saved
----@field jit? boolean false: interpreted, hence always interruptible
+---@field jit? boolean false: its callbacks are interpreted, not compiled
 
 ---@class dozor.SpawnOptions
 ---@field name? string local registered name
@@ -60,7 +60,7 @@
 ---@field worker_memory_bytes? integer what the Lua state of that worker has allocated, all its processes together
 ---@field handled integer messages taken so far
 ---@field links dozor.Pid[]
----@field monitors dozor.Pid[] whom it watches
+---@field monitors dozor.Pid[] the processes that it monitors
 ---@field supervisor? dozor.Pid
 ---@field started_at integer ms since 1970
 
@@ -82,8 +82,8 @@
 ---@field jitter? number share of the delay, default 0.1
 ---@field reset_after_ms? number default 5000
 
---- A supervisor that `start` starts besides the process it returns belongs to that process, also when it has a name:
---- it stops with it. What several children use is a child of its own, before them.
+--- A supervisor that `start` starts besides the process it returns stops with that process, also when it has a name. Make a
+--- process that several children use a child of its own, before them.
 ---@class dozor.ChildSpec exactly one of behavior, supervisor, start
 ---@field id? string unique in this supervisor; none in a child_template
 ---@field behavior? string|dozor.Behavior a registered name, or a table (this host only)

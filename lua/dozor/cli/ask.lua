@@ -1,5 +1,4 @@
---- ask.lua - puts a question to a running node, and prints the answer. In the program that is typed; what it asks is answered by the
---- other files of this folder, in the node (serve.lua).
+--- ask.lua - the client side of a command: sends it to a running node (serve.lua), and prints the answer.
 
 local ffi = require "ffi"
 local uv = require "luv"
@@ -11,7 +10,7 @@ local M = {}
 
 local FAILED, DOWN, MISUSE = 1, 2, 2
 local STATUS_MISUSE = 3 -- a monitor takes 2 for down
-local EPIPE, UNREAD = 32, 141 -- nobody reads what is printed: 128 and SIGPIPE
+local EPIPE, UNREAD = 32, 141 -- the exit code when the output's reader has gone: 128 + SIGPIPE
 local START_MS = 5000 -- of a host for a shell
 
 ---@class dozor.cli.Question
@@ -49,7 +48,7 @@ local function tell_all_silent(question, nodes)
   if #nodes == 0 then M.say("no node runs here%s", uv.getuid() ~= 0 and " as this user; a service is asked with sudo" or "") end
 end
 
---- The one that is called so; else one whose cluster has such a node, which passes the question on.
+--- The node of that name; else a node of its cluster, which forwards the question.
 local function find_named(question, nodes)
   local names, silent = {}, nil
   for i, node in ipairs(nodes) do
@@ -151,7 +150,7 @@ local function ask(question, node)
   end
 end
 
---- The nodes that do not answer, for the report of the one that does: "NAME PROCESS STATE".
+--- Lists the silent nodes as "NAME PROCESS STATE", for the report of the node that answers.
 local function silent_among(nodes)
   local silent = {}
   for _, node in ipairs(nodes) do

@@ -1,4 +1,4 @@
---- call.lua - `dozor call CHILD MESSAGE`: what does it believe? Ask it.
+--- call.lua - `dozor call CHILD MESSAGE`: calls a process and prints its reply.
 
 local core = require "dozor.core"
 local find = require "dozor.cli.find"
@@ -20,7 +20,7 @@ function M.evaluate(source)
   setfenv(chunk, setmetatable({}, { __index = function(_, name) error(("%s means nothing here; text is written in quotes"):format(name), 0) end }))
   local ok, value = pcall(function()
     local message = chunk()
-    core.pack(message) -- says what cannot be sent
+    core.pack(message) -- raises if it cannot be sent
     return message
   end)
   return ok and { value = value } or { error = tostring(value) }

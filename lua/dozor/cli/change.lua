@@ -1,5 +1,5 @@
---- change.lua - `dozor restart`, `stop`, `start` and `kill`: what an operator does to one child, supervisor or process. None of it
---- counts in a restart intensity, and each is an event on the time line.
+--- change.lua - `dozor restart`, `stop`, `start` and `kill` of one child, supervisor or process. They do not count in a restart
+--- intensity. Each is an event on the time line.
 
 local core = require "dozor.core"
 local find = require "dozor.cli.find"
@@ -15,7 +15,7 @@ local M = {}
 
 local PATIENCE_MS = 1000
 
---- Returns what work() does. If that takes long, because a node does not answer or `terminate` goes on, it says so.
+--- Returns the results of work(). Prints a note if that takes long: a node does not answer, or `terminate` still runs.
 local function patiently(ask, path, work)
   local done = false
   core.spawn_hidden(function()

@@ -1,5 +1,5 @@
---- commands.lua - the commands that ask a running node: what may be typed, what their help says, and which file of this folder has
---- the function that answers. The program that is typed reads this (main.lua), and the node that is asked (serve.lua).
+--- commands.lua - the commands that ask a running node: their words, options and help, and the file of this folder that
+--- implements each. Both the client (main.lua) and the node (serve.lua) read it.
 
 ---@class dozor.cli.Option
 ---@field [1] string as it is typed

@@ -14,7 +14,7 @@ local function new_key()
   return (require("dozor.uv").random(KEY_BYTES):gsub(".", function(byte) return ("%02x"):format(byte:byte()) end))
 end
 
---- This process ends when whoever typed the command has gone, which is no reason for a linked one to end.
+--- Ends the server with this process. A link would not: this process ends normally when the client has gone.
 local function end_with_me(server)
   local me = process.self()
   core.spawn_hidden(function()

@@ -92,7 +92,7 @@ function M.drain(ask)
   local answers, silent = nodes.ask("supervisors_of", node.id)
   for _, answer in ipairs(answers) do
     for _, sup in ipairs(answer.value) do
-      local ok, moving, tied = pcall(children_on, sup, node.id) -- it may have moved with the one above it
+      local ok, moving, tied = pcall(children_on, sup, node.id) -- it may have moved with its parent
       if ok and #moving > 0 then stays = stays + move_all(ask, sup, moving, node.id) end
       if ok and tied > 0 then
         stays = stays + tied

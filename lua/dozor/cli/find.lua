@@ -101,7 +101,7 @@ local function prefer(targets, node)
   return #there > 0 and there or targets
 end
 
---- The one that is meant, or nil and the nodes that did not answer. Raises the asker's mistake: there are several.
+--- The target, or nil and the nodes that did not answer. Raises a usage error if the word is ambiguous.
 ---@param word string
 ---@param node? string decides between several
 ---@return dozor.cli.Target?

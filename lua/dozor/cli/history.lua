@@ -95,7 +95,7 @@ function M.logs(ask)
   end
   while ask.options.follow do
     for _, answer in ipairs(answers) do after[answer.value.host] = answer.value.total end
-    local pid = target and pid_of(target) -- while a child waits for its restart, nobody else knows which process it had
+    local pid = target and pid_of(target) -- while a child waits for its restart, only its record has its last pid
     process.sleep(FOLLOW_MS)
     answers = nodes.ask("log", { words = {}, after = after }, ask.options.node, true)
     lines = merge(answers, since_ms)
@@ -156,7 +156,7 @@ local function follow_one(ask, node)
   local watch = process.monitor(hub)
   core.request(hub, require("dozor.request").SUBSCRIBE, {})
   core.result()
-  if node ~= core.node() then -- a node tells no other one who comes and goes
+  if node ~= core.node() then -- node_up and node_down are not forwarded between nodes
     require("dozor.events").on_event(function(event) process.send(me, event) end, { types = { "node_up", "node_down" } })
   end
   while true do

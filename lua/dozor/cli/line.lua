@@ -1,10 +1,9 @@
---- line.lua - lines that a person types: with history and completion where libedit is installed, plainly where it is not, or where
---- nobody types (a pipe).
+--- line.lua - reads typed lines, with history and completion on a terminal where libedit is installed.
 
 local ffi = require "ffi"
 local uv = require "luv"
 
--- Of libedit's histedit.h what is used here.
+-- The declarations of libedit's histedit.h that are used here.
 ffi.cdef [[
 typedef struct { const char *buffer, *cursor, *lastchar; } edit_line;
 typedef struct { int number; const char *text; } history_event;
@@ -55,7 +54,7 @@ local function open_history(lib, editor)
   end
 end
 
---- The tab key: adds what all candidates have in common, or shows them.
+--- The tab key: adds the candidates' common prefix, or shows them.
 local function on_tab(lib, editor, complete)
   local line = lib.el_line(editor)
   local insert, candidates = complete(ffi.string(line.buffer, line.cursor - line.buffer))

@@ -9,7 +9,7 @@ local M = {}
 
 local FAILED, MISUSE = 1, 2
 
---- Those that ask nobody.
+--- Commands that need no running node.
 ---@type dozor.cli.Command[]
 local LOCAL = {
   { name = "new", usage = "new NAME", options = {}, least = 1, most = 1, missing = "what is the project called?",
@@ -128,7 +128,7 @@ local function run(command, typed, folder)
   return ask.answer({ command = command, node = node, options = options, words = words }, folder)
 end
 
---- Misuse is told without a traceback.
+--- Usage errors have no traceback.
 local function trace(err)
   return type(err) == "table" and err.misuse and err or debug.traceback(tostring(err), 2)
 end

@@ -41,11 +41,11 @@ end
 
 -- ------------------------------------------------------------------------------------------------------------ processes --
 
-local BUSY_MS = 400 -- how long is looked at what processes do
+local BUSY_MS = 400 -- the time over which processes are sampled
 local LONG_TURN = "in a long turn"
 local NAME_MS = 300 -- how long supervisors may take to say whose child one is
 
---- The first of each thread, asked for at the same time; one that does not end its turn is left out.
+--- The top processes of each thread, asked for in parallel. A thread that is stuck in a turn is left out.
 local function rank(args, marks)
   core.request(core.system(), request.STATS_HOST)
   local threads = core.result().workers
@@ -118,7 +118,7 @@ local function busiest()
   return found
 end
 
---- Adds to each child what commands call it. One whose turn does not end cannot say who its supervisor is.
+--- Adds each child's path. A process that is stuck in a turn cannot name its supervisor.
 local function name_children(list)
   require("dozor.cli.nodes").at_once(list, function(process_info)
     local sup, pid = process_info.supervisor, process_info.pid
@@ -298,18 +298,18 @@ end
 
 function M.pulse(server) return require("dozor.cli.pulse").keep(server) end
 
---- Those that have children on the node, with what decides where these run.
+--- The supervisors that have children on the node, with their selectors.
 ---@param node string
 function M.supervisors_of(node)
   local list = {}
   each_supervisor(core.now() + LOOK_MS, function(stats, pid)
     if stats.children_by_node[node] then list[#list + 1] = { pid = pid, path = stats.path, selector = stats.node_selector } end
   end)
-  table.sort(list, function(a, b) return #a.path < #b.path end) -- the upper ones first: what is below goes with them
+  table.sort(list, function(a, b) return #a.path < #b.path end) -- parents first: their subtrees move with them
   return list
 end
 
---- The supervisors that are nobody's child.
+--- The root supervisors.
 function M.roots()
   local paths = {}
   each_supervisor(core.now() + LOOK_MS, function(stats)
@@ -378,7 +378,7 @@ M.supervisors = supervisor.list
 
 -- ------------------------------------------------------------------------------------------------------------- children --
 
---- A child's record without what only its supervisor understands.
+--- A child's record without the supervisor's internal fields.
 local function plain(child)
   return child and { id = child.id, pid = child.pid, status = child.status, node = child.node_id, held = child.held,
     restarts = child.restart_count, started_at = child.started_at, last_exit = child.last_exit,

@@ -112,13 +112,13 @@ function M.tell_silent(write, silent)
   for _, node in ipairs(silent) do write(("dozor: %s %s, so it is left out\n"):format(node.node, node.why)) end
 end
 
---- The same question to one node; raises what went wrong.
+--- Asks one node; raises on failure.
 ---@param node string its id
 function M.ask_one(question, args, node)
   return ask(node, question, args, M.LIMIT_MS)
 end
 
---- The same to this node where the answer may take for ever: nobody else has to wait, and in the end it is given up.
+--- Asks this node a question that may never return. It holds up no other question, and times out.
 function M.ask_apart(question, args)
   return ask_apart(core.node(), question, args, M.LIMIT_MS)
 end

@@ -1,4 +1,4 @@
---- processes.lua - `dozor ps` and `dozor top`: who eats the machine?
+--- processes.lua - `dozor ps` and `dozor top`: processes ranked by mailbox, CPU, memory or restarts.
 
 local core = require "dozor.core"
 local nodes = require "dozor.cli.nodes"
@@ -22,7 +22,7 @@ local function options_of(ask, count)
   return { by = by, limit = limit }
 end
 
---- The first of what all nodes have answered.
+--- Merges the nodes' rankings, and keeps the top.
 local function collect(options, only)
   local found = { list = {}, count = 0, busy = 0 }
   local answers, silent = nodes.ask(options.by == "restarts" and "restarts" or "processes", options, only)

@@ -181,8 +181,8 @@ function M.find(folder, wanted)
   return find(folders)
 end
 
---- The state of a node that does not answer: "stopping" if it has said so, else what the system knows of its process, "stopped",
---- say, or "gone".
+--- The state of a node that does not answer: "stopping" if it has said so, else its OS process's state, such as "stopped" or
+--- "gone".
 ---@param node dozor.cli.Running
 ---@return string
 function M.look(node)

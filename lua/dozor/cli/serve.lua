@@ -1,5 +1,5 @@
---- serve.lua - answers one question of the command line: a process of its own for each, on the worker that those share. It ends
---- with the question, and what it opened closes with it.
+--- serve.lua - the node's side of a command. Each command runs in a process of its own, on a worker that commands share. Its
+--- handles close when it ends.
 
 local core = require "dozor.core"
 local frames = require "dozor.cli.frames"
@@ -107,7 +107,7 @@ local function command_of(ask)
   end
 end
 
---- Raises what is wrong.
+--- Raises on failure.
 ---@param ask dozor.cli.Ask
 ---@return integer exit_code
 function M.run(ask)
@@ -117,7 +117,7 @@ function M.run(ask)
   return 2
 end
 
---- Puts what an operator does on the time line.
+--- Records an operator's command on the time line.
 function M.note(user, command, target)
   core.request(core.events(), require("dozor.request").EVENT, { type = "operator", user = user, command = command, target = target })
   core.result()
@@ -137,7 +137,7 @@ local function collector(lines)
   end
 end
 
---- Runs the command; the exit code. With --json the steps of a change are told at its end, as one object.
+--- Runs the command and returns its exit code. With --json the steps of a change are printed at its end, as one object.
 local function answer(ask)
   local command = command_of(ask)
   if not (ask.options.json and command and command.steps) then return exit_code(ask, pcall(M.run, ask)) end
@@ -149,7 +149,7 @@ local function answer(ask)
   return code
 end
 
---- The asker's mistake, told without a traceback.
+--- Raises a usage error, which is printed without a traceback.
 function M.refuse(text, ...)
   error({ code = "usage", message = select("#", ...) > 0 and text:format(...) or text }, 0)
 end

@@ -11,7 +11,7 @@ local HIDDEN, OWN_WORKER = 4, 16
 
 -- ------------------------------------------------------------------------------------------------- where the code runs --
 
---- The values on a line, as a program would write them; or what was raised, and false.
+--- Writes the values on one line, as Lua source; or the error, and returns false.
 local function show_all(write, ok, ...)
   local show, parts = require("dozor.cli.call").show, {}
   if not ok then
@@ -24,7 +24,7 @@ local function show_all(write, ok, ...)
   return true
 end
 
---- A chunk; or nil, whether more lines are needed, and what is wrong.
+--- A chunk; or nil, whether more lines are needed, and the syntax error.
 local function compile(source)
   local chunk = loadstring("return " .. source, "=shell")
   if chunk then return chunk end
@@ -34,7 +34,7 @@ local function compile(source)
   return nil, err:find "<eof>.?$" ~= nil, err
 end
 
---- The keys of a table and of what it inherits that begin with `start`.
+--- The keys of a table, inherited ones too, that begin with `start`.
 local function keys_of(value, start)
   local found, seen = {}, {}
   while type(value) == "table" and not seen[value] do
@@ -99,7 +99,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------------ who is typing --
 
---- It ends with the one who types, in the middle of a loop, too.
+--- Starts the evaluator. It ends with the shell, also in the middle of a loop.
 local function start(me)
   local flags = HIDDEN + OWN_WORKER
   local worker = core.spawn("@evaluate", { me }, nil, nil, flags, 5000, 0, 0) or core.spawn_result(flags)
@@ -112,7 +112,7 @@ local function start(me)
   return worker
 end
 
---- Waits for the answer, and shows meanwhile what is printed.
+--- Waits for the answer, and shows its printed lines meanwhile.
 local function run_line(ask, me, worker, line, is_last)
   local answer
   core.spawn_hidden(function()

@@ -1,4 +1,4 @@
---- state.lua - `dozor state ls | show | mv | forget | backup`: what processes have saved, in the store of the node that answers.
+--- state.lua - `dozor state ls | show | mv | forget | backup`: the records in the store of the node that answers.
 
 local core = require "dozor.core"
 local find = require "dozor.cli.find"
@@ -41,8 +41,8 @@ local function of(path)
   return found
 end
 
---- Moves what the child has saved to a path that is free, "meters/c-17~1", so that it begins anew. A copy of it that runs meanwhile
---- cannot save any more.
+--- Moves the child's record to a free path, such as "meters/c-17~1", so that it begins anew. A copy that still runs cannot save
+--- any more.
 ---@param path string
 ---@return string? aside nil: it has saved nothing
 function M.set_aside(path)

@@ -124,7 +124,7 @@ function M.rows(events)
   return rows
 end
 
---- Children's restarts tell of their crashes; several nodes see the same node come and go.
+--- Drops duplicates: a child's restart already shows its crash, and several nodes see the same node come and go.
 ---@param events table[] in order
 ---@return table[]
 function M.without_echoes(events)

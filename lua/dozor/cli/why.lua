@@ -10,7 +10,7 @@ local text = require "dozor.cli.text"
 
 local M = {}
 
-local PAST, SHOWN = 200, 5 -- events looked at, and different ones told
+local PAST, SHOWN = 200, 5 -- events that are read, and different ones that are shown
 
 --- `billing` allows 3 restarts in 5.0 s, 3 left
 local function limit_of(stats)
@@ -41,7 +41,7 @@ local function runs_of(events)
   return runs
 end
 
---- How the processes ended that the runs tell of, by pid.
+--- The crash reports of the processes in `runs`, by pid.
 local function crashes_of(runs)
   local pids, crashes = {}, {}
   for _, run in ipairs(runs) do pids[#pids + 1] = run.event.ended end
@@ -113,7 +113,7 @@ local function describe_child(target)
   return { stats = stats, runs = runs, crashes = crashes_of(runs) }
 end
 
---- A node keeps no event of an orderly end; the child's record tells of it.
+--- Describes an orderly end from the child's record: the node keeps no event of it.
 local function tell_orderly_end(out, child, last)
   if child.status ~= "stopped" or child.held or child.last_failure ~= nil or child.last_exit == nil then return end
   if last and last.type == "child_stopped" then return end

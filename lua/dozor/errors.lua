@@ -7,9 +7,11 @@ local M = {}
 --- The text of a reason, with its causes: a child's supervisor names its own child's failure.
 local function reason_text(reason)
   if type(reason) ~= "table" then return tostring(reason) end
+  if not (reason.message or reason.code) and reason.cause ~= nil then return reason_text(reason.cause) end
   local text = tostring(reason.message or reason.code or "a table")
   return reason.cause == nil and text or ("%s: %s"):format(text, reason_text(reason.cause))
 end
+M.reason_text = reason_text
 
 local function dest_text(dest)
   if type(dest) ~= "table" then return tostring(dest) end
@@ -32,7 +34,8 @@ function M.text(err)
     local reason = reason_text(err.reason)
     if not tostring(err.message):find(reason, 1, true) then parts[#parts + 1] = reason end
   end
-  if err.cause ~= nil then parts[#parts + 1] = reason_text(err.cause) end
+  local cause = err.cause ~= nil and reason_text(err.cause)
+  if cause and tostring(err.message):sub(-#cause) ~= cause then parts[#parts + 1] = cause end
   return table.concat(parts, ": ")
 end
 

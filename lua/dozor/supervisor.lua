@@ -249,8 +249,8 @@ end
 local HELD = "stopped by a person"
 
 local function refuse(id, cause)
-  local text = type(cause) == "table" and (cause.message or cause.code) or cause
-  error(core.make_error("child_start_failed", ("the child %s does not run: %s"):format(id, tostring(text)),
+  local text = require("dozor.errors").reason_text(cause)
+  error(core.make_error("child_start_failed", ("the child %s does not run: %s"):format(id, text),
     { child_id = id, cause = cause }), 0)
 end
 

@@ -254,16 +254,26 @@ static inline bool fixed(const struct vm *vm, const uint8_t *data, size_t len, t
         *out = tag == 0xc0 ? TVALUE_NIL : tvalue_of_boolean(tag == 0xc3);
         return true;
     }
-    if (unsigned_number(data, len, tag, out))
-        return true;
     return tag >= 0xca && tag <= 0xd3 && read_next(&r, &v) == OK && number(&v, out);
+}
+
+/* Not inlined, so that decode_fixed needs no stack frame for the common numbers. */
+static __attribute__((noinline)) bool push_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
+{
+    tvalue v;
+    if (!fixed(vm, data, len, &v))
+        return false;
+    stack_push(L, v);
+    return true;
 }
 
 bool decode_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
 {
     tvalue v;
-    if (!fixed(vm, data, len, &v))
-        return false;
+    if (len == 1 && data[0] <= 0x7f)
+        v = tvalue_of_number(data[0]);
+    else if (len == 0 || !unsigned_number(data, len, data[0], &v))
+        return push_fixed(L, vm, data, len);
     stack_push(L, v);
     return true;
 }

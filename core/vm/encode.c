@@ -462,7 +462,7 @@ struct buf *encode_scratch(struct vm *vm)
 
 size_t encode_scalar(lua_State *L, int idx, uint8_t out[ENCODE_SCALAR])
 {
-    tvalue v = stack_get(L, idx > 0 ? idx : lua_gettop(L) + idx + 1);
+    tvalue v = idx > 0 ? stack_get(L, idx) : L->top[idx].u64;
     uint32_t type = tvalue_type(v);
     if (type <= T_NUMBER_MAX)
         return (size_t)(put_number(out, tvalue_number(v)) - out);

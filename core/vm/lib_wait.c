@@ -185,7 +185,7 @@ int wait_give(struct vm *vm, struct co *co, struct proc *p)
         return lua_gettop(co->L);
     if (!p->wait || !(wants == WANTS_REPLY ? give_reply(vm, co, p) : give_message(vm, co, p)))
         return 0;
-    lua_pushboolean(co->L, true);
+    stack_push(co->L, tvalue_of_boolean(true));
     return 2;
 }
 
@@ -440,7 +440,7 @@ static int receive(lua_State *L)
     if (!wait_allowed(L, vm))
         vm_check_wait(L, "receive");
     struct proc *p = vm->current;
-    bool for_ever = lua_topointer(L, 1) == vm->infinity;
+    bool for_ever = stack_string(L, 1) == vm->infinity;
     uint64_t timeout = for_ever ? TIME_FOREVER : vm_check_time(L, 1, "timeout_ms", TIME_FOREVER);
     if (mailbox_peek(&p->mail)) {
         take_next(L, vm, vm->running, p);

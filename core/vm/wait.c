@@ -12,8 +12,8 @@ void *vm_wait_token(void)
     return (void *)(uintptr_t)&token;
 }
 
-static struct co *begin(struct vm *vm, enum wait_kind kind, uint64_t ref, struct pid target,
-                        uint64_t timeout_ns)
+static inline struct co *begin(struct vm *vm, enum wait_kind kind, uint64_t ref, struct pid target,
+                               uint64_t timeout_ns)
 {
     struct co *co = vm->running;
     struct proc *p = vm->current;

@@ -44,7 +44,7 @@ struct ranking {
     struct buf before; /* of the one before, in the order of their slots */
     size_t at;         /* in `before` */
     struct smap sums;  /* by behaviour */
-    struct weighed weighed[MEMORY_WEIGHED];
+    struct weighing weighing;
 };
 
 static void ranking_delete(struct ranking *r)
@@ -55,6 +55,7 @@ static void ranking_delete(struct ranking *r)
     while (smap_next(&r->sums, &it, &name, &sum))
         mem_free(sum);
     smap_fini(&r->sums);
+    map_fini(&r->weighing.seen);
     mem_free(r->list);
     buf_fini(&r->marks);
     buf_fini(&r->before);
@@ -83,7 +84,7 @@ static uint64_t score_of(struct ranking *r, struct thread *t, struct proc *p)
         return table_messages(p->slot);
     case BY_MEMORY:
         p->kind->describe(t, p, &behavior, &memory);
-        return memory + table_bytes(p->slot) + memory_of_state(t->vm, p, r->weighed);
+        return memory + table_bytes(p->slot) + memory_of_state(t->vm, p, &r->weighing);
     case BY_HANDLED:
     case BY_BEHAVIOR:
         break;

@@ -77,83 +77,59 @@ struct pid memory_choose_victim(const struct memory *h, struct pid current,
 
 /* --- the size of a state --- */
 
-#define SAMPLE_SLOTS  32u /* looked at in one table */
-#define SAMPLE_TABLES 32u /* looked into at one depth */
-#define SAMPLE_DEPTH  8u
+#define SHORT_STRING 64u      /* shorter ones are not worth remembering, and count each time */
+#define SLOTS_ALWAYS 64u      /* looked at in each state */
+#define SLOTS_SHARED 1000000u /* beyond those, in all states together; each may use a quarter of the rest */
+#define SEEN_MAX     65536u   /* objects remembered from one state to the next */
 
-/* Some of the slots of a table. */
-struct sample {
-    const GCtab *table;
-    const struct sample *above; /* of the table that holds this one */
-    struct weighed *weighed;
-    uint32_t depth;
-    size_t string_bytes;
-    uint32_t count;
-    const GCtab **inner; /* room for a key and a value of each slot */
-};
-
-static void sample_add(struct sample *s, tvalue v)
+/* The size of a string or a table that has not been counted yet. A table joins the queue. */
+static size_t weigh(struct weighing *w, tvalue v)
 {
-    if (tvalue_type(v) == T_STRING)
-        s->string_bytes += sizeof(GCstr) + ((const GCstr *)tvalue_address(v))->len;
-    if (tvalue_type(v) != T_TABLE || s->depth == SAMPLE_DEPTH)
-        return;
-    for (const struct sample *at = s; at; at = at->above)
-        if (at->table == tvalue_address(v))
-            return;
-    s->inner[s->count++] = tvalue_address(v);
+    uint32_t type = tvalue_type(v);
+    if (type != T_STRING && type != T_TABLE)
+        return 0;
+    const GCstr *s = tvalue_address(v);
+    const GCtab *t = tvalue_address(v);
+    if (type == T_STRING && s->len < SHORT_STRING)
+        return sizeof *s + s->len;
+    if (map_get(&w->seen, v) || map_put(&w->seen, v, w))
+        return 0;
+    if (type == T_STRING)
+        return sizeof *s + s->len;
+    return sizeof *t + t->asize * sizeof(TValue) + (t->hmask ? t->hmask + 1 : 0) * sizeof(Node);
 }
 
-static double weigh_table(const GCtab *t, const struct sample *above, uint32_t tables);
-
-/* The strings and tables of a sample. At most `tables` are looked into; they stand for the others. */
-static double weigh_sample(const struct sample *s, uint32_t tables)
+static size_t weigh_slots(struct weighing *w, const GCtab *t, uint32_t *slots)
 {
-    uint32_t taken = s->count < tables ? s->count : tables;
-    double bytes = (double)s->string_bytes;
-    for (uint32_t i = 0; i < taken; i++)
-        bytes += weigh_table(s->inner[i * s->count / taken], s, tables / taken) * s->count / taken;
-    return bytes;
-}
-
-static double weigh_table(const GCtab *t, const struct sample *above, uint32_t tables)
-{
-    struct weighed *known = &above->weighed[(uintptr_t)t % MEMORY_WEIGHED];
-    if (known->table == t)
-        return known->bytes;
-    const GCtab *inner[2 * SAMPLE_SLOTS];
-    struct sample s = {
-        .table = t, .above = above, .weighed = above->weighed, .depth = above->depth + 1, .inner = inner};
-    uint32_t nodes = t->hmask ? t->hmask + 1 : 0;
-    uint32_t step = (t->asize + nodes + SAMPLE_SLOTS - 1) / SAMPLE_SLOTS;
-    uint32_t at = step / 2;
-    for (; at < t->asize; at += step)
-        sample_add(&s, tab_array(t)[at].u64);
-    for (at -= t->asize; at < nodes; at += step) {
-        const Node *n = &tab_nodes(t)[at];
-        if (tvalue_type(n->val.u64) == T_NIL)
-            continue;
-        sample_add(&s, n->val.u64);
-        if (step > 1) /* the keys of a small table are names of fields, which many share */
-            sample_add(&s, n->key.u64);
+    size_t bytes = 0;
+    for (uint32_t i = 0; i<t->asize && * slots> 0; i++, --*slots)
+        bytes += weigh(w, tab_array(t)[i].u64);
+    for (uint32_t i = 0; i <= t->hmask && *slots > 0; i++, --*slots) {
+        const Node *n = &tab_nodes(t)[i];
+        if (tvalue_type(n->val.u64) != T_NIL)
+            bytes += weigh(w, n->key.u64) + weigh(w, n->val.u64);
     }
-    size_t own = sizeof *t + t->asize * sizeof(TValue) + nodes * sizeof(Node);
-    double bytes = (double)own + step * weigh_sample(&s, tables);
-    *known = (struct weighed){t, bytes};
     return bytes;
 }
 
-size_t memory_of_state(struct vm *vm, const struct proc *p, struct weighed weighed[MEMORY_WEIGHED])
+/* Breadth first: `seen` keeps the order of insertion, so it is the queue, too. */
+size_t memory_of_state(struct vm *vm, const struct proc *p, struct weighing *w)
 {
-    const GCtab *inner;
-    struct sample s = {.weighed = weighed, .inner = &inner};
     if (p->kind != &vm_kind || !p->kind_index)
         return 0;
+    if (w->seen.count > SEEN_MAX)
+        map_fini(&w->seen);
+    uint32_t extra = (SLOTS_SHARED - w->slots_used) / 4, slots = SLOTS_ALWAYS + extra, next = w->seen.count;
     pages_push(vm->L, &vm->states, p->kind_index);
-    sample_add(&s, stack_get(vm->L, lua_gettop(vm->L)));
-    double bytes = weigh_sample(&s, SAMPLE_TABLES);
+    size_t bytes = weigh(w, stack_get(vm->L, lua_gettop(vm->L)));
     lua_pop(vm->L, 1);
-    return bytes < (double)vm->memory.used ? (size_t)bytes : vm->memory.used;
+    tvalue v;
+    void *unused;
+    while (slots > 0 && map_next(&w->seen, &next, &v, &unused))
+        if (tvalue_type(v) == T_TABLE)
+            bytes += weigh_slots(w, tvalue_address(v), &slots);
+    w->slots_used += slots < extra ? extra - slots : 0;
+    return bytes;
 }
 
 /* --- the limits --- */

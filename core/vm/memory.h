@@ -38,17 +38,16 @@ void memory_relieve(lua_State *L, struct vm *vm);
 /* After a collection while idle. */
 void memory_note_collected(struct memory *h);
 
-/* A table that was looked into lately: many states may refer to it. */
-struct weighed {
-    const void *table;
-    double bytes;
+/* One pass over the states of a worker. It begins as zeros, and ends with map_fini of `seen`. */
+struct weighing {
+    struct map seen;
+    uint32_t slots_used;
 };
-#define MEMORY_WEIGHED 251u /* a prime, for addresses are divided by it */
 
-/* Estimates the tables and strings of a behaviour's state, from samples: the time does not grow with the
- * state. What is referred to twice counts twice. 0 for other processes. Between two turns; `weighed` begins
- * as zeros and is valid until Lua runs. */
-size_t memory_of_state(struct vm *vm, const struct proc *p, struct weighed weighed[MEMORY_WEIGHED]);
+/* The bytes of the tables and strings in a behaviour's state; 0 for other processes. Those that several
+ * states share count for the first. The pass's work is limited, so huge states are counted in part. Call it
+ * between turns. */
+size_t memory_of_state(struct vm *vm, const struct proc *p, struct weighing *w);
 
 /* Chooses the process to end when a collection has not freed enough. `current` is the running process, or
  * none; `alive` is asked about each remembered one. None: no process is known. Pure. */

@@ -12,7 +12,7 @@ return {
     if msg == "pid" then return require("dozor").uv.os_getpid() end
     if msg == "hoard" then
       state.kept = {}
-      for i = 1, 2000 do state.kept[i] = { owner = state, text = ("x"):rep(1000) .. i } end
+      for i = 1, 2000 do state.kept[i] = { owner = state, before = state.kept[i - 1], text = ("x"):rep(1000) .. i } end
     end
     if msg == "crash" then return msg.none.field end
     return { state.id, msg, require("dozor").node() }

@@ -213,6 +213,9 @@ void children_attach(struct sup *s, struct sup_child *c, const struct sup_starte
     s->active++;
 }
 
+/* A process that lives less than this does not end its child's outage. */
+#define UP_MS 1000u
+
 void children_detach(struct sup *s, struct sup_child *c, enum child_phase next, const uint8_t *reason,
                      size_t len)
 {
@@ -230,7 +233,8 @@ void children_detach(struct sup *s, struct sup_child *c, enum child_phase next, 
     if (unwanted)
         return;
     sup_reason_set(&c->end, reason, len);
-    c->down_ms = s->now_ms;
+    if (s->now_ms - c->started_ms >= UP_MS)
+        c->down_ms = s->now_ms;
     c->end_told = false;
     c->backoff_step = backoff_step_after(&c->spec->backoff, c->backoff_step, s->now_ms - c->started_ms);
 }

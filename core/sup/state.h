@@ -108,7 +108,7 @@ struct sup_child {
     uint32_t superseded_step; /* the same over short lives in between */
     uint32_t restart_count;
     uint64_t started_ms;
-    uint64_t down_ms; /* when its last process ended, or it was added */
+    uint64_t down_ms; /* the beginning of its last outage */
     bool ever_started;
     uint64_t epoch;
     struct sup_blob functions; /* functions that start_child named, as in sup_release */

@@ -124,7 +124,7 @@
 ---@field kept? boolean started by ensure_child
 ---@field last_exit? any the reason of its last end
 ---@field last_failure? any why its last restart failed
----@field down_since? integer ms since 1970, while it has no process
+---@field down_since? integer ms since 1970, while it has no process; processes that lived under a second do not count
 ---@field retry_in_ms? integer until a delayed restart or the next search for a node
 
 ---@class dozor.SupervisorStats

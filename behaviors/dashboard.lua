@@ -28,12 +28,13 @@ Everybody else needs a key: `dozor dashboard` prints an address with one.
 
 -- ------------------------------------------------------------------------------------------------------------- who may ask --
 
---- Refuses requests from pages of other sites, and under other host names (DNS rebinding).
+--- True for a request from a page of another site.
 local function is_foreign(request)
   local host, origin = request.headers.host or "", request.headers.origin
   return origin ~= nil and origin:gsub("^%a+://", "") ~= host
 end
 
+--- False for a host name, which another site could point here (DNS rebinding).
 local function is_plain_address(host)
   return host:find "^[%d.]+:?%d*$" or host:find "^%[[%x:]+%]:?%d*$" or host:find "^localhost:?%d*$"
 end

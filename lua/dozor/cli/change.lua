@@ -118,7 +118,9 @@ function M.stop(ask)
   ask.out(("%s  stopped%s\n"):format(target.path,
     (target.child or target.inner) and "; it stays so until: dozor start " .. target.path or ""))
   local known, child = pcall(supervisor.child, target.sup, target.child and target.child.id)
-  if known and child and not child.kept then ask.out "  or until its supervisor starts again, as after a restart of the host\n" end
+  if known and child and not child.kept then
+    ask.out "  a child of the spec also runs again when its supervisor starts again, as after a restart of the host\n"
+  end
   return 0
 end
 

@@ -1,4 +1,4 @@
---- shell.lua - `dozor shell`: Lua inside a running node. Each line runs in a process of its own, on a worker of its own: an
+--- shell.lua - `dozor shell`: Lua inside a running node. The input runs in a process of its own, on a worker of its own: an
 --- endless loop holds up nobody, and ends with the shell.
 
 local core = require "dozor.core"

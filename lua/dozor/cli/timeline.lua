@@ -39,7 +39,7 @@ local SAY = {
   child_migrated = function(e)
     return e.path, ("moved from %s to %s"):format(text.short(e.from_node or "?"), text.short(e.to_node or "?"))
   end,
-  child_pending = function(e) return e.path, "waits for a node: " .. reason(e.cause) end,
+  child_pending = function(e) return e.path, "is pending: " .. reason(e.cause) end,
   process_crashed = function(e)
     local subject = e.name ~= "" and e.name or e.behavior ~= "" and e.behavior or e.pid
     return subject, ("crashed in %s: %s"):format(e["in"] or "?", reason(e.reason))
@@ -82,7 +82,7 @@ local MANY = {
     return above(e), ("%s moved from %s"):format(text.plural(count, "child", "children"), text.short(e.from_node or "?"))
   end,
   child_pending = function(e, count)
-    return above(e), ("%s wait for a node: %s"):format(text.plural(count, "child", "children"), reason(e.cause))
+    return above(e), ("%s are pending: %s"):format(text.plural(count, "child", "children"), reason(e.cause))
   end,
   child_restarted = function(e, count, children)
     if children == 1 then return e.path, ("restarted %d times: %s"):format(count, reason(e.reason)) end

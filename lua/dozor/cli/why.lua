@@ -52,7 +52,7 @@ local function crashes_of(runs)
   return crashes
 end
 
-local WHAT = { child_restarted = "ended", child_stopped = "ended for good", child_pending = "waits for a node" }
+local WHAT = { child_restarted = "ended", child_stopped = "ended for good", child_pending = "is pending" }
 
 local SOURCE_AT = "\n\t[^%[\n][^:\n]*:(%d+):" -- the first call that is in a file: its line is the crash's `source`
 

@@ -202,7 +202,7 @@ end
 
 --- A starting process casts this to itself, and no receive takes it. The record is read then, so that many processes that start
 --- in a row share one read.
-local LOAD = "$load"
+local LOAD = "\0dozor.load"
 
 local function load(self, behavior)
   core.pause_after_crash(true) -- without a record there is no start: the child is pending

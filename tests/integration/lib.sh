@@ -32,6 +32,8 @@ wait_until() {
   done
 }
 
+shopt -s lastpipe # else a failure of `echo ... | run` would end a subshell only
+
 # run CODE COMMAND...: the exit code must be CODE; output is in $work/out.log and $work/err.log.
 run() {
   local expected="$1" code=0

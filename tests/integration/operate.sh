@@ -242,7 +242,7 @@ repeat ok, err = pcall(dozor.spawn, "counter", nil, { own_worker = true }) until
 dozor.supervisor.start { name = "safe", children = { { id = "eve", behavior = "account" } } }
 print(err.message)
 LUA
-  start full prlimit --nofile=4096 "$dozor" run --store "$work/full" "$work/full.lua"
+  start full prlimit --nofile="$(ulimit -Hn):" "$dozor" run --store "$work/full" "$work/full.lua"
   wait_until 60 says full "all 256 threads of this host are taken" || fail "the threads were not used up"
   run 0 "$dozor" status
   run 0 "$dozor" call eve 5

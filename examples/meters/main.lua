@@ -31,14 +31,22 @@ local function show()
     local meters = all.boxes["box-" .. n]
     say("   box-%d  %s", n, meters and ("%6d meters"):format(meters) or "     -")
   end
-  say("   together they have counted %.2f kWh", all.kwh)
+  say("   together they have counted %.4f kWh", all.kwh)
   return all.kwh
+end
+
+local function switch_all(position)
+  local pids = {}
+  for i, child in ipairs(dozor.supervisor.children "meters") do pids[i] = child.pid end
+  local _, errors = dozor.call_all(pids, position, 30000)
+  for _, err in pairs(errors) do error(err) end
 end
 
 wait_until("three boxes are there", function() return #dozor.cluster.nodes() == 3 end)
 
 say("\nThree boxes read %d electricity meters. Each meter is a process of its own.", METERS)
 dozor.supervisor.start("meters", { METERS })
+switch_all "on" -- the last run left them off
 dozor.sleep(PAUSE_MS)
 show()
 next_step()
@@ -53,9 +61,14 @@ end)
 say("   Its supervisor has started it again. The other %d never noticed.", METERS - 1)
 next_step()
 
+say "All consumers are switched off, so that the sum stands still."
+switch_all "off"
+local before = add_up().kwh
+say("   together they have counted %.4f kWh", before)
+next_step()
+
 say "Now somebody unplugs box-2: its program is killed without a warning."
 dozor.sleep(PAUSE_MS / 2)
-local before = add_up().kwh
 local began = dozor.now()
 local unplugged
 for _, node in ipairs(dozor.cluster.nodes()) do
@@ -67,9 +80,9 @@ wait_until("every meter is read again", function()
   return has_noticed and dozor.supervisor.count_children("meters").active == METERS
 end)
 say("   %.0f ms later all %d meters are read again:", dozor.now() - began, METERS)
-local after = show() -- added up in another order, so the last digits differ
-if after < before - 1e-6 then error(("%.2f kWh are lost"):format(before - after)) end
-say("   It was %.2f before: nothing is lost, for each meter saves what it has counted.", before)
+local after = show()
+if after ~= before then error(("it was %.17g kWh, and is %.17g now"):format(before, after)) end
+say "   The sums are equal: nothing is lost, for each meter saves what it has counted."
 next_step()
 
 say "That was all. The meters are stopped, each in order."

@@ -12,10 +12,10 @@ local M = {}
 function M.add_up()
   local pids, boxes, kwh, meters = {}, {}, 0, 0
   for _, child in ipairs(dozor.supervisor.children "meters") do pids[#pids + 1] = child.pid end
-  for pid, read in pairs((dozor.call_all(pids, "read"))) do
+  local read = dozor.call_all(pids, "read")
+  for _, pid in ipairs(pids) do -- always in the same order, so that the same readings give the same sum
     local box = dozor.node_of(pid):match "^[^@]+"
-    boxes[box] = (boxes[box] or 0) + 1
-    kwh, meters = kwh + read, meters + 1
+    if read[pid] then boxes[box], kwh, meters = (boxes[box] or 0) + 1, kwh + read[pid], meters + 1 end
   end
   return { kwh = kwh, meters = meters, boxes = boxes }
 end

@@ -24,7 +24,7 @@
 --- that crashes answers 500, and its connection ends.
 ---
 --- { status = 101 } accepts a WebSocket. From then on a message is a string, and so is the answer, if there is one; anything else is
---- written as JSON. dozor.cast(connection, value) sends without being asked.
+--- written as JSON, with "?" for bytes that are not UTF-8. dozor.cast(connection, value) sends without being asked.
 ---
 --- call "stats", and the functions http_server.stats(pid) and http_server.port(pid): as tcp_server.
 

@@ -18,6 +18,7 @@
 #include "base/assert.h"
 #include "base/buf.h"
 #include "base/log_queue.h"
+#include "base/utf8.h"
 
 #define MAX_FIELDS      24
 #define MAX_VALUE_BYTES (16u * 1024u) /* longer texts and values are cut with "..." */
@@ -88,24 +89,6 @@ static void put_text(struct line *l, const char *s)
     put(l, s, strlen(s));
 }
 
-/* The bytes of the UTF-8 character at s; 0 when there is none. The zero byte behind s stops every longer
- * look. */
-static size_t utf8_len(const unsigned char *s)
-{
-    if (s[0] < 0x80)
-        return 1;
-    size_t len = s[0] >= 0xc2 && s[0] <= 0xdf   ? 2
-                 : (s[0] & 0xf0) == 0xe0        ? 3
-                 : s[0] >= 0xf0 && s[0] <= 0xf4 ? 4
-                                                : 0;
-    for (size_t i = 1; i < len; i++)
-        if ((s[i] & 0xc0) != 0x80)
-            return 0;
-    bool overlong = (s[0] == 0xe0 && s[1] < 0xa0) || (s[0] == 0xf0 && s[1] < 0x90);
-    bool outside = (s[0] == 0xed && s[1] > 0x9f) || (s[0] == 0xf4 && s[1] > 0x8f);
-    return overlong || outside ? 0 : len;
-}
-
 static void put_escape(struct line *l, unsigned char c, bool json)
 {
     char text[8];
@@ -136,7 +119,7 @@ static void put_escaped(struct line *l, const char *s, bool quotes, bool json)
         const unsigned char *from = at;
         size_t len;
         while (at < stop && *at && !is_control(*at) && !(quotes && (*at == '"' || *at == '\\')) &&
-               (len = utf8_len(at)) > 0)
+               (len = utf8_len(at, UTF8_MAX_BYTES)) > 0)
             at += len;
         put(l, (const char *)from, (size_t)(at - from));
         if (at >= stop || !*at)

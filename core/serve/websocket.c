@@ -5,6 +5,7 @@
 #include <string.h>
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/utf8.h"
 #include "term/json.h"
 #include "term/read.h"
 
@@ -48,35 +49,27 @@ void websocket_free(struct websocket *w)
 
 /* --- text --- */
 
-/* How many bytes the character at s takes; 0: it is none. */
-static size_t character(const uint8_t *s, size_t len)
-{
-    if (s[0] < 0x80)
-        return 1;
-    size_t n = s[0] >= 0xc2 && s[0] < 0xe0   ? 2
-               : (s[0] & 0xf0) == 0xe0       ? 3
-               : s[0] >= 0xf0 && s[0] < 0xf5 ? 4
-                                             : 0;
-    if (n == 0 || n > len)
-        return 0;
-    for (size_t i = 1; i < n; i++)
-        if ((s[i] & 0xc0) != 0x80)
-            return 0;
-    bool too_long = (s[0] == 0xe0 && s[1] < 0xa0) || (s[0] == 0xf0 && s[1] < 0x90);
-    bool no_character = (s[0] == 0xed && s[1] >= 0xa0) || (s[0] == 0xf4 && s[1] >= 0x90);
-    return too_long || no_character ? 0 : n;
-}
-
 static bool is_utf8(const uint8_t *s, size_t len)
 {
     while (len > 0) {
-        size_t n = character(s, len);
+        size_t n = utf8_len(s, len);
         if (n == 0)
             return false;
         s += n;
         len -= n;
     }
     return true;
+}
+
+/* A browser closes its connection at a text frame that is not UTF-8, so such bytes become question marks. */
+static void make_utf8(uint8_t *s, size_t len)
+{
+    for (size_t at = 0; at < len;) {
+        size_t n = utf8_len(s + at, len - at);
+        if (n == 0)
+            s[at] = '?';
+        at += n;
+    }
 }
 
 /* --- reading --- */
@@ -237,6 +230,7 @@ int websocket_push(struct websocket *w, const uint8_t *value, size_t len, struct
     struct buf text;
     buf_init(&text);
     int err = json_write(&text, value, len);
+    make_utf8(text.data, text.len);
     err = err ? err : write_frame(out, OP_TEXT, text.data, text.len);
     buf_fini(&text);
     return err;

@@ -1,6 +1,6 @@
 --- json.lua - values as JSON text and back. Whole numbers keep all their digits. NaN and infinities become null. Holes in a list
 --- become null, unless the list is mostly holes. 64-bit cdata integers become text, because most readers of JSON would round
---- them.
+--- them. Strings keep their bytes, also those that are not UTF-8.
 
 local core = require "dozor.core"
 local check = require "dozor.check"

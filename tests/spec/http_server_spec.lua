@@ -41,6 +41,7 @@ dozor.behaviors.register("spec_page", {
     message = function(text, state)
       if text == "crash" then error "boom" end
       if text == "push" then dozor.cast(state.connection, "pushed") return "asked" end
+      if text == "bytes" then return { "\255\196\141\196" } end
       return text == "table" and { 1, 2 } or text
     end,
     ["GET /crash"] = function() error "boom" end,
@@ -221,6 +222,7 @@ describe("http_server", function()
     equal(c:send(frame(0x01, "in ") .. frame(0x89, "ping") .. frame(0x80, "pieces")):receive "pieces", "\138\4ping\129\9in pieces")
     equal(c:send(frame(0x82, "\255\0")):receive "\255%z", "\130\2\255\0")
     equal(c:send(frame(0x81, "table")):receive "]", "\129\5[1,2]")
+    equal(c:send(frame(0x81, "bytes")):receive "]", '\129\8["?\196\141?"]')
     local long = ("x"):rep(70000)
     equal(#c:send(frame(0x81, long, "\255\0\0\0\0\0\1\17\112")):receive(long), 70010)
     equal(c:send(frame(0x81, "push")):receive "asked", "\129\6pushed\129\5asked")

@@ -253,18 +253,36 @@ static void skip_host(const char **s, size_t *len)
     *len -= skipped;
 }
 
-static void build_target(struct build *b, const char *s, size_t len)
+struct target {
+    const char *path, *query;
+    size_t path_len, query_len;
+    bool is_escaped; /* the path has a percent sign */
+};
+
+static struct target split_target(const char *s, size_t len)
 {
     skip_host(&s, &len);
-    const char *query = memchr(s, '?', len);
-    size_t path = query ? (size_t)(query - s) : len;
+    const char *mark = memchr(s, '?', len);
+    size_t path_len = mark ? (size_t)(mark - s) : len;
+    return (struct target){
+        .path = path_len ? s : "/",
+        .path_len = path_len ? path_len : 1,
+        .query = mark ? mark + 1 : s,
+        .query_len = mark ? len - path_len - 1 : 0,
+        .is_escaped = memchr(s, '%', path_len) != NULL,
+    };
+}
+
+static void build_target(struct build *b, const struct target *t)
+{
     build_key(b, "path");
-    if (path)
-        build_decoded(b, s, path, false);
-    else
-        build_cstring(b, "/");
+    if (t->is_escaped) {
+        build_decoded(b, t->path, t->path_len, false);
+        build_key(b, "raw_path");
+    }
+    build_string(b, t->path, t->path_len);
     build_key(b, "query");
-    build_query(b, query ? query + 1 : s, query ? len - path - 1 : 0);
+    build_query(b, t->query, t->query_len);
 }
 
 static void build_name(struct build *b, const char *s, size_t len)
@@ -345,9 +363,10 @@ static void build_message(struct build *b, const struct http *h, struct found *o
     size_t len = chunked ? h->chunks.len : h->body.len, at, begin = b->buf->len;
     const char *why;
     bool json = len > 0 && is_json(h);
-    build_map(b, json ? 6 : 5);
+    struct target target = split_target(text_of(h, h->target), h->target.len);
+    build_map(b, 5u + json + target.is_escaped);
     build_kstring(b, "method", http_method_str(h->parser.method));
-    build_target(b, text_of(h, h->target), h->target.len);
+    build_target(b, &target);
     build_headers(b, h);
     build_key(b, "body");
     build_string(b, body, len);

@@ -30,22 +30,27 @@ local function add(root, route, handler)
   node.methods[method] = { handler = handler, names = names }
 end
 
+local function char_of(hex) return string.char(tonumber(hex, 16)) end
+local function unescaped(text) return (text:gsub("%%(%x%x)", char_of)) end
+
 --- The route node of a path, with the values of `:name` parts in `found`. A literal part wins over `:name`, and that over `*`.
-local function find(node, path, at, found)
+--- A raw path is split before its escapes are resolved: %2F is a slash inside a segment.
+local function find(node, path, at, found, is_raw)
   if at > #path then return node.methods and node end
   local stop = path:find("/", at + 1, true) or #path + 1
   local segment, count = path:sub(at + 1, stop - 1), #found
+  if is_raw then segment = unescaped(segment) end
   local text = node.texts[segment]
-  local hit = text and find(text, path, stop, found)
+  local hit = text and find(text, path, stop, found, is_raw)
   if hit then return hit end
   if node.any and segment ~= "" then
     found[count + 1] = segment
-    hit = find(node.any, path, stop, found)
+    hit = find(node.any, path, stop, found, is_raw)
     if hit then return hit end
   end
   for i = #found, count + 1, -1 do found[i] = nil end
   if not node.rest then return nil end
-  found[count + 1] = path:sub(at + 1)
+  found[count + 1] = is_raw and unescaped(path:sub(at + 1)) or path:sub(at + 1)
   return node.rest
 end
 
@@ -58,6 +63,7 @@ end
 
 --- Makes a handle_call of routes: { ["GET /meters/:id"] = function(request, state, from) ... end }. `:id` is any text between two
 --- slashes, found in request.params.id; `*` at the end is all the rest, in request.params.rest. HEAD uses the route of GET.
+--- Their escapes are resolved, so they may hold any byte, a slash too.
 --- `message` gets the messages of a WebSocket, once a route has accepted it with { status = 101 }.
 ---@param routes table<string, fun(request: dozor.Request, state: any, from: dozor.From): any, any>
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any, any
@@ -74,7 +80,8 @@ function M.routes(routes)
       return
     end
     local found = {}
-    local node = find(root, request.path, 1, found)
+    local is_raw = request.raw_path and unescaped(request.raw_path) == request.path -- a wrapper may have changed the path
+    local node = find(root, is_raw and request.raw_path or request.path, 1, found, is_raw)
     if not node then return NOT_FOUND end
     local route = node.methods[request.method] or request.method == "HEAD" and node.methods.GET
     if not route then return { status = 405, headers = { allow = allowed(node.methods) }, body = "Method Not Allowed" } end

@@ -93,12 +93,16 @@ describe("http_server", function()
     local c = client.connect(port)
     local function body(path) return (select(3, get(c, path))) end
     equal(body "/meters/a%2Db", '{"meter":"a-b"}')
+    equal(body "/m%65ters/a%2Fb%252F%", '{"meter":"a/b%2F%"}')
+    equal(body "/meters/%2f/readings/a%20b/c", '["/","a b/c"]')
     equal(body "/meters/new", "a form")
     equal(body "/meters/7/readings/2026/12", '["7","2026/12"]')
     equal({ (get(c, "/meters")), (get(c, "/meters/7/8")), (get(c, "/nothing")) }, { 404, 404, 404 })
     c:send "DELETE /echo HTTP/1.1\r\nHost: spec\r\n\r\n"
     local status, headers = receive(c)
     equal({ status, headers.allow }, { 405, "GET, POST" })
+    local route = dozor.http.routes { ["GET /:id"] = function(request) return request.params.id end }
+    equal(route { method = "GET", path = "/a b", raw_path = "/v1/a%20b" }, "a b")
     raises("bad_argument", dozor.http.routes, { ["/no/method"] = print })
     raises("bad_argument", dozor.http.routes, { ["GET /"] = "text" })
     dozor.stop(server)

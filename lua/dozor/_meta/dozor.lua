@@ -408,6 +408,7 @@ local http = {}
 
 ---Makes a handle_call of routes: { ["GET /meters/:id"] = function(request, state, from) ... end }. `:id` is any text between two slashes,
 ---found in request.params.id; `*` at the end is all the rest, in request.params.rest. HEAD asks GET's. No route: 404; none for the method: 405.
+---Escapes in parameters are resolved, so they may hold any byte, a slash too.
 ---`message` takes what comes over a WebSocket, once a route has accepted it with { status = 101 }.
 ---@param routes table<string, fun(request: dozor.Request, state: any, from: dozor.From): any, any>
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any, any

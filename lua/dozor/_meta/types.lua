@@ -210,6 +210,7 @@
 ---@class dozor.Request
 ---@field method string
 ---@field path string its escapes resolved
+---@field raw_path? string the path as it was sent, if it has escapes
 ---@field query table<string, string>
 ---@field headers table<string, string> by name in lower case; those of one name joined
 ---@field body string

@@ -211,6 +211,7 @@ struct out {
     size_t room; /* without the zero byte */
     size_t len;
     bool cut; /* something did not fit: nothing more is written */
+    bool redacts;
 };
 
 static void put(struct out *o, const char *s, size_t len)
@@ -378,6 +379,31 @@ static int print_key(struct out *o, struct read *r, unsigned depth)
     return err;
 }
 
+static bool is_credential_key(struct read r)
+{
+    static const char *const names[] = {"authorization", "proxy-authorization", "cookie", "x-api-key"};
+    const char *key;
+    size_t len;
+    if (read_string(&r, &key, &len))
+        return false;
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
+        if (strlen(names[i]) == len && memcmp(names[i], key, len) == 0)
+            return true;
+    return false;
+}
+
+static int print_pair(struct out *o, struct read *r, unsigned depth)
+{
+    bool redacted = o->redacts && is_credential_key(*r);
+    int err = print_key(o, r, depth);
+    if (err)
+        return err;
+    if (!redacted)
+        return print_value(o, r, depth);
+    put_text(o, "<redacted>");
+    return read_skip(r, NULL, NULL);
+}
+
 static int print_table(struct out *o, struct read *r, const struct value *head, unsigned depth)
 {
     if (depth == TERM_MAX_DEPTH)
@@ -386,9 +412,7 @@ static int print_table(struct out *o, struct read *r, const struct value *head, 
     for (uint32_t i = 0; i < head->as.count && !o->cut; i++) {
         if (i > 0)
             put(o, ", ", 2);
-        int err = head->type == TERM_MAP ? print_key(o, r, depth + 1) : 0;
-        if (!err)
-            err = print_value(o, r, depth + 1);
+        int err = head->type == TERM_MAP ? print_pair(o, r, depth + 1) : print_value(o, r, depth + 1);
         if (err)
             return err;
     }
@@ -412,16 +436,26 @@ static int print_value(struct out *o, struct read *r, unsigned depth)
     return 0;
 }
 
-size_t term_print(const uint8_t *data, size_t len, char *out, size_t cap)
+static size_t print(const uint8_t *data, size_t len, char *out, size_t cap, bool redacts)
 {
     if (cap == 0)
         return 0;
-    struct out o = {.text = out, .room = cap - 1};
+    struct out o = {.text = out, .room = cap - 1, .redacts = redacts};
     struct read r;
     read_init(&r, data, len);
     if (print_value(&o, &r, 0))
         put_text(&o, "<malformed>");
     return finish(&o);
+}
+
+size_t term_print(const uint8_t *data, size_t len, char *out, size_t cap)
+{
+    return print(data, len, out, cap, false);
+}
+
+size_t term_print_redacted(const uint8_t *data, size_t len, char *out, size_t cap)
+{
+    return print(data, len, out, cap, true);
 }
 
 static size_t copy_text(const char *s, size_t len, char *out, size_t cap)

@@ -22,6 +22,8 @@ bool term_is_ref(const char *s, size_t len);
 /* Readable text of a value for logs and events, Lua-like: {1, 2, code = "x"}; at most `cap` bytes with the
  * zero byte, cut with "...". Returns the length written. */
 size_t term_print(const uint8_t *data, size_t len, char *out, size_t cap);
+/* The same without the values of the HTTP headers that carry credentials. */
+size_t term_print_redacted(const uint8_t *data, size_t len, char *out, size_t cap);
 
 /* The short text of an exit reason as events carry it: a string as it is, a table's `message` when its code
  * is "error", else its `code`, else term_print. Returns the length written. */

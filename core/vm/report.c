@@ -74,7 +74,7 @@ static void print_message(const struct co *co, char *out, size_t cap)
     if (co->phase == PHASE_CALL)
         m = calls_find(&co->proc->calls, co->from, co->ref);
     if (m && m->len)
-        term_print(m->data, m->len, out, cap);
+        term_print_redacted(m->data, m->len, out, cap);
 }
 
 /* "\n\tFILE:LINE:" of the first call in the traceback that has a file. */

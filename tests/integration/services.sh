@@ -63,4 +63,20 @@ LUA
   wait_until 40 says stuck "all served" || fail "it is not"
 }
 
-run_tests a_program_and_all_it_started_end_with_a_host_that_is_killed connections_of_a_lost_worker_are_closed_and_new_ones_are_served
+a_crashed_request_is_logged_without_its_credentials() {
+  write behaviors/page.lua <<<'return { init = function() return {} end, handle_call = function() error "boom" end }'
+  write crash.lua <<'LUA'
+local dozor = require "dozor"
+package.path = ... .. "/?.lua;" .. package.path
+local port = dozor.behaviors.get("http_server").port(dozor.spawn("http_server", { { port = 0, behavior = "page" } }))
+require("client").connect(port):send("GET / HTTP/1.1\r\nAuthorization: s3cret\r\nCookie: s3cret\r\nHost: shown\r\n\r\n"):ended()
+dozor.shutdown(0)
+LUA
+  run 0 "$dozor" run "$work/crash.lua" "$(dirname "${BASH_SOURCE[0]}")/../spec"
+  expect err "cookie = <redacted>"
+  expect err shown
+  ! says err s3cret || fail "the log has the secret"
+}
+
+run_tests a_crashed_request_is_logged_without_its_credentials \
+  a_program_and_all_it_started_end_with_a_host_that_is_killed connections_of_a_lost_worker_are_closed_and_new_ones_are_served

@@ -73,10 +73,17 @@ static int run(int argc, char **argv)
     return run_lua(argc, argv);
 }
 
+/* libuv aborts when its first loop gets no descriptors. */
+#define MIN_OPEN_FILES 16
+
 /* Flushes stdout at the end, so that a failed write changes the exit code. */
 int main(int argc, char **argv)
 {
     startup();
+    long files = sysconf(_SC_OPEN_MAX);
+    if (files >= 0 && files < MIN_OPEN_FILES)
+        return cli_fail(EXIT_FAILED, "too many open files: the limit is %ld; raise it with ulimit -n 1024",
+                        files);
     int code = run(argc, argv);
     if (code || fflush(stdout) == 0)
         return code;

@@ -21,6 +21,8 @@ too_few_files_are_told() {
   write works.lua <<<'print "works"'
   (ulimit -n 16; run 1 "$dozor" run --workers 8 "$work/works.lua") || exit 1
   expect err "too many open files"
+  run 1 prlimit --nofile=5 "$dozor" run "$work/works.lua" 3<&- 4<&-
+  expect err "the limit is 5"
 }
 
 a_terminal_that_closes_stops_in_order_unless_it_is_ignored() {

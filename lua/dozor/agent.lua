@@ -8,13 +8,13 @@
 ---   "add",   key, false, value    the same, unless there is such a record: false
 ---   "get",   key, false, false    the value, or false
 ---   "drop",  key, false, value    was there one? With a value: only while the record has it
----   "backup", file, false, false  true when a copy of the whole store is there, else why not
 ---   "clear", after, before, false how many there were between the two keys, now gone
 ---   "list",  after, before, false up to 1,000 keys between the two, each with its value behind it
 ---
 --- All batches that have come while others were committed are committed together. A frame { message =, fatal = } says why the store
 --- does not work, an empty list that it works again. If it is not fatal the agent tries again; a batch is answered only when it is safe.
 --- Each operation can be repeated without harm: a host whose agent was killed sends what was not answered to the next one.
+--- With the setting `backup` the agent copies the store to that file instead, answers, and ends.
 
 local ffi = require "ffi"
 local buffer = require "string.buffer"
@@ -35,6 +35,7 @@ int poll(struct pollfd *, unsigned long, int);
 intptr_t read(int, void *, size_t);
 intptr_t write(int, const void *, size_t);
 int open(const char *, int, ...);
+int mkstemp(char *);
 int flock(int, int);
 int fdatasync(int);
 int access(const char *, int);
@@ -279,6 +280,30 @@ local function open(settings)
   return engine
 end
 
+--- The copy gets its name when it is whole and on the disk. Like the store, it is for its owner only.
+local function back_up(settings)
+  local file = settings.backup
+  refuse_deleted(settings.path)
+  local engine = require("dozor.store_sqlite").open(settings.path, false, true)
+  local template = file .. ".partial-XXXXXX"
+  local name = ffi.new("char[?]", #template + 1, template)
+  local fd = C.mkstemp(name)
+  if fd < 0 then fail(file .. ": " .. M.error_text(ffi.errno()), true) end
+  local partial = ffi.string(name)
+  local ok, err = pcall(function()
+    engine:copy_to(partial)
+    if C.fdatasync(fd) ~= 0 then fail(file .. ": " .. M.error_text(ffi.errno()), true) end
+    look_for_host()
+    if host_is_gone then fail("the backup was cancelled", true) end
+    if (size_of(file) or 0) > 0 then fail(file .. ": has been made by somebody else meanwhile", true) end
+    assert(os.rename(partial, file))
+  end)
+  if ok then return engine end
+  os.remove(partial)
+  os.remove(partial .. "-journal")
+  error(err, 0)
+end
+
 -- ---------------------------------------------------------------------------------------------------------- commits --
 
 --- The operations of all batches that are complete, and how many there are in each.
@@ -363,13 +388,13 @@ function M.main()
     settings = frame.next(sockets[1].input)
   until settings
   settings = buffer.decode(settings)
-  local ok, engine = pcall(open, settings)
+  local ok, engine = pcall(settings.backup and back_up or open, settings)
   if not ok then
     write(type(engine) == "table" and engine or { message = tostring(engine), fatal = true })
     return
   end
   write_to(sockets[1], frame.wrap(buffer.encode(true)))
-  M.serve(engine, host, buffer.new())
+  if not settings.backup then M.serve(engine, host, buffer.new()) end
   engine:close()
 end
 

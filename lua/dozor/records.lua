@@ -213,14 +213,6 @@ function M.try(name, key, owner, value)
   return answer[1]
 end
 
---- Copies the whole store. That is asked once, however long it takes: a second copy would find its file taken.
----@param file string
----@return true|string done or why not
-function M.backup(file)
-  M.ask("get", "") -- finds the agent, should there be a new one
-  return ask_store({ begin("backup", file) .. encode(false), 1 }, "infinity")[1]
-end
-
 local is_prompt = true -- false from a peek that took too long until the next claim is answered
 
 --- The record, without claiming it; nil when there is none, or the store does not give it soon.

@@ -57,15 +57,21 @@ local function heard(s, value)
   process.cast("$kept", "store_works")
 end
 
+--- Starts an agent, and returns the pipe to it.
+local function spawn_agent(uv, settings)
+  local pipe = uv.new_pipe(true)
+  local agent, err = uv.spawn(core.agent or "dozor", { args = { "agent" }, stdio = { 2, 2, 2, [AGENT_FD] = pipe } }, function() end)
+  if not agent then error({ message = ("cannot start '%s agent': %s"):format(core.agent or "dozor", err), fatal = true }, 0) end
+  agent:unref()
+  pipe:write(frame.wrap(buffer.encode(settings)))
+  return pipe
+end
+
 local function start_agent(s)
   local uv = require "dozor.uv"
   local settings = settings_of(uv)
   settings.again = records.are_used()
-  s.pipe = uv.new_pipe(true)
-  local agent, err = uv.spawn(core.agent or "dozor", { args = { "agent" }, stdio = { 2, 2, 2, [AGENT_FD] = s.pipe } }, function() end)
-  if not agent then error({ message = ("cannot start '%s agent': %s"):format(core.agent or "dozor", err), fatal = true }, 0) end
-  agent:unref()
-  s.pipe:write(frame.wrap(buffer.encode(settings)))
+  s.pipe = spawn_agent(uv, settings)
   local input, refused = buffer.new(), false
   local opened = process.await(function(done)
     s.pipe:read_start(function(failure, part)
@@ -151,6 +157,28 @@ function M.handle_call(message, s, from)
   if message.connection then return pass(s, message.connection, message.pid) end
   if s.memory then return s.memory:commit(frame.values(message[1])) end
   return s.connection:ask(message, from)
+end
+
+-- ------------------------------------------------------------------------------------------------------------- backups --
+
+--- Copies the whole store, and waits for that. It runs in the caller, with a second agent, so that changes are saved meanwhile.
+---@param file string
+---@return string? failure
+function M.backup(file)
+  if core.store == "memory" then return "a store in memory ends with its host: there is nothing to copy" end
+  local uv = require "dozor.uv"
+  local settings = settings_of(uv)
+  if settings.url then return "PostgreSQL has a program for that: pg_dump --table dozor" end
+  records.open()
+  local pipe, input = spawn_agent(uv, { path = settings.path, backup = file }), buffer.new()
+  process.await(function(done)
+    pipe:read_start(function(_, part)
+      if part then input:put(part) else pipe:close(done) end
+    end)
+  end)
+  local bytes = frame.next(input)
+  local answer = bytes and buffer.decode(bytes) or { message = "its agent was killed, and may have left " .. file .. ".partial-*" }
+  if answer ~= true then return ("no backup in %s: %s"):format(file, answer.message) end
 end
 
 return M

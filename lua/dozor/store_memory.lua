@@ -56,8 +56,6 @@ function operations.clear(self, after, before)
   return n
 end
 
-function operations.backup() return "a store in memory ends with its host: there is nothing to copy" end
-
 function operations.list(self, after, before)
   local keys, list = {}, {}
   for key in pairs(self.values) do

@@ -207,8 +207,6 @@ end
 
 function operations.clear(self, after, before) return #self:run("clear", 1, after, before) end
 
-function operations.backup() return "PostgreSQL has a program for that: pg_dump --table dozor" end
-
 function operations.list(self, after, before) return self:run("list", 2, after, before) end
 
 ---@private

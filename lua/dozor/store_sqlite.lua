@@ -51,10 +51,10 @@ local STATEMENTS = {
 }
 
 ---@private
-function M:fail(code)
+function M:fail(code, subject)
   local text, errno = ffi.string(self.lib.sqlite3_errmsg(self.db)), self.lib.sqlite3_system_errno(self.db)
   if errno ~= 0 then text = text .. ": " .. require("dozor.agent").error_text(errno) end
-  error({ message = self.path .. ": " .. text, fatal = HOPELESS[code % 256] or false }, 0)
+  error({ message = (subject or self.path) .. ": " .. text, fatal = HOPELESS[code % 256] or false }, 0)
 end
 
 ---@private
@@ -95,6 +95,13 @@ function M.open(path, flush, later)
   lib.sqlite3_busy_timeout(self.db, BUSY_MS)
   if not later then self:set_up() end
   return self
+end
+
+--- Writes the records of this moment into an empty file. Other connections go on committing meanwhile.
+---@param file string
+function M:copy_to(file)
+  local code = self.lib.sqlite3_exec(self.db, ("VACUUM INTO '%s'"):format((file:gsub("'", "''"))), nil, nil, nil)
+  if code ~= OK then self:fail(code, "copying") end
 end
 
 function M:close()
@@ -158,14 +165,6 @@ function operations.clear(self, after, before)
   return self.lib.sqlite3_changes(self.db)
 end
 
---- Copied behind the transaction: inside of one SQLite does not.
-function operations.backup() return true end
-
-function M:copy_to(file)
-  local ok, err = pcall(self.exec, self, ("VACUUM INTO '%s'"):format((file:gsub("'", "''"))))
-  return ok or err.message
-end
-
 function operations.list(self, after, before) return self:run("list", after, before, nil, 2) or {} end
 
 --- All of them or none: four values each, see agent.lua.
@@ -182,12 +181,7 @@ function M:commit(batch)
     end
     self:run "commit"
   end)
-  if ok then
-    for i = 1, #batch, 4 do
-      if batch[i] == "backup" then results[(i + 3) / 4] = self:copy_to(batch[i + 1]) end
-    end
-    return results
-  end
+  if ok then return results end
   if self.lib.sqlite3_get_autocommit(self.db) == 0 then self.lib.sqlite3_exec(self.db, "ROLLBACK", nil, nil, nil) end
   error(err, 0)
 end

@@ -534,7 +534,23 @@ LUA
   ends_in_order frozen "$host"
 }
 
-run_tests a_large_state_is_warned_of_once_with_the_field_that_makes_it_large with_store_flush_each_change_is_on_the_disk_before_its_answer_leaves stopping_does_not_wait_for_a_store_that_does_not_work an_operator_sees_moves_and_deletes_what_is_saved \
+a_backup_has_what_was_answered_and_does_not_occupy_the_hosts_agent() {
+  export XDG_RUNTIME_DIR="$work/run"
+  mkdir -p "$XDG_RUNTIME_DIR" "$work/backups"
+  start office "$dozor" run --store "$work/original" "$work/office.lua"
+  wait_until 10 says office ready || fail "it does not start"
+  local agent
+  agent="$(agent_of "$started")"
+  children+=("$agent")
+  kill -STOP "$agent"
+  run 0 "$dozor" state backup "$work/backups/count.db" --node "local-$started"
+  [ "$(stat -c '%a %n' "$work"/backups/*)" = "600 $work/backups/count.db" ] || fail "$(ls -l "$work/backups")"
+  run 0 "$dozor" run --store "$work/backups" "$work/count.lua" 1
+  expect out "answer 43"
+}
+
+run_tests a_backup_has_what_was_answered_and_does_not_occupy_the_hosts_agent \
+  a_large_state_is_warned_of_once_with_the_field_that_makes_it_large with_store_flush_each_change_is_on_the_disk_before_its_answer_leaves stopping_does_not_wait_for_a_store_that_does_not_work an_operator_sees_moves_and_deletes_what_is_saved \
   a_child_that_starts_while_the_store_does_not_work_is_pending_until_it_does a_child_that_begins_anew_has_its_old_record_kept_aside children_of_ensure_child_are_there_again_after_a_restart what_a_killed_host_has_answered_is_there_when_it_is_started_again an_agent_that_is_killed_costs_no_answer \
   an_agent_that_is_killed_before_it_has_opened_the_store_costs_no_answer_either \
   the_default_is_a_directory_beside_the_script_and_the_log_says_so a_store_that_cannot_be_opened_is_named_with_the_reason \

@@ -476,19 +476,6 @@ it("a claim that was given up before it was sent is not sent when the store work
   equal(sent[3], frame.wrap "save")
 end)
 
-it("a backup that takes long is not begun a second time", function()
-  local me = dozor.self()
-  store.holds = "backup"
-  dozor.spawn(function() dozor.send(me, records.backup "/copy") end)
-  wait_until(function() return #store.held == 1 end)
-  store.holds = "clear"
-  dozor.spawn(function() dozor.send(me, records.ask("clear", "a", "a")) end)
-  wait_until(function() return #store.held == 3 end) -- what was asked later has been asked again
-  equal(dozor.receive(0), nil)
-  release()
-  for _ = 1, 2 do expect_message() end
-end)
-
 it("the whole state is laid over init's table, too, also after an upgrade that returns nothing", function()
   local methods = { __index = { show = function(s) return { s.n, s.unit or "nil" } end } }
   local M = { durable = true, version = 2 }

@@ -179,10 +179,10 @@ end
 function actions.backup(ask, file)
   if file:sub(1, 1) ~= "/" then serve.refuse("the node may run elsewhere: give the whole path of the file") end
   if ask.options.folder then must_share(file:match "^.*/", ask.options.folder) end
-  local there = uv.fs_stat(file)
-  if there and there.size > 0 then serve.refuse("%s is there already; a backup makes a new file", file) end
-  local done = records.backup(file)
-  if done ~= true then serve.refuse("%s", done) end
+  local there = uv.fs_lstat(file)
+  if there and (there.size > 0 or there.type ~= "file") then serve.refuse("%s is there already; a backup makes a new file", file) end
+  local failure = require("dozor.store").backup(file)
+  if failure then serve.refuse("%s", failure) end
   ask.out("saved to " .. file .. "\n")
 end
 

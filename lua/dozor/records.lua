@@ -38,6 +38,8 @@ function M.file_name() return require("dozor.setup").fixed("store_file", file_na
 
 --- The message that asks "$store" why it does not work.
 M.TROUBLE = "?"
+--- The cause while "$store" waits for its agent's first answer. It answers nobody until then.
+M.OPENING = "the agent has not opened the store yet"
 
 local function ask(dest, message, timeout_ms)
   local answer, given = call(dest, message, timeout_ms)
@@ -153,7 +155,9 @@ end
 ---@return string?
 function M.trouble()
   if not core.whereis_dest "$store" then return end
-  return ask("$store", M.TROUBLE, 500) or nil
+  local ok, answer = pcall(ask, "$store", M.TROUBLE, 500)
+  if not ok then return M.OPENING end
+  return answer or nil
 end
 
 --- Do all nodes have the same records?

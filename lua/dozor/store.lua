@@ -72,6 +72,8 @@ local function start_agent(s)
   local settings = settings_of(uv)
   settings.again = records.are_used()
   s.pipe = spawn_agent(uv, settings)
+  local late = uv.new_timer()
+  late:start(connection.SILENT_MS, 0, function() failed(s, { message = records.OPENING, silent = true }) end)
   local input, refused = buffer.new(), false
   local opened = process.await(function(done)
     s.pipe:read_start(function(failure, part)
@@ -95,7 +97,9 @@ local function start_agent(s)
       end
     end)
   end)
+  late:close()
   if opened ~= true then error(opened, 0) end
+  heard(s, {})
 end
 
 -- --------------------------------------------------------------------------------------------------------- the process --

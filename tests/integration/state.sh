@@ -448,6 +448,8 @@ LUA
 waits_for_turn() { [[ "$(ls -l "/proc/$(agent_of "$1")/fd" 2>&1)" == *.db.turn* ]]; }
 
 a_shared_file_that_another_node_is_making_is_not_taken_for_one_that_was_cut() {
+  export XDG_RUNTIME_DIR="$work/run"
+  mkdir -p "$XDG_RUNTIME_DIR"
   run 0 "$dozor" run --store "shared:$work/made" "$work/count.lua" 1
   mv "$work/made.db" "$work/whole"
   : >"$work/made.db"
@@ -455,6 +457,9 @@ a_shared_file_that_another_node_is_making_is_not_taken_for_one_that_was_cut() {
   flock 9
   start second bash -c 'exec "$@" 9<&-' - "$dozor" run --store "shared:$work/made" "$work/count.lua" 1
   wait_until 10 waits_for_turn "$started" || fail "it does not wait for the other node"
+  wait_until 20 says second "the agent has not opened the store yet" || fail "the log does not say what it waits for"
+  run 2 "$dozor" status --node "local-$started"
+  expect out "has not opened the store yet"
   cp "$work/whole" "$work/made.db"
   flock -u 9
   wait_until 10 says second "answer 2" || fail "it does not go on"

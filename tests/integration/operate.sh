@@ -279,7 +279,23 @@ saved_state_is_shown_by_a_node_that_has_saved_none() {
   expect err "cannot write to your /proc/self/cwd/"
 }
 
-run_tests commands_and_the_store_work_when_all_threads_are_taken \
+a_child_that_waits_for_a_node_goes_on_waiting_after_a_restart() {
+  start_cluster
+  run 0 "$dozor" shell --node a <<LUA
+on_b = { node = "b@127.0.0.1:$((port + 1))" }
+dozor.supervisor.start { name = "tied", node_selector = on_b, children = { { id = "x", behavior = "meter" } } }
+LUA
+  run 1 "$dozor" drain b
+  run 0 "$dozor" shell --node a <<<'dozor.kill(dozor.supervisor.child("tied", "x").pid)'
+  wait_until 10 tells pending why tied/x || fail "it does not wait"
+  run 1 "$dozor" restart tied/x
+  expect err "it starts when a node takes it"
+  run 0 "$dozor" undrain b
+  wait_until 20 tells "running on b" why tied/x || fail "it has missed its node"
+}
+
+run_tests a_child_that_waits_for_a_node_goes_on_waiting_after_a_restart \
+  commands_and_the_store_work_when_all_threads_are_taken \
   children_are_stopped_started_killed_moved_and_asked a_node_is_emptied_before_it_is_stopped \
   children_are_told_apart_whatever_they_are_called \
   who_gives_up_is_told_with_the_cause_and_can_be_started_again nodes_that_are_stopped_or_killed_are_told_of_at_once \

@@ -7,6 +7,7 @@ local kept = require "dozor.kept"
 local nodes = require "dozor.cli.nodes"
 local process = require "dozor.process"
 local records = require "dozor.records"
+local request = require "dozor.request"
 local serve = require "dozor.cli.serve"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.cli.text"
@@ -14,6 +15,8 @@ local text = require "dozor.cli.text"
 local M = {}
 
 local PATIENCE_MS = 1000
+local RETRY_MS = 800 -- how long a pending child is watched
+local POLL_MS = 5
 
 --- Returns the results of work(). Prints a note if that takes long: a node does not answer, or `terminate` still runs.
 local function patiently(ask, path, work)
@@ -35,8 +38,33 @@ local function tell_running(ask, path, pid, began)
   ask.out(("%s  runs on %s after %s\n"):format(path, text.short(process.node_of(pid)), text.duration(core.now() - began)))
 end
 
+--- Only a selection that found no node gives each node's reason.
+local function waits_for_node(child)
+  return child and child.status == "pending" and type(child.last_failure) == "table" and child.last_failure.nodes ~= nil
+end
+
+--- Has the supervisor look for a node now. A failed restart_child would stop the child, and it would miss the node's return.
+local function retry_pending(ask, target)
+  local began = core.now()
+  core.request(target.sup, request.RETRY_PENDING)
+  core.result()
+  repeat
+    process.sleep(POLL_MS)
+    local child = supervisor.child(target.sup, target.child.id)
+    if child and child.pid then
+      tell_running(ask, target.path, child.pid, began)
+      return true
+    end
+  until core.now() - began > RETRY_MS
+  ask.err(("dozor: %s does not run yet; it starts when a node takes it: dozor why %s\n"):format(target.path, target.path))
+  return false
+end
+
 --- Starts the child again; on `node`, if one is given.
 local function restart_child(ask, target, node)
+  if not node and target.child.status == "pending" and waits_for_node(supervisor.child(target.sup, target.child.id)) then
+    return retry_pending(ask, target)
+  end
   local began = core.now()
   local ok, result = pcall(supervisor.restart_child, target.sup, target.child.id, node)
   if not ok then
@@ -146,7 +174,7 @@ local function kill_child(ask, target)
   while not done do
     local child = supervisor.child(sup, id)
     if child and child.status == "stopping" and child.pid == target.pid then process.kill(child.pid) end
-    process.sleep(5)
+    process.sleep(POLL_MS)
   end
   return done
 end

@@ -66,6 +66,8 @@ children_are_stopped_started_killed_moved_and_asked() {
   run 2 "$dozor" call c-1 x
   expect err "meters/c-1 does not run"
   run 2 "$dozor" kill c-1
+  run 2 "$dozor" move c-1 b
+  expect err "meters/c-1 is stopped"
   run 0 "$dozor" start meters/c-1
   run 0 "$dozor" move c-1 b
   run 0 "$dozor" call c-1 '{ op = "read", 1 }'
@@ -294,7 +296,15 @@ LUA
   wait_until 20 tells "running on b" why tied/x || fail "it has missed its node"
 }
 
-run_tests a_child_that_waits_for_a_node_goes_on_waiting_after_a_restart \
+a_child_that_cannot_move_runs_where_it_was() {
+  start_cluster
+  run 0 "$dozor" shell --node a <<<'dozor.supervisor.start { name = "own", children = { { id = "x", behavior = { init = function() return 0 end } } } }'
+  run 1 "$dozor" move own/x b
+  expect err "it runs on a again"
+  tells "running on a" why own/x || fail "it does not run"
+}
+
+run_tests a_child_that_cannot_move_runs_where_it_was a_child_that_waits_for_a_node_goes_on_waiting_after_a_restart \
   commands_and_the_store_work_when_all_threads_are_taken \
   children_are_stopped_started_killed_moved_and_asked a_node_is_emptied_before_it_is_stopped \
   children_are_told_apart_whatever_they_are_called \

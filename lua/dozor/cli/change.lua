@@ -60,7 +60,7 @@ local function retry_pending(ask, target)
   return false
 end
 
---- Starts the child again; on `node`, if one is given.
+--- Starts the child again; on `node`, if one is given. A child that does not start there goes back to where it ran.
 local function restart_child(ask, target, node)
   if not node and target.child.status == "pending" and waits_for_node(supervisor.child(target.sup, target.child.id)) then
     return retry_pending(ask, target)
@@ -70,7 +70,11 @@ local function restart_child(ask, target, node)
   if not ok then
     ask.err(("dozor: %s does not start: %s\n"):format(target.path, text.reason(result)))
     if type(result) == "table" and result.cause then ask.err(("  %s\n"):format(text.line(text.reason(result.cause)))) end
-    ask.err(("  it is stopped now; to try again: dozor start %s\n"):format(target.path))
+    if node and target.pid and pcall(supervisor.restart_child, target.sup, target.child.id, target.child.node) then
+      ask.err(("  it runs on %s again\n"):format(text.short(target.child.node)))
+    else
+      ask.err(("  it is stopped now; to try again: dozor start %s\n"):format(target.path))
+    end
     return false
   end
   tell_running(ask, target.path, result, began)

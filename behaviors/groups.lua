@@ -4,6 +4,7 @@
 ---     call { op = "join", group = g, pid = p }    -> true; p lives on this node
 ---     call { op = "leave", group = g, pid = p }   -> was it a member
 ---     call { op = "members", group = g }          -> pids, of all nodes
+---     call { op = "ping" }                        -> true
 ---
 --- Between the nodes: cast { op = "changed", group = g, pid = p, joined = bool, node = id } and
 --- { op = "all", groups = { [g] = pids }, node = id, ask = bool }, which replaces what was known of that node.
@@ -13,6 +14,7 @@ local dozor = require "dozor"
 local M = { version = 1 }
 
 local NAME = "dozor.groups"
+local FIRST_ANSWERS_MS = 1000 -- how long a new process waits for the members of other nodes
 
 local function add(state, group, pid, node)
   local members = state.groups[group]
@@ -96,7 +98,13 @@ function ops.leave(state, msg)
   return leave(state, msg.pid, msg.group)
 end
 
-function ops.members(state, msg)
+function ops.ping() return true end
+
+function ops.members(state, msg, from)
+  if state.early then
+    table.insert(state.early, { group = msg.group, from = from })
+    return dozor.NOREPLY
+  end
   local list = {}
   for pid in pairs(state.groups[msg.group] or {}) do list[#list + 1] = pid end
   return list
@@ -116,19 +124,41 @@ function news.all(state, msg)
   if msg.ask then introduce(state, msg.node, false) end
 end
 
+function news.informed(state)
+  local early = state.early or {}
+  state.early = nil
+  for _, question in ipairs(early) do dozor.reply(question.from, ops.members(state, question)) end
+end
+
+--- Asks the other nodes for their members; questions about members wait in `state.early` meanwhile. A node answers the ping after it has
+--- sent its list. Another process waits for that, because two nodes may ask each other.
+local function ask_others(state)
+  local me, others = dozor.self(), {}
+  for _, node in ipairs(dozor.cluster.nodes()) do
+    if node.id ~= dozor.node() then
+      introduce(state, node.id, true)
+      others[#others + 1] = { name = NAME, node = node.id }
+    end
+  end
+  if #others == 0 then return end
+  state.early = {}
+  dozor.spawn(function()
+    dozor.call_all(others, { op = "ping" }, FIRST_ANSWERS_MS)
+    dozor.cast(me, { op = "informed" })
+  end)
+end
+
 function M.init()
   local me = dozor.self()
   dozor.on_event(function(event) dozor.send(me, event) end, { types = { "node_up", "node_down" } })
   local state = { groups = {}, here = {} } -- here: pid -> { groups, watch }
-  for _, node in ipairs(dozor.cluster.nodes()) do
-    if node.id ~= dozor.node() then introduce(state, node.id, true) end
-  end
+  ask_others(state)
   return state
 end
 
-function M.handle_call(msg, state)
+function M.handle_call(msg, state, from)
   local op = type(msg) == "table" and ops[msg.op]
-  if op then return (op(state, msg)) end
+  if op then return (op(state, msg, from)) end
 end
 
 function M.handle_cast(msg, state)

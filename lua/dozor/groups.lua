@@ -1,6 +1,6 @@
 --- groups.lua - process groups across the cluster, like Erlang's pg. A process leaves its groups when it ends or its node is
 --- lost. Changes on another node arrive a moment later. behaviors/groups.lua does the work, in one process on each node that uses
---- groups.
+--- groups. Every function here waits for that process, as a call does.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -10,23 +10,25 @@ local M = {}
 
 local NAME, HIDDEN = "dozor.groups", 4
 
---- This node's service, started on first use.
-local function service()
-  local pid = process.whereis(NAME)
-  if pid then return pid end
+local function start_service(node)
   local ok, err = pcall(function()
-    if not core.spawn("groups", {}, NAME, nil, HIDDEN, 5000, 0, 0) then core.spawn_result(HIDDEN) end
+    if not core.spawn("groups", {}, NAME, nil, HIDDEN, 5000, 0, 0, node) then core.spawn_result(HIDDEN) end
   end)
   if not ok and err.code ~= "name_taken" then error(err, 0) end
-  return process.whereis(NAME) or NAME
 end
 
+--- Asks the service of the process's node, which is started on first use.
 local function ask(op, group, pid)
   check.text("group", group)
   if pid == nil and op ~= "members" then pid = process.self() end
   local home = pid and process.node_of(pid) or core.node()
-  if home == core.node() then return process.call(service(), { op = op, group = group, pid = pid }) end
-  return process.call({ name = NAME, node = home }, { op = op, group = group, pid = pid })
+  local remote = home ~= core.node() and home or nil
+  local service, question = remote and { name = NAME, node = remote } or NAME, { op = op, group = group, pid = pid }
+  local ok, answer = pcall(process.call, service, question)
+  if ok then return answer end
+  if answer.code ~= "noproc" then error(answer, 0) end
+  start_service(remote)
+  return process.call(service, question)
 end
 
 --- Puts a process into a group. Joining twice is joining once.

@@ -348,13 +348,13 @@ local function groups(w)
   local a, b = w:cluster { "a", "b" }
   local function members(node) return #node:run "return dozor.groups.members 'g'" end
   local far, near = spawn(a, "far", b), a:run "return dozor.spawn('probe', { 'near' })"
-  b:run "return dozor.groups.members 'g'" -- its service runs before a's
   a:run("dozor.groups.join('g', (...))", near)
   a:run("dozor.groups.join('g', (...))", far)
   w:wait_until(function() return members(a) == 2 and members(b) == 2 end, "both nodes know both members")
   local c = w:node("c", { seeds = { a.id } })
   c:start()
-  w:wait_until(function() return members(c) == 2 end, "a node that comes later learns of them")
+  w:wait_until(function() return c:run "return #dozor.cluster.nodes()" == 3 end, "a third node has joined")
+  w:equal(members(c), 2, "the members at its first question")
   a:run("dozor.kill(...)", near)
   w:wait_until(function() return members(a) == 1 and members(b) == 1 and members(c) == 1 end, "who ends has left")
   b:kill()

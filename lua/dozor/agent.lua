@@ -4,6 +4,7 @@
 ---
 ---   "save",  key, owner, value    true; false when another owner has claimed the record, or it is gone
 ---   "claim", key, owner, false    from now on only this owner saves it; the value, or false
+---   "owner", key, false, false    who has claimed it last, or false
 ---   "put",   key, false, value    true; for records without an owner
 ---   "add",   key, false, value    the same, unless there is such a record: false
 ---   "get",   key, false, false    the value, or false

@@ -89,6 +89,50 @@ function M.check(what, behavior)
   end
 end
 
+-- ----------------------------------------------------------------------------------------------------------- partitions --
+
+-- Both sides of a partition may start a child, and the copy that outlives the heal need not be the one that claimed the record last.
+-- After a heal each process compares its record before its next turn; several times, because the other copy takes a moment to end.
+local CHECK_PAUSES_MS = { 250, 750, 3000 }
+local checks = 0 -- grows whenever the processes of this worker have to compare
+local is_watching = false
+
+local function watch_heals()
+  local process, me = require "dozor.process", core.self()
+  require("dozor.events").on_event(function(event)
+    if event.reason == "healed" then process.send(me, true) end
+  end, { types = { "node_up" } })
+  local step = #CHECK_PAUSES_MS + 1
+  while true do
+    step = process.receive(CHECK_PAUSES_MS[step] or "infinity") and 1 or step + 1
+    checks = checks + 1
+  end
+end
+
+--- Ends the process if another copy has changed its record. The next process goes on from that.
+local function check_record(self)
+  local due = checks
+  local value, trouble = records.try("get", self.key)
+  if trouble then return end
+  if value ~= self.stored then core.exit "superseded" end
+  self.checked = due
+end
+
+--- False for a process on a node that cannot be asked.
+local function has_ended(pid)
+  if require("dozor.process").alive(pid) then return false end
+  local node = require("dozor.cluster").node(core.node_of(pid))
+  return node ~= nil and (node.status == "up" or node.status == "draining")
+end
+
+--- After a heal: claims the record again from a copy that has ended. True if that copy has not changed it.
+local function take_back(self)
+  if checks == 0 then return false end
+  local owner = records.try("owner", self.key)
+  if not owner or select(2, pcall(has_ended, owner)) ~= true then return false end
+  return records.try("claim", self.key, self.owner) == self.stored
+end
+
 -- --------------------------------------------------------------------------------------------------------------- saving --
 
 --- Makes the function that packs a state's durable fields into a record, which begins with `head`.
@@ -138,8 +182,9 @@ local function settle(self, state)
   if bytes ~= self.saved then
     check_size(self, bytes, state)
     keep(false)
-    if not save(self.changes, bytes) then core.exit "superseded" end
-    self.saved = bytes
+    local is_saved = save(self.changes, bytes) or take_back(self) and save(self.changes, bytes)
+    if not is_saved then core.exit "superseded" end
+    self.saved, self.stored = bytes, bytes
     if self.unsaved then
       self.unsaved = false
       core.is_unsaved(false)
@@ -205,15 +250,26 @@ end
 local LOAD = "\0dozor.load"
 
 local function load(self, behavior)
+  if not is_watching and records.shared() then
+    is_watching = true
+    core.spawn_hidden(watch_heals)
+    core.result()
+  end
+  self.checked = checks
   core.pause_after_crash(true) -- without a record there is no start: the child is pending
   local value = records.claim(self.key, self.owner)
   core.pause_after_crash(false)
-  self.changes = records.changes_of(self.key, self.owner)
+  self.stored, self.changes = value, records.changes_of(self.key, self.owner)
   local peeked = self.peeked
   self.peeked = nil
   if not value then return end
   lay_over(self, behavior, peeked and peeked.value == value and peeked or open_record(behavior, value))
   if behavior.restored then behavior.restored(self.state) end
+end
+
+local function catch_up(self, behavior)
+  if not self.changes then return load(self, behavior) end
+  if self.key then check_record(self) end
 end
 
 --- The error saved_by_newer, if a process that has just started ends with it. The process has the last word, for its node may have newer
@@ -275,7 +331,7 @@ function M.wrap(name, behavior)
   local call, cast, info, terminate = behavior.handle_call, behavior.handle_cast, behavior.handle_info, behavior.terminate
   if call then
     function wrapped.handle_call(msg, self, from)
-      if not self.changes then load(self, behavior) end
+      if self.checked ~= checks then catch_up(self, behavior) end
       if msg == LOAD then return true end
       keep(true)
       return answer(self, call(msg, self.state, from))
@@ -283,7 +339,7 @@ function M.wrap(name, behavior)
   end
   local warned = false
   function wrapped.handle_cast(msg, self)
-    if not self.changes then load(self, behavior) end
+    if self.checked ~= checks then catch_up(self, behavior) end
     if msg == LOAD then return end
     if not cast then
       if not warned then log.warn("a cast is dropped: the behaviour has no handle_cast", { behavior = name }) end
@@ -295,7 +351,7 @@ function M.wrap(name, behavior)
   end
   if info then
     function wrapped.handle_info(msg, self)
-      if not self.changes then load(self, behavior) end
+      if self.checked ~= checks then catch_up(self, behavior) end
       keep(true)
       settle(self, (info(msg, self.state)))
     end

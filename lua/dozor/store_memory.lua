@@ -33,6 +33,8 @@ function operations.add(self, key, _, value)
   return true
 end
 
+function operations.owner(self, key) return self.owners[key] or false end
+
 function operations.get(self, key) return self.values[key] or false end
 
 function operations.drop(self, key, _, value)

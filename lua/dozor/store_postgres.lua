@@ -50,6 +50,7 @@ local STATEMENTS = {
   put = "INSERT INTO dozor (key, value) VALUES ($1::bytea, $2::bytea) ON CONFLICT (key) DO UPDATE SET value = excluded.value",
   add = "INSERT INTO dozor (key, value) VALUES ($1::bytea, $2::bytea) ON CONFLICT (key) DO NOTHING RETURNING key",
   get = "SELECT value FROM dozor WHERE key = $1::bytea",
+  owner = "SELECT owner FROM dozor WHERE key = $1::bytea",
   drop = "DELETE FROM dozor WHERE key = $1::bytea RETURNING key",
   drop_value = "DELETE FROM dozor WHERE key = $1::bytea AND value = $2::bytea RETURNING key",
   clear = "DELETE FROM dozor WHERE key > $1::bytea AND key < $2::bytea RETURNING key",
@@ -199,6 +200,8 @@ end
 function operations.add(self, key, _, value) return #self:run("add", 1, key, value) > 0 end
 
 function operations.get(self, key) return self:run("get", 1, key)[1] or false end
+
+function operations.owner(self, key) return self:run("owner", 1, key)[1] or false end
 
 function operations.drop(self, key, _, value)
   local rows = value and self:run("drop_value", 1, key, value) or self:run("drop", 1, key)

@@ -45,6 +45,7 @@ local STATEMENTS = {
   put = "INSERT INTO dozor (key, value) VALUES (?1, ?3) ON CONFLICT (key) DO UPDATE SET value = ?3",
   add = "INSERT INTO dozor (key, value) VALUES (?1, ?3) ON CONFLICT (key) DO NOTHING",
   get = "SELECT value FROM dozor WHERE key = ?1",
+  owner = "SELECT owner FROM dozor WHERE key = ?1",
   drop = "DELETE FROM dozor WHERE key = ?1 AND (?3 IS NULL OR value = ?3)",
   clear = "DELETE FROM dozor WHERE key > ?1 AND key < ?2",
   list = "SELECT key, value FROM dozor WHERE key > ?1 AND key < ?2 AND value IS NOT NULL ORDER BY key LIMIT 1000",
@@ -154,6 +155,8 @@ function operations.add(self, key, _, value)
 end
 
 function operations.get(self, key) return (self:run("get", key, nil, nil, 1) or { false })[1] end
+
+function operations.owner(self, key) return (self:run("owner", key, nil, nil, 1) or { false })[1] end
 
 function operations.drop(self, key, _, value)
   self:run("drop", key, nil, value)

@@ -221,7 +221,11 @@ void report_crash(struct vm *vm, struct co *co, const struct blob *reason)
 {
     char message[512];
     print_message(co, message, sizeof message);
-    report(vm, co->proc, phase_name(co->phase), message, reason);
+    /* A durable process reads its record at a message to itself (lua/dozor/durable.lua). */
+    if (strcmp(message, "\"\\000dozor.load\"") == 0)
+        report(vm, co->proc, "restoring its state", "", reason);
+    else
+        report(vm, co->proc, phase_name(co->phase), message, reason);
 }
 
 void report_callback(struct vm *vm, struct proc *p, const struct blob *reason)

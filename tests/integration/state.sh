@@ -305,6 +305,7 @@ a_child_that_starts_while_the_store_does_not_work_is_pending_until_it_does() {
   expect out "store_unavailable"
   prlimit --fsize=unlimited --pid "$agent"
   wait_until 20 answers 42 meters/c-1 0 --node "$node" || fail "it does not go on from its record"
+  expect outage 'in="restoring its state"'
 }
 
 a_child_that_begins_anew_has_its_old_record_kept_aside() {

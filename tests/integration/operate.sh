@@ -304,7 +304,20 @@ a_child_that_cannot_move_runs_where_it_was() {
   tells "running on a" why own/x || fail "it does not run"
 }
 
-run_tests a_child_that_cannot_move_runs_where_it_was a_child_that_waits_for_a_node_goes_on_waiting_after_a_restart \
+a_supervisor_that_runs_again_on_another_node_is_not_missed() {
+  start_cluster
+  run 0 "$dozor" kill billing
+  wait_until 10 tells "billing  ended" status || fail "nobody knows that it has ended"
+  run 0 "$dozor" shell --node b <<<'dozor.supervisor.start { name = "billing", children = {} }'
+  run 0 "$dozor" status
+  run 0 "$dozor" stop billing
+  expect out "a script can start it, too"
+  wait_until 10 tells "billing  stopped by hand" status || fail "nobody knows that it was stopped"
+  run 0 "$dozor" status
+}
+
+run_tests a_supervisor_that_runs_again_on_another_node_is_not_missed \
+  a_child_that_cannot_move_runs_where_it_was a_child_that_waits_for_a_node_goes_on_waiting_after_a_restart \
   commands_and_the_store_work_when_all_threads_are_taken \
   children_are_stopped_started_killed_moved_and_asked a_node_is_emptied_before_it_is_stopped \
   children_are_told_apart_whatever_they_are_called \

@@ -149,6 +149,7 @@ function M.stop(ask)
   end)
   ask.out(("%s  stopped%s\n"):format(target.path,
     (target.child or target.inner) and "; it stays so until: dozor start " .. target.path or ""))
+  if target.inner and not target.child then ask.out "  a script can start it, too, as after a restart of the host or the loss of a node\n" end
   local known, child = pcall(supervisor.child, target.sup, target.child and target.child.id)
   if known and child and not child.kept then
     ask.out "  a child of the spec also runs again when its supervisor starts again, as after a restart of the host\n"

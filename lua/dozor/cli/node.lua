@@ -221,13 +221,13 @@ local function lost_nodes()
   return list
 end
 
---- Root supervisors that gave up, were killed or were stopped by hand within a day, and do not run again.
+--- Root supervisors that gave up, were killed or were stopped by hand within a day, and do not run again on any node.
 local function ended(running)
   local last, list = {}, {}
   for _, event in ipairs(history({ "supervisor_ended" }, core.wall_ms() - DAY_MS)) do last[event.path] = event end
   for path, event in pairs(last) do
     local reason = type(event.reason) == "table" and event.reason or {}
-    if (event.gave_up or event.reason == "killed" or reason.by_hand) and not running[path] then
+    if (event.gave_up or event.reason == "killed" or reason.by_hand) and not running[path] and not core.global_whereis(kept.id_in(path)) then
       list[#list + 1] = { path = path, at = event.timestamp, reason = reason.cause or event.reason, by_hand = reason.by_hand,
         gave_up = event.gave_up,
         again = event.spec ~= nil }

@@ -91,6 +91,27 @@ local function losses(answers)
   return list
 end
 
+--- The last end of each root supervisor: it may have ended on several nodes in turn.
+local function tell_ended(add, answers)
+  local all, told = {}, {}
+  for _, answer in ipairs(answers) do
+    for _, sup in ipairs(answer.value.ended) do all[#all + 1] = sup end
+  end
+  table.sort(all, function(a, b) return a.at > b.at end)
+  for _, sup in ipairs(all) do
+    if not told[sup.path] then
+      told[sup.path] = true
+      local hint = sup.again and "dozor start " .. sup.path or "dozor events"
+      if sup.by_hand then
+        add(STOPPED, sup.path, "stopped by hand " .. text.clock(sup.at), hint)
+      else
+        add(GAVE_UP, sup.path, ("%s %s: %s"):format(sup.gave_up and "gave up" or "ended", text.clock(sup.at),
+          text.line(text.reason(sup.reason), 80)), hint, sup.at)
+      end
+    end
+  end
+end
+
 --- All there is to tell, the worst first.
 local function collect(answers, silent, outside)
   local told, seen = {}, {}
@@ -113,18 +134,10 @@ local function collect(answers, silent, outside)
         :format(lost.more and "at least " or "", text.plural(lost.moved, "child", "children"), text.duration(lost.moved_ms)) or ""), nil, lost.at)
     end
   end
+  tell_ended(add, answers)
   for _, answer in ipairs(answers) do
     local found = answer.value
     if found.awaits_seeds then add(PENDING, text.short(answer.node), "has not joined: it has met none of its seeds", "dozor logs") end
-    for _, sup in ipairs(found.ended) do
-      local hint = sup.again and "dozor start " .. sup.path or "dozor events"
-      if sup.by_hand then
-        add(STOPPED, sup.path, "stopped by hand " .. text.clock(sup.at), hint)
-      else
-        add(GAVE_UP, sup.path, ("%s %s: %s"):format(sup.gave_up and "gave up" or "ended", text.clock(sup.at),
-          text.line(text.reason(sup.reason), 80)), hint, sup.at)
-      end
-    end
     if found.workers_lost > 0 then
       add(WORKER_LOST, text.short(answer.node), ("lost %s to code that did not return"):format(text.plural(found.workers_lost, "worker")),
         nil, found.worker_lost_at)

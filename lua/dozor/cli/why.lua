@@ -179,7 +179,10 @@ end
 
 --- Describes a child or supervisor that is gone. False when no node remembers it.
 local function tell_departed(ask, word)
-  for _, answer in ipairs((nodes.ask("departed", { word = word, limit = PAST }))) do
+  local answers = nodes.ask("departed", { word = word, limit = PAST })
+  local function ended_at(answer) return answer.value.ended and answer.value.ended.at or 0 end
+  table.sort(answers, function(a, b) return ended_at(a) > ended_at(b) end)
+  for _, answer in ipairs(answers) do
     local ended, runs = answer.value.ended, runs_of(answer.value.events)
     if ended or #runs > 0 then
       if ask.options.json then

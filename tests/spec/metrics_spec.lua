@@ -36,6 +36,19 @@ local function parse(text)
 end
 
 describe("metrics", function()
+  it("count the supervisors that have failed, until they run again", function()
+    local pid, spec = dozor.spawn("metrics", {}), { name = "failing", children = {} }
+    local function failed()
+      return parse(dozor.call(pid, { method = "GET", path = "/metrics" }).body)[('dozor_supervisors_failed{node="%s"}'):format(dozor.node())]
+    end
+    dozor.kill(S.start(spec))
+    wait_until(function() return failed() == 1 end)
+    local sup = S.start(spec)
+    equal(failed(), 0)
+    S.stop(sup)
+    dozor.stop(pid)
+  end)
+
   it("follow the format and count the children of each supervisor", function()
     local sup = S.start { name = "metered", children = {
       { id = "a", behavior = "counter" },

@@ -237,6 +237,13 @@ local function ended(running)
   return list
 end
 
+--- How many root supervisors gave up or were killed here, and do not run again.
+function M.failed_roots()
+  local count = 0
+  for _, sup in ipairs(ended {}) do count = count + (sup.by_hand and 0 or 1) end
+  return count
+end
+
 --- Totals, and the supervisors that have something to tell.
 function M.summary()
   local deadline = core.now() + LOOK_MS

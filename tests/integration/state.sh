@@ -272,6 +272,8 @@ an_operator_sees_moves_and_deletes_what_is_saved() {
   ask 2 mv meters/c-1 meters/old
   expect err "meters/c-1 runs, and would save again what it knows"
   run 0 "$dozor" stop meters/c-1 --node "$node"
+  ask 2 mv meters/c-1 old
+  expect err "old is no path of a child"
   ask 0 mv meters/c-1 meters/old
   ask 2 show meters/c-1
   ask 0 forget meters/old
@@ -315,13 +317,13 @@ a_child_that_begins_anew_has_its_old_record_kept_aside() {
   local node="local-$started"
   wait_until 10 says fresh ready || fail "it does not start"
   run 0 "$dozor" restart meters/c-1 --fresh --node "$node"
-  expect out "meters/c-1  begins anew; what it had saved: dozor state show meters/c-1~1"
+  expect out "meters/c-1  begins anew; what it had saved: dozor state show meters~1/c-1"
   expect out "meters/c-1  runs on"
   run 0 "$dozor" call meters/c-1 1 --node "$node"
   [ "$(cat "$work/out.log")" = 1 ] || fail "it does not begin with init"
   run 0 "$dozor" restart meters/c-1 --fresh --node "$node"
-  expect out "dozor state show meters/c-1~2"
-  run 0 "$dozor" state mv meters/c-1~1 meters/c-3 --node "$node"
+  expect out "dozor state show meters~2/c-1"
+  run 0 "$dozor" state mv meters~1/c-1 meters/c-3 --node "$node"
   run 0 "$dozor" state show meters/c-3 --node "$node"
   expect out "{ kwh = 42 }"
   run 0 "$dozor" stop meters/c-1 --node "$node" # the way back

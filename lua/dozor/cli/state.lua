@@ -41,16 +41,18 @@ local function of(path)
   return found
 end
 
---- Moves the child's record to a free path, such as "meters/c-17~1", so that it begins anew. A copy that still runs cannot save
---- any more.
+--- Moves the child's record to a free path, such as "meters~1/c-17", so that it begins anew. The root is renamed, for clients may
+--- choose the ids. A copy that still runs cannot save any more.
 ---@param path string
 ---@return string? aside nil: it has saved nothing
 function M.set_aside(path)
   local found = (records.shared() or records.are_used()) and of(path) or {}
   if #found == 0 then return end
-  local n = 1
-  while #of(path .. "~" .. n) > 0 do n = n + 1 end
-  local aside = path .. "~" .. n
+  local n, aside = 0, nil
+  repeat
+    n = n + 1
+    aside = path:gsub("/", "~" .. n .. "/", 1)
+  until #of(aside) == 0
   for _, one in ipairs(found) do
     local key = "//" .. one.behavior
     local value
@@ -127,6 +129,7 @@ function actions.show(ask, word)
   if #found == 0 and node and not answer and not records.shared() then
     error(("the state of %s is not known: %s does not answer"):format(path, text.short(node)), 0)
   end
+  if #found == 0 and not target and not path:find "/" then serve.refuse("%s does not run, so give its whole path: dozor state ls", path) end
   if #found == 0 then serve.refuse("%s has saved nothing: dozor state ls", path) end
   for _, one in ipairs(found) do
     if ask.options.json then
@@ -155,6 +158,7 @@ end
 --- Moves a record: a child at `to` begins with the state saved at `from`.
 function actions.mv(ask, from, to)
   if not to then serve.refuse "where to? dozor state mv PATH PATH" end
+  if not to:find "^[^/].*/[^/]+$" or to:find "//" then serve.refuse("%s is no path of a child, such as meters/c-17", to) end
   must_not_run(from)
   must_not_run(to)
   local found = of(from)

@@ -316,7 +316,19 @@ a_supervisor_that_runs_again_on_another_node_is_not_missed() {
   run 0 "$dozor" status
 }
 
-run_tests a_supervisor_that_runs_again_on_another_node_is_not_missed \
+a_reload_that_stopped_halfway_is_undone_with_the_old_file() {
+  start_cluster
+  sed -i.old 's/return { id = id }/assert(id ~= 3) return { id = "bad" }/' "$work/behaviors/meter.lua"
+  run 1 "$dozor" reload meter
+  tells '{ "bad"' call c-1 x || fail "it has not got the new code"
+  mv "$work/behaviors/meter.lua.old" "$work/behaviors/meter.lua"
+  run 0 "$dozor" reload meter --node b
+  tells '{ 1, "x"' call c-1 x || fail "it keeps the bad code"
+  tells "nothing has changed" reload meter || fail "it restarts children for nothing"
+}
+
+run_tests a_reload_that_stopped_halfway_is_undone_with_the_old_file \
+  a_supervisor_that_runs_again_on_another_node_is_not_missed \
   a_child_that_cannot_move_runs_where_it_was a_child_that_waits_for_a_node_goes_on_waiting_after_a_restart \
   commands_and_the_store_work_when_all_threads_are_taken \
   children_are_stopped_started_killed_moved_and_asked a_node_is_emptied_before_it_is_stopped \

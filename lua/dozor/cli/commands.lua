@@ -23,6 +23,7 @@
 
 local JSON = { "--json", "answer in JSON" }
 local NODE = { "--node", "about this node only; `a` means a@HOST:PORT, too", value = "NODE" }
+local ANY_NODE = { "--node", "any node of the cluster that is meant", value = "NODE" }
 local FOLLOW = { "-f", "follow: print new ones as they come", name = "follow" }
 local FRESH = { "--fresh", "without its saved state; a copy of that is kept" }
 local SINCE = { "--since", "from so long ago (90s, 15m, 2h, 1d) or HH:MM on", value = "TIME" }
@@ -117,7 +118,7 @@ other. Exit code 1: something stays.]] },
     summary = "send a message, print the answer",
     help = "Calls a process. MESSAGE is a Lua value: `read`, '{ op = \"close\", id = 7 }'." },
 
-  { name = "reload", usage = "reload BEHAVIOR", file = "reload", options = { JSON, NODE }, acts = true, steps = true,
+  { name = "reload", usage = "reload BEHAVIOR", file = "reload", options = { JSON, ANY_NODE }, acts = true, steps = true,
     least = 1, most = 1, missing = "reload which behaviour?",
     summary = "new code for running children",
     help = [[

@@ -15,6 +15,17 @@ local M = {}
 
 local FIRST_MS, LAST_MS, TELL_MS = 500, 500, 1000 -- how long the first one, and all at the end, are watched
 
+local STOPPED = "reload stopped"
+
+--- Did the last reload of the behaviour stop halfway? Then some children have other code than the one that is loaded.
+local function is_unfinished(name)
+  local last
+  for _, event in ipairs(require("dozor.cli.history").collect((nodes.ask("history", { since = 0, types = { "operator" } })))) do
+    if event.target == name and (event.command == "reload" or event.command == STOPPED) then last = event.command end
+  end
+  return last == STOPPED
+end
+
 local function restore(name, before)
   for node, source in pairs(before) do pcall(nodes.ask_one, "restore_behavior", { name = name, source = source }, node) end
 end
@@ -74,6 +85,7 @@ local function restart_all(ask, name, children, before)
   local function stop_at(path, why, done)
     ask.err(("dozor: %s crashed: %s\n"):format(path, text.line(why)))
     restore(name, before)
+    ask.note(STOPPED, name)
     ask.err(("  reload stopped: %d of %d have the new code, until they start again; all others have the old code\n")
       :format(done, #children))
     ask.err(("  fix the file, then: dozor reload %s; dozor start %s\n"):format(name, path))
@@ -100,7 +112,7 @@ end
 function M.reload(ask)
   local name = ask.words[1]
   local changed, before = load_everywhere(ask, name)
-  if changed == 0 then
+  if changed == 0 and not is_unfinished(name) then
     ask.out "nothing has changed since it was loaded; no child was touched\n"
     return 0
   end

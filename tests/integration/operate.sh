@@ -288,6 +288,11 @@ on_b = { node = "b@127.0.0.1:$((port + 1))" }
 dozor.supervisor.start { name = "tied", node_selector = on_b, children = { { id = "x", behavior = "meter" } } }
 LUA
   run 1 "$dozor" drain b
+  run 2 "$dozor" restart tied/x --node b
+  expect err "tied/x is left running: it may run on b only"
+  echo "-- changed" >>"$work/behaviors/meter.lua"
+  run 2 "$dozor" reload meter --node b
+  expect err "tied/x would not start again"
   run 0 "$dozor" shell --node a <<<'dozor.kill(dozor.supervisor.child("tied", "x").pid)'
   wait_until 10 tells pending why tied/x || fail "it does not wait"
   run 1 "$dozor" restart tied/x

@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local find = require "dozor.cli.find"
 local kept = require "dozor.kept"
 local nodes = require "dozor.cli.nodes"
+local pinned = require "dozor.cli.pinned"
 local process = require "dozor.process"
 local records = require "dozor.records"
 local request = require "dozor.request"
@@ -82,12 +83,19 @@ local function restart_child(ask, target, node)
 end
 M.restart_child = restart_child
 
+local function refuse_if_it_stays_down(sup, id, path)
+  local obstacle = pinned.obstacle(sup, supervisor.child(sup, id))
+  if obstacle then serve.refuse("%s is left running: %s", path, obstacle) end
+end
+
 --- All children of a root supervisor, in order; the first that does not start ends it. One stopped by hand stays so.
 local function restart_children(ask, target)
   return find.each_child(target.inner, function(child)
     local known = child.status == "stopped" and supervisor.child(target.inner, child.id)
     if known and known.held then return false end
-    return not restart_child(ask, { path = kept.path(target.path, child.id), sup = target.inner, child = child })
+    local path = kept.path(target.path, child.id)
+    refuse_if_it_stays_down(target.inner, child.id, path)
+    return not restart_child(ask, { path = path, sup = target.inner, child = child })
   end) and 1 or 0
 end
 
@@ -126,6 +134,7 @@ function M.restart(ask)
   if not target.child and not target.inner then
     serve.refuse("%s has no supervisor that would start it again", target.path)
   end
+  if target.child then refuse_if_it_stays_down(target.sup, target.child.id, target.path) end
   if ask.options.fresh then set_aside(ask, target) end
   ask.note(ask.options.fresh and "restart --fresh" or "restart", target.path)
   return patiently(ask, target.path, function()

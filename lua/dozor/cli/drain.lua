@@ -5,8 +5,7 @@ local change = require "dozor.cli.change"
 local child_path = require("dozor.kept").path
 local find = require "dozor.cli.find"
 local nodes = require "dozor.cli.nodes"
-local records = require "dozor.records"
-local registry = require "dozor.registry"
+local pinned = require "dozor.cli.pinned"
 local serve = require "dozor.cli.serve"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.cli.text"
@@ -26,30 +25,12 @@ local function node_named(word)
   serve.refuse("there is no node '%s' that is up; there are: %s", word, table.concat(known, ", "))
 end
 
---- A selector that allows this node only: `local` for the node of the supervisor.
-local function is_tied(selector)
-  return selector == "local" or type(selector) == "table" and selector.node ~= nil
-end
-
---- Does the child, or one below it, save its state?
-local function saves(child)
-  local ok, behavior = pcall(registry.get, child.spec.behavior)
-  if ok and type(behavior) == "table" and behavior.init then return behavior.durable ~= nil end
-  if not (child.pid and supervisor.is_running(child.pid)) then return false end
-  for _, inner in ipairs(supervisor.children(child.pid)) do
-    if saves(inner) then return true end
-  end
-  return false
-end
-
 --- The children of one supervisor that run on the node: those that may move, and how many may not.
 local function children_on(sup, node)
   local moving, tied = {}, 0
   find.each_child(sup.pid, function(child)
     if child.node_id ~= node or not child.pid then return end
-    local selector = child.spec.node_selector
-    if selector == nil then selector = sup.selector end
-    if is_tied(selector) or not records.shared() and saves(child) then tied = tied + 1 else moving[#moving + 1] = child.id end
+    if pinned.is_pinned(child, sup.selector) then tied = tied + 1 else moving[#moving + 1] = child.id end
   end)
   return moving, tied
 end

@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local find = require "dozor.cli.find"
 local kept = require "dozor.kept"
 local nodes = require "dozor.cli.nodes"
+local pinned = require "dozor.cli.pinned"
 local process = require "dozor.process"
 local registry = require "dozor.registry"
 local serve = require "dozor.cli.serve"
@@ -58,7 +59,8 @@ local function children_with(name)
   local function add_those_of(sup)
     local path = supervisor.stats(sup).path
     find.each_child(sup, function(child)
-      if child.spec.behavior == name then children[#children + 1] = { sup = sup, id = child.id, path = kept.path(path, child.id) } end
+      if child.spec.behavior ~= name then return end
+      children[#children + 1] = { sup = sup, id = child.id, path = kept.path(path, child.id), obstacle = pinned.obstacle(sup, child) }
     end, "running")
   end
   local answers, silent = nodes.ask "supervisors"
@@ -116,6 +118,13 @@ function M.reload(ask)
     ask.out "nothing has changed since it was loaded; no child was touched\n"
     return 0
   end
+  local children, silent = children_with(name)
+  for _, child in ipairs(children) do
+    if child.obstacle then
+      restore(name, before)
+      serve.refuse("nothing was changed; %s would not start again: %s", child.path, child.obstacle)
+    end
+  end
   ask.note("reload", name)
   local loaded = registry.get(name)
   if type(loaded) == "function" or registry.is_spec(loaded) then
@@ -123,7 +132,6 @@ function M.reload(ask)
     ask.out "  one below another takes it at: dozor restart SUPERVISOR; a root when its script runs again\n"
     return 0
   end
-  local children, silent = children_with(name)
   nodes.tell_silent(ask.err, silent)
   if #children == 0 then ask.out "no child runs it; new processes, such as those of new connections, have the new code\n" end
   local code = #children > 0 and restart_all(ask, name, children, before) or 0

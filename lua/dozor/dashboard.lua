@@ -176,7 +176,7 @@ function questions.why(query)
   local node = found and found.child and found.child.node
   local saved = node and nodes.ask("saved_text", found.path, node, true)[1]
   saved = saved and saved.value
-  if saved and #saved > SAVED_BYTES then saved = saved:sub(1, SAVED_BYTES) .. "\n... the rest: dozor state show " .. found.path end
+  if saved and #saved > SAVED_BYTES then saved = saved:sub(1, SAVED_BYTES) .. "\n... the rest: dozor state show " .. text.quoted(found.path) end
   return { found = found, info = known and known.ok and known.value or nil, saved = saved, text = answer.text }
 end
 

@@ -332,7 +332,22 @@ a_reload_that_stopped_halfway_is_undone_with_the_old_file() {
   tells "nothing has changed" reload meter || fail "it restarts children for nothing"
 }
 
-run_tests a_reload_that_stopped_halfway_is_undone_with_the_old_file \
+ids_neither_hide_a_supervisor_nor_run_in_the_operators_shell() {
+  start_cluster
+  run 0 "$dozor" shell --node a <<'LUA'
+for _, id in ipairs { "meters", "billing", "x'; exit 7" } do dozor.supervisor.start_child("meters", { id = id, behavior = "meter" }) end
+LUA
+  tells "meters  supervisor on a" why meters || fail "the supervisor is not found"
+  run 0 "$dozor" stop billing
+  wait_until 10 tells "billing  runs on a" start billing || fail "the child hides the stopped supervisor"
+  run 0 "$dozor" stop "x'; exit 7"
+  run 0 "$dozor" status
+  run 0 bash -c "\"\$0\" $(grep -o "start .*" "$work/out.log")" "$dozor"
+  expect out "runs on"
+}
+
+run_tests ids_neither_hide_a_supervisor_nor_run_in_the_operators_shell \
+  a_reload_that_stopped_halfway_is_undone_with_the_old_file \
   a_supervisor_that_runs_again_on_another_node_is_not_missed \
   a_child_that_cannot_move_runs_where_it_was a_child_that_waits_for_a_node_goes_on_waiting_after_a_restart \
   commands_and_the_store_work_when_all_threads_are_taken \

@@ -66,7 +66,7 @@ M.show = show
 function M.call(ask)
   local target = find.one(ask.words[1], ask.options.node)
   local message = message_of(ask.words[2])
-  if not target.pid then serve.refuse("%s does not run: dozor why %s", target.path, target.path) end
+  if not target.pid then serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path)) end
   local ok, reply = pcall(process.call, target.pid, message)
   if not ok then
     local crashed = type(reply) == "table" and reply.code == "call_failed" and reply.reason ~= nil

@@ -24,7 +24,7 @@ local function patiently(ask, path, work)
   local done = false
   core.spawn_hidden(function()
     process.sleep(PATIENCE_MS)
-    if not done then ask.out(("%s  is not done yet, still waiting; to see why: dozor why %s\n"):format(path, path)) end
+    if not done then ask.out(("%s  is not done yet, still waiting; to see why: dozor why %s\n"):format(path, text.quoted(path))) end
   end)
   core.result()
   local ok, result = pcall(work)
@@ -57,7 +57,7 @@ local function retry_pending(ask, target)
       return true
     end
   until core.now() - began > RETRY_MS
-  ask.err(("dozor: %s does not run yet; it starts when a node takes it: dozor why %s\n"):format(target.path, target.path))
+  ask.err(("dozor: %s does not run yet; it starts when a node takes it: dozor why %s\n"):format(target.path, text.quoted(target.path)))
   return false
 end
 
@@ -74,7 +74,7 @@ local function restart_child(ask, target, node)
     if node and target.pid and pcall(supervisor.restart_child, target.sup, target.child.id, target.child.node) then
       ask.err(("  it runs on %s again\n"):format(text.short(target.child.node)))
     else
-      ask.err(("  it is stopped now; to try again: dozor start %s\n"):format(target.path))
+      ask.err(("  it is stopped now; to try again: dozor start %s\n"):format(text.quoted(target.path)))
     end
     return false
   end
@@ -107,7 +107,14 @@ local function set_aside(ask, target)
   local node = records.shared() and core.node() or child.node or process.node_of(target.sup)
   local aside = nodes.ask_one("set_aside", path, node)
   if not aside then serve.refuse("--fresh: %s has saved nothing", path) end
-  ask.out(("%s  begins anew; what it had saved: dozor state show %s\n"):format(path, aside))
+  ask.out(("%s  begins anew; what it had saved: dozor state show %s\n"):format(path, text.quoted(aside)))
+end
+
+local function is_ended_root(word)
+  for _, answer in ipairs((nodes.ask("ended", word))) do
+    if answer.value.known then return true end
+  end
+  return false
 end
 
 --- A root supervisor that gave up or was stopped starts on the node where it was.
@@ -157,7 +164,7 @@ function M.stop(ask)
     end
   end)
   ask.out(("%s  stopped%s\n"):format(target.path,
-    (target.child or target.inner) and "; it stays so until: dozor start " .. target.path or ""))
+    (target.child or target.inner) and "; it stays so until: dozor start " .. text.quoted(target.path) or ""))
   if target.inner and not target.child then ask.out "  a script can start it, too, as after a restart of the host or the loss of a node\n" end
   local known, child = pcall(supervisor.child, target.sup, target.child and target.child.id)
   if known and child and not child.kept then
@@ -171,6 +178,7 @@ function M.start(ask)
   local target = find.maybe(ask.words[1], ask.options.node)
   if not target then return start_ended(ask, ask.words[1]) end
   if not target.child or target.child.status == "running" then
+    if target.path ~= ask.words[1] and is_ended_root(ask.words[1]) then return start_ended(ask, ask.words[1]) end
     ask.out(("%s  runs already\n"):format(target.path))
     return 0
   end
@@ -197,11 +205,11 @@ end
 ---@param ask dozor.cli.Ask
 function M.kill(ask)
   local target = find.one(ask.words[1], ask.options.node)
-  if not target.pid then serve.refuse("%s does not run: dozor why %s", target.path, target.path) end
+  if not target.pid then serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path)) end
   ask.note("kill", target.path)
   if target.child then return kill_child(ask, target) end
   process.kill(target.pid)
-  ask.out(("%s  killed%s\n"):format(target.path, target.inner and "; it stays down until: dozor start " .. target.path or ""))
+  ask.out(("%s  killed%s\n"):format(target.path, target.inner and "; it stays down until: dozor start " .. text.quoted(target.path) or ""))
   return 0
 end
 

@@ -43,7 +43,7 @@ local function move_all(ask, sup, ids, node)
     if not ok and err.code ~= "child_not_found" then
       local path = child_path(sup.path, id)
       ask.err(("dozor: %s is stopped now: %s\n"):format(path, text.line(text.reason(err))))
-      ask.err(("  to have it back: dozor undrain %s; dozor start %s\n"):format(text.short(node), path))
+      ask.err(("  to have it back: dozor undrain %s; dozor start %s\n"):format(text.short(node), text.quoted(path)))
       break
     end
     moved = i
@@ -108,7 +108,7 @@ end
 function M.move(ask)
   local target, node = find.one(ask.words[1], ask.options.node), node_named(ask.words[2])
   if not target.child then serve.refuse("%s is no child of a supervisor; only these move", target.path) end
-  if target.child.status == "stopped" then serve.refuse("%s is stopped; first: dozor start %s", target.path, target.path) end
+  if target.child.status == "stopped" then serve.refuse("%s is stopped; first: dozor start %s", target.path, text.quoted(target.path)) end
   if node.status ~= "up" then serve.refuse("%s is %s: it takes no children", node.name, node.status) end
   if target.child.node == node.id and target.pid then
     ask.out(("%s  runs on %s already\n"):format(target.path, node.name))

@@ -112,6 +112,9 @@ function M.maybe(word, node)
   local targets = merge(answers)
   if node and #targets > 1 then targets = prefer(targets, node) end
   if #targets <= 1 then return targets[1], silent end
+  for _, one in ipairs(targets) do
+    if one.inner and one.path == word then return one, silent end -- a root supervisor has no longer name
+  end
   local lines = {}
   for i, one in ipairs(targets) do lines[i] = "\n  " .. one.path end
   serve.refuse("%d are called '%s'; which one?%s", #targets, word, table.concat(lines, "", 1, math.min(#lines, 10)))
@@ -123,7 +126,7 @@ local function refuse_ended(word)
     local ended = answer.value.ended
     if ended and not M.maybe(ended.path) then
       serve.refuse("%s does not run: supervisor `%s` %s; dozor %s %s", word, ended.path, ended.gave_up and "gave up" or "has ended",
-        ended.again and "start" or "why", ended.path)
+        ended.again and "start" or "why", text.quoted(ended.path))
     end
   end
 end

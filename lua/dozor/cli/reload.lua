@@ -90,7 +90,7 @@ local function restart_all(ask, name, children, before)
     ask.note(STOPPED, name)
     ask.err(("  reload stopped: %d of %d have the new code, until they start again; all others have the old code\n")
       :format(done, #children))
-    ask.err(("  fix the file, then: dozor reload %s; dozor start %s\n"):format(name, path))
+    ask.err(("  fix the file, then: dozor reload %s; dozor start %s\n"):format(name, text.quoted(path)))
     return 1
   end
   for i, child in ipairs(children) do

@@ -66,7 +66,7 @@ end
 
 local function must_not_run(path)
   local ok, target = pcall(find.one, path)
-  if ok and target.pid then serve.refuse("%s runs, and would save again what it knows: dozor stop %s", path, path) end
+  if ok and target.pid then serve.refuse("%s runs, and would save again what it knows: dozor stop %s", path, text.quoted(path)) end
 end
 
 local actions = {}
@@ -163,7 +163,7 @@ function actions.mv(ask, from, to)
   must_not_run(to)
   local found = of(from)
   if #found == 0 then serve.refuse("%s has saved nothing: dozor state ls", from) end
-  if #of(to) > 0 then serve.refuse("%s has saved something, too: dozor state forget %s", to, to) end
+  if #of(to) > 0 then serve.refuse("%s has saved something, too: dozor state forget %s", to, text.quoted(to)) end
   for _, one in ipairs(found) do
     local key = "//" .. one.behavior
     records.ask("put", "state/" .. to .. key, nil, core.pack(one.record))

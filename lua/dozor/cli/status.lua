@@ -27,16 +27,16 @@ local function tell_group(add, sup, status, weight)
   local child = group.children[1]
   local cause = cause_of(child)
   add(weight, sup.path, ("%s %s%s"):format(text.number(group.count), status, cause and ": " .. cause or ""),
-    "dozor why " .. child_path(sup.path, child.id), child.since)
+    "dozor why " .. text.quoted(child_path(sup.path, child.id)), child.since)
 end
 
 local function tell_held(add, sup)
   for _, child in ipairs(sup.stopped and sup.stopped.children or {}) do
     local path = child_path(sup.path, child.id)
     if child.held then
-      add(STOPPED, path, "stopped by hand", "dozor start " .. path)
+      add(STOPPED, path, "stopped by hand", "dozor start " .. text.quoted(path))
     elseif child.failure ~= nil then
-      add(PENDING, path, "stopped; it did not start: " .. cause_of(child), "dozor start " .. path, child.since)
+      add(PENDING, path, "stopped; it did not start: " .. cause_of(child), "dozor start " .. text.quoted(path), child.since)
     end
   end
 end
@@ -45,7 +45,7 @@ local function tell_limit(add, sup)
   if not sup.left or sup.left >= sup.most then return end
   local within = sup.within_ms >= 0 and " in " .. text.duration(sup.within_ms) or ""
   add(sup.left * 2 < sup.most and NEAR_LIMIT or STOPPED, sup.path, ("restarted %s%s, %d left before it gives up")
-    :format(text.plural(sup.most - sup.left, "time"), within, sup.left), "dozor why " .. sup.path)
+    :format(text.plural(sup.most - sup.left, "time"), within, sup.left), "dozor why " .. text.quoted(sup.path))
 end
 
 local function tell_mailbox(add, process)
@@ -101,7 +101,7 @@ local function tell_ended(add, answers)
   for _, sup in ipairs(all) do
     if not told[sup.path] then
       told[sup.path] = true
-      local hint = sup.again and "dozor start " .. sup.path or "dozor events"
+      local hint = sup.again and "dozor start " .. text.quoted(sup.path) or "dozor events"
       if sup.by_hand then
         add(STOPPED, sup.path, "stopped by hand " .. text.clock(sup.at), hint)
       else

@@ -108,6 +108,17 @@ function M.name(name)
   return (M.printable(tostring(name)):gsub("\n", "\\n"))
 end
 
+--- A path as one word of a command that is suggested. Ids may come from a client, and people paste such commands into a shell.
+---@param path string
+---@return string
+function M.quoted(path)
+  if path:find "^[%w_][%w_@%%+=:,./#~-]*$" then return path end
+  if M.name(path) ~= path or path:find "\t" then
+    return "$'" .. path:gsub("[^%w/]", function(byte) return ("\\x%02x"):format(byte:byte()) end) .. "'"
+  end
+  return "'" .. path:gsub("'", [['\'']]) .. "'"
+end
+
 --- Rows as lines with columns as wide as their widest cell. Cells that `right` names are set to the right.
 ---@param rows any[][]
 ---@param right? table<integer, boolean>

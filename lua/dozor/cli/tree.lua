@@ -25,7 +25,7 @@ end
 function M.tree(ask)
   local target = ask.words[1] and find.one(ask.words[1], ask.options.node)
   local only = target and target.path
-  if target and not target.inner then serve.refuse("%s is no supervisor: dozor why %s", only, only) end
+  if target and not target.inner then serve.refuse("%s is no supervisor: dozor why %s", only, text.quoted(only)) end
   local answers, silent = nodes.ask("trees", { fold = FOLD }, ask.options.node)
   local trees, roots = {}, {}
   for _, answer in ipairs(answers) do

@@ -159,11 +159,11 @@ local function tell_supervisor(out, target)
     #states > 0 and table.concat(states, ", ") or "no children", limit_of(stats)))
   for _, status in ipairs { "pending", "restarting" } do
     for _, child in ipairs(supervisor.children(target.inner, { status = status, limit = SHOWN })) do
-      out(("  %s is %s    dozor why %s\n"):format(child.id, status, child_path(target.path, child.id)))
+      out(("  %s is %s    dozor why %s\n"):format(child.id, status, text.quoted(child_path(target.path, child.id))))
     end
   end
   for _, child in ipairs(target.restarted) do
-    out(("  %s  %s restarted: %s    dozor why %s\n"):format(text.clock(child.at), child.id, text.line(text.reason(child.reason), 100), child.path))
+    out(("  %s  %s restarted: %s    dozor why %s\n"):format(text.clock(child.at), child.id, text.line(text.reason(child.reason), 100), text.quoted(child.path)))
   end
 end
 
@@ -192,7 +192,7 @@ local function tell_departed(ask, word)
       if ended then
         local cause = type(ended.reason) == "table" and ended.reason.cause or ended.reason
         ask.out(("%s  does not run; supervisor `%s` %s %s: %s%s\n"):format(word, ended.path, ended.gave_up and "gave up" or "ended",
-          text.clock(ended.at), text.line(text.reason(cause), 120), ended.again and "    dozor start " .. ended.path or ""))
+          text.clock(ended.at), text.line(text.reason(cause), 120), ended.again and "    dozor start " .. text.quoted(ended.path) or ""))
       else
         ask.out(("%s  is not there any more\n"):format(word))
       end

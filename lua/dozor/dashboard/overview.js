@@ -9,6 +9,7 @@ import { colourOf, empty, loading, longList, nodeMark, shareBar, sign, whyLink }
 
 /** `dozor why billing` and `dozor start billing` name whom it is about. */
 const targetOf = hint => /^dozor (?:why|start) (.+)$/.exec(hint || '')?.[1]
+  .replace(/^'(.*)'$/, (_, quoted) => quoted.replaceAll("'\\''", "'"))
 
 function troubles(now) {
   const told = list(now.told)

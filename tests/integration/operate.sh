@@ -10,6 +10,7 @@ return {
   init = function(id) return { id = id } end,
   handle_call = function(msg, state)
     if msg == "pid" then return require("dozor").uv.os_getpid() end
+    while msg == "spin" do end
     if msg == "hoard" then
       state.kept = {}
       for i = 1, 2000 do state.kept[i] = { owner = state, before = state.kept[i - 1], text = ("x"):rep(1000) .. i } end
@@ -346,7 +347,22 @@ LUA
   expect out "runs on"
 }
 
-run_tests ids_neither_hide_a_supervisor_nor_run_in_the_operators_shell \
+why_tells_the_message_of_an_error_and_a_worker_that_is_busy() {
+  start_cluster
+  run 0 "$dozor" shell --node a <<'LUA'
+odd = { init = function() return 0 end, handle_call = function() dozor.exit { code = "flat", message = "no battery" } end }
+dozor.supervisor.start { name = "odd", children = { { id = "x", behavior = odd }, { id = "y", behavior = "meter", own_worker = true } } }
+LUA
+  run 1 "$dozor" call odd/x anything
+  wait_until 10 tells "no battery" why odd/x || fail "only the code is told"
+  start spinning "$dozor" call odd/y spin
+  wait_until 10 tells "its worker does not answer" why odd/y || fail "it seems fine"
+  tells "its worker is busy" state show odd/y || fail "the node is blamed"
+  run 0 "$dozor" kill odd/y
+}
+
+run_tests why_tells_the_message_of_an_error_and_a_worker_that_is_busy \
+  ids_neither_hide_a_supervisor_nor_run_in_the_operators_shell \
   a_reload_that_stopped_halfway_is_undone_with_the_old_file \
   a_supervisor_that_runs_again_on_another_node_is_not_missed \
   a_child_that_cannot_move_runs_where_it_was a_child_that_waits_for_a_node_goes_on_waiting_after_a_restart \

@@ -64,10 +64,10 @@ local function show_lines(ask, entries, several)
 end
 
 --- The text itself; for a child also the process ids it has and had, which its crashes are logged with, and the child itself.
-local function words_for(text_given)
+local function words_for(text_given, node)
   if not text_given then return {} end
   local words = { text_given }
-  local ok, target = pcall(find.maybe, text_given)
+  local ok, target = pcall(find.maybe, text_given, node)
   if not ok or not target or not target.child then return words end
   words[#words + 1] = target.pid
   local known, stats = pcall(require("dozor.supervisor").stats, target.sup)
@@ -84,7 +84,7 @@ end
 
 ---@param ask dozor.cli.Ask
 function M.logs(ask)
-  local since_ms, words, target = since(ask), words_for(ask.words[1])
+  local since_ms, words, target = since(ask), words_for(ask.words[1], ask.options.node)
   local answers, silent = nodes.ask("log", { words = words }, ask.options.node)
   local several, after = #answers + #silent > 1, {}
   nodes.tell_silent(ask.err, silent)
@@ -100,7 +100,7 @@ function M.logs(ask)
     answers = nodes.ask("log", { words = {}, after = after }, ask.options.node, true)
     lines = merge(answers, since_ms)
     if target and #lines > 0 then
-      words = words_for(ask.words[1])
+      words = words_for(ask.words[1], ask.options.node)
       words[#words + 1] = pid
     end
     local wanted = {}

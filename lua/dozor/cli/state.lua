@@ -101,7 +101,9 @@ end
 ---@param pid dozor.Pid
 ---@return { behavior: string, state: any, live: true }|false
 function M.live(pid)
-  local info = process.info(pid)
+  local answer = nodes.at_once({ pid }, process.info, LIVE_MS)[1]
+  if not answer then error("its worker is busy", 0) end
+  local info = answer.ok and answer.value
   if not info or not info.worker then return false end
   local reader = core.spawn("@inspect", {}, nil, nil, HIDDEN, LIVE_MS, 0, 0, info.worker) or core.spawn_result(HIDDEN)
   if not reader then error("its worker is busy", 0) end

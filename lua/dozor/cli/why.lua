@@ -11,6 +11,7 @@ local text = require "dozor.cli.text"
 local M = {}
 
 local PAST, SHOWN = 200, 5 -- events that are read, and different ones that are shown
+local BUSY_MS = 250
 
 --- `billing` allows 3 restarts in 5.0 s, 3 left
 local function limit_of(stats)
@@ -120,18 +121,21 @@ local function tell_orderly_end(out, child, last)
   out(("  ended for good  %s\n"):format(text.line(text.reason(child.last_exit))))
 end
 
---- The event of a crash comes with the restart; during a backoff only the child's record has the reason.
+--- The event of a crash comes with the restart; during a backoff only the child's record has the reason. Of an error with a code, too,
+--- the event has the code alone.
 local function tell_last_exit(out, child, last)
-  if child.status ~= "restarting" or child.last_exit == nil then return end
+  local has_code = last and type(child.last_exit) == "table" and child.last_exit.code == last.reason
+  if child.last_exit == nil or child.status ~= "restarting" and not has_code then return end
   local reason = text.reason(child.last_exit)
   if not last or last.reason ~= reason then out(("  last exit: %s\n"):format(text.line(reason))) end
 end
 
---- A supervisor takes a child for running until its node is declared lost.
-local function tell_suspect(out, child)
+--- A supervisor takes a child for running until its node is declared lost, or its turn is ended.
+local function tell_silence(out, child)
   for _, node in ipairs(require("dozor.cluster").nodes()) do
-    if node.id == child.node and node.status == "suspect" then out(("  but %s does not answer    dozor status\n"):format(node.name)) end
+    if node.id == child.node and node.status == "suspect" then return out(("  but %s does not answer    dozor status\n"):format(node.name)) end
   end
+  if not nodes.at_once({ child.pid }, process.info, BUSY_MS)[1] then out "  but its worker does not answer; to see what runs there: dozor dump\n" end
 end
 
 local function tell_child(out, target, known)
@@ -139,7 +143,7 @@ local function tell_child(out, target, known)
   local status, more = status_of(child)
   out(("%s  %s%s%s%s; %s\n"):format(target.path, status, text.place(child), more or "",
     child.restarts > 0 and ", restart " .. text.number(child.restarts) or "", limit_of(known.stats)))
-  if child.pid then tell_suspect(out, child) end
+  if child.pid then tell_silence(out, child) end
   if child.status ~= "running" and child.last_failure ~= nil then tell_failure(out, child.last_failure) end
   tell_last_exit(out, child, known.runs[1])
   tell_orderly_end(out, child, known.runs[1])

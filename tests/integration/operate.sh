@@ -73,6 +73,7 @@ children_are_stopped_started_killed_moved_and_asked() {
   run 0 "$dozor" move c-1 b
   run 0 "$dozor" call c-1 '{ op = "read", 1 }'
   expect out "{ 1, { 1, op = \"read\" }, \"b@127.0.0.1:$((port + 1))\" }"
+  tells 1234567890123456 call c-1 1234567890123456 || fail "digits are lost"
   run 0 "$dozor" call c-1 -5
   expect out "{ 1, -5,"
   run 0 "$dozor" call c-1 '"a\255"' --json

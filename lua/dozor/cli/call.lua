@@ -44,6 +44,7 @@ end
 --- A table that occurs several times, or contains itself, is shown once.
 local function show(value, indent, told)
   if type(value) == "string" then return ("%q"):format(value):gsub("\\\n", "\\n") end
+  if type(value) == "number" and value % 1 == 0 and math.abs(value) <= 2 ^ 53 then return ("%d"):format(value) end
   if type(value) ~= "table" then return tostring(value) end
   told = told or {}
   if told[value] then return "{ ... }" end

@@ -295,7 +295,7 @@ LUA
   echo "-- changed" >>"$work/behaviors/meter.lua"
   run 2 "$dozor" reload meter --node b
   expect err "tied/x would not start again"
-  run 0 "$dozor" shell --node a <<<'dozor.kill(dozor.supervisor.child("tied", "x").pid)'
+  run 0 "$dozor" kill tied/x --node b
   wait_until 10 tells pending why tied/x || fail "it does not wait"
   run 1 "$dozor" restart tied/x
   expect err "it starts when a node takes it"

@@ -207,8 +207,13 @@ function M.kill(ask)
   local target = find.one(ask.words[1], ask.options.node)
   if not target.pid then serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path)) end
   ask.note("kill", target.path)
-  if target.child then return kill_child(ask, target) end
+  local obstacle = target.child and pinned.obstacle(target.sup, supervisor.child(target.sup, target.child.id))
+  if target.child and not obstacle then return kill_child(ask, target) end
   process.kill(target.pid)
+  if obstacle then
+    ask.out(("%s  killed, which counts as a crash; it waits, for %s\n"):format(target.path, obstacle))
+    return 0
+  end
   ask.out(("%s  killed%s\n"):format(target.path, target.inner and "; it stays down until: dozor start " .. text.quoted(target.path) or ""))
   return 0
 end

@@ -1,6 +1,7 @@
 --- pinned.lua - children that can run on one node only.
 
 local cluster = require "dozor.cluster"
+local process = require "dozor.process"
 local records = require "dozor.records"
 local registry = require "dozor.registry"
 local supervisor = require "dozor.supervisor"
@@ -37,8 +38,11 @@ end
 ---@param child dozor.ChildRecord?
 ---@return string?
 function M.obstacle(sup, child)
-  local node = child and child.pid and cluster.node(child.node_id)
-  if not node or node.status ~= "draining" or not M.is_pinned(child, supervisor.stats(sup).node_selector) then return end
+  if not child or not child.pid then return end
+  local selector = child.spec.node_selector or supervisor.stats(sup).node_selector
+  if not M.is_pinned(child, selector) then return end
+  local node = cluster.node(type(selector) == "table" and selector.node or process.node_of(sup))
+  if not node or node.status ~= "draining" then return end
   return ("it may run on %s only, which is draining; first: dozor undrain %s"):format(text.short(node.id), text.short(node.id))
 end
 

@@ -185,8 +185,9 @@ function M.reload(name)
   local value = compile(name, source, path)
   if value == nil then load_failed(name, path, NOTHING:format(path)) end
   if type(value) ~= "function" and not is_spec(value) then check_behavior(("behaviour '%s'"):format(name), value) end
+  local _, earlier = core.behavior_find(name)
   core.behavior_replace(name, source)
-  setup.renew(name)
+  setup.renew(name, earlier)
   return true
 end
 

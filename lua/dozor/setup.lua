@@ -119,10 +119,28 @@ function take.behavior(name)
   require("dozor.registry").forget(name)
 end
 
+local outdated = {}
+
+function take.outdated(name, value) outdated[name] = value end
+
+--- The earlier source of a behaviour while children may still run it: from M.renew until M.settle.
+---@param name string
+---@return string?
+function M.outdated(name)
+  M.catch_up()
+  return outdated[name] or nil
+end
+
+--- Notes that all children have started again since M.renew.
+---@param name string
+function M.settle(name) core.set_everywhere("outdated:" .. name, false) end
+
 --- The behaviour of that name is loaded anew by every worker.
 ---@param name string
-function M.renew(name)
+---@param earlier string the source to go back to if the new one fails
+function M.renew(name, earlier)
   core.set_everywhere("behavior:" .. name, true)
+  core.set_everywhere("outdated:" .. name, earlier)
   M.catch_up()
 end
 

@@ -326,7 +326,10 @@ a_supervisor_that_runs_again_on_another_node_is_not_missed() {
 a_reload_that_stopped_halfway_is_undone_with_the_old_file() {
   start_cluster
   sed -i.old 's/return { id = id }/assert(id ~= 3) return { id = "bad" }/' "$work/behaviors/meter.lua"
+  run 0 "$dozor" restart tariffs # loads the file on a
   run 1 "$dozor" reload meter
+  run 1 "$dozor" call tariffs crash
+  wait_until 10 tells '{ 0, "x"' call tariffs x || fail "a crash does not bring the old code back"
   tells '{ "bad"' call c-1 x || fail "it has not got the new code"
   mv "$work/behaviors/meter.lua.old" "$work/behaviors/meter.lua"
   run 0 "$dozor" reload meter --node b
@@ -362,7 +365,20 @@ LUA
   run 0 "$dozor" kill odd/y
 }
 
-run_tests why_tells_the_message_of_an_error_and_a_worker_that_is_busy \
+a_reload_reaches_all_children_also_when_the_file_is_loaded_already_and_one_leaves() {
+  start_cluster
+  local leave='if id == 1 and io.open "'"$work"'/leave" then local d = require "dozor" d.spawn(d.supervisor.terminate_child, { "meters", "c-12" }) end'
+  sed -i.old "s|return { id = id }|$leave return { id = 'new' }|" "$work/behaviors/meter.lua"
+  for node in a b c; do run 0 "$dozor" shell --node "$node" <<<'dozor.behaviors.reload "meter"'; done
+  touch "$work/leave"
+  run 0 "$dozor" reload meter
+  mv "$work/behaviors/meter.lua.old" "$work/behaviors/meter.lua"
+  expect out "12 children run with the new code"
+  tells '{ "new"' call c-11 x || fail "it has the old code"
+}
+
+run_tests a_reload_reaches_all_children_also_when_the_file_is_loaded_already_and_one_leaves \
+  why_tells_the_message_of_an_error_and_a_worker_that_is_busy \
   ids_neither_hide_a_supervisor_nor_run_in_the_operators_shell \
   a_reload_that_stopped_halfway_is_undone_with_the_old_file \
   a_supervisor_that_runs_again_on_another_node_is_not_missed \

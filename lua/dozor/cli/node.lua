@@ -366,18 +366,21 @@ function M.check_behavior(name)
   return { changed = chunk ~= nil, error = not chunk and err or nil }
 end
 
+--- `changed` is also true when a restart or an unfinished reload has loaded the file already.
 ---@param name string
 function M.load_behavior(name)
-  local _, before = core.behavior_find(name)
   local ok, result = pcall(require("dozor.registry").reload, name)
-  return ok and { changed = result, before = before } or { error = tostring(result) }
+  local before = require("dozor.setup").outdated(name)
+  return ok and { changed = before ~= nil, before = before } or { error = tostring(result) }
 end
+
+M.settle_behavior = require("dozor.setup").settle
 
 --- Children that crash start again with the code from before the last load_behavior.
 ---@param args { name: string, source: string }
 function M.restore_behavior(args)
   core.behavior_replace(args.name, args.source)
-  require("dozor.setup").renew(args.name)
+  require("dozor.setup").renew(args.name, args.source)
 end
 
 --- The supervisors of this node.

@@ -16,17 +16,6 @@ local M = {}
 
 local FIRST_MS, LAST_MS, TELL_MS = 500, 500, 1000 -- how long the first one, and all at the end, are watched
 
-local STOPPED = "reload stopped"
-
---- Did the last reload of the behaviour stop halfway? Then some children have other code than the one that is loaded.
-local function is_unfinished(name)
-  local last
-  for _, event in ipairs(require("dozor.cli.history").collect((nodes.ask("history", { since = 0, types = { "operator" } })))) do
-    if event.target == name and (event.command == "reload" or event.command == STOPPED) then last = event.command end
-  end
-  return last == STOPPED
-end
-
 local function restore(name, before)
   for node, source in pairs(before) do pcall(nodes.ask_one, "restore_behavior", { name = name, source = source }, node) end
 end
@@ -83,11 +72,14 @@ local function crashed(watched, ms)
 end
 
 local function restart_all(ask, name, children, before)
-  local watched, told = {}, core.now()
+  local watched, count, told = {}, 0, core.now()
   local function stop_at(path, why, done)
     ask.err(("dozor: %s crashed: %s\n"):format(path, text.line(why)))
+    local version = registry.get(name).durable and registry.get(name).version
     restore(name, before)
-    ask.note(STOPPED, name)
+    if version and done > 0 and version > (registry.get(name).version or 1) then
+      ask.err(("  the old code cannot read what version %s saves: such a child is pending after its next end\n"):format(version))
+    end
     ask.err(("  reload stopped: %d of %d have the new code, until they start again; all others have the old code\n")
       :format(done, #children))
     ask.err(("  fix the file, then: dozor reload %s; dozor start %s\n"):format(name, text.quoted(path)))
@@ -95,8 +87,9 @@ local function restart_all(ask, name, children, before)
   end
   for i, child in ipairs(children) do
     local ok, pid = pcall(supervisor.restart_child, child.sup, child.id)
-    if not ok then return stop_at(child.path, text.reason(pid.cause or pid), i - 1) end
-    watched[process.monitor(pid)] = child.path
+    local has_left = not ok and (pid.code == "child_not_found" or kept.GONE[pid.code])
+    if not ok and not has_left then return stop_at(child.path, text.reason(pid.cause or pid), i - 1) end
+    if ok then watched[process.monitor(pid)], count = child.path, count + 1 end
     local path, why = crashed(watched, i == 1 and FIRST_MS or 0)
     if path then return stop_at(path, why, i) end
     if core.now() - told > TELL_MS then
@@ -106,7 +99,7 @@ local function restart_all(ask, name, children, before)
   end
   local path, why = crashed(watched, LAST_MS)
   if path then return stop_at(path, why, #children) end
-  ask.out(("%s with the new code\n"):format(text.plural(#children, "child runs", "children run")))
+  ask.out(("%s with the new code\n"):format(text.plural(count, "child runs", "children run")))
   return 0
 end
 
@@ -114,7 +107,7 @@ end
 function M.reload(ask)
   local name = ask.words[1]
   local changed, before = load_everywhere(ask, name)
-  if changed == 0 and not is_unfinished(name) then
+  if changed == 0 then
     ask.out "nothing has changed since it was loaded; no child was touched\n"
     return 0
   end
@@ -130,12 +123,15 @@ function M.reload(ask)
   if type(loaded) == "function" or registry.is_spec(loaded) then
     ask.out "it describes a supervisor, and those that run stay as they are\n"
     ask.out "  one below another takes it at: dozor restart SUPERVISOR; a root when its script runs again\n"
+    nodes.ask("settle_behavior", name)
     return 0
   end
   nodes.tell_silent(ask.err, silent)
   if #children == 0 then ask.out "no child runs it; new processes, such as those of new connections, have the new code\n" end
   local code = #children > 0 and restart_all(ask, name, children, before) or 0
-  return #silent > 0 and 1 or code
+  if #silent > 0 or code ~= 0 then return 1 end
+  nodes.ask("settle_behavior", name)
+  return 0
 end
 
 return M

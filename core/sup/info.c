@@ -495,14 +495,15 @@ void info_keep_end(struct thread *t, struct supervisor *s, const struct sup_exit
     bool again = !spec->function_at && spec->source_len <= SPEC_KEPT_BYTES;
     struct buf buf;
     struct build b;
-    if (pid_is_none(t->rt->events) || !s->ready || !pid_is_none(s->process->proc.parent))
+    if (pid_is_none(t->rt->events) || !pid_is_none(s->process->proc.parent))
         return;
     buf_init(&buf);
     build_init(&b, &buf);
-    build_map(&b, again ? 5 : 4);
+    build_map(&b, again ? 6 : 5);
     build_kstring(&b, "type", "supervisor_ended");
     put_path(&b, &s->path, NULL);
     build_kbool(&b, "gave_up", e->gave_up);
+    build_kbool(&b, "start_failed", e->start_failed);
     build_kraw(&b, "reason", e->reason, e->len);
     if (again)
         build_kraw(&b, "spec", spec->source, spec->source_len);

@@ -106,6 +106,13 @@ local function stays_here(err)
     { field = field }), 0)
 end
 
+--- False also for a node that is stopping.
+local function is_up_in_cluster()
+  if core.node():find "^local@" then return false end
+  local ok, node = pcall(require("dozor.cluster").node, core.node())
+  return ok and node ~= nil and node.status == "up"
+end
+
 --- Starts a supervisor and its children, in order, and waits until all have started. The supervisor is not linked to the caller:
 --- it lives until it is stopped, gives up, or the host ends. Processes and supervisors that a child's `start` function spawns end
 --- with that child; so make a process that several children use a child of its own, before them.
@@ -127,7 +134,11 @@ function M.start(spec, args)
   if spec.name or spec.global then require("dozor.records").open_for_supervisor() end
   core.spawn_supervisor(spec)
   local ok, answer = pcall(core.result)
-  return ok and answer or raise(answer)
+  if ok then return answer end
+  if spec.name and type(answer) == "table" and answer.child_id and is_up_in_cluster() then -- a takeover runs in a pcall
+    require("dozor.log").error("a supervisor does not start", { supervisor = spec.name, child = answer.child_id, cause = tostring(answer) })
+  end
+  raise(answer)
 end
 
 --- Stops the children in reverse order of their start, then the supervisor. When this returns none of its processes lives on any

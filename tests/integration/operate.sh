@@ -377,7 +377,20 @@ a_reload_reaches_all_children_also_when_the_file_is_loaded_already_and_one_leave
   tells '{ "new"' call c-11 x || fail "it has the old code"
 }
 
-run_tests a_reload_reaches_all_children_also_when_the_file_is_loaded_already_and_one_leaves \
+a_takeover_that_fails_is_told_and_can_be_tried_again() {
+  write behaviors/picky.lua <<<"return { init = function() return assert(io.open '$work/mended', 'no database') and 0 end }"
+  start_cluster
+  run 0 "$dozor" shell --node b <<<'pcall(dozor.supervisor.start, { name = "shop", children = { { id = "x", behavior = "picky" } } })'
+  wait_until 10 tells "shop  did not start" status || fail "all seems fine"
+  run 1 "$dozor" status
+  tells "no database" why shop || fail "the cause is not told"
+  touch "$work/mended"
+  run 0 "$dozor" start shop
+  run 0 "$dozor" status
+}
+
+run_tests a_takeover_that_fails_is_told_and_can_be_tried_again \
+  a_reload_reaches_all_children_also_when_the_file_is_loaded_already_and_one_leaves \
   why_tells_the_message_of_an_error_and_a_worker_that_is_busy \
   ids_neither_hide_a_supervisor_nor_run_in_the_operators_shell \
   a_reload_that_stopped_halfway_is_undone_with_the_old_file \

@@ -43,6 +43,8 @@ describe("metrics", function()
     end
     dozor.kill(S.start(spec))
     wait_until(function() return failed() == 1 end)
+    raises("child_start_failed", S.start, { name = "failing", children = { { id = "x", behavior = { init = error } } } })
+    equal(failed(), 1)
     local sup = S.start(spec)
     equal(failed(), 0)
     S.stop(sup)

@@ -72,7 +72,7 @@ local function supervisor_families(add)
   add("dozor_children", "gauge", "Children by their state.", children)
   add("dozor_restarts", "counter", "Exits that led to a restart, and moves.", restarts)
   add("dozor_moves", "counter", "Children that came here because their node was lost, or left a lost one.", moves)
-  add("dozor_supervisors_failed", "gauge", "Root supervisors that gave up or were killed within a day, and do not run.", { { node.failed_roots() } })
+  add("dozor_supervisors_failed", "gauge", "Root supervisors that gave up, did not start or were killed within a day, and do not run.", { { node.failed_roots() } })
   add("dozor_restarts_left", "gauge", "Restarts before a supervisor gives up.", left)
 end
 

@@ -221,16 +221,24 @@ local function lost_nodes()
   return list
 end
 
---- Root supervisors that gave up, were killed or were stopped by hand within a day, and do not run again on any node.
+--- In a cluster a named supervisor is started to take over from a lost node, where nobody may look at the error.
+local function failed_to_start(event)
+  return event.start_failed and type(event.reason) == "table" and event.reason.child_id ~= nil and kept.is_named(event.path)
+    and not core.node():find "^local@"
+end
+
+--- Root supervisors that gave up, did not start, were killed or were stopped by hand within a day, and do not run again on any node.
 local function ended(running)
   local last, list = {}, {}
-  for _, event in ipairs(history({ "supervisor_ended" }, core.wall_ms() - DAY_MS)) do last[event.path] = event end
+  for _, event in ipairs(history({ "supervisor_ended" }, core.wall_ms() - DAY_MS)) do
+    if not event.start_failed or failed_to_start(event) then last[event.path] = event end
+  end
   for path, event in pairs(last) do
     local reason = type(event.reason) == "table" and event.reason or {}
-    if (event.gave_up or event.reason == "killed" or reason.by_hand) and not running[path] and not core.global_whereis(kept.id_in(path)) then
+    local is_missed = event.gave_up or event.reason == "killed" or reason.by_hand or failed_to_start(event)
+    if is_missed and not running[path] and not core.global_whereis(kept.id_in(path)) then
       list[#list + 1] = { path = path, at = event.timestamp, reason = reason.cause or event.reason, by_hand = reason.by_hand,
-        gave_up = event.gave_up,
-        again = event.spec ~= nil }
+        gave_up = event.gave_up, start_failed = event.start_failed, again = event.spec ~= nil }
     end
   end
   table.sort(list, function(a, b) return a.at < b.at end)

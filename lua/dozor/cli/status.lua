@@ -105,7 +105,7 @@ local function tell_ended(add, answers)
       if sup.by_hand then
         add(STOPPED, sup.path, "stopped by hand " .. text.clock(sup.at), hint)
       else
-        add(GAVE_UP, sup.path, ("%s %s: %s"):format(sup.gave_up and "gave up" or "ended", text.clock(sup.at),
+        add(GAVE_UP, sup.path, ("%s %s: %s"):format(sup.gave_up and "gave up" or sup.start_failed and "did not start" or "ended", text.clock(sup.at),
           text.line(text.reason(sup.reason), 80)), hint, sup.at)
       end
     end

@@ -183,7 +183,7 @@ local function place_of(sup)
       { field = "name", supervisor_id = stats.id }), 0)
   end
   if type(sup) == "table" then return sup.node, stats.path end
-  return core.node_of(core.whereis_dest(sup)), stats.path
+  return core.node_of(core.whereis_dest(sup) or not_found(sup)), stats.path
 end
 
 local function raise_unavailable(id, text, trouble)

@@ -94,6 +94,20 @@ void process_end_turn(struct thread *t, struct proc *p)
 
 /* --- arrival --- */
 
+#define LARGE_REPLY_BYTES 1024u
+
+/* The receiver of a large reply runs next. Else the handlers of a thousand connections would fill memory with replies
+ * before the first connection could apply its limits. */
+static void mail_reply(struct thread *t, struct proc *p, struct msg *m)
+{
+    bool is_large = m->len > LARGE_REPLY_BYTES;
+    process_mail(t, p, m);
+    if (is_large && p->state == PROC_READY) {
+        list_remove(&p->run);
+        list_push_front(&t->runq, &p->run);
+    }
+}
+
 static void exit_by(struct thread *t, struct proc *p, struct msg *m, unsigned how)
 {
     struct blob *reason = m->blob ? blob_ref(m->blob) : blob_new(m->data, m->len);
@@ -344,7 +358,7 @@ void process_deliver(struct thread *t, struct proc *p, struct msg *m)
     }
     if (m->kind == MSG_REPLY) {
         if (p->kind->takes_replies)
-            process_mail(t, p, m);
+            mail_reply(t, p, m);
         else
             process_on_reply(t, p, m);
         return;

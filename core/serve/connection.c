@@ -364,7 +364,8 @@ static void send_later(struct connection *c, size_t sent)
     uv_buf_t rest = uv_buf_init((char *)s->data.data + sent, (unsigned)(s->data.len - sent));
     c->sending = s;
     c->sent_ns = thread_of(c)->now_ns;
-    if (uv_write(&s->request, (uv_stream_t *)&c->tcp, &rest, 1, on_sent)) {
+    count_held(c);
+    if (c->phase == PHASE_CUT || uv_write(&s->request, (uv_stream_t *)&c->tcp, &rest, 1, on_sent)) {
         buf_fini(&s->data);
         mem_free(s);
         c->sending = NULL;
@@ -372,7 +373,6 @@ static void send_later(struct connection *c, size_t sent)
         return;
     }
     s->left = count_unsent(c);
-    count_held(c);
     watch(c);
 }
 
@@ -607,8 +607,11 @@ static void run(struct thread *t, struct proc *p)
             on_message(t, c, m);
         go_on(c); /* may answer questions itself */
     } while (mailbox_peek(&p->mail));
-    if (c->phase == PHASE_CUT)
+    if (c->phase == PHASE_CUT) {
+        buf_fini(&c->out); /* now, for the handler may take long to end */
+        count_held(c);
         process_begin_exit(t, p, t->rt->reasons[REASON_NORMAL], 0);
+    }
     if ((p->flags & PROC_EXITING) && may_end(t, c))
         process_finish(t, p);
     else

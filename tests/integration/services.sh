@@ -78,5 +78,26 @@ LUA
   ! says err s3cret || fail "the log has the secret"
 }
 
-run_tests a_crashed_request_is_logged_without_its_credentials \
+answers_to_many_clients_that_never_read_do_not_pile_up() {
+  write behaviors/large.lua <<<'local text = ("x"):rep(1e5) return { init = function() return 0 end, handle_call = function() return text end }'
+  write pile.lua <<'LUA'
+local dozor = require "dozor"
+package.path = ... .. "/?.lua;" .. package.path
+local tcp_server, clients = dozor.behaviors.get "tcp_server", {}
+local server = dozor.spawn("tcp_server", { { port = 0, behavior = "large", max_unsent_total_bytes = 2 ^ 24, write_timeout_ms = 200 } })
+for i = 1, 200 do
+  clients[i] = require("client").connect(tcp_server.port(server), 4096)
+  clients[i].socket:read_stop()
+end
+for _, c in ipairs(clients) do c:send(("?\n"):rep(128)) end
+while tcp_server.stats(server).connections > 0 do dozor.sleep(10) end
+local peak_mib = io.open("/proc/self/status"):read("*a"):match "VmHWM:%s*(%d+)" / 1024
+assert(peak_mib < 200, peak_mib .. " MiB")
+dozor.shutdown(0)
+LUA
+  ASAN_OPTIONS="${ASAN_OPTIONS:-}:quarantine_size_mb=1" run 0 "$dozor" run --workers 1 "$work/pile.lua" "$(dirname "${BASH_SOURCE[0]}")/../spec"
+}
+
+run_tests answers_to_many_clients_that_never_read_do_not_pile_up \
+  a_crashed_request_is_logged_without_its_credentials \
   a_program_and_all_it_started_end_with_a_host_that_is_killed connections_of_a_lost_worker_are_closed_and_new_ones_are_served

@@ -5,7 +5,7 @@
 ---   behavior = "shop",                 what each connection runs: a behaviour's name
 ---   args = {},                         its arguments; behind them init gets { peer = "10.0.0.7:40112", pid = connection }
 ---   max_message_bytes = 2^20,          of a request's body
----   idle_timeout_ms = 60000,           between two requests
+---   idle_timeout_ms = 60000,           between two requests, and for the response to a client that has closed its side
 --- }
 ---
 --- and the other limits of tcp_server. Each request is a turn of the behaviour's handle_call:

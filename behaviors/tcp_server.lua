@@ -24,7 +24,8 @@
 ---     "raw"      whatever arrives together
 ---
 --- To send without being asked: dozor.cast(connection, value). The process ends when the client has closed the connection, and
---- the connection when the process has ended; all of them end with the server.
+--- the connection when the process has ended; all of them end with the server. A client may close its side and still read, so
+--- an answer that is missing then is awaited for idle_timeout_ms.
 ---
 ---     call "stats"   -> { address = "127.0.0.1:7000", connections = 12, accepted = 4711 }
 ---

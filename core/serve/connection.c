@@ -50,7 +50,7 @@ struct connection {
     struct sending *sending;
     size_t held; /* bytes that wait for the client, as the server has counted them */
     struct timer timer;
-    uint64_t active_ns; /* the last message, or the first byte of the one under way */
+    uint64_t active_ns; /* the last message or answer, or the first byte of a message under way */
     uint64_t sent_ns;   /* when the client last took something */
     enum phase phase;
     bool reading;
@@ -98,8 +98,8 @@ static uint64_t due_ns(const struct connection *c)
         ms = LINGER_MS;
     else if (c->sending)
         ms = o->write_timeout_ms;
-    else if (has_pending_calls(c))
-        return TIME_FOREVER;
+    else if (has_pending_calls(c)) /* a client that has closed its side may wait for the answer, or be gone */
+        ms = c->heard_all ? o->idle_timeout_ms : TIME_FOREVER;
     else
         ms = c->in.len > 0 ? o->message_timeout_ms : o->idle_timeout_ms;
     return ms < (TIME_FOREVER - since) / 1000000u ? since + ms * 1000000u : TIME_FOREVER;
@@ -410,6 +410,7 @@ static void write_answer(struct connection *c, struct msg *m)
 {
     bool last = false;
     c->answered++;
+    c->active_ns = thread_of(c)->now_ns;
     if (c->phase < PHASE_CLOSING) {
         uint64_t now_s = c->options->framing == FRAMING_HTTP ? env_wall_ms(thread_of(c)->rt->env) / 1000 : 0;
         int err = c->out.cap ? 0 : buf_reserve(&c->out, ANSWER_BYTES);
@@ -537,6 +538,8 @@ static void on_message(struct thread *t, struct connection *c, struct msg *m)
         return;
     case MSG_SEND:
     case MSG_CAST:
+        if (c->heard_all) /* if the client is gone, this write will tell */
+            c->active_ns = t->now_ns;
         if (c->phase < PHASE_CLOSING)
             wrote(c, stream_push(&c->stream, c->options, m->data, m->len, &c->out));
         break;

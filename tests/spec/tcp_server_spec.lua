@@ -187,6 +187,15 @@ describe("tcp_server", function()
     dozor.stop(server)
   end)
 
+  it("a client that leaves without its answer does not keep its place", function()
+    local server, port = start { behavior = "spec_link", max_connections = 1, idle_timeout_ms = 200 }
+    local gone = client.connect(port)
+    equal(gone:send("1\nlater\n"):receive "\n", "1\n")
+    gone:close()
+    equal(client.connect(port):send("2\n"):receive "\n", "2\n")
+    dozor.stop(server)
+  end)
+
   it("lets those beyond max_connections wait", function()
     local server, port = start { behavior = "spec_link", max_connections = 1 }
     local first, second = client.connect(port), client.connect(port)

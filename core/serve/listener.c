@@ -2,10 +2,12 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
 #include "base/alloc.h"
@@ -19,6 +21,7 @@
 #define BACKLOG        4096
 #define ACCEPT_AT_ONCE 256u /* then others have their turn */
 #define PAUSE_MS       100u /* when the system has no descriptor left */
+#define SPARE_FILES    64u  /* left for commands, the store and other nodes */
 #define STOP_MS        5000u
 
 struct listener {
@@ -31,8 +34,9 @@ struct listener {
     uint64_t accepted;
     uint32_t next; /* worker, in turn */
     bool polling;
-    bool ends; /* accepts no more connections */
-    bool told; /* that there are too many */
+    bool is_scarce; /* descriptors have run short once: from then on each accept looks first */
+    bool ends;      /* accepts no more connections */
+    bool told;      /* that there are too many */
     char address[PEER_TEXT];
 };
 
@@ -119,6 +123,25 @@ static void cannot_accept(struct listener *l, const char *why)
     l->told = true;
 }
 
+/* The system gives out the lowest free descriptor, so a high one means that few are left. */
+static bool is_spare(int fd)
+{
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_NOFILE, &limit))
+        return false;
+    rlim_t spare = limit.rlim_cur / 4 < SPARE_FILES ? limit.rlim_cur / 4 : SPARE_FILES;
+    return (rlim_t)fd >= limit.rlim_cur - spare;
+}
+
+static bool has_descriptors(const struct listener *l)
+{
+    int fd = fcntl(l->fd, F_DUPFD_CLOEXEC, 0);
+    if (fd < 0)
+        return false;
+    close(fd);
+    return !is_spare(fd);
+}
+
 /* Connections beyond the limit wait in the kernel's backlog. */
 static void on_ready(uv_poll_t *poll, int status, int events)
 {
@@ -133,8 +156,14 @@ static void on_ready(uv_poll_t *poll, int status, int events)
             pause_for(l, 0);
             return;
         }
+        if (l->is_scarce && !has_descriptors(l)) {
+            cannot_accept(l, strerror(EMFILE));
+            pause_for(l, PAUSE_MS);
+            return;
+        }
         int fd = accept4(l->fd, (struct sockaddr *)&peer, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd >= 0) {
+            l->is_scarce = l->is_scarce || is_spare(fd);
             hand_over(l, fd, &peer);
         } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
             cannot_accept(l, strerror(errno));

@@ -98,6 +98,19 @@ LUA
   ASAN_OPTIONS="${ASAN_OPTIONS:-}:quarantine_size_mb=1" run 0 "$dozor" run --workers 1 "$work/pile.lua" "$(dirname "${BASH_SOURCE[0]}")/../spec"
 }
 
-run_tests answers_to_many_clients_that_never_read_do_not_pile_up \
+a_flood_of_connections_leaves_descriptors_for_the_operator() {
+  export XDG_RUNTIME_DIR="$work"
+  local port fd
+  port="$(free_port)"
+  write flood.lua <<<"require('dozor').spawn('tcp_server', { { port = $port, behavior = 'worker' } }) print 'ready'"
+  start flood prlimit --nofile=200 "$dozor" run --workers 2 "$work/flood.lua"
+  wait_until 20 says flood ready || fail "it does not start"
+  for _ in {1..220}; do exec {fd}<>"/dev/tcp/127.0.0.1/$port"; done
+  wait_until 20 says flood "no more connections are accepted" || fail "the log does not say so"
+  run 0 "$dozor" status
+}
+
+run_tests a_flood_of_connections_leaves_descriptors_for_the_operator \
+  answers_to_many_clients_that_never_read_do_not_pile_up \
   a_crashed_request_is_logged_without_its_credentials \
   a_program_and_all_it_started_end_with_a_host_that_is_killed connections_of_a_lost_worker_are_closed_and_new_ones_are_served

@@ -24,6 +24,9 @@
 
 local dozor = require "dozor"
 local check = require "dozor.check"
+local ffi = require "ffi"
+
+ffi.cdef 'int dozor_getpgid(int) __asm__("getpgid");'
 
 local M = { version = 1 }
 
@@ -193,6 +196,24 @@ local function kill_group(program)
   dozor.uv.kill(-program.pid, "sigkill")
 end
 
+local function runs_in_group(pid, group)
+  local file = ffi.C.dozor_getpgid(pid) == group and io.open("/proc/" .. pid .. "/stat")
+  if not file then return false end
+  local state = (file:read "*a" or ""):match "^.*%) (%a)"
+  file:close()
+  return state ~= nil and state ~= "Z"
+end
+
+--- Does anything but the guard run in the program's process group?
+local function has_descendants(program)
+  local count, entries = 0, dozor.uv.fs_scandir "/proc"
+  if not entries then return false end
+  for name in dozor.uv.fs_scandir_next, entries do
+    if tonumber(name) and runs_in_group(tonumber(name), program.pid) then count = count + 1 end
+  end
+  return count > 1
+end
+
 local function reason_of(program)
   local ended = program.ended
   if ended.exit_code == 0 and not ended.signal then return "normal" end
@@ -298,12 +319,15 @@ function M.handle_info(msg, program)
   dozor.exit(reason)
 end
 
+--- The whole group has stop_timeout_ms: a shell ends at once, while the command that it runs may still save its data.
 function M.terminate(_, program)
   if not program.ended then
+    local deadline = dozor.now() + program.stop_timeout_ms
     pcall(dozor.await, function(done)
       program.on_end = done
       dozor.uv.kill(-program.pid, program.stop_signal)
     end, program.stop_timeout_ms)
+    while dozor.now() < deadline and has_descendants(program) do dozor.sleep(RETRY_MS) end
   end
   kill_group(program)
 end

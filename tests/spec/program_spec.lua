@@ -64,6 +64,14 @@ describe("program", function()
     wait_until(function() return not is_running(stubborn) end)
   end)
 
+  it("gives the command of a shell its time to end", function()
+    local path = os.tmpname()
+    local inner = ('trap "sleep 0.2; echo saved > %s; exit" TERM; echo ready; while :; do sleep 0.01; done'):format(path)
+    dozor.stop((start { command = "sh -c '" .. inner .. "'; true", ready = { line = "ready" } }))
+    equal(io.open(path):read "*l", "saved")
+    os.remove(path)
+  end)
+
   it("does not outlive a process that is killed", function()
     local pid, _, pids = start_family "sleep 1000"
     dozor.kill(pid)

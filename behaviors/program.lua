@@ -83,7 +83,7 @@ local function check_all(o)
   end
   check_signal("stop_signal", o.stop_signal)
   check_limit("stop_timeout_ms", o.stop_timeout_ms)
-  check_limit("ready_timeout_ms", o.ready_timeout_ms)
+  check.time("ready_timeout_ms", o.ready_timeout_ms)
   if o.log_level and not LEVELS[o.log_level] then check.fail("log_level", '"debug", "info", "warn", "error" or false', o.log_level) end
   if o.ready ~= nil then check_ready(o.ready) end
 end
@@ -103,6 +103,20 @@ local function check_program(name, cwd, path)
   if not found then check.fail("command[1]", "a program that exists and can be run", name) end
 end
 
+--- tostring would round a long integer.
+local function text_of(value)
+  return type(value) == "number" and value % 1 == 0 and ("%.0f"):format(value) or tostring(value)
+end
+
+--- Begins the command with env(1) for variables such as "discovery.type", which the guard's shell drops.
+local function env_prefix(changes)
+  local words = { "/usr/bin/env", "--" }
+  for name, value in pairs(changes or {}) do
+    if value and not name:find "^[%a_][%w_]*$" then words[#words + 1] = name .. "=" .. text_of(value) end
+  end
+  return #words > 2 and words or {}
+end
+
 local function command_of(options)
   local command = options.command
   if type(command) == "string" then return { "/bin/sh", "-c", command } end
@@ -111,14 +125,14 @@ local function command_of(options)
   end
   check_program(command[1], options.cwd, options.env and options.env.PATH)
   local list = {}
-  for i, word in ipairs(command) do list[i] = tostring(word) end
+  for i, word in ipairs(command) do list[i] = text_of(word) end
   return list
 end
 
 local function environment_of(changes)
   local all, list = dozor.uv.os_environ(), {}
   for name, value in pairs(changes or {}) do all[name] = value or nil end
-  for name, value in pairs(all) do list[#list + 1] = name .. "=" .. tostring(value) end
+  for name, value in pairs(all) do list[#list + 1] = name .. "=" .. text_of(value) end
   return list
 end
 
@@ -169,21 +183,34 @@ end
 
 -- ------------------------------------------------------------------------------------------------------------- start --
 
+--- Returns the end to read, and the program's end. libuv would make a socket, which cannot be opened as /dev/stdout.
+local function output_pipe()
+  local ends, reader, writer = assert(dozor.uv.pipe({ nonblock = true }, { nonblock = false })), dozor.uv.new_pipe(false), dozor.uv.new_pipe(false)
+  reader:open(ends.read)
+  writer:open(ends.write)
+  return reader, writer
+end
+
 local function start(options)
   local uv = dozor.uv
   local command = command_of(options)
   local program = { name = command[1]:match "[^/]+$", started = dozor.now(), stop_timeout_ms = options.stop_timeout_ms }
   if options.log_level ~= false then program.log = dozor.log[options.log_level] end
-  local out, err, guard = uv.new_pipe(false), uv.new_pipe(false), uv.new_pipe(false)
+  local out, its_out = output_pipe()
+  local err, its_err = output_pipe()
+  local guard = uv.new_pipe(false)
   local args = { "-c", GUARD, tostring(math.ceil(options.stop_timeout_ms / 1000)) }
+  for _, word in ipairs(env_prefix(options.env)) do args[#args + 1] = word end
   for _, word in ipairs(command) do args[#args + 1] = word end
   local handle, pid = uv.spawn("/bin/sh", {
-    args = args, cwd = options.cwd, env = environment_of(options.env), stdio = { nil, out, err, guard }, detached = true,
+    args = args, cwd = options.cwd, env = environment_of(options.env), stdio = { nil, its_out, its_err, guard }, detached = true,
   }, function(code, signal)
     for _, drain in ipairs(program.drains) do drain() end
     program.ended = { exit_code = code, signal = signal ~= 0 and signal or nil }
     if program.on_end then program.on_end() else dozor.send(program.owner, "program_ended") end
   end)
+  its_out:close()
+  its_err:close()
   if not handle then error(("%s cannot be started: %s"):format(program.name, pid), 0) end
   program.owner, program.pid, program.handle, program.guard = dozor.self(), pid, handle, guard
   require("dozor.handles").kill_at_end(handle) -- its replacement starts at once, and needs its ports and files
@@ -255,7 +282,7 @@ end
 
 --- Waits; raises when the program ends before it is ready, or takes too long.
 local function wait_until_ready(program, options)
-  local ready, deadline = options.ready, dozor.now() + options.ready_timeout_ms
+  local ready, deadline = options.ready, dozor.now() + (options.ready_timeout_ms == "infinity" and math.huge or options.ready_timeout_ms)
   local host, port, request
   if not ready.line then host, port, request = address_of(ready) end
   local is_ready = false

@@ -50,6 +50,12 @@ describe("program", function()
     os.remove(path)
   end)
 
+  it("gets long numbers and any variable, and can open /dev/stdout", function()
+    local _, ref = start { command = { "printenv", "a.b", "missing" }, env = { ["a.b"] = 123456789012345 } }
+    equal(down(ref).message, "printenv ended with code 1: 123456789012345")
+    dozor.stop((start { command = "echo ready >/dev/stdout && exec sleep 100", ready = { line = "^ready$" }, ready_timeout_ms = "infinity" }))
+  end)
+
   it("is stopped with all it has started, by signal or by force", function()
     local pid, _, pids = start_family "sleep 1000"
     for _, each in ipairs(pids) do truthy(is_running(each)) end

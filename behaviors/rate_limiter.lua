@@ -1,6 +1,6 @@
 --- rate_limiter.lua - token buckets: so many things a second for each key, with a burst.
 ---
---- Args: init { rate = 10, burst = rate, idle_ms = 60000 }     rate: tokens per second
+--- Args: init { rate = 10, burst = rate, idle_ms = 60000 }     rate: tokens per second; burst: at least 1 by default
 ---
 ---     call { op = "acquire", key = k, tokens = 1 }  -> { allowed = bool, remaining = n, retry_after_ms = n }; never waits
 ---     call { op = "wait", key = k, tokens = 1 }     -> true, as soon as the tokens are there; first come, first served per key;
@@ -12,10 +12,11 @@
 ---
 ---     limiter.acquire(pid, key, tokens)  limiter.wait(pid, key, tokens, timeout_ms)  limiter.peek(pid, key)  limiter.reset(pid, key)
 ---
---- `key` may be left out: one bucket for all. A bucket that was not used for idle_ms is forgotten (it would
---- be full anyway).
+--- `key` may be left out: one bucket for all. A full bucket that was not used for idle_ms is forgotten. The answer to a wrong key or
+--- number of tokens is { error = }, which the functions raise.
 
 local dozor = require "dozor"
+local check = require "dozor.check"
 
 local M = { version = 1 }
 
@@ -32,11 +33,12 @@ local function bucket_of(state, key)
   return bucket
 end
 
-local function wanted(state, msg)
+local function check_question(state, msg)
+  if msg.key ~= nil then check.key("key", msg.key) end
+  if msg.op ~= "acquire" and msg.op ~= "wait" then return end
   local tokens = msg.tokens or 1
-  assert(type(tokens) == "number" and tokens > 0, "tokens must be a number above 0")
-  assert(tokens <= state.burst, "more tokens than the bucket can ever hold")
-  return tokens
+  check.positive("tokens", tokens)
+  if tokens > state.burst then check.fail("tokens", "at most the burst, " .. state.burst, tokens) end
 end
 
 local function delay_for(state, bucket, tokens)
@@ -54,24 +56,26 @@ local function serve(state, bucket)
     table.remove(bucket.waiting, 1)
     first = bucket.waiting[1]
   end
-  if first and not bucket.timer then
-    bucket.timer = dozor.send_after(delay_for(state, bucket, first.tokens), dozor.self(), { serve = bucket.key })
-  end
+  if bucket.timer then dozor.cancel_timer(bucket.timer) end
+  bucket.timer = first and dozor.send_after(delay_for(state, bucket, first.tokens), dozor.self(), { serve = bucket.key })
 end
 
 function M.init(options)
-  options = options or {}
+  options = check.options("options", options, { "rate", "burst", "idle_ms" })
   local rate = options.rate or 10
-  assert(type(rate) == "number" and rate > 0, "rate must be a number above 0")
-  local state = { rate = rate, burst = options.burst or rate, idle_ms = options.idle_ms or 60000, buckets = {} }
+  if options.idle_ms == "infinity" then options.idle_ms = math.huge end
+  for name, value in pairs(options) do check.positive(name, value) end
+  local state = { rate = rate, burst = options.burst or math.max(rate, 1), idle_ms = options.idle_ms or 60000, buckets = {} }
   dozor.send_after(state.idle_ms, dozor.self(), "sweep")
   return state
 end
 
 function M.handle_call(msg, state, from)
   if type(msg) ~= "table" then return end
+  local ok, err = pcall(check_question, state, msg)
+  if not ok then return { error = err } end
   if msg.op == "acquire" then
-    local tokens, bucket = wanted(state, msg), bucket_of(state, msg.key)
+    local tokens, bucket = msg.tokens or 1, bucket_of(state, msg.key)
     serve(state, bucket) -- drops callers that have given up
     local allowed = #bucket.waiting == 0 and bucket.tokens >= tokens
     if allowed then bucket.tokens = bucket.tokens - tokens end
@@ -79,7 +83,7 @@ function M.handle_call(msg, state, from)
     return { allowed = allowed, remaining = math.floor(bucket.tokens), retry_after_ms = retry }
   elseif msg.op == "wait" then
     local bucket = bucket_of(state, msg.key)
-    table.insert(bucket.waiting, { from = from, tokens = wanted(state, msg) })
+    table.insert(bucket.waiting, { from = from, tokens = msg.tokens or 1 })
     serve(state, bucket)
     return dozor.NOREPLY
   elseif msg.op == "peek" then
@@ -97,13 +101,12 @@ end
 
 function M.handle_info(msg, state)
   if type(msg) == "table" and msg.serve ~= nil then
-    local bucket = bucket_of(state, msg.serve)
-    bucket.timer = nil
-    serve(state, bucket)
+    serve(state, bucket_of(state, msg.serve))
   elseif msg == "sweep" then
-    local limit = dozor.now() - state.idle_ms
+    local now = dozor.now()
     for key, bucket in pairs(state.buckets) do
-      if bucket.at < limit and #bucket.waiting == 0 then state.buckets[key] = nil end
+      local unused_ms = now - bucket.at
+      if unused_ms > state.idle_ms and unused_ms >= delay_for(state, bucket, state.burst) and #bucket.waiting == 0 then state.buckets[key] = nil end
     end
     dozor.send_after(state.idle_ms, dozor.self(), "sweep")
   end
@@ -111,13 +114,19 @@ end
 
 -- ----------------------------------------------------------------------------------------------------- clients --
 
+local function ask(limiter, question, timeout_ms)
+  if question.key ~= nil then check.key("key", question.key) end
+  local answer = dozor.call(limiter, question, timeout_ms)
+  if type(answer) == "table" and answer.error then check.fail("tokens", answer.error.expected, question.tokens or 1) end
+  return answer
+end
 
 ---@param limiter dozor.Dest
 ---@param key? any
 ---@param tokens? number default 1
 ---@return { allowed: boolean, remaining: integer, retry_after_ms: integer }
 function M.acquire(limiter, key, tokens)
-  return dozor.call(limiter, { op = "acquire", key = key, tokens = tokens })
+  return ask(limiter, { op = "acquire", key = key, tokens = tokens })
 end
 
 ---Raises timeout when there are no tokens in time.
@@ -126,19 +135,20 @@ end
 ---@param tokens? number default 1
 ---@param timeout_ms? dozor.Time default 5000
 function M.wait(limiter, key, tokens, timeout_ms)
-  return dozor.call(limiter, { op = "wait", key = key, tokens = tokens }, timeout_ms)
+  return ask(limiter, { op = "wait", key = key, tokens = tokens }, timeout_ms)
 end
 
 ---@param limiter dozor.Dest
 ---@param key? any
 ---@return integer tokens
 function M.peek(limiter, key)
-  return dozor.call(limiter, { op = "peek", key = key })
+  return ask(limiter, { op = "peek", key = key })
 end
 
 ---@param limiter dozor.Dest
 ---@param key? any
 function M.reset(limiter, key)
+  if key ~= nil then check.key("key", key) end
   dozor.cast(limiter, { op = "reset", key = key })
 end
 

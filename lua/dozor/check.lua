@@ -45,6 +45,22 @@ function M.time(argument, value)
   end
 end
 
+--- A key that is still the same after it was sent in a message.
+---@param argument string
+---@param value any
+function M.key(argument, value)
+  local kind = type(value)
+  if kind ~= "string" and kind ~= "number" and kind ~= "boolean" or value ~= value then
+    M.fail(argument, "a string, a number, a boolean or a pid", value)
+  end
+end
+
+---@param argument string
+---@param value any
+function M.positive(argument, value)
+  if type(value) ~= "number" or not (value > 0) then M.fail(argument, "a number above 0", value) end
+end
+
 --- How many single-letter changes lie between two words (Levenshtein), for "did you mean".
 local function distance(a, b)
   local row = {}

@@ -166,6 +166,29 @@ describe("rate_limiter", function()
     dozor.stop(pid)
   end)
 
+  it("keeps a bucket that is not full, and outlives wrong questions", function()
+    local limiter = dozor.behaviors.get "rate_limiter"
+    local pid = dozor.spawn("rate_limiter", { { rate = 0.001, idle_ms = 1 } })
+    equal(limiter.acquire(pid).allowed, true)
+    local handled = dozor.info(pid).handled
+    wait_until(function() return dozor.info(pid).handled > handled + 5 end) -- sweeps
+    contains(raises("bad_argument", limiter.acquire, pid, "k", 2).message, "at most the burst")
+    raises("bad_argument", limiter.wait, pid, "k", 0)
+    raises("bad_argument", limiter.peek, pid, {})
+    equal(limiter.acquire(pid).allowed, false)
+    dozor.stop(pid)
+    contains(tostring(raises("init_failed", dozor.spawn, "rate_limiter", { { rat = 1 } })), "did you mean 'rate'")
+  end)
+
+  it("a large wait that was given up does not delay a small one", function()
+    local limiter = dozor.behaviors.get "rate_limiter"
+    local pid = dozor.spawn("rate_limiter", { { rate = 10, burst = 1000 } })
+    limiter.acquire(pid, "k", 1000)
+    raises("timeout", limiter.wait, pid, "k", 1000, 1)
+    equal(limiter.wait(pid, "k"), true)
+    dozor.stop(pid)
+  end)
+
   it("who has given up waiting takes no tokens", function()
     local limiter = dozor.behaviors.get "rate_limiter"
     local pid = dozor.spawn("rate_limiter", { { rate = 2, burst = 1 } })

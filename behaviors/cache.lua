@@ -16,6 +16,7 @@
 --- comes.
 
 local dozor = require "dozor"
+local check = require "dozor.check"
 
 local M = { version = 1 }
 
@@ -95,7 +96,8 @@ function ops.clear(state)
 end
 
 function M.init(options)
-  options = options or {}
+  options = check.options("options", options, { "max_entries", "ttl_ms", "sweep_ms" })
+  if options.max_entries ~= nil then check.positive("max_entries", options.max_entries) end
   local head = {}
   head.next, head.prev = head, head
   local state = {
@@ -157,7 +159,7 @@ end
 ---@param value any
 ---@param ttl_ms? dozor.Time default: the cache's
 function M.put(cache, key, value, ttl_ms)
-  assert(key ~= nil, "put needs a key")
+  check.key("key", key)
   lifetime(ttl_ms)
   return dozor.call(cache, { op = "put", key = key, value = value, ttl_ms = ttl_ms })
 end

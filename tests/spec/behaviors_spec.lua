@@ -208,6 +208,8 @@ describe("the clients of ready behaviours", function()
     local cache = all.get "cache"
     equal({ cache.put(pid, "k", 5), cache.get(pid, "k"), cache.get(pid, "other"), cache.stats(pid).hits }, { true, 5, nil, 1 })
     equal({ cache.delete(pid, "k"), cache.clear(pid) }, { true, 0 })
+    for _, key in ipairs { {}, 0 / 0, 5LL } do raises("bad_argument", cache.put, pid, key, 1) end
+    raises("init_failed", dozor.spawn, "cache", { { ttl = 1 } })
     truthy(not pcall(cache.put, pid, nil, 1) and dozor.alive(pid))
     dozor.stop(pid)
 

@@ -22,7 +22,9 @@ local function place()
 end
 
 local function fail(message)
-  error(core.make_error("call_failed", message, { code = "test_failed", at = place() }), 0)
+  local err, runner = core.make_error("call_failed", message, { code = "test_failed", at = place() }), package.loaded["dozor.testing"]
+  if runner then runner.note_failure(err) end
+  error(err, 0)
 end
 
 local function by_type_and_text(a, b)

@@ -91,10 +91,19 @@ local function end_what_is_new(known)
   while process.receive(0) do end
 end
 
+local tester, elsewhere -- the process of the test that runs, and the first check that has failed in another one
+
+--- A failed check fails the test, also where its error ends only a process or a handler that the test has started.
+---@param err table
+function M.note_failure(err)
+  if core.current() ~= tester then elsewhere = elsewhere or describe(err) end
+end
+
 --- Returns nil, or the failure.
 local function run(test)
   local me, problem = process.self(), nil
   local pid, ref = process.spawn(function()
+    tester, elsewhere = core.current(), nil
     local ok, err = xpcall(test.fn, describe)
     if not ok then process.send(me, { problem = err }) end
   end, {}, { monitor = true })
@@ -106,13 +115,13 @@ local function run(test)
       if msg.reason ~= "normal" and not problem then
         problem = { text = "the test's process was ended: " .. describe(msg.reason).text }
       end
-      return problem
+      return elsewhere or problem
     end
     if core.now() - began > WEEK_MS then problem = { text = "it still waited after a week of simulated time" } end
     if cpu_ms() - cpu > REAL_MS then problem = { text = "it still ran after a minute" } end
     if problem and not msg then
       process.kill(pid)
-      return problem
+      return elsewhere or problem
     end
   end
 end

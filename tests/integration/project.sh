@@ -226,7 +226,22 @@ LUA
   [ "$(sort "$work/out.log" | uniq -c | xargs)" = "6 project user script" ] || fail "not all have found them"
 }
 
-run_tests a_new_project_is_valid_and_its_tests_pass a_bad_name_and_a_folder_that_is_there_are_refused it_runs_and_goes_on_after_a_crash_until_it_is_stopped it_runs_on_three_nodes \
+a_check_that_fails_in_another_process_fails_the_test() {
+  write apart_test.lua <<'LUA'
+local dozor, test = require "dozor", require "dozor.test"
+test("fails", function()
+  dozor.spawn(function() test.equal(1, 2) end, {}, { monitor = true })
+  dozor.receive()
+end)
+test("passes", function() test.raises("expected", test.equal, 1, 2) end)
+LUA
+  run 1 "$dozor" test "$work/apart_test.lua"
+  expect out "apart_test.lua:3"
+  expect out "1 passed, 1 failed"
+}
+
+run_tests a_check_that_fails_in_another_process_fails_the_test \
+  a_new_project_is_valid_and_its_tests_pass a_bad_name_and_a_folder_that_is_there_are_refused it_runs_and_goes_on_after_a_crash_until_it_is_stopped it_runs_on_three_nodes \
   a_page_that_is_away_is_waited_for_and_never_unknown \
   a_failing_test_shows_the_line_and_both_values other_nodes_start_and_crash_as_a_test_says \
   every_worker_finds_modules_of_luarocks_and_of_the_scripts_own_path a_test_that_ends_the_host_hides_none_behind_it what_a_test_has_saved_is_gone_behind_it

@@ -389,7 +389,20 @@ a_takeover_that_fails_is_told_and_can_be_tried_again() {
   run 0 "$dozor" status
 }
 
-run_tests a_takeover_that_fails_is_told_and_can_be_tried_again \
+a_kill_does_not_wait_for_the_endless_turn_of_its_child() {
+  write endless.lua <<'LUA'
+local dozor = require "dozor"
+local endless = { init = function() return 0 end, handle_cast = function() print "it spins" while true do end end }
+local sup = dozor.supervisor.start { name = "app", children = { { id = "x", behavior = endless } } }
+dozor.cast(dozor.supervisor.child(sup, "x").pid, true)
+LUA
+  start endless "$dozor" run --max-turn-ms 600000 "$work/endless.lua"
+  wait_until 20 says endless "it spins" || fail "it does not start"
+  run 0 "$dozor" kill app/x --node "local-$started"
+}
+
+run_tests a_kill_does_not_wait_for_the_endless_turn_of_its_child \
+  a_takeover_that_fails_is_told_and_can_be_tried_again \
   a_reload_reaches_all_children_also_when_the_file_is_loaded_already_and_one_leaves \
   why_tells_the_message_of_an_error_and_a_worker_that_is_busy \
   ids_neither_hide_a_supervisor_nor_run_in_the_operators_shell \

@@ -69,7 +69,9 @@ end
 local PROMPT_MS = 400
 
 --- A supervisor answers at once. A process in an endless turn does not, and is not waited for.
-local function is_supervisor(pid)
+---@param pid dozor.Pid
+---@return boolean?
+function M.is_supervisor(pid)
   local answer = nodes.at_once({ pid }, require("dozor.supervisor").is_running, PROMPT_MS)[1]
   return answer and answer.ok and answer.value
 end
@@ -95,7 +97,7 @@ local function descend(path)
     target = { path = path, sup = sup, child = child, pid = child.pid }
     if rest then sup = child.pid end
   end
-  if target and target.pid and is_supervisor(target.pid) then target.inner = target.pid end
+  if target and target.pid and M.is_supervisor(target.pid) then target.inner = target.pid end
   return target
 end
 

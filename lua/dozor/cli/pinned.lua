@@ -1,6 +1,7 @@
 --- pinned.lua - children that can run on one node only.
 
 local cluster = require "dozor.cluster"
+local find = require "dozor.cli.find"
 local process = require "dozor.process"
 local records = require "dozor.records"
 local registry = require "dozor.registry"
@@ -18,7 +19,7 @@ end
 local function saves(child)
   local ok, behavior = pcall(registry.get, child.spec.behavior)
   if ok and type(behavior) == "table" and behavior.init then return behavior.durable ~= nil end
-  if not (child.pid and supervisor.is_running(child.pid)) then return false end
+  if not (child.pid and find.is_supervisor(child.pid)) then return false end
   for _, inner in ipairs(supervisor.children(child.pid)) do
     if saves(inner) then return true end
   end
@@ -40,9 +41,8 @@ end
 function M.obstacle(sup, child)
   if not child or not child.pid then return end
   local selector = child.spec.node_selector or supervisor.stats(sup).node_selector
-  if not M.is_pinned(child, selector) then return end
   local node = cluster.node(type(selector) == "table" and selector.node or process.node_of(sup))
-  if not node or node.status ~= "draining" then return end
+  if not node or node.status ~= "draining" or not M.is_pinned(child, selector) then return end
   return ("it may run on %s only, which is draining; first: dozor undrain %s"):format(text.short(node.id), text.short(node.id))
 end
 

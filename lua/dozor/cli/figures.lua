@@ -72,7 +72,9 @@ local function supervisor_families(add)
   add("dozor_children", "gauge", "Children by their state.", children)
   add("dozor_restarts", "counter", "Exits that led to a restart, and moves.", restarts)
   add("dozor_moves", "counter", "Children that came here because their node was lost, or left a lost one.", moves)
-  add("dozor_supervisors_failed", "gauge", "Root supervisors that gave up, did not start or were killed within a day, and do not run.", { { node.failed_roots() } })
+  local failed = 0
+  for _, sup in ipairs(node.missed_roots()) do failed = failed + (sup.by_hand and 0 or 1) end
+  add("dozor_supervisors_failed", "gauge", "Root supervisors that gave up, did not start or were killed within a day, and do not run.", { { failed } })
   add("dozor_restarts_left", "gauge", "Restarts before a supervisor gives up.", left)
 end
 
@@ -129,7 +131,7 @@ function M.missing()
   for _, record in ipairs(require("dozor.cluster").nodes()) do
     if record.id == core.node() and record.status == "draining" then return "the node is draining" end
   end
-  for _, ended in ipairs(node.summary().ended) do return ("supervisor %s does not run"):format(ended.path) end
+  for _, ended in ipairs(node.missed_roots()) do return ("supervisor %s does not run"):format(ended.path) end
 end
 
 return M

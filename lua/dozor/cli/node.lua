@@ -228,7 +228,7 @@ local function failed_to_start(event)
 end
 
 --- Root supervisors that gave up, did not start, were killed or were stopped by hand within a day, and do not run again on any node.
-local function ended(running)
+function M.missed_roots()
   local last, list = {}, {}
   for _, event in ipairs(history({ "supervisor_ended" }, core.wall_ms() - DAY_MS)) do
     if not event.start_failed or failed_to_start(event) then last[event.path] = event end
@@ -236,20 +236,13 @@ local function ended(running)
   for path, event in pairs(last) do
     local reason = type(event.reason) == "table" and event.reason or {}
     local is_missed = event.gave_up or event.reason == "killed" or reason.by_hand or failed_to_start(event)
-    if is_missed and not running[path] and not core.global_whereis(kept.id_in(path)) then
+    if is_missed and not core.global_whereis(kept.id_in(path)) then
       list[#list + 1] = { path = path, at = event.timestamp, reason = reason.cause or event.reason, by_hand = reason.by_hand,
         gave_up = event.gave_up, start_failed = event.start_failed, again = event.spec ~= nil }
     end
   end
   table.sort(list, function(a, b) return a.at < b.at end)
   return list
-end
-
---- How many root supervisors gave up or were killed here, and do not run again.
-function M.failed_roots()
-  local count = 0
-  for _, sup in ipairs(ended {}) do count = count + (sup.by_hand and 0 or 1) end
-  return count
 end
 
 --- Totals, and the supervisors that have something to tell.
@@ -260,10 +253,8 @@ function M.summary()
   local found = { processes = host.processes, uptime_ms = host.uptime_ms, workers_lost = host.workers_lost,
     memory_bytes = host.memory_bytes, supervisors = 0, children = 0, running = 0, stopped = 0, by_node = {},
     awaits_seeds = host.cluster.awaits_seeds, telling = {} }
-  local running = {}
   found.complete = each_supervisor(deadline, function(stats, pid)
     local by = stats.children_by_status
-    running[stats.path] = true
     found.supervisors = found.supervisors + 1
     found.children = found.children + stats.child_count
     found.running = found.running + (by.running or 0)
@@ -281,7 +272,7 @@ function M.summary()
     if tells then found.telling[#found.telling + 1] = entry end
   end)
   found.fullest = M.processes({ by = "mailbox", limit = 1 }).list[1]
-  found.lost, found.ended = lost_nodes(), ended(running)
+  found.lost, found.ended = lost_nodes(), M.missed_roots()
   local ok, trouble = pcall(require("dozor.records").trouble)
   found.store = ok and trouble or nil
   found.store_since = found.store and last_time "store_unavailable"

@@ -110,17 +110,9 @@ local function set_aside(ask, target)
   ask.out(("%s  begins anew; what it had saved: dozor state show %s\n"):format(path, text.quoted(aside)))
 end
 
-local function is_ended_root(word)
-  for _, answer in ipairs((nodes.ask("ended", word))) do
-    if answer.value.known then return true end
-  end
-  return false
-end
-
---- A root supervisor that gave up or was stopped starts on the node where it was.
+--- A root supervisor that gave up or was stopped starts on the node where it was. False: no node knows of one.
 local function start_ended(ask, word)
-  local answers = nodes.ask("ended", word)
-  for _, answer in ipairs(answers) do
+  for _, answer in ipairs((nodes.ask("ended", word))) do
     if answer.value.known then
       if not answer.value.again then
         serve.refuse("%s cannot be started from here: its spec holds functions, or is too large; run its script again", word)
@@ -128,16 +120,17 @@ local function start_ended(ask, word)
       ask.note("start", word)
       local began = core.now()
       tell_running(ask, word, nodes.ask_one("start_ended", word, answer.node), began)
-      return 0
+      return true
     end
   end
-  find.one(word) -- says that there is none
+  return false
 end
 
 ---@param ask dozor.cli.Ask
 function M.restart(ask)
   local target = (ask.options.fresh and find.one or find.maybe)(ask.words[1], ask.options.node)
-  if not target then return start_ended(ask, ask.words[1]) end
+  if not target and start_ended(ask, ask.words[1]) then return 0 end
+  target = target or find.one(ask.words[1]) -- says that there is none
   if not target.child and not target.inner then
     serve.refuse("%s has no supervisor that would start it again", target.path)
   end
@@ -176,9 +169,10 @@ end
 ---@param ask dozor.cli.Ask
 function M.start(ask)
   local target = find.maybe(ask.words[1], ask.options.node)
-  if not target then return start_ended(ask, ask.words[1]) end
+  if not target and start_ended(ask, ask.words[1]) then return 0 end
+  target = target or find.one(ask.words[1]) -- says that there is none
   if not target.child or target.child.status == "running" then
-    if target.path ~= ask.words[1] and is_ended_root(ask.words[1]) then return start_ended(ask, ask.words[1]) end
+    if target.path ~= ask.words[1] and start_ended(ask, ask.words[1]) then return 0 end
     ask.out(("%s  runs already\n"):format(target.path))
     return 0
   end

@@ -115,9 +115,9 @@ end
 -- ----------------------------------------------------------------------------------------------------- clients --
 
 local function ask(limiter, question, timeout_ms)
-  if question.key ~= nil then check.key("key", question.key) end
   local answer = dozor.call(limiter, question, timeout_ms)
-  if type(answer) == "table" and answer.error then check.fail("tokens", answer.error.expected, question.tokens or 1) end
+  local err = type(answer) == "table" and answer.error
+  if err then check.fail(err.argument, err.expected, question[err.argument] or 1) end
   return answer
 end
 

@@ -90,7 +90,10 @@ for i = 1, 200 do
   clients[i].socket:read_stop()
 end
 for _, c in ipairs(clients) do c:send(("?\n"):rep(128)) end
-while tcp_server.stats(server).connections > 0 do dozor.sleep(10) end
+require("dozor.test").eventually(function()
+  local stats = tcp_server.stats(server)
+  return stats.accepted == #clients and stats.connections == 0
+end, 25000)
 local peak_mib = io.open("/proc/self/status"):read("*a"):match "VmHWM:%s*(%d+)" / 1024
 assert(peak_mib < 200, peak_mib .. " MiB")
 dozor.shutdown(0)

@@ -325,6 +325,10 @@ static int open_loop_of(struct worker *w, struct sched *s)
 
 int worker_new(struct sched *s, uint32_t index, struct inbox *inbox, struct worker **out)
 {
+    /* Beside another allocator (ASan, jemalloc) glibc sets up its own at the first trim, and crashes if two threads do
+     * that at once. */
+    if (index == THREAD_SYSTEM && s->options.threads)
+        give_back_memory();
     struct worker *w = mem_zalloc(1, sizeof *w);
     struct inbox *made = inbox ? inbox : mem_zalloc(1, sizeof *made);
     int err = w && made ? open_loop_of(w, s) : ERR_NOMEM;

@@ -10,8 +10,8 @@
 
 local dozor = require "dozor"
 local core = require "dozor.core"
-local dashboard = require "dozor.dashboard"
-local json_line = require("dozor.cli.text").json
+local dashboard = require "dozor.operate.dashboard.server"
+local json_line = require("dozor.operate.text").json
 local metrics = dozor.behaviors.get "metrics"
 
 local M = { version = 1 }
@@ -80,7 +80,7 @@ end
 -- ---------------------------------------------------------------------------------------------------------------- requests --
 
 local function file(name)
-  local text = name:find "^[%w-]+%.%l+$" and core.embedded("dashboard/" .. name)
+  local text = name:find "^[%w-]+%.%l+$" and core.embedded("dashboard/assets/" .. name)
   if not text then return nil end
   return { headers = { ["content-type"] = TYPES[name:match "%l+$"], ["cache-control"] = "no-cache", ["content-security-policy"] = POLICY,
     ["x-content-type-options"] = "nosniff", ["referrer-policy"] = "no-referrer" }, body = text }

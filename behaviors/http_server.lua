@@ -28,7 +28,7 @@
 ---
 --- call "stats", and the functions http_server.stats(pid) and http_server.port(pid): as tcp_server.
 
-local listener = require "dozor.listener"
+local listener = require "dozor.runtime.listener"
 local tcp_server = require("dozor").behaviors.get "tcp_server"
 
 local M = { version = 1 }

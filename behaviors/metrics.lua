@@ -8,7 +8,7 @@
 --- GET /readyz     200 when its script has begun, it has joined, its supervisors run and it is not draining; else 503 and what is missing
 
 local dozor = require "dozor"
-local figures = require "dozor.cli.figures"
+local figures = require "dozor.operate.metrics"
 
 local M = { version = 1 }
 

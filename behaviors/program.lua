@@ -213,7 +213,7 @@ local function start(options)
   its_err:close()
   if not handle then error(("%s cannot be started: %s"):format(program.name, pid), 0) end
   program.owner, program.pid, program.handle, program.guard = dozor.self(), pid, handle, guard
-  require("dozor.handles").kill_at_end(handle) -- its replacement starts at once, and needs its ports and files
+  require("dozor.runtime.handles").kill_at_end(handle) -- its replacement starts at once, and needs its ports and files
   program.drains = { read_lines(program, out, "stdout"), read_lines(program, err, "stderr") }
   return program
 end

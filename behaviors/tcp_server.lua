@@ -34,7 +34,7 @@
 ---     tcp_server.stats(pid)  tcp_server.port(pid)
 
 local dozor = require "dozor"
-local listener = require "dozor.listener"
+local listener = require "dozor.runtime.listener"
 
 local M = { version = 1 }
 

@@ -124,7 +124,7 @@ void boot_fini(struct boot *boot)
 
 /* --- the node's side: starting --- */
 
-/* The process "@store" is written in lua/dozor/script.lua. */
+/* The process "@store" is written in lua/dozor/runtime/entry_points.lua. */
 int boot_open_store(struct dz_host *host)
 {
     struct spawn s = {
@@ -132,7 +132,7 @@ int boot_open_store(struct dz_host *host)
     return ask_spawn(host, &s, NULL, NULL, NULL);
 }
 
-/* The process "@boot" is written in lua/dozor/script.lua. */
+/* The process "@boot" is written in lua/dozor/runtime/entry_points.lua. */
 int boot_begin(const struct boot *boot, struct dz_host *host)
 {
     struct buf args;

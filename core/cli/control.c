@@ -92,7 +92,7 @@ static void turn_away(struct control *c)
     c->spare = open("/dev/null", O_RDONLY | O_CLOEXEC);
 }
 
-/* lua/dozor/cli/frames.lua: the node is stopping. */
+/* lua/dozor/operate/frames.lua: the node is stopping. */
 static void say_goodbye(int fd)
 {
     (void)!write(fd, "b0\n", 3);

@@ -4,7 +4,7 @@
  * Fails:   without a folder for it there is no socket, which is logged at `debug`.
  *
  * A connection is handed to a process of the node, `@control`, on a worker that the first one starts: see
- * lua/dozor/cli/serve.lua, and frames.lua for what both sides write. */
+ * lua/dozor/operate/serve.lua, and frames.lua for what both sides write. */
 #ifndef CLI_CONTROL_H
 #define CLI_CONTROL_H
 

@@ -133,7 +133,7 @@ int launcher_run(const struct launcher *l, const struct up_settings *up)
         err = describe(l, up, i, &words);
     if (err)
         cli_fail(0, "%s", err_text(err));
-    else if (eval_main("dozor.launcher", (const char *const *)words.items, words.count, &code, &message))
+    else if (eval_main("dozor.cli.up", (const char *const *)words.items, words.count, &code, &message))
         cli_fail(0, "%.*s", (int)message.len, (const char *)message.data);
     buf_fini(&message);
     config_list_fini(&words);

@@ -1,4 +1,4 @@
-/* launcher.h - the nodes of `dozor up`, each an OS process. What runs and watches them is lua/dozor/launcher.lua.
+/* launcher.h - the nodes of `dozor up`, each an OS process. What runs and watches them is lua/dozor/cli/up.lua.
  * Owns:    the boot messages, in files that stay open until the program ends.
  * Threads: the main thread.
  * Fails:   a node that cannot be started ends the launcher with exit code 1. */

@@ -620,7 +620,7 @@ int host_spawn_apart(struct host *host, int *worker, const char *name, const str
     return OK;
 }
 
-/* Monitors and browsers are answered by lua/dozor/dashboard.lua. */
+/* Monitors and browsers are answered by lua/dozor/operate/dashboard/server.lua. */
 static int serve_pages(struct host *host)
 {
     struct buf args;

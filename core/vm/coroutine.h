@@ -1,4 +1,4 @@
-/* coroutine.h - the pool of coroutines that run turns; each runs the loop of lua/dozor/boot.lua around turn_next.
+/* coroutine.h - the pool of coroutines that run turns; each runs the loop of lua/dozor/runtime/boot.lua around turn_next.
  * Owns:    struct co: those of the pool, and that of each process that has one.
  * Threads: the state's own.
  * Fails:   co_get, out of memory. */

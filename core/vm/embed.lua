@@ -5,7 +5,7 @@ local out_path, root = ...
 
 --- The name in the table, the path for tracebacks, and whether it is a module.
 local function describe(file)
-  local text = file:match "^lua/dozor/(new/.+)" or file:match "^lua/dozor/(dashboard/.+)"
+  local text = file:match "^lua/dozor/cli/(new/.+)" or file:match "^lua/dozor/operate/(dashboard/assets/.+)"
   if text then return text, text, false end
   local module = file:match "^lua/(.+)%.lua$"
   if not module then return file:match "^(.+)%.lua$", "[builtin]/" .. file:match "^behaviors/(.+)", false end

@@ -64,7 +64,7 @@ static void push_traceback(lua_State *L, const struct crash *c)
         traceback_push(L, c->from, NULL, 0);
 }
 
-/* lua/dozor/errors.lua makes the reason of the error. */
+/* lua/dozor/runtime/errors.lua makes the reason of the error. */
 static int build_reason(lua_State *L)
 {
     struct crash *c = lua_touserdata(L, 1);

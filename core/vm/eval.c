@@ -51,12 +51,12 @@ static enum eval_kind kind_of(const char *name)
     return kind;
 }
 
-/* lua/dozor/read.lua runs the code. */
+/* lua/dozor/cli/config.lua runs the code. */
 static int read_value(lua_State *L)
 {
     struct reader *r = lua_touserdata(L, 1);
     lua_getglobal(L, "require");
-    lua_pushliteral(L, "dozor.read");
+    lua_pushliteral(L, "dozor.cli.config");
     lua_call(L, 1, 1);
     lua_getfield(L, -1, r->path ? "file" : "text");
     if (r->path)

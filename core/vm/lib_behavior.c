@@ -1,4 +1,4 @@
-/* lib_behavior.c - behaviours for lua/dozor/registry.lua: where sources are, what is registered, callbacks
+/* lib_behavior.c - behaviours for lua/dozor/runtime/behaviors.lua: where sources are, what is registered, callbacks
  * of a compiled one. */
 #include "base/alloc.h"
 #include "base/err.h"

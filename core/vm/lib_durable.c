@@ -1,4 +1,4 @@
-/* lib_durable.c - what lua/dozor/durable.lua and store.lua need of the core besides messages. */
+/* lib_durable.c - what lua/dozor/store/durable.lua and store.lua need of the core besides messages. */
 #include "base/err.h"
 #include "vm/decode.h"
 #include "vm/encode.h"

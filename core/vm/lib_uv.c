@@ -1,4 +1,4 @@
-/* lib_uv.c - what lua/dozor/handles.lua needs of the core: callbacks that run as a process, and the end of a process or a state.
+/* lib_uv.c - what lua/dozor/runtime/handles.lua needs of the core: callbacks that run as a process, and the end of a process or a state.
  * luv calls back through call_callback. Each function that a process gives luv is wrapped (`owned`), so that it knows whose it is. */
 #include "vm/lib_uv.h"
 

@@ -1,5 +1,5 @@
 /* lib_uv.h - luv on the worker's own loop: `dozor.uv`.
- * Owns:    luv's place in the registry; which process made which handle is known to lua/dozor/handles.lua.
+ * Owns:    luv's place in the registry; which process made which handle is known to lua/dozor/runtime/handles.lua.
  * Threads: the state's own.
  * Fails:   by raising; not_in_simulation under the simulator.
  * A callback is a turn of the process that passed it: it may send but not wait, its error ends that process,

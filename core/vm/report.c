@@ -221,7 +221,7 @@ void report_crash(struct vm *vm, struct co *co, const struct blob *reason)
 {
     char message[512];
     print_message(co, message, sizeof message);
-    /* A durable process reads its record at a message to itself (lua/dozor/durable.lua). */
+    /* A durable process reads its record at a message to itself (lua/dozor/store/durable.lua). */
     if (strcmp(message, "\"\\000dozor.load\"") == 0)
         report(vm, co->proc, "restoring its state", "", reason);
     else

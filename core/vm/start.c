@@ -1,5 +1,5 @@
 /* start.c - the first turn of a process: its behaviour, its names and links, init, and the reply to the
- * spawner. lua/dozor/boot.lua calls core.prepare() until that returns init itself. Steps that need Lua or
+ * spawner. lua/dozor/runtime/boot.lua calls core.prepare() until that returns init itself. Steps that need Lua or
  * wait (compiling a behaviour, a cluster-wide name, a supervisor spec) run in between, and are written in
  * Lua. */
 #include "vm/start.h"

@@ -6,7 +6,7 @@
 
 #include "vm/state.h"
 
-/* The next handler and its arguments; for the loop of lua/dozor/boot.lua, as core.next. */
+/* The next handler and its arguments; for the loop of lua/dozor/runtime/boot.lua, as core.next. */
 int turn_next(lua_State *L);
 /* The process `to` if the running one may put a question to it at once: it lives here, is idle, and the
  * slices allow it. */

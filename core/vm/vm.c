@@ -145,7 +145,7 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "dozor.core");
     lua_pop(L, 2);
     lua_getglobal(L, "require");
-    lua_pushliteral(L, "dozor.boot");
+    lua_pushliteral(L, "dozor.runtime.boot");
     lua_call(L, 1, 1);
     vm->body = take_reference(L, "body");
     vm->start = take_reference(L, "start");

@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local events = require "dozor.events"
-local request = require "dozor.request"
+local request = require "dozor.runtime.request"
 
 local M = {}
 

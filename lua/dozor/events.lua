@@ -5,7 +5,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local log = require "dozor.log"
 local process = require "dozor.process"
-local request = require "dozor.request"
+local request = require "dozor.runtime.request"
 
 local M = {}
 

@@ -10,7 +10,7 @@ local M = {}
 
 for name, value in pairs(process) do M[name] = value end
 
-M.behaviors = require "dozor.registry".public
+M.behaviors = require "dozor.runtime.behaviors".public
 M.supervisor = require "dozor.supervisor"
 M.selectors = require "dozor.selectors"
 M.cluster = cluster
@@ -22,7 +22,7 @@ M.json = require "dozor.json"
 M.sim = require "dozor.sim"
 M.on_event = events.on_event
 M.on_shutdown = events.on_shutdown
-M.every_worker = require "dozor.setup".every_worker
+M.every_worker = require "dozor.runtime.settings".every_worker
 
 --- This node's id, `name@host:port`; without a cluster `local@127.0.0.1:0`.
 ---@return string

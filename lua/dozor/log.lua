@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
-local excerpt = require "dozor.excerpt"
+local excerpt = require "dozor.runtime.excerpt"
 
 local M = {}
 

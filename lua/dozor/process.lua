@@ -3,8 +3,8 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
-local registry = require "dozor.registry"
-local request = require "dozor.request"
+local registry = require "dozor.runtime.behaviors"
+local request = require "dozor.runtime.request"
 
 local M = {}
 

@@ -33,7 +33,7 @@ end
 local remembered, notes = {}, nil
 
 local function open_notes()
-  notes = notes or require("dozor.sim_file").open("notes", function(note) remembered[note[1]] = note[2] end)
+  notes = notes or require("dozor.runtime.sim_file").open("notes", function(note) remembered[note[1]] = note[2] end)
   return notes
 end
 

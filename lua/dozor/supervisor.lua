@@ -5,9 +5,9 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local process = require "dozor.process"
-local registry = require "dozor.registry"
-local request = require "dozor.request"
-local specs = require "dozor.spec"
+local registry = require "dozor.runtime.behaviors"
+local request = require "dozor.runtime.request"
+local specs = require "dozor.runtime.spec"
 
 local M = {}
 
@@ -131,7 +131,7 @@ function M.start(spec, args)
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
   spec = specs.prepare(spec, name)
-  if spec.name or spec.global then require("dozor.records").open_for_supervisor() end
+  if spec.name or spec.global then require("dozor.store.client").open_for_supervisor() end
   core.spawn_supervisor(spec)
   local ok, answer = pcall(core.result)
   if ok then return answer end
@@ -178,7 +178,7 @@ end
 --- The node and the path of a supervisor whose children are kept.
 local function place_of(sup)
   local stats = M.stats(sup)
-  if not require("dozor.kept").is_named(stats.path) then
+  if not require("dozor.store.kept").is_named(stats.path) then
     error(core.make_error("invalid_spec", "name: the root supervisor has to have one, so that children are found again after a restart",
       { field = "name", supervisor_id = stats.id }), 0)
   end
@@ -198,7 +198,7 @@ local COMING_MS = 10 -- between two looks for a kept child
 local function await_kept(sup, id)
   local is_named, node, path = pcall(place_of, sup)
   while is_named and M.is_running(sup) and not M.child(sup, id) do
-    local is_coming, trouble = require("dozor.kept").is_coming(node, path, id)
+    local is_coming, trouble = require("dozor.store.kept").is_coming(node, path, id)
     if trouble then raise_unavailable(id, "may be a kept child, and the store does not work", trouble) end
     if not is_coming then return end
     process.sleep(COMING_MS)
@@ -227,7 +227,7 @@ end
 function M.terminate_child(sup, id)
   check_id(id)
   local _, is_kept = change_child(sup, id, request.TERMINATE_CHILD, id)
-  if is_kept then require("dozor.kept").drop(sup, id) end
+  if is_kept then require("dozor.store.kept").drop(sup, id) end
 end
 
 --- Ends the child wherever it lives and keeps its record, `stopped`: nothing but restart_child starts it again, also not a
@@ -238,7 +238,7 @@ end
 function M.stop_child(sup, id)
   check_id(id)
   local _, is_kept = change_child(sup, id, request.STOP_CHILD, id)
-  local trouble = is_kept and require("dozor.kept").mark(sup, id, true)
+  local trouble = is_kept and require("dozor.store.kept").mark(sup, id, true)
   if trouble then raise_unavailable(id, "is stopped; that is saved when the store works again", trouble) end
 end
 
@@ -251,7 +251,7 @@ function M.restart_child(sup, id, node)
   check_id(id)
   if node ~= nil then check.text("node", node) end
   local pid, child = change_child(sup, id, request.RESTART_CHILD, node and { id = id, node = node } or id)
-  if child and child.held then require("dozor.kept").mark(sup, id, false) end
+  if child and child.held then require("dozor.store.kept").mark(sup, id, false) end
   return pid
 end
 
@@ -260,7 +260,7 @@ end
 local HELD = "stopped by a person"
 
 local function refuse(id, cause)
-  local text = require("dozor.errors").reason_text(cause)
+  local text = require("dozor.runtime.errors").reason_text(cause)
   error(core.make_error("child_start_failed", ("the child %s does not run: %s"):format(id, text),
     { child_id = id, cause = cause }), 0)
 end
@@ -277,7 +277,7 @@ local function check_version(sup, path, id, pid)
   local child = M.child(sup, id)
   local name = child and child.spec.behavior
   if not name then return end
-  local ok, refusal = pcall(require("dozor.durable").refusal_of, pid, require("dozor.kept").path(path, id), name)
+  local ok, refusal = pcall(require("dozor.store.durable").refusal_of, pid, require("dozor.store.kept").path(path, id), name)
   if ok and refusal then refuse(id, refusal) end
 end
 
@@ -299,7 +299,7 @@ function M.ensure_child(sup, id, child)
     with.id = id
     with = specs.prepare_child(with)
   end
-  local kept = require "dozor.kept"
+  local kept = require "dozor.store.kept"
   local node, path = place_of(sup)
   local before = ask(sup, request.CHILD, id)
   if not before then
@@ -337,7 +337,7 @@ function M.forget_child(sup, id)
     return ok
   end
   local was_there = terminate()
-  require("dozor.kept").forget(node, path, id)
+  require("dozor.store.kept").forget(node, path, id)
   if not was_there then terminate() end -- a supervisor that has just started may have it again meanwhile
 end
 

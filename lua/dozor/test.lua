@@ -1,4 +1,4 @@
---- test.lua - `require "dozor.test"`: the functions for a project's tests. `dozor test` runs them (testing.lua).
+--- test.lua - `require "dozor.test"`: the functions for a project's tests. `dozor test` runs them (test_runner.lua).
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -22,7 +22,7 @@ local function place()
 end
 
 local function fail(message)
-  local err, runner = core.make_error("call_failed", message, { code = "test_failed", at = place() }), package.loaded["dozor.testing"]
+  local err, runner = core.make_error("call_failed", message, { code = "test_failed", at = place() }), package.loaded["dozor.runtime.test_runner"]
   if runner then runner.note_failure(err) end
   error(err, 0)
 end
@@ -165,7 +165,7 @@ return setmetatable(M, {
   __call = function(_, name, fn)
     check.text("name", name)
     check.func("fn", fn)
-    local runner = package.loaded["dozor.testing"]
+    local runner = package.loaded["dozor.runtime.test_runner"]
     if not runner then error("tests are run by `dozor test`", 2) end
     runner.collect(name, fn)
   end,

@@ -2,4 +2,4 @@
 --- reply and spawn nothing that waits; an error in it ends that process; handles close with the process that
 --- made them.
 
-return require("dozor.handles").uv
+return require("dozor.runtime.handles").uv

@@ -220,7 +220,7 @@ end
 -- That a child has ended by itself is recorded a moment later.
 function commands.recorded(count)
   local deadline = dozor.now() + 5000
-  while #require("dozor.records").ask("list", "child/rooms/", "child/rooms0") ~= 2 * count do
+  while #require("dozor.store.client").ask("list", "child/rooms/", "child/rooms0") ~= 2 * count do
     assert(dozor.now() < deadline, "other children are recorded")
     dozor.sleep(5)
   end
@@ -498,7 +498,7 @@ local function add(id)
   dozor.spawn(function() dozor.send(me, dozor.call(S.ensure_child("meters", id), 1, "infinity")) end)
 end
 -- The store's process has its name, and begins only when somebody has asked it, or has gone on without asking.
-local store = require "dozor.store"
+local store = require "dozor.store.service"
 local function init()
   for i = 1, 20 do add("c-" .. i) end
   repeat dozor.sleep(1) until dozor.info(dozor.self()).mailbox > 0 or dozor.whereis "$kept"
@@ -524,7 +524,7 @@ dozor.supervisor.start { name = "meters", children = { { id = "c-1", behavior = 
 dozor.on_event(function(event) print("event: " .. event.cause) end, { types = { "store_unavailable" } })
 while true do
   print("answer " .. dozor.call("c-1", 1, "infinity"))
-  require("dozor.connection").SILENT_MS = 250
+  require("dozor.store.connection").SILENT_MS = 250
   dozor.sleep(2)
 end
 LUA

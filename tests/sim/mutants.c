@@ -130,7 +130,7 @@ MISTAKE(void, children_kill, struct sup *s, struct sup_child *c)
     (void)s, (void)c;
 }
 #elif MUTANT == 17 /* what is to be saved is confirmed before it is */
-#define MODULE "dozor.agent"
+#define MODULE "dozor.store.agent"
 #define RIGHT  "local pause_ms = 50"
 #define WRONG                                                                                                \
     RIGHT " local early, saves = {}, true"                                                                   \
@@ -140,14 +140,14 @@ MISTAKE(void, children_kill, struct sup *s, struct sup_child *c)
           "   host = { write = function() return true end, pause = host.pause }"                             \
           " end"
 #elif MUTANT == 18 /* a process that starts gets the record before the last */
-#define MODULE "dozor.store_memory"
+#define MODULE "dozor.store.memory"
 #define RIGHT  "self.values[key] = value\n  return true\nend\n\nfunction operations.claim"
 #define WRONG                                                                                                \
     "self.late = self.late or {}"                                                                            \
     " self.values[key], self.late[key] = self.late[key] or value, value return true end function "           \
     "operations.claim"
 #elif MUTANT == 19 /* an older copy of a process can save, too */
-#define MODULE "dozor.store_memory"
+#define MODULE "dozor.store.memory"
 #define RIGHT  "if self.owners[key] ~= owner then return false end"
 #define WRONG  ""
 #endif

@@ -45,7 +45,7 @@ describe("dashboard", function()
 
   it("reads the past of a child again only when something has happened to it", function()
     local sup = S.start { name = "watched", children = { { id = "c", behavior = "counter" } } }
-    local function past() return require("dozor.cli.node").past { supervisor = "watched", child = "c", limit = 9 } end
+    local function past() return require("dozor.operate.queries").past { supervisor = "watched", child = "c", limit = 9 } end
     wait_until(function() return rawequal(past(), past()) end)
     dozor.kill(S.child(sup, "c").pid)
     wait_until(function() return #past() == 1 end)
@@ -67,7 +67,7 @@ describe("dashboard", function()
 
   it("keeps the worst of each quarter of an hour, for a day", function()
     local ring = {}
-    for minute = 0, 25 * 60 - 1 do require("dozor.cli.pulse").note(ring, minute * 60000, minute, 15 - minute % 15) end
+    for minute = 0, 25 * 60 - 1 do require("dozor.operate.pulse").note(ring, minute * 60000, minute, 15 - minute % 15) end
     equal({ #ring, ring[1] }, { 96, { at = 3600000, mailbox = 74, answer_ms = 15 } })
   end)
 
@@ -83,7 +83,7 @@ describe("dashboard", function()
     equal({ status, cookie }, { 303, "dozor-80=k1" })
     equal((ask(port, "GET /", "Host: rebound.example\r\nCookie: " .. cookie .. "\r\n")), 200)
     equal((ask(port, "GET /", "Host: rebound.example\r\nCookie: dozor-80=k\r\n")), 403)
-    local dashboard = require "dozor.dashboard"
+    local dashboard = require "dozor.operate.dashboard.server"
     equal({ dashboard.is_own_user "10.0.0.7:4000", dashboard.is_own_user "127.0.0.1:1" }, { false, false })
     dozor.stop(server)
   end)

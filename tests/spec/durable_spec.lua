@@ -3,13 +3,13 @@
 
 local dozor = require "dozor"
 local core = require "dozor.core"
-local frame = require "dozor.frame"
-local records = require "dozor.records"
+local frame = require "dozor.store.frame"
+local records = require "dozor.store.client"
 
 local S = dozor.supervisor
 
 -- The host asks whoever has this name: here everything runs on the script's worker, so the tests look into it.
-local store = { memory = require("dozor.store_memory").open(), held = {}, saves = 0 }
+local store = { memory = require("dozor.store.memory").open(), held = {}, saves = 0 }
 dozor.behaviors.register("test_store", {
   init = function() return {} end,
   handle_call = function(message, _, from)
@@ -175,7 +175,7 @@ it("an older copy cannot write: it ends as superseded", function()
     child.ask(1)
     local pid = child.pid()
     local ref = dozor.monitor(pid)
-    records.ask("claim", require("dozor.durable").key(child.name .. "/only", child.name), "<a newer copy>")
+    records.ask("claim", require("dozor.store.durable").key(child.name .. "/only", child.name), "<a newer copy>")
     local err = raises("call_failed", dozor.call, pid, 1)
     equal(err.reason, "superseded")
     equal(dozor.receive(5000, function(m) return m.ref == ref end).reason, "superseded")
@@ -212,14 +212,14 @@ it("a record of an older version goes through upgrade, one of a newer version st
   local M = counter { version = 1 }
   with(M, function(child)
     child.ask(2000)
-    local key = require("dozor.durable").key(child.name .. "/only", child.name)
+    local key = require("dozor.store.durable").key(child.name .. "/only", child.name)
     S.stop(child.sup)
     local function again(more)
       number = number + 1
       local name = "durable_" .. number
       dozor.behaviors.register(name, counter(more))
       local value = core.unpack(store.memory:commit { "get", key, false, false }[1])
-      store.memory:commit { "put", require("dozor.durable").key(name .. "/only", name), false, core.pack(value) }
+      store.memory:commit { "put", require("dozor.store.durable").key(name .. "/only", name), false, core.pack(value) }
       return S.start { name = name, children = { { id = "only", behavior = name } } }
     end
     local sup = again { version = 3, upgrade = function(saved, from) return { n = saved.n / 1000 + from } end }
@@ -246,7 +246,7 @@ it("an upgrade that raises fails the start and leaves the record as it was, for 
   end }, function(child)
     equal(child.ask(7), 7)
     S.stop_child(child.sup, "only")
-    local key = require("dozor.durable").key(child.name .. "/only", child.name)
+    local key = require("dozor.store.durable").key(child.name .. "/only", child.name)
     local record = core.unpack(store.memory:commit({ "get", key, false, false })[1])
     record[2] = 1 -- the version
     local older = core.pack(record)
@@ -370,7 +370,7 @@ it("the next change writes a record in the form of the new version", function()
   with(counter { version = 2, upgrade = function(saved) return { n = saved.n * 10 } end }, function(child)
     equal(child.ask(7), 7)
     S.stop_child(child.sup, "only")
-    local key = require("dozor.durable").key(child.name .. "/only", child.name)
+    local key = require("dozor.store.durable").key(child.name .. "/only", child.name)
     local function record() return core.unpack(store.memory:commit({ "get", key, false, false })[1]) end
     local older = record()
     older[2] = 1 -- the version
@@ -465,7 +465,7 @@ end)
 
 it("a claim that was given up before it was sent is not sent when the store works again", function()
   local sent, me = {}, dozor.self()
-  local connection = require("dozor.connection").new { write = function(_, bytes) sent[#sent + 1] = bytes end }
+  local connection = require("dozor.store.connection").new { write = function(_, bytes) sent[#sent + 1] = bytes end }
   for _, operation in ipairs { "first", "second", "claim", "save" } do
     dozor.spawn(function() dozor.call(me, { operation, 1, operation == "claim" }) end)
     local call = expect_message()
@@ -486,7 +486,7 @@ it("the whole state is laid over init's table, too, also after an upgrade that r
     return s:show()
   end
   with(M, function(child)
-    records.ask("put", require("dozor.durable").key(child.name .. "/only", child.name), nil, core.pack { child.name, 1, { "n" }, { n = 7 } })
+    records.ask("put", require("dozor.store.durable").key(child.name .. "/only", child.name), nil, core.pack { child.name, 1, { "n" }, { n = 7 } })
     child.crash()
     equal(child.ask(false), { 7000, "Wh" })
     child.ask(true)
@@ -757,7 +757,7 @@ describe("ensure_child", function()
 
   it("gives no pid of a child whose record is of a newer version", function()
     local sup = rooms()
-    records.ask("put", require("dozor.durable").key("rooms/a", "ensured"), nil, core.pack { "ensured", 2, { "n" }, { n = 7 } })
+    records.ask("put", require("dozor.store.durable").key("rooms/a", "ensured"), nil, core.pack { "ensured", 2, { "n" }, { n = 7 } })
     local err = raises("child_start_failed", S.ensure_child, sup, "a")
     equal(err.cause.code, "saved_by_newer")
     equal(select(2, tostring(err):gsub("was saved by version 2", "")), 1)
@@ -818,7 +818,7 @@ end)
 
 it("a record in a file is deleted whatever was deleted before it", function()
   local path = os.tmpname()
-  local file = require("dozor.store_sqlite").open(path, false)
+  local file = require("dozor.store.sqlite").open(path, false)
   local function first(...) return file:commit({ ... })[1] end
   first("put", "a", false, "1")
   equal({ first("add", "b", false, "2"), first("add", "b", false, "3"), first("get", "b", false, false) }, { true, false, "2" })

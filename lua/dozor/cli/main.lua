@@ -3,7 +3,7 @@
 
 local uv = require "luv"
 local ask = require "dozor.cli.ask"
-local commands = require "dozor.cli.commands"
+local commands = require "dozor.operate.commands"
 
 local M = {}
 
@@ -15,9 +15,9 @@ local LOCAL = {
   { name = "new", usage = "new NAME", options = {}, least = 1, most = 1, missing = "what is the project called?",
     summary = "make a project that runs, with a test",
     help = "Makes the folder NAME with a behaviour, its supervisor, a test, a cluster config, a systemd unit and a Dockerfile.",
-    run = function(name) return require "dozor.new"(name) end },
+    run = function(name) return require "dozor.cli.new"(name) end },
   { name = "agent", usage = "agent", options = {}, help = "The process beside a host that keeps its records; a host starts it by itself.",
-    run = function() return require("dozor.agent").main() end },
+    run = function() return require("dozor.store.agent").main() end },
 }
 
 local function refuse(text, ...)

@@ -2,7 +2,7 @@
 
 local ffi = require "ffi"
 local uv = require "luv"
-local frames = require "dozor.cli.frames"
+local frames = require "dozor.operate.frames"
 
 ffi.cdef [[
 int getsockopt(int, int, int, void *, unsigned *);

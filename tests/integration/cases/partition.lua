@@ -195,7 +195,7 @@ local function records_claimed_by_the_side_that_loses(w)
   proxy.set(w, a, b, "open")
   w:wait_until(function() return not a:run "return dozor.alive(S.sums)" end, "the older supervisor has stopped")
   w:equal(add(b, "same", 1), 3, "the first change after the heal")
-  a:run "require('dozor.records').ask('claim', 'state/sums/same//sum', dozor.spawn 'counter')"
+  a:run "require('dozor.store.client').ask('claim', 'state/sums/same//sum', dozor.spawn 'counter')"
   w:equal(add(b, "same", 1).reason, "superseded", "a change while the record's owner lives")
   w:wait_until(function() return add(b, "changed", 0) == 12 end, "what the other side has answered is known")
 end

@@ -41,7 +41,7 @@ static void tables_are_shown_whatever_is_in_them(void **state)
                 "local strict = setmetatable({ 2 }, setmetatable({}, { __index = error }))\n"
                 "dozor.log.info('strict', { a = strict })\n"
                 "local keys = { [('a'):rep(99)] = 1, [('b'):rep(99)] = 2 }\n"
-                "assert(require('dozor.excerpt').of(keys, 'keys', 50)['...'])\n"
+                "assert(require('dozor.runtime.excerpt').of(keys, 'keys', 50)['...'])\n"
                 "dozor.log.info('odd', { a = { print }, b = { setmetatable({}, { __tostring = error }) } })");
     assert_non_null(
         strstr(m->logged,

@@ -94,7 +94,7 @@ static void the_loop_of_turns_is_not_for_scripts(void **state)
 {
     (void)state;
     machine_test("eq(core.next, nil)\n"
-                 "local ok, err = pcall(coroutine.wrap(require 'dozor.boot'.body))\n"
+                 "local ok, err = pcall(coroutine.wrap(require 'dozor.runtime.boot'.body))\n"
                  "eq(ok, false) assert(err:find('only dozor runs this function', 1, true), err)\n");
 }
 

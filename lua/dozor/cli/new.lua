@@ -1,0 +1,85 @@
+--- new.lua - `dozor new NAME`: a project that runs, is tested and can be deployed. Its files are those in lua/dozor/cli/new.
+
+local core = require "dozor.core"
+local uv = require "luv"
+
+--- Where each file of lua/dozor/new goes.
+local FILES = {
+  { "README.md" },
+  { "main.lua" },
+  { "cluster.lua" },
+  { "behaviors/page.lua" },
+  { "behaviors/pages.lua" },
+  { "behaviors/site.lua" },
+  { "behaviors/web.lua" },
+  { "tests/page_test.lua" },
+  { "luarc.json", ".luarc.json" },
+  { "gitignore", ".gitignore" },
+  { "gitignore", ".dockerignore" },
+  { "project.service", "@NAME@.service" },
+  { "Dockerfile" },
+}
+local FOLDERS = { "", "/behaviors", "/tests" }
+local FOLDER_MODE = 493 -- rwxr-xr-x
+local NEXT = [[
+@NAME@ is made. What to try next:
+  cd @PATH@
+  @DOZOR@ run main.lua      one node; Ctrl-C stops it
+  @DOZOR@ test              its tests
+  @DOZOR@ up cluster.lua    three nodes on this machine]]
+
+--- Without /proc the program's path is unknown.
+local PROGRAM = uv.exepath() or "/usr/bin/dozor"
+
+local function refuse(text, ...)
+  io.stderr:write("dozor: ", text:format(...), "\n")
+  os.exit(1)
+end
+
+--- It names the project's folder, its service and its container.
+local function check_name(name)
+  if #name <= 64 and name:find "^%a[%w_-]*$" then return end
+  local near = name:gsub("[^%w_-]+", "-"):gsub("^[^%a]+", ""):gsub("%-$", ""):sub(1, 64)
+  error({ misuse = ("'%s' cannot be a project's name: a letter, then letters, digits, _ and -, at most 64%s"):format(name,
+    near ~= "" and (", for example '%s'"):format(near) or "") })
+end
+
+--- The folders in which LuaLS may find the types of dozor's API: beside this program, and where a package puts them.
+local function library()
+  local packaged = "/usr/share/dozor/lua/dozor/_meta"
+  local beside = PROGRAM:match "^(.*)/[^/]*$" .. "/.."
+  local found = uv.fs_realpath(beside .. "/share/dozor/lua/dozor/_meta") or uv.fs_realpath(beside .. "/../lua/dozor/_meta")
+  return (found and found ~= packaged and ('"%s", '):format(found) or "") .. ('"%s"'):format(packaged)
+end
+
+--- As the user types it: by its name, if that finds it.
+local function typed()
+  for dir in (os.getenv "PATH" or ""):gmatch "[^:]+" do
+    local found = uv.fs_realpath(dir .. "/dozor")
+    if found then return found == uv.fs_realpath(PROGRAM) and "dozor" or PROGRAM end
+  end
+  return PROGRAM
+end
+
+local function write(path, text)
+  local file, why = io.open(path, "w")
+  if not file or not file:write(text) or not file:close() then refuse("%s", why or path .. ": cannot be written") end
+end
+
+return function(path)
+  path = path:gsub("(.)/+$", "%1")
+  local name = path:match "[^/]*$"
+  check_name(name)
+  if uv.fs_lstat(path) then refuse("%s is there already; dozor new makes a folder of its own", path) end
+  for _, folder in ipairs(FOLDERS) do
+    local made, why = uv.fs_mkdir(path .. folder, FOLDER_MODE)
+    if not made then refuse("%s", why) end
+  end
+  local words = { NAME = name, LIBRARY = library() }
+  for _, file in ipairs(FILES) do
+    local to = (file[2] or file[1]):gsub("@NAME@", name)
+    write(path .. "/" .. to, (core.embedded("new/" .. file[1]):gsub("@(%u+)@", words)))
+  end
+  words.PATH, words.DOZOR = path, typed()
+  print((NEXT:gsub("@(%u+)@", words)))
+end

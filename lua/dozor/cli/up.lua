@@ -1,0 +1,308 @@
+--- up.lua - the OS processes of `dozor up`, one for each node. It starts them, prefixes their output with the node's name,
+--- reports their ends and stops them in order. core/cli/launcher.c makes their command lines.
+
+local buffer = require "string.buffer"
+local ffi = require "ffi"
+local uv = require "luv"
+
+ffi.cdef [[
+struct pollfd { int fd; short events; short revents; };
+int poll(struct pollfd *, unsigned long, int);
+intptr_t write(int, const void *, size_t);
+char *strsignal(int);
+void (*signal(int, void (*)(int)))(int);
+]]
+
+local M = {}
+
+local RESTART_MS, RESTART_MAX_MS = 200, 10000 -- before a node is started again; doubled while it dies young
+local YOUNG_MS = 5000
+local LINE_BYTES = 1024 * 1024 -- a longer line is cut
+local READER_MS = 1000 -- after a signal, how long the exit waits for the reader of our output
+local RETRY_MS = 10
+local TWIN_MS, TWIN_LIMIT_MS = 100, 2000 -- as core/cli/signals.h has them
+local PIPE_BYTES = 4096 -- that a writable pipe takes without waiting
+local EINTR, EAGAIN, POLLOUT = 4, 11, 4
+local FAILED, INTERRUPTED, SIGHUP, SIGPIPE, STDOUT, STDERR = 1, 130, 1, 13, 1, 2
+
+---@class dozor.Launched
+---@field index integer the first one's end is the end of all
+---@field id string
+---@field restarts boolean
+---@field boot string where its place in the cluster can be read
+---@field words string[] of its command line
+---@field process? userdata while it runs
+---@field delay_ms? integer
+
+local nodes, program, stop_ms ---@type dozor.Launched[], string, integer
+local exit_code, stopping, signalled
+local stop_all
+
+-- ------------------------------------------------------------------------------------------------------------- output --
+
+--- Our stdout and stderr. While a reader pauses, the nodes' output for it is not read either, so the nodes wait as they would for
+--- that reader. The descriptors stay in blocking mode, because other programs share that mode.
+local sinks = { [STDOUT] = { fd = STDOUT, waiting = buffer.new() }, [STDERR] = { fd = STDERR, waiting = buffer.new() } }
+local retry
+
+--- Without its reader a program ends; so do all of ours, in order.
+local function lose_reader(sink)
+  sink.gone = true
+  sink.waiting:reset()
+  if sink.fd == STDOUT and not stopping then
+    exit_code = exit_code or 128 + SIGPIPE
+    stop_all()
+  end
+end
+
+local function flush(sink)
+  local ready = ffi.new("struct pollfd[1]", { { sink.fd, POLLOUT, 0 } })
+  while #sink.waiting > 0 and ffi.C.poll(ready, 1, 0) > 0 do
+    local bytes, len = sink.waiting:ref()
+    local n = tonumber(ffi.C.write(sink.fd, bytes, math.min(len, PIPE_BYTES)))
+    if n >= 0 then
+      sink.waiting:skip(n)
+    elseif ffi.errno() == EAGAIN then
+      return -- another program has made the descriptor non-blocking
+    elseif ffi.errno() ~= EINTR then
+      return lose_reader(sink)
+    end
+  end
+end
+
+local function resume_reading()
+  for _, node in ipairs(nodes) do
+    for _, stream in ipairs(node.streams or {}) do stream.resume() end
+  end
+end
+
+local function put(sink, ...)
+  if sink.gone then return end
+  sink.waiting:put(...)
+  flush(sink)
+  if #sink.waiting == 0 or retry:is_active() then return end
+  retry:start(RETRY_MS, RETRY_MS, function()
+    flush(sinks[STDOUT])
+    flush(sinks[STDERR])
+    if #sinks[STDOUT].waiting + #sinks[STDERR].waiting == 0 then retry:stop() end
+    resume_reading()
+  end)
+end
+
+local function say(text, ...)
+  put(sinks[STDERR], "dozor: ", text:format(...), "\n")
+end
+
+--- `2>&1`: one queue keeps the lines of both whole.
+local function share_reader()
+  local out, err = uv.fs_fstat(STDOUT), uv.fs_fstat(STDERR)
+  if out and err and out.dev == err.dev and out.ino == err.ino and out.type ~= "file" then sinks[STDERR] = sinks[STDOUT] end
+end
+
+--- One stream of a node's output, cut into lines.
+local function new_stream(node, sink)
+  local stream, pipe, rest = {}, uv.new_pipe(false), ""
+  local prefix = ("[%s] "):format(node.id:match "^[^@]*")
+  local open = true
+  stream.pipe = pipe
+
+  local function take(part)
+    local lines, from = buffer.new(), 1
+    rest = rest .. part
+    local to = rest:find("\n", 1, true)
+    while to do
+      lines:put(prefix, rest:sub(from, to))
+      from = to + 1
+      to = rest:find("\n", from, true)
+    end
+    rest = rest:sub(from)
+    if #rest >= LINE_BYTES or part == "" and rest ~= "" then
+      lines:put(prefix, rest, "\n")
+      rest = ""
+    end
+    if #lines > 0 then put(sink, lines:get()) end
+  end
+
+  local function close()
+    if open then
+      open = false
+      take ""
+      pipe:close()
+    end
+  end
+
+  function stream.resume()
+    if not open or #sink.waiting > 0 or pipe:is_active() then return end
+    pipe:read_start(function(_, part)
+      if not part then return close() end
+      take(part)
+      if #sink.waiting > 0 then pipe:read_stop() end
+    end)
+  end
+
+  --- Drains the output of a node that has ended, without waiting for EOF: programs that it started may hold the pipe open for
+  --- ever.
+  function stream.finish()
+    local fd = open and pipe:fileno()
+    local left = fd and uv.fs_read(fd, LINE_BYTES, -1)
+    if left and left ~= "" then take(left) end
+    close()
+  end
+  return stream
+end
+
+-- ------------------------------------------------------------------------------------------------------------ a node --
+
+local start
+
+local function tell_end(node, pid, status, signal)
+  if signal ~= 0 then
+    say("node %s (process %d) was ended by signal %d (%s)", node.id, pid, signal, ffi.string(ffi.C.strsignal(signal)))
+  elseif status ~= 0 or not stopping and node.index ~= 1 then
+    say("node %s (process %d) ended with exit code %d", node.id, pid, status)
+  end
+end
+
+--- Closes the pipe whose end makes the node stop in order; our own exit closes it, too. A signal is not used: together with one
+--- from elsewhere it would end the node at once.
+local function ask_to_stop(node)
+  if not node.life:is_closing() then node.life:close() end
+end
+
+local function start_again(node)
+  local young = uv.now() - node.started_ms < YOUNG_MS
+  node.delay_ms = young and node.delay_ms and math.min(node.delay_ms * 2, RESTART_MAX_MS) or RESTART_MS
+  say("node %s is started again", node.id)
+  node.timer:start(node.delay_ms, 0, function() start(node) end)
+end
+
+local function on_end(node, pid, status, signal)
+  local index = node.index
+  node.process:close()
+  node.process = nil
+  node.timer:stop()
+  for _, stream in ipairs(node.streams) do stream.finish() end
+  tell_end(node, pid, status, signal)
+  local ends_all = index == 1 and (not node.restarts or signal == 0 and status == 0)
+  if ends_all or index == 1 and stopping then exit_code = exit_code or signal ~= 0 and 128 + signal or status end
+  ask_to_stop(node)
+  if ends_all or stopping then return stop_all() end
+  if node.restarts then start_again(node) end
+end
+
+--- Each is in a session of its own, so that Ctrl-C reaches only us and we stop the nodes in order.
+function start(node)
+  local boot, pid = uv.fs_open(node.boot, "r", 0), nil
+  node.life = uv.new_pipe(false)
+  node.streams = { new_stream(node, sinks[STDOUT]), new_stream(node, sinks[STDERR]) }
+  node.started_ms = uv.now()
+  node.process, pid = uv.spawn(program, {
+    args = node.words,
+    stdio = { nil, node.streams[1].pipe, node.streams[2].pipe, boot, node.life },
+    detached = true,
+  }, function(status, signal) on_end(node, pid, status, signal) end)
+  uv.fs_close(boot)
+  if node.process then return resume_reading() end
+  say("node %s cannot be started: %s", node.id, (tostring(pid):gsub("^%u+: ", "")))
+  exit_code = exit_code or FAILED
+  for _, stream in ipairs(node.streams) do stream.finish() end
+  node.life:close()
+  stop_all()
+end
+
+-- ----------------------------------------------------------------------------------------------------------- the end --
+
+local handles = {}
+
+local function close_all()
+  for _, node in ipairs(nodes) do node.timer:close() end
+  for _, handle in ipairs(handles) do handle:close() end
+  if not signalled then return end -- after a signal the exit does not wait for the reader of our output
+  local patience = uv.new_timer()
+  patience:start(READER_MS, 0, function()
+    lose_reader(sinks[STDOUT])
+    lose_reader(sinks[STDERR])
+    resume_reading()
+  end)
+  patience:unref()
+end
+
+--- Stops the nodes one after another. Called again each time a node has ended.
+function stop_all()
+  stopping = true
+  for _, node in ipairs(nodes) do
+    if node.process then
+      if node.timer:is_active() then return end -- it was asked already
+      ask_to_stop(node)
+      node.timer:start(stop_ms, 0, function()
+        say("node %s did not stop in time and is killed", node.id)
+        node.process:kill "sigkill"
+      end)
+      return
+    end
+    node.timer:stop()
+  end
+  if not handles.closed then
+    handles.closed = true
+    close_all()
+  end
+end
+
+local function kill_all()
+  exit_code = INTERRUPTED
+  for _, node in ipairs(nodes) do
+    if node.process then node.process:kill "sigkill" end
+  end
+end
+
+--- The first signal asks for the orderly stop, a second one for the end at once. One that follows on the heels of the first may be
+--- the same request (core/cli/signals.h): it only limits the stop.
+local function watch_signals()
+  local first_ms, count, limit = nil, 0, uv.new_timer()
+  handles[1] = limit
+  local ignored = ffi.cast("void (*)(int)", 1)
+  local hangs_up = ffi.C.signal(SIGHUP, ignored) ~= ignored -- false under nohup
+  for _, name in ipairs { "sigint", "sigterm", hangs_up and "sighup" or nil } do
+    local signal = uv.new_signal()
+    handles[#handles + 1] = signal
+    signal:start(name, function()
+      count = count + 1
+      if count == 1 then
+        signalled, first_ms = true, uv.now()
+        stop_all()
+      elseif count == 2 and uv.now() - first_ms < TWIN_MS then
+        limit:start(TWIN_LIMIT_MS, 0, kill_all)
+      else
+        kill_all()
+      end
+    end)
+  end
+end
+
+-- ------------------------------------------------------------------------------------------------------------ all of it --
+
+--- Runs the cluster until its first node ends or a signal stops it; returns the exit code. Behind the first two come for each node its
+--- id, whether it is to be started again ("true"), where its boot message is, how many words its command line has, and those.
+---@param path string the program
+---@param stop string milliseconds; a node that takes longer to stop is killed
+---@return integer
+function M.main(path, stop, ...)
+  local given, at = { ... }, 1
+  nodes, program, stop_ms = {}, path, tonumber(stop)
+  while given[at] do
+    local words = { unpack(given, at + 4, at + 3 + given[at + 3]) }
+    nodes[#nodes + 1] = { index = #nodes + 1, id = given[at], restarts = given[at + 1] == "true", boot = given[at + 2], words = words,
+      timer = uv.new_timer() }
+    at = at + 4 + #words
+  end
+  retry = uv.new_timer()
+  share_reader()
+  watch_signals()
+  for _, node in ipairs(nodes) do
+    if not stopping then start(node) end
+  end
+  uv.run()
+  return exit_code or 0
+end
+
+return M

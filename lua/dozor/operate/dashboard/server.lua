@@ -1,0 +1,305 @@
+--- server.lua - the back end of behaviors/dashboard.lua: the answers of `dozor status`, `why`, `ps` and their like as
+--- data. Also who may ask, and where the host options `dashboard` and `metrics` are served.
+
+local core = require "dozor.core"
+local nodes = require "dozor.operate.nodes"
+local serve = require "dozor.operate.serve"
+local status = require "dozor.operate.status"
+local supervisor = require "dozor.supervisor"
+local text = require "dozor.operate.text"
+local timeline = require "dozor.operate.timeline"
+
+local M = {}
+
+local FOLD = 20        -- children that a page gets with their supervisor
+local ROWS = 500       -- of the time line
+local DAY_MS = 86400000
+local SAVED_BYTES = 4000
+local IDLE_MS = 60000
+local INFO_MS = 1000   -- a process in a long turn does not say how it is
+
+-- --------------------------------------------------------------------------------------------------------- the commands --
+
+--- Runs a command, and returns its JSON answer as a value.
+---@param command string
+---@param words string[]
+---@param options? table<string, string>
+---@return { values: any[], text: string, code: integer }
+local function run(command, words, options)
+  local values, said = {}, {}
+  options = options or {}
+  local ask = { command = command, words = words, options = options, silent = {} }
+  function ask.json(value) values[#values + 1] = value end
+  function ask.out(line) said[#said + 1] = line end
+  ask.err = ask.out
+  function ask.note(what, target) serve.note("the dashboard", what, target) end
+  local ok, code = pcall(serve.run, ask)
+  if not ok then
+    said[#said + 1] = tostring(type(code) == "table" and code.message or code) .. "\n"
+    code = type(code) == "table" and code.code == "usage" and 2 or 1
+  end
+  return { values = values, text = table.concat(said), code = code }
+end
+
+-- ------------------------------------------------------------------------------------------------------------------ now --
+
+--- A description of each node, the lost ones last.
+local function describe_nodes(answers, silent)
+  local list, by_id = {}, {}
+  local function add(id, entry)
+    if by_id[id] then return end
+    entry.id, entry.name, entry.children = id, text.short(id), 0
+    list[#list + 1], by_id[id] = entry, entry
+  end
+  local why = {}
+  for _, node in ipairs(silent) do why[node.node] = node.why end
+  local values = {}
+  for _, answer in ipairs(answers) do values[answer.node] = answer.value end
+  for _, record in ipairs(require("dozor.cluster").nodes()) do
+    local value = values[record.id] or {}
+    add(record.id, { status = why[record.id] and "silent" or record.status, why = why[record.id], processes = value.processes,
+      memory_bytes = value.memory_bytes, uptime_ms = value.uptime_ms, workers_lost = value.workers_lost })
+  end
+  for _, answer in ipairs(answers) do
+    for _, lost in ipairs(answer.value.lost) do
+      add(lost.node, { status = "lost", since = lost.at, reason = timeline.loss(lost.reason), moved = 0, moved_ms = 0 })
+      local entry = by_id[lost.node]
+      if entry.status == "lost" then
+        entry.moved, entry.moved_ms = entry.moved + lost.moved, math.max(entry.moved_ms, lost.moved_ms)
+        entry.more = entry.more or lost.more
+      end
+    end
+    for id, count in pairs(answer.value.by_node) do
+      if by_id[id] then by_id[id].children = by_id[id].children + count end
+    end
+  end
+  return list
+end
+
+--- All supervisors, with the causes of children that do not run. Paths show the nesting.
+local function describe_supervisors(answers)
+  local list = {}
+  for _, answer in ipairs(answers) do
+    local telling = {}
+    for _, entry in ipairs(answer.value.summary.telling) do telling[entry.path] = entry end
+    for _, tree in ipairs(answer.value.trees) do
+      local entry = telling[tree.path] or {}
+      tree.left, tree.most, tree.within_ms = entry.left, entry.most, entry.within_ms
+      tree.troubled = {}
+      for _, state in ipairs { "pending", "restarting", "stopped" } do
+        for _, child in ipairs(entry[state] and entry[state].children or {}) do
+          local cause = child.failure or child.exit
+          tree.troubled[#tree.troubled + 1] = { id = child.id, status = state, held = child.held, retry_in_ms = child.retry_in_ms,
+            cause = cause ~= nil and text.line(text.reason(cause), 200) or nil }
+        end
+      end
+      if tree.count > #tree.children then tree.children = {} end
+      list[#list + 1] = tree
+    end
+  end
+  table.sort(list, function(a, b) return a.path < b.path end)
+  return list
+end
+
+--- The state of the whole cluster, as this node sees it.
+function M.now()
+  local answers, silent = nodes.ask("board", { fold = FOLD }, nil, true)
+  local summaries = {}
+  for i, answer in ipairs(answers) do summaries[i] = { node = answer.node, value = answer.value.summary } end
+  local sum = status.judge(summaries, silent, {})
+  sum.node, sum.time, sum.nodes_known = core.node(), core.wall_ms(), sum.nodes
+  sum.nodes, sum.supervisors = describe_nodes(summaries, silent), describe_supervisors(answers)
+  sum.counts = {}
+  for _, answer in ipairs(answers) do
+    for _, slot in ipairs(answer.value.counts) do sum.counts[#sum.counts + 1] = slot end
+  end
+  return sum
+end
+
+-- ------------------------------------------------------------------------------------------------------------ questions --
+
+local function count_of(value, default, most)
+  return math.max(1, math.min(most, math.floor(tonumber(value) or default)))
+end
+
+--- Events as rows for the page.
+---@param events table[] in order, each with `node`
+function M.rows(events)
+  local rows = {}
+  for i, row in ipairs(timeline.rows(timeline.without_echoes(events))) do
+    rows[i] = { at = row.at, node = row[2], subject = row[3], text = row[4], type = row.type, count = row.count, path = row.path }
+  end
+  return rows
+end
+
+local questions = {}
+
+questions.now = M.now
+
+--- A page of a supervisor's children; nil for one that has ended meanwhile.
+function questions.children(query)
+  local list = {}
+  local from = count_of(query.from, 1, 2 ^ 40)
+  local ok, found = pcall(supervisor.children, query.of, { from = from, limit = count_of(query.limit, 100, 1000), status = query.status })
+  if not ok then return end
+  for i, child in ipairs(found) do
+    list[i] = { id = child.id, status = child.status, node = child.node_id, restarts = child.restart_count, started_at = child.started_at,
+      behavior = type(child.spec) == "table" and child.spec.behavior or nil }
+  end
+  return { from = from, children = list }
+end
+
+--- The newest of the last day.
+function questions.events()
+  local events = require("dozor.operate.history").collect((nodes.ask("history", { since = core.wall_ms() - DAY_MS })))
+  local rows = M.rows(events)
+  local list = {}
+  for i = math.max(1, #rows - ROWS + 1), #rows do list[#list + 1] = rows[i] end
+  return { rows = list, since = core.wall_ms() - DAY_MS }
+end
+
+--- The rings of all nodes as one list. They are kept as long as `server` lives; without one, as long as this node does.
+function questions.pulse(_, server)
+  local slots = {}
+  for _, answer in ipairs((nodes.ask("pulse", server or core.system(), nil, true))) do
+    for _, slot in ipairs(answer.value) do slots[#slots + 1], slot.node = slot, text.short(answer.node) end
+  end
+  return { slots = slots }
+end
+
+function questions.why(query)
+  if not query.of then return end
+  local answer = run("why", { query.of }, { json = true })
+  local found = answer.values[1]
+  local pid = found and found.pid
+  local known = pid and nodes.at_once({ pid }, require("dozor.process").info, INFO_MS)[1]
+  local node = found and found.child and found.child.node
+  local saved = node and nodes.ask("saved_text", found.path, node, true)[1]
+  saved = saved and saved.value
+  if saved and #saved > SAVED_BYTES then saved = saved:sub(1, SAVED_BYTES) .. "\n... the rest: dozor state show " .. text.quoted(found.path) end
+  return { found = found, info = known and known.ok and known.value or nil, saved = saved, text = answer.text }
+end
+
+function questions.processes(query)
+  local by = query.by or "mailbox"
+  local answer = run("ps", { tostring(count_of(query.count, 50, 1000)) }, { json = true, by = by })
+  return { by = by, list = answer.values[1] or {}, text = answer.text }
+end
+
+function questions.log(query)
+  local answer = run("logs", { query.of ~= "" and query.of or nil }, { json = true })
+  local all, lines = {}, {}
+  for line in answer.text:gmatch "[^\n]+" do
+    if line:sub(1, 1) == "{" then all[#all + 1] = line end -- others say which nodes did not answer
+  end
+  for i = math.max(1, #all - ROWS + 1), #all do lines[#lines + 1] = require("dozor.json").decode(all[i]) end
+  return { lines = lines, count = #all }
+end
+
+M.questions = questions
+
+local ACTIONS = { restart = true, stop = true, start = true, kill = true }
+
+--- Runs an operator's action on a child, supervisor or process; nil for an action that is not offered here.
+---@param action string
+---@param target string
+function M.act(action, target)
+  if not ACTIONS[action] or type(target) ~= "string" then return end
+  local answer = run(action, { target })
+  return { ok = answer.code == 0, text = answer.text }
+end
+
+-- ------------------------------------------------------------------------------------------------------------ who may ask --
+
+local ESTABLISHED, TIME_WAIT = "01", "06"
+local LINE = "^%s*%d+: (%S+) %S+ (%S+) %S+ %S+ %S+%s+(%d+)"
+
+--- "127.0.0.1:40112" as the system's table of sockets writes it, and where that is.
+local function entry_of(peer)
+  local a, b, c, d, port = peer:match "^(127)%.(%d+)%.(%d+)%.(%d+):(%d+)$"
+  if a then return ("%02X%02X%02X%02X:%04X"):format(d, c, b, a, port), "/proc/net/tcp" end
+  port = peer:match "^%[::1%]:(%d+)$"
+  if port then return ("%s1000000:%04X"):format(("0"):rep(25), port), "/proc/net/tcp6" end
+end
+
+--- Waits while a thread of libuv's does it: with many sockets on the machine the table takes long to read.
+local function read(path)
+  local uv, await = require "dozor.uv", require("dozor.process").await
+  local parts, failure, part = {}, nil, nil
+  local opened, fd = await(function(done) uv.fs_open(path, "r", 0, done) end)
+  if opened then return "" end
+  repeat
+    failure, part = await(function(done) uv.fs_read(fd, 65536, -1, done) end)
+    parts[#parts + 1] = part
+  until failure or not part or part == ""
+  uv.fs_close(fd)
+  return table.concat(parts)
+end
+
+--- Is this a connection from a process of the user who runs the node, or of root, on this machine? The same may use its control socket.
+---@param peer string
+---@return boolean
+function M.is_own_user(peer)
+  local address, path = entry_of(peer)
+  local me, found = require("dozor.uv").getuid(), false
+  for line in (address and read(path) or ""):gmatch "[^\n]+" do
+    local from, state, user = line:match(LINE)
+    if from == address and state ~= TIME_WAIT then
+      -- A closed socket has no owner, which the kernel shows as 0.
+      found = state == ESTABLISHED and (tonumber(user) == me or user == "0")
+      if not found then break end
+    end
+  end
+  return found
+end
+
+-- --------------------------------------------------------------------------------------------------------- where it is served --
+
+--- Starts a listener linked to the calling process, whose connections run on this worker. Raises address_in_use and its like.
+---@param address string HOST:PORT
+---@param behavior string
+---@param args? any[]
+---@return string address with the port that was taken
+---@return dozor.Pid listener
+function M.listen(address, behavior, args)
+  local host, port = address:match "^%[?(.-)%]?:(%d+)$"
+  local listener = require("dozor.runtime.listener").start({
+    host = host, port = tonumber(port), behavior = behavior, args = args, max_connections = 1000,
+    idle_timeout_ms = IDLE_MS, message_timeout_ms = 2000, -- idle clients must not keep /healthz from answering
+  }, { framing = "http", thread = core.thread() })
+  return require("dozor.process").call(listener, "stats").address, listener
+end
+
+local function is_loopback(address)
+  return address:find "^127%." ~= nil or address:find "^%[::1%]" ~= nil or address:find "^localhost:" ~= nil
+end
+
+local function serve_at(address, behavior, key)
+  local log = require "dozor.log"
+  if behavior == "dashboard" and not key and not is_loopback(address) then
+    log.error("the dashboard is not served: other machines reach this address, so it needs a key in the environment variable DOZOR_DASHBOARD_KEY",
+      { address = address })
+    return
+  end
+  local ok, result = pcall(M.listen, address, behavior, { { key = key, server = core.self() } })
+  if not ok then
+    log.error(("the %s %s not served"):format(behavior, behavior == "metrics" and "are" or "is"), { address = address, cause = tostring(result) })
+  elseif behavior == "dashboard" then
+    log.info("the dashboard is served", { address = "http://" .. result .. "/" })
+  elseif address:find ":0$" then
+    log.info("the metrics are served", { address = result })
+  end
+end
+
+--- Serves metrics and dashboard until the host ends. The dashboard serves the metrics, too, so both may have one address.
+---@param metrics string HOST:PORT, or ""
+---@param dashboard string the same
+function M.serve(metrics, dashboard)
+  local key = os.getenv "DOZOR_DASHBOARD_KEY"
+  if dashboard ~= "" then serve_at(dashboard, "dashboard", key ~= "" and key or nil) end
+  if metrics ~= "" and metrics ~= dashboard then serve_at(metrics, "metrics") end
+  pcall(require("dozor.operate.pulse").keep, core.self()) -- the host may be stopping already
+  require("dozor.process").receive "infinity"
+end
+
+return M

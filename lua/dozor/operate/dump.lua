@@ -1,0 +1,32 @@
+--- dump.lua - `dozor dump`: what does every thread of a node do at this moment?
+
+local nodes = require "dozor.operate.nodes"
+local text = require "dozor.operate.text"
+
+local M = {}
+
+local function show_turn(out, turn)
+  out(("worker %d runs %s for %s\n"):format(turn.worker, turn.child or turn.pid or "a process", text.duration(turn.ms or 0)))
+  if not turn.traceback then return out "  it is in C code, or takes no interruption\n" end
+  for line in turn.traceback:gmatch "[^\n]+" do
+    if not line:find "^stack traceback" then out("  " .. line:gsub("^%s+", "") .. "\n") end
+  end
+end
+
+---@param ask dozor.cli.Ask
+function M.dump(ask)
+  local answers, silent = nodes.ask("dump", nil, ask.options.node)
+  for _, answer in ipairs(answers) do
+    if ask.options.json then
+      answer.value.node, answer.value.turns = answer.node, require("dozor.json").list(answer.value.turns)
+      ask.json(answer.value)
+    else
+      ask.out(("%s\n%s"):format(answer.node, answer.value.text))
+      for _, turn in ipairs(answer.value.turns) do show_turn(ask.out, turn) end
+    end
+  end
+  nodes.tell_silent(ask.err, silent)
+  return #silent > 0 and 1 or 0
+end
+
+return M

@@ -1,0 +1,158 @@
+--- find.lua - the target that a word of the command line names: a path of supervisors (`meters/c-17`), a child's id, a name or a process id.
+
+local core = require "dozor.core"
+local id_in = require("dozor.store.kept").id_in
+local nodes = require "dozor.operate.nodes"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+local serve = require "dozor.operate.serve"
+local text = require "dozor.operate.text"
+
+local M = {}
+
+---@class dozor.cli.Target
+---@field path string how it is called here
+---@field sup? dozor.Pid the supervisor whose child it is
+---@field child? table its record, see queries.lua
+---@field inner? dozor.Pid itself, when it is a supervisor
+---@field pid? dozor.Pid its process, if it has one
+
+--- The answers of the nodes as targets, each path once: a nested supervisor is known to the one above it, and to itself.
+--- A child on another node than its supervisor is known there by its name, and here by its path.
+local function merge(answers)
+  local targets, by_path = {}, {}
+  for _, answer in ipairs(answers) do
+    for _, found in ipairs(answer.value) do
+      local target = by_path[found.path]
+      if not target then
+        target = { path = found.path }
+        by_path[found.path], targets[#targets + 1] = target, target
+      end
+      if found.is_supervisor then
+        target.inner, target.pid = found.sup, found.sup
+      else
+        target.sup, target.child = found.sup or target.sup, found.child or target.child
+        target.pid = found.pid or found.child and found.child.pid or target.pid
+      end
+    end
+  end
+  local children = {}
+  for _, target in ipairs(targets) do
+    if target.child and target.pid then children[tostring(target.pid)] = true end
+  end
+  local distinct = {}
+  for _, target in ipairs(targets) do
+    if target.child or target.inner or not children[tostring(target.pid)] then distinct[#distinct + 1] = target end
+  end
+  return distinct
+end
+
+local PAGE = 1000
+
+--- Calls visit(child) for each child of the supervisor, in order, until one returns true; then it does, too.
+---@param sup dozor.Pid
+---@param visit fun(child: dozor.ChildRecord): boolean?
+---@param status? string only those in this state
+---@return boolean
+function M.each_child(sup, visit, status)
+  local from, children = 1, nil
+  repeat
+    children = require("dozor.supervisor").children(sup, { from = from, limit = PAGE, status = status })
+    for _, child in ipairs(children) do
+      if visit(child) then return true end
+    end
+    from = from + #children
+  until #children < PAGE
+  return false
+end
+
+local PROMPT_MS = 400
+
+--- A supervisor answers at once. A process in an endless turn does not, and is not waited for.
+---@param pid dozor.Pid
+---@return boolean?
+function M.is_supervisor(pid)
+  local answer = nodes.at_once({ pid }, require("dozor.supervisor").is_running, PROMPT_MS)[1]
+  return answer and answer.ok and answer.value
+end
+
+--- "meters/inner/c-17" from the supervisor `meters` on.
+local function descend(path)
+  local first, rest = path:match "^([^/]+)/(.+)$"
+  if not first then return end
+  local sup
+  for _, target in ipairs(merge((nodes.ask("find", id_in(first))))) do
+    if target.inner and target.path == first then sup = target.inner end
+  end
+  local target
+  while sup and rest do
+    local id
+    id, rest = rest:match "^([^/]+)/?(.*)$"
+    if not id then return end
+    if rest == "" then rest = nil end
+    core.request(sup, request.CHILD, id_in(id), nodes.LIMIT_MS)
+    local ok, child = pcall(core.result)
+    if not ok or not child then return end
+    child = require("dozor.operate.queries").plain(child)
+    target = { path = path, sup = sup, child = child, pid = child.pid }
+    if rest then sup = child.pid end
+  end
+  if target and target.pid and M.is_supervisor(target.pid) then target.inner = target.pid end
+  return target
+end
+
+--- Those that run on the node, or ran there last; all, if none does.
+local function prefer(targets, node)
+  local there = {}
+  for _, target in ipairs(targets) do
+    local id = target.child and target.child.node or process.node_of(target.pid or target.sup)
+    if id == node or text.short(id) == node then there[#there + 1] = target end
+  end
+  return #there > 0 and there or targets
+end
+
+--- The target, or nil and the nodes that did not answer. Raises a usage error if the word is ambiguous.
+---@param word string
+---@param node? string decides between several
+---@return dozor.cli.Target?
+function M.maybe(word, node)
+  local target = descend(word)
+  if target then return target end
+  local answers, silent = nodes.ask("find", word)
+  local targets = merge(answers)
+  if node and #targets > 1 then targets = prefer(targets, node) end
+  if #targets <= 1 then return targets[1], silent end
+  for _, one in ipairs(targets) do
+    if one.inner and one.path == word then return one, silent end -- a root supervisor has no longer name
+  end
+  local lines = {}
+  for i, one in ipairs(targets) do lines[i] = "\n  " .. one.path end
+  serve.refuse("%d are called '%s'; which one?%s", #targets, word, table.concat(lines, "", 1, math.min(#lines, 10)))
+end
+
+--- Refuses a name that is gone with its root supervisor, and says so.
+local function refuse_ended(word)
+  for _, answer in ipairs((nodes.ask("departed", { word = word, limit = 0 }))) do
+    local ended = answer.value.ended
+    if ended and not M.maybe(ended.path) then
+      serve.refuse("%s does not run: supervisor `%s` %s; dozor %s %s", word, ended.path, ended.gave_up and "gave up" or "has ended",
+        ended.again and "start" or "why", text.quoted(ended.path))
+    end
+  end
+end
+
+--- The same; that there is none is the asker's mistake, too.
+---@param word string
+---@param node? string
+---@return dozor.cli.Target
+function M.one(word, node)
+  local target, silent = M.maybe(word, node)
+  if target then return target end
+  if #silent == 0 then refuse_ended(word) end -- a silent node is not waited for twice
+  local unasked = {}
+  for i, one in ipairs(silent) do unasked[i] = one.node end
+  serve.refuse("there is no child, supervisor or process '%s'%s; dozor tree shows what there is", word,
+    #unasked > 0 and ", as far as is known without " .. table.concat(unasked, ", ") or "")
+end
+
+return M

@@ -1,0 +1,185 @@
+--- history.lua - `dozor logs` and `dozor events`: what changed before it broke.
+
+local core = require "dozor.core"
+local find = require "dozor.operate.find"
+local holds_one = require("dozor.operate.queries").holds_one
+local nodes = require "dozor.operate.nodes"
+local process = require "dozor.process"
+local serve = require "dozor.operate.serve"
+local text = require "dozor.operate.text"
+local timeline = require "dozor.operate.timeline"
+
+local M = {}
+
+local FOLLOW_MS = 200
+local PAST = 100 -- earlier processes of a child whose log lines are looked for
+local LONG_AGO_MS = 3600 * 1000 -- the default of `events --since`
+
+-- --------------------------------------------------------------------------------------------------------------- since --
+
+local UNITS = { s = 1000, m = 60000, h = 3600000, d = 86400000 }
+
+--- "15m" ago, or "02:58" today (yesterday, if that is still to come), as ms since 1970.
+local function since(ask, default)
+  local given, now = ask.options.since, os.time()
+  if not given then return default and now * 1000 - default or 0 end
+  local count, unit = given:match "^(%d+)([smhd])$"
+  if count then return now * 1000 - count * UNITS[unit] end
+  local hour, minute, second = given:match "^(%d%d?):([0-5]%d):?([0-5]?%d?)$"
+  if not hour or tonumber(hour) > 23 then serve.refuse("--since: expected a time like 90s, 15m, 2h, 1d or 02:58, got '%s'", given) end
+  local at = os.date("*t", now)
+  at.hour, at.min, at.sec = tonumber(hour), tonumber(minute), tonumber(second) or 0
+  local time = os.time(at)
+  return (time > now and time - 86400 or time) * 1000
+end
+
+-- ----------------------------------------------------------------------------------------------------------------- logs --
+
+--- The lines of several nodes in the order of their times; each node's own stay in theirs.
+local function merge(answers, since_ms)
+  local all = {}
+  for _, answer in ipairs(answers) do
+    for i, line in ipairs(answer.value.lines) do
+      local at = answer.value.times[i]
+      if at >= since_ms then all[#all + 1] = { at = at, number = #all, node = answer.node, line = line } end
+    end
+  end
+  table.sort(all, function(a, b)
+    if a.at ~= b.at then return a.at < b.at end
+    return a.number < b.number
+  end)
+  return all
+end
+
+local function show_lines(ask, entries, several)
+  local lines = {}
+  for i, entry in ipairs(entries) do
+    if ask.options.json then
+      lines[i] = text.json { node = entry.node, line = entry.line }
+    else
+      lines[i] = (several and text.short(entry.node) .. " | " or "") .. entry.line .. "\n"
+    end
+  end
+  if #lines > 0 then ask.out(table.concat(lines)) end
+end
+
+--- The text itself; for a child also the process ids it has and had, which its crashes are logged with, and the child itself.
+local function words_for(text_given, node)
+  if not text_given then return {} end
+  local words = { text_given }
+  local ok, target = pcall(find.maybe, text_given, node)
+  if not ok or not target or not target.child then return words end
+  words[#words + 1] = target.pid
+  local known, stats = pcall(require("dozor.supervisor").stats, target.sup)
+  local answers = known and nodes.ask("past", { supervisor = stats.id, child = target.child.id, limit = PAST },
+    process.node_of(target.sup)) or {}
+  for _, event in ipairs(answers[1] and answers[1].value or {}) do words[#words + 1] = event.ended end
+  return words, target
+end
+
+local function pid_of(target)
+  local ok, child = pcall(require("dozor.supervisor").child, target.sup, target.child.id)
+  return ok and child and child.pid or nil
+end
+
+---@param ask dozor.cli.Ask
+function M.logs(ask)
+  local since_ms, words, target = since(ask), words_for(ask.words[1], ask.options.node)
+  local answers, silent = nodes.ask("log", { words = words }, ask.options.node)
+  local several, after = #answers + #silent > 1, {}
+  nodes.tell_silent(ask.err, silent)
+  local lines = merge(answers, since_ms)
+  show_lines(ask, lines, several)
+  if #lines == 0 and not ask.options.follow then
+    ask.err(ask.words[1] and ("dozor: no log line holds '%s'\n"):format(ask.words[1]) or "dozor: no log lines\n")
+  end
+  while ask.options.follow do
+    for _, answer in ipairs(answers) do after[answer.value.host] = answer.value.total end
+    local pid = target and pid_of(target) -- while a child waits for its restart, only its record has its last pid
+    process.sleep(FOLLOW_MS)
+    answers = nodes.ask("log", { words = {}, after = after }, ask.options.node, true)
+    lines = merge(answers, since_ms)
+    if target and #lines > 0 then
+      words = words_for(ask.words[1], ask.options.node)
+      words[#words + 1] = pid
+    end
+    local wanted = {}
+    for _, entry in ipairs(lines) do
+      if holds_one(entry.line, words) then wanted[#wanted + 1] = entry end
+    end
+    show_lines(ask, wanted, several)
+  end
+  return 0
+end
+
+-- --------------------------------------------------------------------------------------------------------------- events --
+
+--- The events of all nodes, as one list in the order of their clocks.
+function M.collect(answers)
+  local events = {}
+  for _, answer in ipairs(answers) do
+    for _, event in ipairs(answer.value) do
+      event.node = answer.node
+      events[#events + 1] = event
+    end
+  end
+  for i, event in ipairs(events) do event.number = i end
+  table.sort(events, function(a, b)
+    if a.timestamp ~= b.timestamp then return a.timestamp < b.timestamp end
+    return a.number < b.number
+  end)
+  for _, event in ipairs(events) do event.number = nil end
+  return events
+end
+
+local function show_events(ask, events)
+  if ask.options.json then
+    for _, event in ipairs(events) do ask.json(event) end
+  else
+    ask.out(text.columns(timeline.rows(timeline.without_echoes(events))))
+  end
+end
+
+local function follow(ask)
+  local me = process.self()
+  require("dozor.events").on_event(function(event) process.send(me, event) end, { cluster = true })
+  while true do
+    local event = process.receive "infinity"
+    event.node = event.node or core.node()
+    show_events(ask, { event })
+  end
+end
+
+--- Goes on with the events that one node keeps, until that node is gone.
+local function follow_one(ask, node)
+  local me, hub = process.self(), nodes.ask_one("event_hub", nil, node)
+  local watch = process.monitor(hub)
+  core.request(hub, require("dozor.runtime.request").SUBSCRIBE, {})
+  core.result()
+  if node ~= core.node() then -- node_up and node_down are not forwarded between nodes
+    require("dozor.events").on_event(function(event) process.send(me, event) end, { types = { "node_up", "node_down" } })
+  end
+  while true do
+    local event = process.receive "infinity"
+    if event.ref == watch then break end
+    event.node = node
+    show_events(ask, { event })
+  end
+  ask.err(("dozor: %s has ended, or is not reachable\n"):format(node))
+  return 2
+end
+
+--- Prints the events of the last hour, or since the time given; with -f new ones, too.
+---@param ask dozor.cli.Ask
+function M.events(ask)
+  local answers, silent = nodes.ask("history", { since = since(ask, LONG_AGO_MS) }, ask.options.node)
+  nodes.tell_silent(ask.err, silent)
+  local events = M.collect(answers)
+  show_events(ask, events)
+  if ask.options.follow and ask.options.node then return answers[1] and follow_one(ask, answers[1].node) or 2 end
+  if ask.options.follow then return follow(ask) end
+  if #events == 0 and not ask.options.json then ask.out(("no events since %s\n"):format(text.clock(since(ask, LONG_AGO_MS)))) end
+  return 0
+end
+
+return M

@@ -1,0 +1,140 @@
+--- nodes.lua - asks the nodes of the cluster, over the links there are, and all at once. The questions are in queries.lua; on
+--- another node the process "@answer" runs them, on a worker of its own.
+
+local core = require "dozor.core"
+local process = require "dozor.process"
+
+local M = {}
+
+--- All questions of a command together take less than the 2 s in which it answers.
+M.LIMIT_MS = 1700
+
+local HIDDEN, OWN_WORKER = 4, 16
+
+--- Idle answering processes, by node. They are used again, for it costs 20 ms to start one.
+local waiting = {}
+
+local function start_answer(node, timeout_ms)
+  local flags = HIDDEN + OWN_WORKER
+  local pid = core.spawn("@answer", {}, nil, nil, flags, timeout_ms, 0, 0, node ~= core.node() and node or nil)
+  pid = pid or core.spawn_result(flags)
+  if not pid then error({ code = "timeout", message = node .. " does not answer" }, 0) end
+  return pid
+end
+
+--- The answer of a process on a worker of its own.
+local function ask_apart(node, question, args, timeout_ms, again)
+  local deadline = core.now() + timeout_ms
+  local idle = waiting[node] or {}
+  waiting[node] = idle
+  local pid = again and table.remove(idle)
+  if not pid or not process.alive(pid) then pid = start_answer(node, timeout_ms) end
+  local ok, answer = pcall(process.call, pid, { question = question, args = args, again = again }, math.max(1, deadline - core.now()))
+  if not ok then
+    process.kill(pid) -- it may compute for ever
+    error(answer, 0)
+  end
+  if again then idle[#idle + 1] = pid end
+  if answer.error then error(answer.error, 0) end
+  return answer.value
+end
+
+local function ask(node, question, args, timeout_ms, again)
+  if node == core.node() then return require("dozor.operate.queries")[question](args) end
+  return ask_apart(node, question, args, timeout_ms, again)
+end
+
+--- Runs work(item) for each item at the same time; returns when all are done or the time is over.
+---@return table<integer, { ok: boolean, value: any }> results by index; what has not come by then is missing
+function M.at_once(items, work, timeout_ms)
+  local results, left, finish = {}, #items, nil
+  if left == 0 then return results end
+  local function run(i)
+    local ok, value = pcall(work, items[i])
+    results[i] = { ok = ok, value = value }
+    left = left - 1
+    if left == 0 and finish then finish() end
+  end
+  pcall(process.await, function(done)
+    finish = done
+    for i = 1, #items do
+      core.spawn_hidden(function() run(i) end)
+      core.result()
+    end
+    if left == 0 then done() end
+  end, timeout_ms)
+  return results
+end
+
+local WHY = {
+  timeout = "does not answer", noconnection = "is not reachable", behavior_not_found = "is of another version",
+  no_available_node = "is stopping", -- it starts nothing for others then
+}
+
+--- Asks every node that is up, or the one whose name or id is `only`.
+---@param question string a function of queries.lua
+---@param args any plain data
+---@param only? string
+---@param again? boolean the same will be asked soon
+---@return { node: string, value: any }[] answers this node's first, then by id
+---@return { node: string, why: string, stopping?: boolean }[] silent those that did not answer, and what is known of that
+function M.ask(question, args, only, again)
+  local wanted, answers, silent = {}, {}, {}
+  for _, node in ipairs(require("dozor.cluster").nodes()) do
+    if not only or node.id == only or node.name == only then
+      if node.status == "suspect" then
+        silent[#silent + 1] = { node = node.id, why = "does not answer (suspect)" }
+      else
+        wanted[#wanted + 1] = node.id
+      end
+    end
+  end
+  local results = M.at_once(wanted, function(node) return ask(node, question, args, M.LIMIT_MS, again) end, M.LIMIT_MS + 100)
+  for i, node in ipairs(wanted) do
+    local result = results[i]
+    if result and result.ok then
+      answers[#answers + 1] = { node = node, value = result.value }
+    else
+      local err = result and result.value or { code = "timeout" }
+      local code = type(err) == "table" and err.code or nil
+      silent[#silent + 1] = {
+        node = node, why = WHY[code] or "answers with an error: " .. tostring(err), stopping = code == "no_available_node",
+      }
+    end
+  end
+  return answers, silent
+end
+
+--- Says whose answers are missing.
+---@param write fun(text: string)
+---@param silent { node: string, why: string }[]
+function M.tell_silent(write, silent)
+  for _, node in ipairs(silent) do write(("dozor: %s %s, so it is left out\n"):format(node.node, node.why)) end
+end
+
+--- Asks one node; raises on failure.
+---@param node string its id
+function M.ask_one(question, args, node)
+  return ask(node, question, args, M.LIMIT_MS)
+end
+
+--- Asks this node a question that may never return. It holds up no other question, and times out.
+function M.ask_apart(question, args)
+  return ask_apart(core.node(), question, args, M.LIMIT_MS)
+end
+
+local PATIENCE_MS = 5000 -- without another question it ends
+
+--- The body of the process "@answer".
+function M.answer()
+  local node = require "dozor.operate.queries"
+  repeat
+    local call = process.receive(PATIENCE_MS)
+    if type(call) ~= "table" or not call.from then return end
+    local asked = call.message
+    local ok, value = pcall(function() return node[asked.question](asked.args) end)
+    process.reply(call.from, ok and { value = value } or { error = value })
+  until not asked.again
+end
+
+return M

@@ -1,0 +1,106 @@
+--- processes.lua - `dozor ps` and `dozor top`: processes ranked by mailbox, CPU, memory or restarts.
+
+local core = require "dozor.core"
+local nodes = require "dozor.operate.nodes"
+local process = require "dozor.process"
+local serve = require "dozor.operate.serve"
+local text = require "dozor.operate.text"
+
+local M = {}
+
+--- The keys to rank by, with the titles of their columns.
+local KEYS = { mailbox = "waiting", memory = "memory", handled = "handled/s", cpu = "cpu %", restarts = "restarts" }
+local UPDATE_MS, ROWS = 1000, 24
+
+local function options_of(ask, count)
+  local by = ask.options.by or "mailbox"
+  if not KEYS[by] then serve.refuse("--by: expected mailbox, cpu, handled, memory or restarts, got '%s'", by) end
+  local limit = tonumber(count or 20)
+  if not limit or limit < 1 or limit % 1 ~= 0 or limit > 1000 then
+    serve.refuse("COUNT: expected a whole number from 1 to 1000, got '%s'", count)
+  end
+  return { by = by, limit = limit }
+end
+
+--- Merges the nodes' rankings, and keeps the top.
+local function collect(options, only)
+  local found = { list = {}, count = 0, busy = 0 }
+  local answers, silent = nodes.ask(options.by == "restarts" and "restarts" or "processes", options, only)
+  for _, answer in ipairs(answers) do
+    found.count, found.busy = found.count + answer.value.count, found.busy + answer.value.silent
+    for _, info in ipairs(answer.value.list) do
+      info.node_id = answer.node
+      found.list[#found.list + 1] = info
+    end
+  end
+  table.sort(found.list, function(a, b) return a.score > b.score end)
+  for i = #found.list, options.limit + 1, -1 do found.list[i] = nil end
+  found.nodes, found.silent = #answers, silent
+  return found
+end
+
+local function score_text(by, score)
+  return by == "memory" and text.bytes(score) or text.number(score)
+end
+
+local function table_of(options, list)
+  local by = options.by
+  if by == "restarts" then
+    local rows = { { KEYS[by], "child", "last reason" } }
+    for _, child in ipairs(list) do rows[#rows + 1] = { text.number(child.score), child.path, text.line(child.reason, 100) } end
+    return text.columns(rows, { true })
+  end
+  local rows = { { KEYS[by], "status", "node", "behavior", "child or name", "process" } }
+  for _, p in ipairs(list) do
+    rows[#rows + 1] = { score_text(by, p.score), p.status or "", text.short(p.node_id), p.behavior or "", p.child or p.name or "", p.pid }
+  end
+  return text.columns(rows, { true })
+end
+
+local function tell_missing(write, found)
+  nodes.tell_silent(write, found.silent)
+  if found.busy > 0 then
+    write(("dozor: the processes of %s in a long turn are left out; see dozor dump\n"):format(text.plural(found.busy, "worker")))
+  end
+end
+
+---@param ask dozor.cli.Ask
+function M.ps(ask)
+  local options = options_of(ask, ask.words[1])
+  local found = collect(options, ask.options.node)
+  if ask.options.json then
+    ask.json(require("dozor.json").list(found.list))
+  else
+    ask.out(table_of(options, found.list))
+    if found.count > #found.list and options.by ~= "restarts" then
+      ask.out(text.plural(found.count, "process", "processes") .. " in all\n")
+    end
+  end
+  tell_missing(ask.err, found)
+  return 0
+end
+
+--- The same once a second, as many as the terminal has lines for.
+---@param ask dozor.cli.Ask
+function M.top(ask)
+  local columns, lines = tostring(ask.options.terminal or ""):match "^(%d+)x(%d+)$"
+  local options = options_of(ask, ask.words[1] or math.max(1, tonumber(lines or ROWS) - 4))
+  while true do
+    local began = core.now()
+    local found = collect(options, ask.options.node)
+    local page = { ("%s  %s on %s\n"):format(text.clock(core.wall_ms()), text.plural(found.count, "process", "processes"),
+      text.plural(found.nodes, "node")), table_of(options, found.list) }
+    tell_missing(function(line) page[#page + 1] = line end, found)
+    local screen = table.concat(page)
+    if ask.options.json then
+      ask.json(require("dozor.json").list(found.list))
+    elseif columns then
+      ask.screen((screen:gsub("[^\n]+", function(line) return text.cut(line, tonumber(columns)) end)))
+    else
+      ask.out(screen)
+    end
+    process.sleep(math.max(1, UPDATE_MS - (core.now() - began)))
+  end
+end
+
+return M

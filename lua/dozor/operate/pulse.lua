@@ -1,0 +1,82 @@
+--- pulse.lua - a node's last day: its fullest mailbox, and how long its slowest worker took to answer. The process "@pulse" probes
+--- the workers and keeps the ring, as long as one of the servers lives that asked for it.
+
+local core = require "dozor.core"
+local nodes = require "dozor.operate.nodes"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+
+local M = {}
+
+local NAME, HIDDEN, OWN_WORKER = "dozor.pulse", 4, 16
+local EVERY_MS = 10000
+local PROBE_MS = 60000 -- a worker that does not answer counts with so much
+local SLOT_MS, SLOTS = 900000, 96
+
+---@class dozor.cli.Slot the worst of a quarter of an hour
+---@field at number its beginning, in ms since 1970
+---@field mailbox integer
+---@field answer_ms number
+
+--- Adds what one probe found.
+---@param ring dozor.cli.Slot[] the oldest first
+function M.note(ring, now_ms, mailbox, answer_ms)
+  local at, slot = now_ms - now_ms % SLOT_MS, ring[#ring]
+  if not slot or slot.at ~= at then
+    slot = { at = at, mailbox = 0, answer_ms = 0 }
+    ring[#ring + 1] = slot
+    if #ring > SLOTS then table.remove(ring, 1) end
+  end
+  slot.mailbox, slot.answer_ms = math.max(slot.mailbox, mailbox), math.max(slot.answer_ms, answer_ms)
+end
+
+--- Asks each worker for its fullest mailbox, which it answers between two turns. One without a process of the program does not count.
+local function probe(ring)
+  core.request(core.system(), request.STATS_HOST)
+  nodes.at_once(core.result().workers, function(worker)
+    local began = core.now()
+    local ok, found = pcall(function()
+      core.request(core.system(), request.PROCESSES, { thread = worker.index, by = "mailbox", limit = 1 }, PROBE_MS)
+      return core.result().list[1]
+    end)
+    if found then M.note(ring, core.wall_ms(), ok and found.score or 0, core.now() - began) end
+  end, "infinity")
+end
+
+--- The body of the process "@pulse". A call brings the pid of a server, and is answered with the ring.
+---@param first dozor.Pid
+function M.run(first)
+  local ring, servers = {}, { [first] = process.monitor(first) }
+  core.spawn_hidden(function()
+    while true do
+      probe(ring)
+      process.sleep(EVERY_MS)
+    end
+  end)
+  local prober = core.result()
+  while next(servers) do
+    local msg = process.receive "infinity"
+    if msg.type == "call" then
+      servers[msg.message] = servers[msg.message] or process.monitor(msg.message)
+      process.reply(msg.from, ring)
+    elseif msg.type == "down" then
+      servers[msg.pid] = nil
+    end
+  end
+  process.kill(prober)
+end
+
+--- This node's ring, which is kept from now on until `server` ends.
+---@param server dozor.Pid
+---@return dozor.cli.Slot[]
+function M.keep(server)
+  if not process.whereis(NAME) then
+    -- The worker that answers another node is given back soon.
+    local flags = process.node_of(server) == core.node() and HIDDEN or HIDDEN + OWN_WORKER
+    local ok, err = pcall(function() return core.spawn("@pulse", { server }, NAME, nil, flags, 5000, 0, 0) or core.spawn_result(flags) end)
+    if not ok and err.code ~= "name_taken" then error(err, 0) end
+  end
+  return process.call(NAME, server)
+end
+
+return M

@@ -1,0 +1,602 @@
+--- queries.lua - the questions that a command asks each node about itself. All answers are plain data.
+
+local core = require "dozor.core"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+local supervisor = require "dozor.supervisor"
+local kept = require "dozor.store.kept"
+local child_path = kept.path
+
+local M = {}
+
+local LOOK_MS = 1400 -- how long one answer may take
+local EXAMPLES = 3   -- children named of those in one state
+
+local function history(types, since)
+  core.request(core.events(), request.HISTORY, { types = types, since = since })
+  return core.result()
+end
+
+--- The time of the last event of this type, or nil.
+local function last_time(event_type)
+  local event = table.remove(history { event_type })
+  return event and event.timestamp
+end
+
+local REMEMBER_MS = 60000
+local answers, answers_since = {}, 0
+
+--- The result of compute(), cached until an event comes for which concerns(event) is true. A page asks every
+--- few seconds, and thousands of events take 10 ms to read.
+local function remembered(key, types, concerns, compute)
+  local now = core.wall_ms()
+  if core.now() - answers_since > REMEMBER_MS then answers, answers_since = {}, core.now() end
+  local known = answers[key]
+  local valid = known and known.at <= now
+  for _, event in ipairs(valid and history(types, known.at) or {}) do valid = valid and not concerns(event) end
+  local value = valid and known.value or compute()
+  answers[key] = { at = now, value = value }
+  return value
+end
+
+-- ------------------------------------------------------------------------------------------------------------ processes --
+
+local BUSY_MS = 400 -- the time over which processes are sampled
+local LONG_TURN = "in a long turn"
+local NAME_MS = 300 -- how long supervisors may take to say whose child one is
+
+--- The top processes of each thread, asked for in parallel. A thread that is stuck in a turn is left out.
+local function rank(args, marks)
+  core.request(core.system(), request.STATS_HOST)
+  local threads = core.result().workers
+  local results = require("dozor.operate.nodes").at_once(threads, function(thread)
+    core.request(core.system(), request.PROCESSES,
+      { thread = thread.index, by = args.by, limit = args.limit, marks = marks and marks[thread.index] }, LOOK_MS / 2)
+    return core.result()
+  end, LOOK_MS / 2 + 50)
+  local found = { count = 0, list = {}, silent = 0, marks = {} }
+  for i, thread in ipairs(threads) do
+    local result = results[i]
+    if result and result.ok then
+      found.count, found.marks[thread.index] = found.count + result.value.count, result.value.marks
+      for _, entry in ipairs(result.value.list) do
+        entry.info.score = entry.score
+        found.list[#found.list + 1] = entry.info
+      end
+    else
+      found.silent = found.silent + 1
+    end
+  end
+  return found
+end
+
+--- Totals of the processes of each behaviour.
+---@return table<string, { processes: integer, messages: integer, bytes: integer }>
+function M.behaviors()
+  core.request(core.system(), request.STATS_HOST)
+  local results = require("dozor.operate.nodes").at_once(core.result().workers, function(thread)
+    core.request(core.system(), request.PROCESSES, { thread = thread.index, by = "behavior", limit = 1 }, LOOK_MS / 2)
+    return core.result()
+  end, LOOK_MS / 2 + 50)
+  local sums = {}
+  for _, result in pairs(results) do
+    for name, found in pairs(result.ok and result.value or {}) do
+      local sum = sums[name] or { processes = 0, messages = 0, bytes = 0 }
+      for key, count in pairs(found) do sum[key] = sum[key] + count end
+      sums[name] = sum
+    end
+  end
+  return sums
+end
+
+--- How many of the looks found each process at work.
+local function sample()
+  local looks, seen = 0, {}
+  local until_ms = core.now() + BUSY_MS
+  while core.now() < until_ms do
+    core.request(core.system(), request.RUNNING)
+    for _, pid in ipairs(core.result()) do seen[pid] = (seen[pid] or 0) + 1 end
+    looks = looks + 1
+    process.sleep(1)
+  end
+  return seen, looks
+end
+
+--- The processes that compute, in per cent of one core.
+local function busiest()
+  local seen, looks = sample()
+  local found = { count = #process.processes(), list = {}, silent = 0 }
+  local pids = {}
+  for pid in pairs(seen) do pids[#pids + 1] = pid end
+  -- One whose turn does not end does not answer.
+  local infos = require("dozor.operate.nodes").at_once(pids, process.info, BUSY_MS)
+  for i, pid in ipairs(pids) do
+    local info = infos[i] and infos[i].ok and infos[i].value or { status = LONG_TURN }
+    info.pid, info.score = pid, math.floor(seen[pid] * 100 / looks + 0.5)
+    found.list[#found.list + 1] = info
+  end
+  return found
+end
+
+--- Adds each child's path. A process that is stuck in a turn cannot name its supervisor.
+local function name_children(list)
+  require("dozor.operate.nodes").at_once(list, function(process_info)
+    local sup, pid = process_info.supervisor, process_info.pid
+    if not sup then
+      local found = process_info.status == LONG_TURN and M.find(tostring(pid))[1]
+      process_info.child = found and found.path or nil
+      return
+    end
+    core.request(sup, request.CHILD, pid, NAME_MS)
+    local child = core.result()
+    if child then process_info.child = child_path(supervisor.stats(sup).path, child.id) end
+  end, NAME_MS)
+end
+
+--- The processes with the most of `by`: mailbox, memory, handled (messages a second) or cpu.
+---@param args { by: string, limit: integer }
+function M.processes(args)
+  local found
+  if args.by == "cpu" then
+    found = busiest()
+  else
+    found = rank(args)
+    if args.by == "handled" then
+      local began = core.now()
+      process.sleep(BUSY_MS)
+      local took = core.now() - began
+      found = rank(args, found.marks)
+      for _, info in ipairs(found.list) do info.score = math.floor(info.score * 1000 / took + 0.5) end
+    end
+  end
+  found.marks = nil
+  table.sort(found.list, function(a, b) return a.score > b.score end)
+  for i = #found.list, args.limit + 1, -1 do found.list[i] = nil end
+  name_children(found.list)
+  return found
+end
+
+-- -------------------------------------------------------------------------------------------------------- supervisors --
+
+--- Calls visit(stats, pid) for each supervisor of this node; false when time has run out before the last. One that ends meanwhile
+--- is left out.
+local function each_supervisor(deadline, visit)
+  for _, pid in ipairs(supervisor.list()) do
+    if core.now() > deadline then return false end
+    local ok, err = pcall(function() visit(supervisor.stats(pid), pid) end)
+    if not ok and not kept.GONE[err.code] then error(err, 0) end
+  end
+  return true
+end
+
+--- Those of one state: how many, and some of them with the cause.
+local function examples(pid, status, count)
+  local named = {}
+  for _, child in ipairs(supervisor.children(pid, { status = status, limit = EXAMPLES })) do
+    local known = supervisor.child(pid, child.id) or child
+    named[#named + 1] = { id = child.id, failure = known.last_failure, exit = known.last_exit, held = known.held,
+      retry_in_ms = known.retry_in_ms, since = known.down_since }
+  end
+  return { count = count, children = named }
+end
+
+local DAY_MS = 24 * 3600 * 1000
+
+local function by_time(a, b)
+  if a.timestamp ~= b.timestamp then return a.timestamp < b.timestamp end
+  return a.seq < b.seq
+end
+
+local MOVE_MS = 60000 -- the time in which the children of a lost node have moved, if they can
+local moves = {}      -- the final figures of each such loss: they take thousands of events to work out
+local KEPT = 8000     -- HISTORY_CHILDREN of core/host/history.h
+
+--- How many children of supervisors here moved from that node since then, how long that took, and whether there may be more than
+--- the kept events tell.
+local function moved_from(node, since)
+  local key = node .. since
+  if moves[key] then return unpack(moves[key]) end
+  local function is_move(event) return event.type == "child_migrated" and event.from_node == node end
+  local found = remembered(key, { "child_migrated" }, is_move, function()
+    local count, last, events = 0, since, history(nil, since)
+    for _, event in ipairs(events) do
+      if is_move(event) then count, last = count + 1, event.timestamp end
+    end
+    return { count, last - since, #events >= KEPT }
+  end)
+  if core.wall_ms() - since > MOVE_MS then moves[key] = found end
+  return unpack(found)
+end
+
+--- Nodes that were lost within a day and have not come back, as seen from here; those that left in order are not missed.
+local function lost_nodes()
+  local lost, list = {}, {}
+  for _, event in ipairs(history({ "node_up", "node_down" }, core.wall_ms() - DAY_MS)) do
+    lost[event.node_id] = event.type == "node_down" and event.reason ~= "goodbye" and event or nil
+  end
+  for node, event in pairs(lost) do
+    local count, took, more = moved_from(node, event.timestamp)
+    list[#list + 1] = { node = node, at = event.timestamp, reason = event.reason, moved = count, moved_ms = took, more = more }
+  end
+  return list
+end
+
+--- In a cluster a named supervisor is started to take over from a lost node, where nobody may look at the error.
+local function failed_to_start(event)
+  return event.start_failed and type(event.reason) == "table" and event.reason.child_id ~= nil and kept.is_named(event.path)
+    and not core.node():find "^local@"
+end
+
+--- Root supervisors that gave up, did not start, were killed or were stopped by hand within a day, and do not run again on any node.
+function M.missed_roots()
+  local last, list = {}, {}
+  for _, event in ipairs(history({ "supervisor_ended" }, core.wall_ms() - DAY_MS)) do
+    if not event.start_failed or failed_to_start(event) then last[event.path] = event end
+  end
+  for path, event in pairs(last) do
+    local reason = type(event.reason) == "table" and event.reason or {}
+    local is_missed = event.gave_up or event.reason == "killed" or reason.by_hand or failed_to_start(event)
+    if is_missed and not core.global_whereis(kept.id_in(path)) then
+      list[#list + 1] = { path = path, at = event.timestamp, reason = reason.cause or event.reason, by_hand = reason.by_hand,
+        gave_up = event.gave_up, start_failed = event.start_failed, again = event.spec ~= nil }
+    end
+  end
+  table.sort(list, function(a, b) return a.at < b.at end)
+  return list
+end
+
+--- Totals, and the supervisors that have something to tell.
+function M.summary()
+  local deadline = core.now() + LOOK_MS
+  core.request(core.system(), request.STATS_HOST)
+  local host = core.result()
+  local found = { processes = host.processes, uptime_ms = host.uptime_ms, workers_lost = host.workers_lost,
+    memory_bytes = host.memory_bytes, supervisors = 0, children = 0, running = 0, stopped = 0, by_node = {},
+    awaits_seeds = host.cluster.awaits_seeds, telling = {} }
+  found.complete = each_supervisor(deadline, function(stats, pid)
+    local by = stats.children_by_status
+    found.supervisors = found.supervisors + 1
+    found.children = found.children + stats.child_count
+    found.running = found.running + (by.running or 0)
+    found.stopped = found.stopped + (by.stopped or 0)
+    for node, count in pairs(stats.children_by_node) do found.by_node[node] = (found.by_node[node] or 0) + count end
+    local entry = { path = stats.path, restarts = stats.total_restarts, left = stats.restarts_left, most = stats.max_restarts,
+      within_ms = stats.within_ms }
+    local tells = stats.restarts_left ~= nil and stats.restarts_left < stats.max_restarts
+    for _, status in ipairs { "pending", "restarting", "stopped" } do
+      if by[status] then
+        local ok, some = pcall(examples, pid, status, by[status])
+        entry[status], tells = ok and some or nil, true
+      end
+    end
+    if tells then found.telling[#found.telling + 1] = entry end
+  end)
+  found.fullest = M.processes({ by = "mailbox", limit = 1 }).list[1]
+  found.lost, found.ended = lost_nodes(), M.missed_roots()
+  local ok, trouble = pcall(require("dozor.store.client").trouble)
+  found.store = ok and trouble or nil
+  found.store_since = found.store and last_time "store_unavailable"
+  found.worker_lost_at = host.workers_lost > 0 and last_time "worker_stuck" or nil
+  return found
+end
+
+--- The supervisors of this node with their children, at most `fold` of each.
+function M.trees(args)
+  local deadline, trees = core.now() + LOOK_MS, {}
+  each_supervisor(deadline, function(stats, pid)
+    local tree = { path = stats.path, id = stats.id, pid = pid, strategy = stats.strategy, count = stats.child_count, by_status = stats.children_by_status,
+      by_node = stats.children_by_node, restarts = stats.total_restarts, node = core.node(), children = {} }
+    for _, child in ipairs(supervisor.children(pid, { limit = args.fold })) do
+      tree.children[#tree.children + 1] = { id = child.id, status = child.status, node = child.node_id,
+        restarts = child.restart_count }
+    end
+    trees[#trees + 1] = tree
+  end)
+  return trees
+end
+
+--- Both at once, with the restarts and moves of the last day, for the dashboard.
+function M.board(args)
+  core.request(core.events(), request.HISTORY, { counts = true, since = math.floor(core.wall_ms() - DAY_MS) })
+  local counts = core.result()
+  return { summary = M.summary(), trees = M.trees(args), counts = counts }
+end
+
+function M.pulse(server) return require("dozor.operate.pulse").keep(server) end
+
+--- The supervisors that have children on the node, with their selectors.
+---@param node string
+function M.supervisors_of(node)
+  local list = {}
+  each_supervisor(core.now() + LOOK_MS, function(stats, pid)
+    if stats.children_by_node[node] then list[#list + 1] = { pid = pid, path = stats.path, selector = stats.node_selector } end
+  end)
+  table.sort(list, function(a, b) return #a.path < #b.path end) -- parents first: their subtrees move with them
+  return list
+end
+
+--- The root supervisors.
+function M.roots()
+  local paths = {}
+  each_supervisor(core.now() + LOOK_MS, function(stats)
+    if not stats.path:find "/" then paths[#paths + 1] = stats.path end
+  end)
+  return paths
+end
+
+--- The last end of a root supervisor that is not there any more.
+local function last_end(path)
+  local last
+  for _, event in ipairs(history { "supervisor_ended" }) do
+    if event.path == path and (not last or event.timestamp >= last.timestamp) then last = event end
+  end
+  return last
+end
+
+---@param path string
+function M.ended(path)
+  local event = last_end(path)
+  return { known = event ~= nil, again = event ~= nil and event.spec ~= nil }
+end
+
+---@param path string
+function M.start_ended(path)
+  return supervisor.start(last_end(path).spec)
+end
+
+---@param on boolean
+function M.drain(on)
+  core.request(core.system(), request.DRAIN, on)
+  core.result()
+end
+
+-- ---------------------------------------------------------------------------------------------------------- behaviours --
+
+--- Does a changed file of this behaviour load?
+---@param name string
+function M.check_behavior(name)
+  local registry = require "dozor.runtime.behaviors"
+  if not registry.has(name) then
+    return { error = ("there is no behaviour '%s'; one is called as its file is, without folder and .lua"):format(name) }
+  end
+  local source, path = core.behavior_changed(name)
+  if not source then return { changed = false } end
+  local chunk, err = loadstring(source, "@" .. tostring(path))
+  return { changed = chunk ~= nil, error = not chunk and err or nil }
+end
+
+--- `changed` is also true when a restart or an unfinished reload has loaded the file already.
+---@param name string
+function M.load_behavior(name)
+  local ok, result = pcall(require("dozor.runtime.behaviors").reload, name)
+  local before = require("dozor.runtime.settings").outdated(name)
+  return ok and { changed = before ~= nil, before = before } or { error = tostring(result) }
+end
+
+M.settle_behavior = require("dozor.runtime.settings").settle
+
+--- Children that crash start again with the code from before the last load_behavior.
+---@param args { name: string, source: string }
+function M.restore_behavior(args)
+  core.behavior_replace(args.name, args.source)
+  require("dozor.runtime.settings").renew(args.name, args.source)
+end
+
+--- The supervisors of this node.
+M.supervisors = supervisor.list
+
+-- ------------------------------------------------------------------------------------------------------------- children --
+
+--- A child's record without the supervisor's internal fields.
+local function plain(child)
+  return child and { id = child.id, pid = child.pid, status = child.status, node = child.node_id, held = child.held,
+    restarts = child.restart_count, started_at = child.started_at, last_exit = child.last_exit,
+    last_failure = child.last_failure, retry_in_ms = child.retry_in_ms }
+end
+M.plain = plain
+
+--- Finds the supervisors, children and registered processes of this node that are called `word`.
+function M.find(word)
+  local found, known, pid = {}, {}, nil
+  local ok, named = pcall(core.whereis_dest, word)
+  if ok and named and core.alive_local(named) then pid = named end
+  each_supervisor(core.now() + LOOK_MS, function(stats, sup)
+    if stats.path == word or stats.id == word or sup == pid then
+      known[sup] = true
+      found[#found + 1] = { path = stats.path, sup = sup, is_supervisor = true }
+    end
+    core.request(sup, request.CHILD, word, "infinity")
+    local child = core.result()
+    if not child and pid then
+      core.request(sup, request.CHILD, pid, "infinity")
+      child = core.result()
+    end
+    if child then
+      if child.pid then known[child.pid] = true end
+      found[#found + 1] = { path = child_path(stats.path, child.id), sup = sup, child = plain(child) }
+    end
+  end)
+  if pid and not known[pid] then found[#found + 1] = { path = word, pid = pid } end
+  return found
+end
+
+-- --------------------------------------------------------------------------------------------------------------- store --
+
+--- One operation on this node's records: see client.lua.
+function M.record(args) return require("dozor.store.client").ask(unpack(args, 1, 4)) end
+
+function M.evaluate(source) return require("dozor.operate.call").evaluate(source) end
+
+function M.live_state(pid) return require("dozor.operate.state").live(pid) end
+
+function M.saved(path) return require("dozor.operate.state").saved(path) end
+
+--- The same as text. It opens no store where none is used.
+function M.saved_text(path)
+  local one = require("dozor.store.client").are_used() and M.saved(path)[1]
+  return one and require("dozor.operate.call").show(one.record[4], "") or nil
+end
+
+function M.set_aside(path) return require("dozor.operate.state").set_aside(path) end
+
+-- ---------------------------------------------------------------------------------------------------- what has happened --
+
+--- The process at which this node's events are subscribed to.
+M.event_hub = core.events
+
+--- The events this node keeps, in order.
+---@param args { since: number, types?: string[], limit?: integer }
+function M.history(args)
+  local events = history(args.types, args.since)
+  for _, event in ipairs(events) do event.spec = nil end
+  table.sort(events, by_time)
+  for _ = 1, #events - (args.limit or #events) do table.remove(events, 1) end
+  return events
+end
+
+--- The children that were restarted most often within the last hour, as far as their events are kept.
+---@param args { limit: integer }
+function M.restarts(args)
+  local by_path, list = {}, {}
+  for _, event in ipairs(history({ "child_restarted" }, core.wall_ms() - 3600000)) do
+    local entry = by_path[event.path]
+    if not entry then
+      entry = { path = event.path, score = 0 }
+      by_path[event.path], list[#list + 1] = entry, entry
+    end
+    entry.score, entry.reason = entry.score + 1, event.reason
+  end
+  table.sort(list, function(a, b) return a.score > b.score end)
+  for i = #list, args.limit + 1, -1 do list[i] = nil end
+  return { count = #list, list = list, silent = 0 }
+end
+
+--- The last restart of each of a supervisor's children, the newest first.
+---@param args { supervisor: string, limit: integer }
+function M.last_restarts(args)
+  local events, seen, list = history { "child_restarted" }, {}, {}
+  for i = #events, 1, -1 do
+    local event = events[i]
+    if event.supervisor_id == args.supervisor and not seen[event.path] and #list < args.limit then
+      seen[event.path] = true
+      list[#list + 1] = { path = event.path, id = event.child_id, at = event.timestamp, reason = event.reason }
+    end
+  end
+  return list
+end
+
+local TRACE_MS = 300 -- how long a thread may take to say where it is
+
+--- The state of every thread, with tracebacks of the running turns.
+function M.dump()
+  local began = core.wall_ms()
+  core.request(core.system(), request.DUMP)
+  local found = { text = core.result(), turns = {} }
+  process.sleep(TRACE_MS)
+  for _, event in ipairs(history({ "long_turn" }, began)) do
+    if event.pid ~= core.self() then
+      found.turns[#found.turns + 1] = { worker = event.worker, pid = event.pid, ms = event.turn_ms, traceback = event.traceback,
+        status = LONG_TURN }
+    end
+  end
+  name_children(found.turns)
+  return found
+end
+
+--- The last `limit` events of a child whose supervisor runs here.
+---@param args { supervisor: string, child: string, limit: integer }
+function M.past(args)
+  local types = { "child_restarted", "child_migrated", "child_stopped", "child_pending" }
+  local function is_its(event) return event.supervisor_id == args.supervisor and event.child_id == args.child end
+  return remembered(args.limit .. " " .. child_path(args.supervisor, args.child), types, is_its, function()
+    local events = {}
+    for _, event in ipairs(history(types)) do
+      if is_its(event) then events[#events + 1] = event end
+    end
+    for _ = 1, #events - args.limit do table.remove(events, 1) end
+    return events
+  end)
+end
+
+--- The history of a name that is gone: a root supervisor's end, and the events of children that were called so.
+---@param args { word: string, limit: integer }
+function M.departed(args)
+  local events, word = {}, args.word
+  local event = last_end(word) or last_end(word:match "^[^/]+" or word)
+  for _, past in ipairs(history { "child_restarted", "child_migrated", "child_stopped", "child_pending" }) do
+    if past.child_id == word or past.path == word or past.supervisor_id == word then
+      events[#events + 1] = past
+      event = event or last_end(past.supervisor_id)
+    end
+  end
+  for _ = 1, #events - args.limit do table.remove(events, 1) end
+  return { events = events, ended = event and { path = event.path, at = event.timestamp, gave_up = event.gave_up,
+    reason = event.reason, again = event.spec ~= nil } }
+end
+
+--- How these processes crashed, those of them that lived here.
+---@param pids dozor.Pid[]
+function M.crashes(pids)
+  local wanted, found = {}, {}
+  for _, pid in ipairs(pids) do wanted[pid] = true end
+  for _, event in ipairs(history { "process_crashed" }) do
+    if wanted[event.pid] then found[#found + 1] = event end
+  end
+  return found
+end
+
+--- "c-1" is not meant by "c-17".
+local function holds(line, word)
+  local from, to = line:find(word, 1, true)
+  while from do
+    if not line:sub(from - 1, from - 1):find "[%w_-]" and not line:sub(to + 1, to + 1):find "[%w_-]" then return true end
+    from, to = line:find(word, from + 1, true)
+  end
+  return false
+end
+
+local function holds_one(line, words)
+  for _, word in ipairs(words) do
+    if holds(line, word) then return true end
+  end
+  return #words == 0
+end
+M.holds_one = holds_one
+
+local DISORDER_MS = 60000 -- by so much a line may seem younger than the next
+
+--- When each line was written, in ms since 1970 that never go back. Lines have UTC, and as text no date: then it is the last day
+--- that fits the next line.
+---@param lines string[]
+---@param now number
+function M.times_of(lines, now)
+  local times, at = {}, now
+  for i = #lines, 1, -1 do
+    local date, rest = lines[i]:match '^{"time":"([%d-]+)T([^"]*)'
+    local hour, minute, second, ms = (rest or lines[i]):match "^(%d%d):(%d%d):(%d%d)%.(%d%d%d)"
+    if hour then
+      local latest = at + DISORDER_MS
+      local own = latest - (latest - ((hour * 60 + minute) * 60 + second) * 1000 - ms) % DAY_MS
+      while date and own > 0 and os.date("!%Y-%m-%d", math.floor(own / 1000)) > date do own = own - DAY_MS end
+      at = math.min(at, own)
+    end
+    times[i] = at
+  end
+  return times
+end
+
+--- The log lines that hold one of the words, with their times. `after` has the `total` of earlier answers by their `host`, which is
+--- another one when a node has started again.
+---@param args { words: string[], after?: table<string, integer> }
+function M.log(args)
+  local host = tostring(core.system())
+  core.request(core.system(), request.LOG_LINES, args.after and args.after[host] or 0)
+  local answer, all, lines, times = core.result(), {}, {}, {}
+  for line in answer.text:gmatch "[^\n]+" do all[#all + 1] = line end
+  for i, at in ipairs(M.times_of(all, core.wall_ms())) do
+    if holds_one(all[i], args.words) then lines[#lines + 1], times[#times + 1] = all[i], at end
+  end
+  return { lines = lines, times = times, total = answer.total, host = host }
+end
+
+return M

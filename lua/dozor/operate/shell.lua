@@ -1,0 +1,163 @@
+--- shell.lua - `dozor shell`: Lua inside a running node. The input runs in a process of its own, on a worker of its own: an
+--- endless loop holds up nobody, and ends with the shell.
+
+local core = require "dozor.core"
+local process = require "dozor.process"
+local text = require "dozor.operate.text"
+
+local M = {}
+
+local HIDDEN, OWN_WORKER = 4, 16
+
+-- ------------------------------------------------------------------------------------------------- where the code runs --
+
+--- Writes the values on one line, as Lua source; or the error, and returns false.
+local function show_all(write, ok, ...)
+  local show, parts = require("dozor.operate.call").show, {}
+  if not ok then
+    local err = ...
+    write(tostring(type(err) == "table" and err.message or err) .. "\n")
+    return false
+  end
+  for i = 1, select("#", ...) do parts[i] = show((select(i, ...)), "") end
+  if #parts > 0 then write(table.concat(parts, "\t") .. "\n") end
+  return true
+end
+
+--- A chunk; or nil, whether more lines are needed, and the syntax error.
+local function compile(source)
+  local chunk = loadstring("return " .. source, "=shell")
+  if chunk then return chunk end
+  local err
+  chunk, err = loadstring(source, "=shell")
+  if chunk then return chunk end
+  return nil, err:find "<eof>.?$" ~= nil, err
+end
+
+--- The keys of a table, inherited ones too, that begin with `start`.
+local function keys_of(value, start)
+  local found, seen = {}, {}
+  while type(value) == "table" and not seen[value] do
+    seen[value] = true
+    for key in pairs(value) do
+      if type(key) == "string" and key:sub(1, #start) == start and not seen[key] then
+        found[#found + 1], seen[key] = key, true
+      end
+    end
+    local meta = getmetatable(value)
+    value = type(meta) == "table" and meta.__index or nil
+  end
+  table.sort(found)
+  return found
+end
+
+--- Completions for a beginning such as `dozor.super`: see frames.lua, frame `c`.
+local function complete(env, before)
+  local path, start = (before:match "([%a_][%w_.:]*)$" or ""):match "^(.-)([%w_]*)$"
+  local value = env
+  for name in path:gmatch "[%w_]+" do
+    local ok, inner = pcall(function() return value[name] end)
+    value = ok and inner or nil
+  end
+  local found = keys_of(value, start)
+  local common = found[1] or start
+  for _, name in ipairs(found) do
+    while name:sub(1, #common) ~= common do common = common:sub(1, -2) end
+  end
+  return common:sub(#start + 1) .. "\n" .. table.concat(found, "  ")
+end
+
+--- The process "@evaluate": lines come as calls, printed text goes back as messages.
+---@param front dozor.Pid
+function M.evaluate(front)
+  local env = setmetatable({ dozor = require "dozor" }, { __index = _G })
+  local function write(bytes) process.send(front, { out = bytes }) end
+  function env.print(...)
+    local words = { ... }
+    for i = 1, select("#", ...) do words[i] = tostring(words[i]) end
+    write(table.concat(words, "\t") .. "\n")
+  end
+  while true do
+    local call = process.receive("infinity")
+    local message = type(call) == "table" and call.type == "call" and call.message or {}
+    if message.complete then
+      process.reply(call.from, complete(env, message.complete))
+    elseif message.line then
+      local chunk, more, err = compile(message.line)
+      more = more and not message.last
+      local ok = more
+      if chunk then
+        setfenv(chunk, env)
+        ok = show_all(write, pcall(chunk))
+      elseif not more then
+        write(err .. "\n")
+      end
+      process.reply(call.from, { more = more, failed = not ok })
+    end
+  end
+end
+
+-- ------------------------------------------------------------------------------------------------------ who is typing --
+
+--- Starts the evaluator. It ends with the shell, also in the middle of a loop.
+local function start(me)
+  local flags = HIDDEN + OWN_WORKER
+  local worker = core.spawn("@evaluate", { me }, nil, nil, flags, 5000, 0, 0) or core.spawn_result(flags)
+  core.spawn_hidden(function()
+    process.monitor(me)
+    process.receive("infinity", function(message) return type(message) == "table" and message.type == "down" end)
+    process.kill(worker)
+  end)
+  core.result()
+  return worker
+end
+
+--- Waits for the answer, and shows its printed lines meanwhile.
+local function run_line(ask, me, worker, line, is_last)
+  local answer
+  core.spawn_hidden(function()
+    local ok, result = pcall(process.call, worker, { line = line, last = is_last }, "infinity")
+    answer = ok and result or { ended = true }
+    process.send(me, { done = true })
+  end)
+  core.result()
+  while true do
+    local message = process.receive("infinity")
+    if type(message) == "table" and message.out then ask.out(message.out) end
+    if type(message) == "table" and message.done then return answer end
+  end
+end
+
+--- The next line, nil when there are no more; meanwhile names are completed.
+local function read_line(ask, worker)
+  while true do
+    local kind, bytes = ask.read()
+    if kind == "l" then return bytes end
+    if kind == "z" then return nil end
+    local ok, found = pcall(process.call, worker, { complete = bytes }, 1000)
+    ask.complete(ok and found or "")
+  end
+end
+
+---@param ask dozor.cli.Ask
+function M.shell(ask)
+  local me, prompt, lines = process.self(), text.short(core.node()) .. "> ", {}
+  local worker, failed = start(me), false
+  ask.note("shell", core.node())
+  while true do
+    ask.prompt(#lines == 0 and prompt or (" "):rep(#prompt - 2) .. "> ")
+    local line = read_line(ask, worker)
+    if not line and #lines == 0 then return failed and 1 or 0 end
+    lines[#lines + 1] = line
+    local answer = run_line(ask, me, worker, table.concat(lines, "\n"), not line)
+    failed = failed or answer.failed or answer.ended
+    if answer.ended then
+      ask.err "the process that ran this has ended; a new one goes on without its variables\n"
+      worker = start(me)
+    end
+    if not line then return failed and 1 or 0 end
+    if not answer.more or line == "" then lines = {} end
+  end
+end
+
+return M

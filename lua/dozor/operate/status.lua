@@ -1,0 +1,236 @@
+--- status.lua - `dozor status`: is it broken, since when, what is affected? The worst first, on one screen.
+
+local child_path = require("dozor.store.kept").path
+local core = require "dozor.core"
+local nodes = require "dozor.operate.nodes"
+local text = require "dozor.operate.text"
+
+local M = {}
+
+local LINES = 15
+
+--- The weights of findings. One below DEGRADED is shown, and the state stays fine.
+local NODE_SILENT, GAVE_UP, PENDING, RESTARTING, WORKER_LOST, MAILBOX_FULL, NEAR_LIMIT, DEGRADED, DRAINING, STOPPED =
+  100, 90, 80, 70, 60, 55, 50, 40, 20, 10
+
+local MANY, TOO_MANY = 10000, 100000 -- messages that wait for one process
+
+--- Why the first of them is where it is.
+local function cause_of(child)
+  local failure = child.failure or child.exit
+  return failure ~= nil and text.line(text.reason(failure), 80) or nil
+end
+
+local function tell_group(add, sup, status, weight)
+  local group = sup[status]
+  if not group or #group.children == 0 then return end
+  local child = group.children[1]
+  local cause = cause_of(child)
+  add(weight, sup.path, ("%s %s%s"):format(text.number(group.count), status, cause and ": " .. cause or ""),
+    "dozor why " .. text.quoted(child_path(sup.path, child.id)), child.since)
+end
+
+local function tell_held(add, sup)
+  for _, child in ipairs(sup.stopped and sup.stopped.children or {}) do
+    local path = child_path(sup.path, child.id)
+    if child.held then
+      add(STOPPED, path, "stopped by hand", "dozor start " .. text.quoted(path))
+    elseif child.failure ~= nil then
+      add(PENDING, path, "stopped; it did not start: " .. cause_of(child), "dozor start " .. text.quoted(path), child.since)
+    end
+  end
+end
+
+local function tell_limit(add, sup)
+  if not sup.left or sup.left >= sup.most then return end
+  local within = sup.within_ms >= 0 and " in " .. text.duration(sup.within_ms) or ""
+  add(sup.left * 2 < sup.most and NEAR_LIMIT or STOPPED, sup.path, ("restarted %s%s, %d left before it gives up")
+    :format(text.plural(sup.most - sup.left, "time"), within, sup.left), "dozor why " .. text.quoted(sup.path))
+end
+
+local function tell_mailbox(add, process)
+  if not process or process.mailbox < MANY then return end
+  add(process.mailbox >= TOO_MANY and MAILBOX_FULL or DRAINING, process.child or process.name or process.behavior or process.pid,
+    text.plural(process.mailbox, "message") .. " wait for it", "dozor ps")
+end
+
+local function last_heartbeat(id)
+  for _, node in ipairs(require("dozor.cluster").nodes()) do
+    if node.id == id then return node.last_heartbeat_at end
+  end
+end
+
+--- "NAME PROCESS STATE", as the asker saw it.
+local function tell_outside(add, seen)
+  local name, pid, state = seen:match "^(%S+) (%d+) (.*)$"
+  if not name then return end
+  if state == "stopping" then
+    add(DRAINING, text.short(name), "is stopping")
+    return name
+  end
+  local hint = state == "stopped" and "kill -CONT " .. pid or "dozor dump --node " .. text.short(name)
+  local process = pid == "0" and "it" or "its process " .. pid
+  add(NODE_SILENT, text.short(name), ("does not answer; %s is %s"):format(process, state), hint, last_heartbeat(name))
+  return name
+end
+
+--- Each lost node once, with the children that all others took over.
+local function losses(answers)
+  local by_node, list = {}, {}
+  for _, answer in ipairs(answers) do
+    for _, lost in ipairs(answer.value.lost) do
+      local known = by_node[lost.node]
+      if known then
+        known.moved, known.moved_ms = known.moved + lost.moved, math.max(known.moved_ms, lost.moved_ms)
+        known.at, known.more = math.min(known.at, lost.at), known.more or lost.more
+      else
+        by_node[lost.node], list[#list + 1] = lost, lost
+      end
+    end
+  end
+  return list
+end
+
+--- The last end of each root supervisor: it may have ended on several nodes in turn.
+local function tell_ended(add, answers)
+  local all, told = {}, {}
+  for _, answer in ipairs(answers) do
+    for _, sup in ipairs(answer.value.ended) do all[#all + 1] = sup end
+  end
+  table.sort(all, function(a, b) return a.at > b.at end)
+  for _, sup in ipairs(all) do
+    if not told[sup.path] then
+      told[sup.path] = true
+      local hint = sup.again and "dozor start " .. text.quoted(sup.path) or "dozor events"
+      if sup.by_hand then
+        add(STOPPED, sup.path, "stopped by hand " .. text.clock(sup.at), hint)
+      else
+        add(GAVE_UP, sup.path, ("%s %s: %s"):format(sup.gave_up and "gave up" or sup.start_failed and "did not start" or "ended", text.clock(sup.at),
+          text.line(text.reason(sup.reason), 80)), hint, sup.at)
+      end
+    end
+  end
+end
+
+--- All there is to tell, the worst first.
+local function collect(answers, silent, outside)
+  local told, seen = {}, {}
+  local function add(weight, subject, what, hint, since)
+    told[#told + 1] = { weight = weight, subject = subject, text = what, hint = hint, since = since, at = #told }
+  end
+  for _, line in ipairs(outside) do
+    local name = tell_outside(add, line)
+    if name then seen[name] = true end
+  end
+  for _, node in ipairs(silent) do
+    if not seen[node.node] then
+      add(node.stopping and DRAINING or NODE_SILENT, text.short(node.node), node.why, nil, last_heartbeat(node.node))
+    end
+    seen[node.node] = true
+  end
+  for _, lost in ipairs(losses(answers)) do
+    if not seen[lost.node] then
+      add(NODE_SILENT, text.short(lost.node), ("lost %s%s"):format(text.clock(lost.at), lost.moved > 0 and ("; %s%s moved in %s")
+        :format(lost.more and "at least " or "", text.plural(lost.moved, "child", "children"), text.duration(lost.moved_ms)) or ""), nil, lost.at)
+    end
+  end
+  tell_ended(add, answers)
+  for _, answer in ipairs(answers) do
+    local found = answer.value
+    if found.awaits_seeds then add(PENDING, text.short(answer.node), "has not joined: it has met none of its seeds", "dozor logs") end
+    if found.workers_lost > 0 then
+      add(WORKER_LOST, text.short(answer.node), ("lost %s to code that did not return"):format(text.plural(found.workers_lost, "worker")),
+        nil, found.worker_lost_at)
+    end
+    if found.store then
+      add(GAVE_UP, text.short(answer.node), "cannot save: " .. text.line(found.store, 80), "dozor logs store_unavailable", found.store_since)
+    end
+    tell_mailbox(add, found.fullest)
+    for _, sup in ipairs(found.telling) do
+      tell_group(add, sup, "pending", PENDING)
+      tell_group(add, sup, "restarting", RESTARTING)
+      tell_limit(add, sup)
+      tell_held(add, sup)
+    end
+  end
+  for _, node in ipairs(require("dozor.cluster").nodes()) do
+    if node.status == "draining" and not seen[node.id] then add(DRAINING, text.short(node.id), "is draining: it takes no new children") end
+  end
+  table.sort(told, function(a, b)
+    if a.weight ~= b.weight then return a.weight > b.weight end
+    return a.at < b.at
+  end)
+  return told
+end
+
+local function add_up(answers, silent, outside)
+  local lost = losses(answers)
+  local sum = { nodes = #answers + #silent + #lost, up = #answers, children = 0, running = 0, stopped = 0, processes = 0, complete = true }
+  local known = {}
+  for _, list in ipairs { silent, lost } do
+    for _, node in ipairs(list) do known[node.node] = true end
+  end
+  for _, line in ipairs(outside) do
+    local name = line:match "^%S+"
+    if not known[name] then sum.nodes, known[name] = sum.nodes + 1, true end
+  end
+  for _, answer in ipairs(answers) do
+    for _, key in ipairs { "children", "running", "stopped", "processes" } do sum[key] = sum[key] + answer.value[key] end
+    sum.complete = sum.complete and answer.value.complete
+    -- Children on a node that does not answer are not counted as running.
+    for node in pairs(known) do sum.running = sum.running - (answer.value.by_node[node] or 0) end
+  end
+  return sum
+end
+
+--- Since when something is broken, as far as that is known.
+local function since(told)
+  local first
+  for _, item in ipairs(told) do
+    if item.weight >= DEGRADED and item.since and item.since < (first or math.huge) then first = item.since end
+  end
+  return first
+end
+
+local function headline(state, sum)
+  if sum.since then
+    state = ("%s since %s (%s)"):format(state, text.clock(sum.since), text.duration(core.wall_ms() - sum.since))
+  end
+  return ("%s  %d of %s up, %s of %s%s\n"):format(state, sum.up, text.plural(sum.nodes, "node"), text.number(sum.running),
+    text.plural(sum.children, "child", "children"), sum.complete and " run" or " run, as far as there was time to look")
+end
+
+--- Sums up the nodes' answers to the question `summary`.
+---@return { state: "fine"|"degraded"|"down", told: table[] } sum with the figures; `told` has the worst first
+function M.judge(answers, silent, outside)
+  local told = collect(answers, silent, outside)
+  local sum = add_up(answers, silent, outside)
+  local degraded = told[1] and told[1].weight >= DEGRADED
+  local down = degraded and sum.running == 0 and (sum.children > 0 or told[1].weight == GAVE_UP)
+  sum.since = degraded and since(told) or nil
+  sum.state = down and "down" or degraded and "degraded" or "fine"
+  sum.told = require("dozor.json").list(told)
+  for _, item in ipairs(told) do
+    item.degrades, item.weight, item.at = item.weight >= DEGRADED, nil, nil
+  end
+  return sum
+end
+
+---@param ask dozor.cli.Ask
+function M.status(ask)
+  local answers, silent = nodes.ask("summary", nil, ask.options.node)
+  local sum = M.judge(answers, silent, ask.silent)
+  local told = sum.told
+  if ask.options.json then
+    ask.json(sum)
+  else
+    ask.out(headline(sum.state == "fine" and "fine" or sum.state:upper(), sum))
+    local rows = {}
+    for i = 1, math.min(#told, LINES) do rows[i] = { "  " .. told[i].subject, told[i].text, told[i].hint or "" } end
+    ask.out(text.columns(rows))
+    if #told > LINES then ask.out(("  %s more: dozor status --json\n"):format(text.number(#told - LINES))) end
+  end
+  return sum.state == "down" and 2 or sum.state == "degraded" and 1 or 0
+end
+
+return M

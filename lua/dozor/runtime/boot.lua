@@ -1,0 +1,224 @@
+--- boot.lua - runs first in every Lua state: the loop of its coroutines, the first turn of a process, and the standard functions
+--- that must allow waiting (coroutine.resume, require, dofile).
+
+local core = require "dozor.core"
+local errors = require "dozor.runtime.errors"
+require "dozor.runtime.finalisers"
+require "dozor.runtime.output"
+local loading = require "dozor.runtime.loading" -- before coroutine.running is replaced: a load is no reason to keep a coroutine
+
+local WAIT = core.WAIT
+local next_turn, prepare = core.next, core.prepare
+core.next, core.prepare = nil, nil -- private to this file
+local resume, yield, create = coroutine.resume, coroutine.yield, coroutine.create
+local isyieldable, running = coroutine.isyieldable, coroutine.running
+
+local M = { steps = {}, internals = {}, reason = errors.reason }
+
+-- ----------------------------------------------------------------------------------------------------------- turns --
+
+--- The life of a pooled coroutine: the handler's results go to the core, which gives the next handler and its arguments. It may
+--- give nothing to a coroutine that begins or has been idle: then it is asked again.
+function M.body(handler, a, b, c)
+  while true do
+    while handler do
+      handler, a, b, c = next_turn(handler(a, b, c))
+    end
+    handler, a, b, c = next_turn()
+  end
+end
+jit.off(M.body)
+
+local function enter(step, ...)
+  return step(...)
+end
+
+--- The first turn of a process: steps until the last one is its init. `news`: the script has set something for every worker.
+function M.start(news)
+  if news then require("dozor.runtime.settings").catch_up() end
+  return enter(prepare())
+end
+
+--- Waits until the collector has released the previous process's userdata. That takes a cycle that begins after its end: the
+--- second one that ends from now on. All waiting processes share the cycles, for after the loss of a node they are thousands.
+function M.steps.release()
+  local due = core.collections() + 2
+  while core.collections() < due do core.release_step() end
+  return enter(prepare())
+end
+
+function M.steps.resolve(name)
+  local other = require("dozor.runtime.behaviors").bind(name)
+  if other then return other() end
+  return enter(prepare())
+end
+
+function M.steps.reload(name)
+  require("dozor.runtime.behaviors").reload(name)
+  return enter(prepare())
+end
+
+function M.steps.table(behavior, number)
+  require("dozor.runtime.behaviors").bind_table(behavior, number)
+  return enter(prepare())
+end
+
+--- Waits for the end of the process that still has this one's name. The start timeout limits the wait.
+function M.steps.wait(owner)
+  require("dozor.process").stop(owner, "normal", "infinity")
+  return enter(prepare())
+end
+
+function M.steps.global(name)
+  core.request(core.system(), require("dozor.runtime.request").GLOBAL_REGISTER, { name = name, pid = core.self() })
+  core.result()
+  return enter(prepare())
+end
+
+-- ------------------------------------------------------------------------------------- a process's own coroutines --
+
+local DEPTH = 1000 -- coroutines resumed inside each other: each takes some of the thread's own stack
+local depth = 0
+
+local function leave(...)
+  depth = depth - 1
+  return ...
+end
+
+local raw_resume = resume
+function resume(co, ...)
+  if depth >= DEPTH then return false, "stack overflow (coroutines inside each other)" end
+  depth = depth + 1
+  return leave(raw_resume(co, ...))
+end
+
+local PROCESS, WAITS = 1, 2
+local held = setmetatable({}, { __mode = "k" }) -- coroutines that are not simply resumed: PROCESS or WAITS
+
+local function go_on(co, ...)
+  held[co] = nil
+  return resume(co, ...)
+end
+
+--- A wait inside a coroutine of the process is a wait of the process: the token goes on outwards, and back in when it is over.
+local function pass(co, ok, ...)
+  if ok and (...) == WAIT then
+    if isyieldable() then
+      held[co] = WAITS
+      return pass(co, go_on(co, yield(WAIT)))
+    end
+    local lost = core.refuse_wait()
+    if lost then return false, lost end
+    return pass(co, resume(co))
+  end
+  return ok, ...
+end
+
+--- A callback of luv may resume the process it belongs to: the process's yield returns the values in its next turn.
+local function resume_any(co, ...)
+  local how = held[co]
+  if how == nil then return pass(co, resume(co, ...)) end
+  if how == PROCESS then return core.resume_process(co, ...) end
+  return false, "cannot resume non-suspended coroutine"
+end
+
+local function check(value, wanted, name)
+  if type(value) ~= wanted then
+    core.raise(("bad argument #1 to '%s' (%s expected, got %s)"):format(name, wanted, value == nil and "no value" or type(value)))
+  end
+end
+
+---@diagnostic disable-next-line: duplicate-set-field
+function coroutine.resume(co, ...)
+  check(co, "thread", "resume")
+  return resume_any(co, ...)
+end
+
+local function unwrap(ok, ...)
+  if not ok then error((...), 0) end
+  return ...
+end
+
+---@diagnostic disable-next-line: duplicate-set-field
+function coroutine.wrap(fn)
+  check(fn, "function", "wrap")
+  local co = create(fn)
+  return function(...) return unwrap(resume_any(co, ...)) end
+end
+
+--- Libraries keep data by coroutine, so a coroutine that this function has returned is not reused for another process.
+---@diagnostic disable-next-line: duplicate-set-field
+function coroutine.running()
+  local co, is_main = running()
+  if core.note_coroutine() then held[co] = PROCESS end
+  return co, is_main
+end
+
+-- -------------------------------------------------------------------------------------------------- require, dofile --
+
+local loaded = package.loaded
+local setup = require "dozor.runtime.settings"
+package.preload.cjson = core.open_cjson
+package.preload.luv = function() return require "dozor.uv" end -- another copy of luv would have a loop that never runs
+table.insert(package.loaders, 2, core.find_module) -- modules registered from C: after our own, before files
+local wait, load = loading.once(loaded)
+
+local function search(name)
+  local tried = {}
+  for _, loader in ipairs(package.loaders) do
+    local found = loader(name)
+    if type(found) == "function" then return found end
+    if type(found) == "string" then tried[#tried + 1] = found end
+  end
+  core.raise(("module '%s' not found:%s"):format(name, table.concat(tried)))
+end
+
+--- Lua's own, but a module may wait while it loads; another process that wants it meanwhile waits for it.
+function require(name)
+  if type(name) == "number" then name = tostring(name) end
+  if type(name) ~= "string" then
+    core.raise(("bad argument #1 to 'require' (string expected, got %s)"):format(type(name)))
+  end
+  local module = wait(name)
+  if module ~= nil then return module end
+  setup.catch_up()
+  module = load(name, search(name))
+  if module ~= nil then loaded[name] = module end
+  if loaded[name] == nil then loaded[name] = true end
+  return loaded[name]
+end
+
+--- Lua's own, but the file's code may wait.
+function dofile(path)
+  local chunk, err = loadfile(path)
+  if not chunk then error(err, 0) end
+  return chunk()
+end
+
+-- ------------------------------------------------------------------------------------------------------- simulator --
+
+if core.simulated then
+  local function refuse(what)
+    return function()
+      error(core.make_error("not_in_simulation", what .. " is not available under the simulator"), 0)
+    end
+  end
+  os.time = function(t)
+    if t ~= nil then error("os.time of a table is not available under the simulator", 2) end
+    return math.floor(core.wall_ms() / 1000)
+  end
+  local date = os.date
+  os.date = function(format, t) return date(format, t or os.time()) end
+  os.clock = function() return core.now() / 1000 end
+  print = function(...)
+    local words = { ... }
+    for i = 1, select("#", ...) do words[i] = tostring(words[i]) end
+    core.sim_note(table.concat(words, "\t"))
+  end
+  os.execute = refuse "os.execute"
+  io.popen = refuse "io.popen"
+end
+
+require("dozor.runtime.entry_points")(M.internals)
+
+return M

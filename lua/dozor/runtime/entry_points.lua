@@ -1,0 +1,137 @@
+--- entry_points.lua - the plain processes of our own: `main` runs the script.
+
+local core = require "dozor.core"
+
+local LOOK_MS, WARN_MS = 20, 10000 -- of @boot
+
+--- The script's process stays while luv has work for it, as uv.run() would: an active handle that is referenced, or a request.
+local function wait_for_handles()
+  local mine = package.loaded["dozor.runtime.handles"]
+  if not mine then return end
+  local handles, uv = mine.mine()
+  local me, token = core.self(), core.await_token()
+  local function is_busy()
+    if core.uv_requests() > 0 then return true end
+    for handle in pairs(handles) do
+      -- luv takes no handle that was closed and collected, but it is a key until the collector's next round.
+      local known, closing = pcall(uv.is_closing, handle)
+      if known and not closing and uv.is_active(handle) and uv.has_ref(handle) then return true end
+    end
+    return false
+  end
+  if not is_busy() then return end
+  local function look()
+    if is_busy() then mine.watch(look) else core.await_wake(me, token) end
+  end
+  mine.watch(look)
+  core.await_park(token, "infinity")
+  core.result()
+end
+
+--- A file's path, or a name and code.
+local function load_script(script)
+  if type(script) == "table" then return loadstring(script[2], "=" .. script[1]) end
+  return loadfile(script)
+end
+
+--- Explains how to use a file that was run, but only describes something.
+local function tell_of_unused(value)
+  if type(value) ~= "table" then return end
+  if type(value.nodes) == "table" then
+    require("dozor.log").warn "the script returned a cluster config; `dozor up` runs it"
+  elseif type(value.init) == "function" then
+    require("dozor.log").warn "the script returned a behaviour; dozor.spawn or a supervisor starts it"
+  end
+end
+
+--- A host without a store loads no code for one.
+local function open_store()
+  local directory = not core.store and io.open((core.script_dir or ".") .. "/dozor-state")
+  if directory then directory:close() end
+  if directory or core.store then require("dozor.store.client").open_for_host() end
+end
+
+---@param internals table<string, function> name -> what the process "@name" runs
+return function(internals)
+  function internals.main(script, ...)
+    arg = { [0] = type(script) == "table" and script[1] or script, ... }
+    require("dozor.runtime.settings").lead()
+    local chunk, err = load_script(script)
+    if not chunk then error(err, 0) end
+    open_store()
+    tell_of_unused(chunk(...))
+    wait_for_handles()
+  end
+
+  --- Opens the store of a node that has no script.
+  internals.store = open_store
+
+  --- Starts the supervisors of a cluster config once all of its nodes are up.
+  function internals.boot(nodes, supervisors)
+    local process = require "dozor.process"
+    local began, warned = core.now(), false
+    local function missing()
+      local up = {}
+      for _, node in ipairs(require("dozor.cluster").nodes()) do up[node.id] = node.status == "up" end
+      for _, id in ipairs(nodes) do
+        if not up[id] then return id end
+      end
+    end
+    for id in missing do
+      if not warned and core.now() - began >= WARN_MS then
+        require("dozor.log").warn("the supervisors wait for a node that is not up", { node = id })
+        warned = true
+      end
+      process.sleep(LOOK_MS)
+    end
+    for _, spec in ipairs(supervisors) do
+      local ok, err = pcall(require("dozor.supervisor").start, spec)
+      if not ok then return core.shutdown(1, "a supervisor did not start: " .. tostring(err)) end
+    end
+  end
+
+  --- Answers one question of the command line.
+  function internals.control(fd)
+    pcall(require("dozor.operate.serve").serve, fd)
+  end
+
+  --- Serves monitors and browsers.
+  function internals.pages(metrics, dashboard)
+    require("dozor.operate.dashboard.server").serve(metrics, dashboard)
+  end
+
+  --- Keeps the last day of mailboxes and workers for the dashboard.
+  function internals.pulse(server)
+    require("dozor.operate.pulse").run(server)
+  end
+
+  --- Evaluates the input of `dozor shell`.
+  function internals.evaluate(front)
+    require("dozor.operate.shell").evaluate(front)
+  end
+
+  --- Answers one call with the state of a process of the same worker, for `dozor state show`.
+  function internals.inspect()
+    local process = require "dozor.process"
+    local question = process.receive(10000)
+    if not question then return end
+    local found, state = core.state_of(question.message.pid)
+    if found then found, state = require("dozor.store.durable").unwrap(state) end
+    if state ~= nil then state = require("dozor.runtime.excerpt").of(state, "state", question.message.bytes) end
+    process.reply(question.from, found and { state = state })
+  end
+
+  --- Answers the questions of commands that run on other nodes.
+  function internals.answer()
+    require("dozor.operate.nodes").answer()
+  end
+
+  --- Gives a process of this host a cluster-wide name, at another node's request; answers nil or the error.
+  function internals.register_name()
+    local process = require "dozor.process"
+    local question = process.receive(10000)
+    if not question then return end
+    local ok, err = pcall(require("dozor.global").register, question.message.name, question.message.pid)
+    process.reply(question.from, not ok and err or nil)
+  end
+end

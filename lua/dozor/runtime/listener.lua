@@ -1,0 +1,93 @@
+--- listener.lua - the common part of tcp_server and http_server: their options, and the listener in C (core/serve) that starts a
+--- process for each connection.
+
+local core = require "dozor.core"
+local check = require "dozor.check"
+local process = require "dozor.process"
+local registry = require "dozor.runtime.behaviors"
+
+local M = {}
+
+local LINK, HIDDEN = 1, 4
+local FRAMINGS = { lines = true, json = true, length = true, raw = true, http = true }
+local MAX_MESSAGE = 15 * 2 ^ 20 -- a message between processes may have 16 MiB
+local STOP_MS = 4000            -- a child has 5000 by default
+
+--- The limits, with their defaults; `false` stands for none.
+local LIMITS = {
+  max_connections = 10000,
+  max_pending = 64,
+  max_message_bytes = 2 ^ 20,
+  max_unsent_bytes = 16 * 2 ^ 20,
+  max_unsent_total_bytes = 256 * 2 ^ 20,
+  idle_timeout_ms = 600000,
+  message_timeout_ms = 30000,
+  write_timeout_ms = 30000,
+}
+local KNOWN = { "host", "port", "framing", "behavior", "args" }
+for name in pairs(LIMITS) do KNOWN[#KNOWN + 1] = name end
+
+local function check_count(name, value, most)
+  if type(value) ~= "number" or value % 1 ~= 0 or value < 1 or value > most then
+    check.fail(name, ("an integer from 1 to %d"):format(most), value)
+  end
+  return value
+end
+
+local function check_limit(name, value)
+  if not name:find "_ms$" then return check_count(name, value, name == "max_message_bytes" and MAX_MESSAGE or name:find "total" and 2 ^ 50 or 2 ^ 31) end
+  check.time(name, value)
+  if value ~= "infinity" and value < 2 ^ 40 then return math.ceil(value) end
+end
+
+--- Where the behaviour's processes have to run; 0: on any worker.
+local function thread_of(behavior)
+  if type(behavior) ~= "string" then check.fail("behavior", "a behaviour's name", behavior) end
+  local kind, thread = core.behavior_find(behavior)
+  if kind == "table" then return thread end
+  local known = registry.has(behavior)
+  if not known then registry.not_found(behavior) end
+  local value = registry.get(behavior)
+  if type(value) == "table" and not value.handle_call then
+    check.fail("behavior", "a behaviour with handle_call, which takes the messages", behavior)
+  end
+  return 0
+end
+
+local function check_args(args)
+  if type(args) ~= "table" then check.fail("args", "a list of arguments for init", args) end
+  for key in pairs(args) do
+    if type(key) ~= "number" or key ~= 1 and args[key - 1] == nil then check.fail("args", "a list without gaps or names", key) end
+  end
+end
+
+--- Starts a listener that is linked to the calling process. Raises address_in_use and its like with the system's reason.
+---@param options dozor.TcpServerOptions
+---@param defaults table?
+---@return dozor.Pid
+function M.start(options, defaults)
+  check.options("options", options, KNOWN)
+  local o = { host = "127.0.0.1", framing = "lines", args = {} }
+  for name, value in pairs(LIMITS) do o[name] = value end
+  for name, value in pairs(defaults or {}) do o[name] = value end
+  for name, value in pairs(options or {}) do o[name] = value end
+  if o.host == "localhost" then o.host = "127.0.0.1" end
+  if type(o.host) ~= "string" or not o.host:find "^[%x.:]+$" then check.fail("host", "an IP address of this machine", o.host) end
+  if type(o.port) ~= "number" or o.port % 1 ~= 0 or o.port < 0 or o.port > 65535 then
+    check.fail("port", "an integer from 0 (any free one) to 65535", o.port)
+  end
+  if not FRAMINGS[o.framing] then check.fail("framing", '"lines", "json", "length" or "raw"', o.framing) end
+  check_args(o.args)
+  for name in pairs(LIMITS) do o[name] = check_limit(name, o[name]) end
+  local thread = thread_of(o.behavior)
+  o.thread = defaults and defaults.thread or thread
+  return core.spawn("@listener", { o }, nil, nil, LINK + HIDDEN, 5000, 0, 0) or core.spawn_result(LINK + HIDDEN)
+end
+
+--- Ends it; returns when its connections have ended in order.
+---@param listener dozor.Pid
+function M.stop(listener)
+  process.stop(listener, "shutdown", STOP_MS)
+end
+
+return M

@@ -1,0 +1,233 @@
+--- settings.lua - copies the script's settings to the Lua states of all workers: package.path, package.cpath, package.preload, arg,
+--- and the functions of dozor.every_worker. A worker applies new settings before it loads its next module or behaviour.
+
+local core = require "dozor.core"
+local loading = require "dozor.runtime.loading"
+
+local M = {}
+
+local seen = 0  -- number of the last setting taken over
+local mine = {} -- names of settings made in this Lua state
+local base = {} -- package.path and package.cpath as they were last taken over
+
+-- ------------------------------------------------------------------------------------------------------------ paths --
+
+--- The templates of both, each once.
+local function joined(first, second)
+  local list, known = {}, {}
+  for template in (first .. ";" .. second):gmatch "[^;]+" do
+    if not known[template] then list[#list + 1] = template end
+    known[template] = true
+  end
+  return table.concat(list, ";")
+end
+
+--- Modules are looked for beside the script, in the trees of LuaRocks (the project's, the user's), then where LuaJIT does.
+local function add_places()
+  local path, cpath = {}, {}
+  local function tree(root)
+    path[#path + 1] = root .. "/share/lua/5.1/?.lua;" .. root .. "/share/lua/5.1/?/init.lua"
+    cpath[#cpath + 1] = root .. "/lib/lua/5.1/?.so"
+  end
+  local dir, home = core.script_dir, os.getenv "HOME"
+  if dir then
+    path[1] = dir .. "/?.lua;" .. dir .. "/?/init.lua"
+    tree(dir .. "/lua_modules")
+  end
+  tree "./lua_modules"
+  if home then tree(home .. "/.luarocks") end
+  package.path = joined(table.concat(path, ";"), package.path)
+  package.cpath = joined(table.concat(cpath, ";"), package.cpath)
+  base.path, base.cpath = package.path, package.cpath
+end
+
+--- Entries that this worker's own modules have added stay, after the script's.
+local function take_path(key, value)
+  package[key] = package[key] == base[key] and value or joined(value, package[key])
+  base[key] = value
+end
+
+-- -------------------------------------------------------------------------------------------------------- functions --
+
+local function module_name(value)
+  for name, module in pairs(package.loaded) do
+    if module == value and type(name) == "string" then return name end
+  end
+end
+
+--- The function as plain data, for another Lua state. Its upvalues must be modules or plain values; else returns nil and the
+--- upvalue's name.
+local function pack(fn)
+  local ok, code = pcall(string.dump, fn)
+  if not ok then return nil, "a function in C" end
+  local packed = { code = code, locals = {} }
+  for i = 1, 255 do
+    local name, value = debug.getupvalue(fn, i)
+    if not name then break end
+    local kind = type(value)
+    local module = kind == "table" and module_name(value)
+    if not module and kind ~= "nil" and kind ~= "boolean" and kind ~= "number" and kind ~= "string" then
+      return nil, ("its local '%s'"):format(name)
+    end
+    packed.locals[i] = { module = module or nil, value = not module and value or nil }
+  end
+  return packed
+end
+
+local function unpacked(packed)
+  local fn = assert(loadstring(packed.code))
+  for i, item in pairs(packed.locals) do
+    debug.setupvalue(fn, i, item.module and require(item.module) or item.value)
+  end
+  return fn
+end
+
+--- A loader for a module that only the script's worker has: it says why.
+local function absent(name, why)
+  return function(wanted)
+    if wanted ~= name then return nil end
+    return ("\n\tpackage.preload['%s'] stays on the script's worker: other workers cannot have %s"):format(name, why)
+  end
+end
+
+-- ---------------------------------------------------------------------------------------------------------- workers --
+
+local take = {}
+
+take.path = function(_, value) take_path("path", value) end
+take.cpath = function(_, value) take_path("cpath", value) end
+take.arg = function(_, value) arg = value end
+
+function take.preload(name, packed)
+  if package.preload[name] ~= nil then return end
+  if packed.why then
+    table.insert(package.loaders, absent(name, packed.why))
+  else
+    package.preload[name] = function(...) return unpacked(packed)(...) end
+  end
+end
+
+function take.run(_, packed)
+  if packed.module then require(packed.module) else unpacked(packed)() end
+end
+
+local fixed = {}
+
+function take.fixed(name, value) fixed[name] = value end
+
+function take.behavior(name)
+  require("dozor.runtime.behaviors").forget(name)
+end
+
+local outdated = {}
+
+function take.outdated(name, value) outdated[name] = value end
+
+--- The earlier source of a behaviour while children may still run it: from M.renew until M.settle.
+---@param name string
+---@return string?
+function M.outdated(name)
+  M.catch_up()
+  return outdated[name] or nil
+end
+
+--- Notes that all children have started again since M.renew.
+---@param name string
+function M.settle(name) core.set_everywhere("outdated:" .. name, false) end
+
+--- The behaviour of that name is loaded anew by every worker.
+---@param name string
+---@param earlier string the source to go back to if the new one fails
+function M.renew(name, earlier)
+  core.set_everywhere("behavior:" .. name, true)
+  core.set_everywhere("outdated:" .. name, earlier)
+  M.catch_up()
+end
+
+local wait, load = loading.once {}
+local taker -- the process that is taking something over
+
+local function take_all()
+  while true do
+    local number, name, value = core.next_setting(seen)
+    if not number then return end
+    local kind, rest = name:match "^(%a+):?(.*)$"
+    if not mine[name] then take[kind](rest, value) end
+    seen = number
+  end
+end
+
+--- Applies the new settings, in order. Their code may load modules and wait, so a new Lua state leaves this to its first process.
+function M.catch_up()
+  local me = core.current()
+  if not me or taker == me or not core.next_setting(seen) then return end
+  wait "settings"
+  taker = me
+  local ok, err = pcall(load, "settings", take_all)
+  taker = nil
+  if not ok then error(err, 0) end
+end
+
+local function set_everywhere(name, value)
+  mine[name] = true
+  core.set_everywhere(name, value)
+end
+
+--- A value that is the same on all workers while the host runs: the first result of `make`.
+---@param name string
+---@param make fun(): any
+---@return any
+function M.fixed(name, make)
+  M.catch_up()
+  if fixed[name] == nil then
+    fixed[name] = make()
+    set_everywhere("fixed:" .. name, fixed[name])
+  end
+  return fixed[name]
+end
+
+-- ------------------------------------------------------------------------------------------------------- the script --
+
+--- Called in the script's Lua state before it runs: from now on its settings are copied to all workers.
+function M.lead()
+  set_everywhere("arg", arg)
+  local paths = { path = package.path, cpath = package.cpath }
+  package.path, package.cpath = nil, nil
+  setmetatable(package, { __index = paths, __newindex = function(self, key, value)
+    if paths[key] == nil then return rawset(self, key, value) end
+    paths[key] = value
+    if type(value) == "string" then set_everywhere(key, value) end
+  end })
+  setmetatable(package.preload, { __newindex = function(self, name, fn)
+    rawset(self, name, fn)
+    if type(name) ~= "string" or type(fn) ~= "function" then return end
+    local packed, why = pack(fn)
+    set_everywhere("preload:" .. name, packed or { why = why })
+  end })
+end
+
+local runs = 0
+
+--- Runs a function, or loads a module, once on every worker, now here and elsewhere before that worker loads its next module or
+--- behaviour; also on workers made later. For globals and settings that a whole program expects (jit.off(), a strict mode).
+--- Other workers get a copy of the function: it may use globals, modules and locals that hold plain values.
+---@param what string|function a module's name or a function
+function M.every_worker(what)
+  local check = require "dozor.check"
+  local packed, why
+  if type(what) == "string" then
+    packed = { module = what }
+  elseif type(what) == "function" then
+    packed, why = pack(what)
+    if not packed then check.fail("what", "a function that other workers can have (not with " .. why .. ")", what) end
+  else
+    check.fail("what", "a module's name or a function", what)
+  end
+  runs = runs + 1
+  set_everywhere(("run:%s %d"):format(core.self(), runs), packed)
+  if type(what) == "string" then require(what) else what() end
+end
+
+add_places()
+
+return M

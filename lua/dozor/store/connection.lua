@@ -1,0 +1,132 @@
+--- connection.lua - a worker's connection to the agent (agent.lua), and the process that has it. Requests gather while the agent
+--- commits earlier ones.
+--- The process ends with the connection. Unanswered requests are then repeated on the next one.
+
+local core = require "dozor.core"
+local buffer = require "string.buffer"
+local frame = require "dozor.store.frame"
+local process = require "dozor.process"
+
+local IN_FLIGHT = 2 -- batches: one is committed while the next one is written
+local LOOK_MS = 250 -- between two looks at batches without an answer
+
+local M = {}
+M.__index = M
+
+--- The time without an answer after which the store counts as unavailable.
+M.SILENT_MS = 5000
+
+---@param pipe { write: fun(self: table, bytes: string) }
+---@return table
+function M.new(pipe)
+  return setmetatable({ pipe = pipe, gathered = buffer.new(), askers = {}, flying = {}, first = 1, last = 0 }, M)
+end
+
+--- Sends the queued requests, if the agent can take more.
+local function flush(self)
+  if self.last - self.first + 1 >= IN_FLIGHT or #self.askers == 0 then return end
+  for _, asker in ipairs(self.askers) do self.gathered:put(asker.operations) end
+  self.pipe:write(frame.wrap(self.gathered:get()))
+  self.last = self.last + 1
+  self.flying[self.last], self.askers = self.askers, {}
+end
+
+--- Each asker gets the results of its operations.
+local function answered(self, results)
+  local askers, at = self.flying[self.first], 0
+  self.flying[self.first], self.first = nil, self.first + 1
+  flush(self)
+  for _, asker in ipairs(askers) do
+    local part = {}
+    for i = 1, asker.count do part[i] = results[at + i] end
+    at = at + asker.count
+    if not asker.has_given_up then process.reply(asker.from, part) end
+  end
+end
+
+--- Answers the askers that do not wait for a store that has stopped working. Returns the others.
+local function give_up(self, askers)
+  local waiting = {}
+  for _, asker in ipairs(askers) do
+    if not asker.gives_up then
+      waiting[#waiting + 1] = asker
+    elseif not asker.has_given_up then
+      asker.has_given_up = true
+      process.reply(asker.from, { cause = self.cause })
+    end
+  end
+  return waiting
+end
+
+--- A message of the agent: a batch's results, { message = } when the store does not work, or an empty list when it does again.
+---@param value any[]|{ message: string }
+function M:heard(value)
+  self.cause = value.message
+  if #value > 0 then return answered(self, value) end
+  if not self.cause then return end
+  for i = self.first, self.last do give_up(self, self.flying[i]) end
+  self.askers = give_up(self, self.askers) -- a claim that is sent late would take the record from the child's next process
+end
+
+--- The answer comes later, or at once.
+---@param message any[] operations as client.lua writes them, how many there are, and whether the asker gives up while the store does not work
+---@param from dozor.From
+function M:ask(message, from)
+  local operations, count, gives_up = message[1], message[2], message[3]
+  if self.cause and gives_up then return { cause = self.cause } end
+  self.askers[#self.askers + 1] = { from = from, operations = operations, count = count, gives_up = gives_up }
+  flush(self)
+  return process.NOREPLY
+end
+
+--- Watches for an agent that is frozen, or hangs on its disk or database: it cannot say so itself. Looks are counted instead of time,
+--- for this worker may be the one that stood still. The timer runs only while batches wait.
+local function watch(self)
+  self.looks = 0
+  self.timer:start(LOOK_MS, LOOK_MS, function()
+    if self.first > self.last then
+      self.looks = nil
+      return self.timer:stop()
+    end
+    self.looks = self.looks + 1
+    if self.looks * LOOK_MS <= M.SILENT_MS or self.cause then return end
+    process.cast("$store", { message = ("the agent has not answered for %g s"):format(M.SILENT_MS / 1000), silent = true })
+  end)
+end
+
+--- The behaviour of the process. The host's process for the store gives the other end to the agent.
+M.behavior = {}
+
+function M.behavior.init()
+  local uv = require "dozor.uv"
+  local ends, pipe, input = assert(uv.socketpair("stream", nil, { nonblock = true }, { nonblock = true })), uv.new_pipe(false), buffer.new()
+  pipe:open(ends[1])
+  local ok, cause = pcall(process.call, "$store", { connection = ends[2], pid = core.self() }, "infinity")
+  if not ok then
+    uv.fs_close(ends[2])
+    error(cause, 0)
+  end
+  local self = M.new(pipe)
+  self.cause = cause or nil
+  self.timer = uv.new_timer()
+  pipe:read_start(function(failure, part)
+    if failure or not part then core.exit { code = "store_unavailable", message = "the agent has ended" } end
+    self.looks = self.looks and 0
+    input:put(part)
+    for bytes in frame.next, input do self:heard(buffer.decode(bytes)) end
+  end)
+  return self
+end
+
+function M.behavior.handle_call(message, self, from)
+  if not self.looks then watch(self) end
+  return self:ask(message, from)
+end
+
+--- Takes the news that the agent is silent. The probe comes after it, so that the agent's answer does, too.
+function M.behavior.handle_cast(why, self)
+  self:heard(why)
+  process.cast("$store", { probe = true })
+end
+
+return M

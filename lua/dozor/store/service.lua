@@ -1,0 +1,188 @@
+--- service.lua - the process that keeps a host's records, on a worker of its own: it starts the agent (agent.lua) and gives each worker a
+--- connection to it, or has the records itself (store = "memory"). Everybody else uses client.lua.
+--- It ends when its agent does, and the next one starts another.
+
+local core = require "dozor.core"
+local buffer = require "string.buffer"
+local connection = require "dozor.store.connection"
+local frame = require "dozor.store.frame"
+local log = require "dozor.log"
+local process = require "dozor.process"
+local records = require "dozor.store.client"
+local request = require "dozor.runtime.request"
+
+local AGENT_FD = 4 -- of the list that luv takes: descriptor 3
+local STARTS = 10 -- of an agent that is killed again and again before it has opened the store
+
+-- -------------------------------------------------------------------------------------------------------- where it is --
+
+local function make_directory(uv, dir, told)
+  if uv.fs_stat(dir) then return end
+  local ok, err = uv.fs_mkdir(dir, 448) -- rwx for the owner
+  if ok and told then log.info("made a directory for what processes save", { store = dir }) end
+  if not ok and not uv.fs_stat(dir) then error({ message = dir .. ": " .. err, fatal = true }, 0) end -- else another node was faster
+end
+
+--- The settings of the store that the agent opens.
+local function settings_of(uv)
+  local where = core.store
+  if where and where:find "^postgresql://" then return { url = where, host = core.self():match "/(%d+)" } end
+  local shared = where and where:match "^shared:(.*)$"
+  local path = shared or records.directory() .. "/" .. records.file_name()
+  make_directory(uv, path:match "^(.*)/", shared or not where)
+  return { path = path .. ".db", shared = shared ~= nil, flush = core.store_flush }
+end
+
+-- ---------------------------------------------------------------------------------------------------------- the agent --
+
+--- Reports that the store does not work. The agent tries again; a fatal error ends the host.
+local function failed(s, why)
+  if why.fatal then
+    log.error("the store is lost", { cause = why.message })
+    core.shutdown(1)
+    core.exit { code = "store_unavailable", message = why.message }
+  end
+  if s.cause and not s.is_silent then return end
+  s.cause, s.is_silent = why.message, why.silent
+  log.error("store_unavailable", { cause = s.cause })
+  process.cast(s.me, s.cause)
+end
+
+--- A message of the agent: why it cannot commit, or anything else when it can.
+local function heard(s, value)
+  if value.message then return failed(s, value) end
+  if not s.cause then return end
+  log.info "the store works again"
+  s.cause = nil
+  process.cast("$kept", "store_works")
+end
+
+--- Starts an agent, and returns the pipe to it.
+local function spawn_agent(uv, settings)
+  local pipe = uv.new_pipe(true)
+  local agent, err = uv.spawn(core.agent or "dozor", { args = { "agent" }, stdio = { 2, 2, 2, [AGENT_FD] = pipe } }, function() end)
+  if not agent then error({ message = ("cannot start '%s agent': %s"):format(core.agent or "dozor", err), fatal = true }, 0) end
+  agent:unref()
+  pipe:write(frame.wrap(buffer.encode(settings)))
+  return pipe
+end
+
+local function start_agent(s)
+  local uv = require "dozor.uv"
+  local settings = settings_of(uv)
+  settings.again = records.are_used()
+  s.pipe = spawn_agent(uv, settings)
+  local late = uv.new_timer()
+  late:start(connection.SILENT_MS, 0, function() failed(s, { message = records.OPENING, silent = true }) end)
+  local input, refused = buffer.new(), false
+  local opened = process.await(function(done)
+    s.pipe:read_start(function(failure, part)
+      if refused then return end -- it has ended after that
+      if failure or not part then
+        if s.open then core.exit { code = "store_unavailable", message = "the agent has ended" } end
+        refused = true
+        s.pipe:close()
+        return done { message = "the agent has ended before it opened the store", ended = true }
+      end
+      input:put(part)
+      for bytes in frame.next, input do
+        local value = buffer.decode(bytes)
+        if s.open then
+          heard(s, value)
+        else
+          s.open = value == true
+          refused = not s.open
+          done(value)
+        end
+      end
+    end)
+  end)
+  late:close()
+  if opened ~= true then error(opened, 0) end
+  heard(s, {})
+end
+
+-- --------------------------------------------------------------------------------------------------------- the process --
+
+local M = {}
+
+function M.init()
+  if core.store == "memory" then return { memory = require("dozor.store.memory").open() } end
+  local s = { me = core.self(), connections = {} }
+  if core.simulated then -- it has one worker
+    s.connection = connection.new(require("dozor.store.simulated").start(function(value)
+      heard(s, value)
+      s.connection:heard(value)
+    end))
+    return s
+  end
+  local ok, err
+  for _ = 1, STARTS do
+    ok, err = pcall(start_agent, s)
+    if ok then return s end
+    if type(err) ~= "table" or not err.ended then break end
+  end
+  log.error("the store cannot be opened", { cause = err.message or tostring(err) })
+  core.shutdown(1)
+  error({ code = "store_unavailable", message = err.message or tostring(err) }, 0)
+end
+
+--- Sends the agent a byte, which it answers on all connections as soon as it works.
+local function probe(s) s.pipe:write "?" end
+
+--- Tells all workers that one of them gets no answer.
+local function on_silence(s, why)
+  if not s.cause then failed(s, why) end
+  for pid in pairs(s.connections) do process.cast(pid, why) end
+  probe(s)
+end
+
+--- Takes a worker's report of a silent agent, its wish for a probe, or the cause of an outage, which becomes an event.
+function M.handle_cast(cause, s)
+  if type(cause) == "table" and cause.probe then return probe(s) end
+  if type(cause) == "table" then return on_silence(s, cause) end
+  core.request(core.events(), request.EVENT, { type = "store_unavailable", node_id = core.node(), cause = cause })
+  core.result()
+end
+
+--- Gives the agent its end of a connection. Returns why the store does not work, or false.
+local function pass(s, fd, pid)
+  for known in pairs(s.connections) do s.connections[known] = core.alive_local(known) or nil end
+  s.connections[pid] = true
+  local other = require("dozor.uv").new_pipe(false)
+  other:open(fd)
+  s.pipe:write2("+", other, function() other:close() end)
+  return s.cause or false
+end
+
+--- Takes records.TROUBLE; { connection = descriptor, pid = }; or operations, see connection.lua.
+function M.handle_call(message, s, from)
+  if message == records.TROUBLE then return s.cause or false end
+  if message.connection then return pass(s, message.connection, message.pid) end
+  if s.memory then return s.memory:commit(frame.values(message[1])) end
+  return s.connection:ask(message, from)
+end
+
+-- ------------------------------------------------------------------------------------------------------------- backups --
+
+--- Copies the whole store, and waits for that. It runs in the caller, with a second agent, so that changes are saved meanwhile.
+---@param file string
+---@return string? failure
+function M.backup(file)
+  if core.store == "memory" then return "a store in memory ends with its host: there is nothing to copy" end
+  local uv = require "dozor.uv"
+  local settings = settings_of(uv)
+  if settings.url then return "PostgreSQL has a program for that: pg_dump --table dozor" end
+  records.open()
+  local pipe, input = spawn_agent(uv, { path = settings.path, backup = file }), buffer.new()
+  process.await(function(done)
+    pipe:read_start(function(_, part)
+      if part then input:put(part) else pipe:close(done) end
+    end)
+  end)
+  local bytes = frame.next(input)
+  local answer = bytes and buffer.decode(bytes) or { message = "its agent was killed, and may have left " .. file .. ".partial-*" }
+  if answer ~= true then return ("no backup in %s: %s"):format(file, answer.message) end
+end
+
+return M

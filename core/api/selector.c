@@ -8,7 +8,7 @@
 
 #include "base/err.h"
 #include "proc/send.h"
-#include "sup/selectors.h"
+#include "supervisor/selectors.h"
 #include "term/build.h"
 #include "term/read.h"
 

@@ -16,7 +16,7 @@
 #include "net/transport.h"
 #include "proc/rt.h"
 #include "proc/spawn.h"
-#include "sup/driver.h"
+#include "supervisor/driver.h"
 #include "term/build.h"
 
 struct cluster;

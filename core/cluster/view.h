@@ -7,7 +7,7 @@
 #include <stdatomic.h>
 #include "cluster/membership.h"
 #include "proc/rt.h"
-#include "sup/driver.h"
+#include "supervisor/driver.h"
 
 struct view {
     struct rt *rt;

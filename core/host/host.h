@@ -21,7 +21,7 @@
 #include "host/shutdown.h"
 #include "proc/rt.h"
 #include "sched/sched.h"
-#include "sup/driver.h"
+#include "supervisor/driver.h"
 #include "vm/vm.h"
 
 enum host_phase { HOST_NEW, HOST_STARTING, HOST_RUNNING, HOST_FINISHED, HOST_JOINING, HOST_JOINED };

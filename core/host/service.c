@@ -14,7 +14,7 @@
 #include "proc/request.h"
 #include "proc/send.h"
 #include "sched/sched.h"
-#include "sup/driver.h"
+#include "supervisor/driver.h"
 #include "term/build.h"
 #include "sched/dump.h"
 #include "term/read.h"

@@ -11,7 +11,7 @@
 #include "host/cluster.h"
 #include "host/requests.h"
 #include "proc/send.h"
-#include "sup/driver.h"
+#include "supervisor/driver.h"
 #include "term/read.h"
 #include "vm/report.h"
 

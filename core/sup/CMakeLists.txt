@@ -1,3 +1,4 @@
 dz_layer(sup
-  SOURCES backoff.c children.c driver.c process.c starts.c info.c intensity.c loss.c place.c report.c requests.c restart.c selector.c selectors.c shutdown.c spec.c fields.c args.c state.c machine.c strategy.c
+  SOURCES args.c backoff.c children.c fields.c intensity.c loss.c machine.c place.c report.c requests.c restart.c
+    selector.c shutdown.c spec.c state.c strategy.c
   USES dz_proc)

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "sup/selectors.h"
+#include "supervisor/selectors.h"
 #include "vm/encode.h"
 #include "vm/error.h"
 #include "vm/function.h"

@@ -13,7 +13,7 @@
 #include "proc/links.h"
 #include "proc/part.h"
 #include "proc/request.h"
-#include "sup/driver.h"
+#include "supervisor/driver.h"
 #include "term/read.h"
 #include "vm/decode.h"
 #include "vm/encode.h"

@@ -49,10 +49,11 @@ end
 --- What a folder may include besides itself.
 local LAYERS = {
   base = "", term = "base", proc = "base term", sched = "base term proc", sup = "base term proc", net = "base term proc",
-  cluster = "base term proc sched sup net", sim = "base term proc sched net", serve = "base term proc sched",
-  vm = "base term proc sched sup net cluster",
-  host = "base term proc sched sup net cluster serve vm", api = "base term proc sched sup net cluster vm host",
-  cli = "base term proc sched sup net cluster sim vm host api", include = "",
+  supervisor = "base term proc sup",
+  cluster = "base term proc sched sup supervisor net", sim = "base term proc sched net", serve = "base term proc sched",
+  vm = "base term proc sched sup supervisor net cluster",
+  host = "base term proc sched sup supervisor net cluster serve vm", api = "base term proc sched sup supervisor net cluster vm host",
+  cli = "base term proc sched sup supervisor net cluster sim vm host api", include = "",
 }
 --- Foreign headers, and the only places that may see them.
 local GUESTS = {

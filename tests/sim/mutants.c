@@ -10,7 +10,7 @@
 #include "proc/process.h"
 #include "proc/process.h"
 #include "proc/send.h"
-#include "sup/starts.h"
+#include "supervisor/starts.h"
 #include "sup/intensity.h"
 #include "sup/children.h"
 #include "sup/machine.h"

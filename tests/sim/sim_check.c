@@ -10,7 +10,7 @@
 #include "sim_intensity.h"
 #include "sim_life.h"
 #include "sim_settled.h"
-#include "sup/supervisor.h"
+#include "supervisor/supervisor.h"
 
 #define CHECK_EVERY_NS   (100u * SIM_MS)
 #define ORPHANS_EVERY_NS (1000u * SIM_MS)

@@ -13,7 +13,7 @@
 #include "proc/send.h"
 #include "sim_message.h"
 #include "sim_spec.h"
-#include "sup/supervisor.h"
+#include "supervisor/supervisor.h"
 
 #define ROOTS_MAX 6u
 #define SUPS_MAX  64u

@@ -5,7 +5,7 @@
 #include "proc/system_process.h"
 #include "sim_life.h"
 #include "sup/state.h"
-#include "sup/supervisor.h"
+#include "supervisor/supervisor.h"
 
 #define SUPS_MAX 256u
 

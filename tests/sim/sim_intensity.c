@@ -3,7 +3,7 @@
 #include "base/alloc.h"
 #include "proc/system_process.h"
 #include "sim_life.h"
-#include "sup/supervisor.h"
+#include "supervisor/supervisor.h"
 
 #define TIMES 16u
 /* For clocks and long turns. */

@@ -10,7 +10,7 @@
 #include "sched/sched.h"
 #include "sim.h"
 #include "sim/sim_env.h"
-#include "sup/driver.h"
+#include "supervisor/driver.h"
 
 #define SIM_WORKERS 2u
 #define SIM_THREADS (SIM_WORKERS + 1)

@@ -5,7 +5,7 @@
 #include "cluster/state.h"
 #include "sim_life.h"
 #include "sim_spec.h"
-#include "sup/supervisor.h"
+#include "supervisor/supervisor.h"
 
 #define SUPS_MAX 512u
 

@@ -16,6 +16,6 @@ function(dz_fault_test layer)
   endforeach()
 endfunction()
 
-foreach(layer base term proc sched sup net cluster sim serve vm host api cli)
+foreach(layer base term proc sched sup supervisor net cluster sim serve vm host api cli)
   include(${layer}/tests.cmake)
 endforeach()

@@ -14,7 +14,7 @@ local EPIPE, UNREAD = 32, 141 -- the exit code when the output's reader has gone
 local START_MS = 5000 -- of a host for a shell
 
 ---@class dozor.cli.Question
----@field command dozor.cli.Command
+---@field command dozor.operate.Command
 ---@field node? string the one that is meant; nil: whichever
 ---@field options table<string, string|true> for the node
 ---@field words string[]
@@ -26,7 +26,7 @@ function M.say(text, ...)
   io.stderr:write("dozor: ", select("#", ...) > 0 and text:format(...) or text, "\n")
 end
 
----@param command dozor.cli.Command
+---@param command dozor.operate.Command
 function M.misuse_code(command)
   return command.name == "status" and STATUS_MISUSE or MISUSE
 end
@@ -201,7 +201,7 @@ end
 -- ---------------------------------------------------------------------------------------------------- a shell by itself --
 
 --- Starts a host whose script waits, and a shell in it.
----@param shell dozor.cli.Command
+---@param shell dozor.operate.Command
 ---@param folder string
 ---@return integer
 function M.shell_alone(shell, folder)

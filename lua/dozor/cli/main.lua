@@ -10,7 +10,7 @@ local M = {}
 local FAILED, MISUSE = 1, 2
 
 --- Commands that need no running node.
----@type dozor.cli.Command[]
+---@type dozor.operate.Command[]
 local LOCAL = {
   { name = "new", usage = "new NAME", options = {}, least = 1, most = 1, missing = "what is the project called?",
     summary = "make a project that runs, with a test",
@@ -56,7 +56,7 @@ local function unknown_option(command, word)
 end
 
 --- Parses a command line: options by their names, which may stand anywhere before a "--", and the other words. nil: help was asked for.
----@param command dozor.cli.Command
+---@param command dozor.operate.Command
 ---@param typed string[]
 ---@return table<string, string|true>? options
 ---@return string[]? words

@@ -63,7 +63,7 @@ local function show(value, indent, told)
 end
 M.show = show
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.call(ask)
   local target = find.one(ask.words[1], ask.options.node)
   local message = message_of(ask.words[2])

@@ -126,7 +126,7 @@ local function start_ended(ask, word)
   return false
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.restart(ask)
   local target = (ask.options.fresh and find.one or find.maybe)(ask.words[1], ask.options.node)
   if not target and start_ended(ask, ask.words[1]) then return 0 end
@@ -143,7 +143,7 @@ function M.restart(ask)
   end)
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.stop(ask)
   local target = find.one(ask.words[1], ask.options.node)
   ask.note("stop", target.path)
@@ -166,7 +166,7 @@ function M.stop(ask)
   return 0
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.start(ask)
   local target = find.maybe(ask.words[1], ask.options.node)
   if not target and start_ended(ask, ask.words[1]) then return 0 end
@@ -196,7 +196,7 @@ local function kill_child(ask, target)
 end
 
 --- At once, without `terminate`. A child starts again, as its supervisor would do after a crash.
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.kill(ask)
   local target = find.one(ask.words[1], ask.options.node)
   if not target.pid then serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path)) end

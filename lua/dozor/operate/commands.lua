@@ -1,18 +1,18 @@
 --- commands.lua - the commands that ask a running node: their words, options and help, and the file of this folder that
 --- implements each. Both the client (main.lua) and the node (serve.lua) read it.
 
----@class dozor.cli.Option
+---@class dozor.operate.Option
 ---@field [1] string as it is typed
 ---@field [2] string help
 ---@field value? string what its value is called in the help; nil: it takes none
 ---@field name? string how the node knows it, where that is not what is typed
 
----@class dozor.cli.Command
+---@class dozor.operate.Command
 ---@field name string
 ---@field usage string
 ---@field summary string one line, for the list of all commands
 ---@field help string
----@field options dozor.cli.Option[]
+---@field options dozor.operate.Option[]
 ---@field least? integer how many other words it needs (0),
 ---@field most? integer and how many it takes (0)
 ---@field missing? string said when there are too few
@@ -37,7 +37,7 @@ local function add_folder(words, options)
   options.folder = folder and ("%d:%d"):format(folder.dev, folder.ino) or nil
 end
 
----@type dozor.cli.Command[]
+---@type dozor.operate.Command[]
 return {
   { name = "status", usage = "status [--json]", file = "status", options = { JSON, NODE },
     summary = "is it broken, since when, what is affected?",

@@ -57,7 +57,7 @@ local function move_all(ask, sup, ids, node)
   return #ids - moved
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.drain(ask)
   local node, stays, others = node_named(ask.words[1]), 0, 0
   for _, other in ipairs(require("dozor.cluster").nodes()) do
@@ -95,7 +95,7 @@ function M.drain(ask)
   return stays == 0 and 0 or 1
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.undrain(ask)
   local node = node_named(ask.words[1])
   nodes.ask_one("drain", false, node.id)
@@ -104,7 +104,7 @@ function M.undrain(ask)
   return 0
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.move(ask)
   local target, node = find.one(ask.words[1], ask.options.node), node_named(ask.words[2])
   if not target.child then serve.refuse("%s is no child of a supervisor; only these move", target.path) end

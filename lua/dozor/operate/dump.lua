@@ -13,7 +13,7 @@ local function show_turn(out, turn)
   end
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.dump(ask)
   local answers, silent = nodes.ask("dump", nil, ask.options.node)
   for _, answer in ipairs(answers) do

@@ -10,7 +10,7 @@ local text = require "dozor.operate.text"
 
 local M = {}
 
----@class dozor.cli.Target
+---@class dozor.operate.Target
 ---@field path string how it is called here
 ---@field sup? dozor.Pid the supervisor whose child it is
 ---@field child? table its record, see queries.lua
@@ -114,7 +114,7 @@ end
 --- The target, or nil and the nodes that did not answer. Raises a usage error if the word is ambiguous.
 ---@param word string
 ---@param node? string decides between several
----@return dozor.cli.Target?
+---@return dozor.operate.Target?
 function M.maybe(word, node)
   local target = descend(word)
   if target then return target end
@@ -144,7 +144,7 @@ end
 --- The same; that there is none is the asker's mistake, too.
 ---@param word string
 ---@param node? string
----@return dozor.cli.Target
+---@return dozor.operate.Target
 function M.one(word, node)
   local target, silent = M.maybe(word, node)
   if target then return target end

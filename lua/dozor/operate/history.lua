@@ -82,7 +82,7 @@ local function pid_of(target)
   return ok and child and child.pid or nil
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.logs(ask)
   local since_ms, words, target = since(ask), words_for(ask.words[1], ask.options.node)
   local answers, silent = nodes.ask("log", { words = words }, ask.options.node)
@@ -170,7 +170,7 @@ local function follow_one(ask, node)
 end
 
 --- Prints the events of the last hour, or since the time given; with -f new ones, too.
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.events(ask)
   local answers, silent = nodes.ask("history", { since = since(ask, LONG_AGO_MS) }, ask.options.node)
   nodes.tell_silent(ask.err, silent)

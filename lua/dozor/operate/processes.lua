@@ -64,7 +64,7 @@ local function tell_missing(write, found)
   end
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.ps(ask)
   local options = options_of(ask, ask.words[1])
   local found = collect(options, ask.options.node)
@@ -81,7 +81,7 @@ function M.ps(ask)
 end
 
 --- The same once a second, as many as the terminal has lines for.
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.top(ask)
   local columns, lines = tostring(ask.options.terminal or ""):match "^(%d+)x(%d+)$"
   local options = options_of(ask, ask.words[1] or math.max(1, tonumber(lines or ROWS) - 4))

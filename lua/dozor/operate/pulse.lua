@@ -13,13 +13,13 @@ local EVERY_MS = 10000
 local PROBE_MS = 60000 -- a worker that does not answer counts with so much
 local SLOT_MS, SLOTS = 900000, 96
 
----@class dozor.cli.Slot the worst of a quarter of an hour
+---@class dozor.operate.Slot the worst of a quarter of an hour
 ---@field at number its beginning, in ms since 1970
 ---@field mailbox integer
 ---@field answer_ms number
 
 --- Adds what one probe found.
----@param ring dozor.cli.Slot[] the oldest first
+---@param ring dozor.operate.Slot[] the oldest first
 function M.note(ring, now_ms, mailbox, answer_ms)
   local at, slot = now_ms - now_ms % SLOT_MS, ring[#ring]
   if not slot or slot.at ~= at then
@@ -68,7 +68,7 @@ end
 
 --- This node's ring, which is kept from now on until `server` ends.
 ---@param server dozor.Pid
----@return dozor.cli.Slot[]
+---@return dozor.operate.Slot[]
 function M.keep(server)
   if not process.whereis(NAME) then
     -- The worker that answers another node is given back soon.

@@ -103,7 +103,7 @@ local function restart_all(ask, name, children, before)
   return 0
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.reload(ask)
   local name = ask.words[1]
   local changed, before = load_everywhere(ask, name)

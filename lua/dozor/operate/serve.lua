@@ -65,7 +65,7 @@ end
 
 -- ----------------------------------------------------------------------------------------------------------- questions --
 
----@class dozor.cli.Ask
+---@class dozor.operate.Ask
 ---@field command string
 ---@field words string[] what is no option
 ---@field options table<string, string|true>
@@ -108,7 +108,7 @@ local function command_of(ask)
 end
 
 --- Raises on failure.
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 ---@return integer exit_code
 function M.run(ask)
   local command = command_of(ask)

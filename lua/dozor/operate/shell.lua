@@ -139,7 +139,7 @@ local function read_line(ask, worker)
   end
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.shell(ask)
   local me, prompt, lines = process.self(), text.short(core.node()) .. "> ", {}
   local worker, failed = start(me), false

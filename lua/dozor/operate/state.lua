@@ -192,7 +192,7 @@ function actions.backup(ask, file)
   ask.out("saved to " .. file .. "\n")
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.state(ask)
   local action = actions[ask.words[1]]
   if not action then serve.refuse "what? dozor state ls | show | mv | forget | backup" end

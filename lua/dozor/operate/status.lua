@@ -216,7 +216,7 @@ function M.judge(answers, silent, outside)
   return sum
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.status(ask)
   local answers, silent = nodes.ask("summary", nil, ask.options.node)
   local sum = M.judge(answers, silent, ask.silent)

@@ -21,7 +21,7 @@ local function show(out, trees, tree, indent)
   if tree.count > #tree.children then out(("%s... %s more\n"):format(indent, text.number(tree.count - #tree.children))) end
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.tree(ask)
   local target = ask.words[1] and find.one(ask.words[1], ask.options.node)
   local only = target and target.path

@@ -207,7 +207,7 @@ local function tell_departed(ask, word)
   return false
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.why(ask)
   local target = find.maybe(ask.words[1], ask.options.node)
   if not target and tell_departed(ask, ask.words[1]) then return 0 end

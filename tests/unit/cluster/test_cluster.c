@@ -1,6 +1,6 @@
 #include "world.h"
 #include "copies.h"
-#include "sup/driver.h"
+#include "supervisor/driver.h"
 
 static void a_mesh_forms_from_one_seed(void **state)
 {

@@ -1,7 +1,7 @@
 /* test_lib_supervisor.c - what specs are made of: behaviour tables as references, selectors by name, and the
  * start. */
 #include "machine.h"
-#include "sup/selectors.h"
+#include "supervisor/selectors.h"
 #include "vm/state.h"
 
 static void a_behaviour_table_travels_as_a_reference(void **state)

@@ -25,7 +25,7 @@ local function end_with_me(server)
   core.result()
 end
 
----@param ask dozor.cli.Ask
+---@param ask dozor.operate.Ask
 function M.dashboard(ask)
   local port, key = ask.options.port or "0", new_key()
   if not port:find "^%d+$" or tonumber(port) > 65535 then serve.refuse("--port: expected a number from 0 to 65535, got '%s'", port) end

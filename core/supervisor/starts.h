@@ -3,7 +3,7 @@
 #ifndef SUP_STARTS_H
 #define SUP_STARTS_H
 
-#include "sup/supervisor.h"
+#include "supervisor/supervisor.h"
 
 void starts_start(struct thread *t, struct supervisor *s, const struct sup_start *start);
 /* The selector function runs in a process of its own. */

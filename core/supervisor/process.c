@@ -1,4 +1,4 @@
-#include "sup/process.h"
+#include "supervisor/process.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -8,8 +8,8 @@
 #include "proc/delay.h"
 #include "proc/request.h"
 #include "proc/send.h"
-#include "sup/info.h"
-#include "sup/starts.h"
+#include "supervisor/info.h"
+#include "supervisor/starts.h"
 
 /* Room for the reply, reserved up front: a request that is done must not fail for lack of memory. */
 #define REPLY_ROOM (PID_TEXT_MAX + SPEC_MAX_NAME + 16u)

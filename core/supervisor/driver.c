@@ -1,4 +1,4 @@
-#include "sup/driver.h"
+#include "supervisor/driver.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -8,9 +8,9 @@
 #include "proc/links.h"
 #include "proc/request.h"
 #include "proc/send.h"
-#include "sup/info.h"
-#include "sup/process.h"
-#include "sup/starts.h"
+#include "supervisor/info.h"
+#include "supervisor/process.h"
+#include "supervisor/starts.h"
 
 static size_t get_nodes(struct sup_nodes *nodes, const struct candidate **out)
 {

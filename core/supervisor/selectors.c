@@ -1,4 +1,4 @@
-#include "sup/selectors.h"
+#include "supervisor/selectors.h"
 
 #include "base/alloc.h"
 #include "base/err.h"

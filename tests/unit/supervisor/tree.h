@@ -15,10 +15,10 @@
 #define TESTS_SUP_TREE_H
 
 #include "../proc/rig.h"
-#include "literal.h"
+#include "../sup/literal.h"
 #include "proc/part.h"
 #include "proc/request.h"
-#include "sup/driver.h"
+#include "supervisor/driver.h"
 
 #define TREE_KIDS   32768
 #define TREE_REMOTE 64

@@ -1,7 +1,7 @@
 /* test_starts.c - starts and selector functions, until they are answered: here, on another node, too
  * late, or never. */
 #include "tree.h"
-#include "sup/starts.h"
+#include "supervisor/starts.h"
 
 #define ON_REMOTE "node_selector = { node = \"" REMOTE_NODE "\" }"
 #define CHOSEN    "{ children = {}, node_selector = function }"

@@ -4,7 +4,7 @@
 #ifndef SUP_PROCESS_H
 #define SUP_PROCESS_H
 
-#include "sup/supervisor.h"
+#include "supervisor/supervisor.h"
 
 /* The machine's first event. */
 void supervisor_begin(struct thread *t, struct supervisor *s);

@@ -1,7 +1,7 @@
 #include "../base/check.h"
 
 #include "base/err.h"
-#include "sup/selectors.h"
+#include "supervisor/selectors.h"
 
 static const struct sup_function one = {.worker = 1, .generation = 1, .number = 1, .kind = 'f'};
 static const struct sup_function two = {.worker = 1, .generation = 1, .number = 2, .kind = 'f'};

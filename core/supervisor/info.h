@@ -2,7 +2,7 @@
 #ifndef SUP_INFO_H
 #define SUP_INFO_H
 
-#include "sup/supervisor.h"
+#include "supervisor/supervisor.h"
 
 /* Answers a query. False: the request is none. */
 bool info_answer(struct thread *t, struct supervisor *s, const struct msg *m);

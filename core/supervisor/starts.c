@@ -1,4 +1,4 @@
-#include "sup/starts.h"
+#include "supervisor/starts.h"
 
 #include <stdio.h>
 #include <string.h>

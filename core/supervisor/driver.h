@@ -12,7 +12,7 @@
 #ifndef SUP_DRIVER_H
 #define SUP_DRIVER_H
 
-#include "sup/ports.h"
+#include "supervisor/ports.h"
 
 void driver_init(struct driver *d, struct rt *rt, const struct place_ports *ports);
 void driver_fini(struct driver *d);

@@ -9,7 +9,7 @@
 #include "proc/system_process.h"
 #include "sup/children.h"
 #include "sup/machine.h"
-#include "sup/ports.h"
+#include "supervisor/ports.h"
 #include "term/read.h"
 
 /* A request that the machine answers later. The machine knows it by its address (`requester`). `ref` is 0

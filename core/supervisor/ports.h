@@ -9,7 +9,7 @@
 #include "proc/spawn.h"
 #include "sup/machine.h"
 #include "sup/selector.h"
-#include "sup/selectors.h"
+#include "supervisor/selectors.h"
 #include "term/build.h"
 
 struct place_ports {

@@ -1,11 +1,11 @@
-#include "sup/info.h"
+#include "supervisor/info.h"
 
 #include <stdio.h>
 #include <string.h>
 #include "base/err.h"
 #include "proc/request.h"
 #include "proc/send.h"
-#include "sup/starts.h"
+#include "supervisor/starts.h"
 
 #define TEXT_MAX 1024
 

@@ -1,0 +1,1 @@
+dz_layer(supervisor SOURCES driver.c info.c process.c selectors.c starts.c USES dz_sup)

@@ -81,7 +81,7 @@ describe("_meta", function()
   end)
 
   it("defines every type that is named in it or in the code", function()
-    local names = { "init", "process", "registry", "supervisor", "cluster", "global", "groups", "events", "selectors", "errors", "sim" }
+    local names = { "init", "process", "runtime/behaviors", "supervisor", "cluster", "global", "groups", "events", "selectors", "runtime/errors", "sim" }
     local text = types
     for _, name in ipairs(names) do text = text .. read("lua/dozor/" .. name .. ".lua") end
     for line in text:gmatch "%-%-%-@[^\n]*" do

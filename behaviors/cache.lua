@@ -49,7 +49,7 @@ end
 
 local function lifetime(ms)
   if ms == nil or ms == "infinity" then return math.huge end
-  return assert(tonumber(ms), "ttl_ms must be a number or \"infinity\"")
+  return assert(tonumber(ms), 'ttl_ms must be a number or "infinity"')
 end
 
 local ops = {}
@@ -107,7 +107,10 @@ function M.init(options)
     max_entries = options.max_entries or 10000,
     ttl = lifetime(options.ttl_ms),
     sweep_ms = options.sweep_ms or 1000,
-    hits = 0, misses = 0, evicted = 0, expired = 0,
+    hits = 0,
+    misses = 0,
+    evicted = 0,
+    expired = 0,
   }
   dozor.send_after(state.sweep_ms, dozor.self(), "sweep")
   return state
@@ -116,8 +119,11 @@ end
 function M.handle_call(msg, state)
   if msg == "stats" then
     return {
-      entries = state.entries, hits = state.hits, misses = state.misses,
-      evicted = state.evicted, expired = state.expired,
+      entries = state.entries,
+      hits = state.hits,
+      misses = state.misses,
+      evicted = state.evicted,
+      expired = state.expired,
     }
   end
   local op = type(msg) == "table" and ops[msg.op]
@@ -144,15 +150,12 @@ function M.handle_info(msg, state)
   dozor.send_after(state.sweep_ms, dozor.self(), "sweep")
 end
 
--- ----------------------------------------------------------------------------------------------------- clients --
-
+-- ------------------------------------------------------------------------------------------------ clients --
 
 ---@param cache dozor.Dest
 ---@param key any
 ---@return any value nil when there is none
-function M.get(cache, key)
-  return dozor.call(cache, { op = "get", key = key })
-end
+function M.get(cache, key) return dozor.call(cache, { op = "get", key = key }) end
 
 ---@param cache dozor.Dest
 ---@param key any
@@ -167,20 +170,14 @@ end
 ---@param cache dozor.Dest
 ---@param key any
 ---@return boolean was_there
-function M.delete(cache, key)
-  return dozor.call(cache, { op = "delete", key = key })
-end
+function M.delete(cache, key) return dozor.call(cache, { op = "delete", key = key }) end
 
 ---@param cache dozor.Dest
 ---@return integer count how many there were
-function M.clear(cache)
-  return dozor.call(cache, { op = "clear" })
-end
+function M.clear(cache) return dozor.call(cache, { op = "clear" }) end
 
 ---@param cache dozor.Dest
 ---@return { entries: integer, hits: integer, misses: integer, evicted: integer, expired: integer }
-function M.stats(cache)
-  return dozor.call(cache, "stats")
-end
+function M.stats(cache) return dozor.call(cache, "stats") end
 
 return M

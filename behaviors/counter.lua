@@ -32,9 +32,7 @@ local function apply(msg, state)
   return true
 end
 
-function M.init(start)
-  return { value = start or 0 }
-end
+function M.init(start) return { value = start or 0 } end
 
 function M.handle_call(msg, state)
   if msg == "get" then return state.value end
@@ -43,18 +41,13 @@ function M.handle_call(msg, state)
   return msg.op == "set" and before or state.value
 end
 
-function M.handle_cast(msg, state)
-  apply(msg, state)
-end
+function M.handle_cast(msg, state) apply(msg, state) end
 
--- ----------------------------------------------------------------------------------------------------- clients --
-
+-- ------------------------------------------------------------------------------------------------ clients --
 
 ---@param counter dozor.Dest
 ---@return number
-function M.get(counter)
-  return dozor.call(counter, "get")
-end
+function M.get(counter) return dozor.call(counter, "get") end
 
 ---@param counter dozor.Dest
 ---@param by? number default 1

@@ -1,10 +1,10 @@
---- dashboard.lua - a handler for http_server that shows the cluster in a browser. `dozor dashboard` and the host option `dashboard`
---- start one.
+--- dashboard.lua - a handler for http_server that shows the cluster in a browser. `dozor dashboard` and the
+--- host option `dashboard` start one.
 ---
 ---     { id = "dashboard", behavior = "http_server", args = { { port = 8080, behavior = "dashboard", args = { { key = "..." } } } } }
 ---
---- Access is granted to processes of the user who runs this node, and of root, on this machine; and to clients that bring the key, as
---- http://HOST:PORT/?key=... does. Without a key nobody else.
+--- Access is granted to processes of the user who runs this node, and of root, on this machine; and to
+--- clients that bring the key, as http://HOST:PORT/?key=... does. Without a key nobody else.
 ---
 --- GET /metrics, /healthz and /readyz answer everybody, as behaviors/metrics.lua does.
 
@@ -16,9 +16,14 @@ local metrics = dozor.behaviors.get "metrics"
 
 local M = { version = 1 }
 
-local TYPES = { html = "text/html; charset=utf-8", css = "text/css; charset=utf-8", js = "text/javascript; charset=utf-8",
-  svg = "image/svg+xml" }
-local POLICY = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; frame-ancestors 'none'"
+local TYPES = {
+  html = "text/html; charset=utf-8",
+  css = "text/css; charset=utf-8",
+  js = "text/javascript; charset=utf-8",
+  svg = "image/svg+xml",
+}
+local POLICY =
+  "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; frame-ancestors 'none'"
 local GATHER_MS = 200 -- events within this time are sent together
 
 local REFUSED = [[
@@ -26,7 +31,7 @@ This dashboard answers the user who runs the node, on its own machine.
 Everybody else needs a key: `dozor dashboard` prints an address with one.
 ]]
 
--- ------------------------------------------------------------------------------------------------------------- who may ask --
+-- -------------------------------------------------------------------------------------------- who may ask --
 
 --- True for a request from a page of another site.
 local function is_foreign(request)
@@ -40,9 +45,7 @@ local function is_plain_address(host)
 end
 
 --- Each port its own: browsers keep one jar for all ports of a host.
-local function cookie_name(request)
-  return "dozor-" .. ((request.headers.host or ""):match ":(%d+)$" or "80")
-end
+local function cookie_name(request) return "dozor-" .. ((request.headers.host or ""):match ":(%d+)$" or "80") end
 
 local function brings_key(request, key)
   local cookies = "; " .. (request.headers.cookie or "") .. ";"
@@ -58,7 +61,7 @@ local function is_welcome(request, state)
   return state.is_own
 end
 
--- ------------------------------------------------------------------------------------------------------------- live events --
+-- -------------------------------------------------------------------------------------------- live events --
 
 --- Sends the cluster's events, as rows of the time line.
 local function follow(state)
@@ -73,17 +76,27 @@ end
 function M.handle_info(message, state)
   if message ~= "tell" then return end
   local events = {}
-  for i, event in ipairs(state.live) do events[i], state.live[i] = event, nil end
+  for i, event in ipairs(state.live) do
+    events[i], state.live[i] = event, nil
+  end
   dozor.cast(state.connection, json_line(dashboard.rows(events))) -- a browser hangs up on text that is no UTF-8
 end
 
--- ---------------------------------------------------------------------------------------------------------------- requests --
+-- ----------------------------------------------------------------------------------------------- requests --
 
 local function file(name)
   local text = name:find "^[%w-]+%.%l+$" and core.embedded("dashboard/assets/" .. name)
   if not text then return nil end
-  return { headers = { ["content-type"] = TYPES[name:match "%l+$"], ["cache-control"] = "no-cache", ["content-security-policy"] = POLICY,
-    ["x-content-type-options"] = "nosniff", ["referrer-policy"] = "no-referrer" }, body = text }
+  return {
+    headers = {
+      ["content-type"] = TYPES[name:match "%l+$"],
+      ["cache-control"] = "no-cache",
+      ["content-security-policy"] = POLICY,
+      ["x-content-type-options"] = "nosniff",
+      ["referrer-policy"] = "no-referrer",
+    },
+    body = text,
+  }
 end
 
 local function answer(value)
@@ -97,7 +110,9 @@ local answer_asked = dozor.http.routes {
     local question = dashboard.questions[request.params.question]
     return question and answer(question(request.query, state.server))
   end,
-  ["POST /do/:action"] = function(request) return answer(dashboard.act(request.params.action, request.query.to)) end,
+  ["POST /do/:action"] = function(request)
+    return answer(dashboard.act(request.params.action, request.query.to))
+  end,
   ["GET /live"] = function(_, state)
     follow(state)
     return { status = 101 }
@@ -106,16 +121,31 @@ local answer_asked = dozor.http.routes {
 
 ---@param options? { key?: string, server?: dozor.Pid } the nodes keep their last day until `server` ends; by default, until this node does
 function M.init(options, connection)
-  if not connection then options, connection = {}, options end
-  return { key = options.key, server = options.server, connection = connection.pid, peer = connection.peer, live = {} }
+  if not connection then
+    options, connection = {}, options
+  end
+  return {
+    key = options.key,
+    server = options.server,
+    connection = connection.pid,
+    peer = connection.peer,
+    live = {},
+  }
 end
 
 function M.handle_call(request, state)
   if type(request) == "string" then return end -- from the WebSocket, which only sends events
-  if request.path == "/metrics" or request.path == "/healthz" or request.path == "/readyz" then return metrics.handle_call(request) end
+  if request.path == "/metrics" or request.path == "/healthz" or request.path == "/readyz" then
+    return metrics.handle_call(request)
+  end
   if state.key and request.query.key == state.key then
-    return { status = 303, headers = { location = "/",
-      ["set-cookie"] = ("%s=%s; HttpOnly; SameSite=Strict; Path=/"):format(cookie_name(request), state.key) } }
+    return {
+      status = 303,
+      headers = {
+        location = "/",
+        ["set-cookie"] = ("%s=%s; HttpOnly; SameSite=Strict; Path=/"):format(cookie_name(request), state.key),
+      },
+    }
   end
   if not is_welcome(request, state) then return { status = 403, body = REFUSED } end
   return answer_asked(request, state)

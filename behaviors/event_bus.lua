@@ -77,15 +77,15 @@ function ops.publish(state, msg)
   return count
 end
 
-function M.init()
-  return { subscribers = {}, order = {} }
-end
+function M.init() return { subscribers = {}, order = {} } end
 
 function M.handle_call(msg, state)
   if msg == "topics" then
     local topics = {}
     for _, subscriber in pairs(state.subscribers) do
-      for topic in pairs(subscriber.topics) do topics[topic] = (topics[topic] or 0) + 1 end
+      for topic in pairs(subscriber.topics) do
+        topics[topic] = (topics[topic] or 0) + 1
+      end
     end
     return topics
   end
@@ -102,12 +102,9 @@ function M.handle_info(msg, state)
   if type(msg) == "table" and msg.type == "down" then forget(state, msg.pid) end
 end
 
--- ----------------------------------------------------------------------------------------------------- clients --
+-- ------------------------------------------------------------------------------------------------ clients --
 
-
-local function check_topic(topic)
-  assert(type(topic) == "string", "a topic is a string")
-end
+local function check_topic(topic) assert(type(topic) == "string", "a topic is a string") end
 
 ---@param bus dozor.Dest
 ---@param topic string
@@ -136,8 +133,6 @@ end
 
 ---@param bus dozor.Dest
 ---@return table<string, integer> subscribers by topic
-function M.topics(bus)
-  return dozor.call(bus, "topics")
-end
+function M.topics(bus) return dozor.call(bus, "topics") end
 
 return M

@@ -1,5 +1,5 @@
---- groups.lua - the process behind dozor.groups, one on each node. It monitors the members on its node and reports changes to the
---- other nodes. A node's members are forgotten when it goes down.
+--- groups.lua - the process behind dozor.groups, one on each node. It monitors the members on its node and
+--- reports changes to the other nodes. A node's members are forgotten when it goes down.
 ---
 ---     call { op = "join", group = g, pid = p }    -> true; p lives on this node
 ---     call { op = "leave", group = g, pid = p }   -> was it a member
@@ -7,7 +7,8 @@
 ---     call { op = "ping" }                        -> true
 ---
 --- Between the nodes: cast { op = "changed", group = g, pid = p, joined = bool, node = id } and
---- { op = "all", groups = { [g] = pids }, node = id, ask = bool }, which replaces what was known of that node.
+--- { op = "all", groups = { [g] = pids }, node = id, ask = bool }, which replaces what was known of that
+--- node.
 
 local dozor = require "dozor"
 
@@ -94,9 +95,7 @@ function ops.join(state, msg)
   return true
 end
 
-function ops.leave(state, msg)
-  return leave(state, msg.pid, msg.group)
-end
+function ops.leave(state, msg) return leave(state, msg.pid, msg.group) end
 
 function ops.ping() return true end
 
@@ -106,20 +105,28 @@ function ops.members(state, msg, from)
     return dozor.NOREPLY
   end
   local list = {}
-  for pid in pairs(state.groups[msg.group] or {}) do list[#list + 1] = pid end
+  for pid in pairs(state.groups[msg.group] or {}) do
+    list[#list + 1] = pid
+  end
   return list
 end
 
 local news = {}
 
 function news.changed(state, msg)
-  if msg.joined then add(state, msg.group, msg.pid, msg.node) else remove(state, msg.group, msg.pid) end
+  if msg.joined then
+    add(state, msg.group, msg.pid, msg.node)
+  else
+    remove(state, msg.group, msg.pid)
+  end
 end
 
 function news.all(state, msg)
   forget_node(state, msg.node)
   for group, pids in pairs(msg.groups) do
-    for _, pid in ipairs(pids) do add(state, group, pid, msg.node) end
+    for _, pid in ipairs(pids) do
+      add(state, group, pid, msg.node)
+    end
   end
   if msg.ask then introduce(state, msg.node, false) end
 end
@@ -127,11 +134,14 @@ end
 function news.informed(state)
   local early = state.early or {}
   state.early = nil
-  for _, question in ipairs(early) do dozor.reply(question.from, ops.members(state, question)) end
+  for _, question in ipairs(early) do
+    dozor.reply(question.from, ops.members(state, question))
+  end
 end
 
---- Asks the other nodes for their members; questions about members wait in `state.early` meanwhile. A node answers the ping after it has
---- sent its list. Another process waits for that, because two nodes may ask each other.
+--- Asks the other nodes for their members; questions about members wait in `state.early` meanwhile. A node
+--- answers the ping after it has sent its list. Another process waits for that, because two nodes may ask
+--- each other.
 local function ask_others(state)
   local me, others = dozor.self(), {}
   for _, node in ipairs(dozor.cluster.nodes()) do
@@ -174,8 +184,12 @@ function M.handle_info(msg, state)
     forget_node(state, msg.node_id)
   elseif msg.type == "down" and state.here[msg.pid] then
     local groups = {}
-    for group in pairs(state.here[msg.pid].groups) do groups[#groups + 1] = group end
-    for _, group in ipairs(groups) do leave(state, msg.pid, group) end
+    for group in pairs(state.here[msg.pid].groups) do
+      groups[#groups + 1] = group
+    end
+    for _, group in ipairs(groups) do
+      leave(state, msg.pid, group)
+    end
   end
 end
 

@@ -12,19 +12,20 @@
 ---
 ---     { method = "GET", path = "/meters/17", query = { unit = "kwh" }, headers = { host = "localhost", ... }, body = "" }
 ---
---- The names of headers are in lower case, escapes in path and query are resolved; `json` is the body's value when it is JSON.
---- The result of handle_call is the response:
+--- The names of headers are in lower case, escapes in path and query are resolved; `json` is the body's value
+--- when it is JSON. The result of handle_call is the response:
 ---
 ---     "text"                                              200, text/plain
 ---     { kwh = 12.5 }                                      200, application/json
 ---     { status = 201, headers = { location = "/meters/18" }, body = "text or a table for JSON" }; what is left out has its default
 ---     nil, or nothing                                     404
 ---
---- A table is a response when it has no other keys than these three. dozor.http.routes makes a handle_call of routes. A process
---- that crashes answers 500, and its connection ends.
+--- A table is a response when it has no other keys than these three. dozor.http.routes makes a handle_call of
+--- routes. A process that crashes answers 500, and its connection ends.
 ---
---- { status = 101 } accepts a WebSocket. From then on a message is a string, and so is the answer, if there is one; anything else is
---- written as JSON, with "?" for bytes that are not UTF-8. dozor.cast(connection, value) sends without being asked.
+--- { status = 101 } accepts a WebSocket. From then on a message is a string, and so is the answer, if there
+--- is one; anything else is written as JSON, with "?" for bytes that are not UTF-8. dozor.cast(connection,
+--- value) sends without being asked.
 ---
 --- call "stats", and the functions http_server.stats(pid) and http_server.port(pid): as tcp_server.
 

@@ -1,4 +1,5 @@
---- metrics.lua - a handler for http_server that tells a monitor how this node is. `dozor run --metrics HOST:PORT` starts one.
+--- metrics.lua - a handler for http_server that tells a monitor how this node is. `dozor run --metrics
+--- HOST:PORT` starts one.
 ---
 ---     { id = "metrics", behavior = "http_server", args = { { port = 9464, behavior = "metrics" } } }
 ---
@@ -24,7 +25,11 @@ function M.handle_call(request)
   if request.path == "/metrics" then
     local accept = request.headers and request.headers.accept
     local plain = accept and not accept:find "openmetrics"
-    return { status = 200, headers = { ["content-type"] = plain and PLAIN or TYPE }, body = figures.text(dozor.node(), plain) }
+    return {
+      status = 200,
+      headers = { ["content-type"] = plain and PLAIN or TYPE },
+      body = figures.text(dozor.node(), plain),
+    }
   end
   if request.path == "/healthz" then return "ok\n" end
   if request.path == "/readyz" then

@@ -12,15 +12,17 @@
 ---   log_level = "info",                       of what it writes: each line becomes one of the log; false: it is dropped
 --- }
 ---
---- The process ends with the program: `normal` when its exit code is 0, else { code = "program_ended", exit_code = 3 } or { ...,
---- signal = 9 }. So restart = "transient" restarts only a program that failed. The program runs in a process group of its own,
---- which ends with the process, also when the host is killed. A descendant that leaves the group escapes. When the process is
---- killed, so is the program: it gets no stop_signal.
+--- The process ends with the program: `normal` when its exit code is 0, else { code = "program_ended",
+--- exit_code = 3 } or { ..., signal = 9 }. So restart = "transient" restarts only a program that failed. The
+--- program runs in a process group of its own, which ends with the process, also when the host is killed. A
+--- descendant that leaves the group escapes. When the process is killed, so is the program: it gets no
+--- stop_signal.
 ---
 ---     call "status"                            -> { pid = 4711, uptime_ms = 12000 }
 ---     call { op = "signal", signal = "sighup" }  -> true
 ---
---- The same as functions, with `program` from dozor.behaviors.get "program": program.status(pid)  program.signal(pid, name)
+--- The same as functions, with `program` from dozor.behaviors.get "program": program.status(pid)
+--- program.signal(pid, name)
 
 local dozor = require "dozor"
 local check = require "dozor.check"
@@ -30,22 +32,23 @@ ffi.cdef 'int dozor_getpgid(int) __asm__("getpgid");'
 
 local M = { version = 1 }
 
-local KNOWN = { "command", "cwd", "env", "ready", "ready_timeout_ms", "stop_signal", "stop_timeout_ms", "log_level" }
+local KNOWN =
+  { "command", "cwd", "env", "ready", "ready_timeout_ms", "stop_signal", "stop_timeout_ms", "log_level" }
 local LEVELS = { debug = true, info = true, warn = true, error = true }
 local LONGEST_LINE = 8192
 local READ_BYTES = 65536 -- as libuv reads
-local LAST_READS = 8     -- more than a pipe holds
+local LAST_READS = 8 -- more than a pipe holds
 local RETRY_MS = 50
 
---- A shell script that starts a guard and then execs the program. The guard kills the process group when descriptor 3 closes,
---- whose other end this process holds. The program does not inherit the descriptor. The outer parentheses keep the guard from
---- being a child of the program, which may wait for all its children.
+--- A shell script that starts a guard and then execs the program. The guard kills the process group when
+--- descriptor 3 closes, whose other end this process holds. The program does not inherit the descriptor. The
+--- outer parentheses keep the guard from being a child of the program, which may wait for all its children.
 local GUARD = [[
 ( (trap '' TERM INT HUP QUIT USR1 USR2; read -r _ <&3; kill -TERM 0; command -p sleep "$0"; kill -KILL 0) </dev/null >/dev/null 2>&1 & )
 exec 3<&-
 exec "$@"]]
 
--- ----------------------------------------------------------------------------------------------------------- options --
+-- ------------------------------------------------------------------------------------------------ options --
 
 local function is_signal(name)
   return type(name) == "string" and name:find "^sig" and dozor.uv.constants[name:upper()] ~= nil
@@ -56,17 +59,25 @@ local function check_signal(argument, name)
 end
 
 local function check_limit(name, value)
-  if type(value) ~= "number" or not (value >= 0 and value < 2 ^ 31) then check.fail(name, "milliseconds (a number >= 0)", value) end
+  if type(value) ~= "number" or not (value >= 0 and value < 2 ^ 31) then
+    check.fail(name, "milliseconds (a number >= 0)", value)
+  end
 end
 
 local function check_ready(ready)
   check.options("ready", ready, { "line", "port", "host", "http" })
   if ready.line then
-    if type(ready.line) ~= "string" or not pcall(string.find, "", ready.line) then check.fail("ready.line", "a Lua pattern", ready.line) end
+    if type(ready.line) ~= "string" or not pcall(string.find, "", ready.line) then
+      check.fail("ready.line", "a Lua pattern", ready.line)
+    end
   elseif ready.port then
     local port = ready.port
-    if type(port) ~= "number" or port % 1 ~= 0 or port < 1 or port > 65535 then check.fail("ready.port", "an integer from 1 to 65535", port) end
-    if ready.host and not tostring(ready.host):find "^[%x.:]+$" then check.fail("ready.host", "an IP address", ready.host) end
+    if type(port) ~= "number" or port % 1 ~= 0 or port < 1 or port > 65535 then
+      check.fail("ready.port", "an integer from 1 to 65535", port)
+    end
+    if ready.host and not tostring(ready.host):find "^[%x.:]+$" then
+      check.fail("ready.host", "an IP address", ready.host)
+    end
   elseif not ready.http then
     check.fail("ready", "a table with line, port or http", ready)
   end
@@ -84,7 +95,9 @@ local function check_all(o)
   check_signal("stop_signal", o.stop_signal)
   check_limit("stop_timeout_ms", o.stop_timeout_ms)
   check.time("ready_timeout_ms", o.ready_timeout_ms)
-  if o.log_level and not LEVELS[o.log_level] then check.fail("log_level", '"debug", "info", "warn", "error" or false', o.log_level) end
+  if o.log_level and not LEVELS[o.log_level] then
+    check.fail("log_level", '"debug", "info", "warn", "error" or false', o.log_level)
+  end
   if o.ready ~= nil then check_ready(o.ready) end
 end
 
@@ -98,7 +111,9 @@ local function check_program(name, cwd, path)
   if name:find "/" then
     found = is_executable(name:sub(1, 1) == "/" and name or (cwd or ".") .. "/" .. name)
   else
-    for dir in (path or os.getenv "PATH" or "/usr/bin:/bin"):gmatch "[^:]+" do found = found or is_executable(dir .. "/" .. name) end
+    for dir in (path or os.getenv "PATH" or "/usr/bin:/bin"):gmatch "[^:]+" do
+      found = found or is_executable(dir .. "/" .. name)
+    end
   end
   if not found then check.fail("command[1]", "a program that exists and can be run", name) end
 end
@@ -125,18 +140,24 @@ local function command_of(options)
   end
   check_program(command[1], options.cwd, options.env and options.env.PATH)
   local list = {}
-  for i, word in ipairs(command) do list[i] = text_of(word) end
+  for i, word in ipairs(command) do
+    list[i] = text_of(word)
+  end
   return list
 end
 
 local function environment_of(changes)
   local all, list = dozor.uv.os_environ(), {}
-  for name, value in pairs(changes or {}) do all[name] = value or nil end
-  for name, value in pairs(all) do list[#list + 1] = name .. "=" .. text_of(value) end
+  for name, value in pairs(changes or {}) do
+    all[name] = value or nil
+  end
+  for name, value in pairs(all) do
+    list[#list + 1] = name .. "=" .. text_of(value)
+  end
   return list
 end
 
--- ------------------------------------------------------------------------------------------------------------ output --
+-- ------------------------------------------------------------------------------------------------- output --
 
 --- Logs each line and, during the start, checks it for readiness. Returns a function that flushes the rest.
 local function read_lines(program, pipe, stream)
@@ -163,7 +184,8 @@ local function read_lines(program, pipe, stream)
       rest = ""
     end
   end
-  -- libuv reads up to 2 MiB in a row, which may be a million lines: the worker's other processes come in between.
+  -- libuv reads up to 2 MiB in a row, which may be a million lines: the worker's other processes come in
+  -- between.
   local pause = dozor.uv.new_timer()
   local function read_and_pause(err, data)
     read(err, data)
@@ -181,11 +203,15 @@ local function read_lines(program, pipe, stream)
   end
 end
 
--- ------------------------------------------------------------------------------------------------------------- start --
+-- -------------------------------------------------------------------------------------------------- start --
 
---- Returns the end to read, and the program's end. libuv would make a socket, which cannot be opened as /dev/stdout.
+--- Returns the end to read, and the program's end. libuv would make a socket, which cannot be opened as
+--- /dev/stdout.
 local function output_pipe()
-  local ends, reader, writer = assert(dozor.uv.pipe({ nonblock = true }, { nonblock = false })), dozor.uv.new_pipe(false), dozor.uv.new_pipe(false)
+  local ends, reader, writer =
+    assert(dozor.uv.pipe({ nonblock = true }, { nonblock = false })),
+    dozor.uv.new_pipe(false),
+    dozor.uv.new_pipe(false)
   reader:open(ends.read)
   writer:open(ends.write)
   return reader, writer
@@ -194,20 +220,35 @@ end
 local function start(options)
   local uv = dozor.uv
   local command = command_of(options)
-  local program = { name = command[1]:match "[^/]+$", started = dozor.now(), stop_timeout_ms = options.stop_timeout_ms }
+  local program =
+    { name = command[1]:match "[^/]+$", started = dozor.now(), stop_timeout_ms = options.stop_timeout_ms }
   if options.log_level ~= false then program.log = dozor.log[options.log_level] end
   local out, its_out = output_pipe()
   local err, its_err = output_pipe()
   local guard = uv.new_pipe(false)
   local args = { "-c", GUARD, tostring(math.ceil(options.stop_timeout_ms / 1000)) }
-  for _, word in ipairs(env_prefix(options.env)) do args[#args + 1] = word end
-  for _, word in ipairs(command) do args[#args + 1] = word end
+  for _, word in ipairs(env_prefix(options.env)) do
+    args[#args + 1] = word
+  end
+  for _, word in ipairs(command) do
+    args[#args + 1] = word
+  end
   local handle, pid = uv.spawn("/bin/sh", {
-    args = args, cwd = options.cwd, env = environment_of(options.env), stdio = { nil, its_out, its_err, guard }, detached = true,
+    args = args,
+    cwd = options.cwd,
+    env = environment_of(options.env),
+    stdio = { nil, its_out, its_err, guard },
+    detached = true,
   }, function(code, signal)
-    for _, drain in ipairs(program.drains) do drain() end
+    for _, drain in ipairs(program.drains) do
+      drain()
+    end
     program.ended = { exit_code = code, signal = signal ~= 0 and signal or nil }
-    if program.on_end then program.on_end() else dozor.send(program.owner, "program_ended") end
+    if program.on_end then
+      program.on_end()
+    else
+      dozor.send(program.owner, "program_ended")
+    end
   end)
   its_out:close()
   its_err:close()
@@ -219,9 +260,7 @@ local function start(options)
 end
 
 --- Kills the rest of the program's process group.
-local function kill_group(program)
-  dozor.uv.kill(-program.pid, "sigkill")
-end
+local function kill_group(program) dozor.uv.kill(-program.pid, "sigkill") end
 
 local function runs_in_group(pid, group)
   local file = ffi.C.dozor_getpgid(pid) == group and io.open("/proc/" .. pid .. "/stat")
@@ -246,12 +285,14 @@ local function reason_of(program)
   if ended.exit_code == 0 and not ended.signal then return "normal" end
   local how = ended.signal and "was ended by signal " .. ended.signal or "ended with code " .. ended.exit_code
   return {
-    code = "program_ended", exit_code = ended.exit_code, signal = ended.signal,
+    code = "program_ended",
+    exit_code = ended.exit_code,
+    signal = ended.signal,
     message = ("%s %s%s"):format(program.name, how, program.last_line and ": " .. program.last_line or ""),
   }
 end
 
--- --------------------------------------------------------------------------------------------------------- readiness --
+-- ---------------------------------------------------------------------------------------------- readiness --
 
 --- Calls done(true) when a connection to that port has been made, and answers as it should.
 local function try_port(host, port, request, done)
@@ -282,9 +323,13 @@ end
 
 --- Waits; raises when the program ends before it is ready, or takes too long.
 local function wait_until_ready(program, options)
-  local ready, deadline = options.ready, dozor.now() + (options.ready_timeout_ms == "infinity" and math.huge or options.ready_timeout_ms)
+  local ready, deadline =
+    options.ready,
+    dozor.now() + (options.ready_timeout_ms == "infinity" and math.huge or options.ready_timeout_ms)
   local host, port, request
-  if not ready.line then host, port, request = address_of(ready) end
+  if not ready.line then
+    host, port, request = address_of(ready)
+  end
   local is_ready = false
   while not is_ready and not program.ended do
     local left = deadline - dozor.now()
@@ -294,7 +339,9 @@ local function wait_until_ready(program, options)
     local ok, found = pcall(dozor.await, function(done)
       program.on_end = function() done(false) end
       if ready.line then
-        program.on_line = function(line) if line:find(ready.line) then done(true) end end
+        program.on_line = function(line)
+          if line:find(ready.line) then done(true) end
+        end
       else
         try_port(host, port, request, done)
       end
@@ -309,12 +356,14 @@ local function wait_until_ready(program, options)
   end
 end
 
--- --------------------------------------------------------------------------------------------------------- behaviour --
+-- ---------------------------------------------------------------------------------------------- behaviour --
 
 function M.init(options)
   check.options("options", options, KNOWN)
   local o = { ready_timeout_ms = 30000, stop_signal = "sigterm", stop_timeout_ms = 4000, log_level = "info" }
-  for name, value in pairs(options or {}) do o[name] = value end
+  for name, value in pairs(options or {}) do
+    o[name] = value
+  end
   check_all(o)
   local program = start(o)
   program.stop_signal = o.stop_signal
@@ -341,12 +390,21 @@ function M.handle_info(msg, program)
   kill_group(program)
   local reason = reason_of(program)
   if reason ~= "normal" then
-    dozor.log.error("program ended", { program = program.name, exit_code = reason.exit_code, signal = reason.signal, last_line = program.last_line })
+    dozor.log.error(
+      "program ended",
+      {
+        program = program.name,
+        exit_code = reason.exit_code,
+        signal = reason.signal,
+        last_line = program.last_line,
+      }
+    )
   end
   dozor.exit(reason)
 end
 
---- The whole group has stop_timeout_ms: a shell ends at once, while the command that it runs may still save its data.
+--- The whole group has stop_timeout_ms: a shell ends at once, while the command that it runs may still save
+--- its data.
 function M.terminate(_, program)
   if not program.ended then
     local deadline = dozor.now() + program.stop_timeout_ms
@@ -354,19 +412,18 @@ function M.terminate(_, program)
       program.on_end = done
       dozor.uv.kill(-program.pid, program.stop_signal)
     end, program.stop_timeout_ms)
-    while dozor.now() < deadline and has_descendants(program) do dozor.sleep(RETRY_MS) end
+    while dozor.now() < deadline and has_descendants(program) do
+      dozor.sleep(RETRY_MS)
+    end
   end
   kill_group(program)
 end
 
--- ----------------------------------------------------------------------------------------------------- clients --
-
+-- ------------------------------------------------------------------------------------------------ clients --
 
 ---@param program dozor.Dest
 ---@return { pid: integer, uptime_ms: number }
-function M.status(program)
-  return dozor.call(program, "status")
-end
+function M.status(program) return dozor.call(program, "status") end
 
 --- Sends the program a signal.
 ---@param program dozor.Dest

@@ -12,8 +12,8 @@
 ---
 ---     limiter.acquire(pid, key, tokens)  limiter.wait(pid, key, tokens, timeout_ms)  limiter.peek(pid, key)  limiter.reset(pid, key)
 ---
---- `key` may be left out: one bucket for all. A full bucket that was not used for idle_ms is forgotten. The answer to a wrong key or
---- number of tokens is { error = }, which the functions raise.
+--- `key` may be left out: one bucket for all. A full bucket that was not used for idle_ms is forgotten. The
+--- answer to a wrong key or number of tokens is { error = }, which the functions raise.
 
 local dozor = require "dozor"
 local check = require "dozor.check"
@@ -57,15 +57,23 @@ local function serve(state, bucket)
     first = bucket.waiting[1]
   end
   if bucket.timer then dozor.cancel_timer(bucket.timer) end
-  bucket.timer = first and dozor.send_after(delay_for(state, bucket, first.tokens), dozor.self(), { serve = bucket.key })
+  bucket.timer = first
+    and dozor.send_after(delay_for(state, bucket, first.tokens), dozor.self(), { serve = bucket.key })
 end
 
 function M.init(options)
   options = check.options("options", options, { "rate", "burst", "idle_ms" })
   local rate = options.rate or 10
   if options.idle_ms == "infinity" then options.idle_ms = math.huge end
-  for name, value in pairs(options) do check.positive(name, value) end
-  local state = { rate = rate, burst = options.burst or math.max(rate, 1), idle_ms = options.idle_ms or 60000, buckets = {} }
+  for name, value in pairs(options) do
+    check.positive(name, value)
+  end
+  local state = {
+    rate = rate,
+    burst = options.burst or math.max(rate, 1),
+    idle_ms = options.idle_ms or 60000,
+    buckets = {},
+  }
   dozor.send_after(state.idle_ms, dozor.self(), "sweep")
   return state
 end
@@ -106,13 +114,19 @@ function M.handle_info(msg, state)
     local now = dozor.now()
     for key, bucket in pairs(state.buckets) do
       local unused_ms = now - bucket.at
-      if unused_ms > state.idle_ms and unused_ms >= delay_for(state, bucket, state.burst) and #bucket.waiting == 0 then state.buckets[key] = nil end
+      if
+        unused_ms > state.idle_ms
+        and unused_ms >= delay_for(state, bucket, state.burst)
+        and #bucket.waiting == 0
+      then
+        state.buckets[key] = nil
+      end
     end
     dozor.send_after(state.idle_ms, dozor.self(), "sweep")
   end
 end
 
--- ----------------------------------------------------------------------------------------------------- clients --
+-- ------------------------------------------------------------------------------------------------ clients --
 
 local function ask(limiter, question, timeout_ms)
   local answer = dozor.call(limiter, question, timeout_ms)
@@ -125,9 +139,7 @@ end
 ---@param key? any
 ---@param tokens? number default 1
 ---@return { allowed: boolean, remaining: integer, retry_after_ms: integer }
-function M.acquire(limiter, key, tokens)
-  return ask(limiter, { op = "acquire", key = key, tokens = tokens })
-end
+function M.acquire(limiter, key, tokens) return ask(limiter, { op = "acquire", key = key, tokens = tokens }) end
 
 ---Raises timeout when there are no tokens in time.
 ---@param limiter dozor.Dest
@@ -141,9 +153,7 @@ end
 ---@param limiter dozor.Dest
 ---@param key? any
 ---@return integer tokens
-function M.peek(limiter, key)
-  return ask(limiter, { op = "peek", key = key })
-end
+function M.peek(limiter, key) return ask(limiter, { op = "peek", key = key }) end
 
 ---@param limiter dozor.Dest
 ---@param key? any

@@ -15,17 +15,18 @@
 ---   write_timeout_ms = 30000,          in which a client takes nothing of its answers
 --- }
 ---
---- Each message is a turn of the behaviour's handle_call, and what that returns is the answer on the line. Nothing and nil
---- are no answer. Answers go out in the order of the messages, also those that dozor.reply gives later.
+--- Each message is a turn of the behaviour's handle_call, and what that returns is the answer on the line.
+--- Nothing and nil are no answer. Answers go out in the order of the messages, also those that dozor.reply
+--- gives later.
 ---
 ---     "lines"    a line is a message, without its end; an answer that is no string is written as JSON
 ---     "json"     a line is a message in JSON, and so is the answer
 ---     "length"   four bytes, the highest first, say how many follow
 ---     "raw"      whatever arrives together
 ---
---- To send without being asked: dozor.cast(connection, value). The process ends when the client has closed the connection, and
---- the connection when the process has ended; all of them end with the server. A client may close its side and still read, so
---- an answer that is missing then is awaited for idle_timeout_ms.
+--- To send without being asked: dozor.cast(connection, value). The process ends when the client has closed
+--- the connection, and the connection when the process has ended; all of them end with the server. A client
+--- may close its side and still read, so an answer that is missing then is awaited for idle_timeout_ms.
 ---
 ---     call "stats"   -> { address = "127.0.0.1:7000", connections = 12, accepted = 4711 }
 ---
@@ -38,32 +39,23 @@ local listener = require "dozor.runtime.listener"
 
 local M = { version = 1 }
 
-function M.init(options)
-  return { listener = listener.start(options) }
-end
+function M.init(options) return { listener = listener.start(options) } end
 
 function M.handle_call(msg, state)
   if msg == "stats" then return dozor.call(state.listener, "stats") end
 end
 
-function M.terminate(_, state)
-  listener.stop(state.listener)
-end
+function M.terminate(_, state) listener.stop(state.listener) end
 
--- ----------------------------------------------------------------------------------------------------- clients --
-
+-- ------------------------------------------------------------------------------------------------ clients --
 
 ---@param server dozor.Dest
 ---@return { address: string, connections: integer, accepted: integer }
-function M.stats(server)
-  return dozor.call(server, "stats")
-end
+function M.stats(server) return dozor.call(server, "stats") end
 
 --- The port it listens on: of interest where it was given as 0.
 ---@param server dozor.Dest
 ---@return integer
-function M.port(server)
-  return tonumber(M.stats(server).address:match ":(%d+)$")
-end
+function M.port(server) return tonumber(M.stats(server).address:match ":(%d+)$") end
 
 return M

@@ -1,11 +1,13 @@
---- timer_service.lua - delayed and repeated messages. A timer outlives the process that set it, and ends with its receiver.
+--- timer_service.lua - delayed and repeated messages. A timer outlives the process that set it, and ends with
+--- its receiver.
 ---
 ---     call { op = "after", ms = n, to = pid, message = v }   -> id
 ---     call { op = "every", ms = n, to = pid, message = v }   -> id; the first one after n ms; beats do not drift
 ---     call { op = "cancel", id = id }                        -> was it pending
 ---     call "list"                                            -> { { id, kind, to, due_in_ms, ms, fired } ... } by id
 ---
---- The same as functions, with `timers` from dozor.behaviors.get "timer_service"; without `to` the caller gets the message:
+--- The same as functions, with `timers` from dozor.behaviors.get "timer_service"; without `to` the caller
+--- gets the message:
 ---
 ---     timers.after(pid, ms, message, to)  timers.every(pid, ms, message, to)  timers.cancel(pid, id)  timers.list(pid)
 ---
@@ -45,8 +47,13 @@ local function add(state, msg)
   assert(msg.to ~= nil, "a timer needs a receiver `to`")
   state.last_id = state.last_id + 1
   local timer = {
-    id = state.last_id, kind = msg.op, to = msg.to, message = msg.message,
-    ms = msg.ms, due = dozor.now() + msg.ms, fired = 0,
+    id = state.last_id,
+    kind = msg.op,
+    to = msg.to,
+    message = msg.message,
+    ms = msg.ms,
+    due = dozor.now() + msg.ms,
+    fired = 0,
   }
   state.timers[timer.id] = timer
   watch(state, timer.to)
@@ -66,7 +73,11 @@ local function list(state)
   local rows = {}
   for id, timer in pairs(state.timers) do
     rows[#rows + 1] = {
-      id = id, kind = timer.kind, to = timer.to, ms = timer.ms, fired = timer.fired,
+      id = id,
+      kind = timer.kind,
+      to = timer.to,
+      ms = timer.ms,
+      fired = timer.fired,
       due_in_ms = math.max(0, timer.due - dozor.now()),
     }
   end
@@ -82,13 +93,13 @@ local function fire(state, timer)
     return
   end
   local now = dozor.now()
-  repeat timer.due = timer.due + timer.ms until timer.due > now -- beats that were missed are not made up for
+  repeat
+    timer.due = timer.due + timer.ms
+  until timer.due > now -- beats that were missed are not made up for
   arm(timer)
 end
 
-function M.init()
-  return { timers = {}, watched = {}, last_id = 0 }
-end
+function M.init() return { timers = {}, watched = {}, last_id = 0 } end
 
 function M.handle_call(msg, state)
   if msg == "list" then return list(state) end
@@ -113,8 +124,7 @@ function M.handle_info(msg, state)
   end
 end
 
--- ----------------------------------------------------------------------------------------------------- clients --
-
+-- ------------------------------------------------------------------------------------------------ clients --
 
 local function ask(service, op, ms, message, to)
   assert(type(ms) == "number" and ms >= 0, "ms must be a number of milliseconds")
@@ -126,9 +136,7 @@ end
 ---@param message any
 ---@param to? dozor.Pid default: the calling process
 ---@return integer id
-function M.after(service, ms, message, to)
-  return ask(service, "after", ms, message, to)
-end
+function M.after(service, ms, message, to) return ask(service, "after", ms, message, to) end
 
 ---@param service dozor.Dest
 ---@param ms number at least 1
@@ -143,14 +151,10 @@ end
 ---@param service dozor.Dest
 ---@param id integer
 ---@return boolean was_pending
-function M.cancel(service, id)
-  return dozor.call(service, { op = "cancel", id = id })
-end
+function M.cancel(service, id) return dozor.call(service, { op = "cancel", id = id }) end
 
 ---@param service dozor.Dest
 ---@return table[] by id
-function M.list(service)
-  return dozor.call(service, "list")
-end
+function M.list(service) return dozor.call(service, "list") end
 
 return M

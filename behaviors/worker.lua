@@ -3,7 +3,8 @@
 ---     cast "work"     one more piece of work is done
 ---     call "status"   -> how many were done since this process started
 ---
---- The same as functions, with `worker` from dozor.behaviors.get "worker": worker.work(pid)  worker.status(pid)
+--- The same as functions, with `worker` from dozor.behaviors.get "worker": worker.work(pid)
+--- worker.status(pid)
 ---
 --- The count is the process's own: a worker that is restarted, here or on another node, begins at 0 again.
 
@@ -11,9 +12,7 @@ local dozor = require "dozor"
 
 local M = { version = 1 }
 
-function M.init()
-  return { processed = 0 }
-end
+function M.init() return { processed = 0 } end
 
 function M.handle_call(msg, state)
   if msg == "status" then return state.processed end
@@ -23,18 +22,13 @@ function M.handle_cast(msg, state)
   if msg == "work" then state.processed = state.processed + 1 end
 end
 
--- ----------------------------------------------------------------------------------------------------- clients --
-
+-- ------------------------------------------------------------------------------------------------ clients --
 
 ---@param worker dozor.Dest
-function M.work(worker)
-  dozor.cast(worker, "work")
-end
+function M.work(worker) dozor.cast(worker, "work") end
 
 ---@param worker dozor.Dest
 ---@return integer
-function M.status(worker)
-  return dozor.call(worker, "status")
-end
+function M.status(worker) return dozor.call(worker, "status") end
 
 return M

@@ -1,4 +1,5 @@
---- check.lua - argument checks for the Lua side of the API. Errors look like the core's, and name the caller's line.
+--- check.lua - argument checks for the Lua side of the API. Errors look like the core's, and name the
+--- caller's line.
 
 local core = require "dozor.core"
 
@@ -18,11 +19,14 @@ end
 ---@param got any
 function M.fail(argument, expected, got)
   local text = shown(got)
-  error(core.make_error("bad_argument", ("%s must be %s, got %s"):format(argument, expected, text), {
-    argument = argument,
-    expected = expected,
-    got = text,
-  }), 0)
+  error(
+    core.make_error("bad_argument", ("%s must be %s, got %s"):format(argument, expected, text), {
+      argument = argument,
+      expected = expected,
+      got = text,
+    }),
+    0
+  )
 end
 
 ---@param argument string
@@ -41,7 +45,7 @@ end
 ---@param value any
 function M.time(argument, value)
   if value ~= "infinity" and not (type(value) == "number" and value >= 0) then
-    M.fail(argument, "milliseconds (a number >= 0) or \"infinity\"", value)
+    M.fail(argument, 'milliseconds (a number >= 0) or "infinity"', value)
   end
 end
 
@@ -64,7 +68,9 @@ end
 --- How many single-letter changes lie between two words (Levenshtein), for "did you mean".
 local function distance(a, b)
   local row = {}
-  for j = 0, #b do row[j] = j end
+  for j = 0, #b do
+    row[j] = j
+  end
   for i = 1, #a do
     local corner = row[0]
     row[0] = i
@@ -85,7 +91,9 @@ function M.nearest(word, known)
   local best, least = nil, math.huge
   for _, name in ipairs(known) do
     local d = distance(word, name)
-    if d < least then best, least = name, d end
+    if d < least then
+      best, least = name, d
+    end
   end
   return best, least
 end
@@ -106,9 +114,14 @@ function M.options(argument, value, known)
     end
     if not found then
       local near = M.nearest(tostring(key), known)
-      error(core.make_error("bad_argument",
-        ("%s: unknown key '%s'; did you mean '%s'?"):format(argument, tostring(key), near),
-        { argument = argument, expected = near, got = tostring(key) }), 0)
+      error(
+        core.make_error(
+          "bad_argument",
+          ("%s: unknown key '%s'; did you mean '%s'?"):format(argument, tostring(key), near),
+          { argument = argument, expected = near, got = tostring(key) }
+        ),
+        0
+      )
     end
   end
   return value

@@ -25,15 +25,11 @@ function M.start(config)
 end
 
 --- Leaves the cluster in order: peers see this node go down at once. Does nothing when none was started.
-function M.stop()
-  ask(request.CLUSTER_STOP)
-end
+function M.stop() ask(request.CLUSTER_STOP) end
 
 --- The nodes that are up or suspect, this one first, then by id.
 ---@return dozor.NodeRecord[]
-function M.nodes()
-  return ask(request.CLUSTER_NODES)
-end
+function M.nodes() return ask(request.CLUSTER_NODES) end
 
 --- One node in whatever status, or nil when it was never met.
 ---@param id string
@@ -45,22 +41,16 @@ function M.node(id)
 end
 
 ---@return "starting"|"running"|"stopping"|"stopped"
-function M.status()
-  return ask(request.CLUSTER_STATUS)
-end
+function M.status() return ask(request.CLUSTER_STATUS) end
 
 --- Calls `fn(event)` with each `node_up` event. See dozor.on_event for where it runs and when it ends.
 ---@param fn fun(event: dozor.Event)
 ---@return fun() unsubscribe
-function M.on_node_up(fn)
-  return events.on_event(fn, { types = { "node_up" } })
-end
+function M.on_node_up(fn) return events.on_event(fn, { types = { "node_up" } }) end
 
 --- The same for `node_down`.
 ---@param fn fun(event: dozor.Event)
 ---@return fun() unsubscribe
-function M.on_node_down(fn)
-  return events.on_event(fn, { types = { "node_down" } })
-end
+function M.on_node_down(fn) return events.on_event(fn, { types = { "node_down" } }) end
 
 return M

@@ -1,5 +1,6 @@
---- events.lua - subscriptions to the events of this node or the cluster. The handler runs in a hidden process on the subscriber's
---- worker: it sees the subscriber's locals, and its errors end no other process. The event hub sends it each event as a message.
+--- events.lua - subscriptions to the events of this node or the cluster. The handler runs in a hidden process
+--- on the subscriber's worker: it sees the subscriber's locals, and its errors end no other process. The
+--- event hub sends it each event as a message.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -12,13 +13,16 @@ local M = {}
 local type = type
 
 local TYPES, KNOWN = core.event_types(), {}
-for _, name in ipairs(TYPES) do KNOWN[name] = true end
+for _, name in ipairs(TYPES) do
+  KNOWN[name] = true
+end
 
 local function check_types(list)
   if type(list) ~= "table" then check.fail("options.types", "a list of event types", list) end
   for _, name in ipairs(list) do
     if not KNOWN[name] then
-      local expected = type(name) == "string" and ("known event types; did you mean '%s'?"):format(check.nearest(name, TYPES))
+      local expected = type(name) == "string"
+        and ("known event types; did you mean '%s'?"):format(check.nearest(name, TYPES))
       check.fail("options.types", expected or "a list of event types", name)
     end
   end
@@ -32,8 +36,8 @@ end
 --- Matches the subscriber's call that waits for readiness. Events may be in the mailbox before it.
 local function is_call(msg) return type(msg) == "table" and msg.type == "call" end
 
---- The body of the hidden process. Subscriptions of the script outlive its process, which ends when the script returns. `sub` is
---- shared with the unsubscribe function: both live in this Lua state.
+--- The body of the hidden process. Subscriptions of the script outlive its process, which ends when the
+--- script returns. `sub` is shared with the unsubscribe function: both live in this Lua state.
 local function run(sub, handler, filter)
   core.request(core.events(), request.SUBSCRIBE, filter)
   core.result()
@@ -56,9 +60,9 @@ local function run(sub, handler, filter)
   sub.active = false
 end
 
---- Calls `handler(event)` for each event, in order, from the moment this returns. The subscription ends by the returned function,
---- when the handler raises, and with the process that made it; but it outlives the script's normal return. Nodes come and go as
---- seen from this node, also with `cluster`.
+--- Calls `handler(event)` for each event, in order, from the moment this returns. The subscription ends by
+--- the returned function, when the handler raises, and with the process that made it; but it outlives the
+--- script's normal return. Nodes come and go as seen from this node, also with `cluster`.
 ---@param handler fun(event: dozor.Event)
 ---@param opts? { cluster?: boolean, types?: string[] } `cluster`: other nodes' events too; `types`: only these
 ---@return fun() unsubscribe

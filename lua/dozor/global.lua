@@ -20,7 +20,9 @@ end
 local function register_there(name, pid, node)
   core.spawn("@register_name", {}, nil, nil, 0, REMOTE_MS, 0, 0, node)
   local helper = core.spawn_result(0)
-  if not helper then error(core.make_error("timeout", ("%s did not answer within %d ms"):format(node, REMOTE_MS)), 0) end
+  if not helper then
+    error(core.make_error("timeout", ("%s did not answer within %d ms"):format(node, REMOTE_MS)), 0)
+  end
   local err = process.call(helper, { name = name, pid = pid }, REMOTE_MS)
   if err then error(core.make_error(err.code, err.message, err), 0) end
 end
@@ -57,8 +59,6 @@ end
 
 --- All names, with their owners.
 ---@return table<string, dozor.Pid>
-function M.names()
-  return ask(request.GLOBAL_NAMES)
-end
+function M.names() return ask(request.GLOBAL_NAMES) end
 
 return M

@@ -1,6 +1,6 @@
---- groups.lua - process groups across the cluster, like Erlang's pg. A process leaves its groups when it ends or its node is
---- lost. Changes on another node arrive a moment later. behaviors/groups.lua does the work, in one process on each node that uses
---- groups. Every function here waits for that process, as a call does.
+--- groups.lua - process groups across the cluster, like Erlang's pg. A process leaves its groups when it ends
+--- or its node is lost. Changes on another node arrive a moment later. behaviors/groups.lua does the work, in
+--- one process on each node that uses groups. Every function here waits for that process, as a call does.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -23,7 +23,8 @@ local function ask(op, group, pid)
   if pid == nil and op ~= "members" then pid = process.self() end
   local home = pid and process.node_of(pid) or core.node()
   local remote = home ~= core.node() and home or nil
-  local service, question = remote and { name = NAME, node = remote } or NAME, { op = op, group = group, pid = pid }
+  local service, question =
+    remote and { name = NAME, node = remote } or NAME, { op = op, group = group, pid = pid }
   local ok, answer = pcall(process.call, service, question)
   if ok then return answer end
   if answer.code ~= "noproc" then error(answer, 0) end
@@ -34,29 +35,25 @@ end
 --- Puts a process into a group. Joining twice is joining once.
 ---@param group string
 ---@param pid? dozor.Pid default: the calling process
-function M.join(group, pid)
-  ask("join", group, pid)
-end
+function M.join(group, pid) ask("join", group, pid) end
 
 ---@param group string
 ---@param pid? dozor.Pid default: the calling process
 ---@return boolean was_member
-function M.leave(group, pid)
-  return ask("leave", group, pid)
-end
+function M.leave(group, pid) return ask("leave", group, pid) end
 
 --- The members on all nodes that are connected, in no certain order.
 ---@param group string
 ---@return dozor.Pid[]
-function M.members(group)
-  return ask("members", group)
-end
+function M.members(group) return ask("members", group) end
 
 --- Sends a message to each member, the caller too if it is one.
 ---@param group string
 ---@param msg any
 function M.send(group, msg)
-  for _, pid in ipairs(M.members(group)) do process.send(pid, msg) end
+  for _, pid in ipairs(M.members(group)) do
+    process.send(pid, msg)
+  end
 end
 
 return M

@@ -8,7 +8,9 @@ local process = require "dozor.process"
 
 local M = {}
 
-for name, value in pairs(process) do M[name] = value end
+for name, value in pairs(process) do
+  M[name] = value
+end
 
 M.behaviors = require "dozor.runtime.behaviors".public
 M.supervisor = require "dozor.supervisor"
@@ -26,9 +28,7 @@ M.every_worker = require "dozor.runtime.settings".every_worker
 
 --- This node's id, `name@host:port`; without a cluster `local@127.0.0.1:0`.
 ---@return string
-function M.node()
-  return core.node()
-end
+function M.node() return core.node() end
 
 --- Stops the host in order, as SIGTERM does: shutdown hooks, supervisors in reverse order of their start, the
 --- cluster. Returns as soon as that has begun.

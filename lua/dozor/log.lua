@@ -11,14 +11,19 @@ local write = core.log
 
 local LONGEST = 8192 -- bytes of a table's text, about
 
---- The value as text, and whether that is JSON. Tables are shown as JSON; a cycle is shown by the table's name.
+--- The value as text, and whether that is JSON. Tables are shown as JSON; a cycle is shown by the table's
+--- name.
 local function shown(name, value)
   local kind = type(value)
   if kind == "string" then return value, false end
   if kind == "cdata" then return (excerpt.as_text(value):gsub("^(%-?%d+)U?LL$", "%1")), false end
   if kind == "number" and value - value ~= 0 then return tostring(value), false end
-  if kind == "number" or kind == "boolean" or value == core.json_null then return core.json_encode(value), true end
-  if kind ~= "table" or rawget(debug.getmetatable(value) or {}, "__tostring") then return excerpt.as_text(value), false end
+  if kind == "number" or kind == "boolean" or value == core.json_null then
+    return core.json_encode(value), true
+  end
+  if kind ~= "table" or rawget(debug.getmetatable(value) or {}, "__tostring") then
+    return excerpt.as_text(value), false
+  end
   return core.json_encode(excerpt.of(value, name, LONGEST)), true
 end
 
@@ -35,7 +40,9 @@ local function write_line(level, text, fields)
     by_name[tostring(name)] = value
   end
   table.sort(names)
-  for i, name in ipairs(names) do values[i], json[i] = shown(name, by_name[name]) end
+  for i, name in ipairs(names) do
+    values[i], json[i] = shown(name, by_name[name])
+  end
   write(level, tostring(text), names, values, json)
 end
 

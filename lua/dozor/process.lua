@@ -1,5 +1,6 @@
 --- process.lua - processes: making them, talking to them, waiting, links and monitors, names, time.
---- Primitives that wait park the process and return nothing; core.result() after them is what they waited for.
+--- Primitives that wait park the process and return nothing; core.result() after them is what they waited
+--- for.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -11,12 +12,13 @@ local M = {}
 local type, pcall, huge = type, pcall, math.huge
 local core_spawn, spawn_result = core.spawn, core.spawn_result
 local core_call, core_receive, result = core.call, core.receive, core.result
-local take, look, take_seen, wait_message, received = core.take, core.look, core.take_seen, core.wait_message, core.received
+local take, look, take_seen, wait_message, received =
+  core.take, core.look, core.take_seen, core.wait_message, core.received
 
 --- Returned by handle_call to reply later.
 M.NOREPLY = core.NOREPLY
 
--- ------------------------------------------------------------------------------------------------------------ spawn --
+-- -------------------------------------------------------------------------------------------------- spawn --
 
 local LINK, MONITOR, OWN_WORKER = 1, 2, 16
 local OPTIONS = { "name", "global", "link", "monitor", "node", "timeout_ms", "mailbox_limit", "own_worker" }
@@ -28,9 +30,7 @@ local function check_flag(opts, name)
   return value or false
 end
 
-local function is_count(value)
-  return type(value) == "number" and value >= 1 and value < 2 ^ 40
-end
+local function is_count(value) return type(value) == "number" and value >= 1 and value < 2 ^ 40 end
 
 local function mailbox_limits(limit)
   if limit == nil then return 0, 0 end
@@ -50,20 +50,34 @@ end
 local function check_node(node)
   if node == nil or node == core.node() then return nil end
   if type(node) ~= "string" or not node:find("^%a[%w_%-]*@[^:@/]+:%d+$") then
-    error(core.make_error("invalid_node_id", "opts.node must be a node id (name@host:port), got " .. tostring(node),
-      { argument = "opts.node", got = tostring(node) }), 0)
+    error(
+      core.make_error(
+        "invalid_node_id",
+        "opts.node must be a node id (name@host:port), got " .. tostring(node),
+        { argument = "opts.node", got = tostring(node) }
+      ),
+      0
+    )
   end
   return node
 end
 
---- A start that ran out of time is broken off before that is said: its name is free again then. Code that goes on all the same
---- is not waited for.
+--- A start that ran out of time is broken off before that is said: its name is free again then. Code that
+--- goes on all the same is not waited for.
 local LATE_MS = 100
 
 local function raise_late(pid, timeout_ms)
-  if pid and core.alive_local(pid) and core.ask("stop", pid, "killed", LATE_MS) ~= false then pcall(result) end
-  error(core.make_error("timeout", ("the process did not start within %s ms"):format(timeout_ms),
-    { timeout_ms = timeout_ms }), 0)
+  if pid and core.alive_local(pid) and core.ask("stop", pid, "killed", LATE_MS) ~= false then
+    pcall(result)
+  end
+  error(
+    core.make_error(
+      "timeout",
+      ("the process did not start within %s ms"):format(timeout_ms),
+      { timeout_ms = timeout_ms }
+    ),
+    0
+  )
 end
 
 --- The result of a start that was waited for.
@@ -105,7 +119,9 @@ end
 function M.spawn(what, args, opts)
   local kind = type(what)
   if kind == "table" then
-    if registry.is_spec(what) then check.fail("what", WHAT .. " (for a spec: dozor.supervisor.start)", what) end
+    if registry.is_spec(what) then
+      check.fail("what", WHAT .. " (for a spec: dozor.supervisor.start)", what)
+    end
     what = registry.name_of(what) or what
   elseif kind ~= "function" and (kind ~= "string" or what == "" or what:byte() == 64) then
     check.fail("what", WHAT, what)
@@ -118,7 +134,7 @@ end
 ---@return dozor.Pid
 M.self = core.self
 
--- --------------------------------------------------------------------------------------------------------- messages --
+-- ----------------------------------------------------------------------------------------------- messages --
 
 --- Fire and forget; to a missing process it is a no-op. May hand over the turn.
 M.send = core.send
@@ -127,8 +143,8 @@ M.cast = core.cast
 --- Answers a call, from any process.
 M.reply = core.reply
 
---- True while the caller still waits for the answer: false after a timeout, an answer, or its end. Only the process that was
---- called can ask.
+--- True while the caller still waits for the answer: false after a timeout, an answer, or its end. Only the
+--- process that was called can ask.
 ---@param from dozor.From
 ---@return boolean
 M.awaits = core.awaits
@@ -144,9 +160,7 @@ function M.call(dest, msg, timeout_ms)
   return result(dest, timeout_ms)
 end
 
-local function remaining(deadline)
-  return deadline and math.max(0, deadline - core.now()) or "infinity"
-end
+local function remaining(deadline) return deadline and math.max(0, deadline - core.now()) or "infinity" end
 
 local function deadline_after(timeout_ms)
   if timeout_ms ~= "infinity" and timeout_ms ~= huge then return core.now() + timeout_ms end
@@ -168,7 +182,8 @@ local function receive_matching(timeout_ms, match)
   end
 end
 
---- The oldest message (never a call or cast of a behaviour); with `match` the first for which it is true, the others stay.
+--- The oldest message (never a call or cast of a behaviour); with `match` the first for which it is true, the
+--- others stay.
 ---@param timeout_ms? number|"infinity" default infinity
 ---@param match? fun(msg: any): any
 ---@return any msg
@@ -210,8 +225,8 @@ function M.await(fn, timeout_ms)
   return unpack(results, 1, count)
 end
 
---- Calls many processes at once, and waits until all have answered or the time is over. Both results are keyed by the elements of
---- `dests`; a process that answered nil is in neither.
+--- Calls many processes at once, and waits until all have answered or the time is over. Both results are
+--- keyed by the elements of `dests`; a process that answered nil is in neither.
 ---@param dests dozor.Dest[]
 ---@param msg any
 ---@param timeout_ms? number|"infinity" default 5000, for all together
@@ -231,7 +246,11 @@ function M.call_all(dests, msg, timeout_ms)
   end
   local function ask(dest)
     local ok, answer = pcall(M.call, dest, msg, remaining(deadline))
-    if ok then replies[dest] = answer else errors[dest] = answer end
+    if ok then
+      replies[dest] = answer
+    else
+      errors[dest] = answer
+    end
     left = left - 1
     if left == 0 then finish() end
   end
@@ -254,7 +273,7 @@ function M.call_all(dests, msg, timeout_ms)
   return replies, errors
 end
 
--- ------------------------------------------------------------------------------------------------------------- ends --
+-- --------------------------------------------------------------------------------------------------- ends --
 
 --- Ends this process; `terminate` runs. Never returns, and no pcall holds it.
 ---@param reason? any default "normal"
@@ -294,13 +313,12 @@ local function ask_supervisor(pid)
   result()
 end
 
---- A supervisor answers at once, also while it stops its children; each of those has its own time, so it has none.
-local function is_supervisor(pid)
-  return (pcall(ask_supervisor, pid))
-end
+--- A supervisor answers at once, also while it stops its children; each of those has its own time, so it has
+--- none.
+local function is_supervisor(pid) return (pcall(ask_supervisor, pid)) end
 
---- Ends a process in order: behind the messages sent before, and its `terminate` runs. Returns when it is gone, at once if it was;
---- after timeout_ms it is killed.
+--- Ends a process in order: behind the messages sent before, and its `terminate` runs. Returns when it is
+--- gone, at once if it was; after timeout_ms it is killed.
 ---@param dest dozor.Dest
 ---@param reason? any default "normal"
 ---@param timeout_ms? number|"infinity" default 5000
@@ -332,7 +350,7 @@ function M.kill(dest)
   if core.alive_local(pid) then pcall(wait_for_stop, pid, "killed", 1000) end
 end
 
--- -------------------------------------------------------------------------------------------------------- questions --
+-- ---------------------------------------------------------------------------------------------- questions --
 
 local function ask_info(dest)
   if core.ask("info", dest, nil, 5000) == false then return nil end
@@ -387,7 +405,7 @@ M.processes = core.processes
 --- The node id of a process.
 M.node_of = core.node_of
 
--- ------------------------------------------------------------------------------------------------ links and monitors --
+-- ------------------------------------------------------------------------------------- links and monitors --
 
 --- Links this process and another: an abnormal end of one ends the other.
 ---@param pid dozor.Pid
@@ -397,7 +415,8 @@ function M.link(pid)
 end
 
 M.unlink = core.unlink
---- With true, exits of linked processes arrive as messages { type = "exit", pid =, reason = }. Returns the setting before.
+--- With true, exits of linked processes arrive as messages { type = "exit", pid =, reason = }. Returns the
+--- setting before.
 M.trap_exit = core.trap_exit
 
 --- One message { type = "down", ref =, pid =, reason = } when the process ends, or at once when it is gone.
@@ -412,7 +431,7 @@ end
 --- Takes a monitor back; a notice that is waiting is not seen either.
 M.demonitor = core.demonitor
 
--- ------------------------------------------------------------------------------------------------------------- time --
+-- --------------------------------------------------------------------------------------------------- time --
 
 --- Suspends this process.
 ---@param ms number|"infinity"
@@ -427,7 +446,7 @@ M.cancel_timer = core.cancel_timer
 --- Milliseconds on the host's monotonic clock.
 M.now = core.now
 
--- ------------------------------------------------------------------------------------------------------------ names --
+-- -------------------------------------------------------------------------------------------------- names --
 
 M.register = core.register
 M.unregister = core.unregister

@@ -14,9 +14,7 @@ local M = {}
 function M.register(name, fn)
   check.text("name", name)
   check.func("selector", fn)
-  if not core.register_selector(name, fn) then
-    check.fail("name", "the name of no other selector", name)
-  end
+  if not core.register_selector(name, fn) then check.fail("name", "the name of no other selector", name) end
 end
 
 return M

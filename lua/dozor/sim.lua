@@ -1,6 +1,7 @@
 --- sim.lua - the checks that a script and its behaviours give to `dozor sim`.
 ---
---- Under `dozor run` and `dozor up` a check is never looked at, so that it may stand where the program starts.
+--- Under `dozor run` and `dozor up` a check is never looked at, so that it may stand where the program
+--- starts.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -11,40 +12,37 @@ local M = {}
 local EVERY_MS = 500
 local OPTIONS = { always = "boolean" }
 
---- Where a run is: "storm" (faults come), "calm" (all have healed), "settled" (long enough ago for everything to have recovered);
---- nil outside of a simulator.
+--- Where a run is: "storm" (faults come), "calm" (all have healed), "settled" (long enough ago for everything
+--- to have recovered); nil outside of a simulator.
 ---@return "storm"|"calm"|"settled"|nil
-function M.phase()
-  return core.sim_phase()
-end
+function M.phase() return core.sim_phase() end
 
 --- The seed of this run; nil outside of a simulator.
 ---@return integer|nil
-function M.seed()
-  return core.sim_seed()
-end
+function M.seed() return core.sim_seed() end
 
 --- A line in the trace (`dozor sim --trace`); nothing outside of a simulator.
 ---@param text string
-function M.note(text)
-  core.sim_note(tostring(text))
-end
+function M.note(text) core.sim_note(tostring(text)) end
 
 local remembered, notes = {}, nil
 
 local function open_notes()
-  notes = notes or require("dozor.runtime.sim_file").open("notes", function(note) remembered[note[1]] = note[2] end)
+  notes = notes
+    or require("dozor.runtime.sim_file").open("notes", function(note) remembered[note[1]] = note[2] end)
   return notes
 end
 
---- Keeps a value under a key, such as an acknowledged sum, for the checks of all nodes. It survives any fault of this node. Does
---- nothing outside the simulator.
+--- Keeps a value under a key, such as an acknowledged sum, for the checks of all nodes. It survives any fault
+--- of this node. Does nothing outside the simulator.
 ---@param key string
 ---@param value string|number|boolean
 function M.remember(key, value)
   if type(key) ~= "string" then check.fail("key", "a string", key) end
   local kind = type(value)
-  if kind ~= "string" and kind ~= "number" and kind ~= "boolean" then check.fail("value", "a string, a number or a boolean", value) end
+  if kind ~= "string" and kind ~= "number" and kind ~= "boolean" then
+    check.fail("value", "a string, a number or a boolean", value)
+  end
   if core.simulated then open_notes():add({ key, value }, true) end
 end
 
@@ -72,8 +70,9 @@ local function watch(number, fn, always)
   end
 end
 
---- Something that must be true whenever all has healed and settled, as seen from this node. `fn` runs again and again in a
---- process of its own, and may call others. The run has failed when it raises an error or returns false (and why).
+--- Something that must be true whenever all has healed and settled, as seen from this node. `fn` runs again
+--- and again in a process of its own, and may call others. The run has failed when it raises an error or
+--- returns false (and why).
 ---@param name string what is printed when it is not true
 ---@param fn fun(): boolean?, string?
 ---@param options? { always: boolean } always: it must be true in the storm, too

@@ -39,11 +39,20 @@ local function named_spec(name, args)
     registry.not_found(name)
   end
   local spec = found
-  if type(found) == "function" then spec = registry.evaluate(name, found, unpack(args, 1, last_index(args))) end
+  if type(found) == "function" then
+    spec = registry.evaluate(name, found, unpack(args, 1, last_index(args)))
+  end
   if not registry.is_spec(spec) then
-    error(core.make_error("invalid_spec",
-      ("'%s' is no supervisor spec: a spec is a table with children or child_template, or a function that returns one")
-      :format(name), { field = "", name = name }), 0)
+    error(
+      core.make_error(
+        "invalid_spec",
+        ("'%s' is no supervisor spec: a spec is a table with children or child_template, or a function that returns one"):format(
+          name
+        ),
+        { field = "", name = name }
+      ),
+      0
+    )
   end
   return spec
 end
@@ -51,8 +60,8 @@ end
 -- -------------------------------------------------------------------------------------------------------
 -- requests --
 --
--- A supervisor does one thing after the other. A process that it waits for (to start, or to end) cannot wait for it:
--- start_child, terminate_child and restart_child raise `cannot_wait` there, and stop returns at once.
+-- A supervisor does one thing after the other. A process that it waits for (to start, or to end) cannot wait
+-- for it: start_child, terminate_child and restart_child raise `cannot_wait` there, and stop returns at once.
 
 local GONE = { noproc = true, unhandled_call = true }
 
@@ -63,14 +72,18 @@ end
 
 local function not_found(sup)
   local shown = type(sup) == "table" and tostring(sup.name) or tostring(sup)
-  error(core.make_error("supervisor_not_found", ("there is no supervisor %s"):format(shown),
-    { supervisor = sup }), 0)
+  error(
+    core.make_error("supervisor_not_found", ("there is no supervisor %s"):format(shown), { supervisor = sup }),
+    0
+  )
 end
 
 --- That a durable child cannot have a record shows when it starts, and is a mistake of the spec all the same.
 local function raise(err)
   local cause, id = err, nil
-  while type(cause) == "table" and cause.code == "child_start_failed" do cause, id = cause.cause, cause.child_id end
+  while type(cause) == "table" and cause.code == "child_start_failed" do
+    cause, id = cause.cause, cause.child_id
+  end
   if type(cause) == "table" and cause.code == "invalid_spec" and cause.durable then
     err = core.make_error("invalid_spec", cause.message, { field = cause.field, child_id = id })
   end
@@ -101,9 +114,14 @@ end
 
 local function stays_here(err)
   local field = tostring(err.path):gsub("^argument%.?", "")
-  error(core.make_error("invalid_spec",
-    field .. ": functions and behaviour tables stay on the host they were made on; give a behaviour's name",
-    { field = field }), 0)
+  error(
+    core.make_error(
+      "invalid_spec",
+      field .. ": functions and behaviour tables stay on the host they were made on; give a behaviour's name",
+      { field = field }
+    ),
+    0
+  )
 end
 
 --- False also for a node that is stopping.
@@ -113,9 +131,10 @@ local function is_up_in_cluster()
   return ok and node ~= nil and node.status == "up"
 end
 
---- Starts a supervisor and its children, in order, and waits until all have started. The supervisor is not linked to the caller:
---- it lives until it is stopped, gives up, or the host ends. Processes and supervisors that a child's `start` function spawns end
---- with that child; so make a process that several children use a child of its own, before them.
+--- Starts a supervisor and its children, in order, and waits until all have started. The supervisor is not
+--- linked to the caller: it lives until it is stopped, gives up, or the host ends. Processes and supervisors
+--- that a child's `start` function spawns end with that child; so make a process that several children use a
+--- child of its own, before them.
 ---@param spec dozor.SupervisorSpec|string the spec, or the name of a registered one
 ---@param args? any[] for a registered spec that is a function
 ---@return dozor.Pid
@@ -136,13 +155,17 @@ function M.start(spec, args)
   local ok, answer = pcall(core.result)
   if ok then return answer end
   if spec.name and type(answer) == "table" and answer.child_id and is_up_in_cluster() then -- a takeover runs in a pcall
-    require("dozor.log").error("a supervisor does not start", { supervisor = spec.name, child = answer.child_id, cause = tostring(answer) })
+    require("dozor.log").error(
+      "a supervisor does not start",
+      { supervisor = spec.name, child = answer.child_id, cause = tostring(answer) }
+    )
   end
   raise(answer)
 end
 
---- Stops the children in reverse order of their start, then the supervisor. When this returns none of its processes lives on any
---- reachable node. Does nothing if the supervisor is gone. Raises `supervisor_not_found` for any other process, which lives on.
+--- Stops the children in reverse order of their start, then the supervisor. When this returns none of its
+--- processes lives on any reachable node. Does nothing if the supervisor is gone. Raises
+--- `supervisor_not_found` for any other process, which lives on.
 ---@param sup dozor.Dest
 ---@param reason? any default "normal"
 function M.stop(sup, reason)
@@ -152,7 +175,8 @@ function M.stop(sup, reason)
   process.stop(sup, reason, "infinity")
 end
 
---- Starts one more child, after all others. The error `duplicate_child` carries the `pid` of the child that has this id.
+--- Starts one more child, after all others. The error `duplicate_child` carries the `pid` of the child that
+--- has this id.
 ---@param sup dozor.Dest
 ---@param child dozor.ChildSpec|any[] under simple_one_for_one: args that follow the template's
 ---@return dozor.Pid pid
@@ -179,15 +203,22 @@ end
 local function place_of(sup)
   local stats = M.stats(sup)
   if not require("dozor.store.kept").is_named(stats.path) then
-    error(core.make_error("invalid_spec", "name: the root supervisor has to have one, so that children are found again after a restart",
-      { field = "name", supervisor_id = stats.id }), 0)
+    error(
+      core.make_error(
+        "invalid_spec",
+        "name: the root supervisor has to have one, so that children are found again after a restart",
+        { field = "name", supervisor_id = stats.id }
+      ),
+      0
+    )
   end
   if type(sup) == "table" then return sup.node, stats.path end
   return core.node_of(core.whereis_dest(sup) or not_found(sup)), stats.path
 end
 
 local function raise_unavailable(id, text, trouble)
-  local err = core.make_error("bad_argument", ("%s %s: %s"):format(id, text, trouble.message), { child_id = id })
+  local err =
+    core.make_error("bad_argument", ("%s %s: %s"):format(id, text, trouble.message), { child_id = id })
   err.code = trouble.code -- the core has no number for it
   error(err, 0)
 end
@@ -230,9 +261,9 @@ function M.terminate_child(sup, id)
   if is_kept then require("dozor.store.kept").drop(sup, id) end
 end
 
---- Ends the child wherever it lives and keeps its record, `stopped`: nothing but restart_child starts it again, also not a
---- restart of all its siblings. Does not consume restart intensity. Raises `store_unavailable` when a child of ensure_child is
---- stopped and that cannot be saved yet.
+--- Ends the child wherever it lives and keeps its record, `stopped`: nothing but restart_child starts it
+--- again, also not a restart of all its siblings. Does not consume restart intensity. Raises
+--- `store_unavailable` when a child of ensure_child is stopped and that cannot be saved yet.
 ---@param sup dozor.Dest
 ---@param id string
 function M.stop_child(sup, id)
@@ -255,14 +286,20 @@ function M.restart_child(sup, id, node)
   return pid
 end
 
--- ---------------------------------------------------------------------------------------------------------- ensure_child --
+-- ------------------------------------------------------------------------------------------- ensure_child --
 
 local HELD = "stopped by a person"
 
 local function refuse(id, cause)
   local text = require("dozor.runtime.errors").reason_text(cause)
-  error(core.make_error("child_start_failed", ("the child %s does not run: %s"):format(id, text),
-    { child_id = id, cause = cause }), 0)
+  error(
+    core.make_error(
+      "child_start_failed",
+      ("the child %s does not run: %s"):format(id, text),
+      { child_id = id, cause = cause }
+    ),
+    0
+  )
 end
 
 --- There is a record, and no process: why?
@@ -272,17 +309,20 @@ local function not_running(sup, id)
   return child.pid or refuse(id, child.held and HELD or child.last_failure or child.last_exit or child.status)
 end
 
---- A durable child reads its record after its start: raises if it ends there, because a newer version has saved it.
+--- A durable child reads its record after its start: raises if it ends there, because a newer version has
+--- saved it.
 local function check_version(sup, path, id, pid)
   local child = M.child(sup, id)
   local name = child and child.spec.behavior
   if not name then return end
-  local ok, refusal = pcall(require("dozor.store.durable").refusal_of, pid, require("dozor.store.kept").path(path, id), name)
+  local ok, refusal =
+    pcall(require("dozor.store.durable").refusal_of, pid, require("dozor.store.kept").path(path, id), name)
   if ok and refusal then refuse(id, refusal) end
 end
 
---- Returns the running child of this id, and starts it if need be, also after it ended by itself. Concurrent callers on all nodes
---- get the same process. The root supervisor needs a name, because these children come back after a restart of the host.
+--- Returns the running child of this id, and starts it if need be, also after it ended by itself. Concurrent
+--- callers on all nodes get the same process. The root supervisor needs a name, because these children come
+--- back after a restart of the host.
 ---@param sup dozor.Dest
 ---@param id string
 ---@param child? dozor.ChildSpec|any[] under simple_one_for_one the args that follow the template's, default { id }; else its spec
@@ -291,9 +331,13 @@ end
 function M.ensure_child(sup, id, child)
   check.text("id", id)
   if #id > 255 or id:find "%z" then check.fail("id", "text of at most 255 bytes, none of them zero", id) end
-  if child ~= nil and type(child) ~= "table" then check.fail("child", "a child spec or a list of args", child) end
+  if child ~= nil and type(child) ~= "table" then
+    check.fail("child", "a child spec or a list of args", child)
+  end
   local with = {}
-  for key, value in pairs(specs.whole(child or { id })) do with[key] = value end
+  for key, value in pairs(specs.whole(child or { id })) do
+    with[key] = value
+  end
   if is_child_spec(with) then
     if with.id ~= nil and with.id ~= id then check.fail("child.id", ("%q, or absent"):format(id), with.id) end
     with.id = id
@@ -317,8 +361,16 @@ function M.ensure_child(sup, id, child)
   if ok then return recorded(answer[1], true) end
   if type(answer) == "table" and answer.code == "bad_message" then
     local field = tostring(answer.path):gsub("^argument%.with%.?", "")
-    error(core.make_error("invalid_spec", field .. ": the child is started again with the host, so its spec is saved: functions and " ..
-      "behaviour tables cannot be in it; give a behaviour's name", { field = field }), 0)
+    error(
+      core.make_error(
+        "invalid_spec",
+        field
+          .. ": the child is started again with the host, so its spec is saved: functions and "
+          .. "behaviour tables cannot be in it; give a behaviour's name",
+        { field = field }
+      ),
+      0
+    )
   end
   if type(answer) ~= "table" or answer.code ~= "duplicate_child" then error(answer, 0) end
   if answer.ensured and answer.pid then return recorded(answer.pid, false) end
@@ -354,7 +406,8 @@ local function check_status(status)
   check.fail("status", "one of " .. table.concat(STATUSES, ", "), status)
 end
 
---- Children in one answer. All supervisors of a host share a thread, and a longer list would hold up the others.
+--- Children in one answer. All supervisors of a host share a thread, and a longer list would hold up the
+--- others.
 local PAGE = 5000
 
 --- The children's records in start order.
@@ -375,7 +428,9 @@ function M.children(sup, opts)
   repeat
     local asked = math.min(left, PAGE)
     local page = ask(sup, request.CHILDREN, { from = from, limit = asked, status = opts.status })
-    for i = 1, #page do all[#all + 1] = page[i] end
+    for i = 1, #page do
+      all[#all + 1] = page[i]
+    end
     from, left = from + asked, left - asked
   until #page < PAGE or left == 0
   return all
@@ -393,16 +448,12 @@ end
 --- How many children there are: records, those with a process, supervisors and others.
 ---@param sup dozor.Dest
 ---@return { specs: integer, active: integer, supervisors: integer, workers: integer }
-function M.count_children(sup)
-  return ask(sup, request.COUNT_CHILDREN)
-end
+function M.count_children(sup) return ask(sup, request.COUNT_CHILDREN) end
 
 --- The supervisor's figures.
 ---@param sup dozor.Dest
 ---@return dozor.SupervisorStats
-function M.stats(sup)
-  return ask(sup, request.STATS)
-end
+function M.stats(sup) return ask(sup, request.STATS) end
 
 local NOT_RUNNING = { supervisor_not_found = true, noconnection = true, call_failed = true }
 

@@ -1,4 +1,5 @@
---- test.lua - `require "dozor.test"`: the functions for a project's tests. `dozor test` runs them (test_runner.lua).
+--- test.lua - `require "dozor.test"`: the functions for a project's tests. `dozor test` runs them
+--- (test_runner.lua).
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -10,19 +11,23 @@ local M = {}
 local EVENTUALLY_MS = 60000
 local SHOWN_LEVELS = 6
 
--- ---------------------------------------------------------------------------------------------------------- failures --
+-- ----------------------------------------------------------------------------------------------- failures --
 
 --- The innermost line that is the user's, "tests/meter_test.lua:12".
 local function place()
   for level = 3, 50 do
     local info = debug.getinfo(level, "Sl")
     if not info then return "?" end
-    if info.currentline > 0 and info.short_src:sub(1, 7) ~= "[dozor]" then return info.short_src .. ":" .. info.currentline end
+    if info.currentline > 0 and info.short_src:sub(1, 7) ~= "[dozor]" then
+      return info.short_src .. ":" .. info.currentline
+    end
   end
 end
 
 local function fail(message)
-  local err, runner = core.make_error("call_failed", message, { code = "test_failed", at = place() }), package.loaded["dozor.runtime.test_runner"]
+  local err, runner =
+    core.make_error("call_failed", message, { code = "test_failed", at = place() }),
+    package.loaded["dozor.runtime.test_runner"]
   if runner then runner.note_failure(err) end
   error(err, 0)
 end
@@ -37,7 +42,9 @@ end
 
 local function sorted_keys(value)
   local keys = {}
-  for key in pairs(value) do keys[#keys + 1] = key end
+  for key in pairs(value) do
+    keys[#keys + 1] = key
+  end
   table.sort(keys, by_type_and_text)
   return keys
 end
@@ -70,12 +77,16 @@ local function difference(a, b, path)
     if a[key] == nil then keys[#keys + 1] = key end
   end
   for _, key in ipairs(keys) do
-    local found = difference(a[key], b[key], path .. (type(key) == "string" and "." .. key or "[" .. tostring(key) .. "]"))
+    local found = difference(
+      a[key],
+      b[key],
+      path .. (type(key) == "string" and "." .. key or "[" .. tostring(key) .. "]")
+    )
     if found then return found end
   end
 end
 
--- ------------------------------------------------------------------------------------------------------- for a test --
+-- --------------------------------------------------------------------------------------------- for a test --
 
 --- Tables are compared by content.
 ---@param got any
@@ -112,12 +123,14 @@ function M.eventually(fn, timeout_ms)
   while true do
     local value = fn()
     if value then return value end
-    if core.now() >= ends then fail(("still %s after %g ms"):format(tostring(value), timeout_ms or EVENTUALLY_MS)) end
+    if core.now() >= ends then
+      fail(("still %s after %g ms"):format(tostring(value), timeout_ms or EVENTUALLY_MS))
+    end
     process.sleep(1)
   end
 end
 
--- ------------------------------------------------------------------------------------------------------- other nodes --
+-- -------------------------------------------------------------------------------------------- other nodes --
 
 local function record(number)
   for _, node in ipairs(cluster.nodes()) do
@@ -125,18 +138,24 @@ local function record(number)
   end
 end
 
---- The node of the tests joins a cluster only when another is to come: alone it has nothing to do while time passes.
+--- The node of the tests joins a cluster only when another is to come: alone it has nothing to do while time
+--- passes.
 local function join()
   local id = "node-1@127.0.0.1:4001"
-  if cluster.status() ~= "running" then cluster.start { node_name = "node-1", host = "127.0.0.1", port = 4001 } end
+  if cluster.status() ~= "running" then
+    cluster.start { node_name = "node-1", host = "127.0.0.1", port = 4001 }
+  end
   if core.node() ~= id then error("start_node() is for tests that start no cluster themselves", 3) end
 end
 
 local function need_simulator()
-  if not core.simulated then error("other nodes are there on the simulated clock only: dozor test without --real-time", 3) end
+  if not core.simulated then
+    error("other nodes are there on the simulated clock only: dozor test without --real-time", 3)
+  end
 end
 
---- Starts another node, which has the same behaviours, and waits until it is in the cluster. It ends with the test.
+--- Starts another node, which has the same behaviours, and waits until it is in the cluster. It ends with the
+--- test.
 ---@return string node_id
 function M.start_node()
   need_simulator()

@@ -1,6 +1,7 @@
 ---@meta dozor
---- Signatures of `require "dozor"`. Functions marked "waits" suspend the calling process only; where Lua cannot wait (a sort comparator, gsub, a
---- finaliser, a luv callback) they raise `cannot_wait`. Misuse raises `bad_argument` (argument, expected, got) at the caller's line.
+--- Signatures of `require "dozor"`. Functions marked "waits" suspend the calling process only; where Lua
+--- cannot wait (a sort comparator, gsub, a finaliser, a luv callback) they raise `cannot_wait`. Misuse raises
+--- `bad_argument` (argument, expected, got) at the caller's line.
 
 ---@class dozor
 ---@field NOREPLY any returned by handle_call: the answer comes later, by dozor.reply
@@ -489,6 +490,7 @@ function sim.remember(key, value) end
 function sim.remembered() end
 
 dozor.behaviors, dozor.supervisor, dozor.selectors = behaviors, supervisor, selectors
-dozor.cluster, dozor.global, dozor.groups, dozor.http, dozor.log, dozor.json, dozor.sim = cluster, global, groups, http, log, json, sim
+dozor.cluster, dozor.global, dozor.groups, dozor.http, dozor.log, dozor.json, dozor.sim =
+  cluster, global, groups, http, log, json, sim
 
 return dozor

@@ -1,6 +1,7 @@
 ---@meta dozor.test
---- Signatures of `require "dozor.test"`, for the files that `dozor test` runs. Each test runs in a process of its own, on a
---- simulated clock that advances while all processes wait. The processes that a test starts are ended after it.
+--- Signatures of `require "dozor.test"`, for the files that `dozor test` runs. Each test runs in a process of
+--- its own, on a simulated clock that advances while all processes wait. The processes that a test starts are
+--- ended after it.
 
 ---@class dozor.test
 ---@overload fun(name: string, fn: fun()) a test: fails when fn raises an error. Its name is a sentence

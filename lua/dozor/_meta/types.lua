@@ -1,5 +1,6 @@
 ---@meta
---- The values and tables of dozor's API, for editors that understand LuaLS annotations. Nothing here is executed.
+--- The values and tables of dozor's API, for editors that understand LuaLS annotations. Nothing here is
+--- executed.
 
 ---A process. Opaque; `==` compares identity, it is a good table key, travels in messages and prints as `<name@host:port/...>`.
 ---@alias dozor.Pid string
@@ -82,8 +83,8 @@
 ---@field jitter? number share of the delay, default 0.1
 ---@field reset_after_ms? number default 5000
 
---- A supervisor that `start` starts besides the process it returns stops with that process, also when it has a name. Make a
---- process that several children use a child of its own, before them.
+--- A supervisor that `start` starts besides the process it returns stops with that process, also when it has
+--- a name. Make a process that several children use a child of its own, before them.
 ---@class dozor.ChildSpec exactly one of behavior, supervisor, start
 ---@field id? string unique in this supervisor; none in a child_template
 ---@field behavior? string|dozor.Behavior a registered name, or a table (this host only)

@@ -27,11 +27,9 @@ function M.say(text, ...)
 end
 
 ---@param command dozor.operate.Command
-function M.misuse_code(command)
-  return command.name == "status" and STATUS_MISUSE or MISUSE
-end
+function M.misuse_code(command) return command.name == "status" and STATUS_MISUSE or MISUSE end
 
--- ---------------------------------------------------------------------------------------------------------- which node --
+-- --------------------------------------------------------------------------------------------- which node --
 
 --- Tells why there is no answer. For `dump` a node of this machine is also asked by a signal.
 local function tell_silent(question, node)
@@ -44,8 +42,12 @@ local function tell_silent(question, node)
 end
 
 local function tell_all_silent(question, nodes)
-  for _, node in ipairs(nodes) do tell_silent(question, node) end
-  if #nodes == 0 then M.say("no node runs here%s", uv.getuid() ~= 0 and " as this user; a service is asked with sudo" or "") end
+  for _, node in ipairs(nodes) do
+    tell_silent(question, node)
+  end
+  if #nodes == 0 then
+    M.say("no node runs here%s", uv.getuid() ~= 0 and " as this user; a service is asked with sudo" or "")
+  end
 end
 
 --- The node of that name; else a node of its cluster, which forwards the question.
@@ -68,8 +70,11 @@ local function find_named(question, nodes)
       return node
     end
   end
-  M.say("no node %s runs here, nor in the cluster of one that does%s", question.node,
-    #names > 0 and "; here run: " .. table.concat(names, ", ") or "")
+  M.say(
+    "no node %s runs here, nor in the cluster of one that does%s",
+    question.node,
+    #names > 0 and "; here run: " .. table.concat(names, ", ") or ""
+  )
 end
 
 --- One node of each cluster that has any here.
@@ -77,7 +82,9 @@ local function clusters(nodes)
   local found = {}
   for _, node in ipairs(nodes) do
     local known = not node.knows
-    for _, other in ipairs(found) do known = known or running.knows(other, node.name) end
+    for _, other in ipairs(found) do
+      known = known or running.knows(other, node.name)
+    end
     if not known then found[#found + 1] = node end
   end
   return found
@@ -90,20 +97,32 @@ local function find_any(question, nodes)
   if #found <= 1 then return found[1], DOWN end
   M.say "several nodes run here that are in no cluster together; which one?"
   for _, node in ipairs(found) do
-    io.stderr:write("  dozor ", table.concat({ question.command.name, unpack(question.words) }, " "), " --node ", node.name, "\n")
+    io.stderr:write(
+      "  dozor ",
+      table.concat({ question.command.name, unpack(question.words) }, " "),
+      " --node ",
+      node.name,
+      "\n"
+    )
   end
   return nil, MISUSE
 end
 
--- --------------------------------------------------------------------------------------------------------- the answer --
+-- --------------------------------------------------------------------------------------------- the answer --
 
 --- "status\0--json\0--\0...".
 local function pack(question)
   local words = { question.command.name }
-  for name, value in pairs(question.options) do words[#words + 1] = "--" .. name .. (value == true and "" or "=" .. value) end
-  for _, text in ipairs(question.silent or {}) do words[#words + 1] = "--silent=" .. text end
+  for name, value in pairs(question.options) do
+    words[#words + 1] = "--" .. name .. (value == true and "" or "=" .. value)
+  end
+  for _, text in ipairs(question.silent or {}) do
+    words[#words + 1] = "--silent=" .. text
+  end
   words[#words + 1] = "--"
-  for _, word in ipairs(question.words) do words[#words + 1] = word end
+  for _, word in ipairs(question.words) do
+    words[#words + 1] = word
+  end
   return table.concat(words, "\0") .. "\0"
 end
 
@@ -120,14 +139,17 @@ end
 --- Prints it at once; nil, or the exit code when that fails.
 local function put(stream, bytes)
   local ok, why, errno = stream:write(bytes)
-  if ok then ok, why, errno = stream:flush() end
+  if ok then
+    ok, why, errno = stream:flush()
+  end
   if ok then return end
   if errno == EPIPE then return UNREAD end
   M.say("the output cannot be written: %s", why)
   return FAILED
 end
 
---- Asks the node and prints what it answers; the exit code. A command that changes something says so step by step, and may take its time.
+--- Asks the node and prints what it answers; the exit code. A command that changes something says so step by
+--- step, and may take its time.
 local function ask(question, node)
   local streams = { o = io.stdout, e = io.stderr }
   local limit_ms = not question.command.acts and not question.options.follow and 2 * running.ANSWER_MS or nil
@@ -164,7 +186,9 @@ end
 local function ask_all(question, nodes)
   local worst
   question.silent = silent_among(nodes)
-  for _, node in ipairs(clusters(nodes)) do worst = math.max(worst or 0, ask(question, node)) end
+  for _, node in ipairs(clusters(nodes)) do
+    worst = math.max(worst or 0, ask(question, node))
+  end
   if not worst then tell_all_silent(question, nodes) end
   return worst or DOWN
 end
@@ -198,7 +222,7 @@ function M.answer(question, folder)
   return node and ask(question, node) or code
 end
 
--- ---------------------------------------------------------------------------------------------------- a shell by itself --
+-- -------------------------------------------------------------------------------------- a shell by itself --
 
 --- Starts a host whose script waits, and a shell in it.
 ---@param shell dozor.operate.Command
@@ -208,12 +232,17 @@ function M.shell_alone(shell, folder)
   local script = ffi.C.memfd_create("shell", 0)
   uv.fs_write(script, "require('dozor').sleep 'infinity'", 0)
   local ended = false
-  local host, process = uv.spawn("/proc/self/exe", { args = { "run", "/proc/self/fd/" .. script }, stdio = { 0, 1, 2 } },
-    function() ended = true end)
+  local host, process = uv.spawn(
+    "/proc/self/exe",
+    { args = { "run", "/proc/self/fd/" .. script }, stdio = { 0, 1, 2 } },
+    function() ended = true end
+  )
   local name = "local-" .. tostring(process)
   local function listens() return ended or uv.fs_stat(("%s/%s.sock"):format(folder, name)) ~= nil end
   local late = uv.hrtime() + START_MS * 1e6
-  while host and not listens() and uv.hrtime() < late do running.wait(listens, 10) end
+  while host and not listens() and uv.hrtime() < late do
+    running.wait(listens, 10)
+  end
   if not host or ended or not listens() then
     M.say "the host for a shell does not start"
     return FAILED

@@ -1,12 +1,20 @@
---- config.lua - evaluates a cluster config, a supervisor spec or a behaviour before there is a host. The code may use those
---- functions of dozor that need no host.
+--- config.lua - evaluates a cluster config, a supervisor spec or a behaviour before there is a host. The code
+--- may use those functions of dozor that need no host.
 
 local registry = require "dozor.runtime.behaviors"
 local spec = require "dozor.runtime.spec"
 
 local M = {}
 
-local PURE = { now = true, node = true, json = true, log = true, http = true, ["behaviors.register"] = true, ["selectors.register"] = true }
+local PURE = {
+  now = true,
+  node = true,
+  json = true,
+  log = true,
+  http = true,
+  ["behaviors.register"] = true,
+  ["selectors.register"] = true,
+}
 
 local function refuse(name)
   return function() error(("dozor.%s cannot be called while the file is read"):format(name), 2) end
@@ -32,8 +40,11 @@ local function environment()
   local function note(_, key, value)
     if rawget(_G, key) == nil and not first then
       local at = debug.getinfo(2, "Sl")
-      first = ("%s:%d: assignment to undeclared global '%s' (a forgotten 'local'?)"):format(at.short_src, at.currentline,
-        tostring(key))
+      first = ("%s:%d: assignment to undeclared global '%s' (a forgotten 'local'?)"):format(
+        at.short_src,
+        at.currentline,
+        tostring(key)
+      )
     end
     rawset(_G, key, value)
   end
@@ -53,9 +64,7 @@ local function trace(err)
 end
 
 --- Does the text return no value? Then more could stand behind it.
-local function is_script(text)
-  return loadstring(text:gsub("^#", "--#") .. "\nlocal _\n") ~= nil
-end
+local function is_script(text) return loadstring(text:gsub("^#", "--#") .. "\nlocal _\n") ~= nil end
 
 local SPEC = { "children", "child_template", "strategy", "nodes" }
 local BEHAVIOR = { "init", "handle_call", "handle_cast", "handle_info", "terminate" }
@@ -73,8 +82,8 @@ local function problems_of(path, value)
   return problems
 end
 
---- Reads a file. Returns its kind ("script", which is not run, "config", "behavior", "function" or "value") and its value, for a
---- behaviour the list of its errors; or nil and why it cannot be read.
+--- Reads a file. Returns its kind ("script", which is not run, "config", "behavior", "function" or "value")
+--- and its value, for a behaviour the list of its errors; or nil and why it cannot be read.
 ---@param path string
 ---@param text string
 ---@return string? kind
@@ -90,21 +99,25 @@ function M.file(path, text)
   if is_table and value.nodes ~= nil then return "config", value end
   if written() then return nil, written() end
   if type(value) == "function" then return "function" end
-  if is_table and has_any(value, BEHAVIOR) and not has_any(value, SPEC) then return "behavior", problems_of(path, value) end
+  if is_table and has_any(value, BEHAVIOR) and not has_any(value, SPEC) then
+    return "behavior", problems_of(path, value)
+  end
   if not is_table or value.children == nil and value.child_template == nil then return "value", value end
   ok, value = pcall(spec.prepare, value)
   if not ok then return nil, ("%s: %s"):format(path, tostring(value)) end
   return "value", value
 end
 
---- The value of an expression, or of a chunk that returns one. A text that begins like a table is read as an expression only, and
---- gets that error.
+--- The value of an expression, or of a chunk that returns one. A text that begins like a table is read as an
+--- expression only, and gets that error.
 ---@param text string
 ---@return string? kind
 ---@return any value
 function M.text(text)
   local chunk, err = loadstring("return " .. text, "=lua")
-  if not chunk and not text:find "^%s*{" then chunk, err = loadstring(text, "=lua") end
+  if not chunk and not text:find "^%s*{" then
+    chunk, err = loadstring(text, "=lua")
+  end
   if not chunk then return nil, err end
   local ok, value = xpcall(chunk, trace)
   if not ok then return nil, value end

@@ -68,7 +68,8 @@ local function on_tab(lib, editor, complete)
   return CC_REDISPLAY
 end
 
---- A function that reads a line: it takes the prompt, and returns nil at the end of the input, "" after Ctrl-C.
+--- A function that reads a line: it takes the prompt, and returns nil at the end of the input, "" after
+--- Ctrl-C.
 ---@param complete fun(before: string): string, string the text in front of the cursor -> what all candidates have in common behind it, the candidates
 ---@return fun(prompt: string): string?
 return function(complete)
@@ -80,20 +81,31 @@ return function(complete)
   lib.el_set(editor, EL_PROMPT, keep("const char *(*)(void *)", function() return shown end))
   lib.el_set(editor, EL_EDITOR, "emacs")
   lib.el_set(editor, EL_SIGNAL, int(1))
-  lib.el_set(editor, EL_ADDFN, "dozor-complete", "complete a name",
+  lib.el_set(
+    editor,
+    EL_ADDFN,
+    "dozor-complete",
+    "complete a name",
     keep("unsigned char (*)(void *, int)", function()
       local ok, answer = pcall(on_tab, lib, editor, complete)
       return ok and answer or CC_ERROR
-    end))
+    end)
+  )
   lib.el_set(editor, EL_BIND, "^I", "dozor-complete", nil)
   local dropped = false -- Ctrl-C is a key while a line is typed, and gives it up
   lib.el_set(editor, EL_SETTY, "-d", "-isig", nil)
-  lib.el_set(editor, EL_ADDFN, "dozor-drop", "give up the line", keep("unsigned char (*)(void *, int)", function()
-    dropped = true
-    io.write "^C\n"
-    io.flush()
-    return CC_NEWLINE
-  end))
+  lib.el_set(
+    editor,
+    EL_ADDFN,
+    "dozor-drop",
+    "give up the line",
+    keep("unsigned char (*)(void *, int)", function()
+      dropped = true
+      io.write "^C\n"
+      io.flush()
+      return CC_NEWLINE
+    end)
+  )
   lib.el_set(editor, EL_BIND, "^C", "dozor-drop", nil)
   local remember = open_history(lib, editor)
 

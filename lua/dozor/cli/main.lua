@@ -1,5 +1,5 @@
---- main.lua - the commands that are written in Lua, in the program that is typed: finds the command, reads its options. There is no
---- host here: of dozor's modules those that need none.
+--- main.lua - the commands that are written in Lua, in the program that is typed: finds the command, reads
+--- its options. There is no host here: of dozor's modules those that need none.
 
 local uv = require "luv"
 local ask = require "dozor.cli.ask"
@@ -12,17 +12,27 @@ local FAILED, MISUSE = 1, 2
 --- Commands that need no running node.
 ---@type dozor.operate.Command[]
 local LOCAL = {
-  { name = "new", usage = "new NAME", options = {}, least = 1, most = 1, missing = "what is the project called?",
+  {
+    name = "new",
+    usage = "new NAME",
+    options = {},
+    least = 1,
+    most = 1,
+    missing = "what is the project called?",
     summary = "make a project that runs, with a test",
     help = "Makes the folder NAME with a behaviour, its supervisor, a test, a cluster config, a systemd unit and a Dockerfile.",
-    run = function(name) return require "dozor.cli.new"(name) end },
-  { name = "agent", usage = "agent", options = {}, help = "The process beside a host that keeps its records; a host starts it by itself.",
-    run = function() return require("dozor.store.agent").main() end },
+    run = function(name) return require "dozor.cli.new"(name) end,
+  },
+  {
+    name = "agent",
+    usage = "agent",
+    options = {},
+    help = "The process beside a host that keeps its records; a host starts it by itself.",
+    run = function() return require("dozor.store.agent").main() end,
+  },
 }
 
-local function refuse(text, ...)
-  error({ misuse = text:format(...) }, 0)
-end
+local function refuse(text, ...) error({ misuse = text:format(...) }, 0) end
 
 local function find(list, name)
   for _, entry in ipairs(list) do
@@ -36,12 +46,15 @@ local function nearest(word, names)
   return letters <= #word / 3 + 1 and near or nil
 end
 
--- ------------------------------------------------------------------------------------------------------------- options --
+-- ------------------------------------------------------------------------------------------------ options --
 
 local function show_help(command)
   local lines = { ("usage: dozor %s\n\n%s\n"):format(command.usage, command.help) }
   for _, option in ipairs(command.options) do
-    lines[#lines + 1] = ("  %-28s %s"):format(option[1] .. (option.value and " " .. option.value or ""), option[2])
+    lines[#lines + 1] = ("  %-28s %s"):format(
+      option[1] .. (option.value and " " .. option.value or ""),
+      option[2]
+    )
   end
   lines[#lines + 1] = ("  %-28s %s"):format("--help", "this text")
   print(table.concat(lines, "\n"))
@@ -49,13 +62,16 @@ end
 
 local function unknown_option(command, word)
   local names = { "--help" }
-  for _, option in ipairs(command.options) do names[#names + 1] = option[1] end
+  for _, option in ipairs(command.options) do
+    names[#names + 1] = option[1]
+  end
   local near = nearest(word, names)
   if near then refuse("unknown option %s, did you mean %s?", word, near) end
   refuse("unknown option %s; see dozor %s --help", word, command.name)
 end
 
---- Parses a command line: options by their names, which may stand anywhere before a "--", and the other words. nil: help was asked for.
+--- Parses a command line: options by their names, which may stand anywhere before a "--", and the other
+--- words. nil: help was asked for.
 ---@param command dozor.operate.Command
 ---@param typed string[]
 ---@return table<string, string|true>? options
@@ -66,7 +82,9 @@ local function parse(command, typed)
     local word = typed[at]
     at = at + 1
     if word == "--" then
-      for i = at, #typed do words[#words + 1] = typed[i] end
+      for i = at, #typed do
+        words[#words + 1] = typed[i]
+      end
       break
     elseif word == "--help" or word == "-h" then
       return nil
@@ -85,12 +103,16 @@ local function parse(command, typed)
     end
   end
   local most = command.most or 0
-  if #words > most then refuse("'%s' is one word too many; usage: dozor %s", words[most + 1], command.usage) end
-  if #words < (command.least or 0) then refuse("%s usage: dozor %s", (command.missing:gsub("[^?]$", "%0;")), command.usage) end
+  if #words > most then
+    refuse("'%s' is one word too many; usage: dozor %s", words[most + 1], command.usage)
+  end
+  if #words < (command.least or 0) then
+    refuse("%s usage: dozor %s", (command.missing:gsub("[^?]$", "%0;")), command.usage)
+  end
   return options, words
 end
 
--- ------------------------------------------------------------------------------------------------------------ commands --
+-- ----------------------------------------------------------------------------------------------- commands --
 
 local function list_commands()
   for _, list in ipairs { LOCAL, commands } do
@@ -105,9 +127,15 @@ local function unknown_command(word, others)
   local is_option, names = word:find "^%-", { "--help", "--version" }
   if not is_option then
     names = {}
-    for other in others:gmatch "%S+" do names[#names + 1] = other end
-    for _, command in ipairs(commands) do names[#names + 1] = command.name end
-    for _, command in ipairs(LOCAL) do names[#names + 1] = command.name end
+    for other in others:gmatch "%S+" do
+      names[#names + 1] = other
+    end
+    for _, command in ipairs(commands) do
+      names[#names + 1] = command.name
+    end
+    for _, command in ipairs(LOCAL) do
+      names[#names + 1] = command.name
+    end
   end
   local what, near = is_option and "option" or "command", nearest(word, names)
   if near then refuse("unknown %s %s, did you mean %s?", what, word, near) end

@@ -1,4 +1,5 @@
---- new.lua - `dozor new NAME`: a project that runs, is tested and can be deployed. Its files are those in lua/dozor/cli/new.
+--- new.lua - `dozor new NAME`: a project that runs, is tested and can be deployed. Its files are those in
+--- lua/dozor/cli/new.
 
 local core = require "dozor.core"
 local uv = require "luv"
@@ -40,15 +41,21 @@ end
 local function check_name(name)
   if #name <= 64 and name:find "^%a[%w_-]*$" then return end
   local near = name:gsub("[^%w_-]+", "-"):gsub("^[^%a]+", ""):gsub("%-$", ""):sub(1, 64)
-  error({ misuse = ("'%s' cannot be a project's name: a letter, then letters, digits, _ and -, at most 64%s"):format(name,
-    near ~= "" and (", for example '%s'"):format(near) or "") })
+  error({
+    misuse = ("'%s' cannot be a project's name: a letter, then letters, digits, _ and -, at most 64%s"):format(
+      name,
+      near ~= "" and (", for example '%s'"):format(near) or ""
+    ),
+  })
 end
 
---- The folders in which LuaLS may find the types of dozor's API: beside this program, and where a package puts them.
+--- The folders in which LuaLS may find the types of dozor's API: beside this program, and where a package
+--- puts them.
 local function library()
   local packaged = "/usr/share/dozor/lua/dozor/_meta"
   local beside = PROGRAM:match "^(.*)/[^/]*$" .. "/.."
-  local found = uv.fs_realpath(beside .. "/share/dozor/lua/dozor/_meta") or uv.fs_realpath(beside .. "/../lua/dozor/_meta")
+  local found = uv.fs_realpath(beside .. "/share/dozor/lua/dozor/_meta")
+    or uv.fs_realpath(beside .. "/../lua/dozor/_meta")
   return (found and found ~= packaged and ('"%s", '):format(found) or "") .. ('"%s"'):format(packaged)
 end
 
@@ -63,7 +70,9 @@ end
 
 local function write(path, text)
   local file, why = io.open(path, "w")
-  if not file or not file:write(text) or not file:close() then refuse("%s", why or path .. ": cannot be written") end
+  if not file or not file:write(text) or not file:close() then
+    refuse("%s", why or path .. ": cannot be written")
+  end
 end
 
 return function(path)

@@ -1,4 +1,5 @@
---- running.lua - the nodes that run on this machine, as their control sockets show them. In the program that is typed.
+--- running.lua - the nodes that run on this machine, as their control sockets show them. In the program that
+--- is typed.
 
 local ffi = require "ffi"
 local uv = require "luv"
@@ -14,8 +15,16 @@ local M = {}
 M.ANSWER_MS = 2000 -- a question is answered within
 local FRAME_BYTES = 8 * 1024 * 1024
 local SOL_SOCKET, SO_PEERCRED = 1, 17
-local STATES = { R = "running", S = "asleep", I = "asleep", D = "waiting for the disk", T = "stopped", t = "stopped",
-  Z = "ended, and its parent has not noticed", X = "ended, and its parent has not noticed" }
+local STATES = {
+  R = "running",
+  S = "asleep",
+  I = "asleep",
+  D = "waiting for the disk",
+  T = "stopped",
+  t = "stopped",
+  Z = "ended, and its parent has not noticed",
+  X = "ended, and its parent has not noticed",
+}
 
 --- Runs luv's loop until `done()` is true, which it returns; false after `ms` (nil: never).
 ---@param done fun(): boolean
@@ -27,12 +36,14 @@ function M.wait(done, ms)
     uv.update_time()
     timer:start(ms, 0, function() late = true end)
   end
-  while not done() and not late do uv.run "once" end
+  while not done() and not late do
+    uv.run "once"
+  end
   if timer then timer:close() end
   return done()
 end
 
--- -------------------------------------------------------------------------------------------------------- connections --
+-- -------------------------------------------------------------------------------------------- connections --
 
 ---@class dozor.cli.Running
 ---@field name string its id; without a cluster local-PROCESS
@@ -46,12 +57,15 @@ Node.__index = Node
 
 local function process_behind(pipe)
   local credentials, size = ffi.new "int[3]", ffi.new("unsigned[1]", 12)
-  return ffi.C.getsockopt(pipe:fileno(), SOL_SOCKET, SO_PEERCRED, credentials, size) == 0 and credentials[0] or nil
+  return ffi.C.getsockopt(pipe:fileno(), SOL_SOCKET, SO_PEERCRED, credentials, size) == 0 and credentials[0]
+    or nil
 end
 
---- A node that was killed leaves its socket behind. One that is stopped takes no connections, and its queue may be full.
+--- A node that was killed leaves its socket behind. One that is stopped takes no connections, and its queue
+--- may be full.
 local function connect(path)
-  local node = setmetatable({ name = path:match "([^/]+)%.sock$", pipe = uv.new_pipe(false), text = "" }, Node)
+  local node =
+    setmetatable({ name = path:match "([^/]+)%.sock$", pipe = uv.new_pipe(false), text = "" }, Node)
   node.pipe:connect(path, function(err)
     if err == "ECONNREFUSED" then os.remove(path) end
     if err then
@@ -85,9 +99,7 @@ end
 
 ---@param kind string
 ---@param bytes string
-function Node:write(kind, bytes)
-  self.pipe:write(frames.pack(kind, bytes))
-end
+function Node:write(kind, bytes) self.pipe:write(frames.pack(kind, bytes)) end
 
 --- A node's first frame names it. True when it has nothing more to say before it is asked.
 local function has_said_all(node)
@@ -96,21 +108,21 @@ local function has_said_all(node)
     node.stopping = kind == "b"
     if kind == "n" then
       node.knows, node.text = {}, rest
-      for id in ids:gmatch "%S+" do table.insert(node.knows, id) end
+      for id in ids:gmatch "%S+" do
+        table.insert(node.knows, id)
+      end
       node.name = node.knows[1] or node.name
     end
   end
   return node.knows or node.ended or node.absent
 end
 
--- --------------------------------------------------------------------------------------------------------- who is here --
+-- -------------------------------------------------------------------------------------------- who is here --
 
 --- "a" means "a@127.0.0.1:4369", too.
 ---@param name string
 ---@param wanted string
-function M.is_called(name, wanted)
-  return name == wanted or name:sub(1, #wanted + 1) == wanted .. "@"
-end
+function M.is_called(name, wanted) return name == wanted or name:sub(1, #wanted + 1) == wanted .. "@" end
 
 --- Is there a node of this name in the cluster of this one?
 ---@param node dozor.cli.Running
@@ -136,7 +148,9 @@ end
 local function all_folders()
   local folders = { "/run/dozor" }
   for _, above in ipairs { "/run", "/run/user" } do
-    for _, path in ipairs(names_in(above)) do folders[#folders + 1] = path .. "/dozor" end
+    for _, path in ipairs(names_in(above)) do
+      folders[#folders + 1] = path .. "/dozor"
+    end
   end
   for _, path in ipairs(names_in "/tmp") do
     if path:find "^/tmp/dozor%-" then folders[#folders + 1] = path end
@@ -166,7 +180,8 @@ local function find(folders)
   return here
 end
 
---- The nodes whose sockets are in the folder; for root everybody's, if there is none there, or none called `wanted`.
+--- The nodes whose sockets are in the folder; for root everybody's, if there is none there, or none called
+--- `wanted`.
 ---@param folder string
 ---@param wanted? string
 ---@return dozor.cli.Running[]
@@ -181,8 +196,8 @@ function M.find(folder, wanted)
   return find(folders)
 end
 
---- The state of a node that does not answer: "stopping" if it has said so, else its OS process's state, such as "stopped" or
---- "gone".
+--- The state of a node that does not answer: "stopping" if it has said so, else its OS process's state, such
+--- as "stopped" or "gone".
 ---@param node dozor.cli.Running
 ---@return string
 function M.look(node)

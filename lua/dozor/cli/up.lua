@@ -1,5 +1,5 @@
---- up.lua - the OS processes of `dozor up`, one for each node. It starts them, prefixes their output with the node's name,
---- reports their ends and stops them in order. core/cli/launcher.c makes their command lines.
+--- up.lua - the OS processes of `dozor up`, one for each node. It starts them, prefixes their output with the
+--- node's name, reports their ends and stops them in order. core/cli/launcher.c makes their command lines.
 
 local buffer = require "string.buffer"
 local ffi = require "ffi"
@@ -38,11 +38,13 @@ local nodes, program, stop_ms ---@type dozor.Launched[], string, integer
 local exit_code, stopping, signalled
 local stop_all
 
--- ------------------------------------------------------------------------------------------------------------- output --
+-- ------------------------------------------------------------------------------------------------- output --
 
---- Our stdout and stderr. While a reader pauses, the nodes' output for it is not read either, so the nodes wait as they would for
---- that reader. The descriptors stay in blocking mode, because other programs share that mode.
-local sinks = { [STDOUT] = { fd = STDOUT, waiting = buffer.new() }, [STDERR] = { fd = STDERR, waiting = buffer.new() } }
+--- Our stdout and stderr. While a reader pauses, the nodes' output for it is not read either, so the nodes
+--- wait as they would for that reader. The descriptors stay in blocking mode, because other programs share
+--- that mode.
+local sinks =
+  { [STDOUT] = { fd = STDOUT, waiting = buffer.new() }, [STDERR] = { fd = STDERR, waiting = buffer.new() } }
 local retry
 
 --- Without its reader a program ends; so do all of ours, in order.
@@ -72,7 +74,9 @@ end
 
 local function resume_reading()
   for _, node in ipairs(nodes) do
-    for _, stream in ipairs(node.streams or {}) do stream.resume() end
+    for _, stream in ipairs(node.streams or {}) do
+      stream.resume()
+    end
   end
 end
 
@@ -89,14 +93,14 @@ local function put(sink, ...)
   end)
 end
 
-local function say(text, ...)
-  put(sinks[STDERR], "dozor: ", text:format(...), "\n")
-end
+local function say(text, ...) put(sinks[STDERR], "dozor: ", text:format(...), "\n") end
 
 --- `2>&1`: one queue keeps the lines of both whole.
 local function share_reader()
   local out, err = uv.fs_fstat(STDOUT), uv.fs_fstat(STDERR)
-  if out and err and out.dev == err.dev and out.ino == err.ino and out.type ~= "file" then sinks[STDERR] = sinks[STDOUT] end
+  if out and err and out.dev == err.dev and out.ino == err.ino and out.type ~= "file" then
+    sinks[STDERR] = sinks[STDOUT]
+  end
 end
 
 --- One stream of a node's output, cut into lines.
@@ -140,8 +144,8 @@ local function new_stream(node, sink)
     end)
   end
 
-  --- Drains the output of a node that has ended, without waiting for EOF: programs that it started may hold the pipe open for
-  --- ever.
+  --- Drains the output of a node that has ended, without waiting for EOF: programs that it started may hold
+  --- the pipe open for ever.
   function stream.finish()
     local fd = open and pipe:fileno()
     local left = fd and uv.fs_read(fd, LINE_BYTES, -1)
@@ -151,20 +155,26 @@ local function new_stream(node, sink)
   return stream
 end
 
--- ------------------------------------------------------------------------------------------------------------ a node --
+-- ------------------------------------------------------------------------------------------------- a node --
 
 local start
 
 local function tell_end(node, pid, status, signal)
   if signal ~= 0 then
-    say("node %s (process %d) was ended by signal %d (%s)", node.id, pid, signal, ffi.string(ffi.C.strsignal(signal)))
+    say(
+      "node %s (process %d) was ended by signal %d (%s)",
+      node.id,
+      pid,
+      signal,
+      ffi.string(ffi.C.strsignal(signal))
+    )
   elseif status ~= 0 or not stopping and node.index ~= 1 then
     say("node %s (process %d) ended with exit code %d", node.id, pid, status)
   end
 end
 
---- Closes the pipe whose end makes the node stop in order; our own exit closes it, too. A signal is not used: together with one
---- from elsewhere it would end the node at once.
+--- Closes the pipe whose end makes the node stop in order; our own exit closes it, too. A signal is not used:
+--- together with one from elsewhere it would end the node at once.
 local function ask_to_stop(node)
   if not node.life:is_closing() then node.life:close() end
 end
@@ -181,10 +191,14 @@ local function on_end(node, pid, status, signal)
   node.process:close()
   node.process = nil
   node.timer:stop()
-  for _, stream in ipairs(node.streams) do stream.finish() end
+  for _, stream in ipairs(node.streams) do
+    stream.finish()
+  end
   tell_end(node, pid, status, signal)
   local ends_all = index == 1 and (not node.restarts or signal == 0 and status == 0)
-  if ends_all or index == 1 and stopping then exit_code = exit_code or signal ~= 0 and 128 + signal or status end
+  if ends_all or index == 1 and stopping then
+    exit_code = exit_code or signal ~= 0 and 128 + signal or status
+  end
   ask_to_stop(node)
   if ends_all or stopping then return stop_all() end
   if node.restarts then start_again(node) end
@@ -205,18 +219,24 @@ function start(node)
   if node.process then return resume_reading() end
   say("node %s cannot be started: %s", node.id, (tostring(pid):gsub("^%u+: ", "")))
   exit_code = exit_code or FAILED
-  for _, stream in ipairs(node.streams) do stream.finish() end
+  for _, stream in ipairs(node.streams) do
+    stream.finish()
+  end
   node.life:close()
   stop_all()
 end
 
--- ----------------------------------------------------------------------------------------------------------- the end --
+-- ------------------------------------------------------------------------------------------------ the end --
 
 local handles = {}
 
 local function close_all()
-  for _, node in ipairs(nodes) do node.timer:close() end
-  for _, handle in ipairs(handles) do handle:close() end
+  for _, node in ipairs(nodes) do
+    node.timer:close()
+  end
+  for _, handle in ipairs(handles) do
+    handle:close()
+  end
   if not signalled then return end -- after a signal the exit does not wait for the reader of our output
   local patience = uv.new_timer()
   patience:start(READER_MS, 0, function()
@@ -255,8 +275,8 @@ local function kill_all()
   end
 end
 
---- The first signal asks for the orderly stop, a second one for the end at once. One that follows on the heels of the first may be
---- the same request (core/cli/signals.h): it only limits the stop.
+--- The first signal asks for the orderly stop, a second one for the end at once. One that follows on the
+--- heels of the first may be the same request (core/cli/signals.h): it only limits the stop.
 local function watch_signals()
   local first_ms, count, limit = nil, 0, uv.new_timer()
   handles[1] = limit
@@ -279,10 +299,11 @@ local function watch_signals()
   end
 end
 
--- ------------------------------------------------------------------------------------------------------------ all of it --
+-- ---------------------------------------------------------------------------------------------- all of it --
 
---- Runs the cluster until its first node ends or a signal stops it; returns the exit code. Behind the first two come for each node its
---- id, whether it is to be started again ("true"), where its boot message is, how many words its command line has, and those.
+--- Runs the cluster until its first node ends or a signal stops it; returns the exit code. Behind the first
+--- two come for each node its id, whether it is to be started again ("true"), where its boot message is, how
+--- many words its command line has, and those.
 ---@param path string the program
 ---@param stop string milliseconds; a node that takes longer to stop is killed
 ---@return integer
@@ -291,8 +312,14 @@ function M.main(path, stop, ...)
   nodes, program, stop_ms = {}, path, tonumber(stop)
   while given[at] do
     local words = { unpack(given, at + 4, at + 3 + given[at + 3]) }
-    nodes[#nodes + 1] = { index = #nodes + 1, id = given[at], restarts = given[at + 1] == "true", boot = given[at + 2], words = words,
-      timer = uv.new_timer() }
+    nodes[#nodes + 1] = {
+      index = #nodes + 1,
+      id = given[at],
+      restarts = given[at + 1] == "true",
+      boot = given[at + 2],
+      words = words,
+      timer = uv.new_timer(),
+    }
     at = at + 4 + #words
   end
   retry = uv.new_timer()

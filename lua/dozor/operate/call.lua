@@ -17,7 +17,17 @@ local KEYWORDS = { ["nil"] = true, ["true"] = true, ["false"] = true }
 function M.evaluate(source)
   local chunk, err = loadstring("return " .. source, "=message")
   if not chunk then return { error = (err:gsub("^message:%d+: ", "")) } end
-  setfenv(chunk, setmetatable({}, { __index = function(_, name) error(("%s means nothing here; text is written in quotes"):format(name), 0) end }))
+  setfenv(
+    chunk,
+    setmetatable(
+      {},
+      {
+        __index = function(_, name)
+          error(("%s means nothing here; text is written in quotes"):format(name), 0)
+        end,
+      }
+    )
+  )
   local ok, value = pcall(function()
     local message = chunk()
     core.pack(message) -- raises if it cannot be sent
@@ -31,7 +41,12 @@ local function message_of(source)
   if source:find "^[%a_][%w_]*$" and not KEYWORDS[source] then return source end
   local ok, result = pcall(nodes.ask_apart, "evaluate", source)
   local err = not ok and text.reason(result) or result.error
-  if err then serve.refuse([[the message is no Lua value: %s; write a word, or a value like '{ op = "add", n = 2 }']], err) end
+  if err then
+    serve.refuse(
+      [[the message is no Lua value: %s; write a word, or a value like '{ op = "add", n = 2 }']],
+      err
+    )
+  end
   return result.value
 end
 
@@ -40,22 +55,30 @@ local function key_text(key)
   return "[" .. (type(key) == "string" and ("%q"):format(key) or tostring(key)) .. "]"
 end
 
---- The value as a Lua program would write it, tables with sorted keys on lines of their own where they are long.
---- A table that occurs several times, or contains itself, is shown once.
+--- The value as a Lua program would write it, tables with sorted keys on lines of their own where they are
+--- long. A table that occurs several times, or contains itself, is shown once.
 local function show(value, indent, told)
   if type(value) == "string" then return ("%q"):format(value):gsub("\\\n", "\\n") end
-  if type(value) == "number" and value % 1 == 0 and math.abs(value) <= 2 ^ 53 then return ("%d"):format(value) end
+  if type(value) == "number" and value % 1 == 0 and math.abs(value) <= 2 ^ 53 then
+    return ("%d"):format(value)
+  end
   if type(value) ~= "table" then return tostring(value) end
   told = told or {}
   if told[value] then return "{ ... }" end
   told[value] = next(value) ~= nil
   local parts, keys = {}, {}
-  for i, item in ipairs(value) do parts[i] = show(item, indent .. "  ", told) end
+  for i, item in ipairs(value) do
+    parts[i] = show(item, indent .. "  ", told)
+  end
   for key in pairs(value) do
-    if not (type(key) == "number" and key % 1 == 0 and key >= 1 and key <= #parts) then keys[#keys + 1] = key end
+    if not (type(key) == "number" and key % 1 == 0 and key >= 1 and key <= #parts) then
+      keys[#keys + 1] = key
+    end
   end
   table.sort(keys, function(a, b) return tostring(a) < tostring(b) end)
-  for _, key in ipairs(keys) do parts[#parts + 1] = key_text(key) .. " = " .. show(value[key], indent .. "  ", told) end
+  for _, key in ipairs(keys) do
+    parts[#parts + 1] = key_text(key) .. " = " .. show(value[key], indent .. "  ", told)
+  end
   local line = "{ " .. table.concat(parts, ", ") .. " }"
   if #parts == 0 then return "{}" end
   if #indent + #line <= 100 and not line:find "\n" then return line end
@@ -67,12 +90,18 @@ M.show = show
 function M.call(ask)
   local target = find.one(ask.words[1], ask.options.node)
   local message = message_of(ask.words[2])
-  if not target.pid then serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path)) end
+  if not target.pid then
+    serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path))
+  end
   local ok, reply = pcall(process.call, target.pid, message)
   if not ok then
     local crashed = type(reply) == "table" and reply.code == "call_failed" and reply.reason ~= nil
-    ask.err(("dozor: %s\n"):format(crashed and target.path .. " ended: " .. text.reason(reply.reason)
-      or target.path .. ": " .. text.reason(reply)))
+    ask.err(
+      ("dozor: %s\n"):format(
+        crashed and target.path .. " ended: " .. text.reason(reply.reason)
+          or target.path .. ": " .. text.reason(reply)
+      )
+    )
     return 1
   end
   if ask.options.json then

@@ -1,5 +1,5 @@
---- change.lua - `dozor restart`, `stop`, `start` and `kill` of one child, supervisor or process. They do not count in a restart
---- intensity. Each is an event on the time line.
+--- change.lua - `dozor restart`, `stop`, `start` and `kill` of one child, supervisor or process. They do not
+--- count in a restart intensity. Each is an event on the time line.
 
 local core = require "dozor.core"
 local find = require "dozor.operate.find"
@@ -19,12 +19,17 @@ local PATIENCE_MS = 1000
 local RETRY_MS = 800 -- how long a pending child is watched
 local POLL_MS = 5
 
---- Returns the results of work(). Prints a note if that takes long: a node does not answer, or `terminate` still runs.
+--- Returns the results of work(). Prints a note if that takes long: a node does not answer, or `terminate`
+--- still runs.
 local function patiently(ask, path, work)
   local done = false
   core.spawn_hidden(function()
     process.sleep(PATIENCE_MS)
-    if not done then ask.out(("%s  is not done yet, still waiting; to see why: dozor why %s\n"):format(path, text.quoted(path))) end
+    if not done then
+      ask.out(
+        ("%s  is not done yet, still waiting; to see why: dozor why %s\n"):format(path, text.quoted(path))
+      )
+    end
   end)
   core.result()
   local ok, result = pcall(work)
@@ -36,15 +41,25 @@ M.patiently = patiently
 
 --- "meters/c-17  runs on box-2 after 0.1 s"
 local function tell_running(ask, path, pid, began)
-  ask.out(("%s  runs on %s after %s\n"):format(path, text.short(process.node_of(pid)), text.duration(core.now() - began)))
+  ask.out(
+    ("%s  runs on %s after %s\n"):format(
+      path,
+      text.short(process.node_of(pid)),
+      text.duration(core.now() - began)
+    )
+  )
 end
 
 --- Only a selection that found no node gives each node's reason.
 local function waits_for_node(child)
-  return child and child.status == "pending" and type(child.last_failure) == "table" and child.last_failure.nodes ~= nil
+  return child
+    and child.status == "pending"
+    and type(child.last_failure) == "table"
+    and child.last_failure.nodes ~= nil
 end
 
---- Has the supervisor look for a node now. A failed restart_child would stop the child, and it would miss the node's return.
+--- Has the supervisor look for a node now. A failed restart_child would stop the child, and it would miss the
+--- node's return.
 local function retry_pending(ask, target)
   local began = core.now()
   core.request(target.sup, request.RETRY_PENDING)
@@ -57,21 +72,37 @@ local function retry_pending(ask, target)
       return true
     end
   until core.now() - began > RETRY_MS
-  ask.err(("dozor: %s does not run yet; it starts when a node takes it: dozor why %s\n"):format(target.path, text.quoted(target.path)))
+  ask.err(
+    ("dozor: %s does not run yet; it starts when a node takes it: dozor why %s\n"):format(
+      target.path,
+      text.quoted(target.path)
+    )
+  )
   return false
 end
 
---- Starts the child again; on `node`, if one is given. A child that does not start there goes back to where it ran.
+--- Starts the child again; on `node`, if one is given. A child that does not start there goes back to where
+--- it ran.
 local function restart_child(ask, target, node)
-  if not node and target.child.status == "pending" and waits_for_node(supervisor.child(target.sup, target.child.id)) then
+  if
+    not node
+    and target.child.status == "pending"
+    and waits_for_node(supervisor.child(target.sup, target.child.id))
+  then
     return retry_pending(ask, target)
   end
   local began = core.now()
   local ok, result = pcall(supervisor.restart_child, target.sup, target.child.id, node)
   if not ok then
     ask.err(("dozor: %s does not start: %s\n"):format(target.path, text.reason(result)))
-    if type(result) == "table" and result.cause then ask.err(("  %s\n"):format(text.line(text.reason(result.cause)))) end
-    if node and target.pid and pcall(supervisor.restart_child, target.sup, target.child.id, target.child.node) then
+    if type(result) == "table" and result.cause then
+      ask.err(("  %s\n"):format(text.line(text.reason(result.cause))))
+    end
+    if
+      node
+      and target.pid
+      and pcall(supervisor.restart_child, target.sup, target.child.id, target.child.node)
+    then
       ask.err(("  it runs on %s again\n"):format(text.short(target.child.node)))
     else
       ask.err(("  it is stopped now; to try again: dozor start %s\n"):format(text.quoted(target.path)))
@@ -88,7 +119,8 @@ local function refuse_if_it_stays_down(sup, id, path)
   if obstacle then serve.refuse("%s is left running: %s", path, obstacle) end
 end
 
---- All children of a root supervisor, in order; the first that does not start ends it. One stopped by hand stays so.
+--- All children of a root supervisor, in order; the first that does not start ends it. One stopped by hand
+--- stays so.
 local function restart_children(ask, target)
   return find.each_child(target.inner, function(child)
     local known = child.status == "stopped" and supervisor.child(target.inner, child.id)
@@ -110,12 +142,16 @@ local function set_aside(ask, target)
   ask.out(("%s  begins anew; what it had saved: dozor state show %s\n"):format(path, text.quoted(aside)))
 end
 
---- A root supervisor that gave up or was stopped starts on the node where it was. False: no node knows of one.
+--- A root supervisor that gave up or was stopped starts on the node where it was. False: no node knows of
+--- one.
 local function start_ended(ask, word)
   for _, answer in ipairs((nodes.ask("ended", word))) do
     if answer.value.known then
       if not answer.value.again then
-        serve.refuse("%s cannot be started from here: its spec holds functions, or is too large; run its script again", word)
+        serve.refuse(
+          "%s cannot be started from here: its spec holds functions, or is too large; run its script again",
+          word
+        )
       end
       ask.note("start", word)
       local began = core.now()
@@ -156,9 +192,15 @@ function M.stop(ask)
       process.stop(target.pid, "shutdown")
     end
   end)
-  ask.out(("%s  stopped%s\n"):format(target.path,
-    (target.child or target.inner) and "; it stays so until: dozor start " .. text.quoted(target.path) or ""))
-  if target.inner and not target.child then ask.out "  a script can start it, too, as after a restart of the host or the loss of a node\n" end
+  ask.out(
+    ("%s  stopped%s\n"):format(
+      target.path,
+      (target.child or target.inner) and "; it stays so until: dozor start " .. text.quoted(target.path) or ""
+    )
+  )
+  if target.inner and not target.child then
+    ask.out "  a script can start it, too, as after a restart of the host or the loss of a node\n"
+  end
   local known, child = pcall(supervisor.child, target.sup, target.child and target.child.id)
   if known and child and not child.kept then
     ask.out "  a child of the spec also runs again when its supervisor starts again, as after a restart of the host\n"
@@ -183,9 +225,7 @@ end
 --- restart_child asks the child to stop; then there is nothing left to count for the one who kills it.
 local function kill_child(ask, target)
   local sup, id, done = target.sup, target.child.id, false
-  core.spawn_hidden(function()
-    done = restart_child(ask, target) and 0 or 1
-  end)
+  core.spawn_hidden(function() done = restart_child(ask, target) and 0 or 1 end)
   core.result()
   while not done do
     local child = supervisor.child(sup, id)
@@ -199,7 +239,9 @@ end
 ---@param ask dozor.operate.Ask
 function M.kill(ask)
   local target = find.one(ask.words[1], ask.options.node)
-  if not target.pid then serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path)) end
+  if not target.pid then
+    serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path))
+  end
   ask.note("kill", target.path)
   local obstacle = target.child and pinned.obstacle(target.sup, supervisor.child(target.sup, target.child.id))
   if target.child and not obstacle then return kill_child(ask, target) end
@@ -208,7 +250,12 @@ function M.kill(ask)
     ask.out(("%s  killed, which counts as a crash; it waits, for %s\n"):format(target.path, obstacle))
     return 0
   end
-  ask.out(("%s  killed%s\n"):format(target.path, target.inner and "; it stays down until: dozor start " .. text.quoted(target.path) or ""))
+  ask.out(
+    ("%s  killed%s\n"):format(
+      target.path,
+      target.inner and "; it stays down until: dozor start " .. text.quoted(target.path) or ""
+    )
+  )
   return 0
 end
 

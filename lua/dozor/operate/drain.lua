@@ -1,4 +1,5 @@
---- drain.lua - `dozor drain`, `undrain` and `move`: take the sick machine out, and bring children where they shall be.
+--- drain.lua - `dozor drain`, `undrain` and `move`: take the sick machine out, and bring children where they
+--- shall be.
 
 local core = require "dozor.core"
 local change = require "dozor.operate.change"
@@ -30,12 +31,17 @@ local function children_on(sup, node)
   local moving, tied = {}, 0
   find.each_child(sup.pid, function(child)
     if child.node_id ~= node or not child.pid then return end
-    if pinned.is_pinned(child, sup.selector) then tied = tied + 1 else moving[#moving + 1] = child.id end
+    if pinned.is_pinned(child, sup.selector) then
+      tied = tied + 1
+    else
+      moving[#moving + 1] = child.id
+    end
   end)
   return moving, tied
 end
 
---- Moves them one after another, until one does not start elsewhere: the next might not either. Returns how many have not moved.
+--- Moves them one after another, until one does not start elsewhere: the next might not either. Returns how
+--- many have not moved.
 local function move_all(ask, sup, ids, node)
   local began, told, moved = core.now(), core.now(), 0
   for i, id in ipairs(ids) do
@@ -43,7 +49,9 @@ local function move_all(ask, sup, ids, node)
     if not ok and err.code ~= "child_not_found" then
       local path = child_path(sup.path, id)
       ask.err(("dozor: %s is stopped now: %s\n"):format(path, text.line(text.reason(err))))
-      ask.err(("  to have it back: dozor undrain %s; dozor start %s\n"):format(text.short(node), text.quoted(path)))
+      ask.err(
+        ("  to have it back: dozor undrain %s; dozor start %s\n"):format(text.short(node), text.quoted(path))
+      )
       break
     end
     moved = i
@@ -52,8 +60,14 @@ local function move_all(ask, sup, ids, node)
       ask.out(("  %s  %s of %s\n"):format(sup.path, text.number(i), text.number(#ids)))
     end
   end
-  ask.out(("  %s  %s moved off %s in %s\n"):format(sup.path, text.plural(moved, "child", "children"), text.short(node),
-    text.duration(core.now() - began)))
+  ask.out(
+    ("  %s  %s moved off %s in %s\n"):format(
+      sup.path,
+      text.plural(moved, "child", "children"),
+      text.short(node),
+      text.duration(core.now() - began)
+    )
+  )
   return #ids - moved
 end
 
@@ -87,11 +101,21 @@ function M.drain(ask)
   end
   if #silent > 0 then
     nodes.tell_silent(ask.err, silent)
-    ask.out(("%s  may still have children of supervisors there; try again: dozor drain %s\n"):format(node.name, node.name))
+    ask.out(
+      ("%s  may still have children of supervisors there; try again: dozor drain %s\n"):format(
+        node.name,
+        node.name
+      )
+    )
     return 1
   end
-  ask.out(stays == 0 and ("%s  is empty and can be stopped\n"):format(node.name)
-    or ("%s  is not empty: see dozor tree; to end the drain: dozor undrain %s\n"):format(node.name, node.name))
+  ask.out(
+    stays == 0 and ("%s  is empty and can be stopped\n"):format(node.name)
+      or ("%s  is not empty: see dozor tree; to end the drain: dozor undrain %s\n"):format(
+        node.name,
+        node.name
+      )
+  )
   return stays == 0 and 0 or 1
 end
 
@@ -108,14 +132,20 @@ end
 function M.move(ask)
   local target, node = find.one(ask.words[1], ask.options.node), node_named(ask.words[2])
   if not target.child then serve.refuse("%s is no child of a supervisor; only these move", target.path) end
-  if target.child.status == "stopped" then serve.refuse("%s is stopped; first: dozor start %s", target.path, text.quoted(target.path)) end
+  if target.child.status == "stopped" then
+    serve.refuse("%s is stopped; first: dozor start %s", target.path, text.quoted(target.path))
+  end
   if node.status ~= "up" then serve.refuse("%s is %s: it takes no children", node.name, node.status) end
   if target.child.node == node.id and target.pid then
     ask.out(("%s  runs on %s already\n"):format(target.path, node.name))
     return 0
   end
   ask.note("move", target.path .. " to " .. node.name)
-  return change.patiently(ask, target.path, function() return change.restart_child(ask, target, node.id) and 0 or 1 end)
+  return change.patiently(
+    ask,
+    target.path,
+    function() return change.restart_child(ask, target, node.id) and 0 or 1 end
+  )
 end
 
 return M

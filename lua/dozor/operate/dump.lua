@@ -6,7 +6,13 @@ local text = require "dozor.operate.text"
 local M = {}
 
 local function show_turn(out, turn)
-  out(("worker %d runs %s for %s\n"):format(turn.worker, turn.child or turn.pid or "a process", text.duration(turn.ms or 0)))
+  out(
+    ("worker %d runs %s for %s\n"):format(
+      turn.worker,
+      turn.child or turn.pid or "a process",
+      text.duration(turn.ms or 0)
+    )
+  )
   if not turn.traceback then return out "  it is in C code, or takes no interruption\n" end
   for line in turn.traceback:gmatch "[^\n]+" do
     if not line:find "^stack traceback" then out("  " .. line:gsub("^%s+", "") .. "\n") end
@@ -22,7 +28,9 @@ function M.dump(ask)
       ask.json(answer.value)
     else
       ask.out(("%s\n%s"):format(answer.node, answer.value.text))
-      for _, turn in ipairs(answer.value.turns) do show_turn(ask.out, turn) end
+      for _, turn in ipairs(answer.value.turns) do
+        show_turn(ask.out, turn)
+      end
     end
   end
   nodes.tell_silent(ask.err, silent)

@@ -1,4 +1,5 @@
---- find.lua - the target that a word of the command line names: a path of supervisors (`meters/c-17`), a child's id, a name or a process id.
+--- find.lua - the target that a word of the command line names: a path of supervisors (`meters/c-17`), a
+--- child's id, a name or a process id.
 
 local core = require "dozor.core"
 local id_in = require("dozor.store.kept").id_in
@@ -17,8 +18,8 @@ local M = {}
 ---@field inner? dozor.Pid itself, when it is a supervisor
 ---@field pid? dozor.Pid its process, if it has one
 
---- The answers of the nodes as targets, each path once: a nested supervisor is known to the one above it, and to itself.
---- A child on another node than its supervisor is known there by its name, and here by its path.
+--- The answers of the nodes as targets, each path once: a nested supervisor is known to the one above it, and
+--- to itself. A child on another node than its supervisor is known there by its name, and here by its path.
 local function merge(answers)
   local targets, by_path = {}, {}
   for _, answer in ipairs(answers) do
@@ -42,7 +43,9 @@ local function merge(answers)
   end
   local distinct = {}
   for _, target in ipairs(targets) do
-    if target.child or target.inner or not children[tostring(target.pid)] then distinct[#distinct + 1] = target end
+    if target.child or target.inner or not children[tostring(target.pid)] then
+      distinct[#distinct + 1] = target
+    end
   end
   return distinct
 end
@@ -126,8 +129,15 @@ function M.maybe(word, node)
     if one.inner and one.path == word then return one, silent end -- a root supervisor has no longer name
   end
   local lines = {}
-  for i, one in ipairs(targets) do lines[i] = "\n  " .. one.path end
-  serve.refuse("%d are called '%s'; which one?%s", #targets, word, table.concat(lines, "", 1, math.min(#lines, 10)))
+  for i, one in ipairs(targets) do
+    lines[i] = "\n  " .. one.path
+  end
+  serve.refuse(
+    "%d are called '%s'; which one?%s",
+    #targets,
+    word,
+    table.concat(lines, "", 1, math.min(#lines, 10))
+  )
 end
 
 --- Refuses a name that is gone with its root supervisor, and says so.
@@ -135,8 +145,14 @@ local function refuse_ended(word)
   for _, answer in ipairs((nodes.ask("departed", { word = word, limit = 0 }))) do
     local ended = answer.value.ended
     if ended and not M.maybe(ended.path) then
-      serve.refuse("%s does not run: supervisor `%s` %s; dozor %s %s", word, ended.path, ended.gave_up and "gave up" or "has ended",
-        ended.again and "start" or "why", text.quoted(ended.path))
+      serve.refuse(
+        "%s does not run: supervisor `%s` %s; dozor %s %s",
+        word,
+        ended.path,
+        ended.gave_up and "gave up" or "has ended",
+        ended.again and "start" or "why",
+        text.quoted(ended.path)
+      )
     end
   end
 end
@@ -150,9 +166,14 @@ function M.one(word, node)
   if target then return target end
   if #silent == 0 then refuse_ended(word) end -- a silent node is not waited for twice
   local unasked = {}
-  for i, one in ipairs(silent) do unasked[i] = one.node end
-  serve.refuse("there is no child, supervisor or process '%s'%s; dozor tree shows what there is", word,
-    #unasked > 0 and ", as far as is known without " .. table.concat(unasked, ", ") or "")
+  for i, one in ipairs(silent) do
+    unasked[i] = one.node
+  end
+  serve.refuse(
+    "there is no child, supervisor or process '%s'%s; dozor tree shows what there is",
+    word,
+    #unasked > 0 and ", as far as is known without " .. table.concat(unasked, ", ") or ""
+  )
 end
 
 return M

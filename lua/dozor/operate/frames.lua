@@ -1,4 +1,5 @@
---- frames.lua - the format on the control socket: a letter, the length as text, a new line, then so many bytes.
+--- frames.lua - the format on the control socket: a letter, the length as text, a new line, then so many
+--- bytes.
 ---
 --- The node's:
 ---   n     at once: the ids of the nodes in its cluster, its own first, each with a space behind it
@@ -18,12 +19,10 @@ local M = {}
 ---@param kind string
 ---@param bytes string
 ---@return string
-function M.pack(kind, bytes)
-  return ("%s%d\n%s"):format(kind, #bytes, bytes)
-end
+function M.pack(kind, bytes) return ("%s%d\n%s"):format(kind, #bytes, bytes) end
 
---- The first whole frame of the text: its letter, its bytes, and the rest of the text. nil if it is incomplete; false if it is
---- malformed or longer than `most` bytes.
+--- The first whole frame of the text: its letter, its bytes, and the rest of the text. nil if it is
+--- incomplete; false if it is malformed or longer than `most` bytes.
 ---@param text string
 ---@param most integer
 ---@return string|false|nil kind

@@ -15,7 +15,7 @@ local FOLLOW_MS = 200
 local PAST = 100 -- earlier processes of a child whose log lines are looked for
 local LONG_AGO_MS = 3600 * 1000 -- the default of `events --since`
 
--- --------------------------------------------------------------------------------------------------------------- since --
+-- -------------------------------------------------------------------------------------------------- since --
 
 local UNITS = { s = 1000, m = 60000, h = 3600000, d = 86400000 }
 
@@ -26,14 +26,16 @@ local function since(ask, default)
   local count, unit = given:match "^(%d+)([smhd])$"
   if count then return now * 1000 - count * UNITS[unit] end
   local hour, minute, second = given:match "^(%d%d?):([0-5]%d):?([0-5]?%d?)$"
-  if not hour or tonumber(hour) > 23 then serve.refuse("--since: expected a time like 90s, 15m, 2h, 1d or 02:58, got '%s'", given) end
+  if not hour or tonumber(hour) > 23 then
+    serve.refuse("--since: expected a time like 90s, 15m, 2h, 1d or 02:58, got '%s'", given)
+  end
   local at = os.date("*t", now)
   at.hour, at.min, at.sec = tonumber(hour), tonumber(minute), tonumber(second) or 0
   local time = os.time(at)
   return (time > now and time - 86400 or time) * 1000
 end
 
--- ----------------------------------------------------------------------------------------------------------------- logs --
+-- --------------------------------------------------------------------------------------------------- logs --
 
 --- The lines of several nodes in the order of their times; each node's own stay in theirs.
 local function merge(answers, since_ms)
@@ -63,7 +65,8 @@ local function show_lines(ask, entries, several)
   if #lines > 0 then ask.out(table.concat(lines)) end
 end
 
---- The text itself; for a child also the process ids it has and had, which its crashes are logged with, and the child itself.
+--- The text itself; for a child also the process ids it has and had, which its crashes are logged with, and
+--- the child itself.
 local function words_for(text_given, node)
   if not text_given then return {} end
   local words = { text_given }
@@ -71,9 +74,16 @@ local function words_for(text_given, node)
   if not ok or not target or not target.child then return words end
   words[#words + 1] = target.pid
   local known, stats = pcall(require("dozor.supervisor").stats, target.sup)
-  local answers = known and nodes.ask("past", { supervisor = stats.id, child = target.child.id, limit = PAST },
-    process.node_of(target.sup)) or {}
-  for _, event in ipairs(answers[1] and answers[1].value or {}) do words[#words + 1] = event.ended end
+  local answers = known
+      and nodes.ask(
+        "past",
+        { supervisor = stats.id, child = target.child.id, limit = PAST },
+        process.node_of(target.sup)
+      )
+    or {}
+  for _, event in ipairs(answers[1] and answers[1].value or {}) do
+    words[#words + 1] = event.ended
+  end
   return words, target
 end
 
@@ -91,10 +101,14 @@ function M.logs(ask)
   local lines = merge(answers, since_ms)
   show_lines(ask, lines, several)
   if #lines == 0 and not ask.options.follow then
-    ask.err(ask.words[1] and ("dozor: no log line holds '%s'\n"):format(ask.words[1]) or "dozor: no log lines\n")
+    ask.err(
+      ask.words[1] and ("dozor: no log line holds '%s'\n"):format(ask.words[1]) or "dozor: no log lines\n"
+    )
   end
   while ask.options.follow do
-    for _, answer in ipairs(answers) do after[answer.value.host] = answer.value.total end
+    for _, answer in ipairs(answers) do
+      after[answer.value.host] = answer.value.total
+    end
     local pid = target and pid_of(target) -- while a child waits for its restart, only its record has its last pid
     process.sleep(FOLLOW_MS)
     answers = nodes.ask("log", { words = {}, after = after }, ask.options.node, true)
@@ -112,7 +126,7 @@ function M.logs(ask)
   return 0
 end
 
--- --------------------------------------------------------------------------------------------------------------- events --
+-- ------------------------------------------------------------------------------------------------- events --
 
 --- The events of all nodes, as one list in the order of their clocks.
 function M.collect(answers)
@@ -123,18 +137,24 @@ function M.collect(answers)
       events[#events + 1] = event
     end
   end
-  for i, event in ipairs(events) do event.number = i end
+  for i, event in ipairs(events) do
+    event.number = i
+  end
   table.sort(events, function(a, b)
     if a.timestamp ~= b.timestamp then return a.timestamp < b.timestamp end
     return a.number < b.number
   end)
-  for _, event in ipairs(events) do event.number = nil end
+  for _, event in ipairs(events) do
+    event.number = nil
+  end
   return events
 end
 
 local function show_events(ask, events)
   if ask.options.json then
-    for _, event in ipairs(events) do ask.json(event) end
+    for _, event in ipairs(events) do
+      ask.json(event)
+    end
   else
     ask.out(text.columns(timeline.rows(timeline.without_echoes(events))))
   end
@@ -157,7 +177,10 @@ local function follow_one(ask, node)
   core.request(hub, require("dozor.runtime.request").SUBSCRIBE, {})
   core.result()
   if node ~= core.node() then -- node_up and node_down are not forwarded between nodes
-    require("dozor.events").on_event(function(event) process.send(me, event) end, { types = { "node_up", "node_down" } })
+    require("dozor.events").on_event(
+      function(event) process.send(me, event) end,
+      { types = { "node_up", "node_down" } }
+    )
   end
   while true do
     local event = process.receive "infinity"
@@ -176,9 +199,13 @@ function M.events(ask)
   nodes.tell_silent(ask.err, silent)
   local events = M.collect(answers)
   show_events(ask, events)
-  if ask.options.follow and ask.options.node then return answers[1] and follow_one(ask, answers[1].node) or 2 end
+  if ask.options.follow and ask.options.node then
+    return answers[1] and follow_one(ask, answers[1].node) or 2
+  end
   if ask.options.follow then return follow(ask) end
-  if #events == 0 and not ask.options.json then ask.out(("no events since %s\n"):format(text.clock(since(ask, LONG_AGO_MS)))) end
+  if #events == 0 and not ask.options.json then
+    ask.out(("no events since %s\n"):format(text.clock(since(ask, LONG_AGO_MS))))
+  end
   return 0
 end
 

@@ -1,5 +1,6 @@
---- metrics.lua - a node's figures for monitors, in the OpenMetrics format; and whether it is ready. Supervisors below another one
---- count as that one: the number of series stays as small as the program's own list of supervisors.
+--- metrics.lua - a node's figures for monitors, in the OpenMetrics format; and whether it is ready.
+--- Supervisors below another one count as that one: the number of series stays as small as the program's own
+--- list of supervisors.
 
 local core = require "dozor.core"
 local node = require "dozor.operate.queries"
@@ -13,11 +14,9 @@ local STARTED_MS = 2000 -- a script that has run for so long has begun
 
 local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "pending" }
 
--- ----------------------------------------------------------------------------------------------------------- the format --
+-- --------------------------------------------------------------------------------------------- the format --
 
-local function escape(value)
-  return (tostring(value):gsub("\\", "\\\\"):gsub('"', '\\"'):gsub("\n", "\\n"))
-end
+local function escape(value) return (tostring(value):gsub("\\", "\\\\"):gsub('"', '\\"'):gsub("\n", "\\n")) end
 
 --- A family: { name, type, help, samples }, each sample { value, label, its value, ... }.
 local function write_family(out, family, node_id, plain)
@@ -27,17 +26,17 @@ local function write_family(out, family, node_id, plain)
   out[#out + 1] = ("# TYPE %s %s\n# HELP %s %s\n"):format(name, kind, name, help)
   for _, sample in ipairs(samples) do
     local labels = { ('node="%s"'):format(escape(node_id)) }
-    for i = 2, #sample, 2 do labels[#labels + 1] = ('%s="%s"'):format(sample[i], escape(sample[i + 1])) end
+    for i = 2, #sample, 2 do
+      labels[#labels + 1] = ('%s="%s"'):format(sample[i], escape(sample[i + 1]))
+    end
     out[#out + 1] = ("%s{%s} %.17g\n"):format(sample_name, table.concat(labels, ","), sample[1])
   end
 end
 
--- ---------------------------------------------------------------------------------------------------------- the figures --
+-- -------------------------------------------------------------------------------------------- the figures --
 
 --- "billing/in" counts as "billing"; the address behind the id of one without a name says nothing new.
-local function root_of(path)
-  return (path:match "^[^/]*":gsub("@.*", ""))
-end
+local function root_of(path) return (path:match "^[^/]*":gsub("@.*", "")) end
 
 local function by_supervisor()
   local roots, order = {}, {}
@@ -51,8 +50,12 @@ local function by_supervisor()
         roots[name], order[#order + 1] = sum, sum
       end
       sum.restarts, sum.moves = sum.restarts + stats.total_restarts, sum.moves + stats.node_failure_restarts
-      if stats.restarts_left and (not sum.left or stats.restarts_left < sum.left) then sum.left = stats.restarts_left end
-      for status, count in pairs(stats.children_by_status) do sum.statuses[status] = (sum.statuses[status] or 0) + count end
+      if stats.restarts_left and (not sum.left or stats.restarts_left < sum.left) then
+        sum.left = stats.restarts_left
+      end
+      for status, count in pairs(stats.children_by_status) do
+        sum.statuses[status] = (sum.statuses[status] or 0) + count
+      end
     end
   end
   table.sort(order, function(a, b) return a.name < b.name end)
@@ -71,25 +74,46 @@ local function supervisor_families(add)
   end
   add("dozor_children", "gauge", "Children by their state.", children)
   add("dozor_restarts", "counter", "Exits that led to a restart, and moves.", restarts)
-  add("dozor_moves", "counter", "Children that came here because their node was lost, or left a lost one.", moves)
+  add(
+    "dozor_moves",
+    "counter",
+    "Children that came here because their node was lost, or left a lost one.",
+    moves
+  )
   local failed = 0
-  for _, sup in ipairs(node.missed_roots()) do failed = failed + (sup.by_hand and 0 or 1) end
-  add("dozor_supervisors_failed", "gauge", "Root supervisors that gave up, did not start or were killed within a day, and do not run.", { { failed } })
+  for _, sup in ipairs(node.missed_roots()) do
+    failed = failed + (sup.by_hand and 0 or 1)
+  end
+  add(
+    "dozor_supervisors_failed",
+    "gauge",
+    "Root supervisors that gave up, did not start or were killed within a day, and do not run.",
+    { { failed } }
+  )
   add("dozor_restarts_left", "gauge", "Restarts before a supervisor gives up.", left)
 end
 
 local function behavior_families(add)
   local sums, names = node.behaviors(), {}
-  for name in pairs(sums) do names[#names + 1] = name end
+  for name in pairs(sums) do
+    names[#names + 1] = name
+  end
   table.sort(names)
   local function samples(key)
     local list = {}
-    for i, name in ipairs(names) do list[i] = { sums[name][key], "behavior", name } end
+    for i, name in ipairs(names) do
+      list[i] = { sums[name][key], "behavior", name }
+    end
     return list
   end
   add("dozor_behavior_processes", "gauge", "Processes by their behaviour.", samples "processes")
   add("dozor_behavior_messages", "gauge", "Messages that wait for them.", samples "messages")
-  add("dozor_behavior_memory_bytes", "gauge", "What they have outside of Lua's heap, messages included.", samples "bytes")
+  add(
+    "dozor_behavior_memory_bytes",
+    "gauge",
+    "What they have outside of Lua's heap, messages included.",
+    samples "bytes"
+  )
 end
 
 --- This node's figures as text.
@@ -100,10 +124,16 @@ function M.text(node_id, plain)
   core.request(core.system(), request.STATS_HOST)
   local host, out = core.result(), {}
   local lua_bytes, nodes = 0, {}
-  for _, worker in ipairs(host.workers) do lua_bytes = lua_bytes + worker.memory_bytes end
-  for _, record in ipairs(require("dozor.cluster").nodes()) do nodes[record.status] = (nodes[record.status] or 0) + 1 end
+  for _, worker in ipairs(host.workers) do
+    lua_bytes = lua_bytes + worker.memory_bytes
+  end
+  for _, record in ipairs(require("dozor.cluster").nodes()) do
+    nodes[record.status] = (nodes[record.status] or 0) + 1
+  end
   local states = {}
-  for _, status in ipairs { "up", "suspect", "draining" } do states[#states + 1] = { nodes[status] or 0, "status", status } end
+  for _, status in ipairs { "up", "suspect", "draining" } do
+    states[#states + 1] = { nodes[status] or 0, "status", status }
+  end
   local fullest = node.processes({ by = "mailbox", limit = 1 }).list[1]
   local function add(...) write_family(out, { ... }, node_id, plain) end
   add("dozor_uptime_seconds", "gauge", "Since the host started.", { { host.uptime_ms / 1000 } })
@@ -112,7 +142,12 @@ function M.text(node_id, plain)
   add("dozor_lua_memory_bytes", "gauge", "Of it, what Lua uses.", { { lua_bytes } })
   add("dozor_workers_lost", "counter", "Workers lost to code that did not return.", { { host.workers_lost } })
   add("dozor_nodes", "gauge", "Nodes of the cluster as this one sees them.", states)
-  add("dozor_fullest_mailbox_messages", "gauge", "Messages that wait in the fullest mailbox.", { { fullest and fullest.mailbox or 0 } })
+  add(
+    "dozor_fullest_mailbox_messages",
+    "gauge",
+    "Messages that wait in the fullest mailbox.",
+    { { fullest and fullest.mailbox or 0 } }
+  )
   add("dozor_messages_received", "counter", "Messages from other nodes.", { { host.cluster.messages_in } })
   add("dozor_messages_sent", "counter", "Messages to other nodes.", { { host.cluster.messages_out } })
   supervisor_families(add)
@@ -131,7 +166,9 @@ function M.missing()
   for _, record in ipairs(require("dozor.cluster").nodes()) do
     if record.id == core.node() and record.status == "draining" then return "the node is draining" end
   end
-  for _, ended in ipairs(node.missed_roots()) do return ("supervisor %s does not run"):format(ended.path) end
+  for _, ended in ipairs(node.missed_roots()) do
+    return ("supervisor %s does not run"):format(ended.path)
+  end
 end
 
 return M

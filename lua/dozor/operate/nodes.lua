@@ -1,5 +1,5 @@
---- nodes.lua - asks the nodes of the cluster, over the links there are, and all at once. The questions are in queries.lua; on
---- another node the process "@answer" runs them, on a worker of its own.
+--- nodes.lua - asks the nodes of the cluster, over the links there are, and all at once. The questions are in
+--- queries.lua; on another node the process "@answer" runs them, on a worker of its own.
 
 local core = require "dozor.core"
 local process = require "dozor.process"
@@ -16,7 +16,8 @@ local waiting = {}
 
 local function start_answer(node, timeout_ms)
   local flags = HIDDEN + OWN_WORKER
-  local pid = core.spawn("@answer", {}, nil, nil, flags, timeout_ms, 0, 0, node ~= core.node() and node or nil)
+  local pid =
+    core.spawn("@answer", {}, nil, nil, flags, timeout_ms, 0, 0, node ~= core.node() and node or nil)
   pid = pid or core.spawn_result(flags)
   if not pid then error({ code = "timeout", message = node .. " does not answer" }, 0) end
   return pid
@@ -29,7 +30,12 @@ local function ask_apart(node, question, args, timeout_ms, again)
   waiting[node] = idle
   local pid = again and table.remove(idle)
   if not pid or not process.alive(pid) then pid = start_answer(node, timeout_ms) end
-  local ok, answer = pcall(process.call, pid, { question = question, args = args, again = again }, math.max(1, deadline - core.now()))
+  local ok, answer = pcall(
+    process.call,
+    pid,
+    { question = question, args = args, again = again },
+    math.max(1, deadline - core.now())
+  )
   if not ok then
     process.kill(pid) -- it may compute for ever
     error(answer, 0)
@@ -67,7 +73,9 @@ function M.at_once(items, work, timeout_ms)
 end
 
 local WHY = {
-  timeout = "does not answer", noconnection = "is not reachable", behavior_not_found = "is of another version",
+  timeout = "does not answer",
+  noconnection = "is not reachable",
+  behavior_not_found = "is of another version",
   no_available_node = "is stopping", -- it starts nothing for others then
 }
 
@@ -89,7 +97,11 @@ function M.ask(question, args, only, again)
       end
     end
   end
-  local results = M.at_once(wanted, function(node) return ask(node, question, args, M.LIMIT_MS, again) end, M.LIMIT_MS + 100)
+  local results = M.at_once(
+    wanted,
+    function(node) return ask(node, question, args, M.LIMIT_MS, again) end,
+    M.LIMIT_MS + 100
+  )
   for i, node in ipairs(wanted) do
     local result = results[i]
     if result and result.ok then
@@ -98,7 +110,9 @@ function M.ask(question, args, only, again)
       local err = result and result.value or { code = "timeout" }
       local code = type(err) == "table" and err.code or nil
       silent[#silent + 1] = {
-        node = node, why = WHY[code] or "answers with an error: " .. tostring(err), stopping = code == "no_available_node",
+        node = node,
+        why = WHY[code] or "answers with an error: " .. tostring(err),
+        stopping = code == "no_available_node",
       }
     end
   end
@@ -109,19 +123,17 @@ end
 ---@param write fun(text: string)
 ---@param silent { node: string, why: string }[]
 function M.tell_silent(write, silent)
-  for _, node in ipairs(silent) do write(("dozor: %s %s, so it is left out\n"):format(node.node, node.why)) end
+  for _, node in ipairs(silent) do
+    write(("dozor: %s %s, so it is left out\n"):format(node.node, node.why))
+  end
 end
 
 --- Asks one node; raises on failure.
 ---@param node string its id
-function M.ask_one(question, args, node)
-  return ask(node, question, args, M.LIMIT_MS)
-end
+function M.ask_one(question, args, node) return ask(node, question, args, M.LIMIT_MS) end
 
 --- Asks this node a question that may never return. It holds up no other question, and times out.
-function M.ask_apart(question, args)
-  return ask_apart(core.node(), question, args, M.LIMIT_MS)
-end
+function M.ask_apart(question, args) return ask_apart(core.node(), question, args, M.LIMIT_MS) end
 
 local PATIENCE_MS = 5000 -- without another question it ends
 

@@ -43,7 +43,10 @@ function M.obstacle(sup, child)
   local selector = child.spec.node_selector or supervisor.stats(sup).node_selector
   local node = cluster.node(type(selector) == "table" and selector.node or process.node_of(sup))
   if not node or node.status ~= "draining" or not M.is_pinned(child, selector) then return end
-  return ("it may run on %s only, which is draining; first: dozor undrain %s"):format(text.short(node.id), text.short(node.id))
+  return ("it may run on %s only, which is draining; first: dozor undrain %s"):format(
+    text.short(node.id),
+    text.short(node.id)
+  )
 end
 
 return M

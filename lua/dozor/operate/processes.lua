@@ -9,12 +9,15 @@ local text = require "dozor.operate.text"
 local M = {}
 
 --- The keys to rank by, with the titles of their columns.
-local KEYS = { mailbox = "waiting", memory = "memory", handled = "handled/s", cpu = "cpu %", restarts = "restarts" }
+local KEYS =
+  { mailbox = "waiting", memory = "memory", handled = "handled/s", cpu = "cpu %", restarts = "restarts" }
 local UPDATE_MS, ROWS = 1000, 24
 
 local function options_of(ask, count)
   local by = ask.options.by or "mailbox"
-  if not KEYS[by] then serve.refuse("--by: expected mailbox, cpu, handled, memory or restarts, got '%s'", by) end
+  if not KEYS[by] then
+    serve.refuse("--by: expected mailbox, cpu, handled, memory or restarts, got '%s'", by)
+  end
   local limit = tonumber(count or 20)
   if not limit or limit < 1 or limit % 1 ~= 0 or limit > 1000 then
     serve.refuse("COUNT: expected a whole number from 1 to 1000, got '%s'", count)
@@ -34,25 +37,34 @@ local function collect(options, only)
     end
   end
   table.sort(found.list, function(a, b) return a.score > b.score end)
-  for i = #found.list, options.limit + 1, -1 do found.list[i] = nil end
+  for i = #found.list, options.limit + 1, -1 do
+    found.list[i] = nil
+  end
   found.nodes, found.silent = #answers, silent
   return found
 end
 
-local function score_text(by, score)
-  return by == "memory" and text.bytes(score) or text.number(score)
-end
+local function score_text(by, score) return by == "memory" and text.bytes(score) or text.number(score) end
 
 local function table_of(options, list)
   local by = options.by
   if by == "restarts" then
     local rows = { { KEYS[by], "child", "last reason" } }
-    for _, child in ipairs(list) do rows[#rows + 1] = { text.number(child.score), child.path, text.line(child.reason, 100) } end
+    for _, child in ipairs(list) do
+      rows[#rows + 1] = { text.number(child.score), child.path, text.line(child.reason, 100) }
+    end
     return text.columns(rows, { true })
   end
   local rows = { { KEYS[by], "status", "node", "behavior", "child or name", "process" } }
   for _, p in ipairs(list) do
-    rows[#rows + 1] = { score_text(by, p.score), p.status or "", text.short(p.node_id), p.behavior or "", p.child or p.name or "", p.pid }
+    rows[#rows + 1] = {
+      score_text(by, p.score),
+      p.status or "",
+      text.short(p.node_id),
+      p.behavior or "",
+      p.child or p.name or "",
+      p.pid,
+    }
   end
   return text.columns(rows, { true })
 end
@@ -60,7 +72,11 @@ end
 local function tell_missing(write, found)
   nodes.tell_silent(write, found.silent)
   if found.busy > 0 then
-    write(("dozor: the processes of %s in a long turn are left out; see dozor dump\n"):format(text.plural(found.busy, "worker")))
+    write(
+      ("dozor: the processes of %s in a long turn are left out; see dozor dump\n"):format(
+        text.plural(found.busy, "worker")
+      )
+    )
   end
 end
 
@@ -88,8 +104,14 @@ function M.top(ask)
   while true do
     local began = core.now()
     local found = collect(options, ask.options.node)
-    local page = { ("%s  %s on %s\n"):format(text.clock(core.wall_ms()), text.plural(found.count, "process", "processes"),
-      text.plural(found.nodes, "node")), table_of(options, found.list) }
+    local page = {
+      ("%s  %s on %s\n"):format(
+        text.clock(core.wall_ms()),
+        text.plural(found.count, "process", "processes"),
+        text.plural(found.nodes, "node")
+      ),
+      table_of(options, found.list),
+    }
     tell_missing(function(line) page[#page + 1] = line end, found)
     local screen = table.concat(page)
     if ask.options.json then

@@ -1,5 +1,6 @@
---- pulse.lua - a node's last day: its fullest mailbox, and how long its slowest worker took to answer. The process "@pulse" probes
---- the workers and keeps the ring, as long as one of the servers lives that asked for it.
+--- pulse.lua - a node's last day: its fullest mailbox, and how long its slowest worker took to answer. The
+--- process "@pulse" probes the workers and keeps the ring, as long as one of the servers lives that asked for
+--- it.
 
 local core = require "dozor.core"
 local nodes = require "dozor.operate.nodes"
@@ -30,13 +31,19 @@ function M.note(ring, now_ms, mailbox, answer_ms)
   slot.mailbox, slot.answer_ms = math.max(slot.mailbox, mailbox), math.max(slot.answer_ms, answer_ms)
 end
 
---- Asks each worker for its fullest mailbox, which it answers between two turns. One without a process of the program does not count.
+--- Asks each worker for its fullest mailbox, which it answers between two turns. One without a process of the
+--- program does not count.
 local function probe(ring)
   core.request(core.system(), request.STATS_HOST)
   nodes.at_once(core.result().workers, function(worker)
     local began = core.now()
     local ok, found = pcall(function()
-      core.request(core.system(), request.PROCESSES, { thread = worker.index, by = "mailbox", limit = 1 }, PROBE_MS)
+      core.request(
+        core.system(),
+        request.PROCESSES,
+        { thread = worker.index, by = "mailbox", limit = 1 },
+        PROBE_MS
+      )
       return core.result().list[1]
     end)
     if found then M.note(ring, core.wall_ms(), ok and found.score or 0, core.now() - began) end
@@ -73,7 +80,11 @@ function M.keep(server)
   if not process.whereis(NAME) then
     -- The worker that answers another node is given back soon.
     local flags = process.node_of(server) == core.node() and HIDDEN or HIDDEN + OWN_WORKER
-    local ok, err = pcall(function() return core.spawn("@pulse", { server }, NAME, nil, flags, 5000, 0, 0) or core.spawn_result(flags) end)
+    local ok, err = pcall(
+      function()
+        return core.spawn("@pulse", { server }, NAME, nil, flags, 5000, 0, 0) or core.spawn_result(flags)
+      end
+    )
     if not ok and err.code ~= "name_taken" then error(err, 0) end
   end
   return process.call(NAME, server)

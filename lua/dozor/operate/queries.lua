@@ -10,7 +10,7 @@ local child_path = kept.path
 local M = {}
 
 local LOOK_MS = 1400 -- how long one answer may take
-local EXAMPLES = 3   -- children named of those in one state
+local EXAMPLES = 3 -- children named of those in one state
 
 local function history(types, since)
   core.request(core.events(), request.HISTORY, { types = types, since = since })
@@ -30,16 +30,20 @@ local answers, answers_since = {}, 0
 --- few seconds, and thousands of events take 10 ms to read.
 local function remembered(key, types, concerns, compute)
   local now = core.wall_ms()
-  if core.now() - answers_since > REMEMBER_MS then answers, answers_since = {}, core.now() end
+  if core.now() - answers_since > REMEMBER_MS then
+    answers, answers_since = {}, core.now()
+  end
   local known = answers[key]
   local valid = known and known.at <= now
-  for _, event in ipairs(valid and history(types, known.at) or {}) do valid = valid and not concerns(event) end
+  for _, event in ipairs(valid and history(types, known.at) or {}) do
+    valid = valid and not concerns(event)
+  end
   local value = valid and known.value or compute()
   answers[key] = { at = now, value = value }
   return value
 end
 
--- ------------------------------------------------------------------------------------------------------------ processes --
+-- ---------------------------------------------------------------------------------------------- processes --
 
 local BUSY_MS = 400 -- the time over which processes are sampled
 local LONG_TURN = "in a long turn"
@@ -50,8 +54,12 @@ local function rank(args, marks)
   core.request(core.system(), request.STATS_HOST)
   local threads = core.result().workers
   local results = require("dozor.operate.nodes").at_once(threads, function(thread)
-    core.request(core.system(), request.PROCESSES,
-      { thread = thread.index, by = args.by, limit = args.limit, marks = marks and marks[thread.index] }, LOOK_MS / 2)
+    core.request(
+      core.system(),
+      request.PROCESSES,
+      { thread = thread.index, by = args.by, limit = args.limit, marks = marks and marks[thread.index] },
+      LOOK_MS / 2
+    )
     return core.result()
   end, LOOK_MS / 2 + 50)
   local found = { count = 0, list = {}, silent = 0, marks = {} }
@@ -75,14 +83,21 @@ end
 function M.behaviors()
   core.request(core.system(), request.STATS_HOST)
   local results = require("dozor.operate.nodes").at_once(core.result().workers, function(thread)
-    core.request(core.system(), request.PROCESSES, { thread = thread.index, by = "behavior", limit = 1 }, LOOK_MS / 2)
+    core.request(
+      core.system(),
+      request.PROCESSES,
+      { thread = thread.index, by = "behavior", limit = 1 },
+      LOOK_MS / 2
+    )
     return core.result()
   end, LOOK_MS / 2 + 50)
   local sums = {}
   for _, result in pairs(results) do
     for name, found in pairs(result.ok and result.value or {}) do
       local sum = sums[name] or { processes = 0, messages = 0, bytes = 0 }
-      for key, count in pairs(found) do sum[key] = sum[key] + count end
+      for key, count in pairs(found) do
+        sum[key] = sum[key] + count
+      end
       sums[name] = sum
     end
   end
@@ -95,7 +110,9 @@ local function sample()
   local until_ms = core.now() + BUSY_MS
   while core.now() < until_ms do
     core.request(core.system(), request.RUNNING)
-    for _, pid in ipairs(core.result()) do seen[pid] = (seen[pid] or 0) + 1 end
+    for _, pid in ipairs(core.result()) do
+      seen[pid] = (seen[pid] or 0) + 1
+    end
     looks = looks + 1
     process.sleep(1)
   end
@@ -107,7 +124,9 @@ local function busiest()
   local seen, looks = sample()
   local found = { count = #process.processes(), list = {}, silent = 0 }
   local pids = {}
-  for pid in pairs(seen) do pids[#pids + 1] = pid end
+  for pid in pairs(seen) do
+    pids[#pids + 1] = pid
+  end
   -- One whose turn does not end does not answer.
   local infos = require("dozor.operate.nodes").at_once(pids, process.info, BUSY_MS)
   for i, pid in ipairs(pids) do
@@ -146,20 +165,24 @@ function M.processes(args)
       process.sleep(BUSY_MS)
       local took = core.now() - began
       found = rank(args, found.marks)
-      for _, info in ipairs(found.list) do info.score = math.floor(info.score * 1000 / took + 0.5) end
+      for _, info in ipairs(found.list) do
+        info.score = math.floor(info.score * 1000 / took + 0.5)
+      end
     end
   end
   found.marks = nil
   table.sort(found.list, function(a, b) return a.score > b.score end)
-  for i = #found.list, args.limit + 1, -1 do found.list[i] = nil end
+  for i = #found.list, args.limit + 1, -1 do
+    found.list[i] = nil
+  end
   name_children(found.list)
   return found
 end
 
--- -------------------------------------------------------------------------------------------------------- supervisors --
+-- -------------------------------------------------------------------------------------------- supervisors --
 
---- Calls visit(stats, pid) for each supervisor of this node; false when time has run out before the last. One that ends meanwhile
---- is left out.
+--- Calls visit(stats, pid) for each supervisor of this node; false when time has run out before the last. One
+--- that ends meanwhile is left out.
 local function each_supervisor(deadline, visit)
   for _, pid in ipairs(supervisor.list()) do
     if core.now() > deadline then return false end
@@ -174,8 +197,14 @@ local function examples(pid, status, count)
   local named = {}
   for _, child in ipairs(supervisor.children(pid, { status = status, limit = EXAMPLES })) do
     local known = supervisor.child(pid, child.id) or child
-    named[#named + 1] = { id = child.id, failure = known.last_failure, exit = known.last_exit, held = known.held,
-      retry_in_ms = known.retry_in_ms, since = known.down_since }
+    named[#named + 1] = {
+      id = child.id,
+      failure = known.last_failure,
+      exit = known.last_exit,
+      held = known.held,
+      retry_in_ms = known.retry_in_ms,
+      since = known.down_since,
+    }
   end
   return { count = count, children = named }
 end
@@ -188,11 +217,11 @@ local function by_time(a, b)
 end
 
 local MOVE_MS = 60000 -- the time in which the children of a lost node have moved, if they can
-local moves = {}      -- the final figures of each such loss: they take thousands of events to work out
-local KEPT = 8000     -- HISTORY_CHILDREN of core/host/history.h
+local moves = {} -- the final figures of each such loss: they take thousands of events to work out
+local KEPT = 8000 -- HISTORY_CHILDREN of core/host/history.h
 
---- How many children of supervisors here moved from that node since then, how long that took, and whether there may be more than
---- the kept events tell.
+--- How many children of supervisors here moved from that node since then, how long that took, and whether
+--- there may be more than the kept events tell.
 local function moved_from(node, since)
   local key = node .. since
   if moves[key] then return unpack(moves[key]) end
@@ -200,7 +229,9 @@ local function moved_from(node, since)
   local found = remembered(key, { "child_migrated" }, is_move, function()
     local count, last, events = 0, since, history(nil, since)
     for _, event in ipairs(events) do
-      if is_move(event) then count, last = count + 1, event.timestamp end
+      if is_move(event) then
+        count, last = count + 1, event.timestamp
+      end
     end
     return { count, last - since, #events >= KEPT }
   end)
@@ -208,7 +239,8 @@ local function moved_from(node, since)
   return unpack(found)
 end
 
---- Nodes that were lost within a day and have not come back, as seen from here; those that left in order are not missed.
+--- Nodes that were lost within a day and have not come back, as seen from here; those that left in order are
+--- not missed.
 local function lost_nodes()
   local lost, list = {}, {}
   for _, event in ipairs(history({ "node_up", "node_down" }, core.wall_ms() - DAY_MS)) do
@@ -216,18 +248,30 @@ local function lost_nodes()
   end
   for node, event in pairs(lost) do
     local count, took, more = moved_from(node, event.timestamp)
-    list[#list + 1] = { node = node, at = event.timestamp, reason = event.reason, moved = count, moved_ms = took, more = more }
+    list[#list + 1] = {
+      node = node,
+      at = event.timestamp,
+      reason = event.reason,
+      moved = count,
+      moved_ms = took,
+      more = more,
+    }
   end
   return list
 end
 
---- In a cluster a named supervisor is started to take over from a lost node, where nobody may look at the error.
+--- In a cluster a named supervisor is started to take over from a lost node, where nobody may look at the
+--- error.
 local function failed_to_start(event)
-  return event.start_failed and type(event.reason) == "table" and event.reason.child_id ~= nil and kept.is_named(event.path)
+  return event.start_failed
+    and type(event.reason) == "table"
+    and event.reason.child_id ~= nil
+    and kept.is_named(event.path)
     and not core.node():find "^local@"
 end
 
---- Root supervisors that gave up, did not start, were killed or were stopped by hand within a day, and do not run again on any node.
+--- Root supervisors that gave up, did not start, were killed or were stopped by hand within a day, and do not
+--- run again on any node.
 function M.missed_roots()
   local last, list = {}, {}
   for _, event in ipairs(history({ "supervisor_ended" }, core.wall_ms() - DAY_MS)) do
@@ -237,8 +281,15 @@ function M.missed_roots()
     local reason = type(event.reason) == "table" and event.reason or {}
     local is_missed = event.gave_up or event.reason == "killed" or reason.by_hand or failed_to_start(event)
     if is_missed and not core.global_whereis(kept.id_in(path)) then
-      list[#list + 1] = { path = path, at = event.timestamp, reason = reason.cause or event.reason, by_hand = reason.by_hand,
-        gave_up = event.gave_up, start_failed = event.start_failed, again = event.spec ~= nil }
+      list[#list + 1] = {
+        path = path,
+        at = event.timestamp,
+        reason = reason.cause or event.reason,
+        by_hand = reason.by_hand,
+        gave_up = event.gave_up,
+        start_failed = event.start_failed,
+        again = event.spec ~= nil,
+      }
     end
   end
   table.sort(list, function(a, b) return a.at < b.at end)
@@ -250,18 +301,35 @@ function M.summary()
   local deadline = core.now() + LOOK_MS
   core.request(core.system(), request.STATS_HOST)
   local host = core.result()
-  local found = { processes = host.processes, uptime_ms = host.uptime_ms, workers_lost = host.workers_lost,
-    memory_bytes = host.memory_bytes, supervisors = 0, children = 0, running = 0, stopped = 0, by_node = {},
-    awaits_seeds = host.cluster.awaits_seeds, telling = {} }
+  local found = {
+    processes = host.processes,
+    uptime_ms = host.uptime_ms,
+    workers_lost = host.workers_lost,
+    memory_bytes = host.memory_bytes,
+    supervisors = 0,
+    children = 0,
+    running = 0,
+    stopped = 0,
+    by_node = {},
+    awaits_seeds = host.cluster.awaits_seeds,
+    telling = {},
+  }
   found.complete = each_supervisor(deadline, function(stats, pid)
     local by = stats.children_by_status
     found.supervisors = found.supervisors + 1
     found.children = found.children + stats.child_count
     found.running = found.running + (by.running or 0)
     found.stopped = found.stopped + (by.stopped or 0)
-    for node, count in pairs(stats.children_by_node) do found.by_node[node] = (found.by_node[node] or 0) + count end
-    local entry = { path = stats.path, restarts = stats.total_restarts, left = stats.restarts_left, most = stats.max_restarts,
-      within_ms = stats.within_ms }
+    for node, count in pairs(stats.children_by_node) do
+      found.by_node[node] = (found.by_node[node] or 0) + count
+    end
+    local entry = {
+      path = stats.path,
+      restarts = stats.total_restarts,
+      left = stats.restarts_left,
+      most = stats.max_restarts,
+      within_ms = stats.within_ms,
+    }
     local tells = stats.restarts_left ~= nil and stats.restarts_left < stats.max_restarts
     for _, status in ipairs { "pending", "restarting", "stopped" } do
       if by[status] then
@@ -284,11 +352,21 @@ end
 function M.trees(args)
   local deadline, trees = core.now() + LOOK_MS, {}
   each_supervisor(deadline, function(stats, pid)
-    local tree = { path = stats.path, id = stats.id, pid = pid, strategy = stats.strategy, count = stats.child_count, by_status = stats.children_by_status,
-      by_node = stats.children_by_node, restarts = stats.total_restarts, node = core.node(), children = {} }
+    local tree = {
+      path = stats.path,
+      id = stats.id,
+      pid = pid,
+      strategy = stats.strategy,
+      count = stats.child_count,
+      by_status = stats.children_by_status,
+      by_node = stats.children_by_node,
+      restarts = stats.total_restarts,
+      node = core.node(),
+      children = {},
+    }
     for _, child in ipairs(supervisor.children(pid, { limit = args.fold })) do
-      tree.children[#tree.children + 1] = { id = child.id, status = child.status, node = child.node_id,
-        restarts = child.restart_count }
+      tree.children[#tree.children + 1] =
+        { id = child.id, status = child.status, node = child.node_id, restarts = child.restart_count }
     end
     trees[#trees + 1] = tree
   end)
@@ -309,7 +387,9 @@ function M.pulse(server) return require("dozor.operate.pulse").keep(server) end
 function M.supervisors_of(node)
   local list = {}
   each_supervisor(core.now() + LOOK_MS, function(stats, pid)
-    if stats.children_by_node[node] then list[#list + 1] = { pid = pid, path = stats.path, selector = stats.node_selector } end
+    if stats.children_by_node[node] then
+      list[#list + 1] = { pid = pid, path = stats.path, selector = stats.node_selector }
+    end
   end)
   table.sort(list, function(a, b) return #a.path < #b.path end) -- parents first: their subtrees move with them
   return list
@@ -340,9 +420,7 @@ function M.ended(path)
 end
 
 ---@param path string
-function M.start_ended(path)
-  return supervisor.start(last_end(path).spec)
-end
+function M.start_ended(path) return supervisor.start(last_end(path).spec) end
 
 ---@param on boolean
 function M.drain(on)
@@ -350,14 +428,18 @@ function M.drain(on)
   core.result()
 end
 
--- ---------------------------------------------------------------------------------------------------------- behaviours --
+-- --------------------------------------------------------------------------------------------- behaviours --
 
 --- Does a changed file of this behaviour load?
 ---@param name string
 function M.check_behavior(name)
   local registry = require "dozor.runtime.behaviors"
   if not registry.has(name) then
-    return { error = ("there is no behaviour '%s'; one is called as its file is, without folder and .lua"):format(name) }
+    return {
+      error = ("there is no behaviour '%s'; one is called as its file is, without folder and .lua"):format(
+        name
+      ),
+    }
   end
   local source, path = core.behavior_changed(name)
   if not source then return { changed = false } end
@@ -385,13 +467,23 @@ end
 --- The supervisors of this node.
 M.supervisors = supervisor.list
 
--- ------------------------------------------------------------------------------------------------------------- children --
+-- ----------------------------------------------------------------------------------------------- children --
 
 --- A child's record without the supervisor's internal fields.
 local function plain(child)
-  return child and { id = child.id, pid = child.pid, status = child.status, node = child.node_id, held = child.held,
-    restarts = child.restart_count, started_at = child.started_at, last_exit = child.last_exit,
-    last_failure = child.last_failure, retry_in_ms = child.retry_in_ms }
+  return child
+    and {
+      id = child.id,
+      pid = child.pid,
+      status = child.status,
+      node = child.node_id,
+      held = child.held,
+      restarts = child.restart_count,
+      started_at = child.started_at,
+      last_exit = child.last_exit,
+      last_failure = child.last_failure,
+      retry_in_ms = child.retry_in_ms,
+    }
 end
 M.plain = plain
 
@@ -420,7 +512,7 @@ function M.find(word)
   return found
 end
 
--- --------------------------------------------------------------------------------------------------------------- store --
+-- -------------------------------------------------------------------------------------------------- store --
 
 --- One operation on this node's records: see client.lua.
 function M.record(args) return require("dozor.store.client").ask(unpack(args, 1, 4)) end
@@ -439,7 +531,7 @@ end
 
 function M.set_aside(path) return require("dozor.operate.state").set_aside(path) end
 
--- ---------------------------------------------------------------------------------------------------- what has happened --
+-- -------------------------------------------------------------------------------------- what has happened --
 
 --- The process at which this node's events are subscribed to.
 M.event_hub = core.events
@@ -448,9 +540,13 @@ M.event_hub = core.events
 ---@param args { since: number, types?: string[], limit?: integer }
 function M.history(args)
   local events = history(args.types, args.since)
-  for _, event in ipairs(events) do event.spec = nil end
+  for _, event in ipairs(events) do
+    event.spec = nil
+  end
   table.sort(events, by_time)
-  for _ = 1, #events - (args.limit or #events) do table.remove(events, 1) end
+  for _ = 1, #events - (args.limit or #events) do
+    table.remove(events, 1)
+  end
   return events
 end
 
@@ -467,7 +563,9 @@ function M.restarts(args)
     entry.score, entry.reason = entry.score + 1, event.reason
   end
   table.sort(list, function(a, b) return a.score > b.score end)
-  for i = #list, args.limit + 1, -1 do list[i] = nil end
+  for i = #list, args.limit + 1, -1 do
+    list[i] = nil
+  end
   return { count = #list, list = list, silent = 0 }
 end
 
@@ -479,7 +577,8 @@ function M.last_restarts(args)
     local event = events[i]
     if event.supervisor_id == args.supervisor and not seen[event.path] and #list < args.limit then
       seen[event.path] = true
-      list[#list + 1] = { path = event.path, id = event.child_id, at = event.timestamp, reason = event.reason }
+      list[#list + 1] =
+        { path = event.path, id = event.child_id, at = event.timestamp, reason = event.reason }
     end
   end
   return list
@@ -495,8 +594,13 @@ function M.dump()
   process.sleep(TRACE_MS)
   for _, event in ipairs(history({ "long_turn" }, began)) do
     if event.pid ~= core.self() then
-      found.turns[#found.turns + 1] = { worker = event.worker, pid = event.pid, ms = event.turn_ms, traceback = event.traceback,
-        status = LONG_TURN }
+      found.turns[#found.turns + 1] = {
+        worker = event.worker,
+        pid = event.pid,
+        ms = event.turn_ms,
+        traceback = event.traceback,
+        status = LONG_TURN,
+      }
     end
   end
   name_children(found.turns)
@@ -513,12 +617,15 @@ function M.past(args)
     for _, event in ipairs(history(types)) do
       if is_its(event) then events[#events + 1] = event end
     end
-    for _ = 1, #events - args.limit do table.remove(events, 1) end
+    for _ = 1, #events - args.limit do
+      table.remove(events, 1)
+    end
     return events
   end)
 end
 
---- The history of a name that is gone: a root supervisor's end, and the events of children that were called so.
+--- The history of a name that is gone: a root supervisor's end, and the events of children that were called
+--- so.
 ---@param args { word: string, limit: integer }
 function M.departed(args)
   local events, word = {}, args.word
@@ -529,16 +636,28 @@ function M.departed(args)
       event = event or last_end(past.supervisor_id)
     end
   end
-  for _ = 1, #events - args.limit do table.remove(events, 1) end
-  return { events = events, ended = event and { path = event.path, at = event.timestamp, gave_up = event.gave_up,
-    reason = event.reason, again = event.spec ~= nil } }
+  for _ = 1, #events - args.limit do
+    table.remove(events, 1)
+  end
+  return {
+    events = events,
+    ended = event and {
+      path = event.path,
+      at = event.timestamp,
+      gave_up = event.gave_up,
+      reason = event.reason,
+      again = event.spec ~= nil,
+    },
+  }
 end
 
 --- How these processes crashed, those of them that lived here.
 ---@param pids dozor.Pid[]
 function M.crashes(pids)
   local wanted, found = {}, {}
-  for _, pid in ipairs(pids) do wanted[pid] = true end
+  for _, pid in ipairs(pids) do
+    wanted[pid] = true
+  end
   for _, event in ipairs(history { "process_crashed" }) do
     if wanted[event.pid] then found[#found + 1] = event end
   end
@@ -549,7 +668,9 @@ end
 local function holds(line, word)
   local from, to = line:find(word, 1, true)
   while from do
-    if not line:sub(from - 1, from - 1):find "[%w_-]" and not line:sub(to + 1, to + 1):find "[%w_-]" then return true end
+    if not line:sub(from - 1, from - 1):find "[%w_-]" and not line:sub(to + 1, to + 1):find "[%w_-]" then
+      return true
+    end
     from, to = line:find(word, from + 1, true)
   end
   return false
@@ -565,8 +686,8 @@ M.holds_one = holds_one
 
 local DISORDER_MS = 60000 -- by so much a line may seem younger than the next
 
---- When each line was written, in ms since 1970 that never go back. Lines have UTC, and as text no date: then it is the last day
---- that fits the next line.
+--- When each line was written, in ms since 1970 that never go back. Lines have UTC, and as text no date: then
+--- it is the last day that fits the next line.
 ---@param lines string[]
 ---@param now number
 function M.times_of(lines, now)
@@ -577,7 +698,9 @@ function M.times_of(lines, now)
     if hour then
       local latest = at + DISORDER_MS
       local own = latest - (latest - ((hour * 60 + minute) * 60 + second) * 1000 - ms) % DAY_MS
-      while date and own > 0 and os.date("!%Y-%m-%d", math.floor(own / 1000)) > date do own = own - DAY_MS end
+      while date and own > 0 and os.date("!%Y-%m-%d", math.floor(own / 1000)) > date do
+        own = own - DAY_MS
+      end
       at = math.min(at, own)
     end
     times[i] = at
@@ -585,16 +708,20 @@ function M.times_of(lines, now)
   return times
 end
 
---- The log lines that hold one of the words, with their times. `after` has the `total` of earlier answers by their `host`, which is
---- another one when a node has started again.
+--- The log lines that hold one of the words, with their times. `after` has the `total` of earlier answers by
+--- their `host`, which is another one when a node has started again.
 ---@param args { words: string[], after?: table<string, integer> }
 function M.log(args)
   local host = tostring(core.system())
   core.request(core.system(), request.LOG_LINES, args.after and args.after[host] or 0)
   local answer, all, lines, times = core.result(), {}, {}, {}
-  for line in answer.text:gmatch "[^\n]+" do all[#all + 1] = line end
+  for line in answer.text:gmatch "[^\n]+" do
+    all[#all + 1] = line
+  end
   for i, at in ipairs(M.times_of(all, core.wall_ms())) do
-    if holds_one(all[i], args.words) then lines[#lines + 1], times[#times + 1] = all[i], at end
+    if holds_one(all[i], args.words) then
+      lines[#lines + 1], times[#times + 1] = all[i], at
+    end
   end
   return { lines = lines, times = times, total = answer.total, host = host }
 end

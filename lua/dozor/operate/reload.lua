@@ -1,5 +1,6 @@
---- reload.lua - `dozor reload BEHAVIOR`: new code without restarting the node. The file is read and checked on every node first;
---- then the children that run the behaviour start again with it, one after the other, until one crashes.
+--- reload.lua - `dozor reload BEHAVIOR`: new code without restarting the node. The file is read and checked
+--- on every node first; then the children that run the behaviour start again with it, one after the other,
+--- until one crashes.
 
 local core = require "dozor.core"
 local find = require "dozor.operate.find"
@@ -17,10 +18,13 @@ local M = {}
 local FIRST_MS, LAST_MS, TELL_MS = 500, 500, 1000 -- how long the first one, and all at the end, are watched
 
 local function restore(name, before)
-  for node, source in pairs(before) do pcall(nodes.ask_one, "restore_behavior", { name = name, source = source }, node) end
+  for node, source in pairs(before) do
+    pcall(nodes.ask_one, "restore_behavior", { name = name, source = source }, node)
+  end
 end
 
---- Loads the changed file on every node, or on none. Returns how many have new code, and the previous code of each.
+--- Loads the changed file on every node, or on none. Returns how many have new code, and the previous code of
+--- each.
 local function load_everywhere(ask, name)
   local changed, before = 0, {}
   for _, question in ipairs { "check_behavior", "load_behavior" } do
@@ -28,8 +32,12 @@ local function load_everywhere(ask, name)
     local answers, silent = nodes.ask(question, name)
     local failure = silent[1] and (": %s %s"):format(silent[1].node, silent[1].why)
     for _, answer in ipairs(answers) do
-      if answer.value.error then failure = failure or ("; on %s: %s"):format(text.short(answer.node), text.line(answer.value.error)) end
-      if answer.value.changed then changed, before[answer.node] = changed + 1, answer.value.before end
+      if answer.value.error then
+        failure = failure or ("; on %s: %s"):format(text.short(answer.node), text.line(answer.value.error))
+      end
+      if answer.value.changed then
+        changed, before[answer.node] = changed + 1, answer.value.before
+      end
     end
     if failure then
       restore(name, before)
@@ -37,19 +45,26 @@ local function load_everywhere(ask, name)
     end
   end
   if changed > 0 then
-    ask.out(("%s  is read and checked; %s new code\n"):format(name, changed == 1 and "1 node has" or changed .. " nodes have"))
+    ask.out(
+      ("%s  is read and checked; %s new code\n"):format(
+        name,
+        changed == 1 and "1 node has" or changed .. " nodes have"
+      )
+    )
   end
   return changed, before
 end
 
---- The children that run the behaviour, and the nodes that did not answer. Listing many takes longer than a node has for an answer.
+--- The children that run the behaviour, and the nodes that did not answer. Listing many takes longer than a
+--- node has for an answer.
 local function children_with(name)
   local children = {}
   local function add_those_of(sup)
     local path = supervisor.stats(sup).path
     find.each_child(sup, function(child)
       if child.spec.behavior ~= name then return end
-      children[#children + 1] = { sup = sup, id = child.id, path = kept.path(path, child.id), obstacle = pinned.obstacle(sup, child) }
+      children[#children + 1] =
+        { sup = sup, id = child.id, path = kept.path(path, child.id), obstacle = pinned.obstacle(sup, child) }
     end, "running")
   end
   local answers, silent = nodes.ask "supervisors"
@@ -64,10 +79,16 @@ end
 
 --- Has one of those that were started again ended by itself?
 local function crashed(watched, ms)
-  local message = process.receive(ms, function(msg)
-    return type(msg) == "table" and msg.type == "down" and watched[msg.ref] ~= nil
-      and msg.reason ~= "normal" and msg.reason ~= "shutdown"
-  end)
+  local message = process.receive(
+    ms,
+    function(msg)
+      return type(msg) == "table"
+        and msg.type == "down"
+        and watched[msg.ref] ~= nil
+        and msg.reason ~= "normal"
+        and msg.reason ~= "shutdown"
+    end
+  )
   if message then return watched[message.ref], text.reason(message.reason) end
 end
 
@@ -78,10 +99,18 @@ local function restart_all(ask, name, children, before)
     local version = registry.get(name).durable and registry.get(name).version
     restore(name, before)
     if version and done > 0 and version > (registry.get(name).version or 1) then
-      ask.err(("  the old code cannot read what version %s saves: such a child is pending after its next end\n"):format(version))
+      ask.err(
+        ("  the old code cannot read what version %s saves: such a child is pending after its next end\n"):format(
+          version
+        )
+      )
     end
-    ask.err(("  reload stopped: %d of %d have the new code, until they start again; all others have the old code\n")
-      :format(done, #children))
+    ask.err(
+      ("  reload stopped: %d of %d have the new code, until they start again; all others have the old code\n"):format(
+        done,
+        #children
+      )
+    )
     ask.err(("  fix the file, then: dozor reload %s; dozor start %s\n"):format(name, text.quoted(path)))
     return 1
   end
@@ -89,7 +118,9 @@ local function restart_all(ask, name, children, before)
     local ok, pid = pcall(supervisor.restart_child, child.sup, child.id)
     local has_left = not ok and (pid.code == "child_not_found" or kept.GONE[pid.code])
     if not ok and not has_left then return stop_at(child.path, text.reason(pid.cause or pid), i - 1) end
-    if ok then watched[process.monitor(pid)], count = child.path, count + 1 end
+    if ok then
+      watched[process.monitor(pid)], count = child.path, count + 1
+    end
     local path, why = crashed(watched, i == 1 and FIRST_MS or 0)
     if path then return stop_at(path, why, i) end
     if core.now() - told > TELL_MS then
@@ -127,7 +158,9 @@ function M.reload(ask)
     return 0
   end
   nodes.tell_silent(ask.err, silent)
-  if #children == 0 then ask.out "no child runs it; new processes, such as those of new connections, have the new code\n" end
+  if #children == 0 then
+    ask.out "no child runs it; new processes, such as those of new connections, have the new code\n"
+  end
   local code = #children > 0 and restart_all(ask, name, children, before) or 0
   if #silent > 0 or code ~= 0 then return 1 end
   nodes.ask("settle_behavior", name)

@@ -1,5 +1,5 @@
---- serve.lua - the node's side of a command. Each command runs in a process of its own, on a worker that commands share. Its
---- handles close when it ends.
+--- serve.lua - the node's side of a command. Each command runs in a process of its own, on a worker that
+--- commands share. Its handles close when it ends.
 
 local core = require "dozor.core"
 local frames = require "dozor.operate.frames"
@@ -12,7 +12,7 @@ local CLEAR = "\27[H\27[2J"
 
 local M = {}
 
--- --------------------------------------------------------------------------------------------------------- connection --
+-- --------------------------------------------------------------------------------------------- connection --
 
 local function connect(fd)
   local uv, await = require "dozor.uv", require("dozor.process").await
@@ -59,11 +59,13 @@ local function who_we_are()
   local cluster = require "dozor.cluster"
   if cluster.status() ~= "running" then return ("local-%d "):format(require("dozor.uv").os_getpid()) end
   local ids = {}
-  for _, node in ipairs(cluster.nodes()) do ids[#ids + 1] = node.id .. " " end
+  for _, node in ipairs(cluster.nodes()) do
+    ids[#ids + 1] = node.id .. " "
+  end
   return table.concat(ids)
 end
 
--- ----------------------------------------------------------------------------------------------------------- questions --
+-- ---------------------------------------------------------------------------------------------- questions --
 
 ---@class dozor.operate.Ask
 ---@field command string
@@ -113,13 +115,22 @@ end
 function M.run(ask)
   local command = command_of(ask)
   if command then return require("dozor.operate." .. command.file)[command.name](ask) or 0 end
-  ask.err(("dozor: %s does not know the command %s: it is of another version\n"):format(core.node(), tostring(ask.command)))
+  ask.err(
+    ("dozor: %s does not know the command %s: it is of another version\n"):format(
+      core.node(),
+      tostring(ask.command)
+    )
+  )
   return 2
 end
 
 --- Records an operator's command on the time line.
 function M.note(user, command, target)
-  core.request(core.events(), require("dozor.runtime.request").EVENT, { type = "operator", user = user, command = command, target = target })
+  core.request(
+    core.events(),
+    require("dozor.runtime.request").EVENT,
+    { type = "operator", user = user, command = command, target = target }
+  )
   core.result()
 end
 
@@ -133,11 +144,14 @@ end
 
 local function collector(lines)
   return function(text)
-    for line in text:gmatch "%S[^\n]*" do lines[#lines + 1] = line:gsub("^dozor: ", "") end
+    for line in text:gmatch "%S[^\n]*" do
+      lines[#lines + 1] = line:gsub("^dozor: ", "")
+    end
   end
 end
 
---- Runs the command and returns its exit code. With --json the steps of a change are printed at its end, as one object.
+--- Runs the command and returns its exit code. With --json the steps of a change are printed at its end, as
+--- one object.
 local function answer(ask)
   local command = command_of(ask)
   if not (ask.options.json and command and command.steps) then return exit_code(ask, pcall(M.run, ask)) end
@@ -145,7 +159,16 @@ local function answer(ask)
   local out, steps, errors = ask.out, json.list {}, json.list {}
   ask.out, ask.err = collector(steps), collector(errors)
   local code = exit_code(ask, pcall(M.run, ask))
-  out(json_line { command = ask.command, args = ask.words, ok = code == 0, code = code, steps = steps, errors = errors })
+  out(
+    json_line {
+      command = ask.command,
+      args = ask.words,
+      ok = code == 0,
+      code = code,
+      steps = steps,
+      errors = errors,
+    }
+  )
   return code
 end
 

@@ -1,5 +1,5 @@
---- shell.lua - `dozor shell`: Lua inside a running node. The input runs in a process of its own, on a worker of its own: an
---- endless loop holds up nobody, and ends with the shell.
+--- shell.lua - `dozor shell`: Lua inside a running node. The input runs in a process of its own, on a worker
+--- of its own: an endless loop holds up nobody, and ends with the shell.
 
 local core = require "dozor.core"
 local process = require "dozor.process"
@@ -9,7 +9,7 @@ local M = {}
 
 local HIDDEN, OWN_WORKER = 4, 16
 
--- ------------------------------------------------------------------------------------------------- where the code runs --
+-- ------------------------------------------------------------------------------------ where the code runs --
 
 --- Writes the values on one line, as Lua source; or the error, and returns false.
 local function show_all(write, ok, ...)
@@ -19,7 +19,9 @@ local function show_all(write, ok, ...)
     write(tostring(type(err) == "table" and err.message or err) .. "\n")
     return false
   end
-  for i = 1, select("#", ...) do parts[i] = show((select(i, ...)), "") end
+  for i = 1, select("#", ...) do
+    parts[i] = show((select(i, ...)), "")
+  end
   if #parts > 0 then write(table.concat(parts, "\t") .. "\n") end
   return true
 end
@@ -62,7 +64,9 @@ local function complete(env, before)
   local found = keys_of(value, start)
   local common = found[1] or start
   for _, name in ipairs(found) do
-    while name:sub(1, #common) ~= common do common = common:sub(1, -2) end
+    while name:sub(1, #common) ~= common do
+      common = common:sub(1, -2)
+    end
   end
   return common:sub(#start + 1) .. "\n" .. table.concat(found, "  ")
 end
@@ -74,7 +78,9 @@ function M.evaluate(front)
   local function write(bytes) process.send(front, { out = bytes }) end
   function env.print(...)
     local words = { ... }
-    for i = 1, select("#", ...) do words[i] = tostring(words[i]) end
+    for i = 1, select("#", ...) do
+      words[i] = tostring(words[i])
+    end
     write(table.concat(words, "\t") .. "\n")
   end
   while true do
@@ -97,7 +103,7 @@ function M.evaluate(front)
   end
 end
 
--- ------------------------------------------------------------------------------------------------------ who is typing --
+-- ------------------------------------------------------------------------------------------ who is typing --
 
 --- Starts the evaluator. It ends with the shell, also in the middle of a loop.
 local function start(me)
@@ -105,7 +111,10 @@ local function start(me)
   local worker = core.spawn("@evaluate", { me }, nil, nil, flags, 5000, 0, 0) or core.spawn_result(flags)
   core.spawn_hidden(function()
     process.monitor(me)
-    process.receive("infinity", function(message) return type(message) == "table" and message.type == "down" end)
+    process.receive(
+      "infinity",
+      function(message) return type(message) == "table" and message.type == "down" end
+    )
     process.kill(worker)
   end)
   core.result()

@@ -26,8 +26,13 @@ local function tell_group(add, sup, status, weight)
   if not group or #group.children == 0 then return end
   local child = group.children[1]
   local cause = cause_of(child)
-  add(weight, sup.path, ("%s %s%s"):format(text.number(group.count), status, cause and ": " .. cause or ""),
-    "dozor why " .. text.quoted(child_path(sup.path, child.id)), child.since)
+  add(
+    weight,
+    sup.path,
+    ("%s %s%s"):format(text.number(group.count), status, cause and ": " .. cause or ""),
+    "dozor why " .. text.quoted(child_path(sup.path, child.id)),
+    child.since
+  )
 end
 
 local function tell_held(add, sup)
@@ -36,7 +41,13 @@ local function tell_held(add, sup)
     if child.held then
       add(STOPPED, path, "stopped by hand", "dozor start " .. text.quoted(path))
     elseif child.failure ~= nil then
-      add(PENDING, path, "stopped; it did not start: " .. cause_of(child), "dozor start " .. text.quoted(path), child.since)
+      add(
+        PENDING,
+        path,
+        "stopped; it did not start: " .. cause_of(child),
+        "dozor start " .. text.quoted(path),
+        child.since
+      )
     end
   end
 end
@@ -44,14 +55,26 @@ end
 local function tell_limit(add, sup)
   if not sup.left or sup.left >= sup.most then return end
   local within = sup.within_ms >= 0 and " in " .. text.duration(sup.within_ms) or ""
-  add(sup.left * 2 < sup.most and NEAR_LIMIT or STOPPED, sup.path, ("restarted %s%s, %d left before it gives up")
-    :format(text.plural(sup.most - sup.left, "time"), within, sup.left), "dozor why " .. text.quoted(sup.path))
+  add(
+    sup.left * 2 < sup.most and NEAR_LIMIT or STOPPED,
+    sup.path,
+    ("restarted %s%s, %d left before it gives up"):format(
+      text.plural(sup.most - sup.left, "time"),
+      within,
+      sup.left
+    ),
+    "dozor why " .. text.quoted(sup.path)
+  )
 end
 
 local function tell_mailbox(add, process)
   if not process or process.mailbox < MANY then return end
-  add(process.mailbox >= TOO_MANY and MAILBOX_FULL or DRAINING, process.child or process.name or process.behavior or process.pid,
-    text.plural(process.mailbox, "message") .. " wait for it", "dozor ps")
+  add(
+    process.mailbox >= TOO_MANY and MAILBOX_FULL or DRAINING,
+    process.child or process.name or process.behavior or process.pid,
+    text.plural(process.mailbox, "message") .. " wait for it",
+    "dozor ps"
+  )
 end
 
 local function last_heartbeat(id)
@@ -70,7 +93,13 @@ local function tell_outside(add, seen)
   end
   local hint = state == "stopped" and "kill -CONT " .. pid or "dozor dump --node " .. text.short(name)
   local process = pid == "0" and "it" or "its process " .. pid
-  add(NODE_SILENT, text.short(name), ("does not answer; %s is %s"):format(process, state), hint, last_heartbeat(name))
+  add(
+    NODE_SILENT,
+    text.short(name),
+    ("does not answer; %s is %s"):format(process, state),
+    hint,
+    last_heartbeat(name)
+  )
   return name
 end
 
@@ -95,7 +124,9 @@ end
 local function tell_ended(add, answers)
   local all, told = {}, {}
   for _, answer in ipairs(answers) do
-    for _, sup in ipairs(answer.value.ended) do all[#all + 1] = sup end
+    for _, sup in ipairs(answer.value.ended) do
+      all[#all + 1] = sup
+    end
   end
   table.sort(all, function(a, b) return a.at > b.at end)
   for _, sup in ipairs(all) do
@@ -105,8 +136,17 @@ local function tell_ended(add, answers)
       if sup.by_hand then
         add(STOPPED, sup.path, "stopped by hand " .. text.clock(sup.at), hint)
       else
-        add(GAVE_UP, sup.path, ("%s %s: %s"):format(sup.gave_up and "gave up" or sup.start_failed and "did not start" or "ended", text.clock(sup.at),
-          text.line(text.reason(sup.reason), 80)), hint, sup.at)
+        add(
+          GAVE_UP,
+          sup.path,
+          ("%s %s: %s"):format(
+            sup.gave_up and "gave up" or sup.start_failed and "did not start" or "ended",
+            text.clock(sup.at),
+            text.line(text.reason(sup.reason), 80)
+          ),
+          hint,
+          sup.at
+        )
       end
     end
   end
@@ -116,7 +156,8 @@ end
 local function collect(answers, silent, outside)
   local told, seen = {}, {}
   local function add(weight, subject, what, hint, since)
-    told[#told + 1] = { weight = weight, subject = subject, text = what, hint = hint, since = since, at = #told }
+    told[#told + 1] =
+      { weight = weight, subject = subject, text = what, hint = hint, since = since, at = #told }
   end
   for _, line in ipairs(outside) do
     local name = tell_outside(add, line)
@@ -124,26 +165,59 @@ local function collect(answers, silent, outside)
   end
   for _, node in ipairs(silent) do
     if not seen[node.node] then
-      add(node.stopping and DRAINING or NODE_SILENT, text.short(node.node), node.why, nil, last_heartbeat(node.node))
+      add(
+        node.stopping and DRAINING or NODE_SILENT,
+        text.short(node.node),
+        node.why,
+        nil,
+        last_heartbeat(node.node)
+      )
     end
     seen[node.node] = true
   end
   for _, lost in ipairs(losses(answers)) do
     if not seen[lost.node] then
-      add(NODE_SILENT, text.short(lost.node), ("lost %s%s"):format(text.clock(lost.at), lost.moved > 0 and ("; %s%s moved in %s")
-        :format(lost.more and "at least " or "", text.plural(lost.moved, "child", "children"), text.duration(lost.moved_ms)) or ""), nil, lost.at)
+      add(
+        NODE_SILENT,
+        text.short(lost.node),
+        ("lost %s%s"):format(
+          text.clock(lost.at),
+          lost.moved > 0
+              and ("; %s%s moved in %s"):format(
+                lost.more and "at least " or "",
+                text.plural(lost.moved, "child", "children"),
+                text.duration(lost.moved_ms)
+              )
+            or ""
+        ),
+        nil,
+        lost.at
+      )
     end
   end
   tell_ended(add, answers)
   for _, answer in ipairs(answers) do
     local found = answer.value
-    if found.awaits_seeds then add(PENDING, text.short(answer.node), "has not joined: it has met none of its seeds", "dozor logs") end
+    if found.awaits_seeds then
+      add(PENDING, text.short(answer.node), "has not joined: it has met none of its seeds", "dozor logs")
+    end
     if found.workers_lost > 0 then
-      add(WORKER_LOST, text.short(answer.node), ("lost %s to code that did not return"):format(text.plural(found.workers_lost, "worker")),
-        nil, found.worker_lost_at)
+      add(
+        WORKER_LOST,
+        text.short(answer.node),
+        ("lost %s to code that did not return"):format(text.plural(found.workers_lost, "worker")),
+        nil,
+        found.worker_lost_at
+      )
     end
     if found.store then
-      add(GAVE_UP, text.short(answer.node), "cannot save: " .. text.line(found.store, 80), "dozor logs store_unavailable", found.store_since)
+      add(
+        GAVE_UP,
+        text.short(answer.node),
+        "cannot save: " .. text.line(found.store, 80),
+        "dozor logs store_unavailable",
+        found.store_since
+      )
     end
     tell_mailbox(add, found.fullest)
     for _, sup in ipairs(found.telling) do
@@ -154,7 +228,9 @@ local function collect(answers, silent, outside)
     end
   end
   for _, node in ipairs(require("dozor.cluster").nodes()) do
-    if node.status == "draining" and not seen[node.id] then add(DRAINING, text.short(node.id), "is draining: it takes no new children") end
+    if node.status == "draining" and not seen[node.id] then
+      add(DRAINING, text.short(node.id), "is draining: it takes no new children")
+    end
   end
   table.sort(told, function(a, b)
     if a.weight ~= b.weight then return a.weight > b.weight end
@@ -165,20 +241,36 @@ end
 
 local function add_up(answers, silent, outside)
   local lost = losses(answers)
-  local sum = { nodes = #answers + #silent + #lost, up = #answers, children = 0, running = 0, stopped = 0, processes = 0, complete = true }
+  local sum = {
+    nodes = #answers + #silent + #lost,
+    up = #answers,
+    children = 0,
+    running = 0,
+    stopped = 0,
+    processes = 0,
+    complete = true,
+  }
   local known = {}
   for _, list in ipairs { silent, lost } do
-    for _, node in ipairs(list) do known[node.node] = true end
+    for _, node in ipairs(list) do
+      known[node.node] = true
+    end
   end
   for _, line in ipairs(outside) do
     local name = line:match "^%S+"
-    if not known[name] then sum.nodes, known[name] = sum.nodes + 1, true end
+    if not known[name] then
+      sum.nodes, known[name] = sum.nodes + 1, true
+    end
   end
   for _, answer in ipairs(answers) do
-    for _, key in ipairs { "children", "running", "stopped", "processes" } do sum[key] = sum[key] + answer.value[key] end
+    for _, key in ipairs { "children", "running", "stopped", "processes" } do
+      sum[key] = sum[key] + answer.value[key]
+    end
     sum.complete = sum.complete and answer.value.complete
     -- Children on a node that does not answer are not counted as running.
-    for node in pairs(known) do sum.running = sum.running - (answer.value.by_node[node] or 0) end
+    for node in pairs(known) do
+      sum.running = sum.running - (answer.value.by_node[node] or 0)
+    end
   end
   return sum
 end
@@ -187,17 +279,29 @@ end
 local function since(told)
   local first
   for _, item in ipairs(told) do
-    if item.weight >= DEGRADED and item.since and item.since < (first or math.huge) then first = item.since end
+    if item.weight >= DEGRADED and item.since and item.since < (first or math.huge) then
+      first = item.since
+    end
   end
   return first
 end
 
 local function headline(state, sum)
   if sum.since then
-    state = ("%s since %s (%s)"):format(state, text.clock(sum.since), text.duration(core.wall_ms() - sum.since))
+    state = ("%s since %s (%s)"):format(
+      state,
+      text.clock(sum.since),
+      text.duration(core.wall_ms() - sum.since)
+    )
   end
-  return ("%s  %d of %s up, %s of %s%s\n"):format(state, sum.up, text.plural(sum.nodes, "node"), text.number(sum.running),
-    text.plural(sum.children, "child", "children"), sum.complete and " run" or " run, as far as there was time to look")
+  return ("%s  %d of %s up, %s of %s%s\n"):format(
+    state,
+    sum.up,
+    text.plural(sum.nodes, "node"),
+    text.number(sum.running),
+    text.plural(sum.children, "child", "children"),
+    sum.complete and " run" or " run, as far as there was time to look"
+  )
 end
 
 --- Sums up the nodes' answers to the question `summary`.
@@ -226,7 +330,9 @@ function M.status(ask)
   else
     ask.out(headline(sum.state == "fine" and "fine" or sum.state:upper(), sum))
     local rows = {}
-    for i = 1, math.min(#told, LINES) do rows[i] = { "  " .. told[i].subject, told[i].text, told[i].hint or "" } end
+    for i = 1, math.min(#told, LINES) do
+      rows[i] = { "  " .. told[i].subject, told[i].text, told[i].hint or "" }
+    end
     ask.out(text.columns(rows))
     if #told > LINES then ask.out(("  %s more: dozor status --json\n"):format(text.number(#told - LINES))) end
   end

@@ -7,7 +7,9 @@ local M = {}
 function M.number(number)
   local text = ("%d"):format(number)
   local left, count = text, 0
-  repeat left, count = left:gsub("^(-?%d+)(%d%d%d)", "%1,%2") until count == 0
+  repeat
+    left, count = left:gsub("^(-?%d+)(%d%d%d)", "%1,%2")
+  until count == 0
   return left
 end
 
@@ -45,9 +47,7 @@ end
 
 --- "box-1@10.0.0.1:4369" -> "box-1"
 ---@param node string
-function M.short(node)
-  return (node:gsub("@.*", ""))
-end
+function M.short(node) return (node:gsub("@.*", "")) end
 
 --- " on box-1", behind a child's status. A child without a process is on no node.
 ---@param child { status: string, node?: string }
@@ -61,7 +61,9 @@ end
 ---@param text string
 ---@param most integer
 function M.cut(text, most)
-  while most > 0 and text:find("^[\x80-\xbf]", most + 1) do most = most - 1 end
+  while most > 0 and text:find("^[\x80-\xbf]", most + 1) do
+    most = most - 1
+  end
   return text:sub(1, most)
 end
 
@@ -76,39 +78,48 @@ end
 
 --- The forms of a UTF-8 character of several bytes, without the control characters U+0080 to U+009F.
 local WIDE = {
-  "^\xc2[\xa0-\xbf]", "^[\xc3-\xdf].", "^\xe0[\xa0-\xbf].", "^[\xe1-\xec\xee\xef]..", "^\xed[\x80-\x9f].",
-  "^\xf0[\x90-\xbf]..", "^[\xf1-\xf3]...", "^\xf4[\x80-\x8f]..",
+  "^\xc2[\xa0-\xbf]",
+  "^[\xc3-\xdf].",
+  "^\xe0[\xa0-\xbf].",
+  "^[\xe1-\xec\xee\xef]..",
+  "^\xed[\x80-\x9f].",
+  "^\xf0[\x90-\xbf]..",
+  "^[\xf1-\xf3]...",
+  "^\xf4[\x80-\x8f]..",
 }
 
---- Escapes control characters other than tab and newline, and bytes that are not UTF-8. Ids and reasons may come from a client:
---- they must not steer the operator's terminal, nor spoil JSON.
+--- Escapes control characters other than tab and newline, and bytes that are not UTF-8. Ids and reasons may
+--- come from a client: they must not steer the operator's terminal, nor spoil JSON.
 ---@param text string
 ---@param is_json? boolean
 ---@return string
 function M.printable(text, is_json)
   local function escape(byte) return is_json and "\u{fffd}" or ("\\x%02x"):format(byte:byte()) end
-  return (text:gsub("[^\t\n -~][\x80-\xbf]*", function(bytes)
-    if is_json and (bytes == "\x7f" or bytes:find "^\xc2[\x80-\x9f]$") then return ("\\u%04x"):format(bytes:byte(-1)) end
-    local good
-    for _, form in ipairs(WIDE) do good = good or bytes:match(form) end
-    good = good or ""
-    return good .. bytes:sub(#good + 1):gsub(".", escape)
-  end))
+  return (
+    text:gsub("[^\t\n -~][\x80-\xbf]*", function(bytes)
+      if is_json and (bytes == "\x7f" or bytes:find "^\xc2[\x80-\x9f]$") then
+        return ("\\u%04x"):format(bytes:byte(-1))
+      end
+      local good
+      for _, form in ipairs(WIDE) do
+        good = good or bytes:match(form)
+      end
+      good = good or ""
+      return good .. bytes:sub(#good + 1):gsub(".", escape)
+    end)
+  )
 end
 
 --- The value as a line of JSON for strict parsers: bytes that are not UTF-8 become U+FFFD.
 ---@param value any
-function M.json(value)
-  return M.printable(require("dozor.json").encode(value), true) .. "\n"
-end
+function M.json(value) return M.printable(require("dozor.json").encode(value), true) .. "\n" end
 
 --- A name within a line.
 ---@param name any
-function M.name(name)
-  return (M.printable(tostring(name)):gsub("\n", "\\n"))
-end
+function M.name(name) return (M.printable(tostring(name)):gsub("\n", "\\n")) end
 
---- A path as one word of a command that is suggested. Ids may come from a client, and people paste such commands into a shell.
+--- A path as one word of a command that is suggested. Ids may come from a client, and people paste such
+--- commands into a shell.
 ---@param path string
 ---@return string
 function M.quoted(path)
@@ -126,7 +137,9 @@ end
 function M.columns(rows, right)
   local widths, lines = {}, {}
   for _, row in ipairs(rows) do
-    for i, cell in ipairs(row) do widths[i] = math.max(widths[i] or 0, #M.name(cell)) end
+    for i, cell in ipairs(row) do
+      widths[i] = math.max(widths[i] or 0, #M.name(cell))
+    end
   end
   for _, row in ipairs(rows) do
     local cells = {}

@@ -5,16 +5,14 @@ local text = require "dozor.operate.text"
 local M = {}
 
 --- The path of the supervisor whose child the event is about.
-local function above(event)
-  return (event.path:gsub("/[^/]*$", ""))
-end
+local function above(event) return (event.path:gsub("/[^/]*$", "")) end
 
-local function reason(value)
-  return text.line(text.reason(value), 120)
-end
+local function reason(value) return text.line(text.reason(value), 120) end
 
 local LOSSES = {
-  refused = "its port refuses connections", timeout = "it stopped answering", reported = "another node reported it down",
+  refused = "its port refuses connections",
+  timeout = "it stopped answering",
+  reported = "another node reported it down",
 }
 
 --- The reason of a `node_down` in words.
@@ -23,13 +21,19 @@ function M.loss(code) return LOSSES[code] or tostring(code) end
 
 --- The text for each type of event.
 local SAY = {
-  node_up = function(e) return text.short(e.node_id), e.reason == "joined" and "joined the cluster" or "is back (" .. e.reason .. ")" end,
+  node_up = function(e)
+    return text.short(e.node_id),
+      e.reason == "joined" and "joined the cluster" or "is back (" .. e.reason .. ")"
+  end,
   node_down = function(e)
-    return text.short(e.node_id), e.reason == "goodbye" and "left the cluster" or "lost (" .. M.loss(e.reason) .. ")"
+    return text.short(e.node_id),
+      e.reason == "goodbye" and "left the cluster" or "lost (" .. M.loss(e.reason) .. ")"
   end,
   supervisor_started = function(e) return e.path, "started" end,
   supervisor_stopped = function(e)
-    return e.path, e.reason == "max_restarts_exceeded" and "gave up: too many restarts" or "stopped (" .. reason(e.reason) .. ")"
+    return e.path,
+      e.reason == "max_restarts_exceeded" and "gave up: too many restarts"
+        or "stopped (" .. reason(e.reason) .. ")"
   end,
   child_started = function(e) return e.path, "started on " .. text.short(e.node_id) end,
   child_stopped = function(e) return e.path, "ended for good: " .. reason(e.reason) end,
@@ -37,7 +41,8 @@ local SAY = {
     return e.path, ("restart %d on %s: %s"):format(e.attempt, text.short(e.node_id or "?"), reason(e.reason))
   end,
   child_migrated = function(e)
-    return e.path, ("moved from %s to %s"):format(text.short(e.from_node or "?"), text.short(e.to_node or "?"))
+    return e.path,
+      ("moved from %s to %s"):format(text.short(e.from_node or "?"), text.short(e.to_node or "?"))
   end,
   child_pending = function(e) return e.path, "is pending: " .. reason(e.cause) end,
   process_crashed = function(e)
@@ -45,7 +50,8 @@ local SAY = {
     return subject, ("crashed in %s: %s"):format(e["in"] or "?", reason(e.reason))
   end,
   mailbox_overflow = function(e)
-    return e.pid, ("mailbox full at %s, %s dropped"):format(text.plural(e.messages, "message"), text.number(e.dropped))
+    return e.pid,
+      ("mailbox full at %s, %s dropped"):format(text.plural(e.messages, "message"), text.number(e.dropped))
   end,
   long_turn = function(e) return e.pid or "?", "computes for a long time without a pause" end,
   worker_stuck = function(e) return "worker " .. tostring(e.worker), "lost to code that did not return" end,
@@ -67,26 +73,37 @@ end
 --- Events with the same key are shown as one line.
 local function group_of(event)
   if event.type == "child_started" then return "started " .. event.supervisor_id end
-  if event.type == "child_stopped" then return "stopped " .. event.supervisor_id .. " " .. tostring(event.reason) end
-  if event.type == "child_migrated" then return "moved " .. event.supervisor_id .. " " .. tostring(event.from_node) end
-  if event.type == "child_pending" then return "pending " .. event.supervisor_id .. " " .. tostring(event.cause) end
-  if event.type == "child_restarted" then return "restarted " .. event.supervisor_id .. " " .. tostring(event.reason) end
+  if event.type == "child_stopped" then
+    return "stopped " .. event.supervisor_id .. " " .. tostring(event.reason)
+  end
+  if event.type == "child_migrated" then
+    return "moved " .. event.supervisor_id .. " " .. tostring(event.from_node)
+  end
+  if event.type == "child_pending" then
+    return "pending " .. event.supervisor_id .. " " .. tostring(event.cause)
+  end
+  if event.type == "child_restarted" then
+    return "restarted " .. event.supervisor_id .. " " .. tostring(event.reason)
+  end
 end
 
 local MANY = {
   child_started = function(e, count) return above(e), text.plural(count, "child", "children") .. " started" end,
   child_stopped = function(e, count)
-    return above(e), ("%s ended for good: %s"):format(text.plural(count, "child", "children"), reason(e.reason))
+    return above(e),
+      ("%s ended for good: %s"):format(text.plural(count, "child", "children"), reason(e.reason))
   end,
   child_migrated = function(e, count)
-    return above(e), ("%s moved from %s"):format(text.plural(count, "child", "children"), text.short(e.from_node or "?"))
+    return above(e),
+      ("%s moved from %s"):format(text.plural(count, "child", "children"), text.short(e.from_node or "?"))
   end,
   child_pending = function(e, count)
     return above(e), ("%s are pending: %s"):format(text.plural(count, "child", "children"), reason(e.cause))
   end,
   child_restarted = function(e, count, children)
     if children == 1 then return e.path, ("restarted %d times: %s"):format(count, reason(e.reason)) end
-    return above(e), ("%d restarts of %s: %s"):format(count, text.plural(children, "child", "children"), reason(e.reason))
+    return above(e),
+      ("%d restarts of %s: %s"):format(count, text.plural(children, "child", "children"), reason(e.reason))
   end,
 }
 
@@ -94,13 +111,16 @@ local function count_children(events, first, count)
   local seen, children = {}, 0
   for i = first, first + count - 1 do
     local id = events[i].child_id
-    if id and not seen[id] then seen[id], children = true, children + 1 end
+    if id and not seen[id] then
+      seen[id], children = true, children + 1
+    end
   end
   return children
 end
 
---- Events in the order of their times as rows { when, node, subject, what }; runs of the same are one row. Programs find in each row
---- also `type`, `count`, the time of the last one in `at`, and for a child its `path`.
+--- Events in the order of their times as rows { when, node, subject, what }; runs of the same are one row.
+--- Programs find in each row also `type`, `count`, the time of the last one in `at`, and for a child its
+--- `path`.
 ---@param events table[] each with `node`, where it was seen
 ---@return table[]
 function M.rows(events)
@@ -108,7 +128,9 @@ function M.rows(events)
   while i <= #events do
     local first, count = events[i], 1
     local group = group_of(first)
-    while group and events[i + count] and group_of(events[i + count]) == group do count = count + 1 end
+    while group and events[i + count] and group_of(events[i + count]) == group do
+      count = count + 1
+    end
     local subject, what
     if count > 1 then
       subject, what = MANY[first.type](first, count, count_children(events, i, count))
@@ -116,15 +138,24 @@ function M.rows(events)
       subject, what = describe(first)
     end
     if subject then
-      rows[#rows + 1] = { text.clock(first.timestamp), text.short(first.node or ""), subject, what, type = first.type, count = count,
-        at = events[i + count - 1].timestamp, path = count == 1 and first.child_id and first.path or nil }
+      rows[#rows + 1] = {
+        text.clock(first.timestamp),
+        text.short(first.node or ""),
+        subject,
+        what,
+        type = first.type,
+        count = count,
+        at = events[i + count - 1].timestamp,
+        path = count == 1 and first.child_id and first.path or nil,
+      }
     end
     i = i + count
   end
   return rows
 end
 
---- Drops duplicates: a child's restart already shows its crash, and several nodes see the same node come and go.
+--- Drops duplicates: a child's restart already shows its crash, and several nodes see the same node come and
+--- go.
 ---@param events table[] in order
 ---@return table[]
 function M.without_echoes(events)
@@ -134,7 +165,11 @@ function M.without_echoes(events)
   end
   for _, event in ipairs(events) do
     local key = event.node_id and event.incarnation and event.node_id .. "/" .. event.incarnation
-    if not (event.type == "process_crashed" and told[event.pid]) and not (key and seen[key] == event.type) then kept[#kept + 1] = event end
+    if
+      not (event.type == "process_crashed" and told[event.pid]) and not (key and seen[key] == event.type)
+    then
+      kept[#kept + 1] = event
+    end
     if key then seen[key] = event.type end
   end
   return kept

@@ -18,18 +18,24 @@ local function show(out, trees, tree, indent)
     out(("%s%s  %s%s%s\n"):format(indent, text.name(child.id), child.status, node, restarts))
     if below then show(out, trees, below, indent .. "  ") end
   end
-  if tree.count > #tree.children then out(("%s... %s more\n"):format(indent, text.number(tree.count - #tree.children))) end
+  if tree.count > #tree.children then
+    out(("%s... %s more\n"):format(indent, text.number(tree.count - #tree.children)))
+  end
 end
 
 ---@param ask dozor.operate.Ask
 function M.tree(ask)
   local target = ask.words[1] and find.one(ask.words[1], ask.options.node)
   local only = target and target.path
-  if target and not target.inner then serve.refuse("%s is no supervisor: dozor why %s", only, text.quoted(only)) end
+  if target and not target.inner then
+    serve.refuse("%s is no supervisor: dozor why %s", only, text.quoted(only))
+  end
   local answers, silent = nodes.ask("trees", { fold = FOLD }, ask.options.node)
   local trees, roots = {}, {}
   for _, answer in ipairs(answers) do
-    for _, tree in ipairs(answer.value) do trees[tree.path] = tree end
+    for _, tree in ipairs(answer.value) do
+      trees[tree.path] = tree
+    end
   end
   for path, tree in pairs(trees) do
     local above = path:match "^(.*)/[^/]*$"
@@ -39,7 +45,9 @@ function M.tree(ask)
   nodes.tell_silent(ask.err, silent)
   if ask.options.json then
     for _, tree in pairs(trees) do
-      for _, child in ipairs(tree.children) do child.supervisor = trees[child_path(tree.path, child.id)] end
+      for _, child in ipairs(tree.children) do
+        child.supervisor = trees[child_path(tree.path, child.id)]
+      end
     end
     ask.json(require("dozor.json").list(roots))
     return 0

@@ -16,11 +16,15 @@ local BUSY_MS = 250
 --- `billing` allows 3 restarts in 5.0 s, 3 left
 local function limit_of(stats)
   if not stats.max_restarts then return ("supervisor `%s` never gives up"):format(stats.path) end
-  return ("supervisor `%s` allows %s%s, %s left"):format(stats.path, text.plural(stats.max_restarts, "restart"),
-    stats.within_ms >= 0 and " in " .. text.duration(stats.within_ms) or "", text.number(stats.restarts_left))
+  return ("supervisor `%s` allows %s%s, %s left"):format(
+    stats.path,
+    text.plural(stats.max_restarts, "restart"),
+    stats.within_ms >= 0 and " in " .. text.duration(stats.within_ms) or "",
+    text.number(stats.restarts_left)
+  )
 end
 
--- ------------------------------------------------------------------------------------------------------------ the past --
+-- ----------------------------------------------------------------------------------------------- the past --
 
 local ENDS = { child_restarted = true, child_stopped = true }
 
@@ -34,7 +38,8 @@ local function runs_of(events)
     if same and run.reason == reason then
       run.count, run.since = run.count + 1, event.timestamp
     elseif #runs < SHOWN then
-      runs[#runs + 1] = { type = event.type, reason = reason, event = event, count = 1, since = event.timestamp }
+      runs[#runs + 1] =
+        { type = event.type, reason = reason, event = event, count = 1, since = event.timestamp }
     else
       break
     end
@@ -45,10 +50,14 @@ end
 --- The crash reports of the processes in `runs`, by pid.
 local function crashes_of(runs)
   local pids, crashes = {}, {}
-  for _, run in ipairs(runs) do pids[#pids + 1] = run.event.ended end
+  for _, run in ipairs(runs) do
+    pids[#pids + 1] = run.event.ended
+  end
   if #pids == 0 then return crashes end
   for _, answer in ipairs((nodes.ask("crashes", pids))) do
-    for _, crash in ipairs(answer.value) do crashes[crash.pid] = crash end
+    for _, crash in ipairs(answer.value) do
+      crashes[crash.pid] = crash
+    end
   end
   return crashes
 end
@@ -60,7 +69,13 @@ local SOURCE_AT = "\n\t[^%[\n][^:\n]*:(%d+):" -- the first call that is in a fil
 local function tell_crash(out, crash)
   local message = crash.message ~= "" and "message " .. text.line(crash.message, 160) or ""
   if crash.source ~= "" then
-    out(("            %s |  %s    %s\n"):format(crash.traceback:match(SOURCE_AT) or "", text.line(crash.source, 100), message))
+    out(
+      ("            %s |  %s    %s\n"):format(
+        crash.traceback:match(SOURCE_AT) or "",
+        text.line(crash.source, 100),
+        message
+      )
+    )
   elseif message ~= "" then
     out(("            %s\n"):format(message))
   end
@@ -68,7 +83,9 @@ end
 
 local function tell_traceback(out, crash)
   for line in crash.traceback:gmatch "[^\n]+" do
-    if not line:find "^stack traceback" then out("              " .. text.line(line):gsub("^%s+", "") .. "\n") end
+    if not line:find "^stack traceback" then
+      out("              " .. text.line(line):gsub("^%s+", "") .. "\n")
+    end
   end
 end
 
@@ -77,19 +94,30 @@ local function tell_past(out, runs, crashes, with_names)
     local event, crash = run.event, crashes[run.event.ended]
     local what = WHAT[run.type] or ""
     if run.type == "child_migrated" then
-      what = ("moved from %s to %s"):format(text.short(event.from_node or "?"), text.short(event.to_node or "?"))
+      what = ("moved from %s to %s"):format(
+        text.short(event.from_node or "?"),
+        text.short(event.to_node or "?")
+      )
     elseif crash then
       what = "crashed in " .. crash["in"]
     end
     if with_names then what = event.child_id .. " " .. what end
-    out(("  %s  %s%s\n"):format(text.clock(event.timestamp), what, run.type ~= "child_migrated" and "  " .. text.line(run.reason) or ""))
+    out(
+      ("  %s  %s%s\n"):format(
+        text.clock(event.timestamp),
+        what,
+        run.type ~= "child_migrated" and "  " .. text.line(run.reason) or ""
+      )
+    )
     if crash then tell_crash(out, crash) end
     if crash and i == 1 then tell_traceback(out, crash) end
-    if run.count > 1 then out(("            the same %d times since %s\n"):format(run.count, text.clock(run.since))) end
+    if run.count > 1 then
+      out(("            the same %d times since %s\n"):format(run.count, text.clock(run.since)))
+    end
   end
 end
 
--- ----------------------------------------------------------------------------------------------------------- who it is --
+-- ---------------------------------------------------------------------------------------------- who it is --
 
 local function status_of(child)
   if child.held then return "stopped by hand" end
@@ -109,20 +137,26 @@ end
 
 local function describe_child(target)
   local stats = supervisor.stats(target.sup)
-  local answers = nodes.ask("past", { supervisor = stats.id, child = target.child.id, limit = PAST }, process.node_of(target.sup))
+  local answers = nodes.ask(
+    "past",
+    { supervisor = stats.id, child = target.child.id, limit = PAST },
+    process.node_of(target.sup)
+  )
   local runs = runs_of(answers[1] and answers[1].value or {})
   return { stats = stats, runs = runs, crashes = crashes_of(runs) }
 end
 
 --- Describes an orderly end from the child's record: the node keeps no event of it.
 local function tell_orderly_end(out, child, last)
-  if child.status ~= "stopped" or child.held or child.last_failure ~= nil or child.last_exit == nil then return end
+  if child.status ~= "stopped" or child.held or child.last_failure ~= nil or child.last_exit == nil then
+    return
+  end
   if last and last.type == "child_stopped" then return end
   out(("  ended for good  %s\n"):format(text.line(text.reason(child.last_exit))))
 end
 
---- The event of a crash comes with the restart; during a backoff only the child's record has the reason. Of an error with a code, too,
---- the event has the code alone.
+--- The event of a crash comes with the restart; during a backoff only the child's record has the reason. Of
+--- an error with a code, too, the event has the code alone.
 local function tell_last_exit(out, child, last)
   local has_code = last and type(child.last_exit) == "table" and child.last_exit.code == last.reason
   if child.last_exit == nil or child.status ~= "restarting" and not has_code then return end
@@ -133,16 +167,28 @@ end
 --- A supervisor takes a child for running until its node is declared lost, or its turn is ended.
 local function tell_silence(out, child)
   for _, node in ipairs(require("dozor.cluster").nodes()) do
-    if node.id == child.node and node.status == "suspect" then return out(("  but %s does not answer    dozor status\n"):format(node.name)) end
+    if node.id == child.node and node.status == "suspect" then
+      return out(("  but %s does not answer    dozor status\n"):format(node.name))
+    end
   end
-  if not nodes.at_once({ child.pid }, process.info, BUSY_MS)[1] then out "  but its worker does not answer; to see what runs there: dozor dump\n" end
+  if not nodes.at_once({ child.pid }, process.info, BUSY_MS)[1] then
+    out "  but its worker does not answer; to see what runs there: dozor dump\n"
+  end
 end
 
 local function tell_child(out, target, known)
   local child = target.child
   local status, more = status_of(child)
-  out(("%s  %s%s%s%s; %s\n"):format(target.path, status, text.place(child), more or "",
-    child.restarts > 0 and ", restart " .. text.number(child.restarts) or "", limit_of(known.stats)))
+  out(
+    ("%s  %s%s%s%s; %s\n"):format(
+      target.path,
+      status,
+      text.place(child),
+      more or "",
+      child.restarts > 0 and ", restart " .. text.number(child.restarts) or "",
+      limit_of(known.stats)
+    )
+  )
   if child.pid then tell_silence(out, child) end
   if child.status ~= "running" and child.last_failure ~= nil then tell_failure(out, child.last_failure) end
   tell_last_exit(out, child, known.runs[1])
@@ -151,23 +197,48 @@ local function tell_child(out, target, known)
 end
 
 local function last_restarts(sup)
-  local answer = nodes.ask("last_restarts", { supervisor = supervisor.stats(sup).id, limit = SHOWN }, process.node_of(sup))[1]
+  local answer = nodes.ask(
+    "last_restarts",
+    { supervisor = supervisor.stats(sup).id, limit = SHOWN },
+    process.node_of(sup)
+  )[1]
   return require("dozor.json").list(answer and answer.value or {})
 end
 
 local function tell_supervisor(out, target)
   local stats, states = supervisor.stats(target.inner), {}
-  for status, count in pairs(stats.children_by_status) do states[#states + 1] = text.number(count) .. " " .. status end
+  for status, count in pairs(stats.children_by_status) do
+    states[#states + 1] = text.number(count) .. " " .. status
+  end
   table.sort(states)
-  out(("%s  supervisor on %s, %s; %s\n"):format(target.path, text.short(process.node_of(target.inner)),
-    #states > 0 and table.concat(states, ", ") or "no children", limit_of(stats)))
+  out(
+    ("%s  supervisor on %s, %s; %s\n"):format(
+      target.path,
+      text.short(process.node_of(target.inner)),
+      #states > 0 and table.concat(states, ", ") or "no children",
+      limit_of(stats)
+    )
+  )
   for _, status in ipairs { "pending", "restarting" } do
     for _, child in ipairs(supervisor.children(target.inner, { status = status, limit = SHOWN })) do
-      out(("  %s is %s    dozor why %s\n"):format(child.id, status, text.quoted(child_path(target.path, child.id))))
+      out(
+        ("  %s is %s    dozor why %s\n"):format(
+          child.id,
+          status,
+          text.quoted(child_path(target.path, child.id))
+        )
+      )
     end
   end
   for _, child in ipairs(target.restarted) do
-    out(("  %s  %s restarted: %s    dozor why %s\n"):format(text.clock(child.at), child.id, text.line(text.reason(child.reason), 100), text.quoted(child.path)))
+    out(
+      ("  %s  %s restarted: %s    dozor why %s\n"):format(
+        text.clock(child.at),
+        child.id,
+        text.line(text.reason(child.reason), 100),
+        text.quoted(child.path)
+      )
+    )
   end
 end
 
@@ -177,8 +248,14 @@ local function tell_process(out, target)
   if not answer then return out(("%s  is in a turn that does not end: dozor dump\n"):format(target.path)) end
   local info = answer.ok and answer.value
   if not info then return out(("%s has just ended\n"):format(target.path)) end
-  out(("%s  %s on %s, %s waiting, no supervisor\n"):format(target.path, info.status, text.short(info.node_id),
-    text.plural(info.mailbox, "message")))
+  out(
+    ("%s  %s on %s, %s waiting, no supervisor\n"):format(
+      target.path,
+      info.status,
+      text.short(info.node_id),
+      text.plural(info.mailbox, "message")
+    )
+  )
 end
 
 --- Describes a child or supervisor that is gone. False when no node remembers it.
@@ -195,8 +272,16 @@ local function tell_departed(ask, word)
       end
       if ended then
         local cause = type(ended.reason) == "table" and ended.reason.cause or ended.reason
-        ask.out(("%s  does not run; supervisor `%s` %s %s: %s%s\n"):format(word, ended.path, ended.gave_up and "gave up" or "ended",
-          text.clock(ended.at), text.line(text.reason(cause), 120), ended.again and "    dozor start " .. text.quoted(ended.path) or ""))
+        ask.out(
+          ("%s  does not run; supervisor `%s` %s %s: %s%s\n"):format(
+            word,
+            ended.path,
+            ended.gave_up and "gave up" or "ended",
+            text.clock(ended.at),
+            text.line(text.reason(cause), 120),
+            ended.again and "    dozor start " .. text.quoted(ended.path) or ""
+          )
+        )
       else
         ask.out(("%s  is not there any more\n"):format(word))
       end
@@ -216,7 +301,9 @@ function M.why(ask)
   target.restarted = target.inner and last_restarts(target.inner)
   if ask.options.json then
     target.past, target.stats = known and known.runs, known and known.stats
-    for _, run in ipairs(target.past or {}) do run.crash = known.crashes[run.event.ended] end
+    for _, run in ipairs(target.past or {}) do
+      run.crash = known.crashes[run.event.ended]
+    end
     ask.json(target)
     return 0
   end

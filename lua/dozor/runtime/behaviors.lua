@@ -1,6 +1,6 @@
 --- behaviors.lua - behaviours and supervisor specs by name, as this Lua state has them.
---- A name stands for a file, which every worker compiles for itself from the same bytes, or for a table or function that a
---- script has registered, which belongs to the state it was made in.
+--- A name stands for a file, which every worker compiles for itself from the same bytes, or for a table or
+--- function that a script has registered, which belongs to the state it was made in.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -12,18 +12,26 @@ local M = { public = {} }
 local CALLBACKS = { "init", "handle_call", "handle_cast", "handle_info", "terminate" }
 local SETTINGS = { version = "number", jit = "boolean" }
 local is_callback = {}
-for _, name in ipairs(CALLBACKS) do is_callback[name] = true end
+for _, name in ipairs(CALLBACKS) do
+  is_callback[name] = true
+end
 
-local own = {}                                    -- name -> table or function registered in this state
-local compiled = {}                               -- name -> what the file returned
+local own = {} -- name -> table or function registered in this state
+local compiled = {} -- name -> what the file returned
 local wait, load = loading.once(compiled)
-local names = setmetatable({}, { __mode = "k" })  -- table of a module -> its name, or false
+local names = setmetatable({}, { __mode = "k" }) -- table of a module -> its name, or false
 
--- ------------------------------------------------------------------------------------------------------- behaviours --
+-- --------------------------------------------------------------------------------------------- behaviours --
 
 local function invalid(what, message, field, expected, got)
-  error(core.make_error("bad_argument", what .. ": " .. message,
-    { argument = field, expected = expected, got = got }), 0)
+  error(
+    core.make_error(
+      "bad_argument",
+      what .. ": " .. message,
+      { argument = field, expected = expected, got = got }
+    ),
+    0
+  )
 end
 
 local function wrong_type(what, field, expected, value)
@@ -56,7 +64,9 @@ function M.check_behavior(what, behavior, tell)
       if type(value) ~= "function" then try(wrong_type, field, "a function", value) end
     elseif type(field) == "string" and type(value) == "function" then
       local near = meant(field, behavior)
-      if near then try(invalid, ("unknown callback '%s'; did you mean '%s'?"):format(field, near), field, near, field) end
+      if near then
+        try(invalid, ("unknown callback '%s'; did you mean '%s'?"):format(field, near), field, near, field)
+      end
     end
   end
   for field, wanted in pairs(SETTINGS) do
@@ -84,13 +94,17 @@ local function counts_args(init)
   return info.isvararg or info.nparams == nil
 end
 
---- A module must declare the variables it writes to: a forgotten `local` would be shared by all processes of the worker.
+--- A module must declare the variables it writes to: a forgotten `local` would be shared by all processes of
+--- the worker.
 local function environment()
   return setmetatable({}, {
     __index = _G,
     __newindex = function(_, key, value)
       if rawget(_G, key) == nil then
-        error(("assignment to undeclared global '%s' in a behaviour (a forgotten 'local'?)"):format(tostring(key)), 2)
+        error(
+          ("assignment to undeclared global '%s' in a behaviour (a forgotten 'local'?)"):format(tostring(key)),
+          2
+        )
       end
       rawset(_G, key, value)
     end,
@@ -103,7 +117,9 @@ local function reason_of(err)
   if type(err) ~= "table" then
     reason.message = tostring(err)
   else
-    for key, field in pairs(err) do reason[key] = field end
+    for key, field in pairs(err) do
+      reason[key] = field
+    end
     if (getmetatable(err) or {}).__tostring then reason.message = tostring(err) end
   end
   return reason
@@ -147,15 +163,20 @@ local function interpret_table(behavior)
   end
 end
 
--- ------------------------------------------------------------------------------------------------------------ names --
+-- -------------------------------------------------------------------------------------------------- names --
 
 --- Raises `behavior_not_found`, naming the node and the places looked at.
 ---@param name string
 function M.not_found(name)
   local node, places = core.node(), core.behavior_places(name)
-  error(core.make_error("behavior_not_found",
-    ("there is no behaviour '%s' on %s; looked at %s"):format(name, node, places),
-    { behavior = name, node = node, places = places }), 0)
+  error(
+    core.make_error(
+      "behavior_not_found",
+      ("there is no behaviour '%s' on %s; looked at %s"):format(name, node, places),
+      { behavior = name, node = node, places = places }
+    ),
+    0
+  )
 end
 
 local function file_value(name, source, path)
@@ -175,8 +196,9 @@ function M.forget(name)
   core.behavior_forget(name)
 end
 
---- Loads the behaviour's file again if it has changed. Processes that run keep the code they have; those that start from now on,
---- on any worker of this node, get the new one. When the new code does not load that is raised, and the old stays in use.
+--- Loads the behaviour's file again if it has changed. Processes that run keep the code they have; those that
+--- start from now on, on any worker of this node, get the new one. When the new code does not load that is
+--- raised, and the old stays in use.
 ---@param name string
 ---@return boolean changed
 function M.reload(name)
@@ -184,7 +206,9 @@ function M.reload(name)
   if not source then return false end
   local value = compile(name, source, path)
   if value == nil then load_failed(name, path, NOTHING:format(path)) end
-  if type(value) ~= "function" and not is_spec(value) then check_behavior(("behaviour '%s'"):format(name), value) end
+  if type(value) ~= "function" and not is_spec(value) then
+    check_behavior(("behaviour '%s'"):format(name), value)
+  end
   local _, earlier = core.behavior_find(name)
   core.behavior_replace(name, source)
   setup.renew(name, earlier)
@@ -199,8 +223,8 @@ function M.get(name)
   if kind == "file" then return file_value(name, a, b) end
 end
 
---- The supervisor spec of that name if this state knows one without running anybody's code for it: registered here, or of a
---- file that has been loaded.
+--- The supervisor spec of that name if this state knows one without running anybody's code for it: registered
+--- here, or of a file that has been loaded.
 ---@param name string
 ---@return table?
 function M.known_spec(name)
@@ -211,9 +235,7 @@ end
 
 ---@param name string
 ---@return boolean
-function M.has(name)
-  return core.behavior_find(name) ~= nil or core.c_behavior(name)
-end
+function M.has(name) return core.behavior_find(name) ~= nil or core.c_behavior(name) end
 
 local function module_name(value)
   for name, module in pairs(package.loaded) do
@@ -234,7 +256,7 @@ function M.name_of(value)
   return name or nil
 end
 
--- ------------------------------------------------------------------------------------------------------- first turns --
+-- -------------------------------------------------------------------------------------------- first turns --
 
 --- Calls a registered function with its args. An error is reported like that of an init.
 ---@param name string
@@ -243,8 +265,14 @@ end
 function M.evaluate(name, fn, ...)
   local ok, value = xpcall(fn, reason_of, ...)
   if ok then return value end
-  error(core.make_error("init_failed", ("the function '%s' raised: %s"):format(name, tostring(value.message or value.code)),
-    { behavior = name, reason = value }), 0)
+  error(
+    core.make_error(
+      "init_failed",
+      ("the function '%s' raised: %s"):format(name, tostring(value.message or value.code)),
+      { behavior = name, reason = value }
+    ),
+    0
+  )
 end
 
 local function spawn_spec(name, value)
@@ -254,9 +282,14 @@ local function spawn_spec(name, value)
     core.start_args()
   end
   if not is_spec(value) then
-    error(core.make_error("invalid_spec",
-      ("'%s' is no behaviour and no supervisor spec: a spec has children or child_template"):format(name),
-      { field = "", name = name }), 0)
+    error(
+      core.make_error(
+        "invalid_spec",
+        ("'%s' is no behaviour and no supervisor spec: a spec has children or child_template"):format(name),
+        { field = "", name = name }
+      ),
+      0
+    )
   end
   core.start_other(0, require("dozor.runtime.spec").prepare(value, name))
   return core.result()
@@ -280,7 +313,9 @@ end
 function M.bind(name)
   local kind, a, b = core.behavior_find(name)
   if not kind then M.not_found(name) end
-  if kind == "table" and not b then return function() return spawn_elsewhere(a) end end
+  if kind == "table" and not b then
+    return function() return spawn_elsewhere(a) end
+  end
   local value
   if kind == "table" then
     value = own[name]
@@ -288,7 +323,9 @@ function M.bind(name)
   else
     value = file_value(name, a, b)
   end
-  if type(value) == "function" or is_spec(value) then return function() return spawn_spec(name, value) end end
+  if type(value) == "function" or is_spec(value) then
+    return function() return spawn_spec(name, value) end
+  end
   bind_value(name, value, kind == "table")
 end
 
@@ -296,14 +333,19 @@ end
 function M.bind_table(behavior, number)
   check_behavior("behaviour table", behavior)
   if behavior.durable ~= nil then
-    invalid("behaviour table", "what saves its state needs a name: dozor.behaviors.register gives it one", "durable",
-      "a behaviour with a name", "a table")
+    invalid(
+      "behaviour table",
+      "what saves its state needs a name: dozor.behaviors.register gives it one",
+      "durable",
+      "a behaviour with a name",
+      "a table"
+    )
   end
   if behavior.jit == false then interpret_table(behavior) end
   core.behavior_bind(nil, number, behavior, wants_from(behavior), true, counts_args(behavior.init))
 end
 
--- ----------------------------------------------------------------------------------------------------------- public --
+-- ------------------------------------------------------------------------------------------------- public --
 
 local function check_name(name)
   if type(name) ~= "string" or name == "" or #name > 255 or name:find("^[<@]") or name:find("[%z\n]") then
@@ -312,8 +354,14 @@ local function check_name(name)
 end
 
 local function taken(name)
-  error(core.make_error("name_taken", ("the behaviour '%s' is registered with something else"):format(name),
-    { name = name }), 0)
+  error(
+    core.make_error(
+      "name_taken",
+      ("the behaviour '%s' is registered with something else"):format(name),
+      { name = name }
+    ),
+    0
+  )
 end
 
 local function register_file(name, path)
@@ -333,8 +381,14 @@ end
 local function path_of(module)
   local path, tried = package.searchpath(module, package.path)
   if not path then
-    error(core.make_error("behavior_not_found", ("there is no module '%s':%s"):format(module, tried),
-      { behavior = module, node = core.node() }), 0)
+    error(
+      core.make_error(
+        "behavior_not_found",
+        ("there is no module '%s':%s"):format(module, tried),
+        { behavior = module, node = core.node() }
+      ),
+      0
+    )
   end
   return path
 end
@@ -384,9 +438,9 @@ function M.public.has(name)
   return M.has(name)
 end
 
---- Loads a behaviour's file again if it has changed, as restart_child does. Running processes keep their code until they are
---- restarted. Raises init_failed when the new code does not load; the old code then stays in use. Modules that the file requires
---- are not loaded again.
+--- Loads a behaviour's file again if it has changed, as restart_child does. Running processes keep their code
+--- until they are restarted. Raises init_failed when the new code does not load; the old code then stays in
+--- use. Modules that the file requires are not loaded again.
 ---@param name string
 ---@return boolean changed
 function M.public.reload(name)
@@ -395,7 +449,8 @@ function M.public.reload(name)
   return M.reload(name)
 end
 
---- The names that are registered, built in or used so far, sorted. Unused files in the behaviour path are not among them.
+--- The names that are registered, built in or used so far, sorted. Unused files in the behaviour path are not
+--- among them.
 ---@return string[]
 function M.public.names()
   local list = core.behavior_names()

@@ -1,5 +1,5 @@
---- boot.lua - runs first in every Lua state: the loop of its coroutines, the first turn of a process, and the standard functions
---- that must allow waiting (coroutine.resume, require, dofile).
+--- boot.lua - runs first in every Lua state: the loop of its coroutines, the first turn of a process, and the
+--- standard functions that must allow waiting (coroutine.resume, require, dofile).
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
@@ -15,10 +15,10 @@ local isyieldable, running = coroutine.isyieldable, coroutine.running
 
 local M = { steps = {}, internals = {}, reason = errors.reason }
 
--- ----------------------------------------------------------------------------------------------------------- turns --
+-- -------------------------------------------------------------------------------------------------- turns --
 
---- The life of a pooled coroutine: the handler's results go to the core, which gives the next handler and its arguments. It may
---- give nothing to a coroutine that begins or has been idle: then it is asked again.
+--- The life of a pooled coroutine: the handler's results go to the core, which gives the next handler and its
+--- arguments. It may give nothing to a coroutine that begins or has been idle: then it is asked again.
 function M.body(handler, a, b, c)
   while true do
     while handler do
@@ -29,21 +29,23 @@ function M.body(handler, a, b, c)
 end
 jit.off(M.body)
 
-local function enter(step, ...)
-  return step(...)
-end
+local function enter(step, ...) return step(...) end
 
---- The first turn of a process: steps until the last one is its init. `news`: the script has set something for every worker.
+--- The first turn of a process: steps until the last one is its init. `news`: the script has set something
+--- for every worker.
 function M.start(news)
   if news then require("dozor.runtime.settings").catch_up() end
   return enter(prepare())
 end
 
---- Waits until the collector has released the previous process's userdata. That takes a cycle that begins after its end: the
---- second one that ends from now on. All waiting processes share the cycles, for after the loss of a node they are thousands.
+--- Waits until the collector has released the previous process's userdata. That takes a cycle that begins
+--- after its end: the second one that ends from now on. All waiting processes share the cycles, for after the
+--- loss of a node they are thousands.
 function M.steps.release()
   local due = core.collections() + 2
-  while core.collections() < due do core.release_step() end
+  while core.collections() < due do
+    core.release_step()
+  end
   return enter(prepare())
 end
 
@@ -70,12 +72,16 @@ function M.steps.wait(owner)
 end
 
 function M.steps.global(name)
-  core.request(core.system(), require("dozor.runtime.request").GLOBAL_REGISTER, { name = name, pid = core.self() })
+  core.request(
+    core.system(),
+    require("dozor.runtime.request").GLOBAL_REGISTER,
+    { name = name, pid = core.self() }
+  )
   core.result()
   return enter(prepare())
 end
 
--- ------------------------------------------------------------------------------------- a process's own coroutines --
+-- ----------------------------------------------------------------------------- a process's own coroutines --
 
 local DEPTH = 1000 -- coroutines resumed inside each other: each takes some of the thread's own stack
 local depth = 0
@@ -100,7 +106,8 @@ local function go_on(co, ...)
   return resume(co, ...)
 end
 
---- A wait inside a coroutine of the process is a wait of the process: the token goes on outwards, and back in when it is over.
+--- A wait inside a coroutine of the process is a wait of the process: the token goes on outwards, and back in
+--- when it is over.
 local function pass(co, ok, ...)
   if ok and (...) == WAIT then
     if isyieldable() then
@@ -114,7 +121,8 @@ local function pass(co, ok, ...)
   return ok, ...
 end
 
---- A callback of luv may resume the process it belongs to: the process's yield returns the values in its next turn.
+--- A callback of luv may resume the process it belongs to: the process's yield returns the values in its next
+--- turn.
 local function resume_any(co, ...)
   local how = held[co]
   if how == nil then return pass(co, resume(co, ...)) end
@@ -124,7 +132,13 @@ end
 
 local function check(value, wanted, name)
   if type(value) ~= wanted then
-    core.raise(("bad argument #1 to '%s' (%s expected, got %s)"):format(name, wanted, value == nil and "no value" or type(value)))
+    core.raise(
+      ("bad argument #1 to '%s' (%s expected, got %s)"):format(
+        name,
+        wanted,
+        value == nil and "no value" or type(value)
+      )
+    )
   end
 end
 
@@ -146,7 +160,8 @@ function coroutine.wrap(fn)
   return function(...) return unwrap(resume_any(co, ...)) end
 end
 
---- Libraries keep data by coroutine, so a coroutine that this function has returned is not reused for another process.
+--- Libraries keep data by coroutine, so a coroutine that this function has returned is not reused for another
+--- process.
 ---@diagnostic disable-next-line: duplicate-set-field
 function coroutine.running()
   local co, is_main = running()
@@ -154,7 +169,7 @@ function coroutine.running()
   return co, is_main
 end
 
--- -------------------------------------------------------------------------------------------------- require, dofile --
+-- ---------------------------------------------------------------------------------------- require, dofile --
 
 local loaded = package.loaded
 local setup = require "dozor.runtime.settings"
@@ -195,7 +210,7 @@ function dofile(path)
   return chunk()
 end
 
--- ------------------------------------------------------------------------------------------------------- simulator --
+-- ---------------------------------------------------------------------------------------------- simulator --
 
 if core.simulated then
   local function refuse(what)
@@ -212,7 +227,9 @@ if core.simulated then
   os.clock = function() return core.now() / 1000 end
   print = function(...)
     local words = { ... }
-    for i = 1, select("#", ...) do words[i] = tostring(words[i]) end
+    for i = 1, select("#", ...) do
+      words[i] = tostring(words[i])
+    end
     core.sim_note(table.concat(words, "\t"))
   end
   os.execute = refuse "os.execute"

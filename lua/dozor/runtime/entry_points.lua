@@ -4,7 +4,8 @@ local core = require "dozor.core"
 
 local LOOK_MS, WARN_MS = 20, 10000 -- of @boot
 
---- The script's process stays while luv has work for it, as uv.run() would: an active handle that is referenced, or a request.
+--- The script's process stays while luv has work for it, as uv.run() would: an active handle that is
+--- referenced, or a request.
 local function wait_for_handles()
   local mine = package.loaded["dozor.runtime.handles"]
   if not mine then return end
@@ -21,7 +22,11 @@ local function wait_for_handles()
   end
   if not is_busy() then return end
   local function look()
-    if is_busy() then mine.watch(look) else core.await_wake(me, token) end
+    if is_busy() then
+      mine.watch(look)
+    else
+      core.await_wake(me, token)
+    end
   end
   mine.watch(look)
   core.await_park(token, "infinity")
@@ -72,7 +77,9 @@ return function(internals)
     local began, warned = core.now(), false
     local function missing()
       local up = {}
-      for _, node in ipairs(require("dozor.cluster").nodes()) do up[node.id] = node.status == "up" end
+      for _, node in ipairs(require("dozor.cluster").nodes()) do
+        up[node.id] = node.status == "up"
+      end
       for _, id in ipairs(nodes) do
         if not up[id] then return id end
       end
@@ -91,9 +98,7 @@ return function(internals)
   end
 
   --- Answers one question of the command line.
-  function internals.control(fd)
-    pcall(require("dozor.operate.serve").serve, fd)
-  end
+  function internals.control(fd) pcall(require("dozor.operate.serve").serve, fd) end
 
   --- Serves monitors and browsers.
   function internals.pages(metrics, dashboard)
@@ -101,14 +106,10 @@ return function(internals)
   end
 
   --- Keeps the last day of mailboxes and workers for the dashboard.
-  function internals.pulse(server)
-    require("dozor.operate.pulse").run(server)
-  end
+  function internals.pulse(server) require("dozor.operate.pulse").run(server) end
 
   --- Evaluates the input of `dozor shell`.
-  function internals.evaluate(front)
-    require("dozor.operate.shell").evaluate(front)
-  end
+  function internals.evaluate(front) require("dozor.operate.shell").evaluate(front) end
 
   --- Answers one call with the state of a process of the same worker, for `dozor state show`.
   function internals.inspect()
@@ -116,15 +117,17 @@ return function(internals)
     local question = process.receive(10000)
     if not question then return end
     local found, state = core.state_of(question.message.pid)
-    if found then found, state = require("dozor.store.durable").unwrap(state) end
-    if state ~= nil then state = require("dozor.runtime.excerpt").of(state, "state", question.message.bytes) end
+    if found then
+      found, state = require("dozor.store.durable").unwrap(state)
+    end
+    if state ~= nil then
+      state = require("dozor.runtime.excerpt").of(state, "state", question.message.bytes)
+    end
     process.reply(question.from, found and { state = state })
   end
 
   --- Answers the questions of commands that run on other nodes.
-  function internals.answer()
-    require("dozor.operate.nodes").answer()
-  end
+  function internals.answer() require("dozor.operate.nodes").answer() end
 
   --- Gives a process of this host a cluster-wide name, at another node's request; answers nil or the error.
   function internals.register_name()

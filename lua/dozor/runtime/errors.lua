@@ -52,7 +52,8 @@ local function own_text(err)
   return ok and type(text) == "string" and text or nil
 end
 
---- The exit reason of a process whose code has raised `err`: the fields of an error table, else its text as `message`.
+--- The exit reason of a process whose code has raised `err`: the fields of an error table, else its text as
+--- `message`.
 ---@param err any
 ---@param traceback string
 ---@param brief boolean the whole of it was too much for a message: only what one needs to know
@@ -60,7 +61,9 @@ end
 function M.reason(err, traceback, brief)
   local reason = {}
   if type(err) == "table" then
-    for key, value in next, err do reason[key] = value end
+    for key, value in next, err do
+      reason[key] = value
+    end
     if reason.message == nil then reason.message = own_text(err) end
   elseif type(err) == "string" or type(err) == "number" then
     reason.message = tostring(err)

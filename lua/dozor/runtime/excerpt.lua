@@ -9,7 +9,8 @@ local function as_text(value)
   return ok and text or type(value)
 end
 
---- The value in a form that JSON has, cut where `room.left` ends. `above` has the names of the tables it lies in.
+--- The value in a form that JSON has, cut where `room.left` ends. `above` has the names of the tables it lies
+--- in.
 local function plain(value, name, above, depth, room)
   room.left = room.left - 8
   local kind = type(value)
@@ -29,7 +30,9 @@ local function plain(value, name, above, depth, room)
     end
     local inside = type(key) == "string" and name .. "." .. key or ("%s[%s]"):format(name, as_text(key))
     if type(key) ~= "string" and type(key) ~= "number" then key = as_text(key) end
-    if type(key) == "string" then room.left, key = room.left - #key, key:sub(1, room.size) end
+    if type(key) == "string" then
+      room.left, key = room.left - #key, key:sub(1, room.size)
+    end
     copy[key] = plain(element, inside, above, depth + 1, room)
   end
   above[value] = nil

@@ -1,6 +1,6 @@
---- finalisers.lua - a script's finalisers, which the collector may call in any process. Their errors are logged: they must not
---- end the process that happens to run, and LuaJIT cannot carry them out of compiled code. Cdata with a finaliser is noted,
---- because it may hold a resource that a restarted process needs.
+--- finalisers.lua - a script's finalisers, which the collector may call in any process. Their errors are
+--- logged: they must not end the process that happens to run, and LuaJIT cannot carry them out of compiled
+--- code. Cdata with a finaliser is noted, because it may hold a resource that a restarted process needs.
 
 local core = require "dozor.core"
 local ffi = require "ffi"
@@ -16,7 +16,12 @@ local function report(err)
     left_out = left_out + 1
     return
   end
-  core.log(ERROR, "a finaliser raised an error", { "error", "left_out" }, { tostring(err), tostring(left_out) })
+  core.log(
+    ERROR,
+    "a finaliser raised an error",
+    { "error", "left_out" },
+    { tostring(err), tostring(left_out) }
+  )
   next_ms, left_out = now + EVERY_MS, 0
 end
 

@@ -1,5 +1,5 @@
---- handles.lua - makes `dozor.uv`: luv in which each callback and handle belongs to a process, and closes with it. Loaded on
---- first use.
+--- handles.lua - makes `dozor.uv`: luv in which each callback and handle belongs to a process, and closes
+--- with it. Loaded on first use.
 
 local core = require "dozor.core"
 
@@ -14,14 +14,12 @@ local threads = {} -- of new_thread, until they are joined: a thread reads its u
 local groups = setmetatable({}, { __mode = "k" }) -- handles of programs whose process group is killed with their process
 local watcher
 
--- ------------------------------------------------------------------------------------------------------------- handles --
+-- ------------------------------------------------------------------------------------------------ handles --
 
 --- The handles of the running process, which are the keys, and luv's functions to ask them.
 ---@return table<userdata, boolean> handles
 ---@return table luv
-function M.mine()
-  return owned[self()] or {}, luv
-end
+function M.mine() return owned[self()] or {}, luv end
 
 local function note(handle, detached)
   local pid = self()
@@ -36,9 +34,7 @@ end
 
 --- A detached program that still runs when its process ends is killed, with its process group.
 ---@param handle userdata
-function M.kill_at_end(handle)
-  groups[handle] = true
-end
+function M.kill_at_end(handle) groups[handle] = true end
 
 --- The handle of a program that runs stays open until that has ended, else it would remain a zombie.
 local function close(handle, detached)
@@ -58,16 +54,16 @@ end
 local function process_ended(pid)
   local handles = owned[pid]
   owned[pid] = nil
-  for handle, detached in pairs(handles) do pcall(close, handle, detached) end
+  for handle, detached in pairs(handles) do
+    pcall(close, handle, detached)
+  end
 end
 
--- ----------------------------------------------------------------------------------------------------------- callbacks --
+-- ---------------------------------------------------------------------------------------------- callbacks --
 
 --- Calls fn once, after the next callback or call of luv: something may have happened to the handles.
 ---@param fn fun()
-function M.watch(fn)
-  watcher = fn
-end
+function M.watch(fn) watcher = fn end
 
 local function leave(...)
   local fn = watcher
@@ -79,9 +75,7 @@ local function leave(...)
 end
 
 --- The core runs each callback by this, as the process that passed it,
-local function run(fn, ...)
-  return leave(fn(...))
-end
+local function run(fn, ...) return leave(fn(...)) end
 
 --- or tells that this process is gone. A program that has ended later than it still has its handle.
 local function lose(fn)
@@ -90,7 +84,7 @@ local function lose(fn)
   if program then luv.close(program) end
 end
 
--- ------------------------------------------------------------------------------------------------------------ wrapping --
+-- ----------------------------------------------------------------------------------------------- wrapping --
 
 local function spawn(path, options, on_exit)
   if on_exit ~= nil and type(on_exit) ~= "function" then return luv.spawn(path, options, on_exit) end -- which raises
@@ -120,7 +114,10 @@ end
 local function release(thread)
   if type(thread) ~= "userdata" then return end -- luv raises
   if not threads[thread] then
-    error(core.make_error("bad_argument", "a thread can be joined once, and only one that new_thread gave"), 0)
+    error(
+      core.make_error("bad_argument", "a thread can be joined once, and only one that new_thread gave"),
+      0
+    )
   end
   threads[thread] = nil
 end
@@ -131,10 +128,19 @@ local function is_closed(handle)
   return is_handle and closing
 end
 
-local NEEDS_OPEN = { start = true, stop = true, oneshot = true, connect = true, accept = true, open = true, bind = true, send = true }
+local NEEDS_OPEN = {
+  start = true,
+  stop = true,
+  oneshot = true,
+  connect = true,
+  accept = true,
+  open = true,
+  bind = true,
+  send = true,
+}
 
---- Handles close with their process, while others may still have them. libuv refuses a closed timer; for most other kinds it
---- ends the program.
+--- Handles close with their process, while others may still have them. libuv refuses a closed timer; for most
+--- other kinds it ends the program.
 local function unless_closed(verb, fn)
   return function(...)
     local handle, client = ...
@@ -147,9 +153,15 @@ end
 --- Wraps a function of luv: its callbacks and the handle that it makes belong to the calling process.
 local function wrap(name, fn)
   if name == "spawn" then return spawn end
-  if name == "new_thread" then return function(...) return hold(fn(...)) end end -- its functions run elsewhere
-  if name == "new_work" then return function(there, ...) return keep(fn(there, own(...))) end end
-  if name:find "^new_" then return function(...) return keep(fn(own(...))) end end
+  if name == "new_thread" then
+    return function(...) return hold(fn(...)) end
+  end -- its functions run elsewhere
+  if name == "new_work" then
+    return function(there, ...) return keep(fn(there, own(...))) end
+  end
+  if name:find "^new_" then
+    return function(...) return keep(fn(own(...))) end
+  end
   if name == "thread_join" or name == "join" then
     return function(thread, ...)
       release(thread)
@@ -169,26 +181,41 @@ end
 
 local function wrap_all(functions, into)
   for name, fn in pairs(functions) do
-    into[name] = type(name) == "string" and type(fn) == "function" and name:find "^[^_]" and wrap(name, fn) or fn
+    into[name] = type(name) == "string" and type(fn) == "function" and name:find "^[^_]" and wrap(name, fn)
+      or fn
   end
   return into
 end
 
 local function refuse(name)
   return function()
-    error(core.make_error("bad_argument", ("uv.%s: dozor runs the loop. Leave the call out: a script stays while it has active handles, "
-      .. "and dozor.sleep or dozor.await wait for a callback"):format(name)), 0)
+    error(
+      core.make_error(
+        "bad_argument",
+        (
+          "uv.%s: dozor runs the loop. Leave the call out: a script stays while it has active handles, "
+          .. "and dozor.sleep or dozor.await wait for a callback"
+        ):format(name)
+      ),
+      0
+    )
   end
 end
 
 luv = core.open_uv(run, lose, process_ended, threads)
 M.uv = wrap_all(luv, {})
-for _, name in ipairs { "run", "stop", "walk", "loop_close", "loop_configure" } do M.uv[name] = refuse(name) end
+for _, name in ipairs { "run", "stop", "walk", "loop_close", "loop_configure" } do
+  M.uv[name] = refuse(name)
+end
 local methods = {} -- several kinds of handles may share them
 for name, metatable in pairs(debug.getregistry()) do
-  local is_luvs = type(name) == "string" and (name:find "^uv_" or name:find "^luv_") and type(metatable) == "table"
+  local is_luvs = type(name) == "string"
+    and (name:find "^uv_" or name:find "^luv_")
+    and type(metatable) == "table"
   if is_luvs and type(metatable.__index) == "table" then methods[metatable.__index] = true end
 end
-for functions in pairs(methods) do wrap_all(functions, functions) end
+for functions in pairs(methods) do
+  wrap_all(functions, functions)
+end
 
 return M

@@ -1,5 +1,5 @@
---- listener.lua - the common part of tcp_server and http_server: their options, and the listener in C (core/serve) that starts a
---- process for each connection.
+--- listener.lua - the common part of tcp_server and http_server: their options, and the listener in C
+--- (core/serve) that starts a process for each connection.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -11,7 +11,7 @@ local M = {}
 local LINK, HIDDEN = 1, 4
 local FRAMINGS = { lines = true, json = true, length = true, raw = true, http = true }
 local MAX_MESSAGE = 15 * 2 ^ 20 -- a message between processes may have 16 MiB
-local STOP_MS = 4000            -- a child has 5000 by default
+local STOP_MS = 4000 -- a child has 5000 by default
 
 --- The limits, with their defaults; `false` stands for none.
 local LIMITS = {
@@ -25,7 +25,9 @@ local LIMITS = {
   write_timeout_ms = 30000,
 }
 local KNOWN = { "host", "port", "framing", "behavior", "args" }
-for name in pairs(LIMITS) do KNOWN[#KNOWN + 1] = name end
+for name in pairs(LIMITS) do
+  KNOWN[#KNOWN + 1] = name
+end
 
 local function check_count(name, value, most)
   if type(value) ~= "number" or value % 1 ~= 0 or value < 1 or value > most then
@@ -35,7 +37,13 @@ local function check_count(name, value, most)
 end
 
 local function check_limit(name, value)
-  if not name:find "_ms$" then return check_count(name, value, name == "max_message_bytes" and MAX_MESSAGE or name:find "total" and 2 ^ 50 or 2 ^ 31) end
+  if not name:find "_ms$" then
+    return check_count(
+      name,
+      value,
+      name == "max_message_bytes" and MAX_MESSAGE or name:find "total" and 2 ^ 50 or 2 ^ 31
+    )
+  end
   check.time(name, value)
   if value ~= "infinity" and value < 2 ^ 40 then return math.ceil(value) end
 end
@@ -57,37 +65,49 @@ end
 local function check_args(args)
   if type(args) ~= "table" then check.fail("args", "a list of arguments for init", args) end
   for key in pairs(args) do
-    if type(key) ~= "number" or key ~= 1 and args[key - 1] == nil then check.fail("args", "a list without gaps or names", key) end
+    if type(key) ~= "number" or key ~= 1 and args[key - 1] == nil then
+      check.fail("args", "a list without gaps or names", key)
+    end
   end
 end
 
---- Starts a listener that is linked to the calling process. Raises address_in_use and its like with the system's reason.
+--- Starts a listener that is linked to the calling process. Raises address_in_use and its like with the
+--- system's reason.
 ---@param options dozor.TcpServerOptions
 ---@param defaults table?
 ---@return dozor.Pid
 function M.start(options, defaults)
   check.options("options", options, KNOWN)
   local o = { host = "127.0.0.1", framing = "lines", args = {} }
-  for name, value in pairs(LIMITS) do o[name] = value end
-  for name, value in pairs(defaults or {}) do o[name] = value end
-  for name, value in pairs(options or {}) do o[name] = value end
+  for name, value in pairs(LIMITS) do
+    o[name] = value
+  end
+  for name, value in pairs(defaults or {}) do
+    o[name] = value
+  end
+  for name, value in pairs(options or {}) do
+    o[name] = value
+  end
   if o.host == "localhost" then o.host = "127.0.0.1" end
-  if type(o.host) ~= "string" or not o.host:find "^[%x.:]+$" then check.fail("host", "an IP address of this machine", o.host) end
+  if type(o.host) ~= "string" or not o.host:find "^[%x.:]+$" then
+    check.fail("host", "an IP address of this machine", o.host)
+  end
   if type(o.port) ~= "number" or o.port % 1 ~= 0 or o.port < 0 or o.port > 65535 then
     check.fail("port", "an integer from 0 (any free one) to 65535", o.port)
   end
   if not FRAMINGS[o.framing] then check.fail("framing", '"lines", "json", "length" or "raw"', o.framing) end
   check_args(o.args)
-  for name in pairs(LIMITS) do o[name] = check_limit(name, o[name]) end
+  for name in pairs(LIMITS) do
+    o[name] = check_limit(name, o[name])
+  end
   local thread = thread_of(o.behavior)
   o.thread = defaults and defaults.thread or thread
-  return core.spawn("@listener", { o }, nil, nil, LINK + HIDDEN, 5000, 0, 0) or core.spawn_result(LINK + HIDDEN)
+  return core.spawn("@listener", { o }, nil, nil, LINK + HIDDEN, 5000, 0, 0)
+    or core.spawn_result(LINK + HIDDEN)
 end
 
 --- Ends it; returns when its connections have ended in order.
 ---@param listener dozor.Pid
-function M.stop(listener)
-  process.stop(listener, "shutdown", STOP_MS)
-end
+function M.stop(listener) process.stop(listener, "shutdown", STOP_MS) end
 
 return M

@@ -1,5 +1,6 @@
---- loading.lua - a file is loaded once in each Lua state, though its code may wait: one process loads it, others that want it
---- meanwhile wait for that one. If it raises an error or its process ends, the next one loads the file.
+--- loading.lua - a file is loaded once in each Lua state, though its code may wait: one process loads it,
+--- others that want it meanwhile wait for that one. If it raises an error or its process ends, the next one
+--- loads the file.
 
 local core = require "dozor.core"
 
@@ -12,7 +13,11 @@ local function is_called(fn, co)
   local level = 0
   while true do
     local info
-    if co then info = getinfo(co, level, "f") else info = getinfo(level, "f") end
+    if co then
+      info = getinfo(co, level, "f")
+    else
+      info = getinfo(level, "f")
+    end
     if not info then return false end
     if info.func == fn then return true end
     level = level + 1
@@ -23,8 +28,8 @@ local function is_loading(load)
   return (load.process == nil or core.alive_local(load.process)) and is_called(load.fn, load.coroutine)
 end
 
---- Makes sure that each name of `loaded` is loaded once. wait(name) returns the value, or nil when the caller is to load it; then
---- load(name, fn) calls fn(name) and returns its result.
+--- Makes sure that each name of `loaded` is loaded once. wait(name) returns the value, or nil when the caller
+--- is to load it; then load(name, fn) calls fn(name) and returns its result.
 ---@param loaded table<string, any>
 ---@return fun(name: string): any wait
 ---@return fun(name: string, fn: function): any load

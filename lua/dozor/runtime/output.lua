@@ -1,5 +1,5 @@
---- output.lua - `print`, `io.write` and `os.exit` for many processes. Lines are written whole and at once. A reader that pauses
---- delays only the processes that print. `os.exit` stops the host in order.
+--- output.lua - `print`, `io.write` and `os.exit` for many processes. Lines are written whole and at once. A
+--- reader that pauses delays only the processes that print. `os.exit` stops the host in order.
 
 local core = require "dozor.core"
 
@@ -15,7 +15,11 @@ local SIGPIPE_EXIT = 141
 ---@param code? integer|boolean
 ---@diagnostic disable-next-line: duplicate-set-field
 function os.exit(code)
-  if code == nil or code == true then code = 0 elseif code == false then code = 1 end
+  if code == nil or code == true then
+    code = 0
+  elseif code == false then
+    code = 1
+  end
   if type(code) ~= "number" then
     core.raise(("bad argument #1 to 'exit' (number expected, got %s)"):format(type(code)))
   end
@@ -60,7 +64,7 @@ function print(...)
   if lines % LINES_IN_A_ROW == 0 and can_wait then pause(0) end
 end
 
--- ------------------------------------------------------------------------------------------------- io.write, f:write --
+-- -------------------------------------------------------------------------------------- io.write, f:write --
 
 local ffi = require "ffi"
 ffi.cdef 'int dozor_ferror(void *file) __asm__("ferror");'
@@ -70,18 +74,14 @@ local stdout = io.stdout
 local files = getmetatable(stdout).__index
 local write, file_write = io.write, files.write
 
---- Checks the file's error flag, not only the result: compiled code repeats a failed write, into an empty buffer, and that
---- succeeds.
+--- Checks the file's error flag, not only the result: compiled code repeats a failed write, into an empty
+--- buffer, and that succeeds.
 local function check(file, ok, ...)
   if file == stdout and ferror(stdout) ~= 0 and core.reader_is_gone() then reader_gone() end
   return ok, ...
 end
 
 ---@diagnostic disable-next-line: duplicate-set-field
-function io.write(...)
-  return check(io.output(), write(...))
-end
+function io.write(...) return check(io.output(), write(...)) end
 
-function files.write(file, ...)
-  return check(file, file_write(file, ...))
-end
+function files.write(file, ...) return check(file, file_write(file, ...)) end

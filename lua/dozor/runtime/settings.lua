@@ -1,16 +1,17 @@
---- settings.lua - copies the script's settings to the Lua states of all workers: package.path, package.cpath, package.preload, arg,
---- and the functions of dozor.every_worker. A worker applies new settings before it loads its next module or behaviour.
+--- settings.lua - copies the script's settings to the Lua states of all workers: package.path, package.cpath,
+--- package.preload, arg, and the functions of dozor.every_worker. A worker applies new settings before it
+--- loads its next module or behaviour.
 
 local core = require "dozor.core"
 local loading = require "dozor.runtime.loading"
 
 local M = {}
 
-local seen = 0  -- number of the last setting taken over
+local seen = 0 -- number of the last setting taken over
 local mine = {} -- names of settings made in this Lua state
 local base = {} -- package.path and package.cpath as they were last taken over
 
--- ------------------------------------------------------------------------------------------------------------ paths --
+-- -------------------------------------------------------------------------------------------------- paths --
 
 --- The templates of both, each once.
 local function joined(first, second)
@@ -22,7 +23,8 @@ local function joined(first, second)
   return table.concat(list, ";")
 end
 
---- Modules are looked for beside the script, in the trees of LuaRocks (the project's, the user's), then where LuaJIT does.
+--- Modules are looked for beside the script, in the trees of LuaRocks (the project's, the user's), then where
+--- LuaJIT does.
 local function add_places()
   local path, cpath = {}, {}
   local function tree(root)
@@ -47,7 +49,7 @@ local function take_path(key, value)
   base[key] = value
 end
 
--- -------------------------------------------------------------------------------------------------------- functions --
+-- ---------------------------------------------------------------------------------------------- functions --
 
 local function module_name(value)
   for name, module in pairs(package.loaded) do
@@ -55,8 +57,8 @@ local function module_name(value)
   end
 end
 
---- The function as plain data, for another Lua state. Its upvalues must be modules or plain values; else returns nil and the
---- upvalue's name.
+--- The function as plain data, for another Lua state. Its upvalues must be modules or plain values; else
+--- returns nil and the upvalue's name.
 local function pack(fn)
   local ok, code = pcall(string.dump, fn)
   if not ok then return nil, "a function in C" end
@@ -86,11 +88,14 @@ end
 local function absent(name, why)
   return function(wanted)
     if wanted ~= name then return nil end
-    return ("\n\tpackage.preload['%s'] stays on the script's worker: other workers cannot have %s"):format(name, why)
+    return ("\n\tpackage.preload['%s'] stays on the script's worker: other workers cannot have %s"):format(
+      name,
+      why
+    )
   end
 end
 
--- ---------------------------------------------------------------------------------------------------------- workers --
+-- ------------------------------------------------------------------------------------------------ workers --
 
 local take = {}
 
@@ -108,16 +113,18 @@ function take.preload(name, packed)
 end
 
 function take.run(_, packed)
-  if packed.module then require(packed.module) else unpacked(packed)() end
+  if packed.module then
+    require(packed.module)
+  else
+    unpacked(packed)()
+  end
 end
 
 local fixed = {}
 
 function take.fixed(name, value) fixed[name] = value end
 
-function take.behavior(name)
-  require("dozor.runtime.behaviors").forget(name)
-end
+function take.behavior(name) require("dozor.runtime.behaviors").forget(name) end
 
 local outdated = {}
 
@@ -157,7 +164,8 @@ local function take_all()
   end
 end
 
---- Applies the new settings, in order. Their code may load modules and wait, so a new Lua state leaves this to its first process.
+--- Applies the new settings, in order. Their code may load modules and wait, so a new Lua state leaves this
+--- to its first process.
 function M.catch_up()
   local me = core.current()
   if not me or taker == me or not core.next_setting(seen) then return end
@@ -186,31 +194,37 @@ function M.fixed(name, make)
   return fixed[name]
 end
 
--- ------------------------------------------------------------------------------------------------------- the script --
+-- --------------------------------------------------------------------------------------------- the script --
 
 --- Called in the script's Lua state before it runs: from now on its settings are copied to all workers.
 function M.lead()
   set_everywhere("arg", arg)
   local paths = { path = package.path, cpath = package.cpath }
   package.path, package.cpath = nil, nil
-  setmetatable(package, { __index = paths, __newindex = function(self, key, value)
-    if paths[key] == nil then return rawset(self, key, value) end
-    paths[key] = value
-    if type(value) == "string" then set_everywhere(key, value) end
-  end })
-  setmetatable(package.preload, { __newindex = function(self, name, fn)
-    rawset(self, name, fn)
-    if type(name) ~= "string" or type(fn) ~= "function" then return end
-    local packed, why = pack(fn)
-    set_everywhere("preload:" .. name, packed or { why = why })
-  end })
+  setmetatable(package, {
+    __index = paths,
+    __newindex = function(self, key, value)
+      if paths[key] == nil then return rawset(self, key, value) end
+      paths[key] = value
+      if type(value) == "string" then set_everywhere(key, value) end
+    end,
+  })
+  setmetatable(package.preload, {
+    __newindex = function(self, name, fn)
+      rawset(self, name, fn)
+      if type(name) ~= "string" or type(fn) ~= "function" then return end
+      local packed, why = pack(fn)
+      set_everywhere("preload:" .. name, packed or { why = why })
+    end,
+  })
 end
 
 local runs = 0
 
---- Runs a function, or loads a module, once on every worker, now here and elsewhere before that worker loads its next module or
---- behaviour; also on workers made later. For globals and settings that a whole program expects (jit.off(), a strict mode).
---- Other workers get a copy of the function: it may use globals, modules and locals that hold plain values.
+--- Runs a function, or loads a module, once on every worker, now here and elsewhere before that worker loads
+--- its next module or behaviour; also on workers made later. For globals and settings that a whole program
+--- expects (jit.off(), a strict mode). Other workers get a copy of the function: it may use globals, modules
+--- and locals that hold plain values.
 ---@param what string|function a module's name or a function
 function M.every_worker(what)
   local check = require "dozor.check"
@@ -219,13 +233,19 @@ function M.every_worker(what)
     packed = { module = what }
   elseif type(what) == "function" then
     packed, why = pack(what)
-    if not packed then check.fail("what", "a function that other workers can have (not with " .. why .. ")", what) end
+    if not packed then
+      check.fail("what", "a function that other workers can have (not with " .. why .. ")", what)
+    end
   else
     check.fail("what", "a module's name or a function", what)
   end
   runs = runs + 1
   set_everywhere(("run:%s %d"):format(core.self(), runs), packed)
-  if type(what) == "string" then require(what) else what() end
+  if type(what) == "string" then
+    require(what)
+  else
+    what()
+  end
 end
 
 add_places()

@@ -1,4 +1,5 @@
---- sim_file.lua - a list of values in a file that outlives simulated hosts: each of them reads it, and adds to its end.
+--- sim_file.lua - a list of values in a file that outlives simulated hosts: each of them reads it, and adds
+--- to its end.
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
@@ -9,12 +10,10 @@ M.__index = M
 
 ---@param name "store"|"notes" the disk that the node's store is on, or the notes of the whole run
 ---@param take fun(value: any): any gets each value once, in order
-function M.open(name, take)
-  return setmetatable({ name = name, take = take, at = 0 }, M)
-end
+function M.open(name, take) return setmetatable({ name = name, take = take, at = 0 }, M) end
 
---- Reads the new values, and returns the result of `take` for the last. A power cut may have left half a value: add() writes over
---- it.
+--- Reads the new values, and returns the result of `take` for the last. A power cut may have left half a
+--- value: add() writes over it.
 ---@return any
 function M:catch_up()
   local input, last = buffer.new():put(core.sim_read(self.name, self.at)), nil
@@ -31,7 +30,9 @@ end
 ---@return any
 function M:add(value, flush)
   self:catch_up()
-  if core.sim_write(self.name, self.at, frame.wrap(buffer.encode(value)), flush) then return self:catch_up() end
+  if core.sim_write(self.name, self.at, frame.wrap(buffer.encode(value)), flush) then
+    return self:catch_up()
+  end
 end
 
 --- Makes all earlier writes outlive a power cut.

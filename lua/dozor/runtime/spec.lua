@@ -7,7 +7,7 @@ local M = {}
 
 local getmetatable, pairs, type = getmetatable, pairs, type
 
--- -------------------------------------------------------------------------------------------------------- inherited --
+-- ---------------------------------------------------------------------------------------------- inherited --
 
 local FUNCTIONS = { start = true, node_selector = true } -- fields that may be one; others that are inherited are methods
 local PARTS = { "restart_intensity", "backoff", "mailbox_limit", "node_selector" }
@@ -18,14 +18,22 @@ local function own(fields)
   local inherited = type(meta) == "table" and meta.__index
   if not inherited then return fields end
   if type(inherited) ~= "table" then
-    error(core.make_error("invalid_spec",
-      "a supervisor or child spec cannot have a function as __index: which fields it gives is not known", { field = "" }), 0)
+    error(
+      core.make_error(
+        "invalid_spec",
+        "a supervisor or child spec cannot have a function as __index: which fields it gives is not known",
+        { field = "" }
+      ),
+      0
+    )
   end
   local copy = {}
   for key, value in pairs(own(inherited)) do
     if key ~= "__index" and (type(value) ~= "function" or FUNCTIONS[key]) then copy[key] = value end
   end
-  for key, value in pairs(fields) do copy[key] = value end
+  for key, value in pairs(fields) do
+    copy[key] = value
+  end
   return copy
 end
 
@@ -39,7 +47,9 @@ function M.whole(spec)
     if type(part) == "table" and getmetatable(part) then
       if copy == spec then
         copy = {}
-        for key, value in pairs(spec) do copy[key] = value end
+        for key, value in pairs(spec) do
+          copy[key] = value
+        end
       end
       copy[PARTS[i]] = own(part)
     end
@@ -51,18 +61,22 @@ local whole = M.whole
 
 --- The name under which every worker and node finds the behaviour, when the table is a module's; else a
 --- reference to the table.
-local function behavior_value(table_)
-  return registry.name_of(table_) or core.behavior_reference(table_)
-end
+local function behavior_value(table_) return registry.name_of(table_) or core.behavior_reference(table_) end
 
 local MAX_LEVELS = 64
 
 local function too_deep()
-  error(core.make_error("invalid_spec", ("supervisor: more than %d supervisors inside each other"):format(MAX_LEVELS),
-    { field = "supervisor" }), 0)
+  error(
+    core.make_error(
+      "invalid_spec",
+      ("supervisor: more than %d supervisors inside each other"):format(MAX_LEVELS),
+      { field = "supervisor" }
+    ),
+    0
+  )
 end
 
--- ----------------------------------------------------------------------------------------------------------- cycles --
+-- ------------------------------------------------------------------------------------------------- cycles --
 
 local walk
 
@@ -72,10 +86,18 @@ local function visit(name, where, way, seen)
   if not spec or seen[name] == false then return end
   if seen[name] then
     local first = 1
-    while way[first] ~= name do first = first + 1 end
+    while way[first] ~= name do
+      first = first + 1
+    end
     local cycle = table.concat(way, " > ", first) .. " > " .. name
-    error(core.make_error("invalid_spec", ("%s: these specs start each other without end: %s"):format(where.field, cycle),
-      { field = where.field, child_id = where.child_id, cycle = cycle }), 0)
+    error(
+      core.make_error(
+        "invalid_spec",
+        ("%s: these specs start each other without end: %s"):format(where.field, cycle),
+        { field = where.field, child_id = where.child_id, cycle = cycle }
+      ),
+      0
+    )
   end
   seen[name], way[#way + 1] = true, name
   walk(spec, "", where, way, seen)
@@ -85,7 +107,8 @@ end
 --- Can the child lead to another spec? Most cannot, and there may be very many of them.
 local function leads_on(child)
   if type(child) ~= "table" then return false end
-  return child.supervisor ~= nil or type(child.behavior) == "string" and registry.known_spec(child.behavior) ~= nil
+  return child.supervisor ~= nil
+    or type(child.behavior) == "string" and registry.known_spec(child.behavior) ~= nil
 end
 
 --- An error names the child's own field, not a field of a nested spec.
@@ -93,7 +116,9 @@ local function walk_child(child, field, where, way, seen)
   local function at(name)
     return where or { field = (field == "" and "" or field .. ".") .. name, child_id = child.id }
   end
-  if type(child.supervisor) == "table" then walk(child.supervisor, field .. ".supervisor", where, way, seen) end
+  if type(child.supervisor) == "table" then
+    walk(child.supervisor, field .. ".supervisor", where, way, seen)
+  end
   visit(child.supervisor, at "supervisor", way, seen)
   visit(child.behavior, at "behavior", way, seen)
 end
@@ -112,13 +137,11 @@ function walk(spec, field, where, way, seen)
   end
 end
 
---- Raises invalid_spec for supervisor specs that name each other in a circle. Functions are not asked: they may end it; how deep
---- supervisors may be inside each other is limited for all.
-local function check_cycles(spec, name)
-  walk(spec, "", nil, { name }, name and { [name] = true } or {})
-end
+--- Raises invalid_spec for supervisor specs that name each other in a circle. Functions are not asked: they
+--- may end it; how deep supervisors may be inside each other is limited for all.
+local function check_cycles(spec, name) walk(spec, "", nil, { name }, name and { [name] = true } or {}) end
 
--- --------------------------------------------------------------------------------------------------------- on their way --
+-- ------------------------------------------------------------------------------------------- on their way --
 
 local function child_to_send(child, level)
   if type(child) ~= "table" then return child end
@@ -126,7 +149,9 @@ local function child_to_send(child, level)
   local behavior, inner = child.behavior, child.supervisor
   if type(behavior) ~= "table" and type(inner) ~= "table" then return child end
   local copy = {}
-  for key, value in pairs(child) do copy[key] = value end
+  for key, value in pairs(child) do
+    copy[key] = value
+  end
   if type(behavior) == "table" then copy.behavior = behavior_value(behavior) end
   if type(inner) == "table" then copy.supervisor = M.prepare(inner, nil, level or 1) end
   return copy
@@ -152,10 +177,14 @@ function M.prepare(spec, name, level)
   if level > MAX_LEVELS then too_deep() end
   spec = whole(spec)
   local copy = {}
-  for key, value in pairs(spec) do copy[key] = value end
+  for key, value in pairs(spec) do
+    copy[key] = value
+  end
   if type(copy.children) == "table" then
     local children = {}
-    for i, child in pairs(copy.children) do children[i] = child_to_send(child, level) end
+    for i, child in pairs(copy.children) do
+      children[i] = child_to_send(child, level)
+    end
     copy.children = children
   end
   if copy.child_template ~= nil then copy.child_template = child_to_send(copy.child_template, level) end

@@ -1,5 +1,5 @@
---- test_runner.lua - `dozor test`: runs the tests one after another, each in a process of its own. A test's processes are ended after
---- it.
+--- test_runner.lua - `dozor test`: runs the tests one after another, each in a process of its own. A test's
+--- processes are ended after it.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
@@ -21,11 +21,9 @@ local tests = {}
 --- os.clock is simulated, too, so a test's CPU time comes from C.
 local ffi = require "ffi"
 ffi.cdef 'long dozor_cpu_time(void) __asm__("clock");'
-local function cpu_ms()
-  return tonumber(ffi.C.dozor_cpu_time()) / 1000
-end
+local function cpu_ms() return tonumber(ffi.C.dozor_cpu_time()) / 1000 end
 
--- ------------------------------------------------------------------------------------------------------------- files --
+-- -------------------------------------------------------------------------------------------------- files --
 
 --- The line "tests/meter_test.lua:12" is about; nil for a file that cannot be read.
 local function source_line(at)
@@ -33,7 +31,9 @@ local function source_line(at)
   local file = path and io.open(path)
   if not file then return nil end
   local text
-  for _ = 1, tonumber(number) do text = file:read "*l" end
+  for _ = 1, tonumber(number) do
+    text = file:read "*l"
+  end
   file:close()
   return text and text:match "^%s*(.-)%s*$"
 end
@@ -43,9 +43,7 @@ local loading_from
 --- Registers a test of the file.
 ---@param name string
 ---@param fn function
-function M.collect(name, fn)
-  tests[#tests + 1] = { file = loading_from, name = name, fn = fn }
-end
+function M.collect(name, fn) tests[#tests + 1] = { file = loading_from, name = name, fn = fn } end
 
 local function load_tests(path)
   loading_from = path
@@ -57,7 +55,7 @@ local function load_tests(path)
   if not ok then tests[#tests + 1] = { file = path, name = "the file can be loaded", why = why } end
 end
 
--- ------------------------------------------------------------------------------------------------------------ running --
+-- ------------------------------------------------------------------------------------------------ running --
 
 --- The text and place of an error that a test has raised.
 local function describe(err)
@@ -72,13 +70,19 @@ end
 --- Lists all that exists before a test, which the clean-up leaves alone.
 local function standing()
   local known = {}
-  for _, pid in ipairs(process.processes()) do known[pid] = true end
-  for _, sup in ipairs(supervisor.list()) do known[sup] = true end
+  for _, pid in ipairs(process.processes()) do
+    known[pid] = true
+  end
+  for _, sup in ipairs(supervisor.list()) do
+    known[sup] = true
+  end
   return known
 end
 
 local function end_what_is_new(known)
-  for number = 2, 8 do core.sim_power(number - 1, false) end
+  for number = 2, 8 do
+    core.sim_power(number - 1, false)
+  end
   local supervisors = supervisor.list()
   for i = #supervisors, 1, -1 do
     if not known[supervisors[i]] then pcall(supervisor.stop, supervisors[i]) end
@@ -87,13 +91,17 @@ local function end_what_is_new(known)
     if not known[pid] and pid ~= process.self() then process.kill(pid) end
   end
   if records.are_used() then records.ask("clear", "", "\255") end -- saved state
-  while core.simulated and #cluster.nodes() > 1 do process.sleep(10) end
-  while process.receive(0) do end
+  while core.simulated and #cluster.nodes() > 1 do
+    process.sleep(10)
+  end
+  while process.receive(0) do
+  end
 end
 
 local tester, elsewhere -- the process of the test that runs, and the first check that has failed in another one
 
---- A failed check fails the test, also where its error ends only a process or a handler that the test has started.
+--- A failed check fails the test, also where its error ends only a process or a handler that the test has
+--- started.
 ---@param err table
 function M.note_failure(err)
   if core.current() ~= tester then elsewhere = elsewhere or describe(err) end
@@ -117,7 +125,9 @@ local function run(test)
       end
       return elsewhere or problem
     end
-    if core.now() - began > WEEK_MS then problem = { text = "it still waited after a week of simulated time" } end
+    if core.now() - began > WEEK_MS then
+      problem = { text = "it still waited after a week of simulated time" }
+    end
     if cpu_ms() - cpu > REAL_MS then problem = { text = "it still ran after a minute" } end
     if problem and not msg then
       process.kill(pid)
@@ -126,30 +136,36 @@ local function run(test)
   end
 end
 
--- ------------------------------------------------------------------------------------------------------------ telling --
+-- ------------------------------------------------------------------------------------------------ telling --
 
-local function indented(text)
-  return "       " .. text:gsub("\n%s*$", ""):gsub("\n", "\n       ")
-end
+local function indented(text) return "       " .. text:gsub("\n%s*$", ""):gsub("\n", "\n       ") end
 
 local function tell_failure(problem, log)
   local source = problem.at and source_line(problem.at)
   if problem.at then print(indented(problem.at .. (source and ":  " .. source or ""))) end
   print(indented(problem.text))
-  if problem.text:find("available under the simulator", 1, true) then print(indented "On the real clock: dozor test --real-time") end
+  if problem.text:find("available under the simulator", 1, true) then
+    print(indented "On the real clock: dozor test --real-time")
+  end
   if problem.trace and select(2, problem.trace:gsub("\n", "")) > 1 then print(indented(problem.trace)) end
   local lines = {}
-  for line in (log or ""):gmatch "[^\n]+" do lines[#lines + 1] = line end
+  for line in (log or ""):gmatch "[^\n]+" do
+    lines[#lines + 1] = line
+  end
   if #lines == 0 then return end
   print(indented "logged meanwhile:")
-  for i = math.max(1, #lines - LOG_LINES + 1), #lines do print(indented("  " .. lines[i])) end
+  for i = math.max(1, #lines - LOG_LINES + 1), #lines do
+    print(indented("  " .. lines[i]))
+  end
 end
 
 --- Ends the host with PASSED if all tests have passed, and there were some.
 ---@param filter string only tests whose name holds it
 ---@param ... string files
 function M.run(filter, ...)
-  for _, path in ipairs { ... } do load_tests(path) end
+  for _, path in ipairs { ... } do
+    load_tests(path)
+  end
   local passed, failed, file = 0, 0, nil
   for _, test in ipairs(tests) do
     if test.name:find(filter, 1, true) then
@@ -164,7 +180,9 @@ function M.run(filter, ...)
       passed, failed = passed + (problem and 0 or 1), failed + (problem and 1 or 0)
     end
   end
-  if passed + failed == 0 then print(filter == "" and "no tests" or ("no test's name holds '%s'"):format(filter)) end
+  if passed + failed == 0 then
+    print(filter == "" and "no tests" or ("no test's name holds '%s'"):format(filter))
+  end
   print(("%d passed, %d failed"):format(passed, failed))
   require "dozor".shutdown(failed == 0 and passed > 0 and PASSED or FAILED)
 end

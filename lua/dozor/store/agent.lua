@@ -1,6 +1,7 @@
 --- agent.lua - `dozor agent`, the process beside a host that keeps its records on the disk or in a database.
---- The host talks to it through sockets in frames (frame.lua). The first frame has the settings (see open), and is answered by true.
---- Each later one is a batch with four values for each operation, answered by the list of their results, in the same order:
+--- The host talks to it through sockets in frames (frame.lua). The first frame has the settings (see open),
+--- and is answered by true. Each later one is a batch with four values for each operation, answered by the
+--- list of their results, in the same order:
 ---
 ---   "save",  key, owner, value    true; false when another owner has claimed the record, or it is gone
 ---   "claim", key, owner, false    from now on only this owner saves it; the value, or false
@@ -12,10 +13,11 @@
 ---   "clear", after, before, false how many there were between the two keys, now gone
 ---   "list",  after, before, false up to 1,000 keys between the two, each with its value behind it
 ---
---- All batches that have come while others were committed are committed together. A frame { message =, fatal = } says why the store
---- does not work, an empty list that it works again. If it is not fatal the agent tries again; a batch is answered only when it is safe.
---- Each operation can be repeated without harm: a host whose agent was killed sends what was not answered to the next one.
---- With the setting `backup` the agent copies the store to that file instead, answers, and ends.
+--- All batches that have come while others were committed are committed together. A frame { message =, fatal
+--- = } says why the store does not work, an empty list that it works again. If it is not fatal the agent
+--- tries again; a batch is answered only when it is safe. Each operation can be repeated without harm: a host
+--- whose agent was killed sends what was not answered to the next one. With the setting `backup` the agent
+--- copies the store to that file instead, answers, and ends.
 
 local ffi = require "ffi"
 local buffer = require "string.buffer"
@@ -60,9 +62,7 @@ local LOCK_MS = 2000 -- how long the agent of a host that was killed may still b
 
 ---@param errno integer
 ---@return string
-function M.error_text(errno)
-  return ffi.string(C.strerror(errno))
-end
+function M.error_text(errno) return ffi.string(C.strerror(errno)) end
 
 local clock = ffi.new "struct timespec"
 
@@ -71,14 +71,12 @@ local function now_ms()
   return tonumber(clock.seconds) * 1000 + tonumber(clock.nanoseconds) / 1e6
 end
 
-local function fail(message, fatal)
-  error({ message = message, fatal = fatal }, 0)
-end
+local function fail(message, fatal) error({ message = message, fatal = fatal }, 0) end
 
--- ---------------------------------------------------------------------------------------------------------- sockets --
+-- ------------------------------------------------------------------------------------------------ sockets --
 
---- The first one is of the process that started this one: settings come there, then the other sockets, one for each worker. Batches
---- come on those.
+--- The first one is of the process that started this one: settings come there, then the other sockets, one
+--- for each worker. Batches come on those.
 local sockets = { { fd = 3, input = buffer.new() } }
 local watched = ffi.new("struct pollfd[1]", { { 3, POLLIN, 0 } })
 local askers = {} -- the socket of each batch that is not answered
@@ -87,13 +85,13 @@ local host_is_gone = false
 
 local function watch()
   watched = ffi.new("struct pollfd[?]", #sockets)
-  for i, socket in ipairs(sockets) do watched[i - 1].fd, watched[i - 1].events = socket.fd, POLLIN end
+  for i, socket in ipairs(sockets) do
+    watched[i - 1].fd, watched[i - 1].events = socket.fd, POLLIN
+  end
 end
 
 --- Is there something to read (or the end of it) within the time? -1: however long it takes.
-local function wait_readable(timeout_ms)
-  return C.poll(watched, #sockets, timeout_ms) > 0
-end
+local function wait_readable(timeout_ms) return C.poll(watched, #sockets, timeout_ms) > 0 end
 
 --- A worker that does not read for so long is stuck: its answers are lost, as with a killed agent.
 local function write_to(socket, bytes)
@@ -113,19 +111,23 @@ end
 
 local WORKS = frame.wrap(buffer.encode {})
 
---- The first socket comes last: its process has pending children started, whose workers must know by then that the store works.
+--- The first socket comes last: its process has pending children started, whose workers must know by then
+--- that the store works.
 local function tell_all(bytes)
-  for i = #sockets, 1, -1 do write_to(sockets[i], bytes) end
+  for i = #sockets, 1, -1 do
+    write_to(sockets[i], bytes)
+  end
 end
 
---- Checks that the host lives: while the agent waits for the store it does not read, and would miss the socket's end.
+--- Checks that the host lives: while the agent waits for the store it does not read, and would miss the
+--- socket's end.
 local function look_for_host()
   C.poll(watched, 1, 0)
   host_is_gone = host_is_gone or bit.band(watched[0].revents, POLLHUP) ~= 0
 end
 
---- Sends a batch's results to its socket, and the store's failures and recoveries to all sockets. False: the host has gone, the
---- batch was never acknowledged, and another agent may be at work.
+--- Sends a batch's results to its socket, and the store's failures and recoveries to all sockets. False: the
+--- host has gone, the batch was never acknowledged, and another agent may be at work.
 local function write(value)
   local bytes = frame.wrap(buffer.encode(value))
   if value.message then
@@ -154,7 +156,8 @@ local parts = ffi.new("struct iovec[1]", { { byte, 1 } })
 local message = ffi.new "struct msghdr"
 
 local function take_socket()
-  message.parts, message.part_count, message.control, message.control_size = parts, 1, control, ffi.sizeof(control)
+  message.parts, message.part_count, message.control, message.control_size =
+    parts, 1, control, ffi.sizeof(control)
   local n = tonumber(C.recvmsg(sockets[1].fd, message, 0))
   if n > 0 and message.control_size > 0 then
     local socket = { fd = control.fd, input = buffer.new() }
@@ -167,7 +170,8 @@ local function take_socket()
   return n > 0 or n < 0 and ffi.errno() == EINTR
 end
 
---- Closes a socket. Its descriptor is forgotten, so that no answer goes to a later socket with the same number.
+--- Closes a socket. Its descriptor is forgotten, so that no answer goes to a later socket with the same
+--- number.
 local function drop(i)
   C.close(sockets[i].fd)
   sockets[i].fd = -1
@@ -177,7 +181,9 @@ end
 
 --- Puts complete batches into `input`, older sockets first, so that a repeated request follows the original.
 local function gather(input)
-  for i, socket in ipairs(sockets) do socket.is_ready = watched[i - 1].revents ~= 0 end
+  for i, socket in ipairs(sockets) do
+    socket.is_ready = watched[i - 1].revents ~= 0
+  end
   local i = 2
   while sockets[i] do
     local socket = sockets[i]
@@ -186,7 +192,11 @@ local function gather(input)
       askers[#askers + 1] = socket
       input:put(frame.wrap(bytes))
     end
-    if is_open then i = i + 1 else drop(i) end
+    if is_open then
+      i = i + 1
+    else
+      drop(i)
+    end
   end
 end
 
@@ -196,11 +206,13 @@ local function read(input)
   gather(input)
   if not sockets[1].is_ready or take_socket() then return true end
   host_is_gone = true
-  while #sockets > 1 and C.poll(watched + 1, #sockets - 1, 0) > 0 do gather(input) end
+  while #sockets > 1 and C.poll(watched + 1, #sockets - 1, 0) > 0 do
+    gather(input)
+  end
   return false
 end
 
--- -------------------------------------------------------------------------------------------------------- directory --
+-- ---------------------------------------------------------------------------------------------- directory --
 
 --- A store belongs to one host at a time, or to nodes that all share it.
 local function open_lock(path)
@@ -232,7 +244,10 @@ end
 --- To SQLite an empty file is a new one. The lock's file is empty, too, until the store has been opened once.
 local function refuse_cut(path)
   if size_of(path) == 0 and size_of(path .. ".lock") > 0 then
-    fail(path .. ": is empty, and had records before. Put a backup in its place, or delete it to begin anew", true)
+    fail(
+      path .. ": is empty, and had records before. Put a backup in its place, or delete it to begin anew",
+      true
+    )
   end
 end
 
@@ -251,8 +266,8 @@ local function end_turn(engine)
   if engine.turn then C.flock(engine.turn, LOCK_UN) end
 end
 
---- Makes the function that runs every second. It flushes SQLite's log of commits, unless each commit does. It also checks that the file
---- is still there: writes to a deleted file succeed, and are lost.
+--- Makes the function that runs every second. It flushes SQLite's log of commits, unless each commit does. It
+--- also checks that the file is still there: writes to a deleted file succeed, and are lost.
 local function looks_after(path, flushes)
   local log = -1
   return function()
@@ -264,10 +279,12 @@ local function looks_after(path, flushes)
   end
 end
 
---- Opens the store: { url = "postgresql://...", host = ID } or { path = FILE }, with `flush` and `shared`. `again` says that this
---- agent replaces another one; it then waits for a store that does not work.
+--- Opens the store: { url = "postgresql://...", host = ID } or { path = FILE }, with `flush` and `shared`.
+--- `again` says that this agent replaces another one; it then waits for a store that does not work.
 local function open(settings)
-  if settings.url then return require("dozor.store.postgres").open(settings.url, settings.host, settings.again) end
+  if settings.url then
+    return require("dozor.store.postgres").open(settings.url, settings.host, settings.again)
+  end
   local held = lock(settings.path .. ".lock", settings.shared)
   if settings.again then refuse_deleted(settings.path) end
   local turn = settings.shared and open_lock(settings.path .. ".turn") or nil
@@ -305,7 +322,7 @@ local function back_up(settings)
   error(err, 0)
 end
 
--- ---------------------------------------------------------------------------------------------------------- commits --
+-- ------------------------------------------------------------------------------------------------ commits --
 
 --- The operations of all batches that are complete, and how many there are in each.
 local function take_batches(input)
@@ -313,7 +330,9 @@ local function take_batches(input)
   for bytes in frame.next, input do
     local batch = frame.values(bytes)
     local n = #all
-    for i = 1, #batch do all[n + i] = batch[i] end
+    for i = 1, #batch do
+      all[n + i] = batch[i]
+    end
     sizes[#sizes + 1] = #batch / 4
   end
   return all, sizes
@@ -324,7 +343,9 @@ local function answer(host, sizes, results)
   local at = 0
   for _, size in ipairs(sizes) do
     local part = {}
-    for i = 1, size do part[i] = results[at + i] end
+    for i = 1, size do
+      part[i] = results[at + i]
+    end
     at = at + size
     if not host.write(part) then return false end
   end
@@ -366,7 +387,9 @@ function M.serve(engine, host, input)
       look_at = nil
     end
     here = host.read(input)
-    while here and host.wait_readable(0) do here = host.read(input) end
+    while here and host.wait_readable(0) do
+      here = host.read(input)
+    end
     local all, sizes = take_batches(input)
     if #sizes > 0 then
       here = commit(engine, host, all, sizes) and here
@@ -375,10 +398,16 @@ function M.serve(engine, host, input)
   end
 end
 
-local host = { read = read, write = write, wait_readable = wait_readable, now_ms = now_ms,
-  pause = function(ms) C.poll(nil, 0, ms) end }
+local host = {
+  read = read,
+  write = write,
+  wait_readable = wait_readable,
+  now_ms = now_ms,
+  pause = function(ms) C.poll(nil, 0, ms) end,
+}
 
---- The process. It goes on when the terminal's Ctrl-C reaches it: the host has something to save until its own end.
+--- The process. It goes on when the terminal's Ctrl-C reaches it: the host has something to save until its
+--- own end.
 function M.main()
   for _, number in ipairs { SIGHUP, SIGINT, SIGTERM } do
     C.signal(number, ffi.cast("void (*)(int)", 1))

@@ -1,5 +1,5 @@
---- client.lua - the host's records: see agent.lua for the operations, service.lua for the process that is asked.
---- Changes that the processes of a worker save at the same time go there in one message.
+--- client.lua - the host's records: see agent.lua for the operations, service.lua for the process that is
+--- asked. Changes that the processes of a worker save at the same time go there in one message.
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
@@ -17,7 +17,7 @@ local encode, concat, remove = buffer.encode, table.concat, table.remove
 local self, call, result = core.self, core.call, core.result
 local await_token, await_park, await_wake = core.await_token, core.await_park, core.await_wake
 
--- ----------------------------------------------------------------------------------------------------- the host's store --
+-- --------------------------------------------------------------------------------------- the host's store --
 
 local store -- the pid of the process that is asked: this worker's connection to the agent, or the host's process for the store
 
@@ -31,8 +31,8 @@ local function file_name()
   return ((arg and arg[0] or "dozor"):match "[^/]*$":gsub("%.lua$", ""))
 end
 
---- One file for each node; without a cluster it is named after the script. A script may join a cluster or leave it, so the first named
---- supervisor settles the name.
+--- One file for each node; without a cluster it is named after the script. A script may join a cluster or
+--- leave it, so the first named supervisor settles the name.
 ---@return string
 function M.file_name() return require("dozor.runtime.settings").fixed("store_file", file_name) end
 
@@ -49,16 +49,17 @@ end
 
 --- Returns the process of this name, and starts it if need be.
 local function the_one(behavior, name, flags)
-  local ok, found = pcall(function()
-    return core.spawn(behavior, nil, name, nil, flags, "infinity") or core.spawn_result(flags)
-  end)
+  local ok, found = pcall(
+    function() return core.spawn(behavior, nil, name, nil, flags, "infinity") or core.spawn_result(flags) end
+  )
   if ok then return found end
   if found.code == "name_taken" then return found.owner end
   error(found.reason or found, 0)
 end
 
---- Starts the store's processes, and returns the one that this worker asks. "$kept" marks a store that has been open, so it starts only
---- when "$store" has answered: somebody else may have started that, and it may still be opening the file.
+--- Starts the store's processes, and returns the one that this worker asks. "$kept" marks a store that has
+--- been open, so it starts only when "$store" has answered: somebody else may have started that, and it may
+--- still be opening the file.
 local function start()
   local has_agent = core.store ~= "memory" and not core.simulated
   local found = the_one("dozor.store.service", "$store", core.simulated and HIDDEN or HIDDEN + OWN_WORKER)
@@ -68,7 +69,8 @@ local function start()
   return the_one(require("dozor.store.connection").behavior, "$store/" .. core.own_info().worker, HIDDEN)
 end
 
---- Opens the host's store, unless it is open; raises if it cannot. Tries again if the agent is killed meanwhile.
+--- Opens the host's store, unless it is open; raises if it cannot. Tries again if the agent is killed
+--- meanwhile.
 function M.open()
   while not store do
     local ok, found = pcall(start)
@@ -110,7 +112,8 @@ function M.open_for_supervisor()
   if not M.are_used() and M.may_exist() then M.open() end
 end
 
---- The process that opens the store for supervisors that no script starts: another node has placed them here, say.
+--- The process that opens the store for supervisors that no script starts: another node has placed them here,
+--- say.
 local opener = {}
 
 function opener.init()
@@ -118,7 +121,10 @@ function opener.init()
   local function started(path)
     if require("dozor.store.kept").is_named(path) then core.cast(me, "open") end
   end
-  require("dozor.events").on_event(function(event) started(event.path) end, { types = { "supervisor_started" } })
+  require("dozor.events").on_event(
+    function(event) started(event.path) end,
+    { types = { "supervisor_started" } }
+  )
   local supervisor = require "dozor.supervisor"
   for _, sup in ipairs(supervisor.list()) do
     local ok, stats = pcall(supervisor.stats, sup)
@@ -138,8 +144,8 @@ local function is_usable(directory)
   return uv.fs_access(directory .. "/", "W")
 end
 
---- Opens the store at the host's start, so that a failure is reported at once; but later if the name of its file is not settled
---- or another node has yet to make it.
+--- Opens the store at the host's start, so that a failure is reported at once; but later if the name of its
+--- file is not settled or another node has yet to make it.
 function M.open_for_host()
   local exists, is_settled = M.may_exist(), M.shared() or not core.node():find "^local@"
   if exists and (is_settled or core.store and not is_usable(core.store)) then return M.open() end
@@ -166,8 +172,8 @@ function M.shared()
   return core.store ~= nil and (core.store:find "^postgresql://" or core.store:find "^shared:") ~= nil
 end
 
---- Asks until there is an answer: each operation may be done twice, so it is asked again when the agent was killed. A process that
---- waits long can be stopped meanwhile.
+--- Asks until there is an answer: each operation may be done twice, so it is asked again when the agent was
+--- killed. A process that waits long can be stopped meanwhile.
 ---@param operations string
 ---@param count integer how many there are
 ---@param on_late? fun() called when it takes long
@@ -194,9 +200,7 @@ local function insist(operations, count, on_late, gives_up)
 end
 
 --- An operation without its value.
-local function begin(name, key, owner)
-  return encode(name) .. encode(key) .. encode(owner or false)
-end
+local function begin(name, key, owner) return encode(name) .. encode(key) .. encode(owner or false) end
 
 --- Does one operation of agent.lua. Returns when that is safe, however long it takes.
 ---@param name string
@@ -204,11 +208,10 @@ end
 ---@param owner? string
 ---@param value? string
 ---@return any
-function M.ask(name, key, owner, value)
-  return insist(begin(name, key, owner) .. encode(value or false), 1)[1]
-end
+function M.ask(name, key, owner, value) return insist(begin(name, key, owner) .. encode(value or false), 1)[1] end
 
---- The same, but while the store does not work it gives nil and the error store_unavailable. The operation may still be done later.
+--- The same, but while the store does not work it gives nil and the error store_unavailable. The operation
+--- may still be done later.
 ---@return any
 ---@return { code: string, message: string }?
 function M.try(name, key, owner, value)
@@ -229,8 +232,8 @@ function M.peek(key)
   return ok and answer[1] or nil
 end
 
---- Makes the process the record's owner, and returns the saved value, or false. Raises store_unavailable while the store does not
---- work.
+--- Makes the process the record's owner, and returns the saved value, or false. Raises store_unavailable
+--- while the store does not work.
 ---@param key string
 ---@param owner dozor.Pid
 ---@return string|false
@@ -241,10 +244,11 @@ function M.claim(key, owner)
   return value
 end
 
--- -------------------------------------------------------------------------------------------------------------- changes --
+-- ------------------------------------------------------------------------------------------------ changes --
 
---- The queue of changes, each { begun =, pid =, value =, token =, saved =, err = }. A saving process adds its change and waits,
---- so it can be stopped or killed at any moment. Carriers are processes that send the queued changes to the store in batches.
+--- The queue of changes, each { begun =, pid =, value =, token =, saved =, err = }. A saving process adds its
+--- change and waits, so it can be stopped or killed at any moment. Carriers are processes that send the
+--- queued changes to the store in batches.
 local changes, first, last = {}, 1, 0
 local carriers = 0
 local idle = {} -- carriers that wait, each with the token that wakes it
@@ -265,7 +269,9 @@ local function take_along(taken)
 end
 
 local function wake(list, from, to)
-  for i = from, to do await_wake(list[i].pid, list[i].token) end
+  for i = from, to do
+    await_wake(list[i].pid, list[i].token)
+  end
 end
 
 local function carry(taken)
@@ -275,7 +281,9 @@ local function carry(taken)
     wake(changes, first, last)
   end)
   is_late = false
-  for i = 1, #taken do taken[i].saved = results[i] end
+  for i = 1, #taken do
+    taken[i].saved = results[i]
+  end
   wake(taken, 1, #taken)
 end
 
@@ -289,7 +297,9 @@ local function carry_all()
       local ok, err = pcall(carry, taken)
       if not ok then
         out:reset()
-        for i = 1, #taken do taken[i].err = err end
+        for i = 1, #taken do
+          taken[i].err = err
+        end
         wake(taken, 1, #taken)
       end
     end
@@ -309,10 +319,18 @@ function M.changes_of(key, owner)
     core.spawn_hidden(carry_all)
     result()
   end
-  return { begun = begin("save", key, owner), pid = owner, value = false, token = 0, saved = false, err = false }
+  return {
+    begun = begin("save", key, owner),
+    pid = owner,
+    value = false,
+    token = 0,
+    saved = false,
+    err = false,
+  }
 end
 
---- Saves a change; returns when it is safe. Those of many processes of a worker go to the store in one message.
+--- Saves a change; returns when it is safe. Those of many processes of a worker go to the store in one
+--- message.
 ---@param change table what changes_of() gave
 ---@param value string
 ---@return boolean saved false: another owner has claimed the record

@@ -1,5 +1,5 @@
---- connection.lua - a worker's connection to the agent (agent.lua), and the process that has it. Requests gather while the agent
---- commits earlier ones.
+--- connection.lua - a worker's connection to the agent (agent.lua), and the process that has it. Requests
+--- gather while the agent commits earlier ones.
 --- The process ends with the connection. Unanswered requests are then repeated on the next one.
 
 local core = require "dozor.core"
@@ -19,13 +19,18 @@ M.SILENT_MS = 5000
 ---@param pipe { write: fun(self: table, bytes: string) }
 ---@return table
 function M.new(pipe)
-  return setmetatable({ pipe = pipe, gathered = buffer.new(), askers = {}, flying = {}, first = 1, last = 0 }, M)
+  return setmetatable(
+    { pipe = pipe, gathered = buffer.new(), askers = {}, flying = {}, first = 1, last = 0 },
+    M
+  )
 end
 
 --- Sends the queued requests, if the agent can take more.
 local function flush(self)
   if self.last - self.first + 1 >= IN_FLIGHT or #self.askers == 0 then return end
-  for _, asker in ipairs(self.askers) do self.gathered:put(asker.operations) end
+  for _, asker in ipairs(self.askers) do
+    self.gathered:put(asker.operations)
+  end
   self.pipe:write(frame.wrap(self.gathered:get()))
   self.last = self.last + 1
   self.flying[self.last], self.askers = self.askers, {}
@@ -38,7 +43,9 @@ local function answered(self, results)
   flush(self)
   for _, asker in ipairs(askers) do
     local part = {}
-    for i = 1, asker.count do part[i] = results[at + i] end
+    for i = 1, asker.count do
+      part[i] = results[at + i]
+    end
     at = at + asker.count
     if not asker.has_given_up then process.reply(asker.from, part) end
   end
@@ -58,13 +65,16 @@ local function give_up(self, askers)
   return waiting
 end
 
---- A message of the agent: a batch's results, { message = } when the store does not work, or an empty list when it does again.
+--- A message of the agent: a batch's results, { message = } when the store does not work, or an empty list
+--- when it does again.
 ---@param value any[]|{ message: string }
 function M:heard(value)
   self.cause = value.message
   if #value > 0 then return answered(self, value) end
   if not self.cause then return end
-  for i = self.first, self.last do give_up(self, self.flying[i]) end
+  for i = self.first, self.last do
+    give_up(self, self.flying[i])
+  end
   self.askers = give_up(self, self.askers) -- a claim that is sent late would take the record from the child's next process
 end
 
@@ -79,8 +89,9 @@ function M:ask(message, from)
   return process.NOREPLY
 end
 
---- Watches for an agent that is frozen, or hangs on its disk or database: it cannot say so itself. Looks are counted instead of time,
---- for this worker may be the one that stood still. The timer runs only while batches wait.
+--- Watches for an agent that is frozen, or hangs on its disk or database: it cannot say so itself. Looks are
+--- counted instead of time, for this worker may be the one that stood still. The timer runs only while
+--- batches wait.
 local function watch(self)
   self.looks = 0
   self.timer:start(LOOK_MS, LOOK_MS, function()
@@ -90,7 +101,10 @@ local function watch(self)
     end
     self.looks = self.looks + 1
     if self.looks * LOOK_MS <= M.SILENT_MS or self.cause then return end
-    process.cast("$store", { message = ("the agent has not answered for %g s"):format(M.SILENT_MS / 1000), silent = true })
+    process.cast(
+      "$store",
+      { message = ("the agent has not answered for %g s"):format(M.SILENT_MS / 1000), silent = true }
+    )
   end)
 end
 
@@ -99,7 +113,10 @@ M.behavior = {}
 
 function M.behavior.init()
   local uv = require "dozor.uv"
-  local ends, pipe, input = assert(uv.socketpair("stream", nil, { nonblock = true }, { nonblock = true })), uv.new_pipe(false), buffer.new()
+  local ends, pipe, input =
+    assert(uv.socketpair("stream", nil, { nonblock = true }, { nonblock = true })),
+    uv.new_pipe(false),
+    buffer.new()
   pipe:open(ends[1])
   local ok, cause = pcall(process.call, "$store", { connection = ends[2], pid = core.self() }, "infinity")
   if not ok then
@@ -113,7 +130,9 @@ function M.behavior.init()
     if failure or not part then core.exit { code = "store_unavailable", message = "the agent has ended" } end
     self.looks = self.looks and 0
     input:put(part)
-    for bytes in frame.next, input do self:heard(buffer.decode(bytes)) end
+    for bytes in frame.next, input do
+      self:heard(buffer.decode(bytes))
+    end
   end)
   return self
 end

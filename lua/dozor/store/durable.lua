@@ -1,6 +1,6 @@
 --- durable.lua - behaviours whose state survives: their callbacks with the saving around them.
---- Between its callbacks the core has such a process's record here as its state (see init), so nothing but these callbacks knows of
---- saving, and other behaviours pay nothing for it.
+--- Between its callbacks the core has such a process's record here as its state (see init), so nothing but
+--- these callbacks knows of saving, and other behaviours pay nothing for it.
 
 local core = require "dozor.core"
 local log = require "dozor.log"
@@ -14,7 +14,7 @@ local select, type = select, type
 
 local WARN_BYTES, MAX_BYTES = 64 * 1024, 1024 * 1024
 
--- ------------------------------------------------------------------------------------------------------------- identity --
+-- ----------------------------------------------------------------------------------------------- identity --
 
 local function invalid(field, text)
   error(core.make_error("invalid_spec", text, { field = field, durable = true }), 0)
@@ -22,7 +22,8 @@ end
 
 local STAYS = { local_first = true, ["local"] = true }
 
---- Does the child of this path always start on this node? Its selector says so, and those of the supervisors above it.
+--- Does the child of this path always start on this node? Its selector says so, and those of the supervisors
+--- above it.
 local function stays_here(sup, path)
   local supervisor = require "dozor.supervisor"
   local child = supervisor.child(sup, require("dozor.store.kept").id_in(path))
@@ -42,17 +43,31 @@ local function tell_unsaved(name)
   log.warn("a process without a supervisor saves nothing", { behavior = name })
 end
 
---- The key of the record of the process that starts. It is found again after a restart of the host, so its path has to be the same.
---- nil: it has none.
+--- The key of the record of the process that starts. It is found again after a restart of the host, so its
+--- path has to be the same. nil: it has none.
 local function key_of(name)
   local path = core.start_path()
   local why = ("'%s' saves its state: "):format(name)
   if not path then return tell_unsaved(name) end
-  if path:find "^sup_%d+@[^/]*#" then invalid("name", why .. "its supervisor, or the one above all others, needs a name") end
-  if path:find "/child_%d+$" then invalid("id", why .. "it needs an id of its own (supervisor.ensure_child gives it one)") end
-  if not records.shared() and not core.node():find "^local@" and not stays_here(core.own_info().supervisor, path) then
-    invalid("store", why .. ("on %s it could start where its record is not. Give all nodes one store (postgresql://...), or the child " ..
-      "and the supervisors above it node_selector = \"local\" or { node = ... }"):format(core.node()))
+  if path:find "^sup_%d+@[^/]*#" then
+    invalid("name", why .. "its supervisor, or the one above all others, needs a name")
+  end
+  if path:find "/child_%d+$" then
+    invalid("id", why .. "it needs an id of its own (supervisor.ensure_child gives it one)")
+  end
+  if
+    not records.shared()
+    and not core.node():find "^local@"
+    and not stays_here(core.own_info().supervisor, path)
+  then
+    invalid(
+      "store",
+      why
+        .. (
+          "on %s it could start where its record is not. Give all nodes one store (postgresql://...), or the child "
+          .. 'and the supervisors above it node_selector = "local" or { node = ... }'
+        ):format(core.node())
+    )
   end
   return M.key(path, name)
 end
@@ -60,9 +75,7 @@ end
 --- Ids in a path are escaped, so "//" is in none.
 ---@param path string "meters/c-17"
 ---@param behavior string
-function M.key(path, behavior)
-  return "state/" .. path .. "//" .. behavior
-end
+function M.key(path, behavior) return "state/" .. path .. "//" .. behavior end
 
 local function is_list_of_names(value)
   if type(value) ~= "table" or #value == 0 then return false end
@@ -78,8 +91,14 @@ end
 function M.check(what, behavior)
   local function wrong(field, expected)
     local got = type(behavior[field])
-    error(core.make_error("bad_argument", ("%s: %s must be %s, got a %s"):format(what, field, expected, got),
-      { argument = field, expected = expected, got = got }), 0)
+    error(
+      core.make_error(
+        "bad_argument",
+        ("%s: %s must be %s, got a %s"):format(what, field, expected, got),
+        { argument = field, expected = expected, got = got }
+      ),
+      0
+    )
   end
   if behavior.durable ~= true and not is_list_of_names(behavior.durable) then
     wrong("durable", "true or a list of the state's fields")
@@ -89,10 +108,11 @@ function M.check(what, behavior)
   end
 end
 
--- ----------------------------------------------------------------------------------------------------------- partitions --
+-- --------------------------------------------------------------------------------------------- partitions --
 
--- Both sides of a partition may start a child, and the copy that outlives the heal need not be the one that claimed the record last.
--- After a heal each process compares its record before its next turn; several times, because the other copy takes a moment to end.
+-- Both sides of a partition may start a child, and the copy that outlives the heal need not be the one that
+-- claimed the record last. After a heal each process compares its record before its next turn; several times,
+-- because the other copy takes a moment to end.
 local CHECK_PAUSES_MS = { 250, 750, 3000 }
 local checks = 0 -- grows whenever the processes of this worker have to compare
 local is_watching = false
@@ -133,17 +153,26 @@ local function take_back(self)
   return records.try("claim", self.key, self.owner) == self.stored
 end
 
--- --------------------------------------------------------------------------------------------------------------- saving --
+-- ------------------------------------------------------------------------------------------------- saving --
 
 --- Makes the function that packs a state's durable fields into a record, which begins with `head`.
 local function reader(fields, head)
-  if fields == true then return function(state) return pack(state, "state", head) end end
+  if fields == true then
+    return function(state) return pack(state, "state", head) end
+  end
   local picked = {}
   return function(state)
     if type(state) ~= "table" then
-      error(("a state with durable fields has to stay a table, and the callback returned a %s"):format(type(state)), 0)
+      error(
+        ("a state with durable fields has to stay a table, and the callback returned a %s"):format(
+          type(state)
+        ),
+        0
+      )
     end
-    for i = 1, #fields do picked[fields[i]] = state[fields[i]] end
+    for i = 1, #fields do
+      picked[fields[i]] = state[fields[i]]
+    end
     return pack(picked, "state", head)
   end
 end
@@ -154,12 +183,18 @@ local function largest_field(fields, state)
   local largest, most = nil, 0
   local function weigh(field)
     local bytes = #pack(state[field])
-    if bytes > most then largest, most = tostring(field), bytes end
+    if bytes > most then
+      largest, most = tostring(field), bytes
+    end
   end
   if fields == true then
-    for field in pairs(state) do weigh(field) end
+    for field in pairs(state) do
+      weigh(field)
+    end
   else
-    for _, field in ipairs(fields) do weigh(field) end
+    for _, field in ipairs(fields) do
+      weigh(field)
+    end
   end
   return largest
 end
@@ -168,11 +203,24 @@ local function check_size(self, bytes, state)
   if #bytes <= WARN_BYTES or self.warned and #bytes <= MAX_BYTES then return end
   local field = largest_field(self.fields, state)
   if #bytes > MAX_BYTES then
-    error(core.make_error("too_large", ("the saved state of %s has %d bytes, most of them in %s, and 1 MiB is the most")
-      :format(self.key, #bytes, field or "one value"), { bytes = #bytes, field = field }), 0)
+    error(
+      core.make_error(
+        "too_large",
+        ("the saved state of %s has %d bytes, most of them in %s, and 1 MiB is the most"):format(
+          self.key,
+          #bytes,
+          field or "one value"
+        ),
+        { bytes = #bytes, field = field }
+      ),
+      0
+    )
   end
   self.warned = true
-  log.warn("a large state is written whole with each change", { record = self.key, bytes = #bytes, largest_field = field })
+  log.warn(
+    "a large state is written whole with each change",
+    { record = self.key, bytes = #bytes, largest_field = field }
+  )
 end
 
 --- After a callback: saves its changes, then sends the messages that were held back.
@@ -191,20 +239,27 @@ local function settle(self, state)
     end
   end
   self.state = state
-  repeat until let_go()
+  repeat
+  until let_go()
 end
 
--- ------------------------------------------------------------------------------------------------------------ callbacks --
+-- ---------------------------------------------------------------------------------------------- callbacks --
 
 --- The table that init made stays the state: it may have a metatable, and callbacks may hold it.
 local function lay_over_whole(state, fields, saved)
   if type(state) ~= "table" or type(saved) ~= "table" then return saved end
   if fields == true then
-    for field in pairs(state) do state[field] = nil end
+    for field in pairs(state) do
+      state[field] = nil
+    end
   else
-    for _, field in ipairs(fields) do state[field] = nil end
+    for _, field in ipairs(fields) do
+      state[field] = nil
+    end
   end
-  for field, value in pairs(saved) do state[field] = value end
+  for field, value in pairs(saved) do
+    state[field] = value
+  end
   return state
 end
 
@@ -222,7 +277,10 @@ end
 local function too_new(key, version, behavior)
   local mine = behavior.version or 1
   if version <= mine then return end
-  return { code = "saved_by_newer", message = ("%s was saved by version %s, and this is version %s"):format(key, version, mine) }
+  return {
+    code = "saved_by_newer",
+    message = ("%s was saved by version %s, and this is version %s"):format(key, version, mine),
+  }
 end
 
 --- Lays the saved fields over the state that init made, also those that were nil.
@@ -237,7 +295,9 @@ local function lay_over(self, behavior, record)
     self.state = lay_over_whole(self.state, fields, saved)
   else
     local known = {}
-    for _, field in ipairs(fields == true and {} or fields) do known[field] = true end
+    for _, field in ipairs(fields == true and {} or fields) do
+      known[field] = true
+    end
     for _, field in ipairs(behavior.durable) do
       if known[field] or saved[field] ~= nil then self.state[field] = saved[field] end
     end
@@ -245,8 +305,8 @@ local function lay_over(self, behavior, record)
   self.saved = self.read(self.state)
 end
 
---- A starting process casts this to itself, and no receive takes it. The record is read then, so that many processes that start
---- in a row share one read.
+--- A starting process casts this to itself, and no receive takes it. The record is read then, so that many
+--- processes that start in a row share one read.
 local LOAD = "\0dozor.load"
 
 local function load(self, behavior)
@@ -272,8 +332,9 @@ local function catch_up(self, behavior)
   if self.key then check_record(self) end
 end
 
---- The error saved_by_newer, if a process that has just started ends with it. The process has the last word, for its node may have newer
---- code. It is asked only when the record is too new for this node: its `restored` may take long.
+--- The error saved_by_newer, if a process that has just started ends with it. The process has the last word,
+--- for its node may have newer code. It is asked only when the record is too new for this node: its
+--- `restored` may take long.
 ---@param pid dozor.Pid
 ---@param path string
 ---@param name string of its behaviour
@@ -310,7 +371,15 @@ local function init(name, behavior, read)
     local peeked = value and open_record(behavior, value)
     core.cast(me, LOAD)
     core.is_unsaved(true) -- should a bad record make it crash, its supervisor takes its time
-    return { key = key, owner = me, state = state, fields = behavior.durable, read = read, unsaved = true, peeked = peeked }
+    return {
+      key = key,
+      owner = me,
+      state = state,
+      fields = behavior.durable,
+      read = read,
+      unsaved = true,
+      peeked = peeked,
+    }
   end
 end
 
@@ -328,7 +397,8 @@ function M.wrap(name, behavior)
   local fields = behavior.durable
   local head = "\148" .. pack(name) .. pack(behavior.version or 1) .. pack(fields) -- a list of four, the last one follows
   local wrapped = { init = init(name, behavior, reader(fields, head)), jit = behavior.jit }
-  local call, cast, info, terminate = behavior.handle_call, behavior.handle_cast, behavior.handle_info, behavior.terminate
+  local call, cast, info, terminate =
+    behavior.handle_call, behavior.handle_cast, behavior.handle_info, behavior.terminate
   if call then
     function wrapped.handle_call(msg, self, from)
       if self.checked ~= checks then catch_up(self, behavior) end
@@ -342,7 +412,9 @@ function M.wrap(name, behavior)
     if self.checked ~= checks then catch_up(self, behavior) end
     if msg == LOAD then return end
     if not cast then
-      if not warned then log.warn("a cast is dropped: the behaviour has no handle_cast", { behavior = name }) end
+      if not warned then
+        log.warn("a cast is dropped: the behaviour has no handle_cast", { behavior = name })
+      end
       warned = true
       return
     end

@@ -1,5 +1,5 @@
---- frame.lua - how a host and its agent (agent.lua) write to each other: four bytes with the length, then values as string.buffer
---- writes them. Both are the same program.
+--- frame.lua - how a host and its agent (agent.lua) write to each other: four bytes with the length, then
+--- values as string.buffer writes them. Both are the same program.
 
 local ffi = require "ffi"
 local buffer = require "string.buffer"

@@ -3,9 +3,7 @@
 local M = {}
 M.__index = M
 
-function M.open()
-  return setmetatable({ owners = {}, values = {} }, M)
-end
+function M.open() return setmetatable({ owners = {}, values = {} }, M) end
 
 function M:close() end
 

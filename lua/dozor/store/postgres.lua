@@ -1,6 +1,6 @@
---- postgres.lua - the agent's records in a PostgreSQL database, which several nodes share. Keys and values are bytea, sent
---- in binary. A batch of saves is one statement. No transaction spans statements: each can be repeated when the connection was
---- lost.
+--- postgres.lua - the agent's records in a PostgreSQL database, which several nodes share. Keys and values
+--- are bytea, sent in binary. A batch of saves is one statement. No transaction spans statements: each can be
+--- repeated when the connection was lost.
 
 local ffi = require "ffi"
 local buffer = require "string.buffer"
@@ -30,7 +30,8 @@ local CONNECTED, COMMAND_OK, TUPLES_OK = 0, 1, 2
 local BYTEA, BINARY = 17, 1
 
 --- Timeouts for a server whose machine is gone: TCP alone waits up to two hours. The URL's own settings win.
-local LIMITS = { connect_timeout = "10", keepalives_idle = "5", keepalives_interval = "1", tcp_user_timeout = "10000" }
+local LIMITS =
+  { connect_timeout = "10", keepalives_idle = "5", keepalives_interval = "1", tcp_user_timeout = "10000" }
 
 local TABLE = [[
 SET client_min_messages = warning;
@@ -78,25 +79,29 @@ function M:rows(result, columns)
   for row = 0, lib.PQntuples(result) - 1 do
     for column = 0, columns - 1 do
       local is_null = lib.PQgetisnull(result, row, column) == 1
-      rows[#rows + 1] = not is_null and ffi.string(lib.PQgetvalue(result, row, column), lib.PQgetlength(result, row, column))
+      rows[#rows + 1] = not is_null
+        and ffi.string(lib.PQgetvalue(result, row, column), lib.PQgetlength(result, row, column))
     end
   end
   lib.PQclear(result)
   return rows
 end
 
---- The server goes on with the statement of an agent that was killed. Should that take longer than to save the same again, and then
---- something newer, the old would replace the new: so it is ended first.
+--- The server goes on with the statement of an agent that was killed. Should that take longer than to save
+--- the same again, and then something newer, the old would replace the new: so it is ended first.
 ---@private
 function M:end_earlier()
   self:rows(self.lib.PQexec(self.connection, ("SET application_name = 'dozor %s'"):format(self.host)), 0)
-  while #self:rows(self.lib.PQexec(self.connection, END_EARLIER), 1) > 0 do end
+  while #self:rows(self.lib.PQexec(self.connection, END_EARLIER), 1) > 0 do
+  end
 end
 
 --- The list as C has it, with NULL at its end.
 local function texts_of(list)
   local texts = ffi.new("const char *[?]", #list + 1)
-  for i, text in ipairs(list) do texts[i - 1] = text end
+  for i, text in ipairs(list) do
+    texts[i - 1] = text
+  end
   return texts
 end
 
@@ -105,13 +110,17 @@ end
 function M:connect(makes_table)
   self:close()
   local names, values = {}, {}
-  for name, value in pairs(LIMITS) do names[#names + 1], values[#values + 1] = name, value end
+  for name, value in pairs(LIMITS) do
+    names[#names + 1], values[#values + 1] = name, value
+  end
   names[#names + 1], values[#values + 1] = "dbname", self.url
   self.connection = self.lib.PQconnectdbParams(texts_of(names), texts_of(values), 1)
   if self.lib.PQstatus(self.connection) ~= CONNECTED then self:fail() end
   self:end_earlier()
   if makes_table then self:rows(self.lib.PQexec(self.connection, TABLE), 0) end
-  for name, sql in pairs(STATEMENTS) do self:rows(self.lib.PQprepare(self.connection, name, sql, 0, nil), 0) end
+  for name, sql in pairs(STATEMENTS) do
+    self:rows(self.lib.PQprepare(self.connection, name, sql, 0, nil), 0)
+  end
   self.is_ready = true
 end
 
@@ -121,7 +130,9 @@ end
 ---@param later? boolean the first commit connects
 function M.open(url, host, later)
   local found, lib = pcall(ffi.load, "libpq.so.5")
-  if not found then error({ message = "this store needs PostgreSQL's library (Debian's libpq5): " .. lib, fatal = true }, 0) end
+  if not found then
+    error({ message = "this store needs PostgreSQL's library (Debian's libpq5): " .. lib, fatal = true }, 0)
+  end
   local self = setmetatable({ lib = lib, url = url, host = host }, M)
   if not later then self:connect(true) end
   return self
@@ -134,8 +145,13 @@ function M:run(name, columns, ...)
   local n = select("#", ...)
   local values, lengths, formats = ffi.new("const char *[?]", n), ffi.new("int[?]", n), ffi.new("int[?]", n)
   local texts = { ... } -- keeps them in place
-  for i = 1, n do values[i - 1], lengths[i - 1], formats[i - 1] = texts[i], #texts[i], BINARY end
-  return self:rows(self.lib.PQexecPrepared(self.connection, name, n, values, lengths, formats, BINARY), columns)
+  for i = 1, n do
+    values[i - 1], lengths[i - 1], formats[i - 1] = texts[i], #texts[i], BINARY
+  end
+  return self:rows(
+    self.lib.PQexecPrepared(self.connection, name, n, values, lengths, formats, BINARY),
+    columns
+  )
 end
 
 local word = ffi.new "uint32_t[1]"
@@ -148,7 +164,9 @@ end
 --- A one-dimensional bytea[] as PostgreSQL sends it.
 local function array(list)
   local out = buffer.new()
-  for _, number in ipairs { 1, 0, BYTEA, #list, 1 } do put_word(out, number) end
+  for _, number in ipairs { 1, 0, BYTEA, #list, 1 } do
+    put_word(out, number)
+  end
   for _, item in ipairs(list) do
     put_word(out, #item)
     out:put(item)
@@ -174,11 +192,19 @@ function M:claim(batch, results)
   local places, keys, owners = gather(batch, "claim")
   if #places == 0 then return end
   local last, unique, their = {}, {}, {}
-  for i, key in ipairs(keys) do last[key] = owners[i] end
-  for key, owner in pairs(last) do unique[#unique + 1], their[#their + 1] = key, owner end
+  for i, key in ipairs(keys) do
+    last[key] = owners[i]
+  end
+  for key, owner in pairs(last) do
+    unique[#unique + 1], their[#their + 1] = key, owner
+  end
   local rows, found = self:run("claim", 2, array(unique), array(their)), {}
-  for i = 1, #rows, 2 do found[rows[i]] = rows[i + 1] end
-  for i, place in ipairs(places) do results[place] = found[keys[i]] end
+  for i = 1, #rows, 2 do
+    found[rows[i]] = rows[i + 1]
+  end
+  for i, place in ipairs(places) do
+    results[place] = found[keys[i]]
+  end
 end
 
 ---@private
@@ -186,8 +212,12 @@ function M:save(batch, results)
   local places, keys, owners, values = gather(batch, "save")
   if #places == 0 then return end
   local rows, saved = self:run("save", 2, array(keys), array(owners), array(values)), {}
-  for i = 1, #rows, 2 do saved[rows[i]] = rows[i + 1] end
-  for i, place in ipairs(places) do results[place] = saved[keys[i]] == owners[i] end
+  for i = 1, #rows, 2 do
+    saved[rows[i]] = rows[i + 1]
+  end
+  for i, place in ipairs(places) do
+    results[place] = saved[keys[i]] == owners[i]
+  end
 end
 
 local operations = {}

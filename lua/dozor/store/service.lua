@@ -1,5 +1,6 @@
---- service.lua - the process that keeps a host's records, on a worker of its own: it starts the agent (agent.lua) and gives each worker a
---- connection to it, or has the records itself (store = "memory"). Everybody else uses client.lua.
+--- service.lua - the process that keeps a host's records, on a worker of its own: it starts the agent
+--- (agent.lua) and gives each worker a connection to it, or has the records itself (store = "memory").
+--- Everybody else uses client.lua.
 --- It ends when its agent does, and the next one starts another.
 
 local core = require "dozor.core"
@@ -14,7 +15,7 @@ local request = require "dozor.runtime.request"
 local AGENT_FD = 4 -- of the list that luv takes: descriptor 3
 local STARTS = 10 -- of an agent that is killed again and again before it has opened the store
 
--- -------------------------------------------------------------------------------------------------------- where it is --
+-- -------------------------------------------------------------------------------------------- where it is --
 
 local function make_directory(uv, dir, told)
   if uv.fs_stat(dir) then return end
@@ -33,7 +34,7 @@ local function settings_of(uv)
   return { path = path .. ".db", shared = shared ~= nil, flush = core.store_flush }
 end
 
--- ---------------------------------------------------------------------------------------------------------- the agent --
+-- ---------------------------------------------------------------------------------------------- the agent --
 
 --- Reports that the store does not work. The agent tries again; a fatal error ends the host.
 local function failed(s, why)
@@ -60,8 +61,14 @@ end
 --- Starts an agent, and returns the pipe to it.
 local function spawn_agent(uv, settings)
   local pipe = uv.new_pipe(true)
-  local agent, err = uv.spawn(core.agent or "dozor", { args = { "agent" }, stdio = { 2, 2, 2, [AGENT_FD] = pipe } }, function() end)
-  if not agent then error({ message = ("cannot start '%s agent': %s"):format(core.agent or "dozor", err), fatal = true }, 0) end
+  local agent, err = uv.spawn(
+    core.agent or "dozor",
+    { args = { "agent" }, stdio = { 2, 2, 2, [AGENT_FD] = pipe } },
+    function() end
+  )
+  if not agent then
+    error({ message = ("cannot start '%s agent': %s"):format(core.agent or "dozor", err), fatal = true }, 0)
+  end
   agent:unref()
   pipe:write(frame.wrap(buffer.encode(settings)))
   return pipe
@@ -102,7 +109,7 @@ local function start_agent(s)
   heard(s, {})
 end
 
--- --------------------------------------------------------------------------------------------------------- the process --
+-- -------------------------------------------------------------------------------------------- the process --
 
 local M = {}
 
@@ -133,21 +140,30 @@ local function probe(s) s.pipe:write "?" end
 --- Tells all workers that one of them gets no answer.
 local function on_silence(s, why)
   if not s.cause then failed(s, why) end
-  for pid in pairs(s.connections) do process.cast(pid, why) end
+  for pid in pairs(s.connections) do
+    process.cast(pid, why)
+  end
   probe(s)
 end
 
---- Takes a worker's report of a silent agent, its wish for a probe, or the cause of an outage, which becomes an event.
+--- Takes a worker's report of a silent agent, its wish for a probe, or the cause of an outage, which becomes
+--- an event.
 function M.handle_cast(cause, s)
   if type(cause) == "table" and cause.probe then return probe(s) end
   if type(cause) == "table" then return on_silence(s, cause) end
-  core.request(core.events(), request.EVENT, { type = "store_unavailable", node_id = core.node(), cause = cause })
+  core.request(
+    core.events(),
+    request.EVENT,
+    { type = "store_unavailable", node_id = core.node(), cause = cause }
+  )
   core.result()
 end
 
 --- Gives the agent its end of a connection. Returns why the store does not work, or false.
 local function pass(s, fd, pid)
-  for known in pairs(s.connections) do s.connections[known] = core.alive_local(known) or nil end
+  for known in pairs(s.connections) do
+    s.connections[known] = core.alive_local(known) or nil
+  end
   s.connections[pid] = true
   local other = require("dozor.uv").new_pipe(false)
   other:open(fd)
@@ -163,9 +179,10 @@ function M.handle_call(message, s, from)
   return s.connection:ask(message, from)
 end
 
--- ------------------------------------------------------------------------------------------------------------- backups --
+-- ------------------------------------------------------------------------------------------------ backups --
 
---- Copies the whole store, and waits for that. It runs in the caller, with a second agent, so that changes are saved meanwhile.
+--- Copies the whole store, and waits for that. It runs in the caller, with a second agent, so that changes
+--- are saved meanwhile.
 ---@param file string
 ---@return string? failure
 function M.backup(file)
@@ -177,11 +194,16 @@ function M.backup(file)
   local pipe, input = spawn_agent(uv, { path = settings.path, backup = file }), buffer.new()
   process.await(function(done)
     pipe:read_start(function(_, part)
-      if part then input:put(part) else pipe:close(done) end
+      if part then
+        input:put(part)
+      else
+        pipe:close(done)
+      end
     end)
   end)
   local bytes = frame.next(input)
-  local answer = bytes and buffer.decode(bytes) or { message = "its agent was killed, and may have left " .. file .. ".partial-*" }
+  local answer = bytes and buffer.decode(bytes)
+    or { message = "its agent was killed, and may have left " .. file .. ".partial-*" }
   if answer ~= true then return ("no backup in %s: %s"):format(file, answer.message) end
 end
 

@@ -1,5 +1,5 @@
---- simulated.lua - the agent of a simulated host: a process that runs the agent's own loop, with a disk of the simulator below it.
---- In the storm commits take their time, and fail while the simulator says so.
+--- simulated.lua - the agent of a simulated host: a process that runs the agent's own loop, with a disk of
+--- the simulator below it. In the storm commits take their time, and fail while the simulator says so.
 
 local core = require "dozor.core"
 local agent = require "dozor.store.agent"

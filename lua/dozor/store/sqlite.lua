@@ -77,7 +77,9 @@ function M:set_up()
   self:exec "PRAGMA journal_mode = WAL"
   self:exec("PRAGMA synchronous = " .. (self.flush and "FULL" or "NORMAL"))
   self:exec "CREATE TABLE IF NOT EXISTS dozor (key TEXT PRIMARY KEY, owner TEXT, value BLOB) WITHOUT ROWID"
-  for name, sql in pairs(STATEMENTS) do self.statements[name] = self.statements[name] or self:prepare(sql) end
+  for name, sql in pairs(STATEMENTS) do
+    self.statements[name] = self.statements[name] or self:prepare(sql)
+  end
   self.is_ready = true
 end
 
@@ -87,7 +89,9 @@ end
 ---@param later? boolean what needs room on the disk is left to the first commit
 function M.open(path, flush, later)
   local found, lib = pcall(ffi.load, "libsqlite3.so.0")
-  if not found then error({ message = "a store needs SQLite (Debian's libsqlite3-0): " .. lib, fatal = true }, 0) end
+  if not found then
+    error({ message = "a store needs SQLite (Debian's libsqlite3-0): " .. lib, fatal = true }, 0)
+  end
   local out = ffi.new "sqlite3 *[1]"
   local self = setmetatable({ lib = lib, path = path, flush = flush, statements = {} }, M)
   local code = lib.sqlite3_open_v2(path, out, READWRITE + CREATE, nil)
@@ -101,12 +105,15 @@ end
 --- Writes the records of this moment into an empty file. Other connections go on committing meanwhile.
 ---@param file string
 function M:copy_to(file)
-  local code = self.lib.sqlite3_exec(self.db, ("VACUUM INTO '%s'"):format((file:gsub("'", "''"))), nil, nil, nil)
+  local code =
+    self.lib.sqlite3_exec(self.db, ("VACUUM INTO '%s'"):format((file:gsub("'", "''"))), nil, nil, nil)
   if code ~= OK then self:fail(code, "copying") end
 end
 
 function M:close()
-  for _, statement in pairs(self.statements) do self.lib.sqlite3_finalize(statement) end
+  for _, statement in pairs(self.statements) do
+    self.lib.sqlite3_finalize(statement)
+  end
   self.lib.sqlite3_close_v2(self.db)
 end
 
@@ -126,7 +133,9 @@ function M:run(name, a, b, value, columns)
   local code = lib.sqlite3_step(statement)
   while code == ROW do
     rows = rows or {}
-    for i = 0, columns - 1 do rows[#rows + 1] = self:column(statement, i) end
+    for i = 0, columns - 1 do
+      rows[#rows + 1] = self:column(statement, i)
+    end
     code = lib.sqlite3_step(statement)
   end
   lib.sqlite3_reset(statement)
@@ -185,7 +194,9 @@ function M:commit(batch)
     self:run "commit"
   end)
   if ok then return results end
-  if self.lib.sqlite3_get_autocommit(self.db) == 0 then self.lib.sqlite3_exec(self.db, "ROLLBACK", nil, nil, nil) end
+  if self.lib.sqlite3_get_autocommit(self.db) == 0 then
+    self.lib.sqlite3_exec(self.db, "ROLLBACK", nil, nil, nil)
+  end
   error(err, 0)
 end
 

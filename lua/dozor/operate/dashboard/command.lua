@@ -11,7 +11,9 @@ local M = {}
 local KEY_BYTES = 16
 
 local function new_key()
-  return (require("dozor.uv").random(KEY_BYTES):gsub(".", function(byte) return ("%02x"):format(byte:byte()) end))
+  return (
+    require("dozor.uv").random(KEY_BYTES):gsub(".", function(byte) return ("%02x"):format(byte:byte()) end)
+  )
 end
 
 --- Ends the server with this process. A link would not: this process ends normally when the client has gone.
@@ -28,10 +30,18 @@ end
 ---@param ask dozor.operate.Ask
 function M.dashboard(ask)
   local port, key = ask.options.port or "0", new_key()
-  if not port:find "^%d+$" or tonumber(port) > 65535 then serve.refuse("--port: expected a number from 0 to 65535, got '%s'", port) end
-  local address, server = dashboard.listen("127.0.0.1:" .. port, "dashboard", { { key = key, server = process.self() } })
+  if not port:find "^%d+$" or tonumber(port) > 65535 then
+    serve.refuse("--port: expected a number from 0 to 65535, got '%s'", port)
+  end
+  local address, server =
+    dashboard.listen("127.0.0.1:" .. port, "dashboard", { { key = key, server = process.self() } })
   end_with_me(server)
-  ask.out(("http://%s/?key=%s\nWhoever has this address may look and act, until this command ends (Ctrl-C).\n"):format(address, key))
+  ask.out(
+    ("http://%s/?key=%s\nWhoever has this address may look and act, until this command ends (Ctrl-C).\n"):format(
+      address,
+      key
+    )
+  )
   require("dozor.operate.nodes").ask("pulse", process.self())
   ask.read "infinity"
   return 0

@@ -1,5 +1,5 @@
---- server.lua - the back end of behaviors/dashboard.lua: the answers of `dozor status`, `why`, `ps` and their like as
---- data. Also who may ask, and where the host options `dashboard` and `metrics` are served.
+--- server.lua - the back end of behaviors/dashboard.lua: the answers of `dozor status`, `why`, `ps` and their
+--- like as data. Also who may ask, and where the host options `dashboard` and `metrics` are served.
 
 local core = require "dozor.core"
 local nodes = require "dozor.operate.nodes"
@@ -11,14 +11,14 @@ local timeline = require "dozor.operate.timeline"
 
 local M = {}
 
-local FOLD = 20        -- children that a page gets with their supervisor
-local ROWS = 500       -- of the time line
+local FOLD = 20 -- children that a page gets with their supervisor
+local ROWS = 500 -- of the time line
 local DAY_MS = 86400000
 local SAVED_BYTES = 4000
 local IDLE_MS = 60000
-local INFO_MS = 1000   -- a process in a long turn does not say how it is
+local INFO_MS = 1000 -- a process in a long turn does not say how it is
 
--- --------------------------------------------------------------------------------------------------------- the commands --
+-- ------------------------------------------------------------------------------------------- the commands --
 
 --- Runs a command, and returns its JSON answer as a value.
 ---@param command string
@@ -41,7 +41,7 @@ local function run(command, words, options)
   return { values = values, text = table.concat(said), code = code }
 end
 
--- ------------------------------------------------------------------------------------------------------------------ now --
+-- ---------------------------------------------------------------------------------------------------- now --
 
 --- A description of each node, the lost ones last.
 local function describe_nodes(answers, silent)
@@ -52,17 +52,33 @@ local function describe_nodes(answers, silent)
     list[#list + 1], by_id[id] = entry, entry
   end
   local why = {}
-  for _, node in ipairs(silent) do why[node.node] = node.why end
+  for _, node in ipairs(silent) do
+    why[node.node] = node.why
+  end
   local values = {}
-  for _, answer in ipairs(answers) do values[answer.node] = answer.value end
+  for _, answer in ipairs(answers) do
+    values[answer.node] = answer.value
+  end
   for _, record in ipairs(require("dozor.cluster").nodes()) do
     local value = values[record.id] or {}
-    add(record.id, { status = why[record.id] and "silent" or record.status, why = why[record.id], processes = value.processes,
-      memory_bytes = value.memory_bytes, uptime_ms = value.uptime_ms, workers_lost = value.workers_lost })
+    add(
+      record.id,
+      {
+        status = why[record.id] and "silent" or record.status,
+        why = why[record.id],
+        processes = value.processes,
+        memory_bytes = value.memory_bytes,
+        uptime_ms = value.uptime_ms,
+        workers_lost = value.workers_lost,
+      }
+    )
   end
   for _, answer in ipairs(answers) do
     for _, lost in ipairs(answer.value.lost) do
-      add(lost.node, { status = "lost", since = lost.at, reason = timeline.loss(lost.reason), moved = 0, moved_ms = 0 })
+      add(
+        lost.node,
+        { status = "lost", since = lost.at, reason = timeline.loss(lost.reason), moved = 0, moved_ms = 0 }
+      )
       local entry = by_id[lost.node]
       if entry.status == "lost" then
         entry.moved, entry.moved_ms = entry.moved + lost.moved, math.max(entry.moved_ms, lost.moved_ms)
@@ -81,7 +97,9 @@ local function describe_supervisors(answers)
   local list = {}
   for _, answer in ipairs(answers) do
     local telling = {}
-    for _, entry in ipairs(answer.value.summary.telling) do telling[entry.path] = entry end
+    for _, entry in ipairs(answer.value.summary.telling) do
+      telling[entry.path] = entry
+    end
     for _, tree in ipairs(answer.value.trees) do
       local entry = telling[tree.path] or {}
       tree.left, tree.most, tree.within_ms = entry.left, entry.most, entry.within_ms
@@ -89,8 +107,13 @@ local function describe_supervisors(answers)
       for _, state in ipairs { "pending", "restarting", "stopped" } do
         for _, child in ipairs(entry[state] and entry[state].children or {}) do
           local cause = child.failure or child.exit
-          tree.troubled[#tree.troubled + 1] = { id = child.id, status = state, held = child.held, retry_in_ms = child.retry_in_ms,
-            cause = cause ~= nil and text.line(text.reason(cause), 200) or nil }
+          tree.troubled[#tree.troubled + 1] = {
+            id = child.id,
+            status = state,
+            held = child.held,
+            retry_in_ms = child.retry_in_ms,
+            cause = cause ~= nil and text.line(text.reason(cause), 200) or nil,
+          }
         end
       end
       if tree.count > #tree.children then tree.children = {} end
@@ -105,18 +128,22 @@ end
 function M.now()
   local answers, silent = nodes.ask("board", { fold = FOLD }, nil, true)
   local summaries = {}
-  for i, answer in ipairs(answers) do summaries[i] = { node = answer.node, value = answer.value.summary } end
+  for i, answer in ipairs(answers) do
+    summaries[i] = { node = answer.node, value = answer.value.summary }
+  end
   local sum = status.judge(summaries, silent, {})
   sum.node, sum.time, sum.nodes_known = core.node(), core.wall_ms(), sum.nodes
   sum.nodes, sum.supervisors = describe_nodes(summaries, silent), describe_supervisors(answers)
   sum.counts = {}
   for _, answer in ipairs(answers) do
-    for _, slot in ipairs(answer.value.counts) do sum.counts[#sum.counts + 1] = slot end
+    for _, slot in ipairs(answer.value.counts) do
+      sum.counts[#sum.counts + 1] = slot
+    end
   end
   return sum
 end
 
--- ------------------------------------------------------------------------------------------------------------ questions --
+-- ---------------------------------------------------------------------------------------------- questions --
 
 local function count_of(value, default, most)
   return math.max(1, math.min(most, math.floor(tonumber(value) or default)))
@@ -127,7 +154,15 @@ end
 function M.rows(events)
   local rows = {}
   for i, row in ipairs(timeline.rows(timeline.without_echoes(events))) do
-    rows[i] = { at = row.at, node = row[2], subject = row[3], text = row[4], type = row.type, count = row.count, path = row.path }
+    rows[i] = {
+      at = row.at,
+      node = row[2],
+      subject = row[3],
+      text = row[4],
+      type = row.type,
+      count = row.count,
+      path = row.path,
+    }
   end
   return rows
 end
@@ -140,29 +175,45 @@ questions.now = M.now
 function questions.children(query)
   local list = {}
   local from = count_of(query.from, 1, 2 ^ 40)
-  local ok, found = pcall(supervisor.children, query.of, { from = from, limit = count_of(query.limit, 100, 1000), status = query.status })
+  local ok, found = pcall(
+    supervisor.children,
+    query.of,
+    { from = from, limit = count_of(query.limit, 100, 1000), status = query.status }
+  )
   if not ok then return end
   for i, child in ipairs(found) do
-    list[i] = { id = child.id, status = child.status, node = child.node_id, restarts = child.restart_count, started_at = child.started_at,
-      behavior = type(child.spec) == "table" and child.spec.behavior or nil }
+    list[i] = {
+      id = child.id,
+      status = child.status,
+      node = child.node_id,
+      restarts = child.restart_count,
+      started_at = child.started_at,
+      behavior = type(child.spec) == "table" and child.spec.behavior or nil,
+    }
   end
   return { from = from, children = list }
 end
 
 --- The newest of the last day.
 function questions.events()
-  local events = require("dozor.operate.history").collect((nodes.ask("history", { since = core.wall_ms() - DAY_MS })))
+  local events =
+    require("dozor.operate.history").collect((nodes.ask("history", { since = core.wall_ms() - DAY_MS })))
   local rows = M.rows(events)
   local list = {}
-  for i = math.max(1, #rows - ROWS + 1), #rows do list[#list + 1] = rows[i] end
+  for i = math.max(1, #rows - ROWS + 1), #rows do
+    list[#list + 1] = rows[i]
+  end
   return { rows = list, since = core.wall_ms() - DAY_MS }
 end
 
---- The rings of all nodes as one list. They are kept as long as `server` lives; without one, as long as this node does.
+--- The rings of all nodes as one list. They are kept as long as `server` lives; without one, as long as this
+--- node does.
 function questions.pulse(_, server)
   local slots = {}
   for _, answer in ipairs((nodes.ask("pulse", server or core.system(), nil, true))) do
-    for _, slot in ipairs(answer.value) do slots[#slots + 1], slot.node = slot, text.short(answer.node) end
+    for _, slot in ipairs(answer.value) do
+      slots[#slots + 1], slot.node = slot, text.short(answer.node)
+    end
   end
   return { slots = slots }
 end
@@ -176,7 +227,9 @@ function questions.why(query)
   local node = found and found.child and found.child.node
   local saved = node and nodes.ask("saved_text", found.path, node, true)[1]
   saved = saved and saved.value
-  if saved and #saved > SAVED_BYTES then saved = saved:sub(1, SAVED_BYTES) .. "\n... the rest: dozor state show " .. text.quoted(found.path) end
+  if saved and #saved > SAVED_BYTES then
+    saved = saved:sub(1, SAVED_BYTES) .. "\n... the rest: dozor state show " .. text.quoted(found.path)
+  end
   return { found = found, info = known and known.ok and known.value or nil, saved = saved, text = answer.text }
 end
 
@@ -192,7 +245,9 @@ function questions.log(query)
   for line in answer.text:gmatch "[^\n]+" do
     if line:sub(1, 1) == "{" then all[#all + 1] = line end -- others say which nodes did not answer
   end
-  for i = math.max(1, #all - ROWS + 1), #all do lines[#lines + 1] = require("dozor.json").decode(all[i]) end
+  for i = math.max(1, #all - ROWS + 1), #all do
+    lines[#lines + 1] = require("dozor.json").decode(all[i])
+  end
   return { lines = lines, count = #all }
 end
 
@@ -209,7 +264,7 @@ function M.act(action, target)
   return { ok = answer.code == 0, text = answer.text }
 end
 
--- ------------------------------------------------------------------------------------------------------------ who may ask --
+-- -------------------------------------------------------------------------------------------- who may ask --
 
 local ESTABLISHED, TIME_WAIT = "01", "06"
 local LINE = "^%s*%d+: (%S+) %S+ (%S+) %S+ %S+ %S+%s+(%d+)"
@@ -236,7 +291,8 @@ local function read(path)
   return table.concat(parts)
 end
 
---- Is this a connection from a process of the user who runs the node, or of root, on this machine? The same may use its control socket.
+--- Is this a connection from a process of the user who runs the node, or of root, on this machine? The same
+--- may use its control socket.
 ---@param peer string
 ---@return boolean
 function M.is_own_user(peer)
@@ -253,9 +309,10 @@ function M.is_own_user(peer)
   return found
 end
 
--- --------------------------------------------------------------------------------------------------------- where it is served --
+-- ------------------------------------------------------------------------------------- where it is served --
 
---- Starts a listener linked to the calling process, whose connections run on this worker. Raises address_in_use and its like.
+--- Starts a listener linked to the calling process, whose connections run on this worker. Raises
+--- address_in_use and its like.
 ---@param address string HOST:PORT
 ---@param behavior string
 ---@param args? any[]
@@ -264,8 +321,13 @@ end
 function M.listen(address, behavior, args)
   local host, port = address:match "^%[?(.-)%]?:(%d+)$"
   local listener = require("dozor.runtime.listener").start({
-    host = host, port = tonumber(port), behavior = behavior, args = args, max_connections = 1000,
-    idle_timeout_ms = IDLE_MS, message_timeout_ms = 2000, -- idle clients must not keep /healthz from answering
+    host = host,
+    port = tonumber(port),
+    behavior = behavior,
+    args = args,
+    max_connections = 1000,
+    idle_timeout_ms = IDLE_MS,
+    message_timeout_ms = 2000, -- idle clients must not keep /healthz from answering
   }, { framing = "http", thread = core.thread() })
   return require("dozor.process").call(listener, "stats").address, listener
 end
@@ -277,13 +339,18 @@ end
 local function serve_at(address, behavior, key)
   local log = require "dozor.log"
   if behavior == "dashboard" and not key and not is_loopback(address) then
-    log.error("the dashboard is not served: other machines reach this address, so it needs a key in the environment variable DOZOR_DASHBOARD_KEY",
-      { address = address })
+    log.error(
+      "the dashboard is not served: other machines reach this address, so it needs a key in the environment variable DOZOR_DASHBOARD_KEY",
+      { address = address }
+    )
     return
   end
   local ok, result = pcall(M.listen, address, behavior, { { key = key, server = core.self() } })
   if not ok then
-    log.error(("the %s %s not served"):format(behavior, behavior == "metrics" and "are" or "is"), { address = address, cause = tostring(result) })
+    log.error(
+      ("the %s %s not served"):format(behavior, behavior == "metrics" and "are" or "is"),
+      { address = address, cause = tostring(result) }
+    )
   elseif behavior == "dashboard" then
     log.info("the dashboard is served", { address = "http://" .. result .. "/" })
   elseif address:find ":0$" then
@@ -291,7 +358,8 @@ local function serve_at(address, behavior, key)
   end
 end
 
---- Serves metrics and dashboard until the host ends. The dashboard serves the metrics, too, so both may have one address.
+--- Serves metrics and dashboard until the host ends. The dashboard serves the metrics, too, so both may have
+--- one address.
 ---@param metrics string HOST:PORT, or ""
 ---@param dashboard string the same
 function M.serve(metrics, dashboard)

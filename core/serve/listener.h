@@ -3,7 +3,7 @@
  * Threads: its worker's.
  * Fails:   the start tells why the address cannot be had.
  *
- * lua/dozor/runtime/listener.lua starts it. It answers the call "stats" with { address=, connections=, accepted= }. */
+ * lua/dozor/listener.lua starts it. It answers the call "stats" with { address=, connections=, accepted= }. */
 #ifndef SERVE_LISTENER_H
 #define SERVE_LISTENER_H
 

@@ -40,7 +40,7 @@ struct serve_options {
     uint8_t bytes[];
 };
 
-/* Reads the map that `args` (an array term) begins with; lua/dozor/runtime/listener.lua has checked it and
+/* Reads the map that `args` (an array term) begins with; lua/dozor/listener.lua has checked it and
  * filled in the defaults. */
 int serve_options_new(struct serve_options **out, const uint8_t *args, size_t len);
 struct serve_options *serve_options_ref(struct serve_options *o);

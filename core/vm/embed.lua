@@ -7,8 +7,9 @@ local out_path, root = ...
 local function describe(file)
   local text = file:match "^lua/dozor/cli/(new/.+)" or file:match "^lua/dozor/operate/(dashboard/assets/.+)"
   if text then return text, text, false end
+  local behavior = file:match "^behaviors/(.+)%.lua$" or file:match "^lua/dozor/operate/behaviors/(.+)%.lua$"
+  if behavior then return "behaviors/" .. behavior, "[builtin]/" .. behavior .. ".lua", false end
   local module = file:match "^lua/(.+)%.lua$"
-  if not module then return file:match "^(.+)%.lua$", "[builtin]/" .. file:match "^behaviors/(.+)", false end
   return (module:gsub("/init$", ""):gsub("/", ".")), "[dozor]/" .. file:match "^lua/dozor/(.+)", true
 end
 

@@ -1,4 +1,4 @@
-/* options.h - a listener's arguments, as lua/dozor/runtime/listener.lua makes them, for tests. */
+/* options.h - a listener's arguments, as lua/dozor/listener.lua makes them, for tests. */
 #ifndef TESTS_SERVE_OPTIONS_H
 #define TESTS_SERVE_OPTIONS_H
 

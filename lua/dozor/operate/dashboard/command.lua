@@ -2,7 +2,7 @@
 
 local core = require "dozor.core"
 local dashboard = require "dozor.operate.dashboard.server"
-local listener = require "dozor.runtime.listener"
+local listener = require "dozor.listener"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
 

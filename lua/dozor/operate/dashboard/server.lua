@@ -320,7 +320,7 @@ end
 ---@return dozor.Pid listener
 function M.listen(address, behavior, args)
   local host, port = address:match "^%[?(.-)%]?:(%d+)$"
-  local listener = require("dozor.runtime.listener").start({
+  local listener = require("dozor.listener").start({
     host = host,
     port = tonumber(port),
     behavior = behavior,

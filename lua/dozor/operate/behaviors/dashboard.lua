@@ -6,7 +6,7 @@
 --- Access is granted to processes of the user who runs this node, and of root, on this machine; and to
 --- clients that bring the key, as http://HOST:PORT/?key=... does. Without a key nobody else.
 ---
---- GET /metrics, /healthz and /readyz answer everybody, as behaviors/metrics.lua does.
+--- GET /metrics, /healthz and /readyz answer everybody, as the behaviour "metrics" does.
 
 local dozor = require "dozor"
 local core = require "dozor.core"

@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local process = require "dozor.process"
-local registry = require "dozor.runtime.behaviors"
+local behaviors = require "dozor.runtime.behaviors"
 
 local M = {}
 
@@ -53,9 +53,9 @@ local function thread_of(behavior)
   if type(behavior) ~= "string" then check.fail("behavior", "a behaviour's name", behavior) end
   local kind, thread = core.behavior_find(behavior)
   if kind == "table" then return thread end
-  local known = registry.has(behavior)
-  if not known then registry.not_found(behavior) end
-  local value = registry.get(behavior)
+  local known = behaviors.has(behavior)
+  if not known then behaviors.not_found(behavior) end
+  local value = behaviors.get(behavior)
   if type(value) == "table" and not value.handle_call then
     check.fail("behavior", "a behaviour with handle_call, which takes the messages", behavior)
   end

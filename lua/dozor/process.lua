@@ -4,7 +4,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
-local registry = require "dozor.runtime.behaviors"
+local behaviors = require "dozor.runtime.behaviors"
 local request = require "dozor.runtime.request"
 
 local M = {}
@@ -119,10 +119,10 @@ end
 function M.spawn(what, args, opts)
   local kind = type(what)
   if kind == "table" then
-    if registry.is_spec(what) then
+    if behaviors.is_spec(what) then
       check.fail("what", WHAT .. " (for a spec: dozor.supervisor.start)", what)
     end
-    what = registry.name_of(what) or what
+    what = behaviors.name_of(what) or what
   elseif kind ~= "function" and (kind ~= "string" or what == "" or what:byte() == 64) then
     check.fail("what", WHAT, what)
   end

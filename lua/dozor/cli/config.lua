@@ -1,7 +1,7 @@
 --- config.lua - evaluates a cluster config, a supervisor spec or a behaviour before there is a host. The code
 --- may use those functions of dozor that need no host.
 
-local registry = require "dozor.runtime.behaviors"
+local behaviors = require "dozor.runtime.behaviors"
 local spec = require "dozor.runtime.spec"
 
 local M = {}
@@ -78,7 +78,7 @@ end
 --- The problems of a behaviour's table, one text each.
 local function problems_of(path, value)
   local problems = {}
-  registry.check_behavior(path, value, function(err) problems[#problems + 1] = err.message end)
+  behaviors.check_behavior(path, value, function(err) problems[#problems + 1] = err.message end)
   return problems
 end
 

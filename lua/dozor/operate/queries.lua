@@ -433,8 +433,8 @@ end
 --- Does a changed file of this behaviour load?
 ---@param name string
 function M.check_behavior(name)
-  local registry = require "dozor.runtime.behaviors"
-  if not registry.has(name) then
+  local behaviors = require "dozor.runtime.behaviors"
+  if not behaviors.has(name) then
     return {
       error = ("there is no behaviour '%s'; one is called as its file is, without folder and .lua"):format(
         name

@@ -5,7 +5,7 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local loading = require "dozor.runtime.loading"
-local setup = require "dozor.runtime.settings"
+local settings = require "dozor.runtime.settings"
 
 local M = { public = {} }
 
@@ -182,7 +182,7 @@ end
 local function file_value(name, source, path)
   local value = wait(name)
   if value ~= nil then return value end
-  setup.catch_up()
+  settings.catch_up()
   value = load(name, function() return compile(name, source, path) end)
   if value == nil then load_failed(name, path, NOTHING:format(path)) end
   compiled[name] = value
@@ -211,7 +211,7 @@ function M.reload(name)
   end
   local _, earlier = core.behavior_find(name)
   core.behavior_replace(name, source)
-  setup.renew(name, earlier)
+  settings.renew(name, earlier)
   return true
 end
 

@@ -172,7 +172,7 @@ end
 -- ---------------------------------------------------------------------------------------- require, dofile --
 
 local loaded = package.loaded
-local setup = require "dozor.runtime.settings"
+local settings = require "dozor.runtime.settings"
 package.preload.cjson = core.open_cjson
 package.preload.luv = function() return require "dozor.uv" end -- another copy of luv would have a loop that never runs
 table.insert(package.loaders, 2, core.find_module) -- modules registered from C: after our own, before files
@@ -196,7 +196,7 @@ function require(name)
   end
   local module = wait(name)
   if module ~= nil then return module end
-  setup.catch_up()
+  settings.catch_up()
   module = load(name, search(name))
   if module ~= nil then loaded[name] = module end
   if loaded[name] == nil then loaded[name] = true end

@@ -1,7 +1,7 @@
 --- spec.lua - supervisor specs on their way to the core: behaviour tables become values that can be sent.
 
 local core = require "dozor.core"
-local registry = require "dozor.runtime.behaviors"
+local behaviors = require "dozor.runtime.behaviors"
 
 local M = {}
 
@@ -61,7 +61,7 @@ local whole = M.whole
 
 --- The name under which every worker and node finds the behaviour, when the table is a module's; else a
 --- reference to the table.
-local function behavior_value(table_) return registry.name_of(table_) or core.behavior_reference(table_) end
+local function behavior_value(table_) return behaviors.name_of(table_) or core.behavior_reference(table_) end
 
 local MAX_LEVELS = 64
 
@@ -82,7 +82,7 @@ local walk
 
 --- `seen` has the names on the way down (true) and those that are done (false).
 local function visit(name, where, way, seen)
-  local spec = type(name) == "string" and registry.known_spec(name)
+  local spec = type(name) == "string" and behaviors.known_spec(name)
   if not spec or seen[name] == false then return end
   if seen[name] then
     local first = 1
@@ -108,7 +108,7 @@ end
 local function leads_on(child)
   if type(child) ~= "table" then return false end
   return child.supervisor ~= nil
-    or type(child.behavior) == "string" and registry.known_spec(child.behavior) ~= nil
+    or type(child.behavior) == "string" and behaviors.known_spec(child.behavior) ~= nil
 end
 
 --- An error names the child's own field, not a field of a nested spec.

@@ -5,7 +5,7 @@ local core = require "dozor.core"
 local cluster = require "dozor.cluster"
 local errors = require "dozor.runtime.errors"
 local process = require "dozor.process"
-local records = require "dozor.store.client"
+local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
 
 local LOOK_MS = 60000
@@ -90,7 +90,7 @@ local function end_what_is_new(known)
   for _, pid in ipairs(process.processes()) do
     if not known[pid] and pid ~= process.self() then process.kill(pid) end
   end
-  if records.are_used() then records.ask("clear", "", "\255") end -- saved state
+  if store.are_used() then store.ask("clear", "", "\255") end -- saved state
   while core.simulated and #cluster.nodes() > 1 do
     process.sleep(10)
   end

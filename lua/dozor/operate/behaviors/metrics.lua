@@ -9,7 +9,7 @@
 --- GET /readyz     200 when its script has begun, it has joined, its supervisors run and it is not draining; else 503 and what is missing
 
 local dozor = require "dozor"
-local figures = require "dozor.operate.metrics"
+local metrics = require "dozor.operate.metrics"
 
 local M = { version = 1 }
 
@@ -28,12 +28,12 @@ function M.handle_call(request)
     return {
       status = 200,
       headers = { ["content-type"] = plain and PLAIN or TYPE },
-      body = figures.text(dozor.node(), plain),
+      body = metrics.text(dozor.node(), plain),
     }
   end
   if request.path == "/healthz" then return "ok\n" end
   if request.path == "/readyz" then
-    local missing = figures.missing()
+    local missing = metrics.missing()
     return missing and { status = 503, body = missing .. "\n" } or "ready\n"
   end
   return nil

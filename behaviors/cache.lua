@@ -16,7 +16,7 @@
 --- comes.
 
 local dozor = require "dozor"
-local check = require "dozor.check"
+local check = dozor.check
 
 local M = { version = 1 }
 

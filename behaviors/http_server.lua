@@ -29,8 +29,9 @@
 ---
 --- call "stats", and the functions http_server.stats(pid) and http_server.port(pid): as tcp_server.
 
-local listener = require "dozor.listener"
-local tcp_server = require("dozor").behaviors.get "tcp_server"
+local dozor = require "dozor"
+local listener = dozor.listener
+local tcp_server = dozor.behaviors.get "tcp_server"
 
 local M = { version = 1 }
 

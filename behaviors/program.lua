@@ -25,7 +25,7 @@
 --- program.signal(pid, name)
 
 local dozor = require "dozor"
-local check = require "dozor.check"
+local check = dozor.check
 local ffi = require "ffi"
 
 ffi.cdef 'int dozor_getpgid(int) __asm__("getpgid");'
@@ -254,7 +254,7 @@ local function start(options)
   its_err:close()
   if not handle then error(("%s cannot be started: %s"):format(program.name, pid), 0) end
   program.owner, program.pid, program.handle, program.guard = dozor.self(), pid, handle, guard
-  require("dozor.runtime.handles").kill_at_end(handle) -- its replacement starts at once, and needs its ports and files
+  dozor.uv.kill_at_end(handle) -- its replacement starts at once, and needs its ports and files
   program.drains = { read_lines(program, out, "stdout"), read_lines(program, err, "stderr") }
   return program
 end

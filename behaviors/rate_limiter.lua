@@ -16,7 +16,7 @@
 --- answer to a wrong key or number of tokens is { error = }, which the functions raise.
 
 local dozor = require "dozor"
-local check = require "dozor.check"
+local check = dozor.check
 
 local M = { version = 1 }
 

@@ -35,7 +35,7 @@
 ---     tcp_server.stats(pid)  tcp_server.port(pid)
 
 local dozor = require "dozor"
-local listener = require "dozor.listener"
+local listener = dozor.listener
 
 local M = { version = 1 }
 

@@ -1,5 +1,5 @@
---- check.lua - argument checks for the Lua side of the API. Errors look like the core's, and name the
---- caller's line.
+--- check.lua - `dozor.check`: argument checks for the API and for users' behaviours. Each raises
+--- `bad_argument` like the core does, at the caller's line.
 
 local core = require "dozor.core"
 

@@ -7,6 +7,7 @@ local check = require "dozor.check"
 local log = require "dozor.log"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
+local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
@@ -39,8 +40,7 @@ local function is_call(msg) return type(msg) == "table" and msg.type == "call" e
 --- The body of the hidden process. Subscriptions of the script outlive its process, which ends when the
 --- script returns. `sub` is shared with the unsubscribe function: both live in this Lua state.
 local function run(sub, handler, filter)
-  core.request(core.events(), request.SUBSCRIBE, filter)
-  core.result()
+  request.ask(core.events(), request.SUBSCRIBE, filter)
   local watch = process.monitor(sub.subscriber)
   local call = process.receive("infinity", is_call)
   process.reply(call.from, true)
@@ -77,8 +77,7 @@ function M.on_event(handler, opts)
   local me = process.self()
   local sub = { active = true, subscriber = me, is_main = process.whereis("main") == me }
   local filter = { types = opts.types, cluster = opts.cluster == true }
-  core.spawn_hidden(function() run(sub, handler, filter) end)
-  local pid = core.result()
+  local pid = spawn.hidden(function() run(sub, handler, filter) end)
   process.call(pid, "ready", "infinity")
   return function()
     if not sub.active then return end
@@ -93,15 +92,14 @@ end
 ---@param fn fun()
 function M.on_shutdown(fn)
   check.func("fn", fn)
-  core.spawn_hidden(function()
-    core.request(core.system(), request.ON_SHUTDOWN, nil, "infinity")
-    core.result()
+  local hook = spawn.hidden(function()
+    request.ask(core.system(), request.ON_SHUTDOWN, nil, "infinity")
     local question = process.receive("infinity", is_call)
     process.reply(question.from, true)
     process.receive("infinity", function(msg) return type(msg) == "table" and msg.type == "shutdown" end)
     fn()
   end)
-  process.call(core.result(), "ready", "infinity")
+  process.call(hook, "ready", "infinity")
 end
 
 return M

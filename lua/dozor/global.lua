@@ -6,20 +6,17 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
+local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
 local REMOTE_MS = 10000
 
-local function ask(code, value)
-  core.request(core.system(), code, value, "infinity")
-  return core.result()
-end
+local function ask(code, value) return request.ask(core.system(), code, value, "infinity") end
 
 --- A name is given by the host its process lives on: a process there asks for it.
 local function register_there(name, pid, node)
-  core.spawn("@register_name", {}, nil, nil, 0, REMOTE_MS, 0, 0, node)
-  local helper = core.spawn_result(0)
+  local helper = spawn.hidden("@register_name", {}, { node = node, timeout_ms = REMOTE_MS })
   if not helper then
     error(core.make_error("timeout", ("%s did not answer within %d ms"):format(node, REMOTE_MS)), 0)
   end

@@ -5,15 +5,14 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local process = require "dozor.process"
+local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
-local NAME, HIDDEN = "dozor.groups", 4
+local NAME = "dozor.groups"
 
 local function start_service(node)
-  local ok, err = pcall(function()
-    if not core.spawn("groups", {}, NAME, nil, HIDDEN, 5000, 0, 0, node) then core.spawn_result(HIDDEN) end
-  end)
+  local ok, err = pcall(spawn.hidden, "groups", {}, { name = NAME, node = node })
   if not ok and err.code ~= "name_taken" then error(err, 0) end
 end
 

@@ -15,6 +15,7 @@ end
 M.behaviors = require "dozor.runtime.behaviors".public
 M.supervisor = require "dozor.supervisor"
 M.selectors = require "dozor.selectors"
+M.check = check
 M.cluster = cluster
 M.global = require "dozor.global"
 M.groups = require "dozor.groups"
@@ -41,13 +42,18 @@ function M.shutdown(code)
   core.shutdown(code)
 end
 
---- luv is loaded on first use: most workers never need it.
+--- These are loaded on first use: most workers never need them.
+local LAZY = {
+  listener = function() return require "dozor.listener" end,
+  uv = function() return require "dozor.uv" end,
+}
+
 setmetatable(M, {
   __index = function(self, key)
-    if key ~= "uv" then return nil end
-    local uv = require "dozor.uv"
-    rawset(self, "uv", uv)
-    return uv
+    if not LAZY[key] then return nil end
+    local module = LAZY[key]()
+    rawset(self, key, module)
+    return module
   end,
 })
 

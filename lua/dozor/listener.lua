@@ -5,10 +5,10 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local process = require "dozor.process"
 local behaviors = require "dozor.runtime.behaviors"
+local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
-local LINK, HIDDEN = 1, 4
 local FRAMINGS = { lines = true, json = true, length = true, raw = true, http = true }
 local MAX_MESSAGE = 15 * 2 ^ 20 -- a message between processes may have 16 MiB
 local STOP_MS = 4000 -- a child has 5000 by default
@@ -102,8 +102,7 @@ function M.start(options, defaults)
   end
   local thread = thread_of(o.behavior)
   o.thread = defaults and defaults.thread or thread
-  return core.spawn("@listener", { o }, nil, nil, LINK + HIDDEN, 5000, 0, 0)
-    or core.spawn_result(LINK + HIDDEN)
+  return spawn.hidden("@listener", { o }, { link = true })
 end
 
 --- Ends it; returns when its connections have ended in order.

@@ -6,6 +6,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local behaviors = require "dozor.runtime.behaviors"
 local request = require "dozor.runtime.request"
+local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
@@ -20,21 +21,18 @@ M.NOREPLY = core.NOREPLY
 
 -- -------------------------------------------------------------------------------------------------- spawn --
 
-local LINK, MONITOR, OWN_WORKER = 1, 2, 16
 local OPTIONS = { "name", "global", "link", "monitor", "node", "timeout_ms", "mailbox_limit", "own_worker" }
 local WHAT = "a behaviour's name, a behaviour table or a function"
 
 local function check_flag(opts, name)
   local value = opts[name]
   if value ~= nil and type(value) ~= "boolean" then check.fail("opts." .. name, "true or false", value) end
-  return value or false
 end
 
 local function is_count(value) return type(value) == "number" and value >= 1 and value < 2 ^ 40 end
 
-local function mailbox_limits(limit)
-  if limit == nil then return 0, 0 end
-  if is_count(limit) then return limit, 0 end
+local function check_mailbox_limit(limit)
+  if limit == nil or is_count(limit) then return end
   if type(limit) ~= "table" then
     check.fail("opts.mailbox_limit", "a number of messages or { messages =, bytes = }", limit)
   end
@@ -44,7 +42,6 @@ local function mailbox_limits(limit)
       check.fail("opts.mailbox_limit." .. key, "a number of at least 1", limit[key])
     end
   end
-  return limit.messages or 0, limit.bytes or 0
 end
 
 local function check_node(node)
@@ -81,8 +78,7 @@ local function raise_late(pid, timeout_ms)
 end
 
 --- The result of a start that was waited for.
-local function started(flags, timeout_ms)
-  local pid, ref = spawn_result(flags)
+local function started(timeout_ms, pid, ref)
   if not pid then raise_late(ref, timeout_ms) end
   if ref then return pid, ref end
   return pid
@@ -90,24 +86,19 @@ end
 
 local function spawn_with(what, args, opts)
   check.options("opts", opts, OPTIONS)
-  local flags = 0
-  if check_flag(opts, "link") then flags = flags + LINK end
-  if check_flag(opts, "monitor") then flags = flags + MONITOR end
-  local own_worker = check_flag(opts, "own_worker")
+  check_flag(opts, "link")
+  check_flag(opts, "monitor")
+  check_flag(opts, "own_worker")
   local node = check_node(opts.node)
-  if type(what) ~= "string" and (node or own_worker) then
+  if type(what) ~= "string" and (node or opts.own_worker) then
     check.fail("what", "a registered name: tables and functions stay on their worker", what)
   end
-  if own_worker then flags = flags + OWN_WORKER end
   if opts.name ~= nil then core.check_name(opts.name, "opts.name") end
   if opts.global ~= nil then core.check_name(opts.global, "opts.global") end
-  local messages, bytes = mailbox_limits(opts.mailbox_limit)
+  check_mailbox_limit(opts.mailbox_limit)
   local timeout = opts.timeout_ms
   if timeout == nil then timeout = node and 10000 or 5000 end
-  local pid, ref = core_spawn(what, args, opts.name, opts.global, flags, timeout, messages, bytes, node)
-  if not pid then return started(flags, timeout) end
-  if ref then return pid, ref end
-  return pid
+  return started(timeout, spawn.visible(what, args, opts, timeout))
 end
 
 --- Starts a process; returns when its `init` has.
@@ -127,7 +118,7 @@ function M.spawn(what, args, opts)
     check.fail("what", WHAT, what)
   end
   if opts ~= nil then return spawn_with(what, args, opts) end
-  return core_spawn(what, args) or started(0, 5000)
+  return core_spawn(what, args) or started(5000, spawn_result(0))
 end
 
 --- This process.
@@ -262,8 +253,7 @@ function M.call_all(dests, msg, timeout_ms)
         left = left - 1
       else
         asked[dest] = true
-        core.spawn_hidden(function() ask(dest) end)
-        result()
+        spawn.hidden(function() ask(dest) end)
       end
     end
     if left == 0 then done() end
@@ -308,14 +298,9 @@ local function wait_for_stop(dest, reason, timeout_ms)
   return false
 end
 
-local function ask_supervisor(pid)
-  core.request(pid, request.IS_SUPERVISOR, nil, 500)
-  result()
-end
-
 --- A supervisor answers at once, also while it stops its children; each of those has its own time, so it has
 --- none.
-local function is_supervisor(pid) return (pcall(ask_supervisor, pid)) end
+local function is_supervisor(pid) return (pcall(request.ask, pid, request.IS_SUPERVISOR, nil, 500)) end
 
 --- Ends a process in order: behind the messages sent before, and its `terminate` runs. Returns when it is
 --- gone, at once if it was; after timeout_ms it is killed.
@@ -358,9 +343,8 @@ local function ask_info(dest)
 end
 
 local function global_name(pid)
-  core.request(core.system(), request.GLOBAL_NAMES, nil, 5000)
   local first
-  for name, owner in pairs(result()) do
+  for name, owner in pairs(request.ask(core.system(), request.GLOBAL_NAMES, nil, 5000)) do
     if owner == pid and (not first or name < first) then first = name end
   end
   return first

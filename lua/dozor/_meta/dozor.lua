@@ -6,6 +6,8 @@
 ---@class dozor
 ---@field NOREPLY any returned by handle_call: the answer comes later, by dozor.reply
 ---@field supervisor dozor.supervisor
+---@field check dozor.check
+---@field listener dozor.listener
 ---@field cluster dozor.cluster
 ---@field global dozor.global
 ---@field behaviors dozor.behaviors
@@ -15,7 +17,7 @@
 ---@field log dozor.log
 ---@field sim dozor.sim
 ---@field json dozor.json
----@field uv table luv on this worker's loop: a callback is a turn of the process that passed it, may not wait, and its error ends that process; handles close with it. The script's process stays while luv has work for it. `chdir` holds for the whole host: relative paths of behaviours and of the store move with it
+---@field uv table luv on this worker's loop: a callback is a turn of the process that passed it, may not wait, and its error ends that process; handles close with it. The script's process stays while luv has work for it. `kill_at_end(handle)` kills a detached program's process group when the calling process ends. `chdir` holds for the whole host: relative paths of behaviours and of the store move with it
 local dozor = {}
 
 ---Starts a process and waits until its init has returned.
@@ -492,5 +494,72 @@ function sim.remembered() end
 dozor.behaviors, dozor.supervisor, dozor.selectors = behaviors, supervisor, selectors
 dozor.cluster, dozor.global, dozor.groups, dozor.http, dozor.log, dozor.json, dozor.sim =
   cluster, global, groups, http, log, json, sim
+
+---Argument checks for your own behaviours and libraries. Each raises `bad_argument` (argument, expected, got)
+---with the message "ARGUMENT must be EXPECTED, got VALUE". `argument` is the name that users know the value
+---by, such as "options.port". None of them waits.
+---@class dozor.check
+dozor.check = {}
+
+---Always raises.
+---@param argument string
+---@param expected string what would be valid, such as "an integer from 1 to 65535"
+---@param got any
+function dozor.check.fail(argument, expected, got) end
+
+---Raises unless the value is a function.
+---@param argument string
+---@param value any
+function dozor.check.func(argument, value) end
+
+---Raises unless the value is a non-empty string.
+---@param argument string
+---@param value any
+function dozor.check.text(argument, value) end
+
+---Raises unless the value is a number of milliseconds (0 or more) or "infinity".
+---@param argument string
+---@param value any
+function dozor.check.time(argument, value) end
+
+---Raises unless the value is a string, a pid, a boolean or a number other than NaN: a table key that stays
+---equal when it is sent in a message.
+---@param argument string
+---@param value any
+function dozor.check.key(argument, value) end
+
+---Raises unless the value is a number above 0.
+---@param argument string
+---@param value any
+function dozor.check.positive(argument, value) end
+
+---Raises unless the value is nil or a table that has only known keys. The error suggests the closest key.
+---@param argument string
+---@param value any
+---@param known string[]
+---@return table options the value itself, or an empty table for nil
+function dozor.check.options(argument, value, known) end
+
+---The known word that is closest to `word`, for a "did you mean" hint.
+---@param word string
+---@param known string[]
+---@return string nearest
+---@return integer distance the Levenshtein distance
+function dozor.check.nearest(word, known) end
+
+---The socket listener under the behaviours `tcp_server` and `http_server`, for a server behaviour of your own.
+---@class dozor.listener
+dozor.listener = {}
+
+---Starts a listener that is linked to the calling process and runs `options.behavior` for each connection.
+---Raises bad_argument, behavior_not_found, and the system's reason (such as address_in_use). Waits.
+---@param options dozor.TcpServerOptions
+---@param defaults? table replaces the defaults of options that the user left out
+---@return dozor.Pid
+function dozor.listener.start(options, defaults) end
+
+---Stops a listener and its connections gracefully. Waits.
+---@param listener dozor.Pid
+function dozor.listener.stop(listener) end
 
 return dozor

@@ -1,8 +1,7 @@
 --- find.lua - the target that a word of the command line names: a path of supervisors (`meters/c-17`), a
 --- child's id, a name or a process id.
 
-local core = require "dozor.core"
-local id_in = require("dozor.store.kept").id_in
+local id_in = require("dozor.runtime.path").last
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
@@ -93,8 +92,7 @@ local function descend(path)
     id, rest = rest:match "^([^/]+)/?(.*)$"
     if not id then return end
     if rest == "" then rest = nil end
-    core.request(sup, request.CHILD, id_in(id), nodes.LIMIT_MS)
-    local ok, child = pcall(core.result)
+    local ok, child = pcall(request.ask, sup, request.CHILD, id_in(id), nodes.LIMIT_MS)
     if not ok or not child then return end
     child = require("dozor.operate.queries").plain(child)
     target = { path = path, sup = sup, child = child, pid = child.pid }

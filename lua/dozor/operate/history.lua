@@ -5,6 +5,7 @@ local find = require "dozor.operate.find"
 local holds_one = require("dozor.operate.queries").holds_one
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
+local request = require "dozor.runtime.request"
 local serve = require "dozor.operate.serve"
 local text = require "dozor.operate.text"
 local timeline = require "dozor.operate.timeline"
@@ -174,8 +175,7 @@ end
 local function follow_one(ask, node)
   local me, hub = process.self(), nodes.ask_one("event_hub", nil, node)
   local watch = process.monitor(hub)
-  core.request(hub, require("dozor.runtime.request").SUBSCRIBE, {})
-  core.result()
+  request.ask(hub, request.SUBSCRIBE, {})
   if node ~= core.node() then -- node_up and node_down are not forwarded between nodes
     require("dozor.events").on_event(
       function(event) process.send(me, event) end,

@@ -121,8 +121,7 @@ end
 ---@param plain? boolean in Prometheus' text format, where a counter is called as its samples are
 ---@return string
 function M.text(node_id, plain)
-  core.request(core.system(), request.STATS_HOST)
-  local host, out = core.result(), {}
+  local host, out = request.ask(core.system(), request.STATS_HOST), {}
   local lua_bytes, nodes = 0, {}
   for _, worker in ipairs(host.workers) do
     lua_bytes = lua_bytes + worker.memory_bytes
@@ -159,8 +158,7 @@ end
 --- The reason why this node is not ready; nil when it is.
 ---@return string?
 function M.missing()
-  core.request(core.system(), request.STATS_HOST)
-  local host = core.result()
+  local host = request.ask(core.system(), request.STATS_HOST)
   if process.whereis "main" and host.uptime_ms < STARTED_MS then return "the script has just begun" end
   if host.cluster.awaits_seeds then return "the node has not joined: it has met none of its seeds" end
   for _, record in ipairs(require("dozor.cluster").nodes()) do

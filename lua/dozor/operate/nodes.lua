@@ -3,22 +3,18 @@
 
 local core = require "dozor.core"
 local process = require "dozor.process"
+local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
 --- All questions of a command together take less than the 2 s in which it answers.
 M.LIMIT_MS = 1700
 
-local HIDDEN, OWN_WORKER = 4, 16
-
 --- Idle answering processes, by node. They are used again, for it costs 20 ms to start one.
 local waiting = {}
 
 local function start_answer(node, timeout_ms)
-  local flags = HIDDEN + OWN_WORKER
-  local pid =
-    core.spawn("@answer", {}, nil, nil, flags, timeout_ms, 0, 0, node ~= core.node() and node or nil)
-  pid = pid or core.spawn_result(flags)
+  local pid = spawn.hidden("@answer", {}, { node = node, own_worker = true, timeout_ms = timeout_ms })
   if not pid then error({ code = "timeout", message = node .. " does not answer" }, 0) end
   return pid
 end
@@ -64,8 +60,7 @@ function M.at_once(items, work, timeout_ms)
   pcall(process.await, function(done)
     finish = done
     for i = 1, #items do
-      core.spawn_hidden(function() run(i) end)
-      core.result()
+      spawn.hidden(function() run(i) end)
     end
     if left == 0 then done() end
   end, timeout_ms)

@@ -6,10 +6,11 @@ local core = require "dozor.core"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
+local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
-local NAME, HIDDEN, OWN_WORKER = "dozor.pulse", 4, 16
+local NAME = "dozor.pulse"
 local EVERY_MS = 10000
 local PROBE_MS = 60000 -- a worker that does not answer counts with so much
 local SLOT_MS, SLOTS = 900000, 96
@@ -34,18 +35,18 @@ end
 --- Asks each worker for its fullest mailbox, which it answers between two turns. One without a process of the
 --- program does not count.
 local function probe(ring)
-  core.request(core.system(), request.STATS_HOST)
-  nodes.at_once(core.result().workers, function(worker)
+  nodes.at_once(request.ask(core.system(), request.STATS_HOST).workers, function(worker)
     local began = core.now()
-    local ok, found = pcall(function()
-      core.request(
-        core.system(),
-        request.PROCESSES,
-        { thread = worker.index, by = "mailbox", limit = 1 },
-        PROBE_MS
-      )
-      return core.result().list[1]
-    end)
+    local ok, found = pcall(
+      function()
+        return request.ask(
+          core.system(),
+          request.PROCESSES,
+          { thread = worker.index, by = "mailbox", limit = 1 },
+          PROBE_MS
+        ).list[1]
+      end
+    )
     if found then M.note(ring, core.wall_ms(), ok and found.score or 0, core.now() - began) end
   end, "infinity")
 end
@@ -54,13 +55,12 @@ end
 ---@param first dozor.Pid
 function M.run(first)
   local ring, servers = {}, { [first] = process.monitor(first) }
-  core.spawn_hidden(function()
+  local prober = spawn.hidden(function()
     while true do
       probe(ring)
       process.sleep(EVERY_MS)
     end
   end)
-  local prober = core.result()
   while next(servers) do
     local msg = process.receive "infinity"
     if msg.type == "call" then
@@ -79,12 +79,8 @@ end
 function M.keep(server)
   if not process.whereis(NAME) then
     -- The worker that answers another node is given back soon.
-    local flags = process.node_of(server) == core.node() and HIDDEN or HIDDEN + OWN_WORKER
-    local ok, err = pcall(
-      function()
-        return core.spawn("@pulse", { server }, NAME, nil, flags, 5000, 0, 0) or core.spawn_result(flags)
-      end
-    )
+    local own_worker = process.node_of(server) ~= core.node()
+    local ok, err = pcall(spawn.hidden, "@pulse", { server }, { name = NAME, own_worker = own_worker })
     if not ok and err.code ~= "name_taken" then error(err, 0) end
   end
   return process.call(NAME, server)

@@ -5,7 +5,8 @@ local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local supervisor = require "dozor.supervisor"
 local kept = require "dozor.store.kept"
-local child_path = kept.path
+local child_path = require("dozor.runtime.path").join
+local last_id = require("dozor.runtime.path").last
 
 local M = {}
 
@@ -13,8 +14,7 @@ local LOOK_MS = 1400 -- how long one answer may take
 local EXAMPLES = 3 -- children named of those in one state
 
 local function history(types, since)
-  core.request(core.events(), request.HISTORY, { types = types, since = since })
-  return core.result()
+  return request.ask(core.events(), request.HISTORY, { types = types, since = since })
 end
 
 --- The time of the last event of this type, or nil.
@@ -51,17 +51,19 @@ local NAME_MS = 300 -- how long supervisors may take to say whose child one is
 
 --- The top processes of each thread, asked for in parallel. A thread that is stuck in a turn is left out.
 local function rank(args, marks)
-  core.request(core.system(), request.STATS_HOST)
-  local threads = core.result().workers
-  local results = require("dozor.operate.nodes").at_once(threads, function(thread)
-    core.request(
-      core.system(),
-      request.PROCESSES,
-      { thread = thread.index, by = args.by, limit = args.limit, marks = marks and marks[thread.index] },
-      LOOK_MS / 2
-    )
-    return core.result()
-  end, LOOK_MS / 2 + 50)
+  local threads = request.ask(core.system(), request.STATS_HOST).workers
+  local results = require("dozor.operate.nodes").at_once(
+    threads,
+    function(thread)
+      return request.ask(
+        core.system(),
+        request.PROCESSES,
+        { thread = thread.index, by = args.by, limit = args.limit, marks = marks and marks[thread.index] },
+        LOOK_MS / 2
+      )
+    end,
+    LOOK_MS / 2 + 50
+  )
   local found = { count = 0, list = {}, silent = 0, marks = {} }
   for i, thread in ipairs(threads) do
     local result = results[i]
@@ -81,16 +83,19 @@ end
 --- Totals of the processes of each behaviour.
 ---@return table<string, { processes: integer, messages: integer, bytes: integer }>
 function M.behaviors()
-  core.request(core.system(), request.STATS_HOST)
-  local results = require("dozor.operate.nodes").at_once(core.result().workers, function(thread)
-    core.request(
-      core.system(),
-      request.PROCESSES,
-      { thread = thread.index, by = "behavior", limit = 1 },
-      LOOK_MS / 2
-    )
-    return core.result()
-  end, LOOK_MS / 2 + 50)
+  local host = request.ask(core.system(), request.STATS_HOST)
+  local results = require("dozor.operate.nodes").at_once(
+    host.workers,
+    function(thread)
+      return request.ask(
+        core.system(),
+        request.PROCESSES,
+        { thread = thread.index, by = "behavior", limit = 1 },
+        LOOK_MS / 2
+      )
+    end,
+    LOOK_MS / 2 + 50
+  )
   local sums = {}
   for _, result in pairs(results) do
     for name, found in pairs(result.ok and result.value or {}) do
@@ -109,8 +114,7 @@ local function sample()
   local looks, seen = 0, {}
   local until_ms = core.now() + BUSY_MS
   while core.now() < until_ms do
-    core.request(core.system(), request.RUNNING)
-    for _, pid in ipairs(core.result()) do
+    for _, pid in ipairs(request.ask(core.system(), request.RUNNING)) do
       seen[pid] = (seen[pid] or 0) + 1
     end
     looks = looks + 1
@@ -146,8 +150,7 @@ local function name_children(list)
       process_info.child = found and found.path or nil
       return
     end
-    core.request(sup, request.CHILD, pid, NAME_MS)
-    local child = core.result()
+    local child = request.ask(sup, request.CHILD, pid, NAME_MS)
     if child then process_info.child = child_path(supervisor.stats(sup).path, child.id) end
   end, NAME_MS)
 end
@@ -280,7 +283,7 @@ function M.missed_roots()
   for path, event in pairs(last) do
     local reason = type(event.reason) == "table" and event.reason or {}
     local is_missed = event.gave_up or event.reason == "killed" or reason.by_hand or failed_to_start(event)
-    if is_missed and not core.global_whereis(kept.id_in(path)) then
+    if is_missed and not core.global_whereis(last_id(path)) then
       list[#list + 1] = {
         path = path,
         at = event.timestamp,
@@ -299,8 +302,7 @@ end
 --- Totals, and the supervisors that have something to tell.
 function M.summary()
   local deadline = core.now() + LOOK_MS
-  core.request(core.system(), request.STATS_HOST)
-  local host = core.result()
+  local host = request.ask(core.system(), request.STATS_HOST)
   local found = {
     processes = host.processes,
     uptime_ms = host.uptime_ms,
@@ -375,8 +377,11 @@ end
 
 --- Both at once, with the restarts and moves of the last day, for the dashboard.
 function M.board(args)
-  core.request(core.events(), request.HISTORY, { counts = true, since = math.floor(core.wall_ms() - DAY_MS) })
-  local counts = core.result()
+  local counts = request.ask(
+    core.events(),
+    request.HISTORY,
+    { counts = true, since = math.floor(core.wall_ms() - DAY_MS) }
+  )
   return { summary = M.summary(), trees = M.trees(args), counts = counts }
 end
 
@@ -423,10 +428,7 @@ end
 function M.start_ended(path) return supervisor.start(last_end(path).spec) end
 
 ---@param on boolean
-function M.drain(on)
-  core.request(core.system(), request.DRAIN, on)
-  core.result()
-end
+function M.drain(on) request.ask(core.system(), request.DRAIN, on) end
 
 -- --------------------------------------------------------------------------------------------- behaviours --
 
@@ -497,12 +499,8 @@ function M.find(word)
       known[sup] = true
       found[#found + 1] = { path = stats.path, sup = sup, is_supervisor = true }
     end
-    core.request(sup, request.CHILD, word, "infinity")
-    local child = core.result()
-    if not child and pid then
-      core.request(sup, request.CHILD, pid, "infinity")
-      child = core.result()
-    end
+    local child = request.ask(sup, request.CHILD, word, "infinity")
+    if not child and pid then child = request.ask(sup, request.CHILD, pid, "infinity") end
     if child then
       if child.pid then known[child.pid] = true end
       found[#found + 1] = { path = child_path(stats.path, child.id), sup = sup, child = plain(child) }
@@ -589,8 +587,7 @@ local TRACE_MS = 300 -- how long a thread may take to say where it is
 --- The state of every thread, with tracebacks of the running turns.
 function M.dump()
   local began = core.wall_ms()
-  core.request(core.system(), request.DUMP)
-  local found = { text = core.result(), turns = {} }
+  local found = { text = request.ask(core.system(), request.DUMP), turns = {} }
   process.sleep(TRACE_MS)
   for _, event in ipairs(history({ "long_turn" }, began)) do
     if event.pid ~= core.self() then
@@ -713,8 +710,8 @@ end
 ---@param args { words: string[], after?: table<string, integer> }
 function M.log(args)
   local host = tostring(core.system())
-  core.request(core.system(), request.LOG_LINES, args.after and args.after[host] or 0)
-  local answer, all, lines, times = core.result(), {}, {}, {}
+  local answer, all, lines, times =
+    request.ask(core.system(), request.LOG_LINES, args.after and args.after[host] or 0), {}, {}, {}
   for line in answer.text:gmatch "[^\n]+" do
     all[#all + 1] = line
   end

@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local frames = require "dozor.operate.frames"
+local request = require "dozor.runtime.request"
 local json_line = require("dozor.operate.text").json
 local printable = require("dozor.operate.text").printable
 
@@ -126,12 +127,11 @@ end
 
 --- Records an operator's command on the time line.
 function M.note(user, command, target)
-  core.request(
+  request.ask(
     core.events(),
-    require("dozor.runtime.request").EVENT,
+    request.EVENT,
     { type = "operator", user = user, command = command, target = target }
   )
-  core.result()
 end
 
 --- An error with the code "usage" is the user's mistake.
@@ -159,16 +159,14 @@ local function answer(ask)
   local out, steps, errors = ask.out, json.list {}, json.list {}
   ask.out, ask.err = collector(steps), collector(errors)
   local code = exit_code(ask, pcall(M.run, ask))
-  out(
-    json_line {
-      command = ask.command,
-      args = ask.words,
-      ok = code == 0,
-      code = code,
-      steps = steps,
-      errors = errors,
-    }
-  )
+  out(json_line {
+    command = ask.command,
+    args = ask.words,
+    ok = code == 0,
+    code = code,
+    steps = steps,
+    errors = errors,
+  })
   return code
 end
 

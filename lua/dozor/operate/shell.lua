@@ -3,11 +3,10 @@
 
 local core = require "dozor.core"
 local process = require "dozor.process"
+local spawn = require "dozor.runtime.spawn"
 local text = require "dozor.operate.text"
 
 local M = {}
-
-local HIDDEN, OWN_WORKER = 4, 16
 
 -- ------------------------------------------------------------------------------------ where the code runs --
 
@@ -107,9 +106,8 @@ end
 
 --- Starts the evaluator. It ends with the shell, also in the middle of a loop.
 local function start(me)
-  local flags = HIDDEN + OWN_WORKER
-  local worker = core.spawn("@evaluate", { me }, nil, nil, flags, 5000, 0, 0) or core.spawn_result(flags)
-  core.spawn_hidden(function()
+  local worker = spawn.hidden("@evaluate", { me }, { own_worker = true })
+  spawn.hidden(function()
     process.monitor(me)
     process.receive(
       "infinity",
@@ -117,19 +115,17 @@ local function start(me)
     )
     process.kill(worker)
   end)
-  core.result()
   return worker
 end
 
 --- Waits for the answer, and shows its printed lines meanwhile.
 local function run_line(ask, me, worker, line, is_last)
   local answer
-  core.spawn_hidden(function()
+  spawn.hidden(function()
     local ok, result = pcall(process.call, worker, { line = line, last = is_last }, "infinity")
     answer = ok and result or { ended = true }
     process.send(me, { done = true })
   end)
-  core.result()
   while true do
     local message = process.receive("infinity")
     if type(message) == "table" and message.out then ask.out(message.out) end

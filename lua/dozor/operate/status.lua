@@ -1,6 +1,6 @@
 --- status.lua - `dozor status`: is it broken, since when, what is affected? The worst first, on one screen.
 
-local child_path = require("dozor.store.kept").path
+local child_path = require("dozor.runtime.path").join
 local core = require "dozor.core"
 local nodes = require "dozor.operate.nodes"
 local text = require "dozor.operate.text"

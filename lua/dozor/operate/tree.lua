@@ -1,6 +1,6 @@
 --- tree.lua - `dozor tree`: supervisors and their children, wherever they live.
 
-local child_path = require("dozor.store.kept").path
+local child_path = require("dozor.runtime.path").join
 local find = require "dozor.operate.find"
 local nodes = require "dozor.operate.nodes"
 local serve = require "dozor.operate.serve"

@@ -1,6 +1,6 @@
 --- why.lua - `dozor why CHILD`: why is it down, or here?
 
-local child_path = require("dozor.store.kept").path
+local child_path = require("dozor.runtime.path").join
 local core = require "dozor.core"
 local find = require "dozor.operate.find"
 local nodes = require "dozor.operate.nodes"

@@ -5,11 +5,13 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local loading = require "dozor.runtime.loading"
+local ports = require "dozor.runtime.ports"
 local settings = require "dozor.runtime.settings"
 
 local M = { public = {} }
 
 local CALLBACKS = { "init", "handle_call", "handle_cast", "handle_info", "terminate" }
+M.CALLBACKS = CALLBACKS
 local SETTINGS = { version = "number", jit = "boolean" }
 local is_callback = {}
 for _, name in ipairs(CALLBACKS) do
@@ -74,25 +76,15 @@ function M.check_behavior(what, behavior, tell)
     if value ~= nil and type(value) ~= wanted then try(wrong_type, field, "a " .. wanted, value) end
   end
   if behavior.init == nil then try(wrong_type, "init", "a function", nil) end
-  if behavior.durable ~= nil then try(require("dozor.store.durable").check, behavior) end
+  if behavior.durable ~= nil then try(ports.owner.check, behavior) end
 end
 
---- Raises the first of them.
+--- Raises the first error that M.check_behavior finds.
 local function check_behavior(what, behavior)
   if type(behavior) ~= "table" then wrong_type(what, "behavior", "a table of callbacks", behavior) end
   M.check_behavior(what, behavior, function(err) error(err, 0) end)
 end
-
-local function wants_from(behavior)
-  if not behavior.handle_call then return false end
-  local info = debug.getinfo(behavior.handle_call, "u")
-  return info.isvararg or info.nparams == nil or info.nparams >= 3
-end
-
-local function counts_args(init)
-  local info = debug.getinfo(init, "u")
-  return info.isvararg or info.nparams == nil
-end
+M.assert_behavior = check_behavior
 
 --- A module must declare the variables it writes to: a forgotten `local` would be shared by all processes of
 --- the worker.
@@ -144,25 +136,6 @@ local function compile(name, source, path)
   return value
 end
 
---- Turns the compiler off for the callbacks of a table and the functions that they refer to.
-local function interpret(fn, seen)
-  if seen[fn] then return end
-  seen[fn] = true
-  jit.off(fn, true)
-  for i = 1, 255 do
-    local name, value = debug.getupvalue(fn, i)
-    if not name then break end
-    if type(value) == "function" and debug.getinfo(value, "S").what ~= "C" then interpret(value, seen) end
-  end
-end
-
-local function interpret_table(behavior)
-  local seen = {}
-  for _, name in ipairs(CALLBACKS) do
-    if behavior[name] then interpret(behavior[name], seen) end
-  end
-end
-
 -- -------------------------------------------------------------------------------------------------- names --
 
 --- Raises `behavior_not_found`, naming the node and the places looked at.
@@ -189,12 +162,11 @@ local function file_value(name, source, path)
   return value
 end
 
---- A file of that name was loaded again: the next process here has the new code.
----@param name string
-function M.forget(name)
+-- Some worker has reloaded the file: the next process here gets the new code.
+settings.on_renew(function(name)
   compiled[name] = nil
   core.behavior_forget(name)
-end
+end)
 
 --- Loads the behaviour's file again if it has changed. Processes that run keep the code they have; those that
 --- start from now on, on any worker of this node, get the new one. When the new code does not load that is
@@ -256,7 +228,7 @@ function M.name_of(value)
   return name or nil
 end
 
--- -------------------------------------------------------------------------------------------- first turns --
+-- ---------------------------------------------------------------------------------------------- functions --
 
 --- Calls a registered function with its args. An error is reported like that of an init.
 ---@param name string
@@ -273,76 +245,6 @@ function M.evaluate(name, fn, ...)
     ),
     0
   )
-end
-
-local function spawn_spec(name, value)
-  if type(value) == "function" then
-    value = M.evaluate(name, value, core.start_args(true))
-  else
-    core.start_args()
-  end
-  if not is_spec(value) then
-    error(
-      core.make_error(
-        "invalid_spec",
-        ("'%s' is no behaviour and no supervisor spec: a spec has children or child_template"):format(name),
-        { field = "", name = name }
-      ),
-      0
-    )
-  end
-  core.start_other(0, require("dozor.runtime.spec").prepare(value, name))
-  return core.result()
-end
-
-local function spawn_elsewhere(thread)
-  core.start_args()
-  core.start_other(thread)
-  return core.result()
-end
-
-local function bind_value(name, value, is_local)
-  check_behavior(("behaviour '%s'"):format(name), value)
-  local run = value.durable ~= nil and require("dozor.store.durable").wrap(name, value) or value
-  core.behavior_bind(name, 0, run, wants_from(value), is_local, counts_args(value.init))
-end
-
---- Makes the named behaviour known to the core; or returns what the first turn has to do instead.
----@param name string
----@return function?
-function M.bind(name)
-  local kind, a, b = core.behavior_find(name)
-  if not kind then M.not_found(name) end
-  if kind == "table" and not b then
-    return function() return spawn_elsewhere(a) end
-  end
-  local value
-  if kind == "table" then
-    value = own[name]
-    if type(value) == "table" and value.jit == false then interpret_table(value) end
-  else
-    value = file_value(name, a, b)
-  end
-  if type(value) == "function" or is_spec(value) then
-    return function() return spawn_spec(name, value) end
-  end
-  bind_value(name, value, kind == "table")
-end
-
---- The same for a table that is referred to by number.
-function M.bind_table(behavior, number)
-  check_behavior("behaviour table", behavior)
-  if behavior.durable ~= nil then
-    invalid(
-      "behaviour table",
-      "what saves its state needs a name: dozor.behaviors.register gives it one",
-      "durable",
-      "a behaviour with a name",
-      "a table"
-    )
-  end
-  if behavior.jit == false then interpret_table(behavior) end
-  core.behavior_bind(nil, number, behavior, wants_from(behavior), true, counts_args(behavior.init))
 end
 
 -- ------------------------------------------------------------------------------------------------- public --

@@ -6,6 +6,10 @@ local errors = require "dozor.runtime.errors"
 require "dozor.runtime.finalisers"
 require "dozor.runtime.output"
 local loading = require "dozor.runtime.loading" -- before coroutine.running is replaced: a load is no reason to keep a coroutine
+local ports = require "dozor.runtime.ports"
+local request = require "dozor.runtime.request"
+
+ports.provide("owner", "dozor.store.durable")
 
 local WAIT = core.WAIT
 local next_turn, prepare = core.next, core.prepare
@@ -50,7 +54,7 @@ function M.steps.release()
 end
 
 function M.steps.resolve(name)
-  local other = require("dozor.runtime.behaviors").bind(name)
+  local other = require("dozor.runtime.binding").bind(name)
   if other then return other() end
   return enter(prepare())
 end
@@ -61,7 +65,7 @@ function M.steps.reload(name)
 end
 
 function M.steps.table(behavior, number)
-  require("dozor.runtime.behaviors").bind_table(behavior, number)
+  require("dozor.runtime.binding").bind_table(behavior, number)
   return enter(prepare())
 end
 
@@ -72,12 +76,7 @@ function M.steps.wait(owner)
 end
 
 function M.steps.global(name)
-  core.request(
-    core.system(),
-    require("dozor.runtime.request").GLOBAL_REGISTER,
-    { name = name, pid = core.self() }
-  )
-  core.result()
+  request.ask(core.system(), request.GLOBAL_REGISTER, { name = name, pid = core.self() })
   return enter(prepare())
 end
 

@@ -34,7 +34,7 @@ end
 
 --- A detached program that still runs when its process ends is killed, with its process group.
 ---@param handle userdata
-function M.kill_at_end(handle) groups[handle] = true end
+local function kill_at_end(handle) groups[handle] = true end
 
 --- The handle of a program that runs stays open until that has ended, else it would remain a zombie.
 local function close(handle, detached)
@@ -204,6 +204,7 @@ end
 
 luv = core.open_uv(run, lose, process_ended, threads)
 M.uv = wrap_all(luv, {})
+M.uv.kill_at_end = kill_at_end
 for _, name in ipairs { "run", "stop", "walk", "loop_close", "loop_configure" } do
   M.uv[name] = refuse(name)
 end

@@ -1,3 +1,21 @@
---- request.lua - the numbers of core/proc/request.h: operations that core processes answer.
+--- request.lua - requests to the core's own processes: the host, the event hub and supervisors. The module's
+--- upper-case fields are the request codes of core/proc/request.h, such as `request.STATS_HOST`.
 
-return require("dozor.core").request_codes()
+local core = require "dozor.core"
+
+local M = core.request_codes()
+
+--- Sends a request and waits for the reply. Raises the error that the receiver replies with, `timeout`,
+--- `noproc` or `noconnection`.
+---@param dest dozor.Dest `core.system()`, `core.events()` or a supervisor
+---@param code integer
+---@param value? any
+---@param timeout_ms? number|"infinity" default infinity
+---@param with_functions? boolean the value may contain functions, if the receiver is on this node
+---@return any reply
+function M.ask(dest, code, value, timeout_ms, with_functions)
+  core.request(dest, code, value, timeout_ms, with_functions)
+  return core.result()
+end
+
+return M

@@ -124,7 +124,15 @@ local fixed = {}
 
 function take.fixed(name, value) fixed[name] = value end
 
-function take.behavior(name) require("dozor.runtime.behaviors").forget(name) end
+local forget_behavior -- nil while this Lua state has loaded no behaviour
+
+--- Registers the function that drops this Lua state's copy of a behaviour after M.renew.
+---@param forget fun(name: string)
+function M.on_renew(forget) forget_behavior = forget end
+
+function take.behavior(name)
+  if forget_behavior then forget_behavior(name) end
+end
 
 local outdated = {}
 

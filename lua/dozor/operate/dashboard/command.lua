@@ -5,6 +5,7 @@ local dashboard = require "dozor.operate.dashboard.server"
 local listener = require "dozor.listener"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
+local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
@@ -19,12 +20,11 @@ end
 --- Ends the server with this process. A link would not: this process ends normally when the client has gone.
 local function end_with_me(server)
   local me = process.self()
-  core.spawn_hidden(function()
+  spawn.hidden(function()
     process.monitor(me)
     process.receive "infinity"
     listener.stop(server)
   end)
-  core.result()
 end
 
 ---@param ask dozor.operate.Ask

@@ -1,0 +1,101 @@
+--- binding.lua - hands a behaviour's callbacks to the core, in the first turn of the first process that runs
+--- it on this worker. A name that stands for a supervisor spec starts a supervisor instead.
+
+local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
+local ports = require "dozor.runtime.ports"
+
+local M = {}
+
+local function wants_from(behavior)
+  if not behavior.handle_call then return false end
+  local info = debug.getinfo(behavior.handle_call, "u")
+  return info.isvararg or info.nparams == nil or info.nparams >= 3
+end
+
+local function counts_args(init)
+  local info = debug.getinfo(init, "u")
+  return info.isvararg or info.nparams == nil
+end
+
+--- Turns the compiler off for the callbacks of a table and the functions that they refer to.
+local function interpret(fn, seen)
+  if seen[fn] then return end
+  seen[fn] = true
+  jit.off(fn, true)
+  for i = 1, 255 do
+    local name, value = debug.getupvalue(fn, i)
+    if not name then break end
+    if type(value) == "function" and debug.getinfo(value, "S").what ~= "C" then interpret(value, seen) end
+  end
+end
+
+local function interpret_table(behavior)
+  local seen = {}
+  for _, name in ipairs(behaviors.CALLBACKS) do
+    if behavior[name] then interpret(behavior[name], seen) end
+  end
+end
+
+local function spawn_spec(name, value)
+  if type(value) == "function" then
+    value = behaviors.evaluate(name, value, core.start_args(true))
+  else
+    core.start_args()
+  end
+  if not behaviors.is_spec(value) then
+    error(
+      core.make_error(
+        "invalid_spec",
+        ("'%s' is no behaviour and no supervisor spec: a spec has children or child_template"):format(name),
+        { field = "", name = name }
+      ),
+      0
+    )
+  end
+  core.start_other(0, require("dozor.runtime.spec").prepare(value, name))
+  return core.result()
+end
+
+local function spawn_elsewhere(thread)
+  core.start_args()
+  core.start_other(thread)
+  return core.result()
+end
+
+local function bind_value(name, value, is_local)
+  behaviors.assert_behavior(("behaviour '%s'"):format(name), value)
+  local run = value.durable ~= nil and ports.owner.wrap(name, value) or value
+  core.behavior_bind(name, 0, run, wants_from(value), is_local, counts_args(value.init))
+end
+
+--- Makes the named behaviour known to the core; or returns what the first turn has to do instead.
+---@param name string
+---@return function?
+function M.bind(name)
+  local kind, thread, is_here = core.behavior_find(name)
+  if not kind then behaviors.not_found(name) end
+  if kind == "table" and not is_here then
+    return function() return spawn_elsewhere(thread) end
+  end
+  local value = behaviors.get(name)
+  if kind == "table" and type(value) == "table" and value.jit == false then interpret_table(value) end
+  if type(value) == "function" or behaviors.is_spec(value) then
+    return function() return spawn_spec(name, value) end
+  end
+  bind_value(name, value, kind == "table")
+end
+
+--- The same for a table that is referred to by number.
+function M.bind_table(behavior, number)
+  behaviors.assert_behavior("behaviour table", behavior)
+  if behavior.durable ~= nil then
+    local text = "behaviour table: what saves its state needs a name: dozor.behaviors.register gives it one"
+    local fields = { argument = "durable", expected = "a behaviour with a name", got = "a table" }
+    error(core.make_error("bad_argument", text, fields), 0)
+  end
+  if behavior.jit == false then interpret_table(behavior) end
+  core.behavior_bind(nil, number, behavior, wants_from(behavior), true, counts_args(behavior.init))
+end
+
+return M

@@ -1,0 +1,22 @@
+--- ports.lua - the calls that go from a lower layer to a higher one. A lower module writes
+--- `ports.owner.wrap(...)`; boot.lua, the composition root, says which module provides each port. That module
+--- is loaded on first use, so a host pays only for what it uses. Reading a port may wait, as `require` does.
+---
+---     owner   check(what, behavior) validates a behaviour's `durable` field; wrap(name, behavior) returns
+---             the callbacks that load and save its state
+
+local M = {}
+
+local providers = {} -- port -> module name
+
+---@param port string
+---@param module string the name that `require` takes
+function M.provide(port, module) providers[port] = module end
+
+return setmetatable(M, {
+  __index = function(_, port)
+    local module = providers[port] or error(("boot.lua provides no port '%s'"):format(tostring(port)), 2)
+    M[port] = require(module)
+    return M[port]
+  end,
+})

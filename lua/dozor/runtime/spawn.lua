@@ -1,0 +1,57 @@
+--- spawn.lua - starts processes from a table of options. Only this file knows the order of core.spawn's
+--- optional arguments and the flags of core/proc/spawn.h. The options are trusted: `dozor.spawn` validates
+--- those of users.
+
+local core = require "dozor.core"
+
+local M = {}
+
+local LINK, MONITOR, HIDDEN, OWN_WORKER = 1, 2, 4, 16
+local NO_OPTIONS = {}
+
+---@class dozor.runtime.SpawnOptions : dozor.SpawnOptions
+---@field worker? integer the worker of this node that runs the process, as `dozor.info` numbers them
+
+local function start(what, args, opts, timeout_ms, flags)
+  if opts.link then flags = flags + LINK end
+  if opts.monitor then flags = flags + MONITOR end
+  if opts.own_worker then flags = flags + OWN_WORKER end
+  local messages, bytes = opts.mailbox_limit, nil
+  if type(messages) == "table" then
+    messages, bytes = messages.messages, messages.bytes
+  end
+  local place = opts.node and opts.node ~= core.node() and opts.node or opts.worker
+  local pid, ref = core.spawn(what, args, opts.name, opts.global, flags, timeout_ms, messages, bytes, place)
+  if pid then return pid, ref end
+  return core.spawn_result(flags)
+end
+
+--- Starts a user's process and waits until its `init` has returned. Raises what `dozor.spawn` raises, except
+--- `timeout`.
+---@param what string|table|function
+---@param args any[]?
+---@param opts dozor.SpawnOptions
+---@param timeout_ms number|"infinity"
+---@return dozor.Pid? pid nil after the timeout
+---@return dozor.Ref|dozor.Pid|nil ref the monitor; after the timeout, the late process if it is known
+function M.visible(what, args, opts, timeout_ms) return start(what, args, opts, timeout_ms, 0) end
+
+--- Starts a process of dozor's own, which `dozor.processes` does not list and which does not keep the host
+--- running. Waits until its `init` has returned. Raises what `dozor.spawn` raises, except `timeout`.
+---
+--- A function or a behaviour table runs on this worker, and takes neither `args` nor `opts`.
+---@param what string|table|function a behaviour's name, "@name" for an entry point, a table or a function
+---@param args? any[]
+---@param opts? dozor.runtime.SpawnOptions `timeout_ms` is 5000 by default
+---@return dozor.Pid? pid nil after the timeout
+function M.hidden(what, args, opts)
+  if type(what) ~= "string" then
+    assert(args == nil and opts == nil, "a hidden function or table takes no args and no options")
+    core.spawn_hidden(what)
+    return core.result()
+  end
+  opts = opts or NO_OPTIONS
+  return (start(what, args, opts, opts.timeout_ms or 5000, HIDDEN))
+end
+
+return M

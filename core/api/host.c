@@ -32,19 +32,27 @@ static const struct {
     {OPTION(store), TEXT},       {OPTION(metrics), TEXT},     {OPTION(dashboard), TEXT},
 };
 
-void dz_host_options_init(dz_host_options *options)
+static void set_defaults(dz_host_options *options)
 {
     struct host_settings s;
-    if (!options)
-        return;
     host_settings_init(&s);
     memset(options, 0, sizeof *options);
-    options->size = sizeof *options;
     options->max_turn_ms = s.max_turn_ms;
     options->spin_us = (unsigned)s.spin_us;
     options->log_level = "info";
     options->log_format = "text";
     options->log_fd = STDERR_FILENO;
+}
+
+void dz_host_options_init_sized(dz_host_options *options, size_t size)
+{
+    dz_host_options defaults;
+    if (!options)
+        return;
+    set_defaults(&defaults);
+    defaults.size = size;
+    memset(options, 0, size);
+    memcpy(options, &defaults, size < sizeof defaults ? size : sizeof defaults);
 }
 
 static int wrong(struct config_error *error, const char *field, const char *what)
@@ -100,7 +108,9 @@ static int copy_options(dz_host_options *out, const dz_host_options *options, st
     if (!options)
         return OK;
     if (options->size == 0 || options->size > sizeof *out) {
-        (void)wrong(error, "size", "expected options that dz_host_options_init has filled");
+        (void)wrong(error, "size",
+                    "expected options filled by dz_host_options_init, from a dozor.h that is not newer than "
+                    "this library (" DZ_VERSION ")");
         return ERR_ARGUMENT;
     }
     memcpy(out, options, options->size);

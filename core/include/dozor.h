@@ -136,12 +136,20 @@ typedef struct dz_host_options {
     const char *dashboard;
 } dz_host_options;
 
-/* Sets every field to its default. */
-DZ_API void dz_host_options_init(dz_host_options *options);
+/* Sets the fields in the first `size` bytes to their defaults, and writes nothing after them. For bindings
+ * from other languages; C and C++ call dz_host_options_init. */
+DZ_API void dz_host_options_init_sized(dz_host_options *options, size_t size);
 
-/* Checks options as dz_host_new does: 0, bad_argument (`size` is wrong) or invalid_config. `why` gets a
- * text that names the field and what would be valid ("" for 0), cut to `size` bytes; it may be NULL with
- * size 0. */
+/* Sets every field to its default. New fields are only ever added at the end of the struct, so a program keeps
+ * working with a newer library: the fields that its dozor.h lacks have their defaults. */
+static inline void dz_host_options_init(dz_host_options *options)
+{
+    dz_host_options_init_sized(options, sizeof *options);
+}
+
+/* Checks options as dz_host_new does: 0, bad_argument (`size` is not set, or comes from a dozor.h that is
+ * newer than the library) or invalid_config. `why` gets a message that names the field and what would be
+ * valid ("" for 0), cut to `size` bytes; it may be NULL with size 0. */
 DZ_API int dz_host_options_check(const dz_host_options *options, char *why, size_t size);
 
 /* Makes a host; no thread runs yet. `options` may be NULL for the defaults. Errors: bad_argument,

@@ -84,6 +84,27 @@ static void a_struct_of_another_size_is_an_older_one_or_refused(void **state)
     assert_int_equal(make(&o), ERR_ARGUMENT);
 }
 
+static void options_are_filled_up_to_the_size_of_the_callers_header(void **state)
+{
+    struct {
+        dz_host_options options;
+        unsigned char newer[16];
+    } s;
+    const unsigned char *bytes = (const unsigned char *)&s;
+    size_t older = offsetof(dz_host_options, metrics);
+    char why[256];
+    (void)state;
+    memset(&s, 0xaa, sizeof s);
+    dz_host_options_init_sized(&s.options, older);
+    for (size_t i = older; i < sizeof s; i++)
+        assert_int_equal(bytes[i], 0xaa);
+    assert_int_equal(s.options.max_turn_ms, 10000);
+    assert_int_equal(make(&s.options), 0);
+    dz_host_options_init_sized(&s.options, sizeof s);
+    assert_int_equal(dz_host_options_check(&s.options, why, sizeof why), ERR_ARGUMENT);
+    assert_non_null(strstr(why, "not newer than this library"));
+}
+
 static void directories_of_behaviours_are_copied_and_searched(void **state)
 {
     struct hosted *f = *state;
@@ -327,6 +348,7 @@ int main(void)
         cmocka_unit_test(defaults_are_filled_in_and_null_means_them),
         cmocka_unit_test(options_out_of_range_or_misspelt_are_refused),
         cmocka_unit_test(a_struct_of_another_size_is_an_older_one_or_refused),
+        cmocka_unit_test(options_are_filled_up_to_the_size_of_the_callers_header),
         cmocka_unit_test_setup_teardown(directories_of_behaviours_are_copied_and_searched, setup_empty,
                                         hosted_teardown),
         cmocka_unit_test(want_of_memory_is_told_and_leaves_nothing),

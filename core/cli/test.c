@@ -1,5 +1,5 @@
 /* test.c - `dozor test`: a project's tests, on the clock of the simulator or on the real one. How they are run and
- * what is printed is written in lua/dozor/runtime/test_runner.lua.
+ * what is printed is written in lua/dozor/operate/test_runner.lua.
  * Threads: the main thread.
  * Fails:   misuse: 2; no tests, or one that fails: 1. */
 #include <errno.h>
@@ -25,7 +25,7 @@ static const char nodes[] =
     "local nodes = {}\n"
     "for i = 1, 8 do nodes[i] = { id = ('node-%d@127.0.0.1:%d'):format(i, 4000 + i) } end\n"
     "return { cluster = { seeds = { nodes[1].id } }, nodes = nodes }\n";
-static const char run_tests[] = "require('dozor.runtime.test_runner').run(...)";
+static const char run_tests[] = "require('dozor.operate.test_runner').run(...)";
 
 struct tests {
     const char *filter;

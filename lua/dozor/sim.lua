@@ -29,7 +29,7 @@ local remembered, notes = {}, nil
 
 local function open_notes()
   notes = notes
-    or require("dozor.runtime.sim_file").open("notes", function(note) remembered[note[1]] = note[2] end)
+    or require("dozor.store.sim_file").open("notes", function(note) remembered[note[1]] = note[2] end)
   return notes
 end
 

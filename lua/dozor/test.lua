@@ -27,7 +27,7 @@ end
 local function fail(message)
   local err, runner =
     core.make_error("call_failed", message, { code = "test_failed", at = place() }),
-    package.loaded["dozor.runtime.test_runner"]
+    package.loaded["dozor.operate.test_runner"]
   if runner then runner.note_failure(err) end
   error(err, 0)
 end
@@ -184,7 +184,7 @@ return setmetatable(M, {
   __call = function(_, name, fn)
     check.text("name", name)
     check.func("fn", fn)
-    local runner = package.loaded["dozor.runtime.test_runner"]
+    local runner = package.loaded["dozor.operate.test_runner"]
     if not runner then error("tests are run by `dozor test`", 2) end
     runner.collect(name, fn)
   end,

@@ -6,7 +6,7 @@ local agent = require "dozor.store.agent"
 local buffer = require "string.buffer"
 local memory = require "dozor.store.memory"
 local process = require "dozor.process"
-local sim_file = require "dozor.runtime.sim_file"
+local sim_file = require "dozor.store.sim_file"
 
 local M = {}
 

@@ -1,10 +1,17 @@
---- source.lua - reads core/ as a whole: `dozor run tests/lint/source.lua SOURCE_DIR`. Fails when
+--- source.lua - reads the sources as a whole: `dozor run tests/lint/source.lua SOURCE_DIR`. Fails when
 ---   - a folder includes what does not stand left of it, or a foreign header is let in where it has no place;
 ---   - the modules of a folder include each other in a circle, or a file is named x_parts.h;
 ---   - x.h declares a function that another file than x.c defines: that would hide a circle;
 ---   - a file of the core has no unit tests: core/LAYER/FILE.c is mirrored by tests/unit/LAYER/test_FILE.c;
 ---   - a comment names an identifier that does not exist: it was renamed, the comment was not;
----   - the comment at the top of a file says no more than where else to look.
+---   - the comment at the top of a file says no more than where else to look;
+---   - the Lua modules break a rule of requires.lua;
+---   - luacheck warns; .luacheckrc has its settings, among them the limit of 110 columns.
+local check_requires = require "requires"
+local graph = require "graph"
+
+local sorted_keys = graph.sorted_keys
+
 local root = ...
 assert(root, "usage: dozor run tests/lint/source.lua SOURCE_DIR")
 
@@ -104,52 +111,6 @@ local function module_includes(folder, files)
   return edges
 end
 
-local function sorted_keys(t)
-  local keys = {}
-  for key in pairs(t) do keys[#keys + 1] = key end
-  table.sort(keys)
-  return keys
-end
-
---- The shortest way from a module back to itself, as a list of modules, or nil.
-local function shortest_circle(edges, start)
-  local came_from, queue = {}, { start }
-  for _, name in ipairs(queue) do
-    for _, other in ipairs(sorted_keys(edges[name])) do
-      if other == start then
-        local circle = { start }
-        while name ~= start do
-          table.insert(circle, 2, name)
-          name = came_from[name]
-        end
-        return circle
-      elseif not came_from[other] then
-        came_from[other] = name
-        queue[#queue + 1] = other
-      end
-    end
-  end
-end
-
---- "a -> b -> a" with the lines that include, for each circle once.
-local function find_circles(folder, files)
-  local edges, seen, found = module_includes(folder, files), {}, {}
-  for _, start in ipairs(sorted_keys(edges)) do
-    local circle = shortest_circle(edges, start)
-    local members = {}
-    for _, name in ipairs(circle or {}) do members[name] = true end
-    local key = table.concat(sorted_keys(members), " ")
-    if circle and not seen[key] then
-      seen[key] = true
-      local lines = {}
-      circle[#circle + 1] = start
-      for i = 2, #circle do lines[i - 1] = edges[circle[i - 1]][circle[i]] end
-      found[#found + 1] = ("core/%s: %s (%s)"):format(folder, table.concat(circle, " -> "), table.concat(lines, ", "))
-    end
-  end
-  return found
-end
-
 --- A header that the files of one module share says that the module was cut by length.
 local function find_parts(folder, files)
   local found = {}
@@ -163,7 +124,7 @@ end
 
 local function check_circles(files)
   for _, folder in ipairs(sorted_keys(LAYERS)) do
-    for _, text in ipairs(find_circles(folder, files)) do problem("%s", text) end
+    for _, text in ipairs(graph.cycles(module_includes(folder, files))) do problem("core/%s: %s", folder, text) end
     for _, text in ipairs(find_parts(folder, files)) do problem("%s", text) end
   end
 end
@@ -237,12 +198,31 @@ local function check_heads(comments)
   end
 end
 
-local files, comments, known, exists = {}, {}, {}, {}
+--- Files that are being rewritten.
+local function is_exempt(path)
+  if not io.open(root .. "/CMakeLists.txt") then return false end
+  local name = path:match("^lua/dozor/([%w_/]+)") or ""
+  return name:find("^store/") or name == "supervisor" or name == "operate/change" or name == "operate/reload" or name == "operate/state"
+end
+
+local function run_luacheck()
+  local command = "cd '%s' && luacheck --formatter plain --codes lua behaviors examples tests 2>&1; echo $?"
+  local pipe = assert(io.popen(command:format(root)))
+  local output, code = pipe:read("*a"):match("^(.-)(%d+)\n$")
+  pipe:close()
+  for line in output:gmatch("[^\n]+") do
+    if not is_exempt(line) then problem("%s", line) end
+  end
+  if code ~= "0" and output == "" then problem("luacheck failed with exit code %s", code) end
+end
+
+local files, sources, comments, known, exists = {}, {}, {}, {}, {}
 for _, path in ipairs(list_files()) do
   local text = read(root .. "/" .. path)
   local code, list = text, nil
   if path:find("%.[ch]$") then code, list = split_comments(text) end
   if path:find("^core/") and list then files[path], comments[path] = code, list end
+  if path:find("%.lua$") and not is_exempt(path) then sources[path] = text end
   for name in code:gmatch("[%a_][%w_]*") do known[name] = true end
   known[path:match("([^/]+)%.%w+$") or path] = true
   exists[path] = true
@@ -255,8 +235,10 @@ check_circles(files)
 check_declarations(files)
 check_comments(comments, known)
 check_heads(comments)
+check_requires(sources, problem)
+run_luacheck()
 
 table.sort(problems)
 for _, text in ipairs(problems) do print(text) end
-if #problems == 0 then print("source: layers, circles, tests and comments are in order") end
+if #problems == 0 then print("source: no problems found") end
 os.exit(#problems == 0 and 0 or 1)

@@ -1,0 +1,106 @@
+--- planted.lua - shows that each check of source.lua can fail. Every case is a small tree with one planted
+--- fault: `dozor run tests/lint/planted.lua SOURCE_DIR`.
+
+local uv = require("dozor").uv
+
+local root = assert(..., "usage: dozor run tests/lint/planted.lua SOURCE_DIR")
+
+local function requiring(module) return ('return require "%s"\n'):format(module) end
+
+local CASES = {
+  {
+    name = "a tree without faults passes, whatever its strings and comments say",
+    ["lua/dozor/operate/a.lua"] = requiring "dozor.store.b",
+    ["lua/dozor/store/b.lua"] = '-- require "dozor.operate.a"\nreturn [[require "dozor.cli.c"]], "require(x)\\""\n',
+    ["behaviors/c.lua"] = 'return require "dozor", require "dozor.check", require "ffi"\n',
+    ["behaviors/wide.lua"] = ("-"):rep(110) .. "\n",
+  },
+  {
+    name = "a require cycle",
+    finds = "cycle: dozor.store.a -> dozor.store.b -> dozor.store.a (lua/dozor/store/a.lua:1, lua/dozor/store/b.lua:1)",
+    ["lua/dozor/store/a.lua"] = requiring "dozor.store.b",
+    ["lua/dozor/store/b.lua"] = requiring "dozor.store.a",
+  },
+  {
+    name = "a cycle of lazy requires",
+    finds = "cycle: dozor -> dozor.a -> dozor.b -> dozor",
+    ["lua/dozor/init.lua"] = "return function() return require('dozor.a').f() end\n",
+    ["lua/dozor/a.lua"] = 'return function() return pcall(require, "dozor.b") end\n',
+    ["lua/dozor/b.lua"] = "return function()\n  return require(\n    [[dozor]]\n  )\nend\n",
+  },
+  {
+    name = "a lower layer that requires a higher one",
+    finds = "store/a.lua:1: the layer store may not require dozor.supervisor, of the layer api",
+    ["lua/dozor/store/a.lua"] = requiring "dozor.supervisor",
+  },
+  {
+    name = "a module that requires the composition root",
+    finds = "may not require dozor.runtime.boot",
+    ["lua/dozor/cli/a.lua"] = requiring "dozor.runtime.boot",
+  },
+  {
+    name = "a require of a computed name",
+    finds = "runtime/a.lua:1: require of a computed name",
+    ["lua/dozor/runtime/a.lua"] = 'return require("dozor.cli." .. "main")\n',
+  },
+  { name = "a folder in no layer", finds = "in no layer", ["lua/dozor/misc/a.lua"] = "return {}\n" },
+  {
+    name = "a behaviour that uses the core",
+    finds = "behaviors/a.lua:1: dozor.core is internal",
+    ["behaviors/a.lua"] = requiring "dozor.core",
+  },
+  {
+    name = "an example that uses an internal module",
+    finds = "examples/a.lua:1: dozor.runtime.handles is internal",
+    ["examples/a.lua"] = requiring "dozor.runtime.handles",
+  },
+  { name = "a warning of luacheck in lua/", finds = "unused variable 'x'", ["lua/dozor/a.lua"] = "local x\n" },
+  { name = "a warning of luacheck in a test", finds = "global variable 'x'", ["tests/a.lua"] = "x = 1\n" },
+  { name = "a long line in lua/", finds = "(111 > 110)", ["lua/dozor/a.lua"] = ("-"):rep(111) .. "\n" },
+  { name = "a long line in a behaviour", finds = "(111 > 110)", ["behaviors/a.lua"] = ("-"):rep(111) .. "\n" },
+  {
+    name = "a C layer that includes a higher one",
+    finds = "core/base/a.h: base may not include vm",
+    ["core/base/a.h"] = '#include "vm/state.h"\n',
+  },
+  {
+    name = "an include cycle",
+    finds = "core/base: a -> b -> a",
+    ["core/base/a.h"] = '#include "base/b.h"\n',
+    ["core/base/b.h"] = '#include "base/a.h"\n',
+  },
+}
+
+local function shell(command, ...)
+  local pipe = assert(io.popen(command:format(...) .. ' 2>&1; echo "exit $?"'))
+  local output = pipe:read "*a"
+  pipe:close()
+  return output, tonumber(output:match "exit (%d+)\n$")
+end
+
+local function lint(case)
+  local tree = assert(uv.fs_mkdtemp(uv.os_tmpdir() .. "/dozor-lint-XXXXXX"))
+  assert(uv.fs_copyfile(root .. "/.luacheckrc", tree .. "/.luacheckrc"))
+  shell("cd '%s' && mkdir core tests lua behaviors examples scripts", tree)
+  for path, text in pairs(case) do
+    if path:find "/" then
+      shell("mkdir -p '%s/%s'", tree, path:match "^(.*)/")
+      local file = assert(io.open(tree .. "/" .. path, "w"))
+      file:write(text)
+      file:close()
+    end
+  end
+  local output, code = shell("'%s' run '%s/tests/lint/source.lua' '%s'", uv.exepath(), root, tree)
+  shell("rm -r '%s'", tree)
+  return output, code
+end
+
+local failed = 0
+for _, case in ipairs(CASES) do
+  local output, code = lint(case)
+  local ok = code == 0
+  if case.finds then ok = code == 1 and output:find(case.finds, 1, true) end
+  print((ok and "ok      " or "FAILED  ") .. case.name .. (ok and "" or "\n" .. output))
+  if not ok then failed = failed + 1 end
+end
+os.exit(failed == 0 and 0 or 1)

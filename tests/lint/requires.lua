@@ -1,0 +1,145 @@
+--- requires.lua - checks what the Lua files require, also inside functions. source.lua calls it. It reports
+---   - a cycle of modules;
+---   - a module that requires one of a higher layer;
+---   - a ready behaviour, a template or an example that uses anything but the public API;
+---   - a `require` of a computed name, which would hide both.
+
+local graph = require "graph"
+
+--- The layers, lowest first. An entry is a file of lua/dozor without ".lua", or a folder. A file directly in
+--- lua/dozor that is not listed belongs to "api".
+local LAYERS = {
+  { name = "runtime", "runtime/", "check" },
+  { name = "process", "process", "cluster", "events", "global", "groups", "json", "log", "uv" },
+  { name = "store", "store/" },
+  { name = "failover", "failover/" },
+  { name = "api" },
+  { name = "operate", "operate/" },
+  { name = "cli", "cli/" },
+  { name = "boot", "runtime/boot", "runtime/entry_points" }, -- the composition root
+}
+
+--- The files that may require a computed name, and what they load.
+local COMPUTED = {
+  ["lua/dozor/runtime/ports.lua"] = "the providers that boot.lua names",
+  ["lua/dozor/runtime/settings.lua"] = "the user's modules",
+  ["lua/dozor/operate/serve.lua"] = "the files that commands.lua names",
+}
+
+local RANK, API = {}, nil
+for rank, layer in ipairs(LAYERS) do
+  for _, entry in ipairs(layer) do RANK[entry] = rank end
+  if layer.name == "api" then API = rank end
+end
+
+--- The rank of a module's layer; nil for a folder that has none.
+local function rank_of(module)
+  local name = module:gsub("^dozor%.?", ""):gsub("%.", "/")
+  local folder = name:match "^[^/]+/"
+  return RANK[name] or (folder and RANK[folder]) or (not folder and API) or nil
+end
+
+local function is_ours(module) return module == "dozor" or module:find "^dozor%." ~= nil end
+
+local function is_public(module) return module ~= "dozor.core" and not module:find "^dozor%.[%w_]+%." end
+
+--- The end of the string or comment that begins at `at`, and the string's text.
+local function skip(text, at)
+  local is_comment = text:sub(at, at + 1) == "--"
+  local from = is_comment and at + 2 or at
+  local level = text:match("^%[(=*)%[", from)
+  if level then
+    local first, last = text:find("]" .. level .. "]", from, true)
+    return last or #text, not is_comment and text:sub(from + #level + 2, (first or 0) - 1) or nil
+  end
+  if is_comment then return (text:find("\n", at, true) or #text + 1) - 1 end
+  local last = at + 1
+  while last <= #text and text:byte(last) ~= text:byte(at) do
+    last = last + (text:sub(last, last) == "\\" and 2 or 1)
+  end
+  return last, text:sub(at + 1, last - 1)
+end
+
+--- The tokens of a Lua source, without comments: { text = "require", line = 3 } or { string = "x", line = 3 }.
+local function tokens_of(text)
+  local tokens, at, line = {}, 1, 1
+  while at <= #text do
+    local last, token
+    if text:find("^['\"]", at) or text:find("^%-%-", at) or text:find("^%[=*%[", at) then
+      local value
+      last, value = skip(text, at)
+      token = value and { string = value, line = line }
+    else
+      local space = text:match("^%s+", at)
+      local word = space or text:match("^[%w_]+", at) or text:match("^%.+", at) or text:sub(at, at)
+      last, token = at + #word - 1, not space and { text = word, line = line } or nil
+    end
+    tokens[#tokens + 1] = token
+    line, at = line + select(2, text:sub(at, last):gsub("\n", "")), last + 1
+  end
+  return tokens
+end
+
+--- Each use of `require` as { module =, line = }; `module` is nil if the name is computed. It knows
+--- require "x", require("x") and pcall(require, "x").
+local function requires_of(text)
+  local tokens, found, none = tokens_of(text), {}, {}
+  for i, token in ipairs(tokens) do
+    local before = (tokens[i - 1] or none).text
+    if token.text == "require" and before ~= "function" and before ~= "." and before ~= ":" then
+      local first, second, third = tokens[i + 1] or none, tokens[i + 2] or none, tokens[i + 3] or none
+      local is_argument = (first.text == "(" or first.text == ",") and third.text == ")"
+      found[#found + 1] = { module = first.string or is_argument and second.string or nil, line = token.line }
+    end
+  end
+  return found
+end
+
+local function is_user_code(path)
+  return path:find "^behaviors/" or path:find "^examples/" or path:find "^lua/dozor/cli/new/"
+end
+
+local function check_user_code(path, text, problem)
+  for _, use in ipairs(requires_of(text)) do
+    if use.module and is_ours(use.module) and not is_public(use.module) then
+      problem("%s:%d: %s is internal; use only the public API here", path, use.line, use.module)
+    elseif not use.module and path:find "^behaviors/" then
+      problem("%s:%d: require of a computed name, which cannot be checked", path, use.line)
+    end
+  end
+end
+
+--- Checks one module against the layers, and returns its edges: required module -> "FILE:LINE".
+local function check_module(path, module, text, problem)
+  local edges, rank = {}, rank_of(module)
+  if not rank then problem("%s: its folder is in no layer; add it to tests/lint/requires.lua", path) end
+  for _, use in ipairs(requires_of(text)) do
+    local place = ("%s:%d"):format(path, use.line)
+    if not use.module then
+      if not COMPUTED[path] then problem("%s: require of a computed name, which cannot be checked", place) end
+    elseif is_ours(use.module) and use.module ~= "dozor.core" then
+      edges[use.module] = edges[use.module] or place
+      local other = rank_of(use.module)
+      if rank and other and other > rank then
+        local own, higher = LAYERS[rank].name, LAYERS[other].name
+        problem("%s: the layer %s may not require %s, of the layer %s", place, own, use.module, higher)
+      end
+    end
+  end
+  return edges
+end
+
+---@param sources table<string, string> the text of each Lua file, by its path in the repository
+---@param problem fun(format: string, ...)
+return function(sources, problem)
+  local edges = {}
+  for path, text in pairs(sources) do
+    if is_user_code(path) then
+      check_user_code(path, text, problem)
+    elseif path:find "^lua/dozor/" and not path:find "^lua/dozor/_meta/" then
+      local module = path:match "^lua/(.*)%.lua$":gsub("/init$", ""):gsub("/", ".")
+      edges[module] = check_module(path, module, text, problem)
+    end
+  end
+  for _, cycle in ipairs(graph.cycles(edges)) do problem("lua: a require cycle: %s", cycle) end
+end

@@ -10,7 +10,8 @@
 ---
 --- The same as functions, with `cache` from dozor.behaviors.get "cache":
 ---
----     cache.get(pid, key)  cache.put(pid, key, value, ttl_ms)  cache.delete(pid, key)  cache.clear(pid)  cache.stats(pid)
+---     cache.get(pid, key)  cache.put(pid, key, value, ttl_ms)  cache.delete(pid, key)
+---     cache.clear(pid)  cache.stats(pid)
 ---
 --- Keys are strings, numbers, booleans, pids. An entry is never handed out after its time, whenever the sweep
 --- comes.

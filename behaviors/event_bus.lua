@@ -1,6 +1,6 @@
 --- event_bus.lua - publish and subscribe between processes, on one node or across the cluster.
 ---
----     call { op = "subscribe", topic = t, pid = p }     -> true; p gets { type = "bus", topic =, data = } as plain messages
+---     call { op = "subscribe", topic = t, pid = p }     -> true; p gets { type = "bus", topic =, data = }
 ---     call { op = "unsubscribe", topic = t, pid = p }   -> was it subscribed; without `topic`: from all
 ---     cast { op = "publish", topic = t, data = v }      (as a call: -> how many processes got it)
 ---     call "topics"                                     -> { [topic] = number of subscribers }

@@ -1,23 +1,26 @@
 --- http_server.lua - an HTTP/1.1 server with a process for each connection, spread over the workers.
 ---
 --- Args: init {
----   port = 8080, host = "127.0.0.1",   port 0 takes a free one; host "0.0.0.0" or "::" serves other machines, too
+---   port = 8080, host = "127.0.0.1",   port 0 picks a free one; "0.0.0.0" or "::" serves other machines
 ---   behavior = "shop",                 what each connection runs: a behaviour's name
----   args = {},                         its arguments; behind them init gets { peer = "10.0.0.7:40112", pid = connection }
+---   args = {},                         its arguments; after them init gets
+---                                      { peer = "10.0.0.7:40112", pid = connection }
 ---   max_message_bytes = 2^20,          of a request's body
----   idle_timeout_ms = 60000,           between two requests, and for the response to a client that has closed its side
+---   idle_timeout_ms = 60000,           between requests, and for the response to a half-closed connection
 --- }
 ---
 --- and the other limits of tcp_server. Each request is a turn of the behaviour's handle_call:
 ---
----     { method = "GET", path = "/meters/17", query = { unit = "kwh" }, headers = { host = "localhost", ... }, body = "" }
+---     { method = "GET", path = "/meters/17", query = { unit = "kwh" },
+---       headers = { host = "localhost", ... }, body = "" }
 ---
 --- The names of headers are in lower case, escapes in path and query are resolved; `json` is the body's value
 --- when it is JSON. The result of handle_call is the response:
 ---
 ---     "text"                                              200, text/plain
 ---     { kwh = 12.5 }                                      200, application/json
----     { status = 201, headers = { location = "/meters/18" }, body = "text or a table for JSON" }; what is left out has its default
+---     { status = 201, headers = { location = "/meters/18" }, body = "text or a table for JSON" }
+---                                                         each field is optional
 ---     nil, or nothing                                     404
 ---
 --- A table is a response when it has no other keys than these three. dozor.http.routes makes a handle_call of

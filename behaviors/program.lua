@@ -2,14 +2,16 @@
 ---
 --- Args: init {
 ---   command = { "postgres", "-D", "data" },   the program and its arguments; a string is run by sh
----   cwd = "/srv", env = { LANG = "C" },       added to this process's own environment; false takes a variable away
----   ready = { line = "ready to accept" },     when init returns: a Lua pattern that a line of output matches,
+---   cwd = "/srv", env = { LANG = "C" },       added to the host's environment; false removes a variable
+---   ready = { line = "ready to accept" },     init waits for a line of output that matches this pattern,
 ---           { port = 5432 }                   a port that takes connections on 127.0.0.1 (or host =),
----           { http = "http://127.0.0.1:8080/healthz" }   or an address that answers with a status below 400; default: at once
+---           { http = "http://127.0.0.1:8080/healthz" }   or a URL that answers with a status below 400;
+---                                             by default it does not wait
 ---   ready_timeout_ms = 30000,                 a child's start_timeout is another limit, 5000 by default
 ---   stop_signal = "sigterm",
----   stop_timeout_ms = 4000,                   then its whole process group is killed; keep a child's shutdown_timeout above it
----   log_level = "info",                       of what it writes: each line becomes one of the log; false: it is dropped
+---   stop_timeout_ms = 4000,                   then its whole process group is killed;
+---                                             keep the child's shutdown_timeout above it
+---   log_level = "info",                       each line of output is logged at this level; false drops it
 --- }
 ---
 --- The process ends with the program: `normal` when its exit code is 0, else { code = "program_ended",
@@ -44,7 +46,8 @@ local RETRY_MS = 50
 --- descriptor 3 closes, whose other end this process holds. The program does not inherit the descriptor. The
 --- outer parentheses keep the guard from being a child of the program, which may wait for all its children.
 local GUARD = [[
-( (trap '' TERM INT HUP QUIT USR1 USR2; read -r _ <&3; kill -TERM 0; command -p sleep "$0"; kill -KILL 0) </dev/null >/dev/null 2>&1 & )
+( (trap '' TERM INT HUP QUIT USR1 USR2; read -r _ <&3
+   kill -TERM 0; command -p sleep "$0"; kill -KILL 0) </dev/null >/dev/null 2>&1 & )
 exec 3<&-
 exec "$@"]]
 

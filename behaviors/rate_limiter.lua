@@ -1,16 +1,19 @@
 --- rate_limiter.lua - token buckets: so many things a second for each key, with a burst.
 ---
---- Args: init { rate = 10, burst = rate, idle_ms = 60000 }     rate: tokens per second; burst: at least 1 by default
+--- Args: init { rate = 10, burst = rate, idle_ms = 60000 }
+--- `rate` is in tokens per second. The default `burst` is at least 1.
 ---
----     call { op = "acquire", key = k, tokens = 1 }  -> { allowed = bool, remaining = n, retry_after_ms = n }; never waits
----     call { op = "wait", key = k, tokens = 1 }     -> true, as soon as the tokens are there; first come, first served per key;
----                                                      who has given up the call takes none
+---     call { op = "acquire", key = k, tokens = 1 }  -> { allowed = bool, remaining = n, retry_after_ms = n }
+---                                                      never waits
+---     call { op = "wait", key = k, tokens = 1 }     -> true, as soon as the tokens are there; first come,
+---                                                      first served per key; a timed-out call takes none
 ---     call { op = "peek", key = k }                 -> how many tokens there are
 ---     cast { op = "reset", key = k }                full again
 ---
 --- The same as functions, with `limiter` from dozor.behaviors.get "rate_limiter":
 ---
----     limiter.acquire(pid, key, tokens)  limiter.wait(pid, key, tokens, timeout_ms)  limiter.peek(pid, key)  limiter.reset(pid, key)
+---     limiter.acquire(pid, key, tokens)  limiter.wait(pid, key, tokens, timeout_ms)
+---     limiter.peek(pid, key)  limiter.reset(pid, key)
 ---
 --- `key` may be left out: one bucket for all. A full bucket that was not used for idle_ms is forgotten. The
 --- answer to a wrong key or number of tokens is { error = }, which the functions raise.
@@ -139,7 +142,9 @@ end
 ---@param key? any
 ---@param tokens? number default 1
 ---@return { allowed: boolean, remaining: integer, retry_after_ms: integer }
-function M.acquire(limiter, key, tokens) return ask(limiter, { op = "acquire", key = key, tokens = tokens }) end
+function M.acquire(limiter, key, tokens)
+  return ask(limiter, { op = "acquire", key = key, tokens = tokens })
+end
 
 ---Raises timeout when there are no tokens in time.
 ---@param limiter dozor.Dest

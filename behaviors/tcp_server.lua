@@ -1,15 +1,16 @@
 --- tcp_server.lua - a TCP server with a process for each connection, spread over the workers.
 ---
 --- Args: init {
----   port = 7000, host = "127.0.0.1",   port 0 takes a free one; host "0.0.0.0" or "::" serves other machines, too
+---   port = 7000, host = "127.0.0.1",   port 0 picks a free one; "0.0.0.0" or "::" serves other machines
 ---   behavior = "meter_link",           what each connection runs: a behaviour's name
----   args = {},                         its arguments; behind them init gets { peer = "10.0.0.7:40112", pid = connection }
+---   args = {},                         its arguments; after them init gets
+---                                      { peer = "10.0.0.7:40112", pid = connection }
 ---   framing = "lines",                 what a message is, see below
 ---   max_connections = 10000,           those beyond it wait until one has ended
 ---   max_message_bytes = 2^20,          a longer message ends its connection
 ---   max_pending = 64,                  messages of a connection that wait for answers; more are not read yet
 ---   max_unsent_bytes = 16 * 2^20,      answers that a client does not take; beyond it the connection ends
----   max_unsent_total_bytes = 2^28,     those of all clients; beyond it the connections end that have most of it
+---   max_unsent_total_bytes = 2^28,     the same for all clients together; the largest connections end first
 ---   idle_timeout_ms = 600000,          without a message
 ---   message_timeout_ms = 30000,        from the first byte of a message to its last
 ---   write_timeout_ms = 30000,          in which a client takes nothing of its answers

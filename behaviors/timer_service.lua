@@ -2,14 +2,16 @@
 --- its receiver.
 ---
 ---     call { op = "after", ms = n, to = pid, message = v }   -> id
----     call { op = "every", ms = n, to = pid, message = v }   -> id; the first one after n ms; beats do not drift
+---     call { op = "every", ms = n, to = pid, message = v }   -> id; first after n ms, then without drift
 ---     call { op = "cancel", id = id }                        -> was it pending
----     call "list"                                            -> { { id, kind, to, due_in_ms, ms, fired } ... } by id
+---     call "list"                                            -> { { id, kind, to, due_in_ms, ms, fired } }
+---                                                               sorted by id
 ---
 --- The same as functions, with `timers` from dozor.behaviors.get "timer_service"; without `to` the caller
 --- gets the message:
 ---
----     timers.after(pid, ms, message, to)  timers.every(pid, ms, message, to)  timers.cancel(pid, id)  timers.list(pid)
+---     timers.after(pid, ms, message, to)  timers.every(pid, ms, message, to)
+---     timers.cancel(pid, id)  timers.list(pid)
 ---
 --- The receiver gets `message` as it is, as a plain message. A receiver that ends takes its timers with it.
 

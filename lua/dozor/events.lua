@@ -64,7 +64,8 @@ end
 --- the returned function, when the handler raises, and with the process that made it; but it outlives the
 --- script's normal return. Nodes come and go as seen from this node, also with `cluster`.
 ---@param handler fun(event: dozor.Event)
----@param opts? { cluster?: boolean, types?: string[] } `cluster`: other nodes' events too; `types`: only these
+---@param opts? { cluster?: boolean, types?: string[] } `cluster`: other nodes' events too; `types`: only
+---   these
 ---@return fun() unsubscribe
 function M.on_event(handler, opts)
   check.func("handler", handler)

@@ -92,7 +92,8 @@ function M.routes(routes)
       return
     end
     local found = {}
-    local is_raw = request.raw_path and unescaped(request.raw_path) == request.path -- a wrapper may have changed the path
+    -- a wrapper may have changed the path
+    local is_raw = request.raw_path and unescaped(request.raw_path) == request.path
     local node = find(root, is_raw and request.raw_path or request.path, 1, found, is_raw)
     if not node then return NOT_FOUND end
     local route = node.methods[request.method] or request.method == "HEAD" and node.methods.GET

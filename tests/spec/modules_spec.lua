@@ -132,7 +132,7 @@ describe("what the script sets up", function()
       dozor.sleep(1)
       rawset(_G, "SPEC_UNIT", unit)
     end)
-    equal(SPEC_UNIT, "kWh")
+    equal(rawget(_G, "SPEC_UNIT"), "kWh")
     equal(elsewhere "return SPEC_UNIT", "kWh")
     local shared = {}
     contains(raises("bad_argument", dozor.every_worker, function() return shared end).message, "its local 'shared'")

@@ -106,7 +106,7 @@ describe("a function in a child's args", function()
   end)
 
   it("is refused on another worker, and does not become nil", function()
-    local child = { id = "c", behavior = "counter", args = { print }, own_worker = true }
-    contains(tostring(raises("child_start_failed", dozor.supervisor.start, { children = { child } })), "a function cannot be sent")
+    local own = { id = "c", behavior = "counter", args = { print }, own_worker = true }
+    contains(tostring(raises("child_start_failed", dozor.supervisor.start, { children = { own } })), "a function cannot be sent")
   end)
 end)

@@ -602,6 +602,7 @@ describe("odd children", function()
   end)
   it("children keep working while their supervisor waits for a slow one to stop", function()
     reset()
+    local pid_of_a
     local sup = S.start { children = { kid("a", nil, { handle_call = function() return "here" end }), kid("b", nil, { terminate = function() note(dozor.call(pid_of_a, "x")) end }) } }
     pid_of_a = pid_of(sup, "a")
     S.stop(sup)

@@ -124,8 +124,8 @@ describe("a child's field", function()
     end
     dozor.kill(first)
     wait_until(function()
-      local child = S.child(sup, "own")
-      return child.status == "running" and child.pid ~= first
+      local record = S.child(sup, "own")
+      return record.status == "running" and record.pid ~= first
     end)
     truthy(worker("own") ~= worker("plain"))
     S.stop(sup)

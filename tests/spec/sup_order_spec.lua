@@ -114,7 +114,7 @@ describe("order", function()
 end)
 
 describe("an initial child that fails", function()
-  local function failing(how, init)
+  local function failing(_, init)
     return kid("bad", { init = init })
   end
   local cases = {

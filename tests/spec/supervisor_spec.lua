@@ -47,11 +47,6 @@ local function clear(trace)
   for i = #trace, 1, -1 do trace[i] = nil end
 end
 
-local function ended(sup)
-  local ref = dozor.monitor(sup)
-  return expect_message(function(m) return type(m) == "table" and m.ref == ref end).reason
-end
-
 describe("a supervisor", function()
   it("starts children in order and stops them in reverse", function()
     local trace = {}

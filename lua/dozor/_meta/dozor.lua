@@ -17,11 +17,16 @@
 ---@field log dozor.log
 ---@field sim dozor.sim
 ---@field json dozor.json
----@field uv table luv on this worker's loop: a callback is a turn of the process that passed it, may not wait, and its error ends that process; handles close with it. The script's process stays while luv has work for it. `kill_at_end(handle)` kills a detached program's process group when the calling process ends. `chdir` holds for the whole host: relative paths of behaviours and of the store move with it
+---luv on this worker's loop: a callback is a turn of the process that passed it, may not wait, and its error
+---ends that process; handles close with it. The script's process stays while luv has work for it.
+---`kill_at_end(handle)` kills a detached program's process group when the calling process ends. `chdir` holds
+---for the whole host: relative paths of behaviours and of the store move with it
+---@field uv table
 local dozor = {}
 
 ---Starts a process and waits until its init has returned.
----@param what string|dozor.Behavior|function a behaviour's name; a behaviour table or a function (a plain process) run on this worker, closures intact
+---@param what string|dozor.Behavior|function a behaviour's name; a behaviour table or a function (a plain
+---  process) run on this worker, closures intact
 ---@param args? any[] up to its largest integer key, handed to init or to the function
 ---@param opts? dozor.SpawnOptions
 ---@return dozor.Pid pid
@@ -56,9 +61,10 @@ function dozor.node_of(pid) end
 ---@return string
 function dozor.node() end
 
----Fire and forget: to handle_info, or to receive. To a missing process it does nothing. When it returns the message is in the receiver's queue
----(within one host). Raises bad_message (path) for what cannot be sent. Waits while the link to another node is full; where one cannot wait, in
----a luv callback for example, it raises overloaded instead.
+---Fire and forget: to handle_info, or to receive. To a missing process it does nothing. When it returns the
+---message is in the receiver's queue (within one host). Raises bad_message (path) for what cannot be sent.
+---Waits while the link to another node is full; where one cannot wait, in a luv callback for example, it
+---raises overloaded instead.
 ---@param dest dozor.Dest
 ---@param msg any
 function dozor.send(dest, msg) end
@@ -68,11 +74,12 @@ function dozor.send(dest, msg) end
 ---@param msg any
 ---@param timeout_ms? dozor.Time default 5000; a late reply is dropped
 ---@return any reply
----Raises timeout, noproc, noconnection, overloaded, unhandled_call, call_failed (reason); bad_argument for a call to oneself. Waits.
+---Raises timeout, noproc, noconnection, overloaded, unhandled_call, call_failed (reason); bad_argument for a
+---call to oneself. Waits.
 function dozor.call(dest, msg, timeout_ms) end
 
----Asks many at once and waits until all have answered or the time is over. Both results are keyed by what `dests` holds; one that answered nil is
----in neither. Raises bad_message. Waits.
+---Asks many at once and waits until all have answered or the time is over. Both results are keyed by what
+---`dests` holds; one that answered nil is in neither. Raises bad_message. Waits.
 ---@param dests dozor.Dest[]
 ---@param msg any
 ---@param timeout_ms? dozor.Time default 5000, for all together
@@ -80,7 +87,8 @@ function dozor.call(dest, msg, timeout_ms) end
 ---@return table<dozor.Dest, dozor.Error> errors
 function dozor.call_all(dests, msg, timeout_ms) end
 
----True while the caller still waits for the answer: false after a timeout, an answer, or its end. Only the process that was called can ask.
+---True while the caller still waits for the answer: false after a timeout, an answer, or its end. Only the
+---process that was called can ask.
 ---@param from dozor.From
 ---@return boolean
 function dozor.awaits(from) end
@@ -95,8 +103,8 @@ function dozor.cast(dest, msg) end
 ---@param value any
 function dozor.reply(from, value) end
 
----The oldest message (send, timer, down, exit, name_conflict; never a call or cast of a behaviour), or with `match` the first that it takes; the others
----stay. Waits.
+---The oldest message (send, timer, down, exit, name_conflict; never a call or cast of a behaviour), or with
+---`match` the first that it takes; the others stay. Waits.
 ---@param timeout_ms? dozor.Time default "infinity"
 ---@param match? fun(msg: any): boolean
 ---@return any msg nil on timeout
@@ -113,9 +121,10 @@ function dozor.await(fn, timeout_ms) end
 ---@param reason any
 function dozor.exit(reason) end
 
----Ends a process in order and returns when it is gone, at once if it was. Messages sent before are handled first. When half of the time is over, a
----handler that still waits is broken off; `terminate` runs; on timeout the process is killed. A plain process ends where it waits. On a supervisor
----this is supervisor.stop. Waits.
+---Ends a process in order and returns when it is gone, at once if it was. Messages sent before are handled
+---first. When half of the time is over, a handler that still waits is broken off; `terminate` runs; on
+---timeout the process is killed. A plain process ends where it waits. On a supervisor this is
+---supervisor.stop. Waits.
 ---@param dest dozor.Dest
 ---@param reason? any default "normal"
 ---@param timeout_ms? dozor.Time default 5000
@@ -136,7 +145,8 @@ function dozor.unlink(pid) end
 ---@param on boolean
 function dozor.trap_exit(on) end
 
----Exactly one { type = "down", ref, pid, reason } when it ends, at once with noproc if it is gone, noconnection when its node is lost.
+---Exactly one { type = "down", ref, pid, reason } when it ends, at once with noproc if it is gone,
+---noconnection when its node is lost.
 ---@param dest dozor.Dest
 ---@return dozor.Ref
 function dozor.monitor(dest) end
@@ -148,7 +158,8 @@ function dozor.demonitor(ref) end
 ---@param ms dozor.Time
 function dozor.sleep(ms) end
 
----Sends `msg` after so many milliseconds, also when the calling process has ended by then, or its worker was lost.
+---Sends `msg` after so many milliseconds, also when the calling process has ended by then, or its worker was
+---lost.
 ---@param ms number
 ---@param dest dozor.Dest
 ---@param msg any
@@ -164,7 +175,8 @@ function dozor.cancel_timer(timer) end
 ---@return number
 function dozor.now() end
 
----A name on this node; free again before anyone can observe the process's end. Raises name_taken (name, owner).
+---A name on this node; free again before anyone can observe the process's end. Raises name_taken (name,
+---owner).
 ---@param name string
 ---@param pid? dozor.Pid default: the calling process
 function dozor.register(name, pid) end
@@ -179,7 +191,8 @@ function dozor.whereis(name) end
 ---@return string[]
 function dozor.registered() end
 
----Calls handler(event) for each event in a process of its own on this worker; stands when it returns. A handler that raises is logged and unsubscribed.
+---Calls handler(event) for each event in a process of its own on this worker; stands when it returns. A
+---handler that raises is logged and unsubscribed.
 ---Waits.
 ---@param handler fun(event: dozor.Event)
 ---@param opts? { cluster?: boolean, types?: string[] }
@@ -194,10 +207,11 @@ function dozor.on_shutdown(fn) end
 ---@param code? integer default 0
 function dozor.shutdown(code) end
 
----Runs a function, or loads a module, once on every worker: at once here, elsewhere before the worker starts its next process or loads its next
----module; also on workers made later. For globals and settings that the whole program expects. Other workers get a copy of the function: it may use
----globals, modules and locals that hold plain values; else bad_argument. What the script sets in package.path, package.cpath and package.preload holds
----on every worker without it.
+---Runs a function, or loads a module, once on every worker: at once here, elsewhere before the worker starts
+---its next process or loads its next module; also on workers made later. For globals and settings that the
+---whole program expects. Other workers get a copy of the function: it may use globals, modules and locals
+---that hold plain values; else bad_argument. What the script sets in package.path, package.cpath and
+---package.preload holds on every worker without it.
 ---@param what string|function a module's name or a function
 function dozor.every_worker(what) end
 
@@ -208,13 +222,15 @@ function dozor.load_native(path) end
 ---@class dozor.behaviors
 local behaviors = {}
 
----name -> a module's name or file, a table, a supervisor spec, or a function of the args that returns one. The same again is fine, something else an
----error. A table belongs to this worker's Lua state, unless it is a loaded module.
+---name -> a module's name or file, a table, a supervisor spec, or a function of the args that returns one.
+---The same again is fine, something else an error. A table belongs to this worker's Lua state, unless it is a
+---loaded module.
 ---@param name string
 ---@param what string|table|function
 function behaviors.register(name, what) end
 
----The behaviour or spec with this name: registered, or found as NAME.lua or NAME/init.lua in the behaviour path. nil if there is none.
+---The behaviour or spec with this name: registered, or found as NAME.lua or NAME/init.lua in the behaviour
+---path. nil if there is none.
 ---@param name string
 ---@return table|function|nil
 function behaviors.get(name) end
@@ -223,9 +239,10 @@ function behaviors.get(name) end
 ---@return boolean
 function behaviors.has(name) end
 
----Loads a behaviour's file again if it has changed, as supervisor.restart_child does for the child it starts. Processes that run keep their code
----until they are restarted; a restart after a crash never reads the file. Raises init_failed when the new code does not load: then the old stays in
----use. What the file requires is not loaded again.
+---Loads a behaviour's file again if it has changed, as supervisor.restart_child does for the child it starts.
+---Processes that run keep their code until they are restarted; a restart after a crash never reads the file.
+---Raises init_failed when the new code does not load: then the old stays in use. What the file requires is
+---not loaded again.
 ---@param name string
 ---@return boolean changed
 function behaviors.reload(name) end
@@ -240,59 +257,67 @@ local supervisor = {}
 ---@param spec dozor.SupervisorSpec|string
 ---@param args? any[] for a registered spec that is a function
 ---@return dozor.Pid
----Raises invalid_spec (field), duplicate_child, missing_child_template, invalid_simple_one_for_one, name_taken; behavior_not_found, no_available_node,
----timeout, noconnection, child_start_failed (cause), each with supervisor_id and child_id.
+---Raises invalid_spec (field), duplicate_child, missing_child_template, invalid_simple_one_for_one,
+---name_taken; behavior_not_found, no_available_node, timeout, noconnection, child_start_failed (cause), each
+---with supervisor_id and child_id.
 function supervisor.start(spec, args) end
 
----Children stop in reverse order of their start. When it returns none of its processes lives on any reachable node. Idempotent. Waits.
+---Children stop in reverse order of their start. When it returns none of its processes lives on any reachable
+---node. Idempotent. Waits.
 ---A process that is no supervisor is supervisor_not_found and lives on.
 ---@param sup dozor.Dest
 ---@param reason? any
 function supervisor.stop(sup, reason) end
 
 ---One more child, behind the others. Waits; no deadline of its own.
----From a process that the supervisor waits for, or whose answer such a process waits for, `cannot_wait` is raised. If processes of
----several workers stand between the two, only `start_timeout` ends the wait.
+---From a process that the supervisor waits for, or whose answer such a process waits for, `cannot_wait` is
+---raised. If processes of several workers stand between the two, only `start_timeout` ends the wait.
 ---@param sup dozor.Dest
 ---@param child? dozor.ChildSpec|any[] under simple_one_for_one a list of args
 ---@return dozor.Pid pid
 ---@return string id
 function supervisor.start_child(sup, child) end
 
----The child of this id: the one that runs, or started now; one that ended by itself starts again. Whoever asks at the same time, and from
----wherever, gets the same one. After a restart of the host the supervisor has these children again, so it needs a name, and their specs
----hold no functions. Raises invalid_spec, what start_child raises, and child_start_failed (cause) for a child that is stopped or waits. Waits.
+---The child of this id: the one that runs, or started now; one that ended by itself starts again. Whoever
+---asks at the same time, and from wherever, gets the same one. After a restart of the host the supervisor has
+---these children again, so it needs a name, and their specs hold no functions. Raises invalid_spec, what
+---start_child raises, and child_start_failed (cause) for a child that is stopped or waits. Waits.
 ---@param sup dozor.Dest
 ---@param id string
----@param child? dozor.ChildSpec|any[] under simple_one_for_one the args behind the template's, default { id }; else the child's spec
+---@param child? dozor.ChildSpec|any[] under simple_one_for_one the args behind the template's, default { id
+---  }; else the child's spec
 ---@return dozor.Pid pid
 ---@return boolean created
 function supervisor.ensure_child(sup, id, child) end
 
----Ends the child if it runs, and deletes what it and all below it have saved. Nothing else deletes that. Waits.
+---Ends the child if it runs, and deletes what it and all below it have saved. Nothing else deletes that.
+---Waits.
 ---@param sup dozor.Dest
 ---@param id string
 function supervisor.forget_child(sup, id) end
 
----Gone wherever it lives, its record removed, never restarted; what it has saved stays. Raises child_not_found. Waits.
+---Gone wherever it lives, its record removed, never restarted; what it has saved stays. Raises
+---child_not_found. Waits.
 ---@param sup dozor.Dest
 ---@param id string
 function supervisor.terminate_child(sup, id) end
 
----Ends the child and keeps its record, `stopped`: only restart_child starts it again, also when all its siblings restart. Does
----not consume intensity. Raises child_not_found. Waits.
+---Ends the child and keeps its record, `stopped`: only restart_child starts it again, also when all its
+---siblings restart. Does not consume intensity. Raises child_not_found. Waits.
 ---@param sup dozor.Dest
 ---@param id string
 function supervisor.stop_child(sup, id) end
 
----Stop, select again, start; does not consume intensity. A behaviour file that has changed is loaded again. Raises child_not_found and what start raises. Waits.
+---Stop, select again, start; does not consume intensity. A behaviour file that has changed is loaded again.
+---Raises child_not_found and what start raises. Waits.
 ---@param sup dozor.Dest
 ---@param id string
 ---@param node? string where it is to start, whatever its selector says
 ---@return dozor.Pid
 function supervisor.restart_child(sup, id, node) end
 
----In start order, answered from the present state; more than 5,000 are asked for in parts, between which they may change. Waits.
+---In start order, answered from the present state; more than 5,000 are asked for in parts, between which they
+---may change. Waits.
 ---@param sup dozor.Dest
 ---@param opts? { from?: integer, limit?: integer, status?: string } `status`: only those
 ---@return dozor.ChildRecord[]
@@ -324,7 +349,8 @@ function supervisor.list() end
 ---@class dozor.selectors
 local selectors = {}
 
----Makes fn known as { selector = name } in this node's specs. It runs as a process on this worker and has 1 s.
+---Makes fn known as { selector = name } in this node's specs. It runs as a process on this worker and has 1
+---s.
 ---@param name string
 ---@param fn fun(nodes: dozor.NodeRecord[], child_id: string): string?
 function selectors.register(name, fn) end
@@ -332,8 +358,8 @@ function selectors.register(name, fn) end
 ---@class dozor.cluster
 local cluster = {}
 
----Returns after the first exchange with every seed that answers, at most about 2 s. Raises invalid_config, invalid_node_id, address_in_use,
----already_started. Waits.
+---Returns after the first exchange with every seed that answers, at most about 2 s. Raises invalid_config,
+---invalid_node_id, address_in_use, already_started. Waits.
 ---@param config dozor.ClusterConfig
 ---@return string node_id
 function cluster.start(config) end
@@ -379,8 +405,8 @@ function global.whereis(name) end
 ---@return table<string, dozor.Pid>
 function global.names() end
 
----Process groups across the cluster, as Erlang's pg: a process that ends has left, a node that is lost takes its members along. What changes on
----another node is known here a moment later.
+---Process groups across the cluster, as Erlang's pg: a process that ends has left, a node that is lost takes
+---its members along. What changes on another node is known here a moment later.
 ---@class dozor.groups
 local groups = {}
 
@@ -404,13 +430,15 @@ function groups.members(group) end
 ---@param msg any
 function groups.send(group, msg) end
 
----A table is written as JSON, one that contains itself by its name there; a JSON log keeps numbers, booleans and tables what they are.
+---A table is written as JSON, one that contains itself by its name there; a JSON log keeps numbers, booleans
+---and tables what they are.
 ---For behaviours that `http_server` runs.
 ---@class dozor.http
 local http = {}
 
----Makes a handle_call of routes: { ["GET /meters/:id"] = function(request, state, from) ... end }. `:id` is any text between two slashes,
----found in request.params.id; `*` at the end is all the rest, in request.params.rest. HEAD asks GET's. No route: 404; none for the method: 405.
+---Makes a handle_call of routes: { ["GET /meters/:id"] = function(request, state, from) ... end }. `:id` is
+---any text between two slashes, found in request.params.id; `*` at the end is all the rest, in
+---request.params.rest. HEAD asks GET's. No route: 404; none for the method: 405.
 ---Escapes in parameters are resolved, so they may hold any byte, a slash too.
 ---`message` takes what comes over a WebSocket, once a route has accepted it with { status = 101 }.
 ---@param routes table<string, fun(request: dozor.Request, state: any, from: dozor.From): any, any>
@@ -436,14 +464,15 @@ function log.warn(text, fields) end
 ---@param fields? table<string, any>
 function log.error(text, fields) end
 
----Values survive encoding and decoding: numbers with all their digits, null, empty lists. NaN and infinity become null, 64-bit cdata integers text.
+---Values survive encoding and decoding: numbers with all their digits, null, empty lists. NaN and infinity
+---become null, 64-bit cdata integers text.
 ---@class dozor.json
 ---@field null any a value that tables hold and messages carry; true in a condition
 ---@field empty_array table a new list each time, `[]` while it is empty
 local json = {}
 
----Raises bad_argument with the path of what has no JSON form: functions, userdata, coroutines, cycles; and of what
----would make the text longer than 64 MiB.
+---Raises bad_argument with the path of what has no JSON form: functions, userdata, coroutines, cycles; and of
+---what would make the text longer than 64 MiB.
 ---@param value any
 ---@return string
 function json.encode(value) end
@@ -453,7 +482,8 @@ function json.encode(value) end
 ---@return any
 function json.decode(text) end
 
----The same table, marked as a list: `[]` while it is empty, where other empty tables are `{}`. The mark of an empty list survives messages.
+---The same table, marked as a list: `[]` while it is empty, where other empty tables are `{}`. The mark of an
+---empty list survives messages.
 ---@param list? table default: a new one
 ---@return table
 function json.list(list) end
@@ -462,8 +492,8 @@ function json.list(list) end
 ---@class dozor.sim
 local sim = {}
 
----Where the run is: faults come, all have healed, or that was long enough ago for everything to have recovered; nil without a
----simulator.
+---Where the run is: faults come, all have healed, or that was long enough ago for everything to have
+---recovered; nil without a simulator.
 ---@return "storm"|"calm"|"settled"|nil
 function sim.phase() end
 
@@ -475,14 +505,16 @@ function sim.seed() end
 ---@param text any
 function sim.note(text) end
 
----Something that must be true whenever all has settled, as seen from this node: `fn` runs again and again in a process of its own, and may
----call others. The run fails when it raises, or returns false and why, or never returns.
+---Something that must be true whenever all has settled, as seen from this node: `fn` runs again and again in
+---a process of its own, and may call others. The run fails when it raises, or returns false and why, or never
+---returns.
 ---@param name string
 ---@param fn fun(): boolean?, string?
 ---@param options? { always: boolean } in the storm, too
 function sim.check(name, fn, options) end
 
----Keeps a value for the checks, whatever becomes of this node: a promise that a caller has heard, for example.
+---Keeps a value for the checks, whatever becomes of this node: a promise that a caller has heard, for
+---example.
 ---@param key string
 ---@param value string|number|boolean
 function sim.remember(key, value) end
@@ -547,7 +579,8 @@ function dozor.check.options(argument, value, known) end
 ---@return integer distance the Levenshtein distance
 function dozor.check.nearest(word, known) end
 
----The socket listener under the behaviours `tcp_server` and `http_server`, for a server behaviour of your own.
+---The socket listener under the behaviours `tcp_server` and `http_server`, for a server behaviour of your
+---own.
 ---@class dozor.listener
 dozor.listener = {}
 

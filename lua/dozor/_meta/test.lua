@@ -25,11 +25,13 @@ function test.raises(expected, fn, ...) end
 ---@return any
 function test.eventually(fn, timeout_ms) end
 
----Another node of a cluster, with the same behaviours; returns when it has joined. There are 7 at most. Not with --real-time. Waits.
+---Another node of a cluster, with the same behaviours; returns when it has joined. There are 7 at most. Not
+---with --real-time. Waits.
 ---@return string node_id
 function test.start_node() end
 
----It is gone without a goodbye, as if somebody had pulled its plug. Returns when this node has given it up. Waits.
+---It is gone without a goodbye, as if somebody had pulled its plug. Returns when this node has given it up.
+---Waits.
 ---@param node_id string what start_node gave
 function test.crash_node(node_id) end
 

@@ -2,13 +2,15 @@
 --- The values and tables of dozor's API, for editors that understand LuaLS annotations. Nothing here is
 --- executed.
 
----A process. Opaque; `==` compares identity, it is a good table key, travels in messages and prints as `<name@host:port/...>`.
+---A process. Opaque; `==` compares identity, it is a good table key, travels in messages and prints as
+---`<name@host:port/...>`.
 ---@alias dozor.Pid string
 
 ---A monitor's reference. Opaque like a pid.
 ---@alias dozor.Ref string
 
----Where a message goes: a pid, a registered name (looked up here, then cluster-wide), or a name on a certain node.
+---Where a message goes: a pid, a registered name (looked up here, then cluster-wide), or a name on a certain
+---node.
 ---@alias dozor.Dest dozor.Pid|string|{ name: string, node: string }
 
 ---Milliseconds; "infinity" and math.huge are the same.
@@ -22,18 +24,26 @@
 ---@field code string short name: noproc, timeout, invalid_spec, ...
 ---@field message string for people
 ---@field where? string `file:line` of the call, for misuse
----@field [string] any more about it: `dest` that was asked, `reason` of a process's end, `field` of a spec, ...
+---more about it: `dest` that was asked, `reason` of a process's end, `field` of a spec, ...
+---@field [string] any
 
----The callbacks of a process. All but `init` are optional. A callback that returns nil for `state` keeps the present state; any of
----them may wait; an error raised in one ends the process with that reason.
+---The callbacks of a process. All but `init` are optional. A callback that returns nil for `state` keeps the
+---present state; any of them may wait; an error raised in one ends the process with that reason.
 ---@class dozor.Behavior
 ---@field init? fun(...): any makes the state; raising refuses the start
----@field handle_call? fun(msg: any, state: any, from: dozor.From): any, any reply and state; no value at all: unhandled_call. `return text:gsub(...)` returns a count, too: put it in parentheses
----@field handle_cast? fun(msg: any, state: any): any without it casts are dropped, and a line of the log says so once
----@field handle_info? fun(msg: any, state: any): any sends, timers, down, exit, name_conflict; without it they are dropped
+---reply and state; no value at all: unhandled_call. `return text:gsub(...)` returns a count, too: put it in
+---parentheses
+---@field handle_call? fun(msg: any, state: any, from: dozor.From): any, any
+---without it casts are dropped, and a line of the log says so once
+---@field handle_cast? fun(msg: any, state: any): any
+---sends, timers, down, exit, name_conflict; without it they are dropped
+---@field handle_info? fun(msg: any, state: any): any
 ---@field terminate? fun(reason: any, state: any) runs at every end but a kill
----@field durable? true|string[] the whole state, or these fields of it, survive the process and its host. A turn's answer and messages leave when its changes are saved. Needs a named root supervisor and an explicit child id
----@field restored? fun(state: any) after saved fields were laid over what `init` made: set timers again, go on with what was under way
+---the whole state, or these fields of it, survive the process and its host. A turn's answer and messages
+---leave when its changes are saved. Needs a named root supervisor and an explicit child id
+---@field durable? true|string[]
+---after saved fields were laid over what `init` made: set timers again, go on with what was under way
+---@field restored? fun(state: any)
 ---@field upgrade? fun(saved: any, from: number): any converts the fields that version `from` saved
 ---@field version? number of the code; default 1 where state is saved
 ---@field jit? boolean false: its callbacks are interpreted, not compiled
@@ -58,14 +68,16 @@
 ---@field mailbox_bytes integer
 ---@field memory_bytes integer
 ---@field worker? integer index of its worker; supervisors have none
----@field worker_memory_bytes? integer what the Lua state of that worker has allocated, all its processes together
+---what the Lua state of that worker has allocated, all its processes together
+---@field worker_memory_bytes? integer
 ---@field handled integer messages taken so far
 ---@field links dozor.Pid[]
 ---@field monitors dozor.Pid[] the processes that it monitors
 ---@field supervisor? dozor.Pid
 ---@field started_at integer ms since 1970
 
----A selector picks the node of a child: a strategy by name, a node, a function (on this host only), or a registered function.
+---A selector picks the node of a child: a strategy by name, a node, a function (on this host only), or a
+---registered function.
 ---@alias dozor.Selector
 ---| "local_first" this node unless excluded or draining, else like least_loaded
 ---| "local" this node
@@ -76,7 +88,8 @@
 ---| { selector: string }
 ---| fun(nodes: dozor.NodeRecord[], child_id: string): string?
 
----@class dozor.Backoff grows with each restart in a row, jittered; starts over after `reset_after_ms` of healthy run
+---Grows with each restart in a row, with jitter; starts over after `reset_after_ms` without a failure.
+---@class dozor.Backoff
 ---@field initial_ms number
 ---@field max_ms? number default 30000
 ---@field factor? number default 2
@@ -89,17 +102,24 @@
 ---@field id? string unique in this supervisor; none in a child_template
 ---@field behavior? string|dozor.Behavior a registered name, or a table (this host only)
 ---@field supervisor? string|dozor.SupervisorSpec a nested supervisor
----@field start? fun(...): dozor.Pid gets args (this host only) and returns a process of this node that has no supervisor yet; a supervisor's pid makes this a supervisor child
----@field args? any[] to init at the first start, every restart, every migration; functions in them only with `start` or a behaviour table of this worker
+---gets args (this host only) and returns a process of this node that has no supervisor yet; a supervisor's
+---pid makes this a supervisor child
+---@field start? fun(...): dozor.Pid
+---to init at the first start, every restart, every migration; functions in them only with `start` or a
+---behaviour table of this worker
+---@field args? any[]
 ---@field name? string local registered name
 ---@field global? string cluster-wide name
 ---@field restart? "permanent"|"transient"|"temporary" default permanent; a significant child: temporary
 ---@field node_selector? dozor.Selector overrides the supervisor's
 ---@field shutdown_timeout? dozor.Time|"brutal_kill" default 5000, for a supervisor child "infinity"
----@field start_timeout? dozor.Time default 5000, on another node 10000; supervisor or start function "infinity"
+---default 5000, on another node 10000; supervisor or start function "infinity"
+---@field start_timeout? dozor.Time
 ---@field mailbox_limit? integer|{ messages?: integer, bytes?: integer }
 ---@field significant? boolean see auto_shutdown
----@field own_worker? boolean each of its processes gets a worker of its own, here and on other nodes, for code that blocks; only with a registered behaviour's name
+---each of its processes gets a worker of its own, here and on other nodes, for code that blocks; only with a
+---registered behaviour's name
+---@field own_worker? boolean
 ---@field backoff? dozor.Backoff default none: at once, as in OTP
 
 ---@class dozor.SupervisorSpec
@@ -120,12 +140,14 @@
 ---@field restart_count integer how often its process was replaced, for whatever reason
 ---@field started_at? integer ms since 1970
 ---@field spec dozor.ChildSpec
----@field epoch? string numbers with dots between, compared number by number: the newer copy of a child has the greater one
+---numbers with dots between, compared number by number: the newer copy of a child has the greater one
+---@field epoch? string
 ---@field held? boolean stopped by stop_child. Only `supervisor.child` gives this field and those below
 ---@field kept? boolean started by ensure_child
 ---@field last_exit? any the reason of its last end
 ---@field last_failure? any why its last restart failed
----@field down_since? integer ms since 1970, while it has no process; processes that lived under a second do not count
+---ms since 1970, while it has no process; processes that lived under a second do not count
+---@field down_since? integer
 ---@field retry_in_ms? integer until a delayed restart or the next search for a node
 
 ---@class dozor.SupervisorStats
@@ -157,9 +179,10 @@
 ---@field attributes table
 ---@field refused? integer connections this node turned away; in its own record only
 
----PEM files. They are read again when they have changed, so certificates can be renewed while the node runs; the log warns from
----14 days before one expires. A certificate is good for every node, unless its subjectAltName has entries like
----`URI:dozor:NAME@HOST:PORT` or `URI:dozor:NAME`: then it is good for those nodes only.
+---PEM files. They are read again when they have changed, so certificates can be renewed while the node runs;
+---the log warns from 14 days before one expires. A certificate is good for every node, unless its
+---subjectAltName has entries like `URI:dozor:NAME@HOST:PORT` or `URI:dozor:NAME`: then it is good for those
+---nodes only.
 ---@class dozor.TlsFiles
 ---@field cert string the node's certificate, with its chain
 ---@field key string its private key, without a passphrase
@@ -185,7 +208,11 @@
 
 ---An event, as plain data. Which other fields there are depends on the type.
 ---@class dozor.Event
----@field type string supervisor_started, supervisor_stopped, child_started, child_stopped, child_restarted, child_migrated, child_pending, node_failure_detected, node_up, node_down, mailbox_overflow, long_turn, worker_stuck, operator (somebody changed something with a command: user, command, target), store_unavailable (node_id, cause)
+---supervisor_started, supervisor_stopped, child_started, child_stopped, child_restarted, child_migrated,
+---child_pending, node_failure_detected, node_up, node_down, mailbox_overflow, long_turn, worker_stuck,
+---operator (somebody changed something with a command: user, command, target), store_unavailable (node_id,
+---cause)
+---@field type string
 ---@field timestamp integer ms since 1970, for people
 ---@field seq integer grows with every event of a node
 ---@field node? string the node that reported it, when that is not this one
@@ -206,8 +233,8 @@
 ---@field affected_children? string[]
 ---@field incarnation? integer
 
----A request, as `http_server` passes it to handle_call. That returns a string, a table for JSON, nil for 404, or a
----dozor.Response.
+---A request, as `http_server` passes it to handle_call. That returns a string, a table for JSON, nil for 404,
+---or a dozor.Response.
 ---@class dozor.Request
 ---@field method string
 ---@field path string its escapes resolved
@@ -232,9 +259,11 @@
 ---@field framing? "lines"|"json"|"length"|"raw" what a message is; default "lines"
 ---@field max_connections? integer default 10000; those beyond it wait
 ---@field max_message_bytes? integer default 1 MiB; a longer message ends its connection
----@field max_pending? integer default 64; so many messages of a connection may wait for answers before more are read
+---default 64; so many messages of a connection may wait for answers before more are read
+---@field max_pending? integer
 ---@field max_unsent_bytes? integer default 16 MiB; of answers that a client does not take
----@field max_unsent_total_bytes? integer default 256 MiB; of all clients together: one may leave as much as the others leave free
+---default 256 MiB; of all clients together: one may leave as much as the others leave free
+---@field max_unsent_total_bytes? integer
 ---@field idle_timeout_ms? dozor.Time default 600000
 ---@field message_timeout_ms? dozor.Time default 30000, from the first byte of a message to its last
 ---@field write_timeout_ms? dozor.Time default 30000, in which a client takes nothing
@@ -249,7 +278,8 @@
 ---@field command string[]|string the program and its arguments; a string is run by sh
 ---@field cwd? string
 ---@field env? table<string, string|false> added to this process's own; false takes a variable away
----@field ready? { line?: string, port?: integer, host?: string, http?: string } when init returns; default: at once
+---when init returns; default: at once
+---@field ready? { line?: string, port?: integer, host?: string, http?: string }
 ---@field ready_timeout_ms? number default 30000
 ---@field stop_signal? string default "sigterm"
 ---@field stop_timeout_ms? number default 4000; then its process group is killed

@@ -37,7 +37,10 @@ local function tell_silent(question, node)
   local process = node.process and ("its process " .. node.process) or "it"
   M.say("%s does not answer; %s is %s", node.name, process, running.look(node))
   if question.command.name == "dump" and node.process and uv.kill(node.process, "sigquit") then
-    M.say "it was sent SIGQUIT, to write a dump of its threads to its standard error (the journal, or the terminal it runs in)"
+    M.say(
+      "it was sent SIGQUIT, to write a dump of its threads to its standard error "
+        .. "(the journal, or the terminal it runs in)"
+    )
   end
 end
 
@@ -196,7 +199,8 @@ end
 --- Adds the user's name, for the time line, and the terminal's width.
 local function add_surroundings(options)
   local known, user = pcall(uv.os_get_passwd)
-  options.user = os.getenv "SUDO_USER" or known and user and user.username or "somebody" -- a container has users without a name
+  -- a container has users without a name
+  options.user = os.getenv "SUDO_USER" or known and user and user.username or "somebody"
   if uv.guess_handle(1) == "tty" then
     local terminal = uv.new_tty(1, false)
     local columns, rows = terminal:get_winsize()
@@ -213,9 +217,9 @@ function M.answer(question, folder)
   local nodes = running.find(folder, question.node)
   add_surroundings(question.options)
   if not question.node and question.command.name == "status" then return ask_all(question, nodes) end
-  local node, code = nil, DOWN
+  local node, code
   if question.node then
-    node = find_named(question, nodes)
+    node, code = find_named(question, nodes), DOWN
   else
     node, code = find_any(question, nodes)
   end

@@ -22,7 +22,8 @@ local H_SETSIZE, H_ENTER, H_LOAD, H_SAVE, H_SETUNIQUE = 1, 10, 17, 18, 20
 local CC_NEWLINE, CC_REFRESH, CC_ERROR, CC_REDISPLAY = 1, 4, 6, 8
 local HISTORY_LINES = 1000
 
-local function int(n) return ffi.cast("int", n) end -- as an argument behind `...`, where a number would be a double
+-- as an argument behind `...`, where a number would be a double
+local function int(n) return ffi.cast("int", n) end
 
 local function read_plainly(prompt)
   if uv.guess_handle(0) == "tty" then
@@ -70,7 +71,8 @@ end
 
 --- A function that reads a line: it takes the prompt, and returns nil at the end of the input, "" after
 --- Ctrl-C.
----@param complete fun(before: string): string, string the text in front of the cursor -> what all candidates have in common behind it, the candidates
+---@param complete fun(before: string): string, string the text in front of the cursor -> what all candidates
+---   have in common behind it, the candidates
 ---@return fun(prompt: string): string?
 return function(complete)
   local found, lib = pcall(ffi.load, "libedit.so.2")

@@ -20,7 +20,8 @@ local LOCAL = {
     most = 1,
     missing = "what is the project called?",
     summary = "make a project that runs, with a test",
-    help = "Makes the folder NAME with a behaviour, its supervisor, a test, a cluster config, a systemd unit and a Dockerfile.",
+    help = "Makes the folder NAME with a behaviour, its supervisor, a test, a cluster config, "
+      .. "a systemd unit and a Dockerfile.",
     run = function(name) return require "dozor.cli.new"(name) end,
   },
   {

@@ -41,12 +41,9 @@ end
 local function check_name(name)
   if #name <= 64 and name:find "^%a[%w_-]*$" then return end
   local near = name:gsub("[^%w_-]+", "-"):gsub("^[^%a]+", ""):gsub("%-$", ""):sub(1, 64)
-  error({
-    misuse = ("'%s' cannot be a project's name: a letter, then letters, digits, _ and -, at most 64%s"):format(
-      name,
-      near ~= "" and (", for example '%s'"):format(near) or ""
-    ),
-  })
+  local rule = "a letter, then letters, digits, _ and -, at most 64"
+  local example = near ~= "" and (", for example '%s'"):format(near) or ""
+  error({ misuse = ("'%s' cannot be a project's name: %s%s"):format(name, rule, example) })
 end
 
 --- The folders in which LuaLS may find the types of dozor's API: beside this program, and where a package

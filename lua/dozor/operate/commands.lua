@@ -171,7 +171,8 @@ to its siblings.]],
     most = 1,
     missing = "kill " .. WHOM,
     summary = "end a process at once; its supervisor starts it again",
-    help = "Ends a process at once: `terminate` does not run. A child starts again, which counts in no restart intensity.",
+    help = "Ends a process at once: `terminate` does not run. "
+      .. "A child starts again, which counts in no restart intensity.",
   },
 
   {
@@ -286,7 +287,8 @@ What processes have saved, in the store of the node that answers.
     options = { { "--port", "of 127.0.0.1; a free one by default", value = "PORT" }, NODE },
     summary = "the cluster in a browser",
     help = [[
-Prints an address at which a browser on this machine sees the whole cluster, until the command ends. From elsewhere:
+Prints an address at which a browser on this machine sees the whole cluster, until the command ends.
+From elsewhere:
   ssh -L 8080:127.0.0.1:8080 MACHINE dozor dashboard --port 8080]],
   },
 
@@ -297,6 +299,8 @@ Prints an address at which a browser on this machine sees the whole cluster, unt
     options = { NODE },
     acts = true,
     summary = "Lua inside a running node",
-    help = "Lua inside a running node: an expression is printed, `dozor` is there. Ctrl-C gives up a line, Ctrl-D ends it.\nWhere lines come from a pipe or a file, the exit code is 1 when one of them has failed.",
+    help = [[
+Lua inside a running node: an expression is printed, `dozor` is there. Ctrl-C gives up a line, Ctrl-D ends it.
+Where lines come from a pipe or a file, the exit code is 1 when one of them has failed.]],
   },
 }

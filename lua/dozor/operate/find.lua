@@ -6,6 +6,7 @@ local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local serve = require "dozor.operate.serve"
+local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 
 local M = {}
@@ -13,9 +14,26 @@ local M = {}
 ---@class dozor.operate.Target
 ---@field path string how it is called here
 ---@field sup? dozor.Pid the supervisor whose child it is
----@field child? table its record, see queries.lua
+---@field child? table its record, see M.plain
 ---@field inner? dozor.Pid itself, when it is a supervisor
 ---@field pid? dozor.Pid its process, if it has one
+
+--- A child's record without the supervisor's internal fields.
+function M.plain(child)
+  return child
+    and {
+      id = child.id,
+      pid = child.pid,
+      status = child.status,
+      node = child.node_id,
+      held = child.held,
+      restarts = child.restart_count,
+      started_at = child.started_at,
+      last_exit = child.last_exit,
+      last_failure = child.last_failure,
+      retry_in_ms = child.retry_in_ms,
+    }
+end
 
 --- The answers of the nodes as targets, each path once: a nested supervisor is known to the one above it, and
 --- to itself. A child on another node than its supervisor is known there by its name, and here by its path.
@@ -57,9 +75,9 @@ local PAGE = 1000
 ---@param status? string only those in this state
 ---@return boolean
 function M.each_child(sup, visit, status)
-  local from, children = 1, nil
+  local from = 1
   repeat
-    children = require("dozor.supervisor").children(sup, { from = from, limit = PAGE, status = status })
+    local children = supervisor.children(sup, { from = from, limit = PAGE, status = status })
     for _, child in ipairs(children) do
       if visit(child) then return true end
     end
@@ -74,7 +92,7 @@ local PROMPT_MS = 400
 ---@param pid dozor.Pid
 ---@return boolean?
 function M.is_supervisor(pid)
-  local answer = nodes.at_once({ pid }, require("dozor.supervisor").is_running, PROMPT_MS)[1]
+  local answer = nodes.at_once({ pid }, supervisor.is_running, PROMPT_MS)[1]
   return answer and answer.ok and answer.value
 end
 
@@ -94,7 +112,7 @@ local function descend(path)
     if rest == "" then rest = nil end
     local ok, child = pcall(request.ask, sup, request.CHILD, id_in(id), nodes.LIMIT_MS)
     if not ok or not child then return end
-    child = require("dozor.operate.queries").plain(child)
+    child = M.plain(child)
     target = { path = path, sup = sup, child = child, pid = child.pid }
     if rest then sup = child.pid end
   end

@@ -110,7 +110,8 @@ function M.logs(ask)
     for _, answer in ipairs(answers) do
       after[answer.value.host] = answer.value.total
     end
-    local pid = target and pid_of(target) -- while a child waits for its restart, only its record has its last pid
+    -- while a child waits for its restart, only its record has its last pid
+    local pid = target and pid_of(target)
     process.sleep(FOLLOW_MS)
     answers = nodes.ask("log", { words = {}, after = after }, ask.options.node, true)
     lines = merge(answers, since_ms)

@@ -16,7 +16,7 @@ local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "
 
 -- --------------------------------------------------------------------------------------------- the format --
 
-local function escape(value) return (tostring(value):gsub("\\", "\\\\"):gsub('"', '\\"'):gsub("\n", "\\n")) end
+local function escape(value) return (tostring(value):gsub('[\\"]', "\\%0"):gsub("\n", "\\n")) end
 
 --- A family: { name, type, help, samples }, each sample { value, label, its value, ... }.
 local function write_family(out, family, node_id, plain)
@@ -164,9 +164,8 @@ function M.missing()
   for _, record in ipairs(require("dozor.cluster").nodes()) do
     if record.id == core.node() and record.status == "draining" then return "the node is draining" end
   end
-  for _, ended in ipairs(node.missed_roots()) do
-    return ("supervisor %s does not run"):format(ended.path)
-  end
+  local ended = node.missed_roots()[1]
+  return ended and ("supervisor %s does not run"):format(ended.path)
 end
 
 return M

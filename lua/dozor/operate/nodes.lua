@@ -2,6 +2,7 @@
 --- queries.lua; on another node the process "@answer" runs them, on a worker of its own.
 
 local core = require "dozor.core"
+local ports = require "dozor.runtime.ports"
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
 
@@ -42,7 +43,7 @@ local function ask_apart(node, question, args, timeout_ms, again)
 end
 
 local function ask(node, question, args, timeout_ms, again)
-  if node == core.node() then return require("dozor.operate.queries")[question](args) end
+  if node == core.node() then return ports.queries[question](args) end
   return ask_apart(node, question, args, timeout_ms, again)
 end
 
@@ -80,7 +81,8 @@ local WHY = {
 ---@param only? string
 ---@param again? boolean the same will be asked soon
 ---@return { node: string, value: any }[] answers this node's first, then by id
----@return { node: string, why: string, stopping?: boolean }[] silent those that did not answer, and what is known of that
+---@return { node: string, why: string, stopping?: boolean }[] silent those that did not answer, and what is
+---   known of that
 function M.ask(question, args, only, again)
   local wanted, answers, silent = {}, {}, {}
   for _, node in ipairs(require("dozor.cluster").nodes()) do
@@ -134,12 +136,11 @@ local PATIENCE_MS = 5000 -- without another question it ends
 
 --- The body of the process "@answer".
 function M.answer()
-  local node = require "dozor.operate.queries"
   repeat
     local call = process.receive(PATIENCE_MS)
     if type(call) ~= "table" or not call.from then return end
     local asked = call.message
-    local ok, value = pcall(function() return node[asked.question](asked.args) end)
+    local ok, value = pcall(function() return ports.queries[asked.question](asked.args) end)
     process.reply(call.from, ok and { value = value } or { error = value })
   until not asked.again
 end

@@ -1,6 +1,8 @@
 --- queries.lua - the questions that a command asks each node about itself. All answers are plain data.
 
 local core = require "dozor.core"
+local find = require "dozor.operate.find"
+local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local supervisor = require "dozor.supervisor"
@@ -52,7 +54,7 @@ local NAME_MS = 300 -- how long supervisors may take to say whose child one is
 --- The top processes of each thread, asked for in parallel. A thread that is stuck in a turn is left out.
 local function rank(args, marks)
   local threads = request.ask(core.system(), request.STATS_HOST).workers
-  local results = require("dozor.operate.nodes").at_once(
+  local results = nodes.at_once(
     threads,
     function(thread)
       return request.ask(
@@ -84,7 +86,7 @@ end
 ---@return table<string, { processes: integer, messages: integer, bytes: integer }>
 function M.behaviors()
   local host = request.ask(core.system(), request.STATS_HOST)
-  local results = require("dozor.operate.nodes").at_once(
+  local results = nodes.at_once(
     host.workers,
     function(thread)
       return request.ask(
@@ -132,7 +134,7 @@ local function busiest()
     pids[#pids + 1] = pid
   end
   -- One whose turn does not end does not answer.
-  local infos = require("dozor.operate.nodes").at_once(pids, process.info, BUSY_MS)
+  local infos = nodes.at_once(pids, process.info, BUSY_MS)
   for i, pid in ipairs(pids) do
     local info = infos[i] and infos[i].ok and infos[i].value or { status = LONG_TURN }
     info.pid, info.score = pid, math.floor(seen[pid] * 100 / looks + 0.5)
@@ -143,7 +145,7 @@ end
 
 --- Adds each child's path. A process that is stuck in a turn cannot name its supervisor.
 local function name_children(list)
-  require("dozor.operate.nodes").at_once(list, function(process_info)
+  nodes.at_once(list, function(process_info)
     local sup, pid = process_info.supervisor, process_info.pid
     if not sup then
       local found = process_info.status == LONG_TURN and M.find(tostring(pid))[1]
@@ -396,7 +398,8 @@ function M.supervisors_of(node)
       list[#list + 1] = { pid = pid, path = stats.path, selector = stats.node_selector }
     end
   end)
-  table.sort(list, function(a, b) return #a.path < #b.path end) -- parents first: their subtrees move with them
+  -- parents first: their subtrees move with them
+  table.sort(list, function(a, b) return #a.path < #b.path end)
   return list
 end
 
@@ -471,24 +474,6 @@ M.supervisors = supervisor.list
 
 -- ----------------------------------------------------------------------------------------------- children --
 
---- A child's record without the supervisor's internal fields.
-local function plain(child)
-  return child
-    and {
-      id = child.id,
-      pid = child.pid,
-      status = child.status,
-      node = child.node_id,
-      held = child.held,
-      restarts = child.restart_count,
-      started_at = child.started_at,
-      last_exit = child.last_exit,
-      last_failure = child.last_failure,
-      retry_in_ms = child.retry_in_ms,
-    }
-end
-M.plain = plain
-
 --- Finds the supervisors, children and registered processes of this node that are called `word`.
 function M.find(word)
   local found, known, pid = {}, {}, nil
@@ -503,7 +488,7 @@ function M.find(word)
     if not child and pid then child = request.ask(sup, request.CHILD, pid, "infinity") end
     if child then
       if child.pid then known[child.pid] = true end
-      found[#found + 1] = { path = child_path(stats.path, child.id), sup = sup, child = plain(child) }
+      found[#found + 1] = { path = child_path(stats.path, child.id), sup = sup, child = find.plain(child) }
     end
   end)
   if pid and not known[pid] then found[#found + 1] = { path = word, pid = pid } end
@@ -608,7 +593,9 @@ end
 ---@param args { supervisor: string, child: string, limit: integer }
 function M.past(args)
   local types = { "child_restarted", "child_migrated", "child_stopped", "child_pending" }
-  local function is_its(event) return event.supervisor_id == args.supervisor and event.child_id == args.child end
+  local function is_its(event)
+    return event.supervisor_id == args.supervisor and event.child_id == args.child
+  end
   return remembered(args.limit .. " " .. child_path(args.supervisor, args.child), types, is_its, function()
     local events = {}
     for _, event in ipairs(history(types)) do

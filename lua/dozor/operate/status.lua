@@ -10,8 +10,8 @@ local M = {}
 local LINES = 15
 
 --- The weights of findings. One below DEGRADED is shown, and the state stays fine.
-local NODE_SILENT, GAVE_UP, PENDING, RESTARTING, WORKER_LOST, MAILBOX_FULL, NEAR_LIMIT, DEGRADED, DRAINING, STOPPED =
-  100, 90, 80, 70, 60, 55, 50, 40, 20, 10
+local NODE_SILENT, GAVE_UP, PENDING, RESTARTING, WORKER_LOST = 100, 90, 80, 70, 60
+local MAILBOX_FULL, NEAR_LIMIT, DEGRADED, DRAINING, STOPPED = 55, 50, 40, 20, 10
 
 local MANY, TOO_MANY = 10000, 100000 -- messages that wait for one process
 

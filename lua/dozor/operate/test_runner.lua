@@ -12,7 +12,8 @@ local LOOK_MS = 60000
 local WEEK_MS = 7 * 24 * 3600 * 1000
 local REAL_MS = 60000
 local LOG_LINES = 12
-local PASSED, FAILED = 100, 101 -- the host's exit codes, which core/cli/test.c knows: a test that ends the host gives another one
+-- the host's exit codes, which core/cli/test.c knows: a test that ends the host gives another one
+local PASSED, FAILED = 100, 101
 
 local M = {}
 
@@ -98,7 +99,8 @@ local function end_what_is_new(known)
   end
 end
 
-local tester, elsewhere -- the process of the test that runs, and the first check that has failed in another one
+-- the process of the test that runs, and the first check that has failed in another one
+local tester, elsewhere
 
 --- A failed check fails the test, also where its error ends only a process or a handler that the test has
 --- started.

@@ -6,11 +6,10 @@ local M = {}
 ---@param number number
 function M.number(number)
   local text = ("%d"):format(number)
-  local left, count = text, 0
-  repeat
-    left, count = left:gsub("^(-?%d+)(%d%d%d)", "%1,%2")
-  until count == 0
-  return left
+  while text:find "^-?%d%d%d%d" do
+    text = text:gsub("^(-?%d+)(%d%d%d)", "%1,%2")
+  end
+  return text
 end
 
 ---@param count integer

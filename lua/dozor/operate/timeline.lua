@@ -88,7 +88,9 @@ local function group_of(event)
 end
 
 local MANY = {
-  child_started = function(e, count) return above(e), text.plural(count, "child", "children") .. " started" end,
+  child_started = function(e, count)
+    return above(e), text.plural(count, "child", "children") .. " started"
+  end,
   child_stopped = function(e, count)
     return above(e),
       ("%s ended for good: %s"):format(text.plural(count, "child", "children"), reason(e.reason))

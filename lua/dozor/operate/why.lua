@@ -64,7 +64,8 @@ end
 
 local WHAT = { child_restarted = "ended", child_stopped = "ended for good", child_pending = "is pending" }
 
-local SOURCE_AT = "\n\t[^%[\n][^:\n]*:(%d+):" -- the first call that is in a file: its line is the crash's `source`
+-- the first call that is in a file: its line is the crash's `source`
+local SOURCE_AT = "\n\t[^%[\n][^:\n]*:(%d+):"
 
 local function tell_crash(out, crash)
   local message = crash.message ~= "" and "message " .. text.line(crash.message, 160) or ""

@@ -93,10 +93,8 @@ local function environment()
     __index = _G,
     __newindex = function(_, key, value)
       if rawget(_G, key) == nil then
-        error(
-          ("assignment to undeclared global '%s' in a behaviour (a forgotten 'local'?)"):format(tostring(key)),
-          2
-        )
+        local text = "assignment to undeclared global '%s' in a behaviour (a forgotten 'local'?)"
+        error(text:format(tostring(key)), 2)
       end
       rawset(_G, key, value)
     end,
@@ -297,8 +295,8 @@ end
 
 --- Registers a behaviour, a supervisor spec or a function that returns one.
 ---@param name string
----@param what string|table|function the name of a module, a module's table (both: any worker runs it), or a table or function
----of this script (its processes run on this worker)
+---@param what string|table|function the name of a module, a module's table (both: any worker runs it), or
+---   a table or function of this script (its processes run on this worker)
 function M.public.register(name, what)
   local value = what
   check_name(name)

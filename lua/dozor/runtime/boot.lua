@@ -5,11 +5,13 @@ local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
 require "dozor.runtime.finalisers"
 require "dozor.runtime.output"
-local loading = require "dozor.runtime.loading" -- before coroutine.running is replaced: a load is no reason to keep a coroutine
+-- before coroutine.running is replaced: a load is no reason to keep a coroutine
+local loading = require "dozor.runtime.loading"
 local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
 
 ports.provide("owner", "dozor.store.durable")
+ports.provide("queries", "dozor.operate.queries")
 
 local WAIT = core.WAIT
 local next_turn, prepare = core.next, core.prepare
@@ -173,7 +175,8 @@ end
 local loaded = package.loaded
 local settings = require "dozor.runtime.settings"
 package.preload.cjson = core.open_cjson
-package.preload.luv = function() return require "dozor.uv" end -- another copy of luv would have a loop that never runs
+-- another copy of luv would have a loop that never runs
+package.preload.luv = function() return require "dozor.uv" end
 table.insert(package.loaders, 2, core.find_module) -- modules registered from C: after our own, before files
 local wait, load = loading.once(loaded)
 

@@ -8,10 +8,13 @@ local M = {}
 local self, own = core.self, core.uv_own
 
 local luv ---@type table luv as it is
-local owned = {} -- process -> its handles, which are the keys, each with whether it is a detached program. luv holds those that are open
+-- process -> its handles, which are the keys, each with whether it is a detached program. luv holds those
+-- that are open
+local owned = {}
 local exits = {} -- exit callback -> the handle of its program
 local threads = {} -- of new_thread, until they are joined: a thread reads its userdata as long as it runs
-local groups = setmetatable({}, { __mode = "k" }) -- handles of programs whose process group is killed with their process
+-- handles of programs whose process group is killed with their process
+local groups = setmetatable({}, { __mode = "k" })
 local watcher
 
 -- ------------------------------------------------------------------------------------------------ handles --
@@ -87,7 +90,8 @@ end
 -- ----------------------------------------------------------------------------------------------- wrapping --
 
 local function spawn(path, options, on_exit)
-  if on_exit ~= nil and type(on_exit) ~= "function" then return luv.spawn(path, options, on_exit) end -- which raises
+  -- which raises
+  if on_exit ~= nil and type(on_exit) ~= "function" then return luv.spawn(path, options, on_exit) end
   local function ended(...)
     exits[ended] = nil
     if on_exit then on_exit(...) end

@@ -9,7 +9,8 @@ local getmetatable, pairs, type = getmetatable, pairs, type
 
 -- ---------------------------------------------------------------------------------------------- inherited --
 
-local FUNCTIONS = { start = true, node_selector = true } -- fields that may be one; others that are inherited are methods
+-- fields that may be one; others that are inherited are methods
+local FUNCTIONS = { start = true, node_selector = true }
 local PARTS = { "restart_intensity", "backoff", "mailbox_limit", "node_selector" }
 
 --- Copies fields inherited by `__index` into the table: messages carry no metatables.

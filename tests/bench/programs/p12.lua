@@ -2,7 +2,6 @@
 local dozor = require "dozor"
 local bench = require "bench"
 local N = bench.scaled(tonumber((...)) or 1)(100000)
-local main = dozor.self()
 local child = {
   init = function() end,
   handle_call = function() return dozor.self() end,

@@ -136,7 +136,7 @@ local TREE = [[
     end
   end) ]]
 
-local function own_tree(w, node)
+local function own_tree(node)
   local spec = specs.tree(8, { name = node.name, restart_intensity = { max_restarts = 100000, within_ms = 60000 } })
   for i, child in ipairs(spec.children) do child.args = { node.name .. i } end
   node:run(TREE, node.name, spec)
@@ -150,7 +150,7 @@ local function hurt_any(w, nodes)
     return "thaw " .. node.name
   elseif node.exit then
     node:start()
-    own_tree(w, node)
+    own_tree(node)
     return "start " .. node.name
   elseif alive <= 1 then
     return crash_some(w)
@@ -172,7 +172,7 @@ local function everybody_owns(w, seconds, seed)
     for j, other in ipairs(nodes) do
       if i ~= j then table.insert(node.config.seeds, other.id) end
     end
-    own_tree(w, node)
+    own_tree(node)
     for k = 1, 8 do labels[#labels + 1] = node.name .. k end
   end
   w:settled(labels)
@@ -187,7 +187,7 @@ local function everybody_owns(w, seconds, seed)
     if node.frozen then node:thaw() end
     if node.exit then
       node:start()
-      own_tree(w, node)
+      own_tree(node)
     end
   end
   w:meshed(nodes, 90000)
@@ -204,7 +204,7 @@ local function broken_links(w, seconds, seed)
   local nodes = { w:cluster({ "a", "b", "c" }, { proxied = true }) }
   local labels, deeds = {}, {}
   for _, node in ipairs(nodes) do
-    own_tree(w, node)
+    own_tree(node)
     for k = 1, 8 do labels[#labels + 1] = node.name .. k end
   end
   w:settled(labels)

@@ -80,7 +80,7 @@ end
 
 --- register asks all connected nodes, and waits for one that does not answer for one second at most.
 local function a_name_and_a_silent_node(w)
-  local a, b, c = w:cluster({ "a", "b", "c" }, { suspect_after_ms = 4000, down_after_ms = 8000 })
+  local a, _, c = w:cluster({ "a", "b", "c" }, { suspect_after_ms = 4000, down_after_ms = 8000 })
   c:freeze()
   local took = a:run([[
     local t = dozor.now()

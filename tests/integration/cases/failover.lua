@@ -93,7 +93,7 @@ end
 
 local function strategy_runs_once(w, strategy)
   local a, b, c = w:cluster { "a", "b", "c" }
-  local function on(node, id) return specs.probe(id, { node_selector = "round_robin", args = { id, { end_ms = 20 } } }) end
+  local function on(_, id) return specs.probe(id, { node_selector = "round_robin", args = { id, { end_ms = 20 } } }) end
   specs.start(a, specs.tree(0, { strategy = strategy, children = {
     on(a, "1"), on(b, "2"), on(c, "3"), on(a, "4"), on(b, "5"), on(c, "6") } }))
   local before = w:settled { "1", "2", "3", "4", "5", "6" }

@@ -29,14 +29,14 @@ end
 
 --- The last reported count plus everything placed there since: a burst between two heartbeats is spread, not heaped.
 local function least_loaded(w)
-  local a, b, c = w:cluster({ "a", "b", "c" }, { heartbeat_interval_ms = 1000, suspect_after_ms = 4000, down_after_ms = 8000 })
+  local a, b = w:cluster({ "a", "b", "c" }, { heartbeat_interval_ms = 1000, suspect_after_ms = 4000, down_after_ms = 8000 })
   b:run("for i = 1, 30 do dozor.spawn('probe', { 'extra' .. i }) end")
   a:run([[
     local id = ...
     wait_until(function() return dozor.cluster.node(id).process_count >= 30 end) ]], b.id)
   specs.start(a, specs.tree(20, { node_selector = "least_loaded" }))
   local counts = { a = 0, b = 0, c = 0 }
-  for label, found in pairs((function()
+  for _, found in pairs((function()
     local by = {}
     for _, found in ipairs(w:live()) do if found.label:find("^c%d") then by[found.label] = found end end
     return by

@@ -1,7 +1,8 @@
 --- dashboard.lua - a handler for http_server that shows the cluster in a browser. `dozor dashboard` and the
 --- host option `dashboard` start one.
 ---
----     { id = "dashboard", behavior = "http_server", args = { { port = 8080, behavior = "dashboard", args = { { key = "..." } } } } }
+---     { id = "dashboard", behavior = "http_server",
+---       args = { { port = 8080, behavior = "dashboard", args = { { key = "..." } } } } }
 ---
 --- Access is granted to processes of the user who runs this node, and of root, on this machine; and to
 --- clients that bring the key, as http://HOST:PORT/?key=... does. Without a key nobody else.
@@ -22,8 +23,8 @@ local TYPES = {
   js = "text/javascript; charset=utf-8",
   svg = "image/svg+xml",
 }
-local POLICY =
-  "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; frame-ancestors 'none'"
+local POLICY = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
+  .. "connect-src 'self'; frame-ancestors 'none'"
 local GATHER_MS = 200 -- events within this time are sent together
 
 local REFUSED = [[
@@ -45,7 +46,9 @@ local function is_plain_address(host)
 end
 
 --- Each port its own: browsers keep one jar for all ports of a host.
-local function cookie_name(request) return "dozor-" .. ((request.headers.host or ""):match ":(%d+)$" or "80") end
+local function cookie_name(request)
+  return "dozor-" .. ((request.headers.host or ""):match ":(%d+)$" or "80")
+end
 
 local function brings_key(request, key)
   local cookies = "; " .. (request.headers.cookie or "") .. ";"
@@ -57,7 +60,8 @@ local function is_welcome(request, state)
   if is_foreign(request) then return false end
   if state.key and brings_key(request, state.key) then return true end
   if not is_plain_address(request.headers.host or "") then return false end
-  if state.is_own == nil then state.is_own = dashboard.is_own_user(state.peer) end -- as long as the connection lasts
+  -- as long as the connection lasts
+  if state.is_own == nil then state.is_own = dashboard.is_own_user(state.peer) end
   return state.is_own
 end
 
@@ -79,7 +83,8 @@ function M.handle_info(message, state)
   for i, event in ipairs(state.live) do
     events[i], state.live[i] = event, nil
   end
-  dozor.cast(state.connection, json_line(dashboard.rows(events))) -- a browser hangs up on text that is no UTF-8
+  -- a browser hangs up on text that is no UTF-8
+  dozor.cast(state.connection, json_line(dashboard.rows(events)))
 end
 
 -- ----------------------------------------------------------------------------------------------- requests --
@@ -119,7 +124,8 @@ local answer_asked = dozor.http.routes {
   end,
 }
 
----@param options? { key?: string, server?: dozor.Pid } the nodes keep their last day until `server` ends; by default, until this node does
+---@param options? { key?: string, server?: dozor.Pid } the nodes keep their last day until `server` ends; by
+---   default, until this node does
 function M.init(options, connection)
   if not connection then
     options, connection = {}, options

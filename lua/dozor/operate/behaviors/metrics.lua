@@ -3,10 +3,11 @@
 ---
 ---     { id = "metrics", behavior = "http_server", args = { { port = 9464, behavior = "metrics" } } }
 ---
---- GET /metrics    figures of this node in the OpenMetrics format, with the labels node, supervisor, status and behavior;
----                 in Prometheus' text format where a header Accept does not name OpenMetrics
+--- GET /metrics    figures of this node in the OpenMetrics format, with the labels node, supervisor, status
+---                 and behavior; in Prometheus' text format if an Accept header does not name OpenMetrics
 --- GET /healthz    200 while the node answers
---- GET /readyz     200 when its script has begun, it has joined, its supervisors run and it is not draining; else 503 and what is missing
+--- GET /readyz     200 when its script has begun, it has joined, its supervisors run and it is not
+---                 draining; else 503 and what is missing
 
 local dozor = require "dozor"
 local metrics = require "dozor.operate.metrics"

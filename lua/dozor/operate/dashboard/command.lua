@@ -1,6 +1,5 @@
 --- command.lua - `dozor dashboard`: the cluster in a browser, for as long as the command runs.
 
-local core = require "dozor.core"
 local dashboard = require "dozor.operate.dashboard.server"
 local listener = require "dozor.listener"
 local process = require "dozor.process"
@@ -36,12 +35,8 @@ function M.dashboard(ask)
   local address, server =
     dashboard.listen("127.0.0.1:" .. port, "dashboard", { { key = key, server = process.self() } })
   end_with_me(server)
-  ask.out(
-    ("http://%s/?key=%s\nWhoever has this address may look and act, until this command ends (Ctrl-C).\n"):format(
-      address,
-      key
-    )
-  )
+  local warning = "Whoever has this address may look and act, until this command ends (Ctrl-C)."
+  ask.out(("http://%s/?key=%s\n%s\n"):format(address, key, warning))
   require("dozor.operate.nodes").ask("pulse", process.self())
   ask.read "infinity"
   return 0

@@ -230,7 +230,8 @@ function questions.why(query)
   if saved and #saved > SAVED_BYTES then
     saved = saved:sub(1, SAVED_BYTES) .. "\n... the rest: dozor state show " .. text.quoted(found.path)
   end
-  return { found = found, info = known and known.ok and known.value or nil, saved = saved, text = answer.text }
+  local info = known and known.ok and known.value or nil
+  return { found = found, info = info, saved = saved, text = answer.text }
 end
 
 function questions.processes(query)
@@ -280,11 +281,11 @@ end
 --- Waits while a thread of libuv's does it: with many sockets on the machine the table takes long to read.
 local function read(path)
   local uv, await = require "dozor.uv", require("dozor.process").await
-  local parts, failure, part = {}, nil, nil
+  local parts = {}
   local opened, fd = await(function(done) uv.fs_open(path, "r", 0, done) end)
   if opened then return "" end
   repeat
-    failure, part = await(function(done) uv.fs_read(fd, 65536, -1, done) end)
+    local failure, part = await(function(done) uv.fs_read(fd, 65536, -1, done) end)
     parts[#parts + 1] = part
   until failure or not part or part == ""
   uv.fs_close(fd)
@@ -340,7 +341,8 @@ local function serve_at(address, behavior, key)
   local log = require "dozor.log"
   if behavior == "dashboard" and not key and not is_loopback(address) then
     log.error(
-      "the dashboard is not served: other machines reach this address, so it needs a key in the environment variable DOZOR_DASHBOARD_KEY",
+      "the dashboard is not served: other machines reach this address, "
+        .. "so it needs a key in the environment variable DOZOR_DASHBOARD_KEY",
       { address = address }
     )
     return

@@ -4,6 +4,7 @@ return {
   name = "site",
   children = {
     { id = "pages", supervisor = "pages" },
-    { id = "web", behavior = "http_server", args = { { port = 8080, behavior = "web" } } }, -- host = "0.0.0.0" lets other machines in
+    -- host = "0.0.0.0" lets other machines in
+    { id = "web", behavior = "http_server", args = { { port = 8080, behavior = "web" } } },
   },
 }

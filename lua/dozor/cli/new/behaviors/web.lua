@@ -15,7 +15,8 @@ local function ask(page, msg)
   for _ = 1, 100 do
     local ok, answer = pcall(dozor.call, page, msg)
     if ok then return answer end
-    if answer.code ~= "noproc" and answer.reason ~= "shutdown" then error(answer) end -- a crash is not repeated
+    -- a crash is not repeated
+    if answer.code ~= "noproc" and answer.reason ~= "shutdown" then error(answer) end
     dozor.sleep(10)
   end
   return { status = 503, body = "This page is down. Try again soon.\n" }

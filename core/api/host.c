@@ -27,9 +27,16 @@ static const struct {
     size_t offset;
     enum { UNSIGNED, WIDE, TEXT } type;
 } common[] = {
-    {OPTION(workers), UNSIGNED}, {OPTION(max_turn_ms), WIDE}, {OPTION(worker_memory_mb), WIDE},
-    {OPTION(spin_us), UNSIGNED}, {OPTION(log_level), TEXT},   {OPTION(log_format), TEXT},
-    {OPTION(store), TEXT},       {OPTION(metrics), TEXT},     {OPTION(dashboard), TEXT},
+    {OPTION(workers), UNSIGNED},
+    {OPTION(max_turn_ms), WIDE},
+    {OPTION(worker_memory_mb), WIDE},
+    {OPTION(spin_us), UNSIGNED},
+    {OPTION(log_level), TEXT},
+    {OPTION(log_format), TEXT},
+    {OPTION(store), TEXT},
+    {OPTION(metrics), TEXT},
+    {OPTION(dashboard), TEXT},
+    {OPTION(shutdown_timeout_ms), WIDE},
 };
 
 static void set_defaults(dz_host_options *options)
@@ -39,6 +46,7 @@ static void set_defaults(dz_host_options *options)
     memset(options, 0, sizeof *options);
     options->max_turn_ms = s.max_turn_ms;
     options->spin_us = (unsigned)s.spin_us;
+    options->shutdown_timeout_ms = s.shutdown_timeout_ms;
     options->log_level = "info";
     options->log_format = "text";
     options->log_fd = STDERR_FILENO;

@@ -126,7 +126,7 @@ int launcher_run(const struct launcher *l, const struct up_settings *up)
     if (isatty(STDERR_FILENO)) /* the nodes write to pipes, but a person reads their log */
         setenv("CLICOLOR_FORCE", "1", 0);
     buf_init(&message);
-    snprintf(stop_ms, sizeof stop_ms, "%u", LAUNCHER_STOP_MS);
+    snprintf(stop_ms, sizeof stop_ms, "%u", (unsigned)l->shutdown_timeout_ms + LAUNCHER_SLACK_MS);
     int err = push(&words, l->program);
     err = err ? err : push(&words, stop_ms);
     for (size_t i = 0; i < up->node_count && !err; i++)

@@ -7,12 +7,13 @@
 
 #include "host/config.h"
 
-#define LAUNCHER_STOP_MS 15000u /* a node that takes longer to stop is killed */
+#define LAUNCHER_SLACK_MS 5000u /* a node that exceeds its shutdown_timeout_ms by this much is killed */
 
 struct launcher {
     struct config_list common; /* words every node's command line has */
     const char *metrics;       /* the first node's address; NULL or "": none */
     const char *dashboard;
+    uint64_t shutdown_timeout_ms; /* of the nodes */
     char program[4096];
     char dir[4096]; /* of the config file: scripts and behaviours are relative to it */
 };

@@ -287,7 +287,8 @@ static void on_launcher(uv_poll_t *poll, int status, int events)
     (void)status;
     (void)events;
     uv_poll_stop(poll);
-    alarm(LAUNCHER_STOP_MS / 1000);
+    const struct run *run = poll->data;
+    alarm((unsigned)(run->host->core.settings.shutdown_timeout_ms + LAUNCHER_SLACK_MS) / 1000);
     stop_host(poll->data);
 }
 

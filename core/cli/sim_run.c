@@ -244,6 +244,7 @@ static int make_host(struct sim_node *n)
         drive.log = (struct log){.sink = keep_line, .ctx = n, .level = LOG_INFO};
     host_settings_init(&settings);
     settings.workers = WORKERS;
+    settings.shutdown_timeout_ms = n->run->options.up->host.shutdown_timeout_ms;
     settings.store_flush = n->run->options.up->host.store_flush;
     snprintf(settings.store, sizeof settings.store, "%s", store_of(n->run));
     int err = host_new_with(&n->host, &settings, &drive);

@@ -67,6 +67,10 @@ static int launch(const char *path, const struct cli_host *host)
         code = cli_fail(EXIT_FAILED, "out of memory");
     if (!code && store_words(&l, path, host->settings.store, up.host.store))
         code = cli_fail(EXIT_FAILED, "store: the path is too long");
+    /* The nodes use one of the two; waiting for the longer one is always safe. */
+    l.shutdown_timeout_ms = host->settings.shutdown_timeout_ms > up.host.shutdown_timeout_ms
+                                ? host->settings.shutdown_timeout_ms
+                                : up.host.shutdown_timeout_ms;
     l.metrics = *host->settings.metrics ? host->settings.metrics : up.host.metrics;
     l.dashboard = *host->settings.dashboard ? host->settings.dashboard : up.host.dashboard;
     if (!code)

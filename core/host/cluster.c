@@ -33,6 +33,7 @@ static struct thread *system_thread(struct host_cluster *c)
 
 void host_cluster_init(struct host_cluster *c)
 {
+    c->drain_ms = CLUSTER_DRAIN_MS;
     list_init(&c->leaving);
 }
 
@@ -380,7 +381,7 @@ static void drain_children(struct host_cluster *c, struct thread *t)
     d->cluster = c;
     atomic_init(&d->users, 2 + threads);
     atomic_init(&d->left, 1 + threads);
-    if (set_limit(d, t, CLUSTER_DRAIN_MS)) {
+    if (set_limit(d, t, c->drain_ms)) {
         drain_end(d, t);
         drain_unref(d);
     }

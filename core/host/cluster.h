@@ -30,7 +30,8 @@ struct host_cluster {
     const struct network *network;
     void *network_ctx;
     enum host_cluster_state state;
-    void *transport; /* made by `network` */
+    uint64_t drain_ms; /* CLUSTER_DRAIN_MS, or less when the shutdown of the host has less time left */
+    void *transport;   /* made by `network` */
     char node_id[NODE_ID_MAX];
     struct msg *asked;                /* CLUSTER_START, until it is answered */
     struct cluster_settings settings; /* of it, until the listener is open */

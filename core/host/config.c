@@ -15,6 +15,7 @@
 
 #define HOUR_MS             3600000u
 #define DEFAULT_MAX_TURN_MS 10000u
+#define DEFAULT_SHUTDOWN_MS 25000u /* Kubernetes sends SIGKILL after 30 s */
 #define DEFAULT_SPIN_US     20u
 
 /* --- a host --- */
@@ -91,6 +92,8 @@ const struct config_field host_fields[HOST_FIELDS] = {
      .help = "soft limit of one worker's Lua memory (default: none)"},
     {"spin_us", CONFIG_COUNT, .offset = HOST(spin_us), 0, 1000000, .value = "N",
      .help = "how long an idle thread spins before it sleeps (default 20)"},
+    {"shutdown_timeout_ms", CONFIG_COUNT, .offset = HOST(shutdown_timeout_ms), 1, 24 * HOUR_MS, .value = "N",
+     .help = "time limit of a graceful shutdown (default 25000)"},
     {"log_level", CONFIG_WORD, .offset = HOST(log_level), .words = levels,
      .expected = "debug, info, warn, error or off", .value = "LEVEL",
      .help = "debug, info, warn, error or off (default info)"},
@@ -111,6 +114,7 @@ void host_settings_init(struct host_settings *s)
     memset(s, 0, sizeof *s);
     s->max_turn_ms = DEFAULT_MAX_TURN_MS;
     s->spin_us = DEFAULT_SPIN_US;
+    s->shutdown_timeout_ms = DEFAULT_SHUTDOWN_MS;
     s->log_level = LOG_INFO;
 }
 

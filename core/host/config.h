@@ -22,6 +22,7 @@ struct host_settings {
     uint64_t max_turn_ms;      /* 0: off */
     uint64_t worker_memory_mb; /* 0: none */
     uint64_t spin_us;
+    uint64_t shutdown_timeout_ms;
     int log_level;         /* enum log_level */
     int log_format;        /* 1: JSON */
     char store[STORE_MAX]; /* "": the default */
@@ -35,7 +36,7 @@ struct host_settings {
 #define STORE_SHARED "shared:"
 
 /* The options that configs and command lines have for a host. */
-#define HOST_FIELDS 10u
+#define HOST_FIELDS 11u
 extern const struct config_field host_fields[HOST_FIELDS];
 
 /* "127.0.0.1:9464" for the node of this index in a cluster config: each has the port behind the one before. */

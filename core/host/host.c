@@ -104,7 +104,7 @@ static void spawn(void *ctx, struct thread *t, struct slot *slot, struct msg *ms
     else if (err)
         process_refuse_with(t, slot, msg, err, NULL);
     else if (listener_is(&s))
-        listener_spawn(t, slot, msg);
+        listener_spawn(&host->listeners, t, slot, msg);
     else if (s.what == SPAWN_SUPERVISOR)
         driver_spawn(&host->driver, t, slot, msg);
     else if (!host->extension->spawn(host, t, slot, &s, msg))
@@ -226,6 +226,7 @@ static int new_cluster(struct host *host)
 static void on_interrupt(uv_async_t *async)
 {
     struct host *host = async->data;
+    host->shutdown.by_signal = true;
     host_shutdown_begin(&host->shutdown, &host->sched.workers[THREAD_SYSTEM]->thread, 0);
 }
 
@@ -411,10 +412,13 @@ static int init_services(struct host *host)
     host->cluster.sched = &host->sched;
     host->cluster.requests = &host->requests;
     host_cluster_init(&host->cluster);
+    listeners_init(&host->listeners);
     host->shutdown = (struct host_shutdown){
         .requests = &host->requests,
         .driver = &host->driver,
         .cluster = &host->cluster,
+        .listeners = &host->listeners,
+        .timeout_ms = host->settings.shutdown_timeout_ms,
         .ctx = host,
         .finished = finished,
         .script_failed = script_failed,
@@ -499,6 +503,7 @@ void host_fini(struct host *host)
     requests_fini(&host->requests);
     driver_fini(&host->driver);
     sched_fini(&host->sched);
+    listeners_fini(&host->listeners);
     rt_fini(&host->rt);
     fini_base(host);
 }

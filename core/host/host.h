@@ -21,6 +21,7 @@
 #include "host/shutdown.h"
 #include "proc/rt.h"
 #include "sched/sched.h"
+#include "serve/listener.h"
 #include "supervisor/driver.h"
 #include "vm/vm.h"
 
@@ -76,6 +77,7 @@ struct host {
     struct vm_shared vm_shared;
     struct requests requests;
     struct host_cluster cluster;
+    struct listeners listeners;
     struct host_shutdown shutdown;
     bool driven; /* by a simulator */
     uint64_t started_ns;

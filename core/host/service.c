@@ -2,6 +2,7 @@
 #include "host/service.h"
 #include "host/ranking.h"
 
+#include <string.h>
 #include <uv.h>
 
 #include "base/alloc.h"
@@ -145,8 +146,19 @@ static void shut_down(struct service_parts *host, struct thread *t, const struct
 
 static int add_hook(struct service_parts *host, struct service_request *q)
 {
+    enum shutdown_step step = SHUTDOWN_HOOKS;
+    const char *stage;
+    size_t len;
+    if (read_string(&q->value, &stage, &len) == OK) {
+        bool units = len == 5 && memcmp(stage, "units", len) == 0;
+        if (!units && !(len == 4 && memcmp(stage, "last", len) == 0)) {
+            q->why = "the stage of a shutdown hook is nil, \"units\" or \"last\"";
+            return ERR_ARGUMENT;
+        }
+        step = units ? SHUTDOWN_UNITS : SHUTDOWN_LAST;
+    }
     build_nil(&q->answer);
-    return host_shutdown_add_hook(host->shutdown, q->from);
+    return host_shutdown_add_hook(host->shutdown, q->from, step);
 }
 
 static void build_cluster_figures(struct service_parts *host, struct build *b)

@@ -1,4 +1,4 @@
-/* shutdown.c - the steps of an orderly stop, each of which begins when the last answer of the one before has come. */
+/* shutdown.c - the steps of a graceful shutdown. Each begins when the one before has ended or run out of time. */
 #include "host/shutdown.h"
 
 #include <stdio.h>
@@ -10,7 +10,9 @@
 #include "cluster/cluster.h"
 #include "host/cluster.h"
 #include "host/requests.h"
+#include "proc/request.h"
 #include "proc/send.h"
+#include "serve/listener.h"
 #include "supervisor/driver.h"
 #include "term/read.h"
 #include "vm/report.h"
@@ -20,6 +22,8 @@
 void host_shutdown_init(struct host_shutdown *s)
 {
     pthread_mutex_init(&s->lock, NULL);
+    for (enum shutdown_step step = 0; step < SHUTDOWN_DONE; step++)
+        s->tokens[step] = (struct shutdown_token){s, step};
 }
 
 void host_shutdown_fini(struct host_shutdown *s)
@@ -29,18 +33,28 @@ void host_shutdown_fini(struct host_shutdown *s)
     pthread_mutex_destroy(&s->lock);
 }
 
-int host_shutdown_add_hook(struct host_shutdown *s, struct pid pid)
+static int append_hook(struct host_shutdown *s, struct pid pid, enum shutdown_step step)
 {
-    int err = ERR_TOOLARGE;
+    size_t same = 0;
+    if (step != SHUTDOWN_HOOKS && s->step >= step)
+        return ERR_SHUTDOWN;
+    for (size_t i = 0; i < s->hook_count; i++)
+        same += s->hooks[i].step == step;
+    if (same == SHUTDOWN_HOOKS_MAX)
+        return ERR_TOOLARGE;
+    struct shutdown_hook *hooks = mem_realloc(s->hooks, (s->hook_count + 1) * sizeof *hooks);
+    if (!hooks)
+        return ERR_NOMEM;
+    s->hooks = hooks;
+    hooks[s->hook_count++] = (struct shutdown_hook){pid, step};
+    return OK;
+}
+
+int host_shutdown_add_hook(struct host_shutdown *s, struct pid pid, enum shutdown_step step)
+{
+    ASSERT(step == SHUTDOWN_HOOKS || step == SHUTDOWN_UNITS || step == SHUTDOWN_LAST);
     pthread_mutex_lock(&s->lock);
-    if (s->hook_count < SHUTDOWN_HOOKS_MAX) {
-        struct pid *hooks = mem_realloc(s->hooks, (s->hook_count + 1) * sizeof *hooks);
-        err = hooks ? OK : ERR_NOMEM;
-        if (hooks) {
-            s->hooks = hooks;
-            hooks[s->hook_count++] = pid;
-        }
-    }
+    int err = append_hook(s, pid, step);
     pthread_mutex_unlock(&s->lock);
     return err;
 }
@@ -53,19 +67,44 @@ bool host_shutdown_begun(struct host_shutdown *s)
     return begun;
 }
 
-/* --- stopping --- */
+/* --- waiting --- */
 
-static int ask_stop(struct host_shutdown *s, struct thread *t, struct pid pid, uint64_t timeout_ms,
-                    request_done done)
+static void advance(struct host_shutdown *s, struct thread *t);
+static uint64_t time_left_ms(const struct host_shutdown *s, const struct thread *t);
+
+static void count_done(void *ctx, struct thread *t)
 {
-    struct msg *m = msg_new_blob(MSG_STOP, t->rt->reasons[REASON_SHUTDOWN]);
+    const struct shutdown_token *token = ctx;
+    struct host_shutdown *s = token->shutdown;
+    if (token->step != s->step)
+        return;
+    ASSERT(s->waiting > 0);
+    if (--s->waiting == 0)
+        advance(s, t);
+}
+
+static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+{
+    (void)err, (void)data, (void)len;
+    count_done(ctx, t);
+}
+
+/* Sends the message, which may be NULL for lack of memory. The current step waits for the reply. */
+static void ask(struct host_shutdown *s, struct thread *t, struct msg *m, struct pid to, uint16_t code,
+                uint64_t timeout_ms)
+{
     if (!m)
-        return ERR_NOMEM;
-    m->to = pid;
-    m->code = stop_code(timeout_ms);
-    int err = requests_send(s->requests, t, &m, timeout_ms, done, s);
+        return;
+    m->to = to;
+    m->code = code;
+    s->waiting += requests_send(s->requests, t, &m, timeout_ms, on_reply, &s->tokens[s->step]) == OK;
     msg_free(m);
-    return err;
+}
+
+static void ask_stop(struct host_shutdown *s, struct thread *t, struct pid pid, uint64_t timeout_ms)
+{
+    ask(s, t, msg_new_blob(MSG_STOP, t->rt->reasons[REASON_SHUTDOWN]), pid, stop_code(timeout_ms),
+        timeout_ms);
 }
 
 static void kill_process(struct thread *t, struct pid pid)
@@ -73,14 +112,145 @@ static void kill_process(struct thread *t, struct pid pid)
     proc_send_signal(t, MSG_KILL, PID_NONE, pid, 0, t->rt->reasons[REASON_KILLED]);
 }
 
-static void finished(void *ctx, struct thread *t)
+/* --- hooks --- */
+
+/* The current step's next hook, in the order of registration. */
+static bool next_hook(struct host_shutdown *s, struct pid *out)
 {
-    struct host_shutdown *s = ctx;
-    (void)t;
-    s->finished(s->ctx, s->exit_code);
+    pthread_mutex_lock(&s->lock);
+    while (s->next < s->hook_count && s->hooks[s->next].step != s->step)
+        s->next++;
+    bool found = s->next < s->hook_count;
+    if (found)
+        *out = s->hooks[s->next++].pid;
+    pthread_mutex_unlock(&s->lock);
+    return found;
 }
 
-/* --- the other processes: all at once, when no other node counts on them any more --- */
+static void on_hook_ended(void *ctx, struct thread *t, struct pid pid, const uint8_t *reason, size_t len)
+{
+    (void)pid, (void)reason, (void)len;
+    count_done(ctx, t);
+}
+
+static void run_hook(struct host_shutdown *s, struct thread *t, struct pid pid)
+{
+    struct buf buf;
+    struct build b;
+    buf_init(&buf);
+    build_init(&b, &buf);
+    build_map(&b, 1);
+    build_kstring(&b, "type", "shutdown");
+    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_SEND, buf.data, buf.len);
+    buf_fini(&buf);
+    if (!m)
+        return;
+    m->to = pid;
+    proc_send(t, &m);
+    msg_free(m);
+    s->waiting += requests_monitor(s->requests, t, pid, on_hook_ended, NULL, &s->tokens[s->step], NULL) == OK;
+}
+
+static void on_hook_too_slow(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+{
+    struct host_shutdown *s = ctx;
+    (void)err, (void)data, (void)len;
+    log_warn(t->rt->log, "a shutdown hook took too long and is killed", NULL);
+    kill_process(t, s->hook);
+}
+
+static void run_user_hook(struct host_shutdown *s, struct thread *t)
+{
+    requests_cancel(s->requests, s->hook_limit);
+    while (s->waiting == 0 && next_hook(s, &s->hook))
+        run_hook(s, t, s->hook);
+    if (s->waiting) /* without this timer, the step's own limit still applies */
+        (void)requests_open(s->requests, t, SHUTDOWN_HOOK_MS, on_hook_too_slow, s, &s->hook_limit);
+}
+
+static void kill_user_hook(struct host_shutdown *s, struct thread *t)
+{
+    requests_cancel(s->requests, s->hook_limit);
+    kill_process(t, s->hook);
+}
+
+static void run_internal_hooks(struct host_shutdown *s, struct thread *t)
+{
+    struct pid pid;
+    while (next_hook(s, &pid))
+        run_hook(s, t, pid);
+}
+
+/* --- servers --- */
+
+static void drain_server(void *ctx, struct thread *t, struct pid listener)
+{
+    ask(ctx, t, msg_new_copy(MSG_REQUEST, NULL, 0), listener, REQ_DRAIN_SERVER, TIME_FOREVER);
+}
+
+static void drain_servers(struct host_shutdown *s, struct thread *t)
+{
+    if (s->rounds == 0)
+        listeners_close(s->listeners, t, drain_server, s);
+}
+
+static void cut_off_server(void *ctx, struct thread *t, struct pid listener)
+{
+    struct msg *m = msg_new_must(MSG_NOTICE, NULL, 0);
+    (void)ctx;
+    m->to = listener;
+    m->code = REQ_CUT_OFF;
+    proc_send_must(t, m);
+}
+
+static void cut_off_servers(struct host_shutdown *s, struct thread *t)
+{
+    listeners_close(s->listeners, t, cut_off_server, NULL);
+}
+
+/* --- supervisors --- */
+
+static void list_supervisors(struct host_shutdown *s)
+{
+    mem_free(s->pids);
+    size_t cap = driver_list(s->driver, true, NULL, 0) + 16;
+    s->pids = mem_zalloc(cap, sizeof *s->pids);
+    s->pid_count = s->pids ? driver_list(s->driver, true, s->pids, cap) : 0;
+    if (s->pid_count > cap)
+        s->pid_count = cap;
+    s->next = s->pid_count;
+}
+
+/* A supervisor that was starting when the others were listed is found by the next listing. */
+static void stop_supervisor(struct host_shutdown *s, struct thread *t)
+{
+    if (s->next == 0)
+        list_supervisors(s);
+    while (s->waiting == 0 && s->next > 0)
+        ask_stop(s, t, s->pids[--s->next], TIME_FOREVER);
+}
+
+static void kill_supervisors(struct host_shutdown *s, struct thread *t)
+{
+    list_supervisors(s);
+    for (size_t i = 0; i < s->pid_count; i++)
+        kill_process(t, s->pids[i]);
+}
+
+/* --- the cluster and the other processes --- */
+
+/* The cluster is left first, so that remote supervisors move their children. If those were stopped like the
+ * other processes, they would be restarted here. */
+static void leave_cluster(struct host_shutdown *s, struct thread *t)
+{
+    if (s->rounds > 0 || s->cluster->state == CLUSTER_OFF)
+        return;
+    uint64_t left_ms = time_left_ms(s, t);
+    if (left_ms < s->cluster->drain_ms)
+        s->cluster->drain_ms = left_ms;
+    s->waiting++;
+    host_cluster_leave(s->cluster, t, count_done, &s->tokens[s->step]);
+}
 
 static void collect_processes(struct host_shutdown *s, struct thread *t)
 {
@@ -94,152 +264,105 @@ static void collect_processes(struct host_shutdown *s, struct thread *t)
         s->pids[s->pid_count++] = pid;
 }
 
-static void process_stopped(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len);
-
-static void stop_all(struct host_shutdown *s, struct thread *t, uint64_t timeout_ms)
+static void stop_processes(struct host_shutdown *s, struct thread *t)
 {
+    bool kills = s->step == SHUTDOWN_KILL;
+    if (s->rounds > 0)
+        return;
     collect_processes(s, t);
-    /* One is for this loop: answers may come on another thread before it ends. relaxed: the stops that follow
-     * go through queues. */
-    atomic_store_explicit(&s->waiting, s->pid_count + 1, memory_order_relaxed);
     for (size_t i = 0; i < s->pid_count; i++) {
-        if (s->killing)
+        if (kills)
             kill_process(t, s->pids[i]);
-        if (ask_stop(s, t, s->pids[i], timeout_ms, process_stopped))
-            atomic_fetch_sub_explicit(&s->waiting, 1, memory_order_relaxed);
+        ask_stop(s, t, s->pids[i], kills ? SHUTDOWN_KILL_MS : SHUTDOWN_PROCESS_MS);
     }
-    process_stopped(s, t, OK, NULL, 0);
 }
 
-/* A second round kills processes that did not stop in time, or were spawned meanwhile. */
-static void process_stopped(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+/* --- the steps --- */
+
+static void leave_running(struct host_shutdown *s, struct thread *t)
 {
-    struct host_shutdown *s = ctx;
-    (void)err;
-    (void)data;
-    (void)len;
-    /* acq_rel: the last one sees what the loop in stop_all and the other answers did. */
-    size_t waiting = atomic_fetch_sub_explicit(&s->waiting, 1, memory_order_acq_rel);
-    ASSERT(waiting > 0);
-    if (waiting > 1)
+    (void)s, (void)t;
+}
+
+static const struct {
+    const char *name;
+    /* The step must end when this share of the timeout has passed. The rest is reserved for later steps. */
+    unsigned until_percent;
+    /* Called again whenever all its replies have come. The step has ended when it waits for nothing. */
+    void (*run)(struct host_shutdown *s, struct thread *t);
+    /* Called when the step's time is over. NULL: the step enforces its limit itself. */
+    void (*abandon)(struct host_shutdown *s, struct thread *t);
+} steps[SHUTDOWN_DONE] = {
+    [SHUTDOWN_HOOKS] = {"running the shutdown hooks", 60, run_user_hook, kill_user_hook},
+    [SHUTDOWN_SERVERS] = {"draining the servers", 70, drain_servers, cut_off_servers},
+    [SHUTDOWN_UNITS] = {"handing children over", 80, run_internal_hooks, leave_running},
+    [SHUTDOWN_SUPERVISORS] = {"stopping the supervisors", 88, stop_supervisor, kill_supervisors},
+    [SHUTDOWN_LAST] = {"releasing the store", 92, run_internal_hooks, leave_running},
+    [SHUTDOWN_CLUSTER] = {"leaving the cluster", 95, leave_cluster, NULL},
+    [SHUTDOWN_PROCESSES] = {"stopping the other processes", 98, stop_processes, leave_running},
+    [SHUTDOWN_KILL] = {"killing the remaining processes", 100, stop_processes, leave_running},
+};
+
+static uint64_t time_left_ms(const struct host_shutdown *s, const struct thread *t)
+{
+    uint64_t spent_ms = (env_now_ns(t->rt->env) - s->begun_ns) / 1000000u;
+    uint64_t until_ms = s->timeout_ms * steps[s->step].until_percent / 100;
+    return until_ms > spent_ms ? until_ms - spent_ms : 0;
+}
+
+static void end_step(struct host_shutdown *s)
+{
+    requests_cancel(s->requests, s->step_limit);
+    s->rounds = s->waiting = s->next = 0;
+    pthread_mutex_lock(&s->lock);
+    s->step++;
+    pthread_mutex_unlock(&s->lock);
+}
+
+static void on_step_too_slow(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+{
+    const struct shutdown_token *token = ctx;
+    struct host_shutdown *s = token->shutdown;
+    (void)err, (void)data, (void)len;
+    if (token->step != s->step)
         return;
-    bool left = atomic_load_explicit(&t->rt->table.count, memory_order_acquire) > 0;
-    if (s->killing || !left) {
-        finished(s, t);
+    log_warn(t->rt->log, "a shutdown step exceeded its share of shutdown_timeout_ms", "step",
+             steps[s->step].name, NULL);
+    steps[s->step].abandon(s, t);
+    end_step(s);
+    advance(s, t);
+}
+
+/* The current step has something to wait for. */
+static void begin_waiting(struct host_shutdown *s, struct thread *t)
+{
+    if (s->by_signal)
+        log_info(t->rt->log, "shutting down", "step", steps[s->step].name, NULL);
+    else
+        log_debug(t->rt->log, "shutting down", "step", steps[s->step].name, NULL);
+    if (steps[s->step].abandon && requests_open(s->requests, t, time_left_ms(s, t), on_step_too_slow,
+                                                &s->tokens[s->step], &s->step_limit))
+        log_error(t->rt->log, "out of memory: a shutdown step has no time limit", NULL);
+}
+
+static void advance(struct host_shutdown *s, struct thread *t)
+{
+    for (; s->step < SHUTDOWN_DONE; end_step(s)) {
+        steps[s->step].run(s, t);
+        if (s->waiting == 0)
+            continue;
+        if (s->rounds++ == 0)
+            begin_waiting(s, t);
         return;
     }
-    s->killing = true;
-    stop_all(s, t, SHUTDOWN_KILL_MS);
+    s->finished(s->ctx, s->exit_code);
 }
 
-/* The cluster is left first, so that remote supervisors move their children. If stop_all ended those, they
- * would restart them here. */
-static void cluster_left(void *ctx, struct thread *t)
+static void run_steps(struct thread *t, void *arg)
 {
-    stop_all(ctx, t, SHUTDOWN_PROCESS_MS);
-}
-
-/* --- supervisors, one after another --- */
-
-static void stop_next_supervisor(struct host_shutdown *s, struct thread *t);
-
-static void supervisor_stopped(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
-{
-    (void)err;
-    (void)data;
-    (void)len;
-    stop_next_supervisor(ctx, t);
-}
-
-static void list_supervisors(struct host_shutdown *s)
-{
-    mem_free(s->pids);
-    size_t cap = driver_list(s->driver, true, NULL, 0) + 16;
-    s->pids = mem_zalloc(cap, sizeof *s->pids);
-    s->pid_count = s->pids ? driver_list(s->driver, true, s->pids, cap) : 0;
-    if (s->pid_count > cap)
-        s->pid_count = cap;
-    s->next = s->pid_count;
-}
-
-/* A supervisor has its own times for its children; it is waited for however long those are. One that was starting
- * when the others were listed is found the next time. */
-static void stop_next_supervisor(struct host_shutdown *s, struct thread *t)
-{
-    if (s->next == 0)
-        list_supervisors(s);
-    while (s->next > 0)
-        if (ask_stop(s, t, s->pids[--s->next], TIME_FOREVER, supervisor_stopped) == OK)
-            return;
-    host_cluster_leave(s->cluster, t, cluster_left, s);
-}
-
-/* --- hooks, one after another, in the order they were given --- */
-
-static void run_next_hook(struct host_shutdown *s, struct thread *t);
-
-/* The hook's process has ended, by itself or killed. */
-static void hook_ended(void *ctx, struct thread *t, struct pid pid, const uint8_t *reason, size_t len)
-{
-    struct host_shutdown *s = ctx;
-    (void)pid;
-    (void)reason;
-    (void)len;
-    requests_cancel(s->requests, s->hook_limit);
-    run_next_hook(s, t);
-}
-
-static void hook_too_slow(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
-{
-    struct host_shutdown *s = ctx;
-    (void)err;
-    (void)data;
-    (void)len;
-    log_warn(t->rt->log, "a shutdown hook took too long and is killed", NULL);
-    kill_process(t, s->hook);
-}
-
-/* The time limit is set first: without it a hook that hangs would never end. */
-static int run_hook(struct host_shutdown *s, struct thread *t, struct pid pid)
-{
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
-    build_map(&b, 1);
-    build_kstring(&b, "type", "shutdown");
-    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_SEND, buf.data, buf.len);
-    buf_fini(&buf);
-    if (!m)
-        return ERR_NOMEM;
-    m->to = pid;
-    s->hook = pid;
-    int err = requests_open(s->requests, t, SHUTDOWN_HOOK_MS, hook_too_slow, s, &s->hook_limit);
-    if (!err) {
-        proc_send(t, &m);
-        err = requests_monitor(s->requests, t, pid, hook_ended, NULL, s, NULL);
-        if (err) /* this hook's time limit would kill the next hook */
-            requests_cancel(s->requests, s->hook_limit);
-    }
-    msg_free(m);
-    return err;
-}
-
-static void run_next_hook(struct host_shutdown *s, struct thread *t)
-{
-    for (;;) {
-        pthread_mutex_lock(&s->lock);
-        bool more = s->next < s->hook_count;
-        struct pid pid = more ? s->hooks[s->next++] : PID_NONE;
-        pthread_mutex_unlock(&s->lock);
-        if (!more) {
-            s->next = 0;
-            stop_next_supervisor(s, t);
-            return;
-        }
-        if (run_hook(s, t, pid) == OK)
-            return;
-    }
+    struct host_shutdown *s = arg;
+    s->begun_ns = env_now_ns(t->rt->env);
+    advance(s, t);
 }
 
 bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_code)
@@ -255,7 +378,7 @@ bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_cod
     log_debug(t->rt->log, "shutting down", NULL);
     atomic_store(&t->rt->is_stopping, true);
     cluster_set_draining(s->cluster->cluster, t, true);
-    run_next_hook(s, t);
+    thread_post_must(t, THREAD_SYSTEM, run_steps, s);
     return true;
 }
 

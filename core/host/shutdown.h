@@ -1,8 +1,8 @@
-/* shutdown.h - the orderly stop of a host: shutdown hooks one after another, root supervisors from the last to the first,
- * the cluster, then all other processes at once. Also decides when a host whose script has returned ends by itself.
- * Owns:    the list of hooks and of what is being stopped.
- * Threads: begin, begun, add_hook and look any; the rest runs in callbacks of requests.h, one at a time.
- * Fails:   never: what does not end within its time is killed, what is left then ends with the threads. */
+/* shutdown.h - the graceful shutdown of a host, in the steps of enum shutdown_step. Also decides when a host
+ * whose script has returned ends by itself.
+ * Owns:    the lists of hooks and of what is being stopped.
+ * Threads: begin, begun, add_hook and look any; the steps run on the system thread.
+ * Fails:   never. A step that exceeds its share of `timeout_ms` is logged and abandoned. */
 #ifndef HOST_SHUTDOWN_H
 #define HOST_SHUTDOWN_H
 
@@ -22,13 +22,39 @@
 
 struct driver;
 struct host_cluster;
+struct listeners;
 struct requests;
+
+enum shutdown_step {
+    SHUTDOWN_HOOKS,       /* the user's hooks, one after another */
+    SHUTDOWN_SERVERS,     /* all servers answer the requests that they have accepted */
+    SHUTDOWN_UNITS,       /* internal hooks of the stage "units", all at once */
+    SHUTDOWN_SUPERVISORS, /* root supervisors, from the last to the first */
+    SHUTDOWN_LAST,        /* internal hooks of the stage "last", all at once */
+    SHUTDOWN_CLUSTER,     /* the node leaves its cluster */
+    SHUTDOWN_PROCESSES,   /* all other processes, at once */
+    SHUTDOWN_KILL,        /* processes that did not stop, or were spawned meanwhile */
+    SHUTDOWN_DONE,
+};
+
+struct shutdown_hook {
+    struct pid pid;
+    enum shutdown_step step;
+};
+
+/* The context of one step's callbacks. Those that arrive after the step was abandoned are ignored. */
+struct shutdown_token {
+    struct host_shutdown *shutdown;
+    enum shutdown_step step;
+};
 
 struct host_shutdown {
     struct requests *requests;
     struct driver *driver;
     struct host_cluster *cluster;
-    void *ctx; /* of the two functions */
+    struct listeners *listeners;
+    uint64_t timeout_ms; /* for all steps together */
+    void *ctx;           /* of the two functions */
     /* All has stopped but the threads. */
     void (*finished)(void *ctx, int exit_code);
     /* The script ended with an error: for the log, whatever its level. */
@@ -36,18 +62,23 @@ struct host_shutdown {
     bool keep; /* set before the start: stay when the last root supervisor has given up */
 
     pthread_mutex_t lock;
-    bool begun;        /* lock */
-    int exit_code;     /* lock */
-    struct pid *hooks; /* lock: processes told before anything stops */
-    size_t hook_count; /* lock */
-    bool script_done;  /* lock, to write */
-    /* The rest belongs to the callbacks. */
-    struct pid *pids; /* processes that the present step stops */
+    bool begun;                  /* lock */
+    int exit_code;               /* lock */
+    struct shutdown_hook *hooks; /* lock */
+    size_t hook_count;           /* lock */
+    bool script_done;            /* lock, to write */
+    enum shutdown_step step;     /* lock, to write */
+    /* The rest belongs to the system thread. */
+    bool by_signal; /* the steps are logged at the level info instead of debug */
+    uint64_t begun_ns;
+    struct shutdown_token tokens[SHUTDOWN_DONE];
+    uint64_t step_limit; /* the request that ends the current step's time */
+    size_t rounds;       /* how often the current step has waited */
+    size_t waiting;      /* replies still to come */
+    struct pid *pids;    /* processes that the current step stops */
     size_t pid_count;
-    size_t next;
-    _Atomic size_t waiting; /* answers still to come */
-    bool killing;
-    struct pid hook;     /* the hook under way */
+    size_t next;         /* index into `hooks` or `pids` */
+    struct pid hook;     /* the user's hook that is running */
     uint64_t hook_limit; /* the request that ends its time */
 };
 
@@ -57,8 +88,9 @@ void host_shutdown_fini(struct host_shutdown *s);
 /* The first exit code counts; later calls do nothing and return false. */
 bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_code);
 bool host_shutdown_begun(struct host_shutdown *s);
-/* This process gets { type = "shutdown" } and is waited for before any supervisor stops. ERR_NOMEM, ERR_TOOLARGE. */
-int host_shutdown_add_hook(struct host_shutdown *s, struct pid pid);
+/* In that step, which is SHUTDOWN_HOOKS, _UNITS or _LAST, the process gets { type = "shutdown" } and is waited
+ * for until it has ended. ERR_NOMEM, ERR_TOOLARGE; ERR_SHUTDOWN for an internal hook whose step has begun. */
+int host_shutdown_add_hook(struct host_shutdown *s, struct pid pid, enum shutdown_step step);
 /* The script's process has ended. In a callback of requests.h. */
 void host_shutdown_script_done(struct host_shutdown *s, struct thread *t, const uint8_t *reason, size_t len);
 /* Stops the host if its script has returned and nothing is left that could work, or (exit code 1, unless `keep` is set)

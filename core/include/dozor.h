@@ -134,6 +134,9 @@ typedef struct dz_host_options {
      * cluster. Port 0 takes a free one, which the log names. Default (also for NULL): nowhere. */
     const char *metrics;
     const char *dashboard;
+    /* Time limit of a graceful shutdown, from 1 ms to a day. A step that exceeds its share of it is logged and
+     * abandoned. Default 25000. */
+    uint64_t shutdown_timeout_ms;
 } dz_host_options;
 
 /* Sets the fields in the first `size` bytes to their defaults, and writes nothing after them. For bindings

@@ -29,8 +29,10 @@ enum request {
     REQ_SUPERVISORS,        /* nil -> list of pids of this node's supervisors */
     REQ_SHUTDOWN,           /* exit code -> nil; the host stops in order */
     REQ_STATS_HOST,         /* nil -> figures of workers, memory, links */
-    REQ_ON_SHUTDOWN, /* nil -> nil: when the host stops, before its supervisors do, `from` gets { type = "shutdown" }
-                                  as SEND and is waited for until it has ended (5 s, then it is killed) */
+    /* nil, "units" or "last" -> nil: in that step of the shutdown (host/shutdown.h; nil: the user's hooks),
+     * `from` gets { type = "shutdown" } as SEND and is waited for until it has ended. Fails with `shutdown`
+     * if the named stage has begun. */
+    REQ_ON_SHUTDOWN,
     REQ_LOG_LINES, /* n -> { text =, total = }: the kept part of the log after its first n bytes */
     REQ_DRAIN,     /* bool -> nil: this node is draining, or takes new children again */
     REQ_PROCESSES, /* see host/ranking.h: the processes of one thread with the most to do */
@@ -57,6 +59,9 @@ enum request {
     REQ_BREAK_OFF,   /* NOTICE to any process: act on the STOP in the mailbox now. Half of its time is over,
                       or the process still waits for the answer (ref) of the STOP's sender */
     REQ_END_ORPHAN,  /* NOTICE to any process: its supervisor is gone, and the time it had to end is over */
+    REQ_DRAIN_SERVER, /* to a listener: nil -> nil, once it has stopped accepting and its connections have ended.
+                         As a NOTICE to a connection: answer the requests that have arrived, then close */
+    REQ_CUT_OFF,      /* NOTICE to a listener: the time to drain is over */
 };
 
 /* The hub's use of the event in a NOTICE. */

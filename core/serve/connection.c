@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/request.h"
 #include "proc/send.h"
 #include "proc/spawn.h"
 #include "sched/sched.h"
@@ -18,7 +19,9 @@
 #define START_REF    UINT64_MAX
 #define STOP_MS      5000u /* for the handler to end in */
 #define LINGER_MS    2000u /* for the client to take the last answer and close */
-#define ANSWER_BYTES 512u  /* room for a usual one */
+#define GRACE_MS                                                                                             \
+    1000u /* while draining: how long after its last activity a client may still send a request */
+#define ANSWER_BYTES 512u /* room for a usual one */
 
 /* A connection's phase only moves forward. */
 enum phase {
@@ -52,7 +55,9 @@ struct connection {
     struct timer timer;
     uint64_t active_ns; /* the last message or answer, or the first byte of a message under way */
     uint64_t sent_ns;   /* when the client last took something */
+    size_t owed;        /* while draining: messages that begin in so many bytes of `in` are still answered */
     enum phase phase;
+    bool draining;
     bool reading;
     bool heard_all;  /* the client has closed its side */
     bool asked_back; /* whether it is still there */
@@ -95,13 +100,15 @@ static uint64_t due_ns(const struct connection *c)
     const struct serve_options *o = c->options;
     uint64_t since = c->sending ? c->sent_ns : c->active_ns, ms;
     if (c->phase == PHASE_LINGERING)
-        ms = LINGER_MS;
+        ms = c->draining ? GRACE_MS : LINGER_MS;
     else if (c->sending)
         ms = o->write_timeout_ms;
     else if (has_pending_calls(c)) /* a client that has closed its side may wait for the answer, or be gone */
         ms = c->heard_all ? o->idle_timeout_ms : TIME_FOREVER;
+    else if (c->in.len > 0)
+        ms = o->message_timeout_ms;
     else
-        ms = c->in.len > 0 ? o->message_timeout_ms : o->idle_timeout_ms;
+        ms = c->draining ? GRACE_MS : o->idle_timeout_ms;
     return ms < (TIME_FOREVER - since) / 1000000u ? since + ms * 1000000u : TIME_FOREVER;
 }
 
@@ -142,6 +149,20 @@ static bool takes_some(struct connection *c)
     return true;
 }
 
+/* Moves the bytes that the kernel has received into `in`. False if there are none. */
+static bool read_arrived(struct connection *c)
+{
+    int fd, count = 0;
+    if (uv_fileno((uv_handle_t *)&c->tcp, &fd) || ioctl(fd, FIONREAD, &count) || count <= 0 ||
+        buf_reserve(&c->in, (size_t)count))
+        return false;
+    ssize_t n = recv(fd, c->in.data + c->in.len, (size_t)count, MSG_DONTWAIT);
+    if (n > 0 && c->in.len == 0)
+        c->active_ns = thread_of(c)->now_ns;
+    c->in.len += n > 0 ? (size_t)n : 0;
+    return n > 0;
+}
+
 static void on_time(struct thread *t, struct timer *timer)
 {
     struct connection *c = container_of(timer, struct connection, timer);
@@ -153,6 +174,8 @@ static void on_time(struct thread *t, struct timer *timer)
         c->asked_back = true;
         c->active_ns = t->now_ns;
         watch(c);
+    } else if (c->draining && c->phase == PHASE_OPEN && c->in.len == 0 && read_arrived(c)) {
+        watch(c); /* a busy worker runs its timers before it reads */
     } else {
         enter(c, PHASE_CUT);
     }
@@ -219,7 +242,9 @@ static size_t parse_message(struct connection *c, const uint8_t *data, size_t le
         wrote(c, buf_append(&c->out, found.interim, found.interim_len));
         wake(c);
     }
-    if (whole && found.flags & FOUND_LAST)
+    if (whole && c->draining)
+        c->owed -= found.used < c->owed ? found.used : c->owed;
+    if (whole && (found.flags & FOUND_LAST || (c->draining && c->owed == 0)))
         enter(c, PHASE_ANSWERING);
     return whole ? found.used : 0;
 }
@@ -266,10 +291,12 @@ static void on_input(struct connection *c, const uint8_t *data, size_t len)
     size_t used = had_some ? 0 : parse_messages(c, data, len);
     if (used < len && buf_append(&c->in, data + used, len - used))
         enter(c, PHASE_CUT);
-    if (had_some)
+    if (had_some) {
         parse_kept(c);
-    else if (c->in.len > 0)
+    } else if (c->in.len > 0) {
+        c->active_ns = thread_of(c)->now_ns; /* the first byte of a message */
         watch(c);
+    }
 }
 
 static void get_buffer(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
@@ -345,6 +372,7 @@ static void on_sent(uv_write_t *request, int status)
     if (uv_is_closing((uv_handle_t *)&c->tcp))
         return;
     c->sending = NULL;
+    c->active_ns = thread_of(c)->now_ns;
     count_held(c);
     if (status)
         enter(c, PHASE_CUT);
@@ -413,10 +441,12 @@ static void write_answer(struct connection *c, struct msg *m)
     c->active_ns = thread_of(c)->now_ns;
     if (c->phase < PHASE_CLOSING) {
         uint64_t now_s = c->options->framing == FRAMING_HTTP ? env_wall_ms(thread_of(c)->rt->env) / 1000 : 0;
+        unsigned flags = (unsigned)m->ref & FOUND_FLAGS;
+        if (c->draining && c->phase == PHASE_ANSWERING && !has_pending_calls(c) &&
+            stream_can_announce_close(&c->stream, c->options))
+            flags |= FOUND_LAST;
         int err = c->out.cap ? 0 : buf_reserve(&c->out, ANSWER_BYTES);
-        wrote(c, err ? err
-                     : stream_write(&c->stream, c->options, m, (unsigned)m->ref & FOUND_FLAGS, now_s, &c->out,
-                                    &last));
+        wrote(c, err ? err : stream_write(&c->stream, c->options, m, flags, now_s, &c->out, &last));
     }
     if (last)
         enter(c, PHASE_CLOSING);
@@ -522,6 +552,26 @@ static void on_started(struct thread *t, struct connection *c, struct msg *m)
     msg_free(m);
 }
 
+/* --- draining --- */
+
+/* Requests whose first byte has arrived are still answered. A client that has just connected, or has just been
+ * told to keep its HTTP connection, may be sending a request right now. Closing would fail that request, so
+ * such a connection waits GRACE_MS for one more. */
+static void drain(struct connection *c)
+{
+    c->draining = true;
+    if (c->phase != PHASE_OPEN)
+        return;
+    read_arrived(c);
+    c->owed = c->in.len;
+    bool expects_one =
+        !has_pending_calls(c) && (c->asked == 0 || stream_can_announce_close(&c->stream, c->options));
+    if (c->owed == 0 && !expects_one)
+        enter(c, PHASE_ANSWERING);
+    watch(c);
+    wake(c);
+}
+
 /* --- turns --- */
 
 static void on_message(struct thread *t, struct connection *c, struct msg *m)
@@ -536,6 +586,10 @@ static void on_message(struct thread *t, struct connection *c, struct msg *m)
     case MSG_STOP:
         process_stop(t, &c->proc, m);
         return;
+    case MSG_NOTICE:
+        if (m->code == REQ_DRAIN_SERVER)
+            drain(c);
+        break;
     case MSG_SEND:
     case MSG_CAST:
         if (c->heard_all) /* if the client is gone, this write will tell */
@@ -561,7 +615,9 @@ static void on_message(struct thread *t, struct connection *c, struct msg *m)
 static void linger(struct connection *c)
 {
     int fd;
-    if (c->heard_all || uv_fileno((uv_handle_t *)&c->tcp, &fd) || shutdown(fd, SHUT_WR)) {
+    bool delivered =
+        c->draining && count_unsent(c) == 0; /* the server's stop does not wait for idle clients */
+    if (c->heard_all || delivered || uv_fileno((uv_handle_t *)&c->tcp, &fd) || shutdown(fd, SHUT_WR)) {
         enter(c, PHASE_CUT);
         return;
     }
@@ -613,7 +669,7 @@ static void run(struct thread *t, struct proc *p)
     if (c->phase == PHASE_CUT) {
         buf_fini(&c->out); /* now, for the handler may take long to end */
         count_held(c);
-        process_begin_exit(t, p, t->rt->reasons[REASON_NORMAL], 0);
+        process_begin_exit(t, p, t->rt->reasons[c->draining ? REASON_SHUTDOWN : REASON_NORMAL], 0);
     }
     if ((p->flags & PROC_EXITING) && may_end(t, c))
         process_finish(t, p);
@@ -715,6 +771,8 @@ static void begin(struct thread *t, void *arg)
         enter(c, PHASE_CUT);
         wake(c);
     }
+    if (s.draining)
+        drain(c);
     keep_reading(c);
     watch(c);
 }

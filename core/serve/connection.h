@@ -20,6 +20,7 @@ struct connection_start {
     struct pid listener;
     struct serve_options *options; /* a reference that is taken */
     int fd;                        /* taken */
+    bool draining;                 /* the listener is draining */
     char peer[PEER_TEXT];          /* the client's address */
 };
 

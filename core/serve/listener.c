@@ -3,6 +3,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/filter.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
@@ -22,6 +23,7 @@
 #define ACCEPT_AT_ONCE 256u /* then others have their turn */
 #define PAUSE_MS       100u /* when the system has no descriptor left */
 #define SPARE_FILES    64u  /* left for commands, the store and other nodes */
+#define HANDSHAKE_MS   2u   /* for TCP handshakes under way to complete before the socket closes */
 #define STOP_MS        5000u
 
 struct listener {
@@ -30,13 +32,20 @@ struct listener {
     int fd;
     struct serve_options *options;
     struct map connections; /* table_key -> the listener itself */
+    struct listeners *all;  /* NULL: it is not among them */
+    struct list in_all;
     struct timer pause;
+    struct timer handshakes;
+    struct pid asker; /* of REQ_DRAIN_SERVER, or none */
+    uint64_t asker_ref;
     uint64_t accepted;
     uint32_t next; /* worker, in turn */
     bool polling;
     bool is_scarce; /* descriptors have run short once: from then on each accept looks first */
     bool ends;      /* accepts no more connections */
-    bool told;      /* that there are too many */
+    bool draining;
+    bool stops; /* exits once it is drained */
+    bool told;  /* that there are too many */
     char address[PEER_TEXT];
 };
 
@@ -81,7 +90,8 @@ static void hand_over(struct listener *l, int fd, const struct sockaddr_storage 
     struct rt *rt = t->rt;
     struct slot *slot;
     uint32_t thread = next_thread(l);
-    struct connection_start start = {.listener = l->proc.pid, .fd = fd, .options = l->options};
+    struct connection_start start = {
+        .listener = l->proc.pid, .fd = fd, .options = l->options, .draining = l->draining};
     format_address(peer, start.peer);
     uint32_t node = atomic_load_explicit(&rt->nodes.self, memory_order_acquire);
     if (table_reserve(&rt->table, thread, true, node, &slot, &start.pid)) {
@@ -104,7 +114,7 @@ static void hand_over(struct listener *l, int fd, const struct sockaddr_storage 
 
 static bool is_full(const struct listener *l)
 {
-    return l->connections.count >= l->options->max_connections;
+    return l->connections.count >= l->options->max_connections && !l->draining;
 }
 
 static void pause_for(struct listener *l, uint64_t ms)
@@ -143,12 +153,9 @@ static bool has_descriptors(const struct listener *l)
 }
 
 /* Connections beyond the limit wait in the kernel's backlog. */
-static void on_ready(uv_poll_t *poll, int status, int events)
+static void accept_some(struct listener *l, unsigned most)
 {
-    struct listener *l = poll->data;
-    (void)status;
-    (void)events;
-    for (unsigned i = 0; i < ACCEPT_AT_ONCE; i++) {
+    for (unsigned i = 0; i < most; i++) {
         struct sockaddr_storage peer = {0};
         socklen_t len = sizeof peer;
         if (is_full(l)) {
@@ -175,6 +182,12 @@ static void on_ready(uv_poll_t *poll, int status, int events)
     }
 }
 
+static void on_ready(uv_poll_t *poll, int status, int events)
+{
+    (void)status, (void)events;
+    accept_some(poll->data, ACCEPT_AT_ONCE);
+}
+
 static void accept_more(struct listener *l)
 {
     if (l->polling || l->ends || is_full(l))
@@ -186,6 +199,99 @@ static void on_pause_over(struct thread *t, struct timer *timer)
 {
     (void)t;
     accept_more(container_of(timer, struct listener, pause));
+}
+
+/* --- draining --- */
+
+/* From now on the address is free for another one. The descriptor is not: libuv would take the next file of its number for this
+ * one when the handle is closed, and stop watching it. */
+static void stop_listening(struct listener *l)
+{
+    if (l->ends)
+        return;
+    uv_poll_stop(&l->poll);
+    (void)shutdown(l->fd, SHUT_RDWR);
+    l->ends = true;
+    l->polling = false;
+}
+
+static bool next_connection(struct listener *l, uint32_t *it, struct pid *out)
+{
+    uint64_t key;
+    void *value;
+    if (!map_next(&l->connections, it, &key, &value))
+        return false;
+    *out = l->proc.pid;
+    out->slot = (uint32_t)(key >> 32);
+    out->gen = (uint32_t)key;
+    return true;
+}
+
+/* Closing a listening socket resets the connections in its backlog, whose clients may have sent a request
+ * already. So new SYN packets are dropped first. Their senders retransmit them, and are refused then. */
+static void drop_new_handshakes(int fd)
+{
+    struct sock_filter code[] = {
+        BPF_STMT(BPF_LD | BPF_B | BPF_ABS, 13), /* the flags in the TCP header */
+        BPF_STMT(BPF_ALU | BPF_AND | BPF_K, TH_SYN | TH_ACK),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, TH_SYN, 0, 1),
+        BPF_STMT(BPF_RET | BPF_K, 0),
+        BPF_STMT(BPF_RET | BPF_K, UINT32_MAX),
+    };
+    struct sock_fprog program = {.len = sizeof code / sizeof code[0], .filter = code};
+    (void)setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof program);
+}
+
+static void on_handshakes_over(struct thread *t, struct timer *timer)
+{
+    struct listener *l = container_of(timer, struct listener, handshakes);
+    if (!l->ends)
+        accept_some(l, 2 * BACKLOG);
+    stop_listening(l);
+    process_ready(t, &l->proc);
+}
+
+static void drain(struct thread *t, struct listener *l)
+{
+    struct pid pid;
+    if (l->draining)
+        return;
+    l->draining = true;
+    drop_new_handshakes(l->fd);
+    timer_start_must(t, &l->handshakes, env_now_ns(t->rt->env) + HANDSHAKE_MS * 1000000u);
+    for (uint32_t it = 0; next_connection(l, &it, &pid);) {
+        struct msg *m = msg_new_must(MSG_NOTICE, NULL, 0);
+        m->from = l->proc.pid;
+        m->to = pid;
+        m->code = REQ_DRAIN_SERVER;
+        proc_send_must(t, m);
+    }
+}
+
+static void cut_off(struct thread *t, struct listener *l)
+{
+    char count[12];
+    struct pid pid;
+    stop_listening(l);
+    if (l->connections.count == 0)
+        return;
+    snprintf(count, sizeof count, "%u", (unsigned)l->connections.count);
+    log_warn(t->rt->log, "connections are cut off: the server's time to stop is over", "address", l->address,
+             "connections", count, NULL);
+    for (uint32_t it = 0; next_connection(l, &it, &pid);)
+        proc_send_signal(t, MSG_KILL, l->proc.pid, pid, 0, NULL);
+}
+
+static void finish_draining(struct thread *t, struct listener *l)
+{
+    if (!l->ends || l->connections.count > 0)
+        return;
+    struct msg *request = pid_is_none(l->asker) ? NULL : calls_remove(&l->proc.calls, l->asker, l->asker_ref);
+    if (request)
+        proc_send_small_reply(t, l->proc.pid, request->from, request->ref, NULL, 0);
+    msg_free(request);
+    if (l->stops)
+        process_begin_exit(t, &l->proc, t->rt->reasons[REASON_SHUTDOWN], 0);
 }
 
 /* --- messages --- */
@@ -235,12 +341,22 @@ static void answer(struct thread *t, const struct listener *l, const struct msg 
 
 static void on_message(struct thread *t, struct listener *l, struct msg *m)
 {
-    if (m->kind == MSG_STOP) {
-        process_stop(t, &l->proc, m);
+    if (m->kind == MSG_STOP || (m->kind == MSG_REQUEST && m->code == REQ_DRAIN_SERVER)) {
+        l->stops |= m->kind == MSG_STOP;
+        if (m->kind == MSG_REQUEST) {
+            l->asker = m->from;
+            l->asker_ref = m->ref;
+        }
+        calls_add(&l->proc.calls, m);
+        drain(t, l);
         return;
     }
     if (m->kind == MSG_CHILD_EXIT)
         forget(l, m->from);
+    else if (m->kind == MSG_REQUEST)
+        proc_send_error(t, l->proc.pid, m->from, m->ref, ERR_UNHANDLED, NULL);
+    else if (m->kind == MSG_NOTICE && m->code == REQ_CUT_OFF)
+        cut_off(t, l);
     else if (m->kind == MSG_NOTICE)
         forget_lost(l, m);
     else if (m->kind == MSG_CALL)
@@ -250,27 +366,10 @@ static void on_message(struct thread *t, struct listener *l, struct msg *m)
 
 /* --- the end --- */
 
-/* From now on the address is free for another one. The descriptor is not: libuv would take the next file of its number for this
- * one when the handle is closed, and stop watching it. */
-static void stop_listening(struct listener *l)
-{
-    if (l->ends)
-        return;
-    uv_poll_stop(&l->poll);
-    (void)shutdown(l->fd, SHUT_RDWR);
-    l->ends = true;
-    l->polling = false;
-}
-
 static void end_connections(struct thread *t, struct listener *l, struct blob *at_once)
 {
-    uint32_t it = 0;
-    uint64_t key;
-    void *value;
-    struct pid pid = l->proc.pid;
-    while (map_next(&l->connections, &it, &key, &value)) {
-        pid.slot = (uint32_t)(key >> 32);
-        pid.gen = (uint32_t)key;
+    struct pid pid;
+    for (uint32_t it = 0; next_connection(l, &it, &pid);) {
         if (at_once)
             proc_send_signal(t, MSG_PARENT_EXIT, l->proc.pid, pid, STOP_MS, at_once);
         else
@@ -287,7 +386,9 @@ static bool may_end(struct thread *t, struct listener *l)
         end_connections(t, l, p->exit);
         return true;
     }
-    if (!(p->flags & PROC_TERMINATING))
+    if (!(p->flags & PROC_TERMINATING) && l->draining)
+        cut_off(t, l);
+    else if (!(p->flags & PROC_TERMINATING))
         end_connections(t, l, NULL);
     p->flags |= PROC_TERMINATING;
     return l->connections.count == 0;
@@ -301,6 +402,7 @@ static void run(struct thread *t, struct proc *p)
         process_started(t, p);
     while ((m = process_take(p)) != NULL)
         on_message(t, l, m);
+    finish_draining(t, l);
     if ((p->flags & PROC_EXITING) && may_end(t, l))
         process_finish(t, p);
     else
@@ -315,6 +417,11 @@ static void on_closed(uv_handle_t *handle)
 static void dispose(struct thread *t, struct proc *p)
 {
     struct listener *l = listener_of(p);
+    if (l->all) {
+        pthread_mutex_lock(&l->all->lock);
+        list_remove(&l->in_all);
+        pthread_mutex_unlock(&l->all->lock);
+    }
     if (section_is_closed(
             &worker_of_thread(t)->section)) { /* a lost worker's memory stays; the address is free again */
         (void)shutdown(l->fd, SHUT_RDWR);
@@ -322,6 +429,7 @@ static void dispose(struct thread *t, struct proc *p)
         return;
     }
     timer_stop(t, &l->pause);
+    timer_stop(t, &l->handshakes);
     map_fini(&l->connections);
     serve_options_unref(l->options);
     uv_close((uv_handle_t *)&l->poll, on_closed);
@@ -340,7 +448,6 @@ static const struct proc_kind listener_kind = {
     .run = run,
     .dispose = dispose,
     .describe = describe,
-    .no_requests = true,
 };
 
 /* --- the start --- */
@@ -412,9 +519,23 @@ static struct listener *new_listener(struct thread *t, struct serve_options *o, 
     l->options = o;
     map_init(&l->connections);
     timer_init(&l->pause, on_pause_over);
+    timer_init(&l->handshakes, on_handshakes_over);
     (void)getsockname(fd, (struct sockaddr *)&address, &len); /* the port may have been 0 */
     format_address(&address, l->address);
     return l;
+}
+
+/* A server that its supervisor restarts during a shutdown accepts nothing. */
+static void enlist(struct listeners *all, struct listener *l)
+{
+    l->all = all;
+    list_init(&l->in_all);
+    pthread_mutex_lock(&all->lock);
+    list_push_back(&all->all, &l->in_all);
+    bool closed = all->closed;
+    pthread_mutex_unlock(&all->lock);
+    if (closed)
+        stop_listening(l);
 }
 
 bool listener_is(const struct spawn *s)
@@ -424,7 +545,7 @@ bool listener_is(const struct spawn *s)
            memcmp(s->name.s, name, s->name.len) == 0;
 }
 
-void listener_spawn(struct thread *t, struct slot *slot, struct msg *msg)
+void listener_spawn(struct listeners *all, struct thread *t, struct slot *slot, struct msg *msg)
 {
     struct spawn s;
     struct serve_options *o = NULL;
@@ -453,6 +574,8 @@ void listener_spawn(struct thread *t, struct slot *slot, struct msg *msg)
         return;
     }
     process_init(t, &l->proc, &listener_kind, slot, pid, msg);
+    if (!o->internal)
+        enlist(all, l);
     if (spawn_apply(t, &l->proc, &s, from, &owner))
         process_begin_exit(t, &l->proc, t->rt->reasons[REASON_OUT_OF_MEMORY], 0);
     else
@@ -471,4 +594,27 @@ static void end_one(void *ctx, struct thread *t, struct proc *p)
 void listener_end_all(struct thread *t)
 {
     sched_each_process(worker_of_thread(t), end_one, NULL);
+}
+
+/* --- all listeners of a host --- */
+
+void listeners_init(struct listeners *all)
+{
+    pthread_mutex_init(&all->lock, NULL);
+    list_init(&all->all);
+    all->closed = false;
+}
+
+void listeners_fini(struct listeners *all)
+{
+    pthread_mutex_destroy(&all->lock);
+}
+
+void listeners_close(struct listeners *all, struct thread *t,
+                     void (*visit)(void *ctx, struct thread *t, struct pid listener), void *ctx)
+{
+    pthread_mutex_lock(&all->lock);
+    all->closed = true;
+    list_each(&all->all, it) visit(ctx, t, list_entry(it, struct listener, in_all)->proc.pid);
+    pthread_mutex_unlock(&all->lock);
 }

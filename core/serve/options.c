@@ -71,6 +71,8 @@ int serve_options_new(struct serve_options **out, const uint8_t *args, size_t le
                  !read_find_string(map, len, "behavior", &o->behavior.s, &o->behavior.len) ||
                  !read_find(map, len, "args", &value) || read_skip(&value, &o->args, &o->args_len)))
         err = ERR_FORMAT;
+    if (!err && read_find(map, len, "internal", &value))
+        err = read_bool(&value, &o->internal);
     if (err)
         mem_free(o);
     else

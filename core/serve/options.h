@@ -29,6 +29,7 @@ struct serve_options {
     const uint8_t *args; /* an array term: the behaviour's own arguments */
     size_t args_len;
     uint32_t thread; /* where the behaviour's Lua state is; 0: any worker has it */
+    bool internal;   /* serves the host's metrics or dashboard, and keeps doing so during a shutdown */
     uint32_t max_connections;
     uint32_t max_pending; /* messages of one connection that wait for their answers */
     uint64_t max_message_bytes;

@@ -189,6 +189,11 @@ bool stream_waits(const struct stream *s)
     return s->websocket && !s->websocket->open;
 }
 
+bool stream_can_announce_close(const struct stream *s, const struct serve_options *o)
+{
+    return o->framing == FRAMING_HTTP && !s->websocket;
+}
+
 int stream_push(struct stream *s, const struct serve_options *o, const uint8_t *value, size_t len,
                 struct buf *out)
 {

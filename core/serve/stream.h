@@ -29,6 +29,8 @@ int stream_push(struct stream *s, const struct serve_options *o, const uint8_t *
 
 /* Must the answer under way be written before anything more can be read? */
 bool stream_waits(const struct stream *s);
+/* True for HTTP between responses: the next one can tell the client that the connection closes. */
+bool stream_can_announce_close(const struct stream *s, const struct serve_options *o);
 /* Adds a question whether the client is still there, which it answers by itself. False: it would not understand. */
 bool stream_ping(struct stream *s, struct buf *out);
 /* Appends the framing's goodbye, if it has one. */

@@ -11,7 +11,6 @@ local M = {}
 
 local FRAMINGS = { lines = true, json = true, length = true, raw = true, http = true }
 local MAX_MESSAGE = 15 * 2 ^ 20 -- a message between processes may have 16 MiB
-local STOP_MS = 4000 -- a child has 5000 by default
 
 --- The limits, with their defaults; `false` stands for none.
 local LIMITS = {
@@ -105,8 +104,9 @@ function M.start(options, defaults)
   return spawn.hidden("@listener", { o }, { link = true })
 end
 
---- Ends it; returns when its connections have ended in order.
+--- Stops accepting, and returns when the requests under way are answered. If the caller is killed meanwhile,
+--- as its supervisor does after shutdown_timeout, the remaining connections are cut off.
 ---@param listener dozor.Pid
-function M.stop(listener) process.stop(listener, "shutdown", STOP_MS) end
+function M.stop(listener) process.stop(listener, "shutdown", "infinity") end
 
 return M

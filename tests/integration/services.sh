@@ -113,7 +113,63 @@ a_flood_of_connections_leaves_descriptors_for_the_operator() {
   run 0 "$dozor" status
 }
 
-run_tests a_flood_of_connections_leaves_descriptors_for_the_operator \
+status_of() { curl -s -o /dev/null -w '%{http_code}' "127.0.0.1:$1"; }
+answers() { [ "$(status_of "$1")" = "$2" ]; }
+
+# A request for /N is answered N ms after the shutdown has begun.
+start_slow_server() {
+  port=$(free_port 2)
+  write slow.lua <<'LUA'
+local dozor = require "dozor"
+local stopping = false
+dozor.on_shutdown(function() stopping = true end)
+dozor.behaviors.register("slow", {
+  init = function() return {} end,
+  handle_call = function(request)
+    dozor.log.info "request taken"
+    while not stopping do dozor.sleep(10) end
+    dozor.sleep(tonumber(request.path:sub(2)))
+    return dozor.call("backend", "get") .. " done"
+  end,
+})
+dozor.supervisor.start { children = {
+  { id = "web", behavior = "http_server", args = { { port = tonumber((...)), behavior = "slow" } } },
+  { id = "backend", name = "backend", behavior = "counter" },
+} }
+dozor.log.info "listening"
+LUA
+  start slow "$dozor" run --metrics "127.0.0.1:$((port + 1))" "$@" "$work/slow.lua" "$port"
+  node=$started
+  wait_until 20 says slow listening || fail "it did not start"
+}
+
+sigterm_fails_readyz_and_answers_requests_before_the_supervisors_stop() {
+  start_slow_server
+  wait_until 20 answers "$((port + 1))/readyz" 200 || fail "it is not ready"
+  start reply curl -si "127.0.0.1:$port/1500"
+  wait_until 20 says slow "request taken" || fail "no request"
+  kill -TERM "$node"
+  wait_until 5 answers "$((port + 1))/readyz" 503 || fail "it stays ready"
+  wait "$node" || fail "exit code $?"
+  wait "$started"
+  expect reply "0 done"
+  expect reply "Connection: close"
+  expect slow "draining the servers"
+}
+
+shutdown_timeout_ms_cuts_off_a_request_and_the_log_reports_it() {
+  start_slow_server --shutdown-timeout-ms 1000
+  start reply curl -si "127.0.0.1:$port/600000"
+  wait_until 20 says slow "request taken" || fail "no request"
+  kill -TERM "$node"
+  wait_until 10 have_ended "$node" || fail "it is still running"
+  expect slow "exceeded its share of shutdown_timeout_ms"
+  expect slow "connections=1"
+}
+
+run_tests sigterm_fails_readyz_and_answers_requests_before_the_supervisors_stop \
+  shutdown_timeout_ms_cuts_off_a_request_and_the_log_reports_it \
+  a_flood_of_connections_leaves_descriptors_for_the_operator \
   answers_to_many_clients_that_never_read_do_not_pile_up \
   a_crashed_request_is_logged_without_its_credentials \
   a_program_and_all_it_started_end_with_a_host_that_is_killed connections_of_a_lost_worker_are_closed_and_new_ones_are_served

@@ -10,6 +10,7 @@ local dozor = require "dozor"
 local LIMIT_MS = 10000
 
 local M = {}
+local opened = {}
 local Connection = {}
 Connection.__index = Connection
 
@@ -18,6 +19,7 @@ Connection.__index = Connection
 function M.connect(port, room)
   local uv = dozor.uv
   local self = setmetatable({ socket = uv.new_tcp(), text = "" }, Connection)
+  opened[#opened + 1] = self
   if room then
     self.socket:bind("127.0.0.1", 0)
     self.socket:recv_buffer_size(room)
@@ -27,11 +29,17 @@ function M.connect(port, room)
   self.socket:read_start(function(failure, data)
     self.text = self.text .. (data or "")
     self.over = self.over or failure ~= nil or data == nil
+    if self.over then self:close() end -- as real clients do; a server that stops waits for it
     local wake = self.wake
     self.wake = nil
     if wake then wake() end
   end)
   return self
+end
+
+function M.close_all()
+  for _, connection in ipairs(opened) do connection:close() end
+  opened = {}
 end
 
 function Connection:more()

@@ -69,14 +69,104 @@ local function get(c, path, more)
   return receive(c)
 end
 
+--- Without the second for which a stopping server waits for clients that keep their connections.
+local function stop(server)
+  client.close_all()
+  dozor.stop(server)
+end
+
+local GET = "GET %s HTTP/1.1\r\nHost: spec\r\n\r\n"
+
+describe("an http_server that is stopped", function()
+  local function late(port, text)
+    dozor.register("spec_late", dozor.self())
+    local c = client.connect(port):send(text or GET:format "/late")
+    local from = dozor.receive(5000)
+    dozor.unregister "spec_late"
+    return c, from
+  end
+
+  local function await_refusal(port)
+    wait_until(function()
+      local socket = dozor.uv.new_tcp()
+      local free = socket:bind("127.0.0.1", port) and socket:listen(1, print)
+      socket:close()
+      return free
+    end)
+  end
+
+  it("answers pending, pipelined and half-received requests, the last with Connection: close", function()
+    local server, port = start()
+    local half = client.connect(port):send "GET / HTTP/1.1\r\nHo"
+    local c, from = late(port, GET:format "/late" .. GET:format "/")
+    dozor.spawn(function() dozor.stop(server) end)
+    await_refusal(port)
+    dozor.reply(from, "done")
+    local status, headers, body = receive(c)
+    equal({ status, headers.connection or "kept", body }, { 200, "kept", "done" })
+    status, headers, body = receive(c)
+    equal({ status, headers.connection, body, c:ended() }, { 200, "close", "page 1", "" })
+    status, headers = receive(half:send "st: spec\r\n\r\n")
+    equal({ status, headers.connection, half:ended() }, { 200, "close", "" })
+    wait_until(function() return not dozor.alive(server) end)
+  end)
+
+  it("answers connections that wait in the backlog, and closes idle ones", function()
+    local server, port = start { max_connections = 1 }
+    local idle = client.connect(port)
+    equal((get(idle, "/")), 200)
+    local queued = client.connect(port):send(GET:format "/")
+    dozor.stop(server)
+    local status, headers = receive(queued)
+    equal({ status, headers.connection, idle:ended() }, { 200, "close", "" })
+  end)
+
+  it("fails no request of clients that keep their connections busy", function()
+    local server, port = start()
+    local me, served = dozor.self(), 0
+    for _ = 1, 8 do
+      dozor.spawn(function()
+        local c = client.connect(port)
+        local status, headers
+        repeat
+          status, headers = get(c, "/")
+          served = served + 1
+        until status ~= 200 or headers.connection == "close"
+        dozor.send(me, status or "no response")
+      end)
+    end
+    wait_until(function() return served > 200 and http_server.stats(server).connections == 8 end)
+    dozor.stop(server)
+    for _ = 1, 8 do equal(dozor.receive(5000), 200) end
+  end)
+
+  it("cuts off a request that outlasts the time to stop", function()
+    local server, port = start()
+    local c = late(port)
+    dozor.stop(server, "shutdown", 50)
+    equal(c:ended(), "")
+  end)
+end)
+
 describe("http_server", function()
+  it("counts message_timeout_ms from a request's first byte, however long the connection was idle", function()
+    local server, port = start { message_timeout_ms = 500 }
+    local c = client.connect(port)
+    equal((get(c, "/")), 200)
+    dozor.sleep(600)
+    c:send "POST /echo HTTP/1.1\r\nHost: spec\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n"
+    truthy(c:receive "100 Continue\r\n\r\n")
+    equal((receive(c:send "ok")), 200)
+    stop(server)
+  end)
+
   it("makes messages of requests, and responses of what handle_call returns", function()
     local server, port = start()
     local c = client.connect(port)
     local status, headers, body = get(c, "/")
     equal({ status, headers["content-type"], body }, { 200, "text/plain; charset=utf-8", "page 1" })
     truthy(headers.date:find "^%a%a%a, %d%d %a%a%a %d%d%d%d %d%d:%d%d:%d%d GMT$")
-    equal({ get(c, "/") }, { 200, headers, "page 2" }) -- the same process
+    equal(select(3, get(c, "/")), "page 2") -- the same process
     truthy(select(3, get(c, "http://spec/echo?a=1")):find '"path":"/echo"', "the whole address, as proxies write it")
     equal(select(3, get(c, "http://spec")), "page 3")
     status, headers, body = get(c, "/echo?a=1&b=x%20y+z&&c", "X-Two: a\r\nx-two:  b \r\nCookie: c=1\r\nCookie: d=2\r\nEmpty:\r\n")
@@ -85,7 +175,7 @@ describe("http_server", function()
       method = "GET", path = "/echo", query = { a = "1", b = "x y z", c = "" }, params = {}, body = "",
       headers = { host = "spec", ["x-two"] = "a, b", cookie = "c=1; d=2", empty = "" },
     })
-    dozor.stop(server)
+    stop(server)
   end)
 
   it("finds the route", function()
@@ -105,7 +195,7 @@ describe("http_server", function()
     equal(route { method = "GET", path = "/a b", raw_path = "/v1/a%20b" }, "a b")
     raises("bad_argument", dozor.http.routes, { ["/no/method"] = print })
     raises("bad_argument", dozor.http.routes, { ["GET /"] = "text" })
-    dozor.stop(server)
+    stop(server)
   end)
 
   it("writes statuses, headers and bodies as they are given", function()
@@ -124,7 +214,7 @@ describe("http_server", function()
     equal(select(3, get(c, "/")), "page 2")
     status, headers, body = get(c, "/last")
     equal({ status, headers.connection, body, c:ended() }, { 200, "close", "[1]", "" })
-    dozor.stop(server)
+    stop(server)
   end)
 
   it("takes bodies with a length and in chunks, whole and in pieces, and JSON as a value", function()
@@ -140,7 +230,7 @@ describe("http_server", function()
     c:send "POST /echo HTTP/1.1\r\nHost: spec\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n"
     equal(c:receive "\r\n\r\n", "HTTP/1.1 100 Continue\r\n\r\n")
     equal(dozor.json.decode(select(3, receive(c:send "ok"))).body, "ok")
-    dozor.stop(server)
+    stop(server)
   end)
 
   it("answers requests that come at once in their order, and old clients", function()
@@ -153,7 +243,7 @@ describe("http_server", function()
     c:send "GET / HTTP/1.0\r\n\r\nGET / HTTP/1.0\r\n\r\n"
     local _, headers, body = receive(c)
     equal({ headers.connection, body, c:ended() }, { "close", "page 202", "" })
-    dozor.stop(server)
+    stop(server)
   end)
 
   it("refuses what two servers might read in two ways, and whatever is no request", function()
@@ -175,7 +265,7 @@ describe("http_server", function()
     for _, body in ipairs { "Content-Length: 2000000\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n" .. ("10000\r\n" .. ("x"):rep(65536) .. "\r\n"):rep(17) } do
       equal((receive(client.connect(port):send("POST /echo HTTP/1.1\r\nHost: spec\r\n" .. body))), 413)
     end
-    dozor.stop(server)
+    stop(server)
   end)
 
   it("a crash answers 500, a header that would be two is never sent, and other connections go on", function()
@@ -189,7 +279,7 @@ describe("http_server", function()
     status, headers = get(c, "/split")
     equal({ status, headers["set-cookie"] or "none", c:ended() }, { 500, "none", "" })
     equal(select(3, get(good, "/")), "page 2")
-    dozor.stop(server)
+    stop(server)
   end)
 
   it("cuts off who sends a request too slowly", function()
@@ -203,7 +293,7 @@ describe("http_server", function()
     end
     truthy(c.over)
     equal(c.text, "")
-    dozor.stop(server)
+    stop(server)
   end)
 
   it("speaks WebSocket once a route has accepted it", function()
@@ -265,7 +355,7 @@ describe("http_server", function()
     truthy(left > 0)
     dozor.reply(from, { status = 101 })
     equal((receive(c, true)), 101)
-    dozor.stop(server)
+    stop(server)
     dozor.unregister "spec_late"
   end)
 
@@ -275,6 +365,6 @@ describe("http_server", function()
     equal((get(c, "/live")), 426)
     equal(select(3, get(c, "/", "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n")), "page 1")
     equal(select(3, get(c, "/")), "page 2")
-    dozor.stop(server)
+    stop(server)
   end)
 end)

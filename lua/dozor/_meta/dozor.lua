@@ -591,7 +591,8 @@ dozor.listener = {}
 ---@return dozor.Pid
 function dozor.listener.start(options, defaults) end
 
----Stops a listener and its connections gracefully. Waits.
+---Stops accepting, and waits until the requests under way are answered and all connections have ended. If the
+---caller is killed meanwhile, as its supervisor does after `shutdown_timeout`, the rest are cut off.
 ---@param listener dozor.Pid
 function dozor.listener.stop(listener) end
 

@@ -94,16 +94,47 @@ static int stop_and_wait(struct hosted *f, int code)
     return dz_host_wait(f->host);
 }
 
+static int add_hook(struct hosted *f, dz_process p, enum shutdown_step step)
+{
+    return host_shutdown_add_hook(&f->host->core.shutdown, pid_from_process(p), step);
+}
+
+static void internal_hooks_run_before_and_after_the_supervisors(void **state)
+{
+    struct hosted *f = *state;
+    start_witness(f, "alone");
+    supervise(f, "a", "b");
+    assert_int_equal(add_hook(f, start_witness(f, "last"), SHUTDOWN_LAST), 0);
+    assert_int_equal(add_hook(f, start_witness(f, "units"), SHUTDOWN_UNITS), 0);
+    assert_int_equal(add_hook(f, start_witness(f, "user"), SHUTDOWN_HOOKS), 0);
+    assert_int_equal(stop_and_wait(f, 0), 0);
+    assert_string_equal(f->heard.all, "hook user;hook units;end b;end a;hook last;end alone;");
+}
+
+static void a_step_that_hangs_leaves_time_for_the_later_ones(void **state)
+{
+    struct hosted *f = *state;
+    dz_process late = start_witness(f, "late");
+    assert_int_equal(add_hook(f, start_witness(f, "deaf"), SHUTDOWN_UNITS), 0);
+    dz_host_stop(f->host, 0);
+    seen_await(&f->heard, 1);
+    hosted_skip(f, 2 * SHUTDOWN_HOOK_MS); /* the limit of the user's hooks does not apply */
+    assert_int_equal(add_hook(f, late, SHUTDOWN_UNITS), ERR_SHUTDOWN);
+    assert_int_equal(add_hook(f, late, SHUTDOWN_LAST), 0);
+    hosted_skip(f, 20000 - 2 * SHUTDOWN_HOOK_MS + 1);
+    assert_int_equal(dz_host_wait(f->host), 0);
+    assert_string_equal(f->heard.all, "hook deaf;hook late;end deaf;");
+    expect_text(hosted_log(f), "exceeded its share of shutdown_timeout_ms");
+}
+
 static void hooks_then_supervisors_in_reverse_then_the_rest(void **state)
 {
     struct hosted *f = *state;
     start_witness(f, "alone");
     supervise(f, "1a", "1b");
     supervise(f, "2a", "2b");
-    assert_int_equal(
-        host_shutdown_add_hook(&f->host->core.shutdown, pid_from_process(start_witness(f, "first"))), 0);
-    assert_int_equal(
-        host_shutdown_add_hook(&f->host->core.shutdown, pid_from_process(start_witness(f, "second"))), 0);
+    assert_int_equal(add_hook(f, start_witness(f, "first"), SHUTDOWN_HOOKS), 0);
+    assert_int_equal(add_hook(f, start_witness(f, "second"), SHUTDOWN_HOOKS), 0);
     assert_false(host_shutdown_begun(&f->host->core.shutdown));
     assert_int_equal(stop_and_wait(f, 3), 3);
     assert_true(host_shutdown_begun(&f->host->core.shutdown));
@@ -115,9 +146,8 @@ static void a_hook_whose_process_has_gone_does_not_hold_up_the_others(void **sta
 {
     struct hosted *f = *state;
     dz_process gone = start_witness(f, "gone");
-    assert_int_equal(host_shutdown_add_hook(&f->host->core.shutdown, pid_from_process(gone)), 0);
-    assert_int_equal(
-        host_shutdown_add_hook(&f->host->core.shutdown, pid_from_process(start_witness(f, "next"))), 0);
+    assert_int_equal(add_hook(f, gone, SHUTDOWN_HOOKS), 0);
+    assert_int_equal(add_hook(f, start_witness(f, "next"), SHUTDOWN_HOOKS), 0);
     assert_int_equal(hosted_end(f, gone, "\"normal\""), 0);
     assert_int_equal(stop_and_wait(f, 0), 0);
     assert_string_equal(f->heard.all, "hook next;");
@@ -127,8 +157,7 @@ static void a_hook_that_does_not_end_in_time_is_killed(void **state)
 {
     struct hosted *f = *state;
     start_witness(f, "rest");
-    assert_int_equal(
-        host_shutdown_add_hook(&f->host->core.shutdown, pid_from_process(start_witness(f, "deaf"))), 0);
+    assert_int_equal(add_hook(f, start_witness(f, "deaf"), SHUTDOWN_HOOKS), 0);
     dz_host_stop(f->host, 0);
     seen_await(&f->heard, 1);
     hosted_skip(f, SHUTDOWN_HOOK_MS + 1);
@@ -141,8 +170,7 @@ static void a_hook_that_cannot_be_watched_leaves_its_limit_to_nobody(void **stat
 {
     struct hosted *f = *state;
     for (int i = 0; i < 2; i++)
-        assert_int_equal(
-            host_shutdown_add_hook(&f->host->core.shutdown, pid_from_process(start_witness(f, "deaf"))), 0);
+        assert_int_equal(add_hook(f, start_witness(f, "deaf"), SHUTDOWN_HOOKS), 0);
     atomic_store(&watch_fails, true);
     dz_host_stop(f->host, 0);
     seen_await(&f->heard, 2);
@@ -182,8 +210,7 @@ static void a_process_that_does_not_end_in_time_is_killed(void **state)
 static void the_first_exit_code_counts(void **state)
 {
     struct hosted *f = *state;
-    assert_int_equal(
-        host_shutdown_add_hook(&f->host->core.shutdown, pid_from_process(start_witness(f, "deaf"))), 0);
+    assert_int_equal(add_hook(f, start_witness(f, "deaf"), SHUTDOWN_HOOKS), 0);
     dz_host_stop(f->host, 5);
     dz_host_stop(f->host, 6);
     seen_await(&f->heard, 1);
@@ -235,9 +262,10 @@ static void there_is_a_limit_to_hooks(void **state)
     (void)state;
     host_shutdown_init(&shutdown);
     for (unsigned i = 0; i < SHUTDOWN_HOOKS_MAX; i++)
-        assert_int_equal(host_shutdown_add_hook(&shutdown, (struct pid){0, i + 1, 1}), 0);
-    assert_int_equal(host_shutdown_add_hook(&shutdown, (struct pid){0, 1, 1}), ERR_TOOLARGE);
+        assert_int_equal(host_shutdown_add_hook(&shutdown, (struct pid){0, i + 1, 1}, SHUTDOWN_HOOKS), 0);
+    assert_int_equal(host_shutdown_add_hook(&shutdown, (struct pid){0, 1, 1}, SHUTDOWN_HOOKS), ERR_TOOLARGE);
     assert_int_equal(shutdown.hook_count, SHUTDOWN_HOOKS_MAX);
+    assert_int_equal(host_shutdown_add_hook(&shutdown, (struct pid){0, 1, 1}, SHUTDOWN_LAST), 0);
     host_shutdown_fini(&shutdown);
 }
 
@@ -246,6 +274,8 @@ static void there_is_a_limit_to_hooks(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        TEST(internal_hooks_run_before_and_after_the_supervisors),
+        TEST(a_step_that_hangs_leaves_time_for_the_later_ones),
         TEST(hooks_then_supervisors_in_reverse_then_the_rest),
         TEST(a_hook_whose_process_has_gone_does_not_hold_up_the_others),
         TEST(a_hook_that_does_not_end_in_time_is_killed),

@@ -34,6 +34,8 @@ static inline void echo_gone(struct thread *t, struct actor *a)
 
 static const struct actor_role echo_role = {.message = echo_message, .gone = echo_gone};
 
+static struct listeners server_listeners;
+
 /* The `spawn` port. */
 static inline void server_spawn(void *ctx, struct thread *t, struct slot *slot, struct msg *msg)
 {
@@ -41,7 +43,7 @@ static inline void server_spawn(void *ctx, struct thread *t, struct slot *slot, 
     struct pid owner, from = msg->from, pid = msg->to;
     assert_int_equal(spawn_unpack(&t->rt->nodes, msg, &s), 0);
     if (listener_is(&s)) {
-        listener_spawn(t, slot, msg);
+        listener_spawn(&server_listeners, t, slot, msg);
         return;
     }
     struct actor *a = actor_alloc(&echo_role, 'e', ctx);
@@ -118,6 +120,7 @@ static inline void server_thread_stop(void *ctx, struct worker *w)
 static inline void server_world(struct world *world, uint32_t workers)
 {
     world_init(world, workers, true);
+    listeners_init(&server_listeners);
     world->rt.ports.spawn = server_spawn;
     world->sched.hooks.thread_stop = server_thread_stop;
     assert_int_equal(sched_start(&world->sched), 0);

@@ -59,6 +59,17 @@ static int connect_without_reading(int port)
     return fd;
 }
 
+static bool is_listening(int port)
+{
+    struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    int one = 1, fd = socket(AF_INET, SOCK_STREAM, 0);
+    assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one), 0);
+    bool taken = bind(fd, (struct sockaddr *)&address, sizeof address) != 0;
+    close(fd);
+    return taken;
+}
+
 static void a_listener_that_ends_late_leaves_the_next_one_alone(void **state)
 {
     (void)state;
@@ -70,8 +81,8 @@ static void a_listener_that_ends_late_leaves_the_next_one_alone(void **state)
     struct pid old = server_start(&world, &options);
     int slow = connect_without_reading((int)options.port);
     proc_send_stop(&world.foreign, PID_NONE, old, world.rt.reasons[REASON_SHUTDOWN], 20000);
-    assert_true(
-        world_reaches(&world.done, 1)); /* the process of the connection, which itself has answers left */
+    while (is_listening((int)options.port)) /* the old listener still has answers to write */
+        sched_yield();
     server_start(&world, &options);
     int fd = server_connect((int)options.port);
     assert_true(server_echoes(fd, "1\n", 2));

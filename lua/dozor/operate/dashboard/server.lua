@@ -61,17 +61,14 @@ local function describe_nodes(answers, silent)
   end
   for _, record in ipairs(require("dozor.cluster").nodes()) do
     local value = values[record.id] or {}
-    add(
-      record.id,
-      {
-        status = why[record.id] and "silent" or record.status,
-        why = why[record.id],
-        processes = value.processes,
-        memory_bytes = value.memory_bytes,
-        uptime_ms = value.uptime_ms,
-        workers_lost = value.workers_lost,
-      }
-    )
+    add(record.id, {
+      status = why[record.id] and "silent" or record.status,
+      why = why[record.id],
+      processes = value.processes,
+      memory_bytes = value.memory_bytes,
+      uptime_ms = value.uptime_ms,
+      workers_lost = value.workers_lost,
+    })
   end
   for _, answer in ipairs(answers) do
     for _, lost in ipairs(answer.value.lost) do
@@ -329,7 +326,7 @@ function M.listen(address, behavior, args)
     max_connections = 1000,
     idle_timeout_ms = IDLE_MS,
     message_timeout_ms = 2000, -- idle clients must not keep /healthz from answering
-  }, { framing = "http", thread = core.thread() })
+  }, { framing = "http", thread = core.thread(), internal = true })
   return require("dozor.process").call(listener, "stats").address, listener
 end
 

@@ -13,7 +13,7 @@
 #include "base/err.h"
 #include "proc/links.h"
 #include "proc/crash_rate.h"
-#include "proc/part.h"
+#include "proc/dependent.h"
 #include "proc/request.h"
 #include "proc/send.h"
 #include "sup/strategy.h"
@@ -810,7 +810,7 @@ static void end_one(void *ctx, struct thread *t, struct proc *p)
     if (p->kind != &c_kind)
         return;
     process_begin_exit(t, p, t->rt->reasons[REASON_SHUTDOWN], PROC_NO_TERMINATE);
-    part_forget_all(p);
+    dependent_forget_all(p);
     process_finish(t, p);
 }
 

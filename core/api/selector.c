@@ -16,7 +16,7 @@
 #define C_GENERATION UINT32_MAX
 #define ANSWER_MAX   512u
 
-/* The worker of all C selectors. It stays claimed, so no process gets it as its `own_worker`. */
+/* The worker of all C selectors. It stays reserved, so no process gets it as its `own_worker`. */
 static int make_worker(struct dz_host *host)
 {
     int worker = host->core.driven ? (int)THREAD_WORKER : sched_add_worker(&host->core.sched, true);

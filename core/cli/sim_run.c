@@ -1,4 +1,4 @@
-/* sim_run.c - the hosts of a run, whose turn it is, and the four parts of the run. */
+/* sim_run.c - the hosts of a run, whose turn it is, and the four phases of the run. */
 #include "cli/sim_run.h"
 
 #include <inttypes.h>
@@ -89,7 +89,7 @@ static const struct network network = {
 static const char *phase(void *ctx)
 {
     static const char *const names[] = {"storm", "calm", "settled", "settled", NULL};
-    return names[((struct sim_node *)ctx)->run->part];
+    return names[((struct sim_node *)ctx)->run->phase];
 }
 
 static uint32_t check(void *ctx, const char *name, size_t len)
@@ -107,14 +107,14 @@ static void held(void *ctx, uint32_t number)
 {
     struct sim_run *run = ((struct sim_node *)ctx)->run;
     ASSERT(number < run->checked_count);
-    run->checked[number].held += run->part >= SIM_SETTLED;
+    run->checked[number].held += run->phase >= SIM_SETTLED;
 }
 
 static void failed(void *ctx, uint32_t number, const char *why, size_t len)
 {
     struct sim_node *n = ctx;
     ASSERT(number < n->run->checked_count);
-    if (n->run->part < SIM_END)
+    if (n->run->phase < SIM_END)
         sim_run_fail(n->run, "%s: %s: %.*s", n->config->id, n->run->checked[number].name,
                      (int)(len < 600 ? len : 600), why);
 }
@@ -204,7 +204,7 @@ static void set_up(struct sim_node *n)
                                            .note = note,
                                            .read = read_file,
                                            .write = write_file};
-    if (n->run->part != SIM_ALONE)
+    if (n->run->phase != SIM_ALONE)
         return;
     n->simulation.note = say;
     n->simulation.power = power;
@@ -240,7 +240,7 @@ static int make_host(struct sim_node *n)
         .network_ctx = n,
         .simulation = &n->simulation,
     };
-    if (n->run->part == SIM_ALONE)
+    if (n->run->phase == SIM_ALONE)
         drive.log = (struct log){.sink = keep_line, .ctx = n, .level = LOG_INFO};
     host_settings_init(&settings);
     settings.workers = WORKERS;
@@ -313,7 +313,7 @@ struct sim_node *sim_node_new(struct sim_run *run, int index)
     sim_trace_note(&run->trace, "%s starts, clock %+lld ppm", n->config->id, (long long)n->own.clock.ppm);
     int err = make_host(n);
     if (!err)
-        err = run->part == SIM_ALONE && index == 0 ? run_code(n) : join(n);
+        err = run->phase == SIM_ALONE && index == 0 ? run_code(n) : join(n);
     if (err)
         sim_run_fail(run, "%s cannot start: %s", n->config->id, err_text(err));
     return n;
@@ -435,9 +435,9 @@ static struct turn next_turn(struct sim_run *run)
 static void look_at_end(struct sim_run *run, struct sim_node *n)
 {
     sim_trace_note(&run->trace, "%s has ended with exit code %d", n->config->id, n->exit_code);
-    if (n->exit_code == 0 || run->part >= SIM_END)
+    if (n->exit_code == 0 || run->phase >= SIM_END)
         return;
-    if (run->part != SIM_STORM) {
+    if (run->phase != SIM_STORM) {
         sim_run_fail(run, "%s ended with exit code %d", n->config->id, n->exit_code);
         return;
     }
@@ -471,18 +471,18 @@ static void run_turn(struct sim_run *run, struct turn turn)
 
 static bool is_over(const struct sim_run *run)
 {
-    bool over = run->part == SIM_END;
-    if (run->part == SIM_ALONE)
+    bool over = run->phase == SIM_END;
+    if (run->phase == SIM_ALONE)
         return run->failed || run->nodes[0]->finished;
     for (size_t i = 0; over && i < run->options.up->node_count; i++)
         over = !run->nodes[i] || run->nodes[i]->finished;
     return over || run->failed;
 }
 
-static void go_on(struct sim_run *run, enum sim_part part, uint64_t ms)
+static void go_on(struct sim_run *run, enum sim_phase phase, uint64_t ms)
 {
     uint64_t end_ns = run->now_ns + ms * SIM_MS;
-    run->part = part;
+    run->phase = phase;
     while (!is_over(run)) {
         struct turn turn = next_turn(run);
         uint64_t fault = sim_faults_next(&run->faults);
@@ -500,7 +500,7 @@ static void go_on(struct sim_run *run, enum sim_part part, uint64_t ms)
         run->now_ns = end_ns;
 }
 
-/* --- the parts --- */
+/* --- the phases --- */
 
 static void check_all_looked_at(struct sim_run *run)
 {
@@ -541,7 +541,7 @@ static void play(struct sim_run *run)
     check_all_looked_at(run);
     if (run->failed)
         return;
-    run->part = SIM_END;
+    run->phase = SIM_END;
     stop_all(run);
     go_on(run, SIM_END, END_MS);
     check_all_stopped(run);
@@ -567,7 +567,7 @@ int sim_run_alone(const struct sim_options *options)
     struct sim_run run;
     begin(&run, options);
     run.trace.silent = true;
-    run.part = SIM_ALONE;
+    run.phase = SIM_ALONE;
     buf_init(&run.log);
     run.nodes[0] = sim_node_new(&run, 0);
     go_on(&run, SIM_ALONE, FOREVER_MS);

@@ -3,7 +3,7 @@
  *          run.
  * Threads: one.
  * Fails:   what is not true of the run makes it fail, in words.
- * A run has four parts: the storm (faults come), the calm (they have healed), settled (the checks of
+ * A run has four phases: the storm (faults come), the calm (they have healed), settled (the checks of
  * dozor.sim must hold), the end (every host is stopped in order). */
 #ifndef CLI_SIM_RUN_H
 #define CLI_SIM_RUN_H
@@ -29,7 +29,7 @@ struct sim_options {
     const struct config_list *args;
 };
 
-enum sim_part { SIM_STORM, SIM_CALM, SIM_SETTLED, SIM_END, SIM_ALONE };
+enum sim_phase { SIM_STORM, SIM_CALM, SIM_SETTLED, SIM_END, SIM_ALONE };
 
 struct sim_node;
 
@@ -51,7 +51,7 @@ struct sim_run {
     struct sim_disk disks[SIM_HOSTS_MAX];  /* with a database for all it is the first */
     struct sim_disk notes;                 /* values given to dozor.sim.remember */
     uint32_t lives;
-    enum sim_part part;
+    enum sim_phase phase;
     struct sim_checked *checked;
     uint32_t checked_count;
     bool failed;

@@ -2,7 +2,7 @@
  * Threads: the system thread.
  * Fails:   receiving: ERR_FORMAT, ERR_NOMEM; the caller ends the session. Sending: only the first exchange can fail.
  *
- *     EXCHANGE  [last, figures, nodes, [name claim ...], [[path, epoch] ...]]
+ *     EXCHANGE  [last, figures, nodes, [name registration ...], [[path, epoch] ...]]
  *     VERDICT   [node id, incarnation, returns]
  *     FIGURES   [processes, uptime ms, returns, draining]: the heartbeat
  *     NODES     [[node id, incarnation] ...]

@@ -23,10 +23,10 @@ struct ask {
         owner; /* the owner that a peer named; this host has lost the owner's node, the peer has not yet */
     uint64_t again_ms; /* when to ask again because of that; 0: never */
     bool entered;      /* the name is in the table, and the other nodes are to confirm it */
-    bool outdone;      /* another claim has replaced it in the table since */
+    bool outdone;      /* another registration has replaced it in the table since */
     uint64_t *peers;   /* that have not answered the present frame */
     uint32_t peer_count;
-    struct claim claim;
+    struct registration registration;
     char texts[];
 };
 
@@ -47,7 +47,7 @@ void globals_init(struct globals *g, struct rt *rt, struct thread *system, struc
     g->routes = routes;
     g->placement = placement;
     pthread_mutex_init(&g->lock, NULL);
-    claims_init(&g->claims, rt);
+    registrations_init(&g->registrations, rt);
     list_init(&g->asks);
 }
 
@@ -55,7 +55,7 @@ void globals_fini(struct globals *g)
 {
     while (!list_empty(&g->asks))
         ask_delete(list_entry(g->asks.next, struct ask, all));
-    claims_fini(&g->claims);
+    registrations_fini(&g->registrations);
     pthread_mutex_destroy(&g->lock);
 }
 
@@ -66,13 +66,13 @@ void globals_hold(struct globals *g)
 
 void globals_release(struct globals *g)
 {
-    atomic_store_explicit(&g->count, g->claims.names.count, memory_order_relaxed);
+    atomic_store_explicit(&g->count, g->registrations.names.count, memory_order_relaxed);
     pthread_mutex_unlock(&g->lock);
 }
 
-/* --- claims as terms --- */
+/* --- registrations as terms --- */
 
-static void build_claim(struct globals *g, struct build *b, const struct claim *c)
+static void build_registration(struct globals *g, struct build *b, const struct registration *c)
 {
     build_array(b, 5);
     build_string(b, c->name, c->name_len);
@@ -88,7 +88,7 @@ static void build_claim(struct globals *g, struct build *b, const struct claim *
 }
 
 /* ERR_FORMAT, ERR_NOMEM. The number and the placement are remembered. */
-static int read_claim(struct globals *g, struct read *r, struct claim *c)
+static int read_registration(struct globals *g, struct read *r, struct registration *c)
 {
     int err = frame_read_array(r, 5);
     err = err ? err : frame_read_text(r, NAME_BYTES_MAX, &c->name, &c->name_len);
@@ -109,7 +109,7 @@ static int read_claim(struct globals *g, struct read *r, struct claim *c)
     return c->place.path ? placement_heard(g->placement, &c->place) : 0;
 }
 
-static void broadcast_free(struct globals *g, const struct claim *c)
+static void broadcast_free(struct globals *g, const struct registration *c)
 {
     struct frame_out f;
     frame_begin(&f, CLUSTER_GLOBAL_FREE);
@@ -127,14 +127,14 @@ struct pid globals_whereis(struct globals *g, const char *name, size_t len)
     if (atomic_load_explicit(&g->count, memory_order_relaxed) == 0)
         return pid;
     globals_hold(g);
-    const struct claim_entry *e = claims_winner(&g->claims, name, len);
-    if (e && claims_is_alive(&g->claims, e->claim.pid))
-        pid = e->claim.pid;
+    const struct registration_entry *e = registrations_winner(&g->registrations, name, len);
+    if (e && registrations_is_alive(&g->registrations, e->registration.pid))
+        pid = e->registration.pid;
     globals_release(g);
     return pid;
 }
 
-static bool takes_over(const struct claim *c, const struct claim *owner)
+static bool takes_over(const struct registration *c, const struct registration *owner)
 {
     const struct place_key *a = &c->place, *b = &owner->place;
     /* A root has no parent that could be replacing it: its name is taken while its owner lives. */
@@ -143,26 +143,26 @@ static bool takes_over(const struct claim *c, const struct claim *owner)
            epoch_compare(a->epoch, a->epoch_len, b->epoch, b->epoch_len) > 0;
 }
 
-/* The living owner of the name, or none. *over: the claim is a newer placement of the same child, and takes the name
- * over; may be NULL. */
-static struct pid owner_of(struct globals *g, const struct claim *c, bool *over)
+/* The living owner of the name, or none. *over: the registration is a newer placement of the same child, and
+ * takes the name over; may be NULL. */
+static struct pid owner_of(struct globals *g, const struct registration *c, bool *over)
 {
     struct pid owner = PID_NONE;
     globals_hold(g);
-    const struct claim_entry *e = claims_winner(&g->claims, c->name, c->name_len);
-    bool alive = e && claims_is_alive(&g->claims, e->claim.pid);
+    const struct registration_entry *e = registrations_winner(&g->registrations, c->name, c->name_len);
+    bool alive = e && registrations_is_alive(&g->registrations, e->registration.pid);
     if (alive)
-        owner = e->claim.pid;
+        owner = e->registration.pid;
     if (over)
-        *over = alive && takes_over(c, &e->claim);
+        *over = alive && takes_over(c, &e->registration);
     globals_release(g);
     return owner;
 }
 
-/* --- names that are lost to another claim --- */
+/* --- names that are lost to another registration --- */
 
 /* { type = "name_conflict", name =, winner = } to a process of this host that lost its name. */
-static void notify_loser(struct globals *g, const struct claim *c)
+static void notify_loser(struct globals *g, const struct registration *c)
 {
     struct buf buf;
     struct build b;
@@ -184,13 +184,13 @@ static void notify_loser(struct globals *g, const struct claim *c)
     proc_send_must(g->system, m);
 }
 
-/* True when the registration of a lost claim is still under way: its answer will tell the owner. */
-static bool is_asked_for(struct globals *g, const struct claim *c)
+/* True when the registration of a lost registration is still under way: its answer will tell the owner. */
+static bool is_asked_for(struct globals *g, const struct registration *c)
 {
     list_each(&g->asks, it)
     {
         struct ask *a = list_entry(it, struct ask, all);
-        if (pid_eq(a->claim.pid, c->pid) && claim_same_name(&a->claim, c)) {
+        if (pid_eq(a->registration.pid, c->pid) && registration_same_name(&a->registration, c)) {
             a->outdone = true;
             return true;
         }
@@ -198,39 +198,40 @@ static bool is_asked_for(struct globals *g, const struct claim *c)
     return false;
 }
 
-/* Puts the claim into the table, which is locked. *losers: claims of this host that it has replaced, for notify_losers
- * when the table is unlocked; the other nodes know of them. ERR_NOMEM. */
-static int put_claim(struct globals *g, const struct claim *c, struct claim_entry **losers)
+/* Puts the registration into the table, which is locked. *losers: registrations of this host that it has
+ * replaced, for notify_losers when the table is unlocked; the other nodes know of them. ERR_NOMEM. */
+static int put_registration(struct globals *g, const struct registration *c,
+                            struct registration_entry **losers)
 {
-    struct claim_entry *loser;
+    struct registration_entry *loser;
     *losers = NULL;
-    int err = claims_put(&g->claims, c);
-    while (!err && (loser = claims_own_loser(&g->claims, c->name, c->name_len)) != NULL) {
-        claims_detach(&g->claims, loser);
-        broadcast_free(g, &loser->claim);
+    int err = registrations_put(&g->registrations, c);
+    while (!err && (loser = registrations_own_loser(&g->registrations, c->name, c->name_len)) != NULL) {
+        registrations_detach(&g->registrations, loser);
+        broadcast_free(g, &loser->registration);
         loser->rival = *losers;
         *losers = loser;
     }
     return err;
 }
 
-static void notify_losers(struct globals *g, struct claim_entry *losers)
+static void notify_losers(struct globals *g, struct registration_entry *losers)
 {
     while (losers) {
-        struct claim_entry *e = losers;
+        struct registration_entry *e = losers;
         losers = e->rival;
-        if (!is_asked_for(g, &e->claim))
-            notify_loser(g, &e->claim);
+        if (!is_asked_for(g, &e->registration))
+            notify_loser(g, &e->registration);
         mem_free(e);
     }
 }
 
-/* Another node's claim. ERR_NOMEM. */
-static int learn(struct globals *g, const struct claim *c)
+/* Another node's registration. ERR_NOMEM. */
+static int learn(struct globals *g, const struct registration *c)
 {
-    struct claim_entry *losers;
+    struct registration_entry *losers;
     globals_hold(g);
-    int err = put_claim(g, c, &losers);
+    int err = put_registration(g, c, &losers);
     globals_release(g);
     notify_losers(g, losers);
     return err;
@@ -238,15 +239,15 @@ static int learn(struct globals *g, const struct claim *c)
 
 /* --- names that become free --- */
 
-/* Removes every claim of the process. `tell`: the other nodes are told. */
+/* Removes every registration of the process. `tell`: the other nodes are told. */
 static void free_names(struct globals *g, struct pid pid, bool tell)
 {
-    struct claim_entry *e;
+    struct registration_entry *e;
     globals_hold(g);
-    while ((e = claims_of_pid(&g->claims, pid)) != NULL) {
+    while ((e = registrations_of_pid(&g->registrations, pid)) != NULL) {
         if (tell)
-            broadcast_free(g, &e->claim);
-        claims_remove(&g->claims, e);
+            broadcast_free(g, &e->registration);
+        registrations_remove(&g->registrations, e);
     }
     globals_release(g);
 }
@@ -265,20 +266,20 @@ void globals_forget(struct globals *g, struct pid pid)
 bool globals_unregister(struct globals *g, const char *name, size_t len)
 {
     globals_hold(g);
-    struct claim_entry *e = claims_winner(&g->claims, name, len);
-    bool alive = e && claims_is_alive(&g->claims, e->claim.pid);
+    struct registration_entry *e = registrations_winner(&g->registrations, name, len);
+    bool alive = e && registrations_is_alive(&g->registrations, e->registration.pid);
     if (e) {
-        broadcast_free(g, &e->claim);
-        claims_remove(&g->claims, e);
+        broadcast_free(g, &e->registration);
+        registrations_remove(&g->registrations, e);
     }
     globals_release(g);
     return alive;
 }
 
-/* The first claim of that node in the list. */
-static struct claim_entry *of_node(struct globals *g, struct claim_entry *e, uint32_t index)
+/* The first registration of that node in the list. */
+static struct registration_entry *of_node(struct globals *g, struct registration_entry *e, uint32_t index)
 {
-    while (e && nodes_resolve(&g->rt->nodes, e->claim.pid.node) != index)
+    while (e && nodes_resolve(&g->rt->nodes, e->registration.pid.node) != index)
         e = e->rival;
     return e;
 }
@@ -289,13 +290,13 @@ static void forget_node(struct globals *g, uint32_t index)
     const char *name;
     void *value;
     globals_hold(g);
-    while (smap_next(&g->claims.names, &it, &name, &value)) {
-        struct claim_entry *first = value, *e;
-        size_t len = first->claim.name_len;
+    while (smap_next(&g->registrations.names, &it, &name, &value)) {
+        struct registration_entry *first = value, *e;
+        size_t len = first->registration.name_len;
         while (first && (e = of_node(g, first, index)) != NULL) {
             bool only = !first->rival; /* then the name is gone, too */
-            claims_remove(&g->claims, e);
-            first = only ? NULL : claims_winner(&g->claims, name, len);
+            registrations_remove(&g->registrations, e);
+            first = only ? NULL : registrations_winner(&g->registrations, name, len);
         }
     }
     globals_release(g);
@@ -310,9 +311,9 @@ void globals_build(struct globals *g, struct build *b)
     const char *name;
     void *value;
     globals_hold(g);
-    build_map(b, g->claims.names.count);
-    while (smap_next(&g->claims.names, &it, &name, &value)) {
-        const struct claim *c = &((const struct claim_entry *)value)->claim;
+    build_map(b, g->registrations.names.count);
+    while (smap_next(&g->registrations.names, &it, &name, &value)) {
+        const struct registration *c = &((const struct registration_entry *)value)->registration;
         build_string(b, c->name, c->name_len);
         build_pid_of(b, &g->rt->nodes, c->pid);
     }
@@ -324,11 +325,11 @@ uint32_t globals_export(struct globals *g, uint32_t *it, uint32_t max, struct bu
     uint32_t count = 0;
     const char *name;
     void *value;
-    while (count < max && smap_next(&g->claims.names, it, &name, &value)) {
-        const struct claim *c = &((const struct claim_entry *)value)->claim;
-        if (!nodes_is_self(&g->rt->nodes, c->pid.node) || !claims_is_alive(&g->claims, c->pid))
+    while (count < max && smap_next(&g->registrations.names, it, &name, &value)) {
+        const struct registration *c = &((const struct registration_entry *)value)->registration;
+        if (!nodes_is_self(&g->rt->nodes, c->pid.node) || !registrations_is_alive(&g->registrations, c->pid))
             continue;
-        build_claim(g, b, c);
+        build_registration(g, b, c);
         count++;
     }
     return count;
@@ -336,8 +337,8 @@ uint32_t globals_export(struct globals *g, uint32_t *it, uint32_t max, struct bu
 
 int globals_merge(struct globals *g, struct read *r)
 {
-    struct claim c;
-    int err = read_claim(g, r, &c);
+    struct registration c;
+    int err = read_registration(g, r, &c);
     /* The other node still knows a process of this host, which knows better whether it has the name. */
     if (err || nodes_is_self(&g->rt->nodes, c.pid.node))
         return err;
@@ -351,7 +352,7 @@ static void reply_error(struct globals *g, struct pid from, uint64_t ref, int er
     proc_send_error(g->system, g->rt->system, from, ref, err, text);
 }
 
-static void reply_taken(struct globals *g, const struct claim *c, struct pid from, uint64_t ref,
+static void reply_taken(struct globals *g, const struct registration *c, struct pid from, uint64_t ref,
                         struct pid owner)
 {
     struct buf buf;
@@ -376,7 +377,7 @@ static void reply_taken(struct globals *g, const struct claim *c, struct pid fro
 
 static void fail_taken(struct globals *g, struct ask *a, struct pid owner)
 {
-    reply_taken(g, &a->claim, a->from, a->ref, owner);
+    reply_taken(g, &a->registration, a->from, a->ref, owner);
     ask_delete(a);
 }
 
@@ -388,15 +389,15 @@ static void fail(struct globals *g, struct ask *a, int err, const char *text)
 
 static void enter(struct globals *g, struct ask *a);
 
-/* Another claim may have won meanwhile; if its owner has ended as well, the name is entered again. */
+/* Another registration may have won meanwhile; if its owner has ended as well, the name is entered again. */
 static void finish(struct globals *g, struct ask *a)
 {
-    struct pid owner = owner_of(g, &a->claim, NULL);
-    if (!pid_is_none(owner) && !pid_eq(owner, a->claim.pid)) {
+    struct pid owner = owner_of(g, &a->registration, NULL);
+    if (!pid_is_none(owner) && !pid_eq(owner, a->registration.pid)) {
         fail_taken(g, a, owner);
     } else if (pid_is_none(owner) && a->outdone) {
         enter(g, a);
-    } else if (!claims_is_alive(&g->claims, a->claim.pid)) {
+    } else if (!registrations_is_alive(&g->registrations, a->registration.pid)) {
         fail(g, a, ERR_NOPROC, NULL);
     } else if (proc_send_reply(g->system, g->rt->system, a->from, a->ref, NULL, 0)) {
         fail(g, a, ERR_NOMEM, NULL);
@@ -425,8 +426,8 @@ struct owner_check {
     struct pid pid;
 };
 
-/* Frees the names of an owner that ended before they were in the table. Runs on the owner's thread, where the process
- * cannot end at the same time. */
+/* Frees the names of an owner that ended before they were in the table. Runs on the owner's thread, where the
+ * process cannot end at the same time. */
 static void check_owner(struct thread *t, void *arg)
 {
     struct owner_check check;
@@ -447,16 +448,16 @@ static void check_later(struct globals *g, struct pid pid)
     thread_post_copy_must(g->system, thread, check_owner, &check, sizeof check);
 }
 
-/* Puts the name into the table and tells the other nodes, unless another claim has won meanwhile. */
+/* Puts the name into the table and tells the other nodes, unless another registration has won meanwhile. */
 static void enter(struct globals *g, struct ask *a)
 {
-    const struct claim *c = &a->claim;
-    struct claim_entry *losers = NULL;
+    const struct registration *c = &a->registration;
+    struct registration_entry *losers = NULL;
     struct pid pid = c->pid;
     int err = list_peers(g, a);
     globals_hold(g);
-    err = err ? err : put_claim(g, c, &losers);
-    bool lost = !err && !claims_find(&g->claims, c->name, c->name_len, pid);
+    err = err ? err : put_registration(g, c, &losers);
+    bool lost = !err && !registrations_find(&g->registrations, c->name, c->name_len, pid);
     if (!err && !lost) {
         a->entered = true;
         a->again_ms = 0;
@@ -492,13 +493,13 @@ static void ask_peers(struct globals *g, struct ask *a)
         enter(g, a);
 }
 
-static struct ask *ask_new(struct globals *g, const struct claim *c, struct pid from, uint64_t ref)
+static struct ask *ask_new(struct globals *g, const struct registration *c, struct pid from, uint64_t ref)
 {
     struct frame_out f;
-    struct ask *a = mem_zalloc(1, sizeof *a + claim_room(c));
+    struct ask *a = mem_zalloc(1, sizeof *a + registration_room(c));
     if (!a)
         return NULL;
-    claim_copy(&a->claim, c, a->texts);
+    registration_copy(&a->registration, c, a->texts);
     a->from = from;
     a->ref = ref;
     a->number = ++g->next_ask;
@@ -506,7 +507,7 @@ static struct ask *ask_new(struct globals *g, const struct claim *c, struct pid 
     frame_begin(&f, CLUSTER_GLOBAL_ASK);
     build_array(&f.build, 2);
     build_uint(&f.build, a->number);
-    build_claim(g, &f.build, c);
+    build_registration(g, &f.build, c);
     int err = build_done(&f.build);
     a->frame = f.buf;
     if (!err && list_peers(g, a) == 0)
@@ -517,20 +518,20 @@ static struct ask *ask_new(struct globals *g, const struct claim *c, struct pid 
 
 /* Another process wants a name that is being registered here. False: our registration wins, and *ours is its
  * process. */
-static bool give_way(struct globals *g, const struct claim *theirs, struct pid *ours)
+static bool give_way(struct globals *g, const struct registration *theirs, struct pid *ours)
 {
     struct ask *same = NULL;
     list_each(&g->asks, it)
     {
         struct ask *a = list_entry(it, struct ask, all);
-        if (!same && !a->entered && claim_same_name(&a->claim, theirs))
+        if (!same && !a->entered && registration_same_name(&a->registration, theirs))
             same = a;
     }
-    if (!same || pid_eq(same->claim.pid, theirs->pid))
+    if (!same || pid_eq(same->registration.pid, theirs->pid))
         return true;
     if (nodes_is_self(&g->rt->nodes, theirs->pid.node) ||
-        claims_compare_owners(&g->claims, same->claim.pid, theirs->pid) < 0) {
-        *ours = same->claim.pid;
+        registrations_compare_owners(&g->registrations, same->registration.pid, theirs->pid) < 0) {
+        *ours = same->registration.pid;
         return false;
     }
     fail_taken(g, same, theirs->pid);
@@ -549,7 +550,7 @@ void globals_register(struct globals *g, const char *name, size_t len, struct pi
                       uint64_t ref)
 {
     struct place_text text;
-    struct claim c = {.name = name, .name_len = len, .pid = pid};
+    struct registration c = {.name = name, .name_len = len, .pid = pid};
     bool takes_over;
     if (has_ended(g, pid)) {
         reply_error(g, from, ref, ERR_NOPROC, NULL);
@@ -584,9 +585,9 @@ void globals_register(struct globals *g, const char *name, size_t len, struct pi
 static int receive_ask(struct globals *g, uint64_t peer, uint64_t number, struct read *r)
 {
     struct frame_out f;
-    struct claim c;
+    struct registration c;
     bool takes_over;
-    int err = read_claim(g, r, &c);
+    int err = read_registration(g, r, &c);
     if (err)
         return err;
     struct pid owner = owner_of(g, &c, &takes_over);
@@ -605,8 +606,8 @@ static int receive_ask(struct globals *g, uint64_t peer, uint64_t number, struct
 static int receive_set(struct globals *g, uint64_t peer, uint64_t number, struct read *r)
 {
     struct frame_out f;
-    struct claim c;
-    int err = read_claim(g, r, &c);
+    struct registration c;
+    int err = read_registration(g, r, &c);
     if (!err && nodes_is_self(&g->rt->nodes, c.pid.node))
         err = ERR_FORMAT;
     err = err ? err : learn(g, &c);
@@ -646,8 +647,8 @@ static void peer_answered(struct globals *g, struct ask *a, uint64_t peer)
         next_round(g, a);
 }
 
-/* True when the owner's node answers, too. That answer counts: another node may not know yet that the owner has
- * ended. */
+/* True when the owner's node answers, too. That answer counts: another node may not know yet that the owner
+ * has ended. */
 static bool answers_itself(struct globals *g, uint64_t peer, struct pid owner)
 {
     uint64_t route = routes_get(g->routes, owner.node);
@@ -682,9 +683,9 @@ static int receive_free(struct globals *g, struct read *r)
     if (err || pid_is_none(pid))
         return err == ERR_NOMEM ? err : ERR_FORMAT;
     globals_hold(g);
-    struct claim_entry *e = claims_find(&g->claims, name, name_len, pid);
+    struct registration_entry *e = registrations_find(&g->registrations, name, name_len, pid);
     if (e)
-        claims_remove(&g->claims, e);
+        registrations_remove(&g->registrations, e);
     globals_release(g);
     return 0;
 }

@@ -1,20 +1,20 @@
 /* globals.h - cluster-wide names: a table that every node has, and the registration of names.
- * Owns:    the claims (claims.h), the registrations under way.
+ * Owns:    the registrations (registrations.h), the registrations under way.
  * Threads: globals_whereis, globals_end and globals_forget any; everything else the system thread.
  * Fails:   a registration is always answered, without memory by ERR_NOMEM.
  *
  *     register -> ASK to every connected node -> ANSWERs -> entry here, SET to them -> SEEN from all -> reply
  *
  * After the reply every connected node knows the name. Both waits together take GLOBALS_REGISTER_MS at most. Of two
- * nodes that ask at once, the one with the lower id wins. A new claim has a higher number than all known ones.
+ * nodes that ask at once, the one with the lower id wins. A new registration has a higher number than all known ones.
  *
- * Every node keeps every claim until the owner's node frees it (FREE) or is lost. A node frees its own claims that
+ * Every node keeps every registration until the owner's node frees it (FREE) or is lost. A node frees its own registrations that
  * lose. */
 #ifndef CLUSTER_GLOBALS_H
 #define CLUSTER_GLOBALS_H
 
 #include <pthread.h>
-#include "cluster/claims.h"
+#include "cluster/registrations.h"
 #include "cluster/frames.h"
 
 #define GLOBALS_REGISTER_MS 1000u
@@ -23,10 +23,10 @@ struct globals {
     struct rt *rt;
     struct thread *system;
     struct routes *routes;
-    struct placement *placement; /* learns the placements in claims */
+    struct placement *placement; /* learns the placements in registrations */
     pthread_mutex_t
-        lock; /* of `claims`. SET and FREE are sent under it, so that they have the order of the changes */
-    struct claims claims;
+        lock; /* of `registrations`. SET and FREE are sent under it, so that they have the order of the changes */
+    struct registrations registrations;
     _Atomic uint32_t count; /* of the names in the table */
     uint64_t number;        /* the highest known one */
     uint64_t next_ask;
@@ -50,13 +50,13 @@ void globals_register(struct globals *g, const char *name, size_t len, struct pi
 bool globals_unregister(struct globals *g, const char *name, size_t len);
 void globals_build(struct globals *g, struct build *b);
 
-/* A GLOBAL_ frame without its first byte; the term was checked. ERR_FORMAT. ERR_NOMEM: this node misses a claim. */
+/* A GLOBAL_ frame without its first byte; the term was checked. ERR_FORMAT. ERR_NOMEM: this node misses a registration. */
 int globals_receive(struct globals *g, enum frame_kind kind, uint64_t peer, const uint8_t *data, size_t len);
 
 /* Locks the table: it does not change, and no change is sent, until globals_release. */
 void globals_hold(struct globals *g);
 void globals_release(struct globals *g);
-/* Appends up to `max` claims of this host's processes, each one term for globals_merge: [name, pid, number, path,
+/* Appends up to `max` registrations of this host's processes, each one term for globals_merge: [name, pid, number, path,
  * epoch]. Returns how many. *it is 0 in the first call. Precondition: globals_hold. */
 uint32_t globals_export(struct globals *g, uint32_t *it, uint32_t max, struct build *b);
 /* Reads one such term of another node. ERR_FORMAT, ERR_NOMEM. */

@@ -7,7 +7,7 @@
  *     routes.h         the sessions as threads that send see them
  *     router.h         messages between processes; envelope.h has their bytes
  *     remote_start.h   processes that other nodes start for this one; start_server.h the other way round
- *     globals.h        cluster-wide names; claims.h decides who has one
+ *     globals.h        cluster-wide names; registrations.h decides who has one
  *     placement.h      which copy of a supervised process is the newer one
  *     view.h           the nodes as supervisors and scripts see them */
 #ifndef CLUSTER_STATE_H

@@ -6,7 +6,7 @@
 
 #define FIRST_CAP 64u
 
-struct kept_event {
+struct history_event {
     struct event event;
     uint8_t bytes[];
 };
@@ -33,14 +33,14 @@ void history_init(struct history *h)
     h->others.most = HISTORY_OTHERS;
 }
 
-static struct kept_event *nth(const struct history_ring *r, uint32_t n)
+static struct history_event *nth(const struct history_ring *r, uint32_t n)
 {
     return r->events[(r->first + n) % r->cap];
 }
 
 static void drop_oldest(struct history_ring *r)
 {
-    struct kept_event *e = nth(r, 0);
+    struct history_event *e = nth(r, 0);
     r->bytes -= e->event.len;
     r->first = (r->first + 1) % r->cap;
     r->count--;
@@ -63,7 +63,7 @@ void history_fini(struct history *h)
 static bool grow(struct history_ring *r)
 {
     uint32_t cap = r->cap ? r->cap * 2 : FIRST_CAP;
-    struct kept_event **events = mem_alloc(cap * sizeof *events);
+    struct history_event **events = mem_alloc(cap * sizeof *events);
     if (!events)
         return false;
     for (uint32_t i = 0; i < r->count; i++)
@@ -101,7 +101,7 @@ void history_add(struct history *h, const char *type, size_t type_len, const str
         drop_oldest(r);
     if (r->count == r->cap && !grow(r))
         return;
-    struct kept_event *e = mem_alloc(sizeof *e + event->len);
+    struct history_event *e = mem_alloc(sizeof *e + event->len);
     if (!e)
         return;
     e->event = *event;
@@ -111,7 +111,7 @@ void history_add(struct history *h, const char *type, size_t type_len, const str
     r->bytes += event->len;
 }
 
-static bool is_wanted(const struct kept_event *e, uint64_t since_ms,
+static bool is_wanted(const struct history_event *e, uint64_t since_ms,
                       bool (*wants)(const void *ctx, const char *type, size_t len), const void *ctx)
 {
     const char *type;
@@ -132,7 +132,7 @@ void history_build(const struct history *h, struct build *b, uint64_t since_ms,
     build_array(b, count);
     for (unsigned k = 0; k < 2; k++)
         for (uint32_t i = 0; i < rings[k]->count; i++) {
-            const struct kept_event *e = nth(rings[k], i);
+            const struct history_event *e = nth(rings[k], i);
             if (is_wanted(e, since_ms, wants, ctx))
                 event_build(b, &e->event);
         }

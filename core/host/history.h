@@ -25,7 +25,7 @@ struct history_slot {
 };
 
 struct history_ring {
-    struct kept_event **events;
+    struct history_event **events;
     uint32_t most;
     uint32_t cap;
     uint32_t first;

@@ -288,11 +288,11 @@ void conn_leave(struct conn *conn)
         hub->port->finish(conn);
 }
 
-void conn_part(struct conn *conn)
+void conn_goodbye(struct conn *conn)
 {
     conn->phase = CONN_PARTING;
     hub_set_deadline(conn->hub, &conn->deadline, HUB_PARTING_MS, close_late);
-    link_part(conn->link);
+    link_goodbye(conn->link);
 }
 
 bool conn_take_output(struct conn *conn, struct buf *into)

@@ -157,7 +157,7 @@ void conn_close(struct conn *conn);
 /* Writes what is in the channel, then closes. */
 void conn_leave(struct conn *conn);
 /* Writes the queue and a goodbye, then closes. */
-void conn_part(struct conn *conn);
+void conn_goodbye(struct conn *conn);
 /* Called by the port. Moves the bytes to write next into `into`; false: there are none. */
 bool conn_take_output(struct conn *conn, struct buf *into);
 /* Called by the port when those bytes are written. */

@@ -79,7 +79,7 @@ void link_over(struct link *l)
     pthread_mutex_unlock(&l->queue);
 }
 
-void link_part(struct link *l)
+void link_goodbye(struct link *l)
 {
     pthread_mutex_lock(&l->queue);
     ASSERT(l->open);

@@ -101,7 +101,7 @@ void link_resume(struct link *l, uint64_t received);
 /* Ends the session, if there is one: senders get ERR_NOCONNECTION, what was queued is dropped. */
 void link_over(struct link *l);
 /* Ends the session for senders, then writes the queue and a GOODBYE. The port is called when they are written. */
-void link_part(struct link *l);
+void link_goodbye(struct link *l);
 bool link_goodbye_out(struct link *l);
 /* The number of the open session; 0: none. */
 uint64_t link_peer_no(struct link *l);

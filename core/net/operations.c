@@ -278,7 +278,7 @@ static void end_peer(struct hub *hub, struct link *l, bool goodbye)
 {
     dial_stop(hub, l);
     if (goodbye && l->conn) {
-        conn_part(l->conn);
+        conn_goodbye(l->conn);
         return;
     }
     if (l->conn)

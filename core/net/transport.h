@@ -103,7 +103,7 @@ struct transport_events {
     void (*message)(void *ctx, uint64_t peer, uint64_t key, const uint8_t *data, size_t len,
                     struct buf *block);
     void (*urgent)(void *ctx, uint64_t peer, const uint8_t *data, size_t len);
-    /* `node_id` is the dialled one, or the one the peer claims, or NULL. `known_incarnation` is 0 unless the peer
+    /* `node_id` is the dialled one, or the one the peer gives, or NULL. `known_incarnation` is 0 unless the peer
      * refused this node as STALE. `detail` is the text of the system, of OpenSSL or of the peer, perhaps empty. The
      * same failure at the same address is reported once, until something else happens there. */
     void (*handshake_failed)(void *ctx, const char *node_id, const char *address, enum refusal why,

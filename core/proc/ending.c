@@ -5,7 +5,7 @@
 #include "base/err.h"
 #include "proc/links.h"
 #include "proc/delay.h"
-#include "proc/part.h"
+#include "proc/dependent.h"
 #include "proc/request.h"
 #include "proc/send.h"
 #include "proc/wait.h"
@@ -13,7 +13,7 @@
 void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, unsigned how)
 {
     bool kill = how & PROC_NO_TERMINATE;
-    if (((p->flags & PROC_EXITING) && !kill) || part_is_kept(p))
+    if (((p->flags & PROC_EXITING) && !kill) || dependent_is_awaited(p))
         return;
     if (p->exit)
         blob_unref(p->exit);
@@ -106,7 +106,7 @@ void process_finish(struct thread *t, struct proc *p)
     struct rt *rt = t->rt;
     ASSERT(p->flags & PROC_EXITING);
     ASSERT(p->exit);
-    if (part_end_all(t, p))
+    if (dependent_end_all(t, p))
         return; /* the last of them calls this again */
     if (p->exit_how == EXIT_BY_ITSELF)
         p->exit_how = how_it_ended(p);
@@ -186,7 +186,7 @@ void process_bounce_with(struct thread *t, struct msg *m, int err)
         if (m->code == REPLY_CHILD)
             end_pid_in(t, m, 0);
         break;
-    case MSG_PART:
+    case MSG_DEPENDENT:
         end_pid_in(t, m, m->ref);
         break;
     default:
@@ -220,5 +220,5 @@ void process_kill_orphan(struct thread *t, struct proc *p)
     if (!(p->flags & PROC_ORPHAN))
         return;
     process_begin_exit(t, p, t->rt->reasons[REASON_KILLED], PROC_NO_TERMINATE);
-    part_kill_all(t, p);
+    dependent_kill_all(t, p);
 }

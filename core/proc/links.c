@@ -107,7 +107,7 @@ void links_drop(struct proc *p, struct proc_link *l)
     list_remove(&l->all);
     list_remove(&l->remote);
     count(p->links, l->kind, -1u);
-    p->links->parts -= l->part != PART_NONE;
+    p->links->dependents -= l->dependent != DEPENDENT_NONE;
     msg_free(l->notice);
     mem_free(l);
     drop_if_empty(p);
@@ -131,7 +131,7 @@ static void send_notice(struct thread *t, struct proc *p, struct proc_link *l, e
 /* Makes the record on this side, then sends the signal `m` to the other. The caller has made the signal, so nothing can
  * fail in between. */
 static int add_and_signal(struct thread *t, struct proc *p, enum link_kind kind, struct pid other,
-                          uint64_t ref, enum part part, struct msg *m)
+                          uint64_t ref, enum dependent dependent, struct msg *m)
 {
     struct proc_link *l;
     int err = m ? links_add(t, p, kind, other, ref, &l) : ERR_NOMEM;
@@ -139,9 +139,9 @@ static int add_and_signal(struct thread *t, struct proc *p, enum link_kind kind,
         msg_free(m);
         return err;
     }
-    if (part) {
-        l->part = part;
-        p->links->parts++;
+    if (dependent) {
+        l->dependent = dependent;
+        p->links->dependents++;
     }
     m->from = p->pid;
     m->to = other;
@@ -154,7 +154,7 @@ int process_link(struct thread *t, struct proc *p, struct pid other)
 {
     if (pid_eq(p->pid, other) || pid_is_none(other) || find(p, LINK_MUTUAL, other, 0))
         return 0;
-    return add_and_signal(t, p, LINK_MUTUAL, other, 0, PART_NONE, msg_new(MSG_LINK, 0));
+    return add_and_signal(t, p, LINK_MUTUAL, other, 0, DEPENDENT_NONE, msg_new(MSG_LINK, 0));
 }
 
 void process_unlink(struct thread *t, struct proc *p, struct pid other)
@@ -169,11 +169,11 @@ void process_unlink(struct thread *t, struct proc *p, struct pid other)
 int process_monitor(struct thread *t, struct proc *p, struct pid other, uint64_t *ref)
 {
     *ref = rt_next_ref(t->rt);
-    return add_and_signal(t, p, LINK_MONITORS, other, *ref, PART_NONE, msg_new(MSG_MONITOR, 0));
+    return add_and_signal(t, p, LINK_MONITORS, other, *ref, DEPENDENT_NONE, msg_new(MSG_MONITOR, 0));
 }
 
-int process_adopt(struct thread *t, struct proc *p, struct pid other, enum part part, uint32_t attempt,
-                  uint64_t shutdown_ms)
+int process_become_parent(struct thread *t, struct proc *p, struct pid other, enum dependent dependent,
+                          uint32_t attempt, uint64_t shutdown_ms)
 {
     ASSERT(attempt > 0);
     struct buf buf;
@@ -185,7 +185,7 @@ int process_adopt(struct thread *t, struct proc *p, struct pid other, enum part 
     buf_fini(&buf);
     if (m)
         m->code = attempt < UINT16_MAX ? (uint16_t)attempt : UINT16_MAX;
-    return add_and_signal(t, p, LINK_MONITORS, other, rt_next_ref(t->rt), part, m);
+    return add_and_signal(t, p, LINK_MONITORS, other, rt_next_ref(t->rt), dependent, m);
 }
 
 /* Takes back a DOWN that waits in the mailbox: after demonitor none is seen, as in OTP with `flush`. A process that was

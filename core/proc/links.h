@@ -17,8 +17,8 @@ enum link_kind {
     LINK_PARENT,    /* `other` is this process's supervisor on another node, whose loss ends it */
 };
 
-/* Whether `other` of a LINK_MONITORS record is a part of this process (part.h), and of which kind. */
-enum part { PART_NONE, PART_PROCESS, PART_SUPERVISOR };
+/* Whether `other` of a LINK_MONITORS record is a dependent of this process (dependent.h), and of which kind. */
+enum dependent { DEPENDENT_NONE, DEPENDENT_PROCESS, DEPENDENT_SUPERVISOR };
 
 struct proc_link {
     struct list all;     /* proc_links.all */
@@ -28,9 +28,9 @@ struct proc_link {
     struct pid other;
     uint64_t ref;
     uint64_t
-        allowed_ms; /* LINK_PARENT, and a part: the time to end in once the other side is gone; 0: not known */
+        allowed_ms; /* LINK_PARENT, and a dependent: the time to end in once the other side is gone; 0: not known */
     enum link_kind kind;
-    enum part part;
+    enum dependent dependent;
     struct msg *notice; /* becomes the EXIT, DOWN, UNLINK or DEMONITOR that tells the other side */
 };
 
@@ -39,7 +39,7 @@ struct proc_links {
     struct pid_map index;
     uint32_t link_count;
     uint32_t monitor_count;
-    uint32_t parts;
+    uint32_t dependents;
 };
 
 /* The record of any kind but LINK_MONITORS, or NULL. */
@@ -63,9 +63,9 @@ void process_unlink(struct thread *t, struct proc *p, struct pid other);
 int process_monitor(struct thread *t, struct proc *p, struct pid other, uint64_t *ref);
 /* False when the monitor had fired, or never was. */
 bool process_demonitor(struct thread *t, struct proc *p, uint64_t ref);
-/* A monitor that also makes p the parent of `other`, unless that has one. p is its supervisor (PART_NONE), or `other`
- * becomes a part of p. `attempt` (from 1 on) and `shutdown_ms` as in struct spawn. */
-int process_adopt(struct thread *t, struct proc *p, struct pid other, enum part part, uint32_t attempt,
-                  uint64_t shutdown_ms);
+/* A monitor that also makes p the parent of `other`, unless that has one. p is its supervisor (DEPENDENT_NONE), or `other`
+ * becomes a dependent of p. `attempt` (from 1 on) and `shutdown_ms` as in struct spawn. */
+int process_become_parent(struct thread *t, struct proc *p, struct pid other, enum dependent dependent,
+                          uint32_t attempt, uint64_t shutdown_ms);
 
 #endif

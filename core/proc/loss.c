@@ -39,7 +39,7 @@ void loss_of_links(struct thread *t, uint32_t node, bool given_up)
         list_remove(it);
         list_push_back(&lost, it);
     }
-    /* A process that waits for its parts to end may be freed here, with all its records. */
+    /* A process that waits for its dependents to end may be freed here, with all its records. */
     while ((first = list_pop_front(&lost)) != NULL) {
         struct proc_link *l = list_entry(first, struct proc_link, remote);
         lose(t, l->proc, l, given_up);

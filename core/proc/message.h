@@ -44,7 +44,7 @@ enum msg_kind {
      * code EXIT_NODE_LOST it lives, and this host is about to leave it */
     MSG_PARENT_EXIT,
     MSG_CHILD_EXIT, /* to a supervisor: its child `from` ended; data: reason; code: enum exit_how */
-    MSG_PART, /* on this host only: data: the pid of a process that is a part of this one from now on (part.h);
+    MSG_DEPENDENT, /* on this host only: data: the pid of a process that is a dependent of this one from now on (dependent.h);
                           ref: the time it has to end, in ms */
     /* To a thread itself (slot 0). */
     MSG_NODE_LOST, /* code: 1 when it had lost us; ref: number of the node; links and monitors with it end */

@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "proc/links.h"
 #include "proc/delay.h"
-#include "proc/part.h"
+#include "proc/dependent.h"
 #include "proc/request.h"
 #include "proc/send.h"
 
@@ -134,9 +134,9 @@ static void on_linked_exit(struct thread *t, struct proc *p, struct msg *m)
 
 static void on_down(struct thread *t, struct proc *p, struct msg *m)
 {
-    if (part_down(t, p, m)) {
+    if (dependent_down(t, p, m)) {
         msg_free(m);
-        if (part_is_last(p))
+        if (dependent_is_last(p))
             process_finish(t, p);
         return;
     }
@@ -299,7 +299,7 @@ static void on_parent_exit(struct thread *t, struct proc *p, struct msg *m)
     bool leaves = process_leaves(p, m);
     const struct proc_link *l = leaves ? links_find(p, LINK_PARENT, p->parent, 0) : NULL;
     process_end_orphan(t, p, reason ? reason : t->rt->reasons[REASON_KILLED], l ? l->allowed_ms : m->ref);
-    part_hurry(t, p);
+    dependent_hurry(t, p);
     blob_unref(reason);
 }
 
@@ -334,11 +334,11 @@ bool process_deliver_signal(struct thread *t, struct proc *p, struct msg *m)
         return true;
     case MSG_KILL:
         process_begin_exit(t, p, t->rt->reasons[REASON_KILLED], PROC_NO_TERMINATE);
-        part_kill_all(t, p);
+        dependent_kill_all(t, p);
         msg_free(m);
         return true;
-    case MSG_PART:
-        part_on_message(t, p, m);
+    case MSG_DEPENDENT:
+        dependent_on_message(t, p, m);
         msg_free(m);
         return true;
     default:

@@ -5,7 +5,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/links.h"
-#include "proc/part.h"
+#include "proc/dependent.h"
 #include "proc/send.h"
 
 static struct system_process *system_process_of(struct proc *p)
@@ -30,10 +30,10 @@ static void finish(struct thread *t, struct proc *p)
     const struct system_process_ops *ops = n->ops;
     struct pid pid = p->pid;
     void *data = n->data;
-    if (!part_is_kept(p))
+    if (!dependent_is_awaited(p))
         ops->end(t, n);
-    if (part_end_all(t, p))
-        return; /* the end of the last part calls this again */
+    if (dependent_end_all(t, p))
+        return; /* the end of the last dependent calls this again */
     forget(t->rt, p->slot);
     process_finish(t, p);
     if (ops->gone)
@@ -57,15 +57,15 @@ static void deliver(struct thread *t, struct proc *p, struct msg *m)
         process_taken(p, m);
     if (process_deliver_signal(t, p, m))
         return;
-    if (m->kind == MSG_DOWN && part_down(t, p, m)) {
+    if (m->kind == MSG_DOWN && dependent_down(t, p, m)) {
         msg_free(m);
-        if (part_is_last(p))
+        if (dependent_is_last(p))
             finish(t, p);
         return;
     }
     if (p->flags & PROC_EXITING) {
-        if (part_is_kept(p) && m->kind == MSG_PARENT_EXIT)
-            part_hurry(t, p);
+        if (dependent_is_awaited(p) && m->kind == MSG_PARENT_EXIT)
+            dependent_hurry(t, p);
         if (m->kind == MSG_REPLY) /* it may name a process that was made for this one, and has to end */
             process_bounce(t, m);
         else

@@ -109,13 +109,13 @@ void table_release(struct table *t, struct slot *s)
     pthread_mutex_unlock(&t->lock);
 }
 
-bool table_adopt(struct table *t, struct pid pid, uint64_t parent)
+bool table_set_parent_of(struct table *t, struct pid pid, uint64_t parent)
 {
     pthread_mutex_lock(&t->lock); /* until it is released no slot is reserved again */
     struct slot *s = table_find(t, pid);
-    bool adopted = !s || table_set_parent(s, parent);
+    bool done = !s || table_set_parent(s, parent);
     pthread_mutex_unlock(&t->lock);
-    return adopted;
+    return done;
 }
 
 struct pid table_branch(const struct table *t, struct pid pid, struct pid above)

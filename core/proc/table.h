@@ -119,7 +119,7 @@ static inline bool table_set_parent(struct slot *s, uint64_t parent)
 }
 /* The same for a process that may end meanwhile; the next process in its slot gets no parent. True also
  * when it has ended. Any thread. */
-bool table_adopt(struct table *t, struct pid pid, uint64_t parent);
+bool table_set_parent_of(struct table *t, struct pid pid, uint64_t parent);
 /* The child of `above` that is `pid` or stands above it; none when `pid` is not below `above`. Only what is on
  * this host is seen. Any thread; may be outdated at once. */
 struct pid table_branch(const struct table *t, struct pid pid, struct pid above);

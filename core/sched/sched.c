@@ -214,7 +214,7 @@ static struct worker *vacant(struct sched *s, uint32_t count)
 {
     for (uint32_t i = THREAD_WORKER; i < count; i++) {
         struct worker *w = sched_worker(s, i);
-        if (!takes_processes(w) && !w->claimed && !table_find(&s->rt->table, w->owner))
+        if (!takes_processes(w) && !w->reserved && !table_find(&s->rt->table, w->owner))
             return w;
     }
     return NULL;
@@ -259,7 +259,7 @@ int sched_add_worker(struct sched *s, bool internal)
     else if (s->started && !w->running && !w->hooked)
         err = start(w);
     if (!err)
-        w->claimed = true;
+        w->reserved = true;
     uint32_t index = err ? 0 : w->thread.index;
     pthread_mutex_unlock(&s->lock);
     return err ? err : (int)index;
@@ -270,6 +270,6 @@ void sched_own(struct sched *s, uint32_t thread, struct pid owner)
     pthread_mutex_lock(&s->lock);
     struct worker *w = sched_worker(s, thread);
     w->owner = owner;
-    w->claimed = false;
+    w->reserved = false;
     pthread_mutex_unlock(&s->lock);
 }

@@ -132,7 +132,7 @@ struct worker {
     struct standin_watch watch;
     /* For exclusive workers, under the scheduler's lock: */
     struct pid owner; /* has this worker to itself while it lives */
-    bool claimed;     /* reserved for an owner that is not known yet */
+    bool reserved;    /* for an owner that is not known yet */
     /* The owner's: */
     uv_thread_t id;
     uv_sem_t started; /* posted once thread_start has returned */

@@ -367,7 +367,7 @@ enum adoption driver_adopt(struct rt *rt, struct pid pid, struct pid parent)
     bool above = s && by && leads_through(&by->path, &s->path);
     if (above || !pid_is_none(table_branch(&rt->table, parent, pid)))
         result = ADOPT_ABOVE;
-    else if (!table_adopt(&rt->table, pid, table_key(parent)))
+    else if (!table_set_parent_of(&rt->table, pid, table_key(parent)))
         result = ADOPT_TAKEN;
     pthread_mutex_unlock(&rt->system_processes_lock);
     return result;

@@ -483,8 +483,8 @@ static void start_succeeded(struct thread *t, struct supervisor *s, const struct
         return;
     }
     if (returns_process(c)) {
-        int err = process_adopt(t, &s->process->proc, started.pid, PART_NONE, child_attempt(c) + 1,
-                                c->spec->shutdown_ms);
+        int err = process_become_parent(t, &s->process->proc, started.pid, DEPENDENT_NONE,
+                                        child_attempt(c) + 1, c->spec->shutdown_ms);
         ASSERT(!err); /* a record of fixed size */
     }
     const struct slot *slot = rt_slot(rt, started.pid);

@@ -3,7 +3,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
-#include "proc/part.h"
+#include "proc/dependent.h"
 #include "term/read.h"
 #include "vm/error.h"
 
@@ -86,6 +86,6 @@ void made_abandon(struct vm *vm, struct proc *p)
         s.shutdown_ms = 0;
     for (uint32_t i = 0; i < made->count; i++)
         if (!pid_is_none(made->pids[i]))
-            part_add(vm->thread, p, made->pids[i], s.shutdown_ms);
+            dependent_add(vm->thread, p, made->pids[i], s.shutdown_ms);
     mem_free(made);
 }

@@ -1,4 +1,4 @@
-/* made.h - what a child's start function has spawned so far: its own until it returns, then parts of the child.
+/* made.h - what a child's start function has spawned so far: its own until it returns, then dependents of the child.
  * Owns:    struct made of the function's coroutine.
  * Threads: the state's own.
  * Fails:   made_reserve raises; after it nothing can fail. */

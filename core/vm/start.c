@@ -11,7 +11,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/links.h"
-#include "proc/part.h"
+#include "proc/dependent.h"
 #include "proc/request.h"
 #include "supervisor/driver.h"
 #include "term/read.h"
@@ -382,13 +382,13 @@ static void fail_function(struct vm *vm, struct proc *p, struct pid pid, const c
     blob_unref(reason);
 }
 
-/* Makes the other processes that the start function has spawned parts of the child. */
+/* Makes the other processes that the start function has spawned dependents of the child. */
 static void give_to_child(struct vm *vm, struct co *co, struct pid child, uint64_t shutdown_ms)
 {
     struct made *made = co->made;
     for (uint32_t i = 0; made && i < made->count; i++)
         if (!pid_eq(made->pids[i], child))
-            part_give(vm->thread, co->proc, child, made->pids[i], shutdown_ms);
+            dependent_give(vm->thread, co->proc, child, made->pids[i], shutdown_ms);
 }
 
 /* True: the function has returned a child, and `value` is its pid. Else its process ends for the reason why not,
@@ -457,7 +457,7 @@ static void answer_init_failed(struct vm *vm, struct proc *p, const struct msg *
 void vm_start_failed(struct vm *vm, struct proc *p, bool preparing, struct blob *reason)
 {
     start_unlink(vm, p);
-    if (p->links && p->links->parts)
+    if (p->links && p->links->dependents)
         return; /* process_finish reports the failure when they are gone */
     struct msg *spawn = calls_remove_kind(&p->calls, MSG_SPAWN);
     if (!spawn)

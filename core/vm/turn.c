@@ -320,7 +320,7 @@ static int next_of_process(lua_State *L, struct vm *vm, struct co *co)
 }
 
 /* Goes on with the next ready process if this coroutine can run it. */
-static bool adopt(struct vm *vm, struct co *co)
+static bool take_next_process(struct vm *vm, struct co *co)
 {
     struct worker *w = worker_of_thread(vm->thread);
     if (vm->pending || vm->nested || !co_is_reusable(vm, co) || sched_should_yield(w))
@@ -369,7 +369,7 @@ int turn_next(lua_State *L)
         int n = co->proc ? next_of_process(L, vm, co) : 0;
         if (n)
             return n;
-        if (!adopt(vm, co)) {
+        if (!take_next_process(vm, co)) {
             vm->current = NULL;
             return lua_yield(L, 0);
         }

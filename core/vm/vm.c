@@ -9,7 +9,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
-#include "proc/part.h"
+#include "proc/dependent.h"
 #include "sched/sched.h"
 #include "vm/coroutine.h"
 #include "vm/embed.h"
@@ -310,7 +310,7 @@ static void end_process(void *ctx, struct thread *t, struct proc *p)
     process_begin_exit(t, p, vm->shared->rt->reasons[REASON_SHUTDOWN], PROC_NO_TERMINATE);
     if (p->wait)
         process_unwait(t, p);
-    part_forget_all(p);
+    dependent_forget_all(p);
     process_finish(t, p);
 }
 

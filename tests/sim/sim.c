@@ -58,7 +58,7 @@ static struct turn next_turn(struct sim *sim)
 static void order_failure(struct sim *sim)
 {
     const struct sim_options *o = &sim->options;
-    if (o->scarce && sim->part == SIM_STORM && sim_rand_below(&sim->scarcity, o->scarce) == 0)
+    if (o->scarce && sim->phase == SIM_STORM && sim_rand_below(&sim->scarcity, o->scarce) == 0)
         fault_alloc_fail_at(1 + sim_rand_below(&sim->scarcity, FAILS_WITHIN));
 }
 
@@ -144,7 +144,7 @@ static void begin_faults(struct sim_faults *f, struct sim *sim)
     sim_faults_init(f, &world);
 }
 
-/* --- the parts of a run --- */
+/* --- the phases of a run --- */
 
 static void stop_roots(struct sim_life *l)
 {
@@ -164,13 +164,13 @@ static void play(struct sim *sim)
     for (unsigned i = 0; i < sim->options.hosts; i++)
         sim->lives[i] = sim_life_new(sim, (int)i);
     run_until(sim, &faults, sim->options.time_ms * SIM_MS);
-    sim->part = SIM_CALM;
+    sim->phase = SIM_CALM;
     sim_note(sim, "calm");
     sim_faults_heal(&faults);
     run_until(sim, &faults, sim->now_ns + (uint64_t)CALM_MS * SIM_MS);
     if (!sim->failed)
         sim_check_settled(&sim->check);
-    sim->part = SIM_END;
+    sim->phase = SIM_END;
     sim_note(sim, "the end");
     for (unsigned i = 0; i < sim->options.hosts && !sim->failed; i++)
         stop_roots(sim->lives[i]);

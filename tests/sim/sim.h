@@ -1,7 +1,7 @@
 /* sim.h - one run of the simulator: hosts, network, time, chance.
  * Owns:    all of it.
  * Threads: one; every host's threads are stepped in an order that the seed decides.
- * A run has three parts: the storm (workload and faults), the calm (everything heals, children behave, clients are done),
+ * A run has three phases: the storm (workload and faults), the calm (everything heals, children behave, clients are done),
  * the end (every supervisor is stopped, every host goes, nothing may be left). */
 #ifndef TESTS_SIM_H
 #define TESTS_SIM_H
@@ -26,7 +26,7 @@ struct sim_options {
         quiet; /* one of many: says nothing of a run in which all was well, and its trace and hash nobody wants */
 };
 
-enum sim_part { SIM_STORM, SIM_CALM, SIM_END };
+enum sim_phase { SIM_STORM, SIM_CALM, SIM_END };
 
 struct sim {
     struct sim_options options;
@@ -40,7 +40,7 @@ struct sim {
     struct sim_life *lives[SIM_HOSTS_MAX]; /* NULL: the host is down */
     uint32_t life_count;
     uint64_t names; /* given to children so far */
-    enum sim_part part;
+    enum sim_phase phase;
     bool failed;
 };
 

@@ -277,7 +277,7 @@ void sim_check_now(struct sim_check *c)
     c->next_ns = c->sim->now_ns + CHECK_EVERY_NS;
     look_for_orphans(c);
     check_asked(c);
-    if (!is_quiet(c, SIM_GRACE_MS) || c->sim->part != SIM_CALM)
+    if (!is_quiet(c, SIM_GRACE_MS) || c->sim->phase != SIM_CALM)
         return;
     check_copies(c);
     check_names(c);

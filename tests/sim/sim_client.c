@@ -69,7 +69,7 @@ static uint64_t wait_for(struct thread *t, struct sim_client *c, enum doing doin
 
 static void nap(struct thread *t, struct sim_client *c)
 {
-    uint64_t most = c->life->sim->part == SIM_STORM ? 60 : 2000;
+    uint64_t most = c->life->sim->phase == SIM_STORM ? 60 : 2000;
     wait_for(t, c, SLEEPING, PID_NONE, sim_rand_between(chance(c), 1, most) * SIM_MS);
 }
 
@@ -351,7 +351,7 @@ static void note_reply(struct sim_client *c)
 static void do_something(struct thread *t, struct sim_client *c)
 {
     uint64_t dice = sim_rand_below(chance(c), 100);
-    if (c->life->sim->part != SIM_STORM)
+    if (c->life->sim->phase != SIM_STORM)
         nap(t, c);
     else if (dice < 45)
         call_kid(t, c);

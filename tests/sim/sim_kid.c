@@ -36,7 +36,7 @@ static struct sim_rand *chance(const struct kid *k)
 
 static bool is_calm(const struct kid *k)
 {
-    return k->life->sim->part != SIM_STORM;
+    return k->life->sim->phase != SIM_STORM;
 }
 
 static void begin_exit(struct thread *t, struct kid *k, const char *reason)

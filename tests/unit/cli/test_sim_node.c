@@ -116,7 +116,7 @@ static void checks_are_the_runs_and_count_once_all_has_settled(void **state)
     assert_string_equal(run.checked[0].name, "true");
     assert_ptr_equal(run.checked[0].node, run.nodes[0]);
     assert_int_equal(run.checked[0].held, 0);
-    run.part = SIM_SETTLED;
+    run.phase = SIM_SETTLED;
     go_on(5000);
     assert_true(run.checked[0].held > 5);
     end();
@@ -127,10 +127,10 @@ static void a_check_that_does_not_hold_fails_the_run_but_not_in_its_end(void **s
 {
     struct simulated *s = *state;
     begin(s, 1, "require('dozor').sim.check('no', function() return false end, { always = true })");
-    run.part = SIM_END;
+    run.phase = SIM_END;
     go_on(5000);
     assert_false(run.failed);
-    run.part = SIM_CALM;
+    run.phase = SIM_CALM;
     capture_begin(&s->captured);
     go_on(2000);
     capture_end(&s->captured);

@@ -156,7 +156,7 @@ static void unregister_frees_the_name_everywhere(void **state)
 }
 
 /* Host 2 sees both while 0 and 1 do not see each other. */
-/* While the question is on its way to a node that does not answer, a stronger claim turns up with another one. */
+/* While the question is on its way to a node that does not answer, a stronger registration turns up with another one. */
 static void a_process_of_an_earlier_life_is_no_process(void **state)
 {
     static const char text[] = "<a@127.0.0.1:4000/7.1.1>";

@@ -7,7 +7,7 @@ function(dz_cluster_test)
   endforeach()
 endfunction()
 
-dz_cluster_test(claims cluster exchange globals mesh placement remote_start router sessions start_server view)
+dz_cluster_test(registrations cluster exchange globals mesh placement remote_start router sessions start_server view)
 target_compile_definitions(test_cluster_mesh PRIVATE MEM_HOSTS=50 WORLD_HOSTS=50)
 dz_unit_test(cluster config detector envelope frames membership node routes)
 # These play each scene once for every allocation in it: small worlds in long steps.

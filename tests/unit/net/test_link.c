@@ -183,7 +183,7 @@ static void a_goodbye_is_written_behind_everything_and_silences_senders(void **s
     open_both(&l, &s, SIZE_MAX);
     link_attach(&l, &s, &port, &s.channel, true);
     assert_int_equal(send_some(&l, 10), 0);
-    link_part(&l);
+    link_goodbye(&l);
     assert_int_equal(send_some(&l, 10), ERR_NOCONNECTION);
     assert_int_equal(link_peer_no(&l), 0);
     assert_false(link_goodbye_out(&l));

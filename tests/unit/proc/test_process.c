@@ -340,10 +340,12 @@ static void one_who_adopts_a_process_is_its_supervisor_and_hears_of_its_end_once
     struct actor *a = plain(&rig, 'a', PROC_TRAPS), *s = rig_actor(&rig, 2, 's'),
                  *o = rig_actor(&rig, 2, 'o');
     rig_enter(s);
-    assert_int_equal(process_adopt(&rig.threads[2], &s->proc, a->proc.pid, PART_NONE, 3, 5000), 0);
+    assert_int_equal(process_become_parent(&rig.threads[2], &s->proc, a->proc.pid, DEPENDENT_NONE, 3, 5000),
+                     0);
     rig_leave(&rig, 2, s);
     rig_enter(o);
-    assert_int_equal(process_adopt(&rig.threads[2], &o->proc, a->proc.pid, PART_NONE, 1, 5000), 0);
+    assert_int_equal(process_become_parent(&rig.threads[2], &o->proc, a->proc.pid, DEPENDENT_NONE, 1, 5000),
+                     0);
     rig_leave(&rig, 2, o);
     rig_expect(&rig, "");
     assert_true(pid_eq(a->proc.parent, s->proc.pid)); /* the first one stays its parent */

@@ -189,13 +189,13 @@ static void who_adopts_one_that_has_ended_gets_no_other_child(void **state)
     reserve(&t, &other);
     struct slot *s = reserve(&t, &old);
     table_release(&t, s);
-    assert_true(table_adopt(&t, old, table_key(top)));
+    assert_true(table_set_parent_of(&t, old, table_key(top)));
     while (reserve(&t, &pid) != s)
         ;
-    assert_true(table_adopt(&t, old, table_key(top)));
+    assert_true(table_set_parent_of(&t, old, table_key(top)));
     assert_true(pid_is_none(table_branch(&t, pid, top)));
-    assert_true(table_adopt(&t, pid, table_key(other)));
-    assert_false(table_adopt(&t, pid, table_key(top)));
+    assert_true(table_set_parent_of(&t, pid, table_key(other)));
+    assert_false(table_set_parent_of(&t, pid, table_key(top)));
     assert_true(pid_eq(table_branch(&t, pid, other), pid));
     table_fini(&t);
 }

@@ -228,7 +228,7 @@ static void expect_refused(struct tree *w, struct pid given, const char *why)
 
 /* A supervisor with the child `in`, which takes 50 ms to end, was spawned besides the child `made` of another
  * one, between `a` and `z`. */
-static void up_with_a_part(struct tree *w)
+static void up_with_a_dependent(struct tree *w)
 {
     tree_init(w);
     tree_up(
@@ -244,7 +244,7 @@ static void what_was_spawned_besides_the_child_stops_before_the_next_one(void **
 {
     (void)state;
     struct tree w;
-    up_with_a_part(&w);
+    up_with_a_dependent(&w);
     tree_stop(&w);
     tree_expect(&w, "end z shutdown;gone z;+child_stopped z shutdown;end made shutdown;end in shutdown;");
     rig_pass_ms(&w.rig, 50);
@@ -258,7 +258,7 @@ static void it_ends_with_the_child_that_crashes(void **state)
 {
     (void)state;
     struct tree w;
-    up_with_a_part(&w);
+    up_with_a_dependent(&w);
     tree_crash(&w, "made");
     tree_expect(&w, "end made crash;end in shutdown;");
     rig_pass_ms(&w.rig, 50);
@@ -271,7 +271,7 @@ static void the_child_ends_when_a_supervisor_among_it_gives_up(void **state)
 {
     (void)state;
     struct tree w;
-    up_with_a_part(&w);
+    up_with_a_dependent(&w);
     tree_crash(&w, "in");
     rig_pass_ms(&w.rig, 50);
     tree_expect(&w, "end in crash;gone in;+child_stopped in crash;"
@@ -284,7 +284,7 @@ static void a_killed_supervisor_takes_it_along(void **state)
 {
     (void)state;
     struct tree w;
-    up_with_a_part(&w);
+    up_with_a_dependent(&w);
     tree_signal(&w, MSG_KILL, REASON_KILLED);
     rig_pass_ms(&w.rig, 50);
     tree_expect(&w, "end made killed;end a killed;gone a;"

@@ -16,7 +16,7 @@
 
 #include "../proc/rig.h"
 #include "../sup/literal.h"
-#include "proc/part.h"
+#include "proc/dependent.h"
 #include "proc/request.h"
 #include "supervisor/driver.h"
 
@@ -329,7 +329,7 @@ static inline void tree_return(struct tree *w, struct thread *t, struct actor *a
         return;
     }
     if (!pid_is_none(w->beside))
-        part_give(t, &a->proc, child, w->beside, 5000);
+        dependent_give(t, &a->proc, child, w->beside, 5000);
     w->beside = PID_NONE;
     buf_init(&buf);
     build_init(&b, &buf);
@@ -354,7 +354,7 @@ static inline void tree_function_init(struct thread *t, struct actor *a)
     if (w->function == TREE_MAKES_ONE_AND_RAISES) {
         struct pid kid = tree_make_kid(w, t, "lazy");
         process_started(t, &w->kids[w->kid_count - 1].actor->proc);
-        part_add(t, &a->proc, kid, 5000);
+        dependent_add(t, &a->proc, kid, 5000);
     }
     if (w->function == TREE_RAISES || w->function == TREE_MAKES_ONE_AND_RAISES) {
         tree_begin_exit(t, a, tree_raised("no idea"));

@@ -1,5 +1,5 @@
-/* test_part.c - a process that is a part of another one ends with it, and before it. */
-#include "proc/part.h"
+/* test_dependent.c - a process that is a dependent of another one ends with it, and before it. */
+#include "proc/dependent.h"
 #include "rig.h"
 
 static void sleep_in_terminate(struct thread *t, struct actor *a)
@@ -11,8 +11,8 @@ static void sleep_in_terminate(struct thread *t, struct actor *a)
 struct pair {
     struct rig rig;
     struct actor_role slow;
-    struct actor *whole; /* w, on thread 1 */
-    struct actor *part;  /* p, on thread 2; takes 50 ms to end */
+    struct actor *parent;    /* w, on thread 1 */
+    struct actor *dependent; /* p, on thread 2; takes 50 ms to end */
 };
 
 static void pair_init(struct pair *s)
@@ -20,14 +20,14 @@ static void pair_init(struct pair *s)
     rig_init(&s->rig);
     s->slow = rig_role;
     s->slow.terminate = sleep_in_terminate;
-    s->whole = rig_actor(&s->rig, 1, 'w');
-    s->part = rig_actor(&s->rig, 2, 'p');
-    s->part->role = &s->slow;
-    rig_enter(s->whole);
-    part_add(&s->rig.threads[1], &s->whole->proc, s->part->proc.pid, 5000);
-    rig_leave(&s->rig, 1, s->whole);
+    s->parent = rig_actor(&s->rig, 1, 'w');
+    s->dependent = rig_actor(&s->rig, 2, 'p');
+    s->dependent->role = &s->slow;
+    rig_enter(s->parent);
+    dependent_add(&s->rig.threads[1], &s->parent->proc, s->dependent->proc.pid, 5000);
+    rig_leave(&s->rig, 1, s->parent);
     rig_expect(&s->rig, "");
-    assert_true(pid_eq(s->part->proc.parent, s->whole->proc.pid));
+    assert_true(pid_eq(s->dependent->proc.parent, s->parent->proc.pid));
 }
 
 static void stop(struct rig *rig, const struct actor *a)
@@ -36,12 +36,12 @@ static void stop(struct rig *rig, const struct actor *a)
     rig_turn(rig);
 }
 
-static void the_whole_has_ended_when_its_part_has(void **state)
+static void the_parent_has_ended_when_its_dependent_has(void **state)
 {
     (void)state;
     struct pair s;
     pair_init(&s);
-    stop(&s.rig, s.whole);
+    stop(&s.rig, s.parent);
     rig_expect(&s.rig, "w stop normal;w terminate normal;p terminate shutdown;");
     rig_pass_ms(&s.rig, 49);
     rig_expect(&s.rig, "");
@@ -50,26 +50,26 @@ static void the_whole_has_ended_when_its_part_has(void **state)
     rig_fini(&s.rig);
 }
 
-static void a_part_that_ends_by_itself_is_forgotten(void **state)
+static void a_dependent_that_ends_by_itself_is_forgotten(void **state)
 {
     (void)state;
     struct pair s;
     pair_init(&s);
-    stop(&s.rig, s.part);
+    stop(&s.rig, s.dependent);
     rig_pass_ms(&s.rig, 50);
     rig_expect(&s.rig, "p stop normal;p terminate normal;p timeout;p gone;");
-    stop(&s.rig, s.whole);
+    stop(&s.rig, s.parent);
     rig_expect(&s.rig, "w stop normal;w terminate normal;w gone;");
     rig_fini(&s.rig);
 }
 
-static void who_kills_the_whole_meanwhile_kills_the_part(void **state)
+static void who_kills_the_parent_meanwhile_kills_the_dependent(void **state)
 {
     (void)state;
     struct pair s;
     pair_init(&s);
-    stop(&s.rig, s.whole);
-    rig_signal(&s.rig, MSG_KILL, PID_NONE, s.whole->proc.pid, 0);
+    stop(&s.rig, s.parent);
+    rig_signal(&s.rig, MSG_KILL, PID_NONE, s.parent->proc.pid, 0);
     rig_expect(&s.rig, "w stop normal;w terminate normal;p terminate shutdown;p gone;w gone;");
     rig_fini(&s.rig);
 }
@@ -82,27 +82,27 @@ static void one_handed_to_somebody_who_is_gone_ends(void **state)
     struct actor *giver = rig_actor(&s.rig, 1, 'g'), *other = rig_actor(&s.rig, 2, 'o');
     struct pid gone = giver->proc.pid;
     gone.gen += 2;
-    part_give(&s.rig.threads[1], &giver->proc, s.whole->proc.pid, other->proc.pid, 100);
+    dependent_give(&s.rig.threads[1], &giver->proc, s.parent->proc.pid, other->proc.pid, 100);
     rig_turn(&s.rig);
-    assert_int_equal(s.whole->proc.links->parts, 2);
-    part_give(&s.rig.threads[1], &giver->proc, gone, giver->proc.pid, 100);
+    assert_int_equal(s.parent->proc.links->dependents, 2);
+    dependent_give(&s.rig.threads[1], &giver->proc, gone, giver->proc.pid, 100);
     rig_turn(&s.rig);
     rig_expect(&s.rig, "g terminate killed;g gone;");
-    stop(&s.rig, s.whole);
+    stop(&s.rig, s.parent);
     rig_pass_ms(&s.rig, 50);
     rig_expect(&s.rig, "w stop normal;w terminate normal;o terminate shutdown;o gone;p terminate shutdown;p "
                        "timeout;p gone;w gone;");
     rig_fini(&s.rig);
 }
 
-static void where_nobody_waits_for_it_any_more_the_whole_ends_at_once(void **state)
+static void where_nobody_waits_for_it_any_more_the_parent_ends_at_once(void **state)
 {
     (void)state;
     struct pair s;
     pair_init(&s);
-    stop(&s.rig, s.whole);
-    part_forget_all(&s.whole->proc);
-    process_finish(&s.rig.threads[1], &s.whole->proc);
+    stop(&s.rig, s.parent);
+    dependent_forget_all(&s.parent->proc);
+    process_finish(&s.rig.threads[1], &s.parent->proc);
     rig_expect(&s.rig, "w stop normal;w terminate normal;p terminate shutdown;w gone;");
     rig_pass_ms(&s.rig, 50);
     rig_expect(&s.rig, "p timeout;p gone;");
@@ -112,11 +112,11 @@ static void where_nobody_waits_for_it_any_more_the_whole_ends_at_once(void **sta
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_whole_has_ended_when_its_part_has),
-        cmocka_unit_test(a_part_that_ends_by_itself_is_forgotten),
-        cmocka_unit_test(who_kills_the_whole_meanwhile_kills_the_part),
+        cmocka_unit_test(the_parent_has_ended_when_its_dependent_has),
+        cmocka_unit_test(a_dependent_that_ends_by_itself_is_forgotten),
+        cmocka_unit_test(who_kills_the_parent_meanwhile_kills_the_dependent),
         cmocka_unit_test(one_handed_to_somebody_who_is_gone_ends),
-        cmocka_unit_test(where_nobody_waits_for_it_any_more_the_whole_ends_at_once),
+        cmocka_unit_test(where_nobody_waits_for_it_any_more_the_parent_ends_at_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

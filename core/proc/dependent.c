@@ -1,0 +1,142 @@
+#include "proc/dependent.h"
+
+#include <string.h>
+#include "base/assert.h"
+#include "proc/links.h"
+#include "proc/send.h"
+#include "term/build.h"
+#include "term/read.h"
+
+static void kill_dependent(struct thread *t, struct proc *p, struct pid dependent)
+{
+    proc_send_signal(t, MSG_KILL, p->pid, dependent, 0, NULL);
+}
+
+void dependent_add(struct thread *t, struct proc *p, struct pid dependent, uint64_t shutdown_ms)
+{
+    bool here = nodes_is_self(&t->rt->nodes, dependent.node);
+    if (here && !table_set_parent_of(&t->rt->table, dependent, table_key(p->pid)))
+        return; /* a supervisor has taken it on */
+    /* Supervisors are the only processes of the core that anybody can start. */
+    const struct slot *slot = rt_slot(t->rt, dependent);
+    enum dependent kind = slot && slot_is_system(slot) ? DEPENDENT_SUPERVISOR : DEPENDENT_PROCESS;
+    if (process_become_parent(t, p, dependent, kind, 1, shutdown_ms))
+        kill_dependent(t, p, dependent);
+}
+
+void dependent_give(struct thread *t, struct proc *by, struct pid parent, struct pid dependent,
+                    uint64_t shutdown_ms)
+{
+    struct buf buf;
+    struct build b;
+    buf_init(&buf);
+    build_init(&b, &buf);
+    build_pid_of(&b, &t->rt->nodes, dependent);
+    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_DEPENDENT, buf.data, buf.len);
+    buf_fini(&buf);
+    if (!m) {
+        kill_dependent(t, by, dependent);
+        return;
+    }
+    m->from = by->pid;
+    m->to = parent;
+    m->ref = shutdown_ms;
+    proc_send_must(t, m);
+}
+
+void dependent_on_message(struct thread *t, struct proc *p, const struct msg *m)
+{
+    struct read r;
+    struct pid dependent;
+    read_init(&r, m->data, m->len);
+    int err = read_pid_of(&r, &t->rt->nodes, &dependent);
+    ASSERT(!err); /* written by this host */
+    dependent_add(t, p, dependent, m->ref);
+    if (dependent_is_awaited(p))
+        kill_dependent(t, p, dependent);
+}
+
+/* --- the end of the parent --- */
+
+/* Supervisors among the dependents stop in order. `at_once`: nobody waits for that, and they end like the
+ * others. */
+static void end_dependents(struct thread *t, struct proc *p, bool at_once)
+{
+    struct rt *rt = t->rt;
+    /* The newest one first. */
+    for (struct list *it = p->links->all.prev; it != &p->links->all; it = it->prev) {
+        const struct proc_link *l = list_entry(it, struct proc_link, all);
+        if (l->dependent == DEPENDENT_SUPERVISOR && !at_once)
+            proc_send_stop(t, p->pid, l->other, rt->reasons[REASON_SHUTDOWN], TIME_FOREVER);
+        else if (l->dependent)
+            proc_send_signal(t, MSG_PARENT_EXIT, p->pid, l->other, l->allowed_ms,
+                             at_once ? p->exit : rt->reasons[REASON_SHUTDOWN]);
+    }
+}
+
+bool dependent_end_all(struct thread *t, struct proc *p)
+{
+    if (!p->links || p->links->dependents == 0)
+        return false;
+    bool lost = p->exit_how == EXIT_WORKER_LOST || p->exit_how == EXIT_WORKER_STUCK;
+    bool near = !pid_is_none(p->parent) && nodes_is_self(&t->rt->nodes, p->parent.node);
+    bool orphan = (p->flags & PROC_ORPHAN) || (near && !rt_slot(t->rt, p->parent));
+    if (!dependent_is_awaited(p))
+        end_dependents(t, p, orphan);
+    if (lost) { /* its thread takes no messages any more */
+        dependent_forget_all(p);
+        return false;
+    }
+    list_remove(&p->run);
+    p->state = PROC_ENDED;
+    return true;
+}
+
+void dependent_hurry(struct thread *t, struct proc *p)
+{
+    if (dependent_is_awaited(p) && p->links)
+        end_dependents(t, p, true);
+}
+
+void dependent_forget_all(struct proc *p)
+{
+    if (!p->links)
+        return;
+    list_each(&p->links->all, it) list_entry(it, struct proc_link, all)->dependent = DEPENDENT_NONE;
+    p->links->dependents = 0;
+}
+
+void dependent_kill_all(struct thread *t, struct proc *p)
+{
+    if (!dependent_is_awaited(p) || !p->links)
+        return;
+    list_each(&p->links->all, it)
+    {
+        const struct proc_link *l = list_entry(it, struct proc_link, all);
+        if (l->dependent)
+            kill_dependent(t, p, l->other);
+    }
+}
+
+/* --- the end of a dependent --- */
+
+bool dependent_down(struct thread *t, struct proc *p, const struct msg *m)
+{
+    struct proc_link *l = links_find_monitor(p, m->ref);
+    if (!l || !l->dependent)
+        return false;
+    bool gave_up = l->dependent == DEPENDENT_SUPERVISOR && !reason_is(m->data, m->len, "normal") &&
+                   !reason_is(m->data, m->len, "shutdown") && !(p->flags & PROC_EXITING);
+    links_drop(p, l);
+    if (gave_up) {
+        struct blob *reason = blob_new(m->data, m->len);
+        proc_send_stop(t, m->from, p->pid, reason ? reason : t->rt->reasons[REASON_KILLED], ORPHAN_LIMIT_MS);
+        blob_unref(reason);
+    }
+    return true;
+}
+
+bool dependent_is_last(const struct proc *p)
+{
+    return dependent_is_awaited(p) && (!p->links || p->links->dependents == 0);
+}

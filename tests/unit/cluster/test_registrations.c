@@ -1,0 +1,193 @@
+/* test_registrations.c - the registrations on cluster-wide names, by name and by process, and which of them wins. */
+#include "names.h"
+#include "cluster/registrations.h"
+
+static void a_freed_name_uncovers_the_registration_it_hid(void **state)
+{
+    struct world w;
+    (void)state;
+    world_init(&w, 3);
+    world_mesh(&w);
+    mem_net_cut(&w.net, 1, 2, true);
+    world_separate(&w);
+    struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 1, 'B');
+    take_name(&w, 0, a, "m"); /* so that the number of n is the higher one */
+    take_name(&w, 0, a, "n");
+    take_name(&w, 1, b, "n");
+    mem_net_cut(&w.net, 1, 2, false);
+    world_run(&w, 2000);
+    assert_true(has_name(&w, 2, "n", 0, a));
+    assert_true(has_name(&w, 1, "n", 1, b));
+    rig_signal(&w.hosts[0].rig, MSG_KILL, PID_NONE, a->proc.pid, 0);
+    world_settle(&w);
+    assert_true(has_name(&w, 2, "n", 1, b));
+    mem_net_cut(&w.net, 0, 1, false);
+    world_run(&w, 3000);
+    for (int i = 0; i < 3; i++)
+        assert_true(has_name(&w, i, "n", 1, b));
+    world_fini(&w);
+}
+
+static void the_loss_of_a_names_node_uncovers_the_registration_it_hid(void **state)
+{
+    struct world w;
+    (void)state;
+    world_init(&w, 3);
+    world_mesh(&w);
+    mem_net_cut(&w.net, 1, 2, true);
+    world_separate(&w);
+    struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 1, 'B');
+    take_name(&w, 0, a, "m");
+    take_name(&w, 0, a, "n");
+    take_name(&w, 1, b, "n");
+    mem_net_cut(&w.net, 1, 2, false);
+    world_run(&w, 2000);
+    assert_true(has_name(&w, 2, "n", 0, a));
+    mem_net_kill(&w.net, 0);
+    world_run(&w, 50);
+    assert_true(has_name(&w, 2, "n", 1, b));
+    assert_true(has_name(&w, 2, "m", 1, NULL));
+    world_fini(&w);
+}
+
+/* A registration of that process in the table of host 0. */
+static struct registration_entry *registration(struct world *w, const char *name, struct pid pid,
+                                               uint64_t number, const char *path, uint8_t epoch)
+{
+    char bytes[8] = {0, 0, 0, 0, 0, 0, 0, (char)epoch};
+    struct registration c = {.name = name, .name_len = strlen(name), .pid = pid, .number = number};
+    if (path)
+        c.place = (struct place_key){path, strlen(path), bytes, sizeof bytes};
+    struct registrations *t = &w->hosts[0].cluster->globals.registrations;
+    assert_int_equal(registrations_put(t, &c), 0);
+    return registrations_find(t, name, strlen(name), pid);
+}
+
+static bool wins(struct world *w, const char *name, const struct registration_entry *e)
+{
+    return registrations_winner(&w->hosts[0].cluster->globals.registrations, name, strlen(name)) == e;
+}
+
+static void drop(struct world *w, struct registration_entry *e)
+{
+    registrations_remove(&w->hosts[0].cluster->globals.registrations, e);
+}
+
+/* A process on a node of that id, as host 0 names it. */
+static struct pid remote(struct world *w, const char *id, uint32_t slot)
+{
+    uint32_t node;
+    assert_int_equal(nodes_learn(&w->hosts[0].rig.rt.nodes, (uint8_t)id[0], id, strlen(id), &node), 0);
+    return (struct pid){node, slot, 1};
+}
+
+static void
+of_rival_registrations_the_higher_number_wins_then_the_lower_node_then_the_lower_slot(void **state)
+{
+    (void)state;
+    struct world w;
+    world_init(&w, 1);
+    struct registration_entry *b = registration(&w, "n", remote(&w, "b@h:1", 5), 3, NULL, 0),
+                              *c = registration(&w, "n", remote(&w, "c@h:1", 1), 4, NULL, 0);
+    assert_true(wins(&w, "n", c));
+    struct registration_entry *d = registration(&w, "n", remote(&w, "d@h:1", 1), 4, NULL, 0);
+    assert_true(wins(&w, "n", c));
+    struct registration_entry *same = registration(&w, "n", remote(&w, "c@h:1", 2), 4, NULL, 0);
+    assert_true(wins(&w, "n", c));
+    drop(&w, c);
+    assert_true(wins(&w, "n", same));
+    drop(&w, same);
+    assert_true(wins(&w, "n", d));
+    drop(&w, d);
+    assert_true(wins(&w, "n", b));
+    drop(&w, b);
+    assert_null(registrations_winner(&w.hosts[0].cluster->globals.registrations, "n", 1));
+    assert_int_equal(w.hosts[0].cluster->globals.registrations.names.count, 0);
+    world_fini(&w);
+}
+
+static void of_one_path_the_newer_epoch_wins_whatever_the_numbers_say(void **state)
+{
+    (void)state;
+    struct world w;
+    world_init(&w, 1);
+    struct registration_entry *older = registration(&w, "n", remote(&w, "b@h:1", 1), 9, "r", 1),
+                              *newer = registration(&w, "n", remote(&w, "c@h:1", 1), 2, "r", 2);
+    assert_true(wins(&w, "n", newer));
+    struct registration_entry *other =
+        registration(&w, "n", remote(&w, "d@h:1", 1), 5, "s", 1); /* of another path: the number counts */
+    assert_true(wins(&w, "n", other));
+    struct registration_entry *alike = registration(&w, "n", remote(&w, "a2@h:1", 1), 1, "r", 2);
+    assert_true(wins(&w, "n", other));
+    drop(&w, other);
+    assert_true(wins(&w, "n", alike)); /* equal epochs: the lower node */
+    drop(&w, newer);
+    drop(&w, older);
+    drop(&w, alike);
+    world_fini(&w);
+}
+
+static void a_process_of_this_host_that_is_gone_does_not_win(void **state)
+{
+    (void)state;
+    struct world w;
+    world_init(&w, 1);
+    struct registrations *t = &w.hosts[0].cluster->globals.registrations;
+    struct pid a = host_actor(&w, 0, 'A')->proc.pid;
+    struct registration_entry *mine = registration(&w, "n", a, 9, NULL, 0),
+                              *theirs = registration(&w, "n", remote(&w, "b@h:1", 1), 3, NULL, 0);
+    assert_true(wins(&w, "n", mine));
+    assert_null(registrations_own_loser(t, "n", 1));
+    struct registration_entry *higher = registration(&w, "n", remote(&w, "c@h:1", 1), 10, NULL, 0);
+    assert_ptr_equal(registrations_own_loser(t, "n", 1), mine);
+    assert_true(registrations_is_alive(t, a));
+    rig_signal(&w.hosts[0].rig, MSG_KILL, PID_NONE, a, 0);
+    assert_false(registrations_is_alive(t, a));
+    assert_null(registrations_own_loser(t, "n", 1));
+    drop(&w, higher);
+    assert_true(wins(&w, "n", theirs));
+    drop(&w, mine);
+    drop(&w, theirs);
+    world_fini(&w);
+}
+
+static void registrations_are_found_by_name_and_by_process(void **state)
+{
+    (void)state;
+    struct world w;
+    world_init(&w, 1);
+    struct registrations *t = &w.hosts[0].cluster->globals.registrations;
+    struct pid b = remote(&w, "b@h:1", 1), c = remote(&w, "c@h:1", 1);
+    struct registration_entry *first = registration(&w, "x", b, 1, NULL, 0),
+                              *second = registration(&w, "y", b, 2, "r/c", 1),
+                              *rival = registration(&w, "x", c, 3, NULL, 0);
+    assert_ptr_equal(registrations_find(t, "x", 1, b), first);
+    assert_ptr_equal(registrations_find(t, "x", 1, c), rival);
+    assert_null(registrations_find(t, "y", 1, c));
+    assert_null(registrations_find(t, "z", 1, b));
+    assert_ptr_equal(registrations_of_pid(t, c), rival);
+    assert_non_null(registrations_of_pid(t, b));
+    assert_null(registrations_of_pid(t, remote(&w, "b@h:1", 2)));
+    assert_int_equal(t->names.count, 2);
+    assert_memory_equal(second->registration.place.path, "r/c", second->registration.place.path_len);
+    drop(&w, first);
+    assert_ptr_equal(registrations_of_pid(t, b), second);
+    drop(&w, second);
+    assert_null(registrations_of_pid(t, b));
+    drop(&w, rival);
+    world_fini(&w);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_freed_name_uncovers_the_registration_it_hid),
+        cmocka_unit_test(the_loss_of_a_names_node_uncovers_the_registration_it_hid),
+        cmocka_unit_test(
+            of_rival_registrations_the_higher_number_wins_then_the_lower_node_then_the_lower_slot),
+        cmocka_unit_test(of_one_path_the_newer_epoch_wins_whatever_the_numbers_say),
+        cmocka_unit_test(a_process_of_this_host_that_is_gone_does_not_win),
+        cmocka_unit_test(registrations_are_found_by_name_and_by_process),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

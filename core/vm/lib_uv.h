@@ -10,6 +10,19 @@
 
 #include <lua.h>
 #include <stdbool.h>
+#include "vm/state.h"
+
+struct vm_frame {
+    struct proc *proc;
+    struct proc *previous;
+    bool was_in_turn;
+};
+/* Runs Lua code as a process, outside of its turns. Until vm_leave, `self`, `send` and `cast` work and waiting
+ * is refused. False when the process is gone: its code must not run. */
+bool vm_enter(struct vm *vm, struct pid pid, struct vm_frame *frame);
+/* `failed`: an error value is on top of L's stack, with the traceback below it or nil (both are popped): the
+ * process ends with it. L is then not the main coroutine, which looks at the value. */
+void vm_leave(struct vm *vm, struct vm_frame *frame, lua_State *L, bool failed);
 
 /* Before lua_close, when every process of the state has ended: lets handles and requests finish. False: a
  * request is still under way in another thread (a name lookup, say); then the state must not be freed, for

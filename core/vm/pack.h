@@ -12,7 +12,22 @@
 #include <stddef.h>
 #include <stdint.h>
 #include "base/slab.h"
-#include "vm/arena.h"
+
+#define ARENA_BYTES   ((size_t)1 << 32)
+#define ARENA_CLASSES 32u
+
+/* Memory at the same addresses in each run of the program, for Lua states under a simulator: the order of
+ * `pairs` depends on the addresses of tables and functions that are keys. */
+struct arena {
+    char *from, *next;
+    void *free[ARENA_CLASSES]; /* lists of freed blocks, one for each power of two */
+};
+
+/* Reserves the first address range that no other arena has. False when there is none. */
+bool arena_open(struct arena *a);
+void arena_close(struct arena *a);
+/* A lua_Alloc. */
+void *arena_alloc(void *arena, void *p, size_t old_size, size_t new_size);
 
 #define PACK_MAX  128u /* bytes; larger blocks are LuaJIT's */
 #define PACK_STEP 8u

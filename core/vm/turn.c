@@ -22,7 +22,7 @@
 #include "vm/start.h"
 #include "vm/table_copy.h"
 #include "vm/unsent.h"
-#include "vm/yield.h"
+#include "vm/wait.h"
 
 /* --- the state of a process --- */
 

@@ -39,4 +39,9 @@ int wait_hand_over(lua_State *L, struct vm *vm);
 /* After a message was sent to `to`: hands over the turn when it is time to. `return` it (no results). */
 int wait_after_send(lua_State *L, struct vm *vm, struct pid to);
 
+/* The process's own code has yielded, outside of coroutines of its own. Libraries written for luv do that:
+ * `running` in the process, `resume` in a callback, `yield` in between. True: it waits for one of its callbacks
+ * to resume it. False: it never asked for its coroutine, and an error value is on top of that one's stack. */
+bool yield_wait(struct vm *vm, struct co *co);
+
 #endif

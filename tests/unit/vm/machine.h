@@ -17,7 +17,6 @@
 #include "sched/sched.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
-#include "vm/callback.h"
 #include "vm/coroutine.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
@@ -48,7 +47,6 @@
 #include "vm/unsent.h"
 #include "vm/vm.h"
 #include "vm/wait.h"
-#include "vm/yield.h"
 
 #define MACHINE_WORKERS 2
 

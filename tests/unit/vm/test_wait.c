@@ -1,5 +1,6 @@
 /* test_wait.c - a process is parked in the middle of its code, and goes on there. */
 #include "machine.h"
+#include "vm/state.h"
 
 static void a_sender_hands_over_after_a_thousand_messages(void **state)
 {
@@ -32,11 +33,114 @@ static void waits_pass_through_the_processs_own_coroutines(void **state)
                  "local e = fails('timeout', coroutine.wrap(function() dozor.call(pid, 'sleep', 1) end))\n");
 }
 
+/* --- a process that yields by itself --- */
+
+static void a_process_nobody_could_resume_ends_with_an_error_that_says_where(void **state)
+{
+    (void)state;
+    machine_test("local function ends_at_yield(what)\n"
+                 "  local pid, ref = dozor.spawn(what, {}, { monitor = true })\n"
+                 "  local down = dozor.receive(1000, function(m) return m.ref == ref end)\n"
+                 "  eq(down.reason.code, 'error') eq(dozor.alive(pid), false)\n"
+                 "  eq(down.reason.message, 'body:7: attempt to yield outside of a coroutine: nobody could "
+                 "resume this process')\n"
+                 "end\n"
+                 "local function yields() coroutine.yield(1, 2) error 'goes on' end\n"
+                 "ends_at_yield(yields) ends_at_yield(function() pcall(yields) end)\n"
+                 "package.preload.quiet = function() end\n"
+                 "ends_at_yield(function() require 'quiet' yields() end)\n"
+                 "local server = { init = function() end, handle_call = yields, terminate = yields }\n"
+                 "local pid, ref = dozor.spawn(server, {}, { monitor = true })\n"
+                 "eq(fails('call_failed', dozor.call, pid, 1).reason.message:sub(1, 7), 'body:7:')\n"
+                 "eq(dozor.receive(1000).ref, ref)\n"
+                 "fails('init_failed', dozor.spawn, { init = yields })\n");
+}
+
+static void a_yield_in_terminate_is_reported_and_the_end_goes_on(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    machine_run(m, "local pid, ref = dozor.spawn({ init = function() end, terminate = function() "
+                   "coroutine.yield() end }, {}, { monitor = true })\n"
+                   "dozor.stop(pid, 'enough') eq(dozor.receive(1000).reason, 'enough')\n");
+    assert_non_null(strstr(m->logged, "attempt to yield outside of a coroutine"));
+    machine_delete(m);
+}
+
+/* As luv would call it: outside of turns, as the process. */
+static void call_back(struct machine *m, const char *code)
+{
+    struct vm *vm = machine_vm(m, 1);
+    struct vm_frame frame;
+    assert_true(vm_enter(vm, names_whereis(&m->rt.names, "p", 1), &frame));
+    if (luaL_dostring(vm->L, code))
+        fail_msg("%s", lua_tostring(vm->L, -1));
+    vm_leave(vm, &frame, vm->L, false);
+}
+
+static void a_callback_resumes_the_process_that_asked_for_its_coroutine(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    machine_run(m, "dozor.spawn(function() me = coroutine.running() got = { coroutine.yield() } "
+                   "again = { coroutine.yield() } dozor.sleep(50) slept = true end, {}, { name = 'p' }) "
+                   "dozor.sleep(1)\n");
+    call_back(m, "eq({ coroutine.resume(me, nil, 'data') }, { true })\n"
+                 "eq({ coroutine.resume(me) }, { false, 'cannot resume non-suspended coroutine' })\n");
+    machine_run(m, "dozor.sleep(1) eq(got, { [2] = 'data' })");
+    call_back(m,
+              "eq({ coroutine.resume(me, unpack({}, 1, 100)) }, { false, 'too many values for a process' })\n"
+              "eq({ coroutine.resume(me) }, { true })\n");
+    machine_run(m, "dozor.sleep(1) eq(again, {})"
+                   "eq({ coroutine.resume(me) }, { false, 'cannot resume a coroutine that has ended or is "
+                   "another process\\'s' })");
+    call_back(m, "eq({ coroutine.resume(me) }, { false, 'cannot resume non-suspended coroutine' })\n");
+    machine_run(m, "eq(slept, nil) dozor.sleep(100) eq(slept, true)\n"
+                   "eq({ coroutine.resume(me) }, { false, 'cannot resume a coroutine that has ended or is "
+                   "another process\\'s' })");
+    machine_delete(m);
+}
+
+static int resume_by_hand(lua_State *L)
+{
+    lua_State *own = lua_newthread(L);
+    lua_pushvalue(L, 1);
+    lua_xmove(L, own, 1);
+    lua_pushinteger(L, lua_resume(own, 0));
+    return 1;
+}
+
+static void a_wait_that_a_c_library_swallows_harms_nobody(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    lua_register(vm_main(machine_vm(m, 1)), "resume_by_hand", resume_by_hand);
+    machine_run(m, "local server = { init = function() end, handle_call = function(ms) if ms then "
+                   "return resume_by_hand(function() dozor.sleep(ms) end) end return 'fine' end }\n"
+                   "local pid = dozor.spawn(server)\n"
+                   "for _, ms in ipairs { 5, 0, 'infinity' } do eq(dozor.call(pid, ms), 1) dozor.sleep(10) "
+                   "eq(dozor.call(pid), 'fine') end\n");
+    machine_delete(m);
+}
+
+static void the_loop_of_turns_is_not_for_scripts(void **state)
+{
+    (void)state;
+    machine_test("eq(core.next, nil)\n"
+                 "local ok, err = pcall(coroutine.wrap(require 'dozor.runtime.boot'.body))\n"
+                 "eq(ok, false) assert(err:find('only dozor runs this function', 1, true), err)\n");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_sender_hands_over_after_a_thousand_messages),
         cmocka_unit_test(waits_pass_through_the_processs_own_coroutines),
+        cmocka_unit_test(a_process_nobody_could_resume_ends_with_an_error_that_says_where),
+        cmocka_unit_test(a_yield_in_terminate_is_reported_and_the_end_goes_on),
+        cmocka_unit_test(a_callback_resumes_the_process_that_asked_for_its_coroutine),
+        cmocka_unit_test(a_wait_that_a_c_library_swallows_harms_nobody),
+        cmocka_unit_test(the_loop_of_turns_is_not_for_scripts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -10,16 +10,16 @@ function(dz_whole target)
   target_include_directories(${target} PUBLIC $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/core/include>
     $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
   target_include_directories(${target} PRIVATE ${PROJECT_SOURCE_DIR}/core)
-  target_link_libraries(${target} PRIVATE lua ${HTTP_PARSER_LIBRARY} PkgConfig::LIBUV PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS} m)
+  target_link_libraries(${target} PRIVATE lua llhttp PkgConfig::LIBUV PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS} m)
 endfunction()
 
 add_library(dozor_core STATIC ${objects})
 dz_whole(dozor_core)
 set_target_properties(dozor_core PROPERTIES OUTPUT_NAME dozor ARCHIVE_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)
-# One object with LuaJIT, luv, lua-cjson and libhttp_parser inside, as the shared library has them. Only the C API and Lua's stay
+# One object with LuaJIT, luv, lua-cjson and llhttp inside, as the shared library has them. Only the C API and Lua's stay
 # visible, so that a program's own names never clash with the core's.
 add_custom_command(TARGET dozor_core POST_BUILD VERBATIM
-  COMMAND ${CMAKE_LINKER} -r -o dozor_core.o --whole-archive $<TARGET_FILE:dozor_core> ${lua_archives} $<TARGET_FILE:lua_stderr> ${LUAJIT_LIBRARY} ${HTTP_PARSER_LIBRARY}
+  COMMAND ${CMAKE_LINKER} -r -o dozor_core.o --whole-archive $<TARGET_FILE:dozor_core> ${lua_archives} $<TARGET_FILE:lua_stderr> ${LUAJIT_LIBRARY} ${LLHTTP_ARCHIVE}
   COMMAND ${CMAKE_OBJCOPY} --wildcard --keep-global-symbol=dz_* --keep-global-symbol=lua* dozor_core.o
   COMMAND ${CMAKE_COMMAND} -E rm $<TARGET_FILE:dozor_core>
   COMMAND ${CMAKE_AR} rcs $<TARGET_FILE:dozor_core> dozor_core.o)

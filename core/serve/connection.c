@@ -209,6 +209,10 @@ static void ask(struct connection *c, const struct buf *value, const struct foun
         proc_send_error(t, self, self, ref, found->err, found->why);
         return;
     }
+    if (found->is_answer) {
+        proc_send_small_reply(t, self, self, ref, value->data, value->len);
+        return;
+    }
     struct msg *m = new_question(t, value);
     if (!m) {
         enter(c, PHASE_CUT);

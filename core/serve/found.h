@@ -19,6 +19,7 @@ struct found {
     size_t used;         /* bytes of it */
     unsigned flags;      /* enum found_flag */
     bool empty;          /* no message for the handler */
+    bool is_answer;      /* the value is the answer, not a message for the handler */
     int err;             /* it is answered with this error instead of being handled, */
     char why[160];       /* and this text */
     const char *interim; /* to be sent at once, or NULL; also where there is no message. May lie in `why` */

@@ -1,7 +1,6 @@
 #include "serve/http.h"
 
-#include <http_parser.h>
-#include <limits.h>
+#include <llhttp.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -27,98 +26,143 @@ struct field {
 };
 
 struct http {
-    http_parser parser;
+    llhttp_t parser;
     const uint8_t *data; /* where the request lies during this read */
     size_t parsed;
+    size_t checked;  /* bytes that check_lines has seen or skipped */
+    size_t line_at;  /* where the current line begins */
+    size_t head_len; /* 0 until the empty line after the headers */
+    uint64_t content_length;
     struct span target, body;
     struct buf chunks; /* the body, if it came in chunks */
-    const char *wrong; /* an error that the parser did not see */
-    int err;
-    bool in_value, has_head, complete, keeps_alive, told_to_go_on;
+    const char *wrong; /* why the request is refused, or NULL */
+    int status;        /* of that refusal */
+    bool after_cr, in_name, has_head, is_chunked, complete, keeps_alive, told_to_go_on;
     uint32_t count;
     struct field fields[FIELDS];
 };
 
+/* The first refusal counts. */
+static int refuse(struct http *h, int status, const char *why)
+{
+    if (!h->wrong) {
+        h->status = status;
+        h->wrong = why;
+    }
+    return -1;
+}
+
+/* --- line ends --- */
+
+/* llhttp 8 accepts a bare CR, a bare LF and folded lines in some places. A proxy may read those differently,
+ * which allows request smuggling (RFC 9112, sections 2.2, 5.2 and 11.2). Checks all bytes up to `end` that are
+ * not data of the body. */
+static int check_lines(struct http *h, size_t end)
+{
+    bool after_cr = h->after_cr;
+    for (size_t i = h->checked; i < end; i++) {
+        uint8_t c = h->data[i];
+        if (c > ' ' && !after_cr)
+            continue;
+        if (after_cr != (c == '\n'))
+            return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line does not end with CR LF");
+        if (i == h->line_at && (c == ' ' || c == '\t'))
+            return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line begins with white space");
+        if (after_cr && i == h->line_at + 1 && h->head_len == 0 && h->target.len > 0 && i > h->target.at)
+            h->head_len = i + 1;
+        if (after_cr)
+            h->line_at = i + 1;
+        after_cr = c == '\r';
+    }
+    h->after_cr = after_cr;
+    h->checked = end;
+    return 0;
+}
+
 /* --- the parser's callbacks --- */
 
-static struct http *http_of(const http_parser *p)
+static struct http *http_of(const llhttp_t *p)
 {
     return p->data;
 }
 
-static int refuse(struct http *h, int err, const char *why)
-{
-    h->err = err;
-    h->wrong = why;
-    return -1;
-}
-
-/* Extends a span by the piece that follows it. Folded header values leave a gap, and are refused. */
+/* Extends a span by the piece that follows it. */
 static int extend(struct http *h, struct span *s, const char *at, size_t len)
 {
     uint32_t from = (uint32_t)((const uint8_t *)at - h->data);
     if (s->len == 0)
         s->at = from;
     else if (s->at + s->len != from)
-        return refuse(h, ERR_FORMAT, "a header goes on in a second line");
+        return refuse(h, HTTP_STATUS_BAD_REQUEST, "a header continues on a second line");
     s->len += (uint32_t)len;
     return 0;
 }
 
-static int on_url(http_parser *p, const char *at, size_t len)
+static int on_url(llhttp_t *p, const char *at, size_t len)
 {
     return extend(http_of(p), &http_of(p)->target, at, len);
 }
 
-static int on_header_field(http_parser *p, const char *at, size_t len)
+static int on_header_field(llhttp_t *p, const char *at, size_t len)
 {
     struct http *h = http_of(p);
-    if (h->has_head) /* trailers are not told */
+    if (h->has_head) /* trailers are dropped */
         return 0;
-    if (h->count == 0 || h->in_value) {
+    if (!h->in_name) {
         if (h->count == FIELDS)
-            return refuse(h, ERR_FORMAT, "there are more than 100 headers");
+            return refuse(h, HTTP_STATUS_REQUEST_HEADER_FIELDS_TOO_LARGE, "there are more than 100 headers");
         memset(&h->fields[h->count++], 0, sizeof h->fields[0]);
     }
-    h->in_value = false;
+    h->in_name = true;
     return extend(h, &h->fields[h->count - 1].name, at, len);
 }
 
-static int on_header_value(http_parser *p, const char *at, size_t len)
+static int on_header_field_complete(llhttp_t *p)
 {
-    struct http *h = http_of(p);
-    if (h->has_head)
-        return 0;
-    h->in_value = true;
-    return extend(h, &h->fields[h->count - 1].value, at, len);
-}
-
-static int on_headers_complete(http_parser *p)
-{
-    http_of(p)->has_head = true;
+    http_of(p)->in_name = false;
     return 0;
 }
 
-static int on_body(http_parser *p, const char *at, size_t len)
+static int on_header_value(llhttp_t *p, const char *at, size_t len)
 {
     struct http *h = http_of(p);
-    if (!(p->flags & F_CHUNKED))
+    return h->has_head || h->count == 0 ? 0 : extend(h, &h->fields[h->count - 1].value, at, len);
+}
+
+static int on_headers_complete(llhttp_t *p)
+{
+    struct http *h = http_of(p);
+    h->has_head = true;
+    h->is_chunked = p->flags & F_CHUNKED;
+    h->content_length = p->content_length;
+    h->keeps_alive = llhttp_should_keep_alive(p);
+    return 0;
+}
+
+static int on_body(llhttp_t *p, const char *at, size_t len)
+{
+    struct http *h = http_of(p);
+    size_t from = (size_t)((const uint8_t *)at - h->data);
+    if (check_lines(h, from))
+        return -1;
+    if (h->after_cr)
+        return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line does not end with CR LF");
+    h->checked = from + len;
+    if (!h->is_chunked)
         return extend(h, &h->body, at, len);
-    return buf_append(&h->chunks, at, len) ? refuse(h, ERR_NOMEM, "out of memory") : 0;
+    return buf_append(&h->chunks, at, len) ? refuse(h, HTTP_STATUS_SERVICE_UNAVAILABLE, "out of memory") : 0;
 }
 
-static int on_message_complete(http_parser *p)
+static int on_message_complete(llhttp_t *p)
 {
-    struct http *h = http_of(p);
-    h->complete = true;
-    h->keeps_alive = http_should_keep_alive(p);
-    http_parser_pause(p, 1); /* the next request is read when this one has been */
-    return 0;
+    http_of(p)->complete = true;
+    return HPE_PAUSED; /* the next request gets a parser of its own */
 }
 
-static const http_parser_settings callbacks = {
+static const llhttp_settings_t callbacks = {
     .on_url = on_url,
     .on_header_field = on_header_field,
+    .on_header_field_complete = on_header_field_complete,
     .on_header_value = on_header_value,
     .on_headers_complete = on_headers_complete,
     .on_body = on_body,
@@ -151,40 +195,69 @@ static bool has_value(const struct http *h, const char *name, const char *value)
     return f && f->value.len == strlen(value) && strncasecmp(text_of(h, f->value), value, f->value.len) == 0;
 }
 
-/* The parser lets names with spaces pass: two servers might not agree on what "Content-Length : 5" says. */
-static const char *check_fields(struct http *h)
+static bool is_token(const char *s, size_t len)
 {
-    for (uint32_t i = 0; i < h->count; i++) {
-        struct field *f = &h->fields[i];
-        const char *name = text_of(h, f->name), *value = text_of(h, f->value);
-        for (uint32_t n = 0; n < f->name.len; n++)
-            if (name[n] <= ' ')
-                return "a header's name has a space in it";
-        while (f->value.len > 0 && (value[f->value.len - 1] == ' ' || value[f->value.len - 1] == '\t'))
-            f->value.len--;
-    }
-    return NULL;
+    for (size_t i = 0; i < len; i++)
+        if (s[i] <= ' ' || s[i] == 127 || strchr("()<>@,;:\\\"/[]?={}", s[i]))
+            return false;
+    return len > 0;
 }
 
-/* Once all headers are there. */
-static const char *check_head(struct http *h, const struct serve_options *o)
+static void trim_value(const struct http *h, struct field *f)
 {
-    const http_parser *p = &h->parser;
-    const char *wrong = check_fields(h);
-    if (wrong)
-        return wrong;
-    if (p->http_major != 1)
-        return "HTTP/1.1 is spoken here";
-    if (p->http_minor > 0 && !find(h, "host"))
-        return "the header Host is missing";
-    if (find(h, "transfer-encoding") && (p->http_minor == 0 || !has_value(h, "transfer-encoding", "chunked")))
-        return "of the transfer encodings only chunked is known";
-    if (!(p->flags & F_CHUNKED) && p->content_length != ULLONG_MAX &&
-        p->content_length > o->max_message_bytes) {
-        h->err = ERR_TOOLARGE;
-        return "the body is longer than max_message_bytes";
+    const char *value = text_of(h, f->value);
+    while (f->value.len > 0 && (value[f->value.len - 1] == ' ' || value[f->value.len - 1] == '\t'))
+        f->value.len--;
+}
+
+/* RFC 9112, section 3.2: the value may not name a user, a path or a second host. */
+static bool is_host(const struct http *h, const struct field *f)
+{
+    const char *s = text_of(h, f->value);
+    for (uint32_t i = 0; i < f->value.len; i++)
+        if (s[i] <= ' ' || s[i] == '/' || s[i] == '@' || s[i] == ',' || s[i] == '?' || s[i] == '#' ||
+            s[i] == '\\')
+            return false;
+    return true;
+}
+
+/* The reason for a 400, or NULL. */
+static const char *check_fields(struct http *h)
+{
+    unsigned hosts = 0, encodings = 0;
+    for (uint32_t i = 0; i < h->count; i++) {
+        struct field *f = &h->fields[i];
+        if (f->name.len == 0 || memchr(text_of(h, f->name), ' ', f->name.len))
+            return "a header's name is not a token";
+        trim_value(h, f);
+        if (is_named(h, f, "host") && (hosts++ || !is_host(h, f)))
+            return "the header Host is repeated or invalid";
+        encodings += is_named(h, f, "transfer-encoding");
     }
-    return NULL;
+    if (h->parser.http_minor > 0 && hosts == 0)
+        return "the header Host is missing";
+    if (encodings == 0)
+        return NULL;
+    if (encodings > 1 || h->parser.http_minor == 0 || !h->is_chunked ||
+        !has_value(h, "transfer-encoding", "chunked"))
+        return "the only supported transfer encoding is chunked, in HTTP/1.1";
+    return find(h, "content-length") ? "a request has either Content-Length or Transfer-Encoding" : NULL;
+}
+
+/* Once all headers are there. llhttp also accepts RTSP and other versions of HTTP. */
+static void check_head(struct http *h, const struct serve_options *o)
+{
+    static const char version[] = " HTTP/1.";
+    size_t at = h->target.at + h->target.len;
+    bool is_http =
+        at + sizeof version <= h->head_len && memcmp(h->data + at, version, sizeof version - 1) == 0;
+    const char *wrong = is_http ? check_fields(h) : "the protocol is not HTTP/1.1 or HTTP/1.0";
+    if (wrong)
+        refuse(h, HTTP_STATUS_BAD_REQUEST, wrong);
+    else if (h->parser.method == HTTP_CONNECT) /* what follows it is not HTTP */
+        refuse(h, HTTP_STATUS_NOT_IMPLEMENTED, "the method CONNECT is not supported");
+    else if (h->content_length > o->max_message_bytes)
+        refuse(h, HTTP_STATUS_PAYLOAD_TOO_LARGE, "the body is longer than max_message_bytes");
 }
 
 /* --- the message --- */
@@ -348,24 +421,36 @@ static void build_headers(struct build *b, const struct http *h)
     }
 }
 
+/* application/json, or a type with the suffix +json (RFC 6839). Parameters are ignored. */
 static bool is_json(const struct http *h)
 {
     const struct field *f = find(h, "content-type");
-    static const char json[] = "application/json";
-    return f && f->value.len >= sizeof json - 1 &&
-           strncasecmp(text_of(h, f->value), json, sizeof json - 1) == 0;
+    const char *type = f ? text_of(h, f->value) : "";
+    size_t len = 0;
+    while (f && len < f->value.len && type[len] != ';' && type[len] > ' ')
+        len++;
+    return (len == 16 && strncasecmp(type, "application/json", 16) == 0) ||
+           (len > 5 && strncasecmp(type + len - 5, "+json", 5) == 0);
+}
+
+static void build_refusal(struct build *b, int status, const char *why, struct found *out)
+{
+    out->is_answer = true;
+    build_map(b, 2);
+    build_kint(b, "status", status);
+    build_kstring(b, "body", why);
 }
 
 static void build_message(struct build *b, const struct http *h, struct found *out)
 {
-    bool chunked = h->parser.flags & F_CHUNKED;
+    bool chunked = h->is_chunked;
     const char *body = chunked ? (const char *)h->chunks.data : text_of(h, h->body);
     size_t len = chunked ? h->chunks.len : h->body.len, at, begin = b->buf->len;
     const char *why;
     bool json = len > 0 && is_json(h);
     struct target target = split_target(text_of(h, h->target), h->target.len);
     build_map(b, 5u + json + target.is_escaped);
-    build_kstring(b, "method", http_method_str(h->parser.method));
+    build_kstring(b, "method", llhttp_method_name(h->parser.method));
     build_target(b, &target);
     build_headers(b, h);
     build_key(b, "body");
@@ -373,13 +458,13 @@ static void build_message(struct build *b, const struct http *h, struct found *o
     if (!json)
         return;
     build_key(b, "json");
-    out->err = json_read(b, body, len, &why, &at);
-    if (!out->err)
+    if (json_read(b, body, len, &why, &at) == 0)
         return;
     b->buf->len = begin;
     b->err = 0;
     snprintf(out->why, sizeof out->why, "the body is not JSON: %s expected at byte %zu", why ? why : "less",
              at + 1);
+    build_refusal(b, HTTP_STATUS_BAD_REQUEST, out->why, out);
 }
 
 /* --- reading --- */
@@ -394,32 +479,47 @@ void http_free(struct http *h)
 static void init(struct http *h)
 {
     memset(h, 0, offsetof(struct http, fields));
-    http_parser_init(&h->parser, HTTP_REQUEST);
+    llhttp_init(&h->parser, HTTP_REQUEST, &callbacks);
 }
 
-/* Goes on where the last read ended. Returns the text of an error, or NULL. */
-static const char *parse(struct http *h, const struct serve_options *o, const uint8_t *data, size_t len)
+static void refuse_as_parser(struct http *h, llhttp_errno_t failure, size_t len)
+{
+    const uint8_t *space = memchr(h->data, ' ', len);
+    if (failure == HPE_INVALID_METHOD &&
+        is_token((const char *)h->data, space ? (size_t)(space - h->data) : len))
+        refuse(h, HTTP_STATUS_NOT_IMPLEMENTED, "the method is not known");
+    else if (failure == HPE_INVALID_URL)
+        refuse(h, HTTP_STATUS_BAD_REQUEST,
+               "the URL is malformed, or has a character that must be percent-encoded");
+    else
+        refuse(h, HTTP_STATUS_BAD_REQUEST, llhttp_get_error_reason(&h->parser));
+}
+
+/* Continues where the last read ended. */
+static void parse(struct http *h, const struct serve_options *o, const uint8_t *data, size_t len)
 {
     bool had_head = h->has_head;
     h->data = data;
     h->parser.data = h;
-    h->parsed += http_parser_execute(&h->parser, &callbacks, (const char *)data + h->parsed, len - h->parsed);
-    enum http_errno failure = HTTP_PARSER_ERRNO(&h->parser);
-    if (h->wrong)
-        return h->wrong;
-    if (failure != HPE_OK && failure != HPE_PAUSED)
-        return http_errno_description(failure);
-    const char *wrong = h->has_head && !had_head ? check_head(h, o) : NULL;
-    if (wrong)
-        return wrong;
-    if (!h->has_head)
-        return h->parsed > HEAD_BYTES ? "the headers are longer than 16 KiB" : NULL;
-    /* Chunks may be of one byte each, and carry more than their data. */
-    if (h->chunks.len > o->max_message_bytes || h->parsed > HEAD_BYTES + 2 * o->max_message_bytes) {
-        h->err = ERR_TOOLARGE;
-        return "the body is longer than max_message_bytes";
+    llhttp_errno_t failure = llhttp_execute(&h->parser, (const char *)data + h->parsed, len - h->parsed);
+    if (failure != HPE_OK && !h->complete) {
+        refuse_as_parser(h, failure, len);
+        return;
     }
-    return NULL;
+    h->parsed = h->complete ? (size_t)((const uint8_t *)llhttp_get_error_pos(&h->parser) - data) : len;
+    if (check_lines(h, h->parsed))
+        return;
+    if (h->complete && h->after_cr)
+        refuse(h, HTTP_STATUS_BAD_REQUEST, "a line does not end with CR LF");
+    else if (h->target.len > HEAD_BYTES)
+        refuse(h, HTTP_STATUS_URI_TOO_LONG, "the request line is longer than 16 KiB");
+    else if ((h->head_len ? h->head_len : h->parsed) > HEAD_BYTES)
+        refuse(h, HTTP_STATUS_REQUEST_HEADER_FIELDS_TOO_LARGE, "the headers are longer than 16 KiB");
+    else if (h->has_head && !had_head)
+        check_head(h, o);
+    /* Chunks may be of one byte each, and carry more than their data. */
+    if (h->chunks.len > o->max_message_bytes || h->parsed > HEAD_BYTES + 2 * o->max_message_bytes)
+        refuse(h, HTTP_STATUS_PAYLOAD_TOO_LARGE, "the body is longer than max_message_bytes");
 }
 
 /* True if the header's comma-separated list contains the word. */
@@ -455,7 +555,7 @@ static void finish(struct http *h, struct build *value, struct found *out, struc
     out->flags = (h->keeps_alive ? 0u : FOUND_LAST) | (h->parser.method == HTTP_HEAD ? FOUND_HEAD : 0u) |
                  (h->parser.http_minor == 0 ? FOUND_OLD : 0u);
     build_message(value, h, out);
-    *upgrade = out->err ? NULL : find_upgrade(h);
+    *upgrade = out->is_answer || !h->parser.upgrade ? NULL : find_upgrade(h);
     out->flags |= *upgrade ? FOUND_UPGRADE : 0u;
 }
 
@@ -477,11 +577,11 @@ bool http_read(struct http **request, const struct serve_options *o, const uint8
     static const char go_on[] = "HTTP/1.1 100 Continue\r\n\r\n";
     struct http fresh, *h = *request ? *request : &fresh;
     if (h != &fresh && h->parsed == len)
-        return false; /* nothing new; the parser would take it for the end */
+        return false; /* nothing new */
     if (h == &fresh)
         init(h);
-    const char *wrong = parse(h, o, data, len);
-    if (!wrong && !h->complete) {
+    parse(h, o, data, len);
+    if (!h->wrong && !h->complete) {
         bool waits =
             h->has_head && h->parsed == len && !h->told_to_go_on && has_value(h, "expect", "100-continue");
         h->told_to_go_on |= waits;
@@ -489,13 +589,12 @@ bool http_read(struct http **request, const struct serve_options *o, const uint8
         out->interim_len = sizeof go_on - 1;
         if (keep(request, h))
             return false;
-        wrong = "out of memory";
+        refuse(h, HTTP_STATUS_SERVICE_UNAVAILABLE, "out of memory");
     }
-    if (wrong) {
+    if (h->wrong) {
         out->used = len;
-        out->err = h->err ? h->err : ERR_FORMAT;
         out->flags = FOUND_LAST;
-        snprintf(out->why, sizeof out->why, "%s", wrong);
+        build_refusal(value, h->status, h->wrong, out);
     } else {
         finish(h, value, out, upgrade);
     }
@@ -553,14 +652,6 @@ static bool read_response(const uint8_t *data, size_t len, struct response *out)
         }
     }
     return true;
-}
-
-static bool is_token(const char *s, size_t len)
-{
-    for (size_t i = 0; i < len; i++)
-        if (s[i] <= ' ' || s[i] == 127 || strchr("()<>@,;:\\\"/[]?={}", s[i]))
-            return false;
-    return len > 0;
 }
 
 static bool is_one_line(const char *s, size_t len)
@@ -653,11 +744,62 @@ static int write_line(struct buf *out, const char *begin, const char *end)
     return err ? err : buf_append(out, "\r\n", 2);
 }
 
+/* The reason phrases of RFC 9110, section 15, and RFC 6585. Others may be empty (RFC 9112, section 4). */
+static const char *reason_phrase(int64_t status)
+{
+    static const struct {
+        uint16_t status;
+        const char *text;
+    } phrases[] = {
+        {200, "OK"},
+        {201, "Created"},
+        {202, "Accepted"},
+        {204, "No Content"},
+        {206, "Partial Content"},
+        {301, "Moved Permanently"},
+        {302, "Found"},
+        {303, "See Other"},
+        {304, "Not Modified"},
+        {307, "Temporary Redirect"},
+        {308, "Permanent Redirect"},
+        {400, "Bad Request"},
+        {401, "Unauthorized"},
+        {402, "Payment Required"},
+        {403, "Forbidden"},
+        {404, "Not Found"},
+        {405, "Method Not Allowed"},
+        {406, "Not Acceptable"},
+        {408, "Request Timeout"},
+        {409, "Conflict"},
+        {410, "Gone"},
+        {411, "Length Required"},
+        {412, "Precondition Failed"},
+        {413, "Content Too Large"},
+        {414, "URI Too Long"},
+        {415, "Unsupported Media Type"},
+        {416, "Range Not Satisfiable"},
+        {422, "Unprocessable Content"},
+        {426, "Upgrade Required"},
+        {428, "Precondition Required"},
+        {429, "Too Many Requests"},
+        {431, "Request Header Fields Too Large"},
+        {500, "Internal Server Error"},
+        {501, "Not Implemented"},
+        {502, "Bad Gateway"},
+        {503, "Service Unavailable"},
+        {504, "Gateway Timeout"},
+    };
+    for (size_t i = 0; i < sizeof phrases / sizeof phrases[0]; i++)
+        if (phrases[i].status == status)
+            return phrases[i].text;
+    return "";
+}
+
 static int write_status(struct buf *out, int64_t status)
 {
     char line[] = "HTTP/1.1 000 ";
     put_digits(line + 9, 3, (size_t)status);
-    return write_line(out, line, http_status_str((enum http_status)status));
+    return write_line(out, line, reason_phrase(status));
 }
 
 static int write_length(struct buf *out, size_t len)
@@ -760,7 +902,7 @@ static int write_failure(const struct msg *answer, unsigned flags, uint64_t now_
     bool ours =
         response.status == HTTP_STATUS_BAD_REQUEST || response.status == HTTP_STATUS_PAYLOAD_TOO_LARGE;
     if (!ours || !read_find_string(answer->data, answer->len, "message", &s, &len)) {
-        s = http_status_str((enum http_status)response.status);
+        s = reason_phrase(response.status);
         len = strlen(s);
     }
     buf_init(&text);

@@ -1,4 +1,4 @@
-/* http.h - HTTP/1.1 requests as messages, and answers as responses. libhttp_parser reads; only this file knows it.
+/* http.h - HTTP/1.1 requests as messages, and answers as responses. llhttp parses; only this file uses it.
  * Owns:    a request that has not come as a whole.
  * Threads: one at a time; no input or output happens here.
  * Fails:   what a client has sent wrong is answered with a status of 400 and more; the connection ends behind it. */

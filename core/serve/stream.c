@@ -91,6 +91,7 @@ bool stream_read(struct stream *f, const struct serve_options *o, const uint8_t 
     out->flags = 0;
     out->err = 0;
     out->empty = false;
+    out->is_answer = false;
     out->interim = NULL;
     switch (o->framing) {
     case FRAMING_LINES:

@@ -10,7 +10,7 @@
 #include "base/err.h"
 #include "term/read.h"
 
-#define NUMBER_TEXT  64  /* longer numbers are refused */
+#define NUMBER_TEXT  64  /* longer numbers are copied to the heap */
 #define EXACT_DIGITS 15u /* decimal digits that fit an integer of +-2^53 */
 #define SPARSE_SAFE  16  /* a list with gaps up to here is written with nulls, */
 #define SPARSE_RATIO 2   /* a longer one while at least every second element is there */
@@ -108,18 +108,27 @@ static bool parse_decimal(const char *from, size_t len, double *out)
 }
 
 /* strtod reads the decimal point of the program's locale. */
-static double parse_double(const char *from, size_t len)
+static void parse_double(struct reader *r, const char *from, size_t len)
 {
-    char text[NUMBER_TEXT + 1];
+    char small[NUMBER_TEXT + 1];
     double fast;
-    if (parse_decimal(from, len, &fast))
-        return fast;
+    if (parse_decimal(from, len, &fast)) {
+        build_number(r->out, fast);
+        return;
+    }
+    char *text = len <= NUMBER_TEXT ? small : mem_alloc(len + 1);
+    if (!text) {
+        fail(r, ERR_NOMEM, "memory for a number");
+        return;
+    }
     memcpy(text, from, len);
     text[len] = '\0';
     char *point = strchr(text, '.');
     if (point)
         *point = *localeconv()->decimal_point;
-    return strtod(text, NULL);
+    build_number(r->out, strtod(text, NULL));
+    if (text != small)
+        mem_free(text);
 }
 
 static void parse_number(struct reader *r)
@@ -155,11 +164,8 @@ static void parse_number(struct reader *r)
         for (const char *p = digits; p < digits + count; p++)
             v = v * 10 + (*p - '0');
         build_int(r->out, negative ? -v : v);
-    } else if (len > NUMBER_TEXT) {
-        r->at = from;
-        fail(r, ERR_FORMAT, "a number of at most 64 characters");
     } else {
-        build_number(r->out, parse_double(from, len));
+        parse_double(r, from, len);
     }
 }
 

@@ -227,6 +227,14 @@ describe("http_server", function()
       c:send(letter)
     end
     equal(dozor.json.decode(select(3, receive(c))).body, "abcde")
+    local function post(type, text)
+      c:send(("POST /echo HTTP/1.1\r\nHost: spec\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s"):format(type, #text, text))
+      local status, _, body = receive(c)
+      return status == 200 and dozor.json.decode(body).json or status
+    end
+    equal({ post("application/jsonl", "1\n2\n"), post("application/json-seq", "\0301\n"), post("application/json", "1\n2\n") }, { 200, 200, 400 })
+    equal({ post("Application/JSON ; charset=utf-8", "1"), post("application/merge-patch+json", "2") }, { 1, 2 })
+    equal(post("application/json", "0." .. ("0"):rep(70) .. "1"), 1e-71)
     c:send "POST /echo HTTP/1.1\r\nHost: spec\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n"
     equal(c:receive "\r\n\r\n", "HTTP/1.1 100 Continue\r\n\r\n")
     equal(dozor.json.decode(select(3, receive(c:send "ok"))).body, "ok")
@@ -254,13 +262,29 @@ describe("http_server", function()
       line .. "Content-Length : 5\r\n\r\n", line .. "X Y: 5\r\n\r\n", line .. "X: a\r\n b\r\n\r\n", line .. "Content-Length: -1\r\n\r\n",
       line .. "Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n", line .. "Content-Length: 5\r\nContent-Length: 6\r\n\r\n",
       line .. "Transfer-Encoding: gzip, chunked\r\n\r\n", "GET / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
-      line .. "Transfer-Encoding: chunked\r\n\r\nxyz\r\n", line .. ("X: y\r\n"):rep(101) .. "\r\n", line .. "X: " .. ("y"):rep(20000),
-      "GET /" .. ("y"):rep(20000),
+      line .. "Transfer-Encoding: chunked\r\n\r\nxyz\r\n", line .. "Host: other\r\n\r\n",
+      "GET /\196\141 HTTP/1.1\r\nHost: spec\r\n\r\n", "GET / HTTP/1.1\r\nHost: a b\r\n\r\n", "OPTIONS / RTSP/1.0\r\n\r\n", "GET / HTTP/1.1\nHost: spec\n\n", line .. "\n", line .. "X: a\n\r\n",
+      line .. "Content-Length: 5\r\n\rXhello", line .. "A:\rXContent-Length: 5\r\n\r\nhello", line .. "Content-Length:\r\n 5\r\n\r\nhello",
+      line .. ": a\r\n\r\n", line .. "X: a\0b\r\n\r\n", line .. "Transfer-Encoding:\r\n\r\n", line .. "Content-Length: +5\r\n\r\nhello",
+      line .. "Transfer-Encoding: chunked\r\nContent-Length: 0\r\n\r\n0\r\n\r\n", line .. ("Transfer-Encoding: chunked\r\n"):rep(2) .. "\r\n0\r\n\r\n",
     }
-    for _, text in ipairs(refused) do
+    for _, chunks in ipairs {
+      "5\r\nhelloXX0\r\n\r\n", "5;a\nxx\r\nhello\r\n0\r\n\r\n", '5;a="\n"\r\nhello\r\n0\r\n\r\n', "5\rXhello\r\n0\r\n\r\n", "5\nhello\r\n0\r\n\r\n",
+      "5\r\nhello\n0\r\n\r\n", "5\r\nhello0\r\n\r\n", "5\r\nhello\r\n0\r\n\n", "5\r\nhello\r\n0\r\n\rX", "0x5\r\nhello\r\n0\r\n\r\n", " 5\r\nhello\r\n0\r\n\r\n",
+      "5\r\nhello\r\n0\r\nT: a\r\n b\r\n\r\n", "10000000000000005\r\nhello\r\n0\r\n\r\n", "5 5\r\nhello\r\n0\r\n\r\n", "5\r\nhello\r\n\r\n0\r\n\r\n",
+    } do
+      refused[#refused + 1] = line .. "Transfer-Encoding: chunked\r\n\r\n" .. chunks
+    end
+    local statuses = {
+      [line .. ("X: y\r\n"):rep(101) .. "\r\n"] = 431, [line .. "X: " .. ("y"):rep(20000)] = 431, [line .. "X: " .. ("y"):rep(20000) .. "\r\n\r\n"] = 431,
+      ["GET /" .. ("y"):rep(40000)] = 414, ["BREW / HTTP/1.1\r\nHost: spec\r\n\r\n"] = 501, ["CONNECT spec:80 HTTP/1.1\r\nHost: spec\r\n\r\n"] = 501,
+    }
+    for _, text in ipairs(refused) do statuses[text] = 400 end
+    for text, expected in pairs(statuses) do
       local c = client.connect(port):send(text)
       local status, headers = receive(c)
-      equal({ text:sub(1, 60), status, headers and headers.connection, c:ended() }, { text:sub(1, 60), 400, "close", "" })
+      equal({ text:sub(1, 100), status, headers and headers.connection }, { text:sub(1, 100), expected, "close" })
+      equal(c:ended(), "")
     end
     for _, body in ipairs { "Content-Length: 2000000\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n" .. ("10000\r\n" .. ("x"):rep(65536) .. "\r\n"):rep(17) } do
       equal((receive(client.connect(port):send("POST /echo HTTP/1.1\r\nHost: spec\r\n" .. body))), 413)

@@ -1,0 +1,35 @@
+# The target `llhttp`, linked statically: the system's library, or else the sources that deps/llhttp/fetch has unpacked.
+# LLHTTP_ARCHIVE is its file. Nothing is fetched here.
+set(DOZOR_LLHTTP_SOURCE "" CACHE PATH "A release of llhttp, 8.1 or later, to build instead of using the system's library")
+
+find_library(LLHTTP_SYSTEM_LIBRARY libllhttp.a)
+if(LLHTTP_SYSTEM_LIBRARY AND NOT DOZOR_LLHTTP_SOURCE)
+  # Like Debian's archive of luv, it refers to `stderr` in a way that a shared library cannot: see lua.cmake.
+  set(LLHTTP_ARCHIVE ${PROJECT_BINARY_DIR}/deps/libllhttp.a)
+  add_custom_command(OUTPUT ${LLHTTP_ARCHIVE}
+    COMMAND ${CMAKE_OBJCOPY} --redefine-sym stderr=dozor_stderr ${LLHTTP_SYSTEM_LIBRARY} ${LLHTTP_ARCHIVE}
+    DEPENDS ${LLHTTP_SYSTEM_LIBRARY} VERBATIM)
+  add_custom_target(llhttp_archive DEPENDS ${LLHTTP_ARCHIVE})
+  find_path(LLHTTP_INCLUDE_DIR llhttp.h REQUIRED)
+  add_library(llhttp INTERFACE)
+  add_dependencies(llhttp llhttp_archive)
+  target_include_directories(llhttp SYSTEM INTERFACE ${LLHTTP_INCLUDE_DIR})
+  target_link_libraries(llhttp INTERFACE ${LLHTTP_ARCHIVE} lua_stderr)
+  return()
+endif()
+
+if(DOZOR_LLHTTP_SOURCE)
+  set(llhttp_sources ${DOZOR_LLHTTP_SOURCE}/src)
+  set(llhttp_headers ${DOZOR_LLHTTP_SOURCE}/include)
+else()
+  execute_process(COMMAND ${CMAKE_CURRENT_LIST_DIR}/llhttp/fetch --where
+    OUTPUT_VARIABLE llhttp_sources OUTPUT_STRIP_TRAILING_WHITESPACE COMMAND_ERROR_IS_FATAL ANY)
+  set(llhttp_headers ${llhttp_sources})
+endif()
+if(NOT EXISTS ${llhttp_headers}/llhttp.h)
+  message(FATAL_ERROR "llhttp is not ready: run ./scripts/setup, or give -DDOZOR_LLHTTP_SOURCE=DIR")
+endif()
+add_library(llhttp STATIC ${llhttp_sources}/llhttp.c ${llhttp_sources}/api.c ${llhttp_sources}/http.c)
+target_include_directories(llhttp SYSTEM PUBLIC ${llhttp_headers})
+target_compile_definitions(llhttp PUBLIC LLHTTP_STRICT_MODE=1) # the only mode from version 9 on
+set(LLHTTP_ARCHIVE $<TARGET_FILE:llhttp>)

@@ -63,14 +63,14 @@ void dz_host_options_init_sized(dz_host_options *options, size_t size)
     memcpy(options, &defaults, size < sizeof defaults ? size : sizeof defaults);
 }
 
-static int wrong(struct config_error *error, const char *field, const char *what)
+static int wrong(struct field_error *error, const char *field, const char *what)
 {
-    struct config_reader x;
-    config_reader_init(&x, error, field);
-    return config_fail(&x, ERR_CONFIG, "%s", what);
+    struct fields x;
+    fields_init(&x, error, ERR_CONFIG, field);
+    return fields_fail(&x, ERR_CONFIG, "%s", what);
 }
 
-static int read_common(struct host_settings *s, const dz_host_options *o, struct config_error *error)
+static int read_common(struct host_settings *s, const dz_host_options *o, struct field_error *error)
 {
     int err = OK;
     for (size_t i = 0; i < sizeof common / sizeof common[0] && !err; i++) {
@@ -90,7 +90,7 @@ static int read_common(struct host_settings *s, const dz_host_options *o, struct
     return err;
 }
 
-static int check_behaviors(const dz_host_options *o, struct config_error *error)
+static int check_behaviors(const dz_host_options *o, struct field_error *error)
 {
     if (o->behavior_count && !o->behaviors)
         return wrong(error, "behaviors", "expected as many directories as behavior_count says, got NULL");
@@ -100,7 +100,7 @@ static int check_behaviors(const dz_host_options *o, struct config_error *error)
     return OK;
 }
 
-static int read_settings(struct host_settings *s, const dz_host_options *o, struct config_error *error)
+static int read_settings(struct host_settings *s, const dz_host_options *o, struct field_error *error)
 {
     host_settings_init(s);
     int err = read_common(s, o, error);
@@ -110,7 +110,7 @@ static int read_settings(struct host_settings *s, const dz_host_options *o, stru
 }
 
 /* The struct of an older program is shorter. The missing fields get their defaults. */
-static int copy_options(dz_host_options *out, const dz_host_options *options, struct config_error *error)
+static int copy_options(dz_host_options *out, const dz_host_options *options, struct field_error *error)
 {
     dz_host_options_init(out);
     if (!options)
@@ -129,7 +129,7 @@ int dz_host_options_check(const dz_host_options *options, char *why, size_t size
 {
     dz_host_options o;
     struct host_settings settings;
-    struct config_error error = {.code = OK};
+    struct field_error error = {.code = OK};
     int err = copy_options(&o, options, &error);
     err = err ? err : read_settings(&settings, &o, &error);
     if (why && size)
@@ -205,7 +205,7 @@ int host_new_with(dz_host **out, const struct host_settings *settings, const str
 int dz_host_new(dz_host **out, const dz_host_options *options)
 {
     dz_host_options o;
-    struct config_error error;
+    struct field_error error;
     struct host_setup setup = {.drive = NULL};
     if (out)
         *out = NULL;

@@ -41,3 +41,8 @@ const char *near_name(const char *word, size_t len, const char *const *names, si
     }
     return best;
 }
+
+const char *near_misspelt(const char *word, size_t len, const char *const *names, size_t count)
+{
+    return near_name(word, len, names, count, (unsigned)(len / 3 + 1));
+}

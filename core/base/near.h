@@ -11,5 +11,7 @@
 
 /* The first of the names with the fewest letters to change, add or leave out, if these are at most `most`. */
 const char *near_name(const char *word, size_t len, const char *const *names, size_t count, unsigned most);
+/* The name that `word` probably misspells: the nearest, if about a third of its letters differ at most. */
+const char *near_misspelt(const char *word, size_t len, const char *const *names, size_t count);
 
 #endif

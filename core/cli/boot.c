@@ -25,21 +25,21 @@ static void write_nodes(struct build *b, const struct up_settings *up)
  * seeds. */
 static int write_cluster(struct buf *out, const struct up_settings *up, size_t node)
 {
-    struct config_error error;
+    struct field_error error;
     struct cluster_settings s = up->cluster;
-    struct config_list all = {NULL, 0};
+    struct string_list all = {NULL, 0};
     const struct up_node *n = &up->nodes[node];
     s.node_name = s.host = NULL;
     if (n->attributes.data)
         s.attributes = n->attributes;
     int err = cluster_settings_set_id(&s, n->id, &error);
     for (size_t i = 0; i < up->node_count && !err; i++)
-        err = config_list_push(&all, up->nodes[i].id, strlen(up->nodes[i].id));
+        err = string_list_push(&all, up->nodes[i].id, strlen(up->nodes[i].id));
     if (!s.seeds.count)
         s.seeds = all;
     if (!err)
         err = cluster_settings_write(&s, out);
-    config_list_fini(&all);
+    string_list_fini(&all);
     mem_free(s.node_name);
     mem_free(s.host);
     return err;

@@ -47,7 +47,7 @@ struct place {
     char spec[48];
 };
 
-static void print_spec_error(void *ctx, const struct spec_error *error)
+static void print_spec_error(void *ctx, const struct field_error *error)
 {
     const struct place *p = ctx;
     cli_fail(EXIT_FAILED, "%s: %s%s: %s", p->path, p->spec, err_name(error->code), error->message);
@@ -58,7 +58,7 @@ static int check_spec(struct place *p, const uint8_t *data, size_t len)
     return sup_spec_check(data, len, print_spec_error, p) ? EXIT_FAILED : 0;
 }
 
-static int check_specs(const char *path, const struct config_term *specs)
+static int check_specs(const char *path, const struct term_copy *specs)
 {
     struct read r;
     uint32_t count = 0;
@@ -77,7 +77,7 @@ static int check_specs(const char *path, const struct config_term *specs)
     return code;
 }
 
-static void print_config_error(void *ctx, const struct config_error *error)
+static void print_config_error(void *ctx, const struct field_error *error)
 {
     cli_fail(EXIT_FAILED, "%s: %s: %s", (const char *)ctx, err_name(error->code), error->message);
 }
@@ -96,7 +96,7 @@ static int check_there(const char *path, const char *field, const char *name, bo
     return 0;
 }
 
-static int check_dirs(const char *path, const char *field, const struct config_list *dirs)
+static int check_dirs(const char *path, const char *field, const struct string_list *dirs)
 {
     char entry[80];
     int code = 0;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/near.h"
 #include "vm/eval.h"
 
 #define MAX_NAMES 64u
@@ -21,7 +22,7 @@ int cli_fail(int code, const char *format, ...)
     return code;
 }
 
-const char *cli_option_name(const struct config_field *f, char out[static 32])
+const char *cli_option_name(const struct field *f, char out[static 32])
 {
     int len = snprintf(out, 32, "--%s", f->name);
     for (int i = 2; i < len; i++)
@@ -75,7 +76,7 @@ static int unknown_option(const struct cli_command *command, const char *name, s
             names[count++] = o->name;
     for (size_t i = 0; command->host_options && i < HOST_FIELDS && count < MAX_NAMES; i++)
         names[count++] = cli_option_name(&host_fields[i], of_host[i]);
-    const char *near = config_nearest(name, len, names, count);
+    const char *near = near_misspelt(name, len, names, count);
     if (near)
         return cli_fail(EXIT_USAGE, "unknown option %.*s, did you mean %s?", (int)len, name, near);
     return cli_fail(EXIT_USAGE, "unknown option %.*s; see dozor %s --help", (int)len, name, command->name);
@@ -83,12 +84,12 @@ static int unknown_option(const struct cli_command *command, const char *name, s
 
 static int parse_host_option(struct cli_host *host, const char *name, const char *value)
 {
-    struct config_error error;
+    struct field_error error;
     int err = host_settings_set(&host->settings, name + 2, value, &error);
     if (!err)
-        err = config_list_push(&host->given, name, strlen(name));
+        err = string_list_push(&host->given, name, strlen(name));
     if (!err)
-        err = config_list_push(&host->given, value, strlen(value));
+        err = string_list_push(&host->given, value, strlen(value));
     if (!err)
         return 0;
     const char *what = strchr(error.message, ':'); /* it names the option as a config has it */
@@ -150,7 +151,7 @@ int cli_parse(const struct cli_command *command, int argc, char **argv, void *ct
 int cli_read_config(const char *path, const char *hint, struct up_settings *up)
 {
     struct buf value, message;
-    struct config_error error;
+    struct field_error error;
     enum eval_kind kind;
     buf_init(&value);
     buf_init(&message);

@@ -40,11 +40,11 @@ extern const struct cli_command cli_test;
 /* The host options of a command line, and the same as words for another `dozor run`. */
 struct cli_host {
     struct host_settings settings;
-    struct config_list given; /* "--workers", "2", ... */
+    struct string_list given; /* "--workers", "2", ... */
 };
 
 /* "--max-turn-ms" for max_turn_ms. */
-const char *cli_option_name(const struct config_field *f, char out[static 32]);
+const char *cli_option_name(const struct field *f, char out[static 32]);
 /* Parses options up to the first word that is none. *first is its index. 0, or an exit code (help was asked
  * for: -1). */
 int cli_parse(const struct cli_command *command, int argc, char **argv, void *ctx, struct cli_host *host,

@@ -11,27 +11,27 @@
 
 #define MAX_NODES 64u
 
-static int check_id(struct config_reader *x, const struct read *r, const struct config_field *f, void *target)
+static int check_id(struct fields *x, const struct read *r, void *target)
 {
     size_t name_len, host_len;
     uint16_t port;
     const char *why = "";
-    (void)r, (void)f;
+    (void)r;
     const char *id = ((const struct up_node *)target)->id;
     if (node_id_parse(id, strlen(id), &name_len, &host_len, &port, &why))
-        return config_fail(x, ERR_NODEID, "'%.200s' is not a node id (name@host:port): %s", id, why);
+        return fields_fail(x, ERR_NODEID, "'%.200s' is not a node id (name@host:port): %s", id, why);
     return port ? OK
-                : config_fail(x, ERR_NODEID, "'%.200s': a launched node needs a port from 1 to 65535", id);
+                : fields_fail(x, ERR_NODEID, "'%.200s': a launched node needs a port from 1 to 65535", id);
 }
 
 #define NODE(member) offsetof(struct up_node, member)
-static const struct config_field node_fields[] = {
-    {"id", CONFIG_TEXT, .offset = NODE(id), .check = check_id},
-    {"script", CONFIG_TEXT, .offset = NODE(script)},
-    {"args", CONFIG_TEXTS, .offset = NODE(args)},
-    {"attributes", CONFIG_TERM, .offset = NODE(attributes), .check = config_check_map},
-    {"behaviors", CONFIG_TEXTS, .offset = NODE(behaviors)},
-    {"restart", CONFIG_BOOL, .offset = NODE(restart)},
+static const struct field node_fields[] = {
+    {"id", FIELD_STRING, .at = NODE(id), .check = check_id},
+    {"script", FIELD_STRING, .at = NODE(script)},
+    {"args", FIELD_STRINGS, .at = NODE(args)},
+    {"attributes", FIELD_TERM, .at = NODE(attributes), .check = fields_check_map},
+    {"behaviors", FIELD_STRINGS, .at = NODE(behaviors)},
+    {"restart", FIELD_BOOL, .at = NODE(restart)},
 };
 #define NODE_FIELDS (sizeof node_fields / sizeof node_fields[0])
 
@@ -42,18 +42,18 @@ static const char *address_of(const char *id)
     return at ? at + 1 : id;
 }
 
-static int check_node(struct config_reader *x, const struct up_settings *s, size_t index)
+static int check_node(struct fields *x, const struct up_settings *s, size_t index)
 {
     const struct up_node *node = &s->nodes[index];
     if (!node->id)
-        return config_fail(x, ERR_CONFIG, "id is missing");
+        return fields_fail(x, ERR_CONFIG, "id is missing");
     for (size_t i = 0; i < index; i++) {
         const char *other = s->nodes[i].id;
         if (other && strcmp(other, node->id) == 0)
-            return config_fail(x, ERR_CONFIG, "the id '%.200s' is that of nodes[%zu] already", node->id,
+            return fields_fail(x, ERR_CONFIG, "the id '%.200s' is that of nodes[%zu] already", node->id,
                                i + 1);
         if (other && strcmp(address_of(other), address_of(node->id)) == 0)
-            return config_fail(x, ERR_CONFIG,
+            return fields_fail(x, ERR_CONFIG,
                                "the address of '%.200s' is that of nodes[%zu] already; each needs a port "
                                "of its own",
                                node->id, i + 1);
@@ -61,135 +61,128 @@ static int check_node(struct config_reader *x, const struct up_settings *s, size
     return OK;
 }
 
-static int read_nodes(struct config_reader *x, struct read *r, const struct config_field *f, void *target)
+static int read_nodes(struct fields *x, struct read *r, void *target)
 {
     struct up_settings *s = target;
     uint32_t count;
-    (void)f;
-    if (s->nodes)
-        return config_fail(x, ERR_CONFIG, "given twice");
     struct read list = *r;
     if (read_array(&list, &count) || count == 0 || count > MAX_NODES)
-        return config_wrong(x, r, "a list of nodes, from 1 to 64 of them");
+        return fields_wrong(x, r, "a list of nodes, from 1 to 64 of them");
     *r = list;
     s->nodes = mem_zalloc(count, sizeof *s->nodes);
     if (!s->nodes)
-        return config_fail(x, ERR_NOMEM, "out of memory");
+        return fields_no_memory(x);
     int err = OK;
     bool goes_on = true;
     for (uint32_t i = 0; i < count && goes_on; i++) {
         struct read node = *r;
-        size_t mark = config_enter_index(x, i + 1);
+        size_t mark = fields_enter_index(x, i + 1);
         s->node_count++;
-        int one = config_read_table(x, r, "a node", node_fields, NODE_FIELDS, &s->nodes[i]);
+        int one = fields_read(x, r, node_fields, NODE_FIELDS, &s->nodes[i], NULL);
         if (!one)
             one = check_node(x, s, i);
-        goes_on = !one || config_goes_on(x, r, &node);
+        goes_on = !one || fields_go_on(x, r, &node);
         err = err ? err : one;
-        config_leave(x, mark);
+        fields_leave(x, mark);
     }
     return err;
 }
 
-static int read_host(struct config_reader *x, struct read *r, const struct config_field *f, void *target)
+static int read_host(struct fields *x, struct read *r, void *target)
 {
-    (void)f;
     return host_settings_read(&((struct up_settings *)target)->host, x, r);
 }
 
 /* The launcher gives every node its name itself, so the common part is read without the checks of a whole. */
-static int read_cluster_part(struct config_reader *x, struct read *r, const struct config_field *f,
-                             void *target)
+static int read_cluster_part(struct fields *x, struct read *r, void *target)
 {
-    (void)f;
     return cluster_settings_read_part(&((struct up_settings *)target)->cluster, x, r);
 }
 
-static int check_supervisors(struct config_reader *x, const struct read *r, const struct config_field *f,
-                             void *target)
+static int check_supervisors(struct fields *x, const struct read *r, void *target)
 {
     uint32_t count;
     struct read copy = *r;
-    (void)f, (void)target;
-    return read_array(&copy, &count) ? config_wrong(x, r, "a list of supervisor specs") : OK;
+    (void)target;
+    return read_array(&copy, &count) ? fields_wrong(x, r, "a list of supervisor specs") : OK;
 }
 
 #define UP(member) offsetof(struct up_settings, member)
-static const struct config_field up_fields[] = {
-    {"cluster", CONFIG_OWN, .read = read_cluster_part},
-    {"behaviors", CONFIG_TEXTS, .offset = UP(behaviors)},
-    {"nodes", CONFIG_OWN, .read = read_nodes},
-    {"supervisors", CONFIG_TERM, .offset = UP(supervisors), .check = check_supervisors},
-    {"host", CONFIG_OWN, .read = read_host},
+static const struct field up_fields[] = {
+    {"cluster", FIELD_OWN, .read = read_cluster_part},
+    {"behaviors", FIELD_STRINGS, .at = UP(behaviors)},
+    {"nodes", FIELD_OWN, .read = read_nodes},
+    {"supervisors", FIELD_TERM, .at = UP(supervisors), .check = check_supervisors},
+    {"host", FIELD_OWN, .read = read_host},
 };
 #define UP_FIELDS (sizeof up_fields / sizeof up_fields[0])
 
 /* Every node's own settings, as they will be, checked before anything starts. */
-static int check_nodes(struct config_reader *x, struct up_settings *s)
+static int check_nodes(struct fields *x, struct up_settings *s)
 {
     int err = OK;
     for (size_t i = 0; i < s->node_count && !err; i++) {
         err = cluster_settings_set_id(&s->cluster, s->nodes[i].id, x->error);
-        size_t list = config_enter(x, "nodes");
-        config_enter_index(x, (uint32_t)i + 1);
+        size_t list = fields_enter(x, "nodes");
+        fields_enter_index(x, (uint32_t)i + 1);
         if (!err)
             err = cluster_settings_check(&s->cluster, x);
-        config_leave(x, list);
+        fields_leave(x, list);
     }
     return err;
 }
 
-static int read_up(struct config_reader *x, struct read *r, struct up_settings *s)
+static int read_up(struct fields *x, struct read *r, struct up_settings *s)
 {
     memset(s, 0, sizeof *s);
     host_settings_init(&s->host);
     cluster_settings_init(&s->cluster);
     struct value whole;
     if (read_peek(r, &whole) == OK && whole.type == TERM_NIL)
-        return config_fail(x, ERR_CONFIG,
+        return fields_fail(x, ERR_CONFIG,
                            "the file returns nothing; it has to end with `return { nodes = { ... } }`");
-    int err = config_read_table(x, r, "a cluster config", up_fields, UP_FIELDS, s);
+    int err = fields_read(x, r, up_fields, UP_FIELDS, s, NULL);
     if (err)
         return err;
     if (!s->nodes)
-        return config_fail(
+        return fields_fail(
             x, ERR_CONFIG,
             "nodes is missing: a cluster config is a table like "
             "{ cluster = {...}, nodes = { { id = \"a@127.0.0.1:4369\", script = \"main.lua\" } } }");
     return check_nodes(x, s);
 }
 
-int up_settings_read(struct up_settings *s, const uint8_t *data, size_t len, struct config_error *error)
+int up_settings_read(struct up_settings *s, const uint8_t *data, size_t len, struct field_error *error)
 {
-    struct config_reader x;
+    struct fields x;
     struct read r;
-    config_reader_init(&x, error, "");
+    fields_init(&x, error, ERR_CONFIG, "");
     read_init(&r, data, len);
     return read_up(&x, &r, s);
 }
 
-int up_settings_check(struct up_settings *s, const uint8_t *data, size_t len, config_tell tell, void *ctx)
+int up_settings_check(struct up_settings *s, const uint8_t *data, size_t len, field_report tell, void *ctx)
 {
-    struct config_error error;
-    struct config_reader x;
+    struct field_error error;
+    struct fields x;
     struct read r, whole;
-    config_reader_init(&x, &error, "");
+    fields_init(&x, &error, ERR_CONFIG, "");
     x.tell = tell;
     x.ctx = ctx;
     read_init(&r, data, len);
     whole = r;
     int err = read_up(&x, &r, s);
     if (err)
-        config_goes_on(&x, &r, &whole);
+        fields_go_on(&x, &r, &whole);
     return err;
 }
 
 void up_settings_fini(struct up_settings *s)
 {
     for (size_t i = 0; i < s->node_count; i++)
-        config_free(node_fields, NODE_FIELDS, &s->nodes[i]);
+        fields_free(node_fields, NODE_FIELDS, &s->nodes[i]);
     mem_free(s->nodes);
-    config_free(up_fields, UP_FIELDS, s);
+    fields_free(up_fields, UP_FIELDS, s);
     cluster_settings_fini(&s->cluster);
     memset(s, 0, sizeof *s);
 }

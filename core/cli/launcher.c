@@ -14,12 +14,12 @@
 #include "cli/cli.h"
 #include "vm/eval.h"
 
-static int push(struct config_list *list, const char *word)
+static int push(struct string_list *list, const char *word)
 {
-    return config_list_push(list, word, strlen(word));
+    return string_list_push(list, word, strlen(word));
 }
 
-static int push_all(struct config_list *list, const struct config_list *words)
+static int push_all(struct string_list *list, const struct string_list *words)
 {
     int err = OK;
     for (size_t i = 0; i < words->count && !err; i++)
@@ -28,7 +28,7 @@ static int push_all(struct config_list *list, const struct config_list *words)
 }
 
 /* `option` (may be NULL) and a path, which begins where the config lies. */
-static int push_path(const struct launcher *l, struct config_list *list, const char *option, const char *path)
+static int push_path(const struct launcher *l, struct string_list *list, const char *option, const char *path)
 {
     char whole[8192];
     snprintf(whole, sizeof whole, "%s%s%s", *path == '/' ? "" : l->dir, *path == '/' ? "" : "/", path);
@@ -36,7 +36,7 @@ static int push_path(const struct launcher *l, struct config_list *list, const c
     return err ? err : push(list, whole);
 }
 
-static int push_dirs(const struct launcher *l, struct config_list *list, const struct config_list *dirs)
+static int push_dirs(const struct launcher *l, struct string_list *list, const struct string_list *dirs)
 {
     int err = OK;
     for (size_t i = 0; i < dirs->count && !err; i++)
@@ -54,7 +54,7 @@ static bool has_behaviors(const struct launcher *l)
 }
 
 /* Each node serves at a port of its own. */
-static int push_address(struct config_list *list, const char *option, const char *address, size_t index)
+static int push_address(struct string_list *list, const char *option, const char *address, size_t index)
 {
     char text[ADDRESS_MAX];
     if (!address || !*address)
@@ -66,7 +66,7 @@ static int push_address(struct config_list *list, const char *option, const char
 
 /* run --boot-fd 3 [host options] [--behaviors DIR]... [-- script arg...] */
 static int command_line(const struct launcher *l, const struct up_settings *up, const struct up_node *node,
-                        struct config_list *list)
+                        struct string_list *list)
 {
     int err = push(list, "run");
     err = err ? err : push(list, "--boot-fd");
@@ -101,10 +101,10 @@ static int write_boot(const struct up_settings *up, size_t node, char path[stati
 
 /* As launcher.lua takes it. */
 static int describe(const struct launcher *l, const struct up_settings *up, size_t index,
-                    struct config_list *words)
+                    struct string_list *words)
 {
     const struct up_node *node = &up->nodes[index];
-    struct config_list line = {NULL, 0};
+    struct string_list line = {NULL, 0};
     char boot[32], count[24];
     int err = write_boot(up, index, boot);
     err = err ? err : command_line(l, up, node, &line);
@@ -113,13 +113,13 @@ static int describe(const struct launcher *l, const struct up_settings *up, size
     for (size_t i = 0; i < 4 && !err; i++)
         err = push(words, head[i]);
     err = err ? err : push_all(words, &line);
-    config_list_fini(&line);
+    string_list_fini(&line);
     return err;
 }
 
 int launcher_run(const struct launcher *l, const struct up_settings *up)
 {
-    struct config_list words = {NULL, 0};
+    struct string_list words = {NULL, 0};
     struct buf message;
     char stop_ms[16];
     int code = EXIT_FAILED;
@@ -136,6 +136,6 @@ int launcher_run(const struct launcher *l, const struct up_settings *up)
     else if (eval_main("dozor.cli.up", (const char *const *)words.items, words.count, &code, &message))
         cli_fail(0, "%.*s", (int)message.len, (const char *)message.data);
     buf_fini(&message);
-    config_list_fini(&words);
+    string_list_fini(&words);
     return code;
 }

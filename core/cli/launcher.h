@@ -10,7 +10,7 @@
 #define LAUNCHER_SLACK_MS 5000u /* a node that exceeds its shutdown_timeout_ms by this much is killed */
 
 struct launcher {
-    struct config_list common; /* words every node's command line has */
+    struct string_list common; /* words every node's command line has */
     const char *metrics;       /* the first node's address; NULL or "": none */
     const char *dashboard;
     uint64_t shutdown_timeout_ms; /* of the nodes */

@@ -27,8 +27,8 @@
 
 struct run {
     struct cli_host host_options;
-    struct config_list behaviors;
-    struct config_list plugins;
+    struct string_list behaviors;
+    struct string_list plugins;
     struct cluster_settings cluster;
     bool joins;
     bool keep;
@@ -52,7 +52,7 @@ struct run {
 static int parse_node(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
-    struct config_error error;
+    struct field_error error;
     int err = cluster_settings_set_id(&run->cluster, value, &error);
     if (err)
         buf_printf(why, "%s", error.message + strlen(error.field) + 2); /* "node: " */
@@ -93,7 +93,7 @@ static int parse_seeds(void *ctx, const char *value, struct buf *why)
             buf_printf(why, "'%.*s' is not a node id (name@host:port): %s", (int)len, value, reason);
             return ERR_NODEID;
         }
-        int err = config_list_push(&run->cluster.seeds, value, len);
+        int err = string_list_push(&run->cluster.seeds, value, len);
         if (err)
             return err;
         value += len + (value[len] == ',');
@@ -143,14 +143,14 @@ static int parse_behaviors(void *ctx, const char *value, struct buf *why)
         buf_printf(why, "%s is not a directory", value);
         return ERR_CONFIG;
     }
-    return config_list_push(&run->behaviors, value, strlen(value));
+    return string_list_push(&run->behaviors, value, strlen(value));
 }
 
 static int parse_plugin(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
     (void)why;
-    return config_list_push(&run->plugins, value, strlen(value));
+    return string_list_push(&run->plugins, value, strlen(value));
 }
 
 static int parse_keep(void *ctx, const char *value, struct buf *why)
@@ -423,9 +423,9 @@ static void run_fini(struct run *run)
 {
     dz_host_free(run->host);
     boot_fini(&run->boot);
-    config_list_fini(&run->host_options.given);
-    config_list_fini(&run->behaviors);
-    config_list_fini(&run->plugins);
+    string_list_fini(&run->host_options.given);
+    string_list_fini(&run->behaviors);
+    string_list_fini(&run->plugins);
     cluster_settings_fini(&run->cluster);
 }
 

@@ -27,7 +27,7 @@ struct sim {
     struct sim_options run;
     struct up_settings up;
     struct cli_host host;
-    struct config_list behaviors;
+    struct string_list behaviors;
     char dir[PATH_BYTES];
     uint64_t seeds, first, nodes, jobs;
     bool single; /* --seed */
@@ -122,7 +122,7 @@ static int parse_behaviors(void *ctx, const char *value, struct buf *why)
         buf_printf(why, "%s is not a directory", value);
         return ERR_CONFIG;
     }
-    return config_list_push(&((struct sim *)ctx)->behaviors, value, strlen(value));
+    return string_list_push(&((struct sim *)ctx)->behaviors, value, strlen(value));
 }
 
 static int parse_trace(void *ctx, const char *value, struct buf *why)
@@ -177,7 +177,7 @@ static int make_config(const char *path, uint64_t nodes, struct up_settings *up)
 {
     struct buf value;
     struct build b;
-    struct config_error error = {.message = ""};
+    struct field_error error = {.message = ""};
     char id[32];
     buf_init(&value);
     build_init(&b, &value);
@@ -240,9 +240,9 @@ static int read_cluster(struct sim *sim, const char *path)
         return cli_fail(EXIT_FAILED, "%s: more than %d nodes cannot be simulated", path, SIM_HOSTS_MAX);
     int err = sim->nodes ? OK : complete_all(sim);
     snprintf(beside, sizeof beside, "%s/behaviors", sim->dir);
-    err = err ? err : config_list_push(&sim->behaviors, beside, strlen(beside));
+    err = err ? err : string_list_push(&sim->behaviors, beside, strlen(beside));
     if (!err && strcmp(sim->dir, ".") != 0)
-        err = config_list_push(&sim->behaviors, "behaviors", strlen("behaviors"));
+        err = string_list_push(&sim->behaviors, "behaviors", strlen("behaviors"));
     return err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : 0;
 }
 
@@ -444,8 +444,8 @@ static int sim_main(int argc, char **argv)
     if (!code)
         code = begin(&sim, argv[first]);
     up_settings_fini(&sim.up);
-    config_list_fini(&sim.behaviors);
-    config_list_fini(&sim.host.given);
+    string_list_fini(&sim.behaviors);
+    string_list_fini(&sim.host.given);
     return code < 0 ? 0 : code;
 }
 

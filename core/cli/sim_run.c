@@ -215,7 +215,7 @@ static void set_up(struct sim_node *n)
 static int add_dirs(struct sim_node *n)
 {
     const struct sim_options *o = &n->run->options;
-    const struct config_list *lists[] = {o->behaviors, &o->up->behaviors, &n->config->behaviors};
+    const struct string_list *lists[] = {o->behaviors, &o->up->behaviors, &n->config->behaviors};
     int err = host_set_script_dir(&n->host->core, o->dir);
     for (size_t k = 0; k < 3; k++)
         for (size_t i = 0; i < lists[k]->count && !err; i++)

@@ -22,11 +22,11 @@ struct sim_options {
     unsigned kinds; /* of faults */
     bool trace;
     const struct up_settings *up; /* the cluster; its paths are complete */
-    const struct config_list *behaviors;
+    const struct string_list *behaviors;
     const char *dir; /* the script's, or the config's */
     /* For sim_run_alone: */
     const char *code;
-    const struct config_list *args;
+    const struct string_list *args;
 };
 
 enum sim_phase { SIM_STORM, SIM_CALM, SIM_SETTLED, SIM_END, SIM_ALONE };

@@ -30,8 +30,8 @@ static const char run_tests[] = "require('dozor.operate.test_runner').run(...)";
 struct tests {
     const char *filter;
     bool real_time;
-    struct config_list args; /* the filter, then the files */
-    struct config_list behaviors;
+    struct string_list args; /* the filter, then the files */
+    struct string_list behaviors;
     char dir[PATH_BYTES]; /* of the first file's project */
 };
 
@@ -69,7 +69,7 @@ static int add_project(struct tests *t, const char *dir)
     for (size_t i = 0; i < t->behaviors.count; i++)
         if (strcmp(t->behaviors.items[i], behaviors) == 0)
             return OK;
-    return config_list_push(&t->behaviors, behaviors, strlen(behaviors));
+    return string_list_push(&t->behaviors, behaviors, strlen(behaviors));
 }
 
 static int add_file(struct tests *t, const char *path)
@@ -83,7 +83,7 @@ static int add_file(struct tests *t, const char *path)
     else if (len > 6 && strcmp(dir + len - 6, "/tests") == 0)
         dir[len - 6] = '\0';
     int err = add_project(t, dir);
-    return err ? err : config_list_push(&t->args, path, strlen(path));
+    return err ? err : string_list_push(&t->args, path, strlen(path));
 }
 
 static int add_folder(struct tests *t, const char *dir)
@@ -134,7 +134,7 @@ static int judge(int code)
 static int run_simulated(const struct tests *t)
 {
     struct up_settings up;
-    struct config_error error = {.message = ""};
+    struct field_error error = {.message = ""};
     struct buf value, message;
     buf_init(&value);
     buf_init(&message);
@@ -173,7 +173,7 @@ static int test_main(int argc, char **argv)
     struct tests t = {.filter = ""};
     int first = 0;
     int code = cli_parse(&cli_test, argc, argv, &t, NULL, &first);
-    if (!code && config_list_push(&t.args, t.filter, strlen(t.filter)))
+    if (!code && string_list_push(&t.args, t.filter, strlen(t.filter)))
         code = EXIT_FAILED;
     if (!code && first == argc)
         code = add_folder(&t, ".");
@@ -181,8 +181,8 @@ static int test_main(int argc, char **argv)
         code = add(&t, argv[i]);
     if (!code)
         code = t.real_time ? run_real(&t) : run_simulated(&t);
-    config_list_fini(&t.args);
-    config_list_fini(&t.behaviors);
+    string_list_fini(&t.args);
+    string_list_fini(&t.behaviors);
     return code < 0 ? 0 : code;
 }
 

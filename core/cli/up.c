@@ -11,25 +11,36 @@
 #include "cli/cli.h"
 #include "cli/launcher.h"
 
-static int push_words(struct config_list *list, const char *name, const char *value)
+static int push_words(struct string_list *list, const char *name, const char *value)
 {
-    int err = config_list_push(list, name, strlen(name));
-    return err ? err : config_list_push(list, value, strlen(value));
+    int err = string_list_push(list, name, strlen(name));
+    return err ? err : string_list_push(list, value, strlen(value));
+}
+
+static void show_option(const struct field *f, const void *record, char *out, size_t size)
+{
+    const void *at = (const char *)record + f->at;
+    if (f->type == FIELD_COUNT)
+        snprintf(out, size, "%llu", (unsigned long long)*(const uint64_t *)at);
+    else if (f->type == FIELD_BOOL)
+        snprintf(out, size, "%s", *(const bool *)at ? "true" : "false");
+    else
+        snprintf(out, size, "%s", f->words[*(const int *)at]);
 }
 
 /* The config's host options, then those of our own command line, which win. */
-static int common_words(struct launcher *l, const struct host_settings *s, const struct config_list *given)
+static int common_words(struct launcher *l, const struct host_settings *s, const struct string_list *given)
 {
     char name[32], value[32];
     int err = OK;
     for (size_t i = 0; i < HOST_FIELDS && !err; i++) {
-        if (host_fields[i].type == CONFIG_OWN)
+        if (host_fields[i].type == FIELD_OWN)
             continue; /* the store: see store_words; addresses: launcher.c */
-        config_show(&host_fields[i], s, value, sizeof value);
+        show_option(&host_fields[i], s, value, sizeof value);
         err = push_words(&l->common, cli_option_name(&host_fields[i], name), value);
     }
     for (size_t i = 0; i < given->count && !err; i++)
-        err = config_list_push(&l->common, given->items[i], strlen(given->items[i]));
+        err = string_list_push(&l->common, given->items[i], strlen(given->items[i]));
     return err;
 }
 
@@ -75,7 +86,7 @@ static int launch(const char *path, const struct cli_host *host)
     l.dashboard = *host->settings.dashboard ? host->settings.dashboard : up.host.dashboard;
     if (!code)
         code = launcher_run(&l, &up);
-    config_list_fini(&l.common);
+    string_list_fini(&l.common);
     up_settings_fini(&up);
     return code;
 }
@@ -93,7 +104,7 @@ static int up_main(int argc, char **argv)
         code = cli_fail(EXIT_USAGE, "one config at a time; %s is one too many", argv[first + 1]);
     if (!code)
         code = launch(argv[first], &host);
-    config_list_fini(&host.given);
+    string_list_fini(&host.given);
     return code < 0 ? 0 : code;
 }
 

@@ -240,7 +240,7 @@ static void start_with(struct host_cluster *c, struct thread *t, struct msg *msg
 
 void host_cluster_start(struct host_cluster *c, struct thread *t, struct msg *msg)
 {
-    struct config_error error;
+    struct field_error error;
     char text[NODE_ID_MAX + 64];
     if (c->state != CLUSTER_OFF) {
         snprintf(text, sizeof text, "this host is the node %s already", nodes_self_id(&t->rt->nodes));

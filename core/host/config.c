@@ -26,16 +26,15 @@ static bool starts_with(const char *s, size_t len, const char *head)
 }
 
 /* A misspelt address must not become a directory. */
-static int read_store(struct config_reader *x, struct read *r, const struct config_field *f, void *target)
+static int read_store(struct fields *x, struct read *r, void *target)
 {
     struct host_settings *settings = target;
     struct read copy = *r;
     const char *s;
     size_t len;
-    (void)f;
     bool known = read_string(&copy, &s, &len) == OK && len > 0 && len < STORE_MAX && !memchr(s, 0, len);
     if (!known || (memmem(s, len, "://", 3) && !starts_with(s, len, "postgresql://")))
-        return config_wrong(x, r, "a directory, postgresql://... or memory");
+        return fields_wrong(x, r, "a directory, postgresql://... or memory");
     memcpy(settings->store, s, len);
     settings->store[len] = 0;
     *r = copy;
@@ -64,7 +63,7 @@ void host_address_of(const char *address, size_t index, char out[ADDRESS_MAX])
     snprintf(out, ADDRESS_MAX, "%.*s%lu", (int)(at - address), address, port ? port + index : 0);
 }
 
-static int read_address(struct config_reader *x, struct read *r, const struct config_field *f, void *target)
+static int read_address(struct fields *x, struct read *r, void *target)
 {
     char text[ADDRESS_MAX] = "";
     struct read copy = *r;
@@ -73,8 +72,8 @@ static int read_address(struct config_reader *x, struct read *r, const struct co
     if (read_string(&copy, &s, &len) == OK && len < sizeof text && !memchr(s, 0, len))
         memcpy(text, s, len);
     if (!port_of(text))
-        return config_wrong(x, r, "an IP address of this machine and a port, as in 127.0.0.1:9464");
-    memcpy((char *)target + f->offset, text, sizeof text);
+        return fields_wrong(x, r, "an IP address of this machine and a port, as in 127.0.0.1:9464");
+    memcpy(target, text, sizeof text);
     *r = copy;
     return OK;
 }
@@ -83,29 +82,29 @@ static const char *const levels[] = {"debug", "info", "warn", "error", "off", NU
 static const char *const formats[] = {"text", "json", NULL};
 
 #define HOST(member) offsetof(struct host_settings, member)
-const struct config_field host_fields[HOST_FIELDS] = {
-    {"workers", CONFIG_COUNT, .offset = HOST(workers), 0, WORKERS_MAX, .value = "N",
+const struct field host_fields[HOST_FIELDS] = {
+    {"workers", FIELD_COUNT, .at = HOST(workers), .least = 0, .most = WORKERS_MAX, .value = "N",
      .help = "threads that run processes (default: one per core)"},
-    {"max_turn_ms", CONFIG_COUNT, .offset = HOST(max_turn_ms), 0, 24 * HOUR_MS, .value = "N",
+    {"max_turn_ms", FIELD_COUNT, .at = HOST(max_turn_ms), .least = 0, .most = 24 * HOUR_MS, .value = "N",
      .help = "a turn longer than this is interrupted (default 10000; 0: never)"},
-    {"worker_memory_mb", CONFIG_COUNT, .offset = HOST(worker_memory_mb), 0, 1u << 20, .value = "N",
-     .help = "soft limit of one worker's Lua memory (default: none)"},
-    {"spin_us", CONFIG_COUNT, .offset = HOST(spin_us), 0, 1000000, .value = "N",
+    {"worker_memory_mb", FIELD_COUNT, .at = HOST(worker_memory_mb), .least = 0, .most = 1u << 20,
+     .value = "N", .help = "soft limit of one worker's Lua memory (default: none)"},
+    {"spin_us", FIELD_COUNT, .at = HOST(spin_us), .least = 0, .most = 1000000, .value = "N",
      .help = "how long an idle thread spins before it sleeps (default 20)"},
-    {"shutdown_timeout_ms", CONFIG_COUNT, .offset = HOST(shutdown_timeout_ms), 1, 24 * HOUR_MS, .value = "N",
-     .help = "time limit of a graceful shutdown (default 25000)"},
-    {"log_level", CONFIG_WORD, .offset = HOST(log_level), .words = levels,
+    {"shutdown_timeout_ms", FIELD_COUNT, .at = HOST(shutdown_timeout_ms), .least = 1, .most = 24 * HOUR_MS,
+     .value = "N", .help = "time limit of a graceful shutdown (default 25000)"},
+    {"log_level", FIELD_WORD, .at = HOST(log_level), .words = levels,
      .expected = "debug, info, warn, error or off", .value = "LEVEL",
      .help = "debug, info, warn, error or off (default info)"},
-    {"log_format", CONFIG_WORD, .offset = HOST(log_format), .words = formats, .expected = "text or json",
+    {"log_format", FIELD_WORD, .at = HOST(log_format), .words = formats, .expected = "text or json",
      .value = "FORMAT", .help = "text or json (default text)"},
-    {"store", CONFIG_OWN, .read = read_store, .value = "WHERE",
+    {"store", FIELD_OWN, .read = read_store, .value = "WHERE",
      .help = "what processes save: a directory (default dozor-state), postgresql://..., memory"},
-    {"store_flush", CONFIG_BOOL, .offset = HOST(store_flush), .value = "BOOL",
+    {"store_flush", FIELD_BOOL, .at = HOST(store_flush), .value = "BOOL",
      .help = "true: it also outlives a power cut, and each change waits for the disk"},
-    {"metrics", CONFIG_OWN, .offset = HOST(metrics), .read = read_address, .value = "HOST:PORT",
+    {"metrics", FIELD_OWN, .at = HOST(metrics), .read = read_address, .value = "HOST:PORT",
      .help = "serve /metrics, /healthz and /readyz there"},
-    {"dashboard", CONFIG_OWN, .offset = HOST(dashboard), .read = read_address, .value = "HOST:PORT",
+    {"dashboard", FIELD_OWN, .at = HOST(dashboard), .read = read_address, .value = "HOST:PORT",
      .help = "show the cluster in a browser there"},
 };
 
@@ -118,9 +117,9 @@ void host_settings_init(struct host_settings *s)
     s->log_level = LOG_INFO;
 }
 
-int host_settings_read(struct host_settings *s, struct config_reader *x, struct read *r)
+int host_settings_read(struct host_settings *s, struct fields *x, struct read *r)
 {
-    return config_read_table(x, r, "the host options", host_fields, HOST_FIELDS, s);
+    return fields_read(x, r, host_fields, HOST_FIELDS, s, NULL);
 }
 
 static bool same_option(const char *option, const char *name)
@@ -132,14 +131,14 @@ static bool same_option(const char *option, const char *name)
 }
 
 /* Converts the text of an option to a value of the field's type, if possible. */
-static int build_option(struct buf *buf, const struct config_field *f, const char *value)
+static int build_option(struct buf *buf, const struct field *f, const char *value)
 {
     struct build b;
     char *end;
     errno = 0;
     long long number = strtoll(value, &end, 10);
     build_init(&b, buf);
-    if (f->type == CONFIG_BOOL && (strcmp(value, "true") == 0 || strcmp(value, "false") == 0))
+    if (f->type == FIELD_BOOL && (strcmp(value, "true") == 0 || strcmp(value, "false") == 0))
         build_bool(&b, *value == 't');
     else if (*value && !*end && errno == 0)
         build_int(&b, number);
@@ -148,21 +147,20 @@ static int build_option(struct buf *buf, const struct config_field *f, const cha
     return build_done(&b);
 }
 
-int host_settings_set(struct host_settings *s, const char *name, const char *value,
-                      struct config_error *error)
+int host_settings_set(struct host_settings *s, const char *name, const char *value, struct field_error *error)
 {
-    struct config_reader x;
+    struct fields x;
     struct read r;
     struct buf buf;
     for (size_t i = 0; i < HOST_FIELDS; i++) {
         if (!same_option(host_fields[i].name, name))
             continue;
-        config_reader_init(&x, error, host_fields[i].name);
+        fields_init(&x, error, ERR_CONFIG, host_fields[i].name);
         buf_init(&buf);
         int err = build_option(&buf, &host_fields[i], value);
         if (!err) {
             read_init(&r, buf.data, buf.len);
-            err = config_read_field(&x, &r, &host_fields[i], s);
+            err = fields_value(&x, &r, &host_fields[i], s);
         }
         buf_fini(&buf);
         return err;
@@ -172,71 +170,69 @@ int host_settings_set(struct host_settings *s, const char *name, const char *val
 
 /* --- its place in a cluster --- */
 
-static int check_listen(struct config_reader *x, const struct read *r, const struct config_field *f,
-                        void *target)
+static int check_listen(struct fields *x, const struct read *r, void *target)
 {
     const char *text = ((const struct cluster_settings *)target)->listen;
     const char *colon = strrchr(text, ':');
     char *end = NULL;
     long port = colon ? strtol(colon + 1, &end, 10) : -1;
-    (void)f;
     if (!colon || colon == text || !end || *end || end == colon + 1 || port < 0 || port > 65535)
-        return config_wrong(x, r, "HOST:PORT");
+        return fields_wrong(x, r, "HOST:PORT");
     return OK;
 }
 
-static int check_seeds(struct config_reader *x, const struct read *r, const struct config_field *f,
-                       void *target)
+static int check_seeds(struct fields *x, const struct read *r, void *target)
 {
-    const struct config_list *list = &((const struct cluster_settings *)target)->seeds;
+    const struct string_list *list = &((const struct cluster_settings *)target)->seeds;
     int err = OK;
-    (void)r, (void)f;
+    (void)r;
     for (size_t i = 0; i < list->count && !err; i++) {
         size_t name_len, host_len;
         uint16_t port;
         const char *why = "";
-        size_t mark = config_enter_index(x, (uint32_t)i + 1);
+        size_t mark = fields_enter_index(x, (uint32_t)i + 1);
         if (node_id_parse(list->items[i], strlen(list->items[i]), &name_len, &host_len, &port, &why))
-            err = config_fail(x, ERR_NODEID, "'%.200s' is not a node id (name@host:port): %s", list->items[i],
+            err = fields_fail(x, ERR_NODEID, "'%.200s' is not a node id (name@host:port): %s", list->items[i],
                               why);
-        config_leave(x, mark);
+        fields_leave(x, mark);
     }
     return err;
 }
 
-static int check_tls(struct config_reader *x, const struct read *r, const struct config_field *f,
-                     void *target)
+static int check_tls(struct fields *x, const struct read *r, void *target)
 {
     const struct cluster_settings *s = target;
-    (void)r, (void)f;
+    (void)r;
     if (!s->tls_cert || !s->tls_key || !s->tls_ca)
-        return config_fail(x, ERR_CONFIG, "needs all of cert, key and ca");
+        return fields_fail(x, ERR_CONFIG, "needs all of cert, key and ca");
     return OK;
 }
 
 #define CLUSTER(member) offsetof(struct cluster_settings, member)
-static const struct config_field tls_fields[] = {
-    {"cert", CONFIG_TEXT, .offset = CLUSTER(tls_cert)},
-    {"key", CONFIG_TEXT, .offset = CLUSTER(tls_key)},
-    {"ca", CONFIG_TEXT, .offset = CLUSTER(tls_ca)},
+static const struct field tls_fields[] = {
+    {"cert", FIELD_STRING, .at = CLUSTER(tls_cert)},
+    {"key", FIELD_STRING, .at = CLUSTER(tls_key)},
+    {"ca", FIELD_STRING, .at = CLUSTER(tls_ca)},
 };
 
-static const struct config_field cluster_fields[] = {
-    {"node_name", CONFIG_TEXT, .offset = CLUSTER(node_name)},
-    {"host", CONFIG_TEXT, .offset = CLUSTER(host)},
-    {"port", CONFIG_COUNT, .offset = CLUSTER(port), 0, 65535},
-    {"listen", CONFIG_TEXT, .offset = CLUSTER(listen), .check = check_listen},
-    {"seeds", CONFIG_TEXTS, .offset = CLUSTER(seeds), .check = check_seeds},
-    {"secret", CONFIG_TEXT, .offset = CLUSTER(secret)},
-    {"strict_versions", CONFIG_BOOL, .offset = CLUSTER(strict_versions)},
-    {"insecure", CONFIG_BOOL, .offset = CLUSTER(insecure)},
-    {"heartbeat_interval_ms", CONFIG_COUNT, .offset = CLUSTER(heartbeat_interval_ms), 1, HOUR_MS},
-    {"suspect_after_ms", CONFIG_COUNT, .offset = CLUSTER(suspect_after_ms), 1, HOUR_MS},
-    {"down_after_ms", CONFIG_COUNT, .offset = CLUSTER(down_after_ms), 1, HOUR_MS},
-    {"reconnect_base_delay_ms", CONFIG_COUNT, .offset = CLUSTER(reconnect_base_delay_ms), 1, HOUR_MS},
-    {"reconnect_max_delay_ms", CONFIG_COUNT, .offset = CLUSTER(reconnect_max_delay_ms), 1, HOUR_MS},
-    {"attributes", CONFIG_TERM, .offset = CLUSTER(attributes), .check = config_check_map},
-    {"tls", CONFIG_TABLE, .table = tls_fields, .table_count = 3, .check = check_tls},
+static const struct field cluster_fields[] = {
+    {"node_name", FIELD_STRING, .at = CLUSTER(node_name)},
+    {"host", FIELD_STRING, .at = CLUSTER(host)},
+    {"port", FIELD_COUNT, .at = CLUSTER(port), .least = 0, .most = 65535},
+    {"listen", FIELD_STRING, .at = CLUSTER(listen), .check = check_listen},
+    {"seeds", FIELD_STRINGS, .at = CLUSTER(seeds), .check = check_seeds},
+    {"secret", FIELD_STRING, .at = CLUSTER(secret)},
+    {"strict_versions", FIELD_BOOL, .at = CLUSTER(strict_versions)},
+    {"insecure", FIELD_BOOL, .at = CLUSTER(insecure)},
+    {"heartbeat_interval_ms", FIELD_COUNT, .at = CLUSTER(heartbeat_interval_ms), .least = 1, .most = HOUR_MS},
+    {"suspect_after_ms", FIELD_COUNT, .at = CLUSTER(suspect_after_ms), .least = 1, .most = HOUR_MS},
+    {"down_after_ms", FIELD_COUNT, .at = CLUSTER(down_after_ms), .least = 1, .most = HOUR_MS},
+    {"reconnect_base_delay_ms", FIELD_COUNT, .at = CLUSTER(reconnect_base_delay_ms), .least = 1,
+     .most = HOUR_MS},
+    {"reconnect_max_delay_ms", FIELD_COUNT, .at = CLUSTER(reconnect_max_delay_ms), .least = 1,
+     .most = HOUR_MS},
+    {"attributes", FIELD_TERM, .at = CLUSTER(attributes), .check = fields_check_map},
+    {"tls", FIELD_TABLE, .table = tls_fields, .table_count = 3, .check = check_tls},
 };
 #define CLUSTER_FIELDS (sizeof cluster_fields / sizeof cluster_fields[0])
 
@@ -254,7 +250,7 @@ void cluster_settings_fini(struct cluster_settings *s)
 {
     if (s->secret)
         explicit_bzero(s->secret, strlen(s->secret));
-    config_free(cluster_fields, CLUSTER_FIELDS, s);
+    fields_free(cluster_fields, CLUSTER_FIELDS, s);
     memset(s, 0, sizeof *s);
 }
 
@@ -284,7 +280,7 @@ static bool listens_on_loopback(const struct cluster_settings *s)
     return config_is_loopback(s->host, strlen(s->host));
 }
 
-static int check_id(struct cluster_settings *s, struct config_reader *x)
+static int check_id(struct cluster_settings *s, struct fields *x)
 {
     char id[NODE_ID_MAX];
     size_t name_len, host_len;
@@ -292,95 +288,95 @@ static int check_id(struct cluster_settings *s, struct config_reader *x)
     const char *why = "";
     int len = snprintf(id, sizeof id, "%s@%s:%u", s->node_name, s->host, s->port ? (unsigned)s->port : 1u);
     if (len < 0 || (size_t)len >= sizeof id)
-        return config_fail(x, ERR_NODEID, "the node id is too long");
+        return fields_fail(x, ERR_NODEID, "the node id is too long");
     if (node_id_parse(id, (size_t)len, &name_len, &host_len, &port, &why))
-        return config_fail(x, ERR_NODEID, "'%.200s' is not a node id (name@host:port): %s", id, why);
+        return fields_fail(x, ERR_NODEID, "'%.200s' is not a node id (name@host:port): %s", id, why);
     return OK;
 }
 
-static int check_secret(const struct cluster_settings *s, struct config_reader *x)
+static int check_secret(const struct cluster_settings *s, struct fields *x)
 {
     if (s->tls_cert && s->secret)
-        return config_fail(x, ERR_CONFIG,
+        return fields_fail(x, ERR_CONFIG,
                            "secret and tls exclude each other: nodes prove themselves with one or the "
                            "other");
     if (s->tls_cert || s->insecure || listens_on_loopback(s))
         return OK;
     const char *where = s->listen ? s->listen : s->host;
     if (!s->secret)
-        return config_fail(x, ERR_CONFIG,
+        return fields_fail(x, ERR_CONFIG,
                            "listening on '%s' needs a secret, tls certificates or insecure = true: "
                            "without them only loopback addresses are allowed",
                            where);
     if (strlen(s->secret) < SECRET_MIN)
-        return config_fail(x, ERR_CONFIG, "the secret has %zu bytes; listening on '%s' needs at least %u",
+        return fields_fail(x, ERR_CONFIG, "the secret has %zu bytes; listening on '%s' needs at least %u",
                            strlen(s->secret), where, SECRET_MIN);
     return OK;
 }
 
-static int check_times(const struct cluster_settings *s, struct config_reader *x)
+static int check_times(const struct cluster_settings *s, struct fields *x)
 {
     if (s->suspect_after_ms <= s->heartbeat_interval_ms)
-        return config_fail(
+        return fields_fail(
             x, ERR_CONFIG, "suspect_after_ms (%llu) must be larger than heartbeat_interval_ms (%llu)",
             (unsigned long long)s->suspect_after_ms, (unsigned long long)s->heartbeat_interval_ms);
     if (s->down_after_ms <= s->suspect_after_ms)
-        return config_fail(x, ERR_CONFIG, "down_after_ms (%llu) must be larger than suspect_after_ms (%llu)",
+        return fields_fail(x, ERR_CONFIG, "down_after_ms (%llu) must be larger than suspect_after_ms (%llu)",
                            (unsigned long long)s->down_after_ms, (unsigned long long)s->suspect_after_ms);
     if (s->reconnect_max_delay_ms < s->reconnect_base_delay_ms)
-        return config_fail(x, ERR_CONFIG, "reconnect_max_delay_ms is smaller than reconnect_base_delay_ms");
+        return fields_fail(x, ERR_CONFIG, "reconnect_max_delay_ms is smaller than reconnect_base_delay_ms");
     return OK;
 }
 
-int cluster_settings_check(struct cluster_settings *s, struct config_reader *x)
+int cluster_settings_check(struct cluster_settings *s, struct fields *x)
 {
     if (!s->node_name)
-        return config_fail(x, ERR_CONFIG, "node_name is missing");
+        return fields_fail(x, ERR_CONFIG, "node_name is missing");
     if (!s->host && !(s->host = mem_strndup("127.0.0.1", 9)))
-        return config_fail(x, ERR_NOMEM, "out of memory");
+        return fields_no_memory(x);
     int err = check_id(s, x);
     if (!err)
         err = check_secret(s, x);
     return err ? err : check_times(s, x);
 }
 
-int cluster_settings_read_part(struct cluster_settings *s, struct config_reader *x, struct read *r)
+int cluster_settings_read_part(struct cluster_settings *s, struct fields *x, struct read *r)
 {
-    return config_read_table(x, r, "a cluster configuration", cluster_fields, CLUSTER_FIELDS, s);
+    return fields_read(x, r, cluster_fields, CLUSTER_FIELDS, s, NULL);
 }
 
 int cluster_settings_read(struct cluster_settings *s, const uint8_t *data, size_t len, const char *path,
-                          struct config_error *error)
+                          struct field_error *error)
 {
-    struct config_reader x;
+    struct fields x;
     struct read r;
-    config_reader_init(&x, error, path);
+    fields_init(&x, error, ERR_CONFIG, path);
     read_init(&r, data, len);
     int err = cluster_settings_read_part(s, &x, &r);
     return err ? err : cluster_settings_check(s, &x);
 }
 
-int cluster_settings_set_id(struct cluster_settings *s, const char *id, struct config_error *error)
+int cluster_settings_set_id(struct cluster_settings *s, const char *id, struct field_error *error)
 {
-    struct config_reader x;
+    struct fields x;
     size_t name_len, host_len;
     uint16_t port;
     const char *why = "";
-    config_reader_init(&x, error, "node");
+    fields_init(&x, error, ERR_CONFIG, "node");
     if (node_id_parse(id, strlen(id), &name_len, &host_len, &port, &why))
-        return config_fail(&x, ERR_NODEID, "'%.200s' is not a node id (name@host:port): %s", id, why);
+        return fields_fail(&x, ERR_NODEID, "'%.200s' is not a node id (name@host:port): %s", id, why);
     mem_free(s->node_name);
     mem_free(s->host);
     s->node_name = mem_strndup(id, name_len);
     s->host = mem_strndup(id + name_len + 1, host_len);
     s->port = port;
-    return s->node_name && s->host ? OK : config_fail(&x, ERR_NOMEM, "out of memory");
+    return s->node_name && s->host ? OK : fields_fail(&x, ERR_NOMEM, "out of memory");
 }
 
 int cluster_settings_write(const struct cluster_settings *s, struct buf *out)
 {
     struct build b;
     build_init(&b, out);
-    config_write_table(&b, cluster_fields, CLUSTER_FIELDS, s);
+    fields_write(&b, cluster_fields, CLUSTER_FIELDS, s);
     return build_done(&b);
 }

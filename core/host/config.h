@@ -11,7 +11,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
-#include "host/config_read.h"
+#include "term/fields.h"
 
 #define SECRET_MIN  32u
 #define STORE_MAX   1024u
@@ -37,25 +37,25 @@ struct host_settings {
 
 /* The options that configs and command lines have for a host. */
 #define HOST_FIELDS 11u
-extern const struct config_field host_fields[HOST_FIELDS];
+extern const struct field host_fields[HOST_FIELDS];
 
 /* "127.0.0.1:9464" for the node of this index in a cluster config: each has the port behind the one before. */
 void host_address_of(const char *address, size_t index, char out[ADDRESS_MAX]);
 
 void host_settings_init(struct host_settings *s);
 /* The map `host = {}` of a cluster config, at r. */
-int host_settings_read(struct host_settings *s, struct config_reader *x, struct read *r);
+int host_settings_read(struct host_settings *s, struct fields *x, struct read *r);
 /* Sets an option from text, as the command line gives it; `max_turn_ms` and `max-turn-ms` are the same.
  * ERR_EXIST, without a description, for a name that is no option of a host. */
 int host_settings_set(struct host_settings *s, const char *name, const char *value,
-                      struct config_error *error);
+                      struct field_error *error);
 
 struct cluster_settings {
     char *node_name;
     char *host;
     uint64_t port;
     char *listen;             /* "host:port", or NULL: host and port */
-    struct config_list seeds; /* node ids */
+    struct string_list seeds; /* node ids */
     char *secret;
     bool strict_versions;
     bool insecure;
@@ -64,7 +64,7 @@ struct cluster_settings {
     uint64_t down_after_ms;
     uint64_t reconnect_base_delay_ms;
     uint64_t reconnect_max_delay_ms;
-    struct config_term attributes; /* a map, or empty */
+    struct term_copy attributes; /* a map, or empty */
     char *tls_cert;
     char *tls_key;
     char *tls_ca;
@@ -74,41 +74,41 @@ void cluster_settings_init(struct cluster_settings *s);
 void cluster_settings_fini(struct cluster_settings *s);
 /* The map given to cluster.start, checked as a whole. */
 int cluster_settings_read(struct cluster_settings *s, const uint8_t *data, size_t len, const char *path,
-                          struct config_error *error);
+                          struct field_error *error);
 /* Reads the part that several nodes share, without checks that need a node id. */
-int cluster_settings_read_part(struct cluster_settings *s, struct config_reader *x, struct read *r);
+int cluster_settings_read_part(struct cluster_settings *s, struct fields *x, struct read *r);
 /* Writes the settings as a map that cluster.start of another process takes. */
 int cluster_settings_write(const struct cluster_settings *s, struct buf *out);
 /* Takes name, host and port apart from a node id. ERR_NODEID. */
-int cluster_settings_set_id(struct cluster_settings *s, const char *id, struct config_error *error);
+int cluster_settings_set_id(struct cluster_settings *s, const char *id, struct field_error *error);
 /* Checks what concerns several fields: identity, seeds, secret, times. */
-int cluster_settings_check(struct cluster_settings *s, struct config_reader *x);
+int cluster_settings_check(struct cluster_settings *s, struct fields *x);
 
 /* 127.0.0.0/8, ::1 or localhost. */
 bool config_is_loopback(const char *host, size_t len);
 
 struct up_node {
     char *id;
-    char *script;                  /* NULL: an empty one */
-    struct config_list args;       /* of the script */
-    struct config_term attributes; /* beats the common ones */
-    struct config_list behaviors;  /* more directories */
+    char *script;                 /* NULL: an empty one */
+    struct string_list args;      /* of the script */
+    struct term_copy attributes;  /* beats the common ones */
+    struct string_list behaviors; /* more directories */
     bool restart;
 };
 
 struct up_settings {
     struct host_settings host;
     struct cluster_settings cluster;
-    struct config_list behaviors;
+    struct string_list behaviors;
     struct up_node *nodes;
     size_t node_count;
-    struct config_term supervisors; /* a list of specs, or empty */
+    struct term_copy supervisors; /* a list of specs, or empty */
 };
 
 void up_settings_fini(struct up_settings *s);
 /* The table a cluster config file returns. `s` is zeroed or uninitialised memory. */
-int up_settings_read(struct up_settings *s, const uint8_t *data, size_t len, struct config_error *error);
+int up_settings_read(struct up_settings *s, const uint8_t *data, size_t len, struct field_error *error);
 /* Reads the settings and tells of all errors, not only of the first, whose code it returns. */
-int up_settings_check(struct up_settings *s, const uint8_t *data, size_t len, config_tell tell, void *ctx);
+int up_settings_check(struct up_settings *s, const uint8_t *data, size_t len, field_report tell, void *ctx);
 
 #endif

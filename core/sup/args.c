@@ -85,12 +85,11 @@ static int join(struct fields *x, struct buf *out, struct read base, struct read
 }
 
 int args_join(struct buf *out, const uint8_t *base, size_t base_len, const uint8_t *more, size_t more_len,
-              struct spec_error *error)
+              struct field_error *error)
 {
     struct fields x;
     struct read b, m;
-    fields_init(&x, error);
-    fields_enter(&x, "args");
+    fields_init(&x, error, ERR_SPEC, "args");
     read_init(&b, base, base_len);
     read_init(&m, more, more_len);
     return join(&x, out, b, m);

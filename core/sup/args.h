@@ -4,14 +4,14 @@
 #define SUP_ARGS_H
 
 #include "base/buf.h"
-#include "sup/fields.h"
+#include "term/fields.h"
 
 /* The longest list. */
 #define SPEC_MAX_ARGS 1000u
 
 /* Appends to `out` one array: the elements of the list `base`, then those of `more`. */
 int args_join(struct buf *out, const uint8_t *base, size_t base_len, const uint8_t *more, size_t more_len,
-              struct spec_error *error);
+              struct field_error *error);
 /* The list at r as one array; the caller owns it. */
 int args_read(struct fields *x, struct read *r, uint8_t **out, size_t *len);
 

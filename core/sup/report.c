@@ -304,7 +304,7 @@ void report_duplicate(struct sup *s, uint64_t requester, const struct sup_child 
     r->pid = c->pid;
 }
 
-void report_spec_error(struct sup *s, uint64_t requester, const struct spec_error *e)
+void report_spec_error(struct sup *s, uint64_t requester, const struct field_error *e)
 {
     struct buf buf;
     struct sup_blob error = {NULL, 0};

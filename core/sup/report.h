@@ -31,7 +31,7 @@ void report_pid(struct sup *s, uint64_t requester, struct sup_child *c);
 void report_error(struct sup *s, uint64_t requester, int code, const char *child_id);
 /* The id is taken, by this child. */
 void report_duplicate(struct sup *s, uint64_t requester, const struct sup_child *c);
-void report_spec_error(struct sup *s, uint64_t requester, const struct spec_error *error);
+void report_spec_error(struct sup *s, uint64_t requester, const struct field_error *error);
 void report_start_failed(struct sup *s, uint64_t requester, struct sup_child *c,
                          const struct sup_failure *failure);
 /* Builds the error table that start, start_child and restart_child raise; returns its code. */

@@ -60,7 +60,7 @@ static bool has_names(const uint8_t *term, size_t len)
     return read_map(&r, &count) == OK && count > 0 && read_next(&r, &key) == OK && key.type == TERM_STRING;
 }
 
-static int refuse_child_spec(struct spec_error *error)
+static int refuse_child_spec(struct field_error *error)
 {
     memset(error, 0, sizeof *error);
     error->code = ERR_SIMPLE;
@@ -72,7 +72,7 @@ static int refuse_child_spec(struct spec_error *error)
 
 /* Joins the template's args with those of the child. */
 static int read_args(struct sup *s, const uint8_t *term, size_t len, struct sup_blob *out,
-                     struct spec_error *error)
+                     struct field_error *error)
 {
     const struct child_spec *t = s->spec->child_template;
     struct buf buf;
@@ -125,7 +125,7 @@ static int read_wanted(const struct sup_blob *term, struct wanted *out)
 static struct sup_child *add_simple(struct sup *s, const struct sup_entry *e, const struct wanted *wanted)
 {
     char generated[40];
-    struct spec_error error;
+    struct field_error error;
     struct sup_blob args = {NULL, 0};
     if (read_args(s, wanted->term, wanted->len, &args, &error) != OK) {
         report_spec_error(s, e->requester, &error);
@@ -146,7 +146,7 @@ static struct sup_child *add_simple(struct sup *s, const struct sup_entry *e, co
 
 static struct sup_child *add_given(struct sup *s, const struct sup_entry *e, const struct wanted *wanted)
 {
-    struct spec_error error;
+    struct field_error error;
     struct child_spec *spec = NULL;
     struct sup_child *c = NULL;
     if (child_spec_read(&spec, s->spec, wanted->term, wanted->len, &error) != OK) {

@@ -12,6 +12,12 @@
 
 #define COUNT(list) (sizeof(list) / sizeof(list)[0])
 
+static void begin_reading(struct fields *x, struct field_error *error)
+{
+    fields_init(x, error, ERR_SPEC, "");
+    x->whole = "spec";
+}
+
 /* --- values that are more than one of fields.h --- */
 
 static uint32_t get_u32(const char *bytes)
@@ -334,12 +340,12 @@ static int read_child(struct fields *x, struct read *r, const struct sup_spec *p
 }
 
 int child_spec_read(struct child_spec **out, const struct sup_spec *parent, const uint8_t *data, size_t len,
-                    struct spec_error *error)
+                    struct field_error *error)
 {
     struct fields x;
     struct read r;
     ASSERT(parent->strategy != SIMPLE_ONE_FOR_ONE);
-    fields_init(&x, error);
+    begin_reading(&x, error);
     struct child_spec *c = mem_alloc(sizeof *c + len);
     if (c == NULL)
         return fields_no_memory(&x);
@@ -572,22 +578,22 @@ static int read_supervisor(struct fields *x, struct read *r, struct sup_spec **o
     return err;
 }
 
-int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct spec_error *error)
+int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct field_error *error)
 {
     struct fields x;
     struct read r;
-    fields_init(&x, error);
+    begin_reading(&x, error);
     read_init(&r, data, len);
     return read_supervisor(&x, &r, out);
 }
 
-int sup_spec_check(const uint8_t *data, size_t len, spec_tell tell, void *ctx)
+int sup_spec_check(const uint8_t *data, size_t len, field_report tell, void *ctx)
 {
     struct sup_spec *s = NULL;
-    struct spec_error error;
+    struct field_error error;
     struct fields x;
     struct read r, whole;
-    fields_init(&x, &error);
+    begin_reading(&x, &error);
     x.tell = tell;
     x.ctx = ctx;
     read_init(&r, data, len);
@@ -615,7 +621,7 @@ void sup_spec_delete(struct sup_spec *s)
     mem_free(s);
 }
 
-int spec_error_encode(const struct spec_error *error, struct buf *out)
+int spec_error_encode(const struct field_error *error, struct buf *out)
 {
     struct build b;
     ASSERT(error->code != OK);

@@ -11,7 +11,7 @@
 #include <stdint.h>
 #include "base/buf.h"
 #include "sup/backoff.h"
-#include "sup/fields.h"
+#include "term/fields.h"
 #include "sup/selector.h"
 #include "sup/strategy.h"
 #include "sup/types.h"
@@ -88,17 +88,17 @@ struct sup_spec {
     size_t selector_at; /* of `node_selector` in the source, where a search may pass all children; 0: none */
 };
 
-int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct spec_error *error);
+int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct field_error *error);
 /* Tells of every error in a spec; returns the first one's code. */
-int sup_spec_check(const uint8_t *data, size_t len, spec_tell tell, void *ctx);
+int sup_spec_check(const uint8_t *data, size_t len, field_report tell, void *ctx);
 void sup_spec_delete(struct sup_spec *spec);
 
 /* One child for start_child of a supervisor with this spec (the strategy is not simple_one_for_one). */
 int child_spec_read(struct child_spec **out, const struct sup_spec *parent, const uint8_t *data, size_t len,
-                    struct spec_error *error);
+                    struct field_error *error);
 void child_spec_delete(struct child_spec *spec);
 
 /* Appends the error as the table Lua raises: code, message, field, child_id. */
-int spec_error_encode(const struct spec_error *error, struct buf *out);
+int spec_error_encode(const struct field_error *error, struct buf *out);
 
 #endif

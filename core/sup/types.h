@@ -6,6 +6,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include "term/fields.h"
 
 #define SUP_NO_NODE    UINT32_MAX
 #define SUP_ANY_WORKER UINT32_MAX
@@ -39,16 +40,5 @@ struct sup_function {
     uint32_t number;
     char kind; /* 'f' function, 't' table */
 };
-
-/* One error in a spec. */
-struct spec_error {
-    int code;
-    /* Path: `children[2].restart`, `restart_intensity.max_restarts`; empty: the value itself. */
-    char field[192];
-    char child_id[256]; /* the child concerned, empty if none or unnamed */
-    char message[704];  /* for people: the field, what was got, what would be valid */
-};
-
-typedef void (*spec_tell)(void *ctx, const struct spec_error *error);
 
 #endif

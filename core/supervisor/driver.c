@@ -243,7 +243,7 @@ static struct supervisor *supervisor_new(struct driver *d, const struct spawn *s
     return s;
 }
 
-static void refuse_spec(struct thread *t, struct slot *slot, struct msg *m, const struct spec_error *error)
+static void refuse_spec(struct thread *t, struct slot *slot, struct msg *m, const struct field_error *error)
 {
     struct buf buf;
     buf_init(&buf);
@@ -280,7 +280,7 @@ static unsigned levels_of(const struct str *path)
 /* Refuses a supervisor that is nested too deeply. The error shows its path. */
 static void refuse_level(struct thread *t, struct slot *slot, struct msg *m, const struct str *path)
 {
-    struct spec_error error = {.code = ERR_SPEC};
+    struct field_error error = {.code = ERR_SPEC};
     int shown = path->len < 200 ? (int)path->len : 200;
     snprintf(error.message, sizeof error.message, "more than %u supervisors inside each other: %.*s%s",
              SUP_LEVELS_MAX, shown, path->s, path->len > 200 ? "..." : "");
@@ -291,7 +291,7 @@ void driver_spawn(struct driver *d, struct thread *t, struct slot *slot, struct 
 {
     struct spawn spawn;
     struct sup_spec *spec = NULL;
-    struct spec_error error;
+    struct field_error error;
     int err = spawn_unpack(&d->rt->nodes, m, &spawn);
     if (err || !spawn.spec) {
         process_refuse_with(t, slot, m, ERR_FORMAT, NULL);

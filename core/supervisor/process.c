@@ -12,7 +12,7 @@
 #include "supervisor/starts.h"
 
 /* Room for the reply, reserved up front: a request that is done must not fail for lack of memory. */
-#define REPLY_ROOM (PID_TEXT_MAX + SPEC_MAX_NAME + 16u)
+#define REPLY_ROOM (PID_TEXT_MAX + FIELD_MAX_NAME + 16u)
 
 /* --- answering --- */
 
@@ -108,7 +108,7 @@ static struct pid branch_of(const struct supervisor *s, struct pid pid)
 
 static void refuse_to_wait(struct thread *t, struct supervisor *s, struct pid to, uint64_t ref)
 {
-    char why[SPEC_MAX_NAME + 160];
+    char why[FIELD_MAX_NAME + 160];
     snprintf(why, sizeof why,
              "the supervisor %s waits for this process to start or to end, and would answer only after that",
              s->id);

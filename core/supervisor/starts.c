@@ -251,7 +251,7 @@ void starts_ask(struct thread *t, struct supervisor *s, const struct sup_select 
     const char *name = select->selector->name;
     if (select->selector->kind == SELECT_NAMED &&
         !selectors_find(&s->driver->selectors, name, strlen(name), &f)) {
-        char why[SPEC_MAX_NAME + 80];
+        char why[FIELD_MAX_NAME + 80];
         snprintf(why, sizeof why, "no selector \"%s\" is registered on the supervisor's node", name);
         fail_unsent(t, s, select->token, ERR_NONODE, why);
     } else if (send_ask(t, s, &f, select)) {
@@ -324,7 +324,7 @@ static bool says(const struct msg *m, const char *field, const char *what)
 /* Fails a start whose function returned a process that is, or was, a child of this supervisor. */
 static void taken_by_child(struct supervisor *s, uint64_t token, struct pid pid)
 {
-    char text[PID_TEXT_MAX], why[PID_TEXT_MAX + SPEC_MAX_NAME + 80];
+    char text[PID_TEXT_MAX], why[PID_TEXT_MAX + FIELD_MAX_NAME + 80];
     struct buf buf;
     struct build b;
     pid_format(&s->driver->rt->nodes, pid, text);

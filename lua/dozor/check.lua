@@ -98,6 +98,15 @@ function M.nearest(word, known)
   return best, least
 end
 
+--- The rule and the wording are those of core/term/fields.c.
+local function fail_unknown_key(argument, key, known)
+  local near, changes = M.nearest(key, known)
+  local hint = changes <= #key / 3 + 1 and ("did you mean '%s'?"):format(near)
+    or "the valid keys are " .. table.concat(known, ", ")
+  local text = ("%s: unknown key '%s'; %s"):format(argument, key, hint)
+  error(core.make_error("bad_argument", text, { argument = argument, expected = near, got = key }), 0)
+end
+
 --- An options table: nil stands for an empty one; unknown keys raise `bad_argument` naming the nearest known
 --- one.
 ---@param argument string
@@ -112,17 +121,7 @@ function M.options(argument, value, known)
     for _, name in ipairs(known) do
       if name == key then found = true end
     end
-    if not found then
-      local near = M.nearest(tostring(key), known)
-      error(
-        core.make_error(
-          "bad_argument",
-          ("%s: unknown key '%s'; did you mean '%s'?"):format(argument, tostring(key), near),
-          { argument = argument, expected = near, got = tostring(key) }
-        ),
-        0
-      )
-    end
+    if not found then fail_unknown_key(argument, tostring(key), known) end
   end
   return value
 end

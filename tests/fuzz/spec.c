@@ -7,7 +7,7 @@
 #include "term/build.h"
 #include "term/read.h"
 
-static void look_at_error(const struct spec_error *error)
+static void look_at_error(const struct field_error *error)
 {
     struct buf out;
     buf_init(&out);
@@ -19,7 +19,7 @@ static void look_at_error(const struct spec_error *error)
     buf_fini(&out);
 }
 
-static void count_error(void *ctx, const struct spec_error *error)
+static void count_error(void *ctx, const struct field_error *error)
 {
     look_at_error(error);
     ++*(unsigned *)ctx;
@@ -29,7 +29,7 @@ static void count_error(void *ctx, const struct spec_error *error)
 static void read_supervisor(const uint8_t *data, size_t len)
 {
     struct sup_spec *spec = NULL, *again = NULL;
-    struct spec_error error;
+    struct field_error error;
     unsigned errors = 0;
     int err = sup_spec_read(&spec, data, len, &error);
     FUZZ_CHECK((sup_spec_check(data, len, count_error, &errors) == 0) == (err == 0));
@@ -59,7 +59,7 @@ static void read_child(const uint8_t *data, size_t len)
 {
     struct sup_spec *parent = NULL;
     struct child_spec *child = NULL;
-    struct spec_error error;
+    struct field_error error;
     struct buf buf;
     build_parent(&buf);
     FUZZ_CHECK(sup_spec_read(&parent, buf.data, buf.len, &error) == 0);
@@ -74,7 +74,7 @@ static void read_child(const uint8_t *data, size_t len)
 static void join_args(const uint8_t *data, size_t len)
 {
     static const uint8_t base[] = {0x92, 1, 2};
-    struct spec_error error;
+    struct field_error error;
     struct buf out;
     buf_init(&out);
     if (args_join(&out, base, sizeof base, data, len, &error) == 0)

@@ -218,7 +218,7 @@ static void make_machine(struct world *w, struct actor *a, struct sup_spec **spe
 
 static void start_supervisor(struct world *w, struct actor *a, const struct sup_spec *of)
 {
-    struct spec_error error;
+    struct field_error error;
     struct sup_spec *spec = NULL;
     int err = sup_spec_read(&spec, of->source, of->source_len, &error);
     ASSERT(err == OK);
@@ -669,7 +669,7 @@ static void run_group(struct world *w, const struct step *group, unsigned count,
 static void boot(struct world *w)
 {
     struct buf buf;
-    struct spec_error error;
+    struct field_error error;
     struct sup_spec *spec = NULL;
     struct actor *root = get(w, "r");
     buf_init(&buf);

@@ -16,7 +16,7 @@ struct simulated {
     struct files files;
     struct capture captured;
     struct up_settings up;
-    struct config_list behaviors;
+    struct string_list behaviors;
     struct sim_options options;
 };
 
@@ -41,7 +41,7 @@ static inline int simulated_teardown(void **state)
 static inline void simulated_cluster(struct simulated *s, int nodes, const char *script)
 {
     static const char *const ids[] = {SIMULATED_A, SIMULATED_B};
-    struct config_error error;
+    struct field_error error;
     char text[1024] = "{ nodes = {";
     const char *path = script ? files_write(&s->files, "main.lua", script) : NULL;
     for (int i = 0; i < nodes; i++) {

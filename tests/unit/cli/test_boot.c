@@ -7,7 +7,7 @@ static struct up_settings up;
 
 static void read_up(const char *text)
 {
-    struct config_error error;
+    struct field_error error;
     struct buf term = literal(text);
     if (up_settings_read(&up, term.data, term.len, &error))
         fail_msg("%s", error.message);

@@ -61,7 +61,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     (void)state;
-    config_list_fini(&host.given);
+    string_list_fini(&host.given);
     return 0;
 }
 

@@ -8,7 +8,7 @@
 #include "host/config.h"
 
 static struct up_settings up;
-static struct config_error error;
+static struct field_error error;
 
 static int read_up(const char *text)
 {
@@ -56,7 +56,7 @@ static void a_whole_config_gives_each_node_its_own_settings(void **state)
     assert_int_equal(up.node_count, 0);
 }
 
-static void add_message(void *ctx, const struct config_error *problem)
+static void add_message(void *ctx, const struct field_error *problem)
 {
     char *all = ctx;
     size_t len = strlen(all);
@@ -72,13 +72,12 @@ static void a_check_tells_of_every_problem_once(void **state)
     (void)state;
     assert_int_equal(up_settings_check(&up, term.data, term.len, add_message, all), ERR_CONFIG);
     assert_string_equal(
-        all,
-        "unknown key 'colour' in a cluster config; it may have cluster, behaviors, nodes, supervisors, host\n"
-        "cluster.port: expected a whole number from 0 to 65535, got \"x\"\n"
-        "cluster.seeds[1]: 'nowhere' is not a node id (name@host:port): it must read name@host:port\n"
-        "host.workers: expected a whole number from 0 to 254, got -1\n"
-        "nodes[1].id: 'bad' is not a node id (name@host:port): it must read name@host:port\n"
-        "nodes[2]: unknown key 'skript' in a node, did you mean 'script'?\n");
+        all, "unknown key 'colour'; the valid keys are cluster, behaviors, nodes, supervisors, host\n"
+             "cluster.port: expected a whole number from 0 to 65535, got \"x\"\n"
+             "cluster.seeds[1]: 'nowhere' is not a node id (name@host:port): it must read name@host:port\n"
+             "host.workers: expected a whole number from 0 to 254, got -1\n"
+             "nodes[1].id: 'bad' is not a node id (name@host:port): it must read name@host:port\n"
+             "nodes[2]: unknown key 'skript'; did you mean 'script'?\n");
     assert_int_equal(up.node_count, 3);
     up_settings_fini(&up);
     all[0] = 0;
@@ -113,11 +112,11 @@ static void a_node_needs_an_id_of_its_own_with_a_port(void **state)
 static void unknown_keys_are_named_where_they_stand(void **state)
 {
     (void)state;
-    refuses("{ node = {} }", ERR_CONFIG, "", "did you mean 'nodes'?");
-    refuses("{ nodes = { { id = \"a@127.0.0.1:9\", scirpt = \"m\" } } }", ERR_CONFIG, "nodes[1]",
+    refuses("{ node = {} }", ERR_CONFIG, "node", "did you mean 'nodes'?");
+    refuses("{ nodes = { { id = \"a@127.0.0.1:9\", scirpt = \"m\" } } }", ERR_CONFIG, "nodes[1].scirpt",
             "did you mean 'script'?");
-    refuses("{ host = { worker = 1 } }", ERR_CONFIG, "host", "did you mean 'workers'?");
-    refuses("{ cluster = { seed = {} } }", ERR_CONFIG, "cluster", "did you mean 'seeds'?");
+    refuses("{ host = { worker = 1 } }", ERR_CONFIG, "host.worker", "did you mean 'workers'?");
+    refuses("{ cluster = { seed = {} } }", ERR_CONFIG, "cluster.seed", "did you mean 'seeds'?");
 }
 
 static void wrong_types_are_named_where_they_stand(void **state)
@@ -128,7 +127,7 @@ static void wrong_types_are_named_where_they_stand(void **state)
     refuses("{ nodes = { { id = \"a@127.0.0.1:9\", attributes = { 1 } } } }", ERR_CONFIG,
             "nodes[1].attributes", "named fields");
     refuses("{ nodes = { { id = \"a@127.0.0.1:9\", args = { 1 } } } }", ERR_CONFIG, "nodes[1].args[1]",
-            "a text");
+            "a string");
     refuses("{ supervisors = { x = 1 } }", ERR_CONFIG, "supervisors", "a list of supervisor specs");
     refuses("{ host = { workers = -1 } }", ERR_CONFIG, "host.workers", "a whole number");
 }

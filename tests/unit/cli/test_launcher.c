@@ -27,7 +27,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     struct counted *l = *state;
-    config_list_fini(&l->launcher.common);
+    string_list_fini(&l->launcher.common);
     up_settings_fini(&l->up);
     files_remove(&l->files);
     free(l);
@@ -38,7 +38,7 @@ static int teardown(void **state)
 static int run(struct counted *l, const char *nodes, const char *program)
 {
     char config[1024], text[2048];
-    struct config_error error;
+    struct field_error error;
     snprintf(text, sizeof text,
              "#!/bin/bash\ncd %s\ncat <&3 >\"boot.$$\"\nname=\"${@: -1}\"\nname=\"${name##*/}\"\n%s\n",
              l->files.dir, program);
@@ -92,8 +92,8 @@ static void the_command_line_holds_options_directories_script_and_arguments(void
 {
     struct counted *l = *state;
     char expected[1024];
-    assert_int_equal(config_list_push(&l->launcher.common, "--workers", 9), 0);
-    assert_int_equal(config_list_push(&l->launcher.common, "2", 1), 0);
+    assert_int_equal(string_list_push(&l->launcher.common, "--workers", 9), 0);
+    assert_int_equal(string_list_push(&l->launcher.common, "2", 1), 0);
     assert_int_equal(run(l,
                          "{ id = \"a@127.0.0.1:1001\", script = \"m.lua\", args = { \"x y\" }, behaviors = { "
                          "\"b\", \"/c\" } }",
@@ -223,7 +223,7 @@ static void a_program_that_cannot_be_started_ends_all(void **state)
 {
     struct counted *l = *state;
     struct buf term = literal("{ nodes = { " A "," B " } }");
-    struct config_error error;
+    struct field_error error;
     assert_int_equal(up_settings_read(&l->up, term.data, term.len, &error), 0);
     buf_fini(&term);
     snprintf(l->launcher.program, sizeof l->launcher.program, "%s/none", l->files.dir);

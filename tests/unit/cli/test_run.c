@@ -195,7 +195,7 @@ static void a_launched_node_learns_its_place_from_the_pipe(void **state)
 {
     struct command *c = *state;
     struct up_settings up;
-    struct config_error error;
+    struct field_error error;
     struct buf bytes, config;
     struct build b;
     char id[64], said[80];

@@ -29,7 +29,7 @@ static int teardown(void **state)
     return 0;
 }
 
-static int read_cluster(struct cluster_settings *s, struct config_error *error)
+static int read_cluster(struct cluster_settings *s, struct field_error *error)
 {
     cluster_settings_init(s);
     return cluster_settings_read(s, buf.data, buf.len, "", error);
@@ -38,7 +38,7 @@ static int read_cluster(struct cluster_settings *s, struct config_error *error)
 static void a_cluster_map_gives_every_setting_and_comes_back_the_same(void **state)
 {
     struct cluster_settings s, again;
-    struct config_error error;
+    struct field_error error;
     struct buf out;
     (void)state;
     build_map(&b, 5);
@@ -67,7 +67,7 @@ static void a_cluster_map_gives_every_setting_and_comes_back_the_same(void **sta
 static void an_unknown_key_names_the_nearest_known_one(void **state)
 {
     struct cluster_settings s;
-    struct config_error error;
+    struct field_error error;
     (void)state;
     build_map(&b, 1);
     build_kint(&b, "down_after", 1);
@@ -79,7 +79,7 @@ static void an_unknown_key_names_the_nearest_known_one(void **state)
 static void a_malformed_seed_is_named_with_its_place(void **state)
 {
     struct cluster_settings s;
-    struct config_error error;
+    struct field_error error;
     (void)state;
     build_map(&b, 2);
     build_kstring(&b, "node_name", "a");
@@ -126,7 +126,7 @@ static void only_addresses_of_this_machine_are_loopback(void **state)
 static void a_secret_beside_certificates_is_refused(void **state)
 {
     struct cluster_settings s;
-    struct config_error error;
+    struct field_error error;
     (void)state;
     build_map(&b, 3);
     build_kstring(&b, "node_name", "a");
@@ -159,7 +159,7 @@ static void off_loopback_a_secret_of_32_bytes_is_needed(void **state)
     (void)state;
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct cluster_settings s;
-        struct config_error error;
+        struct field_error error;
         build_listening(cases[i].host, cases[i].listen, cases[i].secret);
         assert_int_equal(read_cluster(&s, &error), cases[i].err);
         cluster_settings_fini(&s);
@@ -169,7 +169,7 @@ static void off_loopback_a_secret_of_32_bytes_is_needed(void **state)
 static void times_that_contradict_each_other_are_refused(void **state)
 {
     struct cluster_settings s;
-    struct config_error error;
+    struct field_error error;
     (void)state;
     build_map(&b, 2);
     build_kstring(&b, "node_name", "a");
@@ -182,8 +182,8 @@ static void times_that_contradict_each_other_are_refused(void **state)
 static void an_option_is_the_same_from_the_command_line_and_from_a_map(void **state)
 {
     struct host_settings s;
-    struct config_error error;
-    struct config_reader x;
+    struct field_error error;
+    struct fields x;
     struct read r;
     (void)state;
     host_settings_init(&s);
@@ -205,7 +205,7 @@ static void an_option_is_the_same_from_the_command_line_and_from_a_map(void **st
     assert_int_equal(host_settings_set(&s, "colour", "red", &error), ERR_EXIST);
     build_map(&b, 1);
     build_kint(&b, "workers", 3);
-    config_reader_init(&x, &error, "host");
+    fields_init(&x, &error, ERR_CONFIG, "host");
     read_init(&r, buf.data, buf.len);
     assert_int_equal(host_settings_read(&s, &x, &r), OK);
     assert_int_equal(s.workers, 3);
@@ -214,7 +214,7 @@ static void an_option_is_the_same_from_the_command_line_and_from_a_map(void **st
 static void a_cluster_config_needs_nodes_with_ids_of_their_own(void **state)
 {
     struct up_settings up;
-    struct config_error error;
+    struct field_error error;
     (void)state;
     build_map(&b, 1);
     build_key(&b, "nodes");

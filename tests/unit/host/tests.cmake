@@ -1,6 +1,6 @@
-set(tests config config_read requests events history ranking network cluster drain shutdown service host ports script)
+set(tests config requests events history ranking network cluster drain shutdown service host ports script)
 dz_unit_test(host ${tests})
-dz_fault_test(host config_read host)
+dz_fault_test(host host)
 # Hosts of the C API.
 foreach(test ${tests})
   target_link_libraries(test_host_${test} PRIVATE dz_cli)

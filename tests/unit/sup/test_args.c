@@ -8,7 +8,7 @@ static void args_of_the_template_come_first(void **state)
     struct buf base = literal("{ 1 }"), more = literal("{ 2 = \"b\" }"), none = literal("{}"),
                bad = literal("{ x = 1 }");
     struct buf out;
-    struct spec_error error;
+    struct field_error error;
     char text[64];
     buf_init(&out);
     assert_int_equal(args_join(&out, base.data, base.len, more.data, more.len, &error), 0);
@@ -31,7 +31,7 @@ static void joined_args_have_a_limit_together(void **state)
 {
     (void)state;
     struct buf many = literal("{ 600 = 1 }"), out;
-    struct spec_error error;
+    struct field_error error;
     buf_init(&out);
     assert_int_equal(args_join(&out, many.data, many.len, many.data, many.len, &error), ERR_SPEC);
     assert_string_equal(error.message, "args: more than 1000 args in all");

@@ -22,7 +22,7 @@ static void a_spec_without_memory_is_an_error_and_leaves_nothing(void **state)
     int err;
     do {
         struct sup_spec *spec = NULL;
-        struct spec_error error;
+        struct field_error error;
         fault_alloc_fail_at(n++);
         err = sup_spec_read(&spec, term.data, term.len, &error);
         if (err != OK) {

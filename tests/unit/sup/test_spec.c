@@ -90,13 +90,13 @@ static void nested_specs_are_checked_before_anything_starts(void **state)
     expect_error("{ children = { { id = \"in\", supervisor = { children = { { id = \"x\", behavior = \"w\", "
                  "restart = \"permanant\" } } } } } }",
                  ERR_SPEC, "children[1].supervisor.children[1].restart",
-                 "(child \"x\"): got \"permanant\", expected \"permanent\", \"transient\" or \"temporary\"");
+                 "(child \"x\"): expected \"permanent\", \"transient\" or \"temporary\", got \"permanant\"");
 }
 
 static void wrong_values_say_what_would_be_valid(void **state)
 {
     (void)state;
-    expect_error("{ strategy = 1 }", ERR_SPEC, "strategy", "got 1, expected \"one_for_one\"");
+    expect_error("{ strategy = 1 }", ERR_SPEC, "strategy", "or \"simple_one_for_one\", got 1");
     expect_error("{ on_supervisor_loss = \"keep\" }", ERR_SPEC, "on_supervisor_loss", "expected \"stop\"");
     expect_error("{ restart_intensity = { max_restarts = -1 } }", ERR_SPEC, "restart_intensity.max_restarts",
                  "whole number");
@@ -146,7 +146,7 @@ static void wrong_values_say_what_would_be_valid(void **state)
                  "children[1].mailbox_limit", "above 0");
 }
 
-static void add_message(void *ctx, const struct spec_error *problem)
+static void add_message(void *ctx, const struct field_error *problem)
 {
     char *all = ctx;
     size_t len = strlen(all);
@@ -165,12 +165,12 @@ static void a_check_tells_of_every_problem_once(void **state)
     assert_int_equal(sup_spec_check(term.data, term.len, add_message, all), ERR_SPEC);
     buf_fini(&term);
     const char *const parts[] = {
-        "invalid_spec: strategy: got \"x\"",
-        "invalid_spec: colour: unknown key",
-        "invalid_spec: restart_intensity.within_ms: got 0",
-        "invalid_spec: restart_intensity.max: unknown key",
-        "invalid_spec: children[1].restart (child \"a\"): got 1",
-        "invalid_spec: children[1].args (child \"a\"): got 2",
+        "invalid_spec: strategy: expected",
+        "invalid_spec: spec: unknown key 'colour'",
+        "invalid_spec: restart_intensity.within_ms: expected",
+        "invalid_spec: restart_intensity: unknown key 'max'",
+        "invalid_spec: children[1].restart (child \"a\"): expected",
+        "invalid_spec: children[1].args (child \"a\"): expected",
         "invalid_spec: children[2] (child \"b\"): one of behavior",
         "invalid_spec: children[3].supervisor.children[1] (child \"i\"): one of behavior",
         "duplicate_child: children[5] (child \"c\"): the id is there twice",
@@ -206,7 +206,7 @@ static void the_codes_of_misuse_are_their_own(void **state)
 static void errors_travel_as_tables(void **state)
 {
     (void)state;
-    struct spec_error error = {ERR_SPEC, "children[1].restart", "a", "no"};
+    struct field_error error = {ERR_SPEC, "children[1].restart", "a", "no"};
     struct buf out;
     char text[128];
     buf_init(&out);
@@ -276,7 +276,8 @@ static void significant_children_default_to_temporary(void **state)
                  "children[1].significant", "auto_shutdown");
 }
 
-static int read_child(const char *parent, const char *text, struct child_spec **out, struct spec_error *error)
+static int read_child(const char *parent, const char *text, struct child_spec **out,
+                      struct field_error *error)
 {
     struct sup_spec *s = read_spec(parent);
     struct buf term = literal(text);
@@ -289,7 +290,7 @@ static int read_child(const char *parent, const char *text, struct child_spec **
 static void refused(const char *text, const char *field, const char *part)
 {
     struct child_spec *c = NULL;
-    struct spec_error error;
+    struct field_error error;
     assert_int_equal(read_child("{}", text, &c, &error), ERR_SPEC);
     assert_null(c);
     assert_string_equal(error.field, field);
@@ -300,7 +301,7 @@ static void refused(const char *text, const char *field, const char *part)
 static struct child_spec *child(const char *text)
 {
     struct child_spec *c = NULL;
-    struct spec_error error;
+    struct field_error error;
     if (read_child("{}", text, &c, &error))
         fail_msg("%s", error.message);
     return c;
@@ -366,7 +367,7 @@ static void a_significant_child_needs_a_supervisor_that_heeds_it(void **state)
 {
     (void)state;
     struct child_spec *c = NULL;
-    struct spec_error error;
+    struct field_error error;
     refused("{ id = \"a\", behavior = \"w\", significant = true }", "significant", "needs auto_shutdown");
     refused("{ id = \"a\", behavior = \"w\", significant = true, restart = \"permanent\" }", "significant",
             "a permanent child");
@@ -422,7 +423,7 @@ static void an_error_names_the_innermost_child(void **state)
 {
     (void)state;
     struct child_spec *c = NULL;
-    struct spec_error error;
+    struct field_error error;
     assert_int_equal(
         read_child("{}",
                    "{ id = \"outer\", supervisor = { children = { { id = \"inner\", behavior = 5 } } } }", &c,
@@ -482,7 +483,7 @@ static void what_is_no_selector_says_what_would_be_one(void **state)
     expect_error("{ node_selector = {} }", ERR_SPEC, "node_selector", "{ node = id }");
     expect_error("{ node_selector = 7 }", ERR_SPEC, "node_selector", "or a function");
     expect_error("{ node_selector = table }", ERR_SPEC, "node_selector", "or a function");
-    expect_error("{ node_selector = { nod = \"b@h:2\" } }", ERR_SPEC, "node_selector.nod", "\"node\"");
+    expect_error("{ node_selector = { nod = \"b@h:2\" } }", ERR_SPEC, "node_selector.nod", "'node'");
     expect_error("{ node_selector = { node = \"b\" } }", ERR_SPEC, "node_selector.node", "name@host:port");
     expect_error("{ node_selector = { node = \"b@h\" } }", ERR_SPEC, "node_selector.node", "name@host:port");
     expect_error("{ node_selector = { node = 5 } }", ERR_SPEC, "node_selector.node", "name@host:port");
@@ -523,7 +524,7 @@ static void backoff_that_makes_no_sense_is_refused(void **state)
     child_error("backoff = { initial_ms = 1, factor = \"2\" }", "backoff.factor", "not below 1");
     child_error("backoff = { initial_ms = 1, reset_after_ms = true }", "backoff.reset_after_ms",
                 "milliseconds");
-    child_error("backoff = { initial = 1 }", "backoff.initial", "\"initial_ms\"");
+    child_error("backoff = { initial = 1 }", "backoff.initial", "'initial_ms'");
 }
 
 static void args_are(const char *args, const char *expected)

@@ -374,7 +374,7 @@ static inline struct world *world_new(const char *spec_text)
     struct world *w = calloc(1, sizeof *w);
     struct buf term = literal(spec_text);
     struct sup_spec *spec = NULL;
-    struct spec_error error;
+    struct field_error error;
     assert_non_null(w);
     if (sup_spec_read(&spec, term.data, term.len, &error) != 0)
         fail_msg("%s", error.message);

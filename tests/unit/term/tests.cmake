@@ -1,2 +1,2 @@
-dz_unit_test(term term build fault read json)
-dz_fault_test(term fault)
+dz_unit_test(term term build fault read json fields fields_owned)
+dz_fault_test(term fault fields_owned)

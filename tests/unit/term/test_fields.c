@@ -1,7 +1,9 @@
 /* test_fields.c - what each type of field takes, what is said of the rest, and the path it is said with. */
 #include <stdio.h>
-#include "spec_text.h"
+#include "../sup/literal.h"
 #include "base/alloc.h"
+#include "base/err.h"
+#include "term/fields.h"
 
 struct record {
     bool flag;
@@ -28,13 +30,13 @@ static const struct field fields[] = {
 };
 #undef AT
 
-static int read_record(const char *text, struct record *record, uint32_t *given, struct spec_error *error)
+static int read_record(const char *text, struct record *record, uint32_t *given, struct field_error *error)
 {
     struct buf term = literal(text);
     struct fields x;
     struct read r;
     memset(record, 0, sizeof *record);
-    fields_init(&x, error);
+    fields_init(&x, error, ERR_SPEC, "");
     fields_enter(&x, "f");
     read_init(&r, term.data, term.len);
     int err = fields_read(&x, &r, fields, sizeof fields / sizeof fields[0], record, given);
@@ -47,7 +49,7 @@ static int read_record(const char *text, struct record *record, uint32_t *given,
 static struct record taken(const char *text)
 {
     struct record record;
-    struct spec_error error;
+    struct field_error error;
     if (read_record(text, &record, NULL, &error))
         fail_msg("%s", error.message);
     return record;
@@ -56,7 +58,7 @@ static struct record taken(const char *text)
 static void refused(const char *text, const char *message)
 {
     struct record record;
-    struct spec_error error;
+    struct field_error error;
     assert_int_equal(read_record(text, &record, NULL, &error), ERR_SPEC);
     assert_int_equal(error.code, ERR_SPEC);
     assert_string_equal(error.message, message);
@@ -69,16 +71,16 @@ static void a_time_is_rounded_up_or_infinite(void **state)
     assert_int_equal(taken("{ ms = 0 }").ms, 0);
     assert_int_equal(taken("{ ms = 1.2 }").ms, 2);
     assert_int_equal(taken("{ ms = 9007199254740992 }").ms, 9007199254740992u);
-    assert_true(taken("{ ms = inf }").ms == TIME_INFINITY);
-    assert_true(taken("{ ms = \"infinity\" }").ms == TIME_INFINITY);
-    refused("{ ms = -1 }", "f.ms: got -1, expected milliseconds (a number not below 0) or \"infinity\"");
+    assert_true(taken("{ ms = inf }").ms == UINT64_MAX);
+    assert_true(taken("{ ms = \"infinity\" }").ms == UINT64_MAX);
+    refused("{ ms = -1 }", "f.ms: expected milliseconds (a number not below 0) or \"infinity\", got -1");
     refused("{ ms = \"soon\" }",
-            "f.ms: got \"soon\", expected milliseconds (a number not below 0) or \"infinity\"");
+            "f.ms: expected milliseconds (a number not below 0) or \"infinity\", got \"soon\"");
     refused("{ ms = 1e300 }",
-            "f.ms: got 1e+300, expected milliseconds (a number not below 0) or \"infinity\"");
+            "f.ms: expected milliseconds (a number not below 0) or \"infinity\", got 1e+300");
     assert_int_equal(taken("{ soon = 0.5 }").ms, 1);
-    refused("{ soon = 0 }", "f.soon: got 0, expected a while");
-    refused("{ soon = -0.5 }", "f.soon: got -0.5, expected a while");
+    refused("{ soon = 0 }", "f.soon: expected a while, got 0");
+    refused("{ soon = -0.5 }", "f.soon: expected a while, got -0.5");
 }
 
 static void a_name_has_1_to_255_bytes(void **state)
@@ -92,18 +94,18 @@ static void a_name_has_1_to_255_bytes(void **state)
     assert_int_equal(strlen(r.name), 255);
     mem_free(r.name);
     strcpy(text + head + 255, "n\" }");
-    struct spec_error error;
+    struct field_error error;
     assert_int_equal(read_record(text, &r, NULL, &error), ERR_SPEC);
     assert_non_null(strstr(error.message, "a string of 1 to 255 bytes"));
-    refused("{ name = \"\" }", "f.name: got \"\", expected a string of 1 to 255 bytes without zero bytes");
-    refused("{ name = 7 }", "f.name: got 7, expected a string of 1 to 255 bytes without zero bytes");
+    refused("{ name = \"\" }", "f.name: expected a string of 1 to 255 bytes without zero bytes, got \"\"");
+    refused("{ name = 7 }", "f.name: expected a string of 1 to 255 bytes without zero bytes, got 7");
 }
 
 static void a_registered_name_does_not_begin_like_a_pid(void **state)
 {
     (void)state;
     refused("{ registered = \"<a\" }",
-            "f.registered: got \"<a\", expected a name that does not begin with \"<\"");
+            "f.registered: expected a name that does not begin with \"<\", got \"<a\"");
     struct record r = taken("{ registered = \"a<\" }");
     assert_string_equal(r.name, "a<");
     mem_free(r.name);
@@ -113,27 +115,27 @@ static void a_word_is_one_of_those_listed(void **state)
 {
     (void)state;
     assert_int_equal(taken("{ word = \"blue\" }").word, 2);
-    refused("{ word = \"pink\" }", "f.word: got \"pink\", expected \"red\", \"green\" or \"blue\"");
-    refused("{ word = 1 }", "f.word: got 1, expected \"red\", \"green\" or \"blue\"");
+    refused("{ word = \"pink\" }", "f.word: expected \"red\", \"green\" or \"blue\", got \"pink\"");
+    refused("{ word = 1 }", "f.word: expected \"red\", \"green\" or \"blue\", got 1");
 }
 
 static void numbers_and_counts_have_bounds_and_booleans_are_two(void **state)
 {
     (void)state;
     assert_true(taken("{ number = 0.5 }").number == 0.5);
-    refused("{ number = 1.5 }", "f.number: got 1.5, expected a half");
+    refused("{ number = 1.5 }", "f.number: expected a half, got 1.5");
     assert_int_equal(taken("{ count = 7 }").count, 7);
-    refused("{ count = 8 }", "f.count: got 8, expected a few");
-    refused("{ count = 1.5 }", "f.count: got 1.5, expected a few");
+    refused("{ count = 8 }", "f.count: expected a few, got 8");
+    refused("{ count = 1.5 }", "f.count: expected a few, got 1.5");
     assert_true(taken("{ flag = true }").flag);
-    refused("{ flag = 1 }", "f.flag: got 1, expected true or false");
+    refused("{ flag = 1 }", "f.flag: expected true or false, got 1");
 }
 
 static void a_table_tells_which_fields_were_given(void **state)
 {
     (void)state;
     struct record record;
-    struct spec_error error;
+    struct field_error error;
     uint32_t given = 9;
     assert_int_equal(read_record("{ later = { 1, 2 }, flag = false, ms = 1 }", &record, &given, &error), OK);
     assert_int_equal(given, 5);
@@ -145,10 +147,10 @@ static void what_is_no_table_of_known_fields_is_refused(void **state)
 {
     (void)state;
     refused("{ flag = true, flag = false }", "f.flag: the key is there twice");
-    refused("{ flagg = true }", "f.flagg: unknown key \"flagg\", the nearest known key is \"flag\"");
-    refused("{ 1 }", "f: got {1}, expected a table with named fields");
-    refused("1", "f: got 1, expected a table");
-    refused("{ 1 = true }", "f: got 1, expected a string as key");
+    refused("{ flagg = true }", "f: unknown key 'flagg'; did you mean 'flag'?");
+    refused("{ 1 }", "f: expected a table with named fields, got {1}");
+    refused("1", "f: expected a table with named fields, got 1");
+    refused("{ 1 = true }", "f: expected a string as key, got 1");
 }
 
 static void a_list_is_an_array_or_a_table_without_entries(void **state)
@@ -161,11 +163,11 @@ static void a_list_is_an_array_or_a_table_without_entries(void **state)
     } cases[] = {{"{ 1, 2 }", OK, 2}, {"{}", OK, 0}, {"{ x = 1 }", ERR_SPEC, 9}, {"\"x\"", ERR_SPEC, 9}};
     for (size_t i = 0; i < 4; i++) {
         struct buf term = literal(cases[i].text);
-        struct spec_error error;
+        struct field_error error;
         struct fields x;
         struct read r;
         uint32_t count = 9;
-        fields_init(&x, &error);
+        fields_init(&x, &error, ERR_SPEC, "");
         read_init(&r, term.data, term.len);
         assert_int_equal(fields_list(&x, &r, "a list", &count), cases[i].err);
         assert_int_equal(count, cases[i].count);
@@ -177,10 +179,10 @@ static void a_list_is_an_array_or_a_table_without_entries(void **state)
 static void a_path_too_long_is_cut_and_restored(void **state)
 {
     (void)state;
-    struct spec_error error;
+    struct field_error error;
     struct fields x;
     size_t marks[64];
-    fields_init(&x, &error);
+    fields_init(&x, &error, ERR_SPEC, "");
     for (int i = 0; i < 64; i++)
         marks[i] = i % 2 ? fields_enter_index(&x, 4000000000u) : fields_enter(&x, "children");
     assert_int_equal(strlen(x.path), sizeof x.path - 1);
@@ -189,6 +191,7 @@ static void a_path_too_long_is_cut_and_restored(void **state)
     for (int i = 64; i-- > 0;)
         fields_leave(&x, marks[i]);
     assert_string_equal(x.path, "");
+    x.whole = "spec";
     x.child_id = "kid and more";
     x.child_id_len = 3;
     fields_fail(&x, ERR_DUPLICATECHILD, "twice");

@@ -1,31 +1,34 @@
-/* test_config_read.c - maps read field by field: every kind of field, and how each mistake is named. */
+/* test_fields_owned.c - fields whose values the record owns: strings, lists and terms, also without memory. */
 #include "../sup/literal.h"
 
 #include <stdio.h>
 
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/near.h"
 #include "fault_alloc.h"
-#include "host/config_read.h"
+#include "term/fields.h"
 
 struct target {
     char *text;
     bool flag;
     uint64_t count;
-    struct config_list texts;
-    struct config_term term;
+    struct string_list texts;
+    struct term_copy term;
 };
 
 #define AT(member) offsetof(struct target, member)
-static const struct config_field fields[] = {
-    {"text", CONFIG_TEXT, .offset = AT(text)},          {"flag", CONFIG_BOOL, .offset = AT(flag)},
-    {"count", CONFIG_COUNT, .offset = AT(count), 2, 9}, {"texts", CONFIG_TEXTS, .offset = AT(texts)},
-    {"anything", CONFIG_TERM, .offset = AT(term)},
+static const struct field fields[] = {
+    {"text", FIELD_STRING, .at = AT(text)},
+    {"flag", FIELD_BOOL, .at = AT(flag)},
+    {"count", FIELD_COUNT, .at = AT(count), .least = 2, .most = 9},
+    {"texts", FIELD_STRINGS, .at = AT(texts)},
+    {"anything", FIELD_TERM, .at = AT(term)},
 };
 #define FIELDS (sizeof fields / sizeof fields[0])
 
 static struct target target;
-static struct config_error error;
+static struct field_error error;
 
 static int setup(void **state)
 {
@@ -39,7 +42,7 @@ static int teardown(void **state)
 {
     (void)state;
     mem_free(target.text);
-    config_list_fini(&target.texts);
+    string_list_fini(&target.texts);
     mem_free(target.term.data);
     assert_int_equal(fault_alloc_live(), 0);
     return 0;
@@ -47,11 +50,11 @@ static int teardown(void **state)
 
 static int read_term(const uint8_t *data, size_t len)
 {
-    struct config_reader x;
+    struct fields x;
     struct read r;
-    config_reader_init(&x, &error, "settings");
+    fields_init(&x, &error, ERR_CONFIG, "settings");
     read_init(&r, data, len);
-    return config_read_table(&x, &r, "a target", fields, FIELDS, &target);
+    return fields_read(&x, &r, fields, FIELDS, &target, NULL);
 }
 
 static int read_text(const char *text)
@@ -68,7 +71,8 @@ static void refuses(const char *text, const char *field, const char *what)
     char message[640];
     assert_int_equal(read_text(text), ERR_CONFIG);
     assert_int_equal(error.code, ERR_CONFIG);
-    assert_string_equal(error.field, field);
+    if (!strstr(what, "unknown key"))
+        assert_string_equal(error.field, field);
     snprintf(message, sizeof message, "%s: %s", field, what);
     assert_string_equal(error.message, message);
 }
@@ -110,19 +114,20 @@ static void a_field_read_again_takes_the_place_of_what_was_there(void **state)
 static void an_unknown_key_is_named_with_the_nearest_known_one(void **state)
 {
     (void)state;
-    refuses("{ txet = \"a\" }", "settings", "unknown key 'txet' in a target, did you mean 'text'?");
+    refuses("{ txet = \"a\" }", "settings", "unknown key 'txet'; did you mean 'text'?");
+    assert_string_equal(error.field, "settings.txet");
     refuses("{ completely_else = 1 }", "settings",
-            "unknown key 'completely_else' in a target; it may have text, flag, count, texts, anything");
+            "unknown key 'completely_else'; the valid keys are text, flag, count, texts, anything");
 }
 
 static void a_value_of_another_type_is_shown_with_its_field(void **state)
 {
     (void)state;
-    refuses("{ text = 7 }", "settings.text", "expected a text that is not empty, got 7");
-    refuses("{ text = \"\" }", "settings.text", "expected a text that is not empty, got \"\"");
+    refuses("{ text = 7 }", "settings.text", "expected a non-empty string, got 7");
+    refuses("{ text = \"\" }", "settings.text", "expected a non-empty string, got \"\"");
     refuses("{ flag = 1 }", "settings.flag", "expected true or false, got 1");
-    refuses("{ texts = \"x\" }", "settings.texts", "expected a list of at most 1024 texts, got \"x\"");
-    refuses("{ texts = { \"x\", 2 } }", "settings.texts[2]", "expected a text, got 2");
+    refuses("{ texts = \"x\" }", "settings.texts", "expected a list of at most 1024 strings, got \"x\"");
+    refuses("{ texts = { \"x\", 2 } }", "settings.texts[2]", "expected a string, got 2");
     refuses("{ 1, 2 }", "settings", "expected a table with named fields, got {1, 2}");
 }
 
@@ -183,20 +188,20 @@ static void malformed_bytes_are_an_error_and_never_read_past_their_end(void **st
 
 static void a_path_too_long_for_its_room_is_cut_and_taken_back_whole(void **state)
 {
-    struct config_reader x;
+    struct fields x;
     char key[200];
     (void)state;
     memset(key, 'k', sizeof key);
     key[sizeof key - 1] = 0;
-    config_reader_init(&x, &error, "a");
-    size_t mark = config_enter(&x, key);
-    size_t deeper = config_enter_index(&x, 3);
-    assert_int_equal(config_fail(&x, ERR_CONFIG, "%s", key), ERR_CONFIG);
+    fields_init(&x, &error, ERR_CONFIG, "a");
+    size_t mark = fields_enter(&x, key);
+    size_t deeper = fields_enter_index(&x, 3);
+    assert_int_equal(fields_fail(&x, ERR_CONFIG, "%s", key), ERR_CONFIG);
     assert_true(strlen(error.field) < sizeof error.field);
     assert_true(strlen(error.message) < sizeof error.message);
-    config_leave(&x, deeper);
-    config_leave(&x, mark);
-    config_fail(&x, ERR_NODEID, "b");
+    fields_leave(&x, deeper);
+    fields_leave(&x, mark);
+    fields_fail(&x, ERR_NODEID, "b");
     assert_string_equal(error.message, "a: b");
 }
 
@@ -223,12 +228,12 @@ static void the_nearest_word_is_one_that_is_really_near(void **state)
     static const char *const names[] = {"workers", "work", "spin_us"};
     char word[64];
     (void)state;
-    assert_string_equal(config_nearest("worker", 6, names, 3), "workers");
-    assert_string_equal(config_nearest("work", 4, names, 3), "work");
-    assert_null(config_nearest("secret", 6, names, 3));
-    assert_null(config_nearest("", 0, NULL, 0));
+    assert_string_equal(near_misspelt("worker", 6, names, 3), "workers");
+    assert_string_equal(near_misspelt("work", 4, names, 3), "work");
+    assert_null(near_misspelt("secret", 6, names, 3));
+    assert_null(near_misspelt("", 0, NULL, 0));
     memset(word, 'w', sizeof word);
-    assert_null(config_nearest(word, sizeof word, names, 3));
+    assert_null(near_misspelt(word, sizeof word, names, 3));
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

@@ -1,6 +1,5 @@
-#include "sup/fields.h"
+#include "term/fields.h"
 
-#include <limits.h>
 #include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -13,12 +12,36 @@
 
 #define FIELDS_MAX 32u /* fields of one table: each has a bit, which finds repeated keys */
 #define KEY_SHOWN  48u
+#define LIST_MAX   1024u
 
-void fields_init(struct fields *x, struct spec_error *error)
+void string_list_fini(struct string_list *list)
+{
+    for (size_t i = 0; i < list->count; i++)
+        mem_free(list->items[i]);
+    mem_free(list->items);
+    memset(list, 0, sizeof *list);
+}
+
+int string_list_push(struct string_list *list, const char *s, size_t len)
+{
+    char **items = mem_realloc(list->items, (list->count + 1) * sizeof *items);
+    if (!items)
+        return ERR_NOMEM;
+    list->items = items;
+    items[list->count] = mem_strndup(s, len);
+    if (!items[list->count])
+        return ERR_NOMEM;
+    list->count++;
+    return OK;
+}
+
+void fields_init(struct fields *x, struct field_error *error, int code, const char *path)
 {
     memset(x, 0, sizeof *x);
     memset(error, 0, sizeof *error);
     x->error = error;
+    x->code = code;
+    fields_enter(x, path);
 }
 
 /* --- the path --- */
@@ -70,8 +93,8 @@ void fields_leave(struct fields *x, size_t mark)
 
 int fields_fail(struct fields *x, int code, const char *format, ...)
 {
-    struct spec_error *e = x->error;
-    char what[384];
+    struct field_error *e = x->error;
+    char what[420];
     va_list args;
     va_start(args, format);
     vsnprintf(what, sizeof what, format, args);
@@ -79,11 +102,11 @@ int fields_fail(struct fields *x, int code, const char *format, ...)
     e->code = code;
     snprintf(e->field, sizeof e->field, "%s", x->path);
     snprintf(e->child_id, sizeof e->child_id, "%.*s", (int)x->child_id_len, x->child_id ? x->child_id : "");
-    const char *where = e->field[0] ? e->field : "spec";
+    const char *where = e->field[0] ? e->field : x->whole ? x->whole : "";
     if (e->child_id[0])
         snprintf(e->message, sizeof e->message, "%s (child \"%.64s\"): %s", where, e->child_id, what);
     else
-        snprintf(e->message, sizeof e->message, "%s: %s", where, what);
+        snprintf(e->message, sizeof e->message, "%s%s%s", where, *where ? ": " : "", what);
     return code;
 }
 
@@ -100,7 +123,7 @@ int fields_wrong(struct fields *x, const struct read *r, const char *expected)
     char got[96] = "malformed bytes";
     if (read_skip(&copy, &data, &len) == OK)
         term_print(data, len, got, sizeof got);
-    return fields_fail(x, ERR_SPEC, "got %s, expected %s", got, expected);
+    return fields_fail(x, x->code, "expected %s, got %s", expected, got);
 }
 
 bool fields_go_on(struct fields *x, struct read *r, const struct read *value)
@@ -139,12 +162,60 @@ bool fields_is_infinity(struct read *r)
     return true;
 }
 
+static int read_one_string(struct fields *x, struct read *r, char **out)
+{
+    const char *s;
+    size_t len;
+    struct read copy = *r;
+    if (read_string(&copy, &s, &len) || len == 0 || memchr(s, 0, len))
+        return fields_wrong(x, r, "a non-empty string");
+    *r = copy;
+    mem_free(*out);
+    *out = mem_strndup(s, len);
+    return *out ? OK : fields_no_memory(x);
+}
+
+static int read_strings(struct fields *x, struct read *r, struct string_list *list)
+{
+    uint32_t count;
+    struct read copy = *r;
+    if (read_array(&copy, &count) || count > LIST_MAX)
+        return fields_wrong(x, r, "a list of at most 1024 strings");
+    *r = copy;
+    string_list_fini(list);
+    for (uint32_t i = 0; i < count; i++) {
+        const char *s;
+        size_t len;
+        size_t mark = fields_enter_index(x, i + 1);
+        copy = *r;
+        if (read_string(&copy, &s, &len) || memchr(s, 0, len))
+            return fields_wrong(x, r, "a string");
+        *r = copy;
+        if (string_list_push(list, s, len))
+            return fields_no_memory(x);
+        fields_leave(x, mark);
+    }
+    return OK;
+}
+
+static int copy_term(struct fields *x, struct read *r, struct term_copy *out)
+{
+    const uint8_t *data;
+    size_t len;
+    if (read_skip(r, &data, &len))
+        return fields_fail(x, ERR_FORMAT, "malformed bytes");
+    mem_free(out->data);
+    out->data = (uint8_t *)mem_strndup((const char *)data, len);
+    out->len = len;
+    return out->data ? OK : fields_no_memory(x);
+}
+
 static int read_name(struct fields *x, struct read *r, const struct field *f, char **out)
 {
     const char *s;
     size_t len;
     struct read copy = *r;
-    if (read_string(&copy, &s, &len) != OK || len == 0 || len > SPEC_MAX_NAME || memchr(s, 0, len) != NULL)
+    if (read_string(&copy, &s, &len) != OK || len == 0 || len > FIELD_MAX_NAME || memchr(s, 0, len) != NULL)
         return fields_wrong(x, r, "a string of 1 to 255 bytes without zero bytes");
     if (f->type == FIELD_REGISTERED && s[0] == '<')
         return fields_wrong(x, r, "a name that does not begin with \"<\"");
@@ -168,7 +239,7 @@ static int read_word(struct fields *x, struct read *r, const struct field *f, vo
         const char *join = i == 0 ? "" : f->words[i + 1] ? ", " : " or ";
         len += (size_t)snprintf(expected + len, sizeof expected - len, "%s\"%s\"", join, f->words[i]);
     }
-    return fields_wrong(x, r, expected);
+    return fields_wrong(x, r, f->expected ? f->expected : expected);
 }
 
 /* Above 2^53 a double no longer counts milliseconds one by one. */
@@ -179,7 +250,7 @@ static int read_time(struct fields *x, struct read *r, const struct field *f, ui
     struct read copy = *r;
     double ms;
     if (fields_is_infinity(r)) {
-        *out = TIME_INFINITY;
+        *out = UINT64_MAX;
         return OK;
     }
     if (read_number(&copy, &ms) != OK || !(ceil(ms) >= f->least && ms >= 0 && ms <= TIME_MAX))
@@ -205,19 +276,26 @@ static int read_count(struct fields *x, struct read *r, const struct field *f, u
 {
     struct read copy = *r;
     uint64_t v;
-    if (read_uint(&copy, &v) != OK || (double)v < f->least || (double)v > f->most)
-        return fields_wrong(x, r, f->expected);
+    if (read_uint(&copy, &v) != OK || (double)v < f->least || (double)v > f->most) {
+        char range[96];
+        snprintf(range, sizeof range, "a whole number from %.0f to %.0f", f->least, f->most);
+        return fields_wrong(x, r, f->expected ? f->expected : range);
+    }
     *out = v;
     *r = copy;
     return OK;
 }
 
-int fields_value(struct fields *x, struct read *r, const struct field *f, void *record)
+static int read_value(struct fields *x, struct read *r, const struct field *f, void *record)
 {
     void *target = (char *)record + f->at;
     switch (f->type) {
     case FIELD_BOOL:
         return read_bool(r, target) == OK ? OK : fields_wrong(x, r, "true or false");
+    case FIELD_STRING:
+        return read_one_string(x, r, target);
+    case FIELD_STRINGS:
+        return read_strings(x, r, target);
     case FIELD_NAME:
     case FIELD_REGISTERED:
         return read_name(x, r, f, target);
@@ -229,6 +307,10 @@ int fields_value(struct fields *x, struct read *r, const struct field *f, void *
         return read_number_field(x, r, f, target);
     case FIELD_COUNT:
         return read_count(x, r, f, target);
+    case FIELD_TERM:
+        return copy_term(x, r, target);
+    case FIELD_TABLE:
+        return fields_read(x, r, f->table, f->table_count, record, NULL);
     case FIELD_LATER:
         return read_skip(r, NULL, NULL) == OK ? OK : fields_wrong(x, r, "a value");
     case FIELD_OWN:
@@ -237,16 +319,46 @@ int fields_value(struct fields *x, struct read *r, const struct field *f, void *
     return f->read(x, r, target);
 }
 
+int fields_value(struct fields *x, struct read *r, const struct field *f, void *record)
+{
+    struct read from = *r;
+    int err = read_value(x, r, f, record);
+    return err || !f->check ? err : f->check(x, &from, record);
+}
+
+int fields_check_map(struct fields *x, const struct read *r, void *record)
+{
+    uint32_t count;
+    struct read copy = *r;
+    (void)record;
+    if (read_map(&copy, &count) && (read_array(&copy, &count) || count > 0))
+        return fields_wrong(x, r, "a table with named fields");
+    return OK;
+}
+
 /* --- tables --- */
 
+/* The message names the table, and the error's field the key in it. `options` of lua/dozor/check.lua uses the
+ * same wording. */
 static int unknown_key(struct fields *x, const struct field *list, size_t count, const char *key, size_t len)
 {
     const char *names[FIELDS_MAX];
-    for (size_t i = 0; i < count; i++)
+    char valid[320] = "";
+    int shown = (int)(len < KEY_SHOWN ? len : KEY_SHOWN);
+    for (size_t i = 0; i < count; i++) {
+        size_t at = strlen(valid);
         names[i] = list[i].name;
-    const char *nearest = near_name(key, len, names, count, UINT_MAX);
-    return fields_fail(x, ERR_SPEC, "unknown key \"%.*s\", the nearest known key is \"%s\"",
-                       (int)(len < 64 ? len : 64), key, nearest ? nearest : names[0]);
+        snprintf(valid + at, sizeof valid - at, "%s%s", i ? ", " : "", names[i]);
+    }
+    const char *meant = near_misspelt(key, len, names, count);
+    if (meant)
+        fields_fail(x, x->code, "unknown key '%.*s'; did you mean '%s'?", shown, key, meant);
+    else
+        fields_fail(x, x->code, "unknown key '%.*s'; the valid keys are %s", shown, key, valid);
+    size_t mark = enter(x, key, len);
+    memcpy(x->error->field, x->path, sizeof x->path);
+    fields_leave(x, mark);
+    return x->code;
 }
 
 static const struct field *find(const struct field *list, size_t count, const char *key, size_t len)
@@ -268,13 +380,13 @@ static int read_entry(struct fields *x, struct read *r, const struct field *list
     if (read_string(r, &key, &len) != OK)
         return fields_wrong(x, r, "a string as key");
     struct read value = *r;
-    size_t mark = enter(x, key, len);
     const struct field *f = find(list, count, key, len);
+    size_t mark = f ? enter(x, key, len) : strlen(x->path);
     uint32_t bit = f ? 1u << (f - list) : 0;
     if (!f) {
         err = unknown_key(x, list, count, key, len);
     } else if (*seen & bit) {
-        err = fields_fail(x, ERR_SPEC, "the key is there twice");
+        err = fields_fail(x, x->code, "the key is there twice");
     } else {
         *seen |= bit;
         *marks |= f->mark;
@@ -293,9 +405,8 @@ int fields_read(struct fields *x, struct read *r, const struct field *list, size
     bool end = false;
     int err = OK;
     ASSERT(count > 0 && count <= FIELDS_MAX);
-    if (read_peek(r, &head) != OK || (head.type != TERM_MAP && head.type != TERM_ARRAY))
-        return fields_wrong(x, r, "a table");
-    if (head.type == TERM_ARRAY && head.as.count > 0)
+    if (read_peek(r, &head) != OK ||
+        (head.type != TERM_MAP && (head.type != TERM_ARRAY || head.as.count > 0)))
         return fields_wrong(x, r, "a table with named fields");
     read_next(r, &head);
     for (uint32_t i = 0; i < head.as.count && !end; i++) {
@@ -316,4 +427,90 @@ int fields_list(struct fields *x, struct read *r, const char *expected, uint32_t
     read_next(r, &head);
     *count = head.as.count;
     return OK;
+}
+
+/* --- writing and freeing --- */
+
+/* A table is set when its first field is. */
+static bool is_set(const struct field *f, const void *record)
+{
+    const void *at = (const char *)record + f->at;
+    switch (f->type) {
+    case FIELD_STRING:
+        return *(char *const *)at != NULL;
+    case FIELD_STRINGS:
+        return ((const struct string_list *)at)->count > 0;
+    case FIELD_TERM:
+        return ((const struct term_copy *)at)->data != NULL;
+    case FIELD_TABLE:
+        return is_set(&f->table[0], record);
+    default:
+        return f->type == FIELD_BOOL || f->type == FIELD_WORD || f->type == FIELD_COUNT;
+    }
+}
+
+static void write_value(struct build *b, const struct field *f, const void *record)
+{
+    const void *at = (const char *)record + f->at;
+    const struct string_list *list = at;
+    const struct term_copy *term = at;
+    switch (f->type) {
+    case FIELD_STRING:
+        build_cstring(b, *(char *const *)at);
+        break;
+    case FIELD_BOOL:
+        build_bool(b, *(const bool *)at);
+        break;
+    case FIELD_COUNT:
+        build_int(b, (int64_t) * (const uint64_t *)at);
+        break;
+    case FIELD_WORD:
+        build_cstring(b, f->words[*(const int *)at]);
+        break;
+    case FIELD_STRINGS:
+        build_array(b, (uint32_t)list->count);
+        for (size_t i = 0; i < list->count; i++)
+            build_cstring(b, list->items[i]);
+        break;
+    case FIELD_TERM:
+        build_raw(b, term->data, term->len);
+        break;
+    case FIELD_TABLE:
+        fields_write(b, f->table, f->table_count, record);
+        break;
+    default:
+        ASSERT(!is_set(f, record));
+    }
+}
+
+void fields_write(struct build *b, const struct field *list, size_t count, const void *record)
+{
+    uint32_t entries = 0;
+    for (size_t i = 0; i < count; i++)
+        entries += is_set(&list[i], record);
+    build_map(b, entries);
+    for (size_t i = 0; i < count; i++) {
+        if (!is_set(&list[i], record))
+            continue;
+        build_key(b, list[i].name);
+        write_value(b, &list[i], record);
+    }
+}
+
+void fields_free(const struct field *list, size_t count, void *record)
+{
+    for (const struct field *f = list; f < list + count; f++) {
+        void *at = (char *)record + f->at;
+        if (f->type == FIELD_STRING) {
+            mem_free(*(char **)at);
+            *(char **)at = NULL;
+        } else if (f->type == FIELD_STRINGS) {
+            string_list_fini(at);
+        } else if (f->type == FIELD_TERM) {
+            mem_free(((struct term_copy *)at)->data);
+            *(struct term_copy *)at = (struct term_copy){0};
+        } else if (f->type == FIELD_TABLE) {
+            fields_free(f->table, f->table_count, record);
+        }
+    }
 }

@@ -7,6 +7,7 @@ local spec = require "dozor.runtime.spec"
 local M = {}
 
 local PURE = {
+  check = true,
   now = true,
   node = true,
   json = true,

@@ -7,6 +7,7 @@
 #include <lj_prng.h>
 #include <stdint.h>
 #include <string.h>
+#include <sys/auxv.h>
 #include <sys/mman.h>
 
 /* --- the arena --- */
@@ -83,16 +84,23 @@ void *arena_alloc(void *arena, void *p, size_t old_size, size_t new_size)
 
 /* --- packed blocks --- */
 
-bool pack_open(struct pack *h, struct slab_pool *pool, bool simulated)
+#define LUA_ADDRESS_BITS 47 /* of the pointer in a Lua value */
+
+uintptr_t pack_top_address(void)
+{
+    return getauxval(AT_RANDOM); /* on the initial stack, which the kernel puts above everything else */
+}
+
+bool pack_open(struct pack *h, struct slab_pool *pool, bool simulated, uintptr_t top_address)
 {
     static_assert(sizeof(PRNGState) == sizeof h->random, "LuaJIT's source of chance has grown");
     PRNGState *random = (void *)h->random;
     bool room = true;
-    h->max = simulated ? 0 : PACK_MAX;
+    h->max = simulated || top_address >> LUA_ADDRESS_BITS ? 0 : PACK_MAX;
     /* Every state needs a page of each, and LuaJIT crashes where it finds no memory for a new state. */
     for (uint32_t i = 0; i < PACK_MAX / PACK_STEP; i++) {
         slab_init(&h->slabs[i], (i + 1) * PACK_STEP, pool);
-        room = room && (simulated || slab_grow(&h->slabs[i]));
+        room = room && (h->max == 0 || slab_grow(&h->slabs[i]));
     }
     h->large = simulated ? arena_alloc : lj_alloc_f;
     if (simulated)

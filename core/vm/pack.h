@@ -41,8 +41,11 @@ struct pack {
     struct arena arena;
 };
 
-/* False when out of memory; close it all the same. */
-bool pack_open(struct pack *h, struct slab_pool *pool, bool simulated);
+/* An address near the top of this process's address space: the heap lies below it. */
+uintptr_t pack_top_address(void);
+/* False when out of memory; close it all the same. A Lua value holds 47 bits of an address. If `top_address` needs more,
+ * as on ARM64 kernels with 48-bit addresses, nothing is packed: LuaJIT's allocator finds low addresses, the heap does not. */
+bool pack_open(struct pack *h, struct slab_pool *pool, bool simulated, uintptr_t top_address);
 /* A lua_Alloc, but for the context. */
 void *pack_alloc(struct pack *h, void *p, size_t old_size, size_t new_size);
 /* After the state. */

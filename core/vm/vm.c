@@ -278,7 +278,7 @@ struct vm *vm_new(struct thread *t, struct vm_shared *shared)
         return NULL;
     init_fields(vm, t, shared);
     memory_init(&vm->memory, interrupt_arm);
-    if (pack_open(&vm->pack, &vm->blank, shared->simulation != NULL))
+    if (pack_open(&vm->pack, &vm->blank, shared->simulation != NULL, pack_top_address()))
         vm->L = shared->simulation ? new_simulated_state(vm) : lua_newstate(vm_alloc, vm);
     if (!vm->L) {
         pack_close(&vm->pack);

@@ -22,7 +22,7 @@ describe("values", function()
   end)
 
   it("negative zero keeps its sign", function()
-    equal(1 / echo(-0.0), -math.huge)
+    equal(1 / echo(-1 / math.huge), -math.huge)
   end)
 
   it("tables arrive with the keys they had, holes included", function()

@@ -20,7 +20,7 @@ static void scalars_survive(void **state)
                  "end\n"
                  "eq(echo(nil), nil)\n"
                  "local nan = echo(0/0) assert(nan ~= nan)\n"
-                 "assert(1 / echo(-0.0) == -1/0)\n"
+                 "assert(1 / echo(-1 / math.huge) == -1/0)\n"
                  "assert(1 / echo(0) == 1/0)\n");
 }
 

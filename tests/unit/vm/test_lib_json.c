@@ -8,7 +8,7 @@ static void numbers_come_back_as_they_were(void **state)
         "local json = dozor.json\n"
         "local function text(v, expected) eq(json.encode(v), expected) eq(json.decode(expected), v) end\n"
         "text(1766020516123456, '1766020516123456') text(2 ^ 53 - 1, '9007199254740991')\n"
-        "text(-2 ^ 63, '-9223372036854775808') text(0, '0') text(-7, '-7') eq(json.encode(-0.0), '-0') "
+        "text(-2 ^ 63, '-9223372036854775808') text(0, '0') text(-7, '-7') eq(json.encode(-1 / math.huge), '-0') "
         "text(0.1, '0.1')\n"
         "text(-0.25, '-0.25') text(1.005, '1.005') text(123456.789, '123456.789') text(1e300, '1e+300')\n"
         "text(1 / 3, '0.3333333333333333') text(0.1 + 0.2, '0.30000000000000004')\n"

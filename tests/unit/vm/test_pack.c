@@ -2,11 +2,13 @@
 #include <lauxlib.h>
 #include <lualib.h>
 #include <string.h>
+#include <unistd.h>
 #include "../base/check.h"
 #include "vm/pack.h"
 
-#define BLOCKS 400
-#define STEPS  30000
+#define BLOCKS       400
+#define STEPS        30000
+#define HIGH_ADDRESS ((uintptr_t)1 << 47)
 
 struct rig {
     struct slab_pool pool;
@@ -19,12 +21,19 @@ static void *alloc(void *ctx, void *p, size_t old_size, size_t new_size)
     return pack_alloc(ctx, p, old_size, new_size);
 }
 
-static void set_up(struct rig *r, bool simulated)
+static void set_up(struct rig *r, bool simulated, uintptr_t top_address)
 {
     slab_pool_init(&r->pool);
-    assert_true(pack_open(&r->pack, &r->pool, simulated));
+    assert_true(pack_open(&r->pack, &r->pool, simulated, top_address));
     r->L = lua_newstate(alloc, &r->pack);
     assert_non_null(r->L);
+}
+
+static void set_up_packed(struct rig *r)
+{
+    if (pack_top_address() >= HIGH_ADDRESS)
+        skip();
+    set_up(r, false, pack_top_address());
 }
 
 static size_t packed(const struct rig *r)
@@ -58,7 +67,7 @@ static void blocks_keep_their_bytes_when_they_grow_and_shrink(void **state)
     uint8_t *blocks[BLOCKS] = {NULL};
     size_t sizes[BLOCKS] = {0};
     uint64_t seed = 11;
-    set_up(&r, false);
+    set_up_packed(&r);
     size_t before = packed(&r);
     for (int step = 0; step < STEPS; step++) {
         size_t i = check_random(&seed) % BLOCKS;
@@ -106,7 +115,7 @@ static void a_state_lives_and_ends_on_packed_blocks(void **state)
 {
     (void)state;
     struct rig r;
-    set_up(&r, false);
+    set_up_packed(&r);
     run_script(&r);
     assert_true(packed(&r) > 5000);
     tear_down(&r);
@@ -116,7 +125,18 @@ static void under_a_simulator_nothing_is_packed(void **state)
 {
     (void)state;
     struct rig r;
-    set_up(&r, true);
+    set_up(&r, true, pack_top_address());
+    run_script(&r);
+    assert_int_equal(packed(&r), 0);
+    tear_down(&r);
+}
+
+static void nothing_is_packed_where_addresses_need_48_bits(void **state)
+{
+    (void)state;
+    struct rig r;
+    assert_true(pack_top_address() > (uintptr_t)sbrk(0));
+    set_up(&r, false, HIGH_ADDRESS);
     run_script(&r);
     assert_int_equal(packed(&r), 0);
     tear_down(&r);
@@ -176,6 +196,7 @@ int main(void)
         cmocka_unit_test(an_arena_begins_where_the_last_one_did),
         cmocka_unit_test(blocks_keep_their_bytes_and_are_used_again),
         cmocka_unit_test(one_that_is_full_gives_nothing),
+        cmocka_unit_test(nothing_is_packed_where_addresses_need_48_bits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

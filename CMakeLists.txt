@@ -13,6 +13,10 @@ option(DOZOR_TESTS "Build the tests" ON)
 set(DOZOR_SANITIZE "" CACHE STRING "Sanitizers, as given to -fsanitize=")
 option(DOZOR_COVERAGE "Build with coverage counters" OFF)
 
+if(NOT CMAKE_SYSTEM_NAME STREQUAL "Linux" OR NOT CMAKE_SIZEOF_VOID_P EQUAL 8)
+  message(FATAL_ERROR "dozor needs a 64-bit Linux: x86-64 or ARM64")
+endif()
+
 include(GNUInstallDirs)
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)

@@ -6,7 +6,7 @@ if(DOZOR_LUAJIT_SOURCE)
 else()
   set(arguments --where)
 endif()
-execute_process(COMMAND ${CMAKE_CURRENT_LIST_DIR}/luajit/build ${arguments}
+execute_process(COMMAND ${CMAKE_COMMAND} -E env CC=${CMAKE_C_COMPILER} ${CMAKE_CURRENT_LIST_DIR}/luajit/build ${arguments}
   OUTPUT_VARIABLE luajit OUTPUT_STRIP_TRAILING_WHITESPACE COMMAND_ERROR_IS_FATAL ANY)
 if(NOT EXISTS ${luajit}/lib/libluajit.a)
   message(FATAL_ERROR "LuaJIT is not ready: run ./scripts/setup, or give -DDOZOR_LUAJIT_SOURCE=DIR")
@@ -16,7 +16,7 @@ endif()
 # `stderr` directly from the C library. It gets another name, which lua_stderr.c defines.
 add_library(lua INTERFACE)
 foreach(name luv cjson)
-  find_library(LUA_${name} liblua5.1-${name}.a REQUIRED)
+  find_library(LUA_${name} liblua5.1-${name}.a REQUIRED DOC "The static library of ${name}, built for Lua 5.1")
   add_custom_command(OUTPUT ${PROJECT_BINARY_DIR}/deps/lib${name}.a
     COMMAND ${CMAKE_OBJCOPY} --redefine-sym stderr=dozor_stderr ${LUA_${name}} ${PROJECT_BINARY_DIR}/deps/lib${name}.a
     DEPENDS ${LUA_${name}} VERBATIM)
@@ -30,6 +30,7 @@ add_dependencies(lua lua_archives)
 # The headers of LuaJIT come first: beside those of luv may lie the ones of plain Lua.
 find_path(LUA_MODULES_INCLUDE_DIR luv/luv.h PATH_SUFFIXES lua5.1 REQUIRED)
 set(LUAJIT_INCLUDE_DIRS ${luajit}/include)
+set(LUAJIT_LICENSE ${luajit}/LICENSE)
 set(LUAJIT_LIBRARY ${luajit}/lib/libluajit.a)
 target_include_directories(lua SYSTEM INTERFACE ${luajit}/include ${LUA_MODULES_INCLUDE_DIR})
 target_link_libraries(lua INTERFACE ${lua_archives} lua_stderr ${LUAJIT_LIBRARY} PkgConfig::LIBUV ${CMAKE_DL_LIBS} m)

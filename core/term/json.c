@@ -1,12 +1,12 @@
 #include "term/json.h"
 
 #include <inttypes.h>
-#include <locale.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include "base/alloc.h"
+#include "base/decimal.h"
 #include "base/err.h"
 #include "term/read.h"
 
@@ -107,7 +107,6 @@ static bool parse_decimal(const char *from, size_t len, double *out)
     return true;
 }
 
-/* strtod reads the decimal point of the program's locale. */
 static void parse_double(struct reader *r, const char *from, size_t len)
 {
     char small[NUMBER_TEXT + 1];
@@ -123,10 +122,7 @@ static void parse_double(struct reader *r, const char *from, size_t len)
     }
     memcpy(text, from, len);
     text[len] = '\0';
-    char *point = strchr(text, '.');
-    if (point)
-        *point = *localeconv()->decimal_point;
-    build_number(r->out, strtod(text, NULL));
+    build_number(r->out, decimal_parse(text));
     if (text != small)
         mem_free(text);
 }
@@ -470,13 +466,10 @@ static int write_double(struct buf *out, double v)
     if (v >= -0x1p63 && v < 0x1p63 && v == (double)(int64_t)v && v != 0)
         return write_int(out, (int64_t)v);
     for (int digits = 15; digits <= 17; digits++) {
-        len = snprintf(text, sizeof text, "%.*g", digits, v);
-        if (digits == 17 || strtod(text, NULL) == v)
+        len = decimal_format(text, sizeof text, digits, v);
+        if (digits == 17 || decimal_parse(text) == v)
             break;
     }
-    char *comma = strchr(text, ','); /* as some locales write it */
-    if (comma)
-        *comma = '.';
     return buf_append(out, text, (size_t)len);
 }
 

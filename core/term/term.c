@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/decimal.h"
 #include "base/err.h"
 #include "term/read.h"
 
@@ -293,7 +294,7 @@ static void put_number(struct out *o, double v)
     if (isnan(v))
         put_text(o, "nan");
     else
-        put(o, text, (size_t)snprintf(text, sizeof text, "%.14g", v));
+        put(o, text, (size_t)decimal_format(text, sizeof text, 14, v));
 }
 
 static void put_scalar(struct out *o, const struct value *v)

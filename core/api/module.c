@@ -6,6 +6,7 @@
 #include "api/values.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "vm/surroundings.h"
 
 /* A module with a function that opens it, or a function. */
 struct c_module {
@@ -19,6 +20,9 @@ static int add(dz_host *host, const char *name, struct c_module module)
 {
     if (!host || !api_is_name(name) || (!module.open && !module.function))
         return ERR_ARGUMENT;
+    int err = vm_check_module_name(name);
+    if (err)
+        return err;
     struct c_module *m = mem_zalloc(1, sizeof *m);
     if (!m)
         return ERR_NOMEM;

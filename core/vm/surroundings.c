@@ -3,8 +3,12 @@
 #include <dlfcn.h>
 #include <lauxlib.h>
 #include <luajit.h>
+#include <lualib.h>
 #include <stdint.h>
+#include <string.h>
 #include <sys/mman.h>
+
+#include "base/err.h"
 
 #define PAGE 4096u
 
@@ -72,4 +76,35 @@ void vm_check_modules(lua_State *L)
     lua_pushcfunction(L, find_no_module);
     lua_rawseti(L, -2, last - 1);
     lua_pop(L, 2);
+}
+
+struct library_query {
+    const char *name;
+    bool found;
+};
+
+/* LuaJIT opens some of its libraries at once, and preloads the others. */
+static int find_library(lua_State *L)
+{
+    struct library_query *query = lua_touserdata(L, 1);
+    luaL_openlibs(L);
+    lua_getfield(L, LUA_REGISTRYINDEX, "_LOADED");
+    lua_getfield(L, -1, query->name);
+    lua_getfield(L, LUA_REGISTRYINDEX, "_PRELOAD");
+    lua_getfield(L, -1, query->name);
+    query->found = !lua_isnil(L, -1) || !lua_isnil(L, -3);
+    return 0;
+}
+
+int vm_check_module_name(const char *name)
+{
+    struct library_query query = {.name = name};
+    if (strcmp(name, "dozor") == 0 || strncmp(name, "dozor.", 6) == 0)
+        return ERR_EXIST;
+    lua_State *L = luaL_newstate();
+    if (!L)
+        return ERR_NOMEM;
+    int failed = lua_cpcall(L, find_library, &query);
+    lua_close(L);
+    return failed ? ERR_NOMEM : query.found ? ERR_EXIST : OK;
 }

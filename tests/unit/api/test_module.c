@@ -101,12 +101,25 @@ static void a_name_stands_for_one_thing(void **state)
     assert_int_equal(dz_host_register_module(f->host, "g", NULL), ERR_ARGUMENT);
 }
 
+static void names_of_built_in_modules_are_refused(void **state)
+{
+    struct hosted *f = *state;
+    static const char *const taken[] = {"bit",           "string",    "ffi",   "_G",         "jit.util",
+                                        "string.buffer", "table.new", "dozor", "dozor.test", "dozor.core"};
+    for (size_t i = 0; i < sizeof taken / sizeof taken[0]; i++) {
+        assert_int_equal(dz_host_register_function(f->host, taken[i], add, NULL), ERR_EXIST);
+        assert_int_equal(dz_host_register_module(f->host, taken[i], luaopen_device), ERR_EXIST);
+    }
+    assert_int_equal(dz_host_register_function(f->host, "dozorctl", add, NULL), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         HOSTED_NEW(a_script_calls_them_on_every_worker),
         HOSTED_NEW(half_a_value_is_an_error_and_no_crash),
         HOSTED_NEW(a_name_stands_for_one_thing),
+        HOSTED_NEW(names_of_built_in_modules_are_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

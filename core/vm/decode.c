@@ -6,7 +6,7 @@
 #include <lj_gc.h>
 #include <lj_str.h>
 #include <lj_tab.h>
-#include <lualib.h> /* luaopen_ffi, for ctype_loadffi */
+#include <lualib.h> /* for ctype_loadffi */
 #include <string.h>
 
 #include "base/err.h"

@@ -114,6 +114,13 @@ static int reader_is_gone(lua_State *L)
     return 1;
 }
 
+/* ferror_address() -> the C library's ferror, which compiled Lua calls through the FFI */
+static int ferror_address(lua_State *L)
+{
+    lua_pushlightuserdata(L, (void *)(uintptr_t)ferror);
+    return 1;
+}
+
 /* shutdown(code [, why]) -> whether the host was not yet stopping */
 static int shutdown(lua_State *L)
 {
@@ -125,4 +132,9 @@ static int shutdown(lua_State *L)
 }
 
 const luaL_Reg lib_output[] = {
-    {"print", print}, {"reader_is_gone", reader_is_gone}, {"shutdown", shutdown}, {NULL, NULL}};
+    {"print", print},
+    {"reader_is_gone", reader_is_gone},
+    {"ferror_address", ferror_address},
+    {"shutdown", shutdown},
+    {NULL, NULL},
+};

@@ -67,8 +67,7 @@ end
 -- -------------------------------------------------------------------------------------- io.write, f:write --
 
 local ffi = require "ffi"
-ffi.cdef 'int dozor_ferror(void *file) __asm__("ferror");'
-local ferror = ffi.C.dozor_ferror
+local ferror = ffi.cast("int (*)(void *)", core.ferror_address()) -- ffi.C is empty in a static program
 
 local stdout = io.stdout
 local files = getmetatable(stdout).__index

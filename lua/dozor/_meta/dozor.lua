@@ -242,7 +242,7 @@ function behaviors.has(name) end
 ---Loads a behaviour's file again if it has changed, as supervisor.restart_child does for the child it starts.
 ---Processes that run keep their code until they are restarted; a restart after a crash never reads the file.
 ---Raises init_failed when the new code does not load: then the old stays in use. What the file requires is
----not loaded again.
+---not loaded again. Raises bad_argument for a behaviour written in C.
 ---@param name string
 ---@return boolean changed
 function behaviors.reload(name) end

@@ -446,7 +446,8 @@ function M.check_behavior(name)
       ),
     }
   end
-  local source, path = core.behavior_changed(name)
+  local readable, source, path = pcall(behaviors.changed_file, name)
+  if not readable then return { error = source.message } end
   if not source then return { changed = false } end
   local chunk, err = loadstring(source, "@" .. tostring(path))
   return { changed = chunk ~= nil, error = not chunk and err or nil }

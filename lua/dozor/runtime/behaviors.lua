@@ -166,13 +166,26 @@ settings.on_renew(function(name)
   core.behavior_forget(name)
 end)
 
+--- The source and path of the behaviour's file, if it differs from the code in use. Raises if the behaviour
+--- is unknown or written in C, or its file cannot be read.
+---@param name string
+---@return string? source
+---@return string? path
+function M.changed_file(name)
+  if core.c_behavior(name) then
+    error(core.make_error("bad_argument", name .. " is written in C and cannot be reloaded"), 0)
+  end
+  if core.behavior_find(name) == nil then M.not_found(name) end
+  return core.behavior_changed(name)
+end
+
 --- Loads the behaviour's file again if it has changed. Processes that run keep the code they have; those that
 --- start from now on, on any worker of this node, get the new one. When the new code does not load that is
 --- raised, and the old stays in use.
 ---@param name string
 ---@return boolean changed
 function M.reload(name)
-  local source, path = core.behavior_changed(name)
+  local source, path = M.changed_file(name)
   if not source then return false end
   local value = compile(name, source, path)
   if value == nil then load_failed(name, path, NOTHING:format(path)) end
@@ -345,7 +358,6 @@ end
 ---@return boolean changed
 function M.public.reload(name)
   check_name(name)
-  if not M.has(name) then M.not_found(name) end
   return M.reload(name)
 end
 

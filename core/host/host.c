@@ -562,6 +562,16 @@ int host_set_script_dir(struct host *host, const char *dir)
     return OK;
 }
 
+static int add_behaviors_beside(struct host *host, const char *script_dir)
+{
+    struct buf path;
+    buf_init(&path);
+    int err = buf_printf(&path, "%s/behaviors%c", script_dir, '\0');
+    err = err ? err : behaviors_add_dir(&host->behaviors, (const char *)path.data);
+    buf_fini(&path);
+    return err;
+}
+
 int host_run_script(struct host *host, struct msg *m, char *dir)
 {
     pthread_mutex_lock(&host->lock);
@@ -570,6 +580,8 @@ int host_run_script(struct host *host, struct msg *m, char *dir)
     enum host_phase phase = host->phase;
     int err = host->has_script ? ERR_STARTED : phase > HOST_RUNNING ? ERR_CLOSED : OK;
     host->has_script = true;
+    if (!err && dir)
+        err = add_behaviors_beside(host, dir);
     if (!err && phase == HOST_NEW) {
         host->script = m;
         m = NULL;

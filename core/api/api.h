@@ -23,6 +23,8 @@ struct dz_host {
     pthread_mutex_t
         selecting; /* held while a selector is registered, before `lock`: a worker starts then, which takes that */
     uint32_t selector_worker; /* selecting: C selectors have one of their own; 0: not made yet */
+    pthread_mutex_t controlling;    /* held while `control` starts or ends, before `lock` */
+    struct control_thread *control; /* NULL: the program has opened no control socket */
     size_t selector_count;
     struct c_selector {
         dz_selector fn;

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "api/behavior.h"
+#include "api/control.h"
 #include "api/events.h"
 #include "api/module.h"
 #include "api/plugin.h"
@@ -163,6 +164,7 @@ static void delete (struct dz_host *host)
 {
     free_all(&host->behaviors);
     free_all(&host->modules);
+    pthread_mutex_destroy(&host->controlling);
     pthread_mutex_destroy(&host->selecting);
     pthread_mutex_destroy(&host->lock);
     mem_free(host);
@@ -172,6 +174,7 @@ static int init(struct dz_host *host, const struct host_setup *setup)
 {
     pthread_mutex_init(&host->lock, NULL);
     pthread_mutex_init(&host->selecting, NULL);
+    pthread_mutex_init(&host->controlling, NULL);
     list_init(&host->subscriptions);
     smap_init(&host->behaviors);
     smap_init(&host->modules);
@@ -234,7 +237,7 @@ void dz_host_free(dz_host *host)
         return;
     }
     host_stop(&host->core, 0);
-    host_wait(&host->core);
+    dz_host_wait(host);
     events_drop_subscriptions(host);
     host_fini(&host->core);
     delete (host);
@@ -257,7 +260,11 @@ int dz_host_wait(dz_host *host)
 {
     if (!host)
         return ERR_ARGUMENT;
-    return host_is_inside(&host->core) ? ERR_CANNOTWAIT : host_wait(&host->core);
+    if (host_is_inside(&host->core))
+        return ERR_CANNOTWAIT;
+    int code = host_wait(&host->core);
+    control_stop_thread(host);
+    return code;
 }
 
 int dz_host_run(dz_host *host)

@@ -5,7 +5,6 @@ dz_layer(cli
     check.c
     cli.c
     config_up.c
-    control.c
     launcher.c
     notify.c
     run.c

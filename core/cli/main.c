@@ -7,8 +7,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "api/control.h"
 #include "cli/cli.h"
-#include "cli/control.h"
 #include "cli/startup.h"
 #include "vm/eval.h"
 

@@ -12,16 +12,17 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "api/control.h"
 #include "base/alloc.h"
 #include "base/err.h"
 #include "cli/boot.h"
 #include "cli/cli.h"
-#include "cli/control.h"
 #include "api/host.h"
 #include "cli/launcher.h"
 #include "cli/notify.h"
 #include "cli/signals.h"
 #include "api/values.h"
+#include "sched/dump.h"
 
 #define SECRET_MAX 4096
 
@@ -44,6 +45,7 @@ struct run {
     uv_poll_t life;    /* of the launcher; active if there is one */
     struct signals signals;
     struct control control;
+    uv_signal_t trace; /* SIGQUIT */
     struct notify notify;
 };
 
@@ -235,6 +237,25 @@ static int make_host(struct run *run, const char *script)
     return 0;
 }
 
+/* Dumps the threads to stderr, even if they hang. */
+static void on_sigquit(uv_signal_t *handle, int number)
+{
+    struct run *run = handle->data;
+    struct buf text;
+    (void)number;
+    buf_init(&text);
+    sched_dump(&run->host->core.sched, &text);
+    (void)!write(STDERR_FILENO, text.data, text.len);
+    buf_fini(&text);
+}
+
+static void watch_sigquit(struct run *run)
+{
+    uv_signal_init(&run->loop, &run->trace);
+    run->trace.data = run;
+    uv_signal_start(&run->trace, on_sigquit, SIGQUIT);
+}
+
 static int cluster_config(struct run *run, dz_builder *config)
 {
     if (run->boot.cluster) {
@@ -373,8 +394,10 @@ static int run_host(struct run *run, const char *script, int argc, char **argv)
         return cli_fail(EXIT_FAILED, "the host cannot be started: %s", dz_error_text(err));
     int code = run->joins ? join_cluster(run) : 0;
     bool stops = host_shutdown_begun(&run->host->core.shutdown);
+    watch_sigquit(run);
     if (!code && !stops)
-        control_open(&run->control, run->host, &run->loop, run->joins);
+        (void)control_open(&run->control, run->host, &run->loop,
+                           run->joins); /* a host runs without one, too */
     notify_open(&run->notify, run->host, &run->loop);
     if (!code && !stops && script) {
         err = dz_host_run_script(run->host, script, argc, (const char *const *)argv);
@@ -389,6 +412,7 @@ static int run_host(struct run *run, const char *script, int argc, char **argv)
     run_loop_until(run, &run->is_finished);
     notify_close(&run->notify);
     control_close(&run->control);
+    uv_signal_stop(&run->trace);
     /* All has stopped but the threads. If a worker cannot end, the next signal ends the program as it does
      * any other. */
     signals_leave(&run->signals);

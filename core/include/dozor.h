@@ -168,9 +168,11 @@ DZ_API int dz_host_start(dz_host *host);
  * the host starts (it then runs first of all) or at any time while it runs. Does not wait for the script.
  * A script that raises an error stops the host with exit code 1; message and traceback go to the log,
  * whatever its level. Once it has returned, the host stops by itself when nothing is left that could still
- * work: no cluster, no supervisor, no visible process. Given before the start, its modules are looked for
- * beside it first. Errors: already_started (a script was given before), closed (the host has stopped),
- * bad_argument, out_of_memory. */
+ * work: no cluster, no supervisor, no visible process. Behaviours are searched in the directory
+ * `behaviors` beside the script, after those of the options. Given before the start, its modules are looked
+ * for beside it first.
+ * Errors: already_started (a script was given before), closed (the host has stopped), bad_argument,
+ * out_of_memory. */
 DZ_API int dz_host_run_script(dz_host *host, const char *path, int argc, const char *const *argv);
 
 /* The same for a script in memory, `len` bytes of Lua; messages and tracebacks call it `name`, which is
@@ -196,6 +198,14 @@ DZ_API int dz_host_run(dz_host *host);
  * fine. Waits; on the host's own threads it frees nothing and logs an error. No other call on this host
  * may be under way or follow. */
 DZ_API void dz_host_free(dz_host *host);
+
+/* Opens the control socket, through which `dozor status` and the other commands reach this host, as they reach
+ * one of `dozor run`. The same user and root may connect, and can then run any Lua code in the program. The
+ * socket is named after the node id if the host has joined a cluster by now, else after the OS process. It has a
+ * thread of its own, and is removed by dz_host_wait or dz_host_free. Errors: closed (the host does not run),
+ * already_started, exists (another running host has that name), io (the socket cannot be created; the log has
+ * the cause at level debug), out_of_memory. */
+DZ_API int dz_host_open_control(dz_host *host);
 
 /* The node id, "name@host:port"; "local@127.0.0.1:0" without a cluster. Valid for the life of the host. */
 DZ_API const char *dz_host_node(const dz_host *host);
@@ -592,13 +602,16 @@ typedef int (*dz_function)(void *ctx, dz_reader *args, dz_builder *result);
  *     print(read("door", 3))
  *
  * At any time before the first `require` of the name; files of that name are not looked for. Repeating a
- * registration is no error. `ctx` is passed to the function. Errors: exists (the name stands for something
- * else), bad_argument, out_of_memory. */
+ * registration is no error. `ctx` is passed to the function. Errors: exists (the name is registered for
+ * something else, is a library of LuaJIT such as "bit", or is "dozor" or begins with "dozor."), bad_argument,
+ * out_of_memory. */
 DZ_API int dz_host_register_function(dz_host *host, const char *name, dz_function function, void *ctx);
 
 struct lua_State;
 /* The same for a module written with Lua's own C API: `open` is its luaopen_* function, called once on
- * each worker that requires the module. It must be compiled with the headers of LuaJIT. */
+ * each worker that requires the module. Compile it with dozor's copy of the LuaJIT headers: <dozor/lua.h> and
+ * <dozor/lauxlib.h>, or -I$(pkg-config --variable=luaincludedir dozor) for a source that includes <lua.h>. They
+ * bind it to the LuaJIT inside dozor, also in a program that has another Lua. */
 DZ_API int dz_host_register_module(dz_host *host, const char *name, int (*open)(struct lua_State *L));
 
 /* ------------------------------------------------------------------------------------------- plug-ins --- */

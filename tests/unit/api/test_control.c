@@ -1,7 +1,7 @@
 /* test_control.c - where the control socket lies, and who gets one. */
 #include "hosted.h"
 
-#include "cli/control.h"
+#include "api/control.h"
 
 static int closed_handles(uv_loop_t *loop)
 {
@@ -31,11 +31,9 @@ static void the_socket_goes_with_its_host_and_replaces_a_stale_one(void **state)
     setenv("XDG_RUNTIME_DIR", f->files.dir, 1);
     assert_int_equal(uv_loop_init(&loop), 0);
     for (int i = 0; i < 2; i++) {
-        control_open(&c, f->host, &loop, false);
-        assert_true(c.fd >= 0);
+        assert_int_equal(control_open(&c, f->host, &loop, false), 0);
         if (i == 0) { /* as after a kill: the file stays */
             uv_close((uv_handle_t *)&c.poll, NULL);
-            uv_close((uv_handle_t *)&c.trace, NULL);
             uv_run(&loop, UV_RUN_DEFAULT);
             close(c.fd);
             close(c.spare);
@@ -44,8 +42,31 @@ static void the_socket_goes_with_its_host_and_replaces_a_stale_one(void **state)
     control_close(&c);
     assert_int_equal(access(c.path, F_OK), -1);
     uv_close((uv_handle_t *)&c.poll, NULL);
-    uv_close((uv_handle_t *)&c.trace, NULL);
     assert_int_equal(closed_handles(&loop), 0);
+}
+
+static void a_program_opens_one_for_a_running_host_until_that_has_stopped(void **state)
+{
+    struct hosted *f = *state;
+    dz_host *second;
+    char path[256];
+    setenv("XDG_RUNTIME_DIR", f->files.dir, 1);
+    snprintf(path, sizeof path, "%s/dozor/local-%d.sock", f->files.dir, (int)getpid());
+    assert_int_equal(dz_host_open_control(NULL), ERR_ARGUMENT);
+    assert_int_equal(dz_host_open_control(f->host), 0);
+    assert_int_equal(dz_host_open_control(f->host), ERR_STARTED);
+    assert_int_equal(access(path, F_OK), 0);
+
+    assert_int_equal(dz_host_new(&second, NULL), 0);
+    assert_int_equal(dz_host_open_control(second), ERR_CLOSED);
+    assert_int_equal(dz_host_start(second), 0);
+    assert_int_equal(dz_host_open_control(second), ERR_EXIST);
+    dz_host_free(second);
+
+    dz_host_stop(f->host, 0);
+    assert_int_equal(dz_host_wait(f->host), 0);
+    assert_int_equal(access(path, F_OK), -1);
+    assert_int_equal(dz_host_open_control(f->host), ERR_CLOSED);
 }
 
 int main(void)
@@ -53,6 +74,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         HOSTED(the_folder_is_the_users_own),
         HOSTED(the_socket_goes_with_its_host_and_replaces_a_stale_one),
+        HOSTED(a_program_opens_one_for_a_running_host_until_that_has_stopped),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

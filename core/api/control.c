@@ -1,4 +1,4 @@
-#include "cli/control.h"
+#include "api/control.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -11,9 +11,9 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "base/err.h"
 #include "api/api.h"
-#include "sched/dump.h"
+#include "base/alloc.h"
+#include "base/err.h"
 #include "term/build.h"
 
 #define BACKLOG 4096 /* while the node is stopped, each question stays here */
@@ -41,8 +41,10 @@ static int listen_at(const char *path)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     size_t len = strlen(path);
-    if (len + 1 >= sizeof address.sun_path)
+    if (len + 1 >= sizeof address.sun_path) {
+        errno = ENAMETOOLONG;
         return -1;
+    }
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     memcpy(address.sun_path, path, len);
     bool taken = connect(fd, (const struct sockaddr *)&address, sizeof address) == 0 || errno == EAGAIN;
@@ -52,8 +54,10 @@ static int listen_at(const char *path)
     if (!taken && bind(fd, (const struct sockaddr *)&address, sizeof address) == 0 &&
         listen(fd, BACKLOG) == 0 && rename(address.sun_path, path) == 0)
         return fd;
+    int cause = taken ? EEXIST : errno;
     if (fd >= 0)
         close(fd);
+    errno = cause;
     return -1;
 }
 
@@ -116,26 +120,13 @@ static void on_connection(uv_poll_t *poll, int status, int events)
         close(fd);
 }
 
-static void on_trace(uv_signal_t *handle, int number)
-{
-    struct control *c = handle->data;
-    struct buf text;
-    (void)number;
-    buf_init(&text);
-    sched_dump(&c->host->core.sched, &text);
-    (void)!write(STDERR_FILENO, text.data, text.len);
-    buf_fini(&text);
-}
-
-void control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool in_cluster)
+int control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool in_cluster)
 {
     char folder[80];
     c->host = host;
     c->fd = -1;
-    uv_signal_init(loop, &c->trace);
-    c->trace.data = c;
-    uv_signal_start(&c->trace, on_trace, SIGQUIT);
-    if (control_folder(folder, sizeof folder, true)) {
+    bool has_folder = control_folder(folder, sizeof folder, true);
+    if (has_folder) {
         if (in_cluster)
             snprintf(c->path, sizeof c->path, "%s/%s.sock", folder, dz_host_node(host));
         else
@@ -143,25 +134,113 @@ void control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool
         c->fd = listen_at(c->path);
     }
     if (c->fd < 0) {
-        log_debug(&host->core.log, "no control socket", "folder", folder, "why", strerror(errno), NULL);
-        return;
+        int err = has_folder && errno == EEXIST ? ERR_EXIST : ERR_IO;
+        const char *why = has_folder ? strerror(errno) : "the folder cannot be created, or is not private";
+        log_debug(&host->core.log, "no control socket", "folder", folder, "why", why, NULL);
+        return err;
     }
     c->spare = open("/dev/null", O_RDONLY | O_CLOEXEC);
     uv_poll_init(loop, &c->poll, c->fd);
     c->poll.data = c;
     uv_poll_start(&c->poll, UV_READABLE, on_connection);
+    return OK;
 }
 
 void control_close(struct control *c)
 {
-    if (!c->host)
-        return;
-    uv_signal_stop(&c->trace);
-    if (c->fd < 0)
+    if (!c->host || c->fd < 0)
         return;
     uv_poll_stop(&c->poll);
     unlink(c->path);
     close(c->fd);
     close(c->spare);
     c->fd = -1;
+}
+
+/* --- for a host in another program, whose main thread is not ours --- */
+
+struct control_thread {
+    struct control control;
+    uv_loop_t loop;
+    uv_async_t stop;
+    pthread_t thread;
+};
+
+static void on_stop(uv_async_t *stop)
+{
+    uv_stop(stop->loop);
+}
+
+static void *serve(void *loop)
+{
+    uv_run(loop, UV_RUN_DEFAULT);
+    return NULL;
+}
+
+static void close_handle(uv_handle_t *handle, void *unused)
+{
+    (void)unused;
+    uv_close(handle, NULL);
+}
+
+static void delete_thread(struct control_thread *t)
+{
+    control_close(&t->control);
+    uv_walk(&t->loop, close_handle, NULL);
+    uv_run(&t->loop, UV_RUN_DEFAULT);
+    uv_loop_close(&t->loop);
+    mem_free(t);
+}
+
+/* The thread blocks all signals: they are for the program's own threads. */
+static int start_thread(struct control_thread *t)
+{
+    sigset_t all, old;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &old);
+    int err = pthread_create(&t->thread, NULL, serve, &t->loop);
+    pthread_sigmask(SIG_SETMASK, &old, NULL);
+    return err ? ERR_NOMEM : OK;
+}
+
+static int new_thread(struct dz_host *host)
+{
+    struct control_thread *t = mem_zalloc(1, sizeof *t);
+    if (!t)
+        return ERR_NOMEM;
+    if (uv_loop_init(&t->loop)) {
+        mem_free(t);
+        return ERR_IO;
+    }
+    bool in_cluster = strcmp(dz_host_node(host), LOCAL_NODE_ID) != 0;
+    int err = uv_async_init(&t->loop, &t->stop, on_stop) ? ERR_IO : OK;
+    err = err ? err : control_open(&t->control, host, &t->loop, in_cluster);
+    err = err ? err : start_thread(t);
+    if (err)
+        delete_thread(t);
+    else
+        host->control = t;
+    return err;
+}
+
+int dz_host_open_control(dz_host *host)
+{
+    if (!host)
+        return ERR_ARGUMENT;
+    pthread_mutex_lock(&host->controlling);
+    int err = !host_is_running(&host->core) ? ERR_CLOSED : host->control ? ERR_STARTED : new_thread(host);
+    pthread_mutex_unlock(&host->controlling);
+    return err;
+}
+
+void control_stop_thread(struct dz_host *host)
+{
+    pthread_mutex_lock(&host->controlling);
+    if (host->control) {
+        uv_async_send(&host->control->stop);
+        pthread_join(host->control->thread, NULL);
+        delete_thread(host->control);
+        host->control = NULL;
+    }
+    pthread_mutex_unlock(&host->controlling);
 }

@@ -90,6 +90,171 @@ print(select(2, pcall(require, "no.such.module")))'
   expect out "the program has another Lua"
 }
 
+# link NAME ARGUMENTS...: compiles $work/NAME.c with the installed copy; ARGUMENTS come after -ldozor.
+link() {
+  local name="$1" pc
+  shift
+  pc="$(dirname "$(find "$work/prefix" -name dozor.pc)")"
+  # shellcheck disable=SC2046,SC2086
+  run 0 "$cc" $cflags "$work/$name.c" $(PKG_CONFIG_PATH="$pc" pkg-config --cflags --libs dozor) -Wl,-rpath,"$(dirname "$pc")" \
+    "$@" -o "$work/$name"
+}
+
+# A program that runs the script named by its last argument, and has the module `device`.
+write runner.c <<'C'
+#include <dozor.h>
+#include <dozor/lauxlib.h>
+void before(void) __attribute__((weak));
+static int luaopen_device(lua_State *L)
+{
+    lua_pushfstring(L, "device %d", 3);
+    return 1;
+}
+int main(int argc, char **argv)
+{
+    dz_host *host;
+    if (before)
+        before();
+    int err = dz_host_new(&host, NULL);
+    err = err ? err : dz_host_register_module(host, "device", luaopen_device);
+    err = err ? err : dz_host_start(host);
+    err = err ? err : argc > 2 ? dz_host_open_control(host) : 0;
+    err = err ? err : dz_host_run_script(host, argv[argc - 1], 0, NULL);
+    int code = err ? 99 : dz_host_wait(host);
+    dz_host_free(host);
+    return code;
+}
+C
+write device.lua <<<'io.write(require "device", "\n")'
+
+only_the_public_names_are_exported() {
+  local lib others
+  lib="$(dirname "$(find "$work/prefix" -name libdozor.a)")"
+  others="$({ nm -D --defined-only "$lib/libdozor.so"; nm -g --defined-only "$lib/libdozor.a"; } |
+    awk 'NF == 3 && $3 !~ /^(dz_|dozor_lua|DOZOR_0$)/ { print $3 }')"
+  [ -z "$others" ] || fail "the libraries export $others"
+  others="$(nm -D --defined-only "$work/prefix/bin/dozor" | awk '$2 == "T" && $3 !~ /^(dz_|dozor_lua|lua(L|JIT|open)?_)/ { print $3 }')"
+  [ -z "$others" ] || fail "the program exports $others"
+}
+
+a_lua_that_is_linked_after_dozor_stays_the_programs_own() {
+  write own_lua.c <<<'int lua_gettop(void *L) { return 54; }'
+  write uses_own.c <<<'#include <stdio.h>
+int lua_gettop(void *L);
+void before(void) { printf("own %d\n", lua_gettop(NULL)); fflush(stdout); }'
+  run 0 "$cc" -shared -fPIC "$work/own_lua.c" -o "$work/libown_lua.so"
+  run 0 "$cc" -c "$work/own_lua.c" -o "$work/own_lua.o"
+  run 0 ar rcs "$work/libown_lua.a" "$work/own_lua.o"
+  local own
+  for own in libown_lua.so libown_lua.a; do
+    link runner "$work/uses_own.c" "$work/$own"
+    run 0 "$work/runner" "$work/device.lua"
+    [ "$(cat "$work/out.log")" = $'own 54\ndevice 3' ] || fail "the two Luas were mixed up with $own"
+  done
+}
+
+a_script_loads_modules_that_were_built_for_any_lua() {
+  write plain.c <<<'const char *lua_pushfstring(void *L, const char *format, ...);
+int luaopen_plain(void *L) { lua_pushfstring(L, "plain %f", 1.5); return 1; }'
+  write loads.lua <<<"package.cpath = '$work/?.so' print(require 'plain')"
+  run 0 "$cc" -shared -fPIC "$work/plain.c" -o "$work/plain.so"
+  link runner
+  run 0 "$work/runner" "$work/loads.lua"
+  expect out "plain 1.5"
+  run 0 "$work/prefix/bin/dozor" run "$work/loads.lua"
+  expect out "plain 1.5"
+}
+
+a_program_may_be_fully_static() {
+  [ -z "$cflags" ] || return 0 # the sanitizers need a shared C library
+  # shellcheck disable=SC2046
+  run 0 "$cc" -static "$work/runner.c" -I"$work/prefix/include" "$(find "$work/prefix" -name libdozor.a)" \
+    $(pkg-config --static --libs libuv-static openssl) -lm -o "$work/static"
+  run 0 "$work/static" "$work/device.lua"
+  expect out "device 3"
+}
+
+numbers_keep_their_point_in_a_locale_with_a_comma() {
+  write ascii <<<$'<code_set_name> ASCII\n<escape_char> /\nCHARMAP\n<U0000>..<U007F> /x00\nEND CHARMAP'
+  write numbers <<<$'LC_NUMERIC\ndecimal_point ","\nthousands_sep ""\ngrouping -1\nEND LC_NUMERIC'
+  localedef -c -f "$work/ascii" -i "$work/numbers" "$work/comma" 2>/dev/null # it misses the other categories
+  write localized.c <<<'#include <dozor.h>
+#include <locale.h>
+#include <stdio.h>
+void before(void)
+{
+    char text[64];
+    setlocale(LC_NUMERIC, "comma");
+    dz_builder *builder = dz_builder_new();
+    dz_builder_lua(builder, "{ 1.5, 2.25 }", NULL);
+    dz_reader reader = dz_builder_read(builder);
+    dz_reader_print(&reader, text, sizeof text);
+    dz_builder_delete(builder);
+    printf("%.1f %s\n", 0.5, text);
+}'
+  write json.lua <<<'local json = require("dozor").json print(json.encode(json.decode "[1.25e-30]"))'
+  link runner "$work/localized.c"
+  # The C library keeps a copy of LOCPATH for good.
+  run 0 env LOCPATH="$work" ASAN_OPTIONS=detect_leaks=0 "$work/runner" "$work/json.lua"
+  expect out "0,5 {1.5, 2.25}"
+  expect out "[1.25e-30]"
+}
+
+the_watchdogs_signal_is_harmless_after_dlclose() {
+  write unload.c <<<'#include <dlfcn.h>
+#include <dozor.h>
+#include <signal.h>
+#define CALL(function) ((__typeof__(function) *)dlsym(library, #function))
+int main(int argc, char **argv)
+{
+    dz_host *host;
+    void *library = dlopen(argv[1], RTLD_NOW);
+    if (!library || CALL(dz_host_new)(&host, NULL) || CALL(dz_host_run_code)(host, "main", "return", 6, 0, NULL))
+        return 1;
+    int code = CALL(dz_host_run)(host);
+    CALL(dz_host_free)(host);
+    dlclose(library);
+    return code + raise(SIGRTMAX - 2);
+}'
+  # shellcheck disable=SC2086
+  run 0 "$cc" $cflags -I"$work/prefix/include" "$work/unload.c" -o "$work/unload"
+  run 0 "$work/unload" "$(find "$work/prefix" -name libdozor.so)"
+}
+
+commands_reach_an_embedded_host_which_has_the_behaviours_beside_its_script() {
+  export XDG_RUNTIME_DIR="$work"
+  write app/behaviors/beside.lua <<<'return { init = function() return {} end, handle_call = function() return "found" end }'
+  write app/main.lua <<<'require("dozor").supervisor.start { name = "app", children = { { id = "x", behavior = "beside" } } }
+io.stderr:write "ready\n"'
+  link runner
+  start app "$work/runner" control "$work/app/main.lua"
+  wait_until 20 says app ready || fail "it did not start"
+  run 0 "$work/prefix/bin/dozor" status
+  run 0 "$work/prefix/bin/dozor" call x 1
+  expect out found
+  rm "$work/app/behaviors/beside.lua"
+  run 2 "$work/prefix/bin/dozor" reload beside
+  expect err "beside: its file cannot be read"
+}
+
+commands_say_why_they_cannot_handle_a_behaviour_in_c() {
+  export XDG_RUNTIME_DIR="$work"
+  local port dozor="$work/prefix/bin/dozor"
+  port=$(free_port 2)
+  write a.lua <<<'local dozor = require "dozor"
+dozor.supervisor.start { name = "s", children = { { id = "x", behavior = "words" } } }
+while #dozor.cluster.nodes() < 2 do dozor.sleep(10) end
+io.stderr:write "ready\n"'
+  write b.lua <<<'return'
+  start a "$dozor" run --node "a@127.0.0.1:$port" --plugin "$work/words.so" "$work/a.lua"
+  start b "$dozor" run --node "b@127.0.0.1:$((port + 1))" --seeds "a@127.0.0.1:$port" "$work/b.lua"
+  wait_until 20 says a ready || fail "the cluster did not form"
+  run 2 "$dozor" reload words
+  expect err "words is written in C and cannot be reloaded"
+  run 1 "$dozor" move x b
+  expect err "there is no behaviour 'words' on b"
+}
+
 the_header_is_cplusplus_too() {
   command -v c++ >/dev/null || return 0
   write use.cc <<<'#include <dozor.h>
@@ -122,7 +287,11 @@ who_builds_only_the_program_can_install() {
 
 run_tests the_installed_copy_is_complete the_example_builds_with_pkg_config_and_runs the_example_builds_with_the_static_library \
   a_program_may_have_another_lua \
+  only_the_public_names_are_exported a_lua_that_is_linked_after_dozor_stays_the_programs_own \
+  a_script_loads_modules_that_were_built_for_any_lua a_program_may_be_fully_static \
+  numbers_keep_their_point_in_a_locale_with_a_comma the_watchdogs_signal_is_harmless_after_dlclose \
+  commands_reach_an_embedded_host_which_has_the_behaviours_beside_its_script \
   the_header_is_cplusplus_too \
   the_plugin_example_is_built_with_the_header_alone the_cmake_package_is_found \
   pkg_config_finds_the_folders_however_deep_they_are who_builds_only_the_program_can_install \
-  a_plugin_may_be_cplusplus_and_register_a_selector_while_the_host_runs
+  a_plugin_may_be_cplusplus_and_register_a_selector_while_the_host_runs commands_say_why_they_cannot_handle_a_behaviour_in_c

@@ -1,5 +1,5 @@
 # The target `llhttp`, linked statically: the system's library, or else the sources that deps/llhttp/fetch has unpacked.
-# LLHTTP_ARCHIVE is its file. Nothing is fetched here.
+# LLHTTP_ARCHIVE is its file, LLHTTP_LICENSE its licence. Nothing is fetched here.
 set(DOZOR_LLHTTP_SOURCE "" CACHE PATH "A release of llhttp, 8.1 or later, to build instead of using the system's library")
 
 find_library(LLHTTP_SYSTEM_LIBRARY libllhttp.a)
@@ -11,6 +11,7 @@ if(LLHTTP_SYSTEM_LIBRARY AND NOT DOZOR_LLHTTP_SOURCE)
     DEPENDS ${LLHTTP_SYSTEM_LIBRARY} VERBATIM)
   add_custom_target(llhttp_archive DEPENDS ${LLHTTP_ARCHIVE})
   find_path(LLHTTP_INCLUDE_DIR llhttp.h REQUIRED)
+  find_file(LLHTTP_LICENSE libllhttp-dev/copyright PATHS /usr/share/doc NO_DEFAULT_PATH)
   add_library(llhttp INTERFACE)
   add_dependencies(llhttp llhttp_archive)
   target_include_directories(llhttp SYSTEM INTERFACE ${LLHTTP_INCLUDE_DIR})
@@ -29,6 +30,7 @@ endif()
 if(NOT EXISTS ${llhttp_headers}/llhttp.h)
   message(FATAL_ERROR "llhttp is not ready: run ./scripts/setup, or give -DDOZOR_LLHTTP_SOURCE=DIR")
 endif()
+find_file(LLHTTP_LICENSE NAMES LICENSE LICENSE-MIT PATHS ${DOZOR_LLHTTP_SOURCE} ${llhttp_sources} NO_DEFAULT_PATH)
 add_library(llhttp STATIC ${llhttp_sources}/llhttp.c ${llhttp_sources}/api.c ${llhttp_sources}/http.c)
 target_include_directories(llhttp SYSTEM PUBLIC ${llhttp_headers})
 target_compile_definitions(llhttp PUBLIC LLHTTP_STRICT_MODE=1) # the only mode from version 9 on

@@ -1,9 +1,10 @@
---- manual.lua - writes the manual page dozor.1 from what the program says of itself: dozor run packaging/manual.lua PROGRAM VERSION
+--- manual.lua - writes the manual page dozor.1 from the program's own help.
+--- Usage: dozor run packaging/manual.lua PROGRAM VERSION [EMULATOR]; a cross build needs the emulator.
 
-local program, version = ...
+local program, version, emulator = ...
 
 local function output(arguments)
-  local pipe = assert(io.popen(("'%s' %s"):format(program, arguments)))
+  local pipe = assert(io.popen(("%s '%s' %s"):format(emulator or "", program, arguments)))
   local text = pipe:read "*a"
   pipe:close()
   return text

@@ -148,22 +148,33 @@ int cli_parse(const struct cli_command *command, int argc, char **argv, void *ct
     return 0;
 }
 
-int cli_read_config(const char *path, const char *hint, struct up_settings *up)
+int cli_read_config(const char *path, const char *hint, struct up_settings *up, struct buf *value)
 {
-    struct buf value, message;
+    struct buf message;
     struct field_error error;
     enum eval_kind kind;
-    buf_init(&value);
     buf_init(&message);
-    int err = eval_file(path, &kind, &value, &message);
+    int err = eval_file(path, &kind, value, &message);
     if (err)
         cli_fail(0, "%.*s", (int)message.len, (const char *)message.data);
     else if (kind != EVAL_CONFIG)
         err = cli_fail(ERR_CONFIG, "%s: gives no cluster config%s", path,
                        kind == EVAL_SCRIPT && !*hint ? "; `dozor run` runs a script" : hint);
-    else if ((err = up_settings_read(up, value.data, value.len, &error)) != OK)
+    else if ((err = up_settings_read(up, value->data, value->len, &error)) != OK)
         cli_fail(0, "%s: %s: %s%s", path, err_name(err), error.message, hint);
-    buf_fini(&value);
     buf_fini(&message);
     return err ? EXIT_FAILED : 0;
+}
+
+int cli_run_lua(const char *module, const struct build *b, const struct buf *argument)
+{
+    struct buf message;
+    int code = EXIT_FAILED, err = build_done(b);
+    if (err)
+        return cli_fail(EXIT_FAILED, "%s", err_text(err));
+    buf_init(&message);
+    if (eval_main_with(module, argument, &code, &message))
+        code = cli_fail(EXIT_FAILED, "%.*s", (int)message.len, (const char *)message.data);
+    buf_fini(&message);
+    return code;
 }

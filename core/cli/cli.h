@@ -52,8 +52,11 @@ int cli_parse(const struct cli_command *command, int argc, char **argv, void *ct
 void cli_help(const struct cli_command *command);
 /* "dozor: text" on stderr; returns `code`. */
 int cli_fail(int code, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Reads the cluster config that a file returns into `up` (zeroed; the caller's to fini, also after a
- * failure). Errors go to stderr, followed by `hint`. Returns 0 or EXIT_FAILED. */
-int cli_read_config(const char *path, const char *hint, struct up_settings *up);
+/* Reads the cluster config that a file returns into `up` (zeroed), and its bytes into `value`. The caller frees
+ * both, also after a failure. Errors go to stderr, followed by `hint`. Returns 0 or EXIT_FAILED. */
+int cli_read_config(const char *path, const char *hint, struct up_settings *up, struct buf *value);
+/* Runs `main` of a module in lua/dozor/cli with the value that `b` has built in `argument`. Returns its exit
+ * code. */
+int cli_run_lua(const char *module, const struct build *b, const struct buf *argument);
 
 #endif

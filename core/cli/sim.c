@@ -1,16 +1,13 @@
 /* sim.c - `dozor sim`: a cluster under a simulator, once for each seed.
- * Owns:    a process for each run.
+ * lua/dozor/cli/sim.lua starts a process for each run, which comes back here with `--one SEED`.
  * Threads: the main thread.
  * Fails:   misuse: 2; a run in which something was not true: 1. */
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -232,8 +229,11 @@ static int read_cluster(struct sim *sim, const char *path)
     const char *slash = strrchr(path, '/');
     snprintf(sim->dir, sizeof sim->dir, "%.*s", slash ? (int)(slash - path) + (slash == path) : 1,
              slash ? path : ".");
+    struct buf value;
+    buf_init(&value);
     int code = sim->nodes ? make_config(path, sim->nodes, &sim->up)
-                          : cli_read_config(path, "; --nodes N runs a script on N nodes", &sim->up);
+                          : cli_read_config(path, "; --nodes N runs a script on N nodes", &sim->up, &value);
+    buf_fini(&value);
     if (code)
         return code;
     if (sim->up.node_count > SIM_HOSTS_MAX)
@@ -256,151 +256,35 @@ static int run_here(struct sim *sim)
     sim->run.dir = sim->dir;
     int failed = sim_run_once(&sim->run, &hash);
     fflush(stdout);
-    ssize_t written = write(HASH_FD, &hash, sizeof hash);
+    int written = dprintf(HASH_FD, "%016" PRIx64, hash);
     /* Hosts that crashed stand as they stood: nothing is taken down. */
-    _exit(written == sizeof hash && !failed ? 0 : 1);
+    _exit(written > 0 && !failed ? 0 : 1);
 }
 
 /* --- runs, each in a process of its own --- */
 
-struct job {
-    pid_t pid; /* 0: none */
-    uint64_t seed;
-    int hash_fd;
-};
-
-/* Does not return. */
-static void become_run(const struct sim *sim, uint64_t seed, int hash_fd)
+static int run_all(const struct sim *sim)
 {
-    char text[32];
-    const char **words = zalloc_must((size_t)sim->argc + 5, sizeof *words);
-    snprintf(text, sizeof text, "%" PRIu64, seed);
-    words[0] = "dozor";
-    words[1] = "sim";
-    words[2] = "--one";
-    words[3] = text;
-    memcpy(words + 4, sim->argv, (size_t)sim->argc * sizeof *words);
-    if (dup2(hash_fd, HASH_FD) == HASH_FD)
-        execv("/proc/self/exe", (char *const *)(uintptr_t)words);
-    fprintf(stderr, "dozor: /proc/self/exe: %s\n", strerror(errno));
-    _exit(EXIT_FAILED);
-}
-
-static int begin_run(const struct sim *sim, uint64_t seed, struct job *job)
-{
-    int ends[2];
-    if (pipe(ends))
-        return cli_fail(EXIT_FAILED, "%s", strerror(errno));
-    fflush(stdout);
-    *job = (struct job){fork(), seed, ends[0]};
-    if (job->pid == 0) {
-        close(ends[0]);
-        become_run(sim, seed, ends[1]);
-    }
-    close(ends[1]);
-    fcntl(ends[0], F_SETFD, FD_CLOEXEC);
-    return job->pid > 0 ? 0 : cli_fail(EXIT_FAILED, "%s", strerror(errno));
-}
-
-static void print_replay(const struct sim *sim, uint64_t seed)
-{
-    printf("  replay: dozor sim --seed %" PRIu64 " --trace", seed);
-    for (int i = 0; i < sim->argc; i++) {
-        bool skip = strcmp(sim->argv[i], "--trace") == 0 || strcmp(sim->argv[i], "--replay") == 0 ||
-                    strcmp(sim->argv[i], "--stop") == 0;
-        bool pair = strcmp(sim->argv[i], "--seeds") == 0 || strcmp(sim->argv[i], "--first") == 0 ||
-                    strcmp(sim->argv[i], "--seed") == 0 || strcmp(sim->argv[i], "--jobs") == 0;
-        if (!skip && !pair && strncmp(sim->argv[i], "--seed", 6) != 0)
-            printf(" %s", sim->argv[i]);
-        i += pair;
-    }
-    printf("\n");
-}
-
-/* True when all was well. */
-static bool end_run(const struct sim *sim, struct job *job, int status, uint64_t *hash)
-{
-    bool told = read(job->hash_fd, hash, sizeof *hash) == sizeof *hash;
-    close(job->hash_fd);
-    job->pid = 0;
-    if (status == 0 && told)
-        return true;
-    if (WIFSIGNALED(status))
-        printf("seed %" PRIu64 ": ended by signal %d\n", job->seed, WTERMSIG(status));
-    if (!sim->run.trace)
-        print_replay(sim, job->seed);
-    return false;
-}
-
-static int run_one(const struct sim *sim, uint64_t seed, uint64_t *hash)
-{
-    struct job job;
-    int status = 0;
-    int code = begin_run(sim, seed, &job);
-    if (code)
-        return code;
-    waitpid(job.pid, &status, 0);
-    return end_run(sim, &job, status, hash) ? 0 : EXIT_FAILED;
-}
-
-static int run_single(const struct sim *sim)
-{
-    uint64_t hash = 0, again = 0;
-    int code = run_one(sim, sim->first, &hash);
-    if (sim->replay) {
-        int second = run_one(sim, sim->first, &again);
-        code = code ? code : second;
-    }
-    printf("seed %" PRIu64 ": %s, hash %016" PRIx64 "\n", sim->first, code ? "FAILED" : "ok", hash);
-    if (sim->replay && hash != again) {
-        printf("played again it was another run, hash %016" PRIx64 "\n", again);
-        code = EXIT_FAILED;
-    }
+    struct buf plan;
+    struct build b;
+    char first[24];
+    snprintf(first, sizeof first, "%" PRIu64, sim->first);
+    buf_init(&plan);
+    build_init(&b, &plan);
+    build_map(&b, 9);
+    build_key(&b, "words");
+    string_list_write(&b, &(struct string_list){sim->argv, (size_t)sim->argc});
+    build_kstring(&b, "first", first);
+    build_kint(&b, "seeds", (int64_t)sim->seeds);
+    build_kint(&b, "jobs", (int64_t)sim->jobs);
+    build_kint(&b, "run_ms", (int64_t)sim_run_ms(&sim->run));
+    build_kbool(&b, "single", sim->single);
+    build_kbool(&b, "replay", sim->replay);
+    build_kbool(&b, "trace", sim->run.trace);
+    build_kbool(&b, "stop", sim->stop);
+    int code = cli_run_lua("dozor.cli.sim", &b, &plan);
+    buf_fini(&plan);
     return code;
-}
-
-static double seconds_now(void)
-{
-    struct timespec t;
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
-}
-
-static struct job *find_job(struct job *jobs, pid_t pid)
-{
-    for (unsigned i = 0; i < JOBS_MAX; i++)
-        if (jobs[i].pid == pid)
-            return &jobs[i];
-    return NULL;
-}
-
-static int run_many(const struct sim *sim)
-{
-    struct job jobs[JOBS_MAX] = {0};
-    uint64_t begun = 0, ended = 0, failures = 0, hash;
-    double began = seconds_now();
-    for (;;) {
-        int status;
-        bool more = begun < sim->seeds && !(sim->stop && failures);
-        if (!more && begun == ended)
-            break;
-        if (more && begun - ended < sim->jobs) {
-            if (begin_run(sim, sim->first + begun++, find_job(jobs, 0)))
-                return EXIT_FAILED;
-            continue;
-        }
-        struct job *job = find_job(jobs, waitpid(-1, &status, 0));
-        if (!job)
-            continue;
-        ended++;
-        failures += !end_run(sim, job, status, &hash);
-    }
-    double passed = seconds_now() - began + 0.001;
-    printf("%" PRIu64 " seeds, %" PRIu64
-           " failed; %.0f schedules a minute, %.0f simulated seconds a second\n",
-           ended, failures, (double)ended * 60 / passed,
-           (double)(ended * sim_run_ms(&sim->run)) / 1000 / passed);
-    return failures ? EXIT_FAILED : 0;
 }
 
 /* --- the command --- */
@@ -417,9 +301,7 @@ static int begin(struct sim *sim, const char *path)
     code = read_cluster(sim, path);
     if (!code && sim->here)
         return run_here(sim);
-    if (!code)
-        code = sim->single ? run_single(sim) : run_many(sim);
-    return code;
+    return code ? code : run_all(sim);
 }
 
 static int sim_main(int argc, char **argv)

@@ -56,13 +56,6 @@ static const char *port_of(const char *address)
     return known && !*end && colon[1] != '-' && port >= 0 && port <= 65535 ? colon + 1 : NULL;
 }
 
-void host_address_of(const char *address, size_t index, char out[ADDRESS_MAX])
-{
-    const char *at = port_of(address);
-    unsigned long port = at ? strtoul(at, NULL, 10) : 0;
-    snprintf(out, ADDRESS_MAX, "%.*s%lu", (int)(at - address), address, port ? port + index : 0);
-}
-
 static int read_address(struct fields *x, struct read *r, void *target)
 {
     char text[ADDRESS_MAX] = "";

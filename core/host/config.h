@@ -32,15 +32,9 @@ struct host_settings {
     char agent[STORE_MAX];       /* the program that has the command `agent`; "": dozor, on the PATH */
 };
 
-/* Before the path, without ".db", of a store that all nodes of a launcher use together. */
-#define STORE_SHARED "shared:"
-
 /* The options that configs and command lines have for a host. */
 #define HOST_FIELDS 11u
 extern const struct field host_fields[HOST_FIELDS];
-
-/* "127.0.0.1:9464" for the node of this index in a cluster config: each has the port behind the one before. */
-void host_address_of(const char *address, size_t index, char out[ADDRESS_MAX]);
 
 void host_settings_init(struct host_settings *s);
 /* The map `host = {}` of a cluster config, at r. */

@@ -35,6 +35,13 @@ int string_list_push(struct string_list *list, const char *s, size_t len)
     return OK;
 }
 
+void string_list_write(struct build *b, const struct string_list *list)
+{
+    build_array(b, (uint32_t)list->count);
+    for (size_t i = 0; i < list->count; i++)
+        build_cstring(b, list->items[i]);
+}
+
 void fields_init(struct fields *x, struct field_error *error, int code, const char *path)
 {
     memset(x, 0, sizeof *x);
@@ -452,7 +459,6 @@ static bool is_set(const struct field *f, const void *record)
 static void write_value(struct build *b, const struct field *f, const void *record)
 {
     const void *at = (const char *)record + f->at;
-    const struct string_list *list = at;
     const struct term_copy *term = at;
     switch (f->type) {
     case FIELD_STRING:
@@ -468,9 +474,7 @@ static void write_value(struct build *b, const struct field *f, const void *reco
         build_cstring(b, f->words[*(const int *)at]);
         break;
     case FIELD_STRINGS:
-        build_array(b, (uint32_t)list->count);
-        for (size_t i = 0; i < list->count; i++)
-            build_cstring(b, list->items[i]);
+        string_list_write(b, at);
         break;
     case FIELD_TERM:
         build_raw(b, term->data, term->len);

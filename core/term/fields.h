@@ -42,6 +42,7 @@ struct string_list {
 };
 void string_list_fini(struct string_list *list);
 int string_list_push(struct string_list *list, const char *s, size_t len);
+void string_list_write(struct build *b, const struct string_list *list);
 
 /* A copy of one value's bytes. */
 struct term_copy {

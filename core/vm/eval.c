@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "sched/sched.h"
+#include "term/read.h"
 #include "vm/encode.h"
 #include "vm/lib_error.h"
 #include "vm/surroundings.h"
@@ -190,6 +191,7 @@ struct program {
     const char *module;
     const char *const *words;
     size_t count;
+    const struct buf *argument; /* a term that follows the words, or NULL */
     int code;
 };
 
@@ -211,6 +213,34 @@ static void offer_modules(lua_State *L)
     lua_pop(L, 2);
 }
 
+/* Pushes plain data. Pids, functions and the like need a host, and become false. */
+static void push_value(lua_State *L, struct read *r)
+{
+    struct value v;
+    luaL_checkstack(L, 4, "a value");
+    if (read_next(r, &v) != OK)
+        luaL_error(L, "malformed bytes");
+    if (v.type == TERM_STRING) {
+        lua_pushlstring(L, v.as.str.bytes, v.as.str.len);
+    } else if (v.type == TERM_INT || v.type == TERM_INT64 || v.type == TERM_UINT64) {
+        lua_pushnumber(L, (double)v.as.integer);
+    } else if (v.type == TERM_ARRAY || v.type == TERM_MAP) {
+        lua_newtable(L);
+        for (uint32_t i = 1; i <= v.as.count; i++) {
+            if (v.type == TERM_MAP)
+                push_value(L, r);
+            else
+                lua_pushnumber(L, i);
+            push_value(L, r);
+            lua_rawset(L, -3);
+        }
+    } else if (v.type == TERM_FLOAT) {
+        lua_pushnumber(L, v.as.number);
+    } else {
+        lua_pushboolean(L, v.type == TERM_BOOL && v.as.boolean);
+    }
+}
+
 static int run_main(lua_State *L)
 {
     struct program *p = lua_touserdata(L, 1);
@@ -225,15 +255,19 @@ static int run_main(lua_State *L)
     luaL_checkstack(L, (int)p->count, "words");
     for (size_t i = 0; i < p->count; i++)
         lua_pushstring(L, p->words[i]);
-    if (lua_pcall(L, (int)p->count, 1, traceback))
+    if (p->argument) {
+        struct read r;
+        read_init(&r, p->argument->data, p->argument->len);
+        push_value(L, &r);
+    }
+    if (lua_pcall(L, (int)p->count + (p->argument != NULL), 1, traceback))
         return lua_error(L);
     p->code = (int)lua_tointeger(L, -1);
     return 0;
 }
 
-int eval_main(const char *module, const char *const *words, size_t count, int *code, struct buf *message)
+static int run_program(struct program p, int *code, struct buf *message)
 {
-    struct program p = {.module = module, .words = words, .count = count};
     lua_State *L = luaL_newstate();
     if (!L)
         return ERR_NOMEM;
@@ -243,4 +277,14 @@ int eval_main(const char *module, const char *const *words, size_t count, int *c
     lua_close(L);
     *code = p.code;
     return failed ? ERR_SCRIPT : OK;
+}
+
+int eval_main(const char *module, const char *const *words, size_t count, int *code, struct buf *message)
+{
+    return run_program((struct program){.module = module, .words = words, .count = count}, code, message);
+}
+
+int eval_main_with(const char *module, const struct buf *argument, int *code, struct buf *message)
+{
+    return run_program((struct program){.module = module, .argument = argument}, code, message);
 }

@@ -27,5 +27,7 @@ int eval_file(const char *path, enum eval_kind *kind, struct buf *out, struct bu
 /* Runs the function `main` of one of our own modules with these texts; *code is what it returns, or 0. It finds `luv`, with a
  * loop that it runs itself, and of dozor what needs no host. */
 int eval_main(const char *module, const char *const *words, size_t count, int *code, struct buf *message);
+/* The same with one argument, given as a term of plain data. */
+int eval_main_with(const char *module, const struct buf *argument, int *code, struct buf *message);
 
 #endif

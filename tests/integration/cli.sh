@@ -263,7 +263,7 @@ LUA
   run 1 "$dozor" check "$work/many.lua"
   expect err "did you mean 'heartbeat_interval_ms'?"
   expect err "nodes[2].id: 'nowhere' is not a node id"
-  expect err "supervisors[1]: invalid_spec: strategy: got \"one_by_one\""
+  expect err "supervisors[1]: invalid_spec: strategy: expected \"one_for_one\""
   expect err "supervisors[1]: invalid_spec: children[1] (child \"x\"): one of behavior, supervisor and start is missing"
 }
 

@@ -1,14 +1,16 @@
 --- up.lua - the OS processes of `dozor up`, one for each node. It starts them, prefixes their output with the
---- node's name, reports their ends and stops them in order. core/cli/launcher.c makes their command lines.
+--- node's name, reports their ends and stops them gracefully. core/cli/launcher.c has validated the config.
 
 local buffer = require "string.buffer"
 local ffi = require "ffi"
+local node_command = require "dozor.cli.node_command"
 local uv = require "luv"
 
 ffi.cdef [[
 struct pollfd { int fd; short events; short revents; };
 int poll(struct pollfd *, unsigned long, int);
 intptr_t write(int, const void *, size_t);
+int memfd_create(const char *, unsigned);
 char *strsignal(int);
 void (*signal(int, void (*)(int)))(int);
 ]]
@@ -23,6 +25,7 @@ local RETRY_MS = 10
 local TWIN_MS, TWIN_LIMIT_MS = 100, 2000 -- as core/cli/signals.h has them
 local PIPE_BYTES = 4096 -- that a writable pipe takes without waiting
 local EINTR, EAGAIN, POLLOUT = 4, 11, 4
+local MFD_CLOEXEC = 1
 local FAILED, INTERRUPTED, SIGHUP, SIGPIPE, STDOUT, STDERR = 1, 130, 1, 13, 1, 2
 
 ---@class dozor.Launched
@@ -301,26 +304,35 @@ end
 
 -- ---------------------------------------------------------------------------------------------- all of it --
 
---- Runs the cluster until its first node ends or a signal stops it; returns the exit code. Behind the first
---- two come for each node its id, whether it is to be started again ("true"), where its boot message is, how
---- many words its command line has, and those.
----@param path string the program
----@param stop string milliseconds; a node that takes longer to stop is killed
----@return integer
-function M.main(path, stop, ...)
-  local given, at = { ... }, 1
-  nodes, program, stop_ms = {}, path, tonumber(stop)
-  while given[at] do
-    local words = { unpack(given, at + 4, at + 3 + given[at + 3]) }
-    nodes[#nodes + 1] = {
-      index = #nodes + 1,
-      id = given[at],
-      restarts = given[at + 1] == "true",
-      boot = given[at + 2],
-      words = words,
+--- Writes a boot message to a file without a name. Its path can be opened again for each start of the node.
+local function boot_file(message)
+  local fd = ffi.C.memfd_create("boot", MFD_CLOEXEC)
+  assert(fd >= 0 and uv.fs_write(fd, message) == #message, "cannot write a node's boot message")
+  return "/proc/self/fd/" .. fd
+end
+
+---@class dozor.cli.UpPlan
+---@field program string
+---@field path string of the config file
+---@field config table what that file returns
+---@field options string[] the host options on the command line: "--workers", "2", ...
+---@field boots string[] each node's boot message (core/cli/boot.h)
+---@field stop_ms integer a node that takes longer to stop is killed
+
+--- Runs the cluster until its first node ends or a signal stops it.
+---@param plan dozor.cli.UpPlan
+---@return integer exit_code
+function M.main(plan)
+  nodes, program, stop_ms = {}, plan.program, plan.stop_ms
+  for index, node in ipairs(plan.config.nodes) do
+    nodes[index] = {
+      index = index,
+      id = node.id,
+      restarts = node.restart == true,
+      boot = boot_file(plan.boots[index]),
+      words = node_command.words(plan, index),
       timer = uv.new_timer(),
     }
-    at = at + 4 + #words
   end
   retry = uv.new_timer()
   share_reader()

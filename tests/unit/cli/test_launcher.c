@@ -7,11 +7,11 @@
 #include "cli/cli.h"
 #include "cli/launcher.h"
 
-#define LINE_MAX_BYTES (1u << 20) /* as launcher.lua has it */
+#define LINE_MAX_BYTES (1u << 20) /* as lua/dozor/cli/up.lua has it */
 
 struct counted {
-    struct launcher launcher;
-    struct up_settings up;
+    struct cli_host host;
+    const char *more; /* other fields of the config */
     struct files files;
     struct capture captured;
 };
@@ -20,6 +20,8 @@ static int setup(void **state)
 {
     struct counted *l = calloc(1, sizeof *l);
     files_make(&l->files);
+    host_settings_init(&l->host.settings);
+    l->more = "";
     *state = l;
     return 0;
 }
@@ -27,33 +29,34 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     struct counted *l = *state;
-    string_list_fini(&l->launcher.common);
-    up_settings_fini(&l->up);
+    string_list_fini(&l->host.given);
     files_remove(&l->files);
     free(l);
     return 0;
 }
 
+static int launch(struct counted *l, const char *nodes)
+{
+    char config[1024], program[sizeof l->files.dir + 16];
+    snprintf(program, sizeof program, "%s/program", l->files.dir);
+    snprintf(config, sizeof config, "return { nodes = { %s }, %s }", nodes, l->more);
+    files_write(&l->files, "cluster.lua", config);
+    capture_begin(&l->captured);
+    int code = launcher_run(program, l->files.path, &l->host);
+    capture_end(&l->captured);
+    return code;
+}
+
 /* What the nodes do: they know themselves by their script's name, $name. */
 static int run(struct counted *l, const char *nodes, const char *program)
 {
-    char config[1024], text[2048];
-    struct field_error error;
+    char text[2048];
     snprintf(text, sizeof text,
              "#!/bin/bash\ncd %s\ncat <&3 >\"boot.$$\"\nname=\"${@: -1}\"\nname=\"${name##*/}\"\n%s\n",
              l->files.dir, program);
     files_write(&l->files, "program", text);
     assert_int_equal(chmod(l->files.path, 0700), 0);
-    snprintf(l->launcher.program, sizeof l->launcher.program, "%s", l->files.path);
-    snprintf(l->launcher.dir, sizeof l->launcher.dir, "%s", l->files.dir);
-    snprintf(config, sizeof config, "{ nodes = { %s } }", nodes);
-    struct buf term = literal(config);
-    assert_int_equal(up_settings_read(&l->up, term.data, term.len, &error), 0);
-    buf_fini(&term);
-    capture_begin(&l->captured);
-    int code = launcher_run(&l->launcher, &l->up);
-    capture_end(&l->captured);
-    return code;
+    return launch(l, nodes);
 }
 
 #define A "{ id = \"a@127.0.0.1:1001\", script = \"a\" }"
@@ -92,17 +95,32 @@ static void the_command_line_holds_options_directories_script_and_arguments(void
 {
     struct counted *l = *state;
     char expected[1024];
-    assert_int_equal(string_list_push(&l->launcher.common, "--workers", 9), 0);
-    assert_int_equal(string_list_push(&l->launcher.common, "2", 1), 0);
+    assert_int_equal(string_list_push(&l->host.given, "--workers", 9), 0);
+    assert_int_equal(string_list_push(&l->host.given, "2", 1), 0);
     assert_int_equal(run(l,
                          "{ id = \"a@127.0.0.1:1001\", script = \"m.lua\", args = { \"x y\" }, behaviors = { "
                          "\"b\", \"/c\" } }",
                          "printf '%s|' \"$@\""),
                      0);
     snprintf(expected, sizeof expected,
-             "[a] run|--boot-fd|3|--workers|2|--behaviors|%s/b|--behaviors|/c|--|%s/m.lua|x y|\n",
-             l->files.dir, l->files.dir);
+             "[a] run|--boot-fd|3|--store|shared:%s/dozor-state/cluster|--workers|2|"
+             "--behaviors|%s/b|--behaviors|/c|--|%s/m.lua|x y|\n",
+             l->files.dir, l->files.dir, l->files.dir);
     assert_string_equal(l->captured.out, expected);
+}
+
+static void typed_options_override_the_config_and_each_node_gets_its_own_port(void **state)
+{
+    struct counted *l = *state;
+    l->more = "host = { workers = 1, max_turn_ms = 86400000, store = 'memory', metrics = '[::1]:9000', "
+              "dashboard = 'localhost:0' }";
+    assert_int_equal(string_list_push(&l->host.given, "--workers", 9), 0);
+    assert_int_equal(string_list_push(&l->host.given, "2", 1), 0);
+    assert_int_equal(run(l, A "," B, "echo \"$@\"; touch $name; " AWAIT("b")), 0);
+    expect_text(l->captured.out, "[a] run --boot-fd 3 --dashboard localhost:0 --max-turn-ms 86400000 "
+                                 "--metrics [::1]:9000 --store memory --workers 2 -- ");
+    expect_text(l->captured.out, "[b] run --boot-fd 3 --dashboard localhost:0 --max-turn-ms 86400000 "
+                                 "--metrics [::1]:9001 ");
 }
 
 static void the_pipe_tells_each_node_its_place(void **state)
@@ -222,16 +240,7 @@ static void a_second_signal_kills_what_does_not_stop(void **state)
 static void a_program_that_cannot_be_started_ends_all(void **state)
 {
     struct counted *l = *state;
-    struct buf term = literal("{ nodes = { " A "," B " } }");
-    struct field_error error;
-    assert_int_equal(up_settings_read(&l->up, term.data, term.len, &error), 0);
-    buf_fini(&term);
-    snprintf(l->launcher.program, sizeof l->launcher.program, "%s/none", l->files.dir);
-    snprintf(l->launcher.dir, sizeof l->launcher.dir, ".");
-    capture_begin(&l->captured);
-    int code = launcher_run(&l->launcher, &l->up);
-    capture_end(&l->captured);
-    assert_int_equal(code, EXIT_FAILED);
+    assert_int_equal(launch(l, A "," B), EXIT_FAILED);
     assert_string_equal(l->captured.err,
                         "dozor: node a@127.0.0.1:1001 cannot be started: no such file or directory\n");
 }
@@ -244,6 +253,7 @@ int main(void)
         TEST(each_line_has_the_nodes_name_before_it),
         TEST(a_line_without_end_is_cut),
         TEST(the_command_line_holds_options_directories_script_and_arguments),
+        TEST(typed_options_override_the_config_and_each_node_gets_its_own_port),
         TEST(the_pipe_tells_each_node_its_place),
         TEST(the_first_nodes_end_stops_the_others_in_order),
         TEST(a_node_that_dies_is_told_and_the_others_go_on),

@@ -76,6 +76,8 @@ static void one_seed_is_played_and_played_again(void **state)
     files_write(&c->files, "main.lua", "local d = require 'dozor' d.sim.note('seed ' .. d.sim.seed())");
     expect_run(c, "--seed 7 --time 1000 --nodes 2 --replay ~/main.lua", 0);
     expect_text(c->captured.out, "seed 7: ok, hash ");
+    expect_run(c, "--first 18446744073709551614 --seeds 2 --time 1000 --nodes 1 ~/main.lua", 0);
+    expect_text(c->captured.out, "2 seeds, 0 failed");
     expect_run(c, "--seed 7 --time 1000 --nodes 1 --trace ~/main.lua", 0);
     expect_text(c->captured.out, "n1@127.0.0.1:4001: seed 7");
 }

@@ -1,0 +1,78 @@
+--- node_command.lua - the command line of each node of `dozor up`, from a validated cluster config.
+
+local uv = require "luv"
+
+local M = {}
+
+--- Relative paths in a config begin in the config's folder.
+local function beside(config_path, path)
+  if path:find "^/" then return path end
+  return (config_path:match "^.*/" or "./") .. path
+end
+
+--- All nodes use one store, so that a process finds its state wherever it starts. For a folder, that is a
+--- shared file named after the config.
+local function store_of(config_path, typed, configured)
+  local where = typed or configured or "dozor-state"
+  if where == "memory" or where:find("://", 1, true) then return where end
+  local name = config_path:match "[^/]*$":gsub("(.)%.lua$", "%1")
+  return ("shared:%s/%s"):format(typed or beside(config_path, where), name)
+end
+
+--- Each node serves at the port after the previous node's. Port 0 picks a free one everywhere.
+local function address_of(address, index)
+  local host, port = address:match "^(.*):(.*)$"
+  return ("%s:%d"):format(host, tonumber(port) == 0 and 0 or port + index - 1)
+end
+
+--- The host options of one node, as option -> value. Those typed on the command line take precedence.
+local function host_options(plan, index)
+  local host, options, typed = plan.config.host or {}, {}, {}
+  for name, value in pairs(host) do
+    options["--" .. name:gsub("_", "-")] = tostring(value)
+  end
+  for i = 1, #plan.options, 2 do
+    typed[plan.options[i]], options[plan.options[i]] = plan.options[i + 1], plan.options[i + 1]
+  end
+  options["--store"] = store_of(plan.path, typed["--store"], host.store)
+  for _, name in ipairs { "--metrics", "--dashboard" } do
+    options[name] = options[name] and address_of(options[name], index)
+  end
+  return options
+end
+
+local function append(list, words)
+  for _, word in ipairs(words) do
+    list[#list + 1] = word
+  end
+end
+
+--- run --boot-fd 3 [host options] [--behaviors DIR]... [-- script arg...]
+---@param plan dozor.cli.UpPlan
+---@param index integer of the node in the config
+---@return string[]
+function M.words(plan, index)
+  local node, words = plan.config.nodes[index], { "run", "--boot-fd", "3" }
+  local options, names = host_options(plan, index), {}
+  for name in pairs(options) do
+    names[#names + 1] = name
+  end
+  table.sort(names)
+  for _, name in ipairs(names) do
+    append(words, { name, options[name] })
+  end
+  local default = uv.fs_stat(beside(plan.path, "behaviors"))
+  local folders = { default and default.type == "directory" and "behaviors" or nil }
+  append(folders, plan.config.behaviors or {})
+  append(folders, node.behaviors or {})
+  for _, folder in ipairs(folders) do
+    append(words, { "--behaviors", beside(plan.path, folder) })
+  end
+  if node.script then
+    append(words, { "--", beside(plan.path, node.script) })
+    append(words, node.args or {})
+  end
+  return words
+end
+
+return M

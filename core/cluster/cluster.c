@@ -91,7 +91,8 @@ uint32_t cluster_begin_leaving(struct cluster *c, struct pid **pids)
 
 static bool takes(const struct cluster *c, const struct spawn *s)
 {
-    return !view_is_draining(&c->view) || (s->what != SPAWN_SUPERVISOR && !s->path.s);
+    bool of_part = (s->flags & SPAWN_UNIT) || !pid_is_none(s->keeper);
+    return !view_is_draining(&c->view) || of_part || (s->what != SPAWN_SUPERVISOR && !s->path.s);
 }
 
 static bool takes_from_others(void *ctx, const struct spawn *s)
@@ -754,10 +755,10 @@ static size_t candidates(void *cluster, struct candidate *out, size_t cap)
     return view_candidates(&c->view, out, cap);
 }
 
-static void candidate_records(void *cluster, struct build *b, uint32_t excluded)
+static bool node_record(void *cluster, struct build *b, const char *id)
 {
     struct cluster *c = cluster;
-    view_build_candidates(&c->view, b, excluded);
+    return view_build_node(&c->view, b, id);
 }
 
 static void count_placed(void *cluster, uint32_t node)
@@ -788,6 +789,11 @@ static int placed(void *cluster, const char *path, size_t path_len, const char *
 {
     struct cluster *c = cluster;
     return placement_note(&c->placement, &(struct place_key){path, path_len, epoch, epoch_len}, pid);
+}
+
+int cluster_supersede(struct cluster *c, const char *path, size_t len, uint64_t root_epoch, struct buf *pids)
+{
+    return placement_supersede_root(&c->placement, path, len, root_epoch, pids);
 }
 
 int cluster_admit_spawn(struct cluster *c, const struct spawn *s, struct pid pid)
@@ -826,7 +832,7 @@ void cluster_fill_place(struct cluster *c, struct place_ports *ports)
     *ports = (struct place_ports){
         .ctx = c,
         .candidates = candidates,
-        .candidate_records = candidate_records,
+        .node_record = node_record,
         .count_placed = count_placed,
         .spread = spread,
         .root_epoch = root_epoch,

@@ -79,6 +79,8 @@ void cluster_node(struct cluster *c, struct build *b, const char *id, size_t len
 void cluster_fill_place(struct cluster *c, struct place_ports *ports);
 /* Fills in the ports for other nodes, and their `remote`; the others stay unchanged. */
 void cluster_fill_ports(struct cluster *c, struct ports *ports);
+/* placement_supersede_root on this node. */
+int cluster_supersede(struct cluster *c, const char *path, size_t len, uint64_t root_epoch, struct buf *pids);
 /* Any thread. Whether this process may begin here, for the port `spawn`. A child of a supervisor gets its placement.
  * ERR_NONODE: the node is draining. ERR_SUPERSEDED: there is a newer copy. ERR_NOMEM. */
 int cluster_admit_spawn(struct cluster *c, const struct spawn *s, struct pid pid);

@@ -134,27 +134,35 @@ struct pid globals_whereis(struct globals *g, const char *name, size_t len)
     return pid;
 }
 
-static bool takes_over(const struct registration *c, const struct registration *owner)
+static bool is_newer_copy(const struct registration *c, const struct registration *owner)
 {
     const struct place_key *a = &c->place, *b = &owner->place;
-    /* A root has no parent that could be replacing it: its name is taken while its owner lives. */
     return a->path && b->path && a->path_len == b->path_len && memcmp(a->path, b->path, a->path_len) == 0 &&
-           memchr(a->path, '/', a->path_len) &&
            epoch_compare(a->epoch, a->epoch_len, b->epoch, b->epoch_len) > 0;
 }
 
-/* The living owner of the name, or none. *over: the registration is a newer placement of the same child, and
- * takes the name over; may be NULL. */
+/* True for a root of this node with a fencing token. The store has decided that it runs, so no node is asked. */
+static bool has_token(const struct globals *g, const struct registration *c)
+{
+    return c->place.path && nodes_is_self(&g->rt->nodes, c->pid.node) &&
+           placement_has_token(g->placement, c->pid);
+}
+
+/* The living owner of the name, or none. *over: the registration is a newer placement of the same child, and takes the name
+ * over; may be NULL. */
 static struct pid owner_of(struct globals *g, const struct registration *c, bool *over)
 {
     struct pid owner = PID_NONE;
+    /* Other roots have no parent that could be replacing them: their name is taken while its owner lives. */
+    bool may_replace =
+        over && c->place.path && (memchr(c->place.path, '/', c->place.path_len) || has_token(g, c));
     globals_hold(g);
     const struct registration_entry *e = registrations_winner(&g->registrations, c->name, c->name_len);
     bool alive = e && registrations_is_alive(&g->registrations, e->registration.pid);
     if (alive)
         owner = e->registration.pid;
     if (over)
-        *over = alive && takes_over(c, &e->registration);
+        *over = alive && may_replace && is_newer_copy(c, &e->registration);
     globals_release(g);
     return owner;
 }
@@ -577,7 +585,10 @@ void globals_register(struct globals *g, const char *name, size_t len, struct pi
     }
     a->deadline_ms = env_now_ms(g->rt->env) + GLOBALS_REGISTER_MS;
     list_push_back(&g->asks, &a->all);
-    ask_peers(g, a);
+    if (has_token(g, &a->registration))
+        enter(g, a);
+    else
+        ask_peers(g, a);
 }
 
 /* --- frames --- */

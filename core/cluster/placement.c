@@ -13,6 +13,7 @@ struct copy {
     struct pid pid;
     uint32_t by; /* node of its supervisor; 0: this one */
     bool tentative;
+    bool has_token; /* a root that a part has started with a fencing token */
     uint32_t epoch_len;
     char epoch[];
 };
@@ -305,21 +306,40 @@ static void find_all_older(struct older *o)
         find_older(o, place);
 }
 
-int placement_supersede(struct placement *p, const struct place_key *key, bool lose_ties, uint32_t *older)
+/* Appends the pids of the copies that it ends to `found`, which is empty. */
+static int supersede(struct placement *p, const struct place_key *key, bool lose_ties, struct buf *found,
+                     uint32_t *older)
 {
-    struct buf found;
-    struct older o = {.p = p, .key = key, .lose_ties = lose_ties, .pids = &found};
-    buf_init(&found);
+    struct older o = {.p = p, .key = key, .lose_ties = lose_ties, .pids = found};
     pthread_mutex_lock(&p->lock);
     int err = heard(p, key);
     find_all_older(&o);
     pthread_mutex_unlock(&p->lock);
-    const struct pid *pids = (const struct pid *)(const void *)found.data;
-    for (size_t i = 0; i < found.len / sizeof *pids; i++)
+    const struct pid *pids = (const struct pid *)(const void *)found->data;
+    for (size_t i = 0; i < found->len / sizeof *pids; i++)
         p->ports.supersede(p->ports.ctx, pids[i]);
-    buf_fini(&found);
     *older = o.count;
     return err ? err : o.err;
+}
+
+int placement_supersede(struct placement *p, const struct place_key *key, bool lose_ties, uint32_t *older)
+{
+    struct buf found;
+    buf_init(&found);
+    int err = supersede(p, key, lose_ties, &found, older);
+    buf_fini(&found);
+    return err;
+}
+
+int placement_supersede_root(struct placement *p, const char *path, size_t len, uint64_t root_epoch,
+                             struct buf *pids)
+{
+    char epoch[PLACEMENT_DEPTH_MAX * 8] = {0}; /* no copy has a lower number than 0 after the root's */
+    for (int i = 0; i < 8; i++)
+        epoch[i] = (char)(root_epoch >> (56 - 8 * i));
+    struct place_key key = {path, len, epoch, parts_of(path, len) * 8};
+    int err = placement_check_key(&key);
+    return err ? err : supersede(p, &key, false, pids, &(uint32_t){0});
 }
 
 bool placement_waits(struct placement *p, const struct place_key *key)
@@ -387,6 +407,8 @@ int placement_add(struct placement *p, const struct place_key *key, struct pid p
 {
     pthread_mutex_lock(&p->lock);
     int err = add(p, key, pid, by);
+    if (!err && !memchr(key->path, '/', key->path_len))
+        ((struct copy *)map_get(&p->by_pid, table_key(pid)))->has_token = true;
     pthread_mutex_unlock(&p->lock);
     return err;
 }
@@ -419,6 +441,15 @@ void placement_confirm(struct placement *p, struct pid pid)
     if (c)
         c->tentative = false;
     pthread_mutex_unlock(&p->lock);
+}
+
+bool placement_has_token(struct placement *p, struct pid pid)
+{
+    pthread_mutex_lock(&p->lock);
+    const struct copy *c = map_get(&p->by_pid, table_key(pid));
+    bool has_token = c && c->has_token;
+    pthread_mutex_unlock(&p->lock);
+    return has_token;
 }
 
 int placement_heard(struct placement *p, const struct place_key *key)

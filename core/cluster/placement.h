@@ -6,12 +6,16 @@
  * compared number by number as far as both reach, so a copy can be compared with the placement of its supervisor. A
  * newer epoch of a path supersedes every older copy of that path and below it.
  *
+ * A part (sup/units.h) has no copy of its own. The first number of each unit comes from its fencing token, so a
+ * unit supersedes only older copies of itself.
+ *
  * An *orphan*, whose supervisor was lost with its node, is about to end. It is older than any other copy, because the
  * next life of its supervisor may not know its epoch. */
 #ifndef CLUSTER_PLACEMENT_H
 #define CLUSTER_PLACEMENT_H
 
 #include <pthread.h>
+#include "base/buf.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "proc/pid.h"
@@ -62,6 +66,10 @@ int placement_may(struct placement *p, const struct place_key *key);
  * `lose_ties` a copy of this path with an equal epoch ends, too. The key is remembered. ERR_NOMEM: perhaps not all of
  * them end. */
 int placement_supersede(struct placement *p, const struct place_key *key, bool lose_ties, uint32_t *older);
+/* Ends every copy at or below the path whose first number is below `root_epoch`, and writes their pids to the
+ * empty buffer `pids`. ERR_FORMAT for a malformed path, ERR_NOMEM. */
+int placement_supersede_root(struct placement *p, const char *path, size_t len, uint64_t root_epoch,
+                             struct buf *pids);
 /* True while older copies still live. */
 bool placement_waits(struct placement *p, const struct place_key *key);
 /* A copy lives here from now on; its supervisor runs on node `by` (0: this one). Adding it again is no error.
@@ -71,6 +79,8 @@ int placement_add(struct placement *p, const struct place_key *key, struct pid p
  * placement_confirm, which is called when it has its name. ERR_FORMAT, ERR_SUPERSEDED, ERR_NOMEM. */
 int placement_note(struct placement *p, const struct place_key *key, struct pid pid);
 void placement_confirm(struct placement *p, struct pid pid);
+/* True for a root that was given its epoch by placement_add. Only a part does that, from a fencing token. */
+bool placement_has_token(struct placement *p, struct pid pid);
 /* The placement of a process; *key points into `text`. False: it has none. */
 struct place_text {
     char path[PLACEMENT_PATH_MAX];

@@ -186,12 +186,25 @@ static int thread_for(const struct start_server *s, struct thread *t, const stru
     return host->add_thread(host->ctx, spawn->name.s, spawn->name.len, spawn->flags & SPAWN_HIDDEN);
 }
 
-static int reserve(struct start_server *s, struct thread *t, const struct spawn *spawn, struct pid *reserved)
+/* For a start that this host has asked for. A function or a behaviour table runs on the worker that made it. */
+static int own_thread_for(const struct start_server *s, struct thread *t, const struct spawn *spawn)
+{
+    struct read r;
+    struct value v;
+    read_init(&r, spawn->function, spawn->function_len);
+    if (!spawn->function || (spawn->flags & SPAWN_OWN_WORKER) || read_next(&r, &v) || v.type != TERM_FUNCTION)
+        return thread_for(s, t, spawn);
+    const uint8_t *worker = (const uint8_t *)v.as.str.bytes;
+    return (int)((uint32_t)worker[0] << 24 | (uint32_t)worker[1] << 16 | (uint32_t)worker[2] << 8 |
+                 worker[3]);
+}
+
+/* `thread`: an index, or the error that is returned. */
+static int reserve(struct start_server *s, int thread, const struct spawn *spawn, struct pid *reserved)
 {
     struct rt *rt = s->rt;
     struct slot *slot;
     uint32_t node = atomic_load_explicit(&rt->nodes.self, memory_order_acquire);
-    int thread = thread_for(s, t, spawn);
     if (thread < 0)
         return thread;
     int err = table_reserve(&rt->table, (uint32_t)thread, spawn->flags & SPAWN_HIDDEN, node, &slot, reserved);
@@ -212,7 +225,7 @@ static int launch(struct start_server *s, struct thread *t, const struct spawn *
 {
     struct msg *m = *take;
     struct place_key key = place_of(spawn);
-    int err = pid_is_none(*reserved) ? reserve(s, t, spawn, reserved) : 0;
+    int err = pid_is_none(*reserved) ? reserve(s, thread_for(s, t, spawn), spawn, reserved) : 0;
     if (err)
         return err;
     if (key.path && is_alive(s, *reserved))
@@ -325,13 +338,9 @@ int start_receive_spawn(struct start_server *s, const struct envelope_ends *ends
     return sound ? 0 : ERR_FORMAT; /* a repeated request is ignored */
 }
 
-/* Reserves the slot at once, so that the asking process can cancel the start. It also watches the deadline. */
-static int hold_own(struct start_server *s, struct thread *from, const struct spawn *spawn, struct msg **take,
-                    struct pid *reserved)
+/* The slot is reserved already, so the asking process can cancel the start. It also watches the deadline. */
+static int hold_own(struct start_server *s, struct thread *from, struct msg **take, struct pid *reserved)
 {
-    int err = reserve(s, from, spawn, reserved);
-    if (err)
-        return err;
     pthread_mutex_lock(&s->lock);
     struct served *r = add_record(s, 0, (struct asker){(*take)->from, (*take)->ref}, *take, TIME_FOREVER);
     if (r)
@@ -356,8 +365,9 @@ int start_local(struct start_server *s, struct thread *from, struct msg **take, 
     int err = spawn_unpack(&s->rt->nodes, m, &spawn);
     ASSERT(!err); /* this host has packed it */
     err = check_place(s, &spawn, &older);
+    err = err ? err : reserve(s, own_thread_for(s, from, &spawn), &spawn, &reserved);
     if (!err)
-        err = older ? hold_own(s, from, &spawn, take, &reserved) : launch(s, from, &spawn, take, &reserved);
+        err = older ? hold_own(s, from, take, &reserved) : launch(s, from, &spawn, take, &reserved);
     if (err == ERR_SUPERSEDED) {
         proc_send_error(from, s->rt->system, m->from, m->ref, err, NULL);
         msg_free(m);

@@ -123,33 +123,32 @@ void view_build_self(const struct view *v, struct build *b, uint64_t refused)
     node_record_build(&r, b);
 }
 
-static bool is_listed(const struct node *n, bool all, uint32_t excluded)
+static void build_peer(const struct view *v, struct build *b, const struct node *n)
 {
-    return all ? node_is_met(n) : n->status == NODE_UP && !n->figures.draining && n->index != excluded;
-}
-
-/* `all`: that are up or suspect; else only those that take new processes, without `excluded`. */
-static void build_list(const struct view *v, struct build *b, bool all, uint32_t excluded, uint64_t refused)
-{
-    const struct membership *m = v->membership;
-    bool self = all || (!view_is_draining(v) && excluded != 0);
-    uint32_t count = self;
-    for (uint32_t i = 0; i < m->count; i++)
-        count += is_listed(m->nodes[i], all, excluded);
-    build_array(b, count);
-    if (self)
-        view_build_self(v, b, refused);
-    for (uint32_t i = 0; i < m->count; i++)
-        if (is_listed(m->nodes[i], all, excluded))
-            node_build(m->nodes[i], b, env_now_ms(v->rt->env), env_wall_ms(v->rt->env));
+    node_build(n, b, env_now_ms(v->rt->env), env_wall_ms(v->rt->env));
 }
 
 void view_build(const struct view *v, struct build *b, uint64_t refused)
 {
-    build_list(v, b, true, 0, refused);
+    const struct membership *m = v->membership;
+    uint32_t count = 1;
+    for (uint32_t i = 0; i < m->count; i++)
+        count += node_is_met(m->nodes[i]);
+    build_array(b, count);
+    view_build_self(v, b, refused);
+    for (uint32_t i = 0; i < m->count; i++)
+        if (node_is_met(m->nodes[i]))
+            build_peer(v, b, m->nodes[i]);
 }
 
-void view_build_candidates(const struct view *v, struct build *b, uint32_t excluded)
+bool view_build_node(const struct view *v, struct build *b, const char *id)
 {
-    build_list(v, b, false, excluded, 0);
+    if (strcmp(id, nodes_self_id(&v->rt->nodes)) == 0) {
+        view_build_self(v, b, 0);
+        return true;
+    }
+    const struct node *n = membership_find(v->membership, id, strlen(id));
+    if (n && node_is_met(n))
+        build_peer(v, b, n);
+    return n && node_is_met(n);
 }

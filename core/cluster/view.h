@@ -40,7 +40,7 @@ void view_count_placed(const struct view *v, uint32_t node);
 void view_build_self(const struct view *v, struct build *b, uint64_t refused);
 /* The list of this host and all that are up or suspect. */
 void view_build(const struct view *v, struct build *b, uint64_t refused);
-/* The list of those that take new processes, without `excluded`. */
-void view_build_candidates(const struct view *v, struct build *b, uint32_t excluded);
+/* The record of one of those. False, with nothing written, for any other id. */
+bool view_build_node(const struct view *v, struct build *b, const char *id);
 
 #endif

@@ -263,6 +263,7 @@ static void stop_system(struct host *host, struct worker *w)
 static int start_system(struct host *host, struct thread *t)
 {
     struct service_parts parts = {
+        .requests = &host->requests,
         .sched = &host->sched,
         .driver = &host->driver,
         .cluster = &host->cluster,

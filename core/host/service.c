@@ -10,6 +10,7 @@
 #include "base/log_queue.h"
 #include "cluster/cluster.h"
 #include "host/cluster.h"
+#include "host/requests.h"
 #include "host/shutdown.h"
 #include "proc/process.h"
 #include "proc/request.h"
@@ -114,6 +115,72 @@ static int names(struct service_parts *host, struct service_request *q)
 {
     cluster_global_names(host->cluster->cluster, &q->answer);
     return OK;
+}
+
+/* --- older copies --- */
+
+struct superseding {
+    struct pid by, from;
+    uint64_t ref;
+    _Atomic uint32_t left;  /* copies that live, and one for supersede */
+    _Atomic uint32_t users; /* monitors, and supersede */
+};
+
+static void superseding_unref(void *ctx)
+{
+    struct superseding *w = ctx;
+    /* acq_rel: the last user frees what the others have read. */
+    if (atomic_fetch_sub_explicit(&w->users, 1, memory_order_acq_rel) == 1)
+        mem_free(w);
+}
+
+static void copy_ended(void *ctx, struct thread *t, struct pid pid, const uint8_t *reason, size_t len)
+{
+    struct superseding *w = ctx;
+    (void)pid, (void)reason, (void)len;
+    /* relaxed: only the count is shared. */
+    if (atomic_fetch_sub_explicit(&w->left, 1, memory_order_relaxed) == 1)
+        proc_send_small_reply(t, w->by, w->from, w->ref, NULL, 0);
+}
+
+/* Replies when all these processes have ended. After an error there is no reply. */
+static int await_copies(struct service_parts *host, struct thread *t, const struct msg *m,
+                        const struct buf *found)
+{
+    const struct pid *pids = (const struct pid *)(const void *)found->data;
+    uint32_t count = (uint32_t)(found->len / sizeof *pids);
+    struct superseding *w = alloc_must(sizeof *w);
+    int err = OK;
+    *w = (struct superseding){m->to, m->from, m->ref, count + 1, 1};
+    for (uint32_t i = 0; i < count && !err; i++) {
+        atomic_fetch_add_explicit(&w->users, 1, memory_order_relaxed); /* relaxed: this function is a user */
+        err = requests_monitor(host->requests, t, pids[i], copy_ended, superseding_unref, w, NULL);
+        if (err)
+            superseding_unref(w);
+    }
+    copy_ended(w, t, PID_NONE, NULL, 0);
+    superseding_unref(w);
+    return err;
+}
+
+static void supersede(struct service_parts *host, struct thread *t, const struct msg *m)
+{
+    const char *path;
+    size_t len;
+    int64_t token;
+    struct buf found;
+    int err = ERR_FORMAT;
+    buf_init(&found);
+    if (read_find_string(m->data, m->len, "path", &path, &len) &&
+        read_find_int(m->data, m->len, "token", &token) && (uint64_t)token <= SUP_TOKEN_MAX)
+        err = cluster_supersede(host->cluster->cluster, path, len, (uint64_t)token * SUP_TOKEN_STEP, &found);
+    err = err ? err : await_copies(host, t, m, &found);
+    if (err == ERR_FORMAT)
+        proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT,
+                        "expected { path =, token = } with a token below 2^47");
+    else if (err)
+        proc_send_error(t, m->to, m->from, m->ref, err, NULL);
+    buf_fini(&found);
 }
 
 /* --- the host --- */
@@ -302,6 +369,8 @@ static void on_request(struct service_parts *host, struct thread *t, struct msg 
         proc_send_error(t, m->to, m->from, m->ref, ERR_SHUTDOWN, "the host is stopping");
     else if (m->code == REQ_GLOBAL_REGISTER)
         register_name(host, t, m);
+    else if (m->code == REQ_SUPERSEDE)
+        supersede(host, t, m);
     else if (m->code == REQ_PROCESSES)
         ranking_ask(host->sched, t, m);
     else if (m->code == REQ_SHUTDOWN)

@@ -10,12 +10,14 @@ struct driver;
 struct host_cluster;
 struct host_shutdown;
 struct log_queue;
+struct requests;
 struct sched;
 
 /* The parts of the host that requests are about. */
 struct service_parts {
     struct sched *sched;
     struct driver *driver;
+    struct requests *requests;
     struct host_cluster *cluster;
     struct host_shutdown *shutdown;
     struct log_queue *log; /* NULL: the log goes to the program */

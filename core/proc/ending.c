@@ -88,7 +88,7 @@ void process_answer_ahead(struct thread *t, struct proc *p, struct msg *m)
 }
 
 /* Supervisors treat three ends apart from other crashes: of superseded children, of those that ask for a
- * pause, and of those that have saved nothing. */
+ * pause, and of those that one message has crashed. */
 static enum exit_how how_it_ended(const struct proc *p)
 {
     const struct blob *reason = p->exit;
@@ -98,7 +98,8 @@ static enum exit_how how_it_ended(const struct proc *p)
         return EXIT_BY_ITSELF;
     if (p->flags & PROC_PAUSES)
         return EXIT_SUPERSEDED;
-    return p->flags & PROC_UNSAVED ? EXIT_UNSAVED : EXIT_BY_ITSELF;
+    bool exhausted = (p->flags & PROC_NO_TERMINATE) || reason_is(reason->data, reason->len, "out_of_memory");
+    return exhausted ? EXIT_BY_ITSELF : p->exit_how;
 }
 
 void process_finish(struct thread *t, struct proc *p)
@@ -108,7 +109,7 @@ void process_finish(struct thread *t, struct proc *p)
     ASSERT(p->exit);
     if (dependent_end_all(t, p))
         return; /* the last of them calls this again */
-    if (p->exit_how == EXIT_BY_ITSELF)
+    if (p->exit_how == EXIT_BY_ITSELF || p->exit_how == EXIT_BY_MESSAGE)
         p->exit_how = how_it_ended(p);
     if (p->wait)
         process_unwait(t, p);

@@ -238,7 +238,7 @@ void links_break_all(struct thread *t, struct proc *p, struct blob *reason, unsi
     struct msg *m = msg_new_must(MSG_CHILD_EXIT, reason, 0);
     m->from = p->pid;
     m->to = p->parent;
-    m->code = (uint16_t)how;
+    m->code = (uint16_t)(how | (p->flags & PROC_DURABLE ? EXIT_DURABLE : 0));
     proc_send_must(t, m);
 }
 

@@ -61,7 +61,8 @@ enum msg_flag {
     MSG_WIRE = 4,            /* came from another node */
     MSG_PATIENT =
         16, /* a REPLY for another node whose sender waits for room on the link (proc_send_patiently) */
-    MSG_HOST = 64, /* a SPAWN in the form that stays on this host (spawn.h) */
+    MSG_ADDRESSED = 128, /* sent to the address of a child, not to its pid or name */
+    MSG_HOST = 64,       /* a SPAWN in the form that stays on this host (spawn.h) */
     MSG_SMALL =
         8, /* the block has room for MSG_SMALL_ROOM bytes, whatever len says: for a thread's spares (rt.h) */
 };
@@ -81,8 +82,10 @@ enum exit_how {
     EXIT_SUPERSEDED,
     /* its host is about to leave the cluster; the supervisor acts on the loss of the node that follows */
     EXIT_NODE_LOST,
-    EXIT_UNSAVED, /* crashed, and had saved nothing since its start: its record may be the cause */
+    EXIT_BY_MESSAGE, /* raised an error while it handled a call, or a message with MSG_ADDRESSED */
 };
+/* Added to the `code` of a CHILD_EXIT if the process had PROC_DURABLE. */
+#define EXIT_DURABLE 256u
 
 /* Bytes shared by many messages: an exit reason, mostly. */
 struct blob {

@@ -48,7 +48,7 @@ enum proc_flag {
     PROC_SCRIPT = 8192,      /* the host's own script, whose end the host tells */
     /* A crash is not counted by its supervisor, which starts it again after a pause. */
     PROC_PAUSES = 16384,
-    PROC_UNSAVED = 32768, /* keeps a record, and has saved nothing since its start */
+    PROC_DURABLE = 32768, /* keeps a record in the store: by default it has a restart limit of its own */
 };
 
 /* Kinds of waits. A process has one wait at a time, which its kind fills and process_wake ends. */

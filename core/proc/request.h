@@ -7,7 +7,7 @@
 enum request {
     /* to a supervisor. Its orderly end is MSG_STOP. */
     REQ_START_CHILD = 1, /* child spec (map), or args (array) for simple_one_for_one -> {pid, id} */
-    REQ_TERMINATE_CHILD, /* id -> nil */
+    REQ_TERMINATE_CHILD, /* id, or { id=, reason= } -> nil */
     REQ_RESTART_CHILD,   /* id, or { id=, node= } -> pid */
     REQ_CHILDREN,        /* nil or { from=, limit=, status= } -> list of child records */
     REQ_CHILD,           /* id or pid -> child record, with how it ended last, or nil */
@@ -16,6 +16,7 @@ enum request {
     REQ_IS_SUPERVISOR,   /* nil -> true */
     REQ_STOP_CHILD,      /* id -> nil */
     REQ_RETRY_PENDING,   /* nil -> nil: pending children are tried now */
+    REQ_SELECT_NODE,     /* { id=, with=, nodes=, origin= } -> node id: see supervisor/choice.h */
 
     /* to rt->system */
     REQ_CLUSTER_START = 32, /* config map -> node id, once the first exchange is over */
@@ -38,6 +39,7 @@ enum request {
     REQ_PROCESSES, /* see host/ranking.h: the processes of one thread with the most to do */
     REQ_RUNNING,   /* nil -> pids of the processes that are in a turn */
     REQ_DUMP,      /* nil -> text: what every thread does; those in a turn tell where as `long_turn` */
+    REQ_SUPERSEDE, /* { path=, token= } -> nil, once the older copies at or below the path have ended */
 
     /* to rt->events */
     REQ_EVENT =

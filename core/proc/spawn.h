@@ -22,7 +22,9 @@ enum spawn_flag {
     SPAWN_MONITOR = 2, /* monitored by `from` under monitor_ref before init runs */
     SPAWN_HIDDEN = 4,
     SPAWN_OWN_WORKER = 16,
-    SPAWN_FRESH = 32, /* the behaviour's file is read again if it has changed */
+    SPAWN_FRESH = 32,      /* the behaviour's file is read again if it has changed */
+    SPAWN_UNIT = 64,       /* a child of a part, which a draining node starts, too */
+    SPAWN_TREE_PART = 128, /* with `keeper`: the part's only child is the spec itself */
 };
 
 struct str {
@@ -53,6 +55,7 @@ struct spawn {
     struct str epoch;     /* its numbers, root first, 8 bytes big-endian each; or absent */
     struct str hash;      /* SHA-256 of the behaviour file on the asking node, 32 bytes; or absent */
     uint64_t shutdown_ms; /* of a child, for its end without its supervisor; 0: not known */
+    struct pid keeper; /* SUPERVISOR: it is a part, and reports to this process; or none. On this host only */
 };
 
 /* A SPAWN message holding all of it, for any node; from, ref and to are the caller's to fill. NULL when out

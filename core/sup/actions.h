@@ -35,10 +35,12 @@ static inline bool sup_code_was_not_asked(int code)
     return code == ERR_NOBEHAVIOR || code == ERR_NONODE || code == ERR_NAMETAKEN || code == ERR_TIMEOUT ||
            code == ERR_NOCONNECTION;
 }
+/* How a child ended: flags. */
 enum sup_how {
-    SUP_EXITED,     /* by itself, or by the STOP that was asked for */
-    SUP_SUPERSEDED, /* ended for a newer copy: the child is pending, and is asked for again where it was */
-    SUP_UNSAVED,    /* crashed, and had saved nothing since its start: see restart.c */
+    SUP_EXITED = 0,     /* by itself, or by the STOP that was asked for */
+    SUP_SUPERSEDED = 1, /* for a newer copy, or it asked for a pause: the child is pending */
+    SUP_BY_MESSAGE = 2, /* it raised an error while it handled a call, or a message sent to its address */
+    SUP_DURABLE = 4,    /* it keeps a record in the store */
 };
 
 enum sup_status {
@@ -64,6 +66,7 @@ enum sup_action_type {
     SUP_REPLY,
     SUP_EVENT,
     SUP_RELEASE, /* the Lua states may forget the functions that a start_child named: its record is gone */
+    SUP_UNIT,    /* for the keeper of a part */
     SUP_TROUBLE, /* for the log */
     SUP_EXIT,    /* the supervisor ends; only replies follow */
 };
@@ -89,9 +92,11 @@ struct sup_event {
     struct pid ended; /* the process that was replaced, or has stopped */
     uint32_t node;
     uint32_t from_node;
+    const char *from_id; /* CHILD_MIGRATED in a part: takes the place of from_node, and `reason` is shown */
     uint32_t attempt;
     bool ensured; /* CHILD_STOPPED: ensure_child started it */
     uint64_t epoch;
+    uint64_t root_epoch;         /* as in sup_start */
     const char *const *affected; /* child ids in start order */
     size_t affected_count;
 };
@@ -113,6 +118,7 @@ struct sup_start {
     uint32_t worker;     /* where it ran before on that node, SUP_ANY_WORKER: any */
     uint64_t timeout_ms; /* for its init; TIME_INFINITY none */
     uint64_t epoch;      /* the last number of the placement's epoch, behind the supervisor's own */
+    uint64_t root_epoch; /* of a unit with a fencing token: replaces the supervisor's own epoch; else 0 */
     uint32_t attempt;    /* 0 the first process of this child */
     bool fresh;          /* restart_child asked for it: a changed behaviour file is loaded */
     bool superseded;     /* the last process ended for a newer copy: that one may still live */
@@ -121,7 +127,8 @@ struct sup_start {
 struct sup_stop_action {
     struct pid pid;
     const char *child_id;
-    const char *reason;  /* "shutdown", or "superseded" */
+    const uint8_t *reason; /* one term; NULL: "shutdown" */
+    size_t reason_len;
     uint64_t timeout_ms; /* KILL follows then; TIME_INFINITY: never. 0 with brutal */
     bool brutal;         /* kill at once */
 };
@@ -146,10 +153,26 @@ struct sup_release {
     size_t len;
 };
 
+enum sup_unit_status {
+    UNIT_RUNNING,    /* it has been restarted: pid, worker */
+    UNIT_RESTARTING, /* its restart is delayed, or an attempt failed: reason, retry_in_ms */
+    UNIT_ENDED,      /* its record is gone: reason */
+};
+struct sup_unit {
+    enum sup_unit_status status;
+    const char *child_id;
+    struct pid pid;
+    uint32_t worker;
+    const uint8_t *reason; /* one term */
+    size_t len;
+    uint64_t retry_in_ms;
+};
+
 /* Trouble that no reply tells of. */
 enum sup_trouble_type {
     TROUBLE_RESTORE_FAILED, /* a kept child does not start, and stays stopped */
     TROUBLE_RESTART_FAILED,
+    TROUBLE_PAUSES,   /* the child has exceeded its own limit */
     TROUBLE_GIVES_UP, /* more restarts than the intensity allows */
 };
 struct sup_trouble {
@@ -158,6 +181,7 @@ struct sup_trouble {
     const uint8_t *reason; /* why the start failed, or the last end: one term */
     size_t len;
     uint32_t restarts_left; /* before it gives up; INTENSITY_UNLIMITED: any number */
+    uint64_t pause_ms;      /* TROUBLE_PAUSES */
 };
 
 struct sup_exit {
@@ -181,6 +205,7 @@ struct sup_action {
         struct sup_reply reply;
         struct sup_event event;
         struct sup_release release;
+        struct sup_unit unit;
         struct sup_trouble trouble;
         struct sup_exit exit;
     } as;

@@ -4,7 +4,6 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
-#include "proc/message.h"
 #include "sup/report.h"
 
 struct sup_child *children_by_pid(const struct sup *s, struct pid pid)
@@ -63,12 +62,16 @@ const char *child_status_name(enum sup_status status)
 
 struct sup_child *children_add(struct sup *s, const char *id, const struct child_spec *spec)
 {
-    struct sup_child *c = zalloc_must(1, sizeof *c);
+    struct sup_child *c = zalloc_must(1, sizeof *c + (sup_is_part(s) ? sizeof *c->unit : 0));
     if (smap_put(&s->by_id, id, strlen(id), c) != OK) {
         mem_free(c);
         return NULL;
     }
     c->id = strndup_must(id, strlen(id));
+    if (sup_is_part(s)) {
+        c->unit = (struct child_unit *)(c + 1);
+        list_init(&c->unit->waiting);
+    }
     c->down_ms = s->now_ms;
     list_push_back(&s->children, &c->order);
     list_init(&c->group);
@@ -80,7 +83,7 @@ struct sup_child *children_add(struct sup *s, const char *id, const struct child
     s->by_status[CHILD_STOPPED]++;
     c->at = (struct child_place){.node = SUP_NO_NODE, .worker = SUP_ANY_WORKER};
     c->excluded = SUP_NO_NODE;
-    c->epoch = s->epoch_floor;
+    c->epoch = s->spec->role == ROLE_TREE_PART ? 0 : s->epoch_floor;
     c->end_told = true;
     c->is_supervisor = spec->kind == CHILD_SUPERVISOR;
     s->supervisors += c->is_supervisor;
@@ -99,16 +102,47 @@ void children_remove(struct sup *s, struct sup_child *c)
     list_remove(&c->order);
     list_push_back(&s->removed, &c->order);
     /* An id given again goes on with newer epochs; generated ids are never given again. */
-    if (s->spec->strategy != SIMPLE_ONE_FOR_ONE && c->epoch > s->epoch_floor)
+    if ((s->spec->strategy != SIMPLE_ONE_FOR_ONE || c->unit) && c->epoch > s->epoch_floor)
         s->epoch_floor = c->epoch;
     s->by_status[CHILD_STOPPED]--;
     s->supervisors -= c->is_supervisor;
     s->child_count--;
     report_release(s, &c->functions);
+    if (c->unit == NULL)
+        return;
+    if (c->ever_started)
+        report_unit(s, c, UNIT_ENDED, c->stop_reason == STOP_GIVEN_UP ? &c->failure : &c->end);
+    children_requeue(s, c);
+}
+
+void children_requeue(struct sup *s, struct sup_child *c)
+{
+    list_splice_back(&s->queue, &c->unit->waiting);
+}
+
+void children_forget_limit(struct sup_child *c)
+{
+    if (c->limit != NULL)
+        intensity_fini(&c->limit->intensity);
+    mem_free(c->limit);
+    c->limit = NULL;
+}
+
+static void free_unit(struct child_unit *unit)
+{
+    struct list *node;
+    while ((node = list_pop_front(&unit->waiting)) != NULL)
+        sup_entry_delete(list_entry(node, struct sup_entry, node));
+    mem_free(unit->from_node);
+    mem_free(unit->cause);
 }
 
 void children_free(struct sup_child *c)
 {
+    if (c->unit != NULL)
+        free_unit(c->unit);
+    children_forget_limit(c);
+    sup_blob_clear(&c->stop_with);
     sup_blob_clear(&c->args);
     sup_blob_clear(&c->functions);
     sup_blob_clear(&c->end);
@@ -259,6 +293,15 @@ static uint64_t shutdown_ms(const struct sup_child *c)
     return c->is_supervisor && !(c->spec->given & GIVEN_SHUTDOWN) ? TIME_INFINITY : c->spec->shutdown_ms;
 }
 
+/* The reason that the child is stopped with; none: "shutdown". A supervisor passes on the two reasons that
+ * mean that its tree runs elsewhere. */
+static struct sup_blob reason_to_stop(const struct sup *s, const struct sup_child *c)
+{
+    bool passed_on = s->phase == PHASE_STOPPING &&
+                     (sup_blob_is(&s->exit_reason, "superseded") || sup_blob_is(&s->exit_reason, "fenced"));
+    return passed_on ? s->exit_reason : c->stop_with;
+}
+
 void children_stop(struct sup *s, struct sup_child *c)
 {
     ASSERT(child_has_process(c));
@@ -266,14 +309,14 @@ void children_stop(struct sup *s, struct sup_child *c)
         children_set_phase(s, c, IS_STOPPING);
     children_set_status(s, c, CHILD_STOPPING);
     uint64_t timeout_ms = shutdown_ms(c);
-    bool superseded =
-        s->phase == PHASE_STOPPING && reason_is(s->exit_reason.data, s->exit_reason.len, "superseded");
+    struct sup_blob reason = reason_to_stop(s, c);
     if (!c->spec->brutal_kill && timeout_ms < TIME_INFINITY - s->now_ms)
         heap_push_must(&s->timers, &c->timer, s->now_ms + timeout_ms);
     report_action(s, SUP_STOP)->as.stop = (struct sup_stop_action){
         .pid = c->by_pid.pid,
         .child_id = c->id,
-        .reason = superseded ? "superseded" : "shutdown",
+        .reason = reason.data ? report_keep_copy(s, &reason) : NULL,
+        .reason_len = reason.len,
         .timeout_ms = timeout_ms,
         .brutal = c->spec->brutal_kill,
     };
@@ -307,7 +350,8 @@ void children_end_terminate(struct sup *s, struct sup_child *c)
     } else {
         children_remove(s, c);
     }
-    report_ok(s, requester);
+    if (c->stop_reason != STOP_GIVEN_UP)
+        report_ok(s, requester);
 }
 
 static struct list *merge(struct list *a, struct list *b)

@@ -10,6 +10,10 @@
 struct sup_child *children_add(struct sup *s, const char *id, const struct child_spec *spec);
 /* Removes the record. The child has no process, and no start under way. */
 void children_remove(struct sup *s, struct sup_child *c);
+/* Puts the requests that waited for this child of a part back into the queue. */
+void children_requeue(struct sup *s, struct sup_child *c);
+/* Resets the child's own restart limit. */
+void children_forget_limit(struct sup_child *c);
 void children_free(struct sup_child *c);
 struct sup_child *children_find(const struct sup *s, const char *id, size_t len);
 struct sup_child *children_first(const struct sup *s);

@@ -122,15 +122,6 @@ static bool drop_temporary(struct sup *s, struct list *lost)
     return false;
 }
 
-/* Counts a crash of the child that was running. False: that was one too many. */
-static bool charge_restart(struct sup *s, struct sup_child *c)
-{
-    if (intensity_add(&s->intensity, s->now_ms))
-        return true;
-    shutdown_excess(s, c, &c->end);
-    return false;
-}
-
 static void restart_all(struct sup *s, struct list *lost, bool node_loss)
 {
     struct list *node;
@@ -153,8 +144,16 @@ void loss_handle(struct sup *s, struct sup_entry *e)
     crashed = crashed && e->child->spec->restart != TEMPORARY;
     if (drop_temporary(s, &e->lost) || list_empty(&e->lost))
         return;
-    if (crashed && !charge_restart(s, e->child))
+    uint64_t pause_ms = 0;
+    if (crashed && !restart_count(s, e->child, &e->child->end, &pause_ms))
         return;
+    if (pause_ms > 0) {
+        children_forget_plans(s, e->child);
+        s->total_restarts++;
+        restart_after(s, e->child, pause_ms);
+        if (list_empty(&e->lost))
+            return;
+    }
     struct sup_child *first = child_at(e->lost.next);
     if (strategy_scope_of(s->spec->strategy) == SCOPE_SELF) {
         restart_all(s, &e->lost, node_loss);

@@ -11,6 +11,7 @@
 #include "sup/requests.h"
 #include "sup/restart.h"
 #include "sup/shutdown.h"
+#include "sup/units.h"
 
 /* --- life --- */
 
@@ -82,14 +83,23 @@ static void handle_entry(struct sup *s, struct sup_entry *e)
 {
     switch (e->type) {
     case ENTRY_START_CHILD:
-        requests_handle_start(s, e);
+        if (sup_is_part(s))
+            units_handle_start(s, e);
+        else
+            requests_handle_start(s, e);
         break;
     case ENTRY_TERMINATE_CHILD:
     case ENTRY_STOP_CHILD:
-        requests_handle_terminate(s, e);
+        if (sup_is_part(s))
+            units_handle_terminate(s, e);
+        else
+            requests_handle_terminate(s, e);
         break;
     case ENTRY_RESTART_CHILD:
-        requests_handle_restart(s, e);
+        if (sup_is_part(s))
+            units_handle_restart(s, e);
+        else
+            requests_handle_restart(s, e);
         break;
     case ENTRY_EXIT:
         e->child->queued = NULL;
@@ -106,6 +116,9 @@ static void handle_entry(struct sup *s, struct sup_entry *e)
         s->node_up_queued = false;
         restart_handle_node_up(s);
         break;
+    case ENTRY_GIVE_UP:
+        units_handle_give_up(s, e);
+        break;
     case ENTRY_STOP:
         ASSERT(!"only while the supervisor stops, which takes nothing from the queue");
     }
@@ -119,6 +132,8 @@ static void pump(struct sup *s)
         if (s->op.kind != OP_NONE && !requests_joins_restore(s, e))
             return;
         list_remove(&e->node);
+        if (sup_is_part(s) && units_defer(s, e))
+            continue;
         handle_entry(s, e);
         sup_entry_delete(e);
     }
@@ -137,7 +152,7 @@ static bool enter(struct sup *s, uint64_t now_ms)
 static void boot_next(struct sup *s)
 {
     const struct sup_spec *spec = s->spec;
-    if (s->op.boot_index < spec->child_count) {
+    if (s->op.boot_index < spec->child_count && !sup_is_part(s)) {
         const struct child_spec *child = &spec->children[s->op.boot_index++];
         struct sup_child *c = children_add(s, child->id, child);
         if (c == NULL) {
@@ -182,6 +197,10 @@ static void outcome_of(struct sup *s, struct sup_child *c, enum sup_outcome outc
 {
     if (s->phase == PHASE_STOPPING) {
         shutdown_child_gone(s, c);
+        return;
+    }
+    if (c->unit != NULL) {
+        units_outcome(s, c, outcome, failure);
         return;
     }
     switch (s->op.kind) {
@@ -229,7 +248,7 @@ static void stopped(struct sup *s, struct sup_child *c)
     else if (s->op.kind == OP_RESTART_GROUP)
         restart_stopped(s, c);
     else
-        requests_stopped(s, c);
+        requests_start_again(s, c); /* restart_child */
 }
 
 /* --- events --- */
@@ -298,44 +317,66 @@ void sup_start_child(struct sup *s, uint64_t now_ms, uint64_t requester, const u
     pump(s);
 }
 
-static void request_by_id(struct sup *s, enum sup_entry_type type, uint64_t requester, const char *id,
-                          size_t len, uint64_t to)
+/* NULL: the requester has its error. */
+static struct sup_entry *request_by_id(struct sup *s, enum sup_entry_type type, uint64_t requester,
+                                       const char *id, size_t len)
 {
     char *copy = mem_strndup(id, len);
     if (copy == NULL) {
         report_error(s, requester, ERR_NOMEM, NULL);
-        return;
+        return NULL;
     }
     struct sup_entry *e = request(s, type, requester);
     e->id = copy;
-    e->to = to;
-    pump(s);
+    return e;
 }
 
-void sup_end_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
-                   bool hold)
+static void end_child(struct sup *s, uint64_t requester, const char *id, size_t id_len, bool hold,
+                      const uint8_t *reason, size_t len)
 {
-    if (!takes_requests(s, now_ms, requester))
-        return;
     struct sup_child *c = children_find(s, id, id_len);
     bool starts = c != NULL && (child_is_starting(c) || c->late != NULL);
-    if (!starts || c->stop_reason != STOP_OWN) {
-        request_by_id(s, hold ? ENTRY_STOP_CHILD : ENTRY_TERMINATE_CHILD, requester, id, id_len, 0);
+    if (!starts || c->stop_reason != STOP_OWN || sup_is_part(s)) {
+        struct sup_entry *e =
+            request_by_id(s, hold ? ENTRY_STOP_CHILD : ENTRY_TERMINATE_CHILD, requester, id, id_len);
+        if (e != NULL && reason != NULL)
+            sup_reason_set(&e->term, reason, len);
         return;
     }
     /* The child that is starting is ended at once, past the queue. */
     c->stop_reason = hold ? STOP_AND_HOLD : STOP_AND_REMOVE;
     c->stop_requester = requester;
+    if (reason != NULL)
+        sup_reason_set(&c->stop_with, reason, len);
     if (!place_break_off(s, c))
         outcome_of(s, c, OUTCOME_BROKEN, NULL);
+}
+
+void sup_end_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
+                   bool hold)
+{
+    if (takes_requests(s, now_ms, requester))
+        end_child(s, requester, id, id_len, hold, NULL, 0);
+    pump(s);
+}
+
+void sup_end_child_with(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
+                        const uint8_t *reason, size_t len)
+{
+    if (takes_requests(s, now_ms, requester))
+        end_child(s, requester, id, id_len, false, reason, len);
     pump(s);
 }
 
 void sup_restart_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
                        const char *node, size_t node_len)
 {
-    if (takes_requests(s, now_ms, requester))
-        request_by_id(s, ENTRY_RESTART_CHILD, requester, id, id_len, node ? place_hash(node, node_len) : 0);
+    if (!takes_requests(s, now_ms, requester))
+        return;
+    struct sup_entry *e = request_by_id(s, ENTRY_RESTART_CHILD, requester, id, id_len);
+    if (e != NULL && node != NULL)
+        e->to = selector_hash(node, node_len);
+    pump(s);
 }
 
 void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t *reason, size_t len)
@@ -389,10 +430,10 @@ void sup_start_failed(struct sup *s, uint64_t now_ms, uint64_t token, const stru
 }
 
 /* Queues the end of a child. Until its turn the status shows what will probably follow. */
-static void queue_exit(struct sup *s, struct sup_child *c, enum sup_how how)
+static void queue_exit(struct sup *s, struct sup_child *c, unsigned how)
 {
-    bool again = how == SUP_SUPERSEDED ? c->spec->restart != TEMPORARY
-                                       : strategy_restarts(c->spec->restart, c->end.data, c->end.len);
+    bool again = how & SUP_SUPERSEDED ? c->spec->restart != TEMPORARY
+                                      : strategy_restarts(c->spec->restart, c->end.data, c->end.len);
     children_set_status(s, c, again ? CHILD_RESTARTING : CHILD_STOPPED);
     c->queued = sup_enqueue(s, ENTRY_EXIT);
     c->queued->child = c;
@@ -400,7 +441,7 @@ static void queue_exit(struct sup *s, struct sup_child *c, enum sup_how how)
 }
 
 void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *reason, size_t len,
-                enum sup_how how)
+                unsigned how)
 {
     if (!enter(s, now_ms))
         return;

@@ -62,6 +62,9 @@ void sup_start_child(struct sup *s, uint64_t now_ms, uint64_t requester, const u
  * siblings does. */
 void sup_end_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
                    bool hold);
+/* Stops it with this reason, one term, and removes its record. */
+void sup_end_child_with(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
+                        const uint8_t *reason, size_t len);
 /* `node` (may be NULL): it starts there, whatever its selector says. */
 void sup_restart_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
                        const char *node, size_t node_len);
@@ -84,9 +87,9 @@ void sup_start_failed(struct sup *s, uint64_t now_ms, uint64_t token, const stru
 
 /* --- events: ends --- */
 
-/* A pid that belongs to no child any more is ignored. */
+/* A pid that belongs to no child any more is ignored. `how`: enum sup_how. */
 void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *reason, size_t len,
-                enum sup_how how);
+                unsigned how);
 /* `node` is the index children were placed on. */
 void sup_node_lost(struct sup *s, uint64_t now_ms, uint32_t node);
 /* Some node came up (or stopped draining): children without a node are tried again. */

@@ -13,22 +13,9 @@
 /* Each node's reason is told in this much. */
 #define NODES_TEXT 512
 
-uint64_t place_hash(const char *id, size_t len)
-{
-    uint64_t h = UINT64_C(0xcbf29ce484222325);
-    for (size_t i = 0; i < len; i++)
-        h = (h ^ (uint8_t)id[i]) * UINT64_C(0x100000001b3);
-    return h;
-}
-
 static uint64_t hash_id(const char *id)
 {
-    return place_hash(id, strlen(id));
-}
-
-static const struct dz_selector *selector_of(const struct sup *s, const struct sup_child *c)
-{
-    return c->spec->given & GIVEN_SELECTOR ? &c->spec->selector : &s->spec->selector;
+    return selector_hash(id, strlen(id));
 }
 
 static void select_node(struct sup *s, struct sup_child *c)
@@ -47,13 +34,23 @@ static void ask(struct sup *s, struct sup_child *c)
 {
     children_set_phase(s, c, IS_ASKING);
     set_deadline(s, c, SUP_ASK_MS);
-    report_action(s, SUP_ASK)->as.ask = (struct sup_select){c->token, c->id, selector_of(s, c), c->excluded};
+    report_action(s, SUP_ASK)->as.ask =
+        (struct sup_select){c->token, c->id, sup_spec_selector(s->spec, c->spec), c->excluded};
 }
 
 static void cancel(struct sup *s, struct sup_child *c)
 {
     heap_remove(&s->timers, &c->timer);
     report_action(s, SUP_CANCEL)->as.cancel = (struct sup_cancel){c->token, c};
+}
+
+/* A tree has no number of its own after the root epoch, so its restarts are counted in that. */
+static uint64_t root_epoch_of(const struct sup *s, const struct sup_child *c)
+{
+    uint64_t base = c->unit ? c->unit->root_epoch : 0;
+    if (base == 0 || s->spec->role != ROLE_TREE_PART)
+        return base;
+    return base + (c->epoch < SUP_TOKEN_STEP ? c->epoch : SUP_TOKEN_STEP - 1);
 }
 
 static void start(struct sup *s, struct sup_child *c, struct sup_node *n)
@@ -74,8 +71,10 @@ static void start(struct sup *s, struct sup_child *c, struct sup_node *n)
         .worker = c->target.worker,
         .timeout_ms = timeout_ms,
         .epoch = c->epoch,
+        .root_epoch = root_epoch_of(s, c),
         .attempt = child_attempt(c),
-        .fresh = s->op.kind == OP_RESTART_CHILD && s->op.child == c,
+        .fresh =
+            c->unit ? c->unit->job == JOB_RESTART_CHILD : s->op.kind == OP_RESTART_CHILD && s->op.child == c,
         .superseded = c->superseded,
     };
 }
@@ -104,9 +103,22 @@ static void begin_start(struct sup *s, struct sup_child *c)
     give_token(s, c);
 }
 
+/* A part starts its children on its own node, and its keeper limits how many start at once. */
+static void start_here(struct sup *s, struct sup_child *c)
+{
+    const struct candidate *nodes;
+    s->candidates->get(s->candidates, &nodes);
+    c->target = (struct child_place){.node = nodes[0].node, .worker = c->at.worker, .local = true};
+    start(s, c, children_node(s, c->target.node));
+}
+
 void place_launch(struct sup *s, struct sup_child *c, enum place_how how)
 {
     begin_start(s, c);
+    if (c->unit != NULL) {
+        start_here(s, c);
+        return;
+    }
     c->refusals = 0;
     if (how == PLACE_SELECT || c->lost || c->at.node == SUP_NO_NODE) {
         select_node(s, c);
@@ -219,7 +231,8 @@ static void chosen(struct sup *s, struct sup_child *c, const struct candidate *n
 
 static struct selector_query query_of(const struct sup *s, const struct sup_child *c)
 {
-    struct selector_query q = {.excluded = c->excluded, .local_only = c->spec->function_at != NULL};
+    struct selector_query q = {
+        .child_id = c->id, .excluded = c->excluded, .local_only = c->spec->function_at != NULL};
     q.count = s->candidates->get(s->candidates, &q.nodes);
     return q;
 }
@@ -243,7 +256,8 @@ struct start_result place_select(struct sup *s)
     struct selector_query q = query_of(s, c);
     uint64_t to = s->op.kind == OP_RESTART_CHILD && s->op.child == c ? s->op.to : 0;
     int verdict = to ? choose_given(&q, to, &at, &cause)
-                     : selector_choose(selector_of(s, c), &q, &s->round_robin, sup_random(s), &at, &cause);
+                     : selector_choose(sup_spec_selector(s->spec, c->spec), &q, &s->round_robin,
+                                       sup_random(s), &at, &cause);
     if (verdict == SELECTOR_ASK)
         ask(s, c);
     else if (verdict == OK)
@@ -313,7 +327,7 @@ static struct start_result failed(struct sup *s, struct sup_child *c, const stru
 {
     bool replacing = s->op.kind == OP_RESTART || s->op.kind == OP_RESTART_GROUP || s->op.kind == OP_RESTORE;
     c->late = NULL;
-    if (!failure->draining && !(failure->refused && replacing))
+    if (c->unit != NULL || (!failure->draining && !(failure->refused && replacing)))
         return (struct start_result){c, OUTCOME_FAILED, failure};
     if (c->refusals == SUP_REFUSALS_MAX)
         return (struct start_result){c, OUTCOME_NO_NODE, failure};
@@ -351,7 +365,7 @@ struct start_result place_overdue(struct sup *s, struct sup_child *c)
     cancel(s, c);
     if (c->phase == IS_ASKING) {
         struct selector_query q = query_of(s, c);
-        return no_node(s, c, &q, ERR_NONODE, "the selector did not answer within 1 s", NULL, 0);
+        return no_node(s, c, &q, ERR_NONODE, SUP_ASK_OVERDUE, NULL, 0);
     }
     c->late = &too_late;
     children_set_phase(s, c, IS_CANCELLED);

@@ -7,8 +7,6 @@
 #include "sup/state.h"
 
 enum place_how { PLACE_SAME_NODE, PLACE_SELECT };
-/* Hash (FNV-1a) that stands for a node's id when its text is gone. */
-uint64_t place_hash(const char *id, size_t len);
 void place_launch(struct sup *s, struct sup_child *c, enum place_how how);
 /* Breaks a start off. False: it is over. True: START was out, and its answer is still to come. */
 bool place_break_off(struct sup *s, struct sup_child *c);

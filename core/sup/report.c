@@ -77,6 +77,11 @@ const char *report_keep_text(struct sup *s, const char *text)
     return report_keep(s, strndup_must(text, strlen(text)));
 }
 
+const uint8_t *report_keep_copy(struct sup *s, const struct sup_blob *b)
+{
+    return report_keep(s, memcpy(alloc_must(b->len), b->data, b->len));
+}
+
 /* More room than that is freed: stopping 100,000 children needs much, and once. */
 #define ACTIONS_KEPT 1024u
 
@@ -126,9 +131,19 @@ void report_supervisor(struct sup *s, enum sup_event_type type)
 static enum sup_event_type kind_of_start(const struct sup_child *c)
 {
     if (!c->ever_started)
-        return EVENT_CHILD_STARTED;
+        return c->unit && c->unit->from_node ? EVENT_CHILD_MIGRATED : EVENT_CHILD_STARTED;
     bool moved = c->lost && c->target.node_hash != c->at.node_hash;
     return moved ? EVENT_CHILD_MIGRATED : EVENT_CHILD_RESTARTED;
+}
+
+static void describe_unit(struct sup *s, struct child_unit *unit, struct sup_event *e)
+{
+    e->root_epoch = unit->root_epoch;
+    if (unit->from_node == NULL)
+        return;
+    e->from_id = report_keep(s, unit->from_node);
+    e->reason = report_keep(s, unit->cause);
+    unit->from_node = unit->cause = NULL;
 }
 
 void report_child_started(struct sup *s, struct sup_child *c, const struct sup_started *started)
@@ -137,7 +152,7 @@ void report_child_started(struct sup *s, struct sup_child *c, const struct sup_s
     const char *reason = c->ever_started ? reason_text(s, &c->end) : NULL;
     if (c->ever_started)
         c->restart_count++;
-    if (c->lost) {
+    if (kind == EVENT_CHILD_MIGRATED || c->lost) {
         s->node_failure_restarts++;
         s->total_restarts++;
     }
@@ -149,6 +164,8 @@ void report_child_started(struct sup *s, struct sup_child *c, const struct sup_s
     e->epoch = c->epoch;
     e->attempt = c->restart_count;
     e->reason = reason;
+    if (c->unit != NULL)
+        describe_unit(s, c->unit, e);
     c->ever_started = true;
     c->end_told = true;
     c->lost = false;
@@ -191,14 +208,28 @@ void report_pending(struct sup *s, struct sup_child *c, const struct sup_failure
     e->nodes = nodes;
 }
 
-void report_trouble(struct sup *s, enum sup_trouble_type type, const struct sup_child *c,
-                    const struct sup_blob *reason)
+struct sup_trouble *report_trouble(struct sup *s, enum sup_trouble_type type, const struct sup_child *c,
+                                   const struct sup_blob *reason)
 {
     struct sup_blob copy = {NULL, 0};
     sup_reason_set(&copy, reason->data, reason->len);
-    uint32_t left = intensity_left(&s->intensity, s->now_ms);
-    report_action(s, SUP_TROUBLE)->as.trouble =
-        (struct sup_trouble){type, c->id, report_keep(s, copy.data), copy.len, left};
+    uint32_t left = sup_counts_alone(s, c) ? INTENSITY_UNLIMITED : intensity_left(&s->intensity, s->now_ms);
+    struct sup_trouble *trouble = &report_action(s, SUP_TROUBLE)->as.trouble;
+    *trouble = (struct sup_trouble){type, c->id, report_keep(s, copy.data), copy.len, left, 0};
+    return trouble;
+}
+
+struct sup_unit *report_unit(struct sup *s, const struct sup_child *c, enum sup_unit_status status,
+                             const struct sup_blob *reason)
+{
+    struct sup_blob copy = {NULL, 0};
+    if (reason != NULL) {
+        sup_reason_set(&copy, reason->data, reason->len);
+        report_keep(s, copy.data);
+    }
+    struct sup_unit *unit = &report_action(s, SUP_UNIT)->as.unit;
+    *unit = (struct sup_unit){status, c->id, c->pid, c->at.worker, copy.data, copy.len, 0};
+    return unit;
 }
 
 void report_node_failure(struct sup *s, uint32_t node, const struct list *children, uint32_t count)

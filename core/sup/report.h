@@ -13,14 +13,18 @@ void report_free_actions(struct sup *s);
 /* The memory is freed when every action has been taken. */
 void *report_keep(struct sup *s, void *memory);
 const char *report_keep_text(struct sup *s, const char *text); /* a copy */
+const uint8_t *report_keep_copy(struct sup *s, const struct sup_blob *b);
 void report_supervisor(struct sup *s, enum sup_event_type type);
 /* Tells of a started child. To be called before children_attach. */
 void report_child_started(struct sup *s, struct sup_child *c, const struct sup_started *started);
 /* Tells that the child stays stopped after its last end; once for each end. */
 void report_child_stopped(struct sup *s, struct sup_child *c);
 void report_pending(struct sup *s, struct sup_child *c, const struct sup_failure *failure);
-void report_trouble(struct sup *s, enum sup_trouble_type type, const struct sup_child *c,
-                    const struct sup_blob *reason);
+struct sup_trouble *report_trouble(struct sup *s, enum sup_trouble_type type, const struct sup_child *c,
+                                   const struct sup_blob *reason);
+/* For the keeper of a part. `reason` is NULL for UNIT_RUNNING. */
+struct sup_unit *report_unit(struct sup *s, const struct sup_child *c, enum sup_unit_status status,
+                             const struct sup_blob *reason);
 /* `children` is linked through `group`, `count` of them. */
 void report_node_failure(struct sup *s, uint32_t node, const struct list *children, uint32_t count);
 /* The bytes stay as long as the action. */

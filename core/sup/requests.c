@@ -28,11 +28,12 @@ static void end_request(struct sup *s, struct sup_child *next)
         sup_op_end(s);
 }
 
-static void start_again(struct sup *s, struct sup_child *c)
+void requests_start_again(struct sup *s, struct sup_child *c)
 {
     /* This start is a person's: earlier crashes and losses no longer count. */
     c->lost = c->superseded = false;
-    c->backoff_step = c->unsaved_crashes = c->superseded_step = 0;
+    c->backoff_step = c->superseded_step = 0;
+    children_forget_limit(c);
     children_set_status(s, c, CHILD_STARTING);
     place_launch(s, c, PLACE_SELECT);
 }
@@ -45,7 +46,7 @@ static void restart(struct sup *s, const struct sup_entry *e, struct sup_child *
     s->op.to = e->to;
     s->op.resume = keeps_group_waiting(s, c);
     if (!children_stop_for_op(s, c))
-        start_again(s, c);
+        requests_start_again(s, c);
 }
 
 /* --- start_child --- */
@@ -122,35 +123,37 @@ static int read_wanted(const struct sup_blob *term, struct wanted *out)
 }
 
 /* Adds the record of a child of the template. NULL: the requester has its error. */
-static struct sup_child *add_simple(struct sup *s, const struct sup_entry *e, const struct wanted *wanted)
+static struct sup_child *add_simple(struct sup *s, uint64_t requester, const char *id, const uint8_t *term,
+                                    size_t len)
 {
     char generated[40];
     struct field_error error;
     struct sup_blob args = {NULL, 0};
-    if (read_args(s, wanted->term, wanted->len, &args, &error) != OK) {
-        report_spec_error(s, e->requester, &error);
+    if (read_args(s, term, len, &args, &error) != OK) {
+        report_spec_error(s, requester, &error);
         return NULL;
     }
-    do
+    while (id == NULL) {
         snprintf(generated, sizeof generated, "child_%llu", (unsigned long long)++s->next_generated);
-    while (!wanted->id && children_find(s, generated, strlen(generated)));
-    struct sup_child *c = children_add(s, wanted->id ? wanted->id : generated, s->spec->child_template);
+        id = children_find(s, generated, strlen(generated)) ? NULL : generated;
+    }
+    struct sup_child *c = children_add(s, id, s->spec->child_template);
     if (c == NULL) {
         sup_blob_clear(&args);
-        report_error(s, e->requester, ERR_NOMEM, NULL);
+        report_error(s, requester, ERR_NOMEM, NULL);
         return NULL;
     }
     c->args = args;
     return c;
 }
 
-static struct sup_child *add_given(struct sup *s, const struct sup_entry *e, const struct wanted *wanted)
+static struct sup_child *add_given(struct sup *s, uint64_t requester, const uint8_t *term, size_t len)
 {
     struct field_error error;
     struct child_spec *spec = NULL;
     struct sup_child *c = NULL;
-    if (child_spec_read(&spec, s->spec, wanted->term, wanted->len, &error) != OK) {
-        report_spec_error(s, e->requester, &error);
+    if (child_spec_read(&spec, s->spec, term, len, &error) != OK) {
+        report_spec_error(s, requester, &error);
         return NULL;
     }
     const struct sup_child *other = children_find(s, spec->id, strlen(spec->id));
@@ -158,9 +161,9 @@ static struct sup_child *add_given(struct sup *s, const struct sup_entry *e, con
         c = children_add(s, spec->id, spec);
     if (c == NULL) {
         if (other != NULL)
-            report_duplicate(s, e->requester, other);
+            report_duplicate(s, requester, other);
         else
-            report_error(s, e->requester, ERR_NOMEM, NULL);
+            report_error(s, requester, ERR_NOMEM, NULL);
         child_spec_delete(spec);
         return NULL;
     }
@@ -168,16 +171,21 @@ static struct sup_child *add_given(struct sup *s, const struct sup_entry *e, con
     return c;
 }
 
-/* Finds the functions and behaviour tables in the term. Their Lua states keep them for this supervisor
- * until SUP_RELEASE. */
-static struct sup_blob functions_in(const struct sup_blob *term)
+struct sup_child *requests_add(struct sup *s, uint64_t requester, const char *id, const uint8_t *term,
+                               size_t len)
+{
+    return s->spec->strategy == SIMPLE_ONE_FOR_ONE ? add_simple(s, requester, id, term, len)
+                                                   : add_given(s, requester, term, len);
+}
+
+struct sup_blob requests_functions_in(const uint8_t *term, size_t len)
 {
     struct buf buf;
     struct read r;
     struct value v;
     struct sup_blob found = {NULL, 0};
     buf_init(&buf);
-    read_init(&r, term->data, term->len);
+    read_init(&r, term, len);
     while (!read_at_end(&r) && read_next(&r, &v) == OK) {
         if (v.type == TERM_FUNCTION)
             (void)buf_append(&buf, v.as.str.bytes, v.as.str.len); /* out of memory: kept until it ends */
@@ -211,7 +219,7 @@ static struct sup_child *add(struct sup *s, const struct sup_entry *e, const str
             ensure_known(s, e, known);
         return NULL;
     }
-    return s->spec->strategy == SIMPLE_ONE_FOR_ONE ? add_simple(s, e, wanted) : add_given(s, e, wanted);
+    return requests_add(s, e->requester, wanted->id, wanted->term, wanted->len);
 }
 
 /* Strategies that restart siblings together depend on their order, so there the starts follow each other. */
@@ -231,7 +239,7 @@ static void restore(struct sup *s, struct sup_child *c, bool held)
     if (s->op.kind == OP_NONE)
         sup_op_begin(s, OP_RESTORE);
     s->op.under_way++;
-    start_again(s, c);
+    requests_start_again(s, c);
 }
 
 static void restore_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
@@ -251,7 +259,7 @@ static void restore_outcome(struct sup *s, struct sup_child *c, enum sup_outcome
 void requests_handle_start(struct sup *s, struct sup_entry *e)
 {
     struct wanted wanted;
-    struct sup_blob functions = functions_in(&e->term);
+    struct sup_blob functions = requests_functions_in(e->term.data, e->term.len);
     struct sup_child *c = NULL;
     if (read_wanted(&e->term, &wanted) == OK)
         c = add(s, e, &wanted);
@@ -306,6 +314,8 @@ void requests_handle_terminate(struct sup *s, struct sup_entry *e)
     s->op.resume = keeps_group_waiting(s, c);
     c->stop_reason = e->type == ENTRY_STOP_CHILD ? STOP_AND_HOLD : STOP_AND_REMOVE;
     c->stop_requester = e->requester;
+    if (e->term.data != NULL)
+        sup_reason_set(&c->stop_with, e->term.data, e->term.len);
     if (!children_stop_for_op(s, c))
         requests_outcome(s, c, OUTCOME_BROKEN, NULL);
 }
@@ -320,12 +330,6 @@ void requests_handle_restart(struct sup *s, struct sup_entry *e)
         return;
     }
     restart(s, e, c);
-}
-
-void requests_stopped(struct sup *s, struct sup_child *c)
-{
-    ASSERT(s->op.kind == OP_RESTART_CHILD && s->op.child == c);
-    start_again(s, c);
 }
 
 static void restart_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,

@@ -5,6 +5,15 @@
 
 #include "sup/state.h"
 
+/* Adds the record for a child spec, or for a list of args and an id (NULL: a generated one). NULL: the
+ * requester has its error. */
+struct sup_child *requests_add(struct sup *s, uint64_t requester, const char *id, const uint8_t *term,
+                               size_t len);
+/* Finds the functions and behaviour tables in the term. Their Lua states keep them for this supervisor
+ * until SUP_RELEASE. The caller frees the result. */
+struct sup_blob requests_functions_in(const uint8_t *term, size_t len);
+/* Starts a child without a process at somebody's request. */
+void requests_start_again(struct sup *s, struct sup_child *c);
 void requests_handle_start(struct sup *s, struct sup_entry *e);
 /* True when the entry restores a kept child, and may do so beside those that are starting. Such requests are answered
  * when the start begins. */
@@ -13,6 +22,5 @@ void requests_handle_terminate(struct sup *s, struct sup_entry *e);
 void requests_handle_restart(struct sup *s, struct sup_entry *e);
 void requests_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                       const struct sup_failure *failure);
-void requests_stopped(struct sup *s, struct sup_child *c);
 
 #endif

@@ -1,6 +1,7 @@
 #include "sup/restart.h"
 
 #include <string.h>
+#include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "sup/children.h"
@@ -27,6 +28,8 @@ static void retry_after(struct sup *s, struct sup_child *c, uint64_t delay_ms)
     ASSERT(c->queued == NULL);
     children_set_phase(s, c, delay_ms > 0 ? IS_DELAYED : IS_RETRYING);
     children_set_status(s, c, CHILD_RESTARTING);
+    if (c->unit != NULL)
+        report_unit(s, c, UNIT_RESTARTING, c->failure.data ? &c->failure : &c->end)->retry_in_ms = delay_ms;
     if (delay_ms > 0) {
         heap_push_must(&s->timers, &c->timer, s->now_ms + delay_ms);
         return;
@@ -50,7 +53,7 @@ static void wait_for_node(struct sup *s, struct sup_child *c, const struct sup_f
 static void stay_ended(struct sup *s, struct sup_child *c)
 {
     report_child_stopped(s, c);
-    if (s->spec->strategy == SIMPLE_ONE_FOR_ONE || c->spec->restart == TEMPORARY)
+    if (s->spec->strategy == SIMPLE_ONE_FOR_ONE || c->spec->restart == TEMPORARY || c->unit != NULL)
         children_remove(s, c);
     else
         children_set_status(s, c, CHILD_STOPPED);
@@ -71,7 +74,7 @@ static void wait_for_rival(struct sup *s, struct sup_child *c)
     wait_for_node(s, c, &superseded);
 }
 
-static void restart(struct sup *s, struct sup_child *c, uint64_t delay_ms)
+void restart_after(struct sup *s, struct sup_child *c, uint64_t delay_ms)
 {
     if (scope_of(s) != SCOPE_SELF)
         restart_group(s, c, delay_ms);
@@ -81,56 +84,82 @@ static void restart(struct sup *s, struct sup_child *c, uint64_t delay_ms)
         restart_one(s, c);
 }
 
-/* Pause before a restart after a crash without a save, which a bad record may cause for ever. From the
- * third such crash in a row on the pauses grow. Where siblings are not restarted too, these crashes are not
- * counted. */
-static uint64_t pause_after_unsaved(struct sup *s, struct sup_child *c)
+/* Counts a restart against the child's own limit. Returns the pause that has to come first. */
+static uint64_t count_alone(struct sup *s, struct sup_child *c, const struct sup_blob *cause)
 {
-    static const struct backoff pauses = {SUP_UNSAVED_INITIAL_MS, SUP_UNSAVED_MAX_MS, 2.0, 0.1,
-                                          SUP_UNSAVED_MAX_MS};
-    c->unsaved_crashes = backoff_step_after(&pauses, c->unsaved_crashes, s->now_ms - c->started_ms);
-    if (++c->unsaved_crashes <= SUP_UNSAVED_AT_ONCE)
+    static const struct backoff pauses = {SUP_PAUSE_INITIAL_MS, SUP_PAUSE_MAX_MS, 2.0, 0.0,
+                                          SUP_PAUSE_RESET_MS};
+    struct child_limit *limit = c->limit;
+    if (limit == NULL) {
+        limit = c->limit = zalloc_must(1, sizeof *limit);
+        intensity_init(&limit->intensity, s->spec->max_restarts, s->spec->within_ms);
+    }
+    uint64_t clock_ms = s->now_ms - limit->paused_ms;
+    ASSERT(s->now_ms >= limit->paused_ms + limit->last_crash_ms);
+    limit->pause_step = backoff_step_after(&pauses, limit->pause_step, clock_ms - limit->last_crash_ms);
+    limit->last_crash_ms = clock_ms;
+    if (intensity_add(&limit->intensity, clock_ms))
         return 0;
-    return backoff_delay(&pauses, c->unsaved_crashes - SUP_UNSAVED_AT_ONCE - 1, sup_random(s));
+    uint64_t pause_ms = backoff_delay(&pauses, limit->pause_step++, 0);
+    limit->paused_ms += pause_ms;
+    report_trouble(s, TROUBLE_PAUSES, c, cause)->pause_ms = pause_ms;
+    return pause_ms;
 }
 
-void restart_handle_exit(struct sup *s, struct sup_child *c, enum sup_how how)
+bool restart_count(struct sup *s, struct sup_child *c, const struct sup_blob *cause, uint64_t *delay_ms)
+{
+    if (sup_counts_alone(s, c)) {
+        uint64_t pause_ms = count_alone(s, c, cause);
+        *delay_ms = pause_ms > *delay_ms ? pause_ms : *delay_ms;
+        return true;
+    }
+    if (intensity_add(&s->intensity, s->now_ms))
+        return true;
+    shutdown_excess(s, c, cause);
+    return false;
+}
+
+/* True for the reasons with which a unit leaves its part: its keeper decides what follows. */
+static bool leaves_part(const struct sup_blob *reason)
+{
+    return sup_blob_is(reason, "idle") || sup_blob_is(reason, "fenced") ||
+           sup_blob_is(reason, "superseded") || strategy_reason_is_too_old(reason->data, reason->len);
+}
+
+static bool is_counted(const struct sup *s, const struct sup_child *c, unsigned how)
+{
+    return !sup_blob_is(&c->end, "fenced") && !((how & SUP_BY_MESSAGE) && sup_counts_alone(s, c));
+}
+
+void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how)
 {
     children_set_phase(s, c, IS_IDLE);
-    if (how == SUP_SUPERSEDED) {
+    c->durable = how & SUP_DURABLE;
+    if ((how & SUP_SUPERSEDED) && c->unit == NULL) {
         if (s->now_ms - c->started_ms >= SUP_PENDING_MAX_MS)
             c->superseded_step = 0;
         wait_for_rival(s, c);
         return;
     }
-    if (!strategy_restarts(c->spec->restart, c->end.data, c->end.len)) {
+    if (!strategy_restarts(c->spec->restart, c->end.data, c->end.len) || (c->unit && leaves_part(&c->end))) {
         stay_ended(s, c);
         shutdown_check_auto(s, c->spec);
         return;
     }
-    bool counts = how != SUP_UNSAVED || scope_of(s) != SCOPE_SELF;
-    if (counts && !intensity_add(&s->intensity, s->now_ms)) {
-        shutdown_excess(s, c, &c->end);
+    uint64_t delay_ms = 0;
+    if (is_counted(s, c, how) && !restart_count(s, c, &c->end, &delay_ms))
         return;
-    }
     s->total_restarts++;
-    uint64_t delay_ms = next_delay(s, c), pause_ms = 0;
-    if (how == SUP_UNSAVED)
-        pause_ms = pause_after_unsaved(s, c);
-    else
-        c->unsaved_crashes = 1; /* the first of a row, if nothing is saved before the next */
-    restart(s, c, delay_ms > pause_ms ? delay_ms : pause_ms);
+    uint64_t backoff_ms = next_delay(s, c);
+    restart_after(s, c, delay_ms > backoff_ms ? delay_ms : backoff_ms);
 }
 
 static void retry(struct sup *s, struct sup_child *c)
 {
-    bool counted = c->phase == IS_DELAYED;
+    bool counted = c->phase == IS_DELAYED || sup_counts_alone(s, c);
     children_set_phase(s, c, IS_IDLE);
-    if (!counted && !intensity_add(&s->intensity, s->now_ms)) {
-        shutdown_excess(s, c, &c->failure);
-        return;
-    }
-    restart(s, c, 0);
+    if (counted || restart_count(s, c, &c->failure, &(uint64_t){0}))
+        restart_after(s, c, 0);
 }
 
 /* As in OTP, a retry is for any child of that id that waits for one. A child with a timer waits for that. */
@@ -149,16 +178,24 @@ static void failed_attempt(struct sup *s, struct sup_child *c, const struct sup_
 {
     if (failure->superseded) {
         sup_reason_text(&c->end, "superseded");
-        wait_for_rival(s, c);
+        if (c->unit != NULL)
+            stay_ended(s, c);
+        else
+            wait_for_rival(s, c);
         return;
     }
     sup_reason_failure(&c->failure, failure);
+    if (c->unit != NULL && leaves_part(&c->failure)) {
+        sup_reason_failure(&c->end, failure);
+        stay_ended(s, c);
+        return;
+    }
     report_trouble(s, TROUBLE_RESTART_FAILED, c, &c->failure);
     uint64_t delay_ms = next_delay(s, c);
-    /* A delayed retry that would be one too many ends the supervisor now. */
-    if (delay_ms > 0 && !intensity_add(&s->intensity, s->now_ms))
-        shutdown_excess(s, c, &c->failure);
-    else
+    /* As in OTP, an immediate retry is counted in its turn. A delayed one that would be one too many ends
+     * the supervisor now. */
+    bool counts_now = delay_ms > 0 || sup_counts_alone(s, c);
+    if (!counts_now || restart_count(s, c, &c->failure, &delay_ms))
         retry_after(s, c, delay_ms);
 }
 
@@ -205,7 +242,7 @@ static bool launch_next(struct sup *s)
     bool unplaced = c->status == CHILD_PENDING;
     if (!unplaced)
         children_set_status(s, c, CHILD_RESTARTING);
-    s->op.under_way++;
+    s->op.under_way += c->unit == NULL;
     place_launch(s, c, unplaced && !c->superseded ? PLACE_SELECT : PLACE_SAME_NODE);
     return true;
 }
@@ -216,13 +253,15 @@ void restart_begin(struct sup *s, bool serial)
     ASSERT(!list_empty(&s->op.todo));
     while (launch_next(s) && !serial) {
     }
+    if (sup_is_part(s)) /* a part does not wait for the results */
+        sup_op_end(s);
 }
 
 void restart_child_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                            const struct sup_failure *failure)
 {
-    ASSERT(s->op.under_way > 0);
-    s->op.under_way--;
+    ASSERT(s->op.under_way > 0 || c->unit != NULL);
+    s->op.under_way -= c->unit == NULL;
     if (outcome == OUTCOME_FAILED)
         failed_attempt(s, c, failure);
     else if (outcome == OUTCOME_NO_NODE)

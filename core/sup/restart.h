@@ -8,7 +8,12 @@
 
 #include "sup/state.h"
 
-void restart_handle_exit(struct sup *s, struct sup_child *c, enum sup_how how);
+void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how);
+/* Counts a restart of the child. If it exceeds a limit of its own, *delay_ms is raised to its pause. False:
+ * the supervisor's limit is exceeded, and it gives up. */
+bool restart_count(struct sup *s, struct sup_child *c, const struct sup_blob *cause, uint64_t *delay_ms);
+/* Applies the strategy to an idle child whose restart has been counted. */
+void restart_after(struct sup *s, struct sup_child *c, uint64_t delay_ms);
 void restart_handle_retry(struct sup *s, const char *id);
 void restart_handle_node_up(struct sup *s);
 void restart_group(struct sup *s, struct sup_child *from, uint64_t delay_ms);

@@ -8,7 +8,7 @@
 
 #define NOBODY SIZE_MAX
 
-static bool fits(const struct selector_query *q, size_t i)
+bool selector_fits(const struct selector_query *q, size_t i)
 {
     const struct candidate *c = &q->nodes[i];
     return c->connected && !c->draining && c->node != q->excluded && (c->local || !q->local_only);
@@ -18,7 +18,7 @@ static size_t local_node(const struct selector_query *q)
 {
     for (size_t i = 0; i < q->count; i++)
         if (q->nodes[i].local)
-            return fits(q, i) ? i : NOBODY;
+            return selector_fits(q, i) ? i : NOBODY;
     return NOBODY;
 }
 
@@ -26,14 +26,14 @@ static size_t count_fitting(const struct selector_query *q)
 {
     size_t n = 0;
     for (size_t i = 0; i < q->count; i++)
-        n += fits(q, i);
+        n += selector_fits(q, i);
     return n;
 }
 
 static size_t nth_fitting(const struct selector_query *q, uint64_t n)
 {
     for (size_t i = 0; i < q->count; i++)
-        if (fits(q, i) && n-- == 0)
+        if (selector_fits(q, i) && n-- == 0)
             return i;
     return NOBODY;
 }
@@ -44,7 +44,7 @@ static size_t least_loaded(const struct selector_query *q)
     uint64_t best_load = UINT64_MAX;
     for (size_t i = 0; i < q->count; i++) {
         uint64_t load = (uint64_t)q->nodes[i].process_count + q->nodes[i].placed_since;
-        if (fits(q, i) && load < best_load) {
+        if (selector_fits(q, i) && load < best_load) {
             best = i;
             best_load = load;
         }
@@ -65,7 +65,7 @@ static const char stays_here[] = "the spec holds functions and runs only on the 
 static const char *why_not(const struct selector_query *q, size_t i)
 {
     const struct candidate *c = &q->nodes[i];
-    if (fits(q, i))
+    if (selector_fits(q, i))
         return "the selector did not choose it";
     if (c->down)
         return "the node is down";
@@ -93,7 +93,7 @@ static int choose_node(const struct selector_query *q, const char *id, size_t *c
     size_t i = find_id(q, id);
     if (i == NOBODY)
         return verdict(NOBODY, "the node is not known", chosen, cause);
-    if (fits(q, i))
+    if (selector_fits(q, i))
         return verdict(i, NULL, chosen, cause);
     bool stays = q->local_only && !q->nodes[i].local;
     *cause = stays ? stays_here : why_not(q, i);
@@ -110,6 +110,41 @@ static size_t any(const struct selector_query *q, uint64_t random)
 {
     size_t n = count_fitting(q);
     return n == 0 ? NOBODY : nth_fitting(q, random % n);
+}
+
+uint64_t selector_hash(const char *id, size_t len)
+{
+    uint64_t h = UINT64_C(0xcbf29ce484222325);
+    for (size_t i = 0; i < len; i++)
+        h = (h ^ (uint8_t)id[i]) * UINT64_C(0x100000001b3);
+    return h;
+}
+
+/* The finalizer of splitmix64. FNV-1a alone spreads similar ids poorly. */
+static uint64_t mix(uint64_t z)
+{
+    z = (z ^ (z >> 30)) * UINT64_C(0xBF58476D1CE4E5B9);
+    z = (z ^ (z >> 27)) * UINT64_C(0x94D049BB133111EB);
+    return z ^ (z >> 31);
+}
+
+uint64_t selector_score(uint64_t key_hash, uint64_t node_hash)
+{
+    return mix(key_hash ^ mix(node_hash));
+}
+
+static size_t highest_score(const struct selector_query *q)
+{
+    size_t best = NOBODY;
+    uint64_t best_score = 0, key = selector_hash(q->child_id, strlen(q->child_id));
+    for (size_t i = 0; i < q->count; i++) {
+        uint64_t score = selector_score(key, selector_hash(q->nodes[i].id, strlen(q->nodes[i].id)));
+        if (selector_fits(q, i) && (best == NOBODY || score > best_score)) {
+            best = i;
+            best_score = score;
+        }
+    }
+    return best;
 }
 
 static size_t local_first(const struct selector_query *q)
@@ -133,6 +168,8 @@ int selector_choose(const struct dz_selector *selector, const struct selector_qu
         return verdict(least_loaded(query), none, chosen, cause);
     case SELECT_RANDOM:
         return verdict(any(query, random), none, chosen, cause);
+    case SELECT_HASH:
+        return verdict(highest_score(query), none, chosen, cause);
     case SELECT_NODE:
         return choose_node(query, selector->name, chosen, cause);
     case SELECT_NAMED:

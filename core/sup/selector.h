@@ -16,6 +16,7 @@ enum selector_kind {
     SELECT_ROUND_ROBIN,
     SELECT_LEAST_LOADED,
     SELECT_RANDOM,
+    SELECT_HASH,
     SELECT_NODE,     /* `name` is the node id */
     SELECT_NAMED,    /* `name` is that of a registered selector function */
     SELECT_FUNCTION, /* `function` */
@@ -48,9 +49,18 @@ struct sup_nodes {
 struct selector_query {
     const struct candidate *nodes;
     size_t count;
-    uint32_t excluded; /* index of a node that may not be chosen, SUP_NO_NODE: none */
-    bool local_only;   /* the spec holds functions: only this host can run it */
+    const char *child_id; /* for SELECT_HASH */
+    uint32_t excluded;    /* index of a node that may not be chosen, SUP_NO_NODE: none */
+    bool local_only;      /* the spec holds functions: only this host can run it */
 };
+
+/* FNV-1a of an id. */
+uint64_t selector_hash(const char *id, size_t len);
+/* Rendezvous hashing (Thaler and Ravishankar, 1996): a key belongs to the node with the highest score. Both
+ * arguments come from selector_hash. All nodes of a cluster must compute the same scores. */
+uint64_t selector_score(uint64_t key_hash, uint64_t node_hash);
+/* True if the selectors may choose nodes[i]. */
+bool selector_fits(const struct selector_query *query, size_t i);
 
 /* Results of selector_choose other than a node. */
 #define SELECTOR_ASK 1 /* a function decides; see selector_check_answer */

@@ -11,9 +11,9 @@
 #include "sup/place.h"
 #include "sup/report.h"
 
-static bool is_simple(const struct sup *s)
+static bool stops_all_at_once(const struct sup *s)
 {
-    return s->spec->strategy == SIMPLE_ONE_FOR_ONE;
+    return s->spec->strategy == SIMPLE_ONE_FOR_ONE || sup_is_part(s);
 }
 
 /* --- the end --- */
@@ -43,8 +43,9 @@ static void finish(struct sup *s)
 static void drop(struct sup *s, struct sup_child *c)
 {
     children_forget_plans(s, c);
-    if (c->stop_reason != STOP_OWN) {
+    if (c->stop_reason == STOP_AND_HOLD)
         c->stop_reason = STOP_AND_REMOVE; /* the supervisor ends when it has no record left */
+    if (c->stop_reason != STOP_OWN) {
         children_end_terminate(s, c);
         return;
     }
@@ -95,11 +96,11 @@ static void step_in_order(struct sup *s)
 void shutdown_step(struct sup *s)
 {
     ASSERT(s->phase == PHASE_STOPPING);
-    if (!is_simple(s))
+    if (!stops_all_at_once(s))
         step_in_order(s);
     else if (!s->op.starting)
         step_all_at_once(s);
-    /* Under simple_one_for_one all are stopped at once. Then each end removes its own record. */
+    /* Where all are stopped at once, each end removes its own record. */
     s->op.starting = true;
     if (list_empty(&s->children))
         finish(s);
@@ -107,7 +108,7 @@ void shutdown_step(struct sup *s)
 
 void shutdown_child_gone(struct sup *s, struct sup_child *c)
 {
-    if (is_simple(s))
+    if (stops_all_at_once(s))
         end_child(s, c);
     shutdown_step(s);
 }
@@ -165,6 +166,17 @@ static void answer_waiting(struct sup *s, const uint8_t *reason, size_t len)
     s->start_error_code = report_start_error(s, starting_child(s), &own, &s->start_error);
 }
 
+/* The same in a part, where each child may have requests of its own. */
+static void answer_units(struct sup *s)
+{
+    for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
+        if (c->unit->job != JOB_NONE)
+            report_start_failed(s, c->unit->requester, c, report_broken_off());
+        c->unit->job = JOB_NONE;
+        children_requeue(s, c);
+    }
+}
+
 /* Begins the end, without stopping the children. False: it had begun. */
 static bool begin(struct sup *s, const uint8_t *reason, size_t len)
 {
@@ -172,6 +184,8 @@ static bool begin(struct sup *s, const uint8_t *reason, size_t len)
         return false;
     struct sup_child *waiting = s->op.waiting;
     answer_waiting(s, reason, len);
+    if (sup_is_part(s))
+        answer_units(s);
     sup_reason_set(&s->exit_reason, reason, len);
     s->phase = PHASE_STOPPING;
     refuse_queue(s);
@@ -230,10 +244,24 @@ void shutdown_boot_failed(struct sup *s, struct sup_child *c, const struct sup_f
     sup_blob_clear(&reason);
 }
 
+/* A part outlives its children: it ends them next, before any other entry of the queue. */
+static void give_up(struct sup *s, const struct sup_blob *reason)
+{
+    if (!sup_is_part(s)) {
+        s->gave_up = true;
+        shutdown_begin(s, reason->data, reason->len);
+        return;
+    }
+    struct sup_entry *e = sup_enqueue(s, ENTRY_GIVE_UP);
+    sup_reason_set(&e->term, reason->data, reason->len);
+    list_remove(&e->node);
+    list_push_front(&s->queue, &e->node);
+}
+
 void shutdown_excess(struct sup *s, const struct sup_child *c, const struct sup_blob *cause)
 {
     report_trouble(s, TROUBLE_GIVES_UP, c, cause);
-    s->gave_up = true;
+    struct sup_blob reason = {NULL, 0};
     struct buf buf;
     struct build b;
     buf_init(&buf);
@@ -251,10 +279,12 @@ void shutdown_excess(struct sup *s, const struct sup_child *c, const struct sup_
         build_kint(&b, "within_ms", (int64_t)s->spec->within_ms);
     build_kraw(&b, "cause", cause->data, cause->len);
     if (build_done(&b) == OK)
-        shutdown_begin(s, buf.data, buf.len);
+        reason.data = buf_detach(&buf, &reason.len);
     else
-        shutdown_begin_text(s, err_name(ERR_MAXRESTARTS));
+        sup_reason_text(&reason, err_name(ERR_MAXRESTARTS));
     buf_fini(&buf);
+    give_up(s, &reason);
+    sup_blob_clear(&reason);
 }
 
 void shutdown_check_auto(struct sup *s, const struct child_spec *ended)

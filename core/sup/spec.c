@@ -99,7 +99,8 @@ static const struct field selector_fields[] = {
 
 static int read_selector(struct fields *x, struct read *r, void *target)
 {
-    static const char *const words[] = {"local_first", "local", "round_robin", "least_loaded", "random"};
+    static const char *const words[] = {"local_first",  "local",  "round_robin",
+                                        "least_loaded", "random", "hash"};
     struct dz_selector *s = target;
     struct value head;
     for (size_t i = 0; i < COUNT(words); i++) {
@@ -113,9 +114,10 @@ static int read_selector(struct fields *x, struct read *r, void *target)
         return OK;
     }
     if (read_peek(r, &head) != OK || head.type != TERM_MAP || head.as.count == 0)
-        return fields_wrong(x, r,
-                            "\"local_first\", \"local\", \"round_robin\", \"least_loaded\", \"random\", "
-                            "{ node = id }, { selector = name } or a function");
+        return fields_wrong(
+            x, r,
+            "\"local_first\", \"local\", \"round_robin\", \"least_loaded\", \"random\", \"hash\", "
+            "{ node = id }, { selector = name } or a function");
     return fields_read(x, r, selector_fields, COUNT(selector_fields), s, NULL);
 }
 
@@ -154,7 +156,7 @@ static int read_backoff(struct fields *x, struct read *r, void *target)
 
 /* --- one child --- */
 
-static int read_supervisor(struct fields *x, struct read *r, struct sup_spec **out);
+static int read_supervisor(struct fields *x, struct read *r, enum sup_role role, struct sup_spec **out);
 
 static int child_behavior(struct fields *x, struct read *r, void *target)
 {
@@ -180,7 +182,7 @@ static int child_supervisor(struct fields *x, struct read *r, void *target)
         return fields_value(x, r, &name, c);
     if (err != OK || (v.type != TERM_MAP && v.type != TERM_ARRAY))
         return fields_wrong(x, r, "a supervisor spec or the name of a registered one");
-    err = read_supervisor(x, r, &c->supervisor);
+    err = read_supervisor(x, r, ROLE_PLAIN, &c->supervisor);
     if (err != OK || c->supervisor->function_at == NULL || c->function_at != NULL)
         return err;
     c->function_at = mem_strndup(c->supervisor->function_at, strlen(c->supervisor->function_at));
@@ -263,6 +265,26 @@ static int fail_at(struct fields *x, const char *field, const char *message)
     return err;
 }
 
+/* Checks a selector that places units. */
+static int check_unit_selector(struct fields *x, const struct sup_spec *part,
+                               const struct dz_selector *selector)
+{
+    if (part->role == ROLE_UNITS && selector->kind == SELECT_LOCAL)
+        return fail_at(x, "node_selector",
+                       "\"local\" has no meaning under supervisor.ensure, which runs on every node; expected "
+                       "\"local_first\", { node = id } or another selector");
+    return OK;
+}
+
+static int check_own_selector(struct fields *x, const struct child_spec *c, const struct sup_spec *parent)
+{
+    if (!(c->given & GIVEN_SELECTOR))
+        return OK;
+    if (parent->rebalance && c->selector.kind != SELECT_HASH && c->selector.kind != SELECT_NODE)
+        return fail_at(x, "node_selector", "rebalance = true needs the selector \"hash\" or { node = id }");
+    return check_unit_selector(x, parent, &c->selector);
+}
+
 static int check_child(struct fields *x, const struct child_spec *c, const struct sup_spec *parent,
                        bool is_template)
 {
@@ -288,7 +310,7 @@ static int check_child(struct fields *x, const struct child_spec *c, const struc
         return fail_at(x, "significant",
                        "a significant child needs auto_shutdown \"any_significant\" or \"all_significant\" "
                        "of its supervisor");
-    return OK;
+    return check_own_selector(x, c, parent);
 }
 
 static void fill_defaults(struct child_spec *c)
@@ -403,6 +425,48 @@ static int on_supervisor_loss(struct fields *x, struct read *r, void *target)
     return fields_is(r, "stop") ? OK : fields_wrong(x, r, "\"stop\"");
 }
 
+static int read_per_child(struct fields *x, struct read *r, void *target)
+{
+    static const struct field flag = {.type = FIELD_BOOL};
+    bool on = false;
+    int err = fields_value(x, r, &flag, &on);
+    *(enum per_child *)target = on ? PER_CHILD_ALWAYS : PER_CHILD_NEVER;
+    return err;
+}
+
+/* The fields of supervisor.ensure are only checked here; lua/dozor/failover acts on them. */
+static int read_ensure_field(struct fields *x, struct read *r, const struct sup_spec *s,
+                             const struct field *f, void *value)
+{
+    if (s->role == ROLE_PLAIN)
+        return fields_fail(x, ERR_SPEC,
+                           "this field needs supervisor.ensure, and belongs in the outermost spec");
+    return fields_value(x, r, f, value);
+}
+
+static int read_idle_timeout(struct fields *x, struct read *r, void *target)
+{
+    static const struct field time = {
+        .type = FIELD_TIME, .least = 1, .expected = "milliseconds (a number above 0) or \"infinity\""};
+    return read_ensure_field(x, r, target, &time, &(uint64_t){0});
+}
+
+static int read_max_children(struct fields *x, struct read *r, void *target)
+{
+    static const struct field count = {
+        .type = FIELD_COUNT, .least = 1, .most = 9007199254740992.0, .expected = "a whole number above 0"};
+    return read_ensure_field(x, r, target, &count, &(uint64_t){0});
+}
+
+static int read_rebalance(struct fields *x, struct read *r, void *target)
+{
+    static const struct field flag = {.type = FIELD_BOOL};
+    struct sup_spec *s = target;
+    return read_ensure_field(x, r, s, &flag, &s->rebalance);
+}
+
+enum { GIVEN_STRATEGY = 1, GIVEN_DEFAULT_SELECTOR = 2, GIVEN_IDLE_TIMEOUT = 4, GIVEN_MAX_CHILDREN = 8 };
+
 static const char *const strategies[] = {"one_for_one", "one_for_all", "rest_for_one", "simple_one_for_one",
                                          NULL};
 static const char *const auto_shutdowns[] = {"never", "any_significant", "all_significant", NULL};
@@ -412,6 +476,7 @@ static const struct field intensity_fields[] = {
     {"max_restarts", FIELD_OWN, AT(max_restarts), .read = max_restarts},
     {"within_ms", FIELD_TIME, AT(within_ms), .least = 1,
      .expected = "milliseconds (a number above 0) or \"infinity\""},
+    {"per_child", FIELD_OWN, AT(per_child), .read = read_per_child},
 };
 
 static int read_intensity(struct fields *x, struct read *r, void *target)
@@ -420,8 +485,8 @@ static int read_intensity(struct fields *x, struct read *r, void *target)
 }
 
 static const struct field supervisor_fields[] = {
-    {"strategy", FIELD_WORD, AT(strategy), .words = strategies},
-    {"node_selector", FIELD_OWN, AT(selector), .read = read_selector},
+    {"strategy", FIELD_WORD, AT(strategy), .mark = GIVEN_STRATEGY, .words = strategies},
+    {"node_selector", FIELD_OWN, AT(selector), .mark = GIVEN_DEFAULT_SELECTOR, .read = read_selector},
     {"children", .type = FIELD_LATER},
     {"child_template", .type = FIELD_LATER},
     {"restart_intensity", FIELD_OWN, .read = read_intensity},
@@ -429,12 +494,53 @@ static const struct field supervisor_fields[] = {
     {"name", FIELD_OWN, AT(name), .read = supervisor_name},
     {"global", FIELD_OWN, AT(name), .read = supervisor_name},
     {"on_supervisor_loss", FIELD_OWN, .read = on_supervisor_loss},
+    {"idle_timeout", FIELD_OWN, .mark = GIVEN_IDLE_TIMEOUT, .read = read_idle_timeout},
+    {"max_children", FIELD_OWN, .mark = GIVEN_MAX_CHILDREN, .read = read_max_children},
+    {"rebalance", FIELD_OWN, .read = read_rebalance},
 };
 #undef AT
 
+/* Checks a spec of supervisor.ensure, and fills in its defaults. */
+static int complete_ensured(struct fields *x, struct sup_spec *s, uint32_t given)
+{
+    bool has_template = read_find(s->source, s->source_len, "child_template", &(struct read){0});
+    if (has_template && !(given & GIVEN_STRATEGY))
+        s->strategy = SIMPLE_ONE_FOR_ONE;
+    if (s->name == NULL)
+        return fail_at(x, "name", "supervisor.ensure needs a name, which all nodes share");
+    if (!has_template && (given & (GIVEN_IDLE_TIMEOUT | GIVEN_MAX_CHILDREN)))
+        return fail_at(x, given & GIVEN_IDLE_TIMEOUT ? "idle_timeout" : "max_children",
+                       "needs a child_template");
+    if (s->rebalance && (given & GIVEN_DEFAULT_SELECTOR) && s->selector.kind != SELECT_HASH)
+        return fail_at(x, "rebalance", "needs node_selector = \"hash\"");
+    if (s->role != ROLE_UNITS)
+        return OK;
+    if (strategy_scope_of(s->strategy) != SCOPE_SELF)
+        return fail_at(x, "strategy", "independent units need \"one_for_one\" or \"simple_one_for_one\"");
+    if (s->auto_shutdown != AUTO_NEVER)
+        return fail_at(x, "auto_shutdown", "independent units need \"never\"");
+    if (!(given & GIVEN_DEFAULT_SELECTOR))
+        s->selector.kind = SELECT_HASH;
+    if (s->per_child == PER_CHILD_IF_DURABLE)
+        s->per_child = PER_CHILD_ALWAYS;
+    return check_unit_selector(x, s, &s->selector);
+}
+
+static int read_own_fields(struct fields *x, struct read *r, struct sup_spec *s)
+{
+    uint32_t given = 0;
+    int err = fields_read(x, r, supervisor_fields, COUNT(supervisor_fields), s, &given);
+    if (err == OK && s->role != ROLE_PLAIN)
+        err = complete_ensured(x, s, given);
+    if (err == OK && s->per_child != PER_CHILD_IF_DURABLE && strategy_scope_of(s->strategy) != SCOPE_SELF)
+        err = fail_at(x, "restart_intensity.per_child",
+                      "is for the strategies \"one_for_one\" and \"simple_one_for_one\" only");
+    return err;
+}
+
 /* --- its children --- */
 
-static int add_child(struct fields *x, struct read *r, struct sup_spec *s, struct smap *ids)
+static int add_child(struct fields *x, struct read *r, struct sup_spec *s)
 {
     struct child_spec *c = &s->children[s->child_count++];
     int err = read_child(x, r, s, false, c);
@@ -442,9 +548,9 @@ static int add_child(struct fields *x, struct read *r, struct sup_spec *s, struc
         return err;
     x->child_id = c->id;
     x->child_id_len = strlen(c->id);
-    if (smap_get(ids, c->id, x->child_id_len) != NULL)
+    if (smap_get(&s->by_id, c->id, x->child_id_len) != NULL)
         err = fields_fail(x, ERR_DUPLICATECHILD, "the id is there twice");
-    else if (smap_put(ids, c->id, x->child_id_len, c) != OK)
+    else if (smap_put(&s->by_id, c->id, x->child_id_len, c) != OK)
         err = fields_no_memory(x);
     x->child_id = NULL;
     x->child_id_len = 0;
@@ -453,7 +559,6 @@ static int add_child(struct fields *x, struct read *r, struct sup_spec *s, struc
 
 static int read_children(struct fields *x, struct read *r, struct sup_spec *s)
 {
-    struct smap ids;
     uint32_t count = 0;
     int err = fields_list(x, r, "a list of children", &count);
     if (err != OK || count == 0)
@@ -461,17 +566,19 @@ static int read_children(struct fields *x, struct read *r, struct sup_spec *s)
     s->children = mem_zalloc(count, sizeof *s->children);
     if (s->children == NULL)
         return fields_no_memory(x);
-    smap_init(&ids);
     bool goes_on = true;
     for (uint32_t i = 0; i < count && goes_on; i++) {
         struct read child = *r;
         size_t mark = fields_enter_index(x, i + 1);
-        int one = add_child(x, r, s, &ids);
+        int one = add_child(x, r, s);
         goes_on = one == OK || fields_go_on(x, r, &child);
         err = err ? err : one;
         fields_leave(x, mark);
     }
-    smap_fini(&ids);
+    if (!sup_spec_is_part(s)) { /* it was needed only to find duplicates */
+        smap_fini(&s->by_id);
+        smap_init(&s->by_id);
+    }
     return err;
 }
 
@@ -551,7 +658,7 @@ static int read_into(struct fields *x, struct read *r, struct sup_spec *s)
     int err = copy_source(x, *r, &s->source, &s->source_len);
     if (err == OK && read_find(s->source, s->source_len, "node_selector", &selector))
         s->selector_at = (size_t)(selector.at - s->source);
-    err = err ? err : fields_read(x, r, supervisor_fields, COUNT(supervisor_fields), s, NULL);
+    err = err ? err : read_own_fields(x, r, s);
     if (err == OK || fields_go_on(x, r, &before)) {
         int lists = read_lists(x, s);
         err = err ? err : lists;
@@ -559,13 +666,15 @@ static int read_into(struct fields *x, struct read *r, struct sup_spec *s)
     return err ? err : note_functions(x, s);
 }
 
-static int read_supervisor(struct fields *x, struct read *r, struct sup_spec **out)
+static int read_supervisor(struct fields *x, struct read *r, enum sup_role role, struct sup_spec **out)
 {
     const char *outer_id = x->child_id;
     size_t outer_len = x->child_id_len;
     struct sup_spec *s = mem_zalloc(1, sizeof *s);
     if (s == NULL)
         return fields_no_memory(x);
+    smap_init(&s->by_id);
+    s->role = role;
     s->max_restarts = 3;
     s->within_ms = 5000;
     int err = read_into(x, r, s);
@@ -578,13 +687,62 @@ static int read_supervisor(struct fields *x, struct read *r, struct sup_spec **o
     return err;
 }
 
-int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct field_error *error)
+/* Makes the spec of a part whose only child is `tree`. Takes `tree`. The child is transient, and every
+ * crash exceeds its limit, so that it is started again after a pause. */
+static int wrap_tree(struct fields *x, struct sup_spec *tree, struct sup_spec **out)
+{
+    static const uint8_t no_args[] = {0x90};
+    struct sup_spec *s = mem_alloc(sizeof *s);
+    struct child_spec *c = mem_alloc(sizeof *c);
+    size_t len = strlen(tree->name);
+    if (s == NULL || c == NULL) {
+        mem_free(s);
+        mem_free(c);
+        sup_spec_delete(tree);
+        return fields_no_memory(x);
+    }
+    *c = (struct child_spec){.id = mem_strndup(tree->name, len),
+                             .kind = CHILD_SUPERVISOR,
+                             .supervisor = tree,
+                             .args = no_args,
+                             .args_len = sizeof no_args,
+                             .restart = TRANSIENT,
+                             .source = tree->source,
+                             .source_len = tree->source_len};
+    fill_defaults(c);
+    *s = (struct sup_spec){.role = ROLE_TREE_PART,
+                           .selector.kind = SELECT_HASH,
+                           .children = c,
+                           .child_count = 1,
+                           .within_ms = tree->within_ms,
+                           .per_child = PER_CHILD_ALWAYS,
+                           .name = mem_strndup(tree->name, len)};
+    smap_init(&s->by_id);
+    if (c->id == NULL || s->name == NULL || smap_put(&s->by_id, c->id, len, c) != OK) {
+        sup_spec_delete(s);
+        return fields_no_memory(x);
+    }
+    *out = s;
+    return OK;
+}
+
+int sup_spec_read_as(struct sup_spec **out, enum sup_role role, const uint8_t *data, size_t len,
+                     struct field_error *error)
 {
     struct fields x;
     struct read r;
+    struct sup_spec *tree = NULL;
     begin_reading(&x, error);
     read_init(&r, data, len);
-    return read_supervisor(&x, &r, out);
+    if (role != ROLE_TREE_PART)
+        return read_supervisor(&x, &r, role, out);
+    int err = read_supervisor(&x, &r, ROLE_TREE, &tree);
+    return err ? err : wrap_tree(&x, tree, out);
+}
+
+int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct field_error *error)
+{
+    return sup_spec_read_as(out, ROLE_PLAIN, data, len, error);
 }
 
 int sup_spec_check(const uint8_t *data, size_t len, field_report tell, void *ctx)
@@ -598,7 +756,7 @@ int sup_spec_check(const uint8_t *data, size_t len, field_report tell, void *ctx
     x.ctx = ctx;
     read_init(&r, data, len);
     whole = r;
-    int err = read_supervisor(&x, &r, &s);
+    int err = read_supervisor(&x, &r, ROLE_PLAIN, &s);
     if (err != OK)
         fields_go_on(&x, &r, &whole);
     else
@@ -613,6 +771,7 @@ void sup_spec_delete(struct sup_spec *s)
     for (size_t i = 0; i < s->child_count; i++)
         child_fini(&s->children[i]);
     mem_free(s->children);
+    smap_fini(&s->by_id);
     child_spec_delete(s->child_template);
     mem_free(s->selector.name);
     mem_free(s->name);

@@ -10,6 +10,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"
+#include "base/map.h"
 #include "sup/backoff.h"
 #include "term/fields.h"
 #include "sup/selector.h"
@@ -20,6 +21,21 @@ enum auto_shutdown {
     AUTO_NEVER,
     AUTO_ANY_SIGNIFICANT,
     AUTO_ALL_SIGNIFICANT,
+};
+
+/* What a spec is read for. A *part* runs the units of a shared supervisor that one node holds: see units.h. */
+enum sup_role {
+    ROLE_PLAIN,     /* supervisor.start */
+    ROLE_UNITS,     /* a part in which each child is a unit */
+    ROLE_TREE_PART, /* a part whose only child is the spec itself, as a supervisor */
+    ROLE_TREE,      /* that child: a plain supervisor whose spec may have the fields of supervisor.ensure */
+};
+
+/* restart_intensity.per_child */
+enum per_child {
+    PER_CHILD_IF_DURABLE,
+    PER_CHILD_ALWAYS,
+    PER_CHILD_NEVER,
 };
 
 enum child_kind {
@@ -73,13 +89,17 @@ struct child_spec {
 };
 
 struct sup_spec {
+    enum sup_role role;
     enum strategy strategy;
     struct dz_selector selector;
     struct child_spec *children;
     size_t child_count;
+    struct smap by_id;                 /* the static children; in a part only */
     struct child_spec *child_template; /* simple_one_for_one only */
     uint32_t max_restarts;             /* INTENSITY_UNLIMITED for "infinity" */
     uint64_t within_ms;
+    enum per_child per_child;
+    bool rebalance;
     enum auto_shutdown auto_shutdown;
     char *name;        /* cluster-wide name or NULL */
     char *function_at; /* as a child's; selector functions count, too */
@@ -89,6 +109,19 @@ struct sup_spec {
 };
 
 int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct field_error *error);
+/* The same for any role. */
+int sup_spec_read_as(struct sup_spec **out, enum sup_role role, const uint8_t *data, size_t len,
+                     struct field_error *error);
+static inline bool sup_spec_is_part(const struct sup_spec *spec)
+{
+    return spec->role == ROLE_UNITS || spec->role == ROLE_TREE_PART;
+}
+/* The selector that places this child. */
+static inline const struct dz_selector *sup_spec_selector(const struct sup_spec *spec,
+                                                          const struct child_spec *child)
+{
+    return child->given & GIVEN_SELECTOR ? &child->selector : &spec->selector;
+}
 /* Tells of every error in a spec; returns the first one's code. */
 int sup_spec_check(const uint8_t *data, size_t len, field_report tell, void *ctx);
 void sup_spec_delete(struct sup_spec *spec);

@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/message.h"
 
 void sup_blob_clear(struct sup_blob *b)
 {
@@ -19,6 +20,11 @@ bool sup_blob_set(struct sup_blob *b, const uint8_t *data, size_t len)
     sup_blob_clear(b);
     *b = (struct sup_blob){copy, copy ? len : 0};
     return copy != NULL;
+}
+
+bool sup_blob_is(const struct sup_blob *b, const char *text)
+{
+    return b->data != NULL && reason_is(b->data, b->len, text);
 }
 
 /* A short string term. */

@@ -1,4 +1,4 @@
-/* state.h - the state of a supervisor's machine, shared by its parts: machine, requests, loss, restart, shutdown, place,
+/* state.h - the state of a supervisor's machine, shared by its parts: machine, units, requests, loss, restart, shutdown, place,
  * children, report; each uses only those that stand behind it.
  * Owns:    see each struct.
  * Threads: one at a time.
@@ -44,6 +44,32 @@ enum stop_reason {
     STOP_OWN,        /* the supervisor's own decision: a group restart, restart_child, the supervisor's end */
     STOP_AND_REMOVE, /* terminate_child */
     STOP_AND_HOLD,   /* stop_child */
+    STOP_GIVEN_UP,   /* a part has exceeded its intensity; `failure` has the reason for the keeper */
+};
+
+/* The request that a part is serving for a child. */
+enum child_job {
+    JOB_NONE,
+    JOB_START_CHILD,
+    JOB_RESTART_CHILD,
+};
+
+/* A child's own restart limit (per_child). Its clock stands still during the child's pauses. */
+struct child_limit {
+    struct intensity intensity;
+    uint64_t paused_ms;     /* the sum of its pauses */
+    uint64_t last_crash_ms; /* of those that counted, on that clock */
+    uint32_t pause_step;
+};
+
+/* What a part keeps of a child beyond that. */
+struct child_unit {
+    enum child_job job;
+    uint64_t requester;  /* of the job */
+    struct list waiting; /* sup_entry: requests for this child that came while it was busy */
+    uint64_t root_epoch; /* from its fencing token; 0: it has none */
+    char *from_node;     /* until its first start: the node it comes from, or NULL, */
+    char *cause;         /* and why */
 };
 
 /* Where a process runs. */
@@ -84,8 +110,12 @@ struct sup_child {
     enum child_phase phase;
     enum sup_status status; /* as shown to users */
     enum stop_reason stop_reason;
-    uint64_t stop_requester; /* gets a reply when that is done; not for STOP_OWN */
+    uint64_t stop_requester;   /* gets a reply when that is done; not for STOP_OWN */
+    struct sup_blob stop_with; /* the reason that terminate_child gave; none: "shutdown" */
     bool is_supervisor;
+    bool durable;              /* its last process was */
+    struct child_limit *limit; /* NULL before the first crash that counts against it */
+    struct child_unit *unit;   /* in a part, else NULL; allocated behind this struct */
 
     struct pid pid;           /* its process, or the last one; an unwanted one is in by_pid only */
     struct child_place at;    /* where that runs, or the last one ran */
@@ -103,7 +133,6 @@ struct sup_child {
     bool superseded; /* a newer copy lives elsewhere: the child is asked for on its old node */
     bool ensured;    /* ensure_child started it, so it is recorded */
     uint32_t backoff_step;
-    uint32_t unsaved_crashes; /* in a row */
     uint32_t unplaced_step;   /* 0: child_pending has not been told */
     uint32_t superseded_step; /* the same over short lives in between */
     uint32_t restart_count;
@@ -135,19 +164,21 @@ enum sup_entry_type {
     ENTRY_NODE_LOSS,
     ENTRY_WORKER_LOSS,
     ENTRY_NODE_UP,
-    ENTRY_STOP, /* waits for the supervisor's end */
+    ENTRY_GIVE_UP, /* a part ends all its children */
+    ENTRY_STOP,    /* waits for the supervisor's end */
 };
 
 struct sup_entry {
     struct list node;
     enum sup_entry_type type;
     uint64_t requester;
-    char *id;                /* TERMINATE_CHILD, RESTART_CHILD, RETRY */
-    struct sup_blob term;    /* START_CHILD: a spec, or args; read in its turn, as OTP does */
+    char *id; /* TERMINATE_CHILD, RESTART_CHILD, RETRY */
+    struct sup_blob
+        term; /* START_CHILD: a spec, or args; read in its turn, as OTP does. TERMINATE_CHILD, GIVE_UP: the reason */
     struct sup_child *child; /* EXIT; WORKER_LOSS: the one in a turn, or NULL */
-    enum sup_how how;
-    struct list lost; /* losses: sup_child.group */
-    uint64_t to;      /* RESTART_CHILD: as in sup_op */
+    unsigned how;            /* EXIT: enum sup_how */
+    struct list lost;        /* losses: sup_child.group */
+    uint64_t to;             /* RESTART_CHILD: as in sup_op */
 };
 
 enum sup_op_kind {
@@ -237,6 +268,17 @@ struct sup {
     struct sup_kept *kept;
 };
 
+static inline bool sup_is_part(const struct sup *s)
+{
+    return sup_spec_is_part(s->spec);
+}
+/* True if the child has a restart limit of its own. */
+static inline bool sup_counts_alone(const struct sup *s, const struct sup_child *c)
+{
+    if (s->spec->per_child != PER_CHILD_IF_DURABLE)
+        return s->spec->per_child == PER_CHILD_ALWAYS;
+    return c->durable && strategy_scope_of(s->spec->strategy) == SCOPE_SELF;
+}
 struct sup_entry *sup_enqueue(struct sup *s, enum sup_entry_type type);
 void sup_enqueue_retry(struct sup *s, const struct sup_child *c);
 void sup_entry_delete(struct sup_entry *e);
@@ -246,6 +288,8 @@ uint64_t sup_random(struct sup *s);
 /* False: out of memory, b empty. */
 bool sup_blob_set(struct sup_blob *b, const uint8_t *data, size_t len);
 void sup_blob_clear(struct sup_blob *b);
+/* True if the blob is this string. */
+bool sup_blob_is(const struct sup_blob *b, const char *text);
 /* Sets a reason; without memory it becomes "out_of_memory". */
 void sup_reason_set(struct sup_blob *b, const uint8_t *data, size_t len);
 void sup_reason_text(struct sup_blob *b, const char *text);

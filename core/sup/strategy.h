@@ -34,6 +34,9 @@ enum strategy_scope strategy_scope_of(enum strategy strategy);
  * is abnormal. */
 bool strategy_reason_is_normal(const uint8_t *reason, size_t len);
 
+/* True for a table whose code is `saved_by_newer`: the child's record is too new for this node's code. */
+bool strategy_reason_is_too_old(const uint8_t *reason, size_t len);
+
 /* Whether a child that ended by itself with this reason is started again. */
 bool strategy_restarts(enum restart restart, const uint8_t *reason, size_t len);
 

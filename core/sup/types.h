@@ -22,13 +22,18 @@
  * longest. */
 #define SUP_PENDING_INITIAL_MS 1000u
 #define SUP_PENDING_MAX_MS     30000u
-/* Crashes in a row without a save that are followed by a restart at once; then the first and the longest
- * pause. */
-#define SUP_UNSAVED_AT_ONCE    2u
-#define SUP_UNSAVED_INITIAL_MS 1000u
-#define SUP_UNSAVED_MAX_MS     60000u
+/* Pauses of a child that exceeds its own restart limit: the first, the longest, and the time without a
+ * counted crash after which they start over. */
+#define SUP_PAUSE_INITIAL_MS 1000u
+#define SUP_PAUSE_MAX_MS     60000u
+#define SUP_PAUSE_RESET_MS   60000u
+/* The root epoch of a unit is its fencing token times SUP_TOKEN_STEP. The numbers in between count the
+ * restarts of a tree, so that no restart overtakes the next token. */
+#define SUP_TOKEN_STEP UINT64_C(65536)
+#define SUP_TOKEN_MAX  (INT64_MAX / SUP_TOKEN_STEP)
 /* How long a selector function may take. */
-#define SUP_ASK_MS 1000u
+#define SUP_ASK_MS      1000u
+#define SUP_ASK_OVERDUE "the selector did not answer within 1 s"
 /* The deepest nesting of supervisors. Specs that are functions could name each other without end, and the
  * errors on the way back, one inside the other, have to fit into a term. */
 #define SUP_LEVELS_MAX 60u

@@ -8,6 +8,7 @@
 #include "proc/links.h"
 #include "proc/request.h"
 #include "proc/send.h"
+#include "supervisor/choice.h"
 #include "supervisor/info.h"
 #include "supervisor/process.h"
 #include "supervisor/starts.h"
@@ -83,7 +84,7 @@ static bool apply_spawn(struct thread *t, struct supervisor *s, const struct spa
         fail_name_taken(t, s, spawn->local_name, owner);
         return false;
     }
-    if (!err)
+    if (!err && !sup_is_part(s->sup))
         err = ports->placed(ports->ctx, (const char *)s->path.data, s->path.len, (const char *)s->epoch.data,
                             s->epoch.len, p->pid);
     if (err)
@@ -96,7 +97,7 @@ static void begin(struct thread *t, struct supervisor *s, const struct spawn *sp
     const char *name = s->sup->spec->name;
     if (!apply_spawn(t, s, spawn))
         return;
-    if (!name) {
+    if (!name || sup_is_part(s->sup)) {
         start_machine(t, s);
         return;
     }
@@ -150,12 +151,14 @@ static void end(struct thread *t, struct system_process *n)
         ASSERT(s->phase == SUPERVISOR_ENDED);
     }
     s->phase = SUPERVISOR_ENDED;
+    choice_fail_all(t, s);
     s->root = pid_is_none(n->proc.parent);
 }
 
 static void supervisor_delete(struct supervisor *s)
 {
     starts_forget_early(s);
+    map_fini(&s->choices);
     if (s->sup)
         sup_delete(s->sup);
     buf_fini(&s->path);
@@ -223,6 +226,8 @@ static struct supervisor *supervisor_new(struct driver *d, const struct spawn *s
         return NULL;
     s->driver = d;
     s->starter = m->from;
+    s->keeper = spawn->keeper;
+    map_init(&s->choices);
     s->tick_ms = s->armed_ms = TIME_INFINITY;
     list_init(&s->requests);
     buf_init(&s->path);
@@ -287,6 +292,13 @@ static void refuse_level(struct thread *t, struct slot *slot, struct msg *m, con
     refuse_spec(t, slot, m, &error);
 }
 
+static enum sup_role role_of(const struct spawn *spawn)
+{
+    if (!pid_is_none(spawn->keeper))
+        return spawn->flags & SPAWN_TREE_PART ? ROLE_TREE_PART : ROLE_UNITS;
+    return (spawn->flags & SPAWN_UNIT) && levels_of(&spawn->path) == 1 ? ROLE_TREE : ROLE_PLAIN;
+}
+
 void driver_spawn(struct driver *d, struct thread *t, struct slot *slot, struct msg *m)
 {
     struct spawn spawn;
@@ -301,7 +313,7 @@ void driver_spawn(struct driver *d, struct thread *t, struct slot *slot, struct 
         refuse_level(t, slot, m, &spawn.path);
         return;
     }
-    err = sup_spec_read(&spec, spawn.spec, spawn.spec_len, &error);
+    err = sup_spec_read_as(&spec, role_of(&spawn), spawn.spec, spawn.spec_len, &error);
     if (err) {
         refuse_spec(t, slot, m, &error);
         return;
@@ -326,6 +338,8 @@ static void add_to_list(void *ctx, struct thread *t, const struct system_process
     if (n->ops != &supervisor_ops ||
         (l->roots && atomic_load_explicit(&n->proc.slot->parent, memory_order_relaxed)))
         return;
+    if (!l->roots && ((const struct supervisor *)n->data)->sup->spec->role == ROLE_TREE_PART)
+        return;
     if (l->count < l->cap)
         l->out[l->count] = n->proc.pid;
     l->count++;
@@ -349,6 +363,15 @@ static const struct supervisor *find(const struct rt *rt, struct pid pid)
 {
     const struct system_process *n = system_process_find(rt, pid);
     return n && n->ops == &supervisor_ops ? n->data : NULL;
+}
+
+bool driver_is_part(struct rt *rt, struct pid pid)
+{
+    pthread_mutex_lock(&rt->system_processes_lock);
+    const struct supervisor *s = find(rt, pid);
+    bool is_part = s && !pid_is_none(s->keeper);
+    pthread_mutex_unlock(&rt->system_processes_lock);
+    return is_part;
 }
 
 /* A path names every supervisor above, also those on other nodes, up to one that was adopted. */

@@ -21,8 +21,10 @@ void driver_fini(struct driver *d);
 void driver_spawn(struct driver *d, struct thread *t, struct slot *slot, struct msg *msg);
 
 /* Pids of this host's supervisors in the order they were started; with `roots`, only those without a
- * supervisor of their own. Returns how many there are; fills up to `cap`. Any thread. */
+ * supervisor of their own. The part that holds a tree is listed only among the roots. Returns how many there are; fills up to `cap`. Any thread. */
 size_t driver_list(struct driver *d, bool roots, struct pid *out, size_t cap);
+/* True for a living part (sup/units.h) of this host. Any thread. */
+bool driver_is_part(struct rt *rt, struct pid pid);
 /* True when no root supervisor is left and the last one gave up: nobody starts its children again. Any
  * thread. */
 bool driver_gave_up(struct driver *d);

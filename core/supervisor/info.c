@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include "base/assert.h"
 #include "base/err.h"
 #include "proc/request.h"
 #include "proc/send.h"
@@ -32,8 +33,8 @@ static int put_decimal(struct buf *text, uint64_t v)
     return buf_append(text, digits + n, sizeof digits - n);
 }
 
-/* "3.1.7": the supervisor's numbers and the child's own. */
-static void put_epoch(struct build *b, const struct supervisor *s, uint64_t last)
+/* "3.1.7": the supervisor's numbers and the child's own. `root`, unless it is 0, replaces the former. */
+static void put_epoch(struct build *b, const struct supervisor *s, uint64_t root, uint64_t last)
 {
     struct buf text;
     int err = 0;
@@ -42,7 +43,7 @@ static void put_epoch(struct build *b, const struct supervisor *s, uint64_t last
         uint64_t v = 0;
         for (size_t k = 0; k < 8; k++)
             v = v << 8 | s->epoch.data[i + k];
-        err = put_decimal(&text, v);
+        err = put_decimal(&text, root ? root : v);
         err = err ? err : buf_append_u8(&text, '.');
     }
     err = err ? err : put_decimal(&text, last);
@@ -120,7 +121,7 @@ static void put_child(struct build *b, const struct supervisor *s, const struct 
     read_init(&r, c->spec->source, c->spec->source_len);
     copy_plain(b, &r);
     build_key(b, "epoch");
-    put_epoch(b, s, c->epoch);
+    put_epoch(b, s, c->unit ? c->unit->root_epoch : 0, c->epoch);
     if (history)
         put_history(b, s, c);
 }
@@ -254,7 +255,13 @@ static void put_stats(struct build *b, const struct supervisor *s)
     struct read selector;
     uint64_t wall = env_wall_ms(s->driver->rt->env);
     bool selects = spec->selector_at > 0;
-    build_map(b, 10 + selects + (spec->max_restarts == INTENSITY_UNLIMITED ? 0 : 3));
+    bool per_child = spec->per_child == PER_CHILD_ALWAYS;
+    build_map(b, 10 + selects + per_child + sup_is_part(sup) +
+                     (spec->max_restarts == INTENSITY_UNLIMITED ? 0 : 3));
+    if (per_child)
+        build_kbool(b, "per_child", true);
+    if (sup_is_part(sup))
+        build_kbool(b, "part", true);
     if (selects) {
         read_init(&selector, spec->source + spec->selector_at, spec->source_len - spec->selector_at);
         build_key(b, "node_selector");
@@ -397,7 +404,7 @@ static void put_shown(struct build *b, const struct supervisor *s, const struct 
         build_kstring(b, "node_id", node_text(s, e->node));
         return;
     case SHOW_FROM_NODE:
-        build_kstring(b, "from_node", node_text(s, e->from_node));
+        build_kstring(b, "from_node", e->from_id ? e->from_id : node_text(s, e->from_node));
         return;
     case SHOW_TO_NODE:
         build_kstring(b, "to_node", node_text(s, e->node));
@@ -412,7 +419,7 @@ static void put_shown(struct build *b, const struct supervisor *s, const struct 
         return;
     case SHOW_EPOCH:
         build_key(b, "epoch");
-        put_epoch(b, s, e->epoch);
+        put_epoch(b, s, e->root_epoch, e->epoch);
         return;
     case SHOW_ATTEMPT:
         build_kint(b, "attempt", e->attempt);
@@ -438,11 +445,13 @@ static void put_event(struct build *b, const struct supervisor *s, const struct 
     uint32_t count = 0;
     while (shown[count])
         count++;
-    build_map(b, 2 + count + e->ensured);
+    build_map(b, 2 + count + e->ensured + (e->from_id != NULL));
     build_kstring(b, "type", events[e->type].name);
     put_path(b, &s->path, e->child_id);
     for (uint32_t i = 0; i < count; i++)
         put_shown(b, s, e, shown[i]);
+    if (e->from_id)
+        put_shown(b, s, e, SHOW_REASON);
     if (e->ensured)
         put_own_pid(b, s, "kept_by");
 }
@@ -452,7 +461,8 @@ static void put_event(struct build *b, const struct supervisor *s, const struct 
 static enum event_use use_of(const struct sup_event *e)
 {
     bool orderly = e->type == EVENT_CHILD_STOPPED &&
-                   (strcmp(e->reason, "normal") == 0 || strcmp(e->reason, "shutdown") == 0);
+                   (strcmp(e->reason, "normal") == 0 || strcmp(e->reason, "shutdown") == 0 ||
+                    strcmp(e->reason, "idle") == 0);
     return orderly || e->type == EVENT_CHILD_STARTED || e->type == EVENT_NODE_FAILURE_DETECTED
                ? EVENT_TELL
                : EVENT_TELL_AND_KEEP;
@@ -476,7 +486,7 @@ void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *e
     struct buf buf;
     struct build b;
     enum event_use use = use_of(event);
-    if (pid_is_none(t->rt->events) ||
+    if (pid_is_none(t->rt->events) || s->sup->spec->role == ROLE_TREE_PART ||
         (use == EVENT_TELL && atomic_load_explicit(&t->rt->event_listeners, memory_order_acquire) == 0))
         return;
     buf_init(&buf);
@@ -488,6 +498,42 @@ void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *e
     buf_fini(&buf);
 }
 
+void info_tell_keeper(struct thread *t, struct supervisor *s, const struct sup_unit *u)
+{
+    static const char *const names[] = {
+        [UNIT_RUNNING] = "running", [UNIT_RESTARTING] = "restarting", [UNIT_ENDED] = "ended"};
+    struct buf buf;
+    struct build b;
+    buf_init(&buf);
+    buf_reserve_must(&buf, 2 * FIELD_MAX_NAME + PID_TEXT_MAX + 128 + u->len);
+    build_init(&b, &buf);
+    build_map(&b, u->status == UNIT_ENDED ? 5 : 6);
+    build_kstring(&b, "type", "unit");
+    build_kstring(&b, "name", s->id);
+    build_kstring(&b, "id", u->child_id);
+    build_kstring(&b, "status", names[u->status]);
+    if (u->status == UNIT_RUNNING) {
+        build_key(&b, "pid");
+        build_pid_of(&b, &t->rt->nodes, u->pid);
+        build_key(&b, "worker");
+        if (u->worker == SUP_ANY_WORKER)
+            build_nil(&b);
+        else
+            build_uint(&b, u->worker);
+    } else {
+        build_kraw(&b, "reason", u->reason, u->len);
+    }
+    if (u->status == UNIT_RESTARTING)
+        build_kint(&b, "retry_in_ms", (int64_t)u->retry_in_ms);
+    ASSERT(build_done(&b) == OK);
+    struct msg *m = msg_new_must(MSG_INFO, NULL, buf.len);
+    memcpy(m->bytes, buf.data, buf.len);
+    buf_fini(&buf);
+    m->from = supervisor_pid(s);
+    m->to = s->keeper;
+    proc_send_must(t, m);
+}
+
 void info_keep_end(struct thread *t, struct supervisor *s, const struct sup_exit *e)
 {
     const struct sup_spec *spec = s->sup->spec;
@@ -495,7 +541,7 @@ void info_keep_end(struct thread *t, struct supervisor *s, const struct sup_exit
     bool again = !spec->function_at && spec->source_len <= SPEC_KEPT_BYTES;
     struct buf buf;
     struct build b;
-    if (pid_is_none(t->rt->events) || !pid_is_none(s->process->proc.parent))
+    if (pid_is_none(t->rt->events) || !pid_is_none(s->process->proc.parent) || sup_is_part(s->sup))
         return;
     buf_init(&buf);
     build_init(&b, &buf);
@@ -550,6 +596,17 @@ static void restart_failed(struct supervisor *s, const struct sup_trouble *t, co
               NULL);
 }
 
+static void child_pauses(struct supervisor *s, const struct sup_trouble *t, const char *reason)
+{
+    char pause[24];
+    uint64_t over_ns;
+    if (!crash_rate_admit(&s->failed_restarts, env_now_ns(s->driver->rt->env), &over_ns))
+        return;
+    info_log_end(s);
+    log_warn(log_of(s), "child restarts too often and is paused", "supervisor", s->id, "child", t->child_id,
+             "pause_ms", number(t->pause_ms, TIME_INFINITY, pause), "cause", reason, NULL);
+}
+
 void info_log_trouble(struct supervisor *s, const struct sup_trouble *t)
 {
     const struct sup_spec *spec = s->sup->spec;
@@ -558,6 +615,10 @@ void info_log_trouble(struct supervisor *s, const struct sup_trouble *t)
     if (t->type == TROUBLE_RESTORE_FAILED) {
         log_error(log_of(s), "a kept child does not start", "supervisor", s->id, "child", t->child_id,
                   "cause", reason, NULL);
+        return;
+    }
+    if (t->type == TROUBLE_PAUSES) {
+        child_pauses(s, t, reason);
         return;
     }
     if (t->type == TROUBLE_RESTART_FAILED) {

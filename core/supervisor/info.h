@@ -7,6 +7,8 @@
 /* Answers a query. False: the request is none. */
 bool info_answer(struct thread *t, struct supervisor *s, const struct msg *m);
 void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *event);
+/* Sends { type = "unit", name =, id =, status =, ... } to the keeper of a part. */
+void info_tell_keeper(struct thread *t, struct supervisor *s, const struct sup_unit *unit);
 /* Tells the event hub of a root's end and its spec, so that a person can start it again. */
 void info_keep_end(struct thread *t, struct supervisor *s, const struct sup_exit *exit);
 

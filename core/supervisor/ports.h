@@ -16,9 +16,8 @@ struct place_ports {
     void *ctx;
     /* Fills up to `cap` nodes, this one first, then peers by id; returns how many there are. */
     size_t (*candidates)(void *ctx, struct candidate *out, size_t cap);
-    /* Writes the nodes that take new processes, without `excluded`: one list of the records that a selector
-     * function gets. */
-    void (*candidate_records)(void *ctx, struct build *b, uint32_t excluded);
+    /* Writes the record of a node, as a selector function gets it. False, with nothing written, if it is unknown. */
+    bool (*node_record)(void *ctx, struct build *b, const char *id);
     /* Counts one process more on that node. */
     void (*count_placed)(void *ctx, uint32_t node);
     /* The worker of this node for a child that has not run before: children are spread. */

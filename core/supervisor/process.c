@@ -8,6 +8,7 @@
 #include "proc/delay.h"
 #include "proc/request.h"
 #include "proc/send.h"
+#include "supervisor/choice.h"
 #include "supervisor/info.h"
 #include "supervisor/starts.h"
 
@@ -178,11 +179,13 @@ static void begin_end(struct thread *t, struct supervisor *s, const struct sup_e
 
 static void stop(struct thread *t, struct supervisor *s, const struct sup_stop_action *a)
 {
-    enum reason reason = strcmp(a->reason, "superseded") == 0 ? REASON_SUPERSEDED : REASON_SHUTDOWN;
+    struct blob *reason = a->reason ? blob_new(a->reason, a->reason_len) : NULL;
     if (a->brutal)
         proc_send_signal(t, MSG_KILL, supervisor_pid(s), a->pid, 0, NULL);
     else
-        proc_send_stop(t, supervisor_pid(s), a->pid, t->rt->reasons[reason], a->timeout_ms);
+        proc_send_stop(t, supervisor_pid(s), a->pid, reason ? reason : t->rt->reasons[REASON_SHUTDOWN],
+                       a->timeout_ms);
+    blob_unref(reason);
 }
 
 /* Orders a REQ_TICK for this time, unless an earlier one is on its way. */
@@ -208,7 +211,8 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
         starts_cancel(t, s, &a->as.cancel);
         break;
     case SUP_STOP:
-        release_askers(t, s, a->as.stop.pid);
+        if (!sup_is_part(s->sup))
+            release_askers(t, s, a->as.stop.pid);
         stop(t, s, &a->as.stop);
         break;
     case SUP_KILL:
@@ -231,6 +235,9 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
         break;
     case SUP_RELEASE:
         release(t, s, &a->as.release);
+        break;
+    case SUP_UNIT:
+        info_tell_keeper(t, s, &a->as.unit);
         break;
     case SUP_TROUBLE:
         info_log_trouble(s, &a->as.trouble);
@@ -270,18 +277,19 @@ void supervisor_last_replies(struct thread *t, struct supervisor *s, struct pid 
 static void on_child_exit(struct supervisor *s, const struct msg *m, uint64_t now)
 {
     struct pid pid = m->from;
-    bool lost = m->code == EXIT_WORKER_LOST || m->code == EXIT_WORKER_STUCK;
-    enum sup_how how = m->code == EXIT_SUPERSEDED ? SUP_SUPERSEDED
-                       : m->code == EXIT_UNSAVED  ? SUP_UNSAVED
-                                                  : SUP_EXITED;
-    if (m->code == EXIT_NODE_LOST)
+    unsigned code = m->code & ~EXIT_DURABLE;
+    bool lost = code == EXIT_WORKER_LOST || code == EXIT_WORKER_STUCK;
+    unsigned how = (code == EXIT_SUPERSEDED ? SUP_SUPERSEDED : 0) |
+                   (code == EXIT_BY_MESSAGE ? SUP_BY_MESSAGE : 0) |
+                   (m->code & EXIT_DURABLE ? SUP_DURABLE : 0);
+    if (code == EXIT_NODE_LOST)
         return; /* told by NODE_LOST, for all of them */
     if (s->sup->by_token.count > 0 && !children_by_pid(s->sup, pid)) {
         starts_keep_early(s, m);
         return;
     }
     if (lost)
-        sup_worker_lost(s->sup, now, &pid, 1, m->code == EXIT_WORKER_STUCK ? &pid : NULL, m->data, m->len);
+        sup_worker_lost(s->sup, now, &pid, 1, code == EXIT_WORKER_STUCK ? &pid : NULL, m->data, m->len);
     else
         sup_exited(s->sup, now, pid, m->data, m->len, how);
 }
@@ -327,6 +335,18 @@ static bool breaks_off_start(const struct supervisor *s, const struct msg *m)
     return c && (child_is_starting(c) || c->late);
 }
 
+static void end_child(struct supervisor *s, const struct msg *m, uint64_t now, const char *id, size_t len)
+{
+    struct read r;
+    const uint8_t *reason;
+    size_t reason_len;
+    if (m->code == REQ_TERMINATE_CHILD && read_find(m->data, m->len, "reason", &r) &&
+        read_skip(&r, &reason, &reason_len) == OK)
+        sup_end_child_with(s->sup, now, keep_request(s, m), id, len, reason, reason_len);
+    else
+        sup_end_child(s->sup, now, keep_request(s, m), id, len, m->code == REQ_STOP_CHILD);
+}
+
 static void on_request(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
 {
     const char *id = NULL, *node = NULL;
@@ -338,7 +358,11 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);
         return;
     }
-    if (waits_for_asker(s, m) && !breaks_off_start(s, m)) {
+    if (m->code == REQ_SELECT_NODE) {
+        choice_request(t, s, m);
+        return;
+    }
+    if (!sup_is_part(s->sup) && waits_for_asker(s, m) && !breaks_off_start(s, m)) {
         refuse_to_wait(t, s, m->from, m->ref);
         return;
     }
@@ -352,7 +376,7 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         return;
     }
     if (ends_child(m)) {
-        sup_end_child(s->sup, now, keep_request(s, m), id, len, m->code == REQ_STOP_CHILD);
+        end_child(s, m, now, id, len);
         return;
     }
     read_find_string(m->data, m->len, "node", &node, &node_len);
@@ -429,7 +453,8 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
         on_request(t, s, m, now);
         break;
     case MSG_REPLY:
-        starts_answered(t, s, m);
+        if (!choice_answered(t, s, m))
+            starts_answered(t, s, m);
         break;
     case MSG_CHILD_EXIT:
         on_child_exit(s, m, now);
@@ -450,7 +475,9 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
         sup_node_lost(s->sup, now, (uint32_t)m->ref);
         break;
     case MSG_NOTICE:
-        if (m->code == REQ_TICK)
+        if (m->code == REQ_TICK && m->ref != 0)
+            choice_overdue(t, s, m->ref);
+        else if (m->code == REQ_TICK)
             on_tick(t, s, now);
         else if (m->code == REQ_STARTS_TREE && id_of(m, &id, &len))
             sup_starts_tree(s->sup, now, id, len);

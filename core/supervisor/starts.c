@@ -74,9 +74,20 @@ static int describe_child(const struct child_spec *c, struct spawn *spawn, struc
     return err;
 }
 
+/* A tree is a root. Without a fencing token it finds its own path and epoch, as under supervisor.start. */
+static int tree_path(struct supervisor *s, const struct sup_start *start, struct buf *path, struct buf *epoch)
+{
+    if (start->root_epoch == 0)
+        return OK;
+    int err = buf_append(path, s->path.data, s->path.len);
+    return err ? err : buf_append_u64(epoch, start->root_epoch);
+}
+
 static int child_path(struct supervisor *s, const struct sup_start *start, struct buf *path,
                       struct buf *epoch)
 {
+    if (s->sup->spec->role == ROLE_TREE_PART)
+        return tree_path(s, start, path, epoch);
     size_t id_len = strlen(start->child_id);
     int err =
         buf_reserve(path, s->path.len + 1 + id_len); /* one allocation, unless the id is full of slashes */
@@ -89,7 +100,8 @@ static int child_path(struct supervisor *s, const struct sup_start *start, struc
     if (!err)
         err = buf_reserve(epoch, s->epoch.len + 8);
     if (!err)
-        err = buf_append(epoch, s->epoch.data, s->epoch.len);
+        err = start->root_epoch ? buf_append_u64(epoch, start->root_epoch)
+                                : buf_append(epoch, s->epoch.data, s->epoch.len);
     return err ? err : buf_append_u64(epoch, start->epoch);
 }
 
@@ -109,9 +121,10 @@ static int send_start(struct thread *t, struct supervisor *s, const struct sup_s
     struct rt *rt = t->rt;
     struct place_ports *ports = &s->driver->ports;
     bool own = nodes_is_self(&rt->nodes, start->node);
-    /* Workers of their own are found where starts of other nodes arrive. */
+    /* Workers of their own are found where starts of other nodes arrive. A root gets its token there, too. */
+    bool has_token = s->sup->spec->role == ROLE_TREE_PART && start->root_epoch != 0;
     bool local =
-        own && !start->spec->own_worker &&
+        own && !start->spec->own_worker && !has_token &&
         !ports->place_waits(ports->ctx, spawn->path.s, spawn->path.len, spawn->epoch.s, spawn->epoch.len);
     const char *id = own ? nodes_self_id(&rt->nodes) : nodes_get(&rt->nodes, start->node)->id;
     struct msg *m = local ? spawn_hold(spawn) : spawn_pack(&rt->nodes, spawn);
@@ -137,7 +150,8 @@ static int build_and_send(struct thread *t, struct supervisor *s, const struct s
     struct buf function, path, epoch;
     uint8_t hash[32];
     struct spawn spawn = {
-        .flags = (start->fresh ? SPAWN_FRESH : 0u) | (c->own_worker ? SPAWN_OWN_WORKER : 0u),
+        .flags = (start->fresh ? SPAWN_FRESH : 0u) | (c->own_worker ? SPAWN_OWN_WORKER : 0u) |
+                 (sup_is_part(s->sup) ? SPAWN_UNIT : 0u),
         .args = start->args,
         .args_len = start->args_len,
         /* A name may stand for a supervisor spec, which has no limit by default; the machine keeps the
@@ -203,26 +217,34 @@ void starts_cancel(struct thread *t, struct supervisor *s, const struct sup_canc
 /* --- selector functions --- */
 
 /* [nodes, child_id] */
-static int put_ask_args(struct supervisor *s, struct buf *buf, const struct sup_select *select)
+static int put_ask_args(struct supervisor *s, struct buf *buf, const struct selector_query *q)
 {
     const struct place_ports *ports = &s->driver->ports;
     struct build b;
+    uint32_t count = 0;
+    for (size_t i = 0; i < q->count; i++)
+        count += selector_fits(q, i);
     build_init(&b, buf);
     build_array(&b, 2);
-    ports->candidate_records(ports->ctx, &b, select->excluded);
-    build_cstring(&b, select->child_id);
+    build_array(&b, count);
+    for (size_t i = 0; i < q->count; i++) {
+        if (!selector_fits(q, i) || ports->node_record(ports->ctx, &b, q->nodes[i].id))
+            continue;
+        build_map(&b, 1);
+        build_kstring(&b, "id", q->nodes[i].id);
+    }
+    build_cstring(&b, q->child_id);
     return build_done(&b);
 }
 
 static int send_ask(struct thread *t, struct supervisor *s, const struct sup_function *f,
-                    const struct sup_select *select)
+                    const struct selector_query *q, uint64_t token, struct pid *helper)
 {
-    struct pid helper;
     struct buf function, args;
     buf_init(&function);
     buf_init(&args);
     int err = put_function(&function, f);
-    err = err ? err : put_ask_args(s, &args, select);
+    err = err ? err : put_ask_args(s, &args, q);
     struct spawn spawn = {.what = SPAWN_START,
                           .flags = SPAWN_HIDDEN,
                           .function = function.data,
@@ -234,46 +256,41 @@ static int send_ask(struct thread *t, struct supervisor *s, const struct sup_fun
     err = m ? OK : ERR_NOMEM;
     if (m) {
         m->from = supervisor_pid(s);
-        m->ref = select->token;
-        err = spawn_send(t, f->worker, &m, &helper);
+        m->ref = token;
+        err = spawn_send(t, f->worker, &m, helper);
         msg_free(m);
     }
-    if (!err)
-        sup_sent(s->sup, select->token, helper);
     buf_fini(&function);
     buf_fini(&args);
     return err;
 }
 
-void starts_ask(struct thread *t, struct supervisor *s, const struct sup_select *select)
+struct pid starts_run_selector(struct thread *t, struct supervisor *s, const struct dz_selector *selector,
+                               const struct selector_query *query, uint64_t token)
 {
-    struct sup_function f = select->selector->function;
-    const char *name = select->selector->name;
-    if (select->selector->kind == SELECT_NAMED &&
-        !selectors_find(&s->driver->selectors, name, strlen(name), &f)) {
+    struct sup_function f = selector->function;
+    struct pid helper = PID_NONE;
+    const char *name = selector->name;
+    if (selector->kind == SELECT_NAMED && !selectors_find(&s->driver->selectors, name, strlen(name), &f)) {
         char why[FIELD_MAX_NAME + 80];
         snprintf(why, sizeof why, "no selector \"%s\" is registered on the supervisor's node", name);
-        fail_unsent(t, s, select->token, ERR_NONODE, why);
-    } else if (send_ask(t, s, &f, select)) {
-        fail_unsent(t, s, select->token, ERR_NOMEM, NULL);
+        fail_unsent(t, s, token, ERR_NONODE, why);
+    } else if (send_ask(t, s, &f, query, token, &helper)) {
+        fail_unsent(t, s, token, ERR_NOMEM, NULL);
     }
+    return helper;
 }
 
-/* Tells the machine that the selector function chose no node, and why. */
-static void select_none(struct supervisor *s, uint64_t token, const char *why)
+void starts_ask(struct thread *t, struct supervisor *s, const struct sup_select *select)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
-    build_cstring(&b, why);
-    sup_selected(s->sup, supervisor_now(s), token, NULL, buf.data, buf.len);
-    buf_fini(&buf);
+    struct selector_query q = {.child_id = select->child_id, .excluded = select->excluded};
+    q.count = s->driver->nodes.get(&s->driver->nodes, &q.nodes);
+    sup_sent(s->sup, select->token, starts_run_selector(t, s, select->selector, &q, select->token));
 }
 
-static void ask_answered(struct supervisor *s, const struct msg *m)
+bool starts_read_selection(const struct msg *m, char text[STARTS_SELECTION_MAX])
 {
-    char text[256], got[128];
+    char got[128];
     const char *id;
     size_t len;
     struct read r;
@@ -282,20 +299,33 @@ static void ask_answered(struct supervisor *s, const struct msg *m)
     if (m->flags & MSG_FAILED) { /* the function's error is its process's exit `reason` */
         if (!read_find(m->data, m->len, "reason", &r))
             (void)read_find(m->data, m->len, "message", &r);
-        term_reason_text(r.at, (size_t)(r.end - r.at), text, sizeof text);
-        select_none(s, m->ref, text);
+        term_reason_text(r.at, (size_t)(r.end - r.at), text, STARTS_SELECTION_MAX);
     } else if (m->len == 0 || (read_peek(&r, &v) == OK && v.type == TERM_NIL)) {
-        sup_selected(s->sup, supervisor_now(s), m->ref, NULL, NULL, 0);
+        snprintf(text, STARTS_SELECTION_MAX, "the selector returned nil");
     } else if (read_string(&r, &id, &len) || len >= NODE_ID_MAX) {
         term_print(m->data, m->len, got, sizeof got);
-        snprintf(text, sizeof text, "the selector returned %s, not the id of a node", got);
-        select_none(s, m->ref, text);
+        snprintf(text, STARTS_SELECTION_MAX, "the selector returned %s, not the id of a node", got);
     } else {
-        char node[NODE_ID_MAX];
-        memcpy(node, id, len);
-        node[len] = 0;
-        sup_selected(s->sup, supervisor_now(s), m->ref, node, NULL, 0);
+        snprintf(text, STARTS_SELECTION_MAX, "%.*s", (int)len, id);
+        return true;
     }
+    return false;
+}
+
+static void ask_answered(struct supervisor *s, const struct msg *m)
+{
+    char text[STARTS_SELECTION_MAX];
+    struct buf cause;
+    struct build b;
+    if (starts_read_selection(m, text)) {
+        sup_selected(s->sup, supervisor_now(s), m->ref, text, NULL, 0);
+        return;
+    }
+    buf_init(&cause);
+    build_init(&b, &cause);
+    build_cstring(&b, text);
+    sup_selected(s->sup, supervisor_now(s), m->ref, NULL, cause.data, cause.len);
+    buf_fini(&cause);
 }
 
 /* --- reading replies --- */
@@ -406,7 +436,7 @@ static void start_failed(struct supervisor *s, const struct sup_child *c, const 
     failure.refused = failure.refused || misses_its_store(failure.detail, failure.detail_len);
     /* The node has a newer copy of this child, so there is a newer supervisor of this name, and this one
      * ends. A child that was superseded before only asks whether that copy still lives. */
-    if (failure.code == ERR_SUPERSEDED && !c->superseded) {
+    if (failure.code == ERR_SUPERSEDED && !c->superseded && !sup_is_part(s->sup)) {
         const struct blob *superseded = s->driver->rt->reasons[REASON_SUPERSEDED];
         sup_exit_signal(s->sup, supervisor_now(s), superseded->data, superseded->len);
     }
@@ -439,18 +469,25 @@ void starts_keep_early(struct supervisor *s, const struct msg *end)
     mailbox_push(&s->early, m);
 }
 
+/* The end of this process if it was kept, else NULL. The caller owns it. */
+static struct msg *take_end(struct supervisor *s, struct pid pid)
+{
+    struct msg *prev = NULL, *m = mailbox_peek(&s->early);
+    for (; m && !pid_eq(m->from, pid); m = msg_next(m))
+        prev = m;
+    if (m)
+        mailbox_take(&s->early, prev, m);
+    return m;
+}
+
 /* Sends the end that was kept once more, because the start has been answered. */
 static void repeat_end(struct thread *t, struct supervisor *s, struct pid pid)
 {
-    struct msg *prev = NULL;
-    for (struct msg *m = mailbox_peek(&s->early); m; prev = m, m = msg_next(m)) {
-        if (!pid_eq(m->from, pid))
-            continue;
-        mailbox_take(&s->early, prev, m);
-        m->to = supervisor_pid(s);
-        proc_send_must(t, m);
+    struct msg *m = take_end(s, pid);
+    if (!m)
         return;
-    }
+    m->to = supervisor_pid(s);
+    proc_send_must(t, m);
 }
 
 void starts_forget_early(struct supervisor *s)
@@ -504,10 +541,12 @@ void starts_answered(struct thread *t, struct supervisor *s, const struct msg *m
         return;
     if (c->phase == IS_ASKING)
         ask_answered(s, m);
-    else if (m->flags & MSG_FAILED)
-        start_failed(s, c, m);
-    else
+    else if (!(m->flags & MSG_FAILED))
         start_succeeded(t, s, c, m);
+    else {
+        msg_free(take_end(s, m->from));
+        start_failed(s, c, m);
+    }
 }
 
 void starts_abandon(struct thread *t, struct supervisor *s, struct blob *reason)

@@ -8,6 +8,13 @@
 void starts_start(struct thread *t, struct supervisor *s, const struct sup_start *start);
 /* The selector function runs in a process of its own. */
 void starts_ask(struct thread *t, struct supervisor *s, const struct sup_select *select);
+/* Runs a selector function over the nodes that fit. Its result comes as a REPLY with the ref `token`. Returns its
+ * process, or none. */
+struct pid starts_run_selector(struct thread *t, struct supervisor *s, const struct dz_selector *selector,
+                               const struct selector_query *query, uint64_t token);
+/* Reads that REPLY. True: `text` is a node id. False: it says why there is none. */
+#define STARTS_SELECTION_MAX (NODE_ID_MAX + 256)
+bool starts_read_selection(const struct msg *m, char text[STARTS_SELECTION_MAX]);
 void starts_cancel(struct thread *t, struct supervisor *s, const struct sup_cancel *cancel);
 /* Handles the answer to a SPAWN. Answers that nobody waits for are ignored. */
 void starts_answered(struct thread *t, struct supervisor *s, const struct msg *m);

@@ -1,4 +1,4 @@
-/* supervisor.h - the state of one supervisor's process, shared by its parts: process, starts, info; each uses only those
+/* supervisor.h - the state of one supervisor's process, shared by its parts: process, choice, info, starts; each uses only those
  * that stand behind it.
  * Owns:    the machine, and the requests that it has not answered.
  * Threads: the system thread. */
@@ -30,6 +30,7 @@ struct supervisor {
     struct sup *sup;
     enum supervisor_phase phase;
     struct pid starter; /* sent the SPAWN of this supervisor */
+    struct pid keeper;  /* of a part; else none */
     bool ready;
     bool gave_up;      /* more restarts than its intensity allows */
     bool root;         /* it had no supervisor when it ended */
@@ -39,9 +40,10 @@ struct supervisor {
     struct buf epoch;
     struct mailbox early; /* ends that came before the answer of their start (starts.c) */
     struct list requests; /* struct pending_request */
+    struct map choices;   /* token -> REQ_SELECT_NODE that waits for a selector function (choice.c) */
     uint64_t tick_ms;     /* when the machine wants to be ticked */
     uint64_t armed_ms;    /* when the next REQ_TICK comes */
-    struct crash_rate failed_restarts;
+    struct crash_rate failed_restarts; /* limits log lines: of failed restarts and of pauses */
 };
 
 static inline struct pid supervisor_pid(const struct supervisor *s)

@@ -103,6 +103,8 @@ void ending_crash(struct vm *vm, struct co *co)
     bool starting = !(p->flags & PROC_STARTED);
     if (!decided && !starting)
         report_crash(vm, co, reason);
+    if (!decided && (phase == PHASE_CALL || (co->msg && (co->msg->flags & MSG_ADDRESSED))))
+        p->exit_how = EXIT_BY_MESSAGE;
     if (starting) {
         made_abandon(vm, p);
         vm_start_failed(vm, p, phase != PHASE_INIT, reason);

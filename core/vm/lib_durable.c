@@ -63,10 +63,11 @@ static int pause_after_crash(lua_State *L)
     return set_flag(L, PROC_PAUSES);
 }
 
-/* is_unsaved(on): has this process a record, and saved nothing since its start? */
-static int is_unsaved(lua_State *L)
+/* mark_durable(): this process keeps a record in the store, so by default it has a restart limit of its own. */
+static int mark_durable(lua_State *L)
 {
-    return set_flag(L, PROC_UNSAVED);
+    vm_self(L)->flags |= PROC_DURABLE;
+    return 0;
 }
 
 const luaL_Reg lib_durable[] = {{"pack", pack},
@@ -74,5 +75,5 @@ const luaL_Reg lib_durable[] = {{"pack", pack},
                                 {"start_path", start_path},
                                 {"give_way", give_way},
                                 {"pause_after_crash", pause_after_crash},
-                                {"is_unsaved", is_unsaved},
+                                {"mark_durable", mark_durable},
                                 {NULL, NULL}};

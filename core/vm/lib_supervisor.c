@@ -3,25 +3,73 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "sup/selector.h"
 #include "supervisor/selectors.h"
 #include "vm/encode.h"
 #include "vm/error.h"
 #include "vm/function.h"
+#include "vm/ident.h"
 #include "vm/lib.h"
 #include "vm/lib_wait.h"
 #include "vm/start.h"
 #include "vm/state.h"
 
+/* Spawns a supervisor with the spec at index 1. */
+static int spawn_with_spec(lua_State *L, struct pid keeper, uint32_t flags)
+{
+    struct msg *spec = encode_message(L, vm_thread(L), 1, "spec", ENCODE_FUNCTIONS, MSG_SEND);
+    struct spawn s = {.what = SPAWN_SUPERVISOR,
+                      .flags = flags,
+                      .timeout_ms = TIME_FOREVER,
+                      .spec = spec->data,
+                      .spec_len = spec->len,
+                      .keeper = keeper};
+    struct msg *m = spawn_hold(&s);
+    msg_free(spec);
+    return start_on_this_worker(L, m);
+}
+
 /* spawn_supervisor(spec): the answer is the pid, or what hindered the start. */
 static int spawn_supervisor(lua_State *L)
 {
     vm_check_wait(L, "supervisor.start");
-    struct msg *spec = encode_message(L, vm_thread(L), 1, "spec", ENCODE_FUNCTIONS, MSG_SEND);
-    struct spawn s = {
-        .what = SPAWN_SUPERVISOR, .timeout_ms = TIME_FOREVER, .spec = spec->data, .spec_len = spec->len};
-    struct msg *m = spawn_hold(&s);
-    msg_free(spec);
-    return start_on_this_worker(L, m);
+    return spawn_with_spec(L, PID_NONE, 0);
+}
+
+/* spawn_part(spec, keeper, "units" | "tree"): the same for a part (sup/units.h). */
+static int spawn_part(lua_State *L)
+{
+    static const char *const modes[] = {"units", "tree", NULL};
+    struct pid keeper;
+    vm_check_wait(L, "supervisor.ensure");
+    if (!vm_to_pid(L, 2, &keeper))
+        return vm_raise_argument(L, "keeper", "a pid", 2);
+    return spawn_with_spec(L, keeper, luaL_checkoption(L, 3, NULL, modes) == 1 ? SPAWN_TREE_PART : 0);
+}
+
+/* rendezvous(key, nodes) -> the id that the selector "hash" chooses for the key; nil for an empty list. */
+static int rendezvous(lua_State *L)
+{
+    size_t len;
+    const char *text = luaL_checklstring(L, 1, &len);
+    uint64_t key = selector_hash(text, len), best_score = 0;
+    luaL_checktype(L, 2, LUA_TTABLE);
+    lua_settop(L, 2);
+    lua_pushnil(L);
+    for (int i = 1, count = (int)lua_objlen(L, 2); i <= count; i++) {
+        lua_rawgeti(L, 2, i);
+        if (lua_type(L, -1) != LUA_TSTRING)
+            return vm_raise_argument(L, "nodes", "a list of node ids", 2);
+        text = lua_tolstring(L, -1, &len);
+        uint64_t score = selector_score(key, selector_hash(text, len));
+        if (i == 1 || score > best_score) {
+            best_score = score;
+            lua_replace(L, 3);
+        } else {
+            lua_pop(L, 1);
+        }
+    }
+    return 1;
 }
 
 /* register_selector(name, fn) -> true, or false when the name is taken by another function. */
@@ -47,6 +95,8 @@ static int register_selector(lua_State *L)
 
 const luaL_Reg lib_supervisor[] = {
     {"spawn_supervisor", spawn_supervisor},
+    {"spawn_part", spawn_part},
+    {"rendezvous", rendezvous},
     {"behavior_reference", function_for_table},
     {"register_selector", register_selector},
     {NULL, NULL},

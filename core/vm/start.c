@@ -15,6 +15,7 @@
 #include "proc/request.h"
 #include "supervisor/driver.h"
 #include "term/read.h"
+#include "supervisor/driver.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
 #include "vm/error.h"
@@ -300,7 +301,7 @@ void start_check_request(lua_State *L, struct pid to, uint16_t code)
     size_t len = 0;
     bool ends = code == REQ_TERMINATE_CHILD || code == REQ_STOP_CHILD;
     bool changes = ends || code == REQ_START_CHILD || code == REQ_RESTART_CHILD;
-    if (changes && answers_child_of(vm, to))
+    if (changes && answers_child_of(vm, to) && !driver_is_part(vm->shared->rt, to))
         vm_raise(L, ERR_CANNOTWAIT,
                  "the supervisor is starting or ending a child that waits for this process, "
                  "and would answer only after that");

@@ -411,28 +411,22 @@ it("while the store is slow a mailbox fills, and who asks then hears overloaded"
   S.stop(sup)
 end)
 
-it("a crash before anything was saved is not counted, and the third in a row is followed by a pause", function()
-  local crashes = 0
-  with(counter { handle_cast = function()
-    crashes = crashes + 1
-    error "bad record"
-  end }, function(child)
-    equal(child.ask(5), 5)
-    child.crash() -- it has saved something since its start, so this one is counted
-    for i = 1, 2 do
-      dozor.cast(child.pid(), "go")
-      wait_until(function() return crashes == i end)
-    end
-    local waits = wait_until(function()
-      local only = S.child(child.sup, "only")
-      return only.status == "restarting" and only.retry_in_ms and only
-    end)
-    truthy(waits.retry_in_ms > 500)
-    equal(S.stats(child.sup).total_restarts, 3)
-    equal(S.stats(child.sup).restarts_left, 99)
-    equal(child.ask(1), 6) -- after the pause
-    S.stop_child(child.sup, "only")
+it("a durable child that exceeds the restart limit pauses, and its supervisor goes on", function()
+  dozor.behaviors.register("brittle", counter { handle_cast = function() error "bad record" end })
+  local sup = S.start {
+    name = "brittle",
+    restart_intensity = { max_restarts = 0 },
+    children = { { id = "only", behavior = "brittle", name = "brittle-only" } },
+  }
+  equal(dozor.call("brittle-only", 5), 5)
+  dozor.cast("brittle-only", "go")
+  local waits = wait_until(function()
+    local only = S.child(sup, "only")
+    return only.retry_in_ms and only
   end)
+  equal(waits.status, "restarting")
+  equal(dozor.call(wait_until(function() return S.child(sup, "only").pid end), 1), 6)
+  S.stop(sup)
 end)
 
 it("a record belongs to a path under a named supervisor, with an id of one's own", function()

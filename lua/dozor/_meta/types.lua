@@ -84,6 +84,7 @@
 ---| "round_robin" in turn: this node, then the peers by id
 ---| "least_loaded" fewest processes
 ---| "random"
+---| "hash" by rendezvous hashing of the child's id: only the children of a node that comes or goes differ
 ---| { node: string }
 ---| { selector: string }
 ---| fun(nodes: dozor.NodeRecord[], child_id: string): string?
@@ -122,12 +123,20 @@
 ---@field own_worker? boolean
 ---@field backoff? dozor.Backoff default none: at once, as in OTP
 
+---@class dozor.RestartIntensity
+---@field max_restarts? integer|"infinity" default 3
+---@field within_ms? number|"infinity" default 5000
+--- Gives each child its own limit; one_for_one and simple_one_for_one only. A child that exceeds it pauses
+--- alone, from 1 s doubling up to 1 min, and the supervisor never gives up. Errors raised while handling a
+--- call are not counted. The default is true for durable children.
+---@field per_child? boolean
+
 ---@class dozor.SupervisorSpec
 ---@field strategy? "one_for_one"|"one_for_all"|"rest_for_one"|"simple_one_for_one" default one_for_one
 ---@field node_selector? dozor.Selector default local_first
 ---@field children? dozor.ChildSpec[] started in order
 ---@field child_template? dozor.ChildSpec simple_one_for_one only; its args come before start_child's
----@field restart_intensity? { max_restarts?: integer, within_ms?: number } default 3 in 5000 ms
+---@field restart_intensity? dozor.RestartIntensity
 ---@field auto_shutdown? "never"|"any_significant"|"all_significant" default never
 ---@field name? string cluster-wide name
 ---@field global? string the same
@@ -160,6 +169,7 @@
 ---@field children_by_status table<string, integer>
 ---@field max_restarts? integer within `within_ms` (-1: ever), after which it gives up; nil: any number
 ---@field within_ms? integer
+---@field per_child? boolean true if these limits apply to each child separately
 ---@field restarts_left? integer of them, as of now
 ---@field total_restarts integer exits that led to a restart, one per round, plus moves
 ---@field node_failure_restarts integer moves

@@ -233,10 +233,6 @@ local function settle(self, state)
     local is_saved = save(self.changes, bytes) or take_back(self) and save(self.changes, bytes)
     if not is_saved then core.exit "superseded" end
     self.saved, self.stored = bytes, bytes
-    if self.unsaved then
-      self.unsaved = false
-      core.is_unsaved(false)
-    end
   end
   self.state = state
   repeat
@@ -370,14 +366,13 @@ local function init(name, behavior, read)
     local value = behavior.upgrade and records.peek(key) -- now, so that an upgrade that raises fails the start
     local peeked = value and open_record(behavior, value)
     core.cast(me, LOAD)
-    core.is_unsaved(true) -- should a bad record make it crash, its supervisor takes its time
+    core.mark_durable()
     return {
       key = key,
       owner = me,
       state = state,
       fields = behavior.durable,
       read = read,
-      unsaved = true,
       peeked = peeked,
     }
   end

@@ -236,8 +236,8 @@ static void every_port_is_filled(void **state)
     struct world w;
     world_init(&w, 1);
     struct place_ports p = ports_of(&w, 0);
-    assert_true(p.candidates && p.candidate_records && p.count_placed && p.spread && p.root_epoch &&
-                p.placed && p.place_waits && p.behavior_hash);
+    assert_true(p.candidates && p.node_record && p.count_placed && p.spread && p.root_epoch && p.placed &&
+                p.place_waits && p.behavior_hash);
     const struct ports *remote = &w.hosts[0].rig.rt.ports;
     assert_ptr_equal(remote->remote, w.hosts[0].cluster);
     assert_true(remote->wire && remote->wire_named && remote->spawn_remote && remote->flush &&
@@ -245,28 +245,7 @@ static void every_port_is_filled(void **state)
     world_fini(&w);
 }
 
-/* Which hosts a selector function is shown: "ABC" all three. */
-static const char *shown(struct world *w, const struct place_ports *p, uint32_t excluded)
-{
-    static char hosts[8];
-    struct buf buf;
-    struct build b;
-    char text[1200];
-    size_t count = 0;
-    buf_init(&buf);
-    build_init(&b, &buf);
-    p->candidate_records(p->ctx, &b, excluded);
-    assert_int_equal(build_done(&b), 0);
-    term_print(buf.data, buf.len, text, sizeof text);
-    for (int i = 0; i < w->count; i++)
-        if (strstr(text, w->hosts[i].id))
-            hosts[count++] = (char)('A' + i);
-    hosts[count] = 0;
-    buf_fini(&buf);
-    return hosts;
-}
-
-static void a_selector_function_is_shown_who_takes_processes(void **state)
+static void a_silent_peer_is_a_candidate_that_is_not_connected(void **state)
 {
     (void)state;
     struct world w;
@@ -274,19 +253,15 @@ static void a_selector_function_is_shown_who_takes_processes(void **state)
     world_init(&w, 3);
     world_mesh(&w);
     struct place_ports p = ports_of(&w, 0);
-    p.candidates(p.ctx, nodes, 3);
-    assert_string_equal(shown(&w, &p, SUP_NO_NODE), "ABC");
-    assert_string_equal(shown(&w, &p, nodes[1].node), "AC");
-    assert_string_equal(shown(&w, &p, nodes[0].node), "BC");
     mem_net_cut(&w.net, 0, 1, true);
     world_run(&w, 2000);
     p.candidates(p.ctx, nodes, 3);
     assert_false(nodes[1].connected || nodes[1].down);
-    assert_string_equal(shown(&w, &p, SUP_NO_NODE), "AC");
+    assert_true(nodes[0].connected && nodes[2].connected);
     world_fini(&w);
 }
 
-static void candidates_and_their_records_are_one_list(void **state)
+static void each_candidate_has_a_record(void **state)
 {
     (void)state;
     struct world w;
@@ -303,7 +278,10 @@ static void candidates_and_their_records_are_one_list(void **state)
     assert_true(nodes[0].local);
     buf_init(&buf);
     build_init(&b, &buf);
-    p.candidate_records(p.ctx, &b, SUP_NO_NODE);
+    build_array(&b, 3);
+    for (int i = 0; i < 3; i++)
+        assert_true(p.node_record(p.ctx, &b, nodes[i].id));
+    assert_false(p.node_record(p.ctx, &b, "unknown@h:1"));
     assert_int_equal(build_done(&b), 0);
     term_print(buf.data, buf.len, text, sizeof text);
     const char *at = text;
@@ -536,8 +514,8 @@ int main(void)
         cmocka_unit_test(a_node_that_leaves_says_goodbye_and_may_come_back),
         cmocka_unit_test(records_have_all_fields),
         cmocka_unit_test(every_port_is_filled),
-        cmocka_unit_test(candidates_and_their_records_are_one_list),
-        cmocka_unit_test(a_selector_function_is_shown_who_takes_processes),
+        cmocka_unit_test(each_candidate_has_a_record),
+        cmocka_unit_test(a_silent_peer_is_a_candidate_that_is_not_connected),
         cmocka_unit_test(a_placed_process_is_counted_where_it_is),
         cmocka_unit_test(a_worker_is_chosen_as_from_no_worker_of_the_host),
         cmocka_unit_test(epochs_and_copies_are_the_hosts),

@@ -22,7 +22,7 @@ static void every_port_that_must_be_there_is_there(void **state)
     assert_ptr_equal(p->remote, f->host->core.cluster.cluster);
     assert_true(p->global_whereis && p->spawn && p->thread_message && p->global_end && p->overflow &&
                 p->crashed);
-    assert_true(place.candidates && place.candidate_records && place.count_placed && place.spread &&
+    assert_true(place.candidates && place.node_record && place.count_placed && place.spread &&
                 place.root_epoch);
     assert_true(place.placed && place.place_waits && place.behavior_hash);
 }
@@ -129,7 +129,7 @@ static void alone_this_node_is_the_only_candidate(void **state)
     struct build b;
     dz_builder_clear(f->b);
     build_init(&b, &f->b->buf);
-    place.candidate_records(place.ctx, &b, UINT32_MAX);
+    assert_true(place.node_record(place.ctx, &b, out[0].id));
     dz_reader records = dz_builder_read(f->b);
     expect_text(hosted_text(f, &records, NULL), "id = \"local@127.0.0.1:0\"");
 }

@@ -437,12 +437,12 @@ static void a_superseded_child_that_waits_goes_with_its_supervisor(void **state)
     world_delete(w);
 }
 
-static void crash_unsaved(struct world *w, const char *id)
+static void crash_as(struct world *w, const char *id, unsigned how)
 {
     struct world_proc *p = world_find(w, id);
-    struct buf reason = literal("\"bad record\"");
+    struct buf reason = literal("\"boom\"");
     p->live = false;
-    sup_exited(w->sup, w->now, p->pid, reason.data, reason.len, SUP_UNSAVED);
+    sup_exited(w->sup, w->now, p->pid, reason.data, reason.len, how);
     world_run(w);
     buf_fini(&reason);
 }
@@ -458,33 +458,115 @@ static uint64_t pause_of(struct world *w, const char *id)
     return w->now - began;
 }
 
-static void crashes_without_a_save_are_followed_by_pauses_that_grow_and_are_not_counted(void **state)
+#define LIMITED(limit)                                                                                       \
+    "{ restart_intensity = { " limit " }, children = { " CHILD("a", "") ", " CHILD("b", "") " } }"
+
+static void a_child_over_its_own_limit_pauses_alone_for_growing_times(void **state)
 {
     (void)state;
-    static const uint64_t expected_ms[] = {0, 0, 1000, 2000, 4000, 8000, 16000, 32000, 60000, 60000};
-    struct world *w =
-        world_started("{ restart_intensity = { max_restarts = 0 }, children = { " CHILD("a", "") " } }");
+    static const uint64_t expected_ms[] = {0, 0, 0, 1000, 2000, 4000, 8000, 16000, 32000, 60000, 60000};
+    struct world *w = world_started(LIMITED("per_child = true"));
     for (size_t i = 0; i < sizeof expected_ms / sizeof expected_ms[0]; i++) {
-        crash_unsaved(w, "a");
-        uint64_t pause_ms = pause_of(w, "a");
-        assert_in_range(pause_ms, expected_ms[i] * 9 / 10, expected_ms[i] * 11 / 10 + 100);
+        world_crash(w, "a");
+        assert_int_equal(pause_of(w, "a"), expected_ms[i]);
     }
-    world_pass(w, 60000); /* it runs so long that the next crash is a first one again */
-    crash_unsaved(w, "a");
-    assert_int_equal(pause_of(w, "a"), 0);
+    world_crash(w, "b");
+    assert_int_equal(pause_of(w, "b"), 0);
     world_delete(w);
 }
 
-static void where_siblings_restart_too_a_crash_without_a_save_is_counted(void **state)
+static void the_pauses_start_over_after_a_minute_without_a_counted_crash(void **state)
 {
     (void)state;
-    struct world *w = world_started(
+    struct world *w = world_started(LIMITED("per_child = true, max_restarts = 0"));
+    world_crash(w, "a");
+    assert_int_equal(pause_of(w, "a"), 1000);
+    world_pass(w, 59999);
+    world_crash(w, "a");
+    assert_int_equal(pause_of(w, "a"), 2000);
+    world_pass(w, 30000);
+    crash_as(w, "a", SUP_BY_MESSAGE);
+    assert_int_equal(pause_of(w, "a"), 0);
+    world_pass(w, 30000);
+    world_crash(w, "a");
+    assert_int_equal(pause_of(w, "a"), 1000);
+    world_delete(w);
+}
+
+static void failed_restarts_count_against_the_childs_own_limit(void **state)
+{
+    (void)state;
+    struct world *w = world_started(LIMITED("per_child = true, max_restarts = 2"));
+    world_fail(w, "a", 3);
+    world_crash(w, "a");
+    world_expect(w, "start a@0\nstart a@0\ntimer 1000\n");
+    assert_int_equal(pause_of(w, "a"), 1000 + 2000);
+    world_delete(w);
+}
+
+static void restart_child_ends_a_pause_and_resets_the_limit(void **state)
+{
+    (void)state;
+    struct world *w = world_started(LIMITED("per_child = true, max_restarts = 0"));
+    world_crash(w, "a");
+    world_restart_child(w, 1, "a");
+    assert_non_null(world_find(w, "a"));
+    world_crash(w, "a");
+    assert_int_equal(pause_of(w, "a"), 1000);
+    world_delete(w);
+}
+
+static void a_stuck_worker_counts_against_the_own_limit_of_the_child_that_ran(void **state)
+{
+    (void)state;
+    struct world *w = world_started(LIMITED("per_child = true, max_restarts = 0"));
+    struct buf reason = literal("\"worker_stuck\"");
+    struct pid pids[] = {world_find(w, "a")->pid, world_find(w, "b")->pid};
+    w->procs[0].live = w->procs[1].live = false;
+    sup_worker_lost(w->sup, w->now, pids, 2, &pids[0], reason.data, reason.len);
+    world_run(w);
+    assert_int_equal(pause_of(w, "b"), 0);
+    assert_int_equal(pause_of(w, "a"), 1000);
+    buf_fini(&reason);
+    world_delete(w);
+}
+
+static void a_durable_child_has_its_own_limit_by_default(void **state)
+{
+    (void)state;
+    struct world *w = world_started(LIMITED("max_restarts = 0"));
+    crash_as(w, "a", SUP_DURABLE | SUP_BY_MESSAGE);
+    assert_int_equal(pause_of(w, "a"), 0);
+    crash_as(w, "a", SUP_DURABLE);
+    assert_int_equal(pause_of(w, "a"), 1000);
+    crash_as(w, "b", SUP_BY_MESSAGE);
+    assert_true(w->exited);
+    world_delete(w);
+}
+
+static void a_durable_child_shares_the_limit_if_the_spec_or_the_strategy_says_so(void **state)
+{
+    (void)state;
+    static const char *const specs[] = {
+        LIMITED("per_child = false, max_restarts = 0"),
         "{ strategy = \"one_for_all\", restart_intensity = { max_restarts = 0 }, children = { " CHILD(
-            "a", "") " } }");
-    crash_unsaved(w, "a");
-    world_expect(
-        w,
-        "+ stopped a bad record\n+ supervisor_stopped max_restarts_exceeded\nexit max_restarts_exceeded\n");
+            "a", "") " } }"};
+    for (int i = 0; i < 2; i++) {
+        struct world *w = world_started(specs[i]);
+        crash_as(w, "a", SUP_DURABLE | SUP_BY_MESSAGE);
+        assert_true(w->exited);
+        world_delete(w);
+    }
+}
+
+static void a_fenced_child_is_restarted_and_never_counted(void **state)
+{
+    (void)state;
+    struct world *w = world_started("{ restart_intensity = { max_restarts = 0 }, children = { "
+                                    "{ id = \"a\", behavior = \"w\", restart = \"transient\" } } }");
+    world_end(w, "a", "\"fenced\"");
+    world_run(w);
+    world_expect(w, "start a@0\n+ restarted a 1 fenced\n");
     world_delete(w);
 }
 
@@ -622,8 +704,14 @@ int main(void)
         cmocka_unit_test(where_a_superseded_child_was_may_be_gone_another_node_takes_it_then),
         cmocka_unit_test(a_superseded_child_that_is_temporary_is_gone),
         cmocka_unit_test(a_superseded_child_that_waits_goes_with_its_supervisor),
-        cmocka_unit_test(crashes_without_a_save_are_followed_by_pauses_that_grow_and_are_not_counted),
-        cmocka_unit_test(where_siblings_restart_too_a_crash_without_a_save_is_counted),
+        cmocka_unit_test(a_child_over_its_own_limit_pauses_alone_for_growing_times),
+        cmocka_unit_test(the_pauses_start_over_after_a_minute_without_a_counted_crash),
+        cmocka_unit_test(failed_restarts_count_against_the_childs_own_limit),
+        cmocka_unit_test(restart_child_ends_a_pause_and_resets_the_limit),
+        cmocka_unit_test(a_stuck_worker_counts_against_the_own_limit_of_the_child_that_ran),
+        cmocka_unit_test(a_durable_child_has_its_own_limit_by_default),
+        cmocka_unit_test(a_durable_child_shares_the_limit_if_the_spec_or_the_strategy_says_so),
+        cmocka_unit_test(a_fenced_child_is_restarted_and_never_counted),
         cmocka_unit_test(stop_in_the_middle_of_a_round_takes_it_over),
         cmocka_unit_test(one_crash_among_many_children_asks_for_one_start),
         cmocka_unit_test(simple_one_for_one_forgets_who_ended_normally),

@@ -15,7 +15,7 @@ static struct fixture three(void)
     struct fixture f = {.nodes = {{0, "a@h:1", true, true, false, 5, 0},
                                   {1, "b@h:2", false, true, false, 3, 0},
                                   {2, "c@h:3", false, true, false, 3, 0}}};
-    f.query = (struct selector_query){NULL, 3, SUP_NO_NODE, false};
+    f.query = (struct selector_query){.count = 3, .child_id = "a", .excluded = SUP_NO_NODE};
     return f;
 }
 

@@ -154,7 +154,7 @@ static void one_that_is_superseded_tells_its_children_so(void **state)
     sup_exit_signal(w->sup, w->now, reason.data, reason.len);
     a = sup_next_action(w->sup);
     assert_int_equal(a->type, SUP_STOP);
-    assert_string_equal(a->as.stop.reason, "superseded");
+    assert_true(reason_is(a->as.stop.reason, a->as.stop.reason_len, "superseded"));
     world_end(w, "a", "\"superseded\"");
     world_run(w);
     assert_true(w->exited);

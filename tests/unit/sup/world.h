@@ -9,6 +9,7 @@
  *   ready
  *   reply 1 ok [a] | reply 1 <code> [cause]
  *   + <event> ...
+ *   unit a running | unit a restarting <ms> <reason> | unit a ended <reason>
  *   exit <reason>
  *
  * Starts succeed and stops are obeyed at once, unless the test says otherwise (world_fail, world_hold_starts, ...).
@@ -21,6 +22,7 @@
 #include <stdio.h>
 #include "base/alloc.h"
 #include "base/err.h"
+#include "proc/message.h"
 #include "sup/children.h"
 #include "sup/machine.h"
 #include "term/read.h"
@@ -48,6 +50,7 @@ struct world_start {
     uint64_t token;
     char id[32];
     uint32_t node;
+    uint64_t root_epoch;
     bool open;
     bool cancelled;
 };
@@ -166,7 +169,7 @@ static inline void world_take_start(struct world *w, const struct sup_start *a)
     /* Never two processes for one child. */
     assert_null(world_find(w, a->child_id));
     struct world_start *s = &w->starts[w->start_count++];
-    *s = (struct world_start){.token = a->token, .node = a->node, .open = true};
+    *s = (struct world_start){.token = a->token, .node = a->node, .root_epoch = a->root_epoch, .open = true};
     snprintf(s->id, sizeof s->id, "%s", a->child_id);
     world_line(w, "start %s@%u", a->child_id, a->node);
 }
@@ -194,6 +197,19 @@ static inline void world_exit(struct world *w, const struct sup_exit *e)
     w->exited = true;
     for (uint32_t i = 0; i < w->proc_count; i++)
         assert_false(w->procs[i].live);
+}
+
+static inline void world_unit(struct world *w, const struct sup_unit *u)
+{
+    char reason[256] = "";
+    if (u->status != UNIT_RUNNING)
+        term_reason_text(u->reason, u->len, reason, sizeof reason);
+    if (u->status == UNIT_RUNNING)
+        world_line(w, "unit %s running", u->child_id);
+    else if (u->status == UNIT_RESTARTING)
+        world_line(w, "unit %s restarting %d %s", u->child_id, (int)u->retry_in_ms, reason);
+    else
+        world_line(w, "unit %s ended %s", u->child_id, reason);
 }
 
 static inline void world_cancel(struct world *w, uint64_t token)
@@ -261,6 +277,9 @@ static inline void world_drain(struct world *w)
             break;
         case SUP_RELEASE:
             world_line(w, "release %u", (unsigned)(a->as.release.len / 13));
+            break;
+        case SUP_UNIT:
+            world_unit(w, &a->as.unit);
             break;
         case SUP_TROUBLE:
             break; /* for the log only: test_driver_log.c */
@@ -368,7 +387,7 @@ static inline size_t world_nodes(struct sup_nodes *port, const struct candidate 
     return w->node_count;
 }
 
-static inline struct world *world_new(const char *spec_text)
+static inline struct world *world_new_as(enum sup_role role, const char *spec_text)
 {
     static const char *const ids[WORLD_NODES] = {"a@h:1", "b@h:2", "c@h:3", "d@h:4"};
     struct world *w = calloc(1, sizeof *w);
@@ -376,7 +395,7 @@ static inline struct world *world_new(const char *spec_text)
     struct sup_spec *spec = NULL;
     struct field_error error;
     assert_non_null(w);
-    if (sup_spec_read(&spec, term.data, term.len, &error) != 0)
+    if (sup_spec_read_as(&spec, role, term.data, term.len, &error) != 0)
         fail_msg("%s", error.message);
     buf_fini(&term);
     w->now = 1000;
@@ -393,6 +412,11 @@ static inline struct world *world_new(const char *spec_text)
     sup_new(&w->sup, &spec, &options);
     assert_null(spec);
     return w;
+}
+
+static inline struct world *world_new(const char *spec_text)
+{
+    return world_new_as(ROLE_PLAIN, spec_text);
 }
 
 static inline void world_start(struct world *w)

@@ -534,14 +534,11 @@ static inline bool tree_behavior_hash(void *ctx, const char *name, size_t len, u
     return tree_of(ctx)->hashes;
 }
 
-static inline void tree_candidate_records(void *ctx, struct build *b, uint32_t excluded)
+static inline bool tree_node_record(void *ctx, struct build *b, const char *id)
 {
-    (void)excluded;
-    struct tree *w = ctx;
-    build_array(b, w->remote_there ? 2 : 1);
-    build_cstring(b, nodes_self_id(&w->rig.rt.nodes));
-    if (w->remote_there)
-        build_cstring(b, REMOTE_NODE);
+    (void)ctx;
+    build_cstring(b, id);
+    return true;
 }
 
 static inline void tree_count_placed(void *ctx, uint32_t node)
@@ -783,7 +780,7 @@ static inline void tree_init(struct tree *w)
     w->rig.rt.ports.wire = tree_wire;
     struct place_ports ports = {.ctx = w,
                                 .candidates = tree_candidates,
-                                .candidate_records = tree_candidate_records,
+                                .node_record = tree_node_record,
                                 .count_placed = tree_count_placed,
                                 .spread = tree_spread,
                                 .root_epoch = tree_root_epoch,

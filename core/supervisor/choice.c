@@ -1,0 +1,262 @@
+#include "supervisor/choice.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include "base/alloc.h"
+#include "base/err.h"
+#include "proc/delay.h"
+#include "proc/request.h"
+#include "proc/send.h"
+#include "sup/requests.h"
+#include "supervisor/starts.h"
+
+/* The most nodes in one request. */
+#define NODES_MAX 65536u
+
+struct choice {
+    struct pid from;
+    uint64_t ref;
+    struct pid helper;           /* runs the selector function */
+    struct sup_blob functions;   /* in the request; released when it is answered */
+    struct child_spec *own_spec; /* read from `with` */
+    char *child_id;
+    struct candidate *nodes; /* their ids are owned, too */
+    size_t count;
+};
+
+static struct selector_query query_of(const struct choice *c)
+{
+    return (struct selector_query){
+        .nodes = c->nodes, .count = c->count, .child_id = c->child_id, .excluded = SUP_NO_NODE};
+}
+
+static void choice_delete(struct thread *t, struct supervisor *s, struct choice *c)
+{
+    const struct ports *ports = &t->rt->ports;
+    if (c->functions.len > 0 && ports->release)
+        ports->release(ports->ctx, t, supervisor_pid(s), c->functions.data, c->functions.len);
+    for (size_t i = 0; i < c->count; i++)
+        mem_free((void *)(uintptr_t)c->nodes[i].id);
+    mem_free(c->nodes);
+    mem_free(c->child_id);
+    child_spec_delete(c->own_spec);
+    sup_blob_clear(&c->functions);
+    mem_free(c);
+}
+
+/* --- replies --- */
+
+static void reply_failure(struct thread *t, struct supervisor *s, const struct choice *c, int code,
+                          const char *cause)
+{
+    char message[STARTS_SELECTION_MAX + 2 * FIELD_MAX_NAME + 80];
+    struct buf buf;
+    struct build b;
+    snprintf(message, sizeof message, "%s%s%s (supervisor %s, child %s)", err_text(code), cause ? ": " : "",
+             cause ? cause : "", s->id, c->child_id);
+    buf_init(&buf);
+    build_init(&b, &buf);
+    build_map(&b, cause ? 5 : 4);
+    build_kstring(&b, "code", err_name(code));
+    build_kstring(&b, "message", message);
+    build_kstring(&b, "supervisor_id", s->id);
+    build_kstring(&b, "child_id", c->child_id);
+    if (cause)
+        build_kstring(&b, "cause", cause);
+    if (build_done(&b) == OK)
+        proc_send_failure(t, supervisor_pid(s), c->from, c->ref, buf.data, buf.len);
+    else
+        proc_send_error(t, supervisor_pid(s), c->from, c->ref, code, NULL);
+    buf_fini(&buf);
+}
+
+/* `verdict`, `at` and `cause` are the results of selector_choose. */
+static void reply_verdict(struct thread *t, struct supervisor *s, const struct choice *c, int verdict,
+                          size_t at, const char *cause)
+{
+    const struct place_ports *ports = &s->driver->ports;
+    struct buf buf;
+    struct build b;
+    if (verdict != OK) {
+        reply_failure(t, s, c, verdict, cause);
+        return;
+    }
+    ports->count_placed(ports->ctx, c->nodes[at].node);
+    buf_init(&buf);
+    build_init(&b, &buf);
+    build_cstring(&b, c->nodes[at].id);
+    if (build_done(&b) || proc_send_reply(t, supervisor_pid(s), c->from, c->ref, buf.data, buf.len))
+        proc_send_error(t, supervisor_pid(s), c->from, c->ref, ERR_NOMEM, NULL);
+    buf_fini(&buf);
+}
+
+static void reply_spec_error(struct thread *t, struct supervisor *s, const struct choice *c,
+                             const struct field_error *error)
+{
+    struct buf buf;
+    buf_init(&buf);
+    if (spec_error_encode(error, &buf) == OK)
+        proc_send_failure(t, supervisor_pid(s), c->from, c->ref, buf.data, buf.len);
+    else
+        proc_send_error(t, supervisor_pid(s), c->from, c->ref, error->code, NULL);
+    buf_fini(&buf);
+}
+
+/* --- reading the request --- */
+
+/* The order in which selectors see nodes: this one first, then the others by id. */
+static int compare_nodes(const void *a, const void *b)
+{
+    const struct candidate *x = a, *y = b;
+    return x->local != y->local ? y->local - x->local : strcmp(x->id, y->id);
+}
+
+/* Copies the listed nodes, with the load that this node knows of them. False: the list is malformed. */
+static bool read_nodes(struct supervisor *s, struct choice *c, const struct msg *m)
+{
+    const struct candidate *known;
+    const char *id;
+    size_t len, known_count = s->driver->nodes.get(&s->driver->nodes, &known);
+    struct read r;
+    uint32_t count;
+    if (!read_find(m->data, m->len, "nodes", &r) || read_array(&r, &count) != OK || count > NODES_MAX)
+        return false;
+    c->nodes = zalloc_must(count + 1, sizeof *c->nodes);
+    while (c->count < count) {
+        if (read_string(&r, &id, &len) != OK || len >= NODE_ID_MAX)
+            return false;
+        struct candidate *node = &c->nodes[c->count++];
+        char *copy = strndup_must(id, len);
+        for (size_t i = 0; i < known_count; i++)
+            if (strcmp(known[i].id, copy) == 0)
+                *node = known[i];
+        node->id = copy;
+        node->connected = true;
+        node->draining = node->down = false;
+    }
+    qsort(c->nodes, c->count, sizeof *c->nodes, compare_nodes);
+    return true;
+}
+
+/* The spec of the child. NULL: the requester has its error. */
+static const struct child_spec *find_spec(struct thread *t, struct supervisor *s, struct choice *c,
+                                          const struct msg *m)
+{
+    const struct sup_spec *spec = s->sup->spec;
+    struct field_error error;
+    struct read with;
+    const uint8_t *term;
+    size_t len;
+    if (spec->child_template)
+        return spec->child_template;
+    if (spec->role != ROLE_TREE_PART && read_find(m->data, m->len, "with", &with) &&
+        read_skip(&with, &term, &len) == OK) {
+        if (child_spec_read(&c->own_spec, spec, term, len, &error) != OK)
+            reply_spec_error(t, s, c, &error);
+        return c->own_spec;
+    }
+    const struct sup_child *running = children_find(s->sup, c->child_id, strlen(c->child_id));
+    const struct child_spec *found =
+        running ? running->spec : smap_get(&spec->by_id, c->child_id, strlen(c->child_id));
+    if (!found)
+        reply_failure(t, s, c, ERR_NOCHILD, NULL);
+    return found;
+}
+
+/* --- choosing --- */
+
+static bool find_origin(const struct choice *c, const struct msg *m, size_t *at)
+{
+    const char *id;
+    size_t len;
+    if (!read_find_string(m->data, m->len, "origin", &id, &len))
+        return false;
+    for (*at = 0; *at < c->count; ++*at)
+        if (strlen(c->nodes[*at].id) == len && memcmp(c->nodes[*at].id, id, len) == 0)
+            return true;
+    return false;
+}
+
+/* Replies, or runs the selector function. True: the request waits for that function. */
+static bool choose(struct thread *t, struct supervisor *s, struct choice *c, const struct msg *m,
+                   const struct dz_selector *selector)
+{
+    static const struct dz_selector by_hash = {.kind = SELECT_HASH};
+    struct selector_query q = query_of(c);
+    const char *cause = NULL;
+    size_t at = 0;
+    int verdict = OK;
+    if (selector->kind != SELECT_LOCAL_FIRST)
+        verdict = selector_choose(selector, &q, &s->sup->round_robin, sup_random(s->sup), &at, &cause);
+    else if (!find_origin(c, m, &at))
+        verdict = selector_choose(&by_hash, &q, NULL, 0, &at, &cause);
+    if (verdict != SELECTOR_ASK) {
+        reply_verdict(t, s, c, verdict, at, cause);
+        return false;
+    }
+    uint64_t token = rt_next_ref(t->rt);
+    map_put_must(&s->choices, token, c);
+    c->helper = starts_run_selector(t, s, selector, &q, token);
+    delay_notice(t, supervisor_pid(s), REQ_TICK, token, SUP_ASK_MS);
+    return true;
+}
+
+void choice_request(struct thread *t, struct supervisor *s, const struct msg *m)
+{
+    const struct child_spec *spec = NULL;
+    const char *id;
+    size_t len;
+    struct choice *c = zalloc_must(1, sizeof *c);
+    c->from = m->from;
+    c->ref = m->ref;
+    c->functions = requests_functions_in(m->data, m->len);
+    if (read_find_string(m->data, m->len, "id", &id, &len) && len <= FIELD_MAX_NAME && read_nodes(s, c, m)) {
+        c->child_id = strndup_must(id, len);
+        spec = find_spec(t, s, c, m);
+    } else {
+        proc_send_error(t, supervisor_pid(s), c->from, c->ref, ERR_ARGUMENT,
+                        "expected { id = a child's id, nodes = a list of node ids }");
+    }
+    if (!spec || !choose(t, s, c, m, sup_spec_selector(s->sup->spec, spec)))
+        choice_delete(t, s, c);
+}
+
+bool choice_answered(struct thread *t, struct supervisor *s, const struct msg *m)
+{
+    char text[STARTS_SELECTION_MAX];
+    struct choice *c = s->choices.count > 0 ? map_remove(&s->choices, m->ref) : NULL;
+    if (!c)
+        return false;
+    struct selector_query q = query_of(c);
+    const char *cause = text;
+    size_t at = 0;
+    int verdict = starts_read_selection(m, text) ? selector_check_answer(&q, text, &at, &cause) : ERR_NONODE;
+    reply_verdict(t, s, c, verdict, at, cause);
+    choice_delete(t, s, c);
+    return true;
+}
+
+static void cancel(struct thread *t, struct supervisor *s, uint64_t token, int code, const char *cause)
+{
+    struct choice *c = map_remove(&s->choices, token);
+    if (!c)
+        return;
+    proc_send_signal(t, MSG_ANSWERED, supervisor_pid(s), c->helper, token, NULL);
+    reply_failure(t, s, c, code, cause);
+    choice_delete(t, s, c);
+}
+
+void choice_overdue(struct thread *t, struct supervisor *s, uint64_t token)
+{
+    cancel(t, s, token, ERR_NONODE, SUP_ASK_OVERDUE);
+}
+
+void choice_fail_all(struct thread *t, struct supervisor *s)
+{
+    uint32_t it = 0;
+    uint64_t token;
+    void *choice;
+    while (map_next(&s->choices, &it, &token, &choice))
+        cancel(t, s, token, ERR_NOSUPERVISOR, NULL);
+}

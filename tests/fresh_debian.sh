@@ -1,0 +1,20 @@
+#!/usr/bin/env bash
+# fresh_debian.sh 12|13 [CTEST ARGUMENTS] - runs both commands of the README in a fresh Debian of that release, and fails on any
+# compiler warning. The arguments go to scripts/test: `tests/fresh_debian.sh 13 -R spec/` runs a subset.
+# Needs root, debootstrap and 5 GB; see support/debian_root.sh for its settings.
+set -euo pipefail
+source "$(dirname "${BASH_SOURCE[0]}")/support/debian_root.sh"
+
+make_root "${1:-}"
+shift
+copy_source
+
+step "./scripts/demo"
+inside /dozor/scripts/demo </dev/null 2>&1 | tee "$work/output.log" || fail "the demo"
+grep -q "The sums are equal" "$work/output.log" || fail "the demo did not reach its end"
+
+step "./scripts/test $*"
+inside /dozor/scripts/test "$@" </dev/null 2>&1 | tee -a "$work/output.log" || fail "the tests"
+
+! grep -E 'warning:|CMake Warning' "$work/output.log" || fail "there were warnings"
+echo "PASSED"

@@ -149,11 +149,10 @@ static struct msg *make_reply(struct pid by, struct pid to, uint64_t ref, const 
 int proc_send_reply(struct thread *t, struct pid by, struct pid to, uint64_t ref, const uint8_t *data,
                     size_t len)
 {
-    static const uint8_t nil[] = {0xc0};
     if (pid_is_none(to))
         return 0;
-    if (!data) {
-        proc_send_small_reply(t, by, to, ref, nil, 1);
+    if (len == 0) {
+        proc_send_small_reply(t, by, to, ref, NULL, 0);
         return 0;
     }
     struct msg *m = make_reply(by, to, ref, data, len);
@@ -179,9 +178,9 @@ void proc_send_small_reply(struct thread *t, struct pid by, struct pid to, uint6
 {
     if (pid_is_none(to))
         return;
-    struct msg *m = msg_new_must(MSG_REPLY, NULL, len);
-    if (len)
-        memcpy(m->bytes, data, len);
+    static const uint8_t nil[] = {0xc0}; /* another node would take an empty reply for a protocol error */
+    struct msg *m = msg_new_must(MSG_REPLY, NULL, len ? len : sizeof nil);
+    memcpy(m->bytes, len ? data : nil, m->len);
     proc_send_must(t, address(m, by, to, ref));
 }
 

@@ -31,7 +31,7 @@ void proc_send_stop(struct thread *t, struct pid from, struct pid to, struct blo
 /* The same time as `code` of a STOP, and how much of it a handler may still wait: half. */
 uint16_t stop_code(uint64_t timeout_ms);
 uint64_t stop_patience_ms(uint16_t code);
-/* Answers question (from, ref) with a value. `by` is the process that answers. */
+/* Answers question (from, ref) with a value, nil if `len` is 0. `by` is the process that answers. */
 int proc_send_reply(struct thread *t, struct pid by, struct pid to, uint64_t ref, const uint8_t *data,
                     size_t len);
 /* The same for small values that must arrive, because they report what is done already: aborts when out of

@@ -183,6 +183,33 @@ static void answers_to_nobody_go_nowhere(void **state)
     rig_fini(&rig);
 }
 
+static int expect_nil(void *ctx, struct thread *from, struct msg **take)
+{
+    (void)from;
+    assert_int_equal((*take)->len, 1);
+    assert_int_equal((*take)->data[0], 0xc0);
+    ++*(int *)ctx;
+    msg_free(*take);
+    *take = NULL;
+    return 0;
+}
+
+/* The other node would end the session for an empty reply. */
+static void a_reply_without_a_value_is_sent_as_nil(void **state)
+{
+    (void)state;
+    struct rig rig;
+    int sent = 0;
+    rig_init(&rig);
+    rig.rt.ports.wire = expect_nil;
+    rig.rt.ports.remote = &sent;
+    proc_send_small_reply(&rig.threads[1], PID_NONE, rig_remote_pid(&rig), 1, NULL, 0);
+    assert_int_equal(proc_send_reply(&rig.threads[1], PID_NONE, rig_remote_pid(&rig), 2, NULL, 0), 0);
+    assert_int_equal(sent, 2);
+    rig.rt.ports.remote = &rig;
+    rig_fini(&rig);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -196,6 +223,7 @@ int main(void)
         cmocka_unit_test(what_cannot_reach_its_node_fails_or_is_answered),
         cmocka_unit_test(errors_carry_code_and_message),
         cmocka_unit_test(answers_to_nobody_go_nowhere),
+        cmocka_unit_test(a_reply_without_a_value_is_sent_as_nil),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,6 @@
 #include "cluster/cluster.h"
 
+#include <stdio.h>
 #include <string.h>
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -304,11 +305,23 @@ static int receive_frame(struct cluster *c, const struct node *n, const uint8_t 
     }
 }
 
+/* The first two bytes are the kind of the frame and, in a process's message, the kind of that. The rest may be a
+ * user's secret. */
+static void log_malformed(struct cluster *c, uint64_t peer, const uint8_t head[2], size_t len, int err)
+{
+    char frame[48];
+    const struct node *n = membership_of_peer(&c->membership, peer);
+    snprintf(frame, sizeof frame, "%02x %02x (%zu bytes)", head[0], head[1], len);
+    log_warn(c->rt->log, "a node sent a malformed message; its session ends", "node", n ? n->id : "", "frame",
+             frame, "error", err_name(err), NULL);
+}
+
 static void on_session_message(void *ctx, struct node *n, const uint8_t *data, size_t len, struct buf *block)
 {
     struct cluster *c = ctx;
     uint64_t peer = n->peer;
     bool of_process = len > 0 && data[0] == CLUSTER_MESSAGE;
+    uint8_t head[2] = {len > 0 ? data[0] : 0, len > 1 ? data[1] : 0}; /* receiving may take the block */
     int err = receive_frame(c, n, data, len, block);
     if (!of_process) /* those change nothing in the membership, and there are many */
         cluster_perform(c);
@@ -317,6 +330,7 @@ static void on_session_message(void *ctx, struct node *n, const uint8_t *data, s
     if (err != ERR_FORMAT && err != ERR_TOODEEP && err != ERR_TOOLARGE)
         return;
     count(&c->malformed);
+    log_malformed(c, peer, head, len, err);
     break_off(c, peer, "protocol");
 }
 

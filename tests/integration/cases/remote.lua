@@ -394,6 +394,20 @@ local function a_child_ends_itself(w)
   end
 end
 
+--- The caller allows functions because the supervisor's name was local when it looked; by the time of the
+--- request the name may belong to a supervisor on another node.
+local function a_request_with_a_function(w)
+  local a, b = w:cluster { "a", "b" }
+  a:run("S.watch = dozor.spawn(function(pid) dozor.link(pid) dozor.receive() end, { ... })", spawn(a, "bystander", b))
+  local sup = b:run "return dozor.supervisor.start { name = 'moved', children = {} }"
+  for _, dest in ipairs { sup, { name = "moved", node = b.id } } do
+    a:raises("bad_message", [[local request = require 'dozor.runtime.request'
+      request.ask(..., request.START_CHILD, { id = 'f', behavior = 'probe', args = { print } }, 5000, true)]], dest)
+  end
+  w:equal(a:run("return dozor.supervisor.count_children(...)", sup).specs, 0)
+  w:ok(a:run("return dozor.alive(S.watch)"), "the session has lasted")
+end
+
 return {
   { name = "process groups", fn = groups },
   { name = "spawn on another node: args, failures, deadlines", fn = spawns },
@@ -405,6 +419,7 @@ return {
   { name = "values survive, also 10 MB of them", fn = values },
   { name = "a value at the limits of a message costs no session", fn = at_the_limits },
   { name = "a child over there asks its supervisor for its own end", fn = a_child_ends_itself },
+  { name = "a function in a request to another node is refused, and the session lasts", fn = a_request_with_a_function },
   { name = "order between two processes", fn = order },
   { name = "a burst beyond what a link holds is slowed down, not lost", fn = a_burst },
   { name = "answers of 1 MB to a hundred callers at once", fn = function(w) great_calls(w, "small") end },

@@ -26,6 +26,13 @@ static void give_back_memory(void)
 #endif
 }
 
+/* In a program with another allocator (ASan, jemalloc), glibc initialises its own at the first trim, and crashes if two
+ * threads do that at once. So the first trim happens when the code is loaded, before any host exists. */
+__attribute__((constructor)) static void trim_first(void)
+{
+    give_back_memory();
+}
+
 /* Before the thread sleeps: gives free memory back if it has been idle for long enough. Returns when to ask again. */
 static uint64_t trim_when_idle(struct worker *w)
 {
@@ -325,10 +332,6 @@ static int open_loop_of(struct worker *w, struct sched *s)
 
 int worker_new(struct sched *s, uint32_t index, struct inbox *inbox, struct worker **out)
 {
-    /* Beside another allocator (ASan, jemalloc) glibc sets up its own at the first trim, and crashes if two threads do
-     * that at once. */
-    if (index == THREAD_SYSTEM && s->options.threads)
-        give_back_memory();
     struct worker *w = mem_zalloc(1, sizeof *w);
     struct inbox *made = inbox ? inbox : mem_zalloc(1, sizeof *made);
     int err = w && made ? open_loop_of(w, s) : ERR_NOMEM;

@@ -4,7 +4,27 @@
 #include "base/err.h"
 #include "sched/worker.h"
 
+#include <malloc.h>
+
 #define MS 1000000ull
+
+static _Atomic int trims;
+static int trims_before_main;
+
+/* Replaces the C library's function in this program. */
+int malloc_trim(size_t pad)
+{
+    (void)pad;
+    atomic_fetch_add(&trims, 1);
+    return 0;
+}
+
+/* glibc's first trim is not thread-safe if another allocator is in use. */
+static void the_first_trim_happens_before_any_thread_exists(void **state)
+{
+    (void)state;
+    assert_int_equal(trims_before_main, 1);
+}
 
 static void sleeper_init(struct thread *t, struct actor *a)
 {
@@ -286,6 +306,7 @@ static void a_sleeping_thread_wakes_for_each_thing_it_is_given(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_first_trim_happens_before_any_thread_exists),
         cmocka_unit_test(timers_fire_on_threads_that_sleep_and_never_early),
         cmocka_unit_test(an_idle_worker_may_work_before_it_sleeps_and_then_sleeps),
         cmocka_unit_test(what_others_have_on_the_loop_runs_while_the_worker_sleeps),
@@ -298,5 +319,6 @@ int main(void)
         cmocka_unit_test(a_start_that_fails_is_told_and_not_stopped),
         cmocka_unit_test(a_sleeping_thread_wakes_for_each_thing_it_is_given),
     };
+    trims_before_main = atomic_load(&trims);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

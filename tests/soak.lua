@@ -117,6 +117,9 @@ while #dozor.cluster.nodes() < 2 do
   assert(dozor.now() < deadline, "the peer does not come up")
   dozor.sleep(20)
 end
+-- The first command that reaches a node starts a worker, which keeps its five descriptors and its Lua state. Every
+-- `dozor status` on this machine reaches every node, so that worker has to exist before the base line is taken.
+assert(dozor.await(function(done) assert(uv.spawn(program, { args = { "status", "--node", here } }, done)) end) == 0)
 for _ = 1, 3 do repeat_until_over(calls) end
 repeat_until_over(supervisors)
 repeat_until_over(far(dozor.cluster.nodes()[2].id))

@@ -50,7 +50,7 @@ set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS ON)
 set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS_POLICY ">=")
 set(CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA ${CMAKE_CURRENT_SOURCE_DIR}/triggers)
 set(CPACK_DEBIAN_PACKAGE_CONTROL_STRICT_PERMISSION ON)
-# Loaded only where state is saved.
-set(CPACK_DEBIAN_PACKAGE_DEPENDS libsqlite3-0)
-set(CPACK_DEBIAN_PACKAGE_RECOMMENDS libpq5)
+# These are loaded on first use, so shlibdeps does not see them. Debian 13 renamed libcurl4.
+set(CPACK_DEBIAN_PACKAGE_DEPENDS "libsqlite3-0, libcurl4t64 | libcurl4 (>= 7.87), ca-certificates")
+set(CPACK_DEBIAN_PACKAGE_RECOMMENDS "libpq5, lua-socket, lua-sec")
 include(CPack)

@@ -141,6 +141,8 @@ static struct sim_disk *disk_of(struct sim_run *run, int host)
 
 static struct sim_disk *file_of(struct sim_node *n, enum vm_file file)
 {
+    if (file == VM_FILE_STUBS)
+        return &n->run->stubs;
     return file == VM_FILE_NOTES ? &n->run->notes : disk_of(n->run, n->index);
 }
 

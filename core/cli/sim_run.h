@@ -50,6 +50,7 @@ struct sim_run {
     struct sim_node *nodes[SIM_HOSTS_MAX]; /* NULL: down */
     struct sim_disk disks[SIM_HOSTS_MAX];  /* with a database for all it is the first */
     struct sim_disk notes;                 /* values given to dozor.sim.remember */
+    struct sim_disk stubs;                 /* what test.stub and test.http have replaced */
     uint32_t lives;
     enum sim_phase phase;
     struct sim_checked *checked;

@@ -1,7 +1,9 @@
 /* A lookup is shared by its detached thread and its owner, under `lock`. The one that is done with it last frees it. */
 #include "net/lookup.h"
+#include <arpa/inet.h>
 #include <errno.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <string.h>
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -15,7 +17,9 @@ struct lookup {
     void *ctx;
     struct addrinfo *list;
     const char *why;
-    char host[]; /* zero-terminated */
+    bool wants_name;
+    char name[256]; /* the longest that DNS allows; empty: none */
+    char host[];    /* zero-terminated */
 };
 
 static void free_lookup(struct lookup *l)
@@ -26,13 +30,25 @@ static void free_lookup(struct lookup *l)
     mem_free(l);
 }
 
+static void find_name(struct lookup *l, const struct addrinfo *first)
+{
+    struct in6_addr address;
+    if (inet_pton(first->ai_family, l->host, &address) != 1)
+        snprintf(l->name, sizeof l->name, "%s", first->ai_canonname ? first->ai_canonname : l->host);
+    else if (getnameinfo(first->ai_addr, first->ai_addrlen, l->name, sizeof l->name, NULL, 0, NI_NAMEREQD))
+        l->name[0] = '\0';
+}
+
 static void *ask(void *arg)
 {
     struct lookup *l = arg;
     struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
     struct addrinfo *list = NULL;
+    hints.ai_flags = l->wants_name ? AI_CANONNAME : 0;
     int err = getaddrinfo(l->host, NULL, &hints, &list);
     const char *why = err == EAI_SYSTEM ? strerror(errno) : gai_strerror(err);
+    if (!err && l->wants_name)
+        find_name(l, list);
     pthread_mutex_lock(&l->lock);
     l->list = err ? NULL : list;
     l->why = why;
@@ -46,7 +62,8 @@ static void *ask(void *arg)
     return NULL;
 }
 
-int lookup_new(struct lookup **out, const char *host, void (*answered)(void *ctx), void *ctx)
+static int start(struct lookup **out, const char *host, bool wants_name, void (*answered)(void *ctx),
+                 void *ctx)
 {
     size_t size = strlen(host) + 1;
     struct lookup *l = mem_zalloc(1, sizeof(*l) + size);
@@ -55,6 +72,7 @@ int lookup_new(struct lookup **out, const char *host, void (*answered)(void *ctx
     pthread_mutex_init(&l->lock, NULL);
     l->on_answer = answered;
     l->ctx = ctx;
+    l->wants_name = wants_name;
     memcpy(l->host, host, size);
     pthread_t thread;
     if (pthread_create(&thread, NULL, ask, l)) {
@@ -64,6 +82,16 @@ int lookup_new(struct lookup **out, const char *host, void (*answered)(void *ctx
     pthread_detach(thread);
     *out = l;
     return 0;
+}
+
+int lookup_new(struct lookup **out, const char *host, void (*answered)(void *ctx), void *ctx)
+{
+    return start(out, host, false, answered, ctx);
+}
+
+int lookup_new_named(struct lookup **out, const char *host, void (*answered)(void *ctx), void *ctx)
+{
+    return start(out, host, true, answered, ctx);
 }
 
 void lookup_delete(struct lookup *l)
@@ -91,4 +119,10 @@ const struct addrinfo *lookup_addresses(const struct lookup *l, const char **why
     ASSERT(l->answered);
     *why = l->why;
     return l->list;
+}
+
+const char *lookup_name(const struct lookup *l)
+{
+    ASSERT(l->answered);
+    return l->name[0] ? l->name : NULL;
 }

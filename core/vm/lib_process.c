@@ -66,7 +66,7 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
     struct rt *rt = vm->shared->rt;
     if (lua_type(L, ARG_NODE) == LUA_TNUMBER) { /* a worker of this node, as dozor.info numbers them */
         lua_Integer worker = lua_tointeger(L, ARG_NODE);
-        const struct sched *sched = vm->shared->sched;
+        const struct sched *sched = vm->thread->sched ? worker_of_thread(vm->thread)->sched : NULL;
         if (!sched || worker < THREAD_WORKER ||
             worker >= atomic_load_explicit(&sched->count, memory_order_acquire))
             vm_raise_argument(L, "worker", "the number of a worker", ARG_NODE);

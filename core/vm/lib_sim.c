@@ -94,7 +94,7 @@ static int sim_logged(lua_State *L)
     return 1;
 }
 
-static const char *const files[] = {"store", "notes", NULL}; /* as enum vm_file */
+static const char *const files[] = {"store", "notes", "stubs", NULL}; /* as enum vm_file */
 
 /* sim_read(file, from) -> its bytes from there on */
 static int sim_read(lua_State *L)

@@ -27,7 +27,7 @@
 #define PROGRAM_ROUNDS 200  /* and for programs that were told to end */
 
 /* Keys of the registry: their addresses. The functions and the table that open_uv was given, and luv's `close`; */
-static const char run_key, lose_key, ended_key, threads_key, close_key;
+static const char run_key, lose_key, threads_key, close_key;
 /* the function that takes a traceback, the traceback, and a coroutine on which errors are looked at. */
 static const char handler_key, trace_key, helper_key;
 
@@ -172,38 +172,7 @@ static int call_callback(lua_State *L, int nargs, int nresults, int flags)
     return -LUA_ERRRUN;
 }
 
-/* --- the end of a process --- */
-
-static int notify_end(lua_State *L)
-{
-    const struct pid *pid = lua_touserdata(L, 1);
-    registry_get(L, &ended_key);
-    vm_push_pid(L, *pid);
-    lua_call(L, 1, 0);
-    return 0;
-}
-
-static void process_ended(struct vm *vm, void *pid)
-{
-    int top = lua_gettop(vm->L);
-    if (lua_checkstack(vm->L, 8))
-        (void)lua_cpcall(vm->L, notify_end, pid);
-    lua_settop(vm->L, top);
-    mem_free(pid);
-}
-
-/* uv_at_end(): the function that open_uv was given for it hears of the running process's end. */
-static int uv_at_end(lua_State *L)
-{
-    struct pid *pid = mem_alloc(sizeof *pid);
-    if (pid)
-        *pid = vm_self(L)->pid;
-    if (!pid || vm_at_end(vm_state(L), *pid, process_ended, pid)) {
-        mem_free(pid);
-        return vm_raise(L, ERR_NOMEM, "out of memory");
-    }
-    return 0;
-}
+/* --- requests --- */
 
 /* uv_requests() -> how many requests of this worker are under way */
 static int uv_requests(lua_State *L)
@@ -256,11 +225,11 @@ static lua_State *open_thread(void)
     return L;
 }
 
-/* open_uv(run, lose, ended, threads) -> luv's module, not wrapped. Called once a state, when `dozor.uv` is
+/* open_uv(run, lose, threads) -> luv's module, not wrapped. Called once a state, when `dozor.uv` is
  * first used. */
 static int open_uv(lua_State *L)
 {
-    static const char *const keys[] = {&threads_key, &ended_key, &lose_key, &run_key};
+    static const char *const keys[] = {&threads_key, &lose_key, &run_key};
     struct thread *t = vm_thread(L);
     if (vm_shared_of(L)->simulation || !t->sched)
         return vm_raise(L, ERR_SIMULATION, "luv is not available under the simulator");
@@ -275,7 +244,7 @@ static int open_uv(lua_State *L)
         return lua_error(L);
     luv_set_thread_cb(open_thread, lua_close);
     lua_insert(L, 1);
-    lua_settop(L, 5);
+    lua_settop(L, 4);
     for (size_t i = 0; i < sizeof keys / sizeof keys[0]; i++)
         registry_set(L, keys[i]);
     lua_getfield(L, 1, "close");
@@ -289,8 +258,10 @@ static int open_uv(lua_State *L)
 }
 
 const luaL_Reg lib_uv[] = {
-    {"open_uv", open_uv},         {"uv_own", uv_own}, {"uv_at_end", uv_at_end},
-    {"uv_requests", uv_requests}, {NULL, NULL},
+    {"open_uv", open_uv},
+    {"uv_own", uv_own},
+    {"uv_requests", uv_requests},
+    {NULL, NULL},
 };
 
 /* --- the end of a state --- */

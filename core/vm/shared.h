@@ -26,7 +26,7 @@ struct printer {
 };
 
 /* Files that outlive the hosts of a simulator: the node's store, and what the run was told to remember. */
-enum vm_file { VM_FILE_STORE, VM_FILE_NOTES };
+enum vm_file { VM_FILE_STORE, VM_FILE_NOTES, VM_FILE_STUBS };
 
 /* The simulator's functions behind `dozor.sim`. Called from turns. */
 struct vm_simulation {

@@ -17,6 +17,7 @@
 #include "vm/function.h"
 #include "vm/handlers.h"
 #include "vm/interrupt.h"
+#include "vm/lib_io.h"
 #include "vm/lib_timer.h"
 #include "vm/lib_uv.h"
 #include "vm/memory.h"
@@ -331,6 +332,7 @@ void vm_free(struct vm *vm)
     interrupt_close(vm);
     if (vm->body) { /* else it never ran anything */
         sched_each_process(worker_of_thread(vm->thread), end_process, vm);
+        lib_io_close(vm);
         if (!lib_uv_close(vm->L)) {
             atomic_store(&vm->shared->rt->is_held_up, true);
             return;

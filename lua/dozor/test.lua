@@ -4,6 +4,8 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local cluster = require "dozor.cluster"
+local json = require "dozor.json"
+local ports = require "dozor.runtime.ports"
 local process = require "dozor.process"
 
 local M = {}
@@ -144,6 +146,7 @@ local function join()
   local id = "node-1@127.0.0.1:4001"
   if cluster.status() ~= "running" then
     cluster.start { node_name = "node-1", host = "127.0.0.1", port = 4001 }
+    ports.stubs.republish()
   end
   if core.node() ~= id then error("start_node() is for tests that start no cluster themselves", 3) end
 end
@@ -178,6 +181,75 @@ function M.crash_node(node_id)
   if not number or number < 2 then check.fail("node_id", "what start_node() gave", node_id) end
   core.sim_power(number - 1, false)
   M.eventually(function() return not record(number) end)
+end
+
+-- -------------------------------------------------------------------------------------- the outside world --
+
+local RESPONSE_FIELDS = { status = true, headers = true, body = true, json = true }
+
+local function char_of(hex) return string.char(tonumber(hex, 16)) end
+local function unescaped(text) return (text:gsub("%%(%x%x)", char_of)) end
+
+--- Adds the fields that a request to `http_server` has, so that `dozor.http.routes` can be a handler.
+local function parse_url(request)
+  local authority, path, query = request.url:match "^%a+://([^/?#]*)([^?#]*)%??([^#]*)"
+  request.host = authority:match "[^@]*$"
+  request.path, request.raw_path = path == "" and "/" or unescaped(path), path:find "%%" and path or nil
+  request.query = {}
+  for name, value in query:gsub("+", " "):gmatch "([^&=]+)=?([^&]*)" do
+    request.query[unescaped(name)] = unescaped(value)
+  end
+  return request
+end
+
+local function is_response(reply)
+  for key in pairs(reply) do
+    if not RESPONSE_FIELDS[key] then return false end
+  end
+  return next(reply) ~= nil and (reply.status == nil or type(reply.status) == "number")
+end
+
+--- { status =, headers =, body = } for what a handler has returned.
+local function response_of(reply)
+  if reply == nil then return nil end
+  if type(reply) == "string" then reply = { body = reply } end
+  if type(reply) ~= "table" then check.fail("the result of handler", "a table or a string", reply) end
+  if not is_response(reply) then reply = { json = reply } end
+  local headers, body = {}, reply.json
+  for name, value in pairs(reply.headers or {}) do
+    headers[name:lower()] = type(value) == "number" and tostring(value) or value
+  end
+  if body == nil and type(reply.body) == "table" then body = reply.body end
+  if body ~= nil then headers["content-type"] = headers["content-type"] or "application/json" end
+  body = body ~= nil and json.encode(body) or tostring(reply.body or "")
+  return { status = reply.status or 200, headers = headers, body = body }
+end
+
+local function replace(name, value)
+  local runner = package.loaded["dozor.operate.test_runner"]
+  if not (runner or core.simulated) then error("stubs are for `dozor test` and `dozor sim`", 3) end
+  ports.stubs.set(name, value)
+  if runner then runner.note_stub(name, value) end
+end
+
+--- Answers `dozor.http.request` on all nodes until the test ends. Waits.
+---@param handler fun(request: dozor.TestRequest): any
+function M.http(handler)
+  check.func("handler", handler)
+  replace(nil, function(request) return response_of((handler(parse_url(request)))) end)
+end
+
+--- Replaces a module on all nodes until the test ends. Waits.
+---@param module string
+---@param value table|function
+function M.stub(module, value)
+  if type(module) ~= "string" or module == "" or module == "dozor" or module:find "^dozor%." then
+    check.fail("module", "the name of a module or a behaviour that is not part of dozor's API", module)
+  end
+  if type(value) ~= "table" and type(value) ~= "function" then
+    check.fail("value", "a table or a function", value)
+  end
+  replace(module, value)
 end
 
 return setmetatable(M, {

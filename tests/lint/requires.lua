@@ -23,6 +23,7 @@ local LAYERS = {
 local COMPUTED = {
   ["lua/dozor/runtime/ports.lua"] = "the providers that boot.lua names",
   ["lua/dozor/runtime/settings.lua"] = "the user's modules",
+  ["lua/dozor/operate/stubs.lua"] = "the user's modules",
   ["lua/dozor/operate/serve.lua"] = "the files that commands.lua names",
 }
 

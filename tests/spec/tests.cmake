@@ -5,6 +5,17 @@ foreach(spec values process links corners behaviors modules meta groups cli metr
   set_tests_properties(spec/${spec} PROPERTIES TIMEOUT 120 LABELS spec)
 endforeach()
 
+# Clients, against real servers that each spec starts.
+foreach(spec http_client)
+  add_test(NAME spec/${spec}
+    COMMAND dozor-bin run --log-level off ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/${spec}_spec.lua)
+  set_tests_properties(spec/${spec} PROPERTIES TIMEOUT 120 LABELS spec ENVIRONMENT no_proxy=*)
+endforeach()
+add_test(NAME spec/stubs COMMAND dozor-bin test ${CMAKE_CURRENT_LIST_DIR}/stubs)
+add_test(NAME spec/stubs_real_time COMMAND dozor-bin test --real-time ${CMAKE_CURRENT_LIST_DIR}/stubs/tests/stubs_test.lua)
+add_test(NAME spec/stubs_sim COMMAND dozor-bin sim --seeds 3 ${CMAKE_CURRENT_LIST_DIR}/stubs/sim.lua)
+set_tests_properties(spec/stubs spec/stubs_real_time spec/stubs_sim PROPERTIES TIMEOUT 120 LABELS spec)
+
 add_test(NAME spec/dashboard
   COMMAND dozor-bin run --log-level off ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/dashboard_spec.lua)
 set_tests_properties(spec/dashboard PROPERTIES TIMEOUT 120 LABELS spec)

@@ -445,6 +445,23 @@ local http = {}
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any, any
 function http.routes(routes) end
 
+---Sends an HTTP/1.1 request and waits for the whole response; a string is the URL of a GET. Any status is a
+---normal result. Connections are reused, compressed bodies are unpacked, and the variables `https_proxy`,
+---`http_proxy` and `no_proxy` apply. If the process ends while it waits, the request is cancelled.
+---
+---Raises `bad_argument`, or an error whose message names the method and the host but not the path:
+--- - `timeout`: the response was not complete after `timeout_ms`;
+--- - `connect_failed`: the name is unknown, `public_only` refused the address, connecting failed, or
+---   the connection ended without a complete and valid response;
+--- - `tls_failed`: the certificate is not trusted or not for this host, or the handshake failed;
+--- - `too_large`: more than `max_body_bytes`, 256 KB of headers or `max_redirects`.
+---
+---After `timeout` and `connect_failed` the server may have processed the request. Under `dozor test` and
+---`dozor sim`, `test.http` answers; without it the error is `not_in_simulation`.
+---@param request string|dozor.ClientRequest
+---@return dozor.ClientResponse
+function http.request(request) end
+
 ---@class dozor.log
 local log = {}
 

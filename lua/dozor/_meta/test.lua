@@ -35,4 +35,25 @@ function test.start_node() end
 ---@param node_id string what start_node gave
 function test.crash_node(node_id) end
 
+---Answers `dozor.http.request` on all nodes until the test ends; outside a test, for each test of the file.
+---The handler runs on the test's node, in a new process for each request, and may wait. It returns
+---{ status =, headers =, body =, json = }, where each field is optional; a string, which is the body; or any
+---other table, which is sent as JSON. An error that it raises is raised by the request, so
+---`error { code = "connect_failed" }` plays a server that is down. Redirects are not followed.
+---
+---It also works in a script of `dozor sim`. A node that has no handler of its own uses the latest one of
+---another node, and gets `connect_failed` while that node is down. Waits.
+---@param handler fun(request: dozor.TestRequest): any
+function test.http(handler) end
+
+---Replaces what `require(module)` returns on all nodes, for as long as `test.http` does. The module does not
+---have to exist. If it is a table that is loaded already, it is changed in place. For a behaviour's name,
+---such as "postgres", it replaces these functions in the table of `dozor.behaviors.get`.
+---
+---The stub's functions run on the test's node, and their callers wait. Arguments are copied as messages are,
+---so they cannot be functions. Results may contain functions, such as the methods of a connection. Waits.
+---@param module string
+---@param value table|function
+function test.stub(module, value) end
+
 return test

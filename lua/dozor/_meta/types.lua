@@ -243,6 +243,33 @@
 ---@field affected_children? string[]
 ---@field incarnation? integer
 
+---The argument of `dozor.http.request`.
+---@class dozor.ClientRequest
+---@field url string http or https; characters such as spaces must be percent-encoded
+---@field method? string default: POST if there is a body, otherwise GET
+---@field headers? table<string, string|number>
+---@field body? string
+---@field json? any sent as the body, with the content type application/json
+---@field timeout_ms? number|"infinity" from the name lookup to the last byte, with redirects; default 30000
+---@field max_body_bytes? integer of the response, after decompression; default 16 MB
+---@field max_redirects? integer default 10; with 0 a redirect is the result. They follow the Fetch standard
+---@field public_only? boolean refuse loopback, private and link-local addresses, and use no proxy
+---@field ca_file? string PEM certificates to trust; default: $SSL_CERT_FILE, or else the system's
+---@field cert_file? string a PEM client certificate
+---@field key_file? string its unencrypted key; default: in cert_file
+
+---@class dozor.ClientResponse
+---@field status integer
+---@field headers table<string, string|string[]> names in lower case, repeats joined; set-cookie is a list
+---@field body string
+---@field json? any the decoded body, if its content type is JSON and it is valid
+---@field url string after redirects
+
+---What the handler of `test.http` gets.
+---@class dozor.TestRequest : dozor.Request
+---@field url string
+---@field host string with the port, if the URL has one
+
 ---A request, as `http_server` passes it to handle_call. That returns a string, a table for JSON, nil for 404,
 ---or a dozor.Response.
 ---@class dozor.Request

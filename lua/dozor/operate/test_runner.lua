@@ -6,6 +6,7 @@ local cluster = require "dozor.cluster"
 local errors = require "dozor.runtime.errors"
 local process = require "dozor.process"
 local store = require "dozor.store.client"
+local stubs = require "dozor.operate.stubs"
 local supervisor = require "dozor.supervisor"
 
 local LOOK_MS = 60000
@@ -40,20 +41,30 @@ local function source_line(at)
 end
 
 local loading_from
+local stubs_of = {} -- file -> the stubs that it has made while it was loaded
 
 --- Registers a test of the file.
 ---@param name string
 ---@param fn function
 function M.collect(name, fn) tests[#tests + 1] = { file = loading_from, name = name, fn = fn } end
 
+--- A stub that is made outside a test applies to each test of its file.
+---@param name string?
+---@param value table|function
+function M.note_stub(name, value)
+  if loading_from then table.insert(stubs_of[loading_from], { name = name, value = value }) end
+end
+
 local function load_tests(path)
-  loading_from = path
+  loading_from, stubs_of[path] = path, {}
   local chunk, why = loadfile(path)
   local ok = chunk ~= nil
   if chunk then
     ok, why = xpcall(chunk, function(err) return debug.traceback(tostring(err)) end)
   end
   if not ok then tests[#tests + 1] = { file = path, name = "the file can be loaded", why = why } end
+  loading_from = nil
+  stubs.clear()
 end
 
 -- ------------------------------------------------------------------------------------------------ running --
@@ -174,11 +185,15 @@ function M.run(filter, ...)
       if file ~= test.file then print(test.file) end
       file = test.file
       core.sim_logged()
+      for _, stub in ipairs(stubs_of[file]) do
+        stubs.set(stub.name, stub.value)
+      end
       local known = standing()
       local problem = test.why and { text = test.why } or run(test)
       print((problem and "  FAIL " or "  ok   ") .. test.name)
       if problem then tell_failure(problem, core.sim_logged()) end
       end_what_is_new(known)
+      stubs.clear()
       passed, failed = passed + (problem and 0 or 1), failed + (problem and 1 or 0)
     end
   end

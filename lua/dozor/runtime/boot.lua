@@ -11,6 +11,7 @@ local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
 
 ports.provide("owner", "dozor.store.durable")
+ports.provide("stubs", "dozor.operate.stubs")
 ports.provide("queries", "dozor.operate.queries")
 
 local WAIT = core.WAIT

@@ -129,6 +129,9 @@ return function(internals)
   --- Answers the questions of commands that run on other nodes.
   function internals.answer() require("dozor.operate.nodes").answer() end
 
+  --- Applies the stubs of a test on this worker, or on all of this node.
+  function internals.stubs(all) require("dozor.operate.stubs").refresh(all) end
+
   --- Gives a process of this host a cluster-wide name, at another node's request; answers nil or the error.
   function internals.register_name()
     local process = require "dozor.process"

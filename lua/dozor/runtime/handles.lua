@@ -24,17 +24,6 @@ local watcher
 ---@return table luv
 function M.mine() return owned[self()] or {}, luv end
 
-local function note(handle, detached)
-  local pid = self()
-  local handles = owned[pid]
-  if not handles then
-    core.uv_at_end()
-    handles = setmetatable({}, { __mode = "k" })
-    owned[pid] = handles
-  end
-  handles[handle] = detached or false
-end
-
 --- A detached program that still runs when its process ends is killed, with its process group.
 ---@param handle userdata
 local function kill_at_end(handle) groups[handle] = true end
@@ -60,6 +49,17 @@ local function process_ended(pid)
   for handle, detached in pairs(handles) do
     pcall(close, handle, detached)
   end
+end
+
+local function note(handle, detached)
+  local pid = self()
+  local handles = owned[pid]
+  if not handles then
+    core.at_end(process_ended)
+    handles = setmetatable({}, { __mode = "k" })
+    owned[pid] = handles
+  end
+  handles[handle] = detached or false
 end
 
 -- ---------------------------------------------------------------------------------------------- callbacks --
@@ -206,7 +206,7 @@ local function refuse(name)
   end
 end
 
-luv = core.open_uv(run, lose, process_ended, threads)
+luv = core.open_uv(run, lose, threads)
 M.uv = wrap_all(luv, {})
 M.uv.kill_at_end = kill_at_end
 for _, name in ipairs { "run", "stop", "walk", "loop_close", "loop_configure" } do

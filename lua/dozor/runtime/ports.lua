@@ -4,6 +4,7 @@
 ---
 ---     owner   check(what, behavior) validates a behaviour's `durable` field; wrap(name, behavior) returns
 ---             the callbacks that load and save its state
+---     stubs   the modules and HTTP responses that a test replaces
 ---     queries the functions that one node runs for a command on another, by name
 
 local M = {}

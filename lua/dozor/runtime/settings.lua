@@ -4,6 +4,7 @@
 
 local core = require "dozor.core"
 local loading = require "dozor.runtime.loading"
+local ports = require "dozor.runtime.ports"
 
 local M = {}
 
@@ -134,6 +135,8 @@ function take.behavior(name)
   if forget_behavior then forget_behavior(name) end
 end
 
+function take.stub(_, entry) ports.stubs.apply(entry) end
+
 local outdated = {}
 
 function take.outdated(name, value) outdated[name] = value end
@@ -162,21 +165,33 @@ end
 local wait, load = loading.once {}
 local taker -- the process that is taking something over
 
+local stub_bytes = 0
+
+--- Simulated nodes share a file of stubs (operate/stubs.lua). This returns the bytes not read yet, if any.
+local function new_stubs()
+  local bytes = core.simulated and core.sim_read("stubs", stub_bytes)
+  return bytes ~= "" and bytes
+end
+
 local function take_all()
   while true do
     local number, name, value = core.next_setting(seen)
-    if not number then return end
+    if not number then break end
     local kind, rest = name:match "^(%a+):?(.*)$"
     if not mine[name] then take[kind](rest, value) end
     seen = number
   end
+  local bytes = new_stubs()
+  if not bytes then return end
+  ports.stubs.catch_up()
+  stub_bytes = stub_bytes + #bytes
 end
 
 --- Applies the new settings, in order. Their code may load modules and wait, so a new Lua state leaves this
 --- to its first process.
 function M.catch_up()
   local me = core.current()
-  if not me or taker == me or not core.next_setting(seen) then return end
+  if not me or taker == me or not (core.next_setting(seen) or new_stubs()) then return end
   wait "settings"
   taker = me
   local ok, err = pcall(load, "settings", take_all)

@@ -8,7 +8,7 @@ local frame = require "dozor.store.frame"
 local M = {}
 M.__index = M
 
----@param name "store"|"notes" the disk that the node's store is on, or the notes of the whole run
+---@param name "store"|"notes"|"stubs" the disk that the node's store is on, or a file of the whole run
 ---@param take fun(value: any): any gets each value once, in order
 function M.open(name, take) return setmetatable({ name = name, take = take, at = 0 }, M) end
 

@@ -1,0 +1,609 @@
+/* The owner passes new and cancelled transfers to the thread through `queue`. A finished transfer is freed by the
+ * owner, a cancelled one by the thread. */
+#include "net/http_client.h"
+
+#define CURL_DISABLE_TYPECHECK /* its macros need the functions' own names */
+#include <arpa/inet.h>
+#include <curl/curl.h>
+#include <dlfcn.h>
+#include <errno.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/alloc.h"
+#include "base/err.h"
+#include "base/list.h"
+
+#define LIBRARY        "libcurl.so.4"
+#define MAX_HEAD_BYTES (256u << 10) /* of all header lines of a response, interim responses included */
+#define IDLE_MS        30000        /* without any request for this long, all connections are closed */
+#define BATCH          64 /* socket events, or entries of the queue, before the other gets its turn */
+#define NEVER          INT64_MAX
+
+#define FUNCTIONS(X)                                                                                         \
+    X(global_init)                                                                                           \
+    X(easy_init)                                                                                             \
+    X(easy_setopt)                                                                                           \
+    X(easy_getinfo)                                                                                          \
+    X(easy_strerror)                                                                                         \
+    X(easy_cleanup)                                                                                          \
+    X(slist_append)                                                                                          \
+    X(slist_free_all)                                                                                        \
+    X(multi_init)                                                                                            \
+    X(multi_setopt)                                                                                          \
+    X(multi_add_handle)                                                                                      \
+    X(multi_remove_handle)                                                                                   \
+    X(multi_socket_action)                                                                                   \
+    X(multi_info_read)                                                                                       \
+    X(multi_cleanup)
+
+struct libcurl {
+#define POINTER(name) __typeof__(curl_##name) *name;
+    FUNCTIONS(POINTER)
+#undef POINTER
+};
+
+struct http_client {
+    pthread_t thread;
+    int epoll;
+    int wake; /* an eventfd */
+    pthread_mutex_t lock;
+    struct list queue; /* under the lock */
+    bool stopping;     /* under the lock */
+    /* The rest belongs to the thread. */
+    struct libcurl curl;
+    char load_error[CURL_ERROR_SIZE]; /* empty if libcurl is loaded */
+    CURLM *multi;                     /* NULL while there are no connections */
+    size_t running;
+    int64_t timer_ms; /* when libcurl wants to be called */
+    int64_t idle_ms;  /* when the connections are closed, if nothing is running */
+};
+
+struct http_transfer {
+    struct http_client *client;
+    struct list queued; /* this and the two flags are under the client's lock */
+    bool is_finished;
+    bool is_cancelled;
+    void (*finished)(void *ctx);
+    void *ctx;
+    struct http_outbound request; /* its strings are in `strings` */
+    CURL *easy;                   /* NULL unless it is running */
+    struct curl_slist *headers;
+    size_t head_bytes;
+    struct http_result result;
+    char message[CURL_ERROR_SIZE];
+    char curl_message[CURL_ERROR_SIZE];
+    char strings[];
+};
+
+static int64_t now_ms(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+/* --- addresses --- */
+
+static bool is_public_v4(const uint8_t *a)
+{
+    static const struct {
+        uint32_t first;
+        int bits;
+    } special[] = {
+        {0x00000000, 8},  {0x0a000000, 8},  {0x64400000, 10}, {0x7f000000, 8},  {0xa9fe0000, 16},
+        {0xac100000, 12}, {0xc0000000, 24}, {0xc0000200, 24}, {0xc0a80000, 16}, {0xc6120000, 15},
+        {0xc6336400, 24}, {0xcb007100, 24}, {0xe0000000, 3},
+    };
+    uint32_t address = (uint32_t)a[0] << 24 | (uint32_t)a[1] << 16 | (uint32_t)a[2] << 8 | a[3];
+    for (size_t i = 0; i < sizeof special / sizeof special[0]; i++)
+        if ((address ^ special[i].first) >> (32 - special[i].bits) == 0)
+            return false;
+    return true;
+}
+
+/* Mapped, NAT64 and 6to4 addresses lead to the IPv4 address that they contain. */
+static bool is_public_v6(const uint8_t *a)
+{
+    static const uint8_t mapped[12] = {[10] = 0xff, 0xff}, nat64[12] = {0, 0x64, 0xff, 0x9b};
+    if (memcmp(a, mapped, 12) == 0 || memcmp(a, nat64, 12) == 0)
+        return is_public_v4(a + 12);
+    if (a[0] == 0x20 && a[1] == 0x02)
+        return is_public_v4(a + 2);
+    if (a[0] == 0x20 && a[1] == 0x01 && (a[2] < 2 || (a[2] == 0x0d && a[3] == 0xb8)))
+        return false;             /* Teredo, other protocol assignments, documentation */
+    return (a[0] & 0xe0) == 0x20; /* global unicast */
+}
+
+bool http_address_is_public(const char *address)
+{
+    uint8_t bytes[16];
+    if (inet_pton(AF_INET, address, bytes) == 1)
+        return is_public_v4(bytes);
+    return inet_pton(AF_INET6, address, bytes) == 1 && is_public_v6(bytes);
+}
+
+/* --- libcurl's callbacks for one transfer --- */
+
+/* The first reason counts: libcurl's own would only say that a callback has failed. */
+#define FAIL(t, code, ...)                                                                                   \
+    do {                                                                                                     \
+        if (!(t)->result.error) {                                                                            \
+            (t)->result.error = (code);                                                                      \
+            snprintf((t)->message, sizeof(t)->message, __VA_ARGS__);                                         \
+        }                                                                                                    \
+    } while (0)
+
+static size_t keep(struct http_transfer *t, struct buf *into, const char *data, size_t len)
+{
+    if (buf_append(into, data, len))
+        FAIL(t, "out_of_memory", "out of memory");
+    return t->result.error ? CURL_WRITEFUNC_ERROR : len;
+}
+
+static size_t on_header(char *line, size_t size, size_t len, void *ctx)
+{
+    struct http_transfer *t = ctx;
+    (void)size; /* always 1 */
+    t->head_bytes += len;
+    if (t->head_bytes > MAX_HEAD_BYTES)
+        FAIL(t, "too_large", "the response's headers are larger than %u bytes", MAX_HEAD_BYTES);
+    if (len >= 5 && memcmp(line, "HTTP/", 5) == 0)
+        buf_clear(&t->result.head); /* the lines so far were an interim response */
+    return keep(t, &t->result.head, line, len);
+}
+
+static size_t on_body(char *data, size_t size, size_t len, void *ctx)
+{
+    struct http_transfer *t = ctx;
+    (void)size;
+    if (len <= t->request.max_body_bytes - t->result.body.len)
+        return keep(t, &t->result.body, data, len);
+    FAIL(t, "too_large", "the response's body is larger than max_body_bytes (%zu)",
+         t->request.max_body_bytes);
+    return CURL_WRITEFUNC_ERROR;
+}
+
+static bool may_reach(struct http_transfer *t, const char *address)
+{
+    if (!t->request.public_only || http_address_is_public(address))
+        return true;
+    snprintf(t->message, sizeof t->message, "%s is not a public address, and public_only is set", address);
+    return false;
+}
+
+/* A refusal is not final: libcurl goes on to the host's next address. */
+static curl_socket_t on_open(void *ctx, curlsocktype purpose, struct curl_sockaddr *to)
+{
+    struct http_transfer *t = ctx;
+    char address[INET6_ADDRSTRLEN] = "";
+    size_t at = to->family == AF_INET ? offsetof(struct sockaddr_in, sin_addr)
+                                      : offsetof(struct sockaddr_in6, sin6_addr);
+    (void)purpose;
+    inet_ntop(to->family, (const char *)&to->addr + at, address, sizeof address);
+    if (!may_reach(t, address))
+        return CURL_SOCKET_BAD;
+    int fd = socket(to->family, to->socktype | SOCK_CLOEXEC, to->protocol);
+    if (fd < 0)
+        snprintf(t->message, sizeof t->message, "cannot open a socket: %m");
+    return fd;
+}
+
+/* The connection may be one that an earlier request without public_only has opened. */
+static int on_connected(void *ctx, char *address, char *local_address, int port, int local_port)
+{
+    struct http_transfer *t = ctx;
+    (void)local_address, (void)port, (void)local_port;
+    t->message[0] = '\0'; /* of an address that was skipped */
+    return may_reach(t, address) ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
+}
+
+/* --- a transfer on the thread --- */
+
+#define SET(option, value) (err = err ? err : curl->easy_setopt(t->easy, CURLOPT_##option, value))
+
+static CURLcode set_message(const struct libcurl *curl, struct http_transfer *t)
+{
+    const struct http_outbound *r = &t->request;
+    CURLcode err = CURLE_OK;
+    char *rest = t->strings; /* begins with the headers */
+    for (char *line; (line = strsep(&rest, "\n")) && *line;) {
+        struct curl_slist *longer = curl->slist_append(t->headers, line);
+        if (!longer)
+            return CURLE_OUT_OF_MEMORY;
+        t->headers = longer;
+    }
+    SET(URL, r->url);
+    SET(HTTPHEADER, t->headers);
+    SET(CUSTOMREQUEST, r->method);
+    if (strcmp(r->method, "HEAD") == 0) {
+        SET(NOBODY, 1L);
+    } else if (r->body) {
+        SET(POSTFIELDSIZE_LARGE, (curl_off_t)r->body_len);
+        SET(POSTFIELDS, r->body);
+    }
+    return err;
+}
+
+/* Debian's libcurl knows both a bundle and a folder of the system's certificates, and then parses the whole bundle
+ * for every connection, which takes 40 ms. From the folder it reads only the certificates that it needs. */
+static CURLcode set_tls(const struct libcurl *curl, struct http_transfer *t)
+{
+    const struct http_outbound *r = &t->request;
+    CURLcode err = CURLE_OK;
+    const char *folder = NULL;
+    if (r->ca_file) {
+        SET(CAINFO, r->ca_file);
+        SET(CAPATH, (char *)NULL);
+    } else if (!curl->easy_getinfo(t->easy, CURLINFO_CAPATH, &folder) && folder) {
+        SET(CAINFO, (char *)NULL);
+    }
+    SET(SSLCERT, r->cert_file);
+    SET(SSLKEY, r->key_file);
+    SET(KEYPASSWD, ""); /* an encrypted key fails, and does not prompt on the terminal */
+    return err;
+}
+
+static CURLcode set_options(const struct libcurl *curl, struct http_transfer *t)
+{
+    CURLcode err = set_message(curl, t);
+    err = err ? err : set_tls(curl, t);
+    SET(PRIVATE, t);
+    SET(ERRORBUFFER, t->curl_message);
+    SET(NOSIGNAL, 1L);
+    SET(QUICK_EXIT, 1L); /* else cancelling waits for the name server */
+    SET(PROTOCOLS_STR, "http,https");
+    SET(HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1); /* a late request then takes its connection with it */
+    SET(ACCEPT_ENCODING, "");
+    SET(TCP_KEEPALIVE, 1L);
+    SET(HEADERFUNCTION, on_header);
+    SET(HEADERDATA, t);
+    SET(WRITEFUNCTION, on_body);
+    SET(WRITEDATA, t);
+    SET(OPENSOCKETFUNCTION, on_open);
+    SET(OPENSOCKETDATA, t);
+    SET(PREREQFUNCTION, on_connected);
+    SET(PREREQDATA, t);
+    if (t->request.public_only)
+        SET(PROXY, ""); /* a proxy would resolve the name itself */
+    return err;
+}
+
+static const char *error_code(CURLcode err)
+{
+    switch (err) {
+    case CURLE_OPERATION_TIMEDOUT:
+        return "timeout";
+    case CURLE_URL_MALFORMAT:
+    case CURLE_UNSUPPORTED_PROTOCOL:
+        return "bad_argument";
+    case CURLE_SSL_CONNECT_ERROR:
+    case CURLE_PEER_FAILED_VERIFICATION:
+    case CURLE_SSL_CERTPROBLEM:
+    case CURLE_SSL_CIPHER:
+    case CURLE_SSL_CACERT_BADFILE:
+    case CURLE_SSL_CLIENTCERT:
+    case CURLE_BAD_FUNCTION_ARGUMENT: /* a key that cannot be loaded */
+        return "tls_failed";
+    case CURLE_OUT_OF_MEMORY: /* also a header line of more than 100 KB */
+    case CURLE_FILESIZE_EXCEEDED:
+        return "too_large";
+    default:
+        return "connect_failed";
+    }
+}
+
+static void describe_failure(const struct libcurl *curl, struct http_transfer *t, CURLcode err)
+{
+    bool was_refused = t->message[0] && (err == CURLE_COULDNT_CONNECT || err == CURLE_ABORTED_BY_CALLBACK);
+    long sent = 0;
+    if (t->result.error)
+        return;
+    if (was_refused) {
+        t->result.error = "connect_failed";
+        return;
+    }
+    if (t->easy)
+        curl->easy_getinfo(t->easy, CURLINFO_REQUEST_SIZE, &sent);
+    if (sent && err == CURLE_UNSUPPORTED_PROTOCOL)
+        FAIL(t, "connect_failed", "the response is not valid HTTP/1.1");
+    else if (err == CURLE_RECV_ERROR &&
+             strstr(t->curl_message, " alert ")) /* TLS 1.3 refuses a client late */
+        FAIL(t, "tls_failed", "%s", t->curl_message);
+    else
+        FAIL(t, error_code(err), "%s", t->curl_message[0] ? t->curl_message : curl->easy_strerror(err));
+}
+
+static void stop(struct http_client *c, struct http_transfer *t)
+{
+    if (!t->easy)
+        return;
+    c->curl.multi_remove_handle(c->multi, t->easy);
+    c->curl.easy_cleanup(t->easy);
+    c->curl.slist_free_all(t->headers);
+    t->easy = NULL;
+    if (--c->running == 0)
+        c->idle_ms = now_ms() + IDLE_MS;
+}
+
+static void free_transfer(struct http_transfer *t)
+{
+    buf_fini(&t->result.head);
+    buf_fini(&t->result.body);
+    mem_free(t->result.location);
+    mem_free(t);
+}
+
+static void finish(struct http_client *c, struct http_transfer *t, CURLcode err)
+{
+    const char *location = NULL;
+    if (err) {
+        describe_failure(&c->curl, t, err);
+    } else {
+        c->curl.easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &t->result.status);
+        c->curl.easy_getinfo(t->easy, CURLINFO_REDIRECT_URL, &location);
+    }
+    if (location && !(t->result.location = mem_strndup(location, strlen(location))))
+        FAIL(t, "out_of_memory", "out of memory");
+    stop(c, t);
+    pthread_mutex_lock(&c->lock);
+    t->is_finished = true;
+    if (!t->is_cancelled) /* else it is in the queue */
+        t->finished(t->ctx);
+    pthread_mutex_unlock(&c->lock);
+}
+
+/* --- the multi handle --- */
+
+static int on_socket(CURL *easy, curl_socket_t fd, int what, void *ctx, void *socket_ctx)
+{
+    const struct http_client *c = ctx;
+    struct epoll_event event = {.data.fd = fd};
+    (void)easy, (void)socket_ctx;
+    event.events = (what & CURL_POLL_IN ? EPOLLIN : 0) | (what & CURL_POLL_OUT ? EPOLLOUT : 0);
+    if (what == CURL_POLL_REMOVE)
+        epoll_ctl(c->epoll, EPOLL_CTL_DEL, fd, NULL);
+    else if (epoll_ctl(c->epoll, EPOLL_CTL_ADD, fd, &event) && errno == EEXIST)
+        epoll_ctl(c->epoll, EPOLL_CTL_MOD, fd, &event);
+    return 0; /* -1 would abort all transfers; one whose socket is not watched runs into its timeout */
+}
+
+static int on_timer(CURLM *multi, long timeout_ms, void *ctx)
+{
+    struct http_client *c = ctx;
+    (void)multi;
+    c->timer_ms = timeout_ms < 0 ? NEVER : now_ms() + timeout_ms;
+    return 0;
+}
+
+static bool open_multi(struct http_client *c)
+{
+    if (c->multi || !(c->multi = c->curl.multi_init()))
+        return c->multi != NULL;
+    c->curl.multi_setopt(c->multi, CURLMOPT_SOCKETFUNCTION, on_socket);
+    c->curl.multi_setopt(c->multi, CURLMOPT_SOCKETDATA, c);
+    c->curl.multi_setopt(c->multi, CURLMOPT_TIMERFUNCTION, on_timer);
+    c->curl.multi_setopt(c->multi, CURLMOPT_TIMERDATA, c);
+    return true;
+}
+
+static void close_multi(struct http_client *c)
+{
+    if (c->multi)
+        c->curl.multi_cleanup(c->multi);
+    c->multi = NULL;
+    c->timer_ms = c->idle_ms = NEVER;
+}
+
+static void start(struct http_client *c, struct http_transfer *t)
+{
+    CURLcode err = CURLE_OUT_OF_MEMORY;
+    if (c->load_error[0]) {
+        FAIL(t, "io", "%s", c->load_error);
+    } else if (open_multi(c) && (t->easy = c->curl.easy_init())) {
+        c->running++;
+        c->idle_ms = NEVER;
+        err = set_options(&c->curl, t);
+        if (!err && c->curl.multi_add_handle(c->multi, t->easy))
+            err = CURLE_FAILED_INIT;
+    }
+    if (err)
+        finish(c, t, err);
+}
+
+static void act(struct http_client *c, curl_socket_t fd, int what)
+{
+    int count;
+    c->curl.multi_socket_action(c->multi, fd, what, &count);
+    for (const CURLMsg *done; (done = c->curl.multi_info_read(c->multi, &count));) {
+        char *t = NULL;
+        c->curl.easy_getinfo(done->easy_handle, CURLINFO_PRIVATE, &t);
+        finish(c, (struct http_transfer *)(void *)t, done->data.result);
+    }
+}
+
+/* --- the thread --- */
+
+/* The library is never unloaded: the threads of its abandoned name lookups may outlive the client. */
+static void load(struct http_client *c)
+{
+    void *library = dlopen(LIBRARY, RTLD_NOW | RTLD_LOCAL);
+    bool found = library != NULL;
+#define FIND(name) found = found && (*(void **)&c->curl.name = dlsym(library, "curl_" #name));
+    FUNCTIONS(FIND)
+#undef FIND
+    if (!found)
+        snprintf(c->load_error, sizeof c->load_error, "libcurl is needed (Debian: libcurl4): %s", dlerror());
+    else if (c->curl.global_init(CURL_GLOBAL_DEFAULT))
+        snprintf(c->load_error, sizeof c->load_error, "libcurl could not be initialised");
+}
+
+enum queue_state { QUEUE_EMPTY, QUEUE_MORE, QUEUE_CLOSED };
+
+static enum queue_state serve_queue(struct http_client *c)
+{
+    for (int i = 0; i < BATCH; i++) {
+        pthread_mutex_lock(&c->lock);
+        struct list *node = list_pop_front(&c->queue);
+        struct http_transfer *t = node ? list_entry(node, struct http_transfer, queued) : NULL;
+        bool is_cancelled = t && t->is_cancelled, stopping = c->stopping;
+        pthread_mutex_unlock(&c->lock);
+        if (!t)
+            return stopping ? QUEUE_CLOSED : QUEUE_EMPTY;
+        if (is_cancelled) {
+            stop(c, t);
+            free_transfer(t);
+        } else {
+            start(c, t);
+        }
+    }
+    return QUEUE_MORE;
+}
+
+static void serve_sockets(struct http_client *c, bool may_wait)
+{
+    struct epoll_event events[BATCH];
+    int64_t due = c->timer_ms < c->idle_ms ? c->timer_ms : c->idle_ms, now = now_ms();
+    int timeout_ms = !may_wait || due <= now ? 0 : due - now > INT32_MAX ? -1 : (int)(due - now);
+    int count = epoll_wait(c->epoll, events, BATCH, timeout_ms);
+    for (int i = 0; i < count; i++) {
+        uint32_t is = events[i].events;
+        eventfd_t ignored;
+        if (events[i].data.fd == c->wake)
+            eventfd_read(c->wake, &ignored);
+        else
+            act(c, events[i].data.fd,
+                (is & ~EPOLLOUT ? CURL_CSELECT_IN : 0) | (is & EPOLLOUT ? CURL_CSELECT_OUT : 0));
+    }
+    now = now_ms();
+    if (c->timer_ms <= now) {
+        c->timer_ms = NEVER;
+        act(c, CURL_SOCKET_TIMEOUT, 0);
+    }
+    if (c->idle_ms <= now)
+        close_multi(c);
+}
+
+static void *run(void *arg)
+{
+    struct http_client *c = arg;
+    (void)pthread_setname_np(pthread_self(), "dozor http");
+    load(c);
+    for (enum queue_state queue; (queue = serve_queue(c)) != QUEUE_CLOSED;)
+        serve_sockets(c, queue == QUEUE_EMPTY);
+    ASSERT(c->running == 0);
+    close_multi(c);
+    return NULL;
+}
+
+/* --- the owner's side --- */
+
+static void free_client(struct http_client *c)
+{
+    if (c->epoll >= 0)
+        close(c->epoll);
+    if (c->wake >= 0)
+        close(c->wake);
+    pthread_mutex_destroy(&c->lock);
+    mem_free(c);
+}
+
+int http_client_new(struct http_client **out)
+{
+    struct http_client *c = mem_zalloc(1, sizeof *c);
+    if (!c)
+        return ERR_NOMEM;
+    pthread_mutex_init(&c->lock, NULL);
+    list_init(&c->queue);
+    c->timer_ms = c->idle_ms = NEVER;
+    c->epoll = epoll_create1(EPOLL_CLOEXEC);
+    c->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    struct epoll_event event = {.events = EPOLLIN, .data.fd = c->wake};
+    if (epoll_ctl(c->epoll, EPOLL_CTL_ADD, c->wake, &event) || pthread_create(&c->thread, NULL, run, c)) {
+        free_client(c);
+        return ERR_IO;
+    }
+    *out = c;
+    return 0;
+}
+
+void http_client_delete(struct http_client *c)
+{
+    if (!c)
+        return;
+    pthread_mutex_lock(&c->lock);
+    c->stopping = true;
+    pthread_mutex_unlock(&c->lock);
+    eventfd_write(c->wake, 1);
+    pthread_join(c->thread, NULL);
+    free_client(c);
+}
+
+/* Releases the lock. The thread empties the queue before it sleeps, so only the first entry has to wake it. */
+static void enqueue_and_unlock(struct http_client *c, struct http_transfer *t)
+{
+    bool is_first = list_empty(&c->queue);
+    list_remove(&t->queued);
+    list_push_back(&c->queue, &t->queued);
+    pthread_mutex_unlock(&c->lock);
+    if (is_first)
+        eventfd_write(c->wake, 1);
+}
+
+int http_transfer_new(struct http_transfer **out, struct http_client *c, const struct http_outbound *request,
+                      void (*finished)(void *ctx), void *ctx)
+{
+    struct http_outbound r = *request;
+    const char **strings[] = {&r.headers, &r.url, &r.method, &r.ca_file, &r.cert_file, &r.key_file};
+    size_t count = sizeof strings / sizeof strings[0], size = r.body_len;
+    for (size_t i = 0; i < count; i++)
+        size += *strings[i] ? strlen(*strings[i]) + 1 : 0;
+    struct http_transfer *t = mem_alloc(sizeof *t + size);
+    if (!t)
+        return ERR_NOMEM;
+    *t = (struct http_transfer){.client = c, .finished = finished, .ctx = ctx};
+    char *end = t->strings;
+    for (size_t i = 0; i < count; i++) {
+        if (*strings[i]) {
+            *strings[i] = strcpy(end, *strings[i]);
+            end += strlen(end) + 1;
+        }
+    }
+    if (r.body)
+        r.body = memcpy(end, r.body, r.body_len);
+    t->request = r;
+    t->result.message = t->message;
+    buf_init(&t->result.head);
+    buf_init(&t->result.body);
+    list_init(&t->queued);
+    *out = t;
+    pthread_mutex_lock(&c->lock);
+    enqueue_and_unlock(c, t);
+    return 0;
+}
+
+void http_transfer_delete(struct http_transfer *t)
+{
+    struct http_client *c = t->client;
+    pthread_mutex_lock(&c->lock);
+    if (!t->is_finished) {
+        t->is_cancelled = true;
+        enqueue_and_unlock(c, t);
+        return;
+    }
+    pthread_mutex_unlock(&c->lock);
+    free_transfer(t);
+}
+
+const struct http_result *http_transfer_result(struct http_transfer *t)
+{
+    pthread_mutex_lock(&t->client->lock);
+    bool is_finished = t->is_finished;
+    pthread_mutex_unlock(&t->client->lock);
+    return is_finished ? &t->result : NULL;
+}

@@ -1,0 +1,58 @@
+/* http_client.h - outbound HTTP and HTTPS requests, by libcurl's multi interface on a thread of the client's own.
+ * Loading libcurl, TLS handshakes and decompression take milliseconds each, so none of them runs on a worker.
+ * Owns:    the thread, its connections, and a copy of every request until http_transfer_delete.
+ * Threads: one thread calls the functions. `finished` runs on the client's thread, once at most, and never after
+ *          http_transfer_delete.
+ * Fails:   ERR_NOMEM; ERR_IO when there is no descriptor or thread to be had. A request that fails has a result
+ *          that says why. */
+#ifndef NET_HTTP_CLIENT_H
+#define NET_HTTP_CLIENT_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#include "base/buf.h"
+
+struct http_client;
+struct http_transfer;
+
+/* One request. Redirects are not followed, and there is no timeout: the caller deletes a transfer that is late. */
+struct http_outbound {
+    const char *url;
+    const char *method;
+    const char *headers; /* header lines as libcurl takes them, each ended by "\n" */
+    const char *body;    /* NULL: none */
+    size_t body_len;
+    const char *ca_file; /* NULL: the system's certificates */
+    const char *cert_file;
+    const char *key_file;
+    size_t max_body_bytes; /* of the response, after decompression */
+    bool public_only;
+};
+
+struct http_result {
+    const char *error; /* NULL, or the code that Lua sees: "timeout", "connect_failed", "tls_failed", ... */
+    const char *message;
+    long status;
+    struct buf head; /* the status line and the header lines, as they were received */
+    struct buf body;
+    char *location; /* the absolute URL that a redirect points to, or NULL */
+};
+
+int http_client_new(struct http_client **out);
+/* Closes all connections and joins the thread. Precondition: all transfers have been deleted. */
+void http_client_delete(struct http_client *c);
+
+/* Copies the request. `finished` may not wait, nor call a function of this header. */
+int http_transfer_new(struct http_transfer **out, struct http_client *c, const struct http_outbound *request,
+                      void (*finished)(void *ctx), void *ctx);
+/* Cancels a transfer that is still running, and closes its connection. Does not wait. */
+void http_transfer_delete(struct http_transfer *t);
+/* Valid until http_transfer_delete; NULL while the transfer is running. */
+const struct http_result *http_transfer_result(struct http_transfer *t);
+
+/* False for the IPv4 and IPv6 addresses that are not reachable from the internet: loopback, private, link-local,
+ * multicast and the other special-purpose ranges of RFC 6890. Also false for a string that is not an address. */
+bool http_address_is_public(const char *address);
+
+#endif

@@ -1,0 +1,333 @@
+/* Descriptors are watched by an epoll instance of our own, one event at a time (EPOLLONESHOT), and libuv watches
+ * only that. They belong to foreign libraries, which close them without notice: libuv would abort on that. */
+#include "vm/lib_io.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <unistd.h>
+
+#include "base/alloc.h"
+#include "base/err.h"
+#include "net/http_client.h"
+#include "net/lookup.h"
+#include "sched/sched.h"
+#include "vm/ending.h"
+#include "vm/error.h"
+#include "vm/ident.h"
+#include "vm/lib.h"
+#include "vm/lib_wait.h"
+#include "vm/state.h"
+
+#define EVENTS 256 /* taken from epoll in one round */
+
+/* A process and the token of its `await`. */
+struct waiter {
+    struct pid pid;
+    uint64_t token;
+};
+
+struct vm_io {
+    struct vm *vm;
+    int epoll;
+    uv_poll_t poll;
+    struct waiter *waiters; /* by descriptor: the latest process that has waited for it */
+    size_t waiter_count;
+    uv_async_t async;
+    pthread_mutex_t lock;
+    struct list finished;     /* jobs whose process is to be woken; under the lock */
+    struct http_client *http; /* NULL before the first request */
+};
+
+/* A lookup or a request. Lua holds it as a light userdata, and calls job_delete exactly once. */
+struct job {
+    struct vm_io *io;
+    struct list node;
+    struct waiter waiter;
+    struct lookup *lookup;
+    struct http_transfer *transfer;
+};
+
+/* --- the loop --- */
+
+static void on_ready(uv_poll_t *poll, int status, int what)
+{
+    struct vm_io *io = poll->data;
+    struct epoll_event events[EVENTS];
+    (void)status, (void)what;
+    int count = epoll_wait(io->epoll, events, EVENTS, 0);
+    for (int i = 0; i < count; i++) {
+        const struct waiter *w = &io->waiters[events[i].data.fd];
+        vm_wake(io->vm, w->pid, w->token);
+    }
+}
+
+static void on_finished(uv_async_t *async)
+{
+    struct vm_io *io = async->data;
+    pthread_mutex_lock(&io->lock);
+    for (struct list *node; (node = list_pop_front(&io->finished));) {
+        const struct waiter *w = &list_entry(node, struct job, node)->waiter;
+        vm_wake(io->vm, w->pid, w->token);
+    }
+    pthread_mutex_unlock(&io->lock);
+}
+
+static struct vm_io *io_of(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    if (vm->io)
+        return vm->io;
+    if (vm->shared->simulation || !vm->thread->sched)
+        vm_raise(L, ERR_SIMULATION, "the network is not available under the simulator");
+    uv_loop_t *loop = &worker_of_thread(vm->thread)->loop;
+    struct vm_io *io = zalloc_must(1, sizeof *io);
+    io->epoll = epoll_create1(EPOLL_CLOEXEC);
+    if (io->epoll < 0) {
+        int err = errno;
+        mem_free(io);
+        vm_raise(L, ERR_IO, "cannot wait for the network: %s", strerror(err));
+    }
+    io->vm = vm;
+    pthread_mutex_init(&io->lock, NULL);
+    list_init(&io->finished);
+    ASSERT(uv_poll_init(loop, &io->poll, io->epoll) == 0 &&
+           uv_async_init(loop, &io->async, on_finished) == 0);
+    io->poll.data = io->async.data = io;
+    uv_poll_start(&io->poll, UV_READABLE, on_ready);
+    return vm->io = io;
+}
+
+static void on_closed(uv_handle_t *handle)
+{
+    struct vm_io *io = handle->data;
+    handle->data = NULL;
+    if (io->poll.data || io->async.data)
+        return;
+    pthread_mutex_destroy(&io->lock);
+    mem_free(io->waiters);
+    mem_free(io);
+}
+
+void lib_io_close(struct vm *vm)
+{
+    struct vm_io *io = vm->io;
+    if (!io)
+        return;
+    vm->io = NULL;
+    http_client_delete(io->http);
+    uv_close((uv_handle_t *)&io->poll, on_closed);
+    uv_close((uv_handle_t *)&io->async, on_closed);
+    close(io->epoll);
+}
+
+static struct waiter waiter_of(lua_State *L)
+{
+    return (struct waiter){vm_self(L)->pid, (uint64_t)luaL_checknumber(L, 1)};
+}
+
+/* --- descriptors --- */
+
+static void reserve_waiter(lua_State *L, struct vm_io *io, size_t fd)
+{
+    if (fd < io->waiter_count)
+        return;
+    size_t count = 2 * fd + 1;
+    struct waiter *waiters = mem_realloc(io->waiters, count * sizeof *waiters);
+    if (!waiters)
+        vm_raise(L, ERR_NOMEM, "out of memory");
+    io->waiters = waiters;
+    io->waiter_count = count;
+}
+
+/* io_watch(token, fd, events): ends the `await` when the descriptor has one of these events of poll(2). */
+static int io_watch(lua_State *L)
+{
+    struct vm_io *io = io_of(L);
+    struct waiter waiter = waiter_of(L);
+    int fd = (int)luaL_checkinteger(L, 2);
+    struct epoll_event event = {.events = (uint32_t)luaL_checkinteger(L, 3) | EPOLLONESHOT, .data.fd = fd};
+    luaL_argcheck(L, fd >= 0, 2, "a descriptor");
+    reserve_waiter(L, io, (size_t)fd);
+    io->waiters[fd] = waiter;
+    if (epoll_ctl(io->epoll, EPOLL_CTL_MOD, fd, &event) == 0)
+        return 0;
+    if (epoll_ctl(io->epoll, EPOLL_CTL_ADD, fd, &event))
+        return vm_raise(L, ERR_IO, "cannot wait for descriptor %d: %s", fd, strerror(errno));
+    return 0;
+}
+
+/* --- jobs --- */
+
+/* On the job's thread. */
+static void post(void *ctx)
+{
+    struct job *job = ctx;
+    pthread_mutex_lock(&job->io->lock);
+    list_push_back(&job->io->finished, &job->node);
+    pthread_mutex_unlock(&job->io->lock);
+    uv_async_send(&job->io->async);
+}
+
+static struct job *new_job(lua_State *L)
+{
+    struct job job = {.io = io_of(L), .waiter = waiter_of(L)};
+    struct job *made = memcpy(alloc_must(sizeof job), &job, sizeof job);
+    list_init(&made->node);
+    return made;
+}
+
+static int push_job(lua_State *L, struct job *job, int err)
+{
+    if (err) {
+        mem_free(job);
+        return vm_raise(L, err, "cannot start a network request: out of memory, threads or descriptors");
+    }
+    lua_pushlightuserdata(L, job);
+    return 1;
+}
+
+/* job_delete(job): cancels it, if it is still running. */
+static int job_delete(lua_State *L)
+{
+    struct job *job = lua_touserdata(L, 1);
+    if (job->transfer)
+        http_transfer_delete(job->transfer);
+    lookup_delete(job->lookup);
+    pthread_mutex_lock(&job->io->lock);
+    list_remove(&job->node);
+    pthread_mutex_unlock(&job->io->lock);
+    mem_free(job);
+    return 0;
+}
+
+/* lookup_start(token, host, with_name) -> job */
+static int lookup_start(lua_State *L)
+{
+    const char *host = luaL_checkstring(L, 2);
+    struct job *job = new_job(L);
+    return push_job(L, job,
+                    (lua_toboolean(L, 3) ? lookup_new_named : lookup_new)(&job->lookup, host, post, job));
+}
+
+/* lookup_result(job) -> the list of addresses and the host's name; or nil and the system's reason */
+static int lookup_result(lua_State *L)
+{
+    const struct job *job = lua_touserdata(L, 1);
+    const char *why;
+    const struct addrinfo *a = lookup_addresses(job->lookup, &why);
+    if (!a) {
+        lua_pushnil(L);
+        lua_pushstring(L, why);
+        return 2;
+    }
+    lua_newtable(L);
+    for (int count = 0; a; a = a->ai_next) {
+        char address[NI_MAXHOST];
+        if (getnameinfo(a->ai_addr, a->ai_addrlen, address, sizeof address, NULL, 0, NI_NUMERICHOST))
+            continue;
+        lua_pushstring(L, address);
+        lua_rawseti(L, -2, ++count);
+    }
+    lua_pushstring(L, lookup_name(job->lookup));
+    return 2;
+}
+
+/* http_start(token, url, method, headers, body, ca_file, cert_file, key_file, max_body_bytes, public_only) -> job */
+static int http_start(lua_State *L)
+{
+    struct http_outbound request = {
+        .url = luaL_checkstring(L, 2),
+        .method = luaL_checkstring(L, 3),
+        .headers = luaL_checkstring(L, 4),
+        .ca_file = lua_tostring(L, 6),
+        .cert_file = lua_tostring(L, 7),
+        .key_file = lua_tostring(L, 8),
+        .max_body_bytes = (size_t)luaL_checknumber(L, 9),
+        .public_only = lua_toboolean(L, 10),
+    };
+    request.body = lua_tolstring(L, 5, &request.body_len);
+    struct job *job = new_job(L);
+    int err = job->io->http ? 0 : http_client_new(&job->io->http);
+    return push_job(L, job,
+                    err ? err : http_transfer_new(&job->transfer, job->io->http, &request, post, job));
+}
+
+static void push_bytes(lua_State *L, const struct buf *b)
+{
+    lua_pushlstring(L, b->len ? (const char *)b->data : "", b->len);
+}
+
+/* http_result(job) -> status, head, body, location; or nil, code, message */
+static int http_result(lua_State *L)
+{
+    const struct job *job = lua_touserdata(L, 1);
+    const struct http_result *result = http_transfer_result(job->transfer);
+    ASSERT(result);
+    if (result->error) {
+        lua_pushnil(L);
+        lua_pushstring(L, result->error);
+        lua_pushstring(L, result->message);
+        return 3;
+    }
+    lua_pushinteger(L, result->status);
+    push_bytes(L, &result->head);
+    push_bytes(L, &result->body);
+    lua_pushstring(L, result->location);
+    return 4;
+}
+
+/* --- the end of a process --- */
+
+struct at_end {
+    struct pid pid;
+    int function; /* a reference in the registry */
+};
+
+static int call_at_end(lua_State *L)
+{
+    const struct at_end *hook = lua_touserdata(L, 1);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, hook->function);
+    luaL_unref(L, LUA_REGISTRYINDEX, hook->function);
+    vm_push_pid(L, hook->pid);
+    lua_call(L, 1, 0);
+    return 0;
+}
+
+static void process_ended(struct vm *vm, void *hook)
+{
+    int top = lua_gettop(vm->L);
+    if (lua_checkstack(vm->L, 8))
+        (void)lua_cpcall(vm->L, call_at_end, hook);
+    lua_settop(vm->L, top);
+    mem_free(hook);
+}
+
+/* at_end(fn): calls fn(pid) in the running process's last moment. It cannot wait, and its errors are ignored. */
+static int at_end(lua_State *L)
+{
+    struct pid pid = vm_self(L)->pid;
+    luaL_checktype(L, 1, LUA_TFUNCTION);
+    lua_settop(L, 1);
+    int function = luaL_ref(L, LUA_REGISTRYINDEX);
+    struct at_end *hook = mem_alloc(sizeof *hook);
+    if (hook)
+        *hook = (struct at_end){pid, function};
+    if (hook && vm_at_end(vm_state(L), pid, process_ended, hook) == 0)
+        return 0;
+    mem_free(hook);
+    luaL_unref(L, LUA_REGISTRYINDEX, function);
+    return vm_raise(L, ERR_NOMEM, "out of memory");
+}
+
+const luaL_Reg lib_io[] = {
+    {"io_watch", io_watch},
+    {"job_delete", job_delete},
+    {"lookup_start", lookup_start},
+    {"lookup_result", lookup_result},
+    {"http_start", http_start},
+    {"http_result", http_result},
+    {"at_end", at_end},
+    {NULL, NULL},
+};

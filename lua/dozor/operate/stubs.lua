@@ -1,0 +1,287 @@
+--- stubs.lua - `test.stub` and `test.http`: replaces modules on every worker of every node with proxies,
+--- whose functions run in the Lua state of the test.
+---
+--- The test publishes a description of each stub. Simulated nodes read it from a file that they all share, so
+--- a node that starts later has it before it loads any code. With the real clock there is one node, and the
+--- description is one of its settings. Either way a worker applies it in `settings.catch_up`.
+
+local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
+local cluster = require "dozor.cluster"
+local http_client = require "dozor.runtime.http_client"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+local settings = require "dozor.runtime.settings"
+local sim_file = require "dozor.store.sim_file"
+local spawn = require "dozor.runtime.spawn"
+
+local M = {}
+
+local SERVER = "dozor.stubs" -- the registered name of the process that runs the functions
+local HTTP = "" -- the stub that holds the handler of test.http; no module has this name
+
+local function pack(...) return { n = select("#", ...), ... } end
+
+--- How a value travels: as a copy, or as the number under which the test's Lua state holds it.
+---@class dozor.operate.Shape
+---@field value? any a value without functions
+---@field fn? integer a function
+---@field object? integer a table with functions in it
+---@field fields? table<any, dozor.operate.Shape> of the object, unless it was described already
+
+-- ---------------------------------------------------------------------------------------- the test's side --
+
+local held, stubs, server = {}, {}, nil
+
+--- A table's own fields and those it inherits, without metamethods.
+local function fields_of(object)
+  local fields, meta = {}, getmetatable(object)
+  if type(meta) == "table" and type(meta.__index) == "table" and meta.__index ~= object then
+    fields = fields_of(meta.__index)
+  end
+  for key, value in pairs(object) do
+    if not tostring(key):find "^__" then fields[key] = value end
+  end
+  return fields
+end
+
+local function has_functions(value, seen)
+  if type(value) ~= "table" or seen[value] then return type(value) == "function" end
+  seen[value] = true
+  for _, field in pairs(fields_of(value)) do
+    if has_functions(field, seen) then return true end
+  end
+  return false
+end
+
+local function export(value, numbers)
+  if not has_functions(value, {}) then return { value = value } end
+  if numbers[value] then return { object = numbers[value] } end
+  held[#held + 1] = value
+  if type(value) == "function" then return { fn = #held } end
+  local shape = { object = #held, fields = {} }
+  numbers[value] = #held
+  for key, field in pairs(fields_of(value)) do
+    shape.fields[key] = export(field, numbers)
+  end
+  return shape
+end
+
+local function run(msg, from)
+  for position, number in pairs(msg.objects) do
+    msg.args[position] = held[number]
+  end
+  local results = pack(pcall(held[msg.fn], unpack(msg.args, 1, msg.args.n)))
+  for i = 1, results.n do
+    results[i] = export(results[i], {})
+  end
+  local ok, err = pcall(process.reply, from, results)
+  if not ok then process.reply(from, { n = 2, { value = false }, { value = err } }) end
+end
+
+--- Each call gets a process of its own, because a stub may sleep to play a slow service.
+local serving = {
+  init = function() return {} end,
+  handle_call = function(msg, _, from)
+    process.spawn(function() run(msg, from) end)
+    return process.NOREPLY
+  end,
+}
+
+-- ------------------------------------------------------------------------------------------- the proxies --
+
+local numbers = setmetatable({}, { __mode = "k" }) -- proxy table -> the number of its object
+local import
+
+--- Calls a function of the test. Returns what pcall returned there.
+local function call(node, fn, timeout_ms, ...)
+  local args, objects = pack(...), {}
+  for i = 1, args.n do
+    if numbers[args[i]] then
+      objects[i], args[i] = numbers[args[i]], nil
+    end
+  end
+  local dest = node and { name = SERVER, node = node } or SERVER
+  local results = process.call(dest, { fn = fn, args = args, objects = objects }, timeout_ms)
+  for i = 1, results.n do
+    results[i] = import(results[i], node, {})
+  end
+  return unpack(results, 1, results.n)
+end
+
+local function unwrap(ok, ...)
+  if not ok then error((...), 0) end
+  return ...
+end
+
+function import(shape, node, objects)
+  if shape.fn then
+    return function(...) return unwrap(call(node, shape.fn, "infinity", ...)) end
+  end
+  if not shape.object then return shape.value end
+  local object = objects[shape.object] or {}
+  objects[shape.object], numbers[object] = object, shape.object
+  for key, field in pairs(shape.fields or {}) do
+    object[key] = import(field, node, objects)
+  end
+  return object
+end
+
+-- -------------------------------------------------------------------------------------- replacing modules --
+
+local active = {} -- name -> { value = its proxy, is_local = the stub was made on this node }
+local undo = {} -- functions that put the real modules back, oldest first
+local stand_ins = {} -- name -> the table that `require` returned while the real module was not loaded
+
+local function set_fields(target, fields, meta)
+  for key in pairs(target) do
+    rawset(target, key, nil)
+  end
+  for key, value in pairs(fields) do
+    rawset(target, key, value)
+  end
+  debug.setmetatable(target, meta)
+end
+
+local function copy(fields)
+  local result = {}
+  for key, value in pairs(fields) do
+    result[key] = value
+  end
+  return result
+end
+
+local function current(name) return active[name] and active[name].value or require(name) end
+
+--- Modules are changed in place, because behaviours keep them in locals and stay loaded from test to test.
+--- For the same reason each function looks up the current stub when it is called.
+local function patch(target, name, base)
+  local fields, meta, proxy = copy(target), debug.getmetatable(target), active[name].value
+  undo[#undo + 1] = function()
+    set_fields(target, fields, meta)
+    numbers[target] = nil
+  end
+  for key, value in pairs(proxy) do
+    base[key] = type(value) ~= "function" and value
+      or type(value) == "function" and function(...) return current(name)[key](...) end
+  end
+  set_fields(target, base)
+  numbers[target] = numbers[proxy]
+end
+
+local function replace_module(name)
+  local real, proxy = package.loaded[name], active[name].value
+  undo[#undo + 1] = function() package.loaded[name] = real end
+  if type(proxy) == "function" then
+    package.loaded[name] = function(...) return current(name)(...) end
+    return
+  end
+  stand_ins[name] = stand_ins[name]
+    or setmetatable({}, { __index = function(_, k) return require(name)[k] end })
+  patch(stand_ins[name], name, {})
+  if type(real) ~= "table" then
+    package.loaded[name] = stand_ins[name]
+  elseif real ~= stand_ins[name] then
+    patch(real, name, {})
+  end
+end
+
+--- A behaviour keeps the callbacks and client functions that the stub does not have.
+local function replace_behavior(name)
+  local behavior = type(active[name].value) == "table" and behaviors.get(name)
+  if type(behavior) == "table" then patch(behavior, name, copy(behavior)) end
+end
+
+--- Applies one published entry to this Lua state; an entry without a name removes all stubs. In a simulation
+--- whose nodes each make a stub, a node uses its own.
+---@param entry { name?: string, node?: string, shape?: dozor.operate.Shape }
+function M.apply(entry)
+  local name, is_local = entry.name, entry.node == core.node()
+  if not name then
+    for i = #undo, 1, -1 do
+      undo[i]()
+    end
+    active, undo, http_client.handler = {}, {}, nil
+  elseif is_local or not (active[name] and active[name].is_local) then
+    local node = not is_local and entry.node or nil
+    active[name] = { value = import(entry.shape, node, {}), is_local = is_local }
+    if name == HTTP then
+      http_client.handler = function(timeout_ms, sent) return call(node, entry.shape.fn, timeout_ms, sent) end
+    else
+      replace_module(name)
+      replace_behavior(name)
+    end
+  end
+end
+
+local unread = {}
+local file = core.simulated and sim_file.open("stubs", function(entry) unread[#unread + 1] = entry end)
+
+--- Applies what the simulated nodes have published since the last call.
+function M.catch_up()
+  file:catch_up()
+  while unread[1] do
+    M.apply(table.remove(unread, 1))
+  end
+end
+
+-- --------------------------------------------------------------------------------------------- publishing --
+
+--- The entry point "@stubs". It makes its worker catch up, and with `all` the node's other workers, too.
+---@param all? boolean
+function M.refresh(all)
+  settings.catch_up()
+  for _, worker in ipairs(all and request.ask(core.system(), request.STATS_HOST).workers or {}) do
+    pcall(spawn.hidden, "@stubs", {}, { worker = worker.index }) -- an extra worker may have ended meanwhile
+  end
+end
+
+local function refresh_node(id)
+  local ref = process.monitor(spawn.hidden("@stubs", { true }, { node = id }))
+  process.receive(nil, function(msg) return type(msg) == "table" and msg.ref == ref end)
+end
+
+local published = 0
+
+--- Under `dozor sim` other nodes may be unreachable, and catch up when they next load code.
+local function publish(entry)
+  published = published + 1
+  if file then
+    file:add(entry, true)
+  else
+    core.set_everywhere(("stub:%s %d"):format(core.self(), published), entry)
+  end
+  M.refresh(true)
+  for _, node in ipairs(package.loaded["dozor.operate.test_runner"] and cluster.nodes() or {}) do
+    if node.id ~= core.node() then pcall(refresh_node, node.id) end
+  end
+end
+
+--- Replaces a module, or with `name` nil answers HTTP requests, until `clear`. Waits.
+---@param name string?
+---@param value table|function
+function M.set(name, value)
+  if not (server and process.alive(server)) then
+    server = spawn.hidden(serving)
+    process.register(SERVER, server)
+  end
+  name = name or HTTP
+  stubs[name] = export(value, {})
+  publish { name = name, node = core.node(), shape = stubs[name] }
+end
+
+--- Publishes the stubs again: the node has got a new id by joining a cluster.
+function M.republish()
+  for name, shape in pairs(stubs) do
+    publish { name = name, node = core.node(), shape = shape }
+  end
+end
+
+--- Removes all stubs.
+function M.clear()
+  if not next(stubs) then return end
+  held, stubs = {}, {}
+  publish {}
+end
+
+return M

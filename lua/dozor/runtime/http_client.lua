@@ -1,0 +1,272 @@
+--- http_client.lua - `dozor.http.request`: validation, redirects and the response table. The transfer itself
+--- is made by core/net/http_client.c, or answered by `test.http`. Loaded on first use.
+
+local core = require "dozor.core"
+local check = require "dozor.check"
+local io = require "dozor.runtime.io"
+local settings = require "dozor.runtime.settings"
+
+local M = {}
+
+local TIMEOUT_MS, MAX_BODY_BYTES, MAX_REDIRECTS = 30000, 16 * 1024 * 1024, 10
+
+local OPTIONS = {
+  "url",
+  "method",
+  "headers",
+  "body",
+  "json",
+  "timeout_ms",
+  "max_body_bytes",
+  "max_redirects",
+  "public_only",
+  "ca_file",
+  "cert_file",
+  "key_file",
+}
+local TOKEN = "^[%w!#$%%&'*+.^_`|~-]+$" -- RFC 9110, 5.6.2
+local HAS_BODY = { POST = true, PUT = true, PATCH = true }
+local REDIRECTS = { [301] = true, [302] = true, [303] = true, [307] = true, [308] = true }
+local SYSTEM_CA_FILE = os.getenv "SSL_CERT_FILE"
+
+--- libcurl leaves out a header that has no value. It would otherwise label every body as a form, and wait for
+--- "100 Continue" before it sends a large one.
+local DEFAULT_HEADERS = { ["content-type"] = "", expect = "", ["user-agent"] = " dozor" }
+
+-- ----------------------------------------------------------------------------------------------- requests --
+
+--- "https://host:port", without credentials; nil unless the URL is a valid one of http or https.
+local function origin_of(url)
+  if url:find "[%c ]" then return nil end
+  local scheme, authority = url:match "^([hH][tT][tT][pP][sS]?://)([^/?#]+)"
+  return scheme and (scheme .. authority:match "[^@]*$"):lower()
+end
+
+local function header_value(name, value)
+  if type(value) == "number" then return tostring(value) end
+  if type(value) ~= "string" or value:find "[%z\r\n]" then
+    check.fail(("headers['%s']"):format(name), "a number, or a string without line breaks", value)
+  end
+  return value
+end
+
+local function read_headers(given)
+  local headers = {}
+  if given == nil then return headers end
+  if type(given) ~= "table" then check.fail("headers", "a table of names and values", given) end
+  for name, value in pairs(given) do
+    if type(name) ~= "string" or not name:find(TOKEN) then
+      check.fail("a key of headers", 'a header name, such as "content-type"', name)
+    end
+    headers[name:lower()] = header_value(name, value)
+  end
+  headers["content-length"] = nil -- it follows from the body
+  return headers
+end
+
+local function read_count(options, name, default)
+  local value = options[name]
+  if value == nil then return default end
+  if type(value) ~= "number" or not (value >= 0 and value < 2 ^ 53) or value % 1 ~= 0 then
+    check.fail(name, "an integer >= 0", value)
+  end
+  return value
+end
+
+local function read_path(options, name)
+  if options[name] ~= nil then check.text(name, options[name]) end
+  return options[name]
+end
+
+local function read_body(request, options)
+  local body, method = options.body, options.method
+  if body ~= nil and type(body) ~= "string" then check.fail("body", "a string (for a table: json)", body) end
+  if options.json ~= nil then
+    if body then check.fail("json", "left out when there is a body", options.json) end
+    body = core.json_encode(options.json)
+    request.headers["content-type"] = request.headers["content-type"] or "application/json"
+  end
+  if method == nil then method = body and "POST" or "GET" end
+  if type(method) ~= "string" or not method:find(TOKEN) then
+    check.fail("method", 'an HTTP method, such as "POST"', method)
+  end
+  request.method = method:upper()
+  if body and request.method == "HEAD" then check.fail("body", "left out of a HEAD request", body) end
+  request.body = body or HAS_BODY[request.method] and "" or nil
+end
+
+local function read_request(options)
+  if type(options) == "string" then options = { url = options } end
+  if type(options) ~= "table" then check.fail("request", "a URL or a table with a url", options) end
+  check.options("request", options, OPTIONS)
+  local origin = type(options.url) == "string" and origin_of(options.url)
+  if not origin then check.fail("url", "an http:// or https:// URL without spaces", options.url) end
+  if options.timeout_ms ~= nil then check.time("timeout_ms", options.timeout_ms) end
+  if options.public_only ~= nil and type(options.public_only) ~= "boolean" then
+    check.fail("public_only", "true or false", options.public_only)
+  end
+  local request = {
+    url = options.url,
+    origin = origin,
+    headers = read_headers(options.headers),
+    timeout_ms = options.timeout_ms == "infinity" and math.huge or options.timeout_ms or TIMEOUT_MS,
+    max_body_bytes = read_count(options, "max_body_bytes", MAX_BODY_BYTES),
+    max_redirects = read_count(options, "max_redirects", MAX_REDIRECTS),
+    public_only = options.public_only,
+    ca_file = read_path(options, "ca_file") or SYSTEM_CA_FILE,
+    cert_file = read_path(options, "cert_file"),
+    key_file = read_path(options, "key_file"),
+  }
+  read_body(request, options)
+  return request
+end
+
+--- Messages name only the origin: the path and the query of a webhook's URL are often secrets.
+local function fail(request, code, message)
+  error(
+    core.make_error(code, ("%s %s: %s"):format(request.method, request.origin, message), { code = code }),
+    0
+  )
+end
+
+local function fail_late(request)
+  fail(request, "timeout", ("no complete response within %g ms"):format(request.timeout_ms))
+end
+
+-- ---------------------------------------------------------------------------------------------- responses --
+
+local function parse_head(head)
+  local headers = {}
+  for name, value in head:gmatch "\n([^:%s]+):[ \t]*([^\r\n]*)" do
+    name, value = name:lower(), value:match "^.*[^ \t]" or ""
+    if name == "set-cookie" then -- cannot be joined: RFC 9110, 5.3
+      headers[name] = headers[name] or {}
+      table.insert(headers[name], value)
+    else
+      headers[name] = headers[name] and headers[name] .. ", " .. value or value
+    end
+  end
+  return headers
+end
+
+--- The decoded body, if it is labelled as JSON and is valid.
+local function json_of(headers, body)
+  local media_type = (headers["content-type"] or ""):match "^[^;%s]*"
+  if not body or not media_type:lower():find "[/+]json$" then return nil end
+  local ok, value = pcall(core.json_decode, body)
+  if ok then return value end
+end
+
+local function response_of(request, status, headers, body)
+  return { status = status, headers = headers, body = body, json = json_of(headers, body), url = request.url }
+end
+
+-- ------------------------------------------------------------------------------------------------ network --
+
+local function header_lines(headers)
+  local lines = ""
+  for name, value in pairs(headers) do
+    lines = lines .. name .. (value:find "%S" and ": " .. value or ";") .. "\n" -- ";": an empty value
+  end
+  for name, value in pairs(DEFAULT_HEADERS) do
+    if not headers[name] then lines = lines .. name .. ":" .. value .. "\n" end
+  end
+  return lines
+end
+
+local function transfer(request, deadline)
+  local outcome, status, head, body, location = io.run(
+    core.http_start,
+    core.http_result,
+    math.max(0, deadline - core.now()),
+    request.url,
+    request.method,
+    header_lines(request.headers),
+    request.body,
+    request.ca_file,
+    request.cert_file,
+    request.key_file,
+    request.max_body_bytes,
+    request.public_only
+  )
+  if outcome == "timeout" then fail_late(request) end
+  if outcome == "cannot_wait" then
+    fail(request, outcome, "a request cannot wait inside a sort, gsub, finaliser or callback")
+  end
+  return status, head, body, location
+end
+
+--- Changes the request as the Fetch standard does ("HTTP-redirect fetch").
+local function redirect(request, status, location)
+  local origin, headers = origin_of(location), request.headers
+  if not origin then fail(request, "connect_failed", "redirected to a URL that is not http or https") end
+  if status == 303 and request.method ~= "HEAD" or status < 303 and request.method == "POST" then
+    request.method, request.body, headers["content-type"], headers["content-encoding"] = "GET", nil, nil, nil
+  end
+  if origin ~= request.origin then
+    headers.authorization, headers["proxy-authorization"], headers.cookie, headers.host = nil, nil, nil, nil
+    request.cert_file, request.key_file = nil, nil
+  end
+  request.url, request.origin = location, origin
+end
+
+local function send(request)
+  local deadline = core.now() + request.timeout_ms
+  for redirects = 0, request.max_redirects do
+    local status, head, body, location = transfer(request, deadline)
+    if not status then
+      local code, message = head, body
+      fail(request, code == "bad_argument" and redirects > 0 and "connect_failed" or code, message)
+    end
+    if not (location and REDIRECTS[status] and request.max_redirects > 0) then
+      return response_of(request, status, parse_head(head), body)
+    end
+    redirect(request, status, location)
+  end
+  fail(request, "too_large", ("more redirects than max_redirects (%d)"):format(request.max_redirects))
+end
+
+-- -------------------------------------------------------------------------------------------------- tests --
+
+--- The function that calls the handler of `test.http`, while there is one. runtime/stubs.lua sets it.
+---@type fun(timeout_ms: number, request: table): boolean, any
+M.handler = nil
+
+local function fail_unanswered(request, why)
+  local how = "answer it with test.http(function(request) return { status = 200 } end)"
+  fail(request, "not_in_simulation", ("%s; %s"):format(why, how))
+end
+
+local function ask_handler(request)
+  local delivered, ok, reply = pcall(M.handler, request.timeout_ms, {
+    method = request.method,
+    url = request.url,
+    headers = request.headers,
+    body = request.body or "",
+    json = json_of(request.headers, request.body),
+  })
+  if not delivered and ok.code == "timeout" then fail_late(request) end
+  if not delivered then
+    fail(request, "connect_failed", "the handler of test.http is down: " .. ok.message)
+  end
+  if not ok then error(reply, 0) end
+  if not reply then fail_unanswered(request, "the handler of test.http returned no response") end
+  if #reply.body > request.max_body_bytes then
+    local message = "the response's body is larger than max_body_bytes (%d)"
+    fail(request, "too_large", message:format(request.max_body_bytes))
+  end
+  return response_of(request, reply.status, reply.headers, reply.body)
+end
+
+--- See `dozor.http.request`.
+---@param options string|dozor.ClientRequest
+---@return dozor.ClientResponse
+function M.request(options)
+  local request = read_request(options)
+  settings.catch_up()
+  if M.handler then return ask_handler(request) end
+  if core.simulated then fail_unanswered(request, "tests and simulations have no network") end
+  return send(request)
+end
+
+return M

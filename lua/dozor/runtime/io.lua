@@ -1,0 +1,190 @@
+--- io.lua - lets a process wait for a descriptor, a name lookup or an HTTP request, and releases what it
+--- holds when it ends. The HTTP client, LuaSocket and libpq are built on it. Loaded on first use.
+
+local core = require "dozor.core"
+local ffi = require "ffi"
+
+ffi.cdef [[
+typedef struct { int fd; short events, revents; } dozor_pollfd;
+int dozor_poll(dozor_pollfd *, unsigned long, int) __asm__("poll");
+int dozor_inet_pton(int, const char *, void *) __asm__("inet_pton");
+]]
+
+local M = {}
+
+--- The events of poll(2).
+M.READ, M.WRITE = 1, 4
+
+local AF_INET, AF_INET6 = 2, 10
+local EINTR = 4
+local WEAK_KEYS = { __mode = "k" }
+
+local C, huge = ffi.C, math.huge
+local await_token, await_park, result, watch = core.await_token, core.await_park, core.result, core.io_watch
+
+-- ---------------------------------------------------------------------------------------------- ownership --
+
+local owned = {} -- pid -> resource -> the function that releases it
+
+local function process_ended(pid)
+  local resources = owned[pid]
+  owned[pid] = nil
+  for resource, release in pairs(resources) do
+    pcall(release, resource)
+  end
+end
+
+--- What the running process owns. When it ends, `release(resource)` is called for each entry that is left; it
+--- cannot wait. The keys are weak, so a resource that is no longer referenced can be collected earlier.
+---@return table<any, fun(resource: any)> resources
+function M.resources()
+  local pid = core.self()
+  local resources = owned[pid]
+  if not resources then
+    resources = setmetatable({}, WEAK_KEYS)
+    core.at_end(process_ended)
+    owned[pid] = resources
+  end
+  return resources
+end
+
+-- ------------------------------------------------------------------------------------------------ waiting --
+
+--- The token for a wait, or nil where Lua cannot wait: in a sort, a finaliser or a callback.
+local function try_token()
+  local ok, token = pcall(await_token)
+  if ok then return token end
+  if token.code ~= "cannot_wait" then error(token, 0) end
+end
+
+--- True if the process was woken, false after the timeout. Nil if it turned out that it cannot wait, because
+--- its coroutine was resumed from such a place.
+local function park(token, timeout_ms)
+  await_park(token, timeout_ms < huge and timeout_ms or "infinity")
+  local ok, err = pcall(result)
+  if ok then return true end
+  if err.code == "timeout" then return false end
+  if err.code ~= "cannot_wait" then error(err, 0) end
+end
+
+--- poll(2), which blocks the worker unless the timeout is 0.
+---@param wanted table<integer, integer> descriptor -> events
+---@param timeout_ms number
+---@return table<integer, integer> ready descriptor -> events
+function M.poll(wanted, timeout_ms)
+  local count = 0
+  for _ in pairs(wanted) do
+    count = count + 1
+  end
+  local fds, i = ffi.new("dozor_pollfd[?]", count), 0
+  for fd, events in pairs(wanted) do
+    fds[i].fd, fds[i].events, i = fd, events, i + 1
+  end
+  local deadline = core.now() + timeout_ms
+  while C.dozor_poll(fds, count, timeout_ms < 2 ^ 31 and math.ceil(timeout_ms) or -1) < 0 do
+    if ffi.errno() ~= EINTR then error(core.make_error("io", "poll failed with errno " .. ffi.errno()), 0) end
+    timeout_ms = math.max(0, deadline - core.now())
+  end
+  local ready = {}
+  for j = 0, count - 1 do
+    if fds[j].revents ~= 0 then ready[fds[j].fd] = fds[j].revents end
+  end
+  return ready
+end
+
+---@class dozor.runtime.Waiter
+---@field token? number set during a wait: `core.await_wake(pid, token)` ends it early
+
+--- Waits until the descriptor may be ready: the caller tries its operation again, and may have to wait again.
+--- Only one process at a time may wait for a descriptor. Where Lua cannot wait, the call blocks.
+---@param fd integer
+---@param events integer READ, WRITE or their sum
+---@param timeout_ms number math.huge for none
+---@param waiter? dozor.runtime.Waiter
+---@return boolean woken false after the timeout
+function M.wait(fd, events, timeout_ms, waiter)
+  local token, woken = try_token(), nil
+  if token then
+    if waiter then waiter.token = token end
+    watch(token, fd, events)
+    woken = park(token, timeout_ms)
+  end
+  if woken == nil then return next(M.poll({ [fd] = events }, timeout_ms)) ~= nil end
+  return woken
+end
+
+--- The same for any of several descriptors.
+---@param wanted table<integer, integer> descriptor -> events
+---@param timeout_ms number
+---@param waiter dozor.runtime.Waiter
+---@return boolean woken
+function M.wait_any(wanted, timeout_ms, waiter)
+  local token, woken = try_token(), nil
+  if token then
+    waiter.token = token
+    for fd, events in pairs(wanted) do
+      watch(token, fd, events)
+    end
+    woken = park(token, timeout_ms)
+  end
+  if woken == nil then return next(M.poll(wanted, timeout_ms)) ~= nil end
+  return woken
+end
+
+--- Suspends the process; with 0, the worker's other processes get a turn.
+---@param ms number
+---@return boolean slept false where Lua cannot wait
+function M.sleep(ms)
+  local token = try_token()
+  if not token then return false end
+  core.sleep(ms < huge and ms or "infinity")
+  return (pcall(result))
+end
+
+-- --------------------------------------------------------------------------------------------------- jobs --
+
+local function finish(resources, job, ...)
+  resources[job] = nil
+  core.job_delete(job)
+  return ...
+end
+
+--- Runs a job of lib_io.c and returns "done" and its results; or "timeout"; or "cannot_wait". The job is
+--- cancelled when the process ends.
+---@param start function core.lookup_start or core.http_start, which gets the remaining arguments
+---@param read function core.lookup_result or core.http_result
+---@param timeout_ms number
+---@return "done"|"timeout"|"cannot_wait"
+function M.run(start, read, timeout_ms, ...)
+  local token = try_token()
+  if not token then return "cannot_wait" end
+  local resources = M.resources()
+  local job = start(token, ...)
+  resources[job] = core.job_delete
+  local woken = park(token, timeout_ms)
+  if woken then return finish(resources, job, "done", read(job)) end
+  return finish(resources, job, woken == false and "timeout" or "cannot_wait")
+end
+
+local address_bytes = ffi.new "uint8_t[16]"
+
+--- True for an IPv4 or IPv6 address, which needs no lookup.
+---@param host string
+function M.is_address(host)
+  return C.dozor_inet_pton(host:find(":", 1, true) and AF_INET6 or AF_INET, host, address_bytes) == 1
+end
+
+--- Resolves a host name with getaddrinfo(3), on a thread that nothing else has to wait for.
+---@param host string
+---@param timeout_ms number
+---@param with_name? boolean also find the canonical name; for an address, by a reverse lookup
+---@return string[]? addresses
+---@return string? name_or_reason without addresses: "timeout", "cannot_wait" or the system's message
+function M.resolve(host, timeout_ms, with_name)
+  if not with_name and M.is_address(host) then return { host } end
+  local outcome, addresses, detail = M.run(core.lookup_start, core.lookup_result, timeout_ms, host, with_name)
+  if outcome ~= "done" then return nil, outcome end
+  return addresses, detail
+end
+
+return M

@@ -1,0 +1,261 @@
+--- http_client_spec.lua - dozor.http.request against real servers, and against peers that misbehave.
+
+local dozor = require "dozor"
+local peers = require "peers"
+
+local request = dozor.http.request
+
+local function url_of(port, path) return ("http://127.0.0.1:%d%s"):format(port, path or "/") end
+
+local function response_text(status, headers, body)
+  return ("HTTP/1.1 %d X\r\n%sContent-Length: %d\r\n\r\n%s"):format(status, headers or "", #body, body)
+end
+
+--- Calls `on_request(connection, text)` for each complete request.
+local function server(on_request)
+  local received = {}
+  return peers.tcp(function(connection, bytes)
+    local text = (received[connection] or "") .. (bytes or "")
+    local head = text:find("\r\n\r\n", 1, true)
+    local is_complete = head and #text >= head + 3 + (text:sub(1, head):match "Content%-Length: (%d+)" or 0)
+    received[connection] = not is_complete and text or nil
+    if is_complete then on_request(connection, text) end
+  end)
+end
+
+local function answering(text)
+  return server(function(connection) connection:write(text) end)
+end
+
+--- The body of the response is the whole request. "/STATUS/URL" redirects.
+local function mirror()
+  return server(function(connection, text)
+    local status, location = text:match "^%u+ /(3%d%d)/(%S+)"
+    local redirect = status and response_text(status, ("Location: %s\r\n"):format(location), "")
+    connection:write(redirect or response_text(200, "", text))
+  end)
+end
+
+describe("a request", function()
+  it("to a URL is a GET, and any status is a result", function()
+    local headers = "X-Twice: a\r\nx-twice:  b \r\nSet-Cookie: a=1\r\nSet-Cookie: b=2\r\n"
+    local url = url_of((answering(response_text(503, headers, "bu\0sy"))))
+    equal(request(url), {
+      status = 503,
+      body = "bu\0sy",
+      url = url,
+      headers = { ["x-twice"] = "a, b", ["set-cookie"] = { "a=1", "b=2" }, ["content-length"] = "5" },
+    })
+    contains(request(url_of(mirror(), "/a?b=c")).body, "GET /a?b=c HTTP/1.1\r\n")
+  end)
+
+  it("sends its method, headers and body as they are", function()
+    local url, body = url_of((mirror())), ("\0\255"):rep(600000)
+    local sent =
+      request { method = "put", url = url, body = body, headers = { ["X-N"] = 7, empty = "" } }.body
+    contains(sent, "PUT / HTTP/1.1\r\n")
+    contains(sent, "\r\nx-n: 7\r\n")
+    contains(sent, "\r\nempty:\r\n")
+    truthy(sent:sub(-#body) == body, "the same body")
+    equal(sent:lower():match "content%-type" or sent:lower():match "expect", nil)
+    contains(request { method = "POST", url = url }.body, "\r\nContent-Length: 0\r\n")
+  end)
+
+  it("sends and receives JSON", function()
+    local sent = request { url = url_of((mirror())), json = { id = 7 } }.body
+    contains(sent, "POST / ")
+    contains(sent, "content-type: application/json\r\n")
+    contains(sent, '{"id":7}')
+    local labelled = "Content-Type: application/problem+JSON; charset=utf-8\r\n"
+    equal(request(url_of((answering(response_text(200, labelled, "[1]"))))).json, { 1 })
+    local broken = request(url_of((answering(response_text(200, labelled, "[1")))))
+    equal({ broken.body, broken.json }, { "[1" })
+  end)
+
+  it("of HEAD expects no body, and interim responses are skipped", function()
+    local text = "HTTP/1.1 103 Early\r\nLink: x\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n"
+    local response = request { method = "HEAD", url = url_of((answering(text))) }
+    equal({ response.status, response.headers, response.body }, { 200, { ["content-length"] = "9" }, "" })
+  end)
+
+  it("reuses the connection", function()
+    local port, counts = mirror()
+    for _ = 1, 5 do
+      request(url_of(port))
+    end
+    equal(counts.opened, 1)
+  end)
+
+  it("suspends only its own process", function()
+    local waiting, callers = {}, {}
+    local port = server(function(connection)
+      waiting[#waiting + 1] = connection
+      for i = 1, #waiting == 100 and 100 or 0 do -- no response until all requests have arrived
+        waiting[i]:write(response_text(200, "Connection: close\r\n", "ok"))
+      end
+    end)
+    for i = 1, 100 do
+      callers[i] = function() return request(url_of(port)).body end
+    end
+    equal(table.concat(peers.together(callers)), ("ok"):rep(100))
+  end)
+
+  it("names the field that is wrong", function()
+    local url = "http://127.0.0.1/"
+    for field, options in pairs {
+      url = { url = "file:///etc/passwd" },
+      method = { url = url, method = "GET / HTTP/1.1\r\n" },
+      ["headers['a']"] = { url = url, headers = { a = "1\r\nb: 2" } },
+      ["a key of headers"] = { url = url, headers = { "a: 1" } },
+      body = { url = url, body = {} },
+      json = { url = url, body = "", json = {} },
+      timeout_ms = { url = url, timeout_ms = -1 },
+      max_body_bytes = { url = url, max_body_bytes = 0.5 },
+      public_only = { url = url, public_only = "yes" },
+      request = { url = url, timeout = 1 },
+    } do
+      equal(raises("bad_argument", request, options).argument, field)
+    end
+    raises("bad_argument", request, "http://127.0.0.1:99999/")
+    raises("cannot_wait", string.gsub, "x", "x", function() request(url) end)
+  end)
+end)
+
+describe("a redirect", function()
+  it("changes the method as browsers do", function()
+    local port = mirror()
+    for status, methods in pairs { [301] = "GET PUT", [302] = "GET PUT", [303] = "GET GET", [307] = "POST PUT" } do
+      local seen = {}
+      for i, method in ipairs { "POST", "PUT" } do
+        local response =
+          request { method = method, url = url_of(port, "/" .. status .. "//to"), body = "data" }
+        seen[i] = response.body:match "^%u+"
+        equal({ response.url, response.body:sub(-4) == "data" }, { url_of(port, "/to"), seen[i] ~= "GET" })
+      end
+      equal(table.concat(seen, " "), methods)
+    end
+    equal(request { url = url_of(port, "/302//to"), max_redirects = 0 }.headers.location, "/to")
+  end)
+
+  it("takes credentials only to the same origin", function()
+    local port, other, headers = mirror(), mirror(), { Authorization = "secret", Cookie = "secret" }
+    contains(request { url = url_of(port, "/302//to"), headers = headers }.body, "authorization: secret")
+    equal(request { url = url_of(port, "/302/" .. url_of(other)), headers = headers }.body:find "secret", nil)
+  end)
+
+  it("is refused in a loop, and to other protocols", function()
+    raises("too_large", request, url_of((answering(response_text(302, "Location: /\r\n", "")))))
+    raises("connect_failed", request, url_of(mirror(), "/302/file:///etc/passwd"))
+  end)
+end)
+
+describe("public_only", function()
+  it("refuses private addresses in any spelling, before it connects", function()
+    local port, counts = mirror()
+    for _, host in ipairs { "127.0.0.1", "localhost", "2130706433", "0.0.0.0", "[::ffff:127.0.0.1]" } do
+      local err =
+        raises("connect_failed", request, { url = ("http://%s:%d"):format(host, port), public_only = true })
+      contains(err.message, "is not a public address")
+    end
+    equal(counts.opened, 0)
+  end)
+
+  it("refuses a connection that another request has opened", function()
+    local url = url_of((mirror()))
+    request(url)
+    contains(raises("connect_failed", request, { url = url, public_only = true }).message, "not a public")
+  end)
+end)
+
+describe("HTTPS", function()
+  it("verifies the certificate and the host's name", function()
+    local folder = peers.folder()
+    local cert, key = peers.certificate(folder, "server")
+    local port = peers.https(cert, key)
+    local url = "https://localhost:" .. port
+    contains(request { url = url, ca_file = cert }.body, "Cipher is")
+    raises("tls_failed", request, url)
+    raises("tls_failed", request, { url = url, ca_file = peers.certificate(folder, "other") })
+    raises("tls_failed", request, { url = "https://127.0.0.1:" .. port, ca_file = cert })
+    contains(raises("tls_failed", request, { url = url, ca_file = folder .. "/missing" }).message, "missing")
+  end)
+
+  it("presents a client certificate", function()
+    local folder = peers.folder()
+    local cert, key = peers.certificate(folder, "server")
+    local own_cert, own_key = peers.certificate(folder, "client")
+    local url = "https://localhost:" .. peers.https(cert, key, "-Verify", "1", "-CAfile", own_cert)
+    contains(
+      request { url = url, ca_file = cert, cert_file = own_cert, key_file = own_key }.body,
+      "CN=client"
+    )
+    raises("tls_failed", request, { url = url, ca_file = cert, cert_file = own_cert, key_file = key })
+  end)
+
+  it("fails on a server that speaks no TLS", function()
+    local port = peers.tcp(function(connection) connection:write "HTTP/1.1 400 No\r\n\r\n" end)
+    raises("tls_failed", request, "https://localhost:" .. port)
+  end)
+end)
+
+describe("a bad peer gives an error and leaks no descriptor", function()
+  local OK = "HTTP/1.1 200 OK\r\n"
+
+  local function fails(code, port, options)
+    local before = peers.sockets()
+    options = options or {}
+    options.url = url_of(port, "/secret"):gsub("//", "//user:secret@")
+    local err = raises(code, request, options)
+    contains(err.message, "GET http://127.0.0.1:" .. port .. ": ")
+    equal(err.message:find "secret", nil)
+    wait_until(function() return peers.sockets() <= before end)
+  end
+
+  it("no listener", function() fails("connect_failed", peers.closed_port()) end)
+  it("no answer", function() fails("timeout", peers.silent(), { timeout_ms = 50 }) end)
+  it("a reset", function() fails("connect_failed", (peers.resetting())) end)
+  it("not HTTP", function() fails("connect_failed", (answering "-ERR unknown command\r\n")) end)
+
+  it("half a body", function()
+    local port = server(function(connection)
+      connection:write(OK .. "Content-Length: 9\r\n\r\nhalf", function() connection:close() end)
+    end)
+    fails("connect_failed", port)
+  end)
+
+  it("a body without end", function() fails("too_large", (peers.endless(OK .. "\r\n", ("x"):rep(65536)))) end)
+  it("headers without end", function() fails("too_large", (peers.endless(OK, ("a: b\r\n"):rep(5000)))) end)
+  it("a header without end", function() fails("too_large", (peers.endless(OK, ("a"):rep(65536)))) end)
+
+  it(
+    "interim responses without end",
+    function() fails("too_large", (peers.endless("", ("HTTP/1.1 100 Continue\r\n\r\n"):rep(1000)))) end
+  )
+
+  it(
+    "a trickle without end",
+    function() fails("timeout", peers.endless(OK .. "\r\n", "x", 5), { timeout_ms = 80 }) end
+  )
+
+  it("a compressed body that is too large when it is unpacked", function()
+    local pipe = assert(io.popen "head -c 3000000 /dev/zero | gzip")
+    local port = answering(response_text(200, "Content-Encoding: gzip\r\n", pipe:read "*a"))
+    pipe:close()
+    fails("too_large", port, { max_body_bytes = 2999999 })
+    equal(#request { url = url_of(port), max_body_bytes = 3000000 }.body, 3000000)
+  end)
+
+  it("processes that are killed while they wait", function()
+    local port, counts = peers.silent()
+    local before, pids = peers.sockets(), {}
+    for i = 1, 100 do
+      pids[i] = dozor.spawn(function() request(url_of(port)) end)
+      if i == 50 then wait_until(function() return counts.opened == 50 end) end
+      if i > 50 then dozor.kill(pids[i]) end -- at any stage of the connection
+    end
+    for i = 1, 50 do
+      dozor.kill(pids[i])
+    end
+    wait_until(function() return counts.closed == counts.opened and peers.sockets() <= before end)
+  end)
+end)

@@ -1,0 +1,26 @@
+--- caller.lua - uses the outside world when it is told to.
+
+local dozor = require "dozor"
+local clock = require "wall_clock"
+
+local M = {}
+
+local jobs = {
+  request = function(options) return dozor.http.request(options) end,
+  today = function() return clock.today() end,
+  mail = function(to) return require("mailer").send(to) end,
+  cache = function(key)
+    local client = require("cache_client").connect "cache.example"
+    client:set(key, 1)
+    return client:get(key)
+  end,
+}
+
+function M.init() return {} end
+
+function M.handle_call(msg)
+  local ok, result = pcall(jobs[msg[1]], msg[2])
+  return { ok = ok, result = result }
+end
+
+return M

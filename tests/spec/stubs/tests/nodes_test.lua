@@ -1,0 +1,25 @@
+--- nodes_test.lua - test.http and test.stub on several nodes.
+
+local dozor = require "dozor"
+local test = require "dozor.test"
+
+local function on(node, job) return dozor.call(dozor.spawn("caller", {}, { node = node }), job) end
+
+test("nodes that start before and after a stub use it, and it runs on the test's node", function()
+  test.stub("mailer", { send = function() return dozor.node() end })
+  local earlier = test.start_node()
+  local running = dozor.spawn("caller", {}, { node = earlier })
+  test.stub("wall_clock", { today = function() return "monday" end })
+  test.http(function() return dozor.node() end)
+  test.equal(dozor.call(running, { "today" }).result, "monday")
+  for _, node in ipairs { dozor.node(), earlier, test.start_node() } do
+    test.equal(on(node, { "mail" }).result, dozor.node())
+    test.equal(on(node, { "today" }).result, "monday")
+    test.equal(on(node, { "request", "https://api.example/" }).result.body, dozor.node())
+  end
+end)
+
+test("without a handler a request is an error that names test.http", function()
+  test.raises("test.http(", dozor.http.request, "https://api.example/")
+  test.equal(on(test.start_node(), { "request", "https://api.example/" }).result.code, "not_in_simulation")
+end)

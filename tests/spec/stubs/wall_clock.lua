@@ -1,0 +1,2 @@
+--- wall_clock.lua - a real module for a test to replace.
+return { today = function() return "the real day" end }

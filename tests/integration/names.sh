@@ -11,6 +11,8 @@ if [ -z "${DOZOR_NAMES_INSIDE:-}" ]; then
 fi
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
+spec="$(realpath "$(dirname "${BASH_SOURCE[0]}")/../spec")"
+
 ip link set lo up
 write hosts <<<$'127.0.0.1 localhost\n127.0.0.9 alpha\n::1 alpha'
 mount --bind "$work/hosts" /etc/hosts
@@ -46,4 +48,9 @@ the_end_of_a_node_waits_for_no_name_server() {
   ends_soon "$work/asks.lua"
 }
 
-run_tests every_address_of_a_name_is_tried the_end_of_a_node_waits_for_no_name_server
+clients_wait_for_no_name_server() {
+  ip address add 198.41.0.4/32 dev lo # public, for public_only
+  no_proxy='*' timeout 60 "$dozor" run --log-level off "$spec/run.lua" "$spec/client_names_spec.lua" || fail "see above"
+}
+
+run_tests every_address_of_a_name_is_tried the_end_of_a_node_waits_for_no_name_server clients_wait_for_no_name_server

@@ -108,6 +108,14 @@ function M.https(cert, key, ...)
   return tonumber(M.program(command, "ACCEPT 127.0.0.1:(%d+)\n"))
 end
 
+--- A Redis server. It cannot let the kernel pick a port, so it gets one that is bound here and not listened on.
+---@return integer port
+function M.redis()
+  local port = M.closed_port()
+  M.program({ "redis-server", "--bind", "127.0.0.1", "--port", port, "--save", "" }, "Ready to accept")
+  return port
+end
+
 --- Runs each function in a process of its own on this worker, and returns their first results when all are done.
 function M.together(functions)
   local results, left = {}, #functions

@@ -181,11 +181,22 @@ package.preload.luv = function() return require "dozor.uv" end
 table.insert(package.loaders, 2, core.find_module) -- modules registered from C: after our own, before files
 local wait, load = loading.once(loaded)
 
+local BLOCKING = { ["socket.core"] = true, ["socket.unix"] = true, ["ssl.core"] = true }
+
+--- LuaSocket and LuaSec are adapted before any other code sees them, so that they wait instead of blocking.
+local function adapting(loader)
+  return function(name)
+    local module = loader(name)
+    require("dozor.runtime.sockets")[name](module)
+    return module
+  end
+end
+
 local function search(name)
   local tried = {}
   for _, loader in ipairs(package.loaders) do
     local found = loader(name)
-    if type(found) == "function" then return found end
+    if type(found) == "function" then return BLOCKING[name] and adapting(found) or found end
     if type(found) == "string" then tried[#tried + 1] = found end
   end
   core.raise(("module '%s' not found:%s"):format(name, table.concat(tried)))

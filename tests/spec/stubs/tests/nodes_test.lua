@@ -19,6 +19,14 @@ test("nodes that start before and after a stub use it, and it runs on the test's
   end
 end)
 
+test("LuaSocket uses the simulated clock, and a socket is an error that names test.stub", function()
+  local socket = require "socket"
+  local began = socket.gettime()
+  socket.sleep(3600)
+  test.equal(math.floor(socket.gettime() - began + 0.5), 3600)
+  test.raises("test.stub", socket.connect, "127.0.0.1", 1)
+end)
+
 test("without a handler a request is an error that names test.http", function()
   test.raises("test.http(", dozor.http.request, "https://api.example/")
   test.equal(on(test.start_node(), { "request", "https://api.example/" }).result.code, "not_in_simulation")

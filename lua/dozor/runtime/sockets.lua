@@ -1,0 +1,605 @@
+--- sockets.lua - adapts LuaSocket and LuaSec when they are loaded, so that an operation that would block
+--- suspends only the calling process. Libraries that are built on them then work unchanged.
+---
+--- Every socket runs with a real timeout of 0. The user's timeouts are kept here, and an operation that
+--- reports "timeout" is repeated when its descriptor is ready. Results and error strings stay those of the
+--- libraries.
+
+local core = require "dozor.core"
+local ffi = require "ffi"
+local io = require "dozor.runtime.io"
+
+ffi.cdef [[
+int dozor_shutdown(int, int) __asm__("shutdown");
+int dozor_fcntl(int, int, ...) __asm__("fcntl");
+]]
+
+local M = {}
+
+local READ, WRITE = io.READ, io.WRITE
+local SHUT_WR, F_SETFD, FD_CLOEXEC = 1, 2, ffi.new("int", 1)
+local CHUNK_BYTES = 65536 -- for one call of the library, which does not return while the peer keeps up
+local CALLS_PER_TURN = 16 -- of the library without a wait, before other processes get a turn
+local MAX_RECEIVE_BYTES = 256 * 1024 * 1024 -- of "*l" and "*a", whose size the peer decides
+local WANTS = { wantread = READ, wantwrite = WRITE } -- LuaSec's timeouts
+
+local huge, min, now, current = math.huge, math.min, core.now, core.current
+local find, sub = string.find, string.sub
+
+-- -------------------------------------------------------------------------------------------------- state --
+
+---@class dozor.runtime.SocketState
+---@field block number the timeouts of settimeout, in seconds; negative for none
+---@field total number
+---@field input string received and not yet returned, from position `at`
+---@field at integer
+---@field failure? string the error that came after `input`
+---@field waiter? { pid: dozor.Pid, token?: number } the process that is waiting on the socket
+---@field is_watched? boolean a process has waited on it
+
+---@type table<userdata, dozor.runtime.SocketState>
+local states = setmetatable({}, { __mode = "k" })
+local originals = {} -- metatable -> the library's own methods
+
+local function original(sock) return originals[getmetatable(sock)] end
+
+local function close(sock) return sock:close() end
+
+local function new_state(sock)
+  local methods = original(sock)
+  if not methods then core.raise "calling a socket's method on something else; use ':' and not '.'" end
+  methods.settimeout(sock, 0)
+  states[sock] = { block = -1, total = -1, input = "", at = 1 }
+  return states[sock]
+end
+
+--- The state of a socket on which the running process is about to do I/O.
+local function use(sock)
+  local state = states[sock] or new_state(sock)
+  if not state.waiter then return state end
+  local message = "process %s is waiting on this socket; give each process a connection of its own, "
+    .. 'or share connections with the behaviour "pool"'
+  error(core.make_error("socket_busy", message:format(state.waiter.pid), { code = "socket_busy" }), 0)
+end
+
+--- A new socket belongs to the running process.
+local function adopt(sock, ...)
+  if sock and current() then io.resources()[sock] = close end
+  return sock, ...
+end
+
+local function constructor(create)
+  return function(...)
+    if core.simulated then
+      local message = "tests and simulations have no sockets; replace the module that uses them with "
+        .. "test.stub, or run dozor test --real-time"
+      error(core.make_error("not_in_simulation", message), 0)
+    end
+    return adopt(create(...))
+  end
+end
+
+-- ------------------------------------------------------------------------------------------------ waiting --
+
+--- The time that an operation which began at `began` may still wait. As in LuaSocket's timeout.c, a block
+--- timeout without a total one limits the whole operation.
+local function time_left(state, began)
+  local block, total = state.block, state.total
+  if total < 0 then return block < 0 and huge or began + block * 1000 - now() end
+  return min(block < 0 and huge or block * 1000, began + total * 1000 - now())
+end
+
+local function leave(state, resources, sock, was_owned, ok, ...)
+  state.waiter = nil
+  if not was_owned then resources[sock] = nil end
+  if not ok then error((...), 0) end
+  return ...
+end
+
+--- Calls a function that waits. Meanwhile other processes cannot use the socket, and it is closed if this one
+--- ends, because the rest of its reply would go to the next reader.
+local function occupy(sock, state, fn, ...)
+  local pid = current()
+  if not pid then return fn(...) end
+  state.waiter = { pid = pid }
+  local resources = io.resources()
+  local was_owned = resources[sock]
+  resources[sock] = close
+  return leave(state, resources, sock, was_owned, pcall(fn, ...))
+end
+
+local calls = 0 -- since a process last waited here
+
+--- Gives other processes a turn now and then, when the peer is so fast that no operation has to wait. Between
+--- operations the socket stays free, so that processes can share one that never blocks.
+local function be_fair(sock, state)
+  if calls < CALLS_PER_TURN then return end
+  calls = 0
+  if state then return occupy(sock, state, io.sleep, 0) end
+  io.sleep(0)
+end
+
+--- Begins an operation. Returns the socket's state and the time.
+local function begin(sock)
+  be_fair()
+  return use(sock), now()
+end
+
+local function wait_for(state, fd, events, ms) return io.wait(fd, events, ms, state.waiter) end
+
+--- True if the operation should be tried again, false when its time is up.
+local function wait(sock, state, events, began)
+  local timeout_ms, fd = time_left(state, began), sock:getfd()
+  if timeout_ms <= 0 then return false end
+  if not state.is_watched then -- else a program that is started later keeps the connection open
+    state.is_watched = ffi.C.dozor_fcntl(fd, F_SETFD, FD_CLOEXEC) == 0
+  end
+  calls = 0
+  return occupy(sock, state, wait_for, state, fd, events, timeout_ms)
+end
+
+local function wanted(err, events) return err == "timeout" and events or WANTS[err] end
+
+local function retry(method, events, sock, ...)
+  local state, began = begin(sock)
+  calls = calls + 1
+  while true do
+    local result, err, more = method(sock, ...)
+    if result and err == nil then return result end
+    if result then return result, err, more end -- receivefrom
+    local want = wanted(err, events)
+    if not (want and wait(sock, state, want, began)) then return result, err end
+  end
+end
+
+--- A method that has no partial results.
+local function retrying(method, events)
+  return function(sock, ...) return retry(method, events, sock, ...) end
+end
+
+-- ------------------------------------------------------------------------------------------------ streams --
+
+local function sending(send)
+  return function(sock, data, first, last)
+    local state, began = begin(sock)
+    if type(data) ~= "string" then data = type(data) == "number" and tostring(data) or send(sock, data) end
+    first, last = tonumber(first) or 1, tonumber(last) or -1
+    first = math.max(first < 0 and #data + first + 1 or first, 1)
+    last = min(last < 0 and #data + last + 1 or last, #data)
+    while true do
+      calls = calls + 1
+      local sent, err, partial = send(sock, data, first, math.max(min(last, first + CHUNK_BYTES - 1), 0))
+      if sent and sent >= last then return sent, nil, nil end
+      first = (sent or partial) + 1
+      local want = wanted(err, WRITE)
+      if err and not (want and wait(sock, state, want, began)) then return nil, err, partial end
+      be_fair(sock, state)
+    end
+  end
+end
+
+--- Refills the empty `input`, or returns the error. The library's own patterns are not used: they would read
+--- from a fast peer without end.
+local function fill(receive, sock, state, began, is_first)
+  if not is_first and state.block ~= 0 and time_left(state, began) <= 0 then return "timeout" end
+  if not is_first then be_fair(sock, state) end
+  calls = calls + 1
+  while not state.failure do
+    local data, err, partial = receive(sock, CHUNK_BYTES)
+    local want = wanted(err, READ)
+    data, state.failure = data or partial, not want and err or nil
+    if data ~= "" then
+      state.input, state.at = data, 1
+      return nil
+    end
+    if want and not wait(sock, state, want, began) then return err end
+  end
+  local failure = state.failure
+  state.failure = nil
+  return failure
+end
+
+--- Takes up to `bytes` from `input`, and with `to_newline` stops after one. Returns them, and true at a
+--- newline.
+local function take(state, bytes, to_newline)
+  local input, at = state.input, state.at
+  local newline = to_newline and find(input, "\n", at, true)
+  local last = newline or min(#input, at + bytes - 1)
+  state.at = last + 1
+  if last == #input then
+    state.input, state.at = "", 1
+  end
+  local piece = sub(input, at, newline and last - 1 or last)
+  if to_newline and find(piece, "\r", 1, true) then piece = piece:gsub("\r", "") end
+  return piece, newline
+end
+
+--- Returns how many bytes are wanted, including the prefix, and whether a newline ends them.
+local function read_pattern(pattern)
+  local count = tonumber(pattern)
+  if count and count >= 0 then return math.floor(count), false end
+  local kind = pattern == nil and "*l" or type(pattern) == "string" and sub(pattern, 1, 2)
+  if kind ~= "*l" and kind ~= "*a" then
+    core.raise "bad argument #1 to 'receive' (invalid receive pattern)"
+  end
+  return huge, kind == "*l"
+end
+
+local function receiving(receive)
+  return function(sock, pattern, prefix)
+    local state, began = begin(sock)
+    local size, is_line = read_pattern(pattern)
+    local pieces = { prefix or "" }
+    local got = #tostring(pieces[1])
+    while got < size do
+      local err = state.input == "" and fill(receive, sock, state, began, #pieces == 1)
+      if err == "closed" and size == huge and not is_line and #pieces > 1 then break end
+      if err then return nil, err, table.concat(pieces) end
+      local piece, is_complete = take(state, size - got, is_line)
+      pieces[#pieces + 1], got = piece, got + #piece
+      if is_complete then break end
+      if size == huge and got > MAX_RECEIVE_BYTES then return nil, "more than 256 MB without an end", "" end
+    end
+    return #pieces == 2 and pieces[1] == "" and pieces[2] or table.concat(pieces), nil, nil
+  end
+end
+
+local function unread_bytes(sock)
+  local state = states[sock]
+  return state and #state.input - state.at + 1 or 0
+end
+
+-- ------------------------------------------------------------------------------------------------- names --
+
+local LOOKUP_ERRORS = { ["Name or service not known"] = "host or service not provided, or not known" }
+
+local function family_of(address) return find(address, ":", 1, true) and "inet6" or "inet" end
+
+--- The addresses of a host, or nil and LuaSocket's error. Where Lua cannot wait, it is the host itself, which
+--- the library then resolves.
+local function resolve(host, timeout_ms)
+  if type(host) ~= "string" or host == "*" then return { host } end
+  local addresses, why = io.resolve(host, timeout_ms)
+  if why == "cannot_wait" then return { host } end
+  return addresses, why and (LOOKUP_ERRORS[why] or why:lower())
+end
+
+--- The addresses that a socket can use. Its timeout applies, unless that is 0: a lookup cannot be resumed.
+local function resolve_for(sock, state, host, began)
+  local timeout_ms = state.block == 0 and huge or math.max(0, time_left(state, began))
+  local addresses, err = occupy(sock, state, resolve, host, timeout_ms)
+  if not addresses or #addresses < 2 or sock:getfd() < 0 then return addresses, err end
+  local usable, family = {}, sock:getfamily() == "inet6" and "inet6" or "inet"
+  for _, address in ipairs(addresses) do
+    if family_of(address) == family then usable[#usable + 1] = address end
+  end
+  return usable[1] and usable or addresses
+end
+
+--- A method that takes a host and does not wait for anything else: bind, and UDP's setpeername.
+local function resolving(method)
+  return function(sock, host, port)
+    local addresses, err = resolve_for(sock, use(sock), host, now())
+    local ok
+    for i = 1, addresses and math.max(#addresses, 1) or 0 do
+      ok, err = method(sock, addresses[i], port)
+      if ok then return ok end
+    end
+    return nil, err
+  end
+end
+
+local function adapt_dns(dns)
+  local blocking = { toip = dns.toip, tohostname = dns.tohostname }
+  local getaddrinfo, getnameinfo = dns.getaddrinfo, dns.getnameinfo
+
+  function dns.getaddrinfo(host)
+    local addresses, err = resolve(host, huge)
+    if not addresses then return nil, err end
+    local found = {}
+    for i = 1, math.max(#addresses, 1) do
+      local entries, why = getaddrinfo(addresses[i])
+      if not entries then return nil, why end
+      table.move(entries, 1, #entries, #found + 1, found)
+    end
+    return found
+  end
+
+  for name, fallback in pairs(blocking) do
+    dns[name] = function(host)
+      if type(host) ~= "string" then return fallback(host) end
+      local addresses, canonical = io.resolve(host, huge, true)
+      if not addresses and canonical == "cannot_wait" then return fallback(host) end
+      local info = { name = canonical, ip = {}, alias = {} }
+      for _, address in ipairs(addresses or {}) do
+        if family_of(address) == "inet" then table.insert(info.ip, address) end
+      end
+      if not (info.ip[1] and canonical) then return nil, "host not found" end
+      if canonical ~= host and not io.is_address(host) then info.alias[1] = host end
+      return name == "toip" and info.ip[1] or canonical, info
+    end
+  end
+
+  function dns.getnameinfo(host, service)
+    if host == nil then return getnameinfo(host, service) end
+    local names, err = resolve(host, huge)
+    if not names then return nil, err end
+    for i, address in ipairs(names) do
+      local found, name = io.resolve(address, huge, true)
+      if name == "cannot_wait" then return getnameinfo(host, service) end
+      names[i] = found and name or address
+    end
+    if service == nil then return names end
+    local ok, service_name = getnameinfo(nil, service)
+    return ok and names, service_name
+  end
+end
+
+-- --------------------------------------------------------------------------------------------- connecting --
+
+local new_tcp ---@type function the library's socket.tcp
+
+--- A second connect reports how the first one has ended.
+local function connect_to(sock, state, address, port, began)
+  local connect = original(sock).connect
+  local ok, err = connect(sock, address, port)
+  if err ~= "timeout" then return ok, err end
+  repeat
+    if not wait(sock, state, WRITE, began) then return nil, "timeout" end
+    if sock:getfd() < 0 then return nil, "closed" end
+    ok, err = connect(sock, address, port)
+  until err ~= "Operation already in progress"
+  if err == "already connected" then return 1 end
+  return ok, err
+end
+
+--- The first connect fixes a socket's family, and "localhost" has addresses of both. So the attempt is made
+--- with another socket, whose descriptor is taken over if it succeeds.
+local function connect_by_trial(sock, state, address, port, began)
+  local trial = adopt(new_tcp())
+  local trial_state = use(trial)
+  trial_state.block, trial_state.total = state.block, state.total
+  local ok, err = occupy(sock, state, connect_to, trial, trial_state, address, port, began)
+  local methods = original(sock)
+  if ok then
+    ok, err = methods.bind(sock, family_of(address) == "inet" and "0.0.0.0" or "::", 0)
+  end
+  if ok then
+    methods.close(sock)
+    sock:setfd(trial:getfd())
+    trial:setfd(-1)
+    methods.connect(sock, address, port) -- "already connected", and it is a client from now on
+  end
+  trial:close()
+  return ok, err
+end
+
+local function connect(sock, host, port)
+  local state, began = begin(sock)
+  local addresses, err = resolve_for(sock, state, host, began)
+  local count, ok = addresses and math.max(#addresses, 1) or 0
+  for i = 1, count do
+    local is_trial = i < count and state.block ~= 0 and sock:getfd() < 0
+    ok, err = (is_trial and connect_by_trial or connect_to)(sock, state, addresses[i], port, began)
+    if ok then return ok end
+    if err == "closed" or err == "timeout" and not is_trial then break end
+    began = now() -- as in LuaSocket, each address gets the whole timeout
+  end
+  return nil, err
+end
+
+-- ------------------------------------------------------------------------------------------------ classes --
+
+local function settimeout(sock, seconds, mode)
+  local state, kind = states[sock] or new_state(sock), mode == nil and "b" or sub(mode, 1, 1)
+  if seconds ~= nil and not tonumber(seconds) or not find(kind, "^[brt]") then
+    return original(sock).settimeout(sock, seconds, mode) -- which raises
+  end
+  state[kind == "b" and "block" or "total"] = tonumber(seconds) or -1
+  return 1
+end
+
+local function gettimeout(sock)
+  local state = states[sock] or new_state(sock)
+  return state.block, state.total
+end
+
+--- Closing wakes a process that waits on the socket, which then gets "closed".
+local function closing(method)
+  return function(sock)
+    local state = states[sock]
+    if state then
+      local waiter = state.waiter
+      state.input, state.at, state.waiter = "", 1, nil
+      if waiter and waiter.token then core.await_wake(waiter.pid, waiter.token) end
+    end
+    return method(sock)
+  end
+end
+
+--- Replaces the methods of LuaSocket's classes. `adapt(methods, own)` sets those that depend on the kind.
+local function adapt_classes(names, adapt)
+  for _, name in ipairs(names) do
+    local meta = debug.getregistry()[name]
+    if meta and not originals[meta] then
+      local methods, own = meta.__index, {}
+      for key, method in pairs(methods) do
+        own[key] = method
+      end
+      originals[meta] = own
+      methods.settimeout, methods.gettimeout = settimeout, own.gettimeout and gettimeout
+      methods.close = closing(own.close)
+      adapt(methods, own, meta)
+    end
+  end
+end
+
+local function adapt_stream(methods, own)
+  methods.send, methods.receive = sending(own.send), receiving(own.receive)
+  function methods.dirty(sock) return unread_bytes(sock) > 0 or own.dirty(sock) end
+  function methods.getstats(sock)
+    local received, sent, age = own.getstats(sock)
+    return received - unread_bytes(sock), sent, age
+  end
+  if own.accept then
+    function methods.accept(sock) return adopt(retry(own.accept, READ, sock)) end
+  end
+end
+
+local function adapt_datagram(methods, own)
+  methods.send, methods.sendto = retrying(own.send, WRITE), retrying(own.sendto, WRITE)
+  methods.receive, methods.receivefrom = retrying(own.receive, READ), retrying(own.receivefrom, READ)
+end
+
+-- ------------------------------------------------------------------------------------------------- select --
+
+local function descriptor_of(object) return object.getfd and tonumber(object:getfd()) or -1 end
+
+local function add_ready(list, objects, events, ready)
+  for _, object in ipairs(objects) do
+    local fd = descriptor_of(object)
+    local is_dirty = events == READ and fd >= 0 and object.dirty and object:dirty()
+    if (is_dirty or bit.band(ready[fd] or 0, bit.bnot(READ + WRITE - events)) ~= 0) and not list[object] then
+      list[#list + 1] = object
+      list[object] = #list
+    end
+  end
+  return list
+end
+
+--- Waits while it occupies each of the sockets, as `occupy` does for one.
+local function wait_any(sockets, wanted_events, timeout_ms)
+  local waiter = { pid = current() }
+  local resources, owned = waiter.pid and io.resources() or {}, {}
+  for sock, state in pairs(sockets) do
+    state.waiter = waiter
+    owned[sock], resources[sock] = resources[sock], close
+  end
+  local ok, err = pcall(io.wait_any, wanted_events, timeout_ms, waiter)
+  for sock, state in pairs(sockets) do
+    state.waiter, resources[sock] = nil, owned[sock]
+  end
+  if not ok then error(err, 0) end
+end
+
+--- socket.select, without its limit of 1024 on descriptors.
+local function select_sockets(readers, writers, seconds)
+  local lists = { [READ] = readers or {}, [WRITE] = writers or {} }
+  local deadline = seconds and seconds >= 0 and now() + seconds * 1000 or huge
+  io.sleep(0)
+  while true do
+    local wanted_events, sockets = {}, {}
+    for events, objects in pairs(lists) do
+      for _, object in ipairs(objects) do
+        local fd = descriptor_of(object)
+        if fd >= 0 then wanted_events[fd] = bit.bor(wanted_events[fd] or 0, events) end
+        if fd >= 0 and original(object) then sockets[object] = use(object) end
+      end
+    end
+    local ready = io.poll(wanted_events, 0)
+    local readable, writable =
+      add_ready({}, lists[READ], READ, ready), add_ready({}, lists[WRITE], WRITE, ready)
+    if readable[1] or writable[1] then return readable, writable end
+    if now() >= deadline then return readable, writable, "timeout" end
+    wait_any(sockets, wanted_events, math.max(0, deadline - now()))
+  end
+end
+
+-- --------------------------------------------------------------------------------------------- exceptions --
+
+local EXCEPTION = {}
+
+--- LuaSocket's own `protect` and `newtry` call Lua from C, where it cannot wait.
+local function newtry(finalizer)
+  return function(...)
+    local ok, err = ...
+    if ok then return ... end
+    if finalizer then finalizer() end
+    error(setmetatable({ err }, EXCEPTION), 0)
+  end
+end
+
+local function unwrap(ok, ...)
+  if ok then return ... end
+  local err = ...
+  if getmetatable(err) == EXCEPTION then return nil, err[1] end
+  error(err, 0)
+end
+
+local function protect(fn)
+  return function(...) return unwrap(pcall(fn, ...)) end
+end
+
+-- ------------------------------------------------------------------------------------------------ modules --
+
+M["socket.core"] = function(socket)
+  new_tcp = new_tcp or socket.tcp
+  adapt_classes({ "tcp{master}", "tcp{client}", "tcp{server}" }, function(methods, own)
+    adapt_stream(methods, own)
+    methods.connect, methods.bind = connect, resolving(own.bind)
+    methods.setpeername, methods.setsockname = methods.connect, methods.bind
+  end)
+  adapt_classes({ "udp{connected}", "udp{unconnected}" }, function(methods, own)
+    adapt_datagram(methods, own)
+    methods.setpeername, methods.setsockname = resolving(own.setpeername), resolving(own.setsockname)
+  end)
+  for _, name in ipairs { "tcp", "tcp4", "tcp6", "udp", "udp4", "udp6" } do
+    socket[name] = constructor(socket[name])
+  end
+  adapt_dns(socket.dns)
+  socket.select, socket.newtry, socket.protect = select_sockets, newtry, protect
+
+  local sleep = socket.sleep
+  function socket.sleep(seconds)
+    if not (tonumber(seconds) and io.sleep(math.max(0, seconds * 1000))) then sleep(seconds) end
+  end
+  if core.simulated then
+    function socket.gettime() return core.wall_ms() / 1000 end
+  end
+
+  local by_family = { unspec = socket.tcp, inet = socket.tcp4, inet6 = socket.tcp6 }
+  function socket.connect(host, port, local_host, local_port, family)
+    local create = by_family[family or "unspec"] or core.raise "bad argument #5 to 'connect' (invalid option)"
+    local sock, err = create()
+    local ok = sock
+    if ok and local_host then
+      ok, err = sock:bind(local_host, local_port or 0)
+    end
+    if ok then
+      ok, err = sock:connect(host, port)
+    end
+    if ok then return sock end
+    if sock then sock:close() end
+    return nil, err
+  end
+end
+
+--- The connect of a Unix socket never waits.
+M["socket.unix"] = function(unix)
+  adapt_classes({ "unixstream{master}", "unixstream{client}", "unixstream{server}" }, adapt_stream)
+  adapt_classes({ "unixdgram{connected}", "unixdgram{unconnected}" }, adapt_datagram)
+  for _, name in ipairs { "stream", "dgram", "tcp", "udp" } do
+    unix[name] = unix[name] and constructor(unix[name])
+  end
+end
+
+--- LuaSec makes the socket blocking to send its last alert, and would wait for a peer that does not read.
+local function without_blocking(close_tls, getfd)
+  return function(sock)
+    local fd = getfd(sock)
+    if fd >= 0 and not io.poll({ [fd] = WRITE }, 0)[fd] then ffi.C.dozor_shutdown(fd, SHUT_WR) end
+    return close_tls(sock)
+  end
+end
+
+M["ssl.core"] = function(ssl)
+  adapt_classes({ "SSL:Connection" }, function(methods, own, meta)
+    adapt_stream(methods, own)
+    methods.dohandshake = retrying(own.dohandshake, READ)
+    methods.close = closing(without_blocking(own.close, own.getfd))
+    meta.__gc = without_blocking(meta.__gc, own.getfd)
+  end)
+  ssl.create = constructor(ssl.create)
+end
+
+return M

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/map.h"
+#include "host/ended_roots.h"
 #include "host/history.h"
 #include "proc/links.h"
 #include "proc/system_process.h"
@@ -40,6 +41,7 @@ struct hub {
     uint32_t cluster_subscribers;
     uint64_t seq;
     struct history history;
+    struct ended_roots ended_roots;
 };
 
 static void subscriber_delete(struct subscriber *s)
@@ -99,12 +101,15 @@ static void hand_on(struct thread *t, struct hub *h, const uint8_t *event, size_
 static int on_event(struct thread *t, struct hub *h, const struct msg *m, enum event_use use)
 {
     struct event event = {m->data, m->len, env_wall_ms(t->rt->env), use == EVENT_KEEP ? h->seq : ++h->seq};
-    const char *type;
-    size_t type_len;
+    const char *type, *path;
+    size_t type_len, path_len;
     struct buf buf;
     struct build b;
     if (!read_find_string(m->data, m->len, "type", &type, &type_len))
         return ERR_ARGUMENT;
+    if (type_len == 18 && memcmp(type, "supervisor_started", 18) == 0 &&
+        read_find_string(m->data, m->len, "path", &path, &path_len))
+        ended_roots_remove(&h->ended_roots, path, path_len);
     if (use != EVENT_TELL)
         history_add(&h->history, type, type_len, &event);
     if (use == EVENT_KEEP || list_empty(&h->subscribers))
@@ -339,6 +344,28 @@ static void answer_history(struct thread *t, struct hub *h, const struct msg *m)
     buf_fini(&buf);
 }
 
+static void answer_ended_roots(struct thread *t, struct hub *h, const struct msg *m)
+{
+    struct pid self = h->process->proc.pid;
+    const char *path;
+    size_t len;
+    struct read r;
+    struct buf buf;
+    struct build b;
+    read_init(&r, m->data, m->len);
+    buf_init(&buf);
+    build_init(&b, &buf);
+    if (read_string(&r, &path, &len) == OK)
+        ended_roots_build_spec(&h->ended_roots, &b, path, len);
+    else
+        ended_roots_build(&h->ended_roots, &b);
+    if (build_done(&b))
+        proc_send_error(t, self, m->from, m->ref, build_done(&b), NULL);
+    else
+        proc_send_reply(t, self, m->from, m->ref, buf.data, buf.len);
+    buf_fini(&buf);
+}
+
 static void on_request(struct thread *t, struct hub *h, const struct msg *m)
 {
     struct pid self = h->process->proc.pid;
@@ -357,6 +384,9 @@ static void on_request(struct thread *t, struct hub *h, const struct msg *m)
         err = on_event(t, h, m, EVENT_TELL_AND_KEEP);
     } else if (m->code == REQ_HISTORY) {
         answer_history(t, h, m);
+        return;
+    } else if (m->code == REQ_ENDED_ROOTS) {
+        answer_ended_roots(t, h, m);
         return;
     }
     if (err)
@@ -380,6 +410,8 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
     h->process = n;
     if (m->kind == MSG_NOTICE && m->code == REQ_EVENT)
         (void)on_event(t, h, m, (enum event_use)m->ref);
+    else if (m->kind == MSG_NOTICE && m->code == REQ_ROOT_ENDED)
+        ended_roots_put(&h->ended_roots, m->data, m->len);
     else if (m->kind == MSG_NOTICE && m->code == REQ_NODE_UP)
         on_node_up(t, h, m);
     else if (m->kind == MSG_REQUEST)
@@ -408,6 +440,7 @@ static void end(struct thread *t, struct system_process *n)
     smap_fini(&h->by_pid);
     map_fini(&h->by_ref);
     history_fini(&h->history);
+    ended_roots_fini(&h->ended_roots);
     while ((node = list_pop_front(&h->peers)) != NULL)
         mem_free(list_entry(node, struct peer, all));
     mem_free(h);
@@ -425,6 +458,7 @@ int events_start(struct thread *t)
     smap_init(&h->by_pid);
     map_init(&h->by_ref);
     history_init(&h->history);
+    ended_roots_init(&h->ended_roots);
     int err = system_process_new(t, &hub_ops, h, true, NULL, &t->rt->events, NULL, NULL);
     if (err) {
         mem_free(h);

@@ -13,7 +13,7 @@
 /* Room for most events, so that building them does not grow the buffer. */
 #define EVENT_BYTES 256u
 /* The largest spec that is kept when its supervisor ends. */
-#define SPEC_KEPT_BYTES (1u << 20)
+#define ENDED_SPEC_BYTES (1u << 20)
 
 static const char *node_text(const struct supervisor *s, uint32_t node)
 {
@@ -469,12 +469,13 @@ static enum event_use use_of(const struct sup_event *e)
 }
 
 /* Without memory an event is lost, and supervision goes on. */
-static void send_event(struct thread *t, struct supervisor *s, const struct buf *event, enum event_use use)
+static void notify_hub(struct thread *t, struct supervisor *s, uint16_t code, const struct buf *event,
+                       enum event_use use)
 {
     struct msg *m = msg_new_copy(MSG_NOTICE, event->data, event->len);
     if (!m)
         return;
-    m->code = REQ_EVENT;
+    m->code = code;
     m->ref = use;
     m->from = supervisor_pid(s);
     m->to = t->rt->events;
@@ -494,7 +495,7 @@ void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *e
     build_init(&b, &buf);
     put_event(&b, s, event);
     if (build_done(&b) == OK)
-        send_event(t, s, &buf, use);
+        notify_hub(t, s, REQ_EVENT, &buf, use);
     buf_fini(&buf);
 }
 
@@ -534,27 +535,32 @@ void info_tell_keeper(struct thread *t, struct supervisor *s, const struct sup_u
     proc_send_must(t, m);
 }
 
-void info_keep_end(struct thread *t, struct supervisor *s, const struct sup_exit *e)
+void info_report_end(struct thread *t, struct supervisor *s, const struct sup_exit *e)
 {
     const struct sup_spec *spec = s->sup->spec;
     /* Functions end with the supervisor. */
-    bool again = !spec->function_at && spec->source_len <= SPEC_KEPT_BYTES;
+    bool again = !spec->function_at && spec->source_len <= ENDED_SPEC_BYTES;
     struct buf buf;
     struct build b;
     if (pid_is_none(t->rt->events) || !pid_is_none(s->process->proc.parent) || sup_is_part(s->sup))
         return;
     buf_init(&buf);
     build_init(&b, &buf);
-    build_map(&b, again ? 6 : 5);
-    build_kstring(&b, "type", "supervisor_ended");
+    build_array(&b, 2);
+    build_map(&b, 7);
+    build_kint(&b, "at", (int64_t)env_wall_ms(t->rt->env));
+    build_kbool(&b, "named", spec->name != NULL);
+    build_kbool(&b, "again", again);
     put_path(&b, &s->path, NULL);
     build_kbool(&b, "gave_up", e->gave_up);
     build_kbool(&b, "start_failed", e->start_failed);
     build_kraw(&b, "reason", e->reason, e->len);
     if (again)
-        build_kraw(&b, "spec", spec->source, spec->source_len);
+        build_raw(&b, spec->source, spec->source_len);
+    else
+        build_nil(&b);
     if (build_done(&b) == OK)
-        send_event(t, s, &buf, EVENT_KEEP);
+        notify_hub(t, s, REQ_ROOT_ENDED, &buf, EVENT_KEEP);
     buf_fini(&buf);
 }
 

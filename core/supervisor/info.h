@@ -10,7 +10,7 @@ void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *e
 /* Sends { type = "unit", name =, id =, status =, ... } to the keeper of a part. */
 void info_tell_keeper(struct thread *t, struct supervisor *s, const struct sup_unit *unit);
 /* Tells the event hub of a root's end and its spec, so that a person can start it again. */
-void info_keep_end(struct thread *t, struct supervisor *s, const struct sup_exit *exit);
+void info_report_end(struct thread *t, struct supervisor *s, const struct sup_exit *exit);
 
 void info_log_event(struct supervisor *s, const struct sup_event *event);
 void info_log_trouble(struct supervisor *s, const struct sup_trouble *trouble);

@@ -243,7 +243,7 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
         info_log_trouble(s, &a->as.trouble);
         break;
     case SUP_EXIT:
-        info_keep_end(t, s, &a->as.exit);
+        info_report_end(t, s, &a->as.exit);
         begin_end(t, s, &a->as.exit);
         break;
     }

@@ -356,6 +356,7 @@ static const struct {
     REQUEST(SUBSCRIBE, "request"),
     REQUEST(UNSUBSCRIBE, "request"),
     REQUEST(HISTORY, "request"),
+    REQUEST(ENDED_ROOTS, "request"),
 };
 #define REQUESTS (sizeof requests / sizeof requests[0])
 

@@ -145,21 +145,21 @@ end
 --- A root supervisor that gave up or was stopped starts on the node where it was. False: no node knows of
 --- one.
 local function start_ended(ask, word)
+  local last
   for _, answer in ipairs((nodes.ask("ended", word))) do
-    if answer.value.known then
-      if not answer.value.again then
-        serve.refuse(
-          "%s cannot be started from here: its spec holds functions, or is too large; run its script again",
-          word
-        )
-      end
-      ask.note("start", word)
-      local began = core.now()
-      tell_running(ask, word, nodes.ask_one("start_ended", word, answer.node), began)
-      return true
-    end
+    if answer.value and (not last or answer.value.at > last.value.at) then last = answer end
   end
-  return false
+  if not last then return false end
+  if not last.value.again then
+    serve.refuse(
+      "%s cannot be started from here: its spec holds functions, or is too large; run its script again",
+      word
+    )
+  end
+  ask.note("start", word)
+  local began = core.now()
+  tell_running(ask, word, nodes.ask_one("start_ended", word, last.node), began)
+  return true
 end
 
 ---@param ask dozor.operate.Ask

@@ -223,7 +223,7 @@ end
 
 local MOVE_MS = 60000 -- the time in which the children of a lost node have moved, if they can
 local moves = {} -- the final figures of each such loss: they take thousands of events to work out
-local KEPT = 8000 -- HISTORY_CHILDREN of core/host/history.h
+local HISTORY_CHILDREN = 8000 -- as in core/host/history.h
 
 --- How many children of supervisors here moved from that node since then, how long that took, and whether
 --- there may be more than the kept events tell.
@@ -238,7 +238,7 @@ local function moved_from(node, since)
         count, last = count + 1, event.timestamp
       end
     end
-    return { count, last - since, #events >= KEPT }
+    return { count, last - since, #events >= HISTORY_CHILDREN }
   end)
   if core.wall_ms() - since > MOVE_MS then moves[key] = found end
   return unpack(found)
@@ -265,39 +265,46 @@ local function lost_nodes()
   return list
 end
 
---- In a cluster a named supervisor is started to take over from a lost node, where nobody may look at the
---- error.
-local function failed_to_start(event)
-  return event.start_failed
-    and type(event.reason) == "table"
-    and event.reason.child_id ~= nil
-    and kept.is_named(event.path)
-    and not core.node():find "^local@"
+--- The records of this node's root supervisors that have ended and do not run again on any node. A root may
+--- have two: its end, and then a failed start.
+local function ended_roots()
+  local list = {}
+  for _, root in ipairs(request.ask(core.events(), request.ENDED_ROOTS)) do
+    if not (root.named and core.global_whereis(last_id(root.path))) then list[#list + 1] = root end
+  end
+  return list
 end
 
---- Root supervisors that gave up, did not start, were killed or were stopped by hand within a day, and do not
---- run again on any node.
-function M.missed_roots()
+--- In a cluster a named supervisor is started to take over from a lost node, where nobody may look at the
+--- error.
+local function failed_to_take_over(root)
+  local child_failed = root.start_failed and type(root.reason) == "table" and root.reason.child_id ~= nil
+  return child_failed and root.named and not core.node():find "^local@"
+end
+
+--- How each root ended within the last day, the oldest first. `missed` is true for one that gave up, did not
+--- start, was killed or was stopped by hand.
+local function recent_ends()
   local last, list = {}, {}
-  for _, event in ipairs(history({ "supervisor_ended" }, core.wall_ms() - DAY_MS)) do
-    if not event.start_failed or failed_to_start(event) then last[event.path] = event end
+  for _, root in ipairs(ended_roots()) do
+    local counts = not root.start_failed or failed_to_take_over(root)
+    if counts and root.at >= core.wall_ms() - DAY_MS then last[root.path] = root end
   end
-  for path, event in pairs(last) do
-    local reason = type(event.reason) == "table" and event.reason or {}
-    local is_missed = event.gave_up or event.reason == "killed" or reason.by_hand or failed_to_start(event)
-    if is_missed and not core.global_whereis(last_id(path)) then
-      list[#list + 1] = {
-        path = path,
-        at = event.timestamp,
-        reason = reason.cause or event.reason,
-        by_hand = reason.by_hand,
-        gave_up = event.gave_up,
-        start_failed = event.start_failed,
-        again = event.spec ~= nil,
-      }
-    end
+  for _, root in pairs(last) do
+    local reason = type(root.reason) == "table" and root.reason or {}
+    root.missed = root.gave_up or root.start_failed or root.reason == "killed" or reason.by_hand
+    root.reason, root.by_hand = reason.cause or root.reason, reason.by_hand
+    if root.missed or root.named and root.reason ~= "superseded" then list[#list + 1] = root end
   end
   table.sort(list, function(a, b) return a.at < b.at end)
+  return list
+end
+
+function M.missed_roots()
+  local list = {}
+  for _, root in ipairs(recent_ends()) do
+    if root.missed then list[#list + 1] = root end
+  end
   return list
 end
 
@@ -344,7 +351,7 @@ function M.summary()
     if tells then found.telling[#found.telling + 1] = entry end
   end)
   found.fullest = M.processes({ by = "mailbox", limit = 1 }).list[1]
-  found.lost, found.ended = lost_nodes(), M.missed_roots()
+  found.lost, found.ended = lost_nodes(), recent_ends()
   local ok, trouble = pcall(require("dozor.store.client").trouble)
   found.store = ok and trouble or nil
   found.store_since = found.store and last_time "store_unavailable"
@@ -412,23 +419,20 @@ function M.roots()
   return paths
 end
 
---- The last end of a root supervisor that is not there any more.
-local function last_end(path)
+--- The last record of a root supervisor that does not run, or nil.
+---@param path string
+function M.ended(path)
   local last
-  for _, event in ipairs(history { "supervisor_ended" }) do
-    if event.path == path and (not last or event.timestamp >= last.timestamp) then last = event end
+  for _, root in ipairs(ended_roots()) do
+    if root.path == path then last = root end
   end
   return last
 end
 
 ---@param path string
-function M.ended(path)
-  local event = last_end(path)
-  return { known = event ~= nil, again = event ~= nil and event.spec ~= nil }
+function M.start_ended(path)
+  return supervisor.start(request.ask(core.events(), request.ENDED_ROOTS, path))
 end
-
----@param path string
-function M.start_ended(path) return supervisor.start(last_end(path).spec) end
 
 ---@param on boolean
 function M.drain(on) request.ask(core.system(), request.DRAIN, on) end
@@ -524,9 +528,6 @@ M.event_hub = core.events
 ---@param args { since: number, types?: string[], limit?: integer }
 function M.history(args)
   local events = history(args.types, args.since)
-  for _, event in ipairs(events) do
-    event.spec = nil
-  end
   table.sort(events, by_time)
   for _ = 1, #events - (args.limit or #events) do
     table.remove(events, 1)
@@ -614,26 +615,17 @@ end
 ---@param args { word: string, limit: integer }
 function M.departed(args)
   local events, word = {}, args.word
-  local event = last_end(word) or last_end(word:match "^[^/]+" or word)
+  local ended = M.ended(word:match "^[^/]+" or word)
   for _, past in ipairs(history { "child_restarted", "child_migrated", "child_stopped", "child_pending" }) do
     if past.child_id == word or past.path == word or past.supervisor_id == word then
       events[#events + 1] = past
-      event = event or last_end(past.supervisor_id)
     end
   end
+  if not ended and #events > 0 then ended = M.ended(events[#events].path:match "^[^/]*") end
   for _ = 1, #events - args.limit do
     table.remove(events, 1)
   end
-  return {
-    events = events,
-    ended = event and {
-      path = event.path,
-      at = event.timestamp,
-      gave_up = event.gave_up,
-      reason = event.reason,
-      again = event.spec ~= nil,
-    },
-  }
+  return { events = events, ended = ended }
 end
 
 --- How these processes crashed, those of them that lived here.

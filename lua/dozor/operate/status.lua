@@ -130,8 +130,9 @@ local function tell_ended(add, answers)
   end
   table.sort(all, function(a, b) return a.at > b.at end)
   for _, sup in ipairs(all) do
-    if not told[sup.path] then
-      told[sup.path] = true
+    local is_last = not told[sup.path]
+    told[sup.path] = true
+    if is_last and sup.missed then
       local hint = sup.again and "dozor start " .. text.quoted(sup.path) or "dozor events"
       if sup.by_hand then
         add(STOPPED, sup.path, "stopped by hand " .. text.clock(sup.at), hint)

@@ -60,7 +60,7 @@ local SAY = {
 }
 
 --- Types that say nothing to a person which another does not say, too.
-local SILENT = { supervisor_ended = true, node_failure_detected = true }
+local SILENT = { node_failure_detected = true }
 
 ---@return string? subject, string? what
 local function describe(event)

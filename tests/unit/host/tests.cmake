@@ -1,4 +1,4 @@
-set(tests config requests events history ranking network cluster drain shutdown service host ports script)
+set(tests config requests events history ended_roots ranking network cluster drain shutdown service host ports script)
 dz_unit_test(host ${tests})
 dz_fault_test(host host)
 # Hosts of the C API.

@@ -638,7 +638,7 @@ static inline void tree_desk_handle(struct thread *t, struct system_process *n, 
     char text[256];
     if (m->kind == MSG_REPLY)
         tree_take_reply(w, m);
-    else if (m->kind == MSG_NOTICE && m->code == REQ_EVENT && m->ref != EVENT_KEEP)
+    else if (m->kind == MSG_NOTICE && m->code == REQ_EVENT)
         tree_take_event(w, m);
     else if (m->kind == MSG_REQUEST && m->code == REQ_GLOBAL_REGISTER)
         tree_take_name(w, t, m);

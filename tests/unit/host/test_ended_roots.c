@@ -1,0 +1,90 @@
+/* test_ended_roots.c - which ends of root supervisors are remembered, and for how long. */
+#include "host/ended_roots.h"
+
+#include <stdio.h>
+#include "../sup/literal.h"
+#include "base/err.h"
+#include "term/term.h"
+
+static void put(struct ended_roots *t, const char *path, const char *fields, int spec)
+{
+    char text[256];
+    snprintf(text, sizeof text, "{ { path = \"%s\"%s }, %d }", path, fields, spec);
+    struct buf term = literal(text);
+    ended_roots_put(t, term.data, term.len);
+    buf_fini(&term);
+}
+
+/* Compares the spec of `path`, or without a path the list of records. */
+static void expect(const struct ended_roots *t, const char *path, const char *text)
+{
+    struct buf buf;
+    struct build b;
+    char got[256];
+    buf_init(&buf);
+    build_init(&b, &buf);
+    if (path)
+        ended_roots_build_spec(t, &b, path, strlen(path));
+    else
+        ended_roots_build(t, &b);
+    assert_int_equal(build_done(&b), OK);
+    term_print(buf.data, buf.len, got, sizeof got);
+    assert_string_equal(got, text);
+    buf_fini(&buf);
+}
+
+static void a_root_is_listed_with_its_last_end_until_it_starts_again(void **state)
+{
+    struct ended_roots t;
+    (void)state;
+    ended_roots_init(&t);
+    put(&t, "a", ", at = 1", 1);
+    put(&t, "a", ", at = 2", 2);
+    expect(&t, NULL, "{{path = \"a\", at = 2}}");
+    expect(&t, "a", "2");
+    ended_roots_remove(&t, "a", 1);
+    expect(&t, NULL, "{}");
+    expect(&t, "a", "nil");
+    assert_int_equal(t.bytes, 0);
+    ended_roots_fini(&t);
+}
+
+static void a_failed_start_does_not_hide_the_end_before_it(void **state)
+{
+    struct ended_roots t;
+    (void)state;
+    ended_roots_init(&t);
+    put(&t, "a", "", 1);
+    put(&t, "a", ", start_failed = true", 2);
+    put(&t, "a", ", start_failed = true", 3);
+    expect(&t, NULL, "{{path = \"a\"}, {path = \"a\", start_failed = true}}");
+    expect(&t, "a", "3");
+    ended_roots_fini(&t);
+}
+
+static void unnamed_roots_never_push_out_a_named_one(void **state)
+{
+    struct ended_roots t;
+    char path[16];
+    (void)state;
+    ended_roots_init(&t);
+    put(&t, "shop", ", named = true", 7);
+    for (unsigned i = 1; i <= ENDED_ROOTS_MAX; i++) {
+        snprintf(path, sizeof path, "sup_%u", i);
+        put(&t, path, "", 1);
+    }
+    expect(&t, "shop", "7");
+    expect(&t, "sup_1", "nil");
+    expect(&t, "sup_2", "1");
+    ended_roots_fini(&t);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_root_is_listed_with_its_last_end_until_it_starts_again),
+        cmocka_unit_test(a_failed_start_does_not_hide_the_end_before_it),
+        cmocka_unit_test(unnamed_roots_never_push_out_a_named_one),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -2,6 +2,7 @@
 --- may use those functions of dozor that need no host.
 
 local behaviors = require "dozor.runtime.behaviors"
+local errors = require "dozor.runtime.errors"
 local spec = require "dozor.runtime.spec"
 
 local M = {}
@@ -53,13 +54,10 @@ local function environment()
 end
 
 local function trace(err)
-  if type(err) ~= "string" then
-    if (getmetatable(err) or {}).__tostring then
-      err = tostring(err)
-    else
-      err = type(err) == "table" and type(err.message) == "string" and err.message
-        or ("(error object is a %s value)"):format(type(err))
-    end
+  if (getmetatable(err) or {}).__tostring then
+    err = tostring(err)
+  elseif type(err) ~= "string" then
+    err = errors.reason_text(errors.reason(err, "", false))
   end
   return debug.traceback(err, 2)
 end

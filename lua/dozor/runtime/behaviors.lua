@@ -4,6 +4,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local errors = require "dozor.runtime.errors"
 local loading = require "dozor.runtime.loading"
 local ports = require "dozor.runtime.ports"
 local settings = require "dozor.runtime.settings"
@@ -102,18 +103,7 @@ local function environment()
 end
 
 --- The reason of a raised error, as a process would have it that ends by it.
-local function reason_of(err)
-  local reason = { code = "error", traceback = debug.traceback(nil, 2) }
-  if type(err) ~= "table" then
-    reason.message = tostring(err)
-  else
-    for key, field in pairs(err) do
-      reason[key] = field
-    end
-    if (getmetatable(err) or {}).__tostring then reason.message = tostring(err) end
-  end
-  return reason
-end
+local function reason_of(err) return (errors.reason(err, debug.traceback(nil, 2), false)) end
 
 local NOTHING = "%s returns nothing; it has to end with `return` and the behaviour's table"
 

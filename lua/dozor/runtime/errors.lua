@@ -52,8 +52,39 @@ local function own_text(err)
   return ok and type(text) == "string" and text or nil
 end
 
+local SHOWN_FIELDS, SHOWN_BYTES = 8, 60
+
+--- A value as short Lua source, such as `{ a = 1 }`. It calls no metamethod.
+local function source_of(value, depth)
+  local kind = type(value)
+  if kind == "string" then
+    local quoted = ("%q"):format(value:sub(1, SHOWN_BYTES)):gsub("\n", "n")
+    return #value > SHOWN_BYTES and quoted .. "..." or quoted
+  end
+  if kind == "number" or kind == "boolean" then return tostring(value) end
+  if kind ~= "table" then return "<" .. kind .. ">" end
+  if next(value) == nil then return "{}" end
+  if depth == 0 then return "{...}" end
+  local items, fields, more = {}, {}, false
+  for key, field in next, value do
+    more = #items + #fields == SHOWN_FIELDS
+    if more then break end
+    if key == #items + 1 then
+      items[key] = source_of(field, depth - 1)
+    else
+      local name = type(key) == "string" and #key <= SHOWN_BYTES and key:match "^[%a_][%w_]*$"
+      fields[#fields + 1] = (name or "[" .. source_of(key, 0) .. "]") .. " = " .. source_of(field, depth - 1)
+    end
+  end
+  table.sort(fields)
+  for _, field in ipairs(fields) do
+    items[#items + 1] = field
+  end
+  return "{ " .. table.concat(items, ", ") .. (more and ", ... }" or " }")
+end
+
 --- The exit reason of a process whose code has raised `err`: the fields of an error table, else its text as
---- `message`.
+--- `message`. A table with neither a message nor a string as its code gets its own contents as the message.
 ---@param err any
 ---@param traceback string
 ---@param brief boolean the whole of it was too much for a message: only what one needs to know
@@ -65,6 +96,8 @@ function M.reason(err, traceback, brief)
       reason[key] = value
     end
     if reason.message == nil then reason.message = own_text(err) end
+    local has_no_text = reason.message == nil and type(reason.code) ~= "string"
+    if has_no_text and not brief then reason.message = source_of(err, 2) end
   elseif type(err) == "string" or type(err) == "number" then
     reason.message = tostring(err)
   else

@@ -146,6 +146,9 @@ static void what_is_raised_becomes_a_reason(void **state)
         "local r = reason('text') eq(r.code, 'error') eq(r.message, 'text') "
         "assert(r.traceback:find('stack traceback'))\n"
         "eq(reason(42).message, '42') eq(reason(nil).message, '(error object is a nil value)')\n"
+        "eq(reason({ a = 1 }).message, '{ a = 1 }') eq(reason({ code = 'x', a = 1 }).message, nil)\n"
+        "eq(reason({ 'x', code = 404, deep = { { 1 } } }).message, '{ \"x\", code = 404, deep = { {...} } "
+        "}')\n"
         "eq(reason(true).message, '(error object is a boolean value)')\n"
         "r = reason { code = 'mine', traceback = 'own' } eq(r.code, 'mine') eq(r.traceback, 'own') "
         "eq(r.message, nil)\n"
@@ -157,7 +160,7 @@ static void what_is_raised_becomes_a_reason(void **state)
         "r = reason(object({ x = 1 }, function(self) return 'own text ' .. self.x end))\n"
         "eq(r.message, 'own text 1') eq(r.x, 1) eq(r.code, 'error')\n"
         "eq(reason(object({ message = 'kept' }, function() return 'other' end)).message, 'kept')\n"
-        "r = reason(object({ x = 2 }, function() error('again') end)) eq(r.message, nil) eq(r.x, 2)\n"
+        "r = reason(object({ x = 2 }, function() error('again') end)) eq(r.message, '{ x = 2 }') eq(r.x, 2)\n"
         "eq(reason(object({}, function() return 5 end)).message, nil)\n"
         "eq(#reason(object({}, function() return ('x'):rep(2 ^ 25) end)).message, 4096)\n"
         "local cycle = {} cycle.self = cycle eq(type(reason(cycle)), 'table')\n");

@@ -141,7 +141,8 @@ static void a_script_that_fails_says_where(void **state)
     refuses("error({ message = 'in a table' }) return 1", ERR_SCRIPT, "in a table");
     refuses("error(setmetatable({}, { __tostring = function() return 'told' end })) return 1", ERR_SCRIPT,
             "told");
-    refuses("error({}) return 1", ERR_SCRIPT, "(error object is a table value)");
+    refuses("error({}) return 1", ERR_SCRIPT, "{}");
+    refuses("error({ a = 1 }) return 1", ERR_SCRIPT, "{ a = 1 }");
 }
 
 static void a_file_that_is_not_there_cannot_be_read(void **state)

@@ -490,17 +490,16 @@ static void log_remaining(void *ctx, struct thread *t, int err, const uint8_t *d
     buf_init(&names);
     count_what_runs(t, &names, &processes);
     size_t others = processes > supervisors ? processes - supervisors : 0;
-    buf_printf(&text, "the script has ended, but ");
+    buf_printf(&text, "startup complete%s", supervisors + others ? "; running " : "");
     if (supervisors)
         buf_printf(&text, "%zu supervisor%s%s", supervisors, supervisors == 1 ? "" : "s",
                    others ? " and " : "");
     if (others)
         buf_printf(&text, "%zu %sprocess%s", others, supervisors ? "other " : "", others == 1 ? "" : "es");
     if (supervisors + others)
-        buf_printf(&text, " still run%s%.*s", supervisors + others == 1 ? "s" : "", (int)names.len,
-                   (const char *)names.data);
+        buf_printf(&text, "%.*s", (int)names.len, (const char *)names.data);
     if (host_cluster_is_on(s->cluster))
-        buf_printf(&text, "%sthe node stays in its cluster", supervisors + others ? "; " : "");
+        buf_printf(&text, "; the node is in a cluster");
     if (!buf_append_u8(&text, 0))
         log_info(t->rt->log, (const char *)text.data, NULL);
     buf_fini(&names);

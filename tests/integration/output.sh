@@ -50,7 +50,7 @@ LUA
 what_keeps_a_program_is_told() {
   write left.lua <<<'require("dozor").spawn("counter", {}, { name = "hits" })'
   start left "$dozor" run "$work/left.lua"
-  wait_until 10 says left "the script has ended, but 1 process still runs: hits" || fail "it is not told"
+  wait_until 10 says left "startup complete; running 1 process: hits" || fail "it is not told"
   kill "$started"
   wait "$started" || fail "exit code $?"
 }

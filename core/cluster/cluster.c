@@ -805,6 +805,14 @@ static int placed(void *cluster, const char *path, size_t path_len, const char *
     return placement_note(&c->placement, &(struct place_key){path, path_len, epoch, epoch_len}, pid);
 }
 
+void cluster_placed_path(struct cluster *c, struct pid pid, struct buf *out)
+{
+    struct place_key key;
+    struct place_text text;
+    if (placement_of(&c->placement, pid, &key, &text))
+        (void)buf_append(out, key.path, key.path_len);
+}
+
 int cluster_supersede(struct cluster *c, const char *path, size_t len, uint64_t root_epoch, struct buf *pids)
 {
     return placement_supersede_root(&c->placement, path, len, root_epoch, pids);

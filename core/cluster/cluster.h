@@ -79,6 +79,8 @@ void cluster_node(struct cluster *c, struct build *b, const char *id, size_t len
 void cluster_fill_place(struct cluster *c, struct place_ports *ports);
 /* Fills in the ports for other nodes, and their `remote`; the others stay unchanged. */
 void cluster_fill_ports(struct cluster *c, struct ports *ports);
+/* Appends the path of a process whose supervisor runs on another node; nothing for any other. */
+void cluster_placed_path(struct cluster *c, struct pid pid, struct buf *out);
 /* placement_supersede_root on this node. */
 int cluster_supersede(struct cluster *c, const char *path, size_t len, uint64_t root_epoch, struct buf *pids);
 /* Any thread. Whether this process may begin here, for the port `spawn`. A child of a supervisor gets its placement.

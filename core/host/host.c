@@ -156,6 +156,13 @@ static void release(void *ctx, struct thread *t, struct pid owner, const uint8_t
     vm_release_functions(t, owner, functions, len);
 }
 
+static void child_path(void *ctx, struct pid pid, struct buf *out)
+{
+    struct host *host = ctx;
+    if (!driver_child_path(&host->driver, pid, out))
+        cluster_placed_path(host->cluster.cluster, pid, out);
+}
+
 /* The script may end before it is monitored, so its reason is kept. */
 static void process_ended(void *ctx, struct thread *t, struct proc *proc, struct blob *reason)
 {
@@ -175,6 +182,7 @@ static void fill_ports(struct host *host)
     p->thread_message = thread_message;
     p->release = release;
     p->overflow = overflow;
+    p->child_path = child_path;
     p->crashed = process_ended;
     cluster_fill_ports(host->cluster.cluster, p);
 }

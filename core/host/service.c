@@ -14,6 +14,8 @@
 #include "host/shutdown.h"
 #include "proc/process.h"
 #include "proc/request.h"
+#include "sched/alarm.h"
+#include "sched/round.h"
 #include "proc/send.h"
 #include "sched/sched.h"
 #include "supervisor/driver.h"
@@ -243,6 +245,28 @@ static void build_cluster_figures(struct service_parts *host, struct build *b)
     build_kint(b, "late_spawns", (int64_t)s.late_spawns);
 }
 
+/* The turn that the watchdog has seen on this worker for too long, or nil. */
+static void build_long_turn(struct worker *w, struct build *b)
+{
+    const struct guarded *d = &w->guarded;
+    struct rt *rt = w->sched->rt;
+    struct pid pid = worker_running(w);
+    uint64_t age_ms = d->watch.age_ns / 1000000u;
+    char who[ALARM_WHO_MAX];
+    /* acquire: pairs with the release in sched_turn_begin and _end. */
+    if (age_ms < WATCHDOG_REPORT_MS || d->lost ||
+        atomic_load_explicit(&w->turn, memory_order_acquire) != d->watch.turn) {
+        build_nil(b);
+        return;
+    }
+    alarm_identify(rt, pid, who);
+    build_map(b, 3);
+    build_kint(b, "ms", (int64_t)age_ms);
+    build_kstring(b, "who", *who ? who : NULL);
+    build_key(b, "pid");
+    build_pid_of(b, &rt->nodes, pid);
+}
+
 static void build_worker_figures(struct service_parts *host, struct build *b)
 {
     uint32_t count = atomic_load_explicit(&host->sched->count, memory_order_acquire);
@@ -250,8 +274,10 @@ static void build_worker_figures(struct service_parts *host, struct build *b)
     build_array(b, count - 1);
     for (uint32_t i = THREAD_WORKER; i < count; i++) {
         struct worker *w = host->sched->workers[i];
-        build_map(b, 3);
+        build_map(b, 4);
         build_kint(b, "index", i);
+        build_key(b, "long_turn");
+        build_long_turn(w, b);
         build_kint(b, "memory_bytes",
                    (int64_t)atomic_load_explicit(&w->thread.lua_bytes, memory_order_relaxed));
         build_kint(b, "load", atomic_load_explicit(&w->load, memory_order_relaxed));

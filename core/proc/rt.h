@@ -108,6 +108,9 @@ struct ports {
     /* `owner` no longer needs these functions, which messages to it have named: what EXT_FUNCTION carries,
      * one behind the other. NULL: their Lua states keep them until `owner` ends. */
     void (*release)(void *ctx, struct thread *t, struct pid owner, const uint8_t *functions, size_t len);
+    /* Appends the path of a supervised process of this host, such as "shop/orders"; nothing for any other. The
+     * system thread only. May be NULL. */
+    void (*child_path)(void *ctx, struct pid pid, struct buf *out);
     /* A mailbox turned a message away (rate-limited by the receiver of this call). */
     void (*overflow)(void *ctx, struct thread *t, struct pid pid);
     /* A process ended; for the log. `last` is the message it was handling, or NULL. */

@@ -1,6 +1,7 @@
 #include "sched/alarm.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "proc/request.h"
 #include "proc/send.h"
@@ -12,10 +13,26 @@ static void format(struct thread *t, struct pid pid, char out[PID_TEXT_MAX])
     out[len] = '\0';
 }
 
-static void build_head(struct build *b, struct thread *t, uint32_t fields, const char *type, uint32_t worker,
-                       struct pid pid)
+void alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_WHO_MAX])
 {
-    build_map(b, fields);
+    struct buf path;
+    buf_init(&path);
+    out[0] = '\0';
+    if (!pid_is_none(pid) && rt->ports.child_path)
+        rt->ports.child_path(rt->ports.ctx, pid, &path);
+    if (path.len > 0)
+        snprintf(out, ALARM_WHO_MAX, "%.*s", (int)path.len, (const char *)path.data);
+    else if (!pid_is_none(pid))
+        names_find_by_pid(&rt->names, pid, out);
+    buf_fini(&path);
+}
+
+static void build_head(struct build *b, struct thread *t, uint32_t fields, const char *type, uint32_t worker,
+                       struct pid pid, const char *who)
+{
+    build_map(b, fields + (*who != '\0'));
+    if (*who)
+        build_kstring(b, "who", who);
     build_kstring(b, "type", type);
     build_kint(b, "worker", worker);
     build_key(b, "pid");
@@ -34,23 +51,56 @@ static void emit(struct thread *t, const struct build *b)
     proc_send_must(t, m);
 }
 
-void alarm_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t age_ms,
-                     const char *traceback)
+static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t age_ms,
+                             const char *traceback)
 {
     struct buf buf;
     struct build b;
-    char text[PID_TEXT_MAX], age[24];
+    char text[PID_TEXT_MAX], age[24], who[ALARM_WHO_MAX];
+    alarm_identify(t->rt, pid, who);
     buf_init(&buf);
     build_init(&b, &buf);
-    build_head(&b, t, 5, "long_turn", worker, pid);
+    build_head(&b, t, 5, "long_turn", worker, pid, who);
     build_kint(&b, "turn_ms", (int64_t)age_ms);
     build_kstring(&b, "traceback", traceback);
     emit(t, &b);
     buf_fini(&buf);
     format(t, pid, text);
     snprintf(age, sizeof age, "%llu", (unsigned long long)age_ms);
-    log_warn(t->rt->log, "a turn takes long", "process", text, "ms", age, "traceback",
-             traceback ? traceback : "", NULL);
+    log_warn(t->rt->log, "a turn takes long", "who", who, "process", text, "ms", age, "traceback",
+             traceback ? traceback : "unknown: the thread is in C code or in a system call", NULL);
+}
+
+/* A report on its way to the system thread; the traceback and a zero byte follow it. */
+struct long_turn {
+    struct pid pid;
+    uint32_t worker;
+    uint64_t age_ms;
+};
+
+static void on_long_turn(struct thread *t, void *arg)
+{
+    struct long_turn turn;
+    const char *traceback = (const char *)arg + sizeof turn;
+    memcpy(&turn, arg, sizeof turn);
+    report_long_turn(t, turn.worker, turn.pid, turn.age_ms, *traceback ? traceback : NULL);
+}
+
+/* Only the system thread can ask the supervisors whose child the process is. */
+void alarm_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t age_ms,
+                     const char *traceback)
+{
+    struct long_turn turn = {pid, worker, age_ms};
+    struct buf buf;
+    if (t->index == THREAD_SYSTEM) {
+        report_long_turn(t, worker, pid, age_ms, traceback);
+        return;
+    }
+    traceback = traceback ? traceback : "";
+    buf_init(&buf);
+    if (!buf_append(&buf, &turn, sizeof turn) && !buf_append(&buf, traceback, strlen(traceback) + 1))
+        (void)thread_post_copy(t, THREAD_SYSTEM, on_long_turn, buf.data, buf.len);
+    buf_fini(&buf);
 }
 
 void alarm_ended(struct thread *t, struct pid pid, enum reason reason, const char *traceback)
@@ -65,11 +115,12 @@ void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum r
 {
     struct buf buf;
     struct build b;
-    char text[PID_TEXT_MAX], processes[16];
+    char text[PID_TEXT_MAX], processes[16], who[ALARM_WHO_MAX];
+    alarm_identify(t->rt, pid, who);
     const struct blob *why = t->rt->reasons[reason];
     buf_init(&buf);
     build_init(&b, &buf);
-    build_head(&b, t, 5, "worker_stuck", worker, pid);
+    build_head(&b, t, 5, "worker_stuck", worker, pid, who);
     build_kraw(&b, "reason", why->data, why->len);
     build_kint(&b, "processes", count);
     emit(t, &b);
@@ -77,6 +128,6 @@ void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum r
     format(t, pid, text);
     snprintf(processes, sizeof processes, "%u", count);
     log_error(t->rt->log,
-              reason == REASON_OUT_OF_MEMORY ? "worker lost: out of memory" : "worker lost: stuck", "running",
-              text, "processes", processes, NULL);
+              reason == REASON_OUT_OF_MEMORY ? "worker lost: out of memory" : "worker lost: stuck", "who",
+              who, "running", text, "processes", processes, NULL);
 }

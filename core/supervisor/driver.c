@@ -8,6 +8,7 @@
 #include "proc/links.h"
 #include "proc/request.h"
 #include "proc/send.h"
+#include "sup/children.h"
 #include "supervisor/choice.h"
 #include "supervisor/info.h"
 #include "supervisor/process.h"
@@ -351,6 +352,31 @@ size_t driver_list(struct driver *d, bool roots, struct pid *out, size_t cap)
     struct thread foreign = {.rt = d->rt, .index = THREAD_FOREIGN};
     system_process_each(&foreign, add_to_list, &l);
     return l.count;
+}
+
+struct child_search {
+    struct pid pid;
+    struct buf *path;
+    bool found;
+};
+
+static void search_children(void *ctx, struct thread *t, const struct system_process *n)
+{
+    struct child_search *search = ctx;
+    const struct supervisor *s = n->data;
+    (void)t;
+    if (search->found || n->ops != &supervisor_ops)
+        return;
+    const struct sup_child *c = children_by_pid(s->sup, search->pid);
+    search->found = c && info_append_path(search->path, &s->path, c->id) == OK;
+}
+
+bool driver_child_path(struct driver *d, struct pid pid, struct buf *out)
+{
+    struct child_search search = {pid, out, false};
+    struct thread foreign = {.rt = d->rt, .index = THREAD_FOREIGN};
+    system_process_each(&foreign, search_children, &search);
+    return search.found;
 }
 
 bool driver_gave_up(struct driver *d)

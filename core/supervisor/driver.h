@@ -28,6 +28,9 @@ bool driver_is_part(struct rt *rt, struct pid pid);
 /* True when no root supervisor is left and the last one gave up: nobody starts its children again. Any
  * thread. */
 bool driver_gave_up(struct driver *d);
+/* Appends the path of a child of one of this host's supervisors. False for any other process. The system
+ * thread only. */
+bool driver_child_path(struct driver *d, struct pid pid, struct buf *out);
 
 enum adoption {
     ADOPTED,

@@ -226,7 +226,7 @@ static void put_intensity(struct build *b, const struct supervisor *s)
 
 /* The path that commands call the supervisor by, or one of its children. The id of a root without a name is shown without
  * the number of the host's life. */
-static void put_path(struct build *b, const struct buf *path, const char *child_id)
+int info_append_path(struct buf *out, const struct buf *path, const char *child_id)
 {
     const char *text = (const char *)path->data;
     size_t root = 0, shown = 0;
@@ -234,14 +234,20 @@ static void put_path(struct build *b, const struct buf *path, const char *child_
         root++;
     while (shown < root && (text[shown] != '#' || strncmp(text, "sup_", 4) != 0))
         shown++;
+    int err = buf_append(out, text, shown);
+    err = err ? err : buf_append(out, text + root, path->len - root);
+    if (child_id) {
+        err = err ? err : buf_append_u8(out, '/');
+        err = err ? err : starts_escape(out, child_id, strlen(child_id));
+    }
+    return err;
+}
+
+static void put_path(struct build *b, const struct buf *path, const char *child_id)
+{
     struct buf whole;
     buf_init(&whole);
-    int err = buf_append(&whole, text, shown);
-    err = err ? err : buf_append(&whole, text + root, path->len - root);
-    if (child_id) {
-        err = err ? err : buf_append_u8(&whole, '/');
-        err = err ? err : starts_escape(&whole, child_id, strlen(child_id));
-    }
+    int err = info_append_path(&whole, path, child_id);
     build_key(b, "path");
     build_string(b, (const char *)whole.data, whole.len);
     b->err = b->err ? b->err : err;

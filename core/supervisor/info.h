@@ -18,5 +18,7 @@ void info_log_trouble(struct supervisor *s, const struct sup_trouble *trouble);
 void info_log_kill(struct supervisor *s, const struct sup_stop_action *kill);
 /* Logs how many lines were left out, if any. */
 void info_log_end(struct supervisor *s);
+/* Appends a supervisor's path as users see it, followed by the child's id unless that is NULL. */
+int info_append_path(struct buf *out, const struct buf *path, const char *child_id);
 
 #endif

@@ -401,7 +401,79 @@ LUA
   run 0 "$dozor" kill app/x --node "local-$started"
 }
 
-run_tests a_kill_does_not_wait_for_the_endless_turn_of_its_child \
+status_and_the_log_name_the_child_that_blocks_a_worker() {
+  write behaviors/blocker.lua <<LUA
+return { init = function() return 0 end, handle_cast = function(how)
+  if how == "blocks" then return io.open("$work/gate"):read() and nil end
+  while not require("dozor").uv.fs_stat "$work/enough" do end
+end }
+LUA
+  write blocked.lua <<'LUA'
+local dozor, children = require "dozor", {}
+for i, how in ipairs { "blocks", "spins" } do children[i] = { id = how, behavior = "blocker", own_worker = how == "spins" } end
+local sup = dozor.supervisor.start { name = "pool", children = children }
+for _, child in ipairs(dozor.supervisor.children(sup)) do dozor.cast(child.pid, child.id) end
+LUA
+  mkfifo "$work/gate"
+  start blocked "$dozor" run --max-turn-ms 600000 "$work/blocked.lua"
+  wait_until 20 says blocked "a turn takes long who=pool/blocks" || fail "the warning does not name the blocked child"
+  wait_until 20 says blocked "a turn takes long who=pool/spins" || fail "the warning does not name the busy child"
+  run 1 "$dozor" status --node "local-$started"
+  expect out "pool/blocks  has blocked a worker"
+  touch "$work/enough"
+  echo >"$work/gate"
+  wait_until 10 tells "fine" status --node "local-$started" || fail "it stays degraded"
+}
+
+an_ended_root_is_remembered_until_it_runs_again() {
+  start_cluster
+  run 0 "$dozor" stop billing
+  run 0 "$dozor" shell --node a <<<'for _ = 1, 1100 do dozor.supervisor.stop(dozor.supervisor.start { children = {} }) end'
+  tells 'supervisor `billing` ended' why billing/tariffs || fail "other events have pushed it out"
+  run 0 "$dozor" start billing
+  run 2 "$dozor" why billing/typo
+  expect err "there is no child"
+  run 0 "$dozor" stop billing
+  run 0 "$dozor" shell --node b <<<'dozor.supervisor.start { name = "billing", children = {} }'
+  run 2 "$dozor" why billing/typo --node a
+  expect err "there is no child"
+  run 0 "$dozor" shell --node b <<<'dozor.supervisor.stop "billing"'
+  tells "stopped by hand" status && fail "an earlier end on another node is reported"
+  run 0 "$dozor" start billing
+  expect out "billing  runs on b"
+}
+
+reload_names_a_changed_module() {
+  write tariff.lua <<<'return { price = 1 }'
+  write behaviors/till.lua <<<'local tariff = require "tariff" return { init = function() return tariff.price end }'
+  write till.lua <<<'require("dozor").supervisor.start { name = "shop", children = { { id = "till", behavior = "till" } } } print "ready"'
+  start till "$dozor" run "$work/till.lua"
+  wait_until 20 says till ready || fail "it does not start"
+  touch "$work/tariff.lua"
+  run 0 "$dozor" reload till --node "local-$started"
+  expect out "nothing has changed"
+  write tariff.lua <<<'return { price = 2 }'
+  run 1 "$dozor" reload till --node "local-$started"
+  expect err "tariff.lua has changed"
+  expect out "till itself is unchanged"
+}
+
+nodes_lists_the_members_and_their_status() {
+  start_cluster
+  run 0 "$dozor" shell --node c <<<'dozor.uv.os_getpid()'
+  local c
+  c=$(cat "$work/out.log")
+  run 0 "$dozor" nodes
+  [ "$(grep -cE "^[abc]@127.0.0.1:[0-9]+ +up +[0-9]+ +[0-9]+ [KM]iB" "$work/out.log")" = 3 ] || fail "three nodes are not listed"
+  kill -STOP "$c"
+  "$dozor" nodes --json --node a >"$work/out.log"
+  kill -CONT "$c"
+  grep -qE '"status":"(silent|suspect)"' "$work/out.log" || fail "a frozen node is listed as up"
+}
+
+run_tests status_and_the_log_name_the_child_that_blocks_a_worker an_ended_root_is_remembered_until_it_runs_again \
+  reload_names_a_changed_module nodes_lists_the_members_and_their_status \
+  a_kill_does_not_wait_for_the_endless_turn_of_its_child \
   a_takeover_that_fails_is_told_and_can_be_tried_again \
   a_reload_reaches_all_children_also_when_the_file_is_loaded_already_and_one_leaves \
   why_tells_the_message_of_an_error_and_a_worker_that_is_busy \

@@ -233,6 +233,7 @@
 ---@field node_id? string
 ---@field pid? dozor.Pid
 ---@field kept_by? dozor.Pid child_stopped of a child of ensure_child: its supervisor
+---@field who? string long_turn, worker_stuck: the path of the child that was running, else its name
 ---@field ended? dozor.Pid child_stopped, child_restarted: the process that is gone
 ---@field epoch? string as in ChildRecord
 ---@field attempt? integer 1-based, per child

@@ -51,6 +51,17 @@ Exit code 0: fine, 1: degraded, 2: down, or no node answers, 3: misuse.]],
   },
 
   {
+    name = "nodes",
+    usage = "nodes [--json]",
+    file = "members",
+    options = { JSON, ANY_NODE },
+    summary = "the nodes of the cluster",
+    help = [[
+Lists the nodes of the cluster, and those that were lost within a day. The status is up, draining, suspect
+(its heartbeats are missing), silent (it did not answer this command in time), refused or down.]],
+  },
+
+  {
     name = "why",
     usage = "why CHILD",
     file = "why",
@@ -245,7 +256,8 @@ other. Exit code 1: something stays.]],
     summary = "new code for running children",
     help = [[
 Reads a behaviour's changed file and checks it, on every node; then its children start again with it, one
-after the other. Stops at the first one that crashes.]],
+after the other. Stops at the first one that crashes. Modules loaded with `require` are not loaded again;
+those that have changed are named.]],
   },
 
   {

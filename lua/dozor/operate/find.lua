@@ -11,6 +11,9 @@ local text = require "dozor.operate.text"
 
 local M = {}
 
+--- The error codes of a request to a supervisor that has ended meanwhile.
+M.GONE = { supervisor_not_found = true, noproc = true, call_failed = true }
+
 ---@class dozor.operate.Target
 ---@field path string how it is called here
 ---@field sup? dozor.Pid the supervisor whose child it is

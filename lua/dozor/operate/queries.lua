@@ -6,7 +6,6 @@ local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local supervisor = require "dozor.supervisor"
-local kept = require "dozor.store.kept"
 local child_path = require("dozor.runtime.path").join
 local last_id = require("dozor.runtime.path").last
 
@@ -19,11 +18,8 @@ local function history(types, since)
   return request.ask(core.events(), request.HISTORY, { types = types, since = since })
 end
 
---- The time of the last event of this type, or nil.
-local function last_time(event_type)
-  local event = table.remove(history { event_type })
-  return event and event.timestamp
-end
+--- The last event of this type, or an empty table.
+local function last_event(event_type) return table.remove(history { event_type }) or {} end
 
 local REMEMBER_MS = 60000
 local answers, answers_since = {}, 0
@@ -192,7 +188,7 @@ local function each_supervisor(deadline, visit)
   for _, pid in ipairs(supervisor.list()) do
     if core.now() > deadline then return false end
     local ok, err = pcall(function() visit(supervisor.stats(pid), pid) end)
-    if not ok and not kept.GONE[err.code] then error(err, 0) end
+    if not ok and not find.GONE[err.code] then error(err, 0) end
   end
   return true
 end
@@ -354,9 +350,24 @@ function M.summary()
   found.lost, found.ended = lost_nodes(), recent_ends()
   local ok, trouble = pcall(require("dozor.store.client").trouble)
   found.store = ok and trouble or nil
-  found.store_since = found.store and last_time "store_unavailable"
-  found.worker_lost_at = host.workers_lost > 0 and last_time "worker_stuck" or nil
+  found.store_since = found.store and last_event("store_unavailable").timestamp
+  found.worker_lost = host.workers_lost > 0 and last_event "worker_stuck" or nil
+  found.long_turns = {}
+  for _, worker in ipairs(host.workers) do
+    found.long_turns[#found.long_turns + 1] = worker.long_turn
+  end
   return found
+end
+
+--- What `dozor nodes` shows of this node.
+function M.node()
+  local host = request.ask(core.system(), request.STATS_HOST)
+  return {
+    processes = host.processes,
+    memory_bytes = host.memory_bytes,
+    uptime_ms = host.uptime_ms,
+    lost = lost_nodes(),
+  }
 end
 
 --- The supervisors of this node with their children, at most `fold` of each.
@@ -431,7 +442,8 @@ end
 
 ---@param path string
 function M.start_ended(path)
-  return supervisor.start(request.ask(core.events(), request.ENDED_ROOTS, path))
+  local spec = request.ask(core.events(), request.ENDED_ROOTS, path)
+  return supervisor.start(spec)
 end
 
 ---@param on boolean
@@ -455,6 +467,18 @@ function M.check_behavior(name)
   if not source then return { changed = false } end
   local chunk, err = loadstring(source, "@" .. tostring(path))
   return { changed = chunk ~= nil, error = not chunk and err or nil }
+end
+
+--- The files of changed modules, except the behaviour's own, which a module may be, too.
+---@param name string
+function M.changed_modules(name)
+  local kind, _, own = core.behavior_find(name)
+  local uv, paths = require "dozor.uv", {}
+  own = kind == "file" and uv.fs_realpath(own)
+  for _, path in ipairs(require("dozor.runtime.settings").changed_modules()) do
+    if uv.fs_realpath(path) ~= own then paths[#paths + 1] = path end
+  end
+  return paths
 end
 
 --- `changed` is also true when a restart or an unfinished reload has loaded the file already.

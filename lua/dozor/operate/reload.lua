@@ -134,13 +134,28 @@ local function restart_all(ask, name, children, before)
   return 0
 end
 
+--- Warns of changed modules, which keep their old code. Returns true if there are any.
+local function warn_of_modules(ask, name)
+  local found = false
+  for _, answer in ipairs((nodes.ask("changed_modules", name))) do
+    for _, path in ipairs(answer.value) do
+      ask.err(("dozor: the module %s has changed on %s\n"):format(path, text.short(answer.node)))
+      found = true
+    end
+  end
+  if found then ask.err "  reload does not load modules again; restart the node to use their new code\n" end
+  return found
+end
+
 ---@param ask dozor.operate.Ask
 function M.reload(ask)
   local name = ask.words[1]
   local changed, before = load_everywhere(ask, name)
+  local modules_changed = warn_of_modules(ask, name)
   if changed == 0 then
-    ask.out "nothing has changed since it was loaded; no child was touched\n"
-    return 0
+    local what = modules_changed and "%s itself is unchanged" or "nothing has changed in %s or in a loaded module"
+    ask.out(what:format(name) .. "; no child was touched\n")
+    return modules_changed and 1 or 0
   end
   local children, silent = children_with(name)
   for _, child in ipairs(children) do

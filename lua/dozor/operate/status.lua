@@ -11,6 +11,7 @@ local LINES = 15
 
 --- The weights of findings. One below DEGRADED is shown, and the state stays fine.
 local NODE_SILENT, GAVE_UP, PENDING, RESTARTING, WORKER_LOST = 100, 90, 80, 70, 60
+local WORKER_BLOCKED = 65
 local MAILBOX_FULL, NEAR_LIMIT, DEGRADED, DRAINING, STOPPED = 55, 50, 40, 20, 10
 
 local MANY, TOO_MANY = 10000, 100000 -- messages that wait for one process
@@ -75,6 +76,25 @@ local function tell_mailbox(add, process)
     text.plural(process.mailbox, "message") .. " wait for it",
     "dozor ps"
   )
+end
+
+local function tell_workers(add, node, found)
+  for _, turn in ipairs(found.long_turns) do
+    add(
+      WORKER_BLOCKED,
+      turn.who or turn.pid or node,
+      ("has blocked a worker of %s for %s; the other processes there wait"):format(
+        node,
+        text.duration(turn.ms)
+      ),
+      "dozor dump",
+      core.wall_ms() - turn.ms
+    )
+  end
+  local lost = found.worker_lost
+  if not lost then return end
+  local what = ("lost %s to code that did not return"):format(text.plural(found.workers_lost, "worker"))
+  add(WORKER_LOST, node, lost.who and what .. ", last in " .. lost.who or what, nil, lost.timestamp)
 end
 
 local function last_heartbeat(id)
@@ -202,15 +222,7 @@ local function collect(answers, silent, outside)
     if found.awaits_seeds then
       add(PENDING, text.short(answer.node), "has not joined: it has met none of its seeds", "dozor logs")
     end
-    if found.workers_lost > 0 then
-      add(
-        WORKER_LOST,
-        text.short(answer.node),
-        ("lost %s to code that did not return"):format(text.plural(found.workers_lost, "worker")),
-        nil,
-        found.worker_lost_at
-      )
-    end
+    tell_workers(add, text.short(answer.node), found)
     if found.store then
       add(
         GAVE_UP,

@@ -53,8 +53,11 @@ local SAY = {
     return e.pid,
       ("mailbox full at %s, %s dropped"):format(text.plural(e.messages, "message"), text.number(e.dropped))
   end,
-  long_turn = function(e) return e.pid or "?", "computes for a long time without a pause" end,
-  worker_stuck = function(e) return "worker " .. tostring(e.worker), "lost to code that did not return" end,
+  long_turn = function(e) return e.who or e.pid or "?", "blocks its worker with a long turn" end,
+  worker_stuck = function(e)
+    return "worker " .. tostring(e.worker),
+      "lost to code that did not return" .. (e.who and " in " .. e.who or "")
+  end,
   store_unavailable = function(e) return text.short(e.node_id), "cannot save: " .. e.cause end,
   operator = function(e) return e.user, "ran: " .. e.command .. (e.target and " " .. e.target or "") end,
 }

@@ -211,7 +211,9 @@ function require(name)
   local module = wait(name)
   if module ~= nil then return module end
   settings.catch_up()
-  module = load(name, search(name))
+  local chunk = search(name)
+  settings.note_module(chunk)
+  module = load(name, chunk)
   if module ~= nil then loaded[name] = module end
   if loaded[name] == nil then loaded[name] = true end
   return loaded[name]

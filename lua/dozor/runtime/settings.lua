@@ -162,6 +162,48 @@ function M.renew(name, earlier)
   M.catch_up()
 end
 
+local CHECKSUM_PRIME = 2 ^ 45 - 55 -- small enough that a double holds each step exactly
+local versions = {} -- "CHECKSUM PATH" of each module file that some worker of this node has loaded
+
+function take.module(version) versions[version] = true end
+
+--- Identifies the present contents of a file; nil if it cannot be read.
+local function version_of(path)
+  local file = io.open(path, "rb")
+  if not file then return nil end
+  local source = file:read "*a"
+  file:close()
+  if not source then return nil end
+  local sum = #source
+  for i = 1, #source do
+    sum = (sum * 251 + source:byte(i)) % CHECKSUM_PRIME
+  end
+  return ("%.0f %s"):format(sum, path)
+end
+
+--- Records the file that `require` has just compiled a chunk from, for M.changed_modules.
+---@param chunk function
+function M.note_module(chunk)
+  local info = debug.getinfo(chunk, "S")
+  local version = info.what == "main" and info.source:byte() == 64 and version_of(info.source:sub(2))
+  if version and not versions[version] then core.set_everywhere("module:" .. version, true) end
+end
+
+--- The files of the modules that have changed since some worker of this node loaded them, sorted.
+---@return string[]
+function M.changed_modules()
+  M.catch_up()
+  local paths, seen_paths = {}, {}
+  for version in pairs(versions) do
+    local path = version:match " (.*)"
+    if not seen_paths[path] and (version_of(path) or version) ~= version then
+      paths[#paths + 1], seen_paths[path] = path, true
+    end
+  end
+  table.sort(paths)
+  return paths
+end
+
 local wait, load = loading.once {}
 local taker -- the process that is taking something over
 

@@ -69,7 +69,7 @@ static void a_long_turn_is_an_event_and_a_line(void **state)
     assert_non_null(strstr(t.event, "turn_ms = 5000"));
     assert_non_null(strstr(t.event, "traceback = \"stack traceback: here\""));
     assert_non_null(strstr(t.event, "pid = <local@"));
-    assert_non_null(strstr(t.line, "warn a turn takes long process=<local@"));
+    assert_non_null(strstr(t.line, "warn a turn takes long who= process=<local@"));
     assert_non_null(strstr(t.line, "ms=5000 traceback=stack traceback: here"));
     told_fini(&t);
 }
@@ -83,7 +83,8 @@ static void what_is_not_known_is_left_empty(void **state)
     rig_turn(&t.rig);
     assert_non_null(strstr(t.event, "pid = nil"));
     assert_non_null(strstr(t.event, "traceback = nil"));
-    assert_string_equal(t.line, "warn a turn takes long process= ms=7 traceback=");
+    assert_string_equal(t.line, "warn a turn takes long who= process= ms=7 traceback=unknown: the thread is "
+                                "in C code or in a system call");
     told_fini(&t);
 }
 
@@ -97,11 +98,11 @@ static void a_lost_worker_says_why_and_how_many_it_took_along(void **state)
     assert_non_null(strstr(t.event, "type = \"worker_stuck\""));
     assert_non_null(strstr(t.event, "reason = \"worker_stuck\""));
     assert_non_null(strstr(t.event, "processes = 31"));
-    assert_string_equal(t.line, "error worker lost: stuck running= processes=31");
+    assert_string_equal(t.line, "error worker lost: stuck who= running= processes=31");
     alarm_worker_lost(&t.rig.threads[0], 2, PID_NONE, REASON_OUT_OF_MEMORY, 1);
     rig_turn(&t.rig);
     assert_non_null(strstr(t.event, "reason = \"out_of_memory\""));
-    assert_string_equal(t.line, "error worker lost: out of memory running= processes=1");
+    assert_string_equal(t.line, "error worker lost: out of memory who= running= processes=1");
     told_fini(&t);
 }
 

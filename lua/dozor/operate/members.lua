@@ -1,0 +1,59 @@
+--- members.lua - `dozor nodes`: the members of the cluster, and those that were lost within a day.
+
+local cluster = require "dozor.cluster"
+local json = require "dozor.json"
+local nodes = require "dozor.operate.nodes"
+local text = require "dozor.operate.text"
+
+local M = {}
+
+--- A record for each node, sorted by id. Only those that have answered have metrics.
+local function collect()
+  local by_id, list = {}, json.list {}
+  local function record(id, status)
+    if not by_id[id] then
+      by_id[id] = { id = id, name = text.short(id), status = status }
+      list[#list + 1] = by_id[id]
+    end
+    return by_id[id]
+  end
+  local answers, silent = nodes.ask "node"
+  for _, member in ipairs(cluster.nodes()) do
+    record(member.id, member.status).attributes = member.attributes
+  end
+  for _, answer in ipairs(answers) do
+    local node, found = record(answer.node, "up"), answer.value
+    node.processes, node.memory_bytes, node.uptime_ms = found.processes, found.memory_bytes, found.uptime_ms
+  end
+  for _, one in ipairs(silent) do
+    local node = record(one.node, "down")
+    node.status, node.detail = node.status == "up" and "silent" or node.status, one.why
+  end
+  for _, answer in ipairs(answers) do
+    for _, lost in ipairs(answer.value.lost) do
+      if not by_id[lost.node] then record(lost.node, "down").detail = "lost " .. text.clock(lost.at) end
+    end
+  end
+  table.sort(list, function(a, b) return a.id < b.id end)
+  return list
+end
+
+---@param ask dozor.operate.Ask
+function M.nodes(ask)
+  local list = collect()
+  if ask.options.json then return ask.json(list) end
+  local rows = { { "NODE", "STATUS", "PROCESSES", "MEMORY", "UPTIME" } }
+  for _, node in ipairs(list) do
+    rows[#rows + 1] = {
+      node.id,
+      node.status,
+      node.processes and text.number(node.processes) or "-",
+      node.memory_bytes and text.bytes(node.memory_bytes) or "-",
+      node.uptime_ms and text.duration(node.uptime_ms) or "-",
+      node.detail,
+    }
+  end
+  ask.out(text.columns(rows, { [3] = true, [4] = true, [5] = true }))
+end
+
+return M

@@ -288,8 +288,7 @@ static int ask(lua_State *L)
     return remote ? ask_named(L, &n, &m, timeout) : vm_ask(L, &m, timeout);
 }
 
-/* reply(from, value) */
-static int reply(lua_State *L)
+static int send_reply(lua_State *L, bool failed)
 {
     struct vm *vm = vm_state(L);
     struct proc *self = vm_self(L);
@@ -300,6 +299,8 @@ static int reply(lua_State *L)
     m->to = from.owner;
     m->from = self->pid;
     m->ref = from.num;
+    if (failed)
+        m->flags |= MSG_FAILED;
     if (vm->running && vm->running->keeps)
         return kept_add(L, vm->running, &m, NULL);
     msg_free(calls_remove(&self->calls, from.owner, from.num));
@@ -311,6 +312,18 @@ static int reply(lua_State *L)
         return wait_park(L);
     }
     return wait_after_send(L, vm, from.owner);
+}
+
+/* reply(from, value) */
+static int reply(lua_State *L)
+{
+    return send_reply(L, false);
+}
+
+/* reply_error(from, err): the call raises it. */
+static int reply_error(lua_State *L)
+{
+    return send_reply(L, true);
 }
 
 /* The requests of proc/request.h that Lua code sends, and what a script called that became one. */
@@ -405,8 +418,14 @@ static int request(lua_State *L)
 }
 
 const luaL_Reg lib_message[] = {
-    {"ask", ask},   {"reply", reply},   {"request", request}, {"request_codes", request_codes},
-    {"keep", keep}, {"let_go", let_go}, {NULL, NULL},
+    {"ask", ask},
+    {"reply", reply},
+    {"reply_error", reply_error},
+    {"request", request},
+    {"request_codes", request_codes},
+    {"keep", keep},
+    {"let_go", let_go},
+    {NULL, NULL},
 };
 
 INSIDE_FUNCTION(send_)

@@ -134,6 +134,16 @@ M.cast = core.cast
 --- Answers a call, from any process.
 M.reply = core.reply
 
+--- Answers a call with an error, which the call raises.
+---@param from dozor.From
+---@param err { code: string, message: string }
+function M.reply_error(from, err)
+  if type(err) ~= "table" or type(err.code) ~= "string" or type(err.message) ~= "string" then
+    check.fail("err", "a table with the strings code and message", err)
+  end
+  return core.reply_error(from, err)
+end
+
 --- True while the caller still waits for the answer: false after a timeout, an answer, or its end. Only the
 --- process that was called can ask.
 ---@param from dozor.From

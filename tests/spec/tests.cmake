@@ -6,7 +6,7 @@ foreach(spec values process links corners behaviors modules meta groups cli metr
 endforeach()
 
 # Clients, against real servers that each spec starts.
-foreach(spec http_client sockets)
+foreach(spec http_client sockets pool)
   add_test(NAME spec/${spec}
     COMMAND dozor-bin run --log-level off ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/${spec}_spec.lua)
   set_tests_properties(spec/${spec} PROPERTIES TIMEOUT 120 LABELS spec ENVIRONMENT no_proxy=*)

@@ -103,6 +103,12 @@ function dozor.cast(dest, msg) end
 ---@param value any
 function dozor.reply(from, value) end
 
+---Answers a call with an error, from any process: the call raises a copy of `err`, and the server goes on. A
+---handle_call that has used it returns NOREPLY.
+---@param from dozor.From
+---@param err { code: string, message: string } further fields are passed on
+function dozor.reply_error(from, err) end
+
 ---The oldest message (send, timer, down, exit, name_conflict; never a call or cast of a behaviour), or with
 ---`match` the first that it takes; the others stay. Waits.
 ---@param timeout_ms? dozor.Time default "infinity"

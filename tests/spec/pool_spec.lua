@@ -1,0 +1,160 @@
+--- pool_spec.lua - the behaviour `pool`, and dozor.reply_error, by which it passes errors on.
+
+local dozor = require "dozor"
+local pool = dozor.behaviors.get "pool"
+
+local function start(options)
+  options.behavior, options.args = "pool_member", { dozor.self() }
+  return dozor.spawn("pool", { options })
+end
+
+--- Calls from another process, which sends { result = } or { error = } back. Returns when the pool has the
+--- call.
+local function ask(pid, msg, timeout_ms)
+  local me, has_begun = dozor.self(), false
+  local caller = dozor.spawn(function()
+    has_begun = true
+    local ok, result = pcall(dozor.call, pid, msg, timeout_ms)
+    dozor.send(me, ok and { result = result } or { error = result })
+  end)
+  wait_until(function() return has_begun end)
+  return caller
+end
+
+local function next_with(key)
+  return expect_message(function(msg) return type(msg) == "table" and msg[key] end)
+end
+
+local function finish(began)
+  dozor.send(began.member, "go")
+  equal(next_with("result").result, began.began * 2)
+end
+
+describe("dozor.reply_error", function()
+  it("makes the call raise the error, and the server goes on", function()
+    local pid = dozor.spawn(server {
+      handle_call = function(msg, _, from)
+        raises("bad_argument", dozor.reply_error, from, "not a table")
+        dozor.reply_error(from, { code = "sold_out", message = "none left", item = msg })
+        return dozor.NOREPLY
+      end,
+    })
+    equal(raises("sold_out", dozor.call, pid, "tea").item, "tea")
+    contains(tostring(raises("sold_out", dozor.call, pid, "milk")), "sold_out: none left")
+    dozor.stop(pid)
+  end)
+end)
+
+describe("pool", function()
+  it("gives each call to a free member, queues the rest in order, and refuses more than max_queue", function()
+    local pid = start { size = 2, max_queue = 2 }
+    for n = 1, 4 do
+      ask(pid, n)
+    end
+    local first, second = next_with "began", next_with "began"
+    truthy(first.member ~= second.member, "two members")
+    equal(pool.stats(pid), { size = 2, free = 0, queued = 2, restarts = 0 })
+    contains(raises("overloaded", dozor.call, pid, 5).message, "max_queue")
+    finish(second)
+    local third = next_with "began"
+    equal(third, { began = 3, member = second.member })
+    finish(third)
+    finish(next_with "began")
+    finish(first)
+    dozor.stop(pid)
+  end)
+
+  it("drops queued calls whose callers have given up, and those that wait too long", function()
+    local pid = start { size = 1, max_queue = 1, queue_timeout_ms = 200 }
+    ask(pid, 1)
+    local first = next_with "began"
+    raises("timeout", dozor.call, pid, 2, 5)
+    dozor.kill(ask(pid, 3))
+    contains(raises("timeout", dozor.call, pid, 4).message, "no member of the pool was free")
+    finish(first)
+    equal(dozor.call(pid, "who").pid, first.member)
+    expect_no_message()
+    dozor.stop(pid)
+  end)
+
+  it("passes on a member's errors, and replaces a member that ends", function()
+    local pid = start { size = 1 }
+    raises("unhandled_call", dozor.call, pid, "unknown")
+    for _ = 1, 20 do
+      contains(raises("call_failed", dozor.call, pid, "crash").reason.message, "crashed")
+      raises("call_failed", dozor.call, pid, "quit")
+    end
+    dozor.kill(dozor.call(pid, "who").pid)
+    wait_until(function() return pool.stats(pid).restarts == 41 end)
+    truthy(dozor.call(pid, "who"))
+    dozor.stop(pid)
+  end)
+
+  it("fails to start without its members, but outlasts an outage later", function()
+    local pid = start { size = 1 }
+    dozor.register "spec_pool_outage"
+    contains(tostring(raises("init_failed", start, { size = 3 })), "cannot connect")
+    raises("call_failed", dozor.call, pid, "crash")
+    ask(pid, "who")
+    wait_until(function() return pool.stats(pid).restarts >= 3 end)
+    dozor.unregister "spec_pool_outage"
+    truthy(next_with("result").result.pid)
+    dozor.stop(pid)
+  end)
+
+  it("lends a member, and replaces it if the holder ends", function()
+    local pid = start { size = 1 }
+    local lent, second = pool.with(pid, function(member)
+      raises("timeout", pool.with, pid, error, 5)
+      return member, "second"
+    end)
+    equal({ dozor.call(pid, "who").pid, second }, { lent, "second" })
+    equal(select(2, pcall(pool.with, pid, function() error("inside", 0) end)), "inside")
+    equal(dozor.call(pid, "who").pid, lent)
+    for _ = 1, 10 do -- holders that end right after they have returned it
+      dozor.spawn(function() pool.with(pid, dozor.alive) end)
+    end
+    equal({ dozor.call(pid, "who").pid, pool.stats(pid).restarts }, { lent, 0 })
+    local holder = dozor.spawn(function()
+      pool.with(pid, function() dozor.sleep "infinity" end)
+    end)
+    wait_until(function() return pool.stats(pid).free == 0 end)
+    dozor.kill(holder)
+    truthy(dozor.call(pid, "who").pid ~= lent, "another member")
+    dozor.stop(pid)
+  end)
+
+  it("stops its members when it stops, after their calls", function()
+    local pid = start { size = 2 }
+    ask(pid, 1)
+    local began = next_with "began"
+    dozor.spawn(function() dozor.stop(pid) end)
+    finish(began)
+    equal({ expect_message(), expect_message() }, { "terminated", "terminated" })
+  end)
+
+  it("takes its members with it when it is killed", function()
+    local pid = start { size = 2 }
+    ask(pid, 1)
+    local began = next_with "began"
+    dozor.kill(pid)
+    equal(next_with("error").error.code, "call_failed")
+    wait_until(function() return not dozor.alive(began.member) end)
+  end)
+
+  it("gives members threads of their own", function()
+    local pid = start { size = 2, own_worker = true }
+    pool.with(
+      pid,
+      function(member)
+        truthy(dozor.call(member, "who").worker ~= dozor.call(pid, "who").worker, "two workers")
+      end
+    )
+    dozor.stop(pid)
+  end)
+
+  it("names the option that is wrong", function()
+    contains(tostring(raises("init_failed", start, { size = 0 })), "size must be an integer >= 1")
+    contains(tostring(raises("init_failed", dozor.spawn, "pool", { {} })), "behavior must be")
+  end)
+end)

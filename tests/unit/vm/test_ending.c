@@ -161,7 +161,7 @@ static void what_is_raised_becomes_a_reason(void **state)
         "eq(r.message, 'own text 1') eq(r.x, 1) eq(r.code, 'error')\n"
         "eq(reason(object({ message = 'kept' }, function() return 'other' end)).message, 'kept')\n"
         "r = reason(object({ x = 2 }, function() error('again') end)) eq(r.message, '{ x = 2 }') eq(r.x, 2)\n"
-        "eq(reason(object({}, function() return 5 end)).message, nil)\n"
+        "eq(reason(object({}, function() return 5 end)).message, '{}')\n"
         "eq(#reason(object({}, function() return ('x'):rep(2 ^ 25) end)).message, 4096)\n"
         "local cycle = {} cycle.self = cycle eq(type(reason(cycle)), 'table')\n");
 }

@@ -46,4 +46,5 @@ void env_system(struct env *env)
     env->wall_ms = system_wall_ms;
     env->random = system_random;
     env->ctx = NULL;
+    env->simulated = false;
 }

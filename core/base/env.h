@@ -6,6 +6,7 @@
 #ifndef BASE_ENV_H
 #define BASE_ENV_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct env {
@@ -13,6 +14,7 @@ struct env {
     uint64_t (*wall_ms)(void *ctx); /* since 1970, for people and incarnations */
     uint64_t (*random)(void *ctx);  /* 64 unpredictable bits */
     void *ctx;
+    bool simulated; /* state machines check their invariants after every step */
 };
 
 /* The operating system's clocks and getrandom. */

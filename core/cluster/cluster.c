@@ -665,6 +665,7 @@ static int prepare(struct cluster *c, const struct cluster_config *config, uint6
 {
     struct detector_settings settings = cluster_settings_of(config);
     int err = membership_init(&c->membership, config->node_id, &settings, now_ms);
+    c->membership.checked |= c->rt->env->simulated;
     err = err ? err : seed_all(c, config, now_ms);
     err = err ? err : nodes_name_self(&c->rt->nodes, config->node_id);
     err =

@@ -16,6 +16,7 @@ int membership_init(struct membership *m, const char *self, const struct detecto
     list_init(&m->actions);
     map_init(&m->by_peer);
     m->settings = *settings;
+    m->checked = CHECKS_ALWAYS;
     m->heartbeat_ms = now_ms + settings->heartbeat_ms;
     m->self = mem_strndup(self, strlen(self));
     return m->self ? 0 : ERR_NOMEM;
@@ -53,8 +54,12 @@ const struct membership_action *membership_next_action(struct membership *m)
 {
     drop_taken(m);
     struct list *first = list_pop_front(&m->actions);
-    if (!first)
+    if (!first) {
+        const char *broken = m->checked ? membership_broken_invariant(m) : NULL;
+        if (broken)
+            die("membership: invariant failed: %s", broken);
         return NULL;
+    }
     m->taken = list_entry(first, struct membership_action, queue);
     return m->taken;
 }
@@ -592,6 +597,37 @@ void membership_leave(struct membership *m, uint64_t now_ms)
 }
 
 /* --- queries --- */
+
+static const char *broken_invariant_of(const struct membership *m, const struct node *n)
+{
+    INVARIANT(strcmp(n->id, m->self) != 0);
+    INVARIANT((n->peer != 0) == (n->status == NODE_JOINING || node_is_met(n)));
+    INVARIANT(n->status != NODE_SUSPECT || n->detector.suspect);
+    INVARIANT(n->status != NODE_UP || !n->detector.suspect);
+    INVARIANT(!node_is_met(n) || n->settled);
+    if (n->peer) {
+        INVARIANT(membership_of_peer(m, n->peer) == n);
+        INVARIANT(!n->gone);
+    } else {
+        INVARIANT(!n->open && !n->unreachable && n->held.len == 0);
+    }
+    return NULL;
+}
+
+const char *membership_broken_invariant(const struct membership *m)
+{
+    uint32_t sessions = 0;
+    INVARIANT(m->count <= m->cap && m->count <= MEMBERSHIP_NODES_MAX);
+    for (uint32_t i = 0; i < m->count; i++) {
+        const char *broken = broken_invariant_of(m, m->nodes[i]);
+        if (broken)
+            return broken;
+        INVARIANT(i == 0 || strcmp(m->nodes[i - 1]->id, m->nodes[i]->id) < 0);
+        sessions += m->nodes[i]->peer != 0;
+    }
+    INVARIANT(sessions == m->by_peer.count);
+    return NULL;
+}
 
 uint64_t membership_next(const struct membership *m)
 {

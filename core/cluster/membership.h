@@ -76,6 +76,7 @@ struct membership {
     uint32_t gossip_turn;
     uint32_t probe_turn;
     uint32_t returns; /* how often another node had lost this one */
+    bool checked;     /* the invariants are checked when the actions of an event have been taken */
 };
 
 /* ERR_NOMEM. */
@@ -132,6 +133,8 @@ void membership_leave(struct membership *m, uint64_t now_ms);
 
 /* --- queries --- */
 
+/* The first invariant that does not hold, or NULL. */
+const char *membership_broken_invariant(const struct membership *m);
 /* When membership_tick is due. */
 uint64_t membership_next(const struct membership *m);
 /* True when a tick at `now_ms` would end a session. The owner reads all sockets first. */

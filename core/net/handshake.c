@@ -290,7 +290,8 @@ static void commit(struct conn *conn, const struct hello *hello, bool resumed)
     } else {
         over = link_peer_no(link);
         link_over(link);
-        link_open(link, hub_number(hub, link), conn->session, hub->config.session_limit);
+        link_open(link, hub_number(hub, link), conn->session, hub->config.session_limit,
+                  hub->config.env->simulated);
     }
     link->peer.incarnation = hello->incarnation;
     link->peer.birth = hello->birth;

@@ -50,11 +50,12 @@ int link_rename(struct link *l, const char *node_id)
     return 0;
 }
 
-void link_open(struct link *l, uint64_t peer_no, uint64_t session, size_t limit)
+void link_open(struct link *l, uint64_t peer_no, uint64_t session, size_t limit, bool checked)
 {
     ASSERT(peer_no && session && !l->open);
     pthread_mutex_lock(&l->queue);
     session_init(&l->session, session, limit);
+    l->session.checked |= checked;
     l->peer_no = peer_no;
     l->open = true;
     l->parting = l->goodbye_said = false;

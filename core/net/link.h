@@ -95,7 +95,7 @@ void link_fini(struct link *l);
 int link_rename(struct link *l, const char *node_id);
 
 /* Begins a new session under a new number. Precondition: none is open. */
-void link_open(struct link *l, uint64_t peer_no, uint64_t session, size_t limit);
+void link_open(struct link *l, uint64_t peer_no, uint64_t session, size_t limit, bool checked);
 /* Goes on with the session behind the frame `received`. */
 void link_resume(struct link *l, uint64_t received);
 /* Ends the session, if there is one: senders get ERR_NOCONNECTION, what was queued is dropped. */

@@ -1,6 +1,5 @@
 /* A frame is a place in a message, never a copy of its bytes.
- * Invariant: first_sent <= next_write <= next_number. A message is kept, and counts in `pending`, until its last frame
- * is acknowledged. */
+ * A message counts in `pending` until its last frame is acknowledged. */
 #include "net/session.h"
 #include <string.h>
 #include "base/alloc.h"
@@ -21,6 +20,7 @@ struct session_message {
 void session_init(struct session *s, uint64_t id, size_t limit)
 {
     *s = (struct session){.id = id, .limit = limit, .first_sent = 1, .next_number = 1, .next_write = 1};
+    s->checked = CHECKS_ALWAYS;
     for (size_t i = 0; i < FRAME_LANES; i++) {
         list_init(&s->lanes[i].messages);
         list_init(&s->lanes[i].turn);
@@ -40,6 +40,51 @@ static struct session_sent *sent_at(const struct session *s, uint64_t number)
 static size_t cost(const struct session_message *m)
 {
     return m->len + SESSION_OVERHEAD;
+}
+
+/* The byte counts are compared with the messages only in short queues, or a long one would take quadratic time. */
+#define RECOUNT_MAX 256u
+
+static const char *broken_count(const struct session *s)
+{
+    size_t pending = 0, uncut = 0, seen = 0;
+    for (struct list *it = s->turns.next; it != &s->turns; it = it->next) {
+        const struct list *messages = &list_entry(it, struct session_lane, turn)->messages;
+        INVARIANT(!list_empty(messages));
+        for (struct list *at = messages->next; at != messages; at = at->next) {
+            const struct session_message *m = list_entry(at, struct session_message, node);
+            if (++seen > RECOUNT_MAX)
+                return NULL;
+            INVARIANT(m->cut < m->len && (m->cut == 0 || at == messages->next));
+            pending += cost(m);
+            uncut += m->len - m->cut;
+        }
+    }
+    for (uint64_t n = s->first_sent; n < s->next_number; n++) {
+        const struct session_sent *f = sent_at(s, n);
+        if (++seen > RECOUNT_MAX)
+            return NULL;
+        INVARIANT(f->message->frames > 0 && f->len > 0 && f->offset + f->len <= f->message->cut);
+        pending += f->offset + f->len == f->message->len ? cost(f->message) : 0;
+    }
+    INVARIANT(pending == s->pending && uncut == s->uncut);
+    return NULL;
+}
+
+const char *session_broken_invariant(const struct session *s)
+{
+    INVARIANT(s->first_sent >= 1 && s->first_sent <= s->next_write && s->next_write <= s->next_number);
+    INVARIANT(s->next_number - s->first_sent <= s->sent_cap && (s->sent_cap & (s->sent_cap - 1)) == 0);
+    INVARIANT(s->ack_told <= s->received);
+    INVARIANT((s->uncut == 0) == list_empty(&s->turns));
+    return broken_count(s);
+}
+
+static void check(const struct session *s)
+{
+    const char *broken = s->checked ? session_broken_invariant(s) : NULL;
+    if (broken)
+        die("session: invariant failed: %s", broken);
 }
 
 static void release_first(struct session *s)
@@ -117,6 +162,7 @@ int session_queue(struct session *s, struct session_message **take, unsigned fla
     s->pending += cost(m);
     s->uncut += m->len;
     *take = NULL;
+    check(s);
     return 0;
 }
 
@@ -184,6 +230,7 @@ int session_next(struct session *s, struct frame *out)
                           .total = m->len,
                           .data = m->data + sent->offset,
                           .len = sent->len};
+    check(s);
     return 1;
 }
 
@@ -200,6 +247,7 @@ int session_receive(struct session *s, const struct frame *frame, const uint8_t 
     int whole = reassembly_add(&s->reassembly, frame, data, len);
     if (whole >= 0)
         s->received++;
+    check(s);
     return whole;
 }
 
@@ -212,6 +260,7 @@ int session_acknowledged(struct session *s, uint64_t number)
     /* After a reconnect the peer may already have frames that wait to be written again. */
     if (s->next_write < s->first_sent)
         s->next_write = s->first_sent;
+    check(s);
     return 0;
 }
 
@@ -246,4 +295,5 @@ void session_resume(struct session *s, uint64_t received)
     s->next_write = s->first_sent;
     s->ack_told = 0;
     s->unacked_bytes = 0;
+    check(s);
 }

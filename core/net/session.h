@@ -45,6 +45,7 @@ struct session {
     uint64_t ack_told;    /* the last number acknowledged on the present connection */
     size_t unacked_bytes; /* received since then */
     struct reassembly reassembly;
+    bool checked; /* the invariants are checked after every change */
 };
 
 #define SESSION_OVERHEAD  128u           /* counted for a queued message besides its bytes */
@@ -82,5 +83,8 @@ uint64_t session_ack(struct session *s);
 bool session_can_resume(const struct session *s, uint64_t received);
 /* Goes on behind `received` on a new connection. Precondition: session_can_resume. */
 void session_resume(struct session *s, uint64_t received);
+
+/* The first invariant that does not hold, or NULL. */
+const char *session_broken_invariant(const struct session *s);
 
 #endif

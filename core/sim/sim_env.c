@@ -58,7 +58,7 @@ void sim_env_be_exact(struct sim_env *e)
 
 struct env sim_env_of(struct sim_env *e)
 {
-    return (struct env){.now_ns = now_ns, .wall_ms = wall_ms, .random = chance, .ctx = e};
+    return (struct env){.now_ns = now_ns, .wall_ms = wall_ms, .random = chance, .ctx = e, .simulated = true};
 }
 
 struct log sim_env_log(struct sim_env *e, enum log_level level)

@@ -57,6 +57,7 @@ static inline void begin(struct script *s)
     memset(s, 0, sizeof *s);
     s->quiet = true;
     assert_int_equal(membership_init(&s->m, "a@h:1", &settings, 0), 0);
+    s->m.checked = true;
 }
 
 static inline void end(struct script *s)

@@ -388,9 +388,23 @@ static void nobody_known_is_settled_and_a_dialled_one_is_not(void **state)
     end(&s);
 }
 
+static void a_corrupted_record_breaks_an_invariant(void **state)
+{
+    struct script s;
+    (void)state;
+    begin(&s);
+    session(&s, "b@h:2", 1, 7, 0);
+    assert_null(membership_broken_invariant(&s.m));
+    s.m.nodes[0]->status = NODE_DOWN; /* with a session */
+    assert_non_null(membership_broken_invariant(&s.m));
+    s.m.nodes[0]->status = NODE_JOINING;
+    end(&s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_corrupted_record_breaks_an_invariant),
         cmocka_unit_test(nodes_learnt_from_a_peer_are_dialled_once),
         cmocka_unit_test(a_node_is_up_after_its_exchange_and_down_once),
         cmocka_unit_test(a_session_that_ends_before_its_exchange_ends_silently),

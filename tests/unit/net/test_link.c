@@ -42,7 +42,7 @@ static void open_both(struct link *l, struct socket *s, size_t room)
     buf_init(&s->written);
     assert_int_equal(channel_init(&s->channel, NULL, false), 0);
     assert_int_equal(link_init(l, "b@127.0.0.1:2"), 0);
-    link_open(l, NUMBER, 7, 100000);
+    link_open(l, NUMBER, 7, 100000, true);
 }
 
 static void close_both(struct link *l, struct socket *s)
@@ -280,7 +280,7 @@ static void a_number_outlives_no_session(void **state)
     assert_true(l.session.pending > 0);
     link_over(&l);
     assert_int_equal(send_some(&l, 10), ERR_NOCONNECTION);
-    link_open(&l, NUMBER * 2, 8, 1000);
+    link_open(&l, NUMBER * 2, 8, 1000, true);
     assert_int_equal(send_some(&l, 10), ERR_NOCONNECTION);
     assert_int_equal(link_init(&(struct link){0}, "nonsense"), ERR_NODEID);
     close_both(&l, &s);

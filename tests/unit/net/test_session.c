@@ -252,9 +252,23 @@ static void a_late_acknowledgement_of_the_old_connection_moves_a_resumed_one_on(
     session_fini(&b);
 }
 
+static void a_wrong_byte_count_breaks_an_invariant(void **state)
+{
+    struct session s;
+    (void)state;
+    session_init(&s, 1, 100000);
+    send_number(&s, 0, 0, 100);
+    assert_null(session_broken_invariant(&s));
+    s.pending++;
+    assert_non_null(session_broken_invariant(&s));
+    s.pending--;
+    session_fini(&s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_wrong_byte_count_breaks_an_invariant),
         cmocka_unit_test(messages_arrive_once_in_order_and_are_freed_when_acknowledged),
         cmocka_unit_test(a_resume_at_any_point_loses_doubles_and_reorders_nothing),
         cmocka_unit_test(what_arrives_twice_is_dropped_and_a_gap_is_an_error),

@@ -19,16 +19,16 @@
 ---
 ---     "text"                                              200, text/plain
 ---     { kwh = 12.5 }                                      200, application/json
----     { status = 201, headers = { location = "/meters/18" }, body = "text or a table for JSON" }
----                                                         each field is optional
 ---     nil, or nothing                                     404
+---     dozor.http.response { status = 201, headers = { location = "/meters/18" }, body = "text or a table" }
 ---
---- A table is a response when it has no other keys than these three. dozor.http.routes makes a handle_call of
---- routes. A process that crashes answers 500, and its connection ends.
+--- dozor.http.routes makes a handle_call of routes. A process that crashes answers 500, and its connection
+--- ends.
 ---
---- { status = 101 } accepts a WebSocket. From then on a message is a string, and so is the answer, if there
---- is one; anything else is written as JSON, with "?" for bytes that are not UTF-8. dozor.cast(connection,
---- value) sends without being asked.
+--- A response with `stream = true` stays open, and one with the status 101 accepts a WebSocket. From then on
+--- dozor.cast(connection, value) sends a chunk or a message; a value that is no string is written as JSON.
+--- A WebSocket's text message arrives as a string, a binary one as dozor.http.binary makes it, and the result
+--- of handle_call is the answer, if there is one. See dozor.http in _meta/dozor.lua.
 ---
 --- call "stats", and the functions http_server.stats(pid) and http_server.port(pid): as tcp_server.
 

@@ -212,6 +212,7 @@ static int make_host(struct run *run, const char *script)
     /* The program itself, even after it was replaced on the disk. */
     snprintf(settings->agent, sizeof settings->agent, "/proc/self/exe");
     int err = host_new_with(&run->host, settings, NULL);
+    unsetenv(HOST_KEY_VARIABLE); /* the host has its copy; programs that it starts must not inherit the key */
     if (err)
         return cli_fail(EXIT_FAILED, "the host cannot be made: %s", dz_error_text(err));
     run->host->core.shutdown.keep = run->keep;

@@ -3,6 +3,7 @@
 
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -421,7 +422,8 @@ static int init_services(struct host *host)
     host->cluster.sched = &host->sched;
     host->cluster.requests = &host->requests;
     host_cluster_init(&host->cluster);
-    listeners_init(&host->listeners);
+    metrics_init(&host->metrics);
+    listeners_init(&host->listeners, &host->metrics);
     host->shutdown = (struct host_shutdown){
         .requests = &host->requests,
         .driver = &host->driver,
@@ -439,6 +441,7 @@ static int init_services(struct host *host)
     vm->store = *host->settings.store ? host->settings.store : NULL;
     vm->store_flush = host->settings.store_flush;
     vm->agent = *host->settings.agent ? host->settings.agent : NULL;
+    vm->metrics = &host->metrics;
     vm->behaviors = &host->behaviors;
     vm->selectors = &host->driver.selectors;
     vm->ctx = host;
@@ -469,6 +472,7 @@ static void fini_base(struct host *host)
     msg_free(host->script);
     blob_unref(host->main_exit);
     mem_free(host->script_dir);
+    mem_free(host->dashboard_key);
     pthread_cond_destroy(&host->changed);
     pthread_mutex_destroy(&host->lock);
     log_queue_delete(host->log_to.queue, LOG_END_MS);
@@ -497,6 +501,8 @@ int host_init(struct host *host, const struct host_setup *setup)
     pthread_cond_init(&host->changed, NULL);
     int err = behaviors_init(&host->behaviors);
     ASSERT(!err);
+    const char *key = *host->settings.dashboard ? getenv(HOST_KEY_VARIABLE) : NULL;
+    host->dashboard_key = key && *key ? mem_strndup(key, strlen(key)) : NULL;
     err = init_log(host, setup);
     err = err ? err : init_runtime(host);
     if (err)
@@ -513,6 +519,7 @@ void host_fini(struct host *host)
     driver_fini(&host->driver);
     sched_fini(&host->sched);
     listeners_fini(&host->listeners);
+    metrics_fini(&host->metrics);
     rt_fini(&host->rt);
     fini_base(host);
 }
@@ -657,9 +664,10 @@ static int serve_pages(struct host *host)
         return OK;
     buf_init(&args);
     build_init(&b, &args);
-    build_array(&b, 2);
+    build_array(&b, 3);
     build_cstring(&b, s->metrics);
     build_cstring(&b, s->dashboard);
+    build_cstring(&b, host->dashboard_key ? host->dashboard_key : "");
     int err = build_done(&b);
     err = err ? err : host_spawn_apart(host, &worker, "@pages", &args);
     buf_fini(&args);

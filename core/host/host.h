@@ -25,6 +25,8 @@
 #include "supervisor/driver.h"
 #include "vm/vm.h"
 
+#define HOST_KEY_VARIABLE "DOZOR_DASHBOARD_KEY" /* read by host_init */
+
 enum host_phase { HOST_NEW, HOST_STARTING, HOST_RUNNING, HOST_FINISHED, HOST_JOINING, HOST_JOINED };
 
 struct host;
@@ -77,6 +79,7 @@ struct host {
     struct vm_shared vm_shared;
     struct requests requests;
     struct host_cluster cluster;
+    struct metrics metrics;
     struct listeners listeners;
     struct host_shutdown shutdown;
     bool driven; /* by a simulator */
@@ -97,6 +100,7 @@ struct host {
     bool has_script;
     struct msg *script; /* the script's SPAWN, until the host runs */
     char *script_dir;
+    char *dashboard_key; /* from the environment; NULL: none */
     uint32_t script_worker;
     struct pid main;        /* the script's process */
     struct blob *main_exit; /* the script's exit reason, once it has ended */

@@ -1,5 +1,6 @@
 #include "serve/connection.h"
 
+#include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -13,6 +14,7 @@
 #include "proc/spawn.h"
 #include "sched/sched.h"
 #include "serve/stream.h"
+#include "serve/timing.h"
 
 #define READ_BYTES   65536u /* one buffer for each read: an idle connection holds none */
 #define NUMBER_SHIFT 8      /* a question's number lies above its flags */
@@ -21,6 +23,8 @@
 #define LINGER_MS    2000u /* for the client to take the last answer and close */
 #define GRACE_MS                                                                                             \
     1000u /* while draining: how long after its last activity a client may still send a request */
+#define KEEPALIVE_S 60u
+#define LOG_EVERY_S 10u /* a limit is logged at most this often for a server */
 #define ANSWER_BYTES 512u /* room for a usual one */
 
 /* A connection's phase only moves forward. */
@@ -39,6 +43,13 @@ struct sending {
     size_t left; /* to be taken by the client, when that was last looked at */
 };
 
+/* Casts and calls that cannot be completed yet. */
+struct pushes {
+    struct mailbox early; /* they wait for a pending HTTP response to open a stream */
+    size_t early_bytes;
+    struct mailbox calls; /* written; they are answered when the output is sent */
+};
+
 struct connection {
     struct proc proc;
     uv_tcp_t tcp;
@@ -51,12 +62,15 @@ struct connection {
     struct buf in;  /* a message that has not come as a whole, or waits for answers before it */
     struct buf out; /* to be sent at the end of the turn */
     struct sending *sending;
+    struct pushes *pushes; /* NULL until one has to wait */
+    struct timings *timings;
     size_t held; /* bytes that wait for the client, as the server has counted them */
     struct timer timer;
     uint64_t active_ns; /* the last message or answer, or the first byte of a message under way */
     uint64_t sent_ns;   /* when the client last took something */
     size_t owed;        /* while draining: messages that begin in so many bytes of `in` are still answered */
     enum phase phase;
+    enum stream_ending ending;
     bool draining;
     bool reading;
     bool heard_all;  /* the client has closed its side */
@@ -80,6 +94,11 @@ static bool has_pending_calls(const struct connection *c)
     return c->asked != c->answered;
 }
 
+static bool is_streaming(const struct connection *c)
+{
+    return c->stream.body.framing != BODY_NONE;
+}
+
 static void enter(struct connection *c, enum phase phase)
 {
     if (c->phase < phase)
@@ -90,6 +109,67 @@ static void enter(struct connection *c, enum phase phase)
 static void wake(struct connection *c)
 {
     process_ready(thread_of(c), &c->proc);
+}
+
+/* --- the log --- */
+
+void connection_format_address(const struct sockaddr_storage *address, char out[PEER_TEXT])
+{
+    char host[INET6_ADDRSTRLEN] = "?";
+    if (address->ss_family == AF_INET6) {
+        const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)(const void *)address;
+        inet_ntop(AF_INET6, &v6->sin6_addr, host, sizeof host);
+        snprintf(out, PEER_TEXT, "[%s]:%u", host, ntohs(v6->sin6_port));
+    } else {
+        const struct sockaddr_in *v4 = (const struct sockaddr_in *)(const void *)address;
+        inet_ntop(AF_INET, &v4->sin_addr, host, sizeof host);
+        snprintf(out, PEER_TEXT, "%s:%u", host, ntohs(v4->sin_port));
+    }
+}
+
+static bool may_log(const struct connection *c, enum serve_topic topic)
+{
+    _Atomic uint32_t *logged = &c->options->logged_s[topic];
+    /* relaxed: only the number of log lines depends on it. */
+    uint32_t last = atomic_load_explicit(logged, memory_order_relaxed);
+    uint32_t now = (uint32_t)(thread_of(c)->now_ns / 1000000000u) + 1;
+    return (last == 0 || (topic < TOPIC_RESPONSE && now >= last + LOG_EVERY_S)) &&
+           atomic_compare_exchange_strong_explicit(logged, &last, now, memory_order_relaxed, memory_order_relaxed);
+}
+
+static void log_limit(const struct connection *c, enum serve_topic topic, const char *why)
+{
+    struct sockaddr_storage address;
+    int len = sizeof address;
+    char peer[PEER_TEXT] = "?";
+    if (!may_log(c, topic))
+        return;
+    if (uv_tcp_getpeername(&c->tcp, (struct sockaddr *)&address, &len) == 0)
+        connection_format_address(&address, peer);
+    const struct log *log = thread_of(c)->rt->log;
+    const char *text = "a connection is closed at a limit", *server = c->options->address;
+    if (topic != TOPIC_IDLE)
+        log_warn(log, text, "server", server, "peer", peer, "why", why, NULL);
+    else if (stream_can_announce_close(&c->stream, c->options) && !has_pending_calls(c))
+        log_debug(log, text, "server", server, "peer", peer, "why", why, NULL); /* routine in HTTP */
+    else
+        log_info(log, text, "server", server, "peer", peer, "why", why, NULL);
+}
+
+static void log_mistake(const struct connection *c, enum serve_topic topic, const char *text)
+{
+    if (may_log(c, topic))
+        log_warn(thread_of(c)->rt->log, text, "server", c->options->address, NULL);
+}
+
+static void log_timeout(const struct connection *c)
+{
+    if (c->sending)
+        log_limit(c, TOPIC_WRITE_TIMEOUT, "the client has read nothing for write_timeout_ms");
+    else if (c->phase == PHASE_OPEN && c->in.len > 0)
+        log_limit(c, TOPIC_MESSAGE_TIMEOUT, "a message was not complete within message_timeout_ms");
+    else if (c->phase < PHASE_LINGERING && !c->draining)
+        log_limit(c, TOPIC_IDLE, "no message within idle_timeout_ms");
 }
 
 /* --- time --- */
@@ -103,6 +183,8 @@ static uint64_t due_ns(const struct connection *c)
         ms = c->draining ? GRACE_MS : LINGER_MS;
     else if (c->sending)
         ms = o->write_timeout_ms;
+    else if (is_streaming(c))
+        ms = TIME_FOREVER;
     else if (has_pending_calls(c)) /* a client that has closed its side may wait for the answer, or be gone */
         ms = c->heard_all ? o->idle_timeout_ms : TIME_FOREVER;
     else if (c->in.len > 0)
@@ -177,6 +259,7 @@ static void on_time(struct thread *t, struct timer *timer)
     } else if (c->draining && c->phase == PHASE_OPEN && c->in.len == 0 && read_arrived(c)) {
         watch(c); /* a busy worker runs its timers before it reads */
     } else {
+        log_timeout(c);
         enter(c, PHASE_CUT);
     }
     wake(c);
@@ -205,6 +288,10 @@ static void ask(struct connection *c, const struct buf *value, const struct foun
     struct thread *t = thread_of(c);
     struct pid self = c->proc.pid;
     uint64_t ref = ++c->asked << NUMBER_SHIFT | found->flags;
+    if (c->options->requests)
+        timing_begin(&c->timings, c->answered + 1, c->asked, c->options->unrouted, env_now_ns(t->rt->env));
+    if (found->limit)
+        log_limit(c, TOPIC_MESSAGE_SIZE, found->limit);
     if (found->err) {
         proc_send_error(t, self, self, ref, found->err, found->why);
         return;
@@ -362,9 +449,7 @@ static void count_held(struct connection *c)
     if (!grows || all + held <= o->max_unsent_total_bytes)
         return;
     enter(c, PHASE_CUT);
-    if (!atomic_exchange_explicit(&o->told, true, memory_order_relaxed))
-        log_warn(thread_of(c)->rt->log, "clients that do not read are cut off", "why",
-                 "max_unsent_total_bytes is reached", NULL);
+    log_limit(c, TOPIC_UNSENT_TOTAL, "the clients' unread output exceeds max_unsent_total_bytes");
 }
 
 static void on_sent(uv_write_t *request, int status)
@@ -429,32 +514,149 @@ static void wrote(struct connection *c, int err)
 {
     if (!err && c->out.len > c->options->max_unsent_bytes)
         send_out(c);
-    if (err || c->out.len > c->options->max_unsent_bytes)
+    if (c->out.len > c->options->max_unsent_bytes) {
+        log_limit(c, TOPIC_UNSENT, "the client's unread output exceeds max_unsent_bytes");
         enter(c, PHASE_CUT);
+    }
     if (c->sending)
         count_held(c);
-    if (err)
-        log_error(thread_of(c)->rt->log, "a connection ends: its answer cannot be written", "why",
-                  err_text(err), NULL);
+    if (!err)
+        return;
+    enter(c, PHASE_CUT);
+    log_error(thread_of(c)->rt->log, "a connection ends: its answer cannot be written", "server", c->options->address, "why",
+              err == ERR_ARGUMENT ? "its status, a header or a close code is invalid" : err_text(err), NULL);
+}
+
+/* Nothing more is written after the framing's goodbye. */
+static void close_output(struct connection *c)
+{
+    if (c->phase < PHASE_CLOSING)
+        wrote(c, stream_end(&c->stream, c->ending, &c->out));
+    enter(c, PHASE_CLOSING);
+}
+
+static void after_writing(struct connection *c, int err, const struct written *written)
+{
+    wrote(c, err);
+    if (written->warning)
+        log_mistake(c, written->status ? TOPIC_RESPONSE : TOPIC_TEXT, written->warning);
+    if (written->last)
+        close_output(c);
+}
+
+/* --- casts and calls --- */
+
+static struct pushes *pushes_of(struct connection *c)
+{
+    if (!c->pushes) {
+        c->pushes = zalloc_must(1, sizeof *c->pushes);
+        mailbox_init(&c->pushes->early);
+        mailbox_init(&c->pushes->calls);
+    }
+    return c->pushes;
+}
+
+static void refuse_push(struct connection *c, struct msg *m)
+{
+    if (m->kind == MSG_CALL)
+        proc_send_error(thread_of(c), c->proc.pid, m->from, m->ref, ERR_CLOSED, "the connection takes no more output");
+    msg_free(m);
+}
+
+static void hold_push(struct connection *c, struct msg *m)
+{
+    struct pushes *p = pushes_of(c);
+    mailbox_push(&p->early, m);
+    p->early_bytes += sizeof *m + m->len;
+    if (p->early_bytes <= c->options->max_unsent_bytes)
+        return;
+    log_limit(c, TOPIC_UNSENT, "the casts before the response exceed max_unsent_bytes");
+    enter(c, PHASE_CUT);
+}
+
+/* Takes the message. */
+static void push(struct connection *c, struct msg *m)
+{
+    struct written written = {0};
+    if (c->phase >= PHASE_CLOSING) {
+        refuse_push(c, m);
+    } else if (stream_can_push(&c->stream, c->options)) {
+        after_writing(c, stream_push(&c->stream, c->options, m->data, m->len, &c->out, &written), &written);
+        if (m->kind == MSG_CALL)
+            mailbox_push(&pushes_of(c)->calls, m);
+        else
+            msg_free(m);
+    } else if (has_pending_calls(c)) {
+        hold_push(c, m);
+    } else {
+        log_mistake(c, TOPIC_STRAY_CAST, "a cast to an HTTP connection is dropped: no stream or WebSocket is open");
+        refuse_push(c, m);
+    }
+}
+
+/* Writes or refuses the pushes that came before their response, once it is known which applies. */
+static void push_early(struct connection *c)
+{
+    struct msg *m;
+    if (c->phase < PHASE_CLOSING && has_pending_calls(c) && !stream_can_push(&c->stream, c->options))
+        return;
+    c->pushes->early_bytes = 0;
+    while ((m = mailbox_pop(&c->pushes->early)) != NULL)
+        push(c, m);
+}
+
+static void answer_calls(struct connection *c)
+{
+    struct msg *m;
+    if (c->phase == PHASE_CUT || c->sending || c->out.len > 0)
+        return;
+    while ((m = mailbox_pop(&c->pushes->calls)) != NULL) {
+        proc_send_small_reply(thread_of(c), c->proc.pid, m->from, m->ref, NULL, 0);
+        msg_free(m);
+    }
+}
+
+static void drop_pushes(struct connection *c)
+{
+    struct msg *m;
+    while (c->pushes && ((m = mailbox_pop(&c->pushes->calls)) || (m = mailbox_pop(&c->pushes->early))))
+        refuse_push(c, m);
+}
+
+/* --- answers --- */
+
+/* A streamed response is the last on its connection. It has no idle timeout, so TCP watches the client. */
+static void begin_streaming(struct connection *c)
+{
+    enter(c, PHASE_ANSWERING);
+    (void)uv_tcp_keepalive(&c->tcp, 1, KEEPALIVE_S);
 }
 
 static void write_answer(struct connection *c, struct msg *m)
 {
-    bool last = false;
+    struct thread *t = thread_of(c);
     c->answered++;
-    c->active_ns = thread_of(c)->now_ns;
+    c->active_ns = t->now_ns;
     if (c->phase < PHASE_CLOSING) {
-        uint64_t now_s = c->options->framing == FRAMING_HTTP ? env_wall_ms(thread_of(c)->rt->env) / 1000 : 0;
+        struct written written = {0};
+        uint64_t now_s = c->options->framing == FRAMING_HTTP ? env_wall_ms(t->rt->env) / 1000 : 0;
         unsigned flags = (unsigned)m->ref & FOUND_FLAGS;
         if (c->draining && c->phase == PHASE_ANSWERING && !has_pending_calls(c) &&
             stream_can_announce_close(&c->stream, c->options))
             flags |= FOUND_LAST;
         int err = c->out.cap ? 0 : buf_reserve(&c->out, ANSWER_BYTES);
-        wrote(c, err ? err : stream_write(&c->stream, c->options, m, flags, now_s, &c->out, &last));
+        err = err ? err : stream_write(&c->stream, c->options, m, flags, now_s, &c->out, &written);
+        if (written.last && m->flags & MSG_FAILED && !pid_is_none(c->handler))
+            c->ending = ENDING_FAILED;
+        if (written.status && c->timings)
+            timing_end(c->timings, c->answered, written.status, t->index, env_now_ns(t->rt->env));
+        if (written.status && is_streaming(c))
+            begin_streaming(c);
+        after_writing(c, err, &written);
     }
-    if (last)
-        enter(c, PHASE_CLOSING);
-    thread_free_message(thread_of(c), m);
+    if (c->pushes)
+        push_early(c);
+    thread_free_message(t, m);
 }
 
 /* An answer that came early and is due now; NULL when there is none. */
@@ -596,16 +798,16 @@ static void on_message(struct thread *t, struct connection *c, struct msg *m)
         break;
     case MSG_SEND:
     case MSG_CAST:
+    case MSG_CALL:
         if (c->heard_all) /* if the client is gone, this write will tell */
             c->active_ns = t->now_ns;
-        if (c->phase < PHASE_CLOSING)
-            wrote(c, stream_push(&c->stream, c->options, m->data, m->len, &c->out));
-        break;
-    case MSG_CALL:
-        proc_send_error(t, c->proc.pid, m->from, m->ref, ERR_UNHANDLED, "a connection takes casts only");
-        break;
+        push(c, m);
+        return;
     case MSG_CHILD_EXIT: /* failures of its unanswered calls follow this message */
         c->handler = PID_NONE;
+        c->ending = reason_is(m->data, m->len, "normal")     ? ENDING_NORMAL
+                    : reason_is(m->data, m->len, "shutdown") ? ENDING_AWAY
+                                                             : ENDING_FAILED;
         enter(c, PHASE_ANSWERING);
         break;
     default:
@@ -630,14 +832,23 @@ static void linger(struct connection *c)
     watch(c);
 }
 
+/* A body of known length is finished like any response. Other streams end when the server stops or the client
+ * closes its side. */
+static bool has_more_output(const struct connection *c)
+{
+    if (!is_streaming(c))
+        return has_pending_calls(c);
+    return !pid_is_none(c->handler) && (c->stream.body.framing == BODY_SIZED || !(c->draining || c->heard_all));
+}
+
 static void go_on(struct connection *c)
 {
     parse_kept(c);
-    if (c->phase == PHASE_ANSWERING && !has_pending_calls(c)) {
-        wrote(c, stream_end(&c->stream, &c->out));
-        enter(c, PHASE_CLOSING);
-    }
+    if (c->phase == PHASE_ANSWERING && !has_more_output(c))
+        close_output(c);
     send_out(c);
+    if (c->pushes)
+        answer_calls(c);
     if (c->phase == PHASE_CLOSING && !c->sending && c->out.len == 0)
         linger(c);
     keep_reading(c);
@@ -673,6 +884,7 @@ static void run(struct thread *t, struct proc *p)
     if (c->phase == PHASE_CUT) {
         buf_fini(&c->out); /* now, for the handler may take long to end */
         count_held(c);
+        drop_pushes(c);
         process_begin_exit(t, p, t->rt->reasons[c->draining ? REASON_SHUTDOWN : REASON_NORMAL], 0);
     }
     if ((p->flags & PROC_EXITING) && may_end(t, c))
@@ -704,6 +916,9 @@ static void dispose(struct thread *t, struct proc *p)
         next = msg_next(c->early);
         msg_free(c->early);
     }
+    drop_pushes(c);
+    mem_free(c->pushes);
+    mem_free(c->timings);
     stream_fini(&c->stream);
     buf_fini(&c->in);
     buf_fini(&c->out);
@@ -784,6 +999,18 @@ static void begin(struct thread *t, void *arg)
 int connection_start(struct thread *from, uint32_t thread, const struct connection_start *start)
 {
     return thread_post_copy(from, thread, begin, start, sizeof *start);
+}
+
+void connection_name_route(struct thread *t, struct pid pid, uint64_t ref, const char *route, size_t len)
+{
+    struct slot *slot = rt_slot(t->rt, pid);
+    /* acquire: pairs with the release in table_reserve. */
+    bool is_here = slot && atomic_load_explicit(&slot->thread, memory_order_acquire) == t->index;
+    if (!is_here || !slot->proc || !connection_is(slot->proc))
+        return;
+    const struct connection *c = connection_of(slot->proc);
+    if (c->timings)
+        timing_move(c->timings, ref >> NUMBER_SHIFT, timing_series(c->options->requests, c->options->address, route, len));
 }
 
 bool connection_is(const struct proc *p)

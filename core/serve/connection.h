@@ -6,14 +6,15 @@
  * Fails:   never for others: whatever goes wrong ends this connection.
  *
  * The connection ends when the client has closed it and has its answers, when the handler has ended, at a timeout, or with
- * the listener, which is its parent. A SEND or CAST to it is written as it comes. */
+ * the listener, which is its parent. A SEND, CAST or CALL to it is written as it comes; a CALL is answered
+ * once the socket has taken it. With HTTP they wait until a pending response opens a stream or a WebSocket. */
 #ifndef SERVE_CONNECTION_H
 #define SERVE_CONNECTION_H
 
 #include "proc/process.h"
 #include "serve/options.h"
 
-#define PEER_TEXT 72u /* "[" + address + "]:" + port */
+struct sockaddr_storage;
 
 struct connection_start {
     struct pid pid; /* reserved for it */
@@ -27,6 +28,10 @@ struct connection_start {
 /* Makes the process on that thread. The listener gets a CHILD_EXIT when it is over, or could not begin. 0 or ERR_NOMEM:
  * nothing was taken. */
 int connection_start(struct thread *from, uint32_t thread, const struct connection_start *start);
+/* Counts the request with this ref under a route. Does nothing unless `pid` is a connection of this thread. */
+void connection_name_route(struct thread *t, struct pid pid, uint64_t ref, const char *route, size_t len);
+/* "10.0.0.7:40112" or "[::1]:40112". */
+void connection_format_address(const struct sockaddr_storage *address, char out[PEER_TEXT]);
 bool connection_is(const struct proc *p);
 
 #endif

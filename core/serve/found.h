@@ -12,7 +12,8 @@ enum found_flag {
     FOUND_HEAD = 2,    /* HTTP: without its body */
     FOUND_OLD = 4,     /* HTTP/1.0 */
     FOUND_UPGRADE = 8, /* HTTP: may become a WebSocket */
-    FOUND_FLAGS = 15,  /* all of them */
+    FOUND_BINARY = 16, /* WebSocket: a binary message */
+    FOUND_FLAGS = 31,  /* all of them */
 };
 
 struct found {
@@ -22,6 +23,7 @@ struct found {
     bool is_answer;      /* the value is the answer, not a message for the handler */
     int err;             /* it is answered with this error instead of being handled, */
     char why[160];       /* and this text */
+    const char *limit; /* the limit that it has exceeded, for the log; or NULL */
     const char *interim; /* to be sent at once, or NULL; also where there is no message. May lie in `why` */
     size_t interim_len;
 };

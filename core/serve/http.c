@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
-#include <time.h>
 #include "base/alloc.h"
 #include "base/err.h"
+#include "serve/answer.h"
 #include "serve/websocket.h"
 #include "term/json.h"
 #include "term/read.h"
@@ -195,7 +195,7 @@ static bool has_value(const struct http *h, const char *name, const char *value)
     return f && f->value.len == strlen(value) && strncasecmp(text_of(h, f->value), value, f->value.len) == 0;
 }
 
-static bool is_token(const char *s, size_t len)
+bool http_is_token(const char *s, size_t len)
 {
     for (size_t i = 0; i < len; i++)
         if (s[i] <= ' ' || s[i] == 127 || strchr("()<>@,;:\\\"/[]?={}", s[i]))
@@ -436,7 +436,7 @@ static bool is_json(const struct http *h)
 static void build_refusal(struct build *b, int status, const char *why, struct found *out)
 {
     out->is_answer = true;
-    build_map(b, 2);
+    answer_build(b, ANSWER_RESPONSE, 2);
     build_kint(b, "status", status);
     build_kstring(b, "body", why);
 }
@@ -486,7 +486,7 @@ static void refuse_as_parser(struct http *h, llhttp_errno_t failure, size_t len)
 {
     const uint8_t *space = memchr(h->data, ' ', len);
     if (failure == HPE_INVALID_METHOD &&
-        is_token((const char *)h->data, space ? (size_t)(space - h->data) : len))
+        http_is_token((const char *)h->data, space ? (size_t)(space - h->data) : len))
         refuse(h, HTTP_STATUS_NOT_IMPLEMENTED, "the method is not known");
     else if (failure == HPE_INVALID_URL)
         refuse(h, HTTP_STATUS_BAD_REQUEST,
@@ -594,6 +594,9 @@ bool http_read(struct http **request, const struct serve_options *o, const uint8
     if (h->wrong) {
         out->used = len;
         out->flags = FOUND_LAST;
+        bool is_limit = h->status == HTTP_STATUS_PAYLOAD_TOO_LARGE || h->status == HTTP_STATUS_URI_TOO_LONG ||
+                        h->status == HTTP_STATUS_REQUEST_HEADER_FIELDS_TOO_LARGE;
+        out->limit = is_limit ? h->wrong : NULL;
         build_refusal(value, h->status, h->wrong, out);
     } else {
         finish(h, value, out, upgrade);
@@ -604,352 +607,4 @@ bool http_read(struct http **request, const struct serve_options *o, const uint8
         http_free(h);
     *request = NULL;
     return true;
-}
-
-/* --- writing --- */
-
-struct response {
-    int64_t status;
-    struct read headers; /* the map's pairs follow */
-    uint32_t header_count;
-    const uint8_t *body; /* a value */
-    size_t body_len;
-};
-
-static bool is_word(const struct value *v, const char *word)
-{
-    return v->type == TERM_STRING && v->as.str.len == strlen(word) &&
-           memcmp(v->as.str.bytes, word, v->as.str.len) == 0;
-}
-
-/* True for a table that has only the keys of a response. Any other value is a body. */
-static bool read_response(const uint8_t *data, size_t len, struct response *out)
-{
-    struct read r;
-    struct value key, value;
-    uint32_t count;
-    read_init(&r, data, len);
-    if (read_map(&r, &count) || count == 0)
-        return false;
-    while (count-- > 0) {
-        if (read_next(&r, &key) || read_peek(&r, &value))
-            return false;
-        if (is_word(&key, "status")) {
-            if (read_int(&r, &out->status) ||
-                (out->status != HTTP_STATUS_SWITCHING_PROTOCOLS && out->status < 200) || out->status > 999)
-                return false;
-        } else if (is_word(&key, "headers")) {
-            out->headers = r;
-            if (value.type == TERM_MAP)
-                (void)read_map(&out->headers, &out->header_count);
-            else if (value.type != TERM_ARRAY || value.as.count > 0)
-                return false;
-            (void)read_skip(&r, NULL, NULL);
-        } else if (is_word(&key, "body")) {
-            (void)read_skip(&r, &out->body, &out->body_len);
-        } else {
-            return false;
-        }
-    }
-    return true;
-}
-
-static bool is_one_line(const char *s, size_t len)
-{
-    return !memchr(s, '\r', len) && !memchr(s, '\n', len) && !memchr(s, '\0', len);
-}
-
-static bool is(const struct value *name, const char *other)
-{
-    return name->as.str.len == strlen(other) && strncasecmp(name->as.str.bytes, other, name->as.str.len) == 0;
-}
-
-/* One line. Numbers are written as text. */
-static int write_header(struct buf *out, const struct value *name, struct read *r)
-{
-    const char *s;
-    size_t len;
-    int err = buf_append(out, name->as.str.bytes, name->as.str.len);
-    err = err ? err : buf_append(out, ": ", 2);
-    if (!err && read_string(r, &s, &len)) {
-        struct read before = *r;
-        double number;
-        err =
-            read_number(r, &number) ? ERR_ARGUMENT : json_write(out, before.at, (size_t)(r->at - before.at));
-    } else if (!err) {
-        err = is_one_line(s, len) ? buf_append(out, s, len) : ERR_ARGUMENT;
-    }
-    return err ? err : buf_append(out, "\r\n", 2);
-}
-
-/* The server sets the body's length and keep-alive itself. Of such headers of the user's only `close` has
- * an effect. */
-static int write_headers(struct buf *out, struct response *response, bool *has_type, bool *last)
-{
-    struct read *r = &response->headers;
-    int err = 0;
-    for (uint32_t i = 0; i < response->header_count && !err; i++) {
-        struct value name, value;
-        const char *s;
-        size_t len;
-        err = read_next(r, &name);
-        if (err || name.type != TERM_STRING || !is_token(name.as.str.bytes, name.as.str.len))
-            return err ? err : ERR_ARGUMENT;
-        *has_type |= is(&name, "content-type");
-        if (is(&name, "content-length") || is(&name, "transfer-encoding") || is(&name, "connection")) {
-            bool closes = is(&name, "connection") && !read_string(r, &s, &len) && len == 5 &&
-                          !strncasecmp(s, "close", 5);
-            *last |= closes;
-            err = closes ? 0 : read_skip(r, NULL, NULL);
-            continue;
-        }
-        err = read_peek(r, &value);
-        uint32_t times = 1;
-        if (!err && value.type == TERM_ARRAY)
-            (void)read_array(r, &times); /* Set-Cookie may stand there several times */
-        while (!err && times-- > 0)
-            err = write_header(out, &name, r);
-    }
-    return err;
-}
-
-static int write_body(struct buf *out, const struct response *response, const char **type)
-{
-    struct read r;
-    const char *s;
-    size_t len;
-    *type = NULL;
-    if (response->body_len == 0 || (response->body_len == 1 && response->body[0] == 0xc0))
-        return 0;
-    read_init(&r, response->body, response->body_len);
-    if (read_string(&r, &s, &len) == 0) {
-        *type = "text/plain; charset=utf-8";
-        return buf_append(out, s, len);
-    }
-    *type = "application/json";
-    return json_write(out, response->body, response->body_len);
-}
-
-/* Each response has a few lines that are known but for some digits; printf would take longer than all the rest of it. */
-static void put_digits(char *at, int count, size_t v)
-{
-    for (; count-- > 0; v /= 10)
-        at[count] = (char)('0' + v % 10);
-}
-
-static int write_line(struct buf *out, const char *begin, const char *end)
-{
-    int err = buf_append(out, begin, strlen(begin));
-    err = err ? err : buf_append(out, end, strlen(end));
-    return err ? err : buf_append(out, "\r\n", 2);
-}
-
-/* The reason phrases of RFC 9110, section 15, and RFC 6585. Others may be empty (RFC 9112, section 4). */
-static const char *reason_phrase(int64_t status)
-{
-    static const struct {
-        uint16_t status;
-        const char *text;
-    } phrases[] = {
-        {200, "OK"},
-        {201, "Created"},
-        {202, "Accepted"},
-        {204, "No Content"},
-        {206, "Partial Content"},
-        {301, "Moved Permanently"},
-        {302, "Found"},
-        {303, "See Other"},
-        {304, "Not Modified"},
-        {307, "Temporary Redirect"},
-        {308, "Permanent Redirect"},
-        {400, "Bad Request"},
-        {401, "Unauthorized"},
-        {402, "Payment Required"},
-        {403, "Forbidden"},
-        {404, "Not Found"},
-        {405, "Method Not Allowed"},
-        {406, "Not Acceptable"},
-        {408, "Request Timeout"},
-        {409, "Conflict"},
-        {410, "Gone"},
-        {411, "Length Required"},
-        {412, "Precondition Failed"},
-        {413, "Content Too Large"},
-        {414, "URI Too Long"},
-        {415, "Unsupported Media Type"},
-        {416, "Range Not Satisfiable"},
-        {422, "Unprocessable Content"},
-        {426, "Upgrade Required"},
-        {428, "Precondition Required"},
-        {429, "Too Many Requests"},
-        {431, "Request Header Fields Too Large"},
-        {500, "Internal Server Error"},
-        {501, "Not Implemented"},
-        {502, "Bad Gateway"},
-        {503, "Service Unavailable"},
-        {504, "Gateway Timeout"},
-    };
-    for (size_t i = 0; i < sizeof phrases / sizeof phrases[0]; i++)
-        if (phrases[i].status == status)
-            return phrases[i].text;
-    return "";
-}
-
-static int write_status(struct buf *out, int64_t status)
-{
-    char line[] = "HTTP/1.1 000 ";
-    put_digits(line + 9, 3, (size_t)status);
-    return write_line(out, line, reason_phrase(status));
-}
-
-static int write_length(struct buf *out, size_t len)
-{
-    char text[21] = "";
-    int count = 1;
-    for (size_t left = len; left >= 10; left /= 10)
-        count++;
-    put_digits(text, count, len);
-    return write_line(out, "Content-Length: ", text);
-}
-
-static int write_date(struct buf *out, uint64_t now_s)
-{
-    char line[] = "Date: Thu, 01 Jan 1970 00:00:00 GMT";
-    static const char days[] = "SunMonTueWedThuFriSat", months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
-    struct tm t;
-    time_t now = (time_t)now_s;
-    if (!gmtime_r(&now, &t))
-        return 0;
-    memcpy(line + 6, days + 3 * t.tm_wday, 3);
-    put_digits(line + 11, 2, (size_t)t.tm_mday);
-    memcpy(line + 14, months + 3 * t.tm_mon, 3);
-    put_digits(line + 18, 4, (size_t)t.tm_year + 1900);
-    put_digits(line + 23, 2, (size_t)t.tm_hour);
-    put_digits(line + 26, 2, (size_t)t.tm_min);
-    put_digits(line + 29, 2, (size_t)t.tm_sec);
-    return write_line(out, line, "");
-}
-
-static int write_response(struct response *response, unsigned flags, uint64_t now_s, struct buf *out,
-                          bool *last)
-{
-    struct buf body;
-    const char *type = NULL;
-    bool has_type = false, has_body = response->status != 204 && response->status != 304;
-    buf_init(&body);
-    int err = has_body ? write_body(&body, response, &type) : 0;
-    err = err ? err : write_status(out, response->status);
-    err = err ? err : write_date(out, now_s);
-    err = err ? err : write_headers(out, response, &has_type, last);
-    if (!err && has_body && type && !has_type)
-        err = write_line(out, "Content-Type: ", type);
-    if (!err && has_body)
-        err = write_length(out, body.len);
-    if (!err && (*last || flags & FOUND_OLD))
-        err = write_line(out, "Connection: ", *last ? "close" : "keep-alive");
-    err = err ? err : buf_append(out, "\r\n", 2);
-    if (!err && !(flags & FOUND_HEAD))
-        err = buf_append(out, body.data, body.len);
-    buf_fini(&body);
-    return err;
-}
-
-/* Writes the response that accepts a WebSocket. Frames follow from then on. */
-static int write_upgrade(struct response *response, struct websocket *upgrade, struct buf *out, bool *last)
-{
-    bool has_type = false;
-    int err = buf_printf(out,
-                         "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
-                         "Sec-WebSocket-Accept: %s\r\n",
-                         upgrade->accept);
-    err = err ? err : write_headers(out, response, &has_type, last);
-    err = err ? err : buf_append(out, "\r\n", 2);
-    upgrade->open = !err;
-    return err;
-}
-
-/* The HTTP status for an error. The reason of a crash goes to the log only. */
-static int64_t status_of(int err)
-{
-    switch (err) {
-    case ERR_UNHANDLED:
-        return HTTP_STATUS_NOT_FOUND;
-    case ERR_FORMAT:
-    case ERR_TOODEEP:
-        return HTTP_STATUS_BAD_REQUEST;
-    case ERR_TOOLARGE:
-        return HTTP_STATUS_PAYLOAD_TOO_LARGE;
-    case ERR_OVERLOADED:
-        return HTTP_STATUS_SERVICE_UNAVAILABLE;
-    default:
-        return HTTP_STATUS_INTERNAL_SERVER_ERROR;
-    }
-}
-
-static int write_failure(const struct msg *answer, unsigned flags, uint64_t now_s, struct buf *out,
-                         bool *last)
-{
-    char code[32] = "";
-    const char *s;
-    size_t len;
-    struct buf text;
-    struct build b;
-    if (read_find_string(answer->data, answer->len, "code", &s, &len) && len < sizeof code)
-        memcpy(code, s, len);
-    struct response response = {.status = status_of(err_from_name(code))};
-    *last |=
-        response.status >= HTTP_STATUS_INTERNAL_SERVER_ERROR; /* the process is gone, or does not keep up */
-    bool ours =
-        response.status == HTTP_STATUS_BAD_REQUEST || response.status == HTTP_STATUS_PAYLOAD_TOO_LARGE;
-    if (!ours || !read_find_string(answer->data, answer->len, "message", &s, &len)) {
-        s = reason_phrase(response.status);
-        len = strlen(s);
-    }
-    buf_init(&text);
-    build_init(&b, &text);
-    build_string(&b, s, len);
-    response.body = text.data;
-    response.body_len = text.len;
-    int err = build_done(&b);
-    err = err ? err : write_response(&response, flags, now_s, out, last);
-    buf_fini(&text);
-    return err;
-}
-
-static int write_any(const struct msg *answer, unsigned flags, struct websocket *upgrade, uint64_t now_s,
-                     struct buf *out, bool *last)
-{
-    struct response response = {.status = HTTP_STATUS_OK};
-    static const uint8_t not_found[] = "\xa9Not Found", no_upgrade[] = "\xb0Upgrade Required";
-    *last = flags & FOUND_LAST;
-    if (answer->flags & MSG_FAILED)
-        return write_failure(answer, flags, now_s, out, last);
-    if (answer->len == 0 || (answer->len == 1 && answer->data[0] == 0xc0))
-        response = (struct response){
-            .status = HTTP_STATUS_NOT_FOUND, .body = not_found, .body_len = sizeof not_found - 1};
-    else if (!read_response(answer->data, answer->len, &response))
-        response = (struct response){.status = HTTP_STATUS_OK, .body = answer->data, .body_len = answer->len};
-    if (response.status == HTTP_STATUS_SWITCHING_PROTOCOLS && upgrade)
-        return write_upgrade(&response, upgrade, out, last);
-    if (response.status == HTTP_STATUS_SWITCHING_PROTOCOLS)
-        response = (struct response){
-            .status = HTTP_STATUS_UPGRADE_REQUIRED, .body = no_upgrade, .body_len = sizeof no_upgrade - 1};
-    return write_response(&response, flags, now_s, out, last);
-}
-
-/* A malformed response is the server's fault: the client gets a 500, and the caller the reason. */
-int http_write(const struct msg *answer, unsigned flags, struct websocket *upgrade, uint64_t now_s,
-               struct buf *out, bool *last)
-{
-    static const uint8_t failed[] = "\xb5Internal Server Error";
-    struct response response = {
-        .status = HTTP_STATUS_INTERNAL_SERVER_ERROR, .body = failed, .body_len = sizeof failed - 1};
-    size_t begin = out->len;
-    int err = write_any(answer, flags, upgrade, now_s, out, last);
-    if (err) {
-        out->len = begin;
-        *last = true;
-        (void)write_response(&response, flags, now_s, out, last);
-    }
-    return err;
 }

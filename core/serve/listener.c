@@ -18,6 +18,7 @@
 #include "proc/send.h"
 #include "sched/sched.h"
 #include "serve/connection.h"
+#include "serve/timing.h"
 
 #define BACKLOG        4096
 #define ACCEPT_AT_ONCE 256u /* then others have their turn */
@@ -46,7 +47,6 @@ struct listener {
     bool draining;
     bool stops; /* exits once it is drained */
     bool told;  /* that there are too many */
-    char address[PEER_TEXT];
 };
 
 static const struct proc_kind listener_kind;
@@ -63,20 +63,6 @@ static struct thread *thread_of(const struct listener *l)
 
 /* --- accepting --- */
 
-static void format_address(const struct sockaddr_storage *address, char out[PEER_TEXT])
-{
-    char host[INET6_ADDRSTRLEN] = "?";
-    if (address->ss_family == AF_INET6) {
-        const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)(const void *)address;
-        inet_ntop(AF_INET6, &v6->sin6_addr, host, sizeof host);
-        snprintf(out, PEER_TEXT, "[%s]:%u", host, ntohs(v6->sin6_port));
-    } else {
-        const struct sockaddr_in *v4 = (const struct sockaddr_in *)(const void *)address;
-        inet_ntop(AF_INET, &v4->sin_addr, host, sizeof host);
-        snprintf(out, PEER_TEXT, "%s:%u", host, ntohs(v4->sin_port));
-    }
-}
-
 /* The next worker in turn, so that each gets as many connections. */
 static uint32_t next_thread(struct listener *l)
 {
@@ -92,7 +78,7 @@ static void hand_over(struct listener *l, int fd, const struct sockaddr_storage 
     uint32_t thread = next_thread(l);
     struct connection_start start = {
         .listener = l->proc.pid, .fd = fd, .options = l->options, .draining = l->draining};
-    format_address(peer, start.peer);
+    connection_format_address(peer, start.peer);
     uint32_t node = atomic_load_explicit(&rt->nodes.self, memory_order_acquire);
     if (table_reserve(&rt->table, thread, true, node, &slot, &start.pid)) {
         close(fd);
@@ -128,7 +114,7 @@ static void pause_for(struct listener *l, uint64_t ms)
 static void cannot_accept(struct listener *l, const char *why)
 {
     if (!l->told)
-        log_warn(thread_of(l)->rt->log, "no more connections are accepted for now", "address", l->address,
+        log_warn(thread_of(l)->rt->log, "no more connections are accepted for now", "address", l->options->address,
                  "why", why, NULL);
     l->told = true;
 }
@@ -276,7 +262,7 @@ static void cut_off(struct thread *t, struct listener *l)
     if (l->connections.count == 0)
         return;
     snprintf(count, sizeof count, "%u", (unsigned)l->connections.count);
-    log_warn(t->rt->log, "connections are cut off: the server's time to stop is over", "address", l->address,
+    log_warn(t->rt->log, "connections are cut off: the server's time to stop is over", "address", l->options->address,
              "connections", count, NULL);
     for (uint32_t it = 0; next_connection(l, &it, &pid);)
         proc_send_signal(t, MSG_KILL, l->proc.pid, pid, 0, NULL);
@@ -329,7 +315,7 @@ static void answer(struct thread *t, const struct listener *l, const struct msg 
     buf_init(&buf);
     build_init(&b, &buf);
     build_map(&b, 3);
-    build_kstring(&b, "address", l->address);
+    build_kstring(&b, "address", l->options->address);
     build_kint(&b, "connections", l->connections.count);
     build_kint(&b, "accepted", (int64_t)l->accepted);
     int err = build_done(&b);
@@ -521,7 +507,7 @@ static struct listener *new_listener(struct thread *t, struct serve_options *o, 
     timer_init(&l->pause, on_pause_over);
     timer_init(&l->handshakes, on_handshakes_over);
     (void)getsockname(fd, (struct sockaddr *)&address, &len); /* the port may have been 0 */
-    format_address(&address, l->address);
+    connection_format_address(&address, l->options->address);
     return l;
 }
 
@@ -536,6 +522,13 @@ static void enlist(struct listeners *all, struct listener *l)
     pthread_mutex_unlock(&all->lock);
     if (closed)
         stop_listening(l);
+}
+
+static void time_requests(struct metrics *metrics, struct serve_options *o)
+{
+    static const char unrouted[] = "(none)";
+    o->requests = metrics && o->framing == FRAMING_HTTP ? timing_define(metrics) : NULL;
+    o->unrouted = o->requests ? timing_series(o->requests, o->address, unrouted, sizeof unrouted - 1) : NULL;
 }
 
 bool listener_is(const struct spawn *s)
@@ -574,8 +567,10 @@ void listener_spawn(struct listeners *all, struct thread *t, struct slot *slot, 
         return;
     }
     process_init(t, &l->proc, &listener_kind, slot, pid, msg);
-    if (!o->internal)
+    if (!o->internal) {
         enlist(all, l);
+        time_requests(all->metrics, o);
+    }
     if (spawn_apply(t, &l->proc, &s, from, &owner))
         process_begin_exit(t, &l->proc, t->rt->reasons[REASON_OUT_OF_MEMORY], 0);
     else
@@ -598,8 +593,9 @@ void listener_end_all(struct thread *t)
 
 /* --- all listeners of a host --- */
 
-void listeners_init(struct listeners *all)
+void listeners_init(struct listeners *all, struct metrics *metrics)
 {
+    all->metrics = metrics;
     pthread_mutex_init(&all->lock, NULL);
     list_init(&all->all);
     all->closed = false;

@@ -10,17 +10,19 @@
 #define SERVE_LISTENER_H
 
 #include <pthread.h>
+#include "base/metrics.h"
 #include "proc/process.h"
 #include "proc/spawn.h"
 
 /* The listeners that a host drains when it shuts down. */
 struct listeners {
+    struct metrics *metrics; /* where their requests are counted, or NULL */
     pthread_mutex_t lock;
     struct list all; /* lock */
     bool closed;     /* lock: new listeners accept nothing */
 };
 
-void listeners_init(struct listeners *all);
+void listeners_init(struct listeners *all, struct metrics *metrics);
 void listeners_fini(struct listeners *all);
 /* Calls visit for each listener, under the lock. Listeners that start later accept no connections. */
 void listeners_close(struct listeners *all, struct thread *t,

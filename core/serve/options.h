@@ -1,6 +1,6 @@
 /* options.h - what a listener was started with; its connections share it.
  * Owns:    the strings and terms in it.
- * Threads: constant once made, but for `unsent` and `told`; counted references, any thread.
+ * Threads: constant once the listener runs, but for `unsent` and `logged_s`; counted references, any thread.
  * Fails:   ERR_FORMAT, ERR_NOMEM. */
 #ifndef SERVE_OPTIONS_H
 #define SERVE_OPTIONS_H
@@ -18,10 +18,29 @@ enum framing {
     FRAMING_COUNT,
 };
 
+#define PEER_TEXT 72u /* "[" + address + "]:" + port */
+
+/* What connections log. Each topic is logged at most once in a while for a server. */
+enum serve_topic {
+    TOPIC_IDLE,
+    TOPIC_MESSAGE_TIMEOUT,
+    TOPIC_WRITE_TIMEOUT,
+    TOPIC_MESSAGE_SIZE,
+    TOPIC_UNSENT,
+    TOPIC_UNSENT_TOTAL,
+    TOPIC_RESPONSE, /* the rest are mistakes of the behaviour, which are logged once */
+    TOPIC_TEXT,
+    TOPIC_STRAY_CAST,
+    TOPIC_COUNT,
+};
+
 struct serve_options {
     _Atomic uint32_t refs;
     _Atomic uint64_t unsent; /* bytes that wait in memory for clients */
-    atomic_bool told;        /* that they are too many */
+    _Atomic uint32_t logged_s[TOPIC_COUNT]; /* when, by the monotonic clock; 0: never */
+    char address[PEER_TEXT]; /* where it listens */
+    struct metric *requests; /* NULL: requests are not timed */
+    struct series *unrouted; /* of `requests`: those that no route has named */
     struct str host;
     uint16_t port;
     enum framing framing;

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include "base/assert.h"
 #include "base/err.h"
 #include "serve/http.h"
 #include "serve/websocket.h"
@@ -23,7 +24,8 @@ static bool refuse(struct found *out, size_t used, int err, unsigned flags, cons
 
 static bool refuse_length(struct found *out, size_t len)
 {
-    return refuse(out, len, ERR_TOOLARGE, FOUND_LAST, "the message is longer than max_message_bytes");
+    out->limit = "the message is longer than max_message_bytes";
+    return refuse(out, len, ERR_TOOLARGE, FOUND_LAST, out->limit);
 }
 
 static bool is_blank(const uint8_t *data, size_t len)
@@ -92,6 +94,7 @@ bool stream_read(struct stream *f, const struct serve_options *o, const uint8_t 
     out->err = 0;
     out->empty = false;
     out->is_answer = false;
+    out->limit = NULL;
     out->interim = NULL;
     switch (o->framing) {
     case FRAMING_LINES:
@@ -195,36 +198,62 @@ bool stream_can_announce_close(const struct stream *s, const struct serve_option
     return o->framing == FRAMING_HTTP && !s->websocket;
 }
 
-int stream_push(struct stream *s, const struct serve_options *o, const uint8_t *value, size_t len,
-                struct buf *out)
+bool stream_can_push(const struct stream *s, const struct serve_options *o)
 {
+    return o->framing != FRAMING_HTTP || speaks_frames(s) || s->body.framing != BODY_NONE;
+}
+
+int stream_push(struct stream *s, const struct serve_options *o, const uint8_t *value, size_t len,
+                struct buf *out, struct written *written)
+{
+    struct answer a;
+    ASSERT(stream_can_push(s, o));
     if (o->framing != FRAMING_HTTP)
         return write_value(o, value, len, out);
-    /* Plain HTTP has no response without a request. */
-    return speaks_frames(s) ? websocket_push(s->websocket, value, len, out) : ERR_ARGUMENT;
+    answer_read(value, len, &a);
+    if (speaks_frames(s))
+        return websocket_push(s->websocket, &a, false, out, written);
+    if (a.kind != ANSWER_CLOSE)
+        return response_push(&s->body, &a, out, written);
+    written->last = true;
+    return response_end(&s->body, true, out);
 }
 
 static int write_response(struct stream *s, const struct msg *answer, unsigned flags, uint64_t now_s,
-                          struct buf *out, bool *last)
+                          struct buf *out, struct written *written)
 {
-    struct websocket *upgrade = flags & FOUND_UPGRADE ? s->websocket : NULL;
-    int err = http_write(answer, flags, upgrade, now_s, out, last);
-    if (upgrade && !upgrade->open) { /* refused: it stays with HTTP */
-        websocket_free(upgrade);
+    struct response_to to = {flags, flags & FOUND_UPGRADE ? s->websocket : NULL, now_s};
+    int err = response_write(answer, &to, &s->body, out, written);
+    if (to.upgrade && !to.upgrade->open) { /* refused: it stays with HTTP */
+        websocket_free(to.upgrade);
         s->websocket = NULL;
     }
     return err;
 }
 
-int stream_write(struct stream *s, const struct serve_options *o, const struct msg *answer, unsigned flags,
-                 uint64_t now_s, struct buf *out, bool *last)
+static int write_message(struct stream *s, const struct msg *answer, unsigned flags, struct buf *out,
+                         struct written *written)
 {
-    *last = flags & FOUND_LAST;
+    struct answer a;
+    if (answer->flags & MSG_FAILED) {
+        written->last |= !has_code(answer, ERR_UNHANDLED);
+        return 0;
+    }
+    answer_read(answer->data, answer->len, &a);
+    return websocket_push(s->websocket, &a, flags & FOUND_BINARY, out, written);
+}
+
+int stream_write(struct stream *s, const struct serve_options *o, const struct msg *answer, unsigned flags,
+                 uint64_t now_s, struct buf *out, struct written *written)
+{
+    if (s->body.framing != BODY_NONE) /* requests that were pipelined after a streamed response get none */
+        return 0;
+    written->last = flags & FOUND_LAST;
     if (speaks_frames(s))
-        return websocket_write(s->websocket, answer, out, last);
+        return write_message(s, answer, flags, out, written);
     if (o->framing == FRAMING_HTTP)
-        return write_response(s, answer, flags, now_s, out, last);
-    return answer->flags & MSG_FAILED ? write_failure(o, answer, out, last)
+        return write_response(s, answer, flags, now_s, out, written);
+    return answer->flags & MSG_FAILED ? write_failure(o, answer, out, &written->last)
                                       : write_value(o, answer->data, answer->len, out);
 }
 
@@ -233,9 +262,13 @@ bool stream_ping(struct stream *s, struct buf *out)
     return speaks_frames(s) && websocket_ping(out) == 0;
 }
 
-int stream_end(struct stream *s, struct buf *out)
+int stream_end(struct stream *s, enum stream_ending why, struct buf *out)
 {
-    return speaks_frames(s) ? websocket_close(s->websocket, WEBSOCKET_GOES, out) : 0;
+    static const uint16_t codes[] = {
+        [ENDING_AWAY] = CLOSE_GOING_AWAY, [ENDING_NORMAL] = CLOSE_NORMAL, [ENDING_FAILED] = CLOSE_FAILED};
+    if (speaks_frames(s))
+        return websocket_close(s->websocket, codes[why], out);
+    return response_end(&s->body, why == ENDING_NORMAL || (why == ENDING_AWAY && s->body.is_events), out);
 }
 
 void stream_fini(struct stream *s)

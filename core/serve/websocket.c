@@ -6,21 +6,12 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/utf8.h"
-#include "term/json.h"
 #include "term/read.h"
 
 #define CONTROL_BYTES 125u /* the most a control frame carries */
 #define DIGEST_BYTES  20u
 
 enum opcode { OP_MORE = 0, OP_TEXT = 1, OP_BINARY = 2, OP_CLOSE = 8, OP_PING = 9, OP_PONG = 10 };
-
-enum close_code {
-    CLOSE_NORMAL = 1000,
-    CLOSE_PROTOCOL = 1002,
-    CLOSE_NO_TEXT = 1007,
-    CLOSE_TOO_LARGE = 1009,
-    CLOSE_FAILED = 1011,
-};
 
 struct websocket *websocket_new(const char *key, size_t len)
 {
@@ -62,12 +53,14 @@ static bool is_utf8(const uint8_t *s, size_t len)
 }
 
 /* A browser closes its connection at a text frame that is not UTF-8, so such bytes become question marks. */
-static void make_utf8(uint8_t *s, size_t len)
+static void make_utf8(uint8_t *s, size_t len, struct written *written)
 {
     for (size_t at = 0; at < len;) {
         size_t n = utf8_len(s + at, len - at);
-        if (n == 0)
+        if (n == 0) {
             s[at] = '?';
+            written->warning = "a WebSocket text message is not UTF-8, so bytes were replaced; see dozor.http.binary";
+        }
         at += n;
     }
 }
@@ -89,6 +82,7 @@ static bool refuse(struct websocket *w, size_t used, int err, unsigned code, str
     out->used = used;
     out->err = err;
     out->flags = FOUND_LAST;
+    out->limit = err == ERR_TOOLARGE ? "the message is longer than max_message_bytes" : NULL;
     snprintf(out->why, sizeof out->why, "the WebSocket is closed with code %u", code);
     return true;
 }
@@ -181,6 +175,11 @@ static bool on_data(struct websocket *w, const struct frame_head *h, const uint8
         return true;
     if (w->is_text && !is_utf8(w->message.data, w->message.len))
         return refuse(w, out->used, ERR_FORMAT, CLOSE_NO_TEXT, out);
+    if (!w->is_text) {
+        out->flags = FOUND_BINARY;
+        answer_build(value, ANSWER_BINARY, 1);
+        build_key(value, "body");
+    }
     build_string(value, (const char *)w->message.data, w->message.len);
     buf_fini(&w->message);
     return true;
@@ -217,36 +216,40 @@ static int write_frame(struct buf *out, enum opcode opcode, const uint8_t *data,
     return err ? err : buf_append(out, data, len);
 }
 
-int websocket_push(struct websocket *w, const uint8_t *value, size_t len, struct buf *out)
+static int write_close(struct websocket *w, uint16_t code, const char *reason, size_t len, struct buf *out)
 {
-    struct read r;
-    const char *s;
-    size_t n;
-    if (w->closed || len == 0 || (len == 1 && value[0] == 0xc0))
+    uint8_t body[CONTROL_BYTES] = {(uint8_t)(code >> 8), (uint8_t)code};
+    if (w->closed)
         return 0;
-    read_init(&r, value, len);
-    if (read_string(&r, &s, &n) == 0)
-        return write_frame(out, is_utf8((const uint8_t *)s, n) ? OP_TEXT : OP_BINARY, (const uint8_t *)s, n);
+    if (!is_close_code(code) || len > sizeof body - 2)
+        return ERR_ARGUMENT;
+    memcpy(body + 2, reason, len);
+    make_utf8(body + 2, len, &(struct written){0});
+    w->closed = true;
+    return write_frame(out, OP_CLOSE, body, 2 + len);
+}
+
+int websocket_push(struct websocket *w, const struct answer *a, bool binary, struct buf *out, struct written *written)
+{
+    const char *s = "";
+    size_t len = 0;
+    bool is_string = answer_string(a, &s, &len);
+    if (a->kind == ANSWER_CLOSE) {
+        written->last = true;
+        return write_close(w, (uint16_t)a->status, s, len, out);
+    }
+    if (w->closed || a->body_len == 0)
+        return 0;
+    binary = a->kind == ANSWER_BINARY || (binary && is_string && a->kind != ANSWER_TEXT);
+    if (is_string && (binary || is_utf8((const uint8_t *)s, len)))
+        return write_frame(out, binary ? OP_BINARY : OP_TEXT, (const uint8_t *)s, len);
     struct buf text;
     buf_init(&text);
-    int err = json_write(&text, value, len);
-    make_utf8(text.data, text.len);
+    int err = answer_write_body(a, &text);
+    make_utf8(text.data, text.len, written);
     err = err ? err : write_frame(out, OP_TEXT, text.data, text.len);
     buf_fini(&text);
     return err;
-}
-
-int websocket_write(struct websocket *w, const struct msg *answer, struct buf *out, bool *last)
-{
-    const char *code;
-    size_t len;
-    if (!(answer->flags & MSG_FAILED))
-        return websocket_push(w, answer->data, answer->len, out);
-    if (read_find_string(answer->data, answer->len, "code", &code, &len) &&
-        len == strlen(err_name(ERR_UNHANDLED)) && memcmp(code, err_name(ERR_UNHANDLED), len) == 0)
-        return 0;
-    *last = true;
-    return websocket_close(w, w->code ? w->code : CLOSE_FAILED, out);
 }
 
 int websocket_ping(struct buf *out)
@@ -256,9 +259,5 @@ int websocket_ping(struct buf *out)
 
 int websocket_close(struct websocket *w, uint16_t code, struct buf *out)
 {
-    const uint8_t body[2] = {(uint8_t)(code >> 8), (uint8_t)code};
-    if (w->closed)
-        return 0;
-    w->closed = true;
-    return write_frame(out, OP_CLOSE, body, sizeof body);
+    return write_close(w, w->code ? w->code : code, "", 0, out);
 }

@@ -5,12 +5,20 @@
 #ifndef SERVE_WEBSOCKET_H
 #define SERVE_WEBSOCKET_H
 
-#include "proc/message.h"
+#include "serve/answer.h"
 #include "serve/found.h"
 #include "serve/options.h"
 #include "term/build.h"
 
-#define WEBSOCKET_GOES 1001u /* the close code of a server that ends a connection */
+/* RFC 6455, section 7.4.1. */
+enum close_code {
+    CLOSE_NORMAL = 1000,
+    CLOSE_GOING_AWAY = 1001,
+    CLOSE_PROTOCOL = 1002,
+    CLOSE_NO_TEXT = 1007,
+    CLOSE_TOO_LARGE = 1009,
+    CLOSE_FAILED = 1011,
+};
 
 struct websocket {
     bool open;          /* the upgrade was accepted: frames are spoken from then on */
@@ -26,11 +34,11 @@ struct websocket {
 struct websocket *websocket_new(const char *key, size_t len);
 void websocket_free(struct websocket *w); /* NULL is fine */
 
-/* As stream_read, stream_write and stream_push. A message is a string. */
+/* As stream_read. A text message is a string, a binary one an ANSWER_BINARY. */
 bool websocket_read(struct websocket *w, const struct serve_options *o, const uint8_t *data, size_t len,
                     struct build *value, struct found *out);
-int websocket_write(struct websocket *w, const struct msg *answer, struct buf *out, bool *last);
-int websocket_push(struct websocket *w, const uint8_t *value, size_t len, struct buf *out);
+/* Appends a message or a close frame. A plain string becomes a binary message if `binary`, else a text message. */
+int websocket_push(struct websocket *w, const struct answer *a, bool binary, struct buf *out, struct written *written);
 /* Adds a question whether the client is still there. */
 int websocket_ping(struct buf *out);
 /* Adds the close frame, unless there was one. */

@@ -16,10 +16,10 @@ dz_layer(vm
     vm.c open.c encode.c pages.c decode.c
     error.c ident.c function.c table_copy.c coroutine.c turn.c start.c ending.c report.c traceback.c
     handlers.c behavior.c eval.c interrupt.c lib_json.c memory.c pack.c
-    lib_process.c lib_message.c wait.c lib_link.c lib_name.c lib_timer.c lib_behavior.c
+    lib_process.c lib_message.c lib_metrics.c wait.c lib_link.c lib_name.c lib_timer.c lib_behavior.c
     lib_error.c lib_supervisor.c lib_events.c lib_cluster.c lib_log.c lib_output.c lib_sim.c lib_uv.c lib_program.c
     lib_durable.c lib_io.c
     ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
-  USES dz_sched dz_net dz_supervisor lua PkgConfig::OPENSSL)
+  USES dz_sched dz_serve dz_net dz_supervisor lua PkgConfig::OPENSSL)
 # Lua's errors unwind through these files, and must run the cleanup that leaves the core's section.
 set_source_files_properties(interrupt.c lib_uv.c PROPERTIES COMPILE_OPTIONS -fexceptions)

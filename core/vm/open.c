@@ -21,7 +21,7 @@ void vm_open_core(lua_State *L)
 {
     static const luaL_Reg *const lists[] = {
         lib_behavior, lib_cluster, lib_durable, lib_error,   lib_events, lib_io,
-        lib_json,     lib_link,    lib_log,     lib_message, lib_name,   lib_output,
+        lib_json,     lib_link,    lib_log,     lib_message, lib_metrics, lib_name,   lib_output,
         lib_process,  lib_program, lib_release, lib_sim,     lib_start,  lib_supervisor,
         lib_timer,    lib_uv,      lib_wait,    lib_yield,
     };

@@ -15,6 +15,7 @@
 #include "proc/rt.h"
 #include "vm/behavior.h"
 
+struct metrics;
 struct sched;
 struct selectors;
 
@@ -63,6 +64,7 @@ struct vm_module {
 struct vm_shared {
     struct rt *rt;
     struct sched *sched;          /* for own_worker; NULL: refused */
+    struct metrics *metrics;
     struct behaviors *behaviors;  /* locked inside */
     struct selectors *selectors;  /* locked inside; NULL: names of selector functions are not kept */
     _Atomic uint32_t generations; /* of Lua states: function references name theirs */

@@ -11,10 +11,10 @@ text.onchange = () => { live.send(text.value); text.value = "" }
 dozor.behaviors.register("visitor", {
   init = function(connection) return connection end,
   handle_call = dozor.http.routes {
-    ["GET /"] = function() return { headers = { ["content-type"] = "text/html" }, body = page } end,
+    ["GET /"] = function() return dozor.http.response { headers = { ["content-type"] = "text/html" }, body = page } end,
     ["GET /live"] = function()
       dozor.groups.join "visitors"
-      return { status = 101 }
+      return dozor.http.response { status = 101 }
     end,
     message = function(text, connection) dozor.groups.send("visitors", connection.peer .. ": " .. text) end,
   },

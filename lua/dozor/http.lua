@@ -1,10 +1,137 @@
---- http.lua - for behaviours that http_server runs.
+--- http.lua - `dozor.http`: responses, routes and files for behaviours that http_server runs, and the client.
+--- `_meta/dozor.lua` documents the functions.
 
+local core = require "dozor.core"
 local check = require "dozor.check"
 
 local M = {}
 
-local NOT_FOUND = { status = 404, body = "Not Found" }
+--- The key that marks the values of this module for core/serve/answer.c. It survives messages, and decoded
+--- JSON never has it.
+local KIND = true
+local REASON_BYTES = 123 -- RFC 6455, section 5.5
+
+local name_route = core.name_route
+
+-- ---------------------------------------------------------------------------------------------- responses --
+
+local RESPONSE_FIELDS = { "status", "headers", "body", "stream" }
+
+local function is_integer(value, from, to)
+  return type(value) == "number" and value % 1 == 0 and value >= from and value <= to
+end
+
+local function check_header_value(name, value)
+  if type(value) ~= "number" and (type(value) ~= "string" or value:find "[%z\r\n]") then
+    check.fail("the header " .. name, "a number, a string without line breaks, or a list of those", value)
+  end
+end
+
+local function check_headers(headers)
+  if type(headers) ~= "table" then check.fail("headers", "a table of values by name", headers) end
+  for name, value in pairs(headers) do
+    if type(name) ~= "string" or not name:find "^[%w!#$%%&'*+.^_`|~-]+$" then
+      check.fail("a header's name", 'a token such as "content-type"', name)
+    end
+    if type(value) == "table" then
+      for _, each in pairs(value) do
+        check_header_value(name, each)
+      end
+    else
+      check_header_value(name, value)
+    end
+  end
+end
+
+---@param fields? dozor.Response
+---@return dozor.Response
+function M.response(fields)
+  fields = check.options("response", fields, RESPONSE_FIELDS)
+  local status, headers, stream = fields.status, fields.headers, fields.stream
+  if status ~= nil and status ~= 101 and not is_integer(status, 200, 999) then
+    check.fail("status", "an integer from 200 to 999, or 101 for a WebSocket", status)
+  end
+  if headers ~= nil then check_headers(headers) end
+  if stream ~= nil and type(stream) ~= "boolean" then check.fail("stream", "a boolean", stream) end
+  return {
+    [KIND] = "response",
+    status = status or 200,
+    headers = headers,
+    body = fields.body,
+    stream = stream,
+  }
+end
+
+-- --------------------------------------------------------------------------------- streams and WebSockets --
+
+local function message(kind, data)
+  if type(data) ~= "string" then check.fail("data", "a string", data) end
+  return { [KIND] = kind, body = data }
+end
+
+---@param data string
+function M.text(data) return message("text", data) end
+
+---@param data string
+function M.binary(data) return message("binary", data) end
+
+---@param code? integer
+---@param reason? string
+function M.close(code, reason)
+  if code == nil then code = 1000 end
+  if not (is_integer(code, 1000, 1003) or is_integer(code, 1007, 1014) or is_integer(code, 3000, 4999)) then
+    check.fail("code", "an integer from 1000 to 1003, 1007 to 1014, or 3000 to 4999", code)
+  end
+  if reason ~= nil and (type(reason) ~= "string" or #reason > REASON_BYTES) then
+    check.fail("reason", ("a string of at most %d bytes"):format(REASON_BYTES), reason)
+  end
+  return { [KIND] = "close", status = code, body = reason }
+end
+
+---@param headers? table<string, string|number|string[]>
+---@return dozor.Response
+function M.event_stream(headers)
+  -- The last header keeps nginx from buffering the events.
+  local all =
+    { ["content-type"] = "text/event-stream", ["cache-control"] = "no-cache", ["x-accel-buffering"] = "no" }
+  if headers ~= nil then check_headers(headers) end
+  for name, value in pairs(headers or {}) do
+    all[name:lower()] = value
+  end
+  return M.response { headers = all, stream = true }
+end
+
+local EVENT_FIELDS = { "event", "id", "retry_ms", "data" }
+
+local function event_line(field, name, value)
+  if value == nil then return "" end
+  if type(value) ~= "number" and (type(value) ~= "string" or value:find "[%z\r\n]") then
+    check.fail(field, "a number, or a string without line breaks", value)
+  end
+  return ("%s: %s\n"):format(name, type(value) == "number" and core.json_encode(value) or value)
+end
+
+---@param event dozor.ServerSentEvent
+---@return string
+function M.event(event)
+  event = check.options("event", event, EVENT_FIELDS)
+  if event.retry_ms ~= nil and not is_integer(event.retry_ms, 0, 2 ^ 31) then
+    check.fail("retry_ms", "an integer >= 0", event.retry_ms)
+  end
+  local data = event.data
+  if data ~= nil and type(data) ~= "string" then data = core.json_encode(data) end
+  return event_line("event", "event", event.event)
+    .. event_line("id", "id", event.id)
+    .. event_line("retry_ms", "retry", event.retry_ms)
+    .. (data and "data: " .. data:gsub("\r\n?", "\n"):gsub("\n", "\ndata: ") .. "\n" or "")
+    .. "\n"
+end
+
+---@param folder string
+---@return fun(request: dozor.Request, state: any, from: dozor.From): any
+function M.files(folder) return require("dozor.http.files").route(M, folder) end
+
+-- ------------------------------------------------------------------------------------------------- routes --
 
 --- The branch of the tree for one segment of a route: its text, or `:name` for any text, or `*` for all the
 --- rest.
@@ -30,7 +157,7 @@ local function add(root, route, handler)
     end
   end
   node.methods = node.methods or {}
-  node.methods[method] = { handler = handler, names = names }
+  node.methods[method] = { handler = handler, names = names, pattern = route }
 end
 
 local function char_of(hex) return string.char(tonumber(hex, 16)) end
@@ -72,7 +199,7 @@ end
 --- any text between two slashes, found in request.params.id; `*` at the end is all the rest, in
 --- request.params.rest. HEAD uses the route of GET. Their escapes are resolved, so they may hold any byte, a
 --- slash too.
---- `message` gets the messages of a WebSocket, once a route has accepted it with { status = 101 }.
+--- `message` gets the messages of a WebSocket, with their type as its fourth argument.
 ---@param routes table<string, fun(request: dozor.Request, state: any, from: dozor.From): any, any>
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any, any
 function M.routes(routes)
@@ -87,19 +214,25 @@ function M.routes(routes)
     end
   end
   return function(request, state, from)
-    if type(request) == "string" then
-      if on_message then return on_message(request, state, from) end
-      return
+    if type(request) == "string" or request[KIND] then
+      if not on_message then return end
+      if type(request) == "string" then return on_message(request, state, from, "text") end
+      return on_message(request.body, state, from, "binary")
     end
     local found = {}
     -- a wrapper may have changed the path
     local is_raw = request.raw_path and unescaped(request.raw_path) == request.path
     local node = find(root, is_raw and request.raw_path or request.path, 1, found, is_raw)
-    if not node then return NOT_FOUND end
+    if not node then return M.response { status = 404, body = "Not Found" } end
     local route = node.methods[request.method] or request.method == "HEAD" and node.methods.GET
     if not route then
-      return { status = 405, headers = { allow = allowed(node.methods) }, body = "Method Not Allowed" }
+      return M.response {
+        status = 405,
+        headers = { allow = allowed(node.methods) },
+        body = "Method Not Allowed",
+      }
     end
+    name_route(from, route.pattern)
     request.params = {}
     for i, name in ipairs(route.names) do
       request.params[name] = found[i]
@@ -107,6 +240,8 @@ function M.routes(routes)
     return route.handler(request, state, from)
   end
 end
+
+-- ------------------------------------------------------------------------------------------------- client --
 
 --- Sends a request to another server and waits for the response. See `_meta/dozor.lua`.
 ---@param request string|dozor.ClientRequest

@@ -20,7 +20,6 @@ M.cluster = cluster
 M.global = require "dozor.global"
 M.groups = require "dozor.groups"
 M.log = require "dozor.log"
-M.http = require "dozor.http"
 M.json = require "dozor.json"
 M.sim = require "dozor.sim"
 M.on_event = events.on_event
@@ -44,7 +43,9 @@ end
 
 --- These are loaded on first use: most workers never need them.
 local LAZY = {
+  http = function() return require "dozor.http" end,
   listener = function() return require "dozor.listener" end,
+  metrics = function() return require "dozor.metrics" end,
   uv = function() return require "dozor.uv" end,
 }
 

@@ -203,6 +203,7 @@ local function parse_url(request)
 end
 
 local function is_response(reply)
+  if reply[true] == "response" then return true end -- made by dozor.http.response
   for key in pairs(reply) do
     if not RESPONSE_FIELDS[key] then return false end
   end

@@ -43,7 +43,7 @@ local function start_cluster()
   file:write(CONFIG:format(port, port + 2, here, port + 2, here, port + 3))
   file:close()
   local cluster = dozor.spawn("program", { { command = { dozor.uv.exepath(), "up", folder .. "/cluster.lua" }, ready = { line = "the shop is open" },
-    ready_timeout_ms = 120000, stop_timeout_ms = 20000 } }, { link = true, timeout_ms = 120000 })
+    env = { DOZOR_DASHBOARD_KEY = "a+b" }, ready_timeout_ms = 120000, stop_timeout_ms = 20000 } }, { link = true, timeout_ms = 120000 })
   return port, function()
     dozor.stop(cluster, "normal", 30000)
     os.remove(folder .. "/cluster.lua")
@@ -57,11 +57,23 @@ local function step(text)
 end
 
 local port, stop_cluster = start_cluster()
-local page = browser.open(("http://127.0.0.1:%d/"):format(port))
+local page = browser.open(("http://127.0.0.1:%d/?key=a+b"):format(port))
 
 local function call(name)
   os.execute(("%s call --node box-1@127.0.0.1:%d %s '{}' 2>/dev/null"):format(dozor.uv.exepath(), port + 2, name))
 end
+
+step "the key leaves the address, is in no cookie, and outlasts a reload"
+page:wait_until "document.querySelector('.node') && location.search === '' && document.cookie === ''"
+page:run "window.old = true; location.reload()"
+page:wait_until "!window.old && document.querySelector('.node')"
+
+step "the service's requests, errors and metrics have a view"
+page:run "location.hash = 'service'"
+page:wait_until [[document.querySelector('[aria-label="Requests"] .failing')?.closest('tr').innerText.includes('POST /orders')]]
+page:wait_until "/GET \\/items\\/:id.* ms/.test(document.querySelector('.metrics').innerText)"
+page:wait_until [[document.querySelector('[aria-label="Your metrics"]')?.innerText.includes('item=tea')]]
+page:run "location.hash = 'overview'"
 
 step "the page shows the nodes and the supervisors"
 page:wait_until "document.querySelectorAll('.node').length === 2 && document.querySelector('.state-of-all.fine')"

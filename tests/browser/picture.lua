@@ -16,9 +16,9 @@ local store = dozor.uv.fs_mkdtemp((os.getenv "TMPDIR" or "/tmp") .. "/picture-XX
 
 local cluster = dozor.spawn("program", { {
   command = { dozor.uv.exepath(), "up", "--dashboard", "127.0.0.1:" .. PORT, "--store", store, "examples/meters/cluster.lua" }, cwd = root,
-  env = { DOZOR_PORT_BASE = tostring(BOXES), PAUSE_MS = tostring(PAUSE_MS) }, ready = { port = PORT }, stop_timeout_ms = 20000,
+  env = { DOZOR_DASHBOARD_KEY = "picture", DOZOR_PORT_BASE = tostring(BOXES), PAUSE_MS = tostring(PAUSE_MS) }, ready = { port = PORT }, stop_timeout_ms = 20000,
 } }, { link = true, timeout_ms = 60000 })
-local page = browser.open(("http://127.0.0.1:%d/"):format(PORT))
+local page = browser.open(("http://127.0.0.1:%d/?key=picture"):format(PORT))
 page:resize(1280, 800)
 page:dark(look == "dark")
 page:wait_until "document.querySelector('.fold')"

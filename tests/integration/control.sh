@@ -199,11 +199,17 @@ return {
   nodes = { { id = "a@127.0.0.1:$((port + 4))" }, { id = "b@127.0.0.1:$((port + 5))" } },
 }
 LUA
-  start pages "$dozor" up "$work/pages.lua"
+  start pages env DOZOR_DASHBOARD_KEY=k "$dozor" up "$work/pages.lua"
   wait_until 30 answers "$((port + 1))" /metrics 'node="b@127.0.0.1:' 2>/dev/null || fail "nobody serves"
-  wait_until 30 answers "$((port + 2))" /ask/now '"node":"a@127.0.0.1:' 2>/dev/null || fail "no dashboard"
+  wait_until 30 answers "$((port + 2))" '/ask/now?key=k' '"node":"a@127.0.0.1:' 2>/dev/null || fail "no dashboard"
   kill "$started"
   wait "$started" || fail "exit code $?"
+}
+
+programs_do_not_inherit_the_dashboard_key() {
+  echo 'os.execute "echo key=[$DOZOR_DASHBOARD_KEY]"' | write key.lua
+  run 0 env DOZOR_DASHBOARD_KEY=secret "$dozor" run --dashboard 127.0.0.1:0 "$work/key.lua"
+  expect out "key=[]"
 }
 
 the_dashboard_is_there_as_long_as_its_command() {
@@ -213,14 +219,10 @@ the_dashboard_is_there_as_long_as_its_command() {
   start page "$dozor" dashboard --node "$node" --port "$port"
   command=$started
   wait_until 30 says page "http://127.0.0.1:$port/?key=" || fail "no address"
-  fetch "$port" /ask/now
+  fetch "$port" "/ask/now$(grep -o '?key=.*' "$work/page.log")"
   expect fetched '"state":"fine"'
-  if [ "$(id -u)" = 0 ]; then # others need the key
-    somebody_else fetch "$port" /ask/now
-    expect fetched "403 Forbidden"
-    somebody_else fetch "$port" "/$(grep -o '?key=.*' "$work/page.log")"
-    expect fetched "303 See Other"
-  fi
+  fetch "$port" /ask/now
+  expect fetched "403 Forbidden"
   kill "$command"
   wait_until 30 refuses "$port" || fail "it is still there"
 }
@@ -403,7 +405,7 @@ LUA
 
 run_tests questions_are_answered_from_outside lua_is_typed_into_a_running_node \
   what_is_typed_harms_nobody_else a_child_has_one_name_in_all_commands a_child_that_ended_in_order_says_so output_that_cannot_be_written_is_told a_monitor_gets_figures_over_http \
-  the_dashboard_is_there_as_long_as_its_command the_nodes_of_a_config_serve_at_ports_in_a_row who_follows_waits_while_nothing_happens \
+  programs_do_not_inherit_the_dashboard_key the_dashboard_is_there_as_long_as_its_command the_nodes_of_a_config_serve_at_ports_in_a_row who_follows_waits_while_nothing_happens \
   who_goes_away_leaves_nothing_behind a_stopped_node_holds_nobody_up a_node_is_ready_once_it_has_joined \
   one_of_several_nodes_has_to_be_chosen misuse_is_told_before_a_node_is_looked_for without_words_a_terminal_gets_a_shell clients_that_misbehave_hurt_nobody \
   a_node_that_may_open_no_more_files_turns_questions_away \

@@ -167,7 +167,26 @@ shutdown_timeout_ms_cuts_off_a_request_and_the_log_reports_it() {
   expect slow "connections=1"
 }
 
-run_tests sigterm_fails_readyz_and_answers_requests_before_the_supervisors_stop \
+spent_limits_and_a_table_meant_as_a_response_are_logged_once() {
+  local port
+  port=$(free_port)
+  write limits.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("old", { init = function() return {} end, handle_call = function() return { status = 401, error = "no" } end })
+dozor.spawn("http_server", { { port = tonumber((...)), behavior = "old", max_message_bytes = 10, message_timeout_ms = 500 } })
+LUA
+  start limits "$dozor" run "$work/limits.lua" "$port"
+  wait_until 20 answers "$port" 200 && answers "$port" 200 || fail "it does not answer"
+  curl -s -o /dev/null -d "more than ten bytes" "127.0.0.1:$port"
+  exec 3<>"/dev/tcp/127.0.0.1/$port"
+  printf 'GET / HT' >&3
+  wait_until 20 says limits message_timeout_ms || fail "the timeout is not logged"
+  expect limits max_message_bytes
+  [ "$(grep -c dozor.http.response "$work/limits.log")" = 1 ] || fail "not exactly one warning"
+}
+
+run_tests spent_limits_and_a_table_meant_as_a_response_are_logged_once \
+  sigterm_fails_readyz_and_answers_requests_before_the_supervisors_stop \
   shutdown_timeout_ms_cuts_off_a_request_and_the_log_reports_it \
   a_flood_of_connections_leaves_descriptors_for_the_operator \
   answers_to_many_clients_that_never_read_do_not_pile_up \

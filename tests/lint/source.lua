@@ -58,7 +58,7 @@ local LAYERS = {
   base = "", term = "base", proc = "base term", sched = "base term proc", sup = "base term proc", net = "base term proc",
   supervisor = "base term proc sup",
   cluster = "base term proc sched sup supervisor net", sim = "base term proc sched net", serve = "base term proc sched",
-  vm = "base term proc sched sup supervisor net cluster",
+  vm = "base term proc sched sup supervisor net cluster serve",
   host = "base term proc sched sup supervisor net cluster serve vm", api = "base term proc sched sup supervisor net cluster vm host",
   cli = "base term proc sched sup supervisor net cluster sim vm host api", include = "",
 }

@@ -5,14 +5,15 @@ local client = require "client"
 local S = dozor.supervisor
 
 local function start(options)
-  local server = dozor.spawn("http_server", { { port = 0, behavior = "dashboard", args = { options or {} } } })
+  options = options or { key = "k" }
+  local server = dozor.spawn("http_server", { { port = 0, behavior = "dashboard", args = { options } } })
   return server, dozor.behaviors.get("http_server").port(server)
 end
 
 --- Status, headers as text, and the body, as a value if it is JSON.
 local function ask(port, request, headers)
   local c = client.connect(port)
-  c:send(("%s HTTP/1.1\r\n%sConnection: close\r\n\r\n"):format(request, headers or ("Host: 127.0.0.1:%d\r\n"):format(port)))
+  c:send(("%s HTTP/1.1\r\nHost: spec\r\n%sConnection: close\r\n\r\n"):format(request, headers or "Authorization: Bearer k\r\n"))
   local head, body = c:ended():match "^(.-)\r\n\r\n(.*)$"
   c:close()
   return tonumber(head:match "^HTTP/1%.1 (%d+)"), head, head:find "application/json" and dozor.json.decode(body) or body
@@ -38,6 +39,10 @@ describe("dashboard", function()
     equal(select(3, ask(port, "POST /do/restart?to=shown/a%252Fb")).ok, true)
     truthy(S.child(sup, "a/b").pid ~= before)
     equal({ (ask(port, "POST /do/drain?to=local")), (ask(port, "GET /ask/else")), (ask(port, "GET /../boot.lua")) }, { 404, 404, 404 })
+    equal(select(3, ask(port, "POST /do/stop?to=shown/a%252Fb")).ok, true)
+    local paths = {}
+    for _, item in ipairs(select(3, ask(port, "GET /ask/now")).told) do paths[item.path or ""] = item.text end
+    equal(paths["shown/a%2Fb"], "stopped by hand")
     S.stop(sup)
     equal((ask(port, "GET /ask/children?of=shown")), 404)
     dozor.stop(server)
@@ -55,7 +60,7 @@ describe("dashboard", function()
   it("keeps the fullest mailbox over connections, as long as it is served", function()
     local deaf = dozor.spawn(function() dozor.sleep "infinity" end)
     for i = 1, 70 do dozor.send(deaf, i) end
-    local server, port = start { server = deaf }
+    local server, port = start { key = "k", server = deaf }
     wait_until(function()
       local slots = select(3, ask(port, "GET /ask/pulse")).slots
       return slots[1] and slots[#slots].mailbox == 70 and slots[#slots].answer_ms >= 0
@@ -71,20 +76,23 @@ describe("dashboard", function()
     equal({ #ring, ring[1] }, { 96, { at = 3600000, mailbox = 74, answer_ms = 15 } })
   end)
 
-  it("answers its own user, and whoever brings the key", function()
-    local server, port = start { key = "k1" }
-    local here = ("Host: 127.0.0.1:%d\r\n"):format(port)
-    equal((ask(port, "GET /")), 200)
-    equal((ask(port, "GET /", "Host: rebound.example\r\n")), 403)
-    equal((ask(port, "POST /do/kill?to=nobody", here .. "Origin: http://else.example\r\n")), 403)
-    equal((ask(port, "GET /metrics", "Host: monitor.example\r\n")), 200)
-    local status, head = ask(port, "GET /?key=k1", "Host: rebound.example\r\n")
-    local cookie = head:match "[Ss]et%-[Cc]ookie: ([^;]*); HttpOnly; SameSite=Strict"
-    equal({ status, cookie }, { 303, "dozor-80=k1" })
-    equal((ask(port, "GET /", "Host: rebound.example\r\nCookie: " .. cookie .. "\r\n")), 200)
-    equal((ask(port, "GET /", "Host: rebound.example\r\nCookie: dozor-80=k\r\n")), 403)
-    local dashboard = require "dozor.operate.dashboard.server"
-    equal({ dashboard.is_own_user "10.0.0.7:4000", dashboard.is_own_user "127.0.0.1:1" }, { false, false })
+  it("needs the key for all data and actions, also from its own user, and sets no cookie", function()
+    local server, port = start { key = "a+b/=" }
+    for _, request in ipairs { "GET /", "GET /ask/now", "GET /ask/now?key=a", "GET /ask/now?key=", "POST /do/kill?to=x", "GET /live", "GET /ask/x.js" } do
+      equal({ request, (ask(port, request, "")), (ask(port, request, "Authorization: Bearer a\r\n")) }, { request, 403, 403 })
+    end
+    equal({ (ask(port, "GET /metrics", "")), (ask(port, "GET /app.js", "")) }, { 200, 200 })
+    for _, key in ipairs { "a+b/=", "a%2Bb%2F%3D" } do
+      local status, head = ask(port, "GET /?key=" .. key, "")
+      equal({ status, head:lower():find "cookie" or false }, { 200, false })
+      equal((ask(port, "GET /ask/now", "Authorization: Bearer " .. key .. "\r\n")), 200)
+    end
+    dozor.stop(server)
+  end)
+
+  it("refuses everybody when it has no key", function()
+    local server, port = start {}
+    equal({ (ask(port, "GET /ask/now", "")), (ask(port, "GET /ask/now?key=", "")) }, { 403, 403 })
     dozor.stop(server)
   end)
 end)

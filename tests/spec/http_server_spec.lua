@@ -3,6 +3,7 @@
 local dozor = require "dozor"
 local client = require "client"
 
+local response = dozor.http.response
 local http_server = dozor.behaviors.get "http_server"
 
 local function start(options)
@@ -12,9 +13,28 @@ local function start(options)
   return server, http_server.port(server)
 end
 
+local ended = 0 -- processes of "spec_page"
+
 dozor.behaviors.register("spec_page", {
   init = function(connection) return { count = 0, connection = connection.pid } end,
+  handle_info = function(how)
+    if how == "crash" then error "boom" end
+    dozor.exit(how)
+  end,
+  terminate = function() ended = ended + 1 end,
   handle_call = dozor.http.routes {
+    ["POST /json"] = function(request) return request.json end,
+    ["HEAD /sized"] = function() return response { headers = { ["Content-Length"] = 77, connection = "keep-alive", x = "y" } } end,
+    ["GET /greet"] = function(_, state)
+      dozor.cast(state.connection, "welcome")
+      return response { status = 101 }
+    end,
+    ["GET /stream"] = function(request, state)
+      dozor.send("spec_late", { connection = state.connection, handler = dozor.self() })
+      dozor.cast(state.connection, "early")
+      if request.query.events then return dozor.http.event_stream() end
+      return response { stream = true, body = "first", headers = { ["content-length"] = request.query.length } }
+    end,
     ["GET /"] = function(_, state)
       state.count = state.count + 1
       return "page " .. state.count
@@ -25,20 +45,31 @@ dozor.behaviors.register("spec_page", {
     ["GET /meters/new"] = function() return "a form" end,
     ["GET /meters/:id/readings/*"] = function(request) return { request.params.id, request.params.rest } end,
     ["GET /moved"] = function()
-      return { status = 302, headers = { location = "/", ["Set-Cookie"] = { "a=1", "b=2" }, ["content-length"] = 7 } }
+      return response { status = 302, headers = { location = "/", ["Set-Cookie"] = { "a=1", "b=2" }, ["content-length"] = 7 } }
     end,
-    ["GET /html"] = function() return { headers = { ["content-type"] = "text/html" }, body = "<p>" } end,
-    ["GET /gone"] = function() return { status = 204 } end,
-    ["GET /last"] = function() return { headers = { connection = "close" }, body = { 1 } } end,
+    ["GET /html"] = function() return response { headers = { ["content-type"] = "text/html" }, body = "<p>" } end,
+    ["GET /gone"] = function() return response { status = 204 } end,
+    ["GET /last"] = function() return response { headers = { connection = "close" }, body = { 1 } } end,
     ["GET /null"] = function() return dozor.json.null end,
     ["GET /nothing"] = function() end,
-    ["GET /split"] = function() return { headers = { x = "a\r\nSet-Cookie: b" } } end,
-    ["GET /live"] = function() return { status = 101 } end,
+    ["GET /split"] = function()
+      local made = response { headers = {} }
+      made.headers.x = "a\r\nSet-Cookie: b"
+      return made
+    end,
+    ["GET /live"] = function() return response { status = 101 } end,
     ["GET /late"] = function(_, _, from)
       dozor.send("spec_late", from)
       return dozor.NOREPLY
     end,
-    message = function(text, state)
+    message = function(text, state, _, kind)
+      if text == "kind" then return kind end
+      if text == "as text" then return dozor.http.text(text) end
+      if text == "as binary" then return dozor.http.binary(text) end
+      if text == "close" then return dozor.http.close(4001, "why") end
+      if text == "cast close" then return dozor.cast(state.connection, dozor.http.close(1008)) end
+      if text == "exit" then dozor.exit "normal" end
+      if text == "crash later" then return dozor.send(dozor.self(), "crash") end
       if text == "crash" then error "boom" end
       if text == "push" then dozor.cast(state.connection, "pushed") return "asked" end
       if text == "bytes" then return { "\255\196\141\196" } end
@@ -208,6 +239,8 @@ describe("http_server", function()
     status, headers = get(c, "/gone")
     equal({ status, headers["content-length"] }, { 204, nil })
     equal(select(3, get(c, "/null")), "null")
+    status, headers = receive(c:send "HEAD /sized HTTP/1.1\r\nHost: spec\r\n\r\n", true)
+    equal({ status, headers["content-length"], headers.x }, { 200, "77", "y" })
     c:send "HEAD / HTTP/1.1\r\nHost: spec\r\n\r\n"
     status, headers = receive(c, true)
     equal({ status, headers["content-length"] }, { 200, "6" })
@@ -327,9 +360,10 @@ describe("http_server", function()
       for i = 1, #text do masked[i] = string.char(bit.bxor(text:byte(i), ("\1\2\3\4"):byte((i - 1) % 4 + 1))) end
       return string.char(head) .. (length or string.char(128 + #text)) .. "\1\2\3\4" .. table.concat(masked)
     end
-    local function open()
+    local function open(path)
       local c = client.connect(port)
-      c:send "GET /live HTTP/1.1\r\nHost: spec\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+      c:send("GET " .. (path or "/live"))
+      c:send " HTTP/1.1\r\nHost: spec\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
       c:send "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
       local status, headers = receive(c, true)
       equal({ status, headers.upgrade, headers["sec-websocket-accept"] }, { 101, "websocket", "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=" })
@@ -339,6 +373,12 @@ describe("http_server", function()
     equal(c:send(frame(0x81, "hello")):receive "hello", "\129\5hello")
     equal(c:send(frame(0x01, "in ") .. frame(0x89, "ping") .. frame(0x80, "pieces")):receive "pieces", "\138\4ping\129\9in pieces")
     equal(c:send(frame(0x82, "\255\0")):receive "\255%z", "\130\2\255\0")
+    equal(c:send(frame(0x82, "kind")):receive "binary", "\130\6binary")
+    equal(c:send(frame(0x81, "kind")):receive "text", "\129\4text")
+    equal(c:send(frame(0x82, "as text")):receive "text", "\129\7as text")
+    equal(c:send(frame(0x81, "as binary")):receive "binary", "\130\9as binary")
+    equal(open():send(frame(0x81, "close") .. frame(0x81, "more")):ended(), "\136\5\15\161why")
+    equal(open("/greet"):receive "welcome", "\129\7welcome")
     equal(c:send(frame(0x81, "table")):receive "]", "\129\5[1,2]")
     equal(c:send(frame(0x81, "bytes")):receive "]", '\129\8["?\196\141?"]')
     local long = ("x"):rep(70000)
@@ -352,7 +392,8 @@ describe("http_server", function()
     for bytes, expected in pairs {
       ["\129\5hello"] = 1002, [frame(0xc1, "x")] = 1002, [frame(0x83, "x")] = 1002, [frame(0x80, "x")] = 1002, [frame(0x09, "x")] = 1002,
       [frame(0x01, "x") .. frame(0x81, "x")] = 1002, [frame(0x81, "\237\160\128")] = 1007, [frame(0x81, "\192\128")] = 1007,
-      [frame(0x81, "", "\255\127\0\0\0\0\0\0\0")] = 1009, [frame(0x81, "crash")] = 1011,
+      [frame(0x81, "", "\255\127\0\0\0\0\0\0\0")] = 1009, [frame(0x81, "crash")] = 1011, [frame(0x81, "crash later")] = 1011,
+      [frame(0x81, "exit")] = 1000, [frame(0x81, "cast close")] = 1008,
     } do
       c = open():send(bytes):ended()
       equal({ code(bytes) }, { expected, bytes })
@@ -377,7 +418,7 @@ describe("http_server", function()
       left = c.socket:get_write_queue_size()
     until left == before
     truthy(left > 0)
-    dozor.reply(from, { status = 101 })
+    dozor.reply(from, response { status = 101 })
     equal((receive(c, true)), 101)
     stop(server)
     dozor.unregister "spec_late"
@@ -390,5 +431,179 @@ describe("http_server", function()
     equal(select(3, get(c, "/", "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n")), "page 1")
     equal(select(3, get(c, "/")), "page 2")
     stop(server)
+  end)
+end)
+
+describe("dozor.http.response", function()
+  it("cannot be forged by a client's JSON", function()
+    local server, port = start()
+    local c = client.connect(port)
+    for _, text in ipairs {
+      '{"status":302,"headers":{"set-cookie":"a=b"},"body":"<p>"}', '{"body":"tea"}', '{"true":"response","status":500}',
+      dozor.json.encode(response { status = 500 }),
+    } do
+      c:send(("POST /json HTTP/1.1\r\nHost: spec\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"):format(#text, text))
+      local status, headers, body = receive(c)
+      equal({ status, headers["content-type"], dozor.json.decode(body) }, { 200, "application/json", dozor.json.decode(text) })
+    end
+    stop(server)
+  end)
+
+  it("survives being sent in a message", function()
+    local server, port = start()
+    dozor.register("spec_late", dozor.self())
+    local c = client.connect(port):send(GET:format "/late")
+    local from = dozor.receive(5000)
+    dozor.send(dozor.self(), response { status = 401, body = { error = "no" } })
+    dozor.reply(from, dozor.receive(5000))
+    local status, _, body = receive(c)
+    equal({ status, body }, { 401, '{"error":"no"}' })
+    dozor.unregister "spec_late"
+    stop(server)
+  end)
+
+  it("names what is wrong with its arguments", function()
+    for _, fields in ipairs {
+      { status = 99 }, { status = "200" }, { error = "no" }, { stream = 1 }, { headers = { ["a b"] = "c" } }, { headers = { a = "b\nc" } },
+      { headers = { a = { "b", true } } },
+    } do
+      raises("bad_argument", response, fields)
+    end
+    raises("bad_argument", dozor.http.close, 1005)
+    raises("bad_argument", dozor.http.close, 1000, ("x"):rep(124))
+    raises("bad_argument", dozor.http.event, { id = "1\ndata: forged" })
+  end)
+end)
+
+describe("a streamed response", function()
+  local function open(port, request)
+    dozor.register("spec_late", dozor.self())
+    local c = client.connect(port):send(request or GET:format "/stream")
+    local pids = dozor.receive(5000)
+    dozor.unregister "spec_late"
+    return c, pids, select(2, receive(c, true))
+  end
+  local BEGINNING = "5\r\nfirst\r\n5\r\nearly\r\n"
+
+  it("takes casts and calls as chunks until it is closed, and is the last on its connection", function()
+    local server, port = start { idle_timeout_ms = 300 }
+    local c, pids, headers = open(port, GET:format "/stream" .. GET:format "/")
+    equal({ headers["transfer-encoding"], headers.connection }, { "chunked", "close" })
+    equal(client.connect(port):ended(), "") -- the idle timeout has passed, but does not apply to the stream
+    dozor.cast(pids.connection, "")
+    dozor.call(pids.connection, { 1 })
+    dozor.cast(pids.connection, dozor.http.close())
+    equal(c:ended(), BEGINNING .. "3\r\n[1]\r\n0\r\n\r\n")
+    stop(server)
+  end)
+
+  it("is complete after a normal exit, and visibly cut short after a crash", function()
+    local server, port = start()
+    for how, ending in pairs { normal = "0\r\n\r\n", crash = "" } do
+      local c, pids = open(port)
+      dozor.send(pids.handler, how)
+      equal(c:ended(), BEGINNING .. ending)
+    end
+    stop(server)
+  end)
+
+  it("has no chunks with a length or for HTTP/1.0, and no body for HEAD", function()
+    local server, port = start()
+    equal(open(port, GET:format "/stream?length=10"):ended(), "firstearly")
+    equal(open(port, "HEAD /stream HTTP/1.1\r\nHost: spec\r\n\r\n"):ended(), "")
+    local c, pids = open(port, "GET /stream HTTP/1.0\r\n\r\n")
+    dozor.cast(pids.connection, dozor.http.close())
+    equal(c:ended(), "firstearly")
+    stop(server)
+  end)
+
+  it("ends its process when the client leaves or does not read", function()
+    local server, port = start { max_unsent_bytes = 100000 }
+    local before = ended
+    open(port):close()
+    wait_until(function() return ended == before + 1 end)
+    local c, pids = open(port)
+    c.socket:read_stop()
+    wait_until(function()
+      dozor.cast(pids.connection, ("x"):rep(1000000))
+      return ended == before + 2
+    end)
+    stop(server)
+  end)
+
+  it("carries server-sent events, and ends when the server stops", function()
+    local server, port = start()
+    local c, _, headers = open(port, GET:format "/stream?events")
+    equal(headers["content-type"], "text/event-stream")
+    equal(dozor.http.event { event = "a", id = 7, data = "b\r\nc\rd\n" }, "event: a\nid: 7\ndata: b\ndata: c\ndata: d\ndata: \n\n")
+    equal(dozor.http.event { retry_ms = 5, data = { 1 } }, "retry: 5\ndata: [1]\n\n")
+    dozor.stop(server)
+    equal(c:ended(), "5\r\nearly\r\n0\r\n\r\n")
+  end)
+end)
+
+describe("dozor.http.files", function()
+  local big = ("0123456789abcdef"):rep(600000)
+
+  local function with_files(test)
+    local top = assert(dozor.uv.fs_mkdtemp((os.getenv "TMPDIR" or "/tmp") .. "/files-XXXXXX"))
+    assert(os.execute(([[cd '%s' && mkdir -p www/sub www-private && echo secret | tee secret www/.env www-private/a > /dev/null &&
+      printf home > www/index.html && printf below > www/sub/index.html && : > www/empty && mkfifo www/fifo &&
+      ln -s ../secret www/out && ln -s .. www/up && ln -s ../www-private www/beside && ln -s .env www/env && ln -s index.html www/in.css]])
+      :format(top)) == 0)
+    local file = assert(io.open(top .. "/www/big", "wb"))
+    file:write(big)
+    file:close()
+    local name = "spec_files_" .. top:match "%w+$"
+    dozor.behaviors.register(name, { init = function() return {} end, handle_call = dozor.http.routes { ["GET /s/*"] = dozor.http.files(top .. "/www") } })
+    local server = dozor.spawn("http_server", { { port = 0, behavior = name, max_unsent_bytes = 300000 } })
+    local ok, err = pcall(test, http_server.port(server), server, top)
+    stop(server)
+    os.execute(("rm -r '%s'"):format(top))
+    assert(ok, err)
+  end
+
+  local function is_open(top)
+    local folder = dozor.uv.fs_scandir "/proc/self/fd"
+    for fd in function() return dozor.uv.fs_scandir_next(folder) end do
+      if (dozor.uv.fs_readlink("/proc/self/fd/" .. fd) or ""):find(top, 1, true) then return true end
+    end
+  end
+
+  it("serves files with their type, index pages, and 304 for a known version", function()
+    with_files(function(port)
+      local c = client.connect(port)
+      local status, headers, body = get(c, "/s/")
+      equal({ status, headers["content-type"], body }, { 200, "text/html; charset=utf-8", "home" })
+      equal((get(c, "/s/index.html", "If-None-Match: " .. headers.etag .. "\r\n")), 304)
+      status, headers = get(c, "/s/sub")
+      equal({ status, headers.location, (select(3, get(c, "/s/sub/"))) }, { 301, "./sub/", "below" })
+      equal({ select(3, get(c, "/s/in.css")), (select(3, get(c, "/s/empty"))) }, { "home", "" })
+      equal(select(2, receive(c:send "HEAD /s/big HTTP/1.1\r\nHost: spec\r\n\r\n", true))["content-length"], tostring(#big))
+    end)
+  end)
+
+  it("serves nothing outside the folder, nothing hidden and no special file", function()
+    with_files(function(port, _, top)
+      local c = client.connect(port)
+      for _, path in ipairs { "../secret", "%2e%2e/secret", "..%2fsecret", "sub/../../secret", top .. "/secret", "out", "up/secret", "beside/a",
+        ".env", "env", "fifo", "index.html%00.png", "missing", ("x"):rep(5000) } do
+        equal({ path, (get(c, "/s/" .. path)) }, { path, 404 })
+      end
+      truthy(not is_open(top))
+    end)
+  end)
+
+  it("streams a large file at the client's pace, also while the server stops, and closes it when the client leaves", function()
+    with_files(function(port, server, top)
+      local gone = client.connect(port, 65536)
+      equal((receive(gone:send(GET:format "/s/big"), true)), 200)
+      gone:close()
+      wait_until(function() return not is_open(top) end)
+      local c = client.connect(port)
+      equal((receive(c:send(GET:format "/s/big"), true)), 200)
+      dozor.stop(server, "shutdown", 60000)
+      truthy(c:ended() == big)
+    end)
   end)
 end)

@@ -61,7 +61,7 @@ describe("_meta", function()
   it("has every function of the API with its parameters, and no other", function()
     local real = {}
     for name, value in pairs(dozor) do real[name] = value end
-    real.uv, real.listener = nil, dozor.listener -- both are loaded on first use
+    real.uv, real.listener, real.http, real.metrics = nil, dozor.listener, dozor.http, dozor.metrics -- loaded on first use
     compare("dozor", meta, real)
     compare("dozor.test", assert(loadstring(read "lua/dozor/_meta/test.lua"))(), require "dozor.test")
   end)

@@ -88,3 +88,70 @@ describe("metrics", function()
     dozor.stop(pid)
   end)
 end)
+
+describe("the service's metrics", function()
+  local metrics = dozor.metrics
+
+  --- The lines of /metrics without the label node.
+  local function page() return (require("dozor.operate.metrics").text("n"):gsub('node="n",?', "")) end
+
+  it("count and time requests by server, route pattern and status", function()
+    dozor.behaviors.register("spec_timed", { init = function() return {} end, handle_call = dozor.http.routes {
+      ["GET /items/:id"] = function() return "ok" end,
+      ["GET /later"] = function(_, _, from)
+        dozor.spawn(function() dozor.sleep(30) dozor.reply(from, "ok") end)
+        return dozor.NOREPLY
+      end,
+      ["GET /crash"] = function() error "boom" end,
+    } })
+    local server = dozor.spawn("http_server", { { port = 0, behavior = "spec_timed" } })
+    local port = dozor.behaviors.get("http_server").port(server)
+    local c = require("client").connect(port)
+    local function get(paths) return c:send((paths:gsub("(%S+) ?", "GET %1 HTTP/1.1\r\nHost: a\r\n\r\n"))) end
+    get("/later /items/1 /items/2 /else"):receive "404"
+    get("/crash"):ended()
+    local text = page():gsub('server="127.0.0.1:' .. port .. '",', "")
+    contains(text, 'dozor_http_requests_total{route="GET /items/:id",status="2xx"} 2\n')
+    contains(text, 'dozor_http_requests_total{route="(none)",status="4xx"} 1\n')
+    contains(text, 'dozor_http_errors_total{route="GET /crash"} 1\n')
+    contains(text, 'dozor_http_request_duration_seconds_bucket{route="GET /later",le="0.025"} 0\n')
+    contains(text, 'dozor_http_request_duration_seconds_bucket{route="GET /later",le="+Inf"} 1\n')
+    dozor.stop(server)
+  end)
+
+  it("include the program's counters, gauges and histograms", function()
+    local orders = metrics.counter("orders_total", { help = "Two\nlines.", labels = { "kind" } })
+    orders:inc { kind = 'a"\255\196\141' }
+    metrics.counter("orders", { labels = { "kind" } }):inc(2, { kind = 'a"\255\196\141' })
+    local depth = metrics.gauge "depth"
+    depth:inc(9)
+    depth:set(5)
+    depth:dec()
+    local size = metrics.histogram("size", { buckets = { 1, 10 } })
+    for _, value in ipairs { 1, 2, 30 } do size:observe(value) end
+    local text = page()
+    contains(text, '# TYPE orders counter\n# HELP orders Two\\nlines.\norders_total{kind="a\\"%FF\196\141"} 3\n')
+    contains(text, "depth{} 4\n")
+    contains(text, 'size_bucket{le="1"} 1\nsize_bucket{le="10"} 2\nsize_bucket{le="+Inf"} 3\nsize_count{} 3\nsize_sum{} 33\n')
+  end)
+
+  it("drop and count the values beyond max_series", function()
+    local users = metrics.counter("users", { labels = { "id" }, max_series = 2 })
+    for _, id in ipairs { 1, 2, 3, 4, 1 } do users:inc { id = id } end
+    contains(page(), 'users_total{id="1"} 2\nusers_total{id="2"} 1\n#')
+    contains(page(), 'dozor_metrics_dropped_total{metric="users"} 2\n')
+  end)
+
+  it("refuse invalid names, labels and values, and a second definition that differs", function()
+    local counter = metrics.counter("checked", { labels = { "a" } })
+    raises("bad_argument", metrics.counter, "a-b")
+    raises("bad_argument", metrics.counter, "dozor_processes")
+    raises("bad_argument", metrics.counter, "x", { labels = { "node" } })
+    raises("bad_argument", metrics.histogram, "x", { buckets = { 2, 1 } })
+    raises("bad_argument", metrics.gauge, "checked", { labels = { "a" } })
+    raises("bad_argument", counter.inc, counter)
+    raises("bad_argument", counter.inc, counter, { a = 1, b = 2 })
+    raises("bad_argument", counter.inc, counter, -1, { a = 1 })
+    raises("bad_argument", counter.inc, counter, 0 / 0, { a = 1 })
+  end)
+end)

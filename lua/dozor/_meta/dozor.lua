@@ -15,6 +15,7 @@
 ---@field groups dozor.groups
 ---@field http dozor.http
 ---@field log dozor.log
+---@field metrics dozor.metrics
 ---@field sim dozor.sim
 ---@field json dozor.json
 ---luv on this worker's loop: a callback is a turn of the process that passed it, may not wait, and its error
@@ -446,10 +447,61 @@ local http = {}
 ---any text between two slashes, found in request.params.id; `*` at the end is all the rest, in
 ---request.params.rest. HEAD asks GET's. No route: 404; none for the method: 405.
 ---Escapes in parameters are resolved, so they may hold any byte, a slash too.
----`message` takes what comes over a WebSocket, once a route has accepted it with { status = 101 }.
+---`message(data, state, from, type)` takes the messages of a WebSocket, once a route has accepted it with the
+---status 101; `type` is "text" or "binary". Requests are counted and timed under their route's key.
 ---@param routes table<string, fun(request: dozor.Request, state: any, from: dozor.From): any, any>
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any, any
 function http.routes(routes) end
+
+---Makes a response for handle_call or dozor.reply. Any other table is data, and is sent as JSON with status
+---200. A response can be sent in messages; decoded JSON can never be one. The status 101 accepts a WebSocket.
+---
+---With `stream = true` the response stays open, and `body` is its first chunk. Each value cast to the
+---connection is a further chunk, also one cast before the route returned. `dozor.call(connection, chunk)`
+---waits until the socket has taken it, and raises if the stream has ended. The stream ends with http.close,
+---with the process, or when a given `content-length` is reached. The connection ends with it.
+---@param fields? dozor.Response
+---@return dozor.Response
+function http.response(fields) end
+
+---A streamed response for server-sent events (HTML standard, section 9.2). Cast http.event values to the
+---connection.
+---@param headers? table<string, string|number|string[]> further headers
+---@return dozor.Response
+function http.event_stream(headers) end
+
+---Formats one server-sent event.
+---@param event dozor.ServerSentEvent
+---@return string
+function http.event(event) end
+
+---A WebSocket text message, to return or to cast. A plain string is one, too, unless it answers a binary
+---message. Bytes that are not UTF-8 are replaced with "?", and a warning is logged once.
+---@param data string
+---@return table
+function http.text(data) end
+
+---A WebSocket binary message, to return or to cast. A handle_call without http.routes receives binary
+---messages in this form, with the bytes in `body`, and text messages as strings.
+---@param data string
+---@return table
+function http.binary(data) end
+
+---Closes a WebSocket when it is returned for a message or cast to the connection. A cast also completes a
+---streamed response, which ignores the arguments.
+---@param code? integer default 1000; 3000 to 4999 are for applications (RFC 6455, section 7.4)
+---@param reason? string at most 123 bytes
+---@return table
+function http.close(code, reason) end
+
+---Makes a route that serves the files of a folder: { ["GET /static/*"] = dozor.http.files "public" }. It
+---answers 404 for anything outside the folder, also behind a symbolic link, and for names that begin with a
+---dot, except .well-known. A path that ends with a slash serves index.html. Responses have an ETag; ranges
+---are not supported. The route answers a file of more than 256 KiB itself, at the client's pace, and returns
+---dozor.NOREPLY. Raises `bad_argument` if the folder does not exist.
+---@param folder string absolute, or relative to the working directory
+---@return fun(request: dozor.Request, state: any, from: dozor.From): any
+function http.files(folder) end
 
 ---Sends an HTTP/1.1 request and waits for the whole response; a string is the URL of a GET. Any status is a
 ---normal result. Connections are reused, compressed bodies are unpacked, and the variables `https_proxy`,
@@ -467,6 +519,32 @@ function http.routes(routes) end
 ---@param request string|dozor.ClientRequest
 ---@return dozor.ClientResponse
 function http.request(request) end
+
+---The program's own metrics, which /metrics and the dashboard show. A metric belongs to the host: all workers
+---that define the same name update the same values. Defining it again with another type, other labels or
+---other buckets raises `bad_argument`, as do the prefix "dozor_" and a 1001st metric. Nothing here waits.
+---@class dozor.metrics
+local metrics = {}
+
+---A number that only grows. /metrics appends `_total` to its name.
+---@param name string letters, digits and _
+---@param options? dozor.MetricOptions
+---@return dozor.Counter
+function metrics.counter(name, options) end
+
+---A number that goes up and down.
+---@param name string letters, digits and _
+---@param options? dozor.MetricOptions
+---@return dozor.Gauge
+function metrics.gauge(name, options) end
+
+---Counts values, such as durations in seconds, by the bucket they fall into.
+---@param name string letters, digits and _
+---@param options? dozor.MetricOptions
+---@return dozor.Histogram
+function metrics.histogram(name, options) end
+
+dozor.metrics = metrics
 
 ---@class dozor.log
 local log = {}

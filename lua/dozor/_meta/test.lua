@@ -37,8 +37,9 @@ function test.crash_node(node_id) end
 
 ---Answers `dozor.http.request` on all nodes until the test ends; outside a test, for each test of the file.
 ---The handler runs on the test's node, in a new process for each request, and may wait. It returns
----{ status =, headers =, body =, json = }, where each field is optional; a string, which is the body; or any
----other table, which is sent as JSON. An error that it raises is raised by the request, so
+---{ status =, headers =, body =, json = }, where each field is optional; a dozor.http.response; a string,
+---which is the body; or any other table, which is sent as JSON.
+---An error that it raises is raised by the request, so
 ---`error { code = "connect_failed" }` plays a server that is down. Redirects are not followed.
 ---
 ---It also works in a script of `dozor sim`. A node that has no handler of its own uses the latest one of

@@ -280,13 +280,43 @@
 ---@field query table<string, string>
 ---@field headers table<string, string> by name in lower case; those of one name joined
 ---@field body string
----@field json? any the body's value when its type is application/json
+---@field json? any the body's value when its type is application/json or ends with +json
 ---@field params? table<string, string> with dozor.http.routes
 
----@class dozor.Response no other keys, else the table is the body
+---The argument and the result of dozor.http.response.
+---@class dozor.Response
 ---@field status? integer default 200
----@field headers? table<string, string|number|string[]>
+---@field headers? table<string, string|number|string[]> `content-length` counts only for HEAD and for streams
 ---@field body? any a string, or what is written as JSON
+---@field stream? boolean the response stays open for more chunks
+
+---@class dozor.ServerSentEvent
+---@field data? any a string, which may have several lines, or what is written as JSON
+---@field event? string its type; browsers default to "message"
+---@field id? string|number sent back in the header `last-event-id` when the client reconnects
+---@field retry_ms? integer how long the client waits before it reconnects
+
+---@class dozor.MetricOptions
+---@field help? string a description for people
+---@field labels? string[] at most 16 names; every update must give a value for each
+---@field buckets? number[] a histogram's ascending upper bounds, at most 64; default 0.001 to 10
+---default 1000, at most 10000 combinations of label values. Updates with further ones are dropped, which is
+---logged once and counted in dozor_metrics_dropped
+---@field max_series? integer
+
+---The value of each label by its name. Strings are cut after 256 bytes.
+---@alias dozor.Labels table<string, string|number|boolean>
+
+---@class dozor.Counter
+---@field inc fun(self: dozor.Counter, amount?: number|dozor.Labels, labels?: dozor.Labels) by 1 by default
+
+---@class dozor.Gauge
+---@field set fun(self: dozor.Gauge, value: number, labels?: dozor.Labels) for the whole host
+---@field inc fun(self: dozor.Gauge, amount?: number|dozor.Labels, labels?: dozor.Labels) by 1 by default
+---@field dec fun(self: dozor.Gauge, amount?: number|dozor.Labels, labels?: dozor.Labels) by 1 by default
+
+---@class dozor.Histogram
+---@field observe fun(self: dozor.Histogram, value: number, labels?: dozor.Labels)
 
 ---Options of the behaviour `tcp_server`: dozor.spawn("tcp_server", { options }).
 ---@class dozor.TcpServerOptions

@@ -5,6 +5,7 @@
 local core = require "dozor.core"
 local node = require "dozor.operate.queries"
 local process = require "dozor.process"
+local recorded = require "dozor.runtime.metrics"
 local request = require "dozor.runtime.request"
 local supervisor = require "dozor.supervisor"
 
@@ -16,21 +17,123 @@ local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "
 
 -- --------------------------------------------------------------------------------------------- the format --
 
-local function escape(value) return (tostring(value):gsub('[\\"]', "\\%0"):gsub("\n", "\\n")) end
+--- The bytes that follow the first one of a character: their count, and the range of the first (RFC 3629).
+local function utf8_tail(first)
+  if first >= 0xc2 and first <= 0xdf then return 1, 0x80, 0xbf end
+  if first >= 0xe0 and first <= 0xef then
+    return 2, first == 0xe0 and 0xa0 or 0x80, first == 0xed and 0x9f or 0xbf
+  end
+  if first >= 0xf0 and first <= 0xf4 then
+    return 3, first == 0xf0 and 0x90 or 0x80, first == 0xf4 and 0x8f or 0xbf
+  end
+end
 
---- A family: { name, type, help, samples }, each sample { value, label, its value, ... }.
+local function byte_in_hex(byte) return ("%%%02X"):format(byte:byte()) end
+
+local function as_utf8(bytes)
+  local count, low, high = utf8_tail(bytes:byte())
+  if count == #bytes - 1 and bytes:byte(2) >= low and bytes:byte(2) <= high then return bytes end
+  return (bytes:gsub(".", byte_in_hex))
+end
+
+--- Prometheus rejects a whole page for one label that is not UTF-8, and labels may come from clients.
+local function escape(value)
+  local valid = tostring(value):gsub("[\128-\255][\128-\191]*", as_utf8)
+  return (valid:gsub("\\", "\\\\"):gsub('"', '\\"'):gsub("\n", "\\n"))
+end
+
+--- A family: { name, type, help, samples }, each sample { value, label, its value, ..., suffix = }.
 local function write_family(out, family, node_id, plain)
   local name, kind, help, samples = unpack(family)
   local sample_name = kind == "counter" and name .. "_total" or name
   if plain then name = sample_name end
+  help = plain and escape(help):gsub('\\"', '"') or escape(help)
   out[#out + 1] = ("# TYPE %s %s\n# HELP %s %s\n"):format(name, kind, name, help)
   for _, sample in ipairs(samples) do
     local labels = { ('node="%s"'):format(escape(node_id)) }
     for i = 2, #sample, 2 do
       labels[#labels + 1] = ('%s="%s"'):format(sample[i], escape(sample[i + 1]))
     end
-    out[#out + 1] = ("%s{%s} %.17g\n"):format(sample_name, table.concat(labels, ","), sample[1])
+    out[#out + 1] = ("%s%s{%s} %.17g\n"):format(
+      sample_name,
+      sample.suffix or "",
+      table.concat(labels, ","),
+      sample[1]
+    )
   end
+end
+
+-- -------------------------------------------------------------------------- requests and recorded metrics --
+
+local CLASSES = 5 -- the first cells of a route: core/serve/timing.h
+
+--- A sample with the labels of the series, and one more if given.
+local function sample_of(metric, series, value, suffix, label, label_value)
+  local sample = { value, suffix = suffix }
+  for i, name in ipairs(metric.labels) do
+    sample[2 * i], sample[2 * i + 1] = name, series.labels[i]
+  end
+  local last = #sample
+  sample[last + 1], sample[last + 2] = label, label_value
+  return sample
+end
+
+--- `at`: the cell of the sum, which the buckets follow.
+local function add_histogram(samples, metric, series, at)
+  local count = 0
+  for i = 1, #metric.buckets + 1 do
+    local bound = metric.buckets[i] and core.json_encode(metric.buckets[i]) or "+Inf"
+    count = count + series.cells[at + i]
+    samples[#samples + 1] = sample_of(metric, series, count, "_bucket", "le", bound)
+  end
+  samples[#samples + 1] = sample_of(metric, series, count, "_count")
+  samples[#samples + 1] = sample_of(metric, series, series.cells[at], "_sum")
+end
+
+local function request_families(add, metric)
+  local requests, errors, durations = {}, {}, {}
+  for _, series in ipairs(metric.series) do
+    local before = #requests
+    for class = 1, CLASSES do
+      if series.cells[class] > 0 then
+        requests[#requests + 1] = sample_of(metric, series, series.cells[class], nil, "status", class .. "xx")
+      end
+    end
+    if #requests > before then
+      errors[#errors + 1] = sample_of(metric, series, series.cells[CLASSES])
+      add_histogram(durations, metric, series, CLASSES + 1)
+    end
+  end
+  add("dozor_http_requests", "counter", "HTTP responses by the class of their status.", requests)
+  add("dozor_http_errors", "counter", "HTTP responses with a status of 500 or more.", errors)
+  add(
+    "dozor_http_request_duration_seconds",
+    "histogram",
+    "From a complete request to its response.",
+    durations
+  )
+end
+
+local function recorded_family(add, metric)
+  local samples = {}
+  for _, series in ipairs(metric.series) do
+    if metric.type == "histogram" then
+      add_histogram(samples, metric, series, 1)
+    else
+      samples[#samples + 1] = sample_of(metric, series, series.cells[1])
+    end
+  end
+  add(metric.name, metric.type, metric.help or metric.name, samples)
+end
+
+local function recorded_families(add)
+  local dropped = {}
+  for _, metric in ipairs(recorded.read()) do
+    local write = metric.type == "requests" and request_families or recorded_family
+    write(add, metric)
+    if metric.dropped > 0 then dropped[#dropped + 1] = { metric.dropped, "metric", metric.name } end
+  end
+  add("dozor_metrics_dropped", "counter", "Values dropped because their metric has max_series.", dropped)
 end
 
 -- -------------------------------------------------------------------------------------------- the figures --
@@ -151,6 +254,7 @@ function M.text(node_id, plain)
   add("dozor_messages_sent", "counter", "Messages to other nodes.", { { host.cluster.messages_out } })
   supervisor_families(add)
   behavior_families(add)
+  recorded_families(add)
   out[#out + 1] = "# EOF\n"
   return table.concat(out)
 end

@@ -405,6 +405,8 @@ function M.board(args)
   return { summary = M.summary(), trees = M.trees(args), counts = counts }
 end
 
+function M.metrics() return require("dozor.runtime.metrics").read() end
+
 function M.pulse(server) return require("dozor.operate.pulse").keep(server) end
 
 --- The supervisors that have children on the node, with their selectors.

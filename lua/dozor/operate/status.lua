@@ -22,6 +22,11 @@ local function cause_of(child)
   return failure ~= nil and text.line(text.reason(failure), 80) or nil
 end
 
+--- A hint for a command about a child or supervisor, whose path the dashboard links to.
+local function hint_about(command, path)
+  return { command = ("dozor %s %s"):format(command, text.quoted(path)), path = path }
+end
+
 local function tell_group(add, sup, status, weight)
   local group = sup[status]
   if not group or #group.children == 0 then return end
@@ -31,7 +36,7 @@ local function tell_group(add, sup, status, weight)
     weight,
     sup.path,
     ("%s %s%s"):format(text.number(group.count), status, cause and ": " .. cause or ""),
-    "dozor why " .. text.quoted(child_path(sup.path, child.id)),
+    hint_about("why", child_path(sup.path, child.id)),
     child.since
   )
 end
@@ -40,13 +45,13 @@ local function tell_held(add, sup)
   for _, child in ipairs(sup.stopped and sup.stopped.children or {}) do
     local path = child_path(sup.path, child.id)
     if child.held then
-      add(STOPPED, path, "stopped by hand", "dozor start " .. text.quoted(path))
+      add(STOPPED, path, "stopped by hand", hint_about("start", path))
     elseif child.failure ~= nil then
       add(
         PENDING,
         path,
         "stopped; it did not start: " .. cause_of(child),
-        "dozor start " .. text.quoted(path),
+        hint_about("start", path),
         child.since
       )
     end
@@ -64,7 +69,7 @@ local function tell_limit(add, sup)
       within,
       sup.left
     ),
-    "dozor why " .. text.quoted(sup.path)
+    hint_about("why", sup.path)
   )
 end
 
@@ -153,7 +158,7 @@ local function tell_ended(add, answers)
     local is_last = not told[sup.path]
     told[sup.path] = true
     if is_last and sup.missed then
-      local hint = sup.again and "dozor start " .. text.quoted(sup.path) or "dozor events"
+      local hint = sup.again and hint_about("start", sup.path) or "dozor events"
       if sup.by_hand then
         add(STOPPED, sup.path, "stopped by hand " .. text.clock(sup.at), hint)
       else
@@ -177,8 +182,11 @@ end
 local function collect(answers, silent, outside)
   local told, seen = {}, {}
   local function add(weight, subject, what, hint, since)
-    told[#told + 1] =
-      { weight = weight, subject = subject, text = what, hint = hint, since = since, at = #told }
+    local item = { weight = weight, subject = subject, text = what, hint = hint, since = since, at = #told }
+    if type(hint) == "table" then
+      item.hint, item.path = hint.command, hint.path
+    end
+    told[#told + 1] = item
   end
   for _, line in ipairs(outside) do
     local name = tell_outside(add, line)

@@ -101,8 +101,8 @@ return function(internals)
   function internals.control(fd) pcall(require("dozor.operate.serve").serve, fd) end
 
   --- Serves monitors and browsers.
-  function internals.pages(metrics, dashboard)
-    require("dozor.operate.dashboard.server").serve(metrics, dashboard)
+  function internals.pages(metrics, dashboard, key)
+    require("dozor.operate.dashboard.server").serve(metrics, dashboard, key)
   end
 
   --- Keeps the last day of mailboxes and workers for the dashboard.

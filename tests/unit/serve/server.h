@@ -120,7 +120,7 @@ static inline void server_thread_stop(void *ctx, struct worker *w)
 static inline void server_world(struct world *world, uint32_t workers)
 {
     world_init(world, workers, true);
-    listeners_init(&server_listeners);
+    listeners_init(&server_listeners, NULL);
     world->rt.ports.spawn = server_spawn;
     world->sched.hooks.thread_stop = server_thread_stop;
     assert_int_equal(sched_start(&world->sched), 0);

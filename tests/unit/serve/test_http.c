@@ -83,42 +83,11 @@ static void changed_requests_do_no_harm(void **state)
     serve_options_unref(o);
 }
 
-static void check_response(const uint8_t *value, size_t len, const char *expected)
-{
-    struct buf out;
-    bool last;
-    struct msg *m = msg_new_copy(MSG_REPLY, value, len);
-    buf_init(&out);
-    assert_int_equal(http_write(m, 0, NULL, 0, &out, &last), 0);
-    assert_int_equal(buf_append_u8(&out, 0), 0);
-    assert_string_equal((const char *)out.data, expected);
-    assert_false(last);
-    buf_fini(&out);
-    msg_free(m);
-}
-
-static void answers_become_responses(void **state)
-{
-    (void)state;
-    check_response((const uint8_t *)"\xa2hi", 3,
-                   "HTTP/1.1 200 OK\r\nDate: Thu, 01 Jan 1970 00:00:00 GMT\r\nContent-Type: text/plain; "
-                   "charset=utf-8\r\n"
-                   "Content-Length: 2\r\n\r\nhi");
-    /* A status that is a word makes it no response. */
-    check_response(
-        (const uint8_t *)"\x81\xa6status\xa2ok", 11,
-        "HTTP/1.1 200 OK\r\nDate: Thu, 01 Jan 1970 00:00:00 GMT\r\nContent-Type: application/json\r\n"
-        "Content-Length: 15\r\n\r\n{\"status\":\"ok\"}");
-    check_response((const uint8_t *)"\x81\xa6status\xcc\xcc", 10,
-                   "HTTP/1.1 204 No Content\r\nDate: Thu, 01 Jan 1970 00:00:00 GMT\r\n\r\n");
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_request_is_the_same_wherever_it_was_cut),
         cmocka_unit_test(changed_requests_do_no_harm),
-        cmocka_unit_test(answers_become_responses),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

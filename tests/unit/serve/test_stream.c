@@ -80,7 +80,7 @@ static void bad_json_is_answered_and_the_connection_goes_on(void **state)
     struct stream f = {0};
     struct buf line;
     char out[64];
-    bool last;
+    struct written written = {0};
     assert_int_equal(next(&f, o, " \n", 2, out), 2); /* asks for nothing */
     assert_int_equal(next(&f, o, "\"a\"\n", 4, out), 4);
     assert_string_equal(out, "a");
@@ -88,8 +88,8 @@ static void bad_json_is_answered_and_the_connection_goes_on(void **state)
     assert_string_equal(out, "!bad_format");
     struct msg *m = proc_send_make_error(PID_NONE, PID_NONE, 1, ERR_FORMAT, "not JSON");
     buf_init(&line);
-    assert_int_equal(stream_write(&f, o, m, 0, 0, &line, &last), 0);
-    assert_false(last);
+    assert_int_equal(stream_write(&f, o, m, 0, 0, &line, &written), 0);
+    assert_false(written.last);
     assert_int_equal(line.len, strlen("{\"error\":\"not JSON\"}\n"));
     assert_memory_equal(line.data, "{\"error\":\"not JSON\"}\n", line.len);
     msg_free(m);
@@ -103,18 +103,18 @@ static void nothing_is_no_answer_and_a_crash_is_the_last_one(void **state)
     struct serve_options *o = test_options_new(&usual_options);
     struct stream f = {0};
     struct buf line;
-    bool last;
+    struct written written = {0};
     buf_init(&line);
     static const int errors[] = {ERR_UNHANDLED, ERR_CALLFAILED};
     for (int i = 0; i < 2; i++) {
         struct msg *m = proc_send_make_error(PID_NONE, PID_NONE, 1, errors[i], NULL);
-        assert_int_equal(stream_write(&f, o, m, 0, 0, &line, &last), 0);
-        assert_int_equal(last, errors[i] == ERR_CALLFAILED);
+        assert_int_equal(stream_write(&f, o, m, 0, 0, &line, &written), 0);
+        assert_int_equal(written.last, errors[i] == ERR_CALLFAILED);
         msg_free(m);
     }
-    assert_int_equal(stream_push(&f, o, (const uint8_t *)"\xc0", 1, &line), 0);
+    assert_int_equal(stream_push(&f, o, (const uint8_t *)"\xc0", 1, &line, &written), 0);
     assert_int_equal(line.len, 0);
-    assert_int_equal(stream_push(&f, o, (const uint8_t *)"\x07", 1, &line), 0);
+    assert_int_equal(stream_push(&f, o, (const uint8_t *)"\x07", 1, &line, &written), 0);
     assert_memory_equal(line.data, "7\n", 2);
     buf_fini(&line);
     serve_options_unref(o);

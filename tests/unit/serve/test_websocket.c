@@ -54,6 +54,13 @@ static void a_message_is_the_same_wherever_it_was_cut(void **state)
     serve_options_unref(o);
 }
 
+static int push(struct websocket *w, const uint8_t *value, size_t len, struct buf *out)
+{
+    struct answer a;
+    answer_read(value, len, &a);
+    return websocket_push(w, &a, false, out, &(struct written){0});
+}
+
 static void answers_are_frames_with_the_shortest_length_and_none_follows_the_close(void **state)
 {
     (void)state;
@@ -69,7 +76,7 @@ static void answers_are_frames_with_the_shortest_length_and_none_follows_the_clo
         build_init(&b, &term);
         build_string(&b, text, lengths[i]);
         buf_clear(&out);
-        assert_int_equal(websocket_push(w, term.data, term.len, &out), 0);
+        assert_int_equal(push(w, term.data, term.len, &out), 0);
         assert_int_equal(out.len, heads[i] + lengths[i]);
         buf_fini(&term);
         test_free(text);
@@ -77,7 +84,7 @@ static void answers_are_frames_with_the_shortest_length_and_none_follows_the_clo
     buf_clear(&out);
     assert_int_equal(websocket_close(w, 1000, &out), 0);
     assert_int_equal(websocket_close(w, 1001, &out), 0);
-    assert_int_equal(websocket_push(w, (const uint8_t *)"\x07", 1, &out), 0);
+    assert_int_equal(push(w, (const uint8_t *)"\x07", 1, &out), 0);
     assert_int_equal(out.len, 4);
     assert_memory_equal(out.data, "\x88\x02\x03\xe8", 4);
     buf_fini(&out);

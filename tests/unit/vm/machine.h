@@ -14,6 +14,7 @@
 #include <cmocka.h>
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/metrics.h"
 #include "sched/sched.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
@@ -57,6 +58,7 @@ struct machine {
     struct sched sched;
     struct sched_hooks hooks;
     struct behaviors behaviors;
+    struct metrics metrics;
     struct vm_shared shared;
     uint64_t now_ns;
     uint64_t seed;
@@ -191,7 +193,9 @@ static struct machine *machine_new(void)
     m->hooks = (struct sched_hooks){m, machine_thread_start, machine_thread_stop, NULL};
     struct sched_options options = {.workers = MACHINE_WORKERS};
     assert_int_equal(sched_init(&m->sched, &m->rt, &options, &m->hooks), 0);
-    m->shared = (struct vm_shared){.rt = &m->rt, .sched = &m->sched, .behaviors = &m->behaviors};
+    metrics_init(&m->metrics);
+    m->shared = (struct vm_shared){
+        .metrics = &m->metrics, .rt = &m->rt, .sched = &m->sched, .behaviors = &m->behaviors};
     assert_int_equal(sched_start(&m->sched), 0);
     return m;
 }
@@ -201,6 +205,7 @@ static void machine_delete(struct machine *m)
     sched_stop(&m->sched);
     sched_fini(&m->sched);
     assert_int_equal(atomic_load(&m->rt.table.count), 0);
+    metrics_fini(&m->metrics);
     behaviors_fini(&m->behaviors);
     rt_fini(&m->rt);
     free(m);

@@ -4,8 +4,9 @@
 ---     { id = "dashboard", behavior = "http_server",
 ---       args = { { port = 8080, behavior = "dashboard", args = { { key = "..." } } } } }
 ---
---- Access is granted to processes of the user who runs this node, and of root, on this machine; and to
---- clients that bring the key, as http://HOST:PORT/?key=... does. Without a key nobody else.
+--- All data and all actions need the key, as `Authorization: Bearer KEY` or as `?key=KEY`. The page takes it
+--- from its address and keeps it in the browser's storage for this origin. A cookie would not do: browsers
+--- send it to every port of the host. Without a configured key, every such request is refused.
 ---
 --- GET /metrics, /healthz and /readyz answer everybody, as the behaviour "metrics" does.
 
@@ -27,42 +28,23 @@ local POLICY = "default-src 'none'; script-src 'self'; style-src 'self'; img-src
   .. "connect-src 'self'; frame-ancestors 'none'"
 local GATHER_MS = 200 -- events within this time are sent together
 
-local REFUSED = [[
-This dashboard answers the user who runs the node, on its own machine.
-Everybody else needs a key: `dozor dashboard` prints an address with one.
-]]
+local REFUSED = "this dashboard needs its key: open the address with ?key=..., or run `dozor dashboard`\n"
 
--- -------------------------------------------------------------------------------------------- who may ask --
+local response = dozor.http.response
 
---- True for a request from a page of another site.
-local function is_foreign(request)
-  local host, origin = request.headers.host or "", request.headers.origin
-  return origin ~= nil and origin:gsub("^%a+://", "") ~= host
-end
+-- ------------------------------------------------------------------------------------------------- access --
 
---- False for a host name, which another site could point here (DNS rebinding).
-local function is_plain_address(host)
-  return host:find "^[%d.]+:?%d*$" or host:find "^%[[%x:]+%]:?%d*$" or host:find "^localhost:?%d*$"
-end
+local function char_of(hex) return string.char(tonumber(hex, 16)) end
 
---- Each port its own: browsers keep one jar for all ports of a host.
-local function cookie_name(request)
-  return "dozor-" .. ((request.headers.host or ""):match ":(%d+)$" or "80")
-end
+--- A `+` in a query arrives as a space, whichever was meant.
+local function is_key(given, key) return given ~= nil and given:gsub("%+", " ") == key:gsub("%+", " ") end
 
-local function brings_key(request, key)
-  local cookies = "; " .. (request.headers.cookie or "") .. ";"
-  local from, to = cookies:find("; " .. cookie_name(request) .. "=", 1, true)
-  return from ~= nil and cookies:match("^[^;]*", to + 1) == key
-end
-
-local function is_welcome(request, state)
-  if is_foreign(request) then return false end
-  if state.key and brings_key(request, state.key) then return true end
-  if not is_plain_address(request.headers.host or "") then return false end
-  -- as long as the connection lasts
-  if state.is_own == nil then state.is_own = dashboard.is_own_user(state.peer) end
-  return state.is_own
+local function has_key(request, key)
+  if not key then return false end
+  local bearer = (request.headers.authorization or ""):match "^[Bb]earer +(.+)$"
+  return is_key(request.query.key, key)
+    or is_key(bearer, key)
+    or is_key(bearer and (bearer:gsub("%%(%x%x)", char_of)), key)
 end
 
 -- -------------------------------------------------------------------------------------------- live events --
@@ -89,10 +71,11 @@ end
 
 -- ----------------------------------------------------------------------------------------------- requests --
 
-local function file(name)
+local function file(name, status)
   local text = name:find "^[%w-]+%.%l+$" and core.embedded("dashboard/assets/" .. name)
   if not text then return nil end
-  return {
+  return response {
+    status = status,
     headers = {
       ["content-type"] = TYPES[name:match "%l+$"],
       ["cache-control"] = "no-cache",
@@ -105,12 +88,10 @@ local function file(name)
 end
 
 local function answer(value)
-  return value and { headers = { ["cache-control"] = "no-store" }, body = value } or nil
+  return value and response { headers = { ["cache-control"] = "no-store" }, body = value } or nil
 end
 
 local answer_asked = dozor.http.routes {
-  ["GET /"] = function() return file "index.html" end,
-  ["GET /:file"] = function(request) return file(request.params.file) end,
   ["GET /ask/:question"] = function(request, state)
     local question = dashboard.questions[request.params.question]
     return question and answer(question(request.query, state.server))
@@ -120,7 +101,7 @@ local answer_asked = dozor.http.routes {
   end,
   ["GET /live"] = function(_, state)
     follow(state)
-    return { status = 101 }
+    return response { status = 101 }
   end,
 }
 
@@ -130,30 +111,28 @@ function M.init(options, connection)
   if not connection then
     options, connection = {}, options
   end
+  if options.key ~= nil then dozor.check.text("key", options.key) end
   return {
     key = options.key,
     server = options.server,
     connection = connection.pid,
-    peer = connection.peer,
     live = {},
   }
 end
 
 function M.handle_call(request, state)
-  if type(request) == "string" then return end -- from the WebSocket, which only sends events
+  if type(request) == "string" or not request.path then return end -- the WebSocket only sends events
   if request.path == "/metrics" or request.path == "/healthz" or request.path == "/readyz" then
     return metrics.handle_call(request)
   end
-  if state.key and request.query.key == state.key then
-    return {
-      status = 303,
-      headers = {
-        location = "/",
-        ["set-cookie"] = ("%s=%s; HttpOnly; SameSite=Strict; Path=/"):format(cookie_name(request), state.key),
-      },
-    }
+  local is_allowed = has_key(request, state.key)
+  request.query.key = nil
+  if request.method == "GET" or request.method == "HEAD" then
+    -- The page's files hold no data. After a reload the page has to run before it can present the key.
+    if request.path == "/" then return file("index.html", is_allowed and 200 or 403) end
+    if request.path:find "^/[^/]+%.%l+$" then return file(request.path:sub(2)) end
   end
-  if not is_welcome(request, state) then return { status = 403, body = REFUSED } end
+  if not is_allowed then return response { status = 403, body = REFUSED } end
   return answer_asked(request, state)
 end
 

@@ -3,8 +3,8 @@
 ---
 ---     { id = "metrics", behavior = "http_server", args = { { port = 9464, behavior = "metrics" } } }
 ---
---- GET /metrics    figures of this node in the OpenMetrics format, with the labels node, supervisor, status
----                 and behavior; in Prometheus' text format if an Accept header does not name OpenMetrics
+--- GET /metrics    the metrics of this node in the OpenMetrics format; in Prometheus' text format if an
+---                 Accept header does not name OpenMetrics
 --- GET /healthz    200 while the node answers
 --- GET /readyz     200 when its script has begun, it has joined, its supervisors run and it is not
 ---                 draining; else 503 and what is missing
@@ -21,13 +21,12 @@ function M.init() return {} end
 
 function M.handle_call(request)
   if request.method ~= "GET" and request.method ~= "HEAD" then
-    return { status = 405, headers = { allow = "GET" }, body = "only GET\n" }
+    return dozor.http.response { status = 405, headers = { allow = "GET" }, body = "only GET\n" }
   end
   if request.path == "/metrics" then
     local accept = request.headers and request.headers.accept
     local plain = accept and not accept:find "openmetrics"
-    return {
-      status = 200,
+    return dozor.http.response {
       headers = { ["content-type"] = plain and PLAIN or TYPE },
       body = metrics.text(dozor.node(), plain),
     }
@@ -35,7 +34,7 @@ function M.handle_call(request)
   if request.path == "/healthz" then return "ok\n" end
   if request.path == "/readyz" then
     local missing = metrics.missing()
-    return missing and { status = 503, body = missing .. "\n" } or "ready\n"
+    return missing and dozor.http.response { status = 503, body = missing .. "\n" } or "ready\n"
   end
   return nil
 end

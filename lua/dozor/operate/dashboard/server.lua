@@ -1,5 +1,5 @@
 --- server.lua - the back end of behaviors/dashboard.lua: the answers of `dozor status`, `why`, `ps` and their
---- like as data. Also who may ask, and where the host options `dashboard` and `metrics` are served.
+--- like as data. Also where the host options `dashboard` and `metrics` are served.
 
 local core = require "dozor.core"
 local nodes = require "dozor.operate.nodes"
@@ -215,6 +215,9 @@ function questions.pulse(_, server)
   return { slots = slots }
 end
 
+--- The metrics of each node, as runtime/metrics.lua reads them.
+function questions.metrics() return { time = core.now(), nodes = (nodes.ask("metrics", nil, nil, true)) } end
+
 function questions.why(query)
   if not query.of then return end
   local answer = run("why", { query.of }, { json = true })
@@ -262,51 +265,6 @@ function M.act(action, target)
   return { ok = answer.code == 0, text = answer.text }
 end
 
--- -------------------------------------------------------------------------------------------- who may ask --
-
-local ESTABLISHED, TIME_WAIT = "01", "06"
-local LINE = "^%s*%d+: (%S+) %S+ (%S+) %S+ %S+ %S+%s+(%d+)"
-
---- "127.0.0.1:40112" as the system's table of sockets writes it, and where that is.
-local function entry_of(peer)
-  local a, b, c, d, port = peer:match "^(127)%.(%d+)%.(%d+)%.(%d+):(%d+)$"
-  if a then return ("%02X%02X%02X%02X:%04X"):format(d, c, b, a, port), "/proc/net/tcp" end
-  port = peer:match "^%[::1%]:(%d+)$"
-  if port then return ("%s1000000:%04X"):format(("0"):rep(25), port), "/proc/net/tcp6" end
-end
-
---- Waits while a thread of libuv's does it: with many sockets on the machine the table takes long to read.
-local function read(path)
-  local uv, await = require "dozor.uv", require("dozor.process").await
-  local parts = {}
-  local opened, fd = await(function(done) uv.fs_open(path, "r", 0, done) end)
-  if opened then return "" end
-  repeat
-    local failure, part = await(function(done) uv.fs_read(fd, 65536, -1, done) end)
-    parts[#parts + 1] = part
-  until failure or not part or part == ""
-  uv.fs_close(fd)
-  return table.concat(parts)
-end
-
---- Is this a connection from a process of the user who runs the node, or of root, on this machine? The same
---- may use its control socket.
----@param peer string
----@return boolean
-function M.is_own_user(peer)
-  local address, path = entry_of(peer)
-  local me, found = require("dozor.uv").getuid(), false
-  for line in (address and read(path) or ""):gmatch "[^\n]+" do
-    local from, state, user = line:match(LINE)
-    if from == address and state ~= TIME_WAIT then
-      -- A closed socket has no owner, which the kernel shows as 0.
-      found = state == ESTABLISHED and (tonumber(user) == me or user == "0")
-      if not found then break end
-    end
-  end
-  return found
-end
-
 -- ------------------------------------------------------------------------------------- where it is served --
 
 --- Starts a listener linked to the calling process, whose connections run on this worker. Raises
@@ -330,25 +288,18 @@ function M.listen(address, behavior, args)
   return require("dozor.process").call(listener, "stats").address, listener
 end
 
-local function is_loopback(address)
-  return address:find "^127%." ~= nil or address:find "^%[::1%]" ~= nil or address:find "^localhost:" ~= nil
-end
-
 local function serve_at(address, behavior, key)
   local log = require "dozor.log"
-  if behavior == "dashboard" and not key and not is_loopback(address) then
-    log.error(
-      "the dashboard is not served: other machines reach this address, "
-        .. "so it needs a key in the environment variable DOZOR_DASHBOARD_KEY",
-      { address = address }
-    )
-    return
-  end
   local ok, result = pcall(M.listen, address, behavior, { { key = key, server = core.self() } })
   if not ok then
     log.error(
       ("the %s %s not served"):format(behavior, behavior == "metrics" and "are" or "is"),
       { address = address, cause = tostring(result) }
+    )
+  elseif behavior == "dashboard" and not key then
+    log.warn(
+      "the dashboard refuses everybody: set DOZOR_DASHBOARD_KEY, or use `dozor dashboard`",
+      { address = result }
     )
   elseif behavior == "dashboard" then
     log.info("the dashboard is served", { address = "http://" .. result .. "/" })
@@ -361,8 +312,8 @@ end
 --- one address.
 ---@param metrics string HOST:PORT, or ""
 ---@param dashboard string the same
-function M.serve(metrics, dashboard)
-  local key = os.getenv "DOZOR_DASHBOARD_KEY"
+---@param key string the dashboard's, or ""
+function M.serve(metrics, dashboard, key)
   if dashboard ~= "" then serve_at(dashboard, "dashboard", key ~= "" and key or nil) end
   if metrics ~= "" and metrics ~= dashboard then serve_at(metrics, "metrics") end
   pcall(require("dozor.operate.pulse").keep, core.self()) -- the host may be stopping already

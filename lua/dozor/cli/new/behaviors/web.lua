@@ -19,12 +19,10 @@ local function ask(page, msg)
     if answer.code ~= "noproc" and answer.reason ~= "shutdown" then error(answer) end
     dozor.sleep(10)
   end
-  return { status = 503, body = "This page is down. Try again soon.\n" }
+  return dozor.http.response { status = 503, body = "This page is down. Try again soon.\n" }
 end
 
-function M.init()
-  return {}
-end
+function M.init() return {} end
 
 M.handle_call = dozor.http.routes {
   ["GET /:page"] = function(request)

@@ -6,9 +6,10 @@ import { follow, onChange, refresh, state } from './data.js'
 import { sign } from './parts.js'
 import { overview } from './overview.js'
 import { events, leave, logView, processes } from './lists.js'
+import { metrics, service } from './service.js'
 import { about, panel } from './why.js'
 
-const VIEWS = { overview, processes, events, log: logView }
+const VIEWS = { overview, service, processes, events, log: logView }
 const WORDS = { fine: 'Fine', degraded: 'Degraded', down: 'Down' }
 
 let view = 'overview', target = null, opener = null, waiting = false
@@ -65,6 +66,7 @@ function go() {
   const asked = word.startsWith('why=') ? word.slice(4) : null
   if (!asked) view = word in VIEWS ? word : 'overview'
   leave(view)
+  if (view !== 'service') metrics.hide()
   if (asked && !target) opener = document.activeElement
   const moved = asked !== target
   target = asked

@@ -27,10 +27,22 @@ let changed = () => {}
 /** `fn` runs after each change. */
 export const onChange = fn => { changed = fn }
 
+/** Moves the key from the address into this origin's storage, which other ports of the host cannot read. */
+function takeKey() {
+  const given = /[?&]key=([^&]*)/.exec(location.search)?.[1] // percent-encoded, as the node accepts it
+  try {
+    if (!given) return localStorage.getItem('key') ?? ''
+    localStorage.setItem('key', given)
+    history.replaceState(null, '', location.pathname + location.hash)
+  } catch { /* without storage it stays in the address */ }
+  return given ?? ''
+}
+const key = takeKey()
+
 async function call(path, options) {
   let answer
   try {
-    answer = await fetch(path, { signal: AbortSignal.timeout(PATIENCE_MS), ...options })
+    answer = await fetch(path, { signal: AbortSignal.timeout(PATIENCE_MS), headers: { authorization: `Bearer ${key}` }, ...options })
   } catch (error) {
     throw new Error(error.name === 'TimeoutError' ? 'the node does not answer' : 'the node cannot be reached')
   }
@@ -140,7 +152,7 @@ function take(rows) {
 
 /** Events that were missed without a connection are asked for when there is one again. */
 export function follow() {
-  const socket = new WebSocket(new URL('live', location.href.replace(/^http/, 'ws').replace(/#.*/, '')))
+  const socket = new WebSocket(new URL(`live?key=${key}`, location.href.replace(/^http/, 'ws').replace(/#.*/, '')))
   socket.onopen = () => {
     state.live = true
     retry_ms = 500

@@ -9,7 +9,7 @@ import { axis, lane, newest } from './overview.js'
 const BY = { mailbox: 'mailbox', memory: 'memory', cpu: 'CPU', handled: 'messages/s', restarts: 'restarts' }
 
 /** A view that asks for its contents itself, again after each `ms`, while it is shown. */
-function asker(question, ms) {
+export function asker(question, ms) {
   const view = { query: {}, answer: null, fault: null, timer: 0, shown: false }
   view.load = async render => {
     clearTimeout(view.timer)

@@ -7,17 +7,12 @@ import { colourOf, empty, loading, longList, nodeMark, shareBar, sign, whyLink }
 
 // ---------------------------------------------------------------------------------------------------------- what is wrong --
 
-/** `dozor why billing` and `dozor start billing` name whom it is about. */
-const targetOf = hint => /^dozor (?:why|start) (.+)$/.exec(hint || '')?.[1]
-  .replace(/^'(.*)'$/, (_, quoted) => quoted.replaceAll("'\\''", "'"))
-
 function troubles(now) {
   const told = list(now.told)
   if (told.length === 0) return h('p', { class: 'calm' }, sign('fine'), 'Nothing needs your attention.')
   return h('ul', { class: 'told' }, told.slice(0, 12).map(item => {
-    const target = targetOf(item.hint)
     const inside = [sign(item.degrades ? 'degraded' : 'note'), h('b', {}, item.subject), h('span', { class: 'text' }, item.text)]
-    return h('li', { class: item.degrades ? 'warn' : '' }, target ? whyLink(target, inside, h('span', { class: 'go' }, 'why?')) : h('span', { class: 'row' }, inside))
+    return h('li', { class: item.degrades ? 'warn' : '' }, item.path ? whyLink(item.path, inside, h('span', { class: 'go' }, 'why?')) : h('span', { class: 'row' }, inside))
   }), told.length > 12 && h('li', { class: 'more' }, `${number(told.length - 12)} more: dozor status --json`))
 }
 
@@ -179,7 +174,7 @@ function happenings() {
   return [h('div', { class: 'lanes' }, lane(counts, 'restarts', 'restarts', 'warn'), lane(counts, 'moves', 'moves from lost nodes', 'info'),
     worstLane('mailbox', 'fullest mailbox', count => plural(count, 'message')),
     worstLane('answer_ms', 'slowest answer to a probe', ms => ms < 1000 ? `${Math.ceil(ms)} ms` : duration(ms)), axis(),
-    h('small', {}, 'Mailboxes and workers are probed every 10 s while a dashboard or metrics are served. Calls are not timed.')),
+    h('small', {}, 'Mailboxes and workers are probed every 10 s while a dashboard or metrics are served.')),
     state.events.length === 0 ? empty('Nothing has happened in the last day.') : h('ol', { class: 'events' }, newest(40))]
 }
 

@@ -1,0 +1,137 @@
+#include "base/metrics.h"
+
+#include <string.h>
+#include "base/alloc.h"
+#include "base/assert.h"
+
+#define COPIES     4u
+#define LINE_CELLS 8u /* in a cache line */
+
+/* The lists only grow, at their heads. A release store publishes a complete entry to the acquire loads of the
+ * readers. Cells are sums that order nothing, so they are relaxed. */
+
+void metrics_init(struct metrics *all)
+{
+    pthread_mutex_init(&all->lock, NULL);
+    atomic_init(&all->first, NULL);
+    all->count = 0;
+}
+
+static void delete_metric(struct metric *m)
+{
+    for (size_t i = 0; i < METRIC_BUCKETS; i++) {
+        for (struct series *next, *s = atomic_load_explicit(&m->series[i], memory_order_acquire); s; s = next) {
+            next = s->next;
+            mem_free(s->cells);
+            mem_free(s);
+        }
+    }
+    mem_free(m);
+}
+
+void metrics_fini(struct metrics *all)
+{
+    for (struct metric *next, *m = atomic_load_explicit(&all->first, memory_order_acquire); m; m = next) {
+        next = m->next;
+        delete_metric(m);
+    }
+    pthread_mutex_destroy(&all->lock);
+}
+
+static struct metric *add_metric(struct metrics *all, const struct metric_spec *spec)
+{
+    size_t name_size = strlen(spec->name) + 1, about_size = strlen(spec->about) + 1;
+    struct metric *m = all->count < METRICS_MAX ? mem_zalloc(1, sizeof *m + name_size + about_size) : NULL;
+    if (!m)
+        return NULL;
+    char *strings = (char *)(m + 1);
+    m->all = all;
+    m->spec = *spec;
+    m->spec.name = memcpy(strings, spec->name, name_size);
+    m->spec.about = memcpy(strings + name_size, spec->about, about_size);
+    m->next = atomic_load_explicit(&all->first, memory_order_relaxed);
+    atomic_store_explicit(&all->first, m, memory_order_release);
+    all->count++;
+    return m;
+}
+
+struct metric *metrics_define(struct metrics *all, const struct metric_spec *spec)
+{
+    ASSERT(spec->cells > 0);
+    pthread_mutex_lock(&all->lock);
+    struct metric *m = atomic_load_explicit(&all->first, memory_order_relaxed);
+    while (m && strcmp(m->spec.name, spec->name) != 0)
+        m = m->next;
+    m = m ? m : add_metric(all, spec);
+    pthread_mutex_unlock(&all->lock);
+    return m;
+}
+
+static struct series *find_series(_Atomic(struct series *) *list, const char *key, size_t len)
+{
+    struct series *s = atomic_load_explicit(list, memory_order_acquire);
+    while (s && (s->key_len != len || memcmp(s->key, key, len) != 0))
+        s = s->next;
+    return s;
+}
+
+static struct series *add_series(struct metric *m, _Atomic(struct series *) *list, const char *key, size_t len)
+{
+    uint32_t stride = (m->spec.cells + LINE_CELLS - 1) / LINE_CELLS * LINE_CELLS;
+    struct series *s = m->series_count < m->spec.max_series ? mem_alloc(sizeof *s + len) : NULL;
+    _Atomic double *cells = s ? mem_zalloc(COPIES * stride, sizeof *cells) : NULL;
+    if (!cells) {
+        mem_free(s);
+        return NULL;
+    }
+    s->cells = cells;
+    s->stride = stride;
+    s->key_len = (uint32_t)len;
+    memcpy(s->key, key, len);
+    s->next = atomic_load_explicit(list, memory_order_relaxed);
+    atomic_store_explicit(list, s, memory_order_release);
+    m->series_count++;
+    return s;
+}
+
+struct series *metrics_series(struct metric *m, const char *key, size_t len)
+{
+    uint32_t hash = 0;
+    for (size_t i = 0; i < len; i++)
+        hash = hash * 31 + (uint8_t)key[i];
+    _Atomic(struct series *) *list = &m->series[hash % METRIC_BUCKETS];
+    struct series *s = find_series(list, key, len);
+    if (s)
+        return s;
+    pthread_mutex_lock(&m->all->lock);
+    s = find_series(list, key, len);
+    s = s ? s : add_series(m, list, key, len);
+    pthread_mutex_unlock(&m->all->lock);
+    if (!s)
+        atomic_fetch_add_explicit(&m->dropped, 1, memory_order_relaxed);
+    return s;
+}
+
+void metrics_add(struct series *s, uint32_t thread, uint32_t cell, double amount)
+{
+    ASSERT(cell < s->stride);
+    _Atomic double *at = &s->cells[thread % COPIES * s->stride + cell];
+    double old = atomic_load_explicit(at, memory_order_relaxed);
+    while (!atomic_compare_exchange_weak_explicit(at, &old, old + amount, memory_order_relaxed, memory_order_relaxed))
+        continue;
+}
+
+void metrics_set(struct series *s, uint32_t cell, double value)
+{
+    ASSERT(cell < s->stride);
+    atomic_store_explicit(&s->cells[cell], value, memory_order_relaxed);
+}
+
+double metrics_get(const struct series *s, uint32_t cell)
+{
+    double sum = 0;
+    ASSERT(cell < s->stride);
+    for (uint32_t i = 0; i < COPIES; i++)
+        sum += atomic_load_explicit(&s->cells[i * s->stride + cell], memory_order_relaxed);
+    return sum;
+}

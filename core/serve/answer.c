@@ -1,0 +1,92 @@
+#include "serve/answer.h"
+
+#include <string.h>
+#include "term/json.h"
+
+#define MAX_FIELDS 8u /* a larger table is data, and is not searched for the mark */
+
+static const char *const kinds[] = {
+    [ANSWER_RESPONSE] = "response", [ANSWER_TEXT] = "text", [ANSWER_BINARY] = "binary", [ANSWER_CLOSE] = "close"};
+
+static inline bool is_word(const struct value *v, const char *word)
+{
+    return v->type == TERM_STRING && v->as.str.len == strlen(word) &&
+           memcmp(v->as.str.bytes, word, strlen(word)) == 0;
+}
+
+static enum answer_kind read_kind(struct read r)
+{
+    struct value v;
+    if (read_next(&r, &v))
+        return ANSWER_DATA;
+    for (enum answer_kind kind = ANSWER_RESPONSE; kind <= ANSWER_CLOSE; kind++)
+        if (is_word(&v, kinds[kind]))
+            return kind;
+    return ANSWER_DATA;
+}
+
+/* `r` is at the key's value. */
+static void read_field(const struct value *key, struct read r, struct answer *a)
+{
+    if (key->type == TERM_BOOL && key->as.boolean) {
+        a->kind = read_kind(r);
+    } else if (is_word(key, "status")) {
+        if (read_int(&r, &a->status))
+            a->status = 0;
+        a->resembles_response |= a->status > 100 && a->status < 600;
+    } else if (is_word(key, "headers")) {
+        a->headers = r;
+        a->resembles_response |= read_map(&a->headers, &a->header_count) == 0;
+    } else if (is_word(key, "body")) {
+        (void)read_skip(&r, &a->body, &a->body_len);
+    } else if (is_word(key, "stream")) {
+        (void)read_bool(&r, &a->stream);
+    }
+}
+
+void answer_read(const uint8_t *value, size_t len, struct answer *out)
+{
+    struct read r;
+    struct value key;
+    uint32_t count;
+    *out = (struct answer){.status = 200};
+    read_init(&r, value, len);
+    if (read_map(&r, &count) || count > MAX_FIELDS)
+        count = 0;
+    while (count-- > 0 && read_next(&r, &key) == 0) {
+        read_field(&key, r, out);
+        if (count > 0)
+            (void)read_skip(&r, NULL, NULL);
+    }
+    bool is_nil = len == 1 && value[0] == 0xc0;
+    if (out->kind == ANSWER_DATA)
+        *out = (struct answer){
+            .resembles_response = out->resembles_response, .status = 200, .body = value, .body_len = is_nil ? 0 : len};
+    else
+        out->resembles_response = false;
+}
+
+void answer_build(struct build *b, enum answer_kind kind, uint32_t fields)
+{
+    build_map(b, fields + 1);
+    build_bool(b, true);
+    build_cstring(b, kinds[kind]);
+}
+
+bool answer_string(const struct answer *a, const char **s, size_t *len)
+{
+    struct read r;
+    if (a->body_len == 0)
+        return false;
+    read_init(&r, a->body, a->body_len);
+    return read_string(&r, s, len) == 0;
+}
+
+int answer_write_body(const struct answer *a, struct buf *out)
+{
+    const char *s;
+    size_t len;
+    if (a->body_len == 0)
+        return 0;
+    return answer_string(a, &s, &len) ? buf_append(out, s, len) : json_write(out, a->body, a->body_len);
+}

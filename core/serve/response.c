@@ -1,0 +1,375 @@
+#include "serve/response.h"
+
+#include <string.h>
+#include <strings.h>
+#include <time.h>
+#include "base/err.h"
+#include "serve/found.h"
+#include "serve/http.h"
+#include "serve/websocket.h"
+#include "term/json.h"
+
+#define NO_LENGTH UINT64_MAX
+
+/* What the behaviour's own headers mean for the rest of the response. */
+struct given {
+    uint64_t length; /* or NO_LENGTH */
+    bool has_type, is_events, closes;
+};
+
+/* --- the behaviour's headers --- */
+
+static bool is_one_line(const char *s, size_t len)
+{
+    return !memchr(s, '\r', len) && !memchr(s, '\n', len) && !memchr(s, '\0', len);
+}
+
+static bool is(const struct value *name, const char *other)
+{
+    return name->as.str.len == strlen(other) && strncasecmp(name->as.str.bytes, other, name->as.str.len) == 0;
+}
+
+/* One line. Numbers are written as text. */
+static int write_header(struct buf *out, const struct value *name, struct read *r)
+{
+    const char *s;
+    size_t len;
+    int err = buf_append(out, name->as.str.bytes, name->as.str.len);
+    err = err ? err : buf_append(out, ": ", 2);
+    if (!err && read_string(r, &s, &len)) {
+        struct read before = *r;
+        double number;
+        err =
+            read_number(r, &number) ? ERR_ARGUMENT : json_write(out, before.at, (size_t)(r->at - before.at));
+    } else if (!err) {
+        err = is_one_line(s, len) ? buf_append(out, s, len) : ERR_ARGUMENT;
+    }
+    return err ? err : buf_append(out, "\r\n", 2);
+}
+
+static bool begins_with(struct read value, const char *text)
+{
+    const char *s;
+    size_t len;
+    return read_string(&value, &s, &len) == 0 && len >= strlen(text) && strncasecmp(s, text, strlen(text)) == 0;
+}
+
+/* An integer, or a string of digits. */
+static int read_length(struct read value, uint64_t *out)
+{
+    const char *s;
+    size_t len;
+    int64_t number = 0;
+    if (read_int(&value, &number) == 0) {
+        *out = (uint64_t)number;
+        return number < 0 ? ERR_ARGUMENT : 0;
+    }
+    if (read_string(&value, &s, &len) || len == 0 || len > 18)
+        return ERR_ARGUMENT;
+    for (size_t i = 0; i < len; i++) {
+        if (s[i] < '0' || s[i] > '9')
+            return ERR_ARGUMENT;
+        number = number * 10 + (s[i] - '0');
+    }
+    *out = (uint64_t)number;
+    return 0;
+}
+
+/* The headers that frame the message are not copied: the server writes them itself. */
+static int write_headers(struct buf *out, const struct answer *a, struct given *given)
+{
+    struct read r = a->headers;
+    int err = 0;
+    for (uint32_t i = 0; i < a->header_count && !err; i++) {
+        struct value name;
+        if (read_next(&r, &name) || name.type != TERM_STRING || !http_is_token(name.as.str.bytes, name.as.str.len))
+            return ERR_ARGUMENT;
+        if (is(&name, "content-type")) {
+            given->has_type = true;
+            given->is_events = begins_with(r, "text/event-stream");
+        }
+        if (is(&name, "content-length") || is(&name, "transfer-encoding") || is(&name, "connection")) {
+            given->closes |= is(&name, "connection") && begins_with(r, "close");
+            err = is(&name, "content-length") ? read_length(r, &given->length) : 0;
+            (void)read_skip(&r, NULL, NULL);
+            continue;
+        }
+        uint32_t times = 1;
+        (void)read_array(&r, &times); /* a list repeats the header, as Set-Cookie needs */
+        while (!err && times-- > 0)
+            err = write_header(out, &name, &r);
+    }
+    return err;
+}
+
+/* --- the server's own lines --- */
+
+/* Each response has a few lines that are known but for some digits; printf would take longer than all the rest of it. */
+static void put_digits(char *at, int count, size_t v)
+{
+    for (; count-- > 0; v /= 10)
+        at[count] = (char)('0' + v % 10);
+}
+
+static int write_line(struct buf *out, const char *begin, const char *end)
+{
+    int err = buf_append(out, begin, strlen(begin));
+    err = err ? err : buf_append(out, end, strlen(end));
+    return err ? err : buf_append(out, "\r\n", 2);
+}
+
+/* The reason phrases of RFC 9110, section 15, and RFC 6585. Others may be empty (RFC 9112, section 4). */
+static const char *reason_phrase(int64_t status)
+{
+    static const struct {
+        uint16_t status;
+        const char *text;
+    } phrases[] = {
+        {200, "OK"},
+        {201, "Created"},
+        {202, "Accepted"},
+        {204, "No Content"},
+        {206, "Partial Content"},
+        {301, "Moved Permanently"},
+        {302, "Found"},
+        {303, "See Other"},
+        {304, "Not Modified"},
+        {307, "Temporary Redirect"},
+        {308, "Permanent Redirect"},
+        {400, "Bad Request"},
+        {401, "Unauthorized"},
+        {402, "Payment Required"},
+        {403, "Forbidden"},
+        {404, "Not Found"},
+        {405, "Method Not Allowed"},
+        {406, "Not Acceptable"},
+        {408, "Request Timeout"},
+        {409, "Conflict"},
+        {410, "Gone"},
+        {411, "Length Required"},
+        {412, "Precondition Failed"},
+        {413, "Content Too Large"},
+        {414, "URI Too Long"},
+        {415, "Unsupported Media Type"},
+        {416, "Range Not Satisfiable"},
+        {422, "Unprocessable Content"},
+        {426, "Upgrade Required"},
+        {428, "Precondition Required"},
+        {429, "Too Many Requests"},
+        {431, "Request Header Fields Too Large"},
+        {500, "Internal Server Error"},
+        {501, "Not Implemented"},
+        {502, "Bad Gateway"},
+        {503, "Service Unavailable"},
+        {504, "Gateway Timeout"},
+    };
+    for (size_t i = 0; i < sizeof phrases / sizeof phrases[0]; i++)
+        if (phrases[i].status == status)
+            return phrases[i].text;
+    return "";
+}
+
+static int write_status(struct buf *out, int64_t status)
+{
+    char line[] = "HTTP/1.1 000 ";
+    put_digits(line + 9, 3, (size_t)status);
+    return write_line(out, line, reason_phrase(status));
+}
+
+static int write_length(struct buf *out, size_t len)
+{
+    char text[21] = "";
+    int count = 1;
+    for (size_t left = len; left >= 10; left /= 10)
+        count++;
+    put_digits(text, count, len);
+    return write_line(out, "Content-Length: ", text);
+}
+
+static int write_date(struct buf *out, uint64_t now_s)
+{
+    char line[] = "Date: Thu, 01 Jan 1970 00:00:00 GMT";
+    static const char days[] = "SunMonTueWedThuFriSat", months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
+    struct tm t;
+    time_t now = (time_t)now_s;
+    if (!gmtime_r(&now, &t))
+        return 0;
+    memcpy(line + 6, days + 3 * t.tm_wday, 3);
+    put_digits(line + 11, 2, (size_t)t.tm_mday);
+    memcpy(line + 14, months + 3 * t.tm_mon, 3);
+    put_digits(line + 18, 4, (size_t)t.tm_year + 1900);
+    put_digits(line + 23, 2, (size_t)t.tm_hour);
+    put_digits(line + 26, 2, (size_t)t.tm_min);
+    put_digits(line + 29, 2, (size_t)t.tm_sec);
+    return write_line(out, line, "");
+}
+
+/* --- streamed bodies --- */
+
+int response_push(struct body *body, const struct answer *chunk, struct buf *out, struct written *written)
+{
+    struct buf text;
+    const char *s;
+    size_t len;
+    int err = 0;
+    buf_init(&text);
+    if (!answer_string(chunk, &s, &len)) {
+        err = answer_write_body(chunk, &text);
+        s = (const char *)text.data;
+        len = text.len;
+    }
+    if (!err && body->framing == BODY_SIZED && len > body->left)
+        err = ERR_TOOLARGE;
+    if (!err && len > 0) { /* an empty chunk would end the body */
+        err = body->framing == BODY_CHUNKED ? buf_printf(out, "%zx\r\n", len) : 0;
+        err = err ? err : buf_append(out, s, len);
+        err = err || body->framing != BODY_CHUNKED ? err : buf_append(out, "\r\n", 2);
+    }
+    if (!err && body->framing == BODY_SIZED) {
+        body->left -= len;
+        written->last |= body->left == 0;
+    }
+    buf_fini(&text);
+    return err;
+}
+
+int response_end(struct body *body, bool complete, struct buf *out)
+{
+    bool terminates = body->framing == BODY_CHUNKED && complete;
+    body->framing = BODY_NONE;
+    return terminates ? buf_append(out, "0\r\n\r\n", 5) : 0;
+}
+
+/* --- responses --- */
+
+static bool has_body(const struct answer *a)
+{
+    return a->status != 204 && a->status != 304;
+}
+
+/* Everything but the headers that frame the message. */
+static int write_head(const struct answer *a, uint64_t now_s, struct buf *out, struct given *given)
+{
+    const char *s;
+    size_t len;
+    int err = write_status(out, a->status);
+    err = err ? err : write_date(out, now_s);
+    err = err ? err : write_headers(out, a, given);
+    if (err || given->has_type || !has_body(a) || (a->body_len == 0 && !a->stream))
+        return err;
+    bool is_text = a->body_len == 0 || answer_string(a, &s, &len);
+    return write_line(out, "Content-Type: ", is_text ? "text/plain; charset=utf-8" : "application/json");
+}
+
+static int write_whole(const struct answer *a, const struct response_to *to, struct buf *out,
+                       struct written *written)
+{
+    struct given given = {.length = NO_LENGTH};
+    struct buf text;
+    bool is_head = to->flags & FOUND_HEAD;
+    buf_init(&text);
+    int err = has_body(a) ? answer_write_body(a, &text) : 0;
+    err = err ? err : write_head(a, to->now_s, out, &given);
+    written->last |= given.closes;
+    /* A route for HEAD states the length that GET would have (RFC 9110, section 8.6). */
+    if (!err && has_body(a))
+        err = write_length(out, is_head && text.len == 0 && given.length != NO_LENGTH ? given.length : text.len);
+    if (!err && (written->last || to->flags & FOUND_OLD))
+        err = write_line(out, "Connection: ", written->last ? "close" : "keep-alive");
+    err = err ? err : buf_append(out, "\r\n", 2);
+    if (!err && !is_head)
+        err = buf_append(out, text.data, text.len);
+    buf_fini(&text);
+    return err;
+}
+
+static int write_stream(const struct answer *a, const struct response_to *to, struct body *body, struct buf *out,
+                        struct written *written)
+{
+    struct given given = {.length = NO_LENGTH};
+    int err = write_head(a, to->now_s, out, &given);
+    struct body opened = {.left = given.length, .is_events = given.is_events};
+    opened.framing = given.length != NO_LENGTH ? BODY_SIZED : to->flags & FOUND_OLD ? BODY_PLAIN : BODY_CHUNKED;
+    if (!err && opened.framing == BODY_SIZED)
+        err = write_length(out, given.length);
+    if (!err && opened.framing == BODY_CHUNKED)
+        err = write_line(out, "Transfer-Encoding: ", "chunked");
+    err = err ? err : write_line(out, "Connection: close", "\r\n");
+    written->last = to->flags & FOUND_HEAD;
+    if (err || written->last)
+        return err;
+    err = response_push(&opened, a, out, written);
+    if (!err)
+        *body = opened;
+    return err;
+}
+
+/* Writes the response that accepts a WebSocket. Frames follow from then on. */
+static int write_upgrade(const struct answer *a, struct websocket *upgrade, struct buf *out)
+{
+    struct given given = {.length = NO_LENGTH};
+    int err = buf_printf(out,
+                         "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+                         "Sec-WebSocket-Accept: %s\r\n",
+                         upgrade->accept);
+    err = err ? err : write_headers(out, a, &given);
+    err = err ? err : buf_append(out, "\r\n", 2);
+    upgrade->open = !err;
+    return err;
+}
+
+/* A response whose body is the reason phrase. The cause of a failure goes to the log only. */
+static int write_plain(int status, const struct response_to *to, struct buf *out, struct written *written)
+{
+    uint8_t text[32];
+    size_t len = strlen(reason_phrase(status));
+    text[0] = (uint8_t)(0xa0 | len); /* a string of up to 31 bytes */
+    memcpy(text + 1, reason_phrase(status), len);
+    written->status = status;
+    written->last |= status >= 500; /* the process is gone, or does not keep up */
+    return write_whole(&(struct answer){.status = status, .body = text, .body_len = len + 1}, to, out, written);
+}
+
+static int status_of_failure(const struct msg *reply)
+{
+    char code[32] = "";
+    const char *s;
+    size_t len;
+    if (read_find_string(reply->data, reply->len, "code", &s, &len) && len < sizeof code)
+        memcpy(code, s, len);
+    int err = err_from_name(code);
+    return err == ERR_UNHANDLED ? 404 : err == ERR_TOOLARGE ? 413 : err == ERR_OVERLOADED ? 503 : 500;
+}
+
+static int write_any(const struct msg *reply, const struct response_to *to, struct body *body, struct buf *out,
+                     struct written *written)
+{
+    struct answer a;
+    if (reply->flags & MSG_FAILED)
+        return write_plain(status_of_failure(reply), to, out, written);
+    answer_read(reply->data, reply->len, &a);
+    if (a.kind == ANSWER_DATA && a.body_len == 0)
+        return write_plain(404, to, out, written);
+    if (a.kind == ANSWER_CLOSE || (a.status < 200 && a.status != 101) || a.status > 999)
+        return ERR_ARGUMENT;
+    if (a.resembles_response)
+        written->warning = "a table with `status` or `headers` is sent as JSON with status 200; "
+                           "a response is made by dozor.http.response";
+    written->status = (int)a.status;
+    if (a.status == 101)
+        return to->upgrade ? write_upgrade(&a, to->upgrade, out) : write_plain(426, to, out, written);
+    return a.stream && has_body(&a) ? write_stream(&a, to, body, out, written) : write_whole(&a, to, out, written);
+}
+
+int response_write(const struct msg *reply, const struct response_to *to, struct body *body, struct buf *out,
+                   struct written *written)
+{
+    size_t begin = out->len;
+    written->last = to->flags & FOUND_LAST;
+    int err = write_any(reply, to, body, out, written);
+    if (err) {
+        out->len = begin;
+        (void)write_plain(500, to, out, written);
+    }
+    return err;
+}

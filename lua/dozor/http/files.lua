@@ -1,0 +1,135 @@
+--- files.lua - the route behind `dozor.http.files`: the files of a folder as responses.
+
+local core = require "dozor.core"
+local check = require "dozor.check"
+local process = require "dozor.process"
+local uv = require "dozor.uv"
+
+local M = {}
+
+local CHUNK_BYTES = 256 * 1024 -- a larger file is streamed
+local TEXT = "; charset=utf-8"
+local TYPES = {
+  html = "text/html" .. TEXT,
+  htm = "text/html" .. TEXT,
+  css = "text/css" .. TEXT,
+  js = "text/javascript" .. TEXT,
+  mjs = "text/javascript" .. TEXT,
+  txt = "text/plain" .. TEXT,
+  md = "text/markdown" .. TEXT,
+  csv = "text/csv" .. TEXT,
+  json = "application/json",
+  map = "application/json",
+  xml = "application/xml",
+  pdf = "application/pdf",
+  wasm = "application/wasm",
+  zip = "application/zip",
+  svg = "image/svg+xml",
+  png = "image/png",
+  jpg = "image/jpeg",
+  jpeg = "image/jpeg",
+  gif = "image/gif",
+  webp = "image/webp",
+  avif = "image/avif",
+  ico = "image/x-icon",
+  woff = "font/woff",
+  woff2 = "font/woff2",
+  mp3 = "audio/mpeg",
+  mp4 = "video/mp4",
+  webm = "video/webm",
+}
+
+--- False for `..` and for hidden files such as .git and .env. RFC 8615 defines .well-known.
+local function is_public(path)
+  for segment in path:gmatch "[^/]+" do
+    if segment:sub(1, 1) == "." and segment ~= ".well-known" then return false end
+  end
+  return not path:find "%z"
+end
+
+--- True if the path, with all symbolic links resolved, is a public one inside the root.
+local function is_inside(root, path)
+  local real = uv.fs_realpath(path)
+  return real ~= nil and (real .. "/"):sub(1, #root) == root and is_public(real:sub(#root + 1))
+end
+
+local function close(file)
+  if file.fd then uv.fs_close(file.fd) end
+  file.fd = nil
+end
+
+--- A link may change between the check and the open, so the open file is checked again. If the process is
+--- killed while it streams the file, the collector closes it.
+local function open(root, path)
+  local fd = is_inside(root, path) and uv.fs_open(path, uv.constants.O_RDONLY + uv.constants.O_NONBLOCK, 0)
+  if not fd then return nil end
+  local file = { fd = fd, stat = uv.fs_fstat(fd), guard = newproxy(true) }
+  getmetatable(file.guard).__gc = function() close(file) end
+  if file.stat and is_inside(root, "/proc/self/fd/" .. fd) then return file end
+  close(file)
+end
+
+--- Each call returns when the socket has taken the chunk, so a slow client costs one chunk of memory. The
+--- connection ends with the last byte; if the file has shrunk, the client sees that bytes are missing.
+local function stream(http, file, connection)
+  local at, size = 0, file.stat.size
+  while at < size do
+    local chunk = uv.fs_read(file.fd, math.min(CHUNK_BYTES, size - at), at)
+    if not chunk or chunk == "" then return process.cast(connection, http.close()) end
+    if not pcall(process.call, connection, chunk, "infinity") then return end
+    at = at + #chunk
+  end
+end
+
+local function send(http, file, name, request, from)
+  local stat = file.stat
+  local headers = {
+    ["content-type"] = TYPES[(name:match "%.(%w+)$" or ""):lower()] or "application/octet-stream",
+    ["content-length"] = stat.size,
+    ["cache-control"] = "no-cache",
+    ["x-content-type-options"] = "nosniff",
+    etag = ('"%x-%x-%x"'):format(stat.mtime.sec, stat.mtime.nsec, stat.size),
+  }
+  if (request.headers["if-none-match"] or ""):find(headers.etag, 1, true) then
+    return http.response { status = 304, headers = headers }
+  end
+  if request.method == "HEAD" then return http.response { headers = headers } end
+  if stat.size <= CHUNK_BYTES then
+    return http.response { headers = headers, body = assert(uv.fs_read(file.fd, stat.size, 0)) }
+  end
+  process.reply(from, http.response { headers = headers, stream = true })
+  stream(http, file, core.caller_of(from))
+  return process.NOREPLY
+end
+
+--- Relative links in a folder's index.html work only below a path that ends with a slash.
+local function redirect(http, request)
+  local name = request.path
+    :match("[^/]*$")
+    :gsub("[^%w._~-]", function(c) return ("%%%02X"):format(c:byte()) end)
+  return http.response { status = 301, headers = { location = "./" .. name .. "/" } }
+end
+
+---@param http dozor.http
+---@param folder string
+---@return fun(request: dozor.Request, state: any, from: dozor.From): any
+function M.route(http, folder)
+  check.text("folder", folder)
+  local stat = uv.fs_stat(folder)
+  if not stat or stat.type ~= "directory" then check.fail("folder", "an existing directory", folder) end
+  return function(request, _, from)
+    local name = request.params and request.params.rest or request.path
+    local root = uv.fs_realpath(folder) -- each time: a deployment may have pointed a link elsewhere
+    if not root or not is_public(name) then return nil end
+    root = root:gsub("/?$", "/", 1)
+    if name == "" or name:sub(-1) == "/" then name = name .. "index.html" end
+    local file = open(root, root .. name)
+    if not file then return nil end
+    local response = file.stat.type == "file" and send(http, file, name, request, from)
+      or file.stat.type == "directory" and redirect(http, request)
+    close(file)
+    return response or nil
+  end
+end
+
+return M

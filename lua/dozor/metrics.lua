@@ -1,0 +1,31 @@
+--- metrics.lua - `dozor.metrics`: a program's own counters, gauges and histograms, shown by /metrics and the
+--- dashboard. `_meta/dozor.lua` documents them.
+
+local check = require "dozor.check"
+local metrics = require "dozor.runtime.metrics"
+
+local M = {}
+
+local function define(kind, name, options)
+  if type(name) == "string" and name:find "^dozor_" then
+    check.fail("name", 'without the prefix "dozor_", which is reserved', name)
+  end
+  return metrics.define(kind, name, options)
+end
+
+---@param name string
+---@param options? dozor.MetricOptions
+---@return dozor.Counter
+function M.counter(name, options) return define("counter", name, options) end
+
+---@param name string
+---@param options? dozor.MetricOptions
+---@return dozor.Gauge
+function M.gauge(name, options) return define("gauge", name, options) end
+
+---@param name string
+---@param options? dozor.MetricOptions
+---@return dozor.Histogram
+function M.histogram(name, options) return define("histogram", name, options) end
+
+return M

@@ -1,0 +1,115 @@
+// service.js - the service's own metrics: HTTP requests by server and route, the store, and the program's metrics.
+
+import { h } from './dom.js'
+import { duration, list, number, short } from './format.js'
+import { empty, loading, nodeMark } from './parts.js'
+import { asker } from './lists.js'
+
+const WINDOW_MS = 60000 // rates and latencies are those of the last minute, or since the view was opened
+const MOST_ROWS = 200
+const CLASSES = 5 // the first cells of a route count its responses by the first digit of their status
+
+export const metrics = asker('metrics', 2000)
+
+// ----------------------------------------------------------------------------------------------------------------- numbers --
+
+let samples = []
+
+const keyOf = (node, metric, series) => JSON.stringify([node, metric.name, series.labels])
+
+function eachSeries(answer, visit) {
+  for (const { node, value } of list(answer.nodes)) {
+    for (const metric of list(value)) for (const series of list(metric.series)) visit(node, metric, series)
+  }
+}
+
+/** The oldest sample within the window; none while there is only one. */
+function baseline(answer) {
+  if (samples.at(-1)?.time !== answer.time) {
+    const cells = new Map()
+    eachSeries(answer, (node, metric, series) => cells.set(keyOf(node, metric, series), series.cells))
+    const nodes = new Set(list(answer.nodes).map(entry => entry.node))
+    samples = [...samples.filter(sample => answer.time - sample.time <= WINDOW_MS), { time: answer.time, cells, nodes }]
+  }
+  return samples.length > 1 ? samples[0] : null
+}
+
+/** One row for each metric and labels, summed over the nodes unless `byNode`. `recent` is the growth within the window. */
+function rowsOf(answer, base, wanted, byNode) {
+  const rows = new Map()
+  eachSeries(answer, (node, metric, series) => {
+    if (!wanted(metric)) return
+    const key = keyOf(byNode ? node : '', metric, series), cells = series.cells
+    if (!rows.has(key)) rows.set(key, { key, node, metric, labels: list(series.labels), total: cells.map(() => 0), recent: cells.map(() => 0) })
+    const row = rows.get(key), before = base?.nodes.has(node) ? base.cells.get(keyOf(node, metric, series)) || [] : cells
+    const restarted = cells.some((value, i) => (i > 0 || metric.type !== 'histogram') && value < before[i])
+    cells.forEach((value, i) => {
+      row.total[i] += value
+      row.recent[i] += value - (restarted ? 0 : before[i] || 0)
+    })
+  })
+  return [...rows.values()].sort((a, b) => a.key < b.key ? -1 : 1)
+}
+
+const sum = counts => counts.reduce((a, b) => a + b, 0)
+
+/** Interpolates within a bucket, as Prometheus does. */
+function quantile(share, bounds, counts, asText) {
+  let rank = share * sum(counts)
+  if (rank === 0 || bounds.length === 0) return '–'
+  for (let i = 0; i < bounds.length; i++) {
+    const from = bounds[i - 1] ?? Math.min(0, bounds[0])
+    if (rank <= counts[i]) return asText(from + (bounds[i] - from) * rank / counts[i])
+    rank -= counts[i]
+  }
+  return `> ${asText(bounds.at(-1))}`
+}
+
+const decimal = value => Math.abs(value) >= 100 ? number(value) : String(Number(value.toPrecision(3)))
+const seconds = s => s < 1 ? `${Number((s * 1000).toPrecision(2))} ms` : duration(s * 1000)
+
+// ------------------------------------------------------------------------------------------------------------------ tables --
+
+function table(title, heads, rows, cellsOf) {
+  return rows.length > 0 && h('section', { key: title, 'aria-label': title }, h('h2', {}, title),
+    h('div', { class: 'scrolls' }, h('table', { class: 'metrics' },
+      h('thead', {}, h('tr', {}, heads.map(head => h('th', {}, head)))),
+      h('tbody', {}, rows.slice(0, MOST_ROWS).map(row => h('tr', { key: row.key }, cellsOf(row).map(cell => h('td', {}, cell))))))),
+    rows.length > MOST_ROWS && h('small', {}, `${number(rows.length - MOST_ROWS)} more are in /metrics.`))
+}
+
+function requestCells(row, rate) {
+  const bounds = list(row.metric.buckets), recent = row.recent.slice(CLASSES + 1), errors = row.recent[CLASSES - 1]
+  return [h('b', {}, row.labels[1]), row.labels[0], rate(sum(recent)), errors > 0 ? h('b', { class: 'failing' }, rate(errors)) : rate(0),
+    quantile(0.5, bounds, recent, seconds), quantile(0.99, bounds, recent, seconds),
+    number(sum(row.total.slice(0, CLASSES))), number(row.total[CLASSES - 2]), number(row.total[CLASSES - 1])]
+}
+
+function valueCells(row, rate) {
+  const { type, name } = row.metric, asText = name.endsWith('_seconds') ? seconds : decimal
+  if (type === 'gauge') return [asText(row.total[0]), '', '', '']
+  if (type === 'counter') return [decimal(row.total[0]), rate(row.recent[0]), '', '']
+  const bounds = list(row.metric.buckets), recent = row.recent.slice(1)
+  return [number(sum(row.total.slice(1))), rate(sum(recent)), quantile(0.5, bounds, recent, asText), quantile(0.99, bounds, recent, asText)]
+}
+
+const nameOf = row => h('b', { title: row.metric.help }, row.metric.name)
+const labelsOf = row => list(row.metric.labels).map((name, i) => `${name}=${row.labels[i]}`).join(' ')
+const VALUES = ['value', 'per second', 'median', '99 %']
+
+export function service(render) {
+  metrics.show(render)
+  const answer = metrics.answer
+  if (!answer) return h('div', { key: 'service' }, metrics.fault ? empty(metrics.fault) : loading())
+  const base = baseline(answer)
+  const rate = count => base ? decimal(count * 1000 / (answer.time - base.time)) : '–'
+  const routes = rowsOf(answer, base, metric => metric.type === 'requests').filter(row => sum(row.total) > 0)
+  const store = rowsOf(answer, base, metric => metric.name.startsWith('dozor_store_'), true)
+  const own = rowsOf(answer, base, metric => !metric.name.startsWith('dozor_'))
+  return h('div', { key: 'service', class: 'wide service' },
+    routes.length === 0 && h('section', {}, h('h2', {}, 'Requests'), empty('No http_server has answered a request yet.')),
+    table('Requests', ['route', 'server', 'per second', 'errors/s', 'median', '99 %', 'total', '4xx', '5xx'], routes, row => requestCells(row, rate)),
+    table('Store', ['metric', 'node', ...VALUES], store, row => [nameOf(row), [nodeMark(row.node), short(row.node)], ...valueCells(row, rate)]),
+    table('Your metrics', ['metric', 'labels', ...VALUES], own, row => [nameOf(row), labelsOf(row), ...valueCells(row, rate)]),
+    h('small', {}, 'Requests and your metrics are summed over the nodes. Rates and latencies cover the last minute that this view was open; errors are 5xx responses.'))
+}

@@ -1,0 +1,236 @@
+--- metrics.lua - counters, gauges and histograms on top of the host's cells (core/base/metrics.h), and their
+--- values as data. A counter or gauge has one cell. A histogram has its sum, then a count for each bucket and
+--- one for the rest. `dozor.metrics` is the public face; dozor's own metrics are defined here directly.
+
+local core = require "dozor.core"
+local check = require "dozor.check"
+
+local M = {}
+
+local series_add, series_set = core.series_add, core.series_set
+
+local DEFAULT_SERIES, MAX_SERIES = 1000, 10000
+local MAX_LABELS, MAX_BUCKETS, LABEL_BYTES = 16, 64, 256
+local SECONDS = { 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10 }
+local NAME = "^[%a_][%w_]*$"
+local WARN = 2
+
+-- ------------------------------------------------------------------------------------------------- series --
+
+local function label_value(metric, labels, name)
+  local value = labels[name]
+  local kind = type(value)
+  if kind == "string" then return value end
+  if kind == "number" or kind == "boolean" then return tostring(value) end
+  check.fail(("the label %s of %s"):format(name, metric.name), "a string, a number or a boolean", value)
+end
+
+local function key_of(metric, labels)
+  local values = {}
+  for i, name in ipairs(metric.labels) do
+    values[i] = label_value(metric, labels, name):sub(1, LABEL_BYTES):gsub("%z", "?")
+  end
+  return table.concat(values, "\0")
+end
+
+local function check_labels(metric, labels)
+  if type(labels) ~= "table" then check.fail("labels", "a table of values by name", labels) end
+  for name in pairs(labels) do
+    if not metric.is_label[name] then
+      local known = table.concat(metric.labels, ", ")
+      check.fail(
+        "a label of " .. metric.name,
+        known == "" and "declared in its `labels`" or "one of " .. known,
+        name
+      )
+    end
+  end
+end
+
+--- The series for these labels; nil beyond the limit.
+local function series_of(metric, labels)
+  local key = ""
+  if labels ~= nil or metric.labels[1] then
+    check_labels(metric, labels)
+    key = key_of(metric, labels)
+  end
+  if metric.series[key] then return metric.series[key] end
+  local series, refusals = core.metric_series(metric.handle, key)
+  metric.series[key] = series
+  if refusals == 1 then
+    local text = "a metric has reached max_series; values with new labels are dropped"
+    core.log(WARN, text, { "metric" }, { metric.name })
+  end
+  return series
+end
+
+local function check_finite(argument, value)
+  if type(value) ~= "number" or value - value ~= 0 then check.fail(argument, "a finite number", value) end
+end
+
+--- The amount may be left out, also before the labels.
+local function amount_and_labels(amount, labels)
+  if labels == nil and type(amount) == "table" then return 1, amount end
+  if amount == nil then return 1, labels end
+  check_finite("amount", amount)
+  return amount, labels
+end
+
+-- -------------------------------------------------------------------------------------------------- types --
+
+local Counter, Gauge, Histogram = {}, {}, {}
+local TYPES =
+  { counter = { __index = Counter }, gauge = { __index = Gauge }, histogram = { __index = Histogram } }
+
+function Counter:inc(amount, labels)
+  amount, labels = amount_and_labels(amount, labels)
+  if amount < 0 then check.fail("amount", "a number >= 0, for a counter only grows", amount) end
+  local series = series_of(self, labels)
+  if series then series_add(series, 0, amount) end
+end
+
+function Gauge:set(value, labels)
+  check_finite("value", value)
+  local series = series_of(self, labels)
+  if series then series_set(series, value) end
+end
+
+function Gauge:inc(amount, labels)
+  amount, labels = amount_and_labels(amount, labels)
+  local series = series_of(self, labels)
+  if series then series_add(series, 0, amount, true) end
+end
+
+function Gauge:dec(amount, labels)
+  amount, labels = amount_and_labels(amount, labels)
+  self:inc(-amount, labels)
+end
+
+function Histogram:observe(value, labels)
+  check_finite("value", value)
+  local series, buckets, cell = series_of(self, labels), self.buckets, 1
+  if not series then return end
+  while buckets[cell] and value > buckets[cell] do
+    cell = cell + 1
+  end
+  series_add(series, 0, value)
+  series_add(series, cell, 1)
+end
+
+-- ----------------------------------------------------------------------------------------------- defining --
+
+local function check_list(argument, list, most)
+  if type(list) ~= "table" or #list > most or #list == 0 and next(list) then
+    check.fail(argument, ("a list of at most %d entries"):format(most), list)
+  end
+end
+
+local function label_set(labels)
+  local set = {}
+  check_list("labels", labels, MAX_LABELS)
+  for _, name in ipairs(labels) do
+    if
+      type(name) ~= "string"
+      or not name:find(NAME)
+      or name:find "^__"
+      or name == "node"
+      or name == "le"
+      or set[name]
+    then
+      check.fail("a label", 'a unique name of letters, digits and _, other than "node" and "le"', name)
+    end
+    set[name] = true
+  end
+  return set
+end
+
+local function check_buckets(buckets)
+  check_list("buckets", buckets, MAX_BUCKETS)
+  for i, bound in ipairs(buckets) do
+    check_finite("a bucket", bound)
+    if i > 1 and bound <= buckets[i - 1] then check.fail("a bucket", "larger than the one before", bound) end
+  end
+end
+
+local function signature(about)
+  local labels, buckets = table.concat(about.labels, ", "), table.concat(about.buckets, ", ")
+  return ("a %s with the labels { %s }%s"):format(
+    about.type,
+    labels,
+    buckets == "" and "" or " and the buckets { " .. buckets .. " }"
+  )
+end
+
+--- Defines a metric, or finds the one that any worker has defined under this name.
+---@param kind "counter"|"gauge"|"histogram"
+---@param name string
+---@param options? dozor.MetricOptions
+function M.define(kind, name, options)
+  if type(name) ~= "string" or not name:find(NAME) then
+    check.fail("name", "made of letters, digits and _", name)
+  end
+  options = check.options(
+    "options",
+    options,
+    { "help", "labels", "max_series", kind == "histogram" and "buckets" or nil }
+  )
+  local labels, most = options.labels or {}, options.max_series or DEFAULT_SERIES
+  local buckets = kind == "histogram" and (options.buckets or SECONDS) or {}
+  local is_label = label_set(labels)
+  check_buckets(buckets)
+  if options.help ~= nil then check.text("help", options.help) end
+  if type(most) ~= "number" or most % 1 ~= 0 or most < 1 or most > MAX_SERIES then
+    check.fail("max_series", "an integer from 1 to " .. MAX_SERIES, most)
+  end
+  if kind == "counter" then name = name:gsub("(.)_total$", "%1") end
+  local about = { type = kind, help = options.help, labels = labels, buckets = buckets }
+  local handle, first =
+    core.metric_define(name, core.json_encode(about), kind == "histogram" and #buckets + 2 or 1, most)
+  if not handle then check.fail("name", "one of the 1000 metrics that a host may have", name) end
+  first = core.json_decode(first)
+  if signature(first) ~= signature(about) then
+    check.fail("the metric " .. name, signature(first) .. ", as it was first defined", kind)
+  end
+  local metric = {
+    name = name,
+    handle = handle,
+    labels = first.labels,
+    is_label = is_label,
+    buckets = first.buckets,
+    series = {},
+  }
+  if not labels[1] then series_of(metric) end -- monitors see it from the start
+  return setmetatable(metric, TYPES[kind])
+end
+
+-- ------------------------------------------------------------------------------------------------ reading --
+
+local function split(key, count)
+  local values = {}
+  for value in (key .. "\0"):gmatch "(%Z*)%z" do
+    if #values < count then values[#values + 1] = value end
+  end
+  return values
+end
+
+--- The metrics of this host, sorted by name. Each series is { labels = { value, ... }, cells = { ... } }.
+---@return table[] metrics each { name, type, help, labels, buckets, dropped, series }
+function M.read()
+  local list = {}
+  for name, found in pairs(core.metrics_read()) do
+    local metric, keys = core.json_decode(found.about), {}
+    metric.name, metric.dropped, metric.series = name, found.dropped, {}
+    for key in pairs(found.series) do
+      keys[#keys + 1] = key
+    end
+    table.sort(keys)
+    for i, key in ipairs(keys) do
+      metric.series[i] = { labels = split(key, #metric.labels), cells = found.series[key] }
+    end
+    list[#list + 1] = metric
+  end
+  table.sort(list, function(a, b) return a.name < b.name end)
+  return list
+end
+
+return M

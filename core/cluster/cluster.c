@@ -93,7 +93,8 @@ uint32_t cluster_begin_leaving(struct cluster *c, struct pid **pids)
 static bool takes(const struct cluster *c, const struct spawn *s)
 {
     bool of_part = (s->flags & SPAWN_UNIT) || !pid_is_none(s->keeper);
-    return !view_is_draining(&c->view) || of_part || (s->what != SPAWN_SUPERVISOR && !s->path.s);
+    return !view_is_draining(&c->view) || of_part ||
+           (s->what != SPAWN_SUPERVISOR && !s->path.s && !(s->flags & SPAWN_PROBE));
 }
 
 static bool takes_from_others(void *ctx, const struct spawn *s)

@@ -23,6 +23,8 @@ struct cluster_callbacks {
     uint32_t (*thread_count)(void *ctx);
     /* The SHA-256 of this node's behaviour file of that name; false: there is no such file. May be NULL. */
     bool (*behavior_hash)(void *ctx, const char *name, size_t len, uint8_t hash[32]);
+    /* False if this node has no behaviour of that name. NULL: it has all. */
+    bool (*has_behavior)(void *ctx, const char *name, size_t len);
     /* Makes a thread for one process of that behaviour. Returns its index, or an error. `own_thread` names
      * the process afterwards, or none if the thread is not needed. Any thread. NULL: ERR_SIMULATION. */
     int (*add_thread)(void *ctx, const char *name, size_t len, bool hidden);

@@ -285,6 +285,19 @@ static int check_place(struct start_server *s, const struct spawn *spawn, uint32
     return err ? err : placement_supersede(s->placement, &key, false, older);
 }
 
+static void answer_probe(struct start_server *s, struct asker asker, const struct str *name)
+{
+    char message[256 + NODE_ID_MAX + 40];
+    if (name->s && (!s->host->has_behavior || s->host->has_behavior(s->host->ctx, name->s, name->len))) {
+        struct pid by = {0, CANCEL_SLOT, (uint32_t)asker.ref};
+        proc_send_small_reply(s->system, by, asker.pid, asker.ref, NULL, 0);
+        return;
+    }
+    snprintf(message, sizeof message, "there is no behaviour '%.*s' on %s",
+             name->len < 255 ? (int)name->len : 255, name->s ? name->s : "", nodes_self_id(&s->rt->nodes));
+    refuse(s, asker, ERR_NOBEHAVIOR, message);
+}
+
 /* Takes the message. An error ends the session. */
 static int serve(struct start_server *s, uint32_t node, struct msg *m)
 {
@@ -297,6 +310,11 @@ static int serve(struct start_server *s, uint32_t node, struct msg *m)
     if (!err && !s->ports.takes(s->ports.ctx, &spawn))
         err = ERR_NONODE;
     err = err ? err : check_version(s, node, &spawn, &message);
+    if (!err && (spawn.flags & SPAWN_PROBE)) {
+        answer_probe(s, asker, &spawn.name);
+        msg_free(m);
+        return 0;
+    }
     err = err ? err : check_place(s, &spawn, &older);
     if (!err) {
         pthread_mutex_lock(&s->lock);
@@ -363,7 +381,13 @@ int start_local(struct start_server *s, struct thread *from, struct msg **take, 
     uint32_t older = 0;
     struct msg *m = *take;
     int err = spawn_unpack(&s->rt->nodes, m, &spawn);
-    ASSERT(!err); /* this host has packed it */
+    ASSERT(!err);                    /* this host has packed it */
+    if (spawn.flags & SPAWN_PROBE) { /* from a supervisor, so on the system thread */
+        answer_probe(s, (struct asker){m->from, m->ref}, &spawn.name);
+        msg_free(m);
+        *take = NULL;
+        return 0;
+    }
     err = check_place(s, &spawn, &older);
     err = err ? err : reserve(s, own_thread_for(s, from, &spawn), &spawn, &reserved);
     if (!err)

@@ -196,6 +196,15 @@ static bool behavior_hash(void *ctx, const char *name, size_t len, uint8_t hash[
     return behaviors_hash(&host->behaviors, name, len, hash);
 }
 
+static bool has_behavior(void *ctx, const char *name, size_t len)
+{
+    struct host *host = ctx;
+    const struct vm_shared *vm = &host->vm_shared;
+    const struct behavior *found;
+    return (vm->c_behavior_exists && vm->c_behavior_exists(vm->ctx, name, len)) ||
+           behaviors_find(&host->behaviors, name, len, &found) != ERR_NOBEHAVIOR;
+}
+
 static uint32_t thread_count(void *ctx)
 {
     struct host *host = ctx;
@@ -223,6 +232,7 @@ static int new_cluster(struct host *host)
         .ctx = host,
         .thread_count = thread_count,
         .behavior_hash = behavior_hash,
+        .has_behavior = has_behavior,
         .add_thread = add_thread,
         .own_thread = own_thread,
     };

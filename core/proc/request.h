@@ -8,7 +8,7 @@ enum request {
     /* to a supervisor. Its orderly end is MSG_STOP. */
     REQ_START_CHILD = 1, /* child spec (map), or args (array) for simple_one_for_one -> {pid, id} */
     REQ_TERMINATE_CHILD, /* id, or { id=, reason= } -> nil */
-    REQ_RESTART_CHILD,   /* id, or { id=, node= } -> pid */
+    REQ_RESTART_CHILD,   /* id, or { id=, node= } -> pid; { id=, dry_run=true } -> nil if it has a node */
     REQ_CHILDREN,        /* nil or { from=, limit=, status= } -> list of child records */
     REQ_CHILD,           /* id or pid -> child record, with how it ended last, or nil */
     REQ_COUNT_CHILDREN,  /* nil -> { specs, active, supervisors, workers } */
@@ -17,6 +17,7 @@ enum request {
     REQ_STOP_CHILD,      /* id -> nil */
     REQ_RETRY_PENDING,   /* nil -> nil: pending children are tried now */
     REQ_SELECT_NODE,     /* { id=, with=, nodes=, origin= } -> node id: see supervisor/choice.h */
+    REQ_PIN_CHILD,       /* id -> nil: only the node that the child is on has its saved state */
 
     /* to rt->system */
     REQ_CLUSTER_START = 32, /* config map -> node id, once the first exchange is over */

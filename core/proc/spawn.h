@@ -25,6 +25,7 @@ enum spawn_flag {
     SPAWN_FRESH = 32,      /* the behaviour's file is read again if it has changed */
     SPAWN_UNIT = 64,       /* a child of a part, which a draining node starts, too */
     SPAWN_TREE_PART = 128, /* with `keeper`: the part's only child is the spec itself */
+    SPAWN_PROBE = 256, /* for spawn_remote: starts nothing, and replies nil if the node has the behaviour */
 };
 
 struct str {

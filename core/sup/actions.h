@@ -26,6 +26,7 @@ struct sup_failure {
     size_t detail_len;
     bool refused;    /* the node is lost, draining or not connected: another one may take it */
     bool draining;   /* the node said so itself: nothing was started there */
+    bool declined;   /* the node lacks the code or the record: another one may have them */
     bool superseded; /* a newer copy lives; the child waits like one without a node */
     bool own;        /* found by the machine itself: the error is raised as it is, not as a cause */
 };
@@ -56,7 +57,8 @@ enum sup_status {
 /* --- actions --- */
 
 enum sup_action_type {
-    SUP_ASK, /* have the selector function decide, call sup_selected */
+    SUP_ASK,   /* have the selector function decide, call sup_selected */
+    SUP_PROBE, /* ask a node whether it could start the child (as.start), call sup_probed */
     SUP_START,
     SUP_CANCEL, /* the answer to that ASK or START is not wanted any more: end the function or the init */
     SUP_STOP,
@@ -105,7 +107,6 @@ struct sup_select {
     uint64_t token;
     const char *child_id;
     const struct dz_selector *selector;
-    uint32_t excluded; /* not to be shown to a selector function; SUP_NO_NODE: none */
 };
 
 struct sup_start {

@@ -142,6 +142,7 @@ void children_free(struct sup_child *c)
     if (c->unit != NULL)
         free_unit(c->unit);
     children_forget_limit(c);
+    sup_declines_clear(&c->declines);
     sup_blob_clear(&c->stop_with);
     sup_blob_clear(&c->args);
     sup_blob_clear(&c->functions);

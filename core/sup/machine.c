@@ -11,6 +11,7 @@
 #include "sup/requests.h"
 #include "sup/restart.h"
 #include "sup/shutdown.h"
+#include "sup/target.h"
 #include "sup/units.h"
 
 /* --- life --- */
@@ -38,6 +39,7 @@ void sup_new(struct sup **out, struct sup_spec **spec, const struct sup_options 
     s->tokens = options->tokens ? options->tokens : &s->own_tokens;
     map_init(&s->nodes);
     heap_init(&s->timers);
+    heap_node_init(&s->target_timer);
     intensity_init(&s->intensity, s->spec->max_restarts, s->spec->within_ms);
     *out = s;
 }
@@ -68,6 +70,7 @@ void sup_delete(struct sup *s)
     map_fini(&s->by_token);
     map_fini(&s->nodes);
     intensity_fini(&s->intensity);
+    sup_declines_clear(&s->target_declines);
     sup_blob_clear(&s->exit_reason);
     sup_blob_clear(&s->start_error);
     report_free_actions(s);
@@ -282,7 +285,10 @@ void sup_tick(struct sup *s, uint64_t now_ms)
         return;
     while ((due = heap_top(&s->timers)) != NULL && due->key <= s->now_ms) {
         heap_pop(&s->timers);
-        time_is_over(s, container_of(due, struct sup_child, timer));
+        if (due == &s->target_timer)
+            requests_target_found(s, target_overdue(s));
+        else
+            time_is_over(s, container_of(due, struct sup_child, timer));
     }
     s->announced_deadline = TIME_INFINITY;
     pump(s);
@@ -389,9 +395,57 @@ void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t 
         request(s, ENTRY_STOP, requester);
 }
 
+void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len)
+{
+    if (!takes_requests(s, now_ms, requester))
+        return;
+    struct sup_entry *e = request_by_id(s, ENTRY_RESTART_CHILD, requester, id, id_len);
+    if (e != NULL)
+        e->dry_run = true;
+    pump(s);
+}
+
+void sup_pin_child(struct sup *s, const char *id, size_t len)
+{
+    struct sup_child *c = children_find(s, id, len);
+    if (c != NULL && c->phase >= IS_STARTING)
+        c->pinned_to = c->target.local ? SELECTOR_HERE : c->target.node_hash;
+}
+
+static bool is_target_token(const struct sup *s, uint64_t token)
+{
+    return token != 0 && token == s->op.target.token;
+}
+
+enum sup_wait sup_waits_for(const struct sup *s, uint64_t token)
+{
+    if (is_target_token(s, token))
+        return s->op.target.probing ? WAITS_FOR_PROBE : WAITS_FOR_SELECTOR;
+    const struct sup_child *c = map_get(&s->by_token, token);
+    return c == NULL ? WAITS_FOR_NOTHING : c->phase == IS_ASKING ? WAITS_FOR_SELECTOR : WAITS_FOR_START;
+}
+
+bool sup_ask_query(const struct sup *s, uint64_t token, struct selector_query *query)
+{
+    const struct sup_child *c = map_get(&s->by_token, token);
+    if (is_target_token(s, token))
+        *query = place_query(s, s->op.child, &s->target_declines);
+    else if (c != NULL)
+        *query = place_query(s, c, &c->declines);
+    return is_target_token(s, token) || c != NULL;
+}
+
+void sup_probed(struct sup *s, uint64_t now_ms, uint64_t token, const struct sup_failure *failure)
+{
+    if (!enter(s, now_ms) || sup_waits_for(s, token) != WAITS_FOR_PROBE)
+        return;
+    requests_target_found(s, target_probed(s, failure));
+    pump(s);
+}
+
 void sup_sent(struct sup *s, uint64_t token, struct pid starter)
 {
-    struct sup_child *c = map_get(&s->by_token, token);
+    struct sup_child *c = is_target_token(s, token) ? s->op.child : map_get(&s->by_token, token);
     if (c != NULL)
         c->starter = starter;
 }
@@ -401,7 +455,10 @@ void sup_selected(struct sup *s, uint64_t now_ms, uint64_t token, const char *no
 {
     if (!enter(s, now_ms))
         return;
-    on_start_result(s, place_selected(s, token, node_id, failure, failure_len));
+    if (is_target_token(s, token) && !s->op.target.probing)
+        requests_target_found(s, target_selected(s, node_id, failure, failure_len));
+    else
+        on_start_result(s, place_selected(s, token, node_id, failure, failure_len));
     pump(s);
 }
 

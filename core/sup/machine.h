@@ -65,9 +65,12 @@ void sup_end_child(struct sup *s, uint64_t now_ms, uint64_t requester, const cha
 /* Stops it with this reason, one term, and removes its record. */
 void sup_end_child_with(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
                         const uint8_t *reason, size_t len);
-/* `node` (may be NULL): it starts there, whatever its selector says. */
+/* Finds a node, then stops the child and starts it there. Without a node the child is not touched. `node` (may be
+ * NULL) takes the place of the selector. */
 void sup_restart_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
                        const char *node, size_t node_len);
+/* Only the first step of that: the reply says whether there is a node. */
+void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len);
 void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t *reason, size_t len);
 
 /* --- events: placement and starts, named by the token of the action --- */
@@ -78,6 +81,11 @@ void sup_sent(struct sup *s, uint64_t token, struct pid starter);
  * `failure` the cause as one term. */
 void sup_selected(struct sup *s, uint64_t now_ms, uint64_t token, const char *node_id, const uint8_t *failure,
                   size_t failure_len);
+/* Answer to PROBE. `failure`: NULL if the node could start the child. */
+void sup_probed(struct sup *s, uint64_t now_ms, uint64_t token, const struct sup_failure *failure);
+/* The child, or one below it, saves its state on the node where it is starting or running. No other node fits it
+ * from now on. */
+void sup_pin_child(struct sup *s, const char *id, size_t len);
 /* The child that is starting turned out to be a supervisor. It has all the time it needs, unless its spec
  * says how long. */
 void sup_starts_tree(struct sup *s, uint64_t now_ms, const char *id, size_t len);
@@ -102,6 +110,10 @@ void sup_worker_lost(struct sup *s, uint64_t now_ms, const struct pid *pids, siz
 /* The next action to perform, or NULL. */
 const struct sup_action *sup_next_action(struct sup *s);
 
+enum sup_wait { WAITS_FOR_NOTHING, WAITS_FOR_SELECTOR, WAITS_FOR_PROBE, WAITS_FOR_START };
+enum sup_wait sup_waits_for(const struct sup *s, uint64_t token);
+/* The nodes for the selector function of an ASK. False: it has been cancelled. */
+bool sup_ask_query(const struct sup *s, uint64_t token, struct selector_query *query);
 /* The child whose START or ASK has that token. */
 const struct sup_child *sup_starting(const struct sup *s, uint64_t token);
 

@@ -35,7 +35,7 @@ static void ask(struct sup *s, struct sup_child *c)
     children_set_phase(s, c, IS_ASKING);
     set_deadline(s, c, SUP_ASK_MS);
     report_action(s, SUP_ASK)->as.ask =
-        (struct sup_select){c->token, c->id, sup_spec_selector(s->spec, c->spec), c->excluded};
+        (struct sup_select){c->token, c->id, sup_spec_selector(s->spec, c->spec)};
 }
 
 static void cancel(struct sup *s, struct sup_child *c)
@@ -120,7 +120,9 @@ void place_launch(struct sup *s, struct sup_child *c, enum place_how how)
         return;
     }
     c->refusals = 0;
-    if (how == PLACE_SELECT || c->lost || c->at.node == SUP_NO_NODE) {
+    if (how != PLACE_ELSEWHERE)
+        sup_declines_clear(&c->declines);
+    if (how != PLACE_SAME_NODE || c->lost || c->at.node == SUP_NO_NODE) {
         select_node(s, c);
         return;
     }
@@ -194,23 +196,36 @@ static void build_function(struct build *b, const char *function_at)
     build_kstring(b, "field", function_at);
 }
 
-/* The result of a selection without a node. The failure's detail has the cause and each node's reason; for
- * invalid_spec also where the function stands. */
-static struct start_result no_node(struct sup *s, struct sup_child *c, const struct selector_query *q,
-                                   int code, const char *text, const uint8_t *term, size_t len)
+/* True if the child runs, and its spec or its saved state allow no other node. */
+static bool is_pinned(const struct sup *s, const struct sup_child *c)
+{
+    const struct dz_selector *selector = sup_spec_selector(s->spec, c->spec);
+    if (!child_has_process(c))
+        return false;
+    if (selector->kind == SELECT_NODE && hash_id(selector->name) == c->at.node_hash)
+        return true;
+    return c->pinned_to != 0 ||
+           (c->at.local && (selector->kind == SELECT_LOCAL || c->spec->function_at != NULL));
+}
+
+/* The detail has the cause and each node's reason; for invalid_spec also where the function stands. */
+const struct sup_failure *place_no_node(struct sup *s, const struct sup_child *c,
+                                        const struct selector_query *q, int code, const char *text,
+                                        const uint8_t *term, size_t len)
 {
     char nodes[NODES_TEXT];
     struct buf buf;
     struct build b;
-    bool stays = code == ERR_SPEC;
-    give_up_start(s, c);
+    bool stays = code == ERR_SPEC, pinned = is_pinned(s, c);
     buf_init(&buf);
     build_init(&b, &buf);
     selector_explain(q, nodes, sizeof nodes);
-    build_map(&b, stays ? 4 : 2);
+    build_map(&b, (stays ? 4 : 2) + pinned);
     build_kstring(&b, "nodes", nodes);
     if (stays)
         build_function(&b, c->spec->function_at);
+    if (pinned)
+        build_kbool(&b, "pinned", true);
     if (term != NULL)
         build_kraw(&b, "cause", term, len);
     else
@@ -220,7 +235,30 @@ static struct start_result no_node(struct sup *s, struct sup_child *c, const str
     if (build_done(&b) == OK)
         failure->detail = report_keep(s, buf_detach(&buf, &failure->detail_len));
     buf_fini(&buf);
-    return (struct start_result){c, OUTCOME_NO_NODE, failure};
+    return failure;
+}
+
+/* True if nobody waits for the start, so that a child without a node becomes pending. */
+static bool is_replacing(const struct sup *s)
+{
+    return s->op.kind == OP_RESTART || s->op.kind == OP_RESTART_GROUP || s->op.kind == OP_RESTORE;
+}
+
+/* Ends a start for which no node is left. If nodes have declined, the first one's reason is the cause. */
+static struct start_result no_node(struct sup *s, struct sup_child *c, const struct selector_query *q,
+                                   int code, const char *text, const uint8_t *term, size_t len)
+{
+    const struct declines *d = &c->declines;
+    give_up_start(s, c);
+    if (d->set == NULL)
+        return (struct start_result){c, OUTCOME_NO_NODE, place_no_node(s, c, q, code, text, term, len)};
+    struct sup_failure *failure = report_keep(s, zalloc_must(1, sizeof *failure));
+    *failure = (struct sup_failure){.code = d->code,
+                                    .detail = report_keep_copy(s, &d->detail),
+                                    .detail_len = d->detail.len,
+                                    .declined = true};
+    sup_declines_clear(&c->declines);
+    return (struct start_result){c, is_replacing(s) ? OUTCOME_NO_NODE : OUTCOME_FAILED, failure};
 }
 
 static void chosen(struct sup *s, struct sup_child *c, const struct candidate *node)
@@ -229,21 +267,24 @@ static void chosen(struct sup *s, struct sup_child *c, const struct candidate *n
     start_or_throttle(s, c);
 }
 
-static struct selector_query query_of(const struct sup *s, const struct sup_child *c)
+struct selector_query place_query(const struct sup *s, const struct sup_child *c,
+                                  const struct declines *declines)
 {
-    struct selector_query q = {
-        .child_id = c->id, .excluded = c->excluded, .local_only = c->spec->function_at != NULL};
+    struct selector_query q = {.child_id = c->id,
+                               .excluded = c->excluded,
+                               .declined = declines->set,
+                               .pinned_to = c->pinned_to,
+                               .local_only = c->spec->function_at != NULL};
     q.count = s->candidates->get(s->candidates, &q.nodes);
     return q;
 }
 
 static const struct start_result undecided;
 
-/* Checks the node that restart_child was given. */
-static int choose_given(const struct selector_query *q, uint64_t to, size_t *at, const char **cause)
+int place_check_node(const struct selector_query *q, uint64_t hash, size_t *at, const char **cause)
 {
     size_t i = 0;
-    while (i < q->count && hash_id(q->nodes[i].id) != to)
+    while (i < q->count && hash_id(q->nodes[i].id) != hash)
         i++;
     return selector_check_answer(q, i < q->count ? q->nodes[i].id : "?", at, cause);
 }
@@ -253,11 +294,13 @@ struct start_result place_select(struct sup *s)
     struct sup_child *c = list_entry(list_pop_front(&s->selecting), struct sup_child, todo);
     const char *cause = NULL;
     size_t at = 0;
-    struct selector_query q = query_of(s, c);
-    uint64_t to = s->op.kind == OP_RESTART_CHILD && s->op.child == c ? s->op.to : 0;
-    int verdict = to ? choose_given(&q, to, &at, &cause)
-                     : selector_choose(sup_spec_selector(s->spec, c->spec), &q, &s->round_robin,
-                                       sup_random(s), &at, &cause);
+    struct selector_query q = place_query(s, c, &c->declines);
+    /* restart_child has found a node already. If that no longer fits, the selector may choose another. */
+    bool found = s->op.kind == OP_RESTART_CHILD;
+    int verdict = found ? place_check_node(&q, s->op.target.found, &at, &cause) : ERR_NONODE;
+    if (verdict != OK && !(found && s->op.target.to != 0))
+        verdict = selector_choose(sup_spec_selector(s->spec, c->spec), &q, &s->round_robin, sup_random(s),
+                                  &at, &cause);
     if (verdict == SELECTOR_ASK)
         ask(s, c);
     else if (verdict == OK)
@@ -275,7 +318,7 @@ struct start_result place_selected(struct sup *s, uint64_t token, const char *no
     size_t at = 0;
     if (c == NULL || c->phase != IS_ASKING)
         return undecided;
-    struct selector_query q = query_of(s, c);
+    struct selector_query q = place_query(s, c, &c->declines);
     if (node_id == NULL && failure != NULL)
         return no_node(s, c, &q, ERR_NONODE, NULL, failure, failure_len);
     int verdict = selector_check_answer(&q, node_id, &at, &cause);
@@ -318,21 +361,26 @@ struct start_result place_started(struct sup *s, uint64_t token, const struct su
     children_attach(s, c, started);
     children_set_status(s, c, CHILD_RUNNING);
     sup_blob_clear(&c->failure);
+    if (!c->too_old) /* else this node may still turn out to be too old, as well */
+        sup_declines_clear(&c->declines);
     return (struct start_result){c, OUTCOME_UP, NULL};
 }
 
-/* Decides what comes of a failed start that has left no process. Where the node is lost, draining or not
- * connected, another one is chosen. */
+/* Decides what comes of a failed start that has left no process. Where the node declines the child, or is
+ * lost, draining or not connected, another one is chosen. */
 static struct start_result failed(struct sup *s, struct sup_child *c, const struct sup_failure *failure)
 {
-    bool replacing = s->op.kind == OP_RESTART || s->op.kind == OP_RESTART_GROUP || s->op.kind == OP_RESTORE;
+    bool refused = failure->draining || (failure->refused && is_replacing(s));
     c->late = NULL;
-    if (c->unit != NULL || (!failure->draining && !(failure->refused && replacing)))
+    if (c->unit != NULL || !(refused || failure->declined))
         return (struct start_result){c, OUTCOME_FAILED, failure};
-    if (c->refusals == SUP_REFUSALS_MAX)
+    if (failure->declined) {
+        sup_declines_add(&c->declines, c->target.node, failure);
+    } else if (c->refusals++ < SUP_REFUSALS_MAX) {
+        c->excluded = c->target.node;
+    } else {
         return (struct start_result){c, OUTCOME_NO_NODE, failure};
-    c->refusals++;
-    c->excluded = c->target.node;
+    }
     begin_start(s, c);
     select_node(s, c);
     return undecided;
@@ -364,7 +412,7 @@ struct start_result place_overdue(struct sup *s, struct sup_child *c)
 {
     cancel(s, c);
     if (c->phase == IS_ASKING) {
-        struct selector_query q = query_of(s, c);
+        struct selector_query q = place_query(s, c, &c->declines);
         return no_node(s, c, &q, ERR_NONODE, SUP_ASK_OVERDUE, NULL, 0);
     }
     c->late = &too_late;

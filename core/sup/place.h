@@ -6,7 +6,11 @@
 
 #include "sup/state.h"
 
-enum place_how { PLACE_SAME_NODE, PLACE_SELECT };
+enum place_how {
+    PLACE_SAME_NODE,
+    PLACE_SELECT,
+    PLACE_ELSEWHERE, /* selects among the nodes that have not declined the child yet */
+};
 void place_launch(struct sup *s, struct sup_child *c, enum place_how how);
 /* Breaks a start off. False: it is over. True: START was out, and its answer is still to come. */
 bool place_break_off(struct sup *s, struct sup_child *c);
@@ -14,6 +18,16 @@ bool place_break_off(struct sup *s, struct sup_child *c);
 void place_abandon(struct sup *s, struct sup_child *c);
 /* Children that wait for their turn on a lost node select another one. */
 void place_release_throttled(struct sup *s, struct sup_node *n);
+
+/* The nodes as this child's selector sees them. Valid until the next event. */
+struct selector_query place_query(const struct sup *s, const struct sup_child *c,
+                                  const struct declines *declines);
+/* selector_check_answer for the node whose id has this hash. */
+int place_check_node(const struct selector_query *q, uint64_t hash, size_t *at, const char **cause);
+/* The failure of a selection without a node. The cause is `term`, or else `text`. Valid like an action. */
+const struct sup_failure *place_no_node(struct sup *s, const struct sup_child *c,
+                                        const struct selector_query *q, int code, const char *text,
+                                        const uint8_t *term, size_t len);
 
 /* Each returns the result of the start, if that is decided now. */
 

@@ -194,7 +194,7 @@ void report_pending(struct sup *s, struct sup_child *c, const struct sup_failure
     if (failure->detail != NULL && read_find(failure->detail, failure->detail_len, "cause", &cause)) {
         term_reason_text(cause.at, (size_t)(cause.end - cause.at), text, sizeof text);
         reason = report_keep_text(s, text);
-    } else if (failure->code == ERR_SUPERSEDED && failure->detail != NULL) {
+    } else if ((failure->code == ERR_SUPERSEDED || failure->declined) && failure->detail != NULL) {
         term_reason_text(failure->detail, failure->detail_len, text, sizeof text);
         reason = report_keep_text(s, text);
     }

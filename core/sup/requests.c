@@ -12,6 +12,7 @@
 #include "sup/place.h"
 #include "sup/report.h"
 #include "sup/restart.h"
+#include "sup/target.h"
 
 static bool keeps_group_waiting(const struct sup *s, const struct sup_child *c)
 {
@@ -31,11 +32,31 @@ static void end_request(struct sup *s, struct sup_child *next)
 void requests_start_again(struct sup *s, struct sup_child *c)
 {
     /* This start is a person's: earlier crashes and losses no longer count. */
-    c->lost = c->superseded = false;
+    c->lost = c->superseded = c->too_old = false;
     c->backoff_step = c->superseded_step = 0;
     children_forget_limit(c);
     children_set_status(s, c, CHILD_STARTING);
     place_launch(s, c, PLACE_SELECT);
+}
+
+void requests_target_found(struct sup *s, struct start_result r)
+{
+    struct sup_child *c = r.child;
+    if (c == NULL)
+        return;
+    if (s->op.target.dry_run)
+        s->round_robin = s->op.target.round_robin;
+    if (r.outcome != OUTCOME_UP) {
+        report_start_failed(s, s->op.requester, c, r.failure);
+        sup_op_end(s);
+    } else if (s->op.target.dry_run) {
+        report_ok(s, s->op.requester);
+        sup_op_end(s);
+    } else {
+        s->op.resume = keeps_group_waiting(s, c);
+        if (!children_stop_for_op(s, c))
+            requests_start_again(s, c);
+    }
 }
 
 static void restart(struct sup *s, const struct sup_entry *e, struct sup_child *c)
@@ -43,10 +64,8 @@ static void restart(struct sup *s, const struct sup_entry *e, struct sup_child *
     sup_op_begin(s, OP_RESTART_CHILD);
     s->op.requester = e->requester;
     s->op.child = c;
-    s->op.to = e->to;
-    s->op.resume = keeps_group_waiting(s, c);
-    if (!children_stop_for_op(s, c))
-        requests_start_again(s, c);
+    s->op.target = (struct sup_target){.to = e->to, .dry_run = e->dry_run, .round_robin = s->round_robin};
+    requests_target_found(s, target_begin(s));
 }
 
 /* --- start_child --- */

@@ -20,6 +20,8 @@ void requests_handle_start(struct sup *s, struct sup_entry *e);
 bool requests_joins_restore(const struct sup *s, const struct sup_entry *e);
 void requests_handle_terminate(struct sup *s, struct sup_entry *e);
 void requests_handle_restart(struct sup *s, struct sup_entry *e);
+/* Goes on with restart_child after a step of its search for a node (target.h). */
+void requests_target_found(struct sup *s, struct start_result r);
 void requests_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                       const struct sup_failure *failure);
 

@@ -74,6 +74,22 @@ static void wait_for_rival(struct sup *s, struct sup_child *c)
     wait_for_node(s, c, &superseded);
 }
 
+/* The child's record is too new for the code on its node. Other nodes may have been updated already. */
+static void try_elsewhere(struct sup *s, struct sup_child *c)
+{
+    const struct sup_failure too_old = {
+        .code = ERR_INITFAILED, .detail = c->end.data, .detail_len = c->end.len};
+    if (c->spec->restart == TEMPORARY) {
+        stay_ended(s, c);
+        return;
+    }
+    sup_declines_add(&c->declines, c->at.node, &too_old);
+    sup_op_begin(s, OP_RESTART);
+    s->op.under_way = 1;
+    children_set_status(s, c, CHILD_RESTARTING);
+    place_launch(s, c, PLACE_ELSEWHERE);
+}
+
 void restart_after(struct sup *s, struct sup_child *c, uint64_t delay_ms)
 {
     if (scope_of(s) != SCOPE_SELF)
@@ -135,10 +151,14 @@ void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how)
 {
     children_set_phase(s, c, IS_IDLE);
     c->durable = how & SUP_DURABLE;
-    if ((how & SUP_SUPERSEDED) && c->unit == NULL) {
+    c->too_old = c->unit == NULL && strategy_reason_is_too_old(c->end.data, c->end.len);
+    if (c->too_old || ((how & SUP_SUPERSEDED) && c->unit == NULL)) {
         if (s->now_ms - c->started_ms >= SUP_PENDING_MAX_MS)
             c->superseded_step = 0;
-        wait_for_rival(s, c);
+        if (c->too_old)
+            try_elsewhere(s, c);
+        else
+            wait_for_rival(s, c);
         return;
     }
     if (!strategy_restarts(c->spec->restart, c->end.data, c->end.len) || (c->unit && leaves_part(&c->end))) {
@@ -205,7 +225,7 @@ static void wait_for_node(struct sup *s, struct sup_child *c, const struct sup_f
 {
     static const struct backoff usual = {SUP_PENDING_INITIAL_MS, SUP_PENDING_MAX_MS, 2.0, 0.1, 0};
     const struct backoff *b = c->spec->backoff.initial_ms > 0 ? &c->spec->backoff : &usual;
-    uint32_t step = c->superseded ? c->superseded_step++ : c->unplaced_step;
+    uint32_t step = c->superseded || c->too_old ? c->superseded_step++ : c->unplaced_step;
     uint64_t delay_ms = backoff_delay(b, step, sup_random(s));
     children_set_phase(s, c, IS_UNPLACED);
     children_set_status(s, c, CHILD_PENDING);

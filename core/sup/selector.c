@@ -8,10 +8,25 @@
 
 #define NOBODY SIZE_MAX
 
+static bool has_declined(const struct selector_query *q, const struct candidate *c)
+{
+    for (uint32_t i = 0; q->declined != NULL && i < q->declined->count; i++)
+        if (q->declined->nodes[i] == c->node)
+            return true;
+    return false;
+}
+
+static bool lacks_state(const struct selector_query *q, const struct candidate *c)
+{
+    return q->pinned_to != 0 &&
+           q->pinned_to != (c->local ? SELECTOR_HERE : selector_hash(c->id, strlen(c->id)));
+}
+
 bool selector_fits(const struct selector_query *q, size_t i)
 {
     const struct candidate *c = &q->nodes[i];
-    return c->connected && !c->draining && c->node != q->excluded && (c->local || !q->local_only);
+    return c->connected && !c->draining && c->node != q->excluded && (c->local || !q->local_only) &&
+           !has_declined(q, c) && !lacks_state(q, c);
 }
 
 static size_t local_node(const struct selector_query *q)
@@ -75,7 +90,9 @@ static const char *why_not(const struct selector_query *q, size_t i)
         return "the node is excluded";
     if (c->draining)
         return "the node is draining";
-    return stays_here;
+    if (has_declined(q, c))
+        return "the node cannot run this child";
+    return lacks_state(q, c) ? "the child's saved state is on another node" : stays_here;
 }
 
 static int verdict(size_t found, const char *cause_if_none, size_t *chosen, const char **cause)

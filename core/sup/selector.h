@@ -46,12 +46,22 @@ struct sup_nodes {
     size_t (*get)(struct sup_nodes *nodes, const struct candidate **out);
 };
 
+/* Stands for this node in `pinned_to`, because its id changes when it joins or leaves a cluster. */
+#define SELECTOR_HERE 1u
+
+struct node_set {
+    uint32_t count;
+    uint32_t nodes[]; /* indexes */
+};
+
 struct selector_query {
     const struct candidate *nodes;
     size_t count;
-    const char *child_id; /* for SELECT_HASH */
-    uint32_t excluded;    /* index of a node that may not be chosen, SUP_NO_NODE: none */
-    bool local_only;      /* the spec holds functions: only this host can run it */
+    const char *child_id;            /* for SELECT_HASH */
+    uint32_t excluded;               /* index of a node that may not be chosen, SUP_NO_NODE: none */
+    const struct node_set *declined; /* nodes that cannot run this child; may be NULL */
+    uint64_t pinned_to; /* selector_hash of the only node that has the child's saved state; 0: none */
+    bool local_only;    /* the spec holds functions: only this host can run it */
 };
 
 /* FNV-1a of an id. */

@@ -10,6 +10,7 @@
 #include "sup/children.h"
 #include "sup/place.h"
 #include "sup/report.h"
+#include "sup/target.h"
 
 static bool stops_all_at_once(const struct sup *s)
 {
@@ -189,6 +190,7 @@ static bool begin(struct sup *s, const uint8_t *reason, size_t len)
     sup_reason_set(&s->exit_reason, reason, len);
     s->phase = PHASE_STOPPING;
     refuse_queue(s);
+    target_cancel(s);
     break_off_starts(s);
     while (list_pop_front(&s->op.todo) != NULL) {
     }

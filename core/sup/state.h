@@ -1,4 +1,4 @@
-/* state.h - the state of a supervisor's machine, shared by its parts: machine, units, requests, loss, restart, shutdown, place,
+/* state.h - the state of a supervisor's machine, shared by its parts: machine, units, requests, target, loss, restart, shutdown, place,
  * children, report; each uses only those that stand behind it.
  * Owns:    see each struct.
  * Threads: one at a time.
@@ -45,6 +45,13 @@ enum stop_reason {
     STOP_AND_REMOVE, /* terminate_child */
     STOP_AND_HOLD,   /* stop_child */
     STOP_GIVEN_UP,   /* a part has exceeded its intensity; `failure` has the reason for the keeper */
+};
+
+/* The nodes that cannot run a child, and the first one's reason. */
+struct declines {
+    struct node_set *set; /* NULL: none */
+    int code;
+    struct sup_blob detail;
 };
 
 /* The request that a part is serving for a child. */
@@ -128,13 +135,17 @@ struct sup_child {
     uint32_t excluded;              /* a node that is not to be selected */
     uint32_t refusals;              /* nodes that did not take it since it was launched */
 
+    struct declines declines;
+    uint64_t pinned_to; /* as in selector_query */
+
+    bool too_old;    /* its last process found a record of a newer version, so its node has declined */
     bool end_told;   /* an event has told what followed the last end */
     bool lost;       /* the last end was its node's loss */
     bool superseded; /* a newer copy lives elsewhere: the child is asked for on its old node */
     bool ensured;    /* ensure_child started it, so it is recorded */
     uint32_t backoff_step;
     uint32_t unplaced_step;   /* 0: child_pending has not been told */
-    uint32_t superseded_step; /* the same over short lives in between */
+    uint32_t superseded_step; /* the same for a superseded or too old child, over its short lives */
     uint32_t restart_count;
     uint64_t started_ms;
     uint64_t down_ms; /* the beginning of its last outage */
@@ -178,7 +189,8 @@ struct sup_entry {
     struct sup_child *child; /* EXIT; WORKER_LOSS: the one in a turn, or NULL */
     unsigned how;            /* EXIT: enum sup_how */
     struct list lost;        /* losses: sup_child.group */
-    uint64_t to;             /* RESTART_CHILD: as in sup_op */
+    uint64_t to;             /* RESTART_CHILD: as in sup_target */
+    bool dry_run;            /* RESTART_CHILD: only checks that there is a node */
 };
 
 enum sup_op_kind {
@@ -193,6 +205,17 @@ enum sup_op_kind {
     OP_SHUTDOWN,
 };
 
+/* restart_child's search for a node (target.c). */
+struct sup_target {
+    uint64_t to;    /* the hash of the node that the requester named; 0: the selector decides */
+    uint64_t found; /* the hash of the result */
+    uint32_t node;  /* the one that is being probed */
+    uint64_t token; /* of the ASK or PROBE that is out; 0: none */
+    bool probing;
+    bool dry_run;
+    uint64_t round_robin; /* before the search */
+};
+
 struct sup_op {
     enum sup_op_kind kind;
     uint64_t requester;
@@ -202,7 +225,7 @@ struct sup_op {
     struct sup_child *last;    /* RESTART_GROUP: where stopping ends; NULL: all */
     bool starting;             /* RESTART_GROUP: the second half */
     uint64_t delay_ms;         /* RESTART_GROUP: between the halves */
-    uint64_t to;               /* RESTART_CHILD: the hash of the node it moves to; 0: the selector decides */
+    struct sup_target target;  /* RESTART_CHILD */
     bool resume;               /* a group restart goes on afterwards, which this child kept waiting */
     struct list todo;          /* RESTART */
     uint32_t under_way;        /* RESTART, RESTORE: starts */
@@ -238,6 +261,8 @@ struct sup {
     struct list queue;
     bool node_up_queued;
     struct sup_op op;
+    struct heap_node target_timer; /* in `timers`: the deadline of op.target.token */
+    struct declines target_declines;
 
     uint64_t next_seq;
     _Atomic uint64_t *tokens; /* the next one */
@@ -293,6 +318,8 @@ bool sup_blob_is(const struct sup_blob *b, const char *text);
 /* Sets a reason; without memory it becomes "out_of_memory". */
 void sup_reason_set(struct sup_blob *b, const uint8_t *data, size_t len);
 void sup_reason_text(struct sup_blob *b, const char *text);
+void sup_declines_add(struct declines *d, uint32_t node, const struct sup_failure *failure);
+void sup_declines_clear(struct declines *d);
 /* Why a start failed. */
 void sup_reason_failure(struct sup_blob *b, const struct sup_failure *failure);
 

@@ -34,6 +34,8 @@
 /* How long a selector function may take. */
 #define SUP_ASK_MS      1000u
 #define SUP_ASK_OVERDUE "the selector did not answer within 1 s"
+/* How long a node may take to say whether it has a behaviour. */
+#define SUP_PROBE_MS 5000u
 /* The deepest nesting of supervisors. Specs that are functions could name each other without end, and the
  * errors on the way back, one inside the other, have to fit into a term. */
 #define SUP_LEVELS_MAX 60u

@@ -164,6 +164,10 @@ void units_handle_restart(struct sup *s, const struct sup_entry *e)
     struct sup_child *c = find_or_refuse(s, e);
     if (c == NULL)
         return;
+    if (e->dry_run) {
+        report_ok(s, e->requester);
+        return;
+    }
     c->unit->job = JOB_RESTART_CHILD;
     c->unit->requester = e->requester;
     if (child_has_process(c))

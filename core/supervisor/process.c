@@ -204,6 +204,9 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
     case SUP_ASK:
         starts_ask(t, s, &a->as.ask);
         break;
+    case SUP_PROBE:
+        starts_probe(t, s, &a->as.start);
+        break;
     case SUP_START:
         starts_start(t, s, &a->as.start);
         break;
@@ -358,6 +361,11 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);
         return;
     }
+    if (m->code == REQ_PIN_CHILD && id_of(m, &id, &len)) {
+        sup_pin_child(s->sup, id, len);
+        proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);
+        return;
+    }
     if (m->code == REQ_SELECT_NODE) {
         choice_request(t, s, m);
         return;
@@ -380,7 +388,10 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         return;
     }
     read_find_string(m->data, m->len, "node", &node, &node_len);
-    sup_restart_child(s->sup, now, keep_request(s, m), id, len, node, node_len);
+    if (read_find(m->data, m->len, "dry_run", &(struct read){0}))
+        sup_check_restart(s->sup, now, keep_request(s, m), id, len);
+    else
+        sup_restart_child(s->sup, now, keep_request(s, m), id, len, node, node_len);
 }
 
 static void on_tick(struct thread *t, struct supervisor *s, uint64_t now)

@@ -142,11 +142,20 @@ static int send_start(struct thread *t, struct supervisor *s, const struct sup_s
     return err;
 }
 
+/* The hash of the behaviour's file, which another node compares with its own; absent if there is none. */
+static struct str hash_for(const struct supervisor *s, const struct sup_start *start, uint8_t hash[32])
+{
+    const struct place_ports *ports = &s->driver->ports;
+    const char *name = start->spec->what;
+    bool known = name && ports->behavior_hash && !nodes_is_self(&s->driver->rt->nodes, start->node) &&
+                 ports->behavior_hash(ports->ctx, name, strlen(name), hash);
+    return known ? (struct str){(const char *)hash, 32} : (struct str){NULL, 0};
+}
+
 static int build_and_send(struct thread *t, struct supervisor *s, const struct sup_start *start,
                           struct pid *starter)
 {
     const struct child_spec *c = start->spec;
-    struct place_ports *ports = &s->driver->ports;
     struct buf function, path, epoch;
     uint8_t hash[32];
     struct spawn spawn = {
@@ -168,9 +177,7 @@ static int build_and_send(struct thread *t, struct supervisor *s, const struct s
     err = err ? err : child_path(s, start, &path, &epoch);
     spawn.path = (struct str){(const char *)path.data, path.len};
     spawn.epoch = (struct str){(const char *)epoch.data, epoch.len};
-    if (c->what && ports->behavior_hash && !nodes_is_self(&t->rt->nodes, start->node) &&
-        ports->behavior_hash(ports->ctx, c->what, strlen(c->what), hash))
-        spawn.hash = (struct str){(const char *)hash, sizeof hash};
+    spawn.hash = hash_for(s, start, hash);
     if (!err)
         err = send_start(t, s, start, &spawn, starter);
     buf_fini(&function);
@@ -202,6 +209,30 @@ void starts_start(struct thread *t, struct supervisor *s, const struct sup_start
         fail_unsent(t, s, start->token, err,
                     stays ? "own_worker: a table behaviour stays on its worker" : NULL);
     sup_sent(s->sup, start->token, starter);
+}
+
+void starts_probe(struct thread *t, struct supervisor *s, const struct sup_start *probe)
+{
+    const struct ports *ports = &t->rt->ports;
+    const struct nodes *nodes = &t->rt->nodes;
+    const char *id =
+        nodes_is_self(nodes, probe->node) ? nodes_self_id(nodes) : nodes_get(nodes, probe->node)->id;
+    uint8_t hash[32];
+    struct spawn spawn = {.flags = SPAWN_PROBE,
+                          .name = str_of(probe->spec->what),
+                          .hash = hash_for(s, probe, hash),
+                          .timeout_ms = probe->timeout_ms,
+                          .parent = supervisor_pid(s)};
+    struct msg *m = spawn_pack(nodes, &spawn);
+    int err = m ? ERR_NOCONNECTION : ERR_NOMEM;
+    if (m && ports->spawn_remote) {
+        m->from = supervisor_pid(s);
+        m->ref = probe->token;
+        err = ports->spawn_remote(ports->remote, t, id, strlen(id), &m, &(struct pid){0});
+    }
+    msg_free(m);
+    if (err)
+        fail_unsent(t, s, probe->token, err, NULL);
 }
 
 /* A supervisor on this node stops in order what it has started. */
@@ -283,8 +314,10 @@ struct pid starts_run_selector(struct thread *t, struct supervisor *s, const str
 
 void starts_ask(struct thread *t, struct supervisor *s, const struct sup_select *select)
 {
-    struct selector_query q = {.child_id = select->child_id, .excluded = select->excluded};
-    q.count = s->driver->nodes.get(&s->driver->nodes, &q.nodes);
+    struct selector_query q;
+    if (!sup_ask_query(s->sup, select->token, &q))
+        return;
+    q.local_only = false; /* choosing another node for a spec with functions is an error that says so */
     sup_sent(s->sup, select->token, starts_run_selector(t, s, select->selector, &q, select->token));
 }
 
@@ -393,19 +426,20 @@ static bool ran_out_of_time(const struct sup_child *c, const struct msg *m)
     return c->late && (says(m, "reason", "killed") || !returns_process(c));
 }
 
-/* True when the child, or one below it, is durable and its record is not on that node: see durable.lua. */
-static bool misses_its_store(const uint8_t *error, size_t len)
+/* True if the error, or a cause of it, means that another node might run the child. */
+static bool is_declined(const uint8_t *error, size_t len)
 {
     struct read r;
-    const char *field;
-    size_t field_len;
-    while (error && read_find(error, len, "cause", &r)) {
-        error = r.at;
-        len = (size_t)(r.end - r.at);
+    bool declined = false;
+    while (error && !declined) {
+        if (strategy_reason_is_too_old(error, len))
+            return true;
+        if (read_find(error, len, "declined", &r))
+            (void)read_bool(&r, &declined);
+        error = read_find(error, len, "cause", &r) ? r.at : NULL;
+        len = error ? (size_t)(r.end - r.at) : 0;
     }
-    return error && read_find(error, len, "durable", &r) &&
-           read_find_string(error, len, "field", &field, &field_len) && field_len == 5 &&
-           memcmp(field, "store", 5) == 0;
+    return declined;
 }
 
 static void start_failed(struct supervisor *s, const struct sup_child *c, const struct msg *m)
@@ -433,7 +467,7 @@ static void start_failed(struct supervisor *s, const struct sup_child *c, const 
         read_skip(&reason, NULL, NULL);
         failure.detail_len = (size_t)(reason.at - failure.detail);
     }
-    failure.refused = failure.refused || misses_its_store(failure.detail, failure.detail_len);
+    failure.declined = failure.code == ERR_NOBEHAVIOR || is_declined(failure.detail, failure.detail_len);
     /* The node has a newer copy of this child, so there is a newer supervisor of this name, and this one
      * ends. A child that was superseded before only asks whether that copy still lives. */
     if (failure.code == ERR_SUPERSEDED && !c->superseded && !sup_is_part(s->sup)) {
@@ -536,16 +570,25 @@ static void start_succeeded(struct thread *t, struct supervisor *s, const struct
 
 void starts_answered(struct thread *t, struct supervisor *s, const struct msg *m)
 {
-    const struct sup_child *c = sup_starting(s->sup, m->ref);
-    if (!c)
-        return;
-    if (c->phase == IS_ASKING)
+    bool failed = m->flags & MSG_FAILED;
+    switch (sup_waits_for(s->sup, m->ref)) {
+    case WAITS_FOR_NOTHING:
+        break;
+    case WAITS_FOR_SELECTOR:
         ask_answered(s, m);
-    else if (!(m->flags & MSG_FAILED))
-        start_succeeded(t, s, c, m);
-    else {
+        break;
+    case WAITS_FOR_PROBE:
+        sup_probed(s->sup, supervisor_now(s), m->ref,
+                   failed ? &(struct sup_failure){.code = code_of(m), .detail = m->data, .detail_len = m->len}
+                          : NULL);
+        break;
+    case WAITS_FOR_START:
+        if (!failed) {
+            start_succeeded(t, s, sup_starting(s->sup, m->ref), m);
+            break;
+        }
         msg_free(take_end(s, m->from));
-        start_failed(s, c, m);
+        start_failed(s, sup_starting(s->sup, m->ref), m);
     }
 }
 

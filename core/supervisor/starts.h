@@ -6,6 +6,8 @@
 #include "supervisor/supervisor.h"
 
 void starts_start(struct thread *t, struct supervisor *s, const struct sup_start *start);
+/* Asks a node whether it has the behaviour. Nothing is started. */
+void starts_probe(struct thread *t, struct supervisor *s, const struct sup_start *probe);
 /* The selector function runs in a process of its own. */
 void starts_ask(struct thread *t, struct supervisor *s, const struct sup_select *select);
 /* Runs a selector function over the nodes that fit. Its result comes as a REPLY with the ref `token`. Returns its

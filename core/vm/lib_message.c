@@ -347,6 +347,7 @@ static const struct {
     REQUEST(RETRY_PENDING, "a retry of pending children"),
     REQUEST(STOP_CHILD, "supervisor.stop_child"),
     REQUEST(SELECT_NODE, "a node selection"),
+    REQUEST(PIN_CHILD, "request"),
     REQUEST(CLUSTER_START, "cluster.start"),
     REQUEST(CLUSTER_STOP, "cluster.stop"),
     REQUEST(CLUSTER_NODES, "cluster.nodes"),

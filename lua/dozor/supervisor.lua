@@ -273,7 +273,10 @@ function M.stop_child(sup, id)
   if trouble then raise_unavailable(id, "is stopped; that is saved when the store works again", trouble) end
 end
 
---- Stops the child if it runs, selects a node again and starts it there. Does not consume restart intensity.
+--- Selects a node again, stops the child if it runs, and starts it there. Does not consume restart intensity.
+--- Raises `no_available_node`, and leaves the child as it is, if no node fits: one that is unknown, draining,
+--- lacks the behaviour or the saved state, or cannot run a spec with functions does not. That error has
+--- `pinned = true` if the child may run only where it is.
 ---@param sup dozor.Dest
 ---@param id string
 ---@param node? string the node it is to start on, whatever its selector says

@@ -154,7 +154,8 @@ function on_b(nodes) for _, node in ipairs(nodes) do if node.name == "b" then re
 dozor.supervisor.start { name = "tied", node_selector = on_b, children = { { id = "x", behavior = "meter" }, { id = "y", behavior = "meter" } } }
 LUA
   run 1 "$dozor" drain b
-  expect err "dozor undrain b; dozor start tied/x"
+  expect out "2 children left running: the selector returned nil"
+  run 0 "$dozor" call tied/x x
   run 0 "$dozor" call tied/y x
   run 0 "$dozor" undrain b
   run 1 "$dozor" drain a # its script has started the supervisors
@@ -289,9 +290,10 @@ a_child_that_waits_for_a_node_goes_on_waiting_after_a_restart() {
 on_b = { node = "b@127.0.0.1:$((port + 1))" }
 dozor.supervisor.start { name = "tied", node_selector = on_b, children = { { id = "x", behavior = "meter" } } }
 LUA
-  run 1 "$dozor" drain b
-  run 2 "$dozor" restart tied/x --node b
-  expect err "tied/x is left running: it may run on b only"
+  run 0 "$dozor" drain b
+  expect out "b  runs only children that are pinned to it"
+  run 1 "$dozor" restart tied/x --node b
+  expect err "tied/x is left running: it may run only where it is"
   echo "-- changed" >>"$work/behaviors/meter.lua"
   run 2 "$dozor" reload meter --node b
   expect err "tied/x would not start again"
@@ -307,7 +309,7 @@ a_child_that_cannot_move_runs_where_it_was() {
   start_cluster
   run 0 "$dozor" shell --node a <<<'dozor.supervisor.start { name = "own", children = { { id = "x", behavior = { init = function() return 0 end } } } }'
   run 1 "$dozor" move own/x b
-  expect err "it runs on a again"
+  expect err "own/x is left running"
   tells "running on a" why own/x || fail "it does not run"
 }
 

@@ -441,7 +441,10 @@ end
 for id, children in pairs { ["c-1"] = meters, inner = { { id = "inner", supervisor = { children = meters } } } } do
   refused(S.start, { name = "roams-" .. id, node_selector = "round_robin", children = children })
   S.start { name = "stays-" .. id, children = children }
-  refused(S.restart_child, S.start { name = "pinned-" .. id, node_selector = b, children = children }, id, dozor.node())
+  local pinned = S.start { name = "pinned-" .. id, node_selector = b, children = children }
+  local pid = S.child(pinned, id).pid
+  local ok, err = pcall(S.restart_child, pinned, id, dozor.node())
+  assert(not ok and err.code == "no_available_node" and err.pinned and dozor.alive(pid), tostring(err))
 end
 dozor.shutdown()
 LUA
@@ -478,7 +481,7 @@ without_a_shared_store_a_drained_node_keeps_the_children_that_save() {
   write joined.lua <<<'local dozor = require "dozor" while #dozor.cluster.nodes() < 2 do dozor.sleep(5) end print "ready"'
   start b "$dozor" run --store memory --node "b@127.0.0.1:$((port + 1))" --seeds "a@127.0.0.1:$port" "$work/joined.lua"
   wait_until 10 says b ready || fail "it does not join"
-  run 1 "$dozor" drain a --node b
+  run 0 "$dozor" drain a --node b
   expect out "2 children may run there only"
   answers 42 meters/c-1 0 --node a || fail "it does not run any more"
   run 1 "$dozor" call meters/c-1 true --node a # it crashes

@@ -5,7 +5,6 @@ local core = require "dozor.core"
 local find = require "dozor.operate.find"
 local kept = require "dozor.store.kept"
 local nodes = require "dozor.operate.nodes"
-local pinned = require "dozor.operate.pinned"
 local process = require "dozor.process"
 local records = require "dozor.store.client"
 local request = require "dozor.runtime.request"
@@ -16,7 +15,6 @@ local text = require "dozor.operate.text"
 local M = {}
 
 local PATIENCE_MS = 1000
-local RETRY_MS = 800 -- how long a pending child is watched
 local POLL_MS = 5
 
 --- Returns the results of work(). Prints a note if that takes long: a node does not answer, or `terminate`
@@ -50,74 +48,57 @@ local function tell_running(ask, path, pid, began)
   )
 end
 
---- Only a selection that found no node gives each node's reason.
-local function waits_for_node(child)
-  return child
-    and child.status == "pending"
-    and type(child.last_failure) == "table"
-    and child.last_failure.nodes ~= nil
+--- Why no node fits, from the error no_available_node.
+local function why_no_node(err)
+  local cause = text.line(text.reason(err.cause or err))
+  return err.pinned and "it may run only where it is; " .. err.nodes or cause
+end
+M.why_no_node = why_no_node
+
+--- Asks the supervisor whether a node would take the child. Returns the reason if none would.
+---@param sup dozor.Pid
+---@param id string
+---@return string?
+function M.obstacle(sup, id)
+  core.request(sup, request.RESTART_CHILD, { id = id, dry_run = true })
+  local ok, err = pcall(core.result)
+  if not ok and err.code == "no_available_node" then return why_no_node(err) end
 end
 
---- Has the supervisor look for a node now. A failed restart_child would stop the child, and it would miss the
---- node's return.
-local function retry_pending(ask, target)
-  local began = core.now()
-  core.request(target.sup, request.RETRY_PENDING)
-  core.result()
-  repeat
-    process.sleep(POLL_MS)
-    local child = supervisor.child(target.sup, target.child.id)
-    if child and child.pid then
-      tell_running(ask, target.path, child.pid, began)
-      return true
-    end
-  until core.now() - began > RETRY_MS
-  ask.err(
-    ("dozor: %s does not run yet; it starts when a node takes it: dozor why %s\n"):format(
-      target.path,
-      text.quoted(target.path)
-    )
-  )
-  return false
-end
-
---- Starts the child again; on `node`, if one is given. A child that does not start there goes back to where
---- it ran.
-local function restart_child(ask, target, node)
-  if
-    not node
-    and target.child.status == "pending"
-    and waits_for_node(supervisor.child(target.sup, target.child.id))
-  then
-    return retry_pending(ask, target)
+--- Explains a failed restart. A child that was stopped for a move goes back to where it ran.
+local function report_failure(ask, target, node, err)
+  local _, child = pcall(supervisor.child, target.sup, target.child.id)
+  local status = err.code == "no_available_node" and child and child.status
+  if status == "running" then
+    return ask.err(("dozor: %s is left running: %s\n"):format(target.path, why_no_node(err)))
   end
+  ask.err(("dozor: %s does not start: %s\n"):format(target.path, text.reason(err)))
+  if err.cause then ask.err(("  %s\n"):format(text.line(text.reason(err.cause)))) end
+  if status == "pending" or status == "restarting" then
+    ask.err(("  it starts when a node takes it: dozor why %s\n"):format(text.quoted(target.path)))
+  elseif
+    node
+    and target.pid
+    and pcall(supervisor.restart_child, target.sup, target.child.id, target.child.node)
+  then
+    ask.err(("  it runs on %s again\n"):format(text.short(target.child.node)))
+  else
+    ask.err(("  it is stopped now; to try again: dozor start %s\n"):format(text.quoted(target.path)))
+  end
+end
+
+--- Starts the child again; on `node`, if one is given. Returns whether it has started.
+local function restart_child(ask, target, node)
   local began = core.now()
   local ok, result = pcall(supervisor.restart_child, target.sup, target.child.id, node)
-  if not ok then
-    ask.err(("dozor: %s does not start: %s\n"):format(target.path, text.reason(result)))
-    if type(result) == "table" and result.cause then
-      ask.err(("  %s\n"):format(text.line(text.reason(result.cause))))
-    end
-    if
-      node
-      and target.pid
-      and pcall(supervisor.restart_child, target.sup, target.child.id, target.child.node)
-    then
-      ask.err(("  it runs on %s again\n"):format(text.short(target.child.node)))
-    else
-      ask.err(("  it is stopped now; to try again: dozor start %s\n"):format(text.quoted(target.path)))
-    end
-    return false
+  if ok then
+    tell_running(ask, target.path, result, began)
+  else
+    report_failure(ask, target, node, result)
   end
-  tell_running(ask, target.path, result, began)
-  return true
+  return ok
 end
 M.restart_child = restart_child
-
-local function refuse_if_it_stays_down(sup, id, path)
-  local obstacle = pinned.obstacle(sup, supervisor.child(sup, id))
-  if obstacle then serve.refuse("%s is left running: %s", path, obstacle) end
-end
 
 --- All children of a root supervisor, in order; the first that does not start ends it. One stopped by hand
 --- stays so.
@@ -126,7 +107,6 @@ local function restart_children(ask, target)
     local known = child.status == "stopped" and supervisor.child(target.inner, child.id)
     if known and known.held then return false end
     local path = kept.path(target.path, child.id)
-    refuse_if_it_stays_down(target.inner, child.id, path)
     return not restart_child(ask, { path = path, sup = target.inner, child = child })
   end) and 1 or 0
 end
@@ -135,6 +115,8 @@ end
 local function set_aside(ask, target)
   local child = target.child
   if not child then serve.refuse("--fresh: %s is no child, so it has saved nothing", target.path) end
+  local obstacle = target.pid and M.obstacle(target.sup, child.id)
+  if obstacle then serve.refuse("%s is left running: %s", target.path, obstacle) end
   local path = kept.path(supervisor.stats(target.sup).path, child.id)
   local node = records.shared() and core.node() or child.node or process.node_of(target.sup)
   local aside = nodes.ask_one("set_aside", path, node)
@@ -170,7 +152,6 @@ function M.restart(ask)
   if not target.child and not target.inner then
     serve.refuse("%s has no supervisor that would start it again", target.path)
   end
-  if target.child then refuse_if_it_stays_down(target.sup, target.child.id, target.path) end
   if ask.options.fresh then set_aside(ask, target) end
   ask.note(ask.options.fresh and "restart --fresh" or "restart", target.path)
   return patiently(ask, target.path, function()
@@ -243,11 +224,11 @@ function M.kill(ask)
     serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path))
   end
   ask.note("kill", target.path)
-  local obstacle = target.child and pinned.obstacle(target.sup, supervisor.child(target.sup, target.child.id))
+  local obstacle = target.child and M.obstacle(target.sup, target.child.id)
   if target.child and not obstacle then return kill_child(ask, target) end
   process.kill(target.pid)
   if obstacle then
-    ask.out(("%s  killed, which counts as a crash; it waits, for %s\n"):format(target.path, obstacle))
+    ask.out(("%s  killed, which counts as a crash; no node takes it now: %s\n"):format(target.path, obstacle))
     return 0
   end
   ask.out(

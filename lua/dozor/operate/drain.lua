@@ -6,7 +6,6 @@ local change = require "dozor.operate.change"
 local child_path = require("dozor.store.kept").path
 local find = require "dozor.operate.find"
 local nodes = require "dozor.operate.nodes"
-local pinned = require "dozor.operate.pinned"
 local serve = require "dozor.operate.serve"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
@@ -26,76 +25,77 @@ local function node_named(word)
   serve.refuse("there is no node '%s' that is up; there are: %s", word, table.concat(known, ", "))
 end
 
---- The children of one supervisor that run on the node: those that may move, and how many may not.
+--- The ids of one supervisor's children that run on the node.
 local function children_on(sup, node)
-  local moving, tied = {}, 0
+  local ids = {}
   find.each_child(sup.pid, function(child)
-    if child.node_id ~= node or not child.pid then return end
-    if pinned.is_pinned(child, sup.selector) then
-      tied = tied + 1
-    else
-      moving[#moving + 1] = child.id
-    end
+    if child.node_id == node and child.pid then ids[#ids + 1] = child.id end
   end)
-  return moving, tied
+  return ids
 end
 
---- Moves them one after another, until one does not start elsewhere: the next might not either. Returns how
---- many have not moved.
+local function count_children(count) return text.plural(count, "child", "children") end
+
+local function runs(sup, id)
+  local ok, child = pcall(supervisor.child, sup.pid, id)
+  return ok and child and child.pid ~= nil
+end
+
+local function report_stopped(ask, path, node, err)
+  ask.err(("dozor: %s is stopped now: %s\n"):format(path, text.line(text.reason(err))))
+  ask.err(
+    ("  to have it back: dozor undrain %s; dozor start %s\n"):format(text.short(node), text.quoted(path))
+  )
+end
+
+--- Moves them one after another. A child without another node keeps running. If one fails to start on its
+--- new node, the next might too, so the rest stay. Returns how many are pinned, and how many others stay.
 local function move_all(ask, sup, ids, node)
-  local began, told, moved = core.now(), core.now(), 0
+  local began, told, moved, pinned, homeless, why = core.now(), core.now(), 0, 0, 0, nil
   for i, id in ipairs(ids) do
     local ok, err = pcall(supervisor.restart_child, sup.pid, id)
-    if not ok and err.code ~= "child_not_found" then
-      local path = child_path(sup.path, id)
-      ask.err(("dozor: %s is stopped now: %s\n"):format(path, text.line(text.reason(err))))
-      ask.err(
-        ("  to have it back: dozor undrain %s; dozor start %s\n"):format(text.short(node), text.quoted(path))
-      )
+    if ok or err.code == "child_not_found" then
+      moved = moved + 1
+    elseif err.pinned then
+      pinned = pinned + 1
+    elseif err.code == "no_available_node" and runs(sup, id) then
+      homeless, why = homeless + 1, why or change.why_no_node(err)
+    else
+      report_stopped(ask, child_path(sup.path, id), node, err)
       break
     end
-    moved = i
     if core.now() - told > TELL_MS then
       told = core.now()
       ask.out(("  %s  %s of %s\n"):format(sup.path, text.number(i), text.number(#ids)))
     end
   end
-  ask.out(
-    ("  %s  %s moved off %s in %s\n"):format(
-      sup.path,
-      text.plural(moved, "child", "children"),
-      text.short(node),
-      text.duration(core.now() - began)
-    )
-  )
-  return #ids - moved
+  if moved > 0 then
+    local took = text.duration(core.now() - began)
+    ask.out(("  %s  %s moved off %s in %s\n"):format(sup.path, count_children(moved), text.short(node), took))
+  end
+  if pinned > 0 then ask.out(("  %s  %s may run there only\n"):format(sup.path, count_children(pinned))) end
+  if why then ask.out(("  %s  %s left running: %s\n"):format(sup.path, count_children(homeless), why)) end
+  return pinned, #ids - moved - pinned
 end
 
+--- Exits with 0 if stopping the node would end nothing but children that are pinned to it.
 ---@param ask dozor.operate.Ask
 function M.drain(ask)
-  local node, stays, others = node_named(ask.words[1]), 0, 0
-  for _, other in ipairs(require("dozor.cluster").nodes()) do
-    if other.id ~= node.id and other.status == "up" then others = others + 1 end
-  end
+  local node, pinned, stays = node_named(ask.words[1]), 0, 0
   nodes.ask_one("drain", true, node.id)
   ask.note("drain", node.id)
   ask.out(("%s  takes no new children from now on\n"):format(node.name))
-  if others == 0 then
-    ask.out "  its children stay: no other node is up\n"
-    return 1
-  end
   local answers, silent = nodes.ask("supervisors_of", node.id)
   for _, answer in ipairs(answers) do
     for _, sup in ipairs(answer.value) do
-      local ok, moving, tied = pcall(children_on, sup, node.id) -- it may have moved with its parent
-      if ok and #moving > 0 then stays = stays + move_all(ask, sup, moving, node.id) end
-      if ok and tied > 0 then
-        stays = stays + tied
-        ask.out(("  %s  %s may run there only\n"):format(sup.path, text.plural(tied, "child", "children")))
+      local ok, ids = pcall(children_on, sup, node.id) -- it may have moved with its parent
+      if ok then
+        local tied, others = move_all(ask, sup, ids, node.id)
+        pinned, stays = pinned + tied, stays + others
       end
     end
   end
-  for _, path in ipairs(nodes.ask_one("roots", nil, node.id)) do
+  for _, path in ipairs(nodes.ask_one("roots_reaching_out", nil, node.id)) do
     stays = stays + 1
     ask.out(("  %s  stays: a script on %s has started this supervisor\n"):format(path, node.name))
   end
@@ -109,14 +109,15 @@ function M.drain(ask)
     )
     return 1
   end
-  ask.out(
-    stays == 0 and ("%s  is empty and can be stopped\n"):format(node.name)
-      or ("%s  is not empty: see dozor tree; to end the drain: dozor undrain %s\n"):format(
-        node.name,
-        node.name
-      )
-  )
-  return stays == 0 and 0 or 1
+  if stays > 0 then
+    ask.out(
+      ("%s  is not empty: see dozor tree; to end the drain: dozor undrain %s\n"):format(node.name, node.name)
+    )
+    return 1
+  end
+  local state = pinned > 0 and "runs only children that are pinned to it," or "is empty"
+  ask.out(("%s  %s and can be stopped\n"):format(node.name, state))
+  return 0
 end
 
 ---@param ask dozor.operate.Ask

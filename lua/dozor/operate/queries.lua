@@ -409,26 +409,32 @@ function M.metrics() return require("dozor.runtime.metrics").read() end
 
 function M.pulse(server) return require("dozor.operate.pulse").keep(server) end
 
---- The supervisors that have children on the node, with their selectors.
+--- The supervisors that have children on the node.
 ---@param node string
 function M.supervisors_of(node)
   local list = {}
   each_supervisor(core.now() + LOOK_MS, function(stats, pid)
-    if stats.children_by_node[node] then
-      list[#list + 1] = { pid = pid, path = stats.path, selector = stats.node_selector }
-    end
+    if stats.children_by_node[node] then list[#list + 1] = { pid = pid, path = stats.path } end
   end)
   -- parents first: their subtrees move with them
   table.sort(list, function(a, b) return #a.path < #b.path end)
   return list
 end
 
---- The root supervisors.
-function M.roots()
-  local paths = {}
+--- This node's root supervisors whose trees have children on other nodes, which would end with this node.
+function M.roots_reaching_out()
+  local roots, reaches_out = {}, {}
   each_supervisor(core.now() + LOOK_MS, function(stats)
-    if not stats.path:find "/" then paths[#paths + 1] = stats.path end
+    local root = stats.path:match "^[^/]*"
+    if root == stats.path then roots[#roots + 1] = root end
+    for node in pairs(stats.children_by_node) do
+      if node ~= core.node() then reaches_out[root] = true end
+    end
   end)
+  local paths = {}
+  for _, root in ipairs(roots) do
+    if reaches_out[root] then paths[#paths + 1] = root end
+  end
   return paths
 end
 

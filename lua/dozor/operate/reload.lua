@@ -3,10 +3,10 @@
 --- until one crashes.
 
 local core = require "dozor.core"
+local change = require "dozor.operate.change"
 local find = require "dozor.operate.find"
 local kept = require "dozor.store.kept"
 local nodes = require "dozor.operate.nodes"
-local pinned = require "dozor.operate.pinned"
 local process = require "dozor.process"
 local registry = require "dozor.runtime.behaviors"
 local serve = require "dozor.operate.serve"
@@ -63,8 +63,7 @@ local function children_with(name)
     local path = supervisor.stats(sup).path
     find.each_child(sup, function(child)
       if child.spec.behavior ~= name then return end
-      children[#children + 1] =
-        { sup = sup, id = child.id, path = kept.path(path, child.id), obstacle = pinned.obstacle(sup, child) }
+      children[#children + 1] = { sup = sup, id = child.id, path = kept.path(path, child.id) }
     end, "running")
   end
   local answers, silent = nodes.ask "supervisors"
@@ -159,9 +158,10 @@ function M.reload(ask)
   end
   local children, silent = children_with(name)
   for _, child in ipairs(children) do
-    if child.obstacle then
+    local obstacle = change.obstacle(child.sup, child.id)
+    if obstacle then
       restore(name, before)
-      serve.refuse("nothing was changed; %s would not start again: %s", child.path, child.obstacle)
+      serve.refuse("nothing was changed; %s would not start again: %s", child.path, obstacle)
     end
   end
   ask.note("reload", name)

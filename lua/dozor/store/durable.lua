@@ -17,7 +17,21 @@ local WARN_BYTES, MAX_BYTES = 64 * 1024, 1024 * 1024
 -- ----------------------------------------------------------------------------------------------- identity --
 
 local function invalid(field, text)
-  error(core.make_error("invalid_spec", text, { field = field, durable = true }), 0)
+  error(
+    core.make_error(
+      "invalid_spec",
+      text,
+      { field = field, durable = true, declined = field == "store" or nil }
+    ),
+    0
+  )
+end
+
+--- Tells the supervisor that no other node fits this child, so that `dozor drain` leaves it running.
+local function pin(sup, id)
+  core.request(sup, require("dozor.runtime.request").PIN_CHILD, id)
+  core.result()
+  return true
 end
 
 local STAYS = { local_first = true, ["local"] = true }
@@ -26,12 +40,14 @@ local STAYS = { local_first = true, ["local"] = true }
 --- above it.
 local function stays_here(sup, path)
   local supervisor = require "dozor.supervisor"
-  local child = supervisor.child(sup, require("dozor.store.kept").id_in(path))
+  local id = require("dozor.store.kept").id_in(path)
+  local child = supervisor.child(sup, id)
   local selector = child and child.spec.node_selector or supervisor.stats(sup).node_selector or "local_first"
-  if type(selector) == "table" then return selector.node == core.node() end
+  if type(selector) == "table" then return selector.node == core.node() and pin(sup, id) end
   if not STAYS[selector] or core.node_of(sup) ~= core.node() then return false end
   path = path:match "^(.*)/"
-  return not path:find "/" or stays_here(require("dozor.process").info(sup).supervisor, path)
+  local stays = not path:find "/" or stays_here(require("dozor.process").info(sup).supervisor, path)
+  return stays and pin(sup, id)
 end
 
 local told = {}

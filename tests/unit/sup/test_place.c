@@ -248,6 +248,55 @@ static void a_selector_function_has_a_second(void **state)
     world_delete(w);
 }
 
+#define STRICT "{ restart_intensity = { max_restarts = 0 }, children = { " ON("a", "") " } }"
+
+static void a_failover_passes_over_nodes_without_the_behaviour_and_counts_nothing(void **state)
+{
+    (void)state;
+    struct world *w = world_new(STRICT);
+    w->node_count = 4;
+    w->lacking = 1 << 0 | 1 << 2;
+    world_start(w);
+    world_expect(w, "start a@0\nstart a@1\n+ started a\n+ supervisor_started\nready\n");
+    world_lose_node(w, 1);
+    world_expect(w, "+ node_failure 1: a\nstart a@0\nstart a@2\nstart a@3\n+ migrated a 1->3\n");
+    world_lose_node(w, 3);
+    world_expect_children(w, "a:pending");
+    w->lacking = 1 << 0;
+    world_pass(w, 2000);
+    assert_int_equal(world_find(w, "a")->pid.node, 2);
+    world_delete(w);
+}
+
+static void a_first_start_that_every_node_declines_raises_the_first_error(void **state)
+{
+    (void)state;
+    struct world *w = world_cluster("{}", 2);
+    w->lacking = 3;
+    world_start_child(w, 1, ON("a", ""));
+    world_expect(w, "start a@0\nstart a@1\nreply 1 behavior_not_found\n");
+    world_delete(w);
+}
+
+static void a_child_whose_record_is_too_new_tries_each_node_then_waits(void **state)
+{
+    (void)state;
+    struct world *w = world_cluster(STRICT, 3);
+    uint64_t waited_ms = 0;
+    for (int round = 0; round < 3; round++) {
+        for (uint32_t node = 0; node < 3; node++) {
+            assert_int_equal(world_find(w, "a")->pid.node, node);
+            world_end(w, "a", "{ code = \"saved_by_newer\" }");
+            world_run(w);
+        }
+        world_expect_children(w, "a:pending");
+        assert_true(w->deadline - w->now > waited_ms);
+        waited_ms = w->deadline - w->now;
+        world_pass(w, waited_ms);
+    }
+    world_delete(w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -265,6 +314,9 @@ int main(void)
         cmocka_unit_test(sixty_four_start_on_one_node_at_a_time),
         cmocka_unit_test(those_that_wait_for_their_turn_are_broken_off_without_a_cancel),
         cmocka_unit_test(a_selector_function_that_gives_nil_or_raises_is_no_node_with_a_cause),
+        cmocka_unit_test(a_failover_passes_over_nodes_without_the_behaviour_and_counts_nothing),
+        cmocka_unit_test(a_first_start_that_every_node_declines_raises_the_first_error),
+        cmocka_unit_test(a_child_whose_record_is_too_new_tries_each_node_then_waits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -270,7 +270,7 @@ static void a_child_moves_to_the_node_that_is_named_and_stays_there(void **state
     world_expect(w, "start a@1\n+ restarted a 2 boom\n");
     sup_restart_child(w->sup, w->now, 2, "a", 1, "x@h:9", 5);
     world_run(w);
-    world_expect(w, "stop a 5000\nreply 2 no_available_node the node is not known\n+ stopped a shutdown\n");
+    world_expect(w, "reply 2 no_available_node the node is not known\n");
     world_delete(w);
 }
 
@@ -289,15 +289,14 @@ static void a_second_terminate_of_a_child_that_is_stopping_waits_its_turn(void *
     world_delete(w);
 }
 
-static void a_restart_without_a_node_leaves_the_child_stopped(void **state)
+static void a_restart_without_a_node_leaves_the_child_running(void **state)
 {
     (void)state;
     struct world *w = world_cluster("{ children = { " AT("a", "b@h:2", "") " } }", 2);
     w->nodes[1].connected = false;
     world_restart_child(w, 1, "a");
-    world_expect(w,
-                 "stop a 5000\nreply 1 no_available_node the node is not connected\n+ stopped a shutdown\n");
-    world_expect_children(w, "a:stopped");
+    world_expect(w, "reply 1 no_available_node the node is not connected\n");
+    world_expect_children(w, "a:running");
     world_delete(w);
 }
 
@@ -368,7 +367,7 @@ int main(void)
         cmocka_unit_test(a_child_that_waits_for_its_restart_can_be_stopped),
         cmocka_unit_test(a_child_moves_to_the_node_that_is_named_and_stays_there),
         cmocka_unit_test(a_second_terminate_of_a_child_that_is_stopping_waits_its_turn),
-        cmocka_unit_test(a_restart_without_a_node_leaves_the_child_stopped),
+        cmocka_unit_test(a_restart_without_a_node_leaves_the_child_running),
         cmocka_unit_test(ensure_child_starts_what_is_not_there_and_tells_who_is),
         cmocka_unit_test(a_child_of_the_template_may_have_an_id_of_its_own),
         cmocka_unit_test(a_restored_child_keeps_its_record_when_it_does_not_start),

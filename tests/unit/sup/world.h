@@ -77,6 +77,9 @@ struct world {
     bool fail_refused;
     bool drains;       /* the refusing node says so */
     uint32_t refusing; /* this node refuses what comes to it; SUP_NO_NODE: none */
+    uint32_t lacking;  /* a bit for each node that lacks the behaviour */
+    uint64_t probed;   /* token of the last PROBE */
+    bool hold_probes;
     bool hold_starts;
     bool hold_stops;
     uint64_t deadline; /* of the next restart */
@@ -84,6 +87,8 @@ struct world {
     bool exited;
     uint32_t replies;
 };
+
+static const struct sup_failure world_lacks = {.code = ERR_NOBEHAVIOR, .declined = true};
 
 static inline void world_line(struct world *w, const char *format, ...) __attribute__((format(printf, 2, 3)));
 static inline void world_line(struct world *w, const char *format, ...)
@@ -251,6 +256,12 @@ static inline void world_drain(struct world *w)
             w->asked = a->as.ask.token;
             world_line(w, "ask %s", a->as.ask.child_id);
             break;
+        case SUP_PROBE:
+            w->probed = a->as.start.token;
+            if (!w->hold_probes)
+                sup_probed(w->sup, w->now, w->probed,
+                           w->lacking >> a->as.start.node & 1 ? &world_lacks : NULL);
+            break;
         case SUP_START:
             world_take_start(w, &a->as.start);
             break;
@@ -302,6 +313,7 @@ static inline void world_answer_start(struct world *w, struct world_start *s, in
                                 .detail_len = why.len,
                                 .refused = refused,
                                 .draining = refused && w->drains,
+                                .declined = code == ERR_NOBEHAVIOR,
                                 .superseded = code == ERR_SUPERSEDED};
         sup_start_failed(w->sup, w->now, s->token, &f);
     } else {
@@ -353,7 +365,9 @@ static inline bool world_step(struct world *w)
         if (!s->open)
             return true;
         bool refused = s->node == w->refusing;
-        int code = refused ? ERR_NOCONNECTION : world_scripted(w, s->id);
+        int code = refused                     ? ERR_NOCONNECTION
+                   : w->lacking >> s->node & 1 ? ERR_NOBEHAVIOR
+                                               : world_scripted(w, s->id);
         world_answer_start(w, s, s->cancelled ? ERR_SHUTDOWN : code, refused);
         return true;
     }

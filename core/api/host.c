@@ -38,6 +38,7 @@ static const struct {
     {OPTION(metrics), TEXT},
     {OPTION(dashboard), TEXT},
     {OPTION(shutdown_timeout_ms), WIDE},
+    {OPTION(store_prefix), TEXT},
 };
 
 static void set_defaults(dz_host_options *options)

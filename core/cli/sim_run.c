@@ -19,7 +19,7 @@
 #define FOREVER_MS    UINT64_C(3153600000000) /* 100 years */
 #define WORKERS       2
 #define LOG_MAX_BYTES 65536u
-#define DATABASE      "postgresql://"
+#define DATABASE      "postgresql://simulated"
 #define FREE_PORTS    40000u /* port 0 becomes this plus the host's number */
 
 void sim_run_fail(struct sim_run *run, const char *format, ...)
@@ -129,21 +129,24 @@ static void note(void *ctx, const char *text, size_t len)
 static const char *store_of(const struct sim_run *run)
 {
     const char *given = run->options.up->host.store;
-    return *given ? given : DATABASE "simulated";
+    return *given ? given : DATABASE;
 }
 
 /* Each machine has a disk of its own, and a database is another machine. */
-static struct sim_disk *disk_of(struct sim_run *run, int host)
+static struct sim_disk *disk_of(struct sim_run *run, int host, enum vm_file file)
 {
-    bool is_shared = strncmp(store_of(run), DATABASE, strlen(DATABASE)) == 0;
-    return &run->disks[is_shared ? 0 : host];
+    int machine = strstr(store_of(run), "://") ? 0 : host;
+    struct sim_disk *files[] = {[VM_FILE_STORE] = &run->disks[machine],
+                                [VM_FILE_LEASES] = &run->leases[machine],
+                                [VM_FILE_DEATHS] = &run->deaths[machine],
+                                [VM_FILE_WILL] = &run->wills[host],
+                                [VM_FILE_NOTES] = &run->notes};
+    return files[file];
 }
 
 static struct sim_disk *file_of(struct sim_node *n, enum vm_file file)
 {
-    if (file == VM_FILE_STUBS)
-        return &n->run->stubs;
-    return file == VM_FILE_NOTES ? &n->run->notes : disk_of(n->run, n->index);
+    return file == VM_FILE_STUBS ? &n->run->stubs : disk_of(n->run, n->index, file);
 }
 
 static const uint8_t *read_file(void *ctx, enum vm_file file, size_t from, size_t *len)
@@ -368,8 +371,14 @@ static void freeze(void *ctx, int host, uint64_t until_ns)
 static void crash(void *ctx, int host, bool power_cut)
 {
     struct sim_run *run = ctx;
-    if (power_cut)
-        sim_disk_cut_power(disk_of(run, host), &run->rand);
+    struct buf *will = &run->wills[host].bytes;
+    if (power_cut) {
+        sim_disk_cut_power(disk_of(run, host, VM_FILE_STORE), &run->rand);
+    } else if (run->now_ns >= disk_of(run, host, VM_FILE_LEASES)->broken_until_ns) {
+        int err = buf_append(&disk_of(run, host, VM_FILE_DEATHS)->bytes, will->data, will->len);
+        ASSERT(err == OK);
+    }
+    will->len = 0;
     sim_node_crash(run->nodes[host]);
     run->nodes[host] = NULL;
 }
@@ -382,7 +391,8 @@ static void start(void *ctx, int host)
 
 static void break_store(void *ctx, int host, uint64_t until_ns)
 {
-    disk_of(ctx, host)->broken_until_ns = until_ns;
+    disk_of(ctx, host, VM_FILE_STORE)->broken_until_ns = until_ns;
+    disk_of(ctx, host, VM_FILE_LEASES)->broken_until_ns = until_ns;
 }
 
 static void troubled(void *ctx)

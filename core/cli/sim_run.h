@@ -49,6 +49,9 @@ struct sim_run {
     struct sim_faults faults;
     struct sim_node *nodes[SIM_HOSTS_MAX]; /* NULL: down */
     struct sim_disk disks[SIM_HOSTS_MAX];  /* with a database for all it is the first */
+    struct sim_disk leases[SIM_HOSTS_MAX]; /* the same */
+    struct sim_disk deaths[SIM_HOSTS_MAX]; /* the same */
+    struct sim_disk wills[SIM_HOSTS_MAX];  /* one for each host */
     struct sim_disk notes;                 /* values given to dozor.sim.remember */
     struct sim_disk stubs;                 /* what test.stub and test.http have replaced */
     uint32_t lives;

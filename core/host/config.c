@@ -33,10 +33,29 @@ static int read_store(struct fields *x, struct read *r, void *target)
     const char *s;
     size_t len;
     bool known = read_string(&copy, &s, &len) == OK && len > 0 && len < STORE_MAX && !memchr(s, 0, len);
-    if (!known || (memmem(s, len, "://", 3) && !starts_with(s, len, "postgresql://")))
+    bool is_database = known && (starts_with(s, len, "postgresql://") || starts_with(s, len, "postgres://"));
+    if (!known || (memmem(s, len, "://", 3) && !is_database))
         return fields_wrong(x, r, "a directory, postgresql://... or memory");
     memcpy(settings->store, s, len);
     settings->store[len] = 0;
+    *r = copy;
+    return OK;
+}
+
+/* The prefix becomes part of SQL statements, without quotes. */
+static int read_store_prefix(struct fields *x, struct read *r, void *target)
+{
+    struct host_settings *settings = target;
+    struct read copy = *r;
+    const char *s;
+    size_t len;
+    bool valid = read_string(&copy, &s, &len) == OK && len > 0 && len < STORE_PREFIX_MAX;
+    for (size_t i = 0; valid && i < len; i++)
+        valid = (s[i] >= 'a' && s[i] <= 'z') || (i > 0 && (s[i] == '_' || (s[i] >= '0' && s[i] <= '9')));
+    if (!valid)
+        return fields_wrong(x, r, "up to 40 of a-z, 0-9 and _, starting with a letter");
+    memcpy(settings->store_prefix, s, len);
+    settings->store_prefix[len] = 0;
     *r = copy;
     return OK;
 }
@@ -95,6 +114,8 @@ const struct field host_fields[HOST_FIELDS] = {
      .help = "what processes save: a directory (default dozor-state), postgresql://..., memory"},
     {"store_flush", FIELD_BOOL, .at = HOST(store_flush), .value = "BOOL",
      .help = "true: it also outlives a power cut, and each change waits for the disk"},
+    {"store_prefix", FIELD_OWN, .read = read_store_prefix, .value = "NAME",
+     .help = "the store's tables are NAME_record, NAME_lease and so on (default dozor)"},
     {"metrics", FIELD_OWN, .at = HOST(metrics), .read = read_address, .value = "HOST:PORT",
      .help = "serve /metrics, /healthz and /readyz there"},
     {"dashboard", FIELD_OWN, .at = HOST(dashboard), .read = read_address, .value = "HOST:PORT",

@@ -14,6 +14,7 @@
 #include "term/fields.h"
 
 #define SECRET_MIN  32u
+#define STORE_PREFIX_MAX 41 /* PostgreSQL cuts names at 63 bytes */
 #define STORE_MAX   1024u
 #define ADDRESS_MAX 64u
 
@@ -27,13 +28,14 @@ struct host_settings {
     int log_format;        /* 1: JSON */
     char store[STORE_MAX]; /* "": the default */
     bool store_flush;
+    char store_prefix[STORE_PREFIX_MAX]; /* "": the default */
     char metrics[ADDRESS_MAX];   /* HOST:PORT; "": nowhere */
     char dashboard[ADDRESS_MAX]; /* the same */
     char agent[STORE_MAX];       /* the program that has the command `agent`; "": dozor, on the PATH */
 };
 
 /* The options that configs and command lines have for a host. */
-#define HOST_FIELDS 11u
+#define HOST_FIELDS 12u
 extern const struct field host_fields[HOST_FIELDS];
 
 void host_settings_init(struct host_settings *s);

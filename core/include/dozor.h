@@ -137,6 +137,9 @@ typedef struct dz_host_options {
     /* Time limit of a graceful shutdown, from 1 ms to a day. A step that exceeds its share of it is logged and
      * abandoned. Default 25000. */
     uint64_t shutdown_timeout_ms;
+    /* The store's tables are <prefix>_record, <prefix>_lease and so on, so that applications can share a
+     * database. Up to 40 of a-z, 0-9 and _, starting with a letter. Default (also for NULL) "dozor". */
+    const char *store_prefix;
 } dz_host_options;
 
 /* Sets the fields in the first `size` bytes to their defaults, and writes nothing after them. For bindings

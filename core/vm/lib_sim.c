@@ -94,7 +94,8 @@ static int sim_logged(lua_State *L)
     return 1;
 }
 
-static const char *const files[] = {"store", "notes", "stubs", NULL}; /* as enum vm_file */
+static const char *const files[] = {"store", "leases", "deaths", "will",
+                                    "notes", "stubs",  NULL}; /* enum vm_file */
 
 /* sim_read(file, from) -> its bytes from there on */
 static int sim_read(lua_State *L)

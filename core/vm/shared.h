@@ -26,8 +26,10 @@ struct printer {
     _Atomic int to;           /* kind of descriptor that stdout is (enum of output.c) */
 };
 
-/* Files that outlive the hosts of a simulator: the node's store, and what the run was told to remember. */
-enum vm_file { VM_FILE_STORE, VM_FILE_NOTES, VM_FILE_STUBS };
+/* Files that outlive the hosts of a simulator: the records and leases of the node's store, and what the run
+ * was told to remember. When a host crashes and its machine does not, its will is appended to the store's
+ * deaths (lua/dozor/store/simulated.lua). */
+enum vm_file { VM_FILE_STORE, VM_FILE_LEASES, VM_FILE_DEATHS, VM_FILE_WILL, VM_FILE_NOTES, VM_FILE_STUBS };
 
 /* The simulator's functions behind `dozor.sim`. Called from turns. */
 struct vm_simulation {
@@ -71,6 +73,7 @@ struct vm_shared {
     const char *script_dir;       /* package.path begins with it; NULL: none */
     const char *store;            /* the host's option; NULL: not given */
     bool store_flush;
+    const char *store_prefix; /* the same */
     const char *agent; /* the program that has the command `agent`; NULL: `dozor` on the PATH */
     const struct vm_simulation *simulation; /* not NULL: JIT off, time from env, no luv, runaway by count */
     uint64_t memory_mb;                     /* soft limit of one state; 0: none */

@@ -139,6 +139,8 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "store");
     lua_pushboolean(L, vm->shared->store_flush);
     lua_setfield(L, -2, "store_flush");
+    lua_pushstring(L, vm->shared->store_prefix);
+    lua_setfield(L, -2, "store_prefix");
     lua_pushstring(L, vm->shared->agent);
     lua_setfield(L, -2, "agent");
     lua_getfield(L, LUA_REGISTRYINDEX, "_LOADED");

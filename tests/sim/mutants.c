@@ -134,22 +134,19 @@ MISTAKE(void, children_kill, struct sup *s, struct sup_child *c)
 #define RIGHT  "local pause_ms = 50"
 #define WRONG                                                                                                \
     RIGHT " local early, saves = {}, true"                                                                   \
-          " for i = 1, #all, 4 do early[#early + 1], saves = true, saves and all[i] == 'save' end"           \
+          " for i = 1, #all do early[#early + 1], saves = true, saves and all[i][1] == 'save' end"           \
           " if saves then"                                                                                   \
           "   answer(host, sizes, early)"                                                                    \
           "   host = { write = function() return true end, pause = host.pause }"                             \
           " end"
 #elif MUTANT == 18 /* a process that starts gets the record before the last */
 #define MODULE "dozor.store.memory"
-#define RIGHT  "self.values[key] = value\n  return true\nend\n\nfunction operations.claim"
-#define WRONG                                                                                                \
-    "self.late = self.late or {}"                                                                            \
-    " self.values[key], self.late[key] = self.late[key] or value, value return true end function "           \
-    "operations.claim"
+#define RIGHT  "record.version, record.value = version, value or false"
+#define WRONG  "record.version, record.value, record.late = version, record.late or value, value"
 #elif MUTANT == 19 /* an older copy of a process can save, too */
 #define MODULE "dozor.store.memory"
-#define RIGHT  "if self.owners[key] ~= owner then return false end"
-#define WRONG  ""
+#define RIGHT  "if not record or record.version ~= version - 1 and record.version ~= version then"
+#define WRONG  "record = self.records[key] if not record then"
 #endif
 
 #ifdef MODULE

@@ -24,6 +24,11 @@ add_test(NAME spec/durable
   COMMAND dozor-bin run --store memory --log-level off ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/durable_spec.lua)
 set_tests_properties(spec/durable PROPERTIES TIMEOUT 120 LABELS spec)
 
+add_test(NAME spec/store COMMAND bash ${CMAKE_CURRENT_LIST_DIR}/store.sh $<TARGET_FILE:dozor-bin>)
+add_test(NAME spec/store_postgres COMMAND bash ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
+  bash ${CMAKE_CURRENT_LIST_DIR}/store.sh $<TARGET_FILE:dozor-bin>)
+set_tests_properties(spec/store spec/store_postgres PROPERTIES TIMEOUT 120 LABELS spec SKIP_RETURN_CODE 77)
+
 add_test(NAME spec/halt_order COMMAND ${CMAKE_COMMAND} -DPROGRAM=$<TARGET_FILE:dozor-bin>
   -DSCRIPT=${CMAKE_CURRENT_LIST_DIR}/halt_order.lua -DEXPECTED=${CMAKE_CURRENT_LIST_DIR}/expected/halt_order.txt
   -P ${CMAKE_CURRENT_LIST_DIR}/compare.cmake)

@@ -1,77 +1,36 @@
---- agent.lua - `dozor agent`, the process beside a host that keeps its records on the disk or in a database.
---- The host talks to it through sockets in frames (frame.lua). The first frame has the settings (see open),
---- and is answered by true. Each later one is a batch with four values for each operation, answered by the
---- list of their results, in the same order:
+--- agent.lua - `dozor agent`, the process beside a host that runs the store's engine. The host talks to it
+--- through sockets in frames (frame.lua). The first frame has the settings (location.lua), and is answered by
+--- true. Each later one is a batch of operations (operations.lua), answered by the list of their results.
 ---
----   "save",  key, owner, value    true; false when another owner has claimed the record, or it is gone
----   "claim", key, owner, false    from now on only this owner saves it; the value, or false
----   "owner", key, false, false    who has claimed it last, or false
----   "put",   key, false, value    true; for records without an owner
----   "add",   key, false, value    the same, unless there is such a record: false
----   "get",   key, false, false    the value, or false
----   "drop",  key, false, value    was there one? With a value: only while the record has it
----   "clear", after, before, false how many there were between the two keys, now gone
----   "list",  after, before, false up to 1,000 keys between the two, each with its value behind it
+--- All batches that arrive during a commit are committed together. A frame { message =, fatal = } reports why
+--- the store does not work, and an empty list that it works again. Unless the failure is fatal, the agent
+--- tries again; a batch is answered only when it is committed. If the agent is killed, the host sends the
+--- unanswered batches to the next one.
 ---
---- All batches that have come while others were committed are committed together. A frame { message =, fatal
---- = } says why the store does not work, an empty list that it works again. If it is not fatal the agent
---- tries again; a batch is answered only when it is safe. Each operation can be repeated without harm: a host
---- whose agent was killed sends what was not answered to the next one. With the setting `backup` the agent
---- copies the store to that file instead, answers, and ends.
+--- With the setting `backup` the agent copies the store, answers and ends. With `only_leases` it makes one
+--- attempt at each operation, and ends the host's lease when the host dies.
 
 local ffi = require "ffi"
 local buffer = require "string.buffer"
+local files = require "dozor.store.files"
 local frame = require "dozor.store.frame"
-
-ffi.cdef [[
-struct timespec { long seconds; long nanoseconds; };
-struct pollfd { int fd; short events; short revents; };
-struct iovec { void *bytes; size_t size; };
-struct control { size_t size; int level; int kind; int fd; };
-struct msghdr {
-  void *name; unsigned name_size; struct iovec *parts; size_t part_count; void *control; size_t control_size; int flags;
-};
-intptr_t recvmsg(int, struct msghdr *, int);
-int shutdown(int, int);
-int close(int);
-int poll(struct pollfd *, unsigned long, int);
-intptr_t read(int, void *, size_t);
-intptr_t write(int, const void *, size_t);
-int open(const char *, int, ...);
-int mkstemp(char *);
-int flock(int, int);
-int fdatasync(int);
-int access(const char *, int);
-int clock_gettime(int, struct timespec *);
-char *strerror(int);
-void (*signal(int, void (*)(int)))(int);
-]]
+local posix = require "dozor.store.posix"
 
 local C = ffi.C
 local M = {}
 
-local EINTR, EWOULDBLOCK = 4, 11
-local POLLIN, POLLOUT, POLLHUP = 1, 4, 16
-local O_RDWR, O_CREAT, O_CLOEXEC = 2, 64, 524288
-local LOCK_SH, LOCK_EX, LOCK_NB, LOCK_UN = 1, 2, 4, 8
+local EINTR, EWOULDBLOCK = posix.EINTR, posix.EWOULDBLOCK
+local POLLIN, POLLOUT, POLLHUP = posix.POLLIN, posix.POLLOUT, posix.POLLHUP
 local SIGHUP, SIGINT, SIGTERM = 1, 2, 15
 local PART = 65536
 local FLUSH_MS = 1000
 local STUCK_MS = 10000
-local LOCK_MS = 2000 -- how long the agent of a host that was killed may still be at work
+local DYING_MS = 1000 -- from the moment a dying host closes its sockets until it is dead
 
----@param errno integer
----@return string
-function M.error_text(errno) return ffi.string(C.strerror(errno)) end
-
-local clock = ffi.new "struct timespec"
-
-local function now_ms()
-  C.clock_gettime(1, clock)
-  return tonumber(clock.seconds) * 1000 + tonumber(clock.nanoseconds) / 1e6
+--- An engine's error as a frame. An error in our own code is fatal: repeating the batch would repeat it.
+local function failure_of(err)
+  return type(err) == "table" and err or { message = tostring(err), fatal = true }
 end
-
-local function fail(message, fatal) error({ message = message, fatal = fatal }, 0) end
 
 -- ------------------------------------------------------------------------------------------------ sockets --
 
@@ -212,116 +171,6 @@ local function read(input)
   return false
 end
 
--- ---------------------------------------------------------------------------------------------- directory --
-
---- A store belongs to one host at a time, or to nodes that all share it.
-local function open_lock(path)
-  local fd = C.open(path, bit.bor(O_RDWR, O_CREAT, O_CLOEXEC), ffi.cast("int", 384)) -- for its owner only
-  if fd < 0 then fail(path .. ": " .. M.error_text(ffi.errno()), true) end
-  return fd
-end
-
----@return integer fd
-local function lock(path, shared)
-  local fd = open_lock(path)
-  local deadline = now_ms() + LOCK_MS
-  while C.flock(fd, (shared and LOCK_SH or LOCK_EX) + LOCK_NB) ~= 0 do
-    if ffi.errno() ~= EWOULDBLOCK then fail(path .. ": " .. M.error_text(ffi.errno()), true) end
-    if now_ms() > deadline then fail(path .. ": another host uses this store", true) end
-    C.poll(nil, 0, 20)
-  end
-  return fd
-end
-
-local function size_of(path)
-  local file = io.open(path)
-  if not file then return end
-  local size = file:seek "end"
-  file:close()
-  return size
-end
-
---- To SQLite an empty file is a new one. The lock's file is empty, too, until the store has been opened once.
-local function refuse_cut(path)
-  if size_of(path) == 0 and size_of(path .. ".lock") > 0 then
-    fail(
-      path .. ": is empty, and had records before. Put a backup in its place, or delete it to begin anew",
-      true
-    )
-  end
-end
-
-local function refuse_deleted(path)
-  if C.access(path, 0) ~= 0 then fail(path .. ": has been deleted while the host used it", true) end
-end
-
---- Agents that share a store write in turn. SQLite itself would let them sleep and try again.
-local function take_turn(engine)
-  while engine.turn and C.flock(engine.turn, LOCK_EX) ~= 0 do
-    if ffi.errno() ~= EINTR then fail(engine.path .. ": " .. M.error_text(ffi.errno()), false) end
-  end
-end
-
-local function end_turn(engine)
-  if engine.turn then C.flock(engine.turn, LOCK_UN) end
-end
-
---- Makes the function that runs every second. It flushes SQLite's log of commits, unless each commit does. It
---- also checks that the file is still there: writes to a deleted file succeed, and are lost.
-local function looks_after(path, flushes)
-  local log = -1
-  return function()
-    refuse_deleted(path)
-    if not flushes then return end
-    if log < 0 then log = C.open(path .. "-wal", bit.bor(O_RDWR, O_CLOEXEC)) end
-    if log < 0 then fail(path .. "-wal: " .. M.error_text(ffi.errno()), true) end
-    if C.fdatasync(log) ~= 0 then fail(path .. ": " .. M.error_text(ffi.errno()), false) end
-  end
-end
-
---- Opens the store: { url = "postgresql://...", host = ID } or { path = FILE }, with `flush` and `shared`.
---- `again` says that this agent replaces another one; it then waits for a store that does not work.
-local function open(settings)
-  if settings.url then
-    return require("dozor.store.postgres").open(settings.url, settings.host, settings.again)
-  end
-  local held = lock(settings.path .. ".lock", settings.shared)
-  if settings.again then refuse_deleted(settings.path) end
-  local turn = settings.shared and open_lock(settings.path .. ".turn") or nil
-  take_turn { turn = turn, path = settings.path } -- a file that another node is making is empty, too
-  refuse_cut(settings.path)
-  local engine = require("dozor.store.sqlite").open(settings.path, settings.flush, settings.again)
-  C.write(held, "opened\n", 7)
-  engine.turn = turn
-  end_turn(engine)
-  engine.look_after = looks_after(settings.path, not settings.flush)
-  return engine
-end
-
---- The copy gets its name when it is whole and on the disk. Like the store, it is for its owner only.
-local function back_up(settings)
-  local file = settings.backup
-  refuse_deleted(settings.path)
-  local engine = require("dozor.store.sqlite").open(settings.path, false, true)
-  local template = file .. ".partial-XXXXXX"
-  local name = ffi.new("char[?]", #template + 1, template)
-  local fd = C.mkstemp(name)
-  if fd < 0 then fail(file .. ": " .. M.error_text(ffi.errno()), true) end
-  local partial = ffi.string(name)
-  local ok, err = pcall(function()
-    engine:copy_to(partial)
-    if C.fdatasync(fd) ~= 0 then fail(file .. ": " .. M.error_text(ffi.errno()), true) end
-    look_for_host()
-    if host_is_gone then fail("the backup was cancelled", true) end
-    if (size_of(file) or 0) > 0 then fail(file .. ": has been made by somebody else meanwhile", true) end
-    assert(os.rename(partial, file))
-  end)
-  if ok then return engine end
-  os.remove(partial)
-  os.remove(partial .. "-journal")
-  error(err, 0)
-end
-
 -- ------------------------------------------------------------------------------------------------ commits --
 
 --- The operations of all batches that are complete, and how many there are in each.
@@ -333,7 +182,7 @@ local function take_batches(input)
     for i = 1, #batch do
       all[n + i] = batch[i]
     end
-    sizes[#sizes + 1] = #batch / 4
+    sizes[#sizes + 1] = #batch
   end
   return all, sizes
 end
@@ -356,35 +205,33 @@ end
 local function commit(engine, host, all, sizes)
   local pause_ms = 50
   while true do
-    take_turn(engine)
     local ok, results = pcall(engine.commit, engine, all)
-    end_turn(engine)
     if ok then return answer(host, sizes, results) end
-    if type(results) ~= "table" then error(results, 0) end
-    if not host.write(results) or results.fatal then return false end
+    local failure = failure_of(results)
+    if not host.write(failure) or failure.fatal then return false end
     host.pause(pause_ms)
     pause_ms = math.min(pause_ms * 2, 1000)
   end
 end
 
 --- Runs the engine's periodic work. False: the store is lost, or the host has gone.
-local function look_after(engine, host)
-  if not engine.look_after then return true end
-  local ok, why = pcall(engine.look_after)
+local function maintain(engine, host)
+  if not engine.maintain then return true end
+  local ok, why = pcall(engine.maintain)
   return ok or host.write(why) and not why.fatal
 end
 
 --- Serves until the host has gone, then commits its last batches.
----@param engine table commit(engine, batch) as sqlite.lua has it; look_after(), if there is one, is called a second after commits
+---@param engine table has commit(engine, batch), and optionally maintain(), called a second after a commit
 ---@param host table the functions of `host` below, or what a simulator has instead
 ---@param input string.buffer what has come already
 function M.serve(engine, host, input)
-  local here, look_at = true, nil
+  local here, maintain_at = true, nil
   while here do
-    local left = look_at and look_at - host.now_ms()
+    local left = maintain_at and maintain_at - host.now_ms()
     if left and (left <= 0 or not host.wait_readable(left)) then
-      if not look_after(engine, host) then break end
-      look_at = nil
+      if not maintain(engine, host) then break end
+      maintain_at = nil
     end
     here = host.read(input)
     while here and host.wait_readable(0) do
@@ -393,7 +240,7 @@ function M.serve(engine, host, input)
     local all, sizes = take_batches(input)
     if #sizes > 0 then
       here = commit(engine, host, all, sizes) and here
-      look_at = look_at or host.now_ms() + FLUSH_MS
+      maintain_at = maintain_at or host.now_ms() + FLUSH_MS
     end
   end
 end
@@ -402,12 +249,45 @@ local host = {
   read = read,
   write = write,
   wait_readable = wait_readable,
-  now_ms = now_ms,
-  pause = function(ms) C.poll(nil, 0, ms) end,
+  now_ms = posix.now_ms,
+  pause = posix.sleep,
 }
 
---- The process. It goes on when the terminal's Ctrl-C reaches it: the host has something to save until its
---- own end.
+-- ------------------------------------------------------------------------------------------------- leases --
+
+--- Answers each lease operation with { result } or a failure, until the host closes the socket or dies. Only
+--- the pidfd proves death: a host that has closed the socket may still be running its owners.
+local function serve_leases(engine, lease, host_fd)
+  local socket = sockets[1]
+  local events = ffi.new("struct pollfd[2]", { { host_fd, POLLIN, 0 }, { socket.fd, POLLIN, 0 } })
+  while true do
+    for bytes in frame.next, socket.input do
+      local operation = buffer.decode(bytes)
+      if operation[1] == "enter" then lease = operation[2] end
+      local ok, results = pcall(engine.commit, engine, { operation })
+      if ok and operation[1] == "leave" and operation[2] == lease then lease = nil end
+      write_to(socket, frame.wrap(buffer.encode(ok and results or failure_of(results))))
+    end
+    if C.poll(events, 2, -1) > 0 and (events[0].revents ~= 0 or not read_some(socket)) then break end
+  end
+  if lease and C.poll(events, 1, DYING_MS) > 0 then pcall(engine.commit, engine, { { "leave", lease } }) end
+end
+
+-- ------------------------------------------------------------------------------------------------ process --
+
+local function open(settings)
+  if settings.url then return require("dozor.store.postgres").open(settings) end
+  return files.open(settings)
+end
+
+local function back_up(settings)
+  files.back_up(settings, function()
+    look_for_host()
+    return host_is_gone
+  end)
+end
+
+--- The agent ignores the terminal's Ctrl-C, because the host saves until its own end.
 function M.main()
   for _, number in ipairs { SIGHUP, SIGINT, SIGTERM } do
     C.signal(number, ffi.cast("void (*)(int)", 1))
@@ -418,13 +298,15 @@ function M.main()
     settings = frame.next(sockets[1].input)
   until settings
   settings = buffer.decode(settings)
+  local host_fd = posix.watch_parent(settings.host_pid)
   local ok, engine = pcall(settings.backup and back_up or open, settings)
-  if not ok then
-    write(type(engine) == "table" and engine or { message = tostring(engine), fatal = true })
-    return
+  write_to(sockets[1], frame.wrap(buffer.encode(ok or failure_of(engine))))
+  if not ok or settings.backup then return end
+  if settings.only_leases then
+    serve_leases(engine, settings.lease, host_fd)
+  else
+    M.serve(engine, host, buffer.new())
   end
-  write_to(sockets[1], frame.wrap(buffer.encode(true)))
-  if not settings.backup then M.serve(engine, host, buffer.new()) end
   engine:close()
 end
 

@@ -1,40 +1,34 @@
---- client.lua - the host's records: see agent.lua for the operations, service.lua for the process that is
---- asked. Changes that the processes of a worker save at the same time go there in one message.
+--- client.lua - the host's store, as every process uses it. operations.lua lists the operations. Those that
+--- the processes of a worker ask at the same time are sent together. The store opens on first use.
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
+local connection = require "dozor.store.connection"
+local location = require "dozor.store.location"
+local log = require "dozor.log"
+local operations = require "dozor.store.operations"
 
 local M = {}
 
 local HIDDEN, OWN_WORKER = 4, 16
 local GONE = { noproc = true, call_failed = true } -- the process that is asked: the agent was killed
 local PAUSE_MS = 20
-local PATIENCE_MS = 500 -- a process that waits longer can be stopped meanwhile
-local MOST_CARRIERS = 2 -- of changes: one is at the store while the other gives out answers
-local MOST_BYTES = 16384 -- of the changes in one message, so that there is work for both
+local PATIENCE_MS = 250 -- a batch is late after one to two such periods, see watch_batches
+local LOCKED_PAUSE_MS = 200
+local LEASE_MS = 2000
+local BATCH_BYTES = 4 * 1024 * 1024
+--- PostgreSQL is fastest with large batches. With small ones the host and an SQLite agent work in parallel.
+local BATCH_COUNT = location.url() and operations.PAGE or 200
 
-local encode, concat, remove = buffer.encode, table.concat, table.remove
+local encode, remove = buffer.encode, table.remove
 local self, call, result = core.self, core.call, core.result
 local await_token, await_park, await_wake = core.await_token, core.await_park, core.await_wake
 
 -- --------------------------------------------------------------------------------------- the host's store --
 
-local store -- the pid of the process that is asked: this worker's connection to the agent, or the host's process for the store
+local store -- the pid to ask: this worker's connection to the agent, or the host's process for the store
 
---- The directory of this node's own store.
----@return string
-function M.directory() return core.store or (core.script_dir or ".") .. "/dozor-state" end
-
-local function file_name()
-  local node = core.node()
-  if not node:find "^local@" then return node:match "^[^@]+" end
-  return ((arg and arg[0] or "dozor"):match "[^/]*$":gsub("%.lua$", ""))
-end
-
---- One file for each node; without a cluster it is named after the script. A script may join a cluster or
---- leave it, so the first named supervisor settles the name.
----@return string
-function M.file_name() return require("dozor.runtime.settings").fixed("store_file", file_name) end
+M.directory, M.file_name, M.shared = location.directory, location.file_name, location.shared
 
 --- The message that asks "$store" why it does not work.
 M.TROUBLE = "?"
@@ -57,16 +51,16 @@ local function the_one(behavior, name, flags)
   error(found.reason or found, 0)
 end
 
---- Starts the store's processes, and returns the one that this worker asks. "$kept" marks a store that has
---- been open, so it starts only when "$store" has answered: somebody else may have started that, and it may
---- still be opening the file.
+--- Starts the store's processes, and returns the one that this worker asks. "$store/opened" marks a store
+--- that has been open, so it starts only when "$store" has answered: somebody else may have started that, and
+--- it may still be opening the file.
 local function start()
   local has_agent = core.store ~= "memory" and not core.simulated
   local found = the_one("dozor.store.service", "$store", core.simulated and HIDDEN or HIDDEN + OWN_WORKER)
   if has_agent then ask(found, M.TROUBLE, "infinity") end
-  the_one("dozor.store.kept", "$kept", HIDDEN)
+  the_one({ init = function() end }, "$store/opened", HIDDEN)
   if not has_agent then return found end
-  return the_one(require("dozor.store.connection").behavior, "$store/" .. core.own_info().worker, HIDDEN)
+  return the_one(connection.behavior, "$store/" .. core.own_info().worker, HIDDEN)
 end
 
 --- Opens the host's store, unless it is open; raises if it cannot. Tries again if the agent is killed
@@ -87,7 +81,7 @@ end
 
 --- Has this host opened its store? The process "$store" does not tell: it ends with each agent.
 ---@return boolean
-function M.are_used() return store ~= nil or core.whereis_dest "$kept" ~= nil end
+function M.are_used() return store ~= nil or core.whereis_dest "$store/opened" ~= nil end
 
 local function is_there(path)
   local file = io.open(path)
@@ -101,40 +95,9 @@ function M.may_exist()
   if M.are_used() then return true end
   if core.store == "memory" then return false end
   if core.simulated then return core.sim_read("store", 0) ~= "" end
-  local shared = core.store and core.store:match "^shared:(.*)$"
+  local shared = location.shared_file()
   if shared then return is_there(shared .. ".db") end
   return core.store ~= nil or is_there(M.directory())
-end
-
---- A named supervisor starts: it may have children to get back.
-function M.open_for_supervisor()
-  M.file_name()
-  if not M.are_used() and M.may_exist() then M.open() end
-end
-
---- The process that opens the store for supervisors that no script starts: another node has placed them here,
---- say.
-local opener = {}
-
-function opener.init()
-  local me = self()
-  local function started(path)
-    if require("dozor.store.kept").is_named(path) then core.cast(me, "open") end
-  end
-  require("dozor.events").on_event(
-    function(event) started(event.path) end,
-    { types = { "supervisor_started" } }
-  )
-  local supervisor = require "dozor.supervisor"
-  for _, sup in ipairs(supervisor.list()) do
-    local ok, stats = pcall(supervisor.stats, sup)
-    if ok then started(stats.path) end
-  end
-end
-
-function opener.handle_cast()
-  M.open_for_supervisor()
-  if M.are_used() then core.exit "normal" end
 end
 
 --- Is there a directory to write in? It is made if need be.
@@ -149,12 +112,6 @@ end
 function M.open_for_host()
   local exists, is_settled = M.may_exist(), M.shared() or not core.node():find "^local@"
   if exists and (is_settled or core.store and not is_usable(core.store)) then return M.open() end
-  if exists or M.shared() then the_one(opener, "$opener", HIDDEN) end
-end
-
-local function ask_store(message, timeout_ms)
-  store = store or start()
-  return ask(store, message, timeout_ms)
 end
 
 --- Why the store does not work; nil: it does, or there is none.
@@ -166,188 +123,245 @@ function M.trouble()
   return answer or nil
 end
 
---- Do all nodes have the same records?
----@return boolean
-function M.shared()
-  return core.store ~= nil and (core.store:find "^postgresql://" or core.store:find "^shared:") ~= nil
+--- Fetches results that are too large for one message, see connection.reply.
+local function fetch_pieces(dest, count)
+  local bytes = buffer.new()
+  for i = 1, count do
+    bytes:put(ask(dest, { piece = i, pid = self() }, "infinity"))
+  end
+  return bytes:decode()
 end
 
---- Asks until there is an answer: each operation may be done twice, so it is asked again when the agent was
---- killed. A process that waits long can be stopped meanwhile.
----@param operations string
----@param count integer how many there are
----@param on_late? fun() called when it takes long
----@param gives_up? boolean while the store does not work the answer is { cause = }
----@return any[] results
-local function insist(operations, count, on_late, gives_up)
-  local message, timeout_ms = { operations, count, gives_up }, PATIENCE_MS
+local function send_batch(message)
+  local dest = store or start()
+  store = dest
+  local answer = ask(dest, message, "infinity")
+  return answer.pieces and fetch_pieces(dest, answer.pieces) or answer
+end
+
+--- Sends a batch until it is answered: it is repeated when the agent was killed.
+---@param message any[] see connection.lua
+---@return any[]|{ cause: string } results
+local function insist(message)
   while true do
-    local ok, answer = pcall(ask_store, message, timeout_ms)
-    if ok then
-      if timeout_ms ~= PATIENCE_MS then core.give_way(false) end
-      return answer
-    end
-    if answer.code ~= "timeout" and not GONE[answer.code] then error(answer, 0) end
-    core.give_way(true)
-    if on_late then on_late() end
-    timeout_ms = "infinity"
-    if GONE[answer.code] then
-      core.sleep(PAUSE_MS)
-      result()
-      store = nil
+    local ok, answer = pcall(send_batch, message)
+    if ok then return answer end
+    if not GONE[answer.code] then error(answer, 0) end
+    core.sleep(PAUSE_MS)
+    result()
+    store = nil
+  end
+end
+
+-- ------------------------------------------------------------------------------------------------ batches --
+
+--- A process adds its operation to the last batch of a queue and waits, so it can be stopped or killed at any
+--- moment. Carriers are processes that send the batches. `try` has a queue of its own, because the carriers
+--- of `ask` wait while the store does not work.
+local function new_queue(gives_up)
+  return { waiting = {}, sent = {}, idle = {}, bytes = buffer.new(), late = 0, gives_up = gives_up }
+end
+
+local asking, trying = new_queue(false), new_queue(true)
+local has_carriers = false
+local watcher -- { pid =, token = } while it waits for a batch to be sent
+
+local function wake(batch)
+  local pids, tokens = batch.pids, batch.tokens
+  for i = 1, batch.count do
+    await_wake(pids[i], tokens[i])
+  end
+end
+
+local function open_batch(queue)
+  local batch = { count = 0, pids = {}, tokens = {}, age = 0, bytes = false, results = false, err = false }
+  queue.waiting[#queue.waiting + 1], queue.open = batch, batch
+  local carrier = remove(queue.idle)
+  if carrier then await_wake(carrier.pid, carrier.token) end
+  return batch
+end
+
+local function close_batch(queue)
+  queue.open.bytes, queue.open = queue.bytes:get(), nil
+end
+
+local function age_batches(queue)
+  for _, batch in ipairs(queue.sent) do
+    batch.age = batch.age + 1
+    if batch.age == 2 then
+      queue.late = queue.late + 1
+      wake(batch)
+      for _, behind in ipairs(queue.waiting) do
+        wake(behind)
+      end
     end
   end
 end
 
---- An operation without its value.
-local function begin(name, key, owner) return encode(name) .. encode(key) .. encode(owner or false) end
+--- This process wakes those that wait for a late batch, or behind one, so that they become stoppable.
+local function watch_batches()
+  while true do
+    if #asking.sent + #trying.sent == 0 then
+      watcher = { pid = self(), token = await_token() }
+      await_park(watcher.token, "infinity")
+      result()
+    end
+    core.sleep(PATIENCE_MS)
+    result()
+    age_batches(asking)
+    age_batches(trying)
+  end
+end
 
---- Does one operation of agent.lua. Returns when that is safe, however long it takes.
+local function carry(queue, batch)
+  if batch == queue.open then close_batch(queue) end
+  local sent = queue.sent
+  sent[#sent + 1] = batch
+  if watcher then await_wake(watcher.pid, watcher.token) end
+  watcher = nil
+  local ok, answer = pcall(insist, { batch.bytes, batch.count, queue.gives_up, self() })
+  if not ok then
+    batch.err = answer
+  elseif answer.cause then
+    batch.err = { code = "store_unavailable", message = answer.cause }
+  else
+    batch.results = answer
+  end
+  if batch.age >= 2 then queue.late = queue.late - 1 end
+  remove(sent, sent[1] == batch and 1 or 2)
+  wake(batch)
+end
+
+local function run_carrier(queue)
+  local me = { pid = self() }
+  while true do
+    while queue.waiting[1] do
+      carry(queue, remove(queue.waiting, 1))
+    end
+    me.token, queue.idle[#queue.idle + 1] = await_token(), me
+    await_park(me.token, "infinity")
+    result()
+  end
+end
+
+local function spawn(fn)
+  core.spawn_hidden(fn)
+  result()
+end
+
+--- A process of its own starts them, because the caller may be killed halfway.
+local function start_carriers()
+  has_carriers = true
+  local ok, err = pcall(spawn, function()
+    spawn(watch_batches)
+    for _, queue in ipairs { asking, asking, trying, trying } do -- one sends while the other wakes
+      spawn(function() run_carrier(queue) end)
+    end
+  end)
+  has_carriers = ok
+  if not ok then error(err, 0) end
+end
+
+local scratch = {} -- saves are the hot path: they allocate nothing here
+
+--- Queues the operation, and waits for its result or an error.
+local function submit(queue, name, a, b, c, d, e, f, g, request_id, reply)
+  if not has_carriers then start_carriers() end
+  local o = scratch
+  o[1], o[2], o[3], o[4], o[5], o[6], o[7], o[8] = name, a, b, c, d, e, f, g
+  o[9], o[10], o[11] = request_id or nil, reply or nil, request_id and core.wall_ms() or nil
+  queue.bytes:encode(o)
+  local batch, token = queue.open or open_batch(queue), await_token()
+  local place = batch.count + 1
+  batch.count, batch.pids[place], batch.tokens[place] = place, self(), token
+  if place == BATCH_COUNT or #queue.bytes >= BATCH_BYTES then close_batch(queue) end
+  while not batch.results do
+    if batch.err then return nil, batch.err end
+    if queue.late > 0 then core.give_way(true) end -- a stop of this process need not wait for the store
+    await_park(token, "infinity")
+    result()
+    core.give_way(false)
+  end
+  return batch.results[place]
+end
+
+local LOCKED = "a record is locked by another session of the database"
+
+local function is_locked(name, value) return value == operations.LOCKED and operations.WRITES[name] end
+
+--- Repeats an operation until nobody else has its record locked.
+local function outwait_lock(name, key, ...)
+  log.warn(LOCKED .. "; its process waits", { record = key })
+  while true do
+    core.give_way(true)
+    core.sleep(LOCKED_PAUSE_MS)
+    result()
+    local value, err = submit(asking, name, key, ...)
+    if not is_locked(name, value) then return value, err end
+  end
+end
+
+--- Runs an operation on records, given its name and arguments (operations.lua). Waits until it is committed,
+--- however long that takes; after half a second the process can be stopped meanwhile. Raises only if the
+--- store cannot be opened.
 ---@param name string
----@param key string
----@param owner? string
----@param value? string
 ---@return any
-function M.ask(name, key, owner, value) return insist(begin(name, key, owner) .. encode(value or false), 1)[1] end
-
---- The same, but while the store does not work it gives nil and the error store_unavailable. The operation
---- may still be done later.
----@return any
----@return { code: string, message: string }?
-function M.try(name, key, owner, value)
-  local answer = insist(begin(name, key, owner) .. encode(value or false), 1, nil, true)
-  if answer.cause then return nil, { code = "store_unavailable", message = answer.cause } end
-  return answer[1]
-end
-
-local is_prompt = true -- false from a peek that took too long until the next claim is answered
-
---- The record, without claiming it; nil when there is none, or the store does not give it soon.
----@param key string
----@return string?
-function M.peek(key)
-  if not is_prompt then return nil end
-  local ok, answer = pcall(ask_store, { begin("get", key) .. encode(false), 1, true }, PATIENCE_MS)
-  is_prompt = ok
-  return ok and answer[1] or nil
-end
-
---- Makes the process the record's owner, and returns the saved value, or false. Raises store_unavailable
---- while the store does not work.
----@param key string
----@param owner dozor.Pid
----@return string|false
-function M.claim(key, owner)
-  local value, trouble = M.try("claim", key, owner)
-  if trouble then error(trouble, 0) end
-  is_prompt = true
+function M.ask(name, a, b, c, d, e, f, g, h, i)
+  local value, err = submit(asking, name, a, b, c, d, e, f, g, h, i)
+  if is_locked(name, value) then
+    value, err = outwait_lock(name, a, b, c, d, e, f, g, h, i)
+  end
+  if err then error(err, 0) end
   return value
 end
 
--- ------------------------------------------------------------------------------------------------ changes --
-
---- The queue of changes, each { begun =, pid =, value =, token =, saved =, err = }. A saving process adds its
---- change and waits, so it can be stopped or killed at any moment. Carriers are processes that send the
---- queued changes to the store in batches.
-local changes, first, last = {}, 1, 0
-local carriers = 0
-local idle = {} -- carriers that wait, each with the token that wakes it
-local is_late = false -- has the store not answered for long?
-local out = buffer.new()
-
---- Puts changes into `taken`, and gives their operations.
-local function take_along(taken)
-  local count = 0
-  while first <= last and #out < MOST_BYTES do
-    local change = changes[first]
-    count = count + 1
-    taken[count] = change
-    changes[first], first = nil, first + 1
-    out:put(change.begun):encode(change.value)
-  end
-  return out:get()
+--- Like `ask`, but returns nil and the error `store_unavailable` while the store is known not to work. The
+--- operation may still be committed later.
+---@param name string
+---@param ... any
+---@return any
+---@return { code: string, message: string }?
+function M.try(name, ...)
+  local value, err = submit(trying, name, ...)
+  if is_locked(name, value) then return nil, { code = "store_unavailable", message = LOCKED } end
+  if err and err.code ~= "store_unavailable" then error(err, 0) end
+  return value, err
 end
 
-local function wake(list, from, to)
-  for i = from, to do
-    await_wake(list[i].pid, list[i].token)
+--- The store's random id. Waits like `ask`.
+---@return string
+function M.store_id() return M.ask "store_id" end
+
+-- ------------------------------------------------------------------------------------------------- leases --
+
+--- Nobody competes for the lease of a store that is not shared, so it needs no agent of its own.
+local function run_lease_operation(operation)
+  if core.simulated and core.store ~= "memory" then
+    return require("dozor.store.simulated").lease(operation)
   end
+  if not M.shared() then
+    store = store or start()
+    return ask(store, { encode(operation), 1, true }, LEASE_MS)
+  end
+  local name = "$store/leases"
+  return ask(
+    core.whereis_dest(name) and name or the_one("dozor.store.leases", name, HIDDEN),
+    operation,
+    2 * LEASE_MS
+  )
 end
 
-local function carry(taken)
-  local results = insist(take_along(taken), #taken, function()
-    is_late = true
-    wake(taken, 1, #taken)
-    wake(changes, first, last)
-  end)
-  is_late = false
-  for i = 1, #taken do
-    taken[i].saved = results[i]
-  end
-  wake(taken, 1, #taken)
-end
-
---- An error on the way is passed to the processes whose changes were being sent.
-local function carry_all()
-  if carriers == MOST_CARRIERS then return end
-  carriers = carriers + 1
-  while true do
-    while first <= last do
-      local taken = {}
-      local ok, err = pcall(carry, taken)
-      if not ok then
-        out:reset()
-        for i = 1, #taken do
-          taken[i].err = err
-        end
-        wake(taken, 1, #taken)
-      end
-    end
-    local token = await_token()
-    idle[#idle + 1] = { pid = self(), token = token }
-    await_park(token, "infinity")
-    result()
-  end
-end
-
---- Makes the means by which a process saves its record.
----@param key string
----@param owner dozor.Pid the process
----@return table
-function M.changes_of(key, owner)
-  while carriers < MOST_CARRIERS do
-    core.spawn_hidden(carry_all)
-    result()
-  end
-  return {
-    begun = begin("save", key, owner),
-    pid = owner,
-    value = false,
-    token = 0,
-    saved = false,
-    err = false,
-  }
-end
-
---- Saves a change; returns when it is safe. Those of many processes of a worker go to the store in one
---- message.
----@param change table what changes_of() gave
----@param value string
----@return boolean saved false: another owner has claimed the record
-function M.save(change, value)
-  change.value, change.token, change.saved, change.err = value, await_token(), nil, false
-  changes[last + 1] = change
-  last = last + 1
-  local carrier = remove(idle)
-  if carrier then await_wake(carrier.pid, carrier.token) end
-  while change.saved == nil and not change.err do
-    if is_late then core.give_way(true) end -- a stop of this process need not wait for the store
-    await_park(change.token, "infinity")
-    result()
-  end
-  core.give_way(false)
-  if change.err then error(change.err, 0) end
-  return change.saved
+--- Makes one attempt at a lease operation, and waits 2 s at most. It never raises. Only one process of a host
+--- may call it, and an operation that has failed may still take effect.
+---@param name "enter"|"renew"|"expire"|"leave" see operations.lua
+---@param ... any its arguments
+---@return any result nil if it failed
+---@return string? cause
+function M.lease(name, ...)
+  local ok, answer = pcall(run_lease_operation, { name, ... })
+  if ok and answer[1] ~= nil then return answer[1] end
+  if not ok and GONE[answer.code] then store = nil end
+  return nil, tostring(answer.message or answer.cause or answer)
 end
 
 return M

@@ -7,6 +7,7 @@ local buffer = require "string.buffer"
 local frame = require "dozor.store.frame"
 local process = require "dozor.process"
 
+local PIECE_BYTES = 4 * 1024 * 1024
 local IN_FLIGHT = 2 -- batches: one is committed while the next one is written
 local LOOK_MS = 250 -- between two looks at batches without an answer
 
@@ -15,6 +16,31 @@ M.__index = M
 
 --- The time without an answer after which the store counts as unavailable.
 M.SILENT_MS = 5000
+
+local pieces_for = {} -- pid -> the pieces of its results that it has not fetched yet
+
+--- Replies with results. If they are too large for a message, the reply is { pieces = count }, and the asker
+--- fetches each with { piece = number, pid = }.
+---@param from dozor.From
+---@param pid dozor.Pid the asker
+---@param results any[]
+function M.reply(from, pid, results)
+  if pcall(process.reply, from, results) then return end
+  local bytes, pieces = buffer.new():encode(results), {}
+  while #bytes > 0 do
+    pieces[#pieces + 1] = bytes:get(PIECE_BYTES)
+  end
+  pieces_for[pid] = pieces
+  process.reply(from, { pieces = #pieces })
+end
+
+---@param message { piece: integer, pid: dozor.Pid }
+---@return string
+function M.piece(message)
+  local pieces = pieces_for[message.pid]
+  if message.piece == #pieces then pieces_for[message.pid] = nil end
+  return pieces[message.piece]
+end
 
 ---@param pipe { write: fun(self: table, bytes: string) }
 ---@return table
@@ -47,7 +73,7 @@ local function answered(self, results)
       part[i] = results[at + i]
     end
     at = at + asker.count
-    if not asker.has_given_up then process.reply(asker.from, part) end
+    if not asker.has_given_up then M.reply(asker.from, asker.pid, part) end
   end
 end
 
@@ -75,16 +101,18 @@ function M:heard(value)
   for i = self.first, self.last do
     give_up(self, self.flying[i])
   end
-  self.askers = give_up(self, self.askers) -- a claim that is sent late would take the record from the child's next process
+  self.askers = give_up(self, self.askers)
 end
 
 --- The answer comes later, or at once.
----@param message any[] operations as client.lua writes them, how many there are, and whether the asker gives up while the store does not work
+---@param message any[] the encoded operations, how many there are, whether the asker gives up while the store
+--- does not work, and the asker's pid
 ---@param from dozor.From
 function M:ask(message, from)
   local operations, count, gives_up = message[1], message[2], message[3]
   if self.cause and gives_up then return { cause = self.cause } end
-  self.askers[#self.askers + 1] = { from = from, operations = operations, count = count, gives_up = gives_up }
+  self.askers[#self.askers + 1] =
+    { from = from, operations = operations, count = count, gives_up = gives_up, pid = message[4] }
   flush(self)
   return process.NOREPLY
 end
@@ -138,6 +166,7 @@ function M.behavior.init()
 end
 
 function M.behavior.handle_call(message, self, from)
+  if message.piece then return M.piece(message) end
   if not self.looks then watch(self) end
   return self:ask(message, from)
 end

@@ -1,79 +1,216 @@
---- memory.lua - the same records in the host's memory: they outlive processes, not the host.
+--- memory.lua - the engine that keeps records in the host's memory: they outlive processes, but not the host.
+--- See operations.lua.
+
+local PAGE = require("dozor.store.operations").PAGE
 
 local M = {}
 M.__index = M
 
-function M.open() return setmetatable({ owners = {}, values = {} }, M) end
+---@param id? string the store's id
+function M.open(id)
+  return setmetatable({
+    id = id or "memory",
+    token = 0,
+    leases = {}, -- id -> { id, holder, beat, cut }
+    records = {}, -- key -> record
+    waking = {}, -- the same for the records that `due` may return
+    requests = {}, -- key -> id -> { reply, at }
+  }, M)
+end
 
-function M:close() end
+--- The record, if it has this lease and token.
+local function held(self, key, lease, token)
+  local record = self.records[key]
+  if record and record.lease == lease and record.token == token then return record end
+end
+
+local function existing_lease(self, record) return self.leases[record.lease] and record.lease or false end
+
+local function is_empty(self, key, record)
+  return not (record.value or record.alarms or record.mark or self.requests[key])
+end
+
+local function index(self, key, record)
+  local may_wake = record.mark == "always" or record.alarm_at and record.mark ~= "stopped"
+  self.waking[key] = may_wake and record or nil
+end
+
+local function delete(self, key)
+  self.records[key], self.waking[key], self.requests[key] = nil, nil, nil
+end
+
+local function first_page(rows)
+  table.sort(rows, function(a, b) return a.key < b.key end)
+  for i = #rows, PAGE + 1, -1 do
+    rows[i] = nil
+  end
+  return rows
+end
 
 local operations = {}
 
-function operations.save(self, key, owner, value)
-  if self.owners[key] ~= owner then return false end
-  self.values[key] = value
+function operations.store_id(self) return self.id end
+
+function operations.look_up(self, key)
+  local record = self.records[key]
+  if not record then return { token = 0, lease = false, mark = false } end
+  return {
+    token = record.token,
+    lease = existing_lease(self, record),
+    mark = record.mark,
+    last_lease = record.lease,
+  }
+end
+
+function operations.claim(self, key, lease, token_seen)
+  local record = self.records[key]
+  if (record and record.token or 0) ~= token_seen then return false end
+  record = record
+    or { version = 0, value = false, alarms = false, alarm_at = false, mark = false, args = false }
+  self.token = self.token + 1
+  self.records[key], record.lease, record.token = record, lease, self.token
+  return self.token
+end
+
+function operations.read(self, key)
+  if not self.records[key] then return false end
+  local copy = {}
+  for field, value in pairs(self.records[key]) do
+    copy[field] = value
+  end
+  return copy
+end
+
+function operations.save(self, key, lease, token, version, value, alarms, alarm_at, id, reply, at)
+  local record = held(self, key, lease, token)
+  if not record or record.version ~= version - 1 and record.version ~= version then return false end
+  record.version, record.value = version, value or false
+  record.alarms, record.alarm_at = alarms or false, alarm_at or false
+  index(self, key, record)
+  if id then
+    local requests = self.requests[key] or {}
+    self.requests[key], requests[id] = requests, requests[id] or { reply = reply or "", at = at }
+  end
   return true
 end
 
-function operations.claim(self, key, owner)
-  self.owners[key] = owner
-  return self.values[key] or false
-end
-
-function operations.put(self, key, _, value)
-  self.values[key] = value
+function operations.mark(self, key, lease, token, mark, args, clear_alarms)
+  local record = held(self, key, lease, token)
+  if not record then return false end
+  record.mark, record.args = mark or false, args or false
+  if clear_alarms then
+    record.alarms, record.alarm_at = false, false
+  end
+  index(self, key, record)
   return true
 end
 
-function operations.add(self, key, _, value)
-  if self.values[key] then return false end
-  self.values[key] = value
+function operations.release(self, key, lease, token)
+  local record = held(self, key, lease, token)
+  if not record then return true end
+  record.lease = false
+  if is_empty(self, key, record) then delete(self, key) end
   return true
 end
 
-function operations.owner(self, key) return self.owners[key] or false end
-
-function operations.get(self, key) return self.values[key] or false end
-
-function operations.drop(self, key, _, value)
-  local known = self.owners[key] ~= nil or self.values[key] ~= nil
-  if value and self.values[key] ~= value then return false end
-  self.owners[key], self.values[key] = nil, nil
-  return known
+function operations.erase(self, key, lease, token)
+  if held(self, key, lease, token) then delete(self, key) end
+  return self.records[key] == nil
 end
 
-function operations.clear(self, after, before)
-  local gone = {}
-  for _, records in ipairs { self.owners, self.values } do
-    for key in pairs(records) do
-      if key > after and key < before then gone[key] = true end
+function operations.find_request(self, key, id)
+  local request = self.requests[key] and self.requests[key][id]
+  return request and request.reply or false
+end
+
+function operations.due(self, now_ms, after)
+  local rows = {}
+  for key, record in pairs(self.waking) do
+    local is_due = record.mark == "always" or record.alarm_at <= now_ms
+    if is_due and key > after and not existing_lease(self, record) then
+      rows[#rows + 1] = { key = key, mark = record.mark }
     end
   end
-  local n = 0
-  for key in pairs(gone) do
-    self.owners[key], self.values[key], n = nil, nil, n + 1
-  end
-  return n
+  return first_page(rows)
 end
 
 function operations.list(self, after, before)
-  local keys, list = {}, {}
-  for key in pairs(self.values) do
-    if key > after and key < before then keys[#keys + 1] = key end
+  local rows = {}
+  for key, record in pairs(self.records) do
+    if key > after and key < before then
+      rows[#rows + 1] = {
+        key = key,
+        lease = existing_lease(self, record),
+        mark = record.mark,
+        alarm_at = record.alarm_at,
+        value = record.value,
+        args = record.args,
+      }
+    end
   end
-  table.sort(keys)
-  for i = 1, math.min(#keys, 1000) do
-    list[#list + 1], list[#list + 2] = keys[i], self.values[keys[i]]
-  end
-  return list
+  return first_page(rows)
 end
 
----@param batch any[]
+--- Deletes everything at once: a limit would make the result depend on the order of `pairs`, and all
+--- simulated hosts must get the same records from the same operations.
+function operations.prune(self, before_ms)
+  local count = 0
+  for key, requests in pairs(self.requests) do
+    for id, request in pairs(requests) do
+      if request.at < before_ms then
+        requests[id], count = nil, count + 1
+      end
+    end
+    if not next(requests) then self.requests[key] = nil end
+  end
+  for key, record in pairs(self.records) do
+    if is_empty(self, key, record) and not existing_lease(self, record) then
+      delete(self, key)
+      count = count + 1
+    end
+  end
+  return count
+end
+
+--- Only this engine has it: `dozor test` deletes all records between tests.
+function operations.clear(self)
+  self.records, self.waking, self.requests = {}, {}, {}
+  return true
+end
+
+function operations.enter(self, id, holder, alone)
+  if alone then self.leases = { [id] = self.leases[id] } end
+  self.leases[id] = self.leases[id] or { id = id, holder = holder, beat = 0, cut = {} }
+  return true
+end
+
+function operations.renew(self, id, cut)
+  local mine, leases = id and self.leases[id], {}
+  if mine then self.leases[id] = { id = id, holder = mine.holder, beat = mine.beat + 1, cut = cut or {} } end
+  for _, lease in pairs(self.leases) do
+    leases[#leases + 1] = lease
+  end
+  if #leases > 1 then table.sort(leases, function(a, b) return a.id < b.id end) end
+  return { renewed = mine and true or false, leases = leases }
+end
+
+function operations.expire(self, id, beat)
+  if not self.leases[id] or self.leases[id].beat ~= beat then return false end
+  self.leases[id] = nil
+  return true
+end
+
+function operations.leave(self, id)
+  self.leases[id] = nil
+  return true
+end
+
+---@param batch any[][]
 ---@return any[] results
 function M:commit(batch)
   local results = {}
-  for i = 1, #batch, 4 do
-    results[#results + 1] = operations[batch[i]](self, batch[i + 1], batch[i + 2], batch[i + 3])
+  for i, o in ipairs(batch) do
+    results[i] = operations[o[1]](self, o[2], o[3], o[4], o[5], o[6], o[7], o[8], o[9], o[10], o[11])
   end
   return results
 end

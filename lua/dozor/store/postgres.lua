@@ -1,269 +1,294 @@
---- postgres.lua - the agent's records in a PostgreSQL database, which several nodes share. Keys and values
---- are bytea, sent in binary. A batch of saves is one statement. No transaction spans statements: each can be
---- repeated when the connection was lost.
+--- postgres.lua - the engine that keeps records in a PostgreSQL database, which several nodes share. See
+--- operations.lua. The operations of one kind in a batch become one statement (postgres_sql.lua).
+--- Every function raises { message =, fatal = }.
 
-local ffi = require "ffi"
-local buffer = require "string.buffer"
-
-ffi.cdef [[
-typedef struct PGconn PGconn;
-typedef struct PGresult PGresult;
-PGconn *PQconnectdbParams(const char *const *, const char *const *, int);
-void PQfinish(PGconn *);
-int PQstatus(const PGconn *);
-char *PQerrorMessage(const PGconn *);
-PGresult *PQexec(PGconn *, const char *);
-PGresult *PQprepare(PGconn *, const char *, const char *, int, const void *);
-PGresult *PQexecPrepared(PGconn *, const char *, int, const char *const *, const int *, const int *, int);
-int PQresultStatus(const PGresult *);
-int PQntuples(const PGresult *);
-char *PQgetvalue(const PGresult *, int, int);
-int PQgetlength(const PGresult *, int, int);
-int PQgetisnull(const PGresult *, int, int);
-void PQclear(PGresult *);
-]]
+local common = require "dozor.store.operations"
+local posix = require "dozor.store.posix"
+local session = require "dozor.store.postgres_session"
+local sql = require "dozor.store.postgres_sql"
 
 local M = {}
 M.__index = M
 
-local CONNECTED, COMMAND_OK, TUPLES_OK = 0, 1, 2
-local BYTEA, BINARY = 17, 1
+local UNDEFINED_TABLE = "42P01"
+local CONFLICTS = { ["55P03"] = true, ["40P01"] = true, ["40001"] = true } -- lock timeout, deadlock, snapshot
+local CONFLICTS_MS = 2000 -- conflicts that last longer are reported as a failure
 
---- Timeouts for a server whose machine is gone: TCP alone waits up to two hours. The URL's own settings win.
-local LIMITS =
-  { connect_timeout = "10", keepalives_idle = "5", keepalives_interval = "1", tcp_user_timeout = "10000" }
+local ORDER = { "look_up", "read", "find_request", "save", "mark", "release", "erase", "claim" }
+local TYPES = { bytes = "bytea", integer = "bigint", text = "text", boolean = "boolean" }
 
-local TABLE = [[
-SET client_min_messages = warning;
-DO $$ BEGIN
-  CREATE TABLE IF NOT EXISTS dozor (key bytea PRIMARY KEY, owner bytea, value bytea);
-EXCEPTION WHEN unique_violation OR duplicate_table THEN NULL; -- another node has just made it
-END $$]]
+-- --------------------------------------------------------------------------------------------- statements --
 
-local END_EARLIER = [[SELECT pg_terminate_backend(pid), pg_sleep(0.005) FROM pg_stat_activity
-  WHERE application_name = current_setting('application_name') AND pid <> pg_backend_pid()]]
+local function expand(text, prefix, arguments)
+  local own = { FORMAT = common.FORMAT, PAGE = common.PAGE, ARGUMENTS = arguments }
+  local count
+  repeat
+    text, count = text:gsub("%$([%u_]+)", function(name) return assert(own[name] or sql.FRAGMENTS[name]) end)
+  until count == 0
+  return (text:gsub("dozor_", prefix .. "_"):gsub("%s+", " "))
+end
 
-local STATEMENTS = {
-  save = [[UPDATE dozor SET value = new.value FROM unnest($1::bytea[], $2::bytea[], $3::bytea[]) AS new (key, owner, value)
-    WHERE dozor.key = new.key AND dozor.owner = new.owner RETURNING dozor.key, dozor.owner]],
-  claim = [[INSERT INTO dozor (key, owner) SELECT * FROM unnest($1::bytea[], $2::bytea[]) ON CONFLICT (key)
-    DO UPDATE SET owner = excluded.owner RETURNING key, value]],
-  put = "INSERT INTO dozor (key, value) VALUES ($1::bytea, $2::bytea) ON CONFLICT (key) DO UPDATE SET value = excluded.value",
-  add = "INSERT INTO dozor (key, value) VALUES ($1::bytea, $2::bytea) ON CONFLICT (key) DO NOTHING RETURNING key",
-  get = "SELECT value FROM dozor WHERE key = $1::bytea",
-  owner = "SELECT owner FROM dozor WHERE key = $1::bytea",
-  drop = "DELETE FROM dozor WHERE key = $1::bytea RETURNING key",
-  drop_value = "DELETE FROM dozor WHERE key = $1::bytea AND value = $2::bytea RETURNING key",
-  clear = "DELETE FROM dozor WHERE key > $1::bytea AND key < $2::bytea RETURNING key",
-  list = [[SELECT key, value FROM dozor WHERE key > $1::bytea AND key < $2::bytea AND value IS NOT NULL
-    ORDER BY key LIMIT 1000]],
+--- The subqueries hide the arrays' lengths from the planner, which would scan the table for long ones.
+local function compile_keyed(statement, prefix)
+  local names, kinds, arrays = {}, {}, {}
+  for name, kind in statement.columns:gmatch "(%S+):(%S+)" do
+    local n = #names + 1
+    names[n], kinds[n], arrays[n] = name, kind, ("(SELECT $%d::%s[])"):format(n, TYPES[kind])
+  end
+  local arguments = ("unnest(%s) WITH ORDINALITY AS n (%s, position)"):format(
+    table.concat(arrays, ", "),
+    table.concat(names, ", ")
+  )
+  return { sql = expand(statement.sql, prefix, arguments), kinds = kinds }
+end
+
+local function compile_all(statements, compile, prefix)
+  local compiled = {}
+  for name, statement in pairs(statements) do
+    compiled[name] = compile(statement, prefix)
+  end
+  return compiled
+end
+
+local function boolean(value) return value and "\1" or "\0" end
+
+local function rows_or_raise(outcome)
+  if outcome.sqlstate then error(outcome, 0) end
+  return outcome
+end
+
+local function transact(self, transaction) return rows_or_raise(self.session:run(transaction)) end
+
+-- ------------------------------------------------------------------------------------------ many keys --
+
+local function by_key(a, b)
+  if a[2] == b[2] then return a.place < b.place end
+  return a[2] < b[2]
+end
+
+--- Splits operations of one kind into pages with sorted keys. One statement changes a row only once, so a key
+--- that is written twice begins a new page.
+local function add_pages(jobs, name, list)
+  table.sort(list, by_key)
+  local page
+  for i, operation in ipairs(list) do
+    if not page or #page == common.PAGE or common.WRITES[name] and operation[2] == list[i - 1][2] then
+      page = { name = name }
+      jobs[#jobs + 1] = page
+    end
+    page[#page + 1] = operation
+    page.has_ids = page.has_ids or operation[9]
+  end
+end
+
+local function keyed_transaction(self, name, page)
+  local compiled = self.keyed[name == "save" and page.has_ids and "save_with_ids" or name]
+  local statement = { compiled.sql }
+  for i, kind in ipairs(compiled.kinds) do
+    statement[i + 1] = session.array(kind, page, i + 1)
+  end
+  if common.READS[name] then return { statement } end
+  -- A lost claim would give a record two owners. Only saves may be as lazy as the server is configured.
+  local flushes = name ~= "locked" and (self.flush or name ~= "save")
+  return { { self.settings.write, boolean(flushes) }, statement }
+end
+
+--- Calls visit(operation) for each position that a statement has returned.
+local function each_position(page, positions, visit)
+  for i = 1, positions and #positions or 0, 2 do
+    local high, low = positions:byte(i, i + 1)
+    visit(page[high * 256 + low])
+  end
+end
+
+local function take_keyed(page, rows, results)
+  local name = page.name
+  for _, operation in ipairs(page) do
+    results[operation.place] = name == "release"
+      or name == "look_up" and { token = 0, lease = false, mark = false }
+  end
+  if common.READS[name] then
+    for _, row in ipairs(rows) do
+      local place = page[row.position].place
+      results[place], row.position = row.reply or row, nil
+    end
+  elseif rows[1] then
+    local result = rows[1].token or true
+    each_position(page, rows[1].positions, function(operation) results[operation.place] = result end)
+  end
+end
+
+-- ------------------------------------------------------------------------------------ single operations --
+
+local integer = session.integer
+
+local function yes() return true end
+
+local function same(rows) return rows end
+
+local function leases_of(rows)
+  local renewed = rows[1] and rows[1].renewed or false
+  for _, lease in ipairs(rows) do
+    lease.cut, lease.renewed = common.split_ids(lease.cut), nil
+  end
+  return { renewed = renewed, leases = rows }
+end
+
+--- For each: the parameters of its statement, and its result given the rows.
+local SINGLE = {
+  due = { function(o) return integer(o[2]), o[3] end, same },
+  list = { function(o) return o[2], o[3] end, same },
+  prune = { function(o) return integer(o[2]) end, function(rows) return rows[1].count end },
+  enter = { function(o) return integer(o[2]), o[3], boolean(o[4]) end, yes },
+  renew = { function(o) return integer(o[2]), common.join_ids(o[3]) end, leases_of },
+  expire = { function(o) return integer(o[2]), integer(o[3]) end, function(rows) return #rows == 1 end },
+  leave = { function(o) return integer(o[2]) end, yes },
 }
 
----@private
-function M:fail()
-  self.is_ready = false -- also a connection that stands may be of no use: its server has become a standby, say
-  local text = ffi.string(self.lib.PQerrorMessage(self.connection)):gsub("%s+$", "")
-  error({ message = "PostgreSQL: " .. text, fatal = false }, 0)
+local function single_transaction(self, name, operation)
+  local settings = common.LEASES[name] and { self.settings.lease }
+    or common.READS[name] and { self.settings.scan }
+    or { self.settings.write, boolean(false) }
+  return { settings, { self.single[name], SINGLE[name][1](operation) } }
 end
 
---- The rows' columns, one after another.
----@private
-function M:rows(result, columns)
-  local lib = self.lib
-  local status = lib.PQresultStatus(result)
-  if status ~= COMMAND_OK and status ~= TUPLES_OK then
-    lib.PQclear(result)
-    self:fail()
-  end
-  local rows = {}
-  for row = 0, lib.PQntuples(result) - 1 do
-    for column = 0, columns - 1 do
-      local is_null = lib.PQgetisnull(result, row, column) == 1
-      rows[#rows + 1] = not is_null
-        and ffi.string(lib.PQgetvalue(result, row, column), lib.PQgetlength(result, row, column))
+-- ------------------------------------------------------------------------------------------------ batches --
+
+--- The operations of the batch that have no result yet, as jobs: each is a list of the operations of one
+--- statement.
+local function jobs_of(self, batch, results)
+  local lists, jobs = {}, {}
+  for place, operation in ipairs(batch) do
+    local name = operation[1]
+    operation.place = place
+    if name == "store_id" then
+      results[place] = self.id
+    elseif results[place] == nil and SINGLE[name] then
+      jobs[#jobs + 1] = { operation, name = name }
+    elseif results[place] == nil then
+      local list = lists[name] or {}
+      lists[name], list[#list + 1] = list, operation
     end
   end
-  lib.PQclear(result)
-  return rows
+  for _, name in ipairs(ORDER) do
+    if lists[name] then add_pages(jobs, name, lists[name]) end
+  end
+  return jobs
 end
 
---- The server goes on with the statement of an agent that was killed. Should that take longer than to save
---- the same again, and then something newer, the old would replace the new: so it is ended first.
----@private
-function M:end_earlier()
-  self:rows(self.lib.PQexec(self.connection, ("SET application_name = 'dozor %s'"):format(self.host)), 0)
-  while #self:rows(self.lib.PQexec(self.connection, END_EARLIER), 1) > 0 do
+--- Answers the writes to records that another session has locked with LOCKED, so that the others go on.
+--- `self.suspects` has the keys to check: those of statements that have met a lock.
+local function skip_locked(self, batch, results)
+  local suspects, pages = {}, {}
+  for place, operation in ipairs(batch) do
+    operation.place = place
+    if results[place] == nil and common.WRITES[operation[1]] and self.suspects[operation[2]] then
+      suspects[#suspects + 1] = operation
+    end
+  end
+  add_pages(pages, "locked", suspects)
+  for _, page in ipairs(pages) do
+    local rows = transact(self, keyed_transaction(self, "locked", page))
+    for _, operation in ipairs(page) do
+      self.suspects[operation[2]] = nil
+    end
+    each_position(page, rows[1].positions, function(operation)
+      self.suspects[operation[2]], results[operation.place] = true, common.LOCKED
+    end)
   end
 end
 
---- The list as C has it, with NULL at its end.
-local function texts_of(list)
-  local texts = ffi.new("const char *[?]", #list + 1)
-  for i, text in ipairs(list) do
-    texts[i - 1] = text
+--- Runs what has no result yet. Returns the error of a statement that must be repeated after a conflict.
+local function attempt(self, batch, results)
+  if next(self.suspects) then skip_locked(self, batch, results) end
+  local conflict
+  for _, job in ipairs(jobs_of(self, batch, results)) do
+    local outcome = self.session:run(
+      SINGLE[job.name] and single_transaction(self, job.name, job[1])
+        or keyed_transaction(self, job.name, job)
+    )
+    if CONFLICTS[outcome.sqlstate] then
+      conflict = outcome
+      for _, operation in ipairs(SINGLE[job.name] and {} or job) do
+        self.suspects[operation[2]] = true
+      end
+    elseif SINGLE[job.name] then
+      results[job[1].place] = SINGLE[job.name][2](rows_or_raise(outcome))
+    else
+      take_keyed(job, rows_or_raise(outcome), results)
+    end
   end
-  return texts
+  return conflict
 end
 
---- The table is made only at a host's start. If it is missing later, that is an error.
----@private
-function M:connect(makes_table)
-  self:close()
-  local names, values = {}, {}
-  for name, value in pairs(LIMITS) do
-    names[#names + 1], values[#values + 1] = name, value
-  end
-  names[#names + 1], values[#values + 1] = "dbname", self.url
-  self.connection = self.lib.PQconnectdbParams(texts_of(names), texts_of(values), 1)
-  if self.lib.PQstatus(self.connection) ~= CONNECTED then self:fail() end
-  self:end_earlier()
-  if makes_table then self:rows(self.lib.PQexec(self.connection, TABLE), 0) end
-  for name, sql in pairs(STATEMENTS) do
-    self:rows(self.lib.PQprepare(self.connection, name, sql, 0, nil), 0)
-  end
-  self.is_ready = true
+local function apply(self, batch, results)
+  local deadline = posix.now_ms() + CONFLICTS_MS
+  repeat
+    local conflict = attempt(self, batch, results)
+    if conflict and posix.now_ms() > deadline then error(conflict, 0) end
+  until not conflict
 end
 
---- Raises { message =, fatal = } as every function here.
----@param url string "postgresql://user@host/database"
----@param host string what this life of the host has for itself
----@param later? boolean the first commit connects
-function M.open(url, host, later)
-  local found, lib = pcall(ffi.load, "libpq.so.5")
-  if not found then
-    error({ message = "this store needs PostgreSQL's library (Debian's libpq5): " .. lib, fatal = true }, 0)
+-- ------------------------------------------------------------------------------------------------- engine --
+
+local function create_tables(self)
+  local transaction = { { expand(sql.SCHEMA_LOCK, self.prefix) } }
+  for _, statement in ipairs(sql.SCHEMA) do
+    transaction[#transaction + 1] = { expand(statement, self.prefix) }
   end
-  local self = setmetatable({ lib = lib, url = url, host = host }, M)
-  if not later then self:connect(true) end
+  transact(self, transaction)
+end
+
+--- The tables are created only if they are missing and this host has never seen them.
+local function connect(self)
+  self.session:connect()
+  local read_store = { { expand(sql.STORE, self.prefix) } }
+  local outcome = self.session:run(read_store)
+  if outcome.sqlstate == UNDEFINED_TABLE and not self.id then
+    create_tables(self)
+    outcome = transact(self, read_store)
+  end
+  local store = rows_or_raise(outcome)[1] or {}
+  common.check_format("PostgreSQL", store.format)
+  if self.id and self.id ~= store.id then
+    local text = "PostgreSQL: the database now has the store %s, but this host has been using %s"
+    error({ message = text:format(store.id, self.id), fatal = true }, 0)
+  end
+  self.id, self.is_ready = store.id, true
+end
+
+--- Tries to connect, but raises only fatal errors: a database that is not up yet is waited for.
+---@param settings dozor.store.Settings
+function M.open(settings)
+  local prefix = settings.prefix or "dozor"
+  local self = setmetatable({
+    session = session.new(settings.url),
+    prefix = prefix,
+    flush = settings.flush,
+    id = settings.id,
+    keyed = compile_all(sql.KEYED, compile_keyed, prefix),
+    single = compile_all(sql.SINGLE, expand, prefix),
+    settings = compile_all(sql.SETTINGS, expand, prefix),
+    suspects = {},
+  }, M)
+  local ok, err = pcall(connect, self)
+  if not ok and (type(err) ~= "table" or err.fatal) then error(err, 0) end
   return self
 end
 
-function M:close() self.lib.PQfinish(self.connection) end
+function M:close() self.session:close() end
 
----@private
-function M:run(name, columns, ...)
-  local n = select("#", ...)
-  local values, lengths, formats = ffi.new("const char *[?]", n), ffi.new("int[?]", n), ffi.new("int[?]", n)
-  local texts = { ... } -- keeps them in place
-  for i = 1, n do
-    values[i - 1], lengths[i - 1], formats[i - 1] = texts[i], #texts[i], BINARY
-  end
-  return self:rows(
-    self.lib.PQexecPrepared(self.connection, name, n, values, lengths, formats, BINARY),
-    columns
-  )
-end
-
-local word = ffi.new "uint32_t[1]"
-
-local function put_word(out, number)
-  word[0] = bit.bswap(number)
-  out:putcdata(word, 4)
-end
-
---- A one-dimensional bytea[] as PostgreSQL sends it.
-local function array(list)
-  local out = buffer.new()
-  for _, number in ipairs { 1, 0, BYTEA, #list, 1 } do
-    put_word(out, number)
-  end
-  for _, item in ipairs(list) do
-    put_word(out, #item)
-    out:put(item)
-  end
-  return out:get()
-end
-
---- The batch's operations of that name: where their results belong, and their arguments column by column.
-local function gather(batch, name)
-  local places, keys, owners, values = {}, {}, {}, {}
-  for i = 1, #batch, 4 do
-    if batch[i] == name then
-      local n = #places + 1
-      places[n], keys[n], owners[n], values[n] = (i + 3) / 4, batch[i + 1], batch[i + 2], batch[i + 3]
-    end
-  end
-  return places, keys, owners, values
-end
-
---- One statement changes a row only once: of several claims to one record in a batch, the last wins.
----@private
-function M:claim(batch, results)
-  local places, keys, owners = gather(batch, "claim")
-  if #places == 0 then return end
-  local last, unique, their = {}, {}, {}
-  for i, key in ipairs(keys) do
-    last[key] = owners[i]
-  end
-  for key, owner in pairs(last) do
-    unique[#unique + 1], their[#their + 1] = key, owner
-  end
-  local rows, found = self:run("claim", 2, array(unique), array(their)), {}
-  for i = 1, #rows, 2 do
-    found[rows[i]] = rows[i + 1]
-  end
-  for i, place in ipairs(places) do
-    results[place] = found[keys[i]]
-  end
-end
-
----@private
-function M:save(batch, results)
-  local places, keys, owners, values = gather(batch, "save")
-  if #places == 0 then return end
-  local rows, saved = self:run("save", 2, array(keys), array(owners), array(values)), {}
-  for i = 1, #rows, 2 do
-    saved[rows[i]] = rows[i + 1]
-  end
-  for i, place in ipairs(places) do
-    results[place] = saved[keys[i]] == owners[i]
-  end
-end
-
-local operations = {}
-
-function operations.put(self, key, _, value)
-  self:run("put", 0, key, value)
-  return true
-end
-
-function operations.add(self, key, _, value) return #self:run("add", 1, key, value) > 0 end
-
-function operations.get(self, key) return self:run("get", 1, key)[1] or false end
-
-function operations.owner(self, key) return self:run("owner", 1, key)[1] or false end
-
-function operations.drop(self, key, _, value)
-  local rows = value and self:run("drop_value", 1, key, value) or self:run("drop", 1, key)
-  return #rows > 0
-end
-
-function operations.clear(self, after, before) return #self:run("clear", 1, after, before) end
-
-function operations.list(self, after, before) return self:run("list", 2, after, before) end
-
----@private
-function M:apply(batch)
-  local results = {}
-  self:claim(batch, results)
-  self:save(batch, results)
-  for i = 1, #batch, 4 do
-    local operation = operations[batch[i]]
-    if operation then results[(i + 3) / 4] = operation(self, batch[i + 1], batch[i + 2], batch[i + 3]) end
-  end
-  return results
-end
-
---- A connection that was lost while nothing was saved is no outage: a new one is tried at once.
----@param batch any[] four values each, see agent.lua
+--- After any failure it connects again, because the server may have become a standby. A connection that was
+--- lost while it was idle is not an outage, so the first failure is not reported.
+---@param batch any[][]
 ---@return any[] results
 function M:commit(batch)
-  if self.is_ready then
-    local ok, results = pcall(self.apply, self, batch)
-    if ok then return results end
-  end
-  self:connect()
-  return self:apply(batch)
+  local results = {}
+  if self.is_ready and pcall(apply, self, batch, results) then return results end
+  self.is_ready = false
+  connect(self)
+  apply(self, batch, results)
+  return results
 end
 
 return M

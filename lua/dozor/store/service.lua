@@ -7,32 +7,13 @@ local core = require "dozor.core"
 local buffer = require "string.buffer"
 local connection = require "dozor.store.connection"
 local frame = require "dozor.store.frame"
+local location = require "dozor.store.location"
 local log = require "dozor.log"
 local process = require "dozor.process"
 local records = require "dozor.store.client"
 local request = require "dozor.runtime.request"
 
-local AGENT_FD = 4 -- of the list that luv takes: descriptor 3
 local STARTS = 10 -- of an agent that is killed again and again before it has opened the store
-
--- -------------------------------------------------------------------------------------------- where it is --
-
-local function make_directory(uv, dir, told)
-  if uv.fs_stat(dir) then return end
-  local ok, err = uv.fs_mkdir(dir, 448) -- rwx for the owner
-  if ok and told then log.info("made a directory for what processes save", { store = dir }) end
-  if not ok and not uv.fs_stat(dir) then error({ message = dir .. ": " .. err, fatal = true }, 0) end -- else another node was faster
-end
-
---- The settings of the store that the agent opens.
-local function settings_of(uv)
-  local where = core.store
-  if where and where:find "^postgresql://" then return { url = where, host = core.self():match "/(%d+)" } end
-  local shared = where and where:match "^shared:(.*)$"
-  local path = shared or records.directory() .. "/" .. records.file_name()
-  make_directory(uv, path:match "^(.*)/", shared or not where)
-  return { path = path .. ".db", shared = shared ~= nil, flush = core.store_flush }
-end
 
 -- ---------------------------------------------------------------------------------------------- the agent --
 
@@ -55,30 +36,13 @@ local function heard(s, value)
   if not s.cause then return end
   log.info "the store works again"
   s.cause = nil
-  process.cast("$kept", "store_works")
-end
-
---- Starts an agent, and returns the pipe to it.
-local function spawn_agent(uv, settings)
-  local pipe = uv.new_pipe(true)
-  local agent, err = uv.spawn(
-    core.agent or "dozor",
-    { args = { "agent" }, stdio = { 2, 2, 2, [AGENT_FD] = pipe } },
-    function() end
-  )
-  if not agent then
-    error({ message = ("cannot start '%s agent': %s"):format(core.agent or "dozor", err), fatal = true }, 0)
-  end
-  agent:unref()
-  pipe:write(frame.wrap(buffer.encode(settings)))
-  return pipe
 end
 
 local function start_agent(s)
   local uv = require "dozor.uv"
-  local settings = settings_of(uv)
+  local settings = location.settings()
   settings.again = records.are_used()
-  s.pipe = spawn_agent(uv, settings)
+  s.pipe = location.start_agent(settings)
   local late = uv.new_timer()
   late:start(connection.SILENT_MS, 0, function() failed(s, { message = records.OPENING, silent = true }) end)
   local input, refused = buffer.new(), false
@@ -114,7 +78,9 @@ end
 local M = {}
 
 function M.init()
-  if core.store == "memory" then return { memory = require("dozor.store.memory").open() } end
+  if core.store == "memory" then
+    return { memory = require("dozor.store.memory").open(core.self():match "/(%d+)") } -- the host's random id
+  end
   local s = { me = core.self(), connections = {} }
   if core.simulated then -- it has one worker
     s.connection = connection.new(require("dozor.store.simulated").start(function(value)
@@ -175,8 +141,10 @@ end
 function M.handle_call(message, s, from)
   if message == records.TROUBLE then return s.cause or false end
   if message.connection then return pass(s, message.connection, message.pid) end
-  if s.memory then return s.memory:commit(frame.values(message[1])) end
-  return s.connection:ask(message, from)
+  if message.piece then return connection.piece(message) end
+  if not s.memory then return s.connection:ask(message, from) end
+  connection.reply(from, message[4], s.memory:commit(frame.values(message[1])))
+  return process.NOREPLY
 end
 
 -- ------------------------------------------------------------------------------------------------ backups --
@@ -187,11 +155,12 @@ end
 ---@return string? failure
 function M.backup(file)
   if core.store == "memory" then return "a store in memory ends with its host: there is nothing to copy" end
-  local uv = require "dozor.uv"
-  local settings = settings_of(uv)
-  if settings.url then return "PostgreSQL has a program for that: pg_dump --table dozor" end
+  local settings = location.settings()
+  if settings.url then
+    return ("PostgreSQL has a program for that: pg_dump --table '%s_*'"):format(settings.prefix or "dozor")
+  end
   records.open()
-  local pipe, input = spawn_agent(uv, { path = settings.path, backup = file }), buffer.new()
+  local pipe, input = location.start_agent { path = settings.path, backup = file }, buffer.new()
   process.await(function(done)
     pipe:read_start(function(_, part)
       if part then

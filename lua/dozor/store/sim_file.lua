@@ -35,6 +35,13 @@ function M:add(value, flush)
   end
 end
 
+--- Reads the new values. False while the disk is broken.
+---@return boolean
+function M:is_writable()
+  self:catch_up()
+  return core.sim_write(self.name, self.at, "", false)
+end
+
 --- Makes all earlier writes outlive a power cut.
 function M:flush()
   self:catch_up()

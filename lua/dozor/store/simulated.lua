@@ -5,6 +5,8 @@ local core = require "dozor.core"
 local agent = require "dozor.store.agent"
 local buffer = require "string.buffer"
 local memory = require "dozor.store.memory"
+local location = require "dozor.store.location"
+local operations = require "dozor.store.operations"
 local process = require "dozor.process"
 local sim_file = require "dozor.store.sim_file"
 
@@ -19,19 +21,66 @@ local function take_time()
   process.sleep(math.random() * (math.random(ONE_IN) == 1 and LATE_MS or COMMIT_MS))
 end
 
---- Opens a store with the interface that agent.lua expects.
+local BROKEN = "the simulated store can save nothing"
+
+--- The leases are a file of their own that each change overwrites, so renewals take no room. A host writes
+--- the id of its lease to "will", and the simulator appends that to "deaths" if only the host crashes: this
+--- stands for the agent's pidfd.
+local function read_leases()
+  local bytes = core.sim_read("leases", 0)
+  local state = bytes ~= "" and buffer.decode(bytes) or { leases = {}, deaths = 0 }
+  local deaths = core.sim_read("deaths", state.deaths)
+  if deaths == "" then return state end
+  for id in deaths:gmatch "%d+" do
+    state.leases[tonumber(id)] = nil
+  end
+  state.deaths = state.deaths + #deaths
+  return state
+end
+
+local lease_engine = memory.open()
+
+--- Runs a lease operation in the calling process.
+---@param operation any[]
+---@return any[]|{ message: string } results
+function M.lease(operation)
+  take_time()
+  local state = read_leases()
+  lease_engine.leases = state.leases
+  local results = lease_engine:commit { operation }
+  state.leases = lease_engine.leases
+  if operation[1] == "enter" then core.sim_write("will", 0, ("%d "):format(operation[2]), true) end
+  local is_written = core.sim_write("leases", 0, buffer.encode(state), true)
+  take_time()
+  return is_written and results or { message = BROKEN }
+end
+
+--- Opens an engine for agent.lua. Its file is a log of the batches that change records, each with the leases
+--- of that moment, and every host replays it.
 local function open()
-  local records = memory.open()
-  local file = sim_file.open("store", function(batch) return records:commit(batch) end)
-  local flush = core.store_flush or core.store:find "^postgresql://" ~= nil
-  local engine = { look_after = function() file:flush() end }
+  local records = memory.open "simulated"
+  local function apply(entry)
+    records.leases = entry.leases
+    return records:commit(entry.batch)
+  end
+  local file = sim_file.open("store", apply)
+  local flush = core.store_flush or location.url() ~= nil
+  local function attempt(batch)
+    local entry = { batch = batch, leases = {} }
+    for id in pairs(read_leases().leases) do
+      entry.leases[id] = true
+    end
+    if not operations.only_reads(batch) then return file:add(entry, flush) end
+    return file:is_writable() and apply(entry)
+  end
+  local engine = { maintain = function() file:flush() end }
   function engine.commit(_, batch)
     take_time()
-    local results = file:add(batch, flush)
+    local results = attempt(batch)
     take_time()
     if results then return results end
     if math.random(KILLED_ONE_IN) == 1 then process.exit "killed" end
-    error({ message = "the simulated store can save nothing", fatal = false }, 0)
+    error({ message = BROKEN, fatal = false }, 0)
   end
   return engine
 end

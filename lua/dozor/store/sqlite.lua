@@ -1,7 +1,12 @@
---- sqlite.lua - the agent's records in an SQLite file.
---- The library is loaded when the file is opened, so that the program itself is not linked with it.
+--- sqlite.lua - the engine that keeps records in an SQLite file. See operations.lua.
+--- Leases are in a second file, so that a renewal never waits for a save. A transaction always reads the
+--- records before the leases. That equals one snapshot, because a lease that has ended never comes back.
+--- The library is loaded when a file is opened, so that the program itself is not linked with it.
+--- Every function raises { message =, fatal = }.
 
 local ffi = require "ffi"
+local common = require "dozor.store.operations"
+local posix = require "dozor.store.posix"
 
 ffi.cdef [[
 typedef struct sqlite3 sqlite3;
@@ -12,14 +17,15 @@ int sqlite3_exec(sqlite3 *, const char *, void *, void *, char **);
 int sqlite3_busy_timeout(sqlite3 *, int);
 int sqlite3_get_autocommit(sqlite3 *);
 int sqlite3_prepare_v2(sqlite3 *, const char *, int, sqlite3_stmt **, const char **);
-int sqlite3_bind_text(sqlite3_stmt *, int, const char *, int, intptr_t);
 int sqlite3_bind_blob(sqlite3_stmt *, int, const char *, int, intptr_t);
+int sqlite3_bind_int64(sqlite3_stmt *, int, int64_t);
 int sqlite3_step(sqlite3_stmt *);
 int sqlite3_reset(sqlite3_stmt *);
 int sqlite3_finalize(sqlite3_stmt *);
 int sqlite3_changes(sqlite3 *);
 int sqlite3_clear_bindings(sqlite3_stmt *);
 int sqlite3_column_type(sqlite3_stmt *, int);
+double sqlite3_column_double(sqlite3_stmt *, int);
 const char *sqlite3_column_blob(sqlite3_stmt *, int);
 int sqlite3_column_bytes(sqlite3_stmt *, int);
 const char *sqlite3_errmsg(sqlite3 *);
@@ -29,174 +35,358 @@ int sqlite3_system_errno(sqlite3 *);
 local M = {}
 M.__index = M
 
-local OK, ROW, DONE, NULL = 0, 100, 101, 5
-local READWRITE, CREATE = 2, 4
+local lib
+
+local OK, ROW, DONE = 0, 100, 101
+local INTEGER, NULL = 1, 5
+local READWRITE, CREATE, NOMUTEX = 2, 4, 0x8000
 local STATIC = 0 -- bound bytes stay in place until the statement has run
 local BUSY_MS = 10000
 
 --- Trying again does not help.
 local HOPELESS = { [11] = true, [14] = true, [26] = true } -- corrupt, cannot open, not a database
 
-local STATEMENTS = {
-  begin = "BEGIN IMMEDIATE",
-  commit = "COMMIT",
-  save = "UPDATE dozor SET value = ?3 WHERE key = ?1 AND owner = ?2",
-  claim = "INSERT INTO dozor (key, owner) VALUES (?1, ?2) ON CONFLICT (key) DO UPDATE SET owner = ?2 RETURNING value",
-  put = "INSERT INTO dozor (key, value) VALUES (?1, ?3) ON CONFLICT (key) DO UPDATE SET value = ?3",
-  add = "INSERT INTO dozor (key, value) VALUES (?1, ?3) ON CONFLICT (key) DO NOTHING",
-  get = "SELECT value FROM dozor WHERE key = ?1",
-  owner = "SELECT owner FROM dozor WHERE key = ?1",
-  drop = "DELETE FROM dozor WHERE key = ?1 AND (?3 IS NULL OR value = ?3)",
-  clear = "DELETE FROM dozor WHERE key > ?1 AND key < ?2",
-  list = "SELECT key, value FROM dozor WHERE key > ?1 AND key < ?2 AND value IS NOT NULL ORDER BY key LIMIT 1000",
+local STORE_TABLE = [[
+CREATE TABLE IF NOT EXISTS dozor_store AS
+  SELECT $FORMAT AS format, lower(hex(randomblob(16))) AS id, 0 AS token]]
+
+local RECORD_TABLES = [[
+CREATE TABLE IF NOT EXISTS dozor_record (key BLOB PRIMARY KEY, lease INTEGER, token INTEGER NOT NULL,
+  version INTEGER NOT NULL DEFAULT 0, mark TEXT, alarm_at INTEGER, alarms BLOB, args BLOB, value BLOB)
+  WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS dozor_record_always ON dozor_record (key) WHERE mark = 'always';
+CREATE INDEX IF NOT EXISTS dozor_record_alarm ON dozor_record (alarm_at) WHERE $HAS_ALARM;
+CREATE INDEX IF NOT EXISTS dozor_record_empty ON dozor_record (key) WHERE $IS_BLANK;
+CREATE TABLE IF NOT EXISTS dozor_request (key BLOB, id BLOB, at INTEGER NOT NULL, reply BLOB NOT NULL,
+  PRIMARY KEY (key, id)) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS dozor_request_at ON dozor_request (at)]]
+
+local LEASE_TABLE = [[
+PRAGMA leases.journal_mode = WAL;
+PRAGMA leases.synchronous = NORMAL;
+CREATE TABLE IF NOT EXISTS leases.dozor_lease (id INTEGER PRIMARY KEY, holder BLOB NOT NULL,
+  beat INTEGER NOT NULL DEFAULT 0, cut BLOB NOT NULL DEFAULT '')]]
+
+local FRAGMENTS = {
+  FORMAT = common.FORMAT,
+  PAGE = common.PAGE,
+  HELD = "key = ?1 AND lease = ?2 AND token = ?3",
+  LEASE = "(SELECT id FROM dozor_lease WHERE id = r.lease)",
+  HAS_ALARM = "alarm_at IS NOT NULL AND mark IS NULL",
+  IS_BLANK = "value IS NULL AND alarms IS NULL AND mark IS NULL",
+  NO_REQUESTS = "NOT EXISTS (SELECT 1 FROM dozor_request q WHERE q.key = r.key)",
 }
 
----@private
-function M:fail(code, subject)
-  local text, errno = ffi.string(self.lib.sqlite3_errmsg(self.db)), self.lib.sqlite3_system_errno(self.db)
-  if errno ~= 0 then text = text .. ": " .. require("dozor.store.agent").error_text(errno) end
+local STATEMENTS = {
+  begin = "BEGIN", -- IMMEDIATE would lock both files
+  lock = "UPDATE dozor_store SET token = token WHERE 0",
+  lock_leases = "UPDATE dozor_lease SET beat = beat WHERE 0",
+  commit = "COMMIT",
+  store = "SELECT format, id FROM dozor_store",
+  next_token = "UPDATE dozor_store SET token = token + 1 RETURNING token",
+  look_up = "SELECT token, $LEASE, mark, lease FROM dozor_record r WHERE key = ?1",
+  insert = "INSERT INTO dozor_record (key, lease, token) VALUES (?1, ?2, ?3) ON CONFLICT DO NOTHING",
+  claim = "UPDATE dozor_record SET lease = ?2, token = ?3 WHERE key = ?1 AND token = ?4",
+  read = "SELECT lease, token, version, value, alarms, alarm_at, mark, args FROM dozor_record WHERE key = ?1",
+  save = [[UPDATE dozor_record SET version = ?4, value = ?5, alarms = ?6, alarm_at = ?7
+    WHERE $HELD AND version BETWEEN ?4 - 1 AND ?4]],
+  add_request = "INSERT INTO dozor_request VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO NOTHING",
+  mark = [[UPDATE dozor_record SET mark = CAST(?4 AS TEXT), args = ?5,
+    alarms = iif(?6, NULL, alarms), alarm_at = iif(?6, NULL, alarm_at) WHERE $HELD]],
+  delete_empty = "DELETE FROM dozor_record AS r WHERE $HELD AND $IS_BLANK AND $NO_REQUESTS",
+  release = "UPDATE dozor_record SET lease = NULL WHERE $HELD",
+  erase = "DELETE FROM dozor_record WHERE $HELD",
+  erase_requests = "DELETE FROM dozor_request WHERE key = ?1",
+  find_request = "SELECT reply FROM dozor_request WHERE key = ?1 AND id = ?2",
+  due = [[SELECT key, mark FROM dozor_record r INDEXED BY dozor_record_always
+      WHERE mark = 'always' AND key > ?2 AND $LEASE IS NULL
+    UNION ALL SELECT key, mark FROM dozor_record r INDEXED BY dozor_record_alarm
+      WHERE $HAS_ALARM AND alarm_at <= ?1 AND key > ?2 AND $LEASE IS NULL
+    ORDER BY key LIMIT $PAGE]],
+  list = [[SELECT key, $LEASE, mark, alarm_at, value, args FROM dozor_record r WHERE key > ?1 AND key < ?2
+    ORDER BY key LIMIT $PAGE]],
+  prune_requests = [[DELETE FROM dozor_request WHERE (key, id) IN
+    (SELECT key, id FROM dozor_request WHERE at < ?1 LIMIT $PAGE)]],
+  prune_records = [[DELETE FROM dozor_record WHERE key IN
+    (SELECT key FROM dozor_record r INDEXED BY dozor_record_empty
+      WHERE $IS_BLANK AND $LEASE IS NULL AND $NO_REQUESTS LIMIT $PAGE)]],
+  end_others = "DELETE FROM dozor_lease WHERE id <> ?1",
+  enter = "INSERT INTO dozor_lease (id, holder) VALUES (?1, ?2) ON CONFLICT DO NOTHING",
+  renew = "UPDATE dozor_lease SET beat = beat + 1, cut = ?2 WHERE id = ?1",
+  leases = "SELECT id, holder, beat, cut FROM dozor_lease ORDER BY id",
+  expire = "DELETE FROM dozor_lease WHERE id = ?1 AND beat = ?2",
+  leave = "DELETE FROM dozor_lease WHERE id = ?1",
+}
+
+--- The field names of the rows that statements return.
+local COLUMNS = {
+  store = { "format", "id" },
+  next_token = { "token" },
+  look_up = { "token", "lease", "mark", "last_lease" },
+  read = { "lease", "token", "version", "value", "alarms", "alarm_at", "mark", "args" },
+  find_request = { "reply" },
+  due = { "key", "mark" },
+  list = { "key", "lease", "mark", "alarm_at", "value", "args" },
+  leases = { "id", "holder", "beat", "cut" },
+}
+
+-- --------------------------------------------------------------------------------------------- statements --
+
+local function fail(self, code, subject)
+  local text, errno = ffi.string(lib.sqlite3_errmsg(self.db)), lib.sqlite3_system_errno(self.db)
+  if errno ~= 0 then text = text .. ": " .. posix.error_text(errno) end
   error({ message = (subject or self.path) .. ": " .. text, fatal = HOPELESS[code % 256] or false }, 0)
 end
 
----@private
-function M:exec(sql)
-  local code = self.lib.sqlite3_exec(self.db, sql, nil, nil, nil)
-  if code ~= OK then self:fail(code) end
+local function expand(self, sql)
+  sql = sql:gsub("%$([%u_]+)", FRAGMENTS):gsub("dozor_", self.prefix .. "_")
+  return sql
 end
 
----@private
-function M:prepare(sql)
+local function quoted(text) return "'" .. text:gsub("'", "''") .. "'" end
+
+local function exec(self, sql, subject)
+  local code = lib.sqlite3_exec(self.db, sql, nil, nil, nil)
+  if code ~= OK then fail(self, code, subject) end
+end
+
+local function prepare(self, name)
   local out = ffi.new "sqlite3_stmt *[1]"
-  local code = self.lib.sqlite3_prepare_v2(self.db, sql, #sql, out, nil)
-  if code ~= OK then self:fail(code) end
+  local code = lib.sqlite3_prepare_v2(self.db, expand(self, STATEMENTS[name]), -1, out, nil)
+  if code ~= OK then fail(self, code) end
+  self.statements[name] = out[0]
   return out[0]
 end
 
----@private
-function M:set_up()
-  self:exec "PRAGMA journal_mode = WAL"
-  self:exec("PRAGMA synchronous = " .. (self.flush and "FULL" or "NORMAL"))
-  self:exec "CREATE TABLE IF NOT EXISTS dozor (key TEXT PRIMARY KEY, owner TEXT, value BLOB) WITHOUT ROWID"
-  for name, sql in pairs(STATEMENTS) do
-    self.statements[name] = self.statements[name] or self:prepare(sql)
+local function bind(statement, i, value)
+  if type(value) == "string" then
+    lib.sqlite3_bind_blob(statement, i, value, #value, STATIC)
+  elseif value then
+    lib.sqlite3_bind_int64(statement, i, value)
   end
-  self.is_ready = true
 end
 
---- Opens the file, or makes it. Raises { message =, fatal = } as every function here.
----@param path string
----@param flush boolean is each commit on the disk when it is acknowledged, or only safe from a crash of the program?
----@param later? boolean what needs room on the disk is left to the first commit
-function M.open(path, flush, later)
-  local found, lib = pcall(ffi.load, "libsqlite3.so.0")
-  if not found then
-    error({ message = "a store needs SQLite (Debian's libsqlite3-0): " .. lib, fatal = true }, 0)
-  end
-  local out = ffi.new "sqlite3 *[1]"
-  local self = setmetatable({ lib = lib, path = path, flush = flush, statements = {} }, M)
-  local code = lib.sqlite3_open_v2(path, out, READWRITE + CREATE, nil)
-  self.db = out[0]
-  if code ~= OK then self:fail(code) end
-  lib.sqlite3_busy_timeout(self.db, BUSY_MS)
-  if not later then self:set_up() end
-  return self
+local function column(statement, i)
+  local kind = lib.sqlite3_column_type(statement, i)
+  if kind == NULL then return false end
+  if kind == INTEGER then return lib.sqlite3_column_double(statement, i) end
+  return ffi.string(lib.sqlite3_column_blob(statement, i), lib.sqlite3_column_bytes(statement, i))
 end
 
---- Writes the records of this moment into an empty file. Other connections go on committing meanwhile.
----@param file string
-function M:copy_to(file)
-  local code =
-    self.lib.sqlite3_exec(self.db, ("VACUUM INTO '%s'"):format((file:gsub("'", "''"))), nil, nil, nil)
-  if code ~= OK then self:fail(code, "copying") end
-end
-
-function M:close()
-  for _, statement in pairs(self.statements) do
-    self.lib.sqlite3_finalize(statement)
-  end
-  self.lib.sqlite3_close_v2(self.db)
-end
-
----@private
-function M:column(statement, i)
-  if self.lib.sqlite3_column_type(statement, i) == NULL then return false end
-  return ffi.string(self.lib.sqlite3_column_blob(statement, i), self.lib.sqlite3_column_bytes(statement, i))
-end
-
---- Runs a statement to its end. The columns of the rows it gave, one after another, or nil.
----@private
-function M:run(name, a, b, value, columns)
-  local lib, statement, rows = self.lib, self.statements[name], nil
-  if a then lib.sqlite3_bind_text(statement, 1, a, #a, STATIC) end
-  if b then lib.sqlite3_bind_text(statement, 2, b, #b, STATIC) end
-  if value then lib.sqlite3_bind_blob(statement, 3, value, #value, STATIC) end
-  local code = lib.sqlite3_step(statement)
-  while code == ROW do
-    rows = rows or {}
-    for i = 0, columns - 1 do
-      rows[#rows + 1] = self:column(statement, i)
-    end
-    code = lib.sqlite3_step(statement)
-  end
+local function finish(self, statement, code)
   lib.sqlite3_reset(statement)
   lib.sqlite3_clear_bindings(statement) -- a parameter that the next run leaves out is NULL
-  if code ~= DONE then self:fail(code) end
+  if code ~= DONE then fail(self, code) end
+end
+
+--- Runs a statement that returns no rows. Returns how many it changed.
+local function change(self, name, a, b, c, d, e, f)
+  local statement = self.statements[name] or prepare(self, name)
+  bind(statement, 1, a)
+  bind(statement, 2, b)
+  bind(statement, 3, c)
+  bind(statement, 4, d)
+  bind(statement, 5, e)
+  bind(statement, 6, f)
+  finish(self, statement, lib.sqlite3_step(statement))
+  return lib.sqlite3_changes(self.db)
+end
+
+--- Runs a statement, and returns its rows.
+local function query(self, name, a, b)
+  local statement, fields, rows = self.statements[name] or prepare(self, name), COLUMNS[name], {}
+  bind(statement, 1, a)
+  bind(statement, 2, b)
+  local code = lib.sqlite3_step(statement)
+  while code == ROW do
+    local row = {}
+    for i = 1, #fields do
+      row[fields[i]] = column(statement, i - 1)
+    end
+    rows[#rows + 1] = row
+    code = lib.sqlite3_step(statement)
+  end
+  finish(self, statement, code)
   return rows
 end
 
+-- --------------------------------------------------------------------------------------------- operations --
+
 local operations = {}
 
-function operations.save(self, key, owner, value)
-  self:run("save", key, owner, value)
-  return self.lib.sqlite3_changes(self.db) == 1
+function operations.store_id(self) return self.id end
+
+function operations.look_up(self, o)
+  return query(self, "look_up", o[2])[1] or { token = 0, lease = false, mark = false }
 end
 
-function operations.claim(self, key, owner) return self:run("claim", key, owner, nil, 1)[1] end
+--- The claims of a transaction share a token, unless a key comes twice.
+function operations.claim(self, o)
+  local key, lease, token_seen = o[2], o[3], o[4]
+  if not self.claimed or self.claimed[key] then
+    self.token, self.claimed = query(self, "next_token")[1].token, {}
+  end
+  self.claimed[key] = true
+  if token_seen == 0 then return change(self, "insert", key, lease, self.token) == 1 and self.token end
+  return change(self, "claim", key, lease, self.token, token_seen) == 1 and self.token
+end
 
-function operations.put(self, key, _, value)
-  self:run("put", key, nil, value)
+function operations.read(self, o) return query(self, "read", o[2])[1] or false end
+
+--- The hot path. It binds its own parameters, so that it compiles to one trace.
+function operations.save(self, o)
+  local statement = self.statements.save or prepare(self, "save")
+  lib.sqlite3_bind_blob(statement, 1, o[2], #o[2], STATIC)
+  lib.sqlite3_bind_int64(statement, 2, o[3])
+  lib.sqlite3_bind_int64(statement, 3, o[4])
+  lib.sqlite3_bind_int64(statement, 4, o[5])
+  if o[6] then lib.sqlite3_bind_blob(statement, 5, o[6], #o[6], STATIC) end
+  if o[7] then lib.sqlite3_bind_blob(statement, 6, o[7], #o[7], STATIC) end
+  if o[8] then lib.sqlite3_bind_int64(statement, 7, o[8]) end
+  finish(self, statement, lib.sqlite3_step(statement))
+  if lib.sqlite3_changes(self.db) == 0 then return false end
+  if o[9] then change(self, "add_request", o[2], o[9], o[11], o[10] or "") end
   return true
 end
 
-function operations.add(self, key, _, value)
-  self:run("add", key, nil, value)
-  return self.lib.sqlite3_changes(self.db) == 1
+function operations.mark(self, o)
+  local clears_alarms = o[7] and 1
+  return change(self, "mark", o[2], o[3], o[4], o[5], o[6], clears_alarms) == 1
 end
 
-function operations.get(self, key) return (self:run("get", key, nil, nil, 1) or { false })[1] end
-
-function operations.owner(self, key) return (self:run("owner", key, nil, nil, 1) or { false })[1] end
-
-function operations.drop(self, key, _, value)
-  self:run("drop", key, nil, value)
-  return self.lib.sqlite3_changes(self.db) == 1
+function operations.release(self, o)
+  if change(self, "delete_empty", o[2], o[3], o[4]) == 0 then change(self, "release", o[2], o[3], o[4]) end
+  return true
 end
 
-function operations.clear(self, after, before)
-  self:run("clear", after, before)
-  return self.lib.sqlite3_changes(self.db)
+function operations.erase(self, o)
+  if change(self, "erase", o[2], o[3], o[4]) == 0 then return #query(self, "look_up", o[2]) == 0 end
+  change(self, "erase_requests", o[2])
+  return true
 end
 
-function operations.list(self, after, before) return self:run("list", after, before, nil, 2) or {} end
+function operations.find_request(self, o)
+  local row = query(self, "find_request", o[2], o[3])[1]
+  return row and row.reply or false
+end
 
---- All of them or none: four values each, see agent.lua.
----@param batch any[]
+function operations.due(self, o) return query(self, "due", o[2], o[3]) end
+
+function operations.list(self, o) return query(self, "list", o[2], o[3]) end
+
+function operations.prune(self, o)
+  local requests = change(self, "prune_requests", o[2])
+  return requests + change(self, "prune_records")
+end
+
+function operations.enter(self, o)
+  if o[4] then change(self, "end_others", o[2]) end
+  change(self, "enter", o[2], o[3])
+  return true
+end
+
+function operations.renew(self, o)
+  local renewed = o[2] and change(self, "renew", o[2], common.join_ids(o[3])) == 1 or false
+  local leases = query(self, "leases")
+  for _, lease in ipairs(leases) do
+    lease.cut = common.split_ids(lease.cut)
+  end
+  return { renewed = renewed, leases = leases }
+end
+
+function operations.expire(self, o) return change(self, "expire", o[2], o[3]) == 1 end
+
+function operations.leave(self, o)
+  change(self, "leave", o[2])
+  return true
+end
+
+-- ------------------------------------------------------------------------------------------------- engine --
+
+--- Creates the tables that are missing. If all exist, it takes no write lock.
+function M:set_up()
+  if not self.is_attached then exec(self, ("ATTACH %s AS leases"):format(quoted(self.path .. "-leases"))) end
+  self.is_attached = true
+  if not self.only_leases then
+    exec(self, "PRAGMA main.journal_mode = WAL")
+    exec(self, "PRAGMA main.synchronous = " .. (self.flush and "FULL" or "NORMAL"))
+    exec(self, expand(self, STORE_TABLE))
+    local store = query(self, "store")[1] or {}
+    common.check_format(self.path, store.format)
+    self.id = store.id
+    exec(self, expand(self, RECORD_TABLES))
+  end
+  exec(self, expand(self, LEASE_TABLE), self.path .. "-leases")
+  self.is_ready = true
+end
+
+---@class dozor.store.SqliteSettings
+---@field path string
+---@field prefix? string of the table names; default "dozor"
+---@field flush? boolean each commit is on the disk before it returns; else it only survives a crash
+---@field only_leases? boolean the file of the records is not opened
+
+--- Opens the file, or creates it. The first commit calls `set_up`, unless the caller has.
+---@param settings dozor.store.SqliteSettings
+function M.open(settings)
+  local found, loaded = pcall(ffi.load, "libsqlite3.so.0")
+  if not found then
+    error({ message = "a store needs SQLite (Debian's libsqlite3-0): " .. loaded, fatal = true }, 0)
+  end
+  lib = lib or loaded
+  local self = setmetatable({
+    path = settings.path,
+    prefix = settings.prefix or "dozor",
+    flush = settings.flush,
+    only_leases = settings.only_leases,
+    statements = {},
+  }, M)
+  local out = ffi.new "sqlite3 *[1]"
+  local file = self.only_leases and ":memory:" or self.path
+  local code = lib.sqlite3_open_v2(file, out, READWRITE + CREATE + NOMUTEX, nil)
+  self.db = out[0]
+  if code ~= OK then fail(self, code) end
+  lib.sqlite3_busy_timeout(self.db, BUSY_MS)
+  return self
+end
+
+--- Writes the records of this moment into an empty file. Other connections can commit meanwhile.
+---@param file string
+function M:copy_to(file) exec(self, "VACUUM INTO " .. quoted(file), "copying") end
+
+function M:close()
+  for _, statement in pairs(self.statements) do
+    lib.sqlite3_finalize(statement)
+  end
+  lib.sqlite3_close_v2(self.db)
+end
+
+--- A transaction takes its write locks before it reads: SQLite cannot wait for them afterwards.
+local function transact(self, batch, results)
+  local writes, leases = false, false
+  for i = 1, #batch do
+    local name = batch[i][1]
+    writes, leases = writes or common.WRITES[name], leases or common.LEASES[name] and batch[i][2]
+  end
+  self.claimed = nil
+  change(self, "begin")
+  if writes and not common.WRITES[batch[1][1]] then change(self, "lock") end
+  if leases then change(self, "lock_leases") end
+  for i = 1, #batch do
+    results[i] = operations[batch[i][1]](self, batch[i])
+  end
+  change(self, "commit")
+end
+
+--- Runs the operations in one transaction.
+---@param batch any[][]
 ---@return any[] results
 function M:commit(batch)
   if not self.is_ready then self:set_up() end
-  local results, n = {}, 0
-  local ok, err = pcall(function()
-    self:run "begin"
-    for i = 1, #batch, 4 do
-      n = n + 1
-      results[n] = operations[batch[i]](self, batch[i + 1], batch[i + 2], batch[i + 3])
-    end
-    self:run "commit"
-  end)
+  local results = {}
+  local ok, err = pcall(transact, self, batch, results)
   if ok then return results end
-  if self.lib.sqlite3_get_autocommit(self.db) == 0 then
-    self.lib.sqlite3_exec(self.db, "ROLLBACK", nil, nil, nil)
-  end
+  if lib.sqlite3_get_autocommit(self.db) == 0 then lib.sqlite3_exec(self.db, "ROLLBACK", nil, nil, nil) end
   error(err, 0)
 end
 

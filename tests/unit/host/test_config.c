@@ -202,6 +202,10 @@ static void an_option_is_the_same_from_the_command_line_and_from_a_map(void **st
     assert_int_equal(host_settings_set(&s, "store_flush", "true", &error), OK);
     assert_true(s.store_flush);
     assert_int_equal(host_settings_set(&s, "store_flush", "often", &error), ERR_CONFIG);
+    assert_int_equal(host_settings_set(&s, "store_prefix", "shop_2", &error), OK);
+    assert_string_equal(s.store_prefix, "shop_2");
+    assert_int_equal(host_settings_set(&s, "store_prefix", "shop; --", &error), ERR_CONFIG);
+    assert_int_equal(host_settings_set(&s, "store_prefix", "2shop", &error), ERR_CONFIG);
     assert_int_equal(host_settings_set(&s, "colour", "red", &error), ERR_EXIST);
     build_map(&b, 1);
     build_kint(&b, "workers", 3);

@@ -1,0 +1,68 @@
+--- libpq.lua - the FFI binding of PostgreSQL's client library, version 14 or later. The library is loaded on
+--- first use, so that the program itself is not linked with it.
+
+local ffi = require "ffi"
+
+ffi.cdef [[
+typedef struct pg_conn PGconn;
+typedef struct pg_result PGresult;
+PGconn *PQconnectdbParams(const char *const *, const char *const *, int);
+void *PQconninfoParse(const char *, char **);
+void PQconninfoFree(void *);
+void PQfinish(PGconn *);
+int PQstatus(const PGconn *);
+char *PQerrorMessage(const PGconn *);
+int PQsendQueryParams(PGconn *, const char *, int, const unsigned *, const char *const *, const int *,
+  const int *, int);
+int PQenterPipelineMode(PGconn *);
+int PQpipelineSync(PGconn *);
+PGresult *PQgetResult(PGconn *);
+int PQresultStatus(const PGresult *);
+char *PQresultErrorField(const PGresult *, int);
+int PQntuples(const PGresult *);
+int PQnfields(const PGresult *);
+char *PQfname(const PGresult *, int);
+unsigned PQftype(const PGresult *, int);
+char *PQgetvalue(const PGresult *, int, int);
+int PQgetlength(const PGresult *, int, int);
+int PQgetisnull(const PGresult *, int, int);
+void PQclear(PGresult *);
+]]
+
+local M = {
+  CONNECTION_OK = 0,
+  -- of PQresultStatus
+  COMMAND_OK = 1,
+  TUPLES_OK = 2,
+  PIPELINE_SYNC = 10,
+  PIPELINE_ABORTED = 11,
+  -- of PQresultErrorField
+  DIAG_SQLSTATE = ("C"):byte(),
+  DIAG_MESSAGE_PRIMARY = ("M"):byte(),
+}
+
+local library
+
+--- Loads the library.
+---@return ffi.namespace*? lib
+---@return string? failure
+function M.load()
+  if library then return library end
+  local found, loaded = pcall(ffi.load, "libpq.so.5")
+  if not found then return nil, "PostgreSQL's client library is missing (Debian: libpq5): " .. loaded end
+  library = loaded
+  return library
+end
+
+--- A C array of the strings, with NULL at its end. The caller keeps `list` alive while the array is used.
+---@param list string[]
+---@return ffi.cdata*
+function M.strings(list)
+  local array = ffi.new("const char *[?]", #list + 1)
+  for i, text in ipairs(list) do
+    array[i - 1] = text
+  end
+  return array
+end
+
+return M

@@ -1,0 +1,97 @@
+--- operations.lua - the operations that every engine implements: memory.lua, sqlite.lua and postgres.lua.
+--- An operation is a list of its name and its arguments. Absent arguments and fields are `false`.
+---
+--- A record has a `key`, the `lease` that holds it, a fencing `token`, a `version` (0 when new), `value`,
+--- `alarms` and `args` (bytes), a `mark` ("always" or "stopped") and `alarm_at` (Unix ms). Tokens grow across
+--- the whole store, also when records are deleted. A record is empty if it has no value, alarms, mark or
+--- request ids. Leases, tokens, versions and times are integers below 2^53.
+---
+---   store_id()                        the store's random id
+---   look_up(key)                      { token, lease, mark, last_lease }: token 0 without a record; `lease`
+---                                     only if that lease exists, and `last_lease` also if it has ended
+---   claim(key, lease, token_seen)     the new token, or false. Compares only the token; 0 inserts the record
+---   read(key)                         { lease, token, version, value, alarms, alarm_at, mark, args }, or
+---                                     false
+---   save(key, lease, token, version, value, alarms, alarm_at, request_id, reply)
+---                                     true if lease and token match and the stored version is `version` or
+---                                     the one before. client.lua appends the time of the request id
+---   mark(key, lease, token, mark, args, clear_alarms)
+---                                     true if lease and token match
+---   release(key, lease, token)        true. If both match, clears the lease, and deletes an empty record
+---   erase(key, lease, token)          deletes the record and its request ids if both match. True if the
+---                                     record is gone, so that a repeat has the same result
+---   find_request(key, id)             the saved reply ("" if it was saved without one), or false
+---   due(now_ms, after)                { key, mark } of the records after that key that name no existing
+---                                     lease, and are marked "always", or have no mark and an alarm due
+---   list(after, before)               { key, lease, mark, alarm_at, value, args } of the records between the
+---                                     two keys; `lease` only if that lease exists
+---   prune(before_ms)                  deletes some request ids saved before that time, and some empty
+---                                     records that name no existing lease. Returns how many
+---
+--- `due` and `list` return the first PAGE records in key order. Every operation can be repeated safely; the
+--- repeat of a successful claim is refused, and its caller looks the record up again.
+---
+--- A lease has an `id`, an opaque `holder`, a counter `beat`, and `cut`, a list of lease ids.
+---
+---   enter(id, holder, alone)          true. `alone` first deletes all other leases
+---   renew(id, cut)                    { renewed, leases = { { id, holder, beat, cut }, ... } }, by id. With
+---                                     id false it only reads. The renewed lease may show its old values
+---   expire(id, beat)                  deletes the lease if its counter is still `beat`; true if it did
+---   leave(id)                         true
+
+local M = {}
+
+--- The format of the tables. An engine refuses a store with another number.
+M.FORMAT = 1
+
+--- The most rows that one statement reads or changes.
+M.PAGE = 1000
+
+--- The result of a write to a record that somebody else has locked in the database. client.lua repeats it.
+M.LOCKED = "locked"
+
+M.READS = { store_id = true, look_up = true, read = true, find_request = true, due = true, list = true }
+M.WRITES = { claim = true, save = true, mark = true, release = true, erase = true, prune = true }
+M.LEASES = { enter = true, renew = true, expire = true, leave = true }
+
+--- True if no operation of the batch changes anything.
+---@param batch any[][]
+---@return boolean
+function M.only_reads(batch)
+  for i = 1, #batch do
+    if not M.READS[batch[i][1]] then return false end
+  end
+  return true
+end
+
+--- Raises a fatal error unless the store has the format of this program.
+---@param store string names the store in the message
+---@param format integer|false
+function M.check_format(store, format)
+  if format == M.FORMAT then return end
+  local text = "%s: the store has format %s, and this version of dozor supports only format %d"
+  error({ message = text:format(store, format or "none", M.FORMAT), fatal = true }, 0)
+end
+
+--- A list of lease ids as the SQL engines store it: "12,34".
+---@param ids integer[]|false
+---@return string
+function M.join_ids(ids)
+  local words = {}
+  for i, id in ipairs(ids or {}) do
+    words[i] = ("%d"):format(id)
+  end
+  return table.concat(words, ",")
+end
+
+---@param text string
+---@return integer[]
+function M.split_ids(text)
+  local ids = {}
+  for word in text:gmatch "[^,]+" do
+    ids[#ids + 1] = tonumber(word)
+  end
+  return ids
+end
+
+return M

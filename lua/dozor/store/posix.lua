@@ -1,0 +1,64 @@
+--- posix.lua - the system calls of the agent, which has no event loop.
+
+local ffi = require "ffi"
+
+ffi.cdef [[
+struct timespec { long seconds; long nanoseconds; };
+struct pollfd { int fd; short events; short revents; };
+struct iovec { void *bytes; size_t size; };
+struct control { size_t size; int level; int kind; int fd; };
+struct msghdr {
+  void *name; unsigned name_size; struct iovec *parts; size_t part_count;
+  void *control; size_t control_size; int flags;
+};
+intptr_t recvmsg(int, struct msghdr *, int);
+int shutdown(int, int);
+int close(int);
+int poll(struct pollfd *, unsigned long, int);
+intptr_t read(int, void *, size_t);
+intptr_t write(int, const void *, size_t);
+int open(const char *, int, ...);
+int mkstemp(char *);
+int flock(int, int);
+int fdatasync(int);
+int access(const char *, int);
+int clock_gettime(int, struct timespec *);
+int getppid(void);
+long syscall(long, ...);
+char *strerror(int);
+void (*signal(int, void (*)(int)))(int);
+]]
+
+local C = ffi.C
+local M = { EINTR = 4, EWOULDBLOCK = 11, POLLIN = 1, POLLOUT = 4, POLLHUP = 16 }
+
+local CLOCK_MONOTONIC = 1
+local SYS_PIDFD_OPEN = 434 -- the same on all architectures
+
+---@param errno? integer default: that of the last call
+---@return string
+function M.error_text(errno) return ffi.string(C.strerror(errno or ffi.errno())) end
+
+local clock = ffi.new "struct timespec"
+
+---@return number
+function M.now_ms()
+  C.clock_gettime(CLOCK_MONOTONIC, clock)
+  return tonumber(clock.seconds) * 1000 + tonumber(clock.nanoseconds) / 1e6
+end
+
+---@param ms number
+function M.sleep(ms) C.poll(nil, 0, ms) end
+
+--- A descriptor that becomes readable when the parent process has died. It is -1, which `poll` ignores, if
+--- the kernel has no pidfds or `pid` is not the parent (any more).
+---@param pid integer
+---@return integer fd
+function M.watch_parent(pid)
+  local fd = tonumber(C.syscall(SYS_PIDFD_OPEN, ffi.cast("long", pid), ffi.cast("long", 0)))
+  if fd < 0 or C.getppid() == pid then return fd end
+  C.close(fd)
+  return -1
+end
+
+return M

@@ -1,0 +1,211 @@
+--- postgres_session.lua - the agent's connection to PostgreSQL. A transaction takes one round trip, with
+--- parameters and results in binary. It prepares nothing and sets nothing for the session, so it works behind
+--- a pooler in transaction mode.
+--- Every function raises { message =, fatal = }.
+
+local ffi = require "ffi"
+local buffer = require "string.buffer"
+local libpq = require "dozor.runtime.libpq"
+
+local M = {}
+M.__index = M
+
+local lib
+
+local BOOL, BYTEA, INT8, TEXT = 16, 17, 20, 25 -- type ids
+local BINARY = 1
+local MOST_PARAMETERS = 10
+
+--- The URL's own settings take precedence. Without the timeouts, TCP waits up to two hours for a machine that
+--- is gone.
+local DEFAULTS = {
+  connect_timeout = "5",
+  keepalives_idle = "5",
+  keepalives_interval = "1",
+  tcp_user_timeout = "10000",
+  target_session_attrs = "read-write",
+  fallback_application_name = "dozor",
+}
+
+-- ------------------------------------------------------------------------------------------------- values --
+
+local word, long = ffi.new "int32_t[1]", ffi.new "int64_t[1]"
+local out = buffer.new()
+
+local function put_word(number)
+  word[0] = bit.bswap(number)
+  out:putcdata(word, 4)
+end
+
+local function put_long(number)
+  long[0] = number
+  long[0] = bit.bswap(long[0])
+  out:putcdata(long, 8)
+end
+
+--- A bigint parameter; false is NULL.
+---@param number integer|false
+---@return string|false
+function M.integer(number)
+  if not number then return false end
+  put_long(number)
+  return out:get()
+end
+
+local ELEMENTS = { bytes = BYTEA, integer = INT8, text = TEXT, boolean = BOOL }
+
+--- An array parameter of one column of the rows; false is NULL.
+---@param kind "bytes"|"integer"|"text"|"boolean"
+---@param rows any[][]
+---@param column integer
+---@return string
+function M.array(kind, rows, column)
+  put_word(1) -- dimensions
+  put_word(1) -- may have NULLs
+  put_word(ELEMENTS[kind])
+  put_word(#rows)
+  put_word(1) -- the first index
+  for i = 1, #rows do
+    local item = rows[i][column]
+    if not item then
+      put_word(-1)
+    elseif kind == "integer" then
+      put_word(8)
+      put_long(item)
+    else
+      item = item == true and "\1" or item
+      put_word(#item)
+      out:put(item)
+    end
+  end
+  return out:get()
+end
+
+local function value_at(result, row, column, kind)
+  if lib.PQgetisnull(result, row, column) == 1 then return false end
+  local bytes = lib.PQgetvalue(result, row, column)
+  if kind == BOOL then return bytes[0] == 1 end
+  if kind ~= INT8 then return ffi.string(bytes, lib.PQgetlength(result, row, column)) end
+  ffi.copy(long, bytes, 8)
+  return tonumber(bit.bswap(long[0]))
+end
+
+local function rows_of(result)
+  local rows = {}
+  for row = 1, lib.PQntuples(result) do
+    rows[row] = {}
+  end
+  for column = 0, lib.PQnfields(result) - 1 do
+    local name, kind = ffi.string(lib.PQfname(result, column)), lib.PQftype(result, column)
+    for row = 1, #rows do
+      rows[row][name] = value_at(result, row - 1, column, kind)
+    end
+  end
+  return rows
+end
+
+-- --------------------------------------------------------------------------------------------- connection --
+
+local function failure(text, fatal)
+  return { message = "PostgreSQL: " .. text:gsub("%s+", " "):gsub(" $", ""), fatal = fatal or false }
+end
+
+local function fail(self) error(failure(ffi.string(lib.PQerrorMessage(self.connection))), 0) end
+
+--- libpq quotes the parts of a URL that it cannot parse, and takes the pieces of a password with an @ or a /
+--- for the host, the port or the database. So its messages must not be logged for such a URL.
+local function check_url(url)
+  local options = lib.PQconninfoParse(url, nil)
+  lib.PQconninfoFree(options)
+  local before_query = url:match "://([^?]*)"
+  if options ~= nil and not before_query:find "[@/].*@" then return end
+  local text = "the URL in `store` is not valid (not shown: it may contain a password). Percent-encode "
+    .. "%, @, / and spaces, check the names of its parameters, or put the password in PGPASSWORD or ~/.pgpass"
+  error(failure(text, true), 0)
+end
+
+--- Does not connect yet.
+---@param url string
+function M.new(url)
+  local loaded, why = libpq.load()
+  if not loaded then error({ message = why, fatal = true }, 0) end
+  lib = loaded
+  check_url(url)
+  return setmetatable({ url = url }, M)
+end
+
+function M:close()
+  lib.PQfinish(self.connection)
+  self.connection = nil
+end
+
+function M:connect()
+  self:close()
+  local names, values = {}, {}
+  for name, value in pairs(DEFAULTS) do
+    names[#names + 1], values[#values + 1] = name, value
+  end
+  names[#names + 1], values[#values + 1] = "dbname", self.url
+  self.connection = lib.PQconnectdbParams(libpq.strings(names), libpq.strings(values), 1)
+  if lib.PQstatus(self.connection) ~= libpq.CONNECTION_OK then fail(self) end
+  if lib.PQenterPipelineMode(self.connection) == 0 then fail(self) end
+end
+
+local values = ffi.new("const char *[?]", MOST_PARAMETERS)
+local lengths = ffi.new("int[?]", MOST_PARAMETERS)
+local formats = ffi.new("int[?]", MOST_PARAMETERS, BINARY)
+
+local function send(self, statement)
+  for i = 2, #statement do
+    values[i - 2], lengths[i - 2] = statement[i] or nil, statement[i] and #statement[i] or 0
+  end
+  local count = #statement - 1
+  if
+    lib.PQsendQueryParams(self.connection, statement[1], count, nil, values, lengths, formats, BINARY) == 0
+  then
+    fail(self)
+  end
+end
+
+--- The rows of the next statement, its error, or nil if it was skipped after an error.
+local function receive(self)
+  local result = lib.PQgetResult(self.connection)
+  if result == nil then fail(self) end
+  local status, outcome = lib.PQresultStatus(result), nil
+  if status == libpq.TUPLES_OK or status == libpq.COMMAND_OK then
+    outcome = rows_of(result)
+  elseif status ~= libpq.PIPELINE_ABORTED then
+    local state = lib.PQresultErrorField(result, libpq.DIAG_SQLSTATE)
+    if state == nil then -- not from the server: the connection is broken
+      lib.PQclear(result)
+      fail(self)
+    end
+    outcome = failure(ffi.string(lib.PQresultErrorField(result, libpq.DIAG_MESSAGE_PRIMARY)))
+    outcome.sqlstate = ffi.string(state)
+  end
+  lib.PQclear(result)
+  lib.PQclear(lib.PQgetResult(self.connection)) -- NULL ends each statement's results
+  return outcome
+end
+
+--- Runs statements in one transaction. Each is its SQL followed by its parameters. After an error is raised
+--- the session must connect again. Only one transaction is sent at a time: pgbouncer 1.18 hangs on more.
+---@param transaction (string|false)[][]
+---@return table outcome the rows of the last statement, or { message =, sqlstate = }
+function M:run(transaction)
+  for _, statement in ipairs(transaction) do
+    send(self, statement)
+  end
+  if lib.PQpipelineSync(self.connection) == 0 then fail(self) end
+  local outcome
+  for _ = 1, #transaction do
+    outcome = receive(self) or outcome
+  end
+  local result = lib.PQgetResult(self.connection) -- anything but the sync: the commit has failed
+  local status = lib.PQresultStatus(result)
+  lib.PQclear(result)
+  if status ~= libpq.PIPELINE_SYNC then fail(self) end
+  return outcome
+end
+
+return M

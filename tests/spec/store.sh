@@ -1,0 +1,38 @@
+#!/usr/bin/env bash
+# store.sh DOZOR - runs store_spec.lua against memory and both kinds of SQLite file. With POSTGRES set, it runs it
+# against that database instead: directly, and through pgbouncer in transaction mode.
+set -euo pipefail
+dozor="$1" here="$(dirname "$0")" work="$(mktemp -d)" pooler=""
+trap '[ -z "$pooler" ] || kill "$pooler"; rm -rf "$work"' EXIT
+
+against() {
+  echo "== $*"
+  "$dozor" run --log-level error --store "$@" "$here/run.lua" "$here/store_spec.lua"
+}
+
+if [ -z "${POSTGRES:-}" ]; then
+  against memory
+  against "$work/private"
+  against "shared:$work/shared" --store-prefix shop
+  exit
+fi
+
+against "$POSTGRES"
+PATH="$PATH:/usr/sbin"
+command -v pgbouncer >/dev/null || { echo "skipped: there is no pgbouncer"; exit 77; }
+cat >"$work/pool.ini" <<END
+[databases]
+* = host=${POSTGRES#*host=} user=dozor
+[pgbouncer]
+unix_socket_dir = $work
+auth_type = any
+pool_mode = transaction
+server_reset_query_always = 1
+END
+as=()
+[ "$(id -u)" -ne 0 ] || { chown nobody "$work"; as=(-u nobody); } # it refuses to run as root
+pgbouncer -q "${as[@]}" "$work/pool.ini" &
+pooler=$!
+url="postgres://dozor@/postgres?host=$work&port=6432"
+until psql "$url" -qc "" 2>/dev/null; do kill -0 "$pooler"; sleep 0.02; done
+against "$url" --store-prefix shop # the first run's records must not show

@@ -1,0 +1,346 @@
+-- The operations of the store (lua/dozor/store/operations.lua). The same tests run against every engine: see store.sh.
+
+local dozor = require "dozor"
+local core = require "dozor.core"
+local store = require "dozor.store.client"
+
+local ask = store.ask
+local DAY_MS = 24 * 3600 * 1000
+local counter = 0
+
+local function fresh()
+  counter = counter + 1
+  return counter
+end
+
+local function lease(op, ...)
+  local result, cause = store.lease(op, ...)
+  if result == nil then error(cause, 2) end
+  return result
+end
+
+local function new_lease()
+  local id = 2 ^ 53 - fresh()
+  equal(lease("enter", id, "holder\0" .. counter, false), true)
+  return id
+end
+
+--- A folder of keys that no other test uses, and the key after all of them.
+local function new_folder()
+  local name = ("%04d"):format(fresh())
+  return name .. "/", name .. "0"
+end
+
+local function new_key() return new_folder() .. "\0\255'" end
+
+local function claimed(holder, key)
+  key = key or new_key()
+  return key, assert(ask("claim", key, holder, ask("look_up", key).token))
+end
+
+local function save(key, holder, token, version, value, id, reply)
+  return ask("save", key, holder, token, version, value, false, false, id or false, reply or false)
+end
+
+--- Runs fn(1) to fn(count) in processes of their own, and returns their results.
+local function at_once(count, fn)
+  local results, left = {}, count
+  dozor.await(function(done)
+    for i = 1, count do
+      dozor.spawn(function()
+        results[i] = { pcall(fn, i) }
+        left = left - 1
+        if left == 0 then done() end
+      end)
+    end
+  end)
+  for i = 1, count do
+    results[i] = select(2, assert(unpack(results[i])))
+  end
+  return results
+end
+
+local function prune_all(before_ms)
+  while ask("prune", before_ms) > 0 do end
+end
+
+local function lease_row(id)
+  for _, row in ipairs(lease("renew", false, {}).leases) do
+    if row.id == id then return row end
+  end
+end
+
+describe("a claim", function()
+  it("inserts a record that does not exist", function()
+    local holder, key = new_lease(), new_key()
+    equal(ask("look_up", key), { token = 0, lease = false, mark = false })
+    equal(ask("read", key), false)
+    local token = ask("claim", key, holder, 0)
+    truthy(token > 0)
+    equal(ask("look_up", key), { token = token, lease = holder, mark = false })
+    equal(ask("read", key), {
+      lease = holder, token = token, version = 0, value = false, alarms = false, alarm_at = false, mark = false, args = false,
+    })
+  end)
+
+  it("compares only the token", function()
+    local first, second = new_lease(), new_lease()
+    local key, token = claimed(first)
+    equal(ask("claim", key, second, 0), false)
+    equal(ask("claim", key, second, token + 1), false)
+    equal(ask("claim", new_key(), second, token), false)
+    truthy(ask("claim", key, second, token) > token)
+    equal(ask("claim", key, first, token), false)
+    equal(ask("look_up", key).lease, second)
+  end)
+
+  it("gets a greater token after the record was deleted", function()
+    local holder = new_lease()
+    local key, token = claimed(holder)
+    equal(ask("erase", key, holder, token), true)
+    truthy(ask("claim", key, holder, 0) > token)
+  end)
+
+  it("has one winner among many in one batch", function()
+    local holder, key = new_lease(), new_key()
+    for _ = 1, 2 do
+      local seen, winners = ask("look_up", key).token, {}
+      for i, token in ipairs(at_once(20, function(i) return ask("claim", key, holder - i, seen) end)) do
+        if token then winners[#winners + 1] = { holder - i, token } end
+      end
+      local record = ask("read", key)
+      equal(winners, { { record.lease, record.token } })
+    end
+  end)
+
+  it("of 2,500 records at once gives each process its own", function()
+    local holder, folder = new_lease(), new_folder()
+    at_once(2500, function(i)
+      local key, token = claimed(holder, folder .. i)
+      equal(save(key, holder, token, 1, "value " .. i), true)
+      equal(ask("read", key).value, "value " .. i)
+      equal(ask("erase", key, holder, token), true)
+    end)
+  end)
+end)
+
+describe("a save", function()
+  it("stores bytes, empty strings and absent fields as they are", function()
+    local holder = new_lease()
+    local key, token = claimed(holder)
+    equal(ask("save", key, holder, token, 1, "\0\255", "", 2 ^ 52 + 1, false, false), true)
+    local record = ask("read", key)
+    equal({ record.version, record.value, record.alarms, record.alarm_at }, { 1, "\0\255", "", 2 ^ 52 + 1 })
+    equal(save(key, holder, token, 2, false), true)
+    record = ask("read", key)
+    equal({ record.version, record.value, record.alarms, record.alarm_at }, { 2, false, false, false })
+  end)
+
+  it("needs the lease, the token, and the previous or the same version", function()
+    local holder = new_lease()
+    local key, token = claimed(holder)
+    equal(save(key, holder - 1, token, 1, "x", "a", "x"), false)
+    equal(save(key, holder, token + 1, 1, "x", "a", "x"), false)
+    equal(save(key, holder, token, 2, "x", "a", "x"), false)
+    equal(save(new_key(), holder, token, 1, "x"), false)
+    equal(ask("find_request", key, "a"), false)
+    equal(save(key, holder, token, 1, "one"), true)
+    equal(save(key, holder, token, 1, "one"), true)
+    equal(save(key, holder, token, 2, "two"), true)
+    equal(save(key, holder, token, 1, "one"), false)
+    equal(ask("read", key).value, "two")
+  end)
+
+  it("is refused after a release", function()
+    local holder = new_lease()
+    local key, token = claimed(holder)
+    save(key, holder, token, 1, "one")
+    ask("release", key, holder, token)
+    equal(save(key, holder, token, 2, "two"), false)
+  end)
+
+  it("stores the request id of its own record", function()
+    local holder = new_lease()
+    local keys = at_once(4, function(i)
+      local key, token = claimed(holder)
+      for _ = 1, 2 do equal(save(key, holder, token, 1, "v", i % 2 == 0 and "id\0", "reply " .. i), true) end
+      return key
+    end)
+    equal(at_once(4, function(i) return ask("find_request", keys[i], "id\0") end), { false, "reply 2", false, "reply 4" })
+    equal(ask("find_request", keys[2], "id"), false)
+  end)
+
+  it("of large values can be read and listed, although they exceed one message", function()
+    local holder, value = new_lease(), ("x"):rep(1024 * 1024)
+    local folder, after = new_folder()
+    local tokens = at_once(18, function(i)
+      local key, token = claimed(holder, folder .. i)
+      equal(save(key, holder, token, 1, value), true)
+      return token
+    end)
+    equal(#ask("list", folder, after), 18)
+    at_once(18, function(i)
+      truthy(ask("read", folder .. i).value == value)
+      ask("erase", folder .. i, holder, tokens[i])
+    end)
+  end)
+end)
+
+describe("a mark", function()
+  it("leaves version and value alone, and clears the alarms if asked to", function()
+    local holder = new_lease()
+    local key, token = claimed(holder)
+    ask("save", key, holder, token, 1, "v", "alarms", 5, false, false)
+    equal(ask("mark", key, holder, token + 1, "always", false, true), false)
+    equal(ask("mark", key, holder - 1, token, "always", false, true), false)
+    equal(ask("mark", key, holder, token, "always", "args", false), true)
+    local record = { lease = holder, token = token, version = 1, value = "v", alarms = "alarms", alarm_at = 5, mark = "always", args = "args" }
+    equal(ask("read", key), record)
+    equal(ask("look_up", key).mark, "always")
+    equal(ask("mark", key, holder, token, false, false, true), true)
+    record.alarms, record.alarm_at, record.mark, record.args = false, false, false, false
+    equal(ask("read", key), record)
+  end)
+end)
+
+describe("a release", function()
+  it("deletes an empty record, and only its own", function()
+    local holder = new_lease()
+    local key, token = claimed(holder)
+    equal(ask("release", key, holder, token + 1), true)
+    equal(ask("release", key, holder - 1, token), true)
+    equal(ask("look_up", key).lease, holder)
+    equal(ask("release", key, holder, token), true)
+    equal(ask("read", key), false)
+  end)
+
+  it("keeps a record with a value, alarms, a mark or a request id", function()
+    local holder = new_lease()
+    local fills = {
+      { "save", 1, "v", false, false, false, false },
+      { "save", 1, false, "alarms", 2 ^ 50, false, false },
+      { "save", 1, false, false, false, "id", "reply" },
+      { "mark", "stopped", false, false },
+    }
+    at_once(#fills, function(i)
+      local key, token = claimed(holder)
+      equal(ask(fills[i][1], key, holder, token, unpack(fills[i], 2)), true)
+      ask("release", key, holder, token)
+      local record = ask("read", key)
+      equal({ record.lease, record.token }, { false, token })
+    end)
+  end)
+end)
+
+describe("erase", function()
+  it("deletes the record and its request ids, for its holder only", function()
+    local holder = new_lease()
+    local key, token = claimed(holder)
+    save(key, holder, token, 1, "v", "id", "reply")
+    equal(ask("erase", key, holder, token + 1), false)
+    equal(ask("erase", key, holder - 1, token), false)
+    equal(ask("find_request", key, "id"), "reply")
+    for _ = 1, 2 do equal(ask("erase", key, holder, token), true) end
+    equal(ask("read", key), false)
+    equal(ask("find_request", key, "id"), false)
+  end)
+end)
+
+describe("due and list", function()
+  it("take only existing leases into account", function()
+    local living, ended = new_lease(), new_lease()
+    local folder, after = new_folder()
+    local function add(name, holder, mark, alarm_at)
+      local key, token = claimed(holder, folder .. name)
+      ask("save", key, holder, token, 1, name, alarm_at and "alarms", alarm_at, false, false)
+      ask("mark", key, holder, token, mark, "args", false)
+    end
+    add("a", ended, false, 100)
+    add("b", ended, "always", 500)
+    add("c", ended, "stopped", 100)
+    add("d", ended, false, 101)
+    add("e", living, "always", 100)
+    add("f", ended, false, false)
+    equal(ask("due", 100, folder), {})
+    lease("leave", ended)
+    equal(ask("due", 100, folder), { { key = folder .. "a", mark = false }, { key = folder .. "b", mark = "always" } })
+    equal(ask("due", 101, folder .. "b"), { { key = folder .. "d", mark = false } })
+    equal(ask("list", folder .. "c", folder .. "f"), {
+      { key = folder .. "d", lease = false, mark = false, alarm_at = 101, value = "d", args = "args" },
+      { key = folder .. "e", lease = living, mark = "always", alarm_at = 100, value = "e", args = "args" },
+    })
+    equal(#ask("list", folder, after), 6)
+    equal(ask("look_up", folder .. "a").lease, false)
+    equal(ask("read", folder .. "a").lease, ended)
+  end)
+
+  it("return pages of 1,000 in the order of bytes", function()
+    local folder, after = new_folder()
+    local function key_of(i) return folder .. string.char(math.floor(i / 256), i % 256) end
+    at_once(1100, function(i)
+      local key, token = claimed(1, key_of(i))
+      ask("mark", key, 1, token, "always", false, false)
+    end)
+    for _, page in ipairs { function(from) return ask("due", 0, from) end, function(from) return ask("list", from, after) end } do
+      local first = page(folder)
+      equal(#first, 1000)
+      for i, row in ipairs(first) do equal(row.key, key_of(i)) end
+      equal(#page(first[1000].key), 100)
+    end
+  end)
+end)
+
+describe("prune", function()
+  it("deletes old request ids, and empty records without a lease", function()
+    local living, ended = new_lease(), new_lease()
+    local held, abandoned, saved, token = claimed(living), claimed(ended), claimed(ended)
+    save(saved, ended, token, 1, "v", "id", "reply")
+    lease("leave", ended)
+    prune_all(core.wall_ms() - DAY_MS)
+    equal(ask("read", abandoned), false)
+    equal(ask("look_up", held).lease, living)
+    equal(ask("find_request", saved, "id"), "reply")
+    prune_all(core.wall_ms() + 1)
+    equal(ask("find_request", saved, "id"), false)
+    equal(ask("read", saved).value, "v")
+  end)
+end)
+
+describe("a lease", function()
+  it("counts its renewals, and keeps its holder and cut", function()
+    local id = new_lease()
+    local holder = "holder\0" .. counter
+    equal(lease("enter", id, holder, false), true)
+    equal(lease_row(id), { id = id, holder = holder, beat = 0, cut = {} })
+    equal(lease("renew", id, { 2 ^ 53 - 1, 7 }).renewed, true)
+    equal(lease_row(id), { id = id, holder = holder, beat = 1, cut = { 2 ^ 53 - 1, 7 } })
+    equal(lease("renew", false, {}).renewed, false)
+  end)
+
+  it("expires only with the counter that was seen, and is not renewed afterwards", function()
+    local id = new_lease()
+    lease("renew", id, {})
+    equal(lease("expire", id, 0), false)
+    equal(lease("expire", id, 1), true)
+    equal(lease("expire", id, 1), false)
+    equal(lease("renew", id, {}).renewed, false)
+    equal(lease_row(id), nil)
+    equal(lease("leave", id), true)
+  end)
+
+  it("that enters alone ends all others", function()
+    new_lease()
+    lease("enter", 5, "alone", true)
+    equal(lease("renew", false, {}).leases, { { id = 5, holder = "alone", beat = 0, cut = {} } })
+    lease("leave", 5)
+    equal(lease("renew", 5, {}), { renewed = false, leases = {} })
+  end)
+end)
+
+describe("the store", function()
+  it("has an id, and answers `try` like `ask`", function()
+    truthy(#store.store_id() > 8)
+    equal({ store.try "store_id" }, { store.store_id() })
+    equal({ store.try("read", new_key()) }, { false })
+  end)
+end)

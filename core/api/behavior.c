@@ -11,6 +11,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/lease.h"
 #include "proc/links.h"
 #include "proc/crash_rate.h"
 #include "proc/dependent.h"
@@ -622,7 +623,10 @@ static void on_message(struct thread *t, struct c_process *c, struct msg *m)
 {
     switch (m->kind) {
     case MSG_CALL:
-        on_call(t, c, m);
+        if (m->code)
+            process_refuse_request_id(t, &c->proc, m);
+        else
+            on_call(t, c, m);
         return;
     case MSG_STOP:
         process_stop(t, &c->proc, m);
@@ -710,14 +714,19 @@ static void run(struct thread *t, struct proc *p)
 {
     struct c_process *c = (struct c_process *)(void *)p;
     unsigned left = SLICE_TURNS;
-    struct msg *m;
-    if (!(p->flags & (PROC_STARTED | PROC_EXITING)))
+    bool allowed = lease_allows(t->rt, p);
+    if (allowed && !(p->flags & (PROC_STARTED | PROC_EXITING)))
         start(t, c);
-    while ((p->flags & PROC_STARTED) && !(p->flags & PROC_EXITING) && left &&
-           !sched_must_pause(worker_of_thread(t), left--) && (m = process_take(p)) != NULL)
-        on_message(t, c, m);
+    while (allowed && (p->flags & PROC_STARTED) && !(p->flags & PROC_EXITING) && left &&
+           !sched_must_pause(worker_of_thread(t), left--) && mailbox_peek(&p->mail) &&
+           (allowed = lease_allows(t->rt, p)))
+        on_message(t, c, process_take(p));
+    if (!allowed && (p->flags & PROC_STOP_MAILED))
+        process_heed_stop(t, p);
     if (p->flags & PROC_EXITING)
         end(t, c);
+    else if (!allowed)
+        lease_pause(t, p);
     else
         process_end_turn(t, p);
 }
@@ -768,6 +777,7 @@ bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, c
     c->args = s->args; /* inside the message, which stays pending until the process has started */
     c->args_len = s->args_len;
     c->global = s->global_name;
+    spawn_set_role(&c->proc, msg);
     process_init(t, &c->proc, &c_kind, slot, msg->to, msg);
     int err = spawn_apply(t, &c->proc, s, from, &owner);
     if (err == ERR_NAMETAKEN)

@@ -11,12 +11,23 @@
 
 #include "base/assert.h"
 
+static uint64_t read_ns(clockid_t clock)
+{
+    struct timespec t;
+    ASSERT(clock_gettime(clock, &t) == 0);
+    return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
+}
+
 static uint64_t system_now_ns(void *ctx)
 {
     (void)ctx;
-    struct timespec t;
-    ASSERT(clock_gettime(CLOCK_MONOTONIC, &t) == 0);
-    return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
+    return read_ns(CLOCK_MONOTONIC);
+}
+
+static uint64_t system_boot_ns(void *ctx)
+{
+    (void)ctx;
+    return read_ns(CLOCK_BOOTTIME);
 }
 
 static uint64_t system_wall_ms(void *ctx)
@@ -43,6 +54,7 @@ static uint64_t system_random(void *ctx)
 void env_system(struct env *env)
 {
     env->now_ns = system_now_ns;
+    env->boot_ns = system_boot_ns;
     env->wall_ms = system_wall_ms;
     env->random = system_random;
     env->ctx = NULL;

@@ -147,8 +147,10 @@ static void changed(struct cluster *c, const struct membership_action *a)
     else
         log_debug(c->rt->log, "node changed", "node", n->id, "status", node_status_text(n), "reason",
                   a->reason, NULL);
-    if (a->node->peer)
-        routes_set_unreachable(&c->routes, a->node->index, a->node->unreachable);
+    if (!n->peer)
+        return;
+    routes_set_unreachable(&c->routes, n->index, n->unreachable);
+    routes_set_suspect(&c->routes, n->index, n->status == NODE_SUSPECT);
 }
 
 static void came_up(struct cluster *c, const struct membership_action *action)
@@ -748,6 +750,15 @@ void cluster_nodes(struct cluster *c, struct build *b)
 {
     hear(c);
     view_build(&c->view, b, count_refused(c));
+}
+
+int cluster_dial(struct cluster *c, const char *id, size_t len, uint64_t incarnation)
+{
+    if (!c->transport || node_id_parse(id, len, NULL, NULL, NULL, &(const char *){NULL}))
+        return OK;
+    int err = membership_learnt(&c->membership, id, len, incarnation, cluster_now(c));
+    cluster_perform(c);
+    return err;
 }
 
 void cluster_node(struct cluster *c, struct build *b, const char *id, size_t len)

@@ -25,7 +25,9 @@ _Static_assert(sizeof(struct msg) <= NET_HEADROOM, "a message's header fits in f
 
 uint64_t envelope_key(const struct msg *msg)
 {
-    struct pid p = pid_is_none(msg->from) ? msg->to : msg->from;
+    /* Messages to an address keep their order by receiver, because a router may send them for a process. */
+    bool by_receiver = (msg->flags & MSG_ADDRESSED) && msg->kind <= MSG_CALL;
+    struct pid p = by_receiver || pid_is_none(msg->from) ? msg->to : msg->from;
     uint64_t key = ((uint64_t)p.slot << 32 | p.gen) * 0x9e3779b97f4a7c15ull;
     key ^= key >> 32;
     return key ? key : 1;
@@ -78,7 +80,7 @@ int envelope_encode(struct buf *out, const struct envelope_ends *ends, const str
 {
     ASSERT(!(msg->flags & MSG_HOST));
     int err = buf_reserve(out, HEAD + 32 + msg->len);
-    uint32_t kind = msg->kind, flags = msg->flags & MSG_FAILED;
+    uint32_t kind = msg->kind, flags = msg->flags & (MSG_FAILED | MSG_ADDRESSED);
     err = err ? err : buf_append_u32(out, kind << 24 | flags << 16 | msg->code);
     err = err ? err : buf_append_u64(out, msg->ref);
     err = err ? err : put_pid(out, ends, msg->from);
@@ -217,7 +219,7 @@ int envelope_decode(const struct envelope_ends *ends, const uint8_t *data, size_
     err = err ? err : make(out, kind, &w, block);
     if (!out->msg)
         return err;
-    out->msg->flags = (uint8_t)((flags & MSG_FAILED) | MSG_WIRE);
+    out->msg->flags = (uint8_t)((flags & (MSG_FAILED | MSG_ADDRESSED)) | MSG_WIRE);
     out->msg->code = code;
     out->msg->ref = ref;
     out->msg->from = from;

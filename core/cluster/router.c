@@ -113,6 +113,9 @@ static int send_to(struct router *r, struct thread *from, const struct envelope_
     uint64_t peer = routes_get(r->routes, ends->peer);
     if (!peer || (wants_answer(*take) && routes_is_unreachable(r->routes, ends->peer)))
         return ERR_NOCONNECTION;
+    if (((*take)->flags & MSG_ADDRESSED) && (*take)->kind <= MSG_CALL &&
+        !nodes_is_connected(ends->nodes, ends->peer))
+        return ERR_NOCONNECTION;
     int err = transmit(r, from, ends, peer, *take, name, name_len);
     if ((err == ERR_OVERLOADED || err == ERR_NOMEM) && !is_refusable(*take) && make_brief(take, err))
         err = transmit(r, from, ends, peer, *take, name, name_len);

@@ -60,6 +60,12 @@ void routes_set_unreachable(struct routes *r, uint32_t host, bool unreachable)
     atomic_store_explicit(&host_of(r, host)->unreachable, unreachable, memory_order_relaxed);
 }
 
+void routes_set_suspect(struct routes *r, uint32_t host, bool suspect)
+{
+    /* relaxed: a sender may see either value at this moment. */
+    atomic_store_explicit(&host_of(r, host)->suspect, suspect, memory_order_relaxed);
+}
+
 bool routes_is_unreachable(const struct routes *r, uint32_t host)
 {
     return atomic_load_explicit(&host_of(r, host)->unreachable, memory_order_relaxed);
@@ -73,6 +79,7 @@ void routes_close(struct routes *r, uint32_t number)
         return;
     atomic_store_explicit(&host->route, 0, memory_order_release);
     atomic_store_explicit(&host->unreachable, false, memory_order_relaxed);
+    atomic_store_explicit(&host->suspect, false, memory_order_relaxed);
     atomic_store_explicit(&host->overrun, false, memory_order_relaxed);
     pthread_rwlock_wrlock(&r->lock);
     if ((uintptr_t)smap_get(&r->by_id, id, strlen(id)) == host->number)

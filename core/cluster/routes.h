@@ -56,6 +56,8 @@ void routes_close(struct routes *r, uint32_t host);
  * route. */
 void routes_set_unreachable(struct routes *r, uint32_t host, bool unreachable);
 bool routes_is_unreachable(const struct routes *r, uint32_t host);
+/* Messages to addresses are not sent to a suspect node, where they might be lost. Of an open route. */
+void routes_set_suspect(struct routes *r, uint32_t host, bool suspect);
 /* The session with the host; 0: none. */
 uint64_t routes_get(const struct routes *r, uint32_t host);
 /* The connected host with that node id. ERR_NOCONNECTION. */

@@ -75,6 +75,20 @@ static int node_record(struct service_parts *host, struct service_request *q)
     return OK;
 }
 
+static int dial(struct service_parts *host, struct service_request *q)
+{
+    const uint8_t *data = q->value.at;
+    size_t len = (size_t)(q->value.end - data), id_len;
+    const char *id;
+    struct read r;
+    uint64_t incarnation;
+    if (!read_find_string(data, len, "id", &id, &id_len) || !read_find(data, len, "incarnation", &r) ||
+        read_uint(&r, &incarnation))
+        return ERR_ARGUMENT;
+    build_nil(&q->answer);
+    return cluster_dial(host->cluster->cluster, id, id_len, incarnation);
+}
+
 static int node_records(struct service_parts *host, struct service_request *q)
 {
     cluster_nodes(host->cluster->cluster, &q->answer);
@@ -353,6 +367,7 @@ static void answer(struct service_parts *host, struct thread *t, const struct ms
     static const answerer answerers[] = {
         [REQ_CLUSTER_NODES] = node_records,
         [REQ_CLUSTER_NODE] = node_record,
+        [REQ_CLUSTER_DIAL] = dial,
         [REQ_CLUSTER_STATUS] = status,
         [REQ_GLOBAL_UNREGISTER] = unregister_name,
         [REQ_GLOBAL_NAMES] = names,

@@ -3,6 +3,7 @@
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/lease.h"
 #include "proc/links.h"
 #include "proc/delay.h"
 #include "proc/dependent.h"
@@ -24,6 +25,7 @@ void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, u
         p->state = PROC_IDLE;
         process_ready(t, p);
     }
+    lease_resume(t, p);
 }
 
 /* Answers a question that was never handled: {code=, message=, reason=<the exit reason>}. */
@@ -42,6 +44,34 @@ static void fail_with_reason(struct thread *t, struct proc *p, struct msg *quest
     else
         proc_send_error(t, p->pid, question->from, question->ref, err, NULL);
     buf_fini(&buf);
+}
+
+/* Returns a message with MSG_ADDRESSED that no process has begun to handle. Takes it. */
+static void send_back(struct thread *t, struct msg *m)
+{
+    struct rt *rt = t->rt;
+    struct pid from = m->from;
+    if (m->kind == MSG_CALL || pid_is_none(from)) {
+        proc_send_error(t, m->to, from, m->ref, ERR_NOPROC, NULL);
+        msg_free(m);
+        return;
+    }
+    m->flags &= MSG_SMALL | MSG_ADDRESSED;
+    if (m->ref == 0 && m->code != t->index && m->code < rt_thread_count(rt) &&
+        nodes_is_self(&rt->nodes, m->to.node)) {
+        rt->ports.post(rt->ports.ctx, t, m->code, m);
+        return;
+    }
+    m->code = m->kind;
+    m->kind = MSG_INFO;
+    m->from = m->to;
+    m->to = from;
+    proc_send_must(t, m);
+}
+
+static bool is_addressed(const struct msg *m)
+{
+    return (m->flags & MSG_ADDRESSED) && m->kind <= MSG_CALL;
 }
 
 /* Ends a message that the process has not handled. Questions and stops are answered. Takes it. */
@@ -85,6 +115,7 @@ void process_answer_ahead(struct thread *t, struct proc *p, struct msg *m)
     ASSERT(m->kind == MSG_CALL && (p->flags & PROC_EXITING));
     fail_with_reason(t, p, m, ERR_CALLFAILED);
     m->kind = MSG_CAST; /* needs no answer any more */
+    m->flags &= (uint8_t)~MSG_ADDRESSED;
 }
 
 /* Supervisors treat three ends apart from other crashes: of superseded children, of those that ask for a
@@ -126,8 +157,12 @@ void process_finish(struct thread *t, struct proc *p)
         fail_call(t, p, m);
     }
     struct msg *m;
-    while ((m = mailbox_pop(&p->mail)) != NULL)
-        fail_call(t, p, m);
+    while ((m = mailbox_pop(&p->mail)) != NULL) {
+        if (is_addressed(m))
+            send_back(t, m);
+        else
+            fail_call(t, p, m);
+    }
     blob_unref(p->exit);
     p->exit = NULL;
     p->kind->dispose(t, p);
@@ -164,6 +199,10 @@ static void end_pid_in(struct thread *t, const struct msg *m, uint64_t shutdown_
 void process_bounce_with(struct thread *t, struct msg *m, int err)
 {
     struct blob *reason = t->rt->reasons[err == ERR_NOPROC ? REASON_NOPROC : REASON_NOCONNECTION];
+    if (err == ERR_NOPROC && is_addressed(m)) {
+        send_back(t, m);
+        return;
+    }
     switch (m->kind) {
     case MSG_CALL:
     case MSG_REQUEST:

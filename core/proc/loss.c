@@ -46,14 +46,25 @@ void loss_of_links(struct thread *t, uint32_t node, bool given_up)
     }
 }
 
-void loss_of_answers(struct thread *t, uint32_t node)
+static void fail_calls(struct thread *t, uint32_t node, bool only_addressed)
 {
     list_each_safe(&t->remote_waits, it)
     {
         struct wait *w = list_entry(it, struct wait, remote);
-        if (w->answered || nodes_resolve(&t->rt->nodes, w->target.node) != node)
+        if (w->answered || (only_addressed && !w->addressed) ||
+            nodes_resolve(&t->rt->nodes, w->target.node) != node)
             continue;
         struct msg *m = proc_send_make_error(w->target, w->proc->pid, w->ref, ERR_NOCONNECTION, NULL);
         process_on_reply(t, w->proc, m);
     }
+}
+
+void loss_of_answers(struct thread *t, uint32_t node)
+{
+    fail_calls(t, node, false);
+}
+
+void loss_of_addressed_calls(struct thread *t, uint32_t node)
+{
+    fail_calls(t, node, true);
 }

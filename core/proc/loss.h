@@ -10,5 +10,7 @@
 void loss_of_links(struct thread *t, uint32_t node, bool given_up);
 /* Calls to processes of that node fail with `noconnection`. */
 void loss_of_answers(struct thread *t, uint32_t node);
+/* Fails only the calls that were sent to addresses, when a node has lost its lease but not yet its session. */
+void loss_of_addressed_calls(struct thread *t, uint32_t node);
 
 #endif

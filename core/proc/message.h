@@ -61,10 +61,21 @@ enum msg_flag {
     MSG_WIRE = 4,            /* came from another node */
     MSG_PATIENT =
         16, /* a REPLY for another node whose sender waits for room on the link (proc_send_patiently) */
-    MSG_ADDRESSED = 128, /* sent to the address of a child, not to its pid or name */
-    MSG_HOST = 64,       /* a SPAWN in the form that stays on this host (spawn.h) */
+    MSG_HOST = 64, /* a SPAWN in the form that stays on this host (spawn.h) */
+    /* A SEND, CAST or CALL that was sent to an address. If no process begins to handle it, a CALL fails with noproc,
+     * and the others go back to `from` as an INFO with this flag, their `ref`, and their kind as `code`. A SEND with
+     * `ref` 0 is a marker: it goes back by way of the thread `code`, after the messages that were waiting there. */
+    MSG_ADDRESSED = 128,
     MSG_SMALL =
         8, /* the block has room for MSG_SMALL_ROOM bytes, whatever len says: for a thread's spares (rt.h) */
+};
+
+/* `code` of a CALL or CAST for the code around an owner's callbacks (lua/dozor/failover/owner.lua). */
+enum owner_code {
+    OWNER_REQUEST = 1, /* CALL; data: [request id, value] */
+    OWNER_LOAD,        /* CAST: read the record */
+    OWNER_TIMER,       /* CAST: an alarm or the idle timeout is due */
+    OWNER_STAY,        /* CAST: the child is always on from now on */
 };
 
 #define MSG_SMALL_ROOM 48u

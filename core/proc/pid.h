@@ -67,6 +67,7 @@ struct node_entry {
     _Atomic uint32_t named;  /* the number of the host's present name */
     _Atomic uint64_t route;  /* the session that leads there, 0: none (cluster/routes.h) */
     atomic_bool unreachable; /* of that session, too */
+    atomic_bool suspect;
     atomic_bool overrun;
     struct list ended; /* in nodes.ended or .removed */
     uint64_t ended_ms;
@@ -139,6 +140,13 @@ static inline bool pid_same(const struct nodes *n, struct pid a, struct pid b)
 {
     return a.slot == b.slot && a.gen == b.gen &&
            (a.node == b.node || nodes_resolve(n, a.node) == nodes_resolve(n, b.node));
+}
+/* True for this host, and for one that has a session and is not suspect. Any thread; may be outdated at once. */
+static inline bool nodes_is_connected(const struct nodes *n, uint32_t number)
+{
+    const struct node_entry *host = nodes_get(n, nodes_resolve(n, number));
+    return nodes_resolve(n, number) == 0 || (atomic_load_explicit(&host->route, memory_order_relaxed) &&
+                                             !atomic_load_explicit(&host->suspect, memory_order_relaxed));
 }
 static inline bool nodes_is_self(const struct nodes *n, uint32_t number)
 {

@@ -51,6 +51,11 @@ enum proc_flag {
     PROC_DURABLE = 32768, /* keeps a record in the store: by default it has a restart limit of its own */
 };
 
+enum proc_role {
+    ROLE_GUARDED = 1, /* runs only while the host's lease is valid (lease.h) */
+    ROLE_PAUSED = 2,  /* READY, but in thread.paused instead of the run queue */
+};
+
 /* Kinds of waits. A process has one wait at a time, which its kind fills and process_wake ends. */
 enum wait_kind {
     WAIT_REPLY,   /* a REPLY with `ref` */
@@ -64,6 +69,7 @@ struct wait {
     bool answered; /* the reply has come (it may be taken already) */
     bool timed_out;
     bool woken;
+    bool addressed; /* a call that was sent to an address */
     bool timed;  /* `timer` may be running, */
     bool listed; /* `remote` is in a list */
     uint64_t ref;
@@ -99,7 +105,7 @@ struct proc {
     struct mailbox mail;
     struct pid pid;
     uint8_t state; /* enum proc_state */
-    uint8_t pad;
+    uint8_t role;  /* enum proc_role */
     uint16_t flags;           /* enum proc_flag */
     struct proc_links *links; /* links.h; NULL while there are none */
     struct calls calls;       /* pending: their senders hear of the end */

@@ -77,6 +77,13 @@ void process_refuse_call(struct thread *t, struct proc *p, struct msg *m)
     msg_free(m);
 }
 
+void process_refuse_request_id(struct thread *t, struct proc *p, struct msg *m)
+{
+    proc_send_error(t, p->pid, m->from, m->ref, ERR_ARGUMENT,
+                    "options.id: this process is not durable, so it cannot remember request ids");
+    msg_free(m);
+}
+
 void process_end_turn(struct thread *t, struct proc *p)
 {
     ASSERT(p->state == PROC_RUNNING);
@@ -209,7 +216,7 @@ static void on_stop(struct thread *t, struct proc *p, struct msg *m)
     bool started = p->flags & PROC_STARTED;
     bool unborn = !started && p->state == PROC_READY && !p->wait;
     bool waits = p->state == PROC_WAITING && (plain || !started || (p->flags & PROC_GIVES_WAY));
-    if (unborn || waits || (p->flags & PROC_EXITING)) {
+    if (unborn || waits || (p->flags & PROC_EXITING) || (p->role & ROLE_PAUSED)) {
         process_stop(t, p, m);
         return;
     }
@@ -408,6 +415,8 @@ static const char *status_of(const struct proc *p)
 {
     if (p->flags & PROC_EXITING)
         return "stopping";
+    if (p->role & ROLE_PAUSED)
+        return "paused";
     if (!(p->flags & PROC_STARTED))
         return "starting";
     static const char *const names[] = {

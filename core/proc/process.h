@@ -37,6 +37,8 @@ bool process_leaves(struct proc *p, const struct msg *m);
 
 /* Answers a CALL beyond the limit of pending calls with `overloaded`. Takes it. */
 void process_refuse_call(struct thread *t, struct proc *p, struct msg *call);
+/* Fails a CALL with OWNER_REQUEST that came to a process without a record. Takes it. */
+void process_refuse_request_id(struct thread *t, struct proc *p, struct msg *m);
 /* The turn is over: IDLE, READY (messages left, exiting; goes to the end of the run queue) or WAITING (has a
  * wait). */
 void process_end_turn(struct thread *t, struct proc *p);

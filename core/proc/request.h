@@ -35,12 +35,13 @@ enum request {
      * `from` gets { type = "shutdown" } as SEND and is waited for until it has ended. Fails with `shutdown`
      * if the named stage has begun. */
     REQ_ON_SHUTDOWN,
-    REQ_LOG_LINES, /* n -> { text =, total = }: the kept part of the log after its first n bytes */
-    REQ_DRAIN,     /* bool -> nil: this node is draining, or takes new children again */
-    REQ_PROCESSES, /* see host/ranking.h: the processes of one thread with the most to do */
-    REQ_RUNNING,   /* nil -> pids of the processes that are in a turn */
-    REQ_DUMP,      /* nil -> text: what every thread does; those in a turn tell where as `long_turn` */
-    REQ_SUPERSEDE, /* { path=, token= } -> nil, once the older copies at or below the path have ended */
+    REQ_LOG_LINES,    /* n -> { text =, total = }: the kept part of the log after its first n bytes */
+    REQ_DRAIN,        /* bool -> nil: this node is draining, or takes new children again */
+    REQ_PROCESSES,    /* see host/ranking.h: the processes of one thread with the most to do */
+    REQ_RUNNING,      /* nil -> pids of the processes that are in a turn */
+    REQ_DUMP,         /* nil -> text: what every thread does; those in a turn tell where as `long_turn` */
+    REQ_SUPERSEDE,    /* { path=, token= } -> nil, once the older copies at or below the path have ended */
+    REQ_CLUSTER_DIAL, /* { id, incarnation } -> nil */
 
     /* to rt->events */
     REQ_EVENT =

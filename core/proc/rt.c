@@ -34,6 +34,7 @@ int rt_init(struct rt *rt, const struct env *env, const struct log *log)
     rt->env = env;
     rt->log = log;
     atomic_init(&rt->next_ref, 1);
+    atomic_init(&rt->lease_until_ns, TIME_FOREVER);
     pthread_mutex_init(&rt->system_processes_lock, NULL);
     map_init(&rt->system_processes);
     table_init(&rt->table);
@@ -65,6 +66,7 @@ void thread_init(struct thread *t, struct rt *rt, uint32_t index)
     t->rt = rt;
     t->index = index;
     list_init(&t->runq);
+    list_init(&t->paused);
     heap_init(&t->timers);
     list_init(&t->lazy);
     list_init(&t->remote);

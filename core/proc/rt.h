@@ -51,6 +51,7 @@ struct thread {
     bool in_turn;     /* a Lua or C process's turn runs here */
     bool unflushed;   /* something was sent to another node and may wait for ports.flush */
     struct list runq; /* ready processes of this thread (proc.run) */
+    struct list paused; /* ready processes that wait for the lease (lease.h) */
     struct heap timers;
     struct list lazy;            /* timers not armed yet (timer.h) */
     struct list remote;          /* links and monitors with processes of other nodes (proc_link.remote) */
@@ -72,6 +73,8 @@ struct ports {
     /* Puts the message into that thread's inbox and wakes it if it sleeps. Any thread. Takes the message;
      * never fails. */
     void (*post)(void *ctx, struct thread *from, uint32_t thread, struct msg *msg);
+    /* The number of threads that `post` takes, the system thread included. Any thread. May be NULL: one. */
+    uint32_t (*thread_count)(const void *sched);
     /* Delivers a message to a process of this thread when that takes more than its mailbox. `slot` NULL:
      * there is no process, and `err` says why. Takes the message. */
     void (*deliver)(struct thread *t, struct slot *slot, struct msg *msg, int err);
@@ -131,6 +134,7 @@ struct rt {
      * emitters acquire) before its owner goes on, so that it misses nothing from then on. */
     _Atomic uint32_t event_listeners;
     _Atomic uint64_t next_ref; /* numbers for refs: unique in this host */
+    _Atomic uint64_t lease_until_ns; /* see lease.h */
     atomic_bool is_stopping;   /* the host's orderly end has begun */
     atomic_bool
         /* a system call of a user is still running in libuv's threads, which the host's end waits for */
@@ -162,6 +166,11 @@ static inline bool slot_is_system(const struct slot *slot)
 static inline struct slot *rt_slot(const struct rt *rt, struct pid pid)
 {
     return nodes_is_self(&rt->nodes, pid.node) ? table_find(&rt->table, pid) : NULL;
+}
+
+static inline uint32_t rt_thread_count(const struct rt *rt)
+{
+    return rt->ports.thread_count ? rt->ports.thread_count(rt->ports.sched) : 1;
 }
 
 /* A number for a new ref; unique among all threads of the host. */

@@ -7,7 +7,7 @@
 #define PROC_SPAWN_H
 
 #include "proc/message.h"
-#include "proc/rt.h"
+#include "proc/proc.h"
 
 enum spawn_what {
     SPAWN_BEHAVIOR,   /* name: a registered behaviour, file, or supervisor spec by name */
@@ -25,7 +25,8 @@ enum spawn_flag {
     SPAWN_FRESH = 32,      /* the behaviour's file is read again if it has changed */
     SPAWN_UNIT = 64,       /* a child of a part, which a draining node starts, too */
     SPAWN_TREE_PART = 128, /* with `keeper`: the part's only child is the spec itself */
-    SPAWN_PROBE = 256, /* for spawn_remote: starts nothing, and replies nil if the node has the behaviour */
+    SPAWN_PROBE = 256,   /* for spawn_remote: starts nothing, and replies nil if the node has the behaviour */
+    SPAWN_GUARDED = 512, /* ROLE_GUARDED: a unit, and everything below it on its node */
 };
 
 struct str {
@@ -80,6 +81,11 @@ int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s
  * answers with another pid. */
 int spawn_send(struct thread *t, uint32_t thread, struct msg **take, struct pid *pid);
 
+/* Gives a new process the role that its SPAWN asks for, before its first turn. */
+static inline void spawn_set_role(struct proc *p, const struct msg *spawn)
+{
+    p->role = spawn->code & SPAWN_GUARDED ? ROLE_GUARDED : 0;
+}
 /* Notes in the process table whose child the process in this slot is. */
 void spawn_note_parent(const struct rt *rt, struct slot *slot, struct pid parent);
 /* Applies a spawn request to a new process before init runs: limits, local name, supervisor, and its side

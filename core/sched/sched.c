@@ -40,6 +40,12 @@ static void post(void *ctx, struct thread *from, uint32_t thread, struct msg *ms
         guard_note_kill(sched_worker(s, thread), target);
 }
 
+static uint32_t thread_count(const void *sched)
+{
+    /* acquire: a worker is complete before it is counted. */
+    return atomic_load_explicit(&((const struct sched *)sched)->count, memory_order_acquire);
+}
+
 /* How busy a worker is: processes waiting for their turn, and the turn they wait for. All relaxed or acquire:
  * a hint. */
 static uint64_t load_of(struct worker *w, uint64_t now_ns)
@@ -150,6 +156,7 @@ int sched_init(struct sched *s, struct rt *rt, const struct sched_options *optio
     }
     rt->ports.sched = s;
     rt->ports.post = post;
+    rt->ports.thread_count = thread_count;
     rt->ports.deliver = inbox_arrive;
     rt->ports.choose_thread = choose_thread;
     return 0;

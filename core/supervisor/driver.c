@@ -228,6 +228,7 @@ static struct supervisor *supervisor_new(struct driver *d, const struct spawn *s
     s->driver = d;
     s->starter = m->from;
     s->keeper = spawn->keeper;
+    s->guarded = spawn->flags & SPAWN_GUARDED;
     map_init(&s->choices);
     s->tick_ms = s->armed_ms = TIME_INFINITY;
     list_init(&s->requests);

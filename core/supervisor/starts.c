@@ -158,9 +158,10 @@ static int build_and_send(struct thread *t, struct supervisor *s, const struct s
     const struct child_spec *c = start->spec;
     struct buf function, path, epoch;
     uint8_t hash[32];
+    bool guarded = (sup_is_part(s->sup) || s->guarded) && nodes_is_self(&t->rt->nodes, start->node);
     struct spawn spawn = {
-        .flags = (start->fresh ? SPAWN_FRESH : 0u) | (c->own_worker ? SPAWN_OWN_WORKER : 0u) |
-                 (sup_is_part(s->sup) ? SPAWN_UNIT : 0u),
+        .flags = (guarded ? SPAWN_GUARDED : 0u) | (start->fresh ? SPAWN_FRESH : 0u) |
+                 (c->own_worker ? SPAWN_OWN_WORKER : 0u) | (sup_is_part(s->sup) ? SPAWN_UNIT : 0u),
         .args = start->args,
         .args_len = start->args_len,
         /* A name may stand for a supervisor spec, which has no limit by default; the machine keeps the

@@ -31,6 +31,7 @@ struct supervisor {
     enum supervisor_phase phase;
     struct pid starter; /* sent the SPAWN of this supervisor */
     struct pid keeper;  /* of a part; else none */
+    bool guarded;       /* it is a unit, or below one on this node: so are its children here (proc/lease.h) */
     bool ready;
     bool gave_up;      /* more restarts than its intensity allows */
     bool root;         /* it had no supervisor when it ended */

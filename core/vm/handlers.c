@@ -34,7 +34,8 @@ void handlers_attach(struct vm *vm, struct handlers *h, struct proc *p)
 
 static void forget(struct vm *vm, struct handlers *h)
 {
-    const int references[] = {h->init, h->handle_call, h->handle_cast, h->handle_info, h->terminate};
+    const int references[] = {h->init,        h->handle_call, h->handle_cast,
+                              h->handle_info, h->terminate,   h->handle_owner};
     if (h->number)
         map_remove(&vm->tables, h->number);
     list_remove(&h->idle);
@@ -82,10 +83,10 @@ static struct handlers *create(const char *name, size_t len, uint32_t number)
     struct handlers *h = mem_zalloc(1, sizeof *h);
     if (!h)
         return NULL;
-    h->name =
-        name ? mem_strndup(name, len && name[len - 1] == '\n' ? len - 1 : len) : mem_strndup("(table)", 7);
+    h->name = name ? mem_strndup(name, len && name[len - 1] == HANDLERS_UNIT_SUFFIX ? len - 1 : len)
+                   : mem_strndup("(table)", 7);
     h->number = name ? 0 : number;
-    h->init = h->handle_call = h->handle_cast = h->handle_info = h->terminate = LUA_NOREF;
+    h->init = h->handle_call = h->handle_cast = h->handle_info = h->terminate = h->handle_owner = LUA_NOREF;
     list_init(&h->idle);
     report_init(h);
     if (h->name)
@@ -112,6 +113,7 @@ struct handlers *handlers_bind(lua_State *L, struct vm *vm, const char *name, si
     h->handle_cast = reference(L, table, "handle_cast");
     h->handle_info = reference(L, table, "handle_info");
     h->terminate = reference(L, table, "terminate");
+    h->handle_owner = reference(L, table, "\nowner"); /* a field that no user's behaviour has */
     lua_pop(L, 1);
     if (!name)
         retire(vm, h); /* until the process that is about to run it takes it */

@@ -7,6 +7,11 @@
 
 #include "vm/state.h"
 
+/* A behaviour that runs as a unit has other callbacks. They are bound under its name followed by HANDLERS_UNIT_SUFFIX,
+ * or under its number plus HANDLERS_UNIT_NUMBER. */
+#define HANDLERS_UNIT_SUFFIX '\n'
+#define HANDLERS_UNIT_NUMBER 0x80000000u
+
 /* Registers the behaviour table on top of L (popped) under a name, or under a function number when name is
  * NULL. Raises invalid callbacks. */
 struct handlers *handlers_bind(lua_State *L, struct vm *vm, const char *name, size_t len, uint32_t number);

@@ -165,6 +165,9 @@ bool vm_check_dest(lua_State *L, int idx, const char *argument, struct pid *pid)
     if (vm_to_pid(L, idx, pid))
         return !pid_is_none(*pid);
     const char *s = lua_tolstring(L, idx, &len);
+    if (len > 2 && s[0] == '<' && s[1] == '@')
+        vm_raise_argument(L, argument,
+                          "a pid or a registered name (dozor.whereis gives the pid of an address)", idx);
     if (len == 0 || s[0] == '<' || len > NAME_BYTES_MAX)
         vm_raise_argument(L, argument, "a pid or a registered name", idx);
     *pid = rt_whereis(vm_rt(L), s, len);

@@ -12,9 +12,10 @@
 
 #include <lauxlib.h>
 
-extern const luaL_Reg lib_behavior[], lib_cluster[], lib_durable[], lib_error[], lib_events[], lib_io[],
-    lib_json[], lib_link[], lib_log[], lib_message[], lib_metrics[], lib_name[], lib_output[], lib_process[], lib_program[],
-    lib_release[], lib_sim[], lib_start[], lib_supervisor[], lib_timer[], lib_uv[], lib_wait[], lib_yield[];
+extern const luaL_Reg lib_address[], lib_behavior[], lib_cluster[], lib_durable[], lib_error[], lib_events[],
+    lib_io[], lib_json[], lib_link[], lib_log[], lib_message[], lib_metrics[], lib_name[], lib_output[],
+    lib_process[], lib_program[], lib_release[], lib_sim[], lib_start[], lib_supervisor[], lib_timer[],
+    lib_uv[], lib_wait[], lib_yield[];
 
 /* Defines a function that runs the given one inside the core's section. interrupt_wrap does that for all others, by way
  * of a call through a pointer, which takes 2 % of the time of a message. */

@@ -59,17 +59,22 @@ static int behavior_places(lua_State *L)
     return 1;
 }
 
-/* behavior_bind(name or nil, number, table, wants_from, local, counts_args): the callbacks, for spawning by
+/* behavior_bind(name or nil, number, table, wants_from, local, counts_args, as_unit): the callbacks, for spawning by
  * that name or reference. */
 static int behavior_bind(lua_State *L)
 {
     size_t len = 0;
-    bool named = lua_type(L, 1) == LUA_TSTRING;
-    const char *name = named ? lua_tolstring(L, 1, &len) : NULL;
+    bool named = lua_type(L, 1) == LUA_TSTRING, as_unit = lua_toboolean(L, 7);
     bool wants_from = lua_toboolean(L, 4), local = lua_toboolean(L, 5), counts_args = lua_toboolean(L, 6);
+    uint32_t number = (uint32_t)lua_tonumber(L, 2) | (as_unit ? HANDLERS_UNIT_NUMBER : 0);
     luaL_checktype(L, 3, LUA_TTABLE);
     lua_settop(L, 3);
-    struct handlers *h = handlers_bind(L, vm_state(L), name, len, (uint32_t)lua_tonumber(L, 2));
+    if (named && as_unit) {
+        lua_pushfstring(L, "%s%c", lua_tostring(L, 1), HANDLERS_UNIT_SUFFIX);
+        lua_replace(L, 1);
+    }
+    const char *name = named ? lua_tolstring(L, 1, &len) : NULL;
+    struct handlers *h = handlers_bind(L, vm_state(L), name, len, number);
     h->wants_from = wants_from;
     h->local = local;
     h->counts_args = counts_args;
@@ -115,7 +120,7 @@ static int behavior_forget(lua_State *L)
     const char *name = check_text(L, 1, "name", &len);
     handlers_forget(vm_state(L), name, len);
     lua_pushvalue(L, 1);
-    lua_pushliteral(L, "\n"); /* the interpreted twin */
+    lua_pushfstring(L, "%c", HANDLERS_UNIT_SUFFIX);
     lua_concat(L, 2);
     name = lua_tolstring(L, -1, &len);
     handlers_forget(vm_state(L), name, len);

@@ -1,8 +1,10 @@
-/* lib_durable.c - what lua/dozor/store/durable.lua and store.lua need of the core besides messages. */
+/* lib_durable.c - what owners and the lease (lua/dozor/failover) need of the core besides messages. */
 #include "base/err.h"
+#include "proc/lease.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
 #include "vm/error.h"
+#include "vm/ident.h"
 #include "vm/lib.h"
 #include "vm/start.h"
 #include "vm/state.h"
@@ -70,7 +72,65 @@ static int mark_durable(lua_State *L)
     return 0;
 }
 
-const luaL_Reg lib_durable[] = {{"pack", pack},
+/* guard(): from now on this process runs only while the host's lease is valid. */
+static int guard(lua_State *L)
+{
+    vm_self(L)->role |= ROLE_GUARDED;
+    return 0;
+}
+
+/* is_guarded() -> whether it is, by guard() or because a part supervises it or one of its supervisors */
+static int is_guarded(lua_State *L)
+{
+    lua_pushboolean(L, vm_self(L)->role & ROLE_GUARDED);
+    return 1;
+}
+
+/* boot_ms() -> the time on the clock that leases use */
+static int boot_ms(lua_State *L)
+{
+    lua_pushnumber(L, (lua_Number)env_boot_ns(vm_rt(L)->env) / 1e6);
+    return 1;
+}
+
+/* set_lease(until_ms): on the clock of boot_ms; 0: there is no lease; "infinity": it never expires. */
+static int set_lease(lua_State *L)
+{
+    lease_set(vm_thread(L), vm_check_time(L, 1, "until_ms", 0));
+    return 0;
+}
+
+/* is_quiet() -> true if this process has no unread message and no unanswered call */
+static int is_quiet(lua_State *L)
+{
+    struct proc *p = vm_self(L);
+    lua_pushboolean(L, !mailbox_peek(&p->mail) && p->calls.count == 0);
+    return 1;
+}
+
+/* is_stopping() -> whether the host has begun to shut down */
+static int is_stopping(lua_State *L)
+{
+    /* relaxed: the answer may be outdated at once. */
+    lua_pushboolean(L, atomic_load_explicit(&vm_rt(L)->is_stopping, memory_order_relaxed));
+    return 1;
+}
+
+/* random_id() -> a whole number from 2 to 2^53 - 1 that no script's math.randomseed can repeat */
+static int random_id(lua_State *L)
+{
+    lua_pushnumber(L, (lua_Number)(env_random(vm_rt(L)->env) >> 11 | 2));
+    return 1;
+}
+
+const luaL_Reg lib_durable[] = {{"guard", guard},
+                                {"is_guarded", is_guarded},
+                                {"boot_ms", boot_ms},
+                                {"set_lease", set_lease},
+                                {"is_quiet", is_quiet},
+                                {"is_stopping", is_stopping},
+                                {"random_id", random_id},
+                                {"pack", pack},
                                 {"unpack", unpack},
                                 {"start_path", start_path},
                                 {"give_way", give_way},

@@ -12,6 +12,7 @@
 #include "vm/function.h"
 #include "vm/ident.h"
 #include "vm/lib.h"
+#include "vm/lib_address.h"
 #include "vm/lib_wait.h"
 #include "vm/start.h"
 #include "vm/state.h"
@@ -20,6 +21,7 @@
 #include "vm/wait.h"
 
 #define CALL_TIMEOUT_NS 5000000000ull
+#define ADDRESS_TIMEOUT_NS 15000000000ull
 
 /* --- what a durable process says in a turn --- */
 
@@ -104,14 +106,37 @@ static int one_way_local(lua_State *L, struct vm *vm, struct slot *slot, struct 
     return wait_hand_over(L, vm);
 }
 
+/* A message that is held back until its turn is saved is routed only then, so it goes to the router. */
+static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
+{
+    struct pid to;
+    bool holds = vm->running && vm->running->keeps;
+    if (!holds && address_route(L, vm, 1, &to)) {
+        struct msg *m = encode_message(L, vm->thread, 2, "message", 0, kind);
+        int err = address_post(vm, to, &m);
+        msg_free(m);
+        if (!err || nodes_is_self(&vm->shared->rt->nodes, to.node)) /* a full mailbox has counted it */
+            return wait_after_send(L, vm, to);
+    }
+    struct msg *m = address_forward(L, vm, 1, kind);
+    if (holds)
+        return kept_add(L, vm->running, &m, NULL);
+    (void)proc_send(vm->thread, &m);
+    msg_free(m);
+    return wait_after_send(L, vm, vm->router);
+}
+
 static int one_way(lua_State *L, enum msg_kind kind)
 {
     struct vm *vm = vm_state(L);
     struct pid to;
     struct named n;
-    bool remote;
+    bool remote = false;
     const struct proc *self = vm->current ? vm->current : vm_self(L);
-    bool known = check_target(L, vm, 1, &to, &n, &remote);
+    bool known = ident_known(vm, L, 1, &to);
+    if (!known && address_is(L, 1))
+        return one_way_to_address(L, vm, kind);
+    known = known || find_target(L, vm, 1, &to, &n, &remote);
     struct msg *m = encode_message(L, vm->thread, 2, "message", 0, kind);
     if (!known) {
         msg_free(m);
@@ -208,61 +233,113 @@ static int ask_idle(lua_State *L, struct vm *vm, struct proc *idle, struct msg *
 }
 
 /* Asks an idle process of the same Lua state; the question is copied as a Lua value where that is possible. */
-static int call_idle(lua_State *L, struct vm *vm, struct proc *idle, uint64_t timeout)
+static int call_idle(lua_State *L, struct vm *vm, struct proc *idle, uint64_t timeout, uint8_t flags)
 {
     bool shared = turn_takes_shared(idle) && turn_share(L, 2);
     struct msg *m = shared ? thread_new_message(vm->thread, MSG_CALL)
                            : encode_message(L, vm->thread, 2, "message", 0, MSG_CALL);
     if (!m)
         return vm_raise(L, ERR_NOMEM, "out of memory");
+    m->flags |= flags;
     return ask_idle(L, vm, idle, m, shared, timeout);
+}
+
+static int not_sent(lua_State *L)
+{
+    lua_pushnil(L);
+    lua_pushboolean(L, false);
+    return 2;
 }
 
 /* vm_ask, but the answer may be the primitive's result. */
 static int ask_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t timeout)
 {
     struct msg *m = *take;
+    bool addressed = m->flags & MSG_ADDRESSED;
     m->from = vm->current->pid;
     m->ref = thread_next_ref(vm->thread);
-    wait_begin(vm, WAIT_REPLY, m->ref, m->to, timeout)->wants = WANTS_REPLY;
+    struct co *co = wait_begin(vm, WAIT_REPLY, m->ref, m->to, timeout);
+    co->wants = WANTS_REPLY;
+    co->wait.addressed = addressed;
     bool abroad = !nodes_is_self(&vm->shared->rt->nodes, m->to.node);
     int err = proc_send(vm->thread, take);
     if (err == ERR_OVERLOADED && abroad)
         return unsent_park_question(L, take, NULL, timeout);
-    return err ? wait_not_sent(L, take, err) : wait_park(L);
+    if (err != ERR_NOCONNECTION || !addressed)
+        return err ? wait_not_sent(L, take, err) : wait_park(L);
+    co->wants = WANTS_NOTHING;
+    vm_wait_abandon(L);
+    msg_free(*take);
+    return not_sent(L);
 }
 
-/* call(dest, message, timeout_ms) -> the reply, true; or nothing: then result() */
+/* Calls `to`, or the name `named` on another node. `flags`: MSG_ADDRESSED or 0. `code`: OWNER_REQUEST or 0. */
+static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const struct named *named,
+                            uint64_t timeout, uint8_t flags, uint16_t code)
+{
+    struct proc *idle = !named && !code && L == vm->running->L ? turn_idle(vm, to) : NULL;
+    if (idle)
+        return call_idle(L, vm, idle, timeout, flags);
+    struct msg *m = encode_message(L, vm->thread, 2, "message", 0, MSG_CALL);
+    if (!named && (pid_is_none(to) || to.node == NODE_UNKNOWN)) {
+        msg_free(m);
+        return pid_is_none(to) ? raise_noproc(L, 1) : raise_unreachable(L, 1);
+    }
+    if (!named && pid_eq(to, vm->current->pid)) { /* it waits, so it could never answer */
+        msg_free(m);
+        return vm_raise_argument(L, "dest", "another process", 1);
+    }
+    m->to = to;
+    m->flags |= flags;
+    m->code = code;
+    return named ? ask_named(L, named, &m, timeout) : ask_local(L, vm, &m, timeout);
+}
+
+/* call(dest, message, timeout_ms) -> the reply, true; or nothing: then result(). nil, false: nothing was sent, because
+ * the third argument is a table of options, or because dest is an address whose route is not known. */
 static int call(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct pid to;
     struct named n;
-    bool remote;
+    bool remote = false;
     if (!wait_allowed(L, vm))
         vm_check_wait(L, "call");
     uint64_t timeout = CALL_TIMEOUT_NS;
-    if (!lua_isnoneornil(L, 3))
+    int given = lua_type(L, 3);
+    if (given == LUA_TTABLE)
+        return not_sent(L);
+    if (given > LUA_TNIL)
         timeout = vm_check_time(L, 3, "timeout_ms", CALL_TIMEOUT_NS);
-    bool known = check_target(L, vm, 1, &to, &n, &remote);
-    struct proc *idle = known && !remote && L == vm->running->L ? turn_idle(vm, to) : NULL;
-    if (idle)
-        return call_idle(L, vm, idle, timeout);
-    struct msg *m = encode_message(L, vm->thread, 2, "message", 0, MSG_CALL);
-    if (!known) {
-        msg_free(m);
-        return raise_noproc(L, 1);
+    if (ident_known(vm, L, 1, &to))
+        return send_call(L, vm, to, NULL, timeout, 0, 0);
+    if (!address_is(L, 1)) {
+        (void)find_target(L, vm, 1, &to, &n, &remote);
+        return send_call(L, vm, to, remote ? &n : NULL, timeout, 0, 0);
     }
-    if (!remote && to.node == NODE_UNKNOWN) {
-        msg_free(m);
-        return raise_unreachable(L, 1);
-    }
-    if (!remote && pid_eq(to, vm->current->pid)) { /* it waits, so it could never answer */
-        msg_free(m);
-        return vm_raise_argument(L, "dest", "another process", 1);
-    }
-    m->to = to;
-    return remote ? ask_named(L, &n, &m, timeout) : ask_local(L, vm, &m, timeout);
+    if (!address_route(L, vm, 1, &to))
+        return not_sent(L);
+    vm->running->called_ns = vm->thread->now_ns;
+    return send_call(L, vm, to, NULL, given > LUA_TNIL ? timeout : ADDRESS_TIMEOUT_NS, MSG_ADDRESSED, 0);
+}
+
+/* call_with(dest, message, timeout_ms, identified, addressed) -> as call. With `identified` the message is { id, value }. With
+ * `addressed`, dest is an address or the pid that it has led to. */
+static int call_with(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct pid to;
+    struct named n;
+    bool remote = false;
+    vm_check_wait(L, "call");
+    uint64_t timeout = vm_check_time(L, 3, "timeout_ms", CALL_TIMEOUT_NS);
+    uint16_t code = lua_toboolean(L, 4) ? OWNER_REQUEST : 0;
+    uint8_t flags = lua_toboolean(L, 5) ? MSG_ADDRESSED : 0;
+    if (!address_is(L, 1))
+        (void)check_target(L, vm, 1, &to, &n, &remote);
+    else if (!address_route(L, vm, 1, &to))
+        return not_sent(L);
+    return send_call(L, vm, to, remote ? &n : NULL, timeout, flags, code);
 }
 
 /* ask(kind, dest, value, timeout_ms): STOP and GET_INFO, then result(). An unknown name is answered false,
@@ -352,6 +429,7 @@ static const struct {
     REQUEST(CLUSTER_STOP, "cluster.stop"),
     REQUEST(CLUSTER_NODES, "cluster.nodes"),
     REQUEST(CLUSTER_NODE, "cluster.node"),
+    REQUEST(CLUSTER_DIAL, "request"),
     REQUEST(CLUSTER_STATUS, "cluster.status"),
     REQUEST(GLOBAL_REGISTER, "global.register"),
     REQUEST(GLOBAL_UNREGISTER, "global.unregister"),
@@ -424,6 +502,7 @@ const luaL_Reg lib_message[] = {
     {"reply_error", reply_error},
     {"request", request},
     {"request_codes", request_codes},
+    {"call_with", call_with},
     {"keep", keep},
     {"let_go", let_go},
     {NULL, NULL},

@@ -8,6 +8,7 @@
 #include "vm/error.h"
 #include "vm/ident.h"
 #include "vm/lib.h"
+#include "vm/lib_address.h"
 #include "vm/state.h"
 
 struct send_timer {
@@ -59,24 +60,31 @@ static void fire(struct thread *t, struct timer *base)
     delete (t, timer);
 }
 
-/* The dest at idx into a timer with room for its text. */
-static struct send_timer *make(lua_State *L, int idx)
+/* The message at idx + 1 for the dest at idx. A name is stored in *n, and looked up when the timer fires. */
+static struct msg *message_for(lua_State *L, int idx, struct named *n)
 {
     struct pid to = PID_NONE;
-    struct named n = {0};
-    if (!vm_check_named(L, idx, "dest", &n) && !vm_to_pid(L, idx, &to))
-        n.name = lua_type(L, idx) == LUA_TSTRING ? lua_tolstring(L, idx, &n.name_len) : NULL;
-    if (pid_is_none(to) && n.name_len == 0)
+    if (address_is(L, idx))
+        return address_forward(L, vm_state(L), idx, MSG_SEND);
+    if (!vm_check_named(L, idx, "dest", n) && !vm_to_pid(L, idx, &to))
+        n->name = lua_type(L, idx) == LUA_TSTRING ? lua_tolstring(L, idx, &n->name_len) : NULL;
+    if (pid_is_none(to) && n->name_len == 0)
         vm_raise_argument(L, "dest", "a pid, a registered name or { name =, node = }", idx);
     struct msg *m = encode_message(L, vm_thread(L), idx + 1, "message", 0, MSG_SEND);
+    m->to = to;
+    m->from = vm_current(L)->pid;
+    return m;
+}
+
+/* A timer with room for the text of the name. Takes the message, also when it raises. */
+static struct send_timer *make(lua_State *L, struct msg *m, struct named n)
+{
     struct send_timer *timer = mem_zalloc(1, sizeof *timer + n.name_len + n.node_len);
     if (!timer) {
         msg_free(m);
         vm_raise(L, ERR_NOMEM, "out of memory");
         return NULL;
     }
-    m->to = to;
-    m->from = vm_current(L)->pid;
     timer->msg = m;
     timer->to = named_copy(&n, timer->text);
     return timer;
@@ -103,22 +111,16 @@ void timers_forget(struct vm *vm, struct co *co)
         delete (vm->thread, list_entry(co->timers.next, struct send_timer, kept));
 }
 
-/* send_after(ms, dest, message) -> timer */
-static int send_after(lua_State *L)
+/* Starts the timer, or with `keeps` holds it back until the turn is saved. Pushes its reference. */
+static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool keeps)
 {
     struct vm *vm = vm_state(L);
     struct rt *rt = vm->shared->rt;
-    struct proc *self = vm_self(L);
-    if (lua_isnoneornil(L, 1))
-        return vm_raise_argument(L, "ms", "milliseconds (a number >= 0) or \"infinity\"", 1);
-    uint64_t delay = vm_check_time(L, 1, "ms", 0);
-    struct send_timer *timer = make(L, 2);
     timer->owner = &vm->timers;
     timer->num = rt_next_ref(rt);
     timer_init(&timer->timer, fire);
     list_init(&timer->kept);
     timer->due_ns = delay == TIME_FOREVER ? TIME_FOREVER : env_now_ns(rt->env) + delay;
-    bool keeps = vm->running && vm->running->keeps;
     if (map_put(&vm->timers, timer->num, timer) || (!keeps && run(vm, timer))) {
         delete (vm->thread, timer);
         return vm_raise(L, ERR_NOMEM, "out of memory");
@@ -127,8 +129,44 @@ static int send_after(lua_State *L)
         list_push_back(&vm->running->timers, &timer->kept);
         vm->running->must_let_go = true;
     }
-    vm_push_ref(L, (struct ref){self->pid, timer->num});
+    vm_push_ref(L, (struct ref){vm->current->pid, timer->num});
     return 1;
+}
+
+/* send_after(ms, dest, message) -> timer */
+static int send_after(lua_State *L)
+{
+    const struct co *co = vm_state(L)->running;
+    struct named n = {0};
+    (void)vm_self(L);
+    if (lua_isnoneornil(L, 1))
+        return vm_raise_argument(L, "ms", "milliseconds (a number >= 0) or \"infinity\"", 1);
+    uint64_t delay = vm_check_time(L, 1, "ms", 0);
+    struct msg *m = message_for(L, 2, &n);
+    return begin(L, make(L, m, n), delay, co && co->keeps);
+}
+
+/* notify_owner(pid, code [, delay_ms]) -> timer, with a delay. Sends a cast with that enum owner_code. OWNER_TIMER counts
+ * as sent by address, so that an alarm that raises is not counted as a crash of the child. */
+static int notify_owner(lua_State *L)
+{
+    static const uint8_t nil[] = {0xc0};
+    struct pid to;
+    (void)vm_self(L);
+    if (!vm_to_pid(L, 1, &to))
+        return vm_raise_argument(L, "pid", "a pid", 1);
+    uint16_t code = (uint16_t)luaL_checkint(L, 2);
+    uint64_t delay = vm_check_time(L, 3, "delay_ms", 0);
+    struct msg *m = msg_new_must(MSG_CAST, NULL, sizeof nil);
+    memcpy(m->bytes, nil, sizeof nil);
+    m->to = to;
+    m->code = code;
+    m->flags |= code == OWNER_TIMER ? MSG_ADDRESSED : 0;
+    if (!lua_isnoneornil(L, 3))
+        return begin(L, make(L, m, (struct named){0}), delay, false);
+    (void)proc_send(vm_thread(L), &m);
+    msg_free(m);
+    return 0;
 }
 
 /* cancel_timer(timer) -> was it pending */
@@ -213,8 +251,6 @@ void vm_free_inherited_timers(struct vm_shared *shared, struct thread *system)
     free_all(system, &shared->inherited_timers);
 }
 
-const luaL_Reg lib_timer[] = {{"send_after", send_after},
-                              {"cancel_timer", cancel_timer},
-                              {"now", now},
-                              {"wall_ms", wall_ms},
-                              {NULL, NULL}};
+const luaL_Reg lib_timer[] = {{"send_after", send_after},     {"notify_owner", notify_owner},
+                              {"cancel_timer", cancel_timer}, {"now", now},
+                              {"wall_ms", wall_ms},           {NULL, NULL}};

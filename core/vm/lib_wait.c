@@ -257,6 +257,22 @@ static void push_question(lua_State *L, const struct msg *m)
     lua_setfield(L, -2, "message");
 }
 
+/* A message to an address that has come back. A marker has the number 0. */
+static void push_returned(lua_State *L, const struct msg *m)
+{
+    lua_createtable(L, 0, 5);
+    lua_pushliteral(L, "returned");
+    lua_setfield(L, -2, "type");
+    vm_push_pid(L, m->from);
+    lua_setfield(L, -2, "pid");
+    lua_pushnumber(L, (lua_Number)m->ref);
+    lua_setfield(L, -2, "number");
+    lua_pushboolean(L, m->code == MSG_CAST);
+    lua_setfield(L, -2, "is_cast");
+    lua_pushlstring(L, (const char *)m->data, m->len);
+    lua_setfield(L, -2, "bytes");
+}
+
 void wait_push_message(lua_State *L, struct vm *vm, struct proc *p, struct msg *m)
 {
     if (m->kind == MSG_SEND || m->kind == MSG_CAST) {
@@ -268,6 +284,8 @@ void wait_push_message(lua_State *L, struct vm *vm, struct proc *p, struct msg *
         push_notice(L, p, m);
     else if (m->kind == MSG_CALL)
         push_question(L, m);
+    else if (m->flags & MSG_ADDRESSED)
+        push_returned(L, m);
     else
         decode_value(L, m->data, m->len, 0);
 }
@@ -298,6 +316,10 @@ static void take_out(struct co *co, struct proc *p, struct msg *prev, struct msg
  * notice for the core. */
 static bool deliver(lua_State *L, struct vm *vm, struct co *co, struct proc *p, struct msg *m)
 {
+    if (m->kind == MSG_CALL && m->code) {
+        process_refuse_request_id(vm->thread, p, m);
+        return false;
+    }
     if (m->kind == MSG_CALL) {
         calls_add(&p->calls, m);
         wait_push_message(L, vm, p, m);

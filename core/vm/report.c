@@ -221,9 +221,9 @@ void report_crash(struct vm *vm, struct co *co, const struct blob *reason)
 {
     char message[512];
     print_message(co, message, sizeof message);
-    /* A durable process reads its record at a message to itself (lua/dozor/store/durable.lua). */
-    if (strcmp(message, "\"\\000dozor.load\"") == 0)
-        report(vm, co->proc, "restoring its state", "", reason);
+    uint16_t code = co->phase == PHASE_CAST && co->msg ? co->msg->code : 0;
+    if (code)
+        report(vm, co->proc, code == OWNER_LOAD ? "restoring its state" : "an alarm", "", reason);
     else
         report(vm, co->proc, phase_name(co->phase), message, reason);
 }

@@ -59,7 +59,17 @@ void start_unlink(struct vm *vm, struct proc *p)
 
 static struct handlers *handlers_named(struct vm *vm, const struct spawn *s)
 {
-    return smap_get(&vm->handlers, s->name.s, s->name.len);
+    char key[NAME_BYTES_MAX + 1];
+    if (!(s->flags & SPAWN_UNIT) || s->name.len > NAME_BYTES_MAX)
+        return smap_get(&vm->handlers, s->name.s, s->name.len);
+    memcpy(key, s->name.s, s->name.len);
+    key[s->name.len] = HANDLERS_UNIT_SUFFIX;
+    return smap_get(&vm->handlers, key, s->name.len + 1);
+}
+
+static struct handlers *handlers_numbered(struct vm *vm, const struct spawn *s, uint32_t number)
+{
+    return map_get(&vm->tables, s->flags & SPAWN_UNIT ? number | HANDLERS_UNIT_NUMBER : number);
 }
 
 /* The 13 bytes inside the term. */
@@ -99,7 +109,8 @@ static int resolve_named(lua_State *L, struct vm *vm, struct co *co, const struc
     co->read_again = fresh;
     push_step(L, vm, fresh ? "reload" : "resolve");
     lua_pushlstring(L, s->name.s, s->name.len);
-    return 2;
+    lua_pushboolean(L, s->flags & SPAWN_UNIT);
+    return 3;
 }
 
 static int resolve_table(lua_State *L, struct vm *vm, struct co *co, const struct spawn *s)
@@ -108,7 +119,7 @@ static int resolve_table(lua_State *L, struct vm *vm, struct co *co, const struc
     if (!function_bytes(s, &bytes) || !vm_function_push(L, bytes, VM_FUNCTION_BYTES))
         return vm_raise(L, ERR_NOBEHAVIOR, "the behaviour table belongs to another Lua state");
     uint32_t number = function_parse(bytes).number;
-    struct handlers *h = map_get(&vm->tables, number);
+    struct handlers *h = handlers_numbered(vm, s, number);
     if (h) {
         handlers_attach(vm, h, co->proc);
         function_spawned(L, co->proc->pid);
@@ -118,7 +129,8 @@ static int resolve_table(lua_State *L, struct vm *vm, struct co *co, const struc
     push_step(L, vm, "table");
     lua_insert(L, -2);
     lua_pushnumber(L, number);
-    return 3;
+    lua_pushboolean(L, s->flags & SPAWN_UNIT);
+    return 4;
 }
 
 /* 0 when the process knows what it runs, else the step that finds out. */
@@ -574,7 +586,7 @@ static void resolve_early(struct vm *vm, struct proc *p, const struct spawn *s)
     if (s->what == SPAWN_BEHAVIOR && s->name.len > 0 && s->name.s[0] != '@')
         h = handlers_named(vm, s);
     else if (s->what == SPAWN_TABLE && function_bytes(s, &bytes) && function_is_local(vm, bytes))
-        h = map_get(&vm->tables, function_parse(bytes).number);
+        h = handlers_numbered(vm, s, function_parse(bytes).number);
     if (h)
         handlers_attach(vm, h, p);
 }
@@ -612,6 +624,7 @@ void vm_spawn(struct thread *t, struct slot *slot, struct msg *msg)
     }
     const struct spawn *held = spawn_held(msg);
     memset(p, 0, sizeof *p);
+    spawn_set_role(p, msg);
     process_init(t, p, &vm_kind, slot, msg->to, msg);
     if (held)
         resolve_early(vm, p, held);

@@ -124,6 +124,7 @@ struct co {
     struct list timers; /* set by send_after in such a turn; they start when it is saved */
     struct made *made;  /* START: the processes it has spawned, or NULL */
     uint64_t token;     /* of WAIT_EVENT */
+    uint64_t called_ns; /* when its last call by address began */
     struct wait wait;
 };
 
@@ -145,6 +146,7 @@ struct handlers {
     int handle_cast;
     int handle_info;
     int terminate;
+    int handle_owner; /* takes the messages with an enum owner_code */
     bool local;       /* belongs to this state: its name is spawned nowhere else */
     bool wants_from;  /* handle_call has a third parameter */
     bool counts_args; /* init can tell nil from no argument */
@@ -245,6 +247,8 @@ struct vm {
     int steps, internals; /* parts of the first turn written in Lua, plain processes of our own ("@name"), */
     int reason;           /* the function that makes an exit reason of an error, */
     int error_meta;       /* the metatable of error tables */
+    int routes;           /* see lib_address.h; 0: none */
+    struct pid router;
     uint32_t function_count;
     uint32_t named_count;
     uint32_t sweep_at; /* see function.c */

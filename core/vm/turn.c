@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/lease.h"
 #include "sched/sched.h"
 #include "vm/coroutine.h"
 #include "vm/decode.h"
@@ -210,12 +211,31 @@ static inline void push_function(lua_State *L, const struct vm *vm, int referenc
         lua_rawgeti(L, LUA_REGISTRYINDEX, reference);
 }
 
+/* The owner's handler gets (code, state) for a cast, and (message, state, from) for a call. */
+static int push_for_owner(lua_State *L, struct vm *vm, struct co *co, const struct msg *m, int handler)
+{
+    push_function(L, vm, handler);
+    if (m->kind == MSG_CALL)
+        decode_message(L, vm, m->data, m->len);
+    else
+        lua_pushinteger(L, m->code);
+    push_state(L, vm, co->proc);
+    if (m->kind != MSG_CALL)
+        return 3;
+    vm_push_ref(L, (struct ref){m->from, m->ref});
+    return 4;
+}
+
 static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, const struct handlers *h)
 {
     struct proc *p = co->proc;
     struct ref from = {m->from, m->ref};
     if (!process_may_take_call(p)) {
         process_refuse_call(vm->thread, p, m);
+        return 0;
+    }
+    if (m->code && h->handle_owner == LUA_NOREF) {
+        process_refuse_request_id(vm->thread, p, m);
         return 0;
     }
     calls_add(&p->calls, m);
@@ -226,6 +246,8 @@ static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, 
     co->phase = PHASE_CALL;
     co->from = m->from;
     co->ref = m->ref;
+    if (m->code)
+        return push_for_owner(L, vm, co, m, h->handle_owner);
     push_function(L, vm, h->handle_call);
     decode_message(L, vm, m->data, m->len);
     push_state(L, vm, p);
@@ -245,6 +267,8 @@ static int push_one_way(lua_State *L, struct vm *vm, struct co *co, struct msg *
     }
     co->phase = (uint8_t)phase;
     co->msg = m;
+    if (phase == PHASE_CAST && m->code)
+        return push_for_owner(L, vm, co, m, handler);
     push_function(L, vm, handler);
     if (phase == PHASE_CAST)
         decode_message(L, vm, m->data, m->len);
@@ -263,7 +287,7 @@ static int push_turn(lua_State *L, struct vm *vm, struct co *co, struct msg *m)
     case MSG_CALL:
         return push_call(L, vm, co, m, h);
     case MSG_CAST:
-        return push_one_way(L, vm, co, m, h->handle_cast, PHASE_CAST);
+        return push_one_way(L, vm, co, m, m->code ? h->handle_owner : h->handle_cast, PHASE_CAST);
     case MSG_SEND:
     case MSG_INFO:
     case MSG_DOWN:
@@ -292,6 +316,17 @@ static void detach(struct co *co)
     co->proc = NULL;
 }
 
+/* Ends the turn of a process that has no valid lease. A stop does not wait for one. */
+static void pause_for_lease(struct vm *vm, struct proc *p)
+{
+    if (p->flags & PROC_STOP_MAILED)
+        process_heed_stop(vm->thread, p);
+    if (p->flags & PROC_EXITING)
+        process_end_turn(vm->thread, p);
+    else
+        lease_pause(vm->thread, p);
+}
+
 /* Pushes the next turn of the coroutine's process. 0: there is none, and the process is detached. */
 static int next_of_process(lua_State *L, struct vm *vm, struct co *co)
 {
@@ -302,10 +337,16 @@ static int next_of_process(lua_State *L, struct vm *vm, struct co *co)
             vm->pending = p;
             return 0;
         }
-        if (!(p->flags & PROC_STARTED))
+        bool is_new = !(p->flags & PROC_STARTED);
+        bool goes_on = is_new || (co->turns_left && mailbox_peek(&p->mail) &&
+                                  !sched_must_pause(worker_of_thread(vm->thread), co->turns_left));
+        if (goes_on && !lease_allows(vm->thread->rt, p)) {
+            detach(co);
+            pause_for_lease(vm, p);
+            return 0;
+        }
+        if (is_new)
             return start_first(L, vm, co);
-        bool goes_on = co->turns_left && mailbox_peek(&p->mail) &&
-                       !sched_must_pause(worker_of_thread(vm->thread), co->turns_left);
         struct msg *m = goes_on ? process_take(p) : NULL;
         if (!m) {
             detach(co);
@@ -415,7 +456,8 @@ static inline int begin_given(struct vm *vm, struct co *co, struct proc *p, stru
 static int give_turn(struct vm *vm, struct co *co, struct proc *p)
 {
     struct msg *m = mailbox_peek(&p->mail);
-    bool ready = m && (p->flags & PROC_STARTED) && p->kind_state && process_may_take_call(p);
+    bool ready = m && (p->flags & PROC_STARTED) && p->kind_state && process_may_take_call(p) && !m->code &&
+                 lease_allows(vm->thread->rt, p);
     int handler = ready ? plain_handler(p->kind_state, m->kind) : LUA_NOREF;
     if (handler == LUA_NOREF)
         return 0;
@@ -527,6 +569,9 @@ static void turn(struct vm *vm, struct proc *p)
             return;
         }
         idle = true;
+    } else if (!lease_allows(vm->thread->rt, p)) {
+        pause_for_lease(vm, p);
+        return;
     } else if (co->self_ending && p->wait) {
         co->self_ending = false;
         process_unwait(vm->thread, p);
@@ -569,7 +614,7 @@ struct proc *turn_idle(struct vm *vm, struct pid to)
         return NULL;
     struct proc *p = slot->proc;
     if (!p || p->kind != &vm_kind || p->state != PROC_IDLE ||
-        (p->flags & (PROC_EXITING | PROC_TERMINATING)) || !process_may_take_call(p))
+        (p->flags & (PROC_EXITING | PROC_TERMINATING)) || !process_may_take_call(p) || !lease_allows(rt, p))
         return NULL;
     return sched_should_yield(worker_of_thread(vm->thread)) ? NULL : p;
 }

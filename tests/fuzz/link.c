@@ -182,7 +182,7 @@ static void bench_open(struct bench *b, bool secured)
     static const char secret[] = "fuzzfuzzfuzzfuzzfuzzfuzzfuzzfuzz";
     struct tls_context *tls = NULL;
     *b = (struct bench){.now_ms = 1000, .seed = 5};
-    b->env = (struct env){bench_now, bench_now, bench_random, b};
+    b->env = (struct env){.now_ns = bench_now, .wall_ms = bench_now, .random = bench_random, .ctx = b};
     b->events = (struct transport_events){.peer_up = on_up,
                                           .peer_closed = on_closed,
                                           .message = on_message,

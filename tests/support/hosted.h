@@ -129,7 +129,8 @@ static inline void hosted_make(struct hosted *f)
     hosted_options(f, &options);
     assert_int_equal(dz_host_new(&f->host, &options), 0);
     f->real = f->host->core.env;
-    f->host->core.env = (struct env){hosted_now, hosted_wall, hosted_random, f};
+    f->host->core.env =
+        (struct env){.now_ns = hosted_now, .wall_ms = hosted_wall, .random = hosted_random, .ctx = f};
     host_thread(&f->host->core, &f->thread);
     assert_int_equal(dz_host_register_behavior(f->host, "ear", &ear), 0);
     hosted_of_ear = f;

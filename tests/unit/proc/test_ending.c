@@ -203,9 +203,58 @@ static void a_refused_start_frees_its_slot_and_answers(void **state)
     rig_fini(&rig);
 }
 
+static void send_by_address(struct rig *rig, enum msg_kind kind, struct pid from, struct pid to, uint64_t ref,
+                            int64_t n)
+{
+    struct msg *m = actor_msg(kind, from, to, ref, n);
+    m->flags |= MSG_ADDRESSED;
+    m->code = ref ? 0 : 2;
+    assert_int_equal(proc_send(&rig->threads[1], &m), 0);
+}
+
+static uint32_t three_threads(const void *sched)
+{
+    (void)sched;
+    return RIG_THREADS;
+}
+
+static void addressed_messages_in_the_mailbox_go_back_and_others_are_dropped(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig);
+    struct actor *router = rig_actor(&rig, 1, 'r'), *a = rig_actor(&rig, 1, 'a');
+    send_by_address(&rig, MSG_CAST, router->proc.pid, a->proc.pid, 7, 1);
+    assert_int_equal(actor_send(&rig.threads[1], MSG_CAST, router->proc.pid, a->proc.pid, 0, 2), 0);
+    send_by_address(&rig, MSG_SEND, router->proc.pid, a->proc.pid, 8, 3);
+    rig_signal(&rig, MSG_KILL, PID_NONE, a->proc.pid, 0);
+    rig_turn(&rig);
+    rig_expect(&rig, "a gone;r info 1;r info 3;");
+    rig_fini(&rig);
+}
+
+static void a_marker_comes_back_after_a_message_that_was_still_in_the_inbox(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig);
+    rig.rt.ports.thread_count = three_threads;
+    struct actor *router = rig_actor(&rig, 1, 'r'), *a = rig_actor(&rig, 2, 'a');
+    struct pid pid = a->proc.pid;
+    send_by_address(&rig, MSG_CAST, router->proc.pid, pid, 7, 1);
+    process_begin_exit(&rig.threads[2], &a->proc, rig.rt.reasons[REASON_KILLED], PROC_NO_TERMINATE);
+    assert_true(rig_run_process(&rig.threads[2]));
+    send_by_address(&rig, MSG_SEND, router->proc.pid, pid, 0, 99);
+    rig_turn(&rig);
+    rig_expect(&rig, "a gone;r info 1;r info 99;");
+    rig_fini(&rig);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(addressed_messages_in_the_mailbox_go_back_and_others_are_dropped),
+        cmocka_unit_test(a_marker_comes_back_after_a_message_that_was_still_in_the_inbox),
         cmocka_unit_test(the_first_reason_stands),
         cmocka_unit_test(a_name_is_free_before_anyone_sees_the_end),
         cmocka_unit_test(everyone_who_asked_gets_the_answer_of_its_kind),

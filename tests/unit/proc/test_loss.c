@@ -46,9 +46,29 @@ static void only_waits_for_answers_from_there_end(void **state)
     rig_fini(&rig);
 }
 
+static void the_end_of_a_lease_fails_only_calls_by_address(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig);
+    struct actor *actors[] = {rig_actor(&rig, 1, 'a'), rig_actor(&rig, 1, 'b')};
+    for (int i = 0; i < 2; i++) {
+        rig_enter(actors[i]);
+        actor_call(&rig.threads[1], actors[i], rig_remote_pid(&rig), 1, TIME_FOREVER);
+        actors[i]->proc.wait->addressed = i == 0;
+        rig_leave(&rig, 1, actors[i]);
+    }
+    loss_of_addressed_calls(&rig.threads[1], rig.remote);
+    rig_turn(&rig);
+    assert_non_null(strstr(rig.journal, "a failed noconnection;"));
+    assert_int_equal(actors[1]->proc.state, PROC_WAITING);
+    rig_fini(&rig);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_end_of_a_lease_fails_only_calls_by_address),
         cmocka_unit_test(whose_supervisor_is_lost_with_its_node_ends_for_that_reason),
         cmocka_unit_test(only_waits_for_answers_from_there_end),
     };

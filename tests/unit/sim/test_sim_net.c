@@ -97,7 +97,7 @@ static void open_host(struct net *n, int i)
                                   .base_ns = SIM_MS * 1000u * (uint64_t)(i + 1),
                                   .ppm = i ? 50 : -50};
     h->rand = &n->rand;
-    h->env = (struct env){host_now, host_now, host_random, h};
+    h->env = (struct env){.now_ns = host_now, .wall_ms = host_now, .random = host_random, .ctx = h};
     snprintf(h->id, sizeof h->id, "%c@127.0.0.1:%d", 'a' + i, 4000 + i);
     struct transport_uv_config config = {
         .env = &h->env, .events = &events, .ctx = h, .birth = (uint64_t)i + 1, .redial_base_ms = 100};

@@ -184,7 +184,7 @@ static struct machine *machine_new(void)
 {
     struct machine *m = calloc(1, sizeof *m);
     m->now_ns = 1000000000u;
-    m->env = (struct env){machine_now, machine_wall, machine_random, m};
+    m->env = (struct env){.now_ns = machine_now, .wall_ms = machine_wall, .random = machine_random, .ctx = m};
     m->log = (struct log){machine_log, m, LOG_DEBUG};
     assert_int_equal(rt_init(&m->rt, &m->env, &m->log), 0);
     machine_meet(m, "b@127.0.0.1:4000");

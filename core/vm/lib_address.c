@@ -1,0 +1,208 @@
+#include "vm/lib_address.h"
+
+#include <string.h>
+
+#include "base/err.h"
+#include "proc/loss.h"
+#include "vm/encode.h"
+#include "vm/error.h"
+#include "vm/ident.h"
+#include "vm/lib.h"
+
+bool address_is(lua_State *L, int idx)
+{
+    size_t len;
+    const char *s = lua_type(L, idx) == LUA_TSTRING ? lua_tolstring(L, idx, &len) : NULL;
+    return s && len > 2 && s[0] == '<' && s[1] == '@';
+}
+
+bool address_route(lua_State *L, struct vm *vm, int idx, struct pid *pid)
+{
+    const struct slot *router = table_find(&vm->shared->rt->table, vm->router);
+    if (!router || !vm->routes || table_messages(router) > 0)
+        return false;
+    lua_rawgeti(L, LUA_REGISTRYINDEX, vm->routes);
+    lua_pushvalue(L, idx);
+    lua_rawget(L, -2);
+    int top = lua_gettop(L);
+    bool found = ident_known(vm, L, top, pid);
+    if (!found && (found = vm_to_pid(L, top, pid)))
+        ident_learn(vm, L, top, *pid);
+    lua_pop(L, 2);
+    return found;
+}
+
+int address_post(struct vm *vm, struct pid to, struct msg **take)
+{
+    struct msg *m = *take;
+    m->flags |= MSG_ADDRESSED;
+    m->from = vm->router;
+    m->to = to;
+    m->ref = thread_next_ref(vm->thread);
+    return proc_send(vm->thread, take);
+}
+
+/* Starts the hidden entry point "@name" on this worker, and does not wait for it. */
+static struct pid launch_named(lua_State *L, struct vm *vm, const char *name)
+{
+    struct pid pid = PID_NONE;
+    struct spawn spawn = {.what = SPAWN_BEHAVIOR,
+                          .flags = SPAWN_HIDDEN,
+                          .name = {name, strlen(name)},
+                          .timeout_ms = TIME_FOREVER};
+    struct msg *m = spawn_hold(&spawn);
+    int err = m ? spawn_send(vm->thread, vm->thread->index, &m, &pid) : ERR_NOMEM;
+    msg_free(m);
+    if (err)
+        vm_raise(L, err, "%s", err_text(err));
+    return pid;
+}
+
+/* Nobody waits for the router's start, because a luv callback may send to an address. */
+static struct pid router_of(lua_State *L, struct vm *vm)
+{
+    if (table_find(&vm->shared->rt->table, vm->router))
+        return vm->router;
+    if (vm->routes)
+        luaL_unref(L, LUA_REGISTRYINDEX, vm->routes);
+    vm->routes = 0;
+    return vm->router = launch_named(L, vm, "@router");
+}
+
+struct msg *address_forward(lua_State *L, struct vm *vm, int idx, enum msg_kind kind)
+{
+    struct pid router = router_of(L, vm);
+    lua_settop(L, idx + 1);
+    lua_createtable(L, 0, 3);
+    struct buf *value = encode_scratch(vm);
+    encode_value(L, idx + 1, "message", 0, value);
+    lua_pushlstring(L, (const char *)value->data, value->len);
+    lua_setfield(L, -2, "bytes");
+    lua_pushvalue(L, idx);
+    lua_setfield(L, -2, "address");
+    lua_pushboolean(L, kind == MSG_CAST);
+    lua_setfield(L, -2, "is_cast");
+    struct msg *m = encode_message(L, vm->thread, lua_gettop(L), "message", 0, MSG_SEND);
+    m->to = router;
+    m->from = vm->current->pid;
+    return m;
+}
+
+/* --- for the router and the keeper --- */
+
+static struct pid check_pid(lua_State *L, int idx)
+{
+    struct pid pid = PID_NONE;
+    if (!vm_to_pid(L, idx, &pid))
+        vm_raise_argument(L, "pid", "a pid", idx);
+    return pid;
+}
+
+/* launch(name): starts the entry point "@name" without waiting for it. */
+static int launch(lua_State *L)
+{
+    (void)launch_named(L, vm_state(L), luaL_checkstring(L, 1));
+    return 0;
+}
+
+/* router() -> the pid of this worker's router, which is started if need be. */
+static int router(lua_State *L)
+{
+    vm_push_pid(L, router_of(L, vm_state(L)));
+    return 1;
+}
+
+/* routes() -> a new table from address to pid, which the fast path reads from now on. */
+static int routes(lua_State *L)
+{
+    lua_newtable(L);
+    lua_pushvalue(L, -1);
+    vm_state(L)->routes = luaL_ref(L, LUA_REGISTRYINDEX);
+    return 1;
+}
+
+/* post(pid, is_cast, bytes) -> whether the packed value was sent. False: its node is not connected, or the link is full.
+ * A full mailbox drops it, like any cast. Never hands over the turn. */
+static int post(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct pid to = check_pid(L, 1);
+    size_t len;
+    const char *bytes = luaL_checklstring(L, 3, &len);
+    struct msg *m = msg_new_copy(lua_toboolean(L, 2) ? MSG_CAST : MSG_SEND, (const uint8_t *)bytes, len);
+    int err = m ? address_post(vm, to, &m) : ERR_NOMEM;
+    msg_free(m);
+    lua_pushboolean(L, !err || (err == ERR_OVERLOADED && nodes_is_self(&vm->shared->rt->nodes, to.node)));
+    return 1;
+}
+
+/* post_marker(pid, worker) -> whether it was sent. The process has ended on that worker. The marker comes back after
+ * every message to it that comes back. */
+static int post_marker(lua_State *L)
+{
+    static const uint8_t nil[] = {0xc0};
+    struct vm *vm = vm_state(L);
+    struct pid to = check_pid(L, 1);
+    uint16_t worker = (uint16_t)luaL_checkint(L, 2);
+    struct msg *m = msg_new_copy(MSG_SEND, nil, sizeof nil);
+    if (m) {
+        m->flags = MSG_ADDRESSED;
+        m->from = vm->router;
+        m->to = to;
+        m->code = worker;
+    }
+    int err = m ? proc_send(vm->thread, &m) : ERR_NOMEM;
+    msg_free(m);
+    lua_pushboolean(L, !err);
+    return 1;
+}
+
+/* is_connected(pid) -> whether the process is on this node, or on one that is connected and not suspect. */
+static int is_connected(lua_State *L)
+{
+    const struct nodes *nodes = &vm_rt(L)->nodes;
+    struct pid pid = check_pid(L, 1);
+    lua_pushboolean(L, nodes_is_connected(nodes, pid.node));
+    return 1;
+}
+
+/* abandon_calls(pid): calls by address from this worker to the node of that process fail with noconnection. */
+static int abandon_calls(lua_State *L)
+{
+    struct pid pid = check_pid(L, 1);
+    if (pid.node != NODE_UNKNOWN)
+        loss_of_addressed_calls(vm_thread(L), nodes_resolve(&vm_rt(L)->nodes, pid.node));
+    return 0;
+}
+
+/* worker_of(pid) -> the thread that a process of this host lives on; nil: it has ended. */
+static int worker_of(lua_State *L)
+{
+    const struct slot *slot = rt_slot(vm_rt(L), check_pid(L, 1));
+    if (!slot)
+        return 0;
+    /* relaxed: a process stays on its thread. */
+    lua_pushinteger(L, (lua_Integer)atomic_load_explicit(&slot->thread, memory_order_relaxed));
+    return 1;
+}
+
+/* called_at() -> when the running process began its last call by address, on the clock of now(). */
+static int called_at(lua_State *L)
+{
+    const struct co *co = vm_state(L)->running;
+    lua_pushnumber(L, co ? (lua_Number)(co->called_ns / 1000000u) : 0);
+    return 1;
+}
+
+const luaL_Reg lib_address[] = {
+    {"launch", launch},
+    {"router", router},
+    {"routes", routes},
+    {"post", post},
+    {"post_marker", post_marker},
+    {"is_connected", is_connected},
+    {"abandon_calls", abandon_calls},
+    {"worker_of", worker_of},
+    {"called_at", called_at},
+    {NULL, NULL},
+};

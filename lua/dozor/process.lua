@@ -5,6 +5,8 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local behaviors = require "dozor.runtime.behaviors"
+local path = require "dozor.runtime.path"
+local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
 
@@ -150,16 +152,48 @@ end
 ---@return boolean
 M.awaits = core.awaits
 
---- Asks and waits for the answer.
----@param dest dozor.Dest
+local is_address = path.is_address
+
+--- Sends a call and waits for the reply. See `dozor.call` in _meta/dozor.lua.
+---@param dest dozor.Dest|dozor.Address
 ---@param msg any
----@param timeout_ms? number|"infinity" default 5000
+---@param options? dozor.Time|dozor.CallOptions a timeout, or a table of options
 ---@return any reply
-function M.call(dest, msg, timeout_ms)
-  local reply, given = core_call(dest, msg, timeout_ms)
+function M.call(dest, msg, options)
+  local reply, given = core_call(dest, msg, options)
   if given then return reply end
-  return result(dest, timeout_ms)
+  if given == false then return ports.address.call(dest, msg, options) end
+  if is_address(dest) then return ports.address.finish(dest, msg, options) end
+  return result(dest, options)
 end
+
+local function check_segment(argument, value)
+  if type(value) ~= "string" or #value == 0 or #value > 255 or value:find("\0", 1, true) then
+    check.fail(argument, "a string of 1 to 255 bytes, none of them zero", value)
+  end
+end
+
+--- The address of a named supervisor's child. See `dozor.address` in _meta/dozor.lua.
+---@param name string
+---@param id string
+---@return dozor.Address
+function M.address(name, id)
+  check_segment("name", name)
+  if name:byte() == 60 then check.fail("name", "a supervisor's name, not a pid", name) end
+  check_segment("id", id)
+  return path.address(name, id)
+end
+
+---@param name string
+---@param when number|{ at: number }
+function M.set_alarm(name, when) return ports.owner.set_alarm(name, when) end
+
+---@param name string
+---@return boolean was_set
+function M.cancel_alarm(name) return ports.owner.cancel_alarm(name) end
+
+---@return integer
+function M.fencing_token() return ports.owner.fencing_token() end
 
 local function remaining(deadline) return deadline and math.max(0, deadline - core.now()) or "infinity" end
 
@@ -235,7 +269,7 @@ end
 ---@return table<dozor.Dest, dozor.Error> errors
 function M.call_all(dests, msg, timeout_ms)
   if type(dests) ~= "table" then check.fail("dests", "a list of pids or names", dests) end
-  if timeout_ms == nil then timeout_ms = 5000 end
+  if timeout_ms == nil then timeout_ms = is_address(dests[1]) and 15000 or 5000 end
   check.time("timeout_ms", timeout_ms)
   local replies, errors, deadline = {}, {}, deadline_after(timeout_ms)
   local left, asked, finish, me = table.maxn(dests), {}, nil, M.self()
@@ -444,7 +478,15 @@ M.now = core.now
 
 M.register = core.register
 M.unregister = core.unregister
-M.whereis = core.whereis
+
+--- The pid with this local name, or the pid that an address leads to now; nil if there is none.
+---@param name string|dozor.Address
+---@return dozor.Pid?
+function M.whereis(name)
+  if is_address(name) then return ports.address.whereis(name) end
+  return (core.whereis(name))
+end
+
 M.registered = core.registered
 
 --- Loads a native extension (a shared library with `int dozor_plugin(dz_host *)`).

@@ -4,6 +4,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local registry = require "dozor.runtime.behaviors"
 local request = require "dozor.runtime.request"
@@ -131,6 +132,15 @@ local function is_up_in_cluster()
   return ok and node ~= nil and node.status == "up"
 end
 
+--- The module for shared supervisors, and the one that `sup` names, if its children are units. Such a
+--- supervisor is not a process, so a name that a process has needs no further look.
+local function as_shared(sup)
+  if type(sup) ~= "string" or sup:byte() == 60 or core.whereis_dest(sup) then return end
+  local module = require "dozor.failover.shared"
+  local found = module.find(sup)
+  if found and found.kind == "units" then return module, found end
+end
+
 --- Starts a supervisor and its children, in order, and waits until all have started. The supervisor is not
 --- linked to the caller: it lives until it is stopped, gives up, or the host ends. Processes and supervisors
 --- that a child's `start` function spawns end with that child; so make a process that several children use a
@@ -150,7 +160,6 @@ function M.start(spec, args)
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
   spec = specs.prepare(spec, name)
-  if spec.name or spec.global then require("dozor.store.client").open_for_supervisor() end
   core.spawn_supervisor(spec)
   local ok, answer = pcall(core.result)
   if ok then return answer end
@@ -163,15 +172,40 @@ function M.start(spec, args)
   raise(answer)
 end
 
+--- Shares a supervisor among all nodes that ensure its name. See `supervisor.ensure` in _meta/dozor.lua.
+---@param spec dozor.SupervisorSpec|string the spec, or the name of a registered one
+---@param args? any[] for a registered spec that is a function
+---@return string name
+function M.ensure(spec, args)
+  local name
+  if args ~= nil and type(args) ~= "table" then check.fail("args", "a list", args) end
+  if type(spec) == "string" then
+    spec, name = named_spec(spec, args or {}), spec
+    if not spec then check.fail("spec", "a spec in a file, or one that this worker has registered", name) end
+  end
+  if type(spec) ~= "table" then
+    check.fail("spec", "a supervisor spec or the name of a registered one", spec)
+  end
+  local ok, result = pcall(require("dozor.failover.shared").ensure, specs.prepare(spec, name))
+  if ok then return result end
+  raise(result)
+end
+
 --- Stops the children in reverse order of their start, then the supervisor. When this returns none of its
 --- processes lives on any reachable node. Does nothing if the supervisor is gone. Raises
---- `supervisor_not_found` for any other process, which lives on.
+--- `supervisor_not_found` for any other process, which lives on. A shared supervisor stops on all nodes, and
+--- its always-on children start again at the next `ensure`.
 ---@param sup dozor.Dest
 ---@param reason? any default "normal"
 function M.stop(sup, reason)
   if sup == nil then check.fail("supervisor", "a pid, a name or { name =, node = }", sup) end
   if reason == nil then reason = "normal" end
   if is_plain(sup) then not_found(sup) end
+  if type(sup) == "string" and sup:byte() ~= 60 then
+    local info = process.info(sup)
+    local found = (not info or info.supervisor) and require("dozor.failover.shared").find(sup)
+    if found then return require("dozor.failover.shared").stop(found) end
+  end
   process.stop(sup, reason, "infinity")
 end
 
@@ -187,6 +221,8 @@ function M.start_child(sup, child)
   end
   local value, here = specs.whole(child or {}), is_here(sup)
   if is_child_spec(value) then value = specs.prepare_child(value) end
+  local shared, found = as_shared(sup)
+  if shared then return shared.start_child(found, value) end
   local ok, answer = pcall(ask, sup, request.START_CHILD, value, here)
   if ok then return answer[1], answer[2] end
   if not here and type(answer) == "table" and answer.code == "bad_message" then stays_here(answer) end
@@ -199,78 +235,26 @@ local function check_id(id)
   if id:byte() == 60 and pcall(process.node_of, id) then check.fail("id", "a child's id, not its pid", id) end
 end
 
---- The node and the path of a supervisor whose children are kept.
-local function place_of(sup)
-  local stats = M.stats(sup)
-  if not require("dozor.store.kept").is_named(stats.path) then
-    error(
-      core.make_error(
-        "invalid_spec",
-        "name: the root supervisor has to have one, so that children are found again after a restart",
-        { field = "name", supervisor_id = stats.id }
-      ),
-      0
-    )
-  end
-  if type(sup) == "table" then return sup.node, stats.path end
-  return core.node_of(core.whereis_dest(sup) or not_found(sup)), stats.path
-end
-
-local function raise_unavailable(id, text, trouble)
-  local err =
-    core.make_error("bad_argument", ("%s %s: %s"):format(id, text, trouble.message), { child_id = id })
-  err.code = trouble.code -- the core has no number for it
-  error(err, 0)
-end
-
-local COMING_MS = 10 -- between two looks for a kept child
-
---- Waits until a supervisor that has just started has its kept child back, if there is one of this id.
-local function await_kept(sup, id)
-  local is_named, node, path = pcall(place_of, sup)
-  while is_named and M.is_running(sup) and not M.child(sup, id) do
-    local is_coming, trouble = require("dozor.store.kept").is_coming(node, path, id)
-    if trouble then raise_unavailable(id, "may be a kept child, and the store does not work", trouble) end
-    if not is_coming then return end
-    process.sleep(COMING_MS)
-  end
-end
-
---- Asks for a change of one child. Only children of ensure_child, and unknown ones, wait for a store.
----@return any answer
----@return { held: boolean? }|false? kept the child before the change, if the store may have it on its list
-local function change_child(sup, id, code, value)
-  if not core.whereis_dest "$kept" then return (ask(sup, code, value)) end
-  local child = M.child(sup, id)
-  if not child then
-    local ok, answer = pcall(ask, sup, code, value) -- raises cannot_wait where the wait below would never end
-    if ok then return answer, { held = true } end -- it has come back meanwhile, maybe as a stopped one
-    if answer.code ~= "child_not_found" then error(answer, 0) end
-    await_kept(sup, id)
-    child = M.child(sup, id)
-  end
-  return ask(sup, code, value), child and child.kept and child
-end
-
---- Ends the child wherever it lives, removes its record and never restarts it.
+--- Ends the child wherever it lives, removes its record and never restarts it. Its saved state stays.
 ---@param sup dozor.Dest
 ---@param id string
 function M.terminate_child(sup, id)
   check_id(id)
-  local _, is_kept = change_child(sup, id, request.TERMINATE_CHILD, id)
-  if is_kept then require("dozor.store.kept").drop(sup, id) end
+  local shared, found = as_shared(sup)
+  if shared then return shared.change_child(found, id, "terminate") end
+  ask(sup, request.TERMINATE_CHILD, id)
 end
 
---- Ends the child wherever it lives and keeps its record, `stopped`: nothing but restart_child starts it
---- again, also not a restart of all its siblings. Does not consume restart intensity. Raises
---- `store_unavailable` when a child of ensure_child is stopped and that cannot be saved yet.
+--- Ends the child wherever it lives, and leaves it `stopped`: only restart_child starts it again, not even a
+--- restart of all its siblings. Does not consume restart intensity. A shared supervisor saves this in the
+--- store, so the child stays stopped when nodes restart.
 ---@param sup dozor.Dest
 ---@param id string
 function M.stop_child(sup, id)
   check_id(id)
-  local _, is_kept = change_child(sup, id, request.STOP_CHILD, id)
-  local trouble = is_kept and require("dozor.store.kept").mark(sup, id, true)
-  if trouble then raise_unavailable(id, "is stopped; that is saved when the store works again", trouble) end
+  local shared, found = as_shared(sup)
+  if shared then return shared.change_child(found, id, "stop") end
+  ask(sup, request.STOP_CHILD, id)
 end
 
 --- Selects a node again, stops the child if it runs, and starts it there. Does not consume restart intensity.
@@ -284,116 +268,100 @@ end
 function M.restart_child(sup, id, node)
   check_id(id)
   if node ~= nil then check.text("node", node) end
-  local pid, child = change_child(sup, id, request.RESTART_CHILD, node and { id = id, node = node } or id)
-  if child and child.held then require("dozor.store.kept").mark(sup, id, false) end
-  return pid
+  local shared, found = as_shared(sup)
+  if shared then return shared.restart_child(found, id, node) end
+  return ask(sup, request.RESTART_CHILD, node and { id = id, node = node } or id)
 end
 
 -- ------------------------------------------------------------------------------------------- ensure_child --
 
-local HELD = "stopped by a person"
-
 local function refuse(id, cause)
-  local text = require("dozor.runtime.errors").reason_text(cause)
-  error(
-    core.make_error(
-      "child_start_failed",
-      ("the child %s does not run: %s"):format(id, text),
-      { child_id = id, cause = cause }
-    ),
-    0
+  local text = ("the child %s does not run: %s"):format(
+    id,
+    require("dozor.runtime.errors").reason_text(cause)
   )
+  error(core.make_error("child_start_failed", text, { child_id = id, cause = cause }), 0)
 end
 
---- There is a record, and no process: why?
-local function not_running(sup, id)
+--- Returns the pid of a child that has a record, or raises why it has none.
+local function pid_of(sup, id)
   local child = M.child(sup, id)
   if not child then refuse(id, "it has just ended") end
-  return child.pid or refuse(id, child.held and HELD or child.last_failure or child.last_exit or child.status)
+  local cause = child.held and "stopped by a person" or child.last_failure or child.last_exit or child.status
+  return child.pid or refuse(id, cause)
 end
 
---- A durable child reads its record after its start: raises if it ends there, because a newer version has
---- saved it.
-local function check_version(sup, path, id, pid)
+--- A durable child reads its record after its start. This raises if the child cannot use that record.
+local function check_record(sup, id, pid)
   local child = M.child(sup, id)
   local name = child and child.spec.behavior
-  if not name then return end
-  local ok, refusal =
-    pcall(require("dozor.store.durable").refusal_of, pid, require("dozor.store.kept").path(path, id), name)
+  local behavior = type(name) == "string" and behaviors.get(name)
+  if type(behavior) ~= "table" or not behavior.durable then return end
+  local key = path.join(M.stats(sup).path, id)
+  local ok, refusal = pcall(require("dozor.failover.owner").refusal_of, pid, key, name, behavior)
   if ok and refusal then refuse(id, refusal) end
 end
 
---- Returns the running child of this id, and starts it if need be, also after it ended by itself. Concurrent
---- callers on all nodes get the same process. The root supervisor needs a name, because these children come
---- back after a restart of the host.
+local function child_with_id(id, child)
+  local with = {}
+  for key, value in pairs(specs.whole(child)) do
+    with[key] = value
+  end
+  if not is_child_spec(with) then return with end
+  if with.id ~= nil and with.id ~= id then check.fail("child.id", ("%q, or absent"):format(id), with.id) end
+  with.id = id
+  return specs.prepare_child(with)
+end
+
+--- Returns the running child of this id, and starts it if need be, also after it has ended by itself.
+--- Concurrent callers on all nodes get the same process. Under `supervisor.ensure` the child is always on
+--- from then on: it starts again after the loss of its node and after a restart of the cluster. Under
+--- `supervisor.start` it ends with its supervisor.
 ---@param sup dozor.Dest
 ---@param id string
----@param child? dozor.ChildSpec|any[] under simple_one_for_one the args that follow the template's, default { id }; else its spec
+---@param child? dozor.ChildSpec|any[] the args that follow a template's, default { id }; else the child's
+---  spec
 ---@return dozor.Pid pid
 ---@return boolean created
 function M.ensure_child(sup, id, child)
   check.text("id", id)
-  if #id > 255 or id:find "%z" then check.fail("id", "text of at most 255 bytes, none of them zero", id) end
+  if #id > 255 or id:find "%z" then
+    check.fail("id", "a string of at most 255 bytes, none of them zero", id)
+  end
   if child ~= nil and type(child) ~= "table" then
     check.fail("child", "a child spec or a list of args", child)
   end
-  local with = {}
-  for key, value in pairs(specs.whole(child or { id })) do
-    with[key] = value
+  local with = child and child_with_id(id, child)
+  local shared, found = as_shared(sup)
+  if shared then return shared.ensure_child(found, id, with) end
+  local here = is_here(sup)
+  local ok, reply = pcall(ask, sup, request.START_CHILD, { ensure = id, with = with or { id } }, here)
+  if ok then
+    check_record(sup, id, reply[1])
+    return reply[1], true
   end
-  if is_child_spec(with) then
-    if with.id ~= nil and with.id ~= id then check.fail("child.id", ("%q, or absent"):format(id), with.id) end
-    with.id = id
-    with = specs.prepare_child(with)
-  end
-  local kept = require "dozor.store.kept"
-  local node, path = place_of(sup)
-  local before = ask(sup, request.CHILD, id)
-  if not before then
-    local kept_with, stopped, trouble = kept.look_up(node, path, id)
-    if stopped or trouble then refuse(id, trouble or HELD) end
-    if child == nil then with = kept_with or with end
-  end
-  local function recorded(pid, is_new)
-    local trouble = kept.keep(node, path, id, with, pid, is_new)
-    if trouble then refuse(id, trouble) end
-    if not before or before.pid ~= pid then check_version(sup, path, id, pid) end
-    return pid, is_new
-  end
-  local ok, answer = pcall(ask, sup, request.START_CHILD, { ensure = id, with = with })
-  if ok then return recorded(answer[1], true) end
-  if type(answer) == "table" and answer.code == "bad_message" then
-    local field = tostring(answer.path):gsub("^argument%.with%.?", "")
-    error(
-      core.make_error(
-        "invalid_spec",
-        field
-          .. ": the child is started again with the host, so its spec is saved: functions and "
-          .. "behaviour tables cannot be in it; give a behaviour's name",
-        { field = field }
-      ),
-      0
-    )
-  end
-  if type(answer) ~= "table" or answer.code ~= "duplicate_child" then error(answer, 0) end
-  if answer.ensured and answer.pid then return recorded(answer.pid, false) end
-  return answer.pid or not_running(sup, id), false
+  if not here and type(reply) == "table" and reply.code == "bad_message" then stays_here(reply) end
+  if type(reply) ~= "table" or reply.code ~= "duplicate_child" then error(reply, 0) end
+  return reply.pid or pid_of(sup, id), false
 end
 
---- Ends the child if it runs, and deletes its saved state and that of its subtree.
+--- Ends the child if it runs, and deletes its saved state, alarms and request ids, and those of its subtree.
+--- Waits for the store.
 ---@param sup dozor.Dest
 ---@param id string
 function M.forget_child(sup, id)
   check_id(id)
-  local node, path = place_of(sup)
-  local function terminate()
-    local ok, err = pcall(ask, sup, request.TERMINATE_CHILD, id)
-    if not ok and err.code ~= "child_not_found" then error(err, 0) end
-    return ok
+  local shared, found = as_shared(sup)
+  if shared then return shared.change_child(found, id, "forget") end
+  local stats, child = M.stats(sup), M.child(sup, id)
+  if not path.is_named(stats.path) then
+    local text = "name: a child has saved state only if its root supervisor has a name"
+    error(core.make_error("invalid_spec", text, { field = "name", supervisor_id = stats.id }), 0)
   end
-  local was_there = terminate()
-  require("dozor.store.kept").forget(node, path, id)
-  if not was_there then terminate() end -- a supervisor that has just started may have it again meanwhile
+  local ok, err = pcall(ask, sup, request.TERMINATE_CHILD, id)
+  if not ok and err.code ~= "child_not_found" then error(err, 0) end
+  local node = child and child.node_id or (process.info(sup) or not_found(sup)).node_id
+  require("dozor.failover.shared").erase(path.join(stats.path, id), node)
 end
 
 local function is_whole(value, least)
@@ -415,7 +383,8 @@ local PAGE = 5000
 
 --- The children's records in start order.
 ---@param sup dozor.Dest
----@param opts? { from?: integer, limit?: integer, status?: string } those of one status; a page: from the position `from` (1),
+---@param opts? { from?: integer, limit?: integer, status?: string } those of one status; a page: from the
+---  position `from` (1),
 ---at most `limit` of them
 ---@return dozor.ChildRecord[]
 function M.children(sup, opts)
@@ -428,6 +397,17 @@ function M.children(sup, opts)
   end
   if opts.status ~= nil then check_status(opts.status) end
   local from, left, all = opts.from or 1, opts.limit or math.huge, {}
+  local shared, found = as_shared(sup)
+  if shared then
+    local children = shared.children(
+      found,
+      function(part) return M.children(part, { status = opts.status }) end
+    )
+    for i = from, math.min(#children, from + left - 1) do
+      all[#all + 1] = children[i]
+    end
+    return all
+  end
   repeat
     local asked = math.min(left, PAGE)
     local page = ask(sup, request.CHILDREN, { from = from, limit = asked, status = opts.status })
@@ -445,18 +425,28 @@ end
 ---@return dozor.ChildRecord?
 function M.child(sup, id)
   check_id(id)
+  local shared, found = as_shared(sup)
+  if shared then return shared.child(found, id) end
   return ask(sup, request.CHILD, id)
 end
 
 --- How many children there are: records, those with a process, supervisors and others.
 ---@param sup dozor.Dest
 ---@return { specs: integer, active: integer, supervisors: integer, workers: integer }
-function M.count_children(sup) return ask(sup, request.COUNT_CHILDREN) end
+function M.count_children(sup)
+  local shared, found = as_shared(sup)
+  if shared then return shared.count_children(found) or not_found(sup) end
+  return ask(sup, request.COUNT_CHILDREN)
+end
 
 --- The supervisor's figures.
 ---@param sup dozor.Dest
 ---@return dozor.SupervisorStats
-function M.stats(sup) return ask(sup, request.STATS) end
+function M.stats(sup)
+  local shared, found = as_shared(sup)
+  if shared then return shared.stats(found) or not_found(sup) end
+  return ask(sup, request.STATS)
+end
 
 local NOT_RUNNING = { supervisor_not_found = true, noconnection = true, call_failed = true }
 
@@ -464,6 +454,7 @@ local NOT_RUNNING = { supervisor_not_found = true, noconnection = true, call_fai
 ---@param sup dozor.Dest
 ---@return boolean
 function M.is_running(sup)
+  if as_shared(sup) then return true end
   local ok, answer = pcall(ask, sup, request.IS_SUPERVISOR)
   if ok then return answer == true end
   if type(answer) == "table" and NOT_RUNNING[answer.code] then return false end

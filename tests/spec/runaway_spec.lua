@@ -137,8 +137,7 @@ describe("C code that does not return", function()
 
     local seen = {}
     for _, e in ipairs(events()) do
-      -- On a slow machine other turns are long, too.
-      if e.type ~= "long_turn" or e.pid == child.pid then seen[e.type] = e end
+      if e.type ~= "child_restarted" then seen[e.type] = e end
     end
     equal(seen.long_turn.pid, child.pid)
     equal(seen.worker_stuck.pid, child.pid)

@@ -70,14 +70,55 @@ function dozor.node() end
 ---@param msg any
 function dozor.send(dest, msg) end
 
----Asks and waits for the answer; each call ends exactly once.
----@param dest dozor.Dest
+---Sends a call and waits for the reply. Each call ends exactly once; a reply after the timeout is dropped.
+---
+---A call to an address finds or starts the child, and waits while the child moves or restarts. If the child's
+---node is lost before it replies, the call fails with `call_failed`, unless it has `retry` or `id`.
+---
+---Raises `timeout`, `noproc`, `noconnection`, `overloaded`, `unhandled_call` and `call_failed` (with
+---`reason`), and `bad_argument` for a call to oneself. For an address also `supervisor_not_found`,
+---`child_not_found` and `child_start_failed` (with `cause`); `noproc` then means that the child is stopped.
+---Waits.
+---@param dest dozor.Dest|dozor.Address
 ---@param msg any
----@param timeout_ms? dozor.Time default 5000; a late reply is dropped
+---@param options? dozor.Time|dozor.CallOptions the timeout in ms: by default 5000, and 15000 for an address
 ---@return any reply
----Raises timeout, noproc, noconnection, overloaded, unhandled_call, call_failed (reason); bad_argument for a
----call to oneself. Waits.
-function dozor.call(dest, msg, timeout_ms) end
+function dozor.call(dest, msg, options) end
+
+---Returns the address of a direct child of a named supervisor. Unlike a pid, it stays valid when the child
+---restarts, moves to another node or sleeps. It works with `call`, `call_all`, `cast`, `send`, `send_after`
+---and `whereis`. Messages from one process to one address arrive in order. Under a `child_template` of
+---`supervisor.ensure`, the first message starts the child with `init(id)`.
+---
+---This only builds a string: it does not wait, and the child need not exist. Raises `bad_argument`.
+---@param name string the supervisor's name
+---@param id string the child's id, 1 to 255 bytes
+---@return dozor.Address
+function dozor.address(name, id) end
+
+---Sets an alarm of this process, or changes the time of the alarm with that name. The alarm is saved with the
+---present turn, survives crashes and moves, and wakes a sleeping child up to 1 s late. It arrives in
+---`handle_info` as `{ type = "alarm", name = name }`, and that turn's save removes it unless the turn sets it
+---again. If the turn raises, the alarm comes again after a pause that doubles from 1 s up to 1 h. A saved
+---alarm takes precedence over one of the same name that `init` sets.
+---
+---Works in a durable behaviour and in a child of `supervisor.ensure` that is a unit. Elsewhere, and without
+---`handle_info`, it raises `bad_argument`. Does not wait.
+---@param name string 1 to 255 bytes
+---@param when number|{ at: number } a delay in ms, or a time in ms since 1970
+function dozor.set_alarm(name, when) end
+
+---Removes an alarm of this process, with the present turn's save. Raises like `set_alarm`. Does not wait.
+---@param name string
+---@return boolean was_set
+function dozor.cancel_alarm(name) end
+
+---Returns a number that is greater for every later process of this child. Pass it to other systems, so that
+---they can reject writes from a process that has been replaced (the technique is from Martin Kleppmann's
+---"How to do distributed locking"). It is 0 in a process without a supervisor. Raises like `set_alarm`. In
+---`init` it may wait for the store.
+---@return integer
+function dozor.fencing_token() end
 
 ---Asks many at once and waits until all have answered or the time is over. Both results are keyed by what
 ---`dests` holds; one that answered nil is in neither. Raises bad_message. Waits.
@@ -191,7 +232,9 @@ function dozor.register(name, pid) end
 ---@param name string
 function dozor.unregister(name) end
 
----@param name string
+---Returns the pid with this local name, or nil. For an address it returns the child's present pid, or nil if
+---the child does not run; that waits, and wakes nobody.
+---@param name string|dozor.Address
 ---@return dozor.Pid?
 function dozor.whereis(name) end
 
@@ -269,6 +312,22 @@ local supervisor = {}
 ---with supervisor_id and child_id.
 function supervisor.start(spec, args) end
 
+---Runs a supervisor that all nodes which ensure its name share. The store records which node holds each
+---child, and that node supervises it. When a node is lost, only its own children start again, on the other
+---nodes.
+---
+---Under `one_for_one` and `simple_one_for_one` without `auto_shutdown`, each child is a *unit*: it starts,
+---restarts and moves by itself, in no particular order. With any other spec the whole tree is one unit. In a
+---cluster without a shared store the tree is always one unit, and both sides of a partition may run it.
+---
+---Waits until each static child runs on some node or has failed once, for 10 s at most. A second call with
+---the same name changes nothing. Raises `invalid_spec` (with `field`) and the other errors of a wrong spec,
+---and `name_taken` if a connected node runs that name by `supervisor.start` or with another kind of unit.
+---@param spec dozor.SupervisorSpec|string a spec with a `name`, or the name of a registered one
+---@param args? any[] for a registered spec that is a function
+---@return string name pass it to the other functions of `supervisor`, and to `dozor.address`
+function supervisor.ensure(spec, args) end
+
 ---Children stop in reverse order of their start. When it returns none of its processes lives on any reachable
 ---node. Idempotent. Waits.
 ---A process that is no supervisor is supervisor_not_found and lives on.
@@ -285,10 +344,11 @@ function supervisor.stop(sup, reason) end
 ---@return string id
 function supervisor.start_child(sup, child) end
 
----The child of this id: the one that runs, or started now; one that ended by itself starts again. Whoever
----asks at the same time, and from wherever, gets the same one. After a restart of the host the supervisor has
----these children again, so it needs a name, and their specs hold no functions. Raises invalid_spec, what
----start_child raises, and child_start_failed (cause) for a child that is stopped or waits. Waits.
+---Returns the running child with this id, and starts it if need be. Concurrent callers on all nodes get the
+---same process. Under `supervisor.ensure` the child is *always on* from then on: it does not sleep, and it
+---starts again after the loss of its node or a restart of the cluster, so its spec cannot contain functions.
+---Under `supervisor.start` it ends with its supervisor. Raises what `start_child` raises, and
+---`child_start_failed` (with `cause`) for a child that is stopped or pending. Waits.
 ---@param sup dozor.Dest
 ---@param id string
 ---@param child? dozor.ChildSpec|any[] under simple_one_for_one the args behind the template's, default { id

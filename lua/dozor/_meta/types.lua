@@ -13,6 +13,17 @@
 ---node.
 ---@alias dozor.Dest dozor.Pid|string|{ name: string, node: string }
 
+---A child of a named supervisor, wherever and whenever it runs. Made by `dozor.address`. It can be sent,
+---saved, compared and used as a table key.
+---@alias dozor.Address string
+
+---@class dozor.CallOptions
+---@field timeout_ms? dozor.Time for all attempts together
+---@field retry? boolean the call is safe to repeat: send it once more if the child's node is lost.
+---  Needs an address
+---@field id? string 1 to 255 bytes; implies `retry`. A durable process handles an id once within
+---  24 hours, and answers a repeat with the saved reply
+
 ---Milliseconds; "infinity" and math.huge are the same.
 ---@alias dozor.Time number|"infinity"
 

@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local find = require "dozor.operate.find"
-local kept = require "dozor.store.kept"
+local paths = require "dozor.runtime.path"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local records = require "dozor.store.client"
@@ -106,7 +106,7 @@ local function restart_children(ask, target)
   return find.each_child(target.inner, function(child)
     local known = child.status == "stopped" and supervisor.child(target.inner, child.id)
     if known and known.held then return false end
-    local path = kept.path(target.path, child.id)
+    local path = paths.join(target.path, child.id)
     return not restart_child(ask, { path = path, sup = target.inner, child = child })
   end) and 1 or 0
 end
@@ -117,7 +117,7 @@ local function set_aside(ask, target)
   if not child then serve.refuse("--fresh: %s is no child, so it has saved nothing", target.path) end
   local obstacle = target.pid and M.obstacle(target.sup, child.id)
   if obstacle then serve.refuse("%s is left running: %s", target.path, obstacle) end
-  local path = kept.path(supervisor.stats(target.sup).path, child.id)
+  local path = paths.join(supervisor.stats(target.sup).path, child.id)
   local node = records.shared() and core.node() or child.node or process.node_of(target.sup)
   local aside = nodes.ask_one("set_aside", path, node)
   if not aside then serve.refuse("--fresh: %s has saved nothing", path) end

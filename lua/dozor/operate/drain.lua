@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local change = require "dozor.operate.change"
-local child_path = require("dozor.store.kept").path
+local child_path = require("dozor.runtime.path").join
 local find = require "dozor.operate.find"
 local nodes = require "dozor.operate.nodes"
 local serve = require "dozor.operate.serve"

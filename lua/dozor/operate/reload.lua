@@ -5,7 +5,7 @@
 local core = require "dozor.core"
 local change = require "dozor.operate.change"
 local find = require "dozor.operate.find"
-local kept = require "dozor.store.kept"
+local paths = require "dozor.runtime.path"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local registry = require "dozor.runtime.behaviors"
@@ -14,6 +14,8 @@ local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 
 local M = {}
+
+local SUPERVISOR_GONE = { supervisor_not_found = true, noproc = true, call_failed = true }
 
 local FIRST_MS, LAST_MS, TELL_MS = 500, 500, 1000 -- how long the first one, and all at the end, are watched
 
@@ -63,14 +65,14 @@ local function children_with(name)
     local path = supervisor.stats(sup).path
     find.each_child(sup, function(child)
       if child.spec.behavior ~= name then return end
-      children[#children + 1] = { sup = sup, id = child.id, path = kept.path(path, child.id) }
+      children[#children + 1] = { sup = sup, id = child.id, path = paths.join(path, child.id) }
     end, "running")
   end
   local answers, silent = nodes.ask "supervisors"
   for _, answer in ipairs(answers) do
     for _, sup in ipairs(answer.value) do
       local ok, err = pcall(add_those_of, sup)
-      if not ok and not kept.GONE[err.code] then error(err, 0) end
+      if not ok and not SUPERVISOR_GONE[err.code] then error(err, 0) end
     end
   end
   return children, silent
@@ -115,7 +117,7 @@ local function restart_all(ask, name, children, before)
   end
   for i, child in ipairs(children) do
     local ok, pid = pcall(supervisor.restart_child, child.sup, child.id)
-    local has_left = not ok and (pid.code == "child_not_found" or kept.GONE[pid.code])
+    local has_left = not ok and (pid.code == "child_not_found" or SUPERVISOR_GONE[pid.code])
     if not ok and not has_left then return stop_at(child.path, text.reason(pid.cause or pid), i - 1) end
     if ok then
       watched[process.monitor(pid)], count = child.path, count + 1
@@ -152,7 +154,8 @@ function M.reload(ask)
   local changed, before = load_everywhere(ask, name)
   local modules_changed = warn_of_modules(ask, name)
   if changed == 0 then
-    local what = modules_changed and "%s itself is unchanged" or "nothing has changed in %s or in a loaded module"
+    local what = modules_changed and "%s itself is unchanged"
+      or "nothing has changed in %s or in a loaded module"
     ask.out(what:format(name) .. "; no child was touched\n")
     return modules_changed and 1 or 0
   end

@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local find = require "dozor.operate.find"
-local kept = require "dozor.store.kept"
+local paths = require "dozor.runtime.path"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local records = require "dozor.store.client"

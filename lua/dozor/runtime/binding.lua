@@ -63,16 +63,17 @@ local function spawn_elsewhere(thread)
   return core.result()
 end
 
-local function bind_value(name, value, is_local)
+local function bind_value(name, value, is_local, is_unit)
   behaviors.assert_behavior(("behaviour '%s'"):format(name), value)
-  local run = value.durable ~= nil and ports.owner.wrap(name, value) or value
-  core.behavior_bind(name, 0, run, wants_from(value), is_local, counts_args(value.init))
+  local run = (is_unit or value.durable ~= nil) and ports.owner.wrap(name, value, is_unit) or value
+  core.behavior_bind(name, 0, run, wants_from(value), is_local, counts_args(value.init), is_unit)
 end
 
 --- Makes the named behaviour known to the core; or returns what the first turn has to do instead.
 ---@param name string
+---@param is_unit boolean it runs as a unit of a shared supervisor
 ---@return function?
-function M.bind(name)
+function M.bind(name, is_unit)
   local kind, thread, is_here = core.behavior_find(name)
   if not kind then behaviors.not_found(name) end
   if kind == "table" and not is_here then
@@ -83,11 +84,11 @@ function M.bind(name)
   if type(value) == "function" or behaviors.is_spec(value) then
     return function() return spawn_spec(name, value) end
   end
-  bind_value(name, value, kind == "table")
+  bind_value(name, value, kind == "table", is_unit)
 end
 
 --- The same for a table that is referred to by number.
-function M.bind_table(behavior, number)
+function M.bind_table(behavior, number, is_unit)
   behaviors.assert_behavior("behaviour table", behavior)
   if behavior.durable ~= nil then
     local text = "behaviour table: what saves its state needs a name: dozor.behaviors.register gives it one"
@@ -95,7 +96,8 @@ function M.bind_table(behavior, number)
     error(core.make_error("bad_argument", text, fields), 0)
   end
   if behavior.jit == false then interpret_table(behavior) end
-  core.behavior_bind(nil, number, behavior, wants_from(behavior), true, counts_args(behavior.init))
+  local run = is_unit and ports.owner.wrap("(table)", behavior, true) or behavior
+  core.behavior_bind(nil, number, run, wants_from(behavior), true, counts_args(behavior.init), is_unit)
 end
 
 return M

@@ -10,7 +10,8 @@ local loading = require "dozor.runtime.loading"
 local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
 
-ports.provide("owner", "dozor.store.durable")
+ports.provide("address", "dozor.failover.address")
+ports.provide("owner", "dozor.failover.owner")
 ports.provide("stubs", "dozor.operate.stubs")
 ports.provide("queries", "dozor.operate.queries")
 
@@ -56,8 +57,8 @@ function M.steps.release()
   return enter(prepare())
 end
 
-function M.steps.resolve(name)
-  local other = require("dozor.runtime.binding").bind(name)
+function M.steps.resolve(name, is_unit)
+  local other = require("dozor.runtime.binding").bind(name, is_unit)
   if other then return other() end
   return enter(prepare())
 end
@@ -67,8 +68,8 @@ function M.steps.reload(name)
   return enter(prepare())
 end
 
-function M.steps.table(behavior, number)
-  require("dozor.runtime.binding").bind_table(behavior, number)
+function M.steps.table(behavior, number, is_unit)
+  require("dozor.runtime.binding").bind_table(behavior, number, is_unit)
   return enter(prepare())
 end
 

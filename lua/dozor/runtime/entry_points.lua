@@ -71,6 +71,15 @@ return function(internals)
   --- Opens the store of a node that has no script.
   internals.store = open_store
 
+  --- Holds the node's lease and its records.
+  function internals.keeper() require("dozor.failover.service").run() end
+
+  --- Runs one of the keeper's tasks.
+  function internals.task() require("dozor.failover.tasks").run() end
+
+  --- Routes a worker's messages to addresses.
+  function internals.router() require("dozor.failover.router").run() end
+
   --- Starts the supervisors of a cluster config once all of its nodes are up.
   function internals.boot(nodes, supervisors)
     local process = require "dozor.process"
@@ -118,7 +127,7 @@ return function(internals)
     if not question then return end
     local found, state = core.state_of(question.message.pid)
     if found then
-      found, state = require("dozor.store.durable").unwrap(state)
+      found, state = require("dozor.failover.owner").unwrap(state)
     end
     if state ~= nil then
       state = require("dozor.runtime.excerpt").of(state, "state", question.message.bytes)

@@ -39,4 +39,33 @@ end
 ---@return string
 function M.last(path) return M.unescape(path:match "[^/]*$") end
 
+--- Whether the root of a path has a name. Only then is the path the same after a restart of the host.
+---@param path string
+---@return boolean
+function M.is_named(path) return not path:find "^sup_%d+@" end
+
+--- The address of a named supervisor's child: its path between "<@" and ">". No pid or name begins like that.
+---@param name string
+---@param id string
+---@return dozor.Address
+function M.address(name, id)
+  if name:find "[/%%]" or id:find "[/%%]" then return "<@" .. M.join(M.escape(name), id) .. ">" end
+  return "<@" .. name .. "/" .. id .. ">"
+end
+
+--- Whether a value begins like an address.
+---@return boolean
+function M.is_address(dest) return type(dest) == "string" and dest:byte(1) == 60 and dest:byte(2) == 64 end
+
+--- The inverse of `address`; nothing if the string is not exactly what `address` makes.
+---@param address string
+---@return string? name
+---@return string? id
+function M.parse_address(address)
+  local name, id = address:match "^<@([^/%z]+)/([^/%z]+)>$"
+  if not name then return end
+  name, id = M.unescape(name), M.unescape(id)
+  if #name <= 255 and #id <= 255 and M.address(name, id) == address then return name, id end
+end
+
 return M

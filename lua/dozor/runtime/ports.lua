@@ -2,9 +2,9 @@
 --- `ports.owner.wrap(...)`; boot.lua, the composition root, says which module provides each port. That module
 --- is loaded on first use, so a host pays only for what it uses. Reading a port may wait, as `require` does.
 ---
----     owner   check(what, behavior) validates a behaviour's `durable` field; wrap(name, behavior) returns
----             the callbacks that load and save its state
----     stubs   the modules and HTTP responses that a test replaces
+---     address calls by address that cannot take the core's fast path, and `whereis` of an address
+---     owner   check(what, behavior) validates a behaviour's `durable` field; wrap(name, behavior, is_unit)
+---             returns the callbacks that load and save its record; alarms and the fencing token
 ---     queries the functions that one node runs for a command on another, by name
 
 local M = {}

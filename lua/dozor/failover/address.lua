@@ -1,0 +1,124 @@
+--- address.lua - addresses, and the calls that cannot take the fast path of core/vm/lib_address.c: those with
+--- options, those whose route is not known, and those that must be sent again.
+
+local core = require "dozor.core"
+local check = require "dozor.check"
+local keeper = require "dozor.failover.keeper"
+local path = require "dozor.runtime.path"
+
+local M = {}
+
+local TIMEOUT_MS, PID_TIMEOUT_MS = 15000, 5000
+local OPTIONS = { "timeout_ms", "retry", "id" }
+local is_address = path.is_address
+local call_with, result, now, huge = core.call_with, core.result, core.now, math.huge
+
+--- The ends of a process after which a call is sent again. Any other end may have been caused by the call.
+local INTERRUPTED = { fenced = true, superseded = true, killed = true, shutdown = true, noconnection = true }
+
+local function fail(code, message, dest, fields)
+  fields.dest = dest
+  error(core.make_error(code, message, fields), 0)
+end
+
+local function fail_timeout(dest, timeout_ms)
+  fail("timeout", ("no reply within %s ms"):format(timeout_ms), dest, { timeout_ms = timeout_ms })
+end
+
+--- Returns the reply and true, or nil and false if nothing was sent.
+local function send(dest, message, timeout_ms, has_id, by_address)
+  local reply, given = call_with(dest, message, timeout_ms, has_id, by_address)
+  if given ~= nil then return reply, given end
+  return result(dest, timeout_ms), true
+end
+
+--- Raises the error of an attempt, unless the call may be sent again. Returns whether it may be repeated
+--- after that.
+local function after_failure(err, address, timeout_ms, may_repeat)
+  if type(err) ~= "table" then error(err, 0) end
+  if err.code == "noproc" and not err.child_id then return may_repeat end -- no process has begun to handle it
+  if err.code == "timeout" then fail_timeout(address, timeout_ms) end
+  local is_lost = err.code == "noconnection"
+  local is_interrupted = is_lost or err.code == "call_failed" and INTERRUPTED[err.reason or false]
+  if is_interrupted and may_repeat then return false end
+  if is_lost then
+    fail("call_failed", "the node was lost before it replied", address, { reason = "noconnection" })
+  end
+  err.dest = address
+  error(err, 0)
+end
+
+--- Asks the router for the route, and calls it, until there is a reply. `gone` is a pid that has not replied.
+local function call_slowly(address, message, timeout_ms, deadline, has_id, may_repeat)
+  local gone
+  while true do
+    local question = { address = address, gone = gone, deadline = deadline }
+    local is_found, pid = pcall(send, core.router(), question, math.max(deadline - now(), 0))
+    if not is_found then after_failure(pid, address, timeout_ms, false) end
+    if now() >= deadline and timeout_ms > 0 then fail_timeout(address, timeout_ms) end
+    if is_found then
+      local ok, reply, given = pcall(send, pid, message, math.max(deadline - now(), 0), has_id, true)
+      if ok and given then return reply end
+      if not ok then may_repeat = after_failure(reply, address, timeout_ms, may_repeat) end
+      gone = not ok and pid or nil
+    end
+  end
+end
+
+local function limit(timeout_ms, default)
+  if timeout_ms == "infinity" then return huge end
+  return timeout_ms or default
+end
+
+local function check_options(options, dest)
+  check.options("options", options, OPTIONS)
+  local id, retry = options.id, options.retry
+  if options.timeout_ms ~= nil then check.time("options.timeout_ms", options.timeout_ms) end
+  if id ~= nil and (type(id) ~= "string" or #id < 1 or #id > 255) then
+    check.fail("options.id", "a string of 1 to 255 bytes", id)
+  end
+  if retry ~= nil and type(retry) ~= "boolean" then check.fail("options.retry", "true or false", retry) end
+  if retry and not is_address(dest) then check.fail("dest", "an address when options.retry is set", dest) end
+end
+
+--- `dozor.call` when the core has sent nothing.
+---@param dest dozor.Dest
+---@param options? dozor.Time|dozor.CallOptions
+function M.call(dest, message, options)
+  if type(options) ~= "table" then
+    local timeout_ms = limit(options, TIMEOUT_MS)
+    return call_slowly(dest, message, timeout_ms, now() + timeout_ms, false, false)
+  end
+  check_options(options, dest)
+  local has_id = options.id ~= nil
+  if has_id then message = { options.id, message } end
+  if not is_address(dest) then
+    return (send(dest, message, limit(options.timeout_ms, PID_TIMEOUT_MS), has_id))
+  end
+  local timeout_ms, may_repeat = limit(options.timeout_ms, TIMEOUT_MS), has_id or options.retry
+  local deadline = now() + timeout_ms
+  local ok, reply, given = pcall(send, dest, message, timeout_ms, has_id, true)
+  if ok and given then return reply end
+  if not ok then may_repeat = after_failure(reply, dest, timeout_ms, may_repeat) end
+  return call_slowly(dest, message, timeout_ms, deadline, has_id, may_repeat)
+end
+
+--- `dozor.call` to an address when the core has sent the call, and its wait is over.
+---@param timeout_ms? dozor.Time
+function M.finish(address, message, timeout_ms)
+  local ok, reply = pcall(result)
+  if ok then return reply end
+  timeout_ms = limit(timeout_ms, TIMEOUT_MS)
+  after_failure(reply, address, timeout_ms, false)
+  return call_slowly(address, message, timeout_ms, core.called_at() + timeout_ms, false, false)
+end
+
+--- `dozor.whereis` of an address.
+---@return dozor.Pid?
+function M.whereis(address)
+  local name, id = path.parse_address(address)
+  if not name then check.fail("name", "an address that dozor.address has made", address) end
+  return keeper.ask("whereis", { name = name, id = id }, TIMEOUT_MS)
+end
+
+return M

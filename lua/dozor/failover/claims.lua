@@ -1,0 +1,202 @@
+--- claims.lua - claims records for this node, and releases those of durable processes that are not units when
+--- they end.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local peers = require "dozor.failover.peers"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+local tasks = require "dozor.failover.tasks"
+local tenure = require "dozor.failover.tenure"
+
+local M = {}
+
+local STORE_CHECK_MS = 250
+local STOP_MS = 5000
+local me = peers.me
+
+--- Claims a record that names no existing lease, or this node's. The caller guarantees that no process on
+--- this node runs for it. The claim compares the token alone, and the state is read afterwards.
+---@param key string
+---@param lease integer
+---@param token? integer the token that the record had when it was seen to be free
+---@return integer? token
+---@return integer? holder the lease of the node that has the record instead
+function M.acquire(key, lease, token)
+  while true do
+    if not token then
+      local seen = client.ask("look_up", key)
+      if seen.lease and seen.lease ~= lease then return nil, seen.lease end
+      token = seen.token
+    end
+    token = client.ask("claim", key, lease, token)
+    if token then return token end
+  end
+end
+
+--- Asks this node's supervisors to try their pending children now.
+function M.retry_pending()
+  for _, sup in ipairs(request.ask(core.system(), request.SUPERVISORS)) do
+    pcall(request.ask, sup, request.RETRY_PENDING)
+  end
+end
+
+--- key -> { pid, lease, token, is_busy, changed }. An entry exists from the claim until the release.
+local held = {}
+local by_monitor = {}
+
+--- The units of units.lua, by key. A key is never in both tables.
+M.units = {}
+local awaits_store = false
+
+local function fail(code, message) error({ code = code, message = message }, 0) end
+
+local function fail_unavailable(cause)
+  if not awaits_store then
+    awaits_store = true
+    tasks.start(function()
+      client.ask("look_up", "")
+      while not me.is_ready do
+        tasks.wait(peers.changed)
+      end
+      awaits_store = false
+      M.retry_pending()
+    end)
+  end
+  fail("store_unavailable", cause)
+end
+
+--- Waits until this node has a valid lease, and returns it. Raises `store_unavailable`.
+---@return integer
+function M.await_lease()
+  tenure.start()
+  while not me.is_ready do
+    if not tasks.wait(peers.changed, STORE_CHECK_MS) then
+      local trouble = client.trouble()
+      if trouble and trouble ~= client.OPENING then fail_unavailable(trouble) end
+    end
+  end
+  return me.lease
+end
+
+local function remove(key, entry)
+  if held[key] == entry then held[key] = nil end
+  tasks.wake(entry.changed)
+end
+
+local function release(key, entry)
+  while entry.is_busy do
+    tasks.wait(entry.changed)
+  end
+  entry.is_busy = true
+  if entry.token and entry.lease == me.lease then client.ask("release", key, entry.lease, entry.token) end
+  remove(key, entry)
+end
+
+--- Whether a process that is not a unit holds the record, or has only just ended.
+---@param key string
+---@return boolean
+function M.is_held(key) return held[key] ~= nil end
+
+--- Waits until the record is released, if its process here has ended. Returns false if that process lives.
+---@param key string
+---@return boolean
+function M.await_release(key)
+  while held[key] do
+    if core.alive_local(held[key].pid) then return false end
+    tasks.wait(held[key].changed)
+  end
+  return true
+end
+
+local function fail_owned(key, node)
+  fail(
+    "owned_elsewhere",
+    ("the record of %s is held by %s"):format(key, node or "a node that is not connected")
+  )
+end
+
+local function claim_for(key, entry)
+  local seen, trouble = client.try("look_up", key)
+  if not seen then fail_unavailable(trouble.message) end
+  local is_free = not seen.lease or seen.lease == entry.lease
+  local token, other = M.acquire(key, entry.lease, is_free and seen.token or nil)
+  local holder = other and peers.holder_of(other)
+  if holder and peers.ask(holder, "await_release", key) then token = M.acquire(key, entry.lease) end
+  if not token then fail_owned(key, holder and holder.node) end
+  entry.token = token
+  return client.ask("read", key)
+end
+
+--- Runs `fn(entry, record)` while this node holds the record for the process `pid`.
+local function hold(key, pid, fn)
+  local lease = M.await_lease()
+  if not M.await_release(key) or M.units[key] then fail_owned(key, "another process on this node") end
+  local entry = { pid = pid, lease = lease, is_busy = true, changed = {} }
+  held[key] = entry
+  process.cast(me.pid, { "watch_owner", key })
+  local ok, result = pcall(function() return fn(entry, claim_for(key, entry)) end)
+  entry.is_busy = false
+  tasks.wake(entry.changed)
+  if not ok then error(result, 0) end
+  return result
+end
+
+--- Claims and reads the record of a durable process on this node. Raises `store_unavailable` and
+--- `owned_elsewhere`.
+---@param claim { key: string, pid: dozor.Pid }
+---@return dozor.failover.Grant
+function M.grant(claim)
+  return hold(claim.key, claim.pid, function(entry, record)
+    if not record or entry.lease ~= me.lease then fail("fenced", "this node has lost its lease") end
+    record.lease, record.token = entry.lease, entry.token
+    return record
+  end)
+end
+
+--- Runs `fn(lease, token, record)` on a record that no process holds, and releases it when the calling task
+--- ends. Raises `store_unavailable` and `owned_elsewhere`.
+---@param key string
+---@param fn fun(lease: integer, token: integer, record: table): any
+function M.edit(key, fn)
+  return hold(key, core.self(), function(entry, record) return fn(entry.lease, entry.token, record) end)
+end
+
+--- Monitors the process of a record. It runs in the keeper's own process.
+function M.watch(key)
+  local entry = held[key]
+  if not entry or entry.is_watched then return end
+  entry.is_watched = true
+  by_monitor[process.monitor(entry.pid)] = { key, entry }
+end
+
+--- Handles a monitor's message. Returns true if it was about a record's process.
+function M.on_down(ref)
+  local watched = by_monitor[ref]
+  if not watched then return false end
+  by_monitor[ref] = nil
+  tasks.start(release, watched[1], watched[2])
+  return true
+end
+
+--- Ends every durable process that holds a record, and waits for that.
+function M.fence()
+  local pids = {}
+  for key, entry in pairs(held) do
+    pids[#pids + 1] = entry.pid
+    remove(key, entry)
+  end
+  table.sort(pids)
+  tasks.each(pids, function(pid) process.stop(pid, "fenced", STOP_MS) end)
+end
+
+--- Whether a durable process on this node still holds a record.
+---@return boolean
+function M.are_in_use()
+  for _, entry in pairs(held) do
+    if core.alive_local(entry.pid) then return true end
+  end
+  return false
+end
+
+return M

@@ -1,0 +1,276 @@
+--- directory.lua - finds the process of an address, and has it started if no node holds it.
+---
+--- The store says which node holds a unit, so a node with a valid lease looks that up itself. Any other node
+--- asks the unit's directory node: the first by rendezvous hash among those that have ensured its supervisor.
+--- A selector only advises where a unit should start. If two nodes choose differently, the claim decides.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local errors = require "dozor.runtime.errors"
+local peers = require "dozor.failover.peers"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+local tasks = require "dozor.failover.tasks"
+local units = require "dozor.failover.units"
+
+local M = {}
+
+--- How long one request for a route waits before it tells its sender to ask again.
+M.ROUND_MS = 1000
+local RECHECK_MS = 250 -- a node that stops being suspect sends no news
+local SUPERVISOR_RECHECK_MS = 5
+local me = peers.me
+
+--- The nodes whose leases have ended lately, by lease, for the event `child_migrated`.
+local lost, lost_order = {}, {}
+local LOST_KEPT = 64
+
+---@param lease integer
+---@param node string
+function M.note_lost(lease, node)
+  lost[lease], lost_order[#lost_order + 1] = node, lease
+  if #lost_order > LOST_KEPT then lost[table.remove(lost_order, 1)] = nil end
+end
+
+--- The operations that run on the node that holds a unit. mover.lua adds `restart`.
+M.at_holder = { start = units.start, change = units.change }
+
+local function ask(profile, operation, want)
+  if profile == me then return M.at_holder[operation](want) end
+  return peers.ask(profile, operation, want) or {}
+end
+
+-- ---------------------------------------------------------------------------------------- choosing a node --
+
+local function knows(share, want)
+  return not want.id or share.template or share.children[want.id] or want.is_dynamic
+end
+
+local function can_start(profile, share, want, excluded)
+  local has_lease = profile.is_ready or share.kind == "named_tree"
+  return has_lease and not profile.is_closed and not excluded[profile.node] and knows(share, want)
+end
+
+local function select_among(nodes, want)
+  local share = me.shares[want.name]
+  local child = want.id and (share.children[want.id] or share.template)
+  if #nodes == 0 then return nil end
+  if not want.id or child and child.is_hashed then return core.rendezvous(want.id or want.name, nodes) end
+  local question =
+    { id = want.id, with = not child and want.with or nil, nodes = nodes, origin = want.origin }
+  local ok, node = pcall(request.ask, share.part, request.SELECT_NODE, question)
+  if ok then return node end
+  if node.code == "invalid_spec" then error(node, 0) end
+  return nil, node
+end
+
+--- Runs the unit's selector over the nodes that can take it. A node that is shutting down is chosen only if
+--- no other one fits.
+---@param want dozor.failover.Want
+---@param excluded table<string, any> by node id
+---@return string? node
+---@return dozor.Error? cause
+function M.choose(want, excluded)
+  local function candidates(with_stopping)
+    return peers.nodes_with(want.name, function(profile, share)
+      local is_open = not profile.is_draining and (with_stopping or not profile.is_stopping)
+      return is_open
+        and can_start(profile, share, want, excluded)
+        and (want.to or profile.node) == profile.node
+    end)
+  end
+  local function pick(nodes)
+    if want.to then return nodes[1] end
+    return select_among(nodes, want)
+  end
+  local open = candidates(false)
+  local node, cause = pick(open)
+  want.is_last_resort = nil
+  if node then return node end
+  local all = candidates(true)
+  if #all == #open then return nil, cause end
+  want.is_last_resort = true
+  return pick(all)
+end
+
+local function place(want)
+  local declined, cause = {}, nil
+  while me.shares[want.name] do
+    local node, why = M.choose(want, declined)
+    local profile = node and peers.get(node)
+    if not profile then
+      cause = cause or why
+      break
+    end
+    local outcome = ask(profile, "start", want)
+    if not outcome.declined then return outcome end
+    declined[node] = true
+    want.token = nil -- it may have claimed the record before it declined
+    if outcome.cause.code ~= "no_available_node" then cause = outcome.cause end
+  end
+  if cause and cause.code == "overloaded" then error(cause, 0) end
+  if me.is_closed and not next(peers.others) then
+    units.fail(want, "noproc", "cannot start: the host is stopping")
+  end
+  if cause then return { retry_in_ms = M.ROUND_MS, cause = cause } end
+  return { cause = { code = "no_available_node", message = "no connected node can start it" } }
+end
+
+-- -------------------------------------------------------------------------------------------------- units --
+
+local function delegate(operation, want, nodes)
+  local node = not want.is_delegated and core.rendezvous(want.id or want.name, nodes)
+  if not node then return {} end
+  want.is_delegated = true
+  local ok, outcome = pcall(peers.ask, peers.get(node), "locate", { operation, want })
+  want.is_delegated = nil
+  if not ok then error(outcome, 0) end
+  return outcome or {}
+end
+
+--- A child that is not in this node's spec: it may be in a newer one, or have been added by `start_child`.
+--- Returns an outcome if another node has dealt with it.
+local function locate_unlisted(operation, want)
+  local listing = peers.nodes_with(want.name, function(_, share) return share.children[want.id] end)
+  if #listing > 0 then return delegate(operation, want, listing) end
+  local record = not want.with and client.ask("read", units.key(want.name, want.id))
+  want.with = want.with or record and record.args and core.unpack(record.args) or nil
+  want.is_dynamic = want.with ~= nil
+end
+
+local function locate_unit(operation, want)
+  local share = me.shares[want.name]
+  if units.find(want) then return ask(me, operation, want) end
+  if not share or not me.is_ready and share.kind ~= "named_tree" then
+    local function is_directory(profile, theirs)
+      return profile ~= me and (profile.is_ready or theirs.kind == "named_tree")
+    end
+    return delegate(operation, want, peers.nodes_with(want.name, is_directory))
+  end
+  if share.kind == "named_tree" then return place(want) end
+  local seen = client.ask("look_up", units.key(want.name, want.id))
+  want.token = nil
+  if seen.lease then
+    local holder = peers.holder_of(seen.lease)
+    if not holder then return { is_absent = want.only_if_running } end
+    local outcome = ask(holder, operation, want)
+    return outcome.declined and {} or outcome
+  end
+  if want.only_if_running then return { is_absent = true } end
+  local outcome = not knows(share, want) and locate_unlisted(operation, want)
+  if outcome then return outcome end
+  local is_listed = not want.id or share.children[want.id]
+  local exists = is_listed or knows(share, want) and (operation == "start" or seen.token > 0)
+  if not exists and want.change ~= "forget" and want.change ~= "abandon" then
+    units.fail(want, "child_not_found", "is not a child of its supervisor")
+  end
+  if operation == "change" then return ask(me, operation, want) end
+  if seen.mark == "stopped" and not want.by_hand then units.fail(want, "noproc", "is stopped") end
+  want.token = seen.token
+  if lost[seen.last_lease or false] then
+    want.from_node, want.cause = lost[seen.last_lease], "node_down"
+  end
+  return place(want)
+end
+
+-- -------------------------------------------------------------------------- children of other supervisors --
+
+local function tree_share(name)
+  local nodes = peers.nodes_with(name, function() return true end)
+  return nodes[1] and peers.get(nodes[1]).shares[name]
+end
+
+local function route_to(pid)
+  local info = process.info(pid)
+  return info and { pid = pid, worker = info.worker or 0 }
+end
+
+local SUPERVISOR_GONE = { noproc = true, noconnection = true, call_failed = true }
+
+local function ask_supervisor(sup, want)
+  local child, share = request.ask(sup, request.CHILD, want.id), tree_share(want.name)
+  if want.only_if_running then return child and child.pid and { pid = child.pid } or { is_absent = true } end
+  if not child and share and share.template then
+    local ok, reply = pcall(request.ask, sup, request.START_CHILD, { ensure = want.id, with = { want.id } })
+    if not ok and reply.code ~= "duplicate_child" then error(reply, 0) end
+    return { has_moved = true }
+  end
+  local is_booting = not child
+    and share
+    and share.children[want.id]
+    and not request.ask(sup, request.IS_SUPERVISOR)
+  if not child and not is_booting then
+    units.fail(want, "child_not_found", "is not a child of its supervisor")
+  end
+  if not child then return {} end
+  if child.status == "stopped" then units.fail(want, "noproc", "is stopped") end
+  if child.status == "pending" then return { retry_in_ms = 0, cause = child.last_failure } end
+  if child.retry_in_ms then
+    return { retry_in_ms = child.retry_in_ms, cause = child.last_failure or child.last_exit }
+  end
+  return child.status == "running" and route_to(child.pid) or {}
+end
+
+local function locate_child(want)
+  local sup = core.whereis_dest(want.name)
+  if not sup and not peers.kinds[want.name] and not want.only_if_running then
+    error({ code = "supervisor_not_found", message = "there is no supervisor " .. want.name }, 0)
+  end
+  if not sup then return { is_absent = want.only_if_running } end
+  local ok, outcome = pcall(ask_supervisor, sup, want)
+  if ok then return outcome end
+  if outcome.code == "unhandled_call" then
+    error({ code = "supervisor_not_found", message = want.name .. " is not a supervisor" }, 0)
+  end
+  if SUPERVISOR_GONE[outcome.code] and not outcome.child_id then
+    return { is_absent = want.only_if_running }
+  end
+  error(outcome, 0)
+end
+
+-- ------------------------------------------------------------------------------------------------- rounds --
+
+--- Tries for ROUND_MS to run an operation on the node that holds the unit. If no node does, "start" and
+--- "restart" start it. An outcome without `pid`, `is_done` or `is_absent` means that the caller may ask
+--- again. Raises `child_not_found`, `supervisor_not_found`, `noproc`, `overloaded` and the error of a failed
+--- start.
+---@param operation "start"|"change"|"restart"
+---@param want dozor.failover.Want
+---@return dozor.failover.Outcome
+function M.locate(operation, want)
+  local deadline, pause_ms = core.now() + M.ROUND_MS, SUPERVISOR_RECHECK_MS
+  while true do
+    local is_unit = not want.id or peers.kinds[want.name] == "units"
+    local outcome = is_unit and locate_unit(operation, want) or locate_child(want)
+    local is_paused = outcome.retry_in_ms and outcome.retry_in_ms > 0
+    if outcome.pid or outcome.is_done or outcome.is_absent or is_paused or core.now() >= deadline then
+      return outcome
+    end
+    if not outcome.has_moved then
+      tasks.wait(peers.changed, is_unit and RECHECK_MS or pause_ms)
+      pause_ms = math.min(2 * pause_ms, RECHECK_MS)
+    end
+  end
+end
+
+--- Repeats `locate` until it succeeds. After the timeout it raises `child_start_failed` if the cause is
+--- known, else `timeout`.
+---@param timeout_ms number
+---@return dozor.failover.Outcome
+function M.insist(operation, want, timeout_ms)
+  local deadline = core.now() + timeout_ms
+  while true do
+    local outcome = M.locate(operation, want)
+    if outcome.pid or outcome.is_done then return outcome end
+    local pause_ms = outcome.retry_in_ms or 0
+    if core.now() + pause_ms >= deadline then
+      local cause = outcome.cause
+      if not cause then units.fail(want, "timeout", "is held by a node that is not connected") end
+      local text = errors.reason_text(cause)
+      units.fail(want, "child_start_failed", "does not run: " .. text, cause)
+    end
+    if pause_ms > 0 then tasks.wait(peers.changed, pause_ms) end
+  end
+end
+
+return M

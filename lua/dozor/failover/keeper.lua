@@ -1,0 +1,37 @@
+--- keeper.lua - how other processes reach the keeper: the process that holds this node's lease, claims its
+--- records and runs its share of each shared supervisor. service.lua lists its operations.
+
+local core = require "dozor.core"
+local process = require "dozor.process"
+local spawn = require "dozor.runtime.spawn"
+
+local M = { NAME = "$keeper" }
+
+--- Whether this node has a keeper. It has none until it ensures a supervisor, uses an address or starts a
+--- durable process.
+---@return boolean
+function M.runs() return core.whereis_dest(M.NAME) ~= nil end
+
+--- The keeper's pid. Starts it if need be. It has a worker of its own, so that no user code delays a renewal.
+---@param node? string default: this node
+---@return dozor.Pid
+function M.pid(node)
+  local pid = (not node or node == core.node()) and core.whereis_dest(M.NAME)
+  if pid then return pid end
+  local options = { name = M.NAME, node = node, own_worker = not core.simulated, timeout_ms = "infinity" }
+  local ok, result = pcall(spawn.hidden, "@keeper", nil, options)
+  if ok then return result end
+  if result.code == "name_taken" then return result.owner end
+  error(result, 0)
+end
+
+--- Runs an operation in this node's keeper and waits for its result. Raises the operation's error.
+---@param operation string
+---@param argument? any
+---@param timeout_ms? number|"infinity" default infinity
+---@return any
+function M.ask(operation, argument, timeout_ms)
+  return process.call(M.pid(), { operation, argument }, timeout_ms or "infinity")
+end
+
+return M

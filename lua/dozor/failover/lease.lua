@@ -1,0 +1,175 @@
+--- lease.lua - the rules of a node's lease, as a pure state machine: replies from the store and the time go
+--- in, decisions come out. tenure.lua drives it.
+---
+--- A lease is a row with a random id, its holder and a counter that each renewal increments. No node compares
+--- its clock with another's. The holder trusts its lease for VALID_MS from the moment it sent a renewal, and
+--- the others end it only after they have seen its counter unchanged for the longer EXPIRE_MS. That is safe
+--- while clocks run within 5 % of true speed.
+
+local M = {}
+
+M.RENEW_MS = 500
+M.VALID_MS = 2500
+M.EXPIRE_MS = 3000
+--- A connected holder is alive and has probably lost only the database, so it gets more time.
+M.EXPIRE_CONNECTED_MS = 10000
+--- The most that the time between two replies counts for, so that a database outage expires nobody.
+M.GAP_MS = 1000
+--- A holder whose counter changed within this time is considered to be renewing.
+M.FRESH_MS = 1000
+M.SEPARATED_MS = 2000
+
+---@class dozor.failover.LeaseRow
+---@field id integer
+---@field holder string begins with the node id
+---@field beat integer the counter
+---@field cut integer[] the leases whose holders it is not connected to
+---@field still_ms? number how long this node has seen the counter unchanged
+
+---@class dozor.failover.LeaseState
+---@field id? integer this node's lease
+---@field valid_until number 0 without a lease
+---@field others table<integer, dozor.failover.LeaseRow>
+---@field replied_at? number
+---@field separated_ms? number how long this node has been on the losing side of a partition
+
+---@class dozor.failover.LeaseDecision
+---@field ended dozor.failover.LeaseRow[] leases that no longer exist
+---@field expire dozor.failover.LeaseRow[] leases to end by compare-and-set
+---@field unreachable dozor.failover.LeaseRow[] a node without a lease may take one only if this is empty
+---@field give_up? string why this node must end its owners and its lease
+
+---@alias dozor.failover.Connected fun(holder: string): boolean
+
+---@return dozor.failover.LeaseState
+function M.new() return { valid_until = 0, others = {} } end
+
+--- The store has accepted a new lease. It is not valid before its first renewal.
+function M.entered(s, id)
+  assert(not s.id, "a node has one lease at a time")
+  s.id = id
+  s.others[id] = nil
+end
+
+--- This node no longer uses its lease.
+function M.dropped(s)
+  s.id, s.valid_until, s.separated_ms = nil, 0, nil
+end
+
+--- A peer reports that a lease has ended. Returns its row, if it was known.
+---@return dozor.failover.LeaseRow?
+function M.forget(s, id)
+  local row = s.others[id]
+  s.others[id] = nil
+  return row
+end
+
+local function sorted_others(s)
+  local rows = {}
+  for _, row in pairs(s.others) do
+    rows[#rows + 1] = row
+  end
+  table.sort(rows, function(a, b) return a.id < b.id end)
+  return rows
+end
+
+--- The list for the next renewal: the leases whose holders this node is not connected to.
+---@param is_connected dozor.failover.Connected
+---@return integer[]
+function M.cut(s, is_connected)
+  local ids = {}
+  for _, row in ipairs(sorted_others(s)) do
+    if not is_connected(row.holder) then ids[#ids + 1] = row.id end
+  end
+  return ids
+end
+
+local function lists(row, id)
+  for _, listed in ipairs(row.cut) do
+    if listed == id then return true end
+  end
+  return false
+end
+
+local function are_separated(a, b) return a ~= b and (lists(a, b.id) or lists(b, a.id)) end
+
+--- The holder that this node must yield to: one it is separated from, and that is separated from fewer
+--- nodes, or from equally many and has the lower node id.
+local function stronger_rival(mine, others)
+  local fresh, counts = { mine }, {}
+  for _, row in ipairs(others) do
+    if row.still_ms <= M.FRESH_MS then fresh[#fresh + 1] = row end
+  end
+  for _, a in ipairs(fresh) do
+    counts[a] = 0
+    for _, b in ipairs(fresh) do
+      if are_separated(a, b) then counts[a] = counts[a] + 1 end
+    end
+  end
+  for _, row in ipairs(fresh) do
+    local is_stronger = counts[row] < counts[mine] or counts[row] == counts[mine] and row.holder < mine.holder
+    if is_stronger and are_separated(mine, row) then return row end
+  end
+end
+
+local function update_others(s, rows, gap_ms, ended)
+  local others = {}
+  for _, row in ipairs(rows) do
+    local before = s.others[row.id]
+    row.still_ms = before and before.beat == row.beat and before.still_ms + gap_ms or 0
+    if row.id ~= s.id then others[row.id] = row end
+  end
+  for _, row in ipairs(sorted_others(s)) do
+    if not others[row.id] then ended[#ended + 1] = row end
+  end
+  s.others = others
+end
+
+--- Takes the reply to a renewal, or to a read by a node without a lease.
+---@param sent { id: integer|false, holder: string, cut: integer[], at: number } the request
+---@param reply { renewed: boolean, leases: dozor.failover.LeaseRow[] }
+---@param now number when the reply arrived
+---@param is_connected dozor.failover.Connected
+---@return dozor.failover.LeaseDecision
+function M.step(s, sent, reply, now, is_connected)
+  local gap_ms = math.min(now - (s.replied_at or now), M.GAP_MS)
+  local decision = { ended = {}, expire = {}, unreachable = {} }
+  s.replied_at = now
+  update_others(s, reply.leases, gap_ms, decision.ended)
+  local others = sorted_others(s)
+  for _, row in ipairs(others) do
+    local connected = is_connected(row.holder)
+    local limit_ms = connected and M.EXPIRE_CONNECTED_MS or M.EXPIRE_MS
+    if row.still_ms >= limit_ms then decision.expire[#decision.expire + 1] = row end
+    if not connected then decision.unreachable[#decision.unreachable + 1] = row end
+  end
+  if not s.id or sent.id ~= s.id then return decision end
+  if not reply.renewed then
+    decision.give_up = "the store refused the renewal"
+    return decision
+  end
+  s.valid_until = sent.at + M.VALID_MS
+  local rival = stronger_rival(sent, others)
+  s.separated_ms = rival and (s.separated_ms and s.separated_ms + gap_ms or 0) or nil
+  if rival and s.separated_ms >= M.SEPARATED_MS then
+    decision.give_up = "this node is cut off from " .. M.node_of(rival.holder)
+  end
+  return decision
+end
+
+--- The node id in a holder.
+---@param holder string
+---@return string
+function M.node_of(holder) return holder:match "^%S*" end
+
+--- Raises if an invariant does not hold.
+function M.check(s)
+  assert(s.id or s.valid_until == 0 and not s.separated_ms, "a node without a lease is not valid")
+  assert(not s.id or not s.others[s.id], "a node does not watch its own lease")
+  assert(s.valid_until <= (s.replied_at or 0) + M.VALID_MS, "validity counts from a renewal that was sent")
+  for id, row in pairs(s.others) do
+    assert(row.id == id and row.still_ms >= 0, "each lease is filed under its id")
+  end
+end
+
+return M

@@ -1,0 +1,466 @@
+--- owner.lua - the code around the callbacks of an owner: a durable process, or a unit of a shared
+--- supervisor. It loads the record, saves each turn's changes before the turn's messages leave, answers
+--- repeated request ids, runs alarms, and lets an idle unit sleep. Other behaviours pay nothing for any of
+--- this.
+---
+--- The core keeps an `Owner` as the process's state, and the behaviour's own state is a field of it.
+
+local core = require "dozor.core"
+local check = require "dozor.check"
+local client = require "dozor.store.client"
+local durable = require "dozor.store.durable"
+local keeper = require "dozor.failover.keeper"
+local log = require "dozor.log"
+local path = require "dozor.runtime.path"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+
+local M = { check = durable.check }
+
+local keep, let_go, now, value_of = core.keep, core.let_go, core.now, durable.value
+local select = select
+
+local LOAD, TIMER, STAY = 2, 3, 4 -- enum owner_code
+local PEEK_MS = 500
+local FIRST_MESSAGE_MS = 1000 -- a unit that was just woken waits at least so long for its message
+local ALARM_FIRST_PAUSE_MS, ALARM_LONGEST_PAUSE_MS = 1000, 3600000
+local LONGEST_TIMER_MS = 600000 -- so that an alarm follows a wall clock that is set
+local DEFERRED = core.pack {}
+
+---@class dozor.failover.Owner
+---@field state any
+---@field class { name: string, behavior: table, layout: dozor.store.Layout? }
+---@field key? string nil: the process has no supervisor, and saves nothing
+---@field is_loaded boolean
+---@field lease? integer
+---@field token? integer
+---@field version? integer of the record; each save increments it
+---@field layout? dozor.store.Layout nil: it is not durable
+---@field value string|false|nil the value that needs no save
+---@field alarms? table<string, { at: number, tries: integer? }>
+---@field has_new_alarms? boolean
+---@field idle_ms? number
+---@field used_at? number when its last turn ended
+local Owner = {}
+
+local starting = setmetatable({}, { __mode = "v" }) -- by pid, while `init` runs
+
+-- ----------------------------------------------------------------------------------------------- identity --
+
+local function invalid(name, field, text)
+  local fields = { field = field, durable = true, declined = field == "store" or nil }
+  error(core.make_error("invalid_spec", ("'%s' saves its state: %s"):format(name, text), fields), 0)
+end
+
+local STAYS = { local_first = true, ["local"] = true }
+
+--- Whether the child always starts on this node: its selector says so, and those of the supervisors above it.
+--- A shared tree has no node of its own.
+local function stays_here(sup, child_path)
+  local id = path.last(child_path)
+  local child = request.ask(sup, request.CHILD, id)
+  local selector = child and child.spec.node_selector or request.ask(sup, request.STATS).node_selector
+  local stays
+  if type(selector) == "table" then
+    stays = selector.node == core.node()
+  elseif STAYS[selector or "local_first"] and core.node_of(sup) == core.node() and not core.is_guarded() then
+    local above = child_path:match "^(.*)/"
+    stays = not above:find "/" or stays_here(process.info(sup).supervisor, above)
+  end
+  if stays then request.ask(sup, request.PIN_CHILD, id) end -- so that `dozor drain` leaves it running
+  return stays
+end
+
+local has_warned = {}
+
+--- The key of the starting process's record, which is its path; nil if it has no supervisor.
+local function key_of(name, is_unit)
+  local key = core.start_path()
+  if is_unit then return key end
+  if not key then
+    if not has_warned[name] and not core.simulated then
+      log.warn("a process without a supervisor saves nothing", { behavior = name })
+    end
+    has_warned[name] = true
+    return
+  end
+  if not path.is_named(key) then
+    invalid(name, "name", "its supervisor, or the one above all others, needs a name")
+  end
+  if key:find "/child_%d+$" then
+    invalid(name, "id", "it needs an id of its own (supervisor.ensure_child gives it one)")
+  end
+  if
+    not client.shared()
+    and not core.node():find "^local@"
+    and not stays_here(core.own_info().supervisor, key)
+  then
+    local text = "on %s it could start where its record is not. Give all nodes one store "
+      .. "(postgresql://...), or pin the child with node_selector = { node = ... }"
+    invalid(name, "store", text:format(core.node()))
+  end
+  return key
+end
+
+-- ------------------------------------------------------------------------------------------------- saving --
+
+local function first_alarm(self)
+  local first, at
+  for name, alarm in pairs(self.alarms or {}) do
+    if not at or alarm.at < at or alarm.at == at and name < first then
+      first, at = name, alarm.at
+    end
+  end
+  return first, at
+end
+
+--- Returns when the record is committed. Ends the process if another one has claimed the record.
+local function save(self, value, id, reply)
+  if self.key then
+    local _, alarm_at = first_alarm(self)
+    local alarms = alarm_at and core.pack(self.alarms) or false
+    local version = self.version + 1
+    keep(false)
+    if
+      not client.ask(
+        "save",
+        self.key,
+        self.lease,
+        self.token,
+        version,
+        value,
+        alarms,
+        alarm_at or false,
+        id,
+        reply
+      )
+    then
+      core.exit "superseded"
+    end
+    self.version = version
+  end
+  self.value, self.has_new_alarms = value, nil
+end
+
+--- Ends a turn: saves its changes, and then sends the messages that were held back.
+local function settle(self, state, id, reply)
+  if state == nil then state = self.state end
+  local layout, value = self.layout, self.value
+  if layout then value = value_of(layout, state) end
+  if value ~= self.value or self.has_new_alarms or id then
+    if layout then self.has_warned = durable.check_size(self.key, layout, state, value, self.has_warned) end
+    save(self, value, id or false, reply or false)
+  end
+  self.state = state
+  if self.idle_ms then self.used_at = now() end
+  while layout and not let_go() do
+  end
+end
+
+-- ------------------------------------------------------------------------------------------------- timers --
+
+--- Sets the process's one timer for its first alarm or its idle timeout, unless it is set for an earlier
+--- time.
+local function arm(self)
+  local _, alarm_at = first_alarm(self)
+  local delay_ms = alarm_at and math.min(alarm_at - core.wall_ms(), LONGEST_TIMER_MS) or math.huge
+  if self.idle_ms then delay_ms = math.min(delay_ms, self.used_at + self.idle_ms - now()) end
+  delay_ms = math.max(delay_ms, 0)
+  if delay_ms == math.huge or self.timer and self.timer_at <= now() + delay_ms then return end
+  if self.timer then core.cancel_timer(self.timer) end
+  self.timer, self.timer_at = core.notify_owner(core.self(), TIMER, delay_ms), now() + delay_ms
+end
+
+--- The alarm is put off in the store before its turn, so that it comes again after a pause if the turn fails
+--- in any way. The turn's own save removes it.
+local function run_alarm(self, name)
+  local alarm = self.alarms[name]
+  local pause_ms = math.min(ALARM_FIRST_PAUSE_MS * 2 ^ (alarm.tries or 0), ALARM_LONGEST_PAUSE_MS)
+  alarm.at, alarm.tries, self.has_new_alarms = core.wall_ms() + pause_ms, (alarm.tries or 0) + 1, true
+  settle(self)
+  self.alarms[name], self.has_new_alarms = nil, true
+  if self.layout then keep(true) end
+  local handle_info = self.class.behavior.handle_info
+  settle(self, (handle_info and handle_info({ type = "alarm", name = name }, self.state)))
+end
+
+local function on_timer(self)
+  self.timer = nil
+  local name, at = first_alarm(self)
+  if name and at <= core.wall_ms() then
+    run_alarm(self, name)
+  elseif self.has_new_alarms then
+    settle(self)
+  elseif self.idle_ms and self.used_at + self.idle_ms <= now() then
+    if core.is_quiet() then core.exit "idle" end
+    self.used_at = now()
+  end
+  arm(self)
+end
+
+-- ------------------------------------------------------------------------------------------------ loading --
+
+--- Under `supervisor.start`, a child that cannot have its record is pending, and its crash is not counted.
+local function claim(self)
+  core.pause_after_crash(not self.is_unit)
+  core.give_way(true)
+  local ok, grant = pcall(keeper.ask, "grant", { key = self.key, pid = core.self(), is_unit = self.is_unit })
+  core.give_way(false)
+  if not ok and (grant.code == "fenced" or grant.code == "superseded") then
+    core.pause_after_crash(false)
+    core.exit(grant.code)
+  end
+  if not ok then error({ code = grant.code, message = grant.message }, 0) end
+  core.pause_after_crash(false)
+  core.guard()
+  self.lease, self.token, self.version, self.grant = grant.lease, grant.token, grant.version, grant
+end
+
+local function decode(self, value)
+  local class = self.class
+  local saved = durable.decode(value)
+  local refusal = durable.refusal(self.key, saved, class.name, class.behavior)
+  if refusal then return nil, refusal end
+  return durable.upgrade(saved, class.behavior)
+end
+
+local function restore(self, value)
+  local class, saved, refusal = self.class, nil, nil
+  if value and value == self.peeked then
+    saved = self.upgraded
+  elseif value then
+    saved, refusal = decode(self, value)
+  end
+  self.peeked, self.upgraded = nil, nil
+  if refusal then
+    core.pause_after_crash(not self.is_unit)
+    error(refusal, 0)
+  end
+  self.state, self.layout, self.value =
+    durable.restore(class.name, class.behavior, class.layout, self.state, saved, path.last(self.key))
+end
+
+local function load(self)
+  if not self.grant then claim(self) end
+  local grant, behavior = self.grant, self.class.behavior
+  self.grant, self.value = nil, grant.value -- a unit that is not durable leaves the value as it is
+  if self.class.layout then restore(self, grant.value) end
+  local saved_alarms = grant.alarms and core.unpack(grant.alarms)
+  if saved_alarms then
+    self.has_new_alarms = nil
+    for name, alarm in pairs(self.alarms or {}) do
+      self.has_new_alarms = self.has_new_alarms or not saved_alarms[name]
+      saved_alarms[name] = saved_alarms[name] or alarm
+    end
+    self.alarms = saved_alarms
+  end
+  self.is_loaded, self.idle_ms = true, grant.idle_ms
+  if grant.value and self.layout and behavior.restored then behavior.restored(self.state) end
+  if self.has_new_alarms then settle(self) end
+  if self.idle_ms then self.used_at = now() + math.max(0, FIRST_MESSAGE_MS - self.idle_ms) end
+  arm(self)
+end
+
+--- Reads the record's value without claiming it. Gives up if the store is slow.
+local function peek(key)
+  local ok, value = pcall(keeper.ask, "peek", key, PEEK_MS)
+  return ok and value or nil
+end
+
+--- A unit loads its record inside `init`, so that a record it cannot use fails its start. Other processes
+--- load it right after `init`, so that children that start one after another share their statements.
+local function init(class, is_unit, ...)
+  local me, behavior = core.self(), class.behavior
+  local key = key_of(class.name, is_unit)
+  local self = setmetatable({ class = class, key = key, is_unit = is_unit, is_loaded = not key }, Owner)
+  starting[me] = self
+  if class.layout then core.mark_durable() end
+  if is_unit then claim(self) end
+  self.state = behavior.init(...)
+  if is_unit then
+    load(self)
+  elseif key then
+    local value = behavior.upgrade and peek(key) -- now, so that an upgrade that raises fails the start
+    self.upgraded = value and decode(self, value)
+    self.peeked = self.upgraded and value
+    core.notify_owner(me, LOAD)
+  end
+  starting[me] = nil
+  return self
+end
+
+--- The error `saved_by_newer` or `saved_by_another_behavior` that a process which has just started ends with.
+--- The process has the last word, because its node may have newer code. It is asked only if this node would
+--- refuse the record, because its `restored` may take long.
+---@param pid dozor.Pid
+---@param key string
+---@param name string its behaviour
+---@param behavior table
+---@return dozor.Error?
+function M.refusal_of(pid, key, name, behavior)
+  local value = (client.shared() or core.node_of(pid) == core.node()) and peek(key)
+  local refusal = value and durable.refusal(key, durable.decode(value), name, behavior)
+  if not refusal then return end
+  local ok, err = pcall(function()
+    if select(2, core.call_with(pid, { false }, nil, true)) == nil then core.result() end
+  end)
+  if not ok and (err.code == "noproc" or err.code == "call_failed") then return refusal end
+end
+
+-- ---------------------------------------------------------------------------------------------- callbacks --
+
+--- A handler that returns nothing at all has not taken the call.
+local function answer(self, ...)
+  settle(self, (select(2, ...)))
+  if select("#", ...) > 0 then return (...) end
+end
+
+local function answer_once(self, id, ...)
+  if select("#", ...) == 0 then return answer(self) end
+  local reply, state = ...
+  settle(self, state, id, reply == core.NOREPLY and DEFERRED or core.pack({ true, reply }, "reply"))
+  return reply
+end
+
+local function refuse(from, code, message)
+  core.reply_error(from, { code = code, message = message })
+  return core.NOREPLY
+end
+
+--- A call with a request id. The id and the reply are saved in the same statement as the state.
+local function on_request(self, id, message, from)
+  if not id then return true end
+  if not self.layout then
+    return refuse(
+      from,
+      "bad_argument",
+      "options.id: this process saves no state, so it cannot remember request ids"
+    )
+  end
+  local saved = client.ask("find_request", self.key, id)
+  if saved == DEFERRED then
+    return refuse(from, "call_failed", "this request id was handled before, and its reply was deferred")
+  end
+  if saved then
+    if self.idle_ms then self.used_at = now() end
+    return core.unpack(saved)[2]
+  end
+  keep(true)
+  return answer_once(self, id, self.class.behavior.handle_call(message, self.state, from))
+end
+
+--- Takes the core's messages for owners: a call with an id, or the code of a cast.
+local function on_owner_message(message, self, from)
+  if not self.is_loaded then load(self) end
+  if from then return on_request(self, message[1], message[2], from) end
+  if message == TIMER then on_timer(self) end
+  if message == STAY then self.idle_ms = nil end
+end
+
+local function wrap_one_way(handler, holds_messages)
+  return handler
+    and function(message, self)
+      if not self.is_loaded then load(self) end
+      if holds_messages then keep(true) end
+      settle(self, (handler(message, self.state)))
+    end
+end
+
+--- The callbacks that the core runs for a durable behaviour, or for any behaviour as a unit.
+---@param name string
+---@param behavior table
+---@param is_unit boolean
+---@return table
+function M.wrap(name, behavior, is_unit)
+  local is_durable = behavior.durable ~= nil
+  local class =
+    { name = name, behavior = behavior, layout = is_durable and durable.layout(name, behavior) or nil }
+  local call, terminate = behavior.handle_call, behavior.terminate
+  local wrapped = {
+    init = function(...) return init(class, is_unit, ...) end,
+    handle_cast = wrap_one_way(behavior.handle_cast, is_durable),
+    handle_info = wrap_one_way(behavior.handle_info, is_durable),
+    ["\nowner"] = on_owner_message,
+  }
+  if call then
+    function wrapped.handle_call(message, self, from)
+      if not self.is_loaded then load(self) end
+      if is_durable then keep(true) end
+      return answer(self, call(message, self.state, from))
+    end
+  end
+  function wrapped.terminate(reason, self)
+    if self.timer then core.cancel_timer(self.timer) end
+    if terminate then return terminate(reason, self.state) end
+  end
+  return wrapped
+end
+
+--- The state as the behaviour's callbacks see it, given the core's.
+---@return boolean known false: its record has not been read yet
+---@return any state
+function M.unwrap(state)
+  if getmetatable(state) ~= Owner then return true, state end
+  return state.is_loaded, state.state
+end
+
+-- ------------------------------------------------------------------------------------- functions of dozor --
+
+local function current(name)
+  local me = core.self()
+  local self = starting[me] or select(2, core.state_of(me))
+  if getmetatable(self) == Owner then return self end
+  local text = "dozor.%s works only in a durable behaviour, or in a child of supervisor.ensure that is a unit"
+  error(core.make_error("bad_argument", text:format(name), { call = name }), 0)
+end
+
+local function check_alarm_name(name)
+  if type(name) ~= "string" or #name < 1 or #name > 255 then
+    check.fail("name", "a string of 1 to 255 bytes", name)
+  end
+end
+
+local function is_time(ms) return type(ms) == "number" and ms >= 0 and ms < 2 ^ 50 end
+
+--- See `dozor.set_alarm`.
+function M.set_alarm(name, when)
+  check_alarm_name(name)
+  local at
+  if type(when) == "table" then
+    at = check.options("when", when, { "at" }).at
+    if not is_time(at) then check.fail("when.at", "milliseconds since 1970", at) end
+  elseif is_time(when) then
+    at = core.wall_ms() + when
+  else
+    check.fail("when", "a delay in milliseconds, or { at = milliseconds since 1970 }", when)
+  end
+  local self = current "set_alarm"
+  if not self.class.behavior.handle_info then
+    check.fail(
+      ("the behaviour '%s'"):format(self.class.name),
+      "one with handle_info, which gets the alarm",
+      nil
+    )
+  end
+  self.alarms = self.alarms or {}
+  self.alarms[name], self.has_new_alarms = { at = math.ceil(at) }, true
+  if self.is_loaded then arm(self) end
+end
+
+--- See `dozor.cancel_alarm`.
+function M.cancel_alarm(name)
+  check_alarm_name(name)
+  local self = current "cancel_alarm"
+  if not self.alarms or not self.alarms[name] then return false end
+  self.alarms[name], self.has_new_alarms = nil, true
+  return true
+end
+
+--- See `dozor.fencing_token`.
+function M.fencing_token()
+  local self = current "fencing_token"
+  if self.key and not self.token then claim(self) end
+  return self.token or 0
+end
+
+return M

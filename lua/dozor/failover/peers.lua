@@ -1,0 +1,190 @@
+--- peers.lua - what the keepers of a cluster know about each other. Each keeper sends its profile to all the
+--- others whenever it changes.
+
+local core = require "dozor.core"
+local cluster = require "dozor.cluster"
+local keeper = require "dozor.failover.keeper"
+local process = require "dozor.process"
+local tasks = require "dozor.failover.tasks"
+
+local M = {}
+
+local GREETING_MS = 1000
+
+---@class dozor.failover.Share a supervisor, as one node has ensured it
+---@field name string
+---@field kind "units"|"tree"|"named_tree" the unit: each child; the tree; the tree, without a record
+---@field part dozor.Pid the supervisor that runs this node's units
+---@field children table<string, dozor.failover.ChildInfo> the static children, by id
+---@field order string[] their ids
+---@field template? dozor.failover.ChildInfo
+---@field idle_timeout? number
+---@field max_children? integer
+---@field rebalance? boolean
+
+---@class dozor.failover.ChildInfo
+---@field behavior? string
+---@field is_hashed boolean its selector is "hash"
+---@field is_temporary boolean
+
+---@class dozor.failover.Profile
+---@field node string
+---@field pid dozor.Pid its keeper
+---@field serial integer grows with every change
+---@field shares table<string, dozor.failover.Share> by name
+---@field holder? string what it writes into its lease, if its store is shared
+---@field store? string the id of that store
+---@field lease? integer
+---@field is_ready? boolean its lease is valid
+---@field is_draining? boolean it takes no new children
+---@field is_stopping? boolean it takes only children that no other node can take
+---@field is_closed? boolean it starts no more children
+
+--- This node's profile. Call `announce` after changing it.
+---@type dozor.failover.Profile
+M.me = { serial = 0, shares = {} }
+
+--- The other keepers, by node id.
+---@type table<string, dozor.failover.Profile>
+M.others = {}
+
+--- A condition that is signalled when a profile changes, a peer is lost or a lease ends.
+M.changed = {}
+
+--- The kind of every supervisor that some node has ensured, also if that node is gone for now.
+---@type table<string, string>
+M.kinds = {}
+
+local monitors = {} -- monitor -> node id
+
+--- Wakes the tasks that wait for any change.
+function M.notify() tasks.wake(M.changed) end
+
+local function note(profile)
+  for name, share in pairs(profile.shares) do
+    if not M.me.shares[name] or profile == M.me then M.kinds[name] = share.kind end
+  end
+  M.notify()
+end
+
+--- The other keepers in the order of their node ids, whether connected or suspect.
+---@return dozor.failover.Profile[]
+function M.list()
+  local list = {}
+  for _, peer in pairs(M.others) do
+    list[#list + 1] = peer
+  end
+  table.sort(list, function(a, b) return a.node < b.node end)
+  return list
+end
+
+--- Sends an operation to all other keepers, and does not wait.
+function M.broadcast(operation, argument)
+  for _, peer in ipairs(M.list()) do
+    pcall(process.cast, peer.pid, { operation, argument })
+  end
+end
+
+--- Publishes a change of `me`.
+function M.announce()
+  M.me.node, M.me.pid, M.me.serial = core.node(), keeper.pid(), M.me.serial + 1
+  note(M.me)
+  M.broadcast("profile", M.me)
+end
+
+--- Stores a peer's profile. It runs in the keeper's own process, which monitors the peer.
+---@param profile dozor.failover.Profile
+function M.learn(profile)
+  local known = M.others[profile.node]
+  if known and known.pid == profile.pid then
+    if profile.serial <= known.serial then return end
+    profile.monitor = known.monitor
+  else
+    if known then monitors[known.monitor] = nil end
+    profile.monitor = process.monitor(profile.pid)
+    monitors[profile.monitor] = profile.node
+  end
+  M.others[profile.node] = profile
+  note(profile)
+end
+
+--- Handles a monitor's message. Returns true if it was about a peer.
+function M.on_down(ref)
+  local node = monitors[ref]
+  if not node then return false end
+  monitors[ref], M.others[node] = nil, nil
+  M.notify()
+  return true
+end
+
+--- Exchanges profiles with a node. One without a keeper greets this node when it starts one.
+---@param node string
+function M.greet(node)
+  local ok, profile = pcall(process.call, { name = keeper.NAME, node = node }, { "greet", M.me }, "infinity")
+  if ok then keeper.ask("profile", profile) end
+end
+
+--- Greets every node, and waits a moment for their replies.
+function M.greet_all()
+  local nodes = {}
+  for _, node in ipairs(cluster.nodes()) do
+    if node.id ~= core.node() then nodes[#nodes + 1] = node.id end
+  end
+  tasks.each(nodes, M.greet, nil, GREETING_MS)
+end
+
+---@param profile dozor.failover.Profile
+---@return boolean
+function M.is_connected(profile) return profile == M.me or core.is_connected(profile.pid) end
+
+--- The profile of this node or of a peer.
+---@param node string
+---@return dozor.failover.Profile?
+function M.get(node) return node == core.node() and M.me or M.others[node] end
+
+--- The connected node that holds a lease.
+---@param lease integer
+---@return dozor.failover.Profile?
+function M.holder_of(lease)
+  if M.me.lease == lease then return M.me end
+  for _, peer in pairs(M.others) do
+    if peer.lease == lease and M.is_connected(peer) then return peer end
+  end
+end
+
+--- The sorted ids of the connected nodes, this one included, that have ensured the name and pass the test.
+---@param name string
+---@param accepts fun(profile: dozor.failover.Profile, share: dozor.failover.Share): any
+---@return string[]
+function M.nodes_with(name, accepts)
+  local nodes = {}
+  if M.me.shares[name] and accepts(M.me, M.me.shares[name]) then nodes[1] = core.node() end
+  for node, peer in pairs(M.others) do
+    local share = peer.shares[name]
+    if share and share.kind == M.kinds[name] and accepts(peer, share) and M.is_connected(peer) then
+      nodes[#nodes + 1] = node
+    end
+  end
+  if #nodes > 1 then table.sort(nodes) end
+  return nodes
+end
+
+local LOST = { noconnection = true, noproc = true, call_failed = true }
+
+local function call(pid, message)
+  local reply, given = core.call_with(pid, message, "infinity", false, true)
+  if given == nil then return core.result() end
+  return reply
+end
+
+--- Runs an operation in a peer's keeper. Raises the operation's error. Returns nil if the peer is not
+--- connected, or loses its session or its lease before it replies.
+---@param peer dozor.failover.Profile
+---@return any
+function M.ask(peer, operation, argument)
+  local ok, reply = pcall(call, peer.pid, { operation, argument })
+  if not ok and (reply.is_reply or not LOST[reply.code]) then error(reply, 0) end
+  if ok then return reply end
+end
+
+return M

@@ -1,0 +1,318 @@
+--- router.lua - a worker's router: it knows which process each address leads to, and holds messages while an
+--- address has none. A process stays on its worker, so this keeps each sender's messages in order.
+---
+---     resolving --the keeper finds a process--> open --a message comes back, or the lease ends--> closing
+---     open, closing --the process has ended--> draining --the marker comes back--> resolving, or forgotten
+---
+--- Only an open route is in the table that the core reads. The marker follows the same path as the messages,
+--- so when it is back, all messages that no process began to handle are back too, and can be sent again in
+--- their order. A route lasts as long as its process, so a sleeping child costs no memory here.
+
+local core = require "dozor.core"
+local errors = require "dozor.runtime.errors"
+local keeper = require "dozor.failover.keeper"
+local log = require "dozor.log"
+local path = require "dozor.runtime.path"
+local process = require "dozor.process"
+
+local M = {}
+
+local MAX_HELD, MAX_HELD_BYTES, MAX_RESOLVING = 1000000, 256 * 1024 * 1024, 100000
+local STALLED_MS, ROUND_MS = 20, 1000
+local REPORT_EVERY_MS = 5000
+
+local cache, keeper_pid
+local routes, by_pid, by_monitor = {}, {}, {}
+local stalled, is_stall_timer_set = {}, false -- routes that wait for a suspect node or a full link
+local held_count, held_bytes, resolving = 0, 0, 0
+local reported_at, unreported = -math.huge, 0
+
+local function report_drop(address, count, cause)
+  unreported = unreported + count
+  if core.now() - reported_at < REPORT_EVERY_MS then return end
+  local fields = { address = address, dropped = unreported, cause = errors.reason_text(cause) }
+  log.warn("messages to an address are dropped", fields)
+  reported_at, unreported = core.now(), 0
+end
+
+local function count(message, sign)
+  held_count, held_bytes = held_count + sign, held_bytes + sign * #message.bytes
+end
+
+--- Answers the flushes that wait for this route.
+local function settle(route)
+  for _, flush in ipairs(route.flushes or {}) do
+    flush.left = flush.left - 1
+    if flush.left == 0 then process.reply(flush.from, true) end
+  end
+  route.flushes = nil
+end
+
+local function stall(route)
+  stalled[#stalled + 1] = not route.is_stalled and route or nil
+  route.is_stalled = true
+  if not is_stall_timer_set then process.send_after(STALLED_MS, core.self(), { type = "unstall" }) end
+  is_stall_timer_set = true
+end
+
+--- Keeps the callers that still wait. With an outcome, fails those whose timeout is over before its pause.
+local function sift_callers(route, outcome)
+  local callers = {}
+  for _, caller in ipairs(route.callers or {}) do
+    if outcome and caller.deadline <= route.retry_at then
+      local name, id = path.parse_address(route.address)
+      local text = ("%s does not run: %s"):format(path.join(name, id), errors.reason_text(outcome.cause))
+      local err = { code = "child_start_failed", message = text, cause = outcome.cause }
+      err.supervisor_id, err.child_id = name, id
+      core.reply_error(caller.from, err)
+    elseif core.awaits(caller.from) then
+      callers[#callers + 1] = caller
+    end
+  end
+  route.callers = callers[1] and callers or nil
+end
+
+local function set_state(route, state)
+  resolving = resolving + (state == "resolving" and 1 or 0) - (route.state == "resolving" and 1 or 0)
+  route.state, cache[route.address] = state, nil
+end
+
+--- Asks the keeper for the route, or forgets the route if nothing waits for it.
+local function resolve(route)
+  route.paused = nil
+  sift_callers(route)
+  if not route.held and not route.callers then
+    set_state(route, nil)
+    routes[route.address] = nil
+    return settle(route)
+  end
+  set_state(route, "resolving")
+  local name, id = path.parse_address(route.address)
+  process.cast(
+    keeper_pid,
+    { "route", { address = route.address, name = name, id = id, router = core.self() } }
+  )
+end
+
+--- Sends what an open route holds, and then lets its callers go on.
+local function deliver(route)
+  local held = route.held
+  while held and held[held.first] do
+    local message = held[held.first]
+    if not core.post(route.pid, message.is_cast, message.bytes) then return stall(route) end
+    held[held.first], held.first = nil, held.first + 1
+    count(message, -1)
+  end
+  route.held = nil
+  if route.callers and not core.is_connected(route.pid) then return stall(route) end
+  local callers = route.callers
+  route.callers, cache[route.address] = nil, route.pid
+  settle(route)
+  for _, caller in ipairs(callers or {}) do
+    process.reply(caller.from, route.pid)
+  end
+end
+
+local function hold(route, message)
+  local held = route.held or { first = 1, last = 0 }
+  route.held, held.last = held, held.last + 1
+  held[held.last] = message
+end
+
+--- The route's process will return nothing more. Messages that came back are older than those that are held.
+local function detach(route)
+  if route.monitor then process.demonitor(route.monitor) end
+  by_pid[route.pid], by_monitor[route.monitor or false] = nil, nil
+  local returned, held = route.returned, route.held
+  route.pid, route.monitor, route.returned, route.lease = nil, nil, nil, nil
+  if returned then
+    table.sort(returned, function(a, b) return a.number < b.number end)
+    returned.first, returned.last, route.held = 1, #returned, returned
+    for i = held and held.first or 1, held and held.last or 0 do
+      hold(route, held[i])
+    end
+  end
+  resolve(route)
+end
+
+local function close(route)
+  if route.state == "open" then set_state(route, "closing") end
+end
+
+local function send_marker(route)
+  route.has_marker = core.post_marker(route.pid, route.worker)
+  if not route.has_marker then stall(route) end
+end
+
+--- The route of an address, or nil and an error.
+local function route_of(address)
+  if routes[address] then return routes[address] end
+  if not path.parse_address(address) then
+    return nil, { code = "bad_argument", message = "dest must be an address that dozor.address has made" }
+  end
+  if resolving >= MAX_RESOLVING then
+    return nil, { code = "overloaded", message = "too many addresses are waiting for their processes" }
+  end
+  routes[address] = { address = address }
+  return routes[address]
+end
+
+local function advance(route)
+  if not route.state then return resolve(route) end
+  if route.state ~= "open" then return end
+  cache[route.address] = nil
+  if not route.is_stalled then deliver(route) end
+end
+
+-- ----------------------------------------------------------------------------------------------- messages --
+
+local handlers = {}
+
+local function on_forward(message)
+  if held_count >= MAX_HELD or held_bytes >= MAX_HELD_BYTES then
+    return report_drop(message.address, 1, "too many messages are waiting for their addresses")
+  end
+  local route, err = route_of(message.address)
+  if not route then return report_drop(message.address, 1, err) end
+  count(message, 1)
+  hold(route, message)
+  advance(route)
+end
+
+local function on_flush(lease, from)
+  local flush = { from = from, left = 0 }
+  for _, route in pairs(routes) do
+    if route.lease == lease then close(route) end
+    if route.lease == lease or lease == true and (route.held or route.returned) then
+      route.flushes = route.flushes or {}
+      route.flushes[#route.flushes + 1], flush.left = flush, flush.left + 1
+    end
+  end
+  if flush.left == 0 then process.reply(from, true) end
+end
+
+function handlers.call(call)
+  local question = call.message
+  if question.flush then return on_flush(question.flush, call.from) end
+  local route, err = route_of(question.address)
+  if not route then return core.reply_error(call.from, err) end
+  if question.gone and question.gone == route.pid then close(route) end
+  route.callers = route.callers or {}
+  route.callers[#route.callers + 1] = { from = call.from, deadline = question.deadline }
+  if route.paused and question.deadline <= route.retry_at then sift_callers(route, route.paused) end
+  advance(route)
+end
+
+local function on_failure(route, err)
+  local held, callers = route.held, route.callers
+  route.held, route.callers = nil, nil
+  for i = held and held.first or 1, held and held.last or 0 do
+    count(held[i], -1)
+  end
+  if held then report_drop(route.address, held.last - held.first + 1, err) end
+  err = type(err) == "table" and err or { code = "error", message = tostring(err) }
+  err.is_reply = nil
+  for _, caller in ipairs(callers or {}) do
+    core.reply_error(caller.from, err)
+  end
+  resolve(route)
+end
+
+function handlers.route(outcome)
+  local route = routes[outcome.address]
+  if outcome.error then return on_failure(route, outcome.error) end
+  if outcome.pid then
+    route.pid, route.worker, route.lease = outcome.pid, outcome.worker, outcome.lease
+    route.monitor = process.monitor(route.pid)
+    by_pid[route.pid], by_monitor[route.monitor] = route, route
+    set_state(route, "open")
+    return deliver(route)
+  end
+  if not outcome.cause then return resolve(route) end
+  route.paused, route.retry_at = outcome, core.now() + math.max(outcome.retry_in_ms or 0, 0)
+  if (outcome.retry_in_ms or 0) <= 0 then route.retry_at = core.now() + ROUND_MS end
+  sift_callers(route, outcome)
+  local pause_ms = math.min(outcome.retry_in_ms or 0, ROUND_MS)
+  process.send_after(pause_ms, core.self(), { type = "resume", address = route.address })
+end
+
+function handlers.resume(timer) resolve(routes[timer.address]) end
+
+function handlers.returned(message)
+  local route = by_pid[message.pid]
+  if not route then return message.number > 0 and report_drop(message.pid, 1, "its node was lost") end
+  if message.number == 0 then return route.state == "draining" and detach(route) end
+  close(route)
+  count(message, 1)
+  route.returned = route.returned or {}
+  route.returned[#route.returned + 1] = message
+end
+
+function handlers.down(message)
+  local route = by_monitor[message.ref]
+  if not route then return end
+  by_monitor[message.ref], route.monitor = nil, nil
+  if message.reason == "noconnection" then return detach(route) end
+  set_state(route, "draining")
+  send_marker(route)
+end
+
+local function attached(accepts)
+  local list = {}
+  for _, route in pairs(by_pid) do
+    if accepts(route) then list[#list + 1] = route end
+  end
+  table.sort(list, function(a, b) return a.address < b.address end)
+  return list
+end
+
+--- A holder that is connected is about to end its units, and returns their messages. Any other is given up.
+function handlers.lease_ended(message)
+  local has_abandoned = false
+  for _, route in ipairs(attached(function(route) return route.lease == message.lease end)) do
+    if core.is_connected(route.pid) then
+      close(route)
+    else
+      if not has_abandoned then core.abandon_calls(route.pid) end
+      has_abandoned = true
+      detach(route)
+    end
+  end
+end
+
+function handlers.node_down(message)
+  local function awaits_marker(route)
+    return route.state == "draining" and core.node_of(route.pid) == message.node
+  end
+  for _, route in ipairs(attached(awaits_marker)) do
+    detach(route)
+  end
+end
+
+function handlers.unstall()
+  local list = stalled
+  stalled, is_stall_timer_set = {}, false
+  for _, route in ipairs(list) do
+    route.is_stalled = false
+    if route.state == "open" then
+      sift_callers(route)
+      deliver(route)
+    elseif route.state == "draining" and not route.has_marker then
+      send_marker(route)
+    end
+  end
+end
+
+--- The body of the router's process.
+function M.run()
+  keeper_pid = keeper.pid()
+  process.cast(keeper_pid, { "add_router", core.self() })
+  cache, routes, by_pid, by_monitor = core.routes(), {}, {}, {}
+  stalled, is_stall_timer_set, held_count, held_bytes, resolving = {}, false, 0, 0, 0
+  while true do
+    local message = process.receive();
+    (handlers[message.type] or on_forward)(message)
+  end
+end
+
+return M

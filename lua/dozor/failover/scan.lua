@@ -1,0 +1,167 @@
+--- scan.lua - starts the units that should run and that no node holds: those that are always on, and those
+--- with an alarm that is due. Every node with a lease looks for them each second and whenever a lease ends,
+--- and starts those whose directory node it is.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local directory = require "dozor.failover.directory"
+local errors = require "dozor.runtime.errors"
+local log = require "dozor.log"
+local operations = require "dozor.store.operations"
+local path = require "dozor.runtime.path"
+local peers = require "dozor.failover.peers"
+local tasks = require "dozor.failover.tasks"
+local tenure = require "dozor.failover.tenure"
+local units = require "dozor.failover.units"
+
+local M = {}
+
+local EVERY_MS = 1000
+local HORIZON_MS = 600000 -- a node that has the store to itself looks this far ahead
+local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
+local PRUNE_EVERY_MS, KEEP_IDS_MS = 60000, 24 * 3600 * 1000
+local me = peers.me
+
+local due = {} -- a condition: scan now
+local is_due, is_started = false, false
+local starting = {} -- keys whose start is under way
+local failures = {} -- key -> { pause_ms, retry_at, cause }
+
+local function is_ready(profile) return profile.is_ready and not profile.is_closed end
+
+--- The request for the unit with this key; nil if the key is not a unit's.
+local function want_of(key)
+  local ids = path.split(key)
+  local kind = peers.kinds[ids[1]]
+  if kind == "units" and #ids == 2 or kind == "tree" and #ids == 1 then
+    return { name = ids[1], id = ids[2] or false }
+  end
+end
+
+local function note_failure(key, cause)
+  local before = failures[key]
+  local pause_ms = before and math.min(2 * before.pause_ms, LONGEST_PAUSE_MS) or FIRST_PAUSE_MS
+  failures[key] = { pause_ms = pause_ms, retry_at = core.now() + pause_ms, cause = cause }
+  if before then return end
+  local text = errors.reason_text(cause)
+  log.error("a child cannot be started; it is tried again with backoff", { child = key, cause = text })
+end
+
+local function start(key, want)
+  local ok, outcome = pcall(directory.locate, "start", want)
+  if not ok and outcome.code == "child_not_found" then
+    want.change = "abandon"
+    ok, outcome = pcall(directory.locate, "change", want)
+    if ok and outcome.is_done then
+      log.warn("no spec has this child any more: it is not started, and its state is kept", { child = key })
+    end
+  end
+  starting[key] = nil
+  if not ok or outcome.retry_in_ms then
+    if me.shares[want.name] and not me.is_closed then note_failure(key, ok and outcome.cause or outcome) end
+  else
+    failures[key] = nil
+  end
+end
+
+--- Calls `visit(key, mark)` for each record that is due at that time.
+local function each_due(time, visit)
+  local after = ""
+  repeat
+    local rows = client.ask("due", time, after)
+    for _, row in ipairs(rows) do
+      visit(row.key, row.mark)
+      after = row.key
+    end
+  until #rows < operations.PAGE
+end
+
+local function scan()
+  local directories, still_failing = {}, {}
+  each_due(core.wall_ms(), function(key)
+    local want = want_of(key)
+    if not want or not me.shares[want.name] then return end
+    directories[want.name] = directories[want.name] or peers.nodes_with(want.name, is_ready)
+    if core.rendezvous(want.id or want.name, directories[want.name]) ~= core.node() then return end
+    still_failing[key] = true
+    if starting[key] or failures[key] and failures[key].retry_at > core.now() then return end
+    starting[key] = true
+    tasks.start(start, key, want)
+  end)
+  for key in pairs(failures) do
+    if not still_failing[key] and not starting[key] then failures[key] = nil end
+  end
+end
+
+local function prune()
+  for _, peer in pairs(peers.others) do
+    if peer.store == me.store and peer.is_ready and peer.node < core.node() then return end
+  end
+  repeat
+  until client.ask("prune", core.wall_ms() - KEEP_IDS_MS) == 0
+end
+
+--- Without other nodes, a record can become due only after this node has released it.
+local function pause()
+  local released = units.released
+  local is_idle = tenure.is_alone() and #client.ask("due", core.wall_ms() + HORIZON_MS, "") == 0
+  if is_idle and not is_due and released == units.released then
+    tasks.wait(units.on_release, HORIZON_MS - EVERY_MS)
+  end
+  if not is_due then tasks.wait(due, EVERY_MS) end
+end
+
+local function run()
+  local prune_at = core.now() + PRUNE_EVERY_MS
+  while true do
+    while not is_ready(me) do
+      tasks.wait(peers.changed)
+    end
+    is_due = false
+    if next(me.shares) then scan() end
+    if core.now() >= prune_at then
+      prune_at = core.now() + PRUNE_EVERY_MS
+      tasks.start(prune)
+    end
+    pause()
+  end
+end
+
+--- Scans now, and goes on scanning. Failed starts are tried again at once, because the nodes have changed.
+function M.wake()
+  is_due = true
+  for _, failure in pairs(failures) do
+    failure.retry_at = 0
+  end
+  tasks.wake(due)
+  tasks.wake(units.on_release)
+  if not is_started then tasks.start(run) end
+  is_started = true
+end
+
+--- The always-on units that no node holds, by supervisor: how many, and the first few with the cause of their
+--- last failed start if this node knows it. Waits for the store.
+---@return table<string, { count: integer, first: { path: string, cause: any }[] }>
+function M.missing()
+  local missing = {}
+  each_due(0, function(key, mark)
+    local want = mark == "always" and want_of(key)
+    if not want then return end
+    local entry = missing[want.name] or { count = 0, first = {} }
+    missing[want.name], entry.count = entry, entry.count + 1
+    if entry.count <= 20 then
+      entry.first[entry.count] = { path = key, cause = (failures[key] or {}).cause }
+    end
+  end)
+  return missing
+end
+
+--- Why the last start of this unit by the scan failed.
+---@param key string
+---@return { cause: any, retry_in_ms: number }?
+function M.failure(key)
+  local failure = failures[key]
+  return failure and { cause = failure.cause, retry_in_ms = math.max(0, failure.retry_at - core.now()) }
+end
+
+return M

@@ -1,0 +1,305 @@
+--- service.lua - the keeper's process, and the operations that it takes from this node and from other
+--- keepers. A message is { operation, argument }. Immediate operations run in the keeper's own process and
+--- never wait. The others run in a task each.
+
+local core = require "dozor.core"
+local claims = require "dozor.failover.claims"
+local client = require "dozor.store.client"
+local cluster = require "dozor.cluster"
+local directory = require "dozor.failover.directory"
+local events = require "dozor.events"
+local log = require "dozor.log"
+local mover = require "dozor.failover.mover"
+local peers = require "dozor.failover.peers"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+local scan = require "dozor.failover.scan"
+local shares = require "dozor.failover.shares"
+local tasks = require "dozor.failover.tasks"
+local tenure = require "dozor.failover.tenure"
+local units = require "dozor.failover.units"
+
+local M = {}
+
+local REQUEST_MS = 15000
+local FLUSH_MS = 3000
+local me = peers.me
+
+local immediate, waiting = {}, {}
+local has_greeted, greeted = false, {}
+
+local function await_greeting()
+  while not has_greeted do
+    tasks.wait(greeted)
+  end
+end
+
+-- ------------------------------------------------------------------------------------------------ routers --
+
+local routers = {} -- pids
+
+function immediate.add_router(pid) routers[#routers + 1] = pid end
+
+local function tell_routers(message)
+  for i = #routers, 1, -1 do
+    if not core.alive_local(routers[i]) then table.remove(routers, i) end
+  end
+  for _, router in ipairs(routers) do
+    process.send(router, message)
+  end
+end
+
+--- Waits until this node's routers have delivered the messages that they hold. With a lease: until every
+--- message that they sent to that lease's units was handled or has come back.
+function waiting.flush(lease)
+  tasks.each(routers, function(router) pcall(process.call, router, { flush = lease or true }, FLUSH_MS) end)
+end
+
+--- A router's request for a route. The router gets the outcome, or { error = }.
+function waiting.route(route)
+  await_greeting()
+  local ok, outcome =
+    pcall(directory.locate, "start", { name = route.name, id = route.id, origin = core.node() })
+  if not ok then outcome = { error = outcome } end
+  outcome.type, outcome.address = "route", route.address
+  process.send(route.router, outcome)
+end
+
+-- -------------------------------------------------------------------------------------------------- peers --
+
+function immediate.profile(profile)
+  local before = peers.others[profile.node]
+  peers.learn(profile)
+  tenure.retry()
+  local has_news = not before or before.is_ready ~= profile.is_ready or before.is_closed ~= profile.is_closed
+  if has_news and me.lease then scan.wake() end
+end
+
+function immediate.greet(profile)
+  immediate.profile(profile)
+  return me
+end
+
+immediate.lease_ended = tenure.on_ended
+
+function immediate.forget_share(name) peers.kinds[name] = me.shares[name] and peers.kinds[name] end
+
+function immediate.refusal(want) return { cause = units.refusal(want) } end
+
+waiting.start, waiting.change, waiting.restart = units.start, units.change, mover.restart
+waiting.await_release, waiting.stop_share = claims.await_release, shares.stop
+
+function waiting.locate(job) return directory.locate(job[1], job[2]) end
+
+function waiting.supersede(older) request.ask(core.system(), request.SUPERSEDE, older) end
+
+-- ------------------------------------------------------------------------------------------------- owners --
+
+immediate.watch_owner, immediate.watch_part = claims.watch, shares.watch
+
+---@class dozor.failover.Grant a record that its process may now use
+---@field lease integer
+---@field token integer
+---@field version integer
+---@field value string|false
+---@field alarms string|false
+---@field idle_ms? number the unit sleeps after so long without a message
+
+--- Gives a process its record. Raises `store_unavailable` and `owned_elsewhere`.
+function waiting.grant(claim)
+  if claim.is_unit then return units.grant(claim.key) end
+  await_greeting()
+  scan.wake()
+  return claims.grant(claim)
+end
+
+--- A record's value, without claiming it.
+function waiting.peek(key)
+  local record = client.try("read", key)
+  return record and record.value
+end
+
+local function erase(key)
+  claims.edit(key, function(lease, token) client.ask("erase", key, lease, token) end)
+end
+
+--- Deletes the record at a path, unless that is a unit's, and the records below it. Their processes have
+--- ended.
+function waiting.erase(job)
+  await_greeting()
+  local keys, after = { not job.is_unit and job.path or nil }, job.path .. "/"
+  repeat
+    local rows = client.ask("list", after, job.path .. "0") -- "0" follows "/"
+    for _, row in ipairs(rows) do
+      keys[#keys + 1], after = row.key, row.key
+    end
+  until #rows == 0
+  local failure
+  tasks.each(keys, function(key)
+    local ok, err = pcall(erase, key)
+    failure = failure or not ok and err
+  end, 1000)
+  if failure then error(failure, 0) end
+end
+
+-- -------------------------------------------------------------------------------------------- supervisors --
+
+function waiting.ensure(share)
+  await_greeting()
+  return shares.ensure(share)
+end
+
+function immediate.is_ensured(name) return me.shares[name] ~= nil end
+
+function waiting.describe(name)
+  await_greeting()
+  return shares.describe(name)
+end
+
+waiting.stop = shares.stop_everywhere
+
+--- A supervisor function's request for a unit: { operation, want }.
+function waiting.unit(job)
+  job[2].origin = core.node()
+  return directory.insist(job[1], job[2], REQUEST_MS)
+end
+
+function waiting.whereis(want)
+  await_greeting()
+  want.only_if_running = true
+  return directory.locate("start", want).pid
+end
+
+-- ---------------------------------------------------------------------------------------------- operators --
+
+--- With true, this node takes no new units, and moves those that can run elsewhere.
+function waiting.drain(is_on)
+  me.is_draining = is_on or nil
+  peers.announce()
+  return is_on and mover.drain() or {}
+end
+
+waiting.rebalance, waiting.missing = mover.rebalance, scan.missing
+immediate.failure = scan.failure
+
+--- This node's lease, and its share of each supervisor.
+function immediate.status()
+  local status = { lease = tenure.status(), shares = {} }
+  for name, share in pairs(me.shares) do
+    status.shares[name] = { kind = share.kind, part = share.part, units = units.count(name) }
+  end
+  return status
+end
+
+-- ----------------------------------------------------------------------------------------------- shutdown --
+
+--- Runs `fn` at a stage of the host's shutdown, which waits for it. See core/host/shutdown.h.
+local function at_shutdown(stage, fn)
+  tasks.start(function()
+    if not pcall(request.ask, core.system(), request.ON_SHUTDOWN, stage) then return end
+    process.receive()
+    fn()
+  end)
+end
+
+local function announce_stopping()
+  me.is_stopping = true
+  peers.announce()
+end
+
+local function evacuate()
+  local level = next(peers.others) and log.info or log.debug
+  waiting.flush()
+  me.is_stopping, me.is_closed = true, true
+  peers.announce()
+  local count, began = #units.list(), core.now()
+  local moves = mover.evacuate()
+  if count > 0 then
+    level("shutdown: units have ended", { ended = count, moved = #moves, ms = core.now() - began })
+  end
+  waiting.flush()
+  if me.lease then
+    tasks.each(peers.list(), function(peer) peers.ask(peer, "flush", me.lease) end, nil, FLUSH_MS)
+    level "shutdown: no more messages are under way to this node"
+  end
+end
+
+--- Durable children of another node's supervisor end later. The agent then ends the lease.
+local function end_lease()
+  waiting.flush()
+  if not claims.are_in_use() then tenure.stop() end
+end
+
+-- ------------------------------------------------------------------------------------------------ process --
+
+function tenure.hooks.fence()
+  tasks.each({ units.fence, claims.fence }, function(fence) fence() end)
+end
+
+function tenure.hooks.ended(lease, node)
+  local peer = peers.others[node]
+  if peer and peer.lease == lease then core.abandon_calls(peer.pid) end
+  directory.note_lost(lease, node)
+  tell_routers { type = "lease_ended", lease = lease }
+  scan.wake()
+  tasks.start(claims.retry_pending)
+end
+
+local function on_node_event(event)
+  if event.type == "node_up" then return tasks.start(peers.greet, event.node_id) end
+  tell_routers { type = "node_down", node = event.node_id }
+  tenure.watch()
+end
+
+local function serve(operation, argument, from)
+  local ok, result = pcall(operation, argument)
+  if from and ok then
+    process.reply(from, result)
+  elseif from then
+    result = type(result) == "table" and result or { code = "error", message = tostring(result) }
+    result.is_reply = true
+    core.reply_error(from, result)
+  elseif not ok then
+    log.error("a failover operation failed", { cause = tostring(result) })
+  end
+end
+
+local function dispatch(message, from)
+  local name, argument = message[1], message[2]
+  if waiting[name] then return tasks.start(serve, waiting[name], argument, from) end
+  serve(immediate[name] or function() error("unknown operation " .. tostring(name), 0) end, argument, from)
+end
+
+local function start()
+  me.is_draining = (cluster.node(core.node()) or {}).status == "draining" and not core.is_stopping() or nil
+  peers.announce()
+  events.on_event(on_node_event, { types = { "node_up", "node_down" } })
+  at_shutdown(nil, announce_stopping)
+  at_shutdown("units", evacuate)
+  at_shutdown("last", end_lease)
+  tasks.start(function()
+    peers.greet_all()
+    has_greeted = true
+    tasks.wake(greeted)
+  end)
+end
+
+--- The body of the keeper's process.
+function M.run()
+  start()
+  while true do
+    local message = process.receive()
+    local kind = message.type
+    if kind == "call" then
+      dispatch(message.message, message.from)
+    elseif kind == "unit" then
+      units.on_report(message)
+    elseif kind == "down" then
+      local _ = claims.on_down(message.ref) or peers.on_down(message.ref) or shares.on_down(message.ref)
+    else
+      dispatch(message)
+    end
+  end
+end
+
+return M

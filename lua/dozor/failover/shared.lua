@@ -1,0 +1,221 @@
+--- shared.lua - the functions of `dozor.supervisor` for a supervisor that nodes share by `supervisor.ensure`.
+--- They run in the caller. Queries ask every part and merge the replies; changes go through the keeper.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local keeper = require "dozor.failover.keeper"
+local path = require "dozor.runtime.path"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+
+local M = {}
+
+-- ------------------------------------------------------------------------------------------------- ensure --
+
+local function child_info(spec, child)
+  local behavior = type(child.behavior) == "string" and child.behavior or nil
+  local selector = child.node_selector or spec.node_selector or "hash"
+  return { behavior = behavior, is_hashed = selector == "hash", is_temporary = child.restart == "temporary" }
+end
+
+local function kind_of(spec)
+  if not client.shared() and not core.node():find "^local@" then return "named_tree" end
+  local strategy = spec.strategy or "one_for_one"
+  local is_independent = strategy == "one_for_one" or strategy == "simple_one_for_one"
+  return is_independent and (spec.auto_shutdown or "never") == "never" and "units" or "tree"
+end
+
+local function share_of(spec, name, kind, part)
+  local share = { name = name, kind = kind, part = part, children = {}, order = {} }
+  for i, child in ipairs(spec.children or {}) do
+    share.order[i], share.children[child.id] = child.id, child_info(spec, child)
+  end
+  share.template = spec.child_template and child_info(spec, spec.child_template)
+  share.idle_timeout = spec.idle_timeout ~= "infinity"
+      and spec.idle_timeout ~= math.huge
+      and spec.idle_timeout
+    or nil
+  share.max_children, share.rebalance = spec.max_children, spec.rebalance
+  return share
+end
+
+local function invalid(field, text)
+  error(core.make_error("invalid_spec", field .. ": " .. text, { field = field }), 0)
+end
+
+--- See `supervisor.ensure`.
+---@param spec table prepared by runtime/spec.lua
+---@return string name
+function M.ensure(spec)
+  local name = spec.name or spec.global
+  if name == nil then
+    invalid("name", "supervisor.ensure needs a name, by which the nodes share the supervisor")
+  end
+  local keeper_pid = keeper.pid()
+  if keeper.ask("is_ensured", name) then return name end
+  local kind = kind_of(spec)
+  core.spawn_part(spec, keeper_pid, kind == "units" and "units" or "tree")
+  local part = core.result()
+  local ok, is_new = pcall(keeper.ask, "ensure", share_of(spec, name, kind, part))
+  if not ok or not is_new then process.stop(part, "normal", "infinity") end
+  if not ok then error(is_new, 0) end
+  return name
+end
+
+-- ------------------------------------------------------------------------------------------------ queries --
+
+---@class dozor.failover.Shared
+---@field name string
+---@field kind string
+---@field parts dozor.Pid[]
+---@field has_template boolean
+
+--- The shared supervisor of that name; nil if no connected node has ensured it.
+---@param name any
+---@return dozor.failover.Shared?
+function M.find(name)
+  if type(name) ~= "string" or name:byte() == 60 then return nil end
+  if not keeper.runs() and core.node():find "^local@" then return nil end
+  local shared = keeper.ask("describe", name)
+  if shared then shared.name = name end
+  return shared
+end
+
+local GONE = { noproc = true, noconnection = true, call_failed = true }
+
+--- The replies of the parts that are still there.
+local function ask_parts(shared, ask)
+  local replies = {}
+  for _, part in ipairs(shared.parts) do
+    local ok, reply = pcall(ask, part)
+    if not ok and not GONE[reply.code] and reply.code ~= "supervisor_not_found" then error(reply, 0) end
+    if ok then replies[#replies + 1] = reply end
+  end
+  return replies
+end
+
+local function ask_each(shared, code, value)
+  return ask_parts(shared, function(part) return request.ask(part, code, value) end)
+end
+
+--- The children of all parts by id, because units have no start order.
+---@param children_of fun(part: dozor.Pid): dozor.ChildRecord[]
+---@return dozor.ChildRecord[]
+function M.children(shared, children_of)
+  local all = {}
+  for _, children in ipairs(ask_parts(shared, children_of)) do
+    for _, child in ipairs(children) do
+      all[#all + 1] = child
+    end
+  end
+  table.sort(all, function(a, b) return a.id < b.id end)
+  return all
+end
+
+---@return dozor.ChildRecord?
+function M.child(shared, id) return ask_each(shared, request.CHILD, id)[1] end
+
+local function add(total, numbers)
+  for key, value in pairs(numbers) do
+    total[key] = (total[key] or 0) + value
+  end
+  return total
+end
+
+function M.count_children(shared)
+  local total = { specs = 0, active = 0, supervisors = 0, workers = 0 }
+  for _, counts in ipairs(ask_each(shared, request.COUNT_CHILDREN)) do
+    add(total, counts)
+  end
+  return total
+end
+
+--- The statistics of several parts as one supervisor's.
+---@param all dozor.SupervisorStats[]
+---@return dozor.SupervisorStats?
+function M.merge_stats(all)
+  local total = all[1]
+  for i = 2, #all do
+    local stats = all[i]
+    for _, field in ipairs { "child_count", "total_restarts", "node_failure_restarts" } do
+      total[field] = total[field] + stats[field]
+    end
+    add(total.children_by_node, stats.children_by_node)
+    add(total.children_by_status, stats.children_by_status)
+    total.started_at = math.min(total.started_at, stats.started_at)
+    total.uptime_ms = math.max(total.uptime_ms, stats.uptime_ms)
+  end
+  return total
+end
+
+function M.stats(shared) return M.merge_stats(ask_each(shared, request.STATS)) end
+
+-- ------------------------------------------------------------------------------------------------ changes --
+
+local function on_unit(operation, shared, id, want)
+  want.name, want.id = shared.name, id
+  return keeper.ask("unit", { operation, want })
+end
+
+--- Starts a child that is always on, unless it runs.
+---@param with? any[]|dozor.ChildSpec
+---@return dozor.Pid pid
+---@return boolean created
+function M.ensure_child(shared, id, with)
+  local is_saved, err = pcall(core.pack, with, "child")
+  if not is_saved then
+    local field = tostring(err.path):gsub("^child%.?", "")
+    invalid(
+      field,
+      "a child of a shared supervisor is saved and may start on any node, so it cannot contain "
+        .. "functions or behaviour tables; give a behaviour's name"
+    )
+  end
+  local ok, outcome = pcall(on_unit, "start", shared, id, { always_on = true, with = with })
+  if ok then return outcome.pid, outcome.created == true end
+  if outcome.code ~= "noproc" then error(outcome, 0) end
+  local fields = { supervisor_id = shared.name, child_id = id, cause = "stopped by a person" }
+  error(core.make_error("child_start_failed", outcome.message, fields), 0)
+end
+
+---@return dozor.Pid pid
+---@return string id
+function M.start_child(shared, child)
+  if not shared.has_template and type(child.id) ~= "string" then
+    invalid("id", "a child spec needs an id, a string")
+  end
+  local id = shared.has_template and ("child_%.0f"):format(core.random_id()) or child.id
+  local pid, created = M.ensure_child(shared, id, child)
+  if created then return pid, id end
+  local fields = { supervisor_id = shared.name, child_id = id, pid = pid }
+  error(core.make_error("duplicate_child", ("%s has a child %s already"):format(shared.name, id), fields), 0)
+end
+
+---@param change "terminate"|"stop"|"forget"
+function M.change_child(shared, id, change)
+  on_unit("change", shared, id, { change = change })
+  if change == "forget" then
+    keeper.ask("erase", { path = path.join(path.escape(shared.name), id), is_unit = true })
+  end
+end
+
+---@param id string|false false: the whole tree
+---@param node? string
+---@return dozor.Pid
+function M.restart_child(shared, id, node)
+  return on_unit("restart", shared, id, { by_hand = true, to = node }).pid
+end
+
+--- Deletes the records at and below the path of a child that is not a unit. Its processes have ended.
+---@param node string the node whose store has them, unless the store is shared
+function M.erase(child_path, node)
+  if client.shared() or node == core.node() then
+    if client.may_exist() then keeper.ask("erase", { path = child_path }) end
+  else
+    process.call(keeper.pid(node), { "erase", { path = child_path } }, "infinity")
+  end
+end
+
+function M.stop(shared) keeper.ask("stop", shared.name) end
+
+return M

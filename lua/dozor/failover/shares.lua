@@ -1,0 +1,228 @@
+--- shares.lua - the supervisors that this node has ensured, from `supervisor.ensure` to `supervisor.stop`.
+
+local core = require "dozor.core"
+local directory = require "dozor.failover.directory"
+local errors = require "dozor.runtime.errors"
+local log = require "dozor.log"
+local mover = require "dozor.failover.mover"
+local peers = require "dozor.failover.peers"
+local process = require "dozor.process"
+local scan = require "dozor.failover.scan"
+local tasks = require "dozor.failover.tasks"
+local tenure = require "dozor.failover.tenure"
+local units = require "dozor.failover.units"
+
+local M = {}
+
+local ENSURE_MS = 10000
+local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
+local me = peers.me
+
+local by_monitor = {}
+local has_warned = false
+
+local function withdraw(share)
+  if me.shares[share.name] ~= share then return end
+  me.shares[share.name] = nil
+  if #peers.nodes_with(share.name, function() return true end) == 0 then peers.kinds[share.name] = nil end
+  peers.announce()
+end
+
+--- Stops this node's part of a supervisor, and waits until its records are released. Their marks stay.
+---@param name string
+function M.stop(name)
+  local share = me.shares[name]
+  if share then
+    withdraw(share)
+    process.stop(share.part, "normal", "infinity")
+    units.on_part_down(share)
+    tasks.each(units.list(name), function(unit)
+      while unit.share == share and not unit.is_gone do
+        tasks.wait(unit.changed)
+      end
+    end)
+  end
+  peers.kinds[name] = me.shares[name] and peers.kinds[name]
+end
+
+--- Stops a supervisor on all connected nodes.
+function M.stop_everywhere(name)
+  local function stop_on(profile)
+    if profile == me then return M.stop(name) end
+    peers.ask(profile, "stop_share", name)
+  end
+  local profiles = peers.list()
+  profiles[#profiles + 1] = me
+  tasks.each(profiles, stop_on)
+  peers.kinds[name] = me.shares[name] and peers.kinds[name]
+  peers.broadcast("forget_share", name)
+end
+
+--- Monitors a part. It runs in the keeper's own process.
+function M.watch(name)
+  local share = me.shares[name]
+  if share then by_monitor[process.monitor(share.part)] = share end
+end
+
+--- Handles a monitor's message. Returns true if it was about a part.
+function M.on_down(ref)
+  local share = by_monitor[ref]
+  if not share then return false end
+  by_monitor[ref] = nil
+  withdraw(share)
+  units.on_part_down(share)
+  return true
+end
+
+--- Asks for a unit until it runs or has failed once. Returns the error of that failure. From then on the
+--- record's mark has the unit started again.
+local function start_once(share, id, on_pause)
+  while me.shares[share.name] == share and not me.is_closed do
+    local ok, outcome = pcall(directory.locate, "start", { name = share.name, id = id })
+    if not ok then return outcome.code ~= "noproc" and outcome or nil end
+    if outcome.pid then return end
+    if outcome.retry_in_ms then
+      on_pause(outcome.cause)
+      tasks.wait(peers.changed, outcome.retry_in_ms)
+    end
+  end
+end
+
+--- Without a shared store, whoever has a tree's cluster-wide name holds it. Every node watches that name.
+local function keep_named_tree(share)
+  local pause_ms = FIRST_PAUSE_MS
+  while me.shares[share.name] == share and not me.is_closed do
+    local holder = core.whereis_dest(share.name)
+    if holder then
+      pause_ms = FIRST_PAUSE_MS
+      process.monitor(holder)
+      local reason = process.receive().reason
+      if (reason == "normal" or reason == "shutdown") and not core.is_stopping() then
+        return M.stop(share.name)
+      end
+      if reason == "noconnection" then tasks.wait(peers.changed, 1) end -- the keeper learns of the loss
+    else
+      local failure = start_once(share, false, function() end)
+      if failure and not core.whereis_dest(share.name) then
+        log.error("a supervisor does not start", { supervisor = share.name, cause = tostring(failure) })
+        tasks.wait({}, pause_ms)
+        pause_ms = math.min(2 * pause_ms, LONGEST_PAUSE_MS)
+      elseif not core.whereis_dest(share.name) then
+        tasks.wait(peers.changed, 10) -- its name is on the way here
+      end
+    end
+  end
+end
+
+local function name_taken(name, text)
+  error({ code = "name_taken", name = name, message = ("the name %s is taken: %s"):format(name, text) }, 0)
+end
+
+local KINDS = {
+  units = "with each child as a unit",
+  tree = "as one tree in a shared store",
+  named_tree = "as one tree without a shared store",
+}
+
+local function check_name(share)
+  local is_shared = false
+  for _, peer in ipairs(peers.list()) do
+    local theirs = peers.is_connected(peer) and peer.shares[share.name]
+    if theirs and theirs.kind ~= share.kind then
+      name_taken(
+        share.name,
+        ("%s runs it %s, and this node %s"):format(peer.node, KINDS[theirs.kind], KINDS[share.kind])
+      )
+    end
+    is_shared = is_shared or theirs
+  end
+  local owner = core.whereis_dest(share.name)
+  if owner and not (is_shared and share.kind ~= "units") then
+    name_taken(
+      share.name,
+      ("a process on %s has it, which supervisor.ensure did not start"):format(core.node_of(owner))
+    )
+  end
+end
+
+local function spec_error_in(err)
+  while type(err) == "table" do
+    if err.code == "invalid_spec" then return err end
+    err = err.cause or err.reason
+  end
+end
+
+--- Starts the static units, and waits until each runs or has failed once. Returns an `invalid_spec` error
+--- that one of them has raised.
+local function start_static(share)
+  local ids = share.kind == "units" and share.order or { false }
+  local left, done, spec_error = #ids, {}, nil
+  for _, id in ipairs(ids) do
+    tasks.start(function()
+      local is_counted = false
+      local function count(failure)
+        if is_counted then return end
+        is_counted, left, spec_error = true, left - 1, spec_error or spec_error_in(failure)
+        if failure and not spec_error then
+          local text = errors.reason_text(failure)
+          log.error(
+            "a child does not start; it is tried again",
+            { child = units.key(share.name, id), cause = text }
+          )
+        end
+        if left == 0 then tasks.wake(done) end
+      end
+      local is_running = share.kind == "named_tree" and core.whereis_dest(share.name)
+      count(not is_running and start_once(share, id, count) or nil)
+      if share.kind == "named_tree" and not spec_error then keep_named_tree(share) end
+    end)
+  end
+  local deadline = core.now() + ENSURE_MS
+  if left > 0 then tasks.wait(done, ENSURE_MS) end
+  while share.kind ~= "named_tree" and not me.is_ready and core.now() < deadline do
+    tasks.wait(peers.changed, deadline - core.now())
+  end
+  return spec_error
+end
+
+--- Adds a supervisor to this node's profile, and starts its static units. Returns false if the node has
+--- ensured that name already. Raises `name_taken` and `invalid_spec`.
+---@param share dozor.failover.Share
+---@return boolean
+function M.ensure(share)
+  if me.shares[share.name] then return false end
+  check_name(share)
+  me.shares[share.name] = share
+  peers.announce()
+  process.cast(me.pid, { "watch_part", share.name })
+  if share.kind ~= "named_tree" then
+    tenure.start()
+    scan.wake()
+  elseif not has_warned then
+    has_warned = true
+    log.warn(
+      "the nodes have no shared store: a supervisor restarts as a whole when its node is lost, "
+        .. "and during a partition both sides may run it",
+      { supervisor = share.name }
+    )
+  end
+  if share.rebalance and share.kind == "units" then tasks.start(mover.keep_balanced, share) end
+  local spec_error = start_static(share)
+  if not spec_error then return true end
+  M.stop(share.name)
+  error(spec_error, 0)
+end
+
+--- The kind of a shared supervisor and its parts on the connected nodes; nil if no such node has ensured it.
+---@param name string
+---@return { kind: string, parts: dozor.Pid[], has_template: boolean }?
+function M.describe(name)
+  local parts, has_template = {}, false
+  for i, node in ipairs(peers.nodes_with(name, function() return true end)) do
+    local share = peers.get(node).shares[name]
+    parts[i], has_template = share.part, share.template ~= nil
+  end
+  return parts[1] and { kind = peers.kinds[name], parts = parts, has_template = has_template }
+end
+
+return M

@@ -1,0 +1,78 @@
+--- tasks.lua - concurrency inside the keeper. A task is a hidden process on the keeper's worker, so all tasks
+--- share the keeper's tables, and only a wait lets another task run. A condition is a plain table of waiters.
+
+local core = require "dozor.core"
+local log = require "dozor.log"
+
+local M = {}
+
+local queue, first, last = {}, 1, 0
+
+--- Runs `fn(a, b, c)` in a new task. Does not wait. An error is logged.
+function M.start(fn, a, b, c)
+  last = last + 1
+  queue[last] = { fn, a, b, c }
+  core.launch "@task"
+end
+
+--- The body of a task's process.
+function M.run()
+  local task = queue[first]
+  queue[first], first = nil, first + 1
+  local ok, err = pcall(task[1], task[2], task[3], task[4])
+  if not ok and not core.is_stopping() then log.error("a failover task failed", { cause = tostring(err) }) end
+end
+
+--- Waits until `wake` is called on the condition. Returns false after the timeout.
+---@param condition table
+---@param timeout_ms? number default infinity
+---@return boolean
+function M.wait(condition, timeout_ms)
+  local waiter = { pid = core.self(), token = core.await_token() }
+  local n = #condition + 1
+  condition[n] = waiter
+  core.await_park(waiter.token, timeout_ms and math.max(timeout_ms, 0))
+  if pcall(core.result) then return true end
+  if condition[n] == waiter then
+    condition[n] = false
+    while condition[#condition] == false do
+      condition[#condition] = nil
+    end
+  end
+  return false
+end
+
+--- Wakes every task that waits on the condition, in the order in which they began to wait.
+function M.wake(condition)
+  for i = 1, #condition do
+    local waiter = condition[i]
+    condition[i] = nil
+    if waiter then core.await_wake(waiter.pid, waiter.token) end
+  end
+end
+
+--- Calls `fn(item)` for every item of the list, at most `limit` at a time, and waits for all of them. Returns
+--- false if the timeout came first; the remaining calls then go on in the background.
+---@param list any[]
+---@param fn fun(item: any)
+---@param limit? integer default: all at once
+---@param timeout_ms? number default infinity
+---@return boolean
+function M.each(list, fn, limit, timeout_ms)
+  local taken, left, done = 0, #list, {}
+  local function work()
+    while taken < #list do
+      taken = taken + 1
+      local ok, err = pcall(fn, list[taken])
+      if not ok then log.error("a failover task failed", { cause = tostring(err) }) end
+      left = left - 1
+    end
+    if left == 0 then M.wake(done) end
+  end
+  for _ = 1, math.min(limit or left, left) do
+    M.start(work)
+  end
+  return left == 0 or M.wait(done, timeout_ms)
+end
+
+return M

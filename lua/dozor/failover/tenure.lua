@@ -1,0 +1,261 @@
+--- tenure.lua - takes, renews and gives up this node's lease, by the rules of lease.lua. The lease's id is
+--- `peers.me.lease`. With a store that is not shared, the lock on its file is the lease, and it is always
+--- valid.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local cluster = require "dozor.cluster"
+local lease = require "dozor.failover.lease"
+local log = require "dozor.log"
+local peers = require "dozor.failover.peers"
+local request = require "dozor.runtime.request"
+local tasks = require "dozor.failover.tasks"
+
+local M = {}
+
+local WATCH_EVERY_MS, WATCH_FOR_MS = 20, 1000 -- after a node is lost, whose agent is about to end its lease
+local COMPLAIN_AFTER_MS = 1000
+local me = peers.me
+
+local state = lease.new()
+local due = {} -- a condition: renew now
+local watch_until = 0
+local is_started, is_fencing, is_retired = false, false, false
+local obstacle -- { text, since, is_logged }: why this node has no lease
+
+--- Set by service.lua. `fence()` ends all owners and waits for that. `ended(id, node)` reports another
+--- node's lease.
+M.hooks = {}
+
+--- Set by `dozor test`, where a node without peers has the store to itself and need not renew its lease.
+M.trusts_solitude = false
+
+--- Whether no other node can be using the store.
+---@return boolean
+function M.is_alone()
+  return not client.shared() or M.trusts_solitude and not next(peers.others) and not next(state.others)
+end
+
+local function is_connected(holder)
+  local peer = peers.others[lease.node_of(holder)]
+  return peer ~= nil and peer.holder == holder and peers.is_connected(peer)
+end
+
+local function publish()
+  lease.check(state)
+  local is_ready = state.valid_until > core.boot_ms()
+  core.set_lease(is_ready and M.is_alone() and "infinity" or state.valid_until)
+  if me.lease == state.id and me.is_ready == is_ready then return end
+  me.lease, me.is_ready = state.id, is_ready
+  peers.announce()
+end
+
+--- Ends all owners. The renewal loop then ends the lease and takes a new one.
+local function give_up(reason)
+  log.warn("this node has lost its lease; its durable processes and units stop", { cause = reason })
+  is_fencing = true
+  lease.dropped(state)
+  publish()
+  tasks.start(function()
+    M.hooks.fence()
+    is_fencing = false
+    tasks.wake(due)
+  end)
+end
+
+local function report_ended(row)
+  if row.holder == me.holder then return end
+  M.hooks.ended(row.id, lease.node_of(row.holder))
+  peers.notify()
+end
+
+--- Takes the news that a lease has ended: this node's, or another's.
+---@param id integer
+function M.on_ended(id)
+  if id == state.id then return give_up "another node has ended it" end
+  local row = lease.forget(state, id)
+  if row then report_ended(row) end
+end
+
+local function expire(row)
+  if not client.lease("expire", row.id, row.beat) then return end
+  if row.holder ~= me.holder then
+    log.warn("a node's lease has expired", { node = lease.node_of(row.holder) })
+  end
+  M.on_ended(row.id)
+  peers.broadcast("lease_ended", row.id)
+end
+
+--- A peer with a lease in another store, if more nodes agree with it than with this one.
+local function foreign_peer()
+  local votes, found = { [me.store] = me.lease and 1 or 0 }, nil
+  for _, peer in ipairs(peers.list()) do
+    if peer.lease and peer.store and peers.is_connected(peer) then
+      votes[peer.store] = (votes[peer.store] or 0) + 1
+    end
+  end
+  for _, peer in ipairs(peers.list()) do
+    local theirs, ours = votes[peer.store or false] or 0, votes[me.store]
+    local wins = theirs > ours or theirs == ours and theirs > 0 and (peer.store or "") < me.store
+    if wins then found = found or peer end
+  end
+  return found and ("its store is not the one that %s uses; give all nodes the same store"):format(found.node)
+end
+
+local function wait_for(text)
+  if not obstacle or obstacle.text ~= text then obstacle = { text = text, since = core.now() } end
+  if obstacle.is_logged or core.now() - obstacle.since < COMPLAIN_AFTER_MS then return end
+  obstacle.is_logged = true
+  log.warn("this node cannot take a lease yet", { cause = text })
+end
+
+local function dial(holder)
+  local id, incarnation = holder:match "^(%S+) (%d+)"
+  if id and not id:find "^local@" then
+    request.ask(core.system(), request.CLUSTER_DIAL, { id = id, incarnation = tonumber(incarnation) })
+  end
+end
+
+--- Returns true if this node has a new lease, which must be renewed at once.
+local function try_to_enter(unreachable)
+  local problem = foreign_peer()
+  for _, row in ipairs(unreachable) do
+    if row.holder ~= me.holder then
+      local node = lease.node_of(row.holder)
+      problem = problem or ("it is not connected to %s, which holds a lease in the same store"):format(node)
+    end
+  end
+  if problem then return wait_for(problem) end
+  local id = core.random_id()
+  if not client.lease("enter", id, me.holder, false) then return end
+  if obstacle and obstacle.is_logged then log.info "this node has taken a lease" end
+  obstacle = nil
+  lease.entered(state, id)
+  return true
+end
+
+--- The holder names this life of the host, and the incarnation under which other nodes can dial it.
+local function refresh_holder()
+  local node = core.node()
+  if me.holder and lease.node_of(me.holder) == node then return end
+  if state.id then give_up "its node id has changed" end
+  me.former_holder = me.holder
+  local incarnation = (cluster.node(node) or {}).incarnation or 0
+  me.holder = ("%s %.0f %.0f"):format(node, incarnation, core.random_id())
+  peers.announce()
+end
+
+--- One renewal, and what follows from it. Returns true if the next one is due at once.
+local function renew()
+  refresh_holder()
+  local cut = lease.cut(state, is_connected)
+  local sent = { id = state.id or false, holder = me.holder, cut = cut, at = core.boot_ms() }
+  local reply, trouble = client.lease("renew", sent.id, cut)
+  if not reply then
+    if not state.id then wait_for("the store does not work: " .. trouble) end
+    return publish()
+  end
+  local decision = lease.step(state, sent, reply, core.boot_ms(), is_connected)
+  local reason = decision.give_up or state.id and foreign_peer()
+  if reason then give_up(reason) end
+  publish()
+  for _, row in ipairs(decision.ended) do
+    report_ended(row)
+  end
+  for _, row in ipairs(decision.expire) do
+    if row.holder ~= me.holder then expire(row) end
+  end
+  for _, row in ipairs(decision.unreachable) do
+    local is_own = row.holder == me.holder or row.holder == me.former_holder
+    if not is_own then dial(row.holder) end
+    if is_own and not is_fencing then expire(row) end
+  end
+  return not state.id and not is_fencing and not is_retired and try_to_enter(decision.unreachable)
+end
+
+local function pause_ms(began)
+  if core.now() < watch_until then return WATCH_EVERY_MS end
+  return began + lease.RENEW_MS - core.now()
+end
+
+local function hold_shared_lease()
+  core.set_lease(0)
+  me.store = client.store_id()
+  while not is_retired do
+    local began = core.now()
+    if not renew() then
+      if me.is_ready and M.is_alone() then
+        tasks.wait(peers.changed)
+      else
+        tasks.wait(due, pause_ms(began))
+      end
+    end
+  end
+  if state.id then
+    local id = state.id
+    lease.dropped(state)
+    publish()
+    if client.lease("leave", id) then peers.broadcast("lease_ended", id) end
+  end
+end
+
+local function hold_private_lease()
+  local id = core.random_id()
+  while not client.lease("enter", id, core.node(), true) do
+    tasks.wait(due, lease.RENEW_MS)
+    id = core.random_id()
+  end
+  me.lease, me.is_ready = id, true
+  peers.announce()
+end
+
+local stopped = {}
+
+--- Begins to hold a lease, unless that has begun. Does not wait.
+function M.start()
+  if is_started then return end
+  is_started = true
+  tasks.start(function()
+    local ok, err = pcall(client.shared() and hold_shared_lease or hold_private_lease)
+    if not ok and not core.is_stopping() then
+      log.error("this node cannot hold a lease", { cause = tostring(err) })
+      core.shutdown(1)
+    end
+    tasks.wake(stopped)
+    stopped = nil
+  end)
+end
+
+--- Ends the lease for good, and waits a moment for the store. All owners have ended.
+function M.stop()
+  if not is_started or not stopped then return end
+  is_retired = true
+  tasks.wake(due)
+  peers.notify()
+  tasks.wait(stopped, lease.RENEW_MS)
+end
+
+--- Reads the leases often for a while, because a node has come or gone.
+function M.watch()
+  watch_until = core.now() + WATCH_FOR_MS
+  tasks.wake(due)
+end
+
+--- Reads the leases now, if this node is waiting for one.
+function M.retry()
+  if not state.id then tasks.wake(due) end
+end
+
+--- The state of the lease, for operators.
+---@return { state: "none"|"waiting"|"valid"|"lapsed", id: integer?, cause: string?, is_shared: boolean }
+function M.status()
+  local is_valid = me.is_ready and (M.is_alone() or state.valid_until > core.boot_ms())
+  return {
+    state = is_valid and "valid" or me.lease and "lapsed" or is_started and "waiting" or "none",
+    id = me.lease,
+    cause = not me.lease and obstacle and obstacle.text or nil,
+    is_shared = client.shared(),
+  }
+end
+
+return M

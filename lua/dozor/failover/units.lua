@@ -1,0 +1,473 @@
+--- units.lua - the units that this node holds. The keeper claims a unit's record, asks its part to run it,
+--- and releases the record when the unit has ended.
+---
+--- A unit is in `units` from before its claim until after its release. While it is busy, one task is
+--- starting, changing or ending it, and other tasks wait.
+
+local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
+local claims = require "dozor.failover.claims"
+local client = require "dozor.store.client"
+local path = require "dozor.runtime.path"
+local peers = require "dozor.failover.peers"
+local request = require "dozor.runtime.request"
+local tasks = require "dozor.failover.tasks"
+
+local M = {}
+
+local MAX_STARTS = 1000
+local MAX_CHILDREN = 100000
+local OWNER_STAY = 4 -- enum owner_code
+local me = peers.me
+
+---@class dozor.failover.Want a request for a unit
+---@field name string the supervisor
+---@field id string|false the child; false: the whole tree
+---@field token? integer the record's token, if the record is free or is being handed over
+---@field always_on? boolean mark the record, so that the unit runs without being called
+---@field with? any[]|dozor.ChildSpec what a dynamic child is started from
+---@field by_hand? boolean start it even if it is marked as stopped
+---@field is_last_resort? boolean no other node can take it
+---@field only_if_running? boolean start nothing
+---@field origin? string the node that asked
+---@field from_node? string where it ran before
+---@field cause? string why it left that node
+
+---@class dozor.failover.Outcome
+---@field pid? dozor.Pid the unit runs
+---@field worker? integer
+---@field lease? integer
+---@field created? boolean this request started it
+---@field declined? boolean this node cannot run it
+---@field retry_in_ms? number it is paused for so long
+---@field cause? any why it is declined or paused
+---@field is_absent? boolean it does not run, and was not to be started
+---@field has_moved? boolean the record has changed hands: look again at once
+
+local units = claims.units
+local counts = {} -- by supervisor name
+local starts, start_slots = 0, {}
+
+--- How many records have been released, and a condition that is signalled with each.
+M.released, M.on_release = 0, {}
+
+--- The key of a unit's record, which is its path.
+---@param name string
+---@param id string|false
+---@return string
+function M.key(name, id) return id and path.join(path.escape(name), id) or path.escape(name) end
+
+---@return table? unit
+function M.find(want) return units[M.key(want.name, want.id)] end
+
+--- This node's units in the order of their keys, of one supervisor or of all.
+---@param name? string
+---@return table[]
+function M.list(name)
+  local list = {}
+  for _, unit in pairs(units) do
+    if not name or unit.name == name then list[#list + 1] = unit end
+  end
+  table.sort(list, function(a, b) return a.key < b.key end)
+  return list
+end
+
+--- Raises an error about a child.
+function M.fail(want, code, message, cause)
+  local text = ("%s %s"):format(M.key(want.name, want.id), message)
+  error(
+    { code = code, message = text, supervisor_id = want.name, child_id = want.id or nil, cause = cause },
+    0
+  )
+end
+
+-- --------------------------------------------------------------------------------------------- the record --
+
+local function add(want, share)
+  local key = M.key(want.name, want.id)
+  local unit = { key = key, name = want.name, id = want.id, share = share, lease = me.lease }
+  unit.is_busy, unit.changed = true, {}
+  units[key], counts[want.name] = unit, (counts[want.name] or 0) + 1
+  return unit
+end
+
+local function remove(unit)
+  if unit.is_gone then return end
+  unit.is_gone, unit.is_busy = true, false
+  units[unit.key], counts[unit.name] = nil, counts[unit.name] - 1
+  tasks.wake(unit.changed)
+end
+
+--- A restart gives the record a new token. This waits until the token is settled, and returns false if the
+--- unit has no record to write to.
+local function has_record(unit)
+  while unit.is_reclaiming do
+    tasks.wait(unit.changed)
+  end
+  return unit.token ~= nil and not unit.is_gone and unit.lease == me.lease
+end
+
+--- Writes the mark, unless the record has it. Returns false if this node has lost the record.
+local function set_mark(unit, mark, args, clears_alarms)
+  if unit.mark == mark and unit.args == args and not clears_alarms then return true end
+  while has_record(unit) do
+    local token = unit.token
+    if client.ask("mark", unit.key, unit.lease, token, mark, args, clears_alarms or false) then
+      unit.mark, unit.args = mark, args
+      return true
+    end
+    if has_record(unit) and unit.token == token then break end
+  end
+  return false
+end
+
+--- Releases the record of a unit without a process, and forgets the unit.
+function M.release(unit)
+  if has_record(unit) then client.ask("release", unit.key, unit.lease, unit.token) end
+  remove(unit)
+  M.released = M.released + 1
+  tasks.wake(M.on_release)
+end
+
+--- Returns the record, or nil if another node has it.
+local function claim(unit, token)
+  unit.token = claims.acquire(unit.key, unit.lease, token)
+  local record = has_record(unit) and client.ask("read", unit.key)
+  if not record or not has_record(unit) then return end
+  unit.mark, unit.args = record.mark, record.args
+  record.lease, record.token = unit.lease, unit.token
+  return record
+end
+
+local function is_static(unit) return not unit.id or unit.share.children[unit.id] ~= nil end
+
+--- Gives a unit's process its record: the one that was read for its start, or after a crash a new claim, so
+--- that a late save of the crashed process is refused.
+---@param key string
+---@return dozor.failover.Grant
+function M.grant(key)
+  local unit = units[key]
+  local record = unit and unit.record
+  if unit and not record and has_record(unit) then
+    unit.is_reclaiming = true
+    local token = claims.acquire(key, unit.lease, unit.token)
+    unit.token, unit.is_reclaiming = token, false
+    tasks.wake(unit.changed)
+    record = token and client.ask("read", key)
+    if record then
+      record.lease, record.token = unit.lease, token
+    end
+  end
+  if not record then
+    if unit then
+      pcall(request.ask, unit.share.part, request.TERMINATE_CHILD, { id = unit.id, reason = "superseded" })
+    end
+    error({ code = "superseded", message = ("this node no longer holds %s"):format(key) }, 0)
+  end
+  unit.record, unit.is_wrapped = nil, true
+  local sleeps = not is_static(unit) and unit.mark ~= "always" and not unit.args and not unit.is_kept_on
+  record.idle_ms = sleeps and unit.share.idle_timeout or nil
+  return record
+end
+
+-- ------------------------------------------------------------------------------------------------- ending --
+
+local INTERRUPTED = { idle = true, fenced = true, superseded = true }
+INTERRUPTED.saved_by_newer, INTERRUPTED.max_restarts_exceeded = true, true
+
+--- Whether the unit ended because its work is done, so that it must not be started again.
+local function has_finished(unit)
+  local reason = unit.exit_reason
+  if INTERRUPTED[type(reason) == "table" and reason.code or reason] then return false end
+  local ok, runs = pcall(request.ask, unit.share.part, request.IS_SUPERVISOR)
+  return ok and runs and me.shares[unit.name] == unit.share
+end
+
+local function clean_up(unit)
+  local is_marked = is_static(unit) or unit.mark
+  if is_marked and unit.token and has_finished(unit) then
+    set_mark(unit, is_static(unit) and "stopped", false)
+  end
+  M.release(unit)
+end
+
+--- Ends a task's exclusive use of a unit.
+function M.unlock(unit)
+  if unit.is_gone then return end
+  if unit.has_ended then return clean_up(unit) end
+  unit.is_busy = false
+  tasks.wake(unit.changed)
+end
+
+--- Waits for exclusive use of a unit. Returns false if it is gone by then.
+function M.lock(unit)
+  while unit.is_busy do
+    tasks.wait(unit.changed)
+  end
+  unit.is_busy = not unit.is_gone
+  return unit.is_busy
+end
+
+local function on_ended(unit, reason)
+  if unit.has_ended then return end
+  unit.has_ended, unit.exit_reason, unit.pid = true, reason, nil
+  if unit.is_busy then return tasks.wake(unit.changed) end
+  unit.is_busy = true
+  tasks.start(clean_up, unit)
+end
+
+--- Takes a part's report about one of its children. It does not wait.
+function M.on_report(report)
+  local unit = units[M.key(report.name, report.id)] or units[M.key(report.name, false)]
+  if not unit then return end
+  if report.status == "ended" then return on_ended(unit, report.reason) end
+  unit.pid, unit.cause = report.pid, report.reason
+  unit.retry_at = report.status == "restarting" and core.now() + (report.retry_in_ms or 0) or nil
+  tasks.wake(unit.changed)
+end
+
+--- A part has ended, and its children with it.
+function M.on_part_down(share)
+  for _, unit in ipairs(M.list(share.name)) do
+    if unit.share == share then on_ended(unit, "shutdown") end
+  end
+end
+
+local function terminate(unit, reason)
+  pcall(request.ask, unit.share.part, request.TERMINATE_CHILD, { id = unit.id or unit.name, reason = reason })
+end
+
+--- Stops the process of a locked unit, and waits until it has ended. The record stays claimed.
+---@param reason? any default "shutdown"
+---@return integer? token of the record
+function M.stop(unit, reason)
+  if unit.is_placed then terminate(unit, reason or "shutdown") end
+  while unit.is_placed and not unit.has_ended and not unit.is_gone do
+    tasks.wait(unit.changed)
+  end
+  return has_record(unit) and unit.token or nil
+end
+
+--- Ends every unit that has a record, without touching the store, and waits for that.
+function M.fence()
+  tasks.each(M.list(), function(unit)
+    if unit.share.kind == "named_tree" then return end
+    if unit.is_placed and not unit.has_ended then terminate(unit, "fenced") end
+    remove(unit)
+  end)
+end
+
+-- ----------------------------------------------------------------------------------------------- starting --
+
+--- Why this node cannot start the unit now; nil if it can.
+---@param want dozor.failover.Want
+---@return dozor.Error?
+function M.refusal(want)
+  local function refuse(code, text) return { code = code, message = ("%s %s"):format(core.node(), text) } end
+  local share = me.shares[want.name]
+  if not share then return refuse("supervisor_not_found", "has not ensured " .. want.name) end
+  if not me.is_ready and share.kind ~= "named_tree" then
+    return refuse("no_available_node", "has no valid lease")
+  end
+  if me.is_closed or (me.is_draining or core.is_stopping()) and not want.is_last_resort then
+    return refuse("no_available_node", "is draining")
+  end
+  local child = want.id and (share.children[want.id] or share.template)
+  if child and child.behavior and not behaviors.has(child.behavior) then
+    return refuse("behavior_not_found", ("has no behaviour '%s'"):format(child.behavior))
+  end
+  local most = share.template and want.id and (share.max_children or MAX_CHILDREN)
+  if most and (counts[want.name] or 0) >= most then
+    return refuse("overloaded", ("runs %d children of %s, which is max_children"):format(most, want.name))
+  end
+end
+
+--- The cause of a failed start, if it means that another node might succeed.
+local function declining_cause(err)
+  local cause = err
+  while type(cause) == "table" do
+    if cause.declined or cause.code == "behavior_not_found" or cause.code == "saved_by_newer" then
+      return cause
+    end
+    cause = cause.cause or cause.reason
+  end
+end
+
+--- A tree's children on other nodes may outlive its holder. They must have ended before it starts again.
+local function end_older_copies(unit)
+  local older = { path = unit.key, token = unit.token }
+  request.ask(core.system(), request.SUPERSEDE, older)
+  tasks.each(peers.list(), function(peer) peers.ask(peer, "supersede", older) end)
+end
+
+local function run_in_part(unit, want, with)
+  if not unit.id and unit.token then end_older_copies(unit) end
+  while starts >= MAX_STARTS do
+    tasks.wait(start_slots)
+  end
+  if unit.is_gone or unit.token and not has_record(unit) then return {} end
+  starts, unit.is_placed = starts + 1, true
+  local from_node = want.from_node ~= core.node() and want.from_node or nil
+  local ok, reply = pcall(request.ask, unit.share.part, request.START_CHILD, {
+    ensure = unit.id or unit.name,
+    with = with,
+    token = unit.token,
+    from_node = from_node,
+    cause = from_node and want.cause,
+  })
+  starts, unit.record = starts - 1, nil
+  if starts < MAX_STARTS / 2 then tasks.wake(start_slots) end
+  if ok then
+    if not unit.has_ended and not unit.retry_at then unit.pid = unit.pid or reply[1] end
+    return { created = true }
+  end
+  unit.is_placed = false
+  local cause = declining_cause(reply)
+  if cause then return { declined = true, cause = cause } end
+  if unit.is_gone or unit.lease ~= me.lease or me.shares[unit.name] ~= unit.share then return {} end
+  error(reply, 0)
+end
+
+--- The mark and the saved arguments that a request asks for.
+local function wanted_mark(unit, want)
+  local args = not is_static(unit) and want.always_on and want.with and core.pack(want.with) or unit.args
+  local child = unit.id and (unit.share.children[unit.id] or unit.share.template)
+  local is_temporary = child and child.is_temporary
+    or not child and want.with and want.with.restart == "temporary"
+  if is_temporary then return false, false end
+  return (is_static(unit) or args) and "always" or false, args
+end
+
+local function claim_and_run(unit, want)
+  if unit.share.kind == "named_tree" then return run_in_part(unit, want) end
+  local record = claim(unit, want.token)
+  if not record then return { has_moved = true } end
+  if record.mark == "stopped" and not want.by_hand then M.fail(want, "noproc", "is stopped") end
+  local with
+  if is_static(unit) then
+    set_mark(unit, wanted_mark(unit, want))
+  else
+    with = want.with or record.args and core.unpack(record.args) or unit.share.template and { unit.id }
+    if not with then M.fail(want, "child_not_found", "is not a child of its supervisor") end
+    unit.is_kept_on, unit.with = want.always_on, not unit.share.template and with or nil
+  end
+  unit.record = record
+  local outcome = run_in_part(unit, want, with)
+  if outcome.created and not is_static(unit) then
+    if want.always_on then want.with = with end
+    set_mark(unit, wanted_mark(unit, want))
+  end
+  return outcome
+end
+
+local function begin(unit, want)
+  local ok, result = pcall(claim_and_run, unit, want)
+  if not ok then
+    unit.failure = result
+  else
+    unit.outcome = result
+  end
+  if unit.is_placed then return M.unlock(unit) end
+  M.release(unit)
+end
+
+--- Makes a running child of a template always on.
+local function keep_on(unit, want)
+  if not M.lock(unit) then return end
+  want.with = want.with or { unit.id }
+  set_mark(unit, wanted_mark(unit, want))
+  if unit.is_wrapped and unit.pid then core.notify_owner(unit.pid, OWNER_STAY) end
+  M.unlock(unit)
+end
+
+local function route_to(unit)
+  local worker = not unit.is_gone and unit.pid and core.worker_of(unit.pid)
+  return worker and { pid = unit.pid, worker = worker, lease = unit.token and unit.lease }
+end
+
+--- Waits until the unit runs, pauses or is gone.
+local function await(unit, want)
+  while true do
+    local route = not unit.is_busy and route_to(unit)
+    if route and want.always_on and not unit.mark and not unit.is_kept_on and unit.share.template then
+      unit.is_kept_on = true
+      keep_on(unit, want)
+    elseif route then
+      return route
+    elseif unit.is_gone then
+      if unit.failure then error(unit.failure, 0) end
+      return unit.outcome and not unit.outcome.created and unit.outcome or { has_moved = true }
+    elseif want.only_if_running and not unit.pid then
+      return { is_absent = true }
+    elseif unit.retry_at and unit.retry_at > core.now() then
+      return { retry_in_ms = unit.retry_at - core.now(), cause = unit.cause }
+    else
+      tasks.wait(unit.changed)
+    end
+  end
+end
+
+--- Returns the unit's process, and starts the unit on this node if no node holds it. Raises the error of a
+--- failed start. An empty outcome means: try again after a change.
+---@param want dozor.failover.Want
+---@return dozor.failover.Outcome
+function M.start(want)
+  local unit = M.find(want)
+  if unit then return await(unit, want) end
+  if want.only_if_running then return { is_absent = true } end
+  if claims.is_held(M.key(want.name, want.id)) then return {} end
+  local refusal = M.refusal(want)
+  if refusal then return { declined = true, cause = refusal } end
+  unit = add(want, me.shares[want.name])
+  tasks.start(begin, unit, want) -- the store may hang, and a fence must still answer this request
+  local outcome = await(unit, want)
+  if outcome.pid then outcome.created = true end
+  return outcome
+end
+
+-- ----------------------------------------------------------------------------------------------- changing --
+
+local changes = {}
+
+function changes.terminate(unit) return set_mark(unit, is_static(unit) and "stopped", false) end
+
+function changes.stop(unit) return set_mark(unit, "stopped", unit.args) end
+
+--- For an id that no spec knows any more. Its state is kept.
+function changes.abandon(unit) return set_mark(unit, false, false, true) end
+
+--- A static child stays stopped until it is started by hand, and then begins with `init`.
+function changes.forget(unit)
+  if not has_record(unit) or not client.ask("erase", unit.key, unit.lease, unit.token) then return false end
+  unit.token = nil
+  return not is_static(unit) or claim(unit) and set_mark(unit, "stopped", false)
+end
+
+--- Stops a unit and changes its record. If no node holds the record, this node claims it for that.
+---@param want dozor.failover.Want|{ change: "terminate"|"stop"|"forget"|"abandon" }
+---@return dozor.failover.Outcome|{ is_done: true }
+function M.change(want)
+  local unit, share = M.find(want), me.shares[want.name]
+  if not unit and (not share or not me.is_ready or claims.is_held(M.key(want.name, want.id))) then
+    return {}
+  end
+  if unit and not M.lock(unit) then return { has_moved = true } end
+  unit = unit or add(want, share)
+  local is_done = (unit.is_placed or claim(unit)) and M.stop(unit) and changes[want.change](unit)
+  M.release(unit)
+  return is_done and { is_done = true } or { has_moved = true }
+end
+
+--- Restarts a locked unit in place.
+---@return dozor.Pid
+function M.restart(unit) return request.ask(unit.share.part, request.RESTART_CHILD, unit.id or unit.name) end
+
+--- Whether the unit would be lost if it were stopped here: a temporary child is never started again.
+function M.is_temporary(unit)
+  return not unit.mark and (is_static(unit) and unit.token ~= nil or unit.is_kept_on)
+end
+
+--- How many units of a supervisor this node holds.
+function M.count(name) return counts[name] or 0 end
+
+return M

@@ -3,7 +3,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/filter.h>
+#include <limits.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
@@ -114,8 +114,8 @@ static void pause_for(struct listener *l, uint64_t ms)
 static void cannot_accept(struct listener *l, const char *why)
 {
     if (!l->told)
-        log_warn(thread_of(l)->rt->log, "no more connections are accepted for now", "address", l->options->address,
-                 "why", why, NULL);
+        log_warn(thread_of(l)->rt->log, "no more connections are accepted for now", "address",
+                 l->options->address, "why", why, NULL);
     l->told = true;
 }
 
@@ -214,18 +214,13 @@ static bool next_connection(struct listener *l, uint32_t *it, struct pid *out)
 }
 
 /* Closing a listening socket resets the connections in its backlog, whose clients may have sent a request
- * already. So new SYN packets are dropped first. Their senders retransmit them, and are refused then. */
-static void drop_new_handshakes(int fd)
+ * already. So it is first bound to an interface that does not exist: the kernel refuses new connections, but
+ * keeps the backlog and completes the handshakes under way. Before Linux 5.7 this needs privileges; without
+ * it, a connection that arrives in the microseconds before the close is reset. */
+static void refuse_new_handshakes(int fd)
 {
-    struct sock_filter code[] = {
-        BPF_STMT(BPF_LD | BPF_B | BPF_ABS, 13), /* the flags in the TCP header */
-        BPF_STMT(BPF_ALU | BPF_AND | BPF_K, TH_SYN | TH_ACK),
-        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, TH_SYN, 0, 1),
-        BPF_STMT(BPF_RET | BPF_K, 0),
-        BPF_STMT(BPF_RET | BPF_K, UINT32_MAX),
-    };
-    struct sock_fprog program = {.len = sizeof code / sizeof code[0], .filter = code};
-    (void)setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof program);
+    int nowhere = INT_MAX;
+    (void)setsockopt(fd, SOL_SOCKET, SO_BINDTOIFINDEX, &nowhere, sizeof nowhere);
 }
 
 static void on_handshakes_over(struct thread *t, struct timer *timer)
@@ -243,7 +238,7 @@ static void drain(struct thread *t, struct listener *l)
     if (l->draining)
         return;
     l->draining = true;
-    drop_new_handshakes(l->fd);
+    refuse_new_handshakes(l->fd);
     timer_start_must(t, &l->handshakes, env_now_ns(t->rt->env) + HANDSHAKE_MS * 1000000u);
     for (uint32_t it = 0; next_connection(l, &it, &pid);) {
         struct msg *m = msg_new_must(MSG_NOTICE, NULL, 0);
@@ -262,8 +257,8 @@ static void cut_off(struct thread *t, struct listener *l)
     if (l->connections.count == 0)
         return;
     snprintf(count, sizeof count, "%u", (unsigned)l->connections.count);
-    log_warn(t->rt->log, "connections are cut off: the server's time to stop is over", "address", l->options->address,
-             "connections", count, NULL);
+    log_warn(t->rt->log, "connections are cut off: the server's time to stop is over", "address",
+             l->options->address, "connections", count, NULL);
     for (uint32_t it = 0; next_connection(l, &it, &pid);)
         proc_send_signal(t, MSG_KILL, l->proc.pid, pid, 0, NULL);
 }

@@ -20,7 +20,8 @@ void metrics_init(struct metrics *all)
 static void delete_metric(struct metric *m)
 {
     for (size_t i = 0; i < METRIC_BUCKETS; i++) {
-        for (struct series *next, *s = atomic_load_explicit(&m->series[i], memory_order_acquire); s; s = next) {
+        for (struct series *next, *s = atomic_load_explicit(&m->series[i], memory_order_acquire); s;
+             s = next) {
             next = s->next;
             mem_free(s->cells);
             mem_free(s);
@@ -75,7 +76,8 @@ static struct series *find_series(_Atomic(struct series *) *list, const char *ke
     return s;
 }
 
-static struct series *add_series(struct metric *m, _Atomic(struct series *) *list, const char *key, size_t len)
+static struct series *add_series(struct metric *m, _Atomic(struct series *) *list, const char *key,
+                                 size_t len)
 {
     uint32_t stride = (m->spec.cells + LINE_CELLS - 1) / LINE_CELLS * LINE_CELLS;
     struct series *s = m->series_count < m->spec.max_series ? mem_alloc(sizeof *s + len) : NULL;
@@ -94,12 +96,24 @@ static struct series *add_series(struct metric *m, _Atomic(struct series *) *lis
     return s;
 }
 
+/* Eight bytes at a time, for this runs for every request. */
+static uint32_t hash_key(const char *key, size_t len)
+{
+    uint64_t hash = len;
+    for (size_t at = 0; at < len; at += sizeof hash) {
+        uint64_t word = 0;
+        if (len - at >= sizeof word)
+            memcpy(&word, key + at, sizeof word);
+        else
+            memcpy(&word, key + at, len - at);
+        hash = (hash ^ word) * 0x9e3779b97f4a7c15u;
+    }
+    return (uint32_t)(hash >> 56);
+}
+
 struct series *metrics_series(struct metric *m, const char *key, size_t len)
 {
-    uint32_t hash = 0;
-    for (size_t i = 0; i < len; i++)
-        hash = hash * 31 + (uint8_t)key[i];
-    _Atomic(struct series *) *list = &m->series[hash % METRIC_BUCKETS];
+    _Atomic(struct series *) *list = &m->series[hash_key(key, len) % METRIC_BUCKETS];
     struct series *s = find_series(list, key, len);
     if (s)
         return s;
@@ -117,7 +131,8 @@ void metrics_add(struct series *s, uint32_t thread, uint32_t cell, double amount
     ASSERT(cell < s->stride);
     _Atomic double *at = &s->cells[thread % COPIES * s->stride + cell];
     double old = atomic_load_explicit(at, memory_order_relaxed);
-    while (!atomic_compare_exchange_weak_explicit(at, &old, old + amount, memory_order_relaxed, memory_order_relaxed))
+    while (!atomic_compare_exchange_weak_explicit(at, &old, old + amount, memory_order_relaxed,
+                                                  memory_order_relaxed))
         continue;
 }
 

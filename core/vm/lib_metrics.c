@@ -17,8 +17,8 @@ static void *check_pointer(lua_State *L, int idx)
 /* metric_define(name, about, cells, max_series) -> metric, the `about` of its first definition; nothing at the limit */
 static int metric_define(lua_State *L)
 {
-    struct metric_spec spec = {luaL_checkstring(L, 1), luaL_checkstring(L, 2), (uint32_t)luaL_checkinteger(L, 3),
-                               (uint32_t)luaL_checkinteger(L, 4)};
+    struct metric_spec spec = {luaL_checkstring(L, 1), luaL_checkstring(L, 2),
+                               (uint32_t)luaL_checkinteger(L, 3), (uint32_t)luaL_checkinteger(L, 4)};
     struct metric *m = metrics_define(vm_state(L)->shared->metrics, &spec);
     if (!m)
         return 0;
@@ -63,7 +63,8 @@ static void push_series(lua_State *L, const struct metric *m)
     lua_newtable(L);
     for (size_t i = 0; i < METRIC_BUCKETS; i++) {
         /* acquire: see base/metrics.c */
-        for (const struct series *s = atomic_load_explicit(&m->series[i], memory_order_acquire); s; s = s->next) {
+        for (const struct series *s = atomic_load_explicit(&m->series[i], memory_order_acquire); s;
+             s = s->next) {
             lua_pushlstring(L, s->key, s->key_len);
             lua_createtable(L, (int)m->spec.cells, 0);
             for (uint32_t cell = 0; cell < m->spec.cells; cell++) {
@@ -93,14 +94,14 @@ static int metrics_read(lua_State *L)
     return 1;
 }
 
-/* name_route(from, route): does nothing unless `from` is a request of a connection on this worker */
+/* name_route(route): does nothing unless the running turn handles a request of a connection on this worker */
 static int name_route(lua_State *L)
 {
     size_t len;
-    struct ref from;
-    const char *route = luaL_checklstring(L, 2, &len);
-    if (vm_to_ref(L, 1, &from))
-        connection_name_route(vm_state(L)->thread, from.owner, from.num, route, len);
+    const struct vm *vm = vm_state(L);
+    const char *route = luaL_checklstring(L, 1, &len);
+    if (vm->running && vm->running->phase == PHASE_CALL)
+        connection_name_route(vm->thread, vm->running->from, vm->running->ref, route, len);
     return 0;
 }
 
@@ -115,7 +116,8 @@ static int caller_of(lua_State *L)
 }
 
 const luaL_Reg lib_metrics[] = {
-    {"metric_define", metric_define}, {"metric_series", metric_series}, {"series_add", series_add},
-    {"series_set", series_set},       {"metrics_read", metrics_read},   {"name_route", name_route},
+    {"metric_define", metric_define}, {"metric_series", metric_series},
+    {"series_add", series_add},       {"series_set", series_set},
+    {"metrics_read", metrics_read},   {"name_route", name_route},
     {"caller_of", caller_of},         {NULL, NULL},
 };

@@ -232,7 +232,7 @@ function M.routes(routes)
         body = "Method Not Allowed",
       }
     end
-    name_route(from, route.pattern)
+    name_route(route.pattern)
     request.params = {}
     for i, name in ipairs(route.names) do
       request.params[name] = found[i]

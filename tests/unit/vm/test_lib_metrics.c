@@ -10,7 +10,7 @@ static void a_series_is_read_back_with_its_cells(void **state)
                    "local series = core.metric_series(metric, 'a') core.series_add(series, 1, 2.5)\n"
                    "core.series_set(series, 7) eq(select(2, core.metric_series(metric, 'b')), 1)\n"
                    "local cells = core.metrics_read().m.series.a eq(cells[1], 7) eq(cells[2], 2.5)\n"
-                   "core.name_route(nil, 'GET /') eq(core.caller_of('none'), nil)");
+                   "core.name_route('GET /') eq(core.caller_of('none'), nil)");
     machine_delete(m);
 }
 

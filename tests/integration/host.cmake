@@ -10,6 +10,8 @@ set_tests_properties(integration/names PROPERTIES SKIP_REGULAR_EXPRESSION "skipp
 add_test(NAME integration/storm COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/storm.sh $<TARGET_FILE:dozor-bin> 4 200)
 add_test(NAME integration/storm_postgres COMMAND bash ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
   bash ${PROJECT_SOURCE_DIR}/tests/integration/storm.sh $<TARGET_FILE:dozor-bin> 4 200)
+add_test(NAME integration/store COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/store.sh $<TARGET_FILE:dozor-bin>)
+set_tests_properties(integration/store PROPERTIES TIMEOUT 180 LABELS integration)
 add_test(NAME integration/state_postgres COMMAND bash ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
   bash ${PROJECT_SOURCE_DIR}/tests/integration/state_postgres.sh $<TARGET_FILE:dozor-bin>)
 set_tests_properties(integration/storm integration/storm_postgres integration/state_postgres PROPERTIES TIMEOUT 180 LABELS integration)

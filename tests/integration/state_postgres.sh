@@ -1,69 +1,188 @@
 #!/usr/bin/env bash
 # state_postgres.sh DOZOR - what only a store in PostgreSQL can get wrong; $POSTGRES is its address.
 dozor="$1"
-source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+source "$(dirname "${BASH_SOURCE[0]}")/store_lib.sh"
+root="$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)"
+socket="${POSTGRES#*host=}"
 
-write behaviors/meter.lua <<'LUA'
-local M = { durable = { "kwh" } }
-function M.init() return { kwh = 0 } end
-function M.handle_call(kwh, s)
-  s.kwh = s.kwh + kwh
-  return s.kwh
-end
-return M
-LUA
-write count.lua <<'LUA'
-local dozor = require "dozor"
-dozor.supervisor.start { name = "meters", children = { { id = "c-1", behavior = "meter", name = "c-1" } } }
-while true do
-  print("answer " .. dozor.call("c-1", 1, "infinity"))
-  dozor.sleep(2)
-end
-LUA
+ask() { psql -qAt -v ON_ERROR_STOP=1 "$POSTGRES" -c "$1"; }
+sessions() { ask "SELECT pid FROM pg_stat_activity WHERE application_name = 'dozor'"; }
+end_sessions() { for pid in $(sessions); do ask "SELECT pg_terminate_backend($pid)" >/dev/null; done; }
 
-ask() { psql -qAt "$POSTGRES" -c "$1"; }
-sessions() { ask "SELECT pid FROM pg_stat_activity WHERE application_name LIKE 'dozor %' $1"; }
-waits() { [ -n "$(sessions "AND wait_event_type = 'Lock'")" ]; }
-is_replaced() { local now; now="$(sessions "")" && [ -n "$now" ] && [[ "$now" != *"$1"* ]]; }
-has_answered() { [ "$(grep -c "^answer" "$work/killed.log")" -ge "$1" ]; }
+counting() { # counting PREFIX [KEY...]: a host that counts until it is stopped; its pid is in $host
+  start counting "$dozor" run --log-format json --store "$POSTGRES" --store-prefix "$1" "$work/count.lua" 1000000 "${@:2}"
+  host="$started"
+  goes_on counting "${2:-count}" || fail "it does not count"
+}
 
-what_a_killed_agent_was_about_to_save_does_not_replace_what_is_saved_later() {
-  start killed "$dozor" run --store "$POSTGRES" "$work/count.lua"
-  local host="$started" session answered
-  wait_until 20 has_answered 5 || fail "no answers"
+hold() { # hold SQL: runs it in a transaction that stays open until `commit`
+  rm -f "$work/sql"
   mkfifo "$work/sql"
   psql -qAt "$POSTGRES" <"$work/sql" >"$work/psql.log" 2>&1 &
   children+=("$!")
   exec 9>"$work/sql"
-  echo "BEGIN; SELECT 'locked' FROM dozor FOR UPDATE;" >&9
-  wait_until 20 waits || fail "no statement waits"
-  session="$(sessions "")" answered="$(grep -c "^answer" "$work/killed.log")"
-  kill -9 "$(pgrep -P "$host" -f 'agent$')"
-  wait_until 20 is_replaced "$session" || fail "the statement of the killed agent still waits"
-  echo "COMMIT;" >&9
-  exec 9>&-
-  wait_until 20 has_answered $((answered + 20)) || fail "it does not go on"
-  kill -TERM "$host"
-  wait_until 20 gone "$host" || fail "it does not end"
-  grep "^answer" "$work/killed.log" | awk '$2 != NR { exit 1 }' || fail "an answer is missing, or came twice"
+  echo "BEGIN; $1; SELECT 'holding';" >&9
+  wait_until 20 says psql holding || fail "psql does not get its lock"
+}
+commit() { echo "COMMIT;" >&9; exec 9>&-; }
+
+counted_without_gaps() { grep "^$1 " "$work/counting.log" | awk '$2 != NR { exit 1 }' || fail "a count is missing, or came twice"; }
+
+a_database_has_leases_that_end_with_their_hosts() { leases_end_with_their_hosts "$POSTGRES" --store-prefix leases; }
+
+a_lease_is_not_renewed_on_another_timeline() {
+  start renews "$dozor" run --store "$POSTGRES" --store-prefix timeline "$work/lease.lua" 1
+  wait_until 10 says renews "renewed=true" || fail "it has no lease"
+  ask "UPDATE timeline_lease SET timeline = '00000000'"
+  wait_until 10 last_says renews "renewed=false leases=1." || fail "it is renewed"
 }
 
-has_said() { [ "$(grep -c "$1" "$work/killed.log")" -ge "$2" ]; }
+a_locked_row_stops_only_its_own_process_also_with_a_new_agent() {
+  counting locked a b
+  hold "SELECT FROM locked_record WHERE key = 'a' FOR UPDATE"
+  wait_until 20 says counting "a record is locked by another session" || fail "the log does not name the cause"
+  local stuck
+  stuck="$(count_of counting a)"
+  goes_on counting b || fail "the other record is not saved"
+  kill -9 $(agents_of "$host")
+  goes_on counting b || fail "the other record is not saved by the new agent"
+  [ "$(count_of counting a)" -eq "$stuck" ] || fail "a save of the locked row was acknowledged"
+  says counting store_unavailable && fail "the whole store counts as unavailable"
+  commit
+  goes_on counting a || fail "it does not go on"
+  counted_without_gaps a
+}
+
+a_locked_table_is_an_outage_with_that_cause() {
+  counting whole
+  hold "LOCK whole_record"
+  wait_until 20 says counting "lock timeout" || fail "the log does not name the cause"
+  commit
+  goes_on counting || fail "it does not go on"
+  counted_without_gaps count
+}
+
+has_said() { [ "$(grep -c "$1" "$work/counting.log")" -ge "$2" ]; }
 is_read_only() { ask "ALTER ROLE dozor SET default_transaction_read_only = $1"; }
 
 a_server_that_takes_no_writes_for_a_while_is_waited_for_also_by_a_new_agent() {
-  start killed "$dozor" run --store "$POSTGRES" "$work/count.lua"
-  local host="$started"
+  counting standby
   export PGOPTIONS="-c default_transaction_read_only=off"
-  wait_until 20 has_answered 5 || fail "no answers"
   for round in 1 2; do
     is_read_only on
-    if [ "$round" = 1 ]; then ask "SELECT pg_terminate_backend($(sessions ""))" >/dev/null; else kill -9 "$(pgrep -P "$host" -f 'agent$')"; fi
-    wait_until 20 has_said "store_unavailable cause=.*read-only" "$round" || fail "nobody says that the store does not work"
+    if [ "$round" = 1 ]; then end_sessions; else kill -9 $(agents_of "$host"); fi
+    wait_until 20 has_said "store_unavailable.*read-only" "$round" || fail "nobody says that the store does not work"
     is_read_only off
-    wait_until 20 has_answered $(($(grep -c "^answer" "$work/killed.log") + 5)) || fail "it does not go on"
+    goes_on counting || fail "it does not go on"
   done
+  counted_without_gaps count
 }
 
-run_tests what_a_killed_agent_was_about_to_save_does_not_replace_what_is_saved_later \
-  a_server_that_takes_no_writes_for_a_while_is_waited_for_also_by_a_new_agent
+a_database_that_comes_later_is_waited_for() {
+  start counting "$dozor" run --store "postgres://dozor@/postgres?host=$work/later" --store-prefix later "$work/count.lua" 1
+  wait_until 20 says counting store_unavailable || fail "the log does not say what it waits for"
+  kill -9 $(agents_of "$started")
+  ln -s "$socket" "$work/later"
+  wait_until 20 says counting "count 1" || fail "it does not go on"
+}
+
+tables_that_disappear_are_not_created_again() {
+  counting dropped
+  ask "DROP TABLE dropped_store, dropped_record"
+  wait_until 20 says counting "does not exist" || fail "the log does not name the cause"
+  kill -9 $(agents_of "$host")
+  wait_until 20 has_said store_unavailable 2 || fail "the new agent does not wait"
+  run 0 "$dozor" run --store "$POSTGRES" --store-prefix dropped "$work/count.lua" 1
+  wait_until 20 has_ended "$host" || fail "it goes on with another store"
+  expect counting "has been replaced while the host used it"
+}
+
+the_documented_schema_serves_a_role_that_cannot_create_tables() {
+  ask "CREATE ROLE app LOGIN"
+  ask "$(sed -n '/^```sql$/,/^```$/{/^```/!p}' "$root/docs/state.md")" || fail "the schema is not valid"
+  run 0 "$dozor" run --store "${POSTGRES/dozor@/app@}" "$root/tests/spec/run.lua" "$root/tests/spec/store_spec.lua"
+  run 0 "$dozor" run --store "$POSTGRES" --store-prefix built "$work/count.lua" 1
+  describe() { psql -qAt "$POSTGRES" -c "\\d+ $1_*" | sed "s/$1_//g"; }
+  [ "$(describe built)" = "$(describe dozor)" ] || fail "the documented schema differs from the built-in one"
+}
+
+an_unknown_format_is_refused() {
+  run 0 "$dozor" run --store "$POSTGRES" --store-prefix future "$work/count.lua" 1
+  ask "UPDATE future_store SET format = 2"
+  run 1 "$dozor" run --store "$POSTGRES" --store-prefix future "$work/count.lua" 1
+  expect err "the store has format 2, and this version of dozor supports only format 1"
+}
+
+# A trigger reports how each write is committed, in a notice.
+on_a_lazy_server_claims_and_flushed_saves_reach_the_disk_and_notices_are_logged() {
+  export PGOPTIONS="-c synchronous_commit=off"
+  lazy() { run 0 "$dozor" run --log-format json --store "$POSTGRES" --store-prefix lazy "$@"; }
+  lazy "$work/count.lua" 0
+  ask "CREATE FUNCTION report() RETURNS trigger LANGUAGE plpgsql AS \$\$ BEGIN
+      RAISE NOTICE 'version % is %', NEW.version, current_setting('synchronous_commit'); RETURN NEW; END \$\$;
+    CREATE TRIGGER report BEFORE UPDATE ON lazy_record FOR EACH ROW EXECUTE FUNCTION report()"
+  lazy "$work/count.lua" 5
+  expect err "version 0 is on"
+  expect err "version 1 is off"
+  lazy --store-flush true "$work/count.lua" 5
+  expect err "version 6 is on"
+  ! grep -v '^{.*}$' "$work/err.log" || fail "a line of the log is not JSON"
+}
+
+nodes_that_race_for_records_never_share_a_token_and_tokens_grow() {
+  write race.lua <<'LUA'
+local dozor = require "dozor"
+local store = require "dozor.store.client"
+local lease, left = tonumber(arg[1]), 20
+for i = 1, left do
+  dozor.spawn(function()
+    for round = 1, 40 do
+      local key = "key" .. (i + round) % 5
+      local seen = store.ask("look_up", key).token
+      local token = store.ask("claim", key, lease, seen)
+      if token then
+        print(("%s %d %d"):format(key, seen, token))
+        if round % 3 == 0 then store.ask("release", key, lease, token) end
+      end
+      if round % 10 == 0 then store.ask("prune", 0) end
+    end
+    left = left - 1
+    if left == 0 then dozor.shutdown() end
+  end, {}, { link = true })
+end
+dozor.receive()
+LUA
+  for node in 1 2 3; do start "race$node" "$dozor" run --log-level warn --store "$POSTGRES" --store-prefix race "$work/race.lua" "$node"; done
+  for pid in "${children[@]}"; do wait "$pid" || fail "a node has failed"; done
+  # In the order of tokens, each claim of a key has seen the one before it, or no record.
+  grep -h '^key' "$work"/race?.log | sort -k1,1 -k3,3n |
+    awk '$3 <= last[$1] || $2 != 0 && $2 != last[$1] { exit 1 } { last[$1] = $3 } END { if (NR < 40) exit 1 }' ||
+    fail "two claims have won"
+}
+
+a_table_that_has_grown_is_never_scanned() {
+  counting grown
+  ask "INSERT INTO grown_record (key, token, value) SELECT int4send(n), 1, 'v' FROM generate_series(1, 20000) n"
+  goes_on counting || fail "it does not go on"
+  kill -TERM "$host"
+  wait_until 20 has_ended "$host" || fail "it does not end"
+  run 0 "$dozor" run --store "$POSTGRES" --store-prefix grown "$work/count.lua" 2 $(seq 1000)
+  no_sessions() { [ -z "$(sessions)" ]; }
+  wait_until 20 no_sessions || fail "a session stays"
+  # While the table had a few pages, a scan was the cheapest way to read it.
+  read_rows="$(ask "SELECT seq_tup_read FROM pg_stat_user_tables WHERE relname = 'grown_record'")"
+  [ "$read_rows" -lt 20000 ] || fail "scans have read $read_rows rows"
+}
+
+run_tests a_database_has_leases_that_end_with_their_hosts \
+  a_lease_is_not_renewed_on_another_timeline \
+  a_locked_row_stops_only_its_own_process_also_with_a_new_agent \
+  a_locked_table_is_an_outage_with_that_cause \
+  a_server_that_takes_no_writes_for_a_while_is_waited_for_also_by_a_new_agent \
+  a_database_that_comes_later_is_waited_for \
+  tables_that_disappear_are_not_created_again \
+  an_unknown_format_is_refused \
+  on_a_lazy_server_claims_and_flushed_saves_reach_the_disk_and_notices_are_logged \
+  nodes_that_race_for_records_never_share_a_token_and_tokens_grow \
+  a_table_that_has_grown_is_never_scanned \
+  the_documented_schema_serves_a_role_that_cannot_create_tables

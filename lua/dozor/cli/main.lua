@@ -151,6 +151,11 @@ local function run(command, typed, folder)
     return 0
   end
   if command.run then return command.run(unpack(words)) or 0 end
+  if command.name == "state" and words[1] == "restore" then
+    if words[3] then refuse("'%s' is one word too many; the store is given by --store", words[3]) end
+    return require "dozor.cli.restore"(words[2], options.store)
+  end
+  if command.name == "state" and options.store then refuse "--store is only for `state restore`" end
   if command.prepare then command.prepare(words, options) end
   local node = options.node
   options.node = nil

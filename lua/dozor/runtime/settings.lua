@@ -248,11 +248,11 @@ end
 
 --- A value that is the same on all workers while the host runs: the first result of `make`.
 ---@param name string
----@param make fun(): any
+---@param make? fun(): any without it, the result is nil until the value has been made
 ---@return any
 function M.fixed(name, make)
   M.catch_up()
-  if fixed[name] == nil then
+  if fixed[name] == nil and make then
     fixed[name] = make()
     set_everywhere("fixed:" .. name, fixed[name])
   end

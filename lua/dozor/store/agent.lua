@@ -12,7 +12,6 @@
 
 local ffi = require "ffi"
 local buffer = require "string.buffer"
-local files = require "dozor.store.files"
 local frame = require "dozor.store.frame"
 local posix = require "dozor.store.posix"
 
@@ -21,7 +20,7 @@ local M = {}
 
 local EINTR, EWOULDBLOCK = posix.EINTR, posix.EWOULDBLOCK
 local POLLIN, POLLOUT, POLLHUP = posix.POLLIN, posix.POLLOUT, posix.POLLHUP
-local SIGHUP, SIGINT, SIGTERM = 1, 2, 15
+local SIGHUP, SIGINT = 1, 2
 local PART = 65536
 local FLUSH_MS = 1000
 local STUCK_MS = 10000
@@ -37,20 +36,33 @@ end
 --- The first one is of the process that started this one: settings come there, then the other sockets, one
 --- for each worker. Batches come on those.
 local sockets = { { fd = 3, input = buffer.new() } }
-local watched = ffi.new("struct pollfd[1]", { { 3, POLLIN, 0 } })
+local watched -- the sockets, then host_fd and signal_fd
 local askers = {} -- the socket of each batch that is not answered
 local is_in_trouble = false
+local host_pid, host_fd, signal_fd
 local host_is_gone = false
 
 local function watch()
-  watched = ffi.new("struct pollfd[?]", #sockets)
-  for i, socket in ipairs(sockets) do
-    watched[i - 1].fd, watched[i - 1].events = socket.fd, POLLIN
+  watched = ffi.new("struct pollfd[?]", #sockets + 2)
+  for i = 1, #sockets + 2 do
+    watched[i - 1].fd = sockets[i] and sockets[i].fd or i == #sockets + 1 and host_fd or signal_fd
+    watched[i - 1].events = POLLIN
   end
 end
 
---- Is there something to read (or the end of it) within the time? -1: however long it takes.
-local function wait_readable(timeout_ms) return C.poll(watched, #sockets, timeout_ms) > 0 end
+--- Waits for the sockets, and notes the host's end. The end of its socket is not the only sign, because a
+--- forked child of the host may have a copy: the host may also have died, or have sent SIGTERM. A SIGTERM
+--- from anybody else is meant for the whole service, and the host still has to save.
+local function poll(timeout_ms)
+  local count = #sockets
+  local ready = C.poll(watched, count + 2, timeout_ms)
+  if ready <= 0 then return false end
+  if watched[count + 1].revents ~= 0 then
+    host_is_gone, ready = posix.signal_sender(signal_fd) == host_pid or host_is_gone, ready - 1
+  end
+  host_is_gone = host_is_gone or watched[count].revents ~= 0 or bit.band(watched[0].revents, POLLHUP) ~= 0
+  return ready > 0 or host_is_gone
+end
 
 --- A worker that does not read for so long is stuck: its answers are lost, as with a killed agent.
 local function write_to(socket, bytes)
@@ -78,20 +90,13 @@ local function tell_all(bytes)
   end
 end
 
---- Checks that the host lives: while the agent waits for the store it does not read, and would miss the
---- socket's end.
-local function look_for_host()
-  C.poll(watched, 1, 0)
-  host_is_gone = host_is_gone or bit.band(watched[0].revents, POLLHUP) ~= 0
-end
-
 --- Sends a batch's results to its socket, and the store's failures and recoveries to all sockets. False: the
 --- host has gone, the batch was never acknowledged, and another agent may be at work.
 local function write(value)
   local bytes = frame.wrap(buffer.encode(value))
   if value.message then
     tell_all(bytes)
-    look_for_host()
+    poll(0) -- while the agent waits for the store it does not read, and would miss the host's end
   else
     if is_in_trouble then tell_all(WORKS) end
     write_to(table.remove(askers, 1), bytes)
@@ -161,9 +166,9 @@ end
 
 --- False: the host has gone; its last batches are in `input`.
 local function read(input)
-  C.poll(watched, #sockets, -1)
+  poll(host_is_gone and 0 or -1)
   gather(input)
-  if not sockets[1].is_ready or take_socket() then return true end
+  if not host_is_gone and (not sockets[1].is_ready or take_socket()) then return true end
   host_is_gone = true
   while #sockets > 1 and C.poll(watched + 1, #sockets - 1, 0) > 0 do
     gather(input)
@@ -248,7 +253,7 @@ end
 local host = {
   read = read,
   write = write,
-  wait_readable = wait_readable,
+  wait_readable = poll,
   now_ms = posix.now_ms,
   pause = posix.sleep,
 }
@@ -257,9 +262,8 @@ local host = {
 
 --- Answers each lease operation with { result } or a failure, until the host closes the socket or dies. Only
 --- the pidfd proves death: a host that has closed the socket may still be running its owners.
-local function serve_leases(engine, lease, host_fd)
+local function serve_leases(engine, lease)
   local socket = sockets[1]
-  local events = ffi.new("struct pollfd[2]", { { host_fd, POLLIN, 0 }, { socket.fd, POLLIN, 0 } })
   while true do
     for bytes in frame.next, socket.input do
       local operation = buffer.decode(bytes)
@@ -268,42 +272,46 @@ local function serve_leases(engine, lease, host_fd)
       if ok and operation[1] == "leave" and operation[2] == lease then lease = nil end
       write_to(socket, frame.wrap(buffer.encode(ok and results or failure_of(results))))
     end
-    if C.poll(events, 2, -1) > 0 and (events[0].revents ~= 0 or not read_some(socket)) then break end
+    if poll(-1) and (host_is_gone or not read_some(socket)) then break end
   end
-  if lease and C.poll(events, 1, DYING_MS) > 0 then pcall(engine.commit, engine, { { "leave", lease } }) end
+  local has_died = lease and C.poll(watched + #sockets, 1, DYING_MS) > 0
+  if has_died then pcall(engine.commit, engine, { { "leave", lease } }) end
 end
 
 -- ------------------------------------------------------------------------------------------------ process --
 
 local function open(settings)
   if settings.url then return require("dozor.store.postgres").open(settings) end
-  return files.open(settings)
+  return require("dozor.store.files").open(settings)
 end
 
 local function back_up(settings)
-  files.back_up(settings, function()
-    look_for_host()
+  require("dozor.store.files").back_up(settings, function()
+    poll(0)
     return host_is_gone
   end)
 end
 
 --- The agent ignores the terminal's Ctrl-C, because the host saves until its own end.
 function M.main()
-  for _, number in ipairs { SIGHUP, SIGINT, SIGTERM } do
+  for _, number in ipairs { SIGHUP, SIGINT } do
     C.signal(number, ffi.cast("void (*)(int)", 1))
   end
+  signal_fd = posix.catch_sigterm()
+  C.umask(63) -- the store's files are for their owner only
   local settings
   repeat
     if not read_some(sockets[1]) then return end
     settings = frame.next(sockets[1].input)
   until settings
   settings = buffer.decode(settings)
-  local host_fd = posix.watch_parent(settings.host_pid)
+  host_pid, host_fd = settings.host_pid, posix.watch_parent(settings.host_pid)
+  watch()
   local ok, engine = pcall(settings.backup and back_up or open, settings)
   write_to(sockets[1], frame.wrap(buffer.encode(ok or failure_of(engine))))
   if not ok or settings.backup then return end
   if settings.only_leases then
-    serve_leases(engine, settings.lease, host_fd)
+    serve_leases(engine, settings.lease)
   else
     M.serve(engine, host, buffer.new())
   end

@@ -26,6 +26,7 @@ local await_token, await_park, await_wake = core.await_token, core.await_park, c
 
 -- --------------------------------------------------------------------------------------- the host's store --
 
+local has_agent = core.store ~= "memory" and not core.simulated
 local store -- the pid to ask: this worker's connection to the agent, or the host's process for the store
 
 M.directory, M.file_name, M.shared = location.directory, location.file_name, location.shared
@@ -51,14 +52,22 @@ local function the_one(behavior, name, flags)
   error(found.reason or found, 0)
 end
 
+--- The process "$store/opened". Its first question also finds out at once if a database is not up.
+local opened = {}
+
+function opened.init() core.cast(self(), "identify") end
+
+function opened.handle_cast()
+  if has_agent then location.expect_id(M.store_id()) end
+end
+
 --- Starts the store's processes, and returns the one that this worker asks. "$store/opened" marks a store
 --- that has been open, so it starts only when "$store" has answered: somebody else may have started that, and
 --- it may still be opening the file.
 local function start()
-  local has_agent = core.store ~= "memory" and not core.simulated
   local found = the_one("dozor.store.service", "$store", core.simulated and HIDDEN or HIDDEN + OWN_WORKER)
   if has_agent then ask(found, M.TROUBLE, "infinity") end
-  the_one({ init = function() end }, "$store/opened", HIDDEN)
+  the_one(opened, "$store/opened", HIDDEN)
   if not has_agent then return found end
   return the_one(connection.behavior, "$store/" .. core.own_info().worker, HIDDEN)
 end

@@ -1,7 +1,15 @@
---- files.lua - the files of an SQLite store, as the agent handles them: locks, flushing and backups.
---- Every function raises { message =, fatal = }.
+--- files.lua - the files of an SQLite store: locks, flushing, backups, and the checks that nobody has changed
+--- them behind SQLite's back. It runs outside a host. Every function raises { message =, fatal = }.
+---
+--- NAME.db has the records, NAME.db-wal the latest commits, and NAME.db-leases the leases. NAME.db.lock is
+--- locked while the store is in use, and NAME.db.turn while one of several nodes writes.
+---
+--- SQLite applies a log to whatever file it finds beside it, such as a backup that was copied there after a
+--- power cut. So a file that is opened without a log gets a random stamp in its header, which the lock file
+--- repeats. A log belongs only to the file with that stamp.
 
 local ffi = require "ffi"
+local uv = require "luv"
 local operations = require "dozor.store.operations"
 local posix = require "dozor.store.posix"
 local sqlite = require "dozor.store.sqlite"
@@ -9,20 +17,39 @@ local sqlite = require "dozor.store.sqlite"
 local C = ffi.C
 local M = {}
 
-local O_RDWR, O_CREAT, O_CLOEXEC = 2, 64, 524288
 local LOCK_SH, LOCK_EX, LOCK_NB, LOCK_UN = 1, 2, 4, 8
 local OWNER_ONLY = 384 -- rw-------
 local LOCK_MS = 2000 -- how long the agent of a host that was killed may still be at work
+local CHECK_MS = 20 -- a commit checks the files, unless that was done more recently
+local NO_STAMP = 0
 
-local function fail(message, fatal) error({ message = message, fatal = fatal }, 0) end
+local function fail(fatal, text, ...) error({ message = text:format(...), fatal = fatal }, 0) end
 
-local function fail_with_errno(path, fatal) fail(path .. ": " .. posix.error_text(), fatal) end
-
-local function create(path)
-  local fd = C.open(path, bit.bor(O_RDWR, O_CREAT, O_CLOEXEC), ffi.cast("int", OWNER_ONLY))
-  if fd < 0 then fail_with_errno(path, true) end
-  return fd
+--- Returns the result of a function of luv, or raises its error.
+local function must(path, result, err)
+  if not result then fail(true, "%s: %s", path, (err:gsub(": /.*", ""))) end
+  return result
 end
+
+local function open(path, flags) return must(path, uv.fs_open(path, flags, OWNER_ONLY)) end
+
+local function create(path) return open(path, bit.bor(uv.constants.O_RDWR, uv.constants.O_CREAT)) end
+
+local function size_of(path)
+  local stat = uv.fs_stat(path)
+  return stat and stat.size
+end
+
+local function directory_of(path) return path:match "^(.*)/" or "." end
+
+--- Closing a descriptor drops SQLite's locks on that file, so this is not for a file that SQLite has open.
+local function flush(path)
+  local fd = open(path, "r")
+  must(path, uv.fs_fsync(fd))
+  uv.fs_close(fd)
+end
+
+-- -------------------------------------------------------------------------------------------------- locks --
 
 --- A store belongs to one host at a time, or to nodes that all share it.
 ---@return integer fd
@@ -30,33 +57,11 @@ local function lock(path, shared)
   local fd = create(path)
   local deadline = posix.now_ms() + LOCK_MS
   while C.flock(fd, (shared and LOCK_SH or LOCK_EX) + LOCK_NB) ~= 0 do
-    if ffi.errno() ~= posix.EWOULDBLOCK then fail_with_errno(path, true) end
-    if posix.now_ms() > deadline then fail(path .. ": another host uses this store", true) end
+    if ffi.errno() ~= posix.EWOULDBLOCK then fail(true, "%s: %s", path, posix.error_text()) end
+    if posix.now_ms() > deadline then fail(true, "%s: another host uses this store", path) end
     posix.sleep(20)
   end
   return fd
-end
-
-local function size_of(path)
-  local file = io.open(path)
-  if not file then return end
-  local size = file:seek "end"
-  file:close()
-  return size
-end
-
---- To SQLite an empty file is a new one. The lock file is empty, too, until the store has been opened once.
-local function refuse_truncated(path)
-  if size_of(path) == 0 and size_of(path .. ".lock") > 0 then
-    fail(
-      path .. ": is empty, and had records before. Put a backup in its place, or delete it to begin anew",
-      true
-    )
-  end
-end
-
-local function refuse_deleted(path)
-  if C.access(path, 0) ~= 0 then fail(path .. ": has been deleted while the host used it", true) end
 end
 
 --- Agents that share a file write in turn. SQLite itself would let them sleep and try again.
@@ -64,7 +69,7 @@ end
 local function in_turn(turn, path, fn, ...)
   if not turn then return fn(...) end
   while C.flock(turn, LOCK_EX) ~= 0 do
-    if ffi.errno() ~= posix.EINTR then fail_with_errno(path, false) end
+    if ffi.errno() ~= posix.EINTR then fail(false, "%s: %s", path, posix.error_text()) end
   end
   local ok, result = pcall(fn, ...)
   C.flock(turn, LOCK_UN)
@@ -72,18 +77,121 @@ local function in_turn(turn, path, fn, ...)
   return result
 end
 
---- Makes the function that runs every second. It flushes SQLite's log of commits, unless each commit does. It
---- also checks that the file is still there: writes to a deleted file succeed, and are lost.
-local function maintenance(path, flushes)
-  local log = -1
-  return function()
-    refuse_deleted(path)
-    if not flushes then return end
-    if log < 0 then log = C.open(path .. "-wal", bit.bor(O_RDWR, O_CLOEXEC)) end
-    if log < 0 then fail_with_errno(path .. "-wal", true) end
-    if C.fdatasync(log) ~= 0 then fail_with_errno(path, false) end
+-- ------------------------------------------------------------------------------------------------- stamps --
+
+local function noted_stamp(lock_fd)
+  return tonumber((uv.fs_read(lock_fd, 32, 0) or ""):match "%d+") or NO_STAMP
+end
+
+local function note_stamp(lock_fd, stamp) uv.fs_write(lock_fd, ("opened %010d\n"):format(stamp), 0) end
+
+--- The stamp in the file's header (SQLite's user_version). False if the file is not in WAL mode, as a backup.
+local function header_stamp(fd)
+  local header = uv.fs_read(fd, 64, 0) or ""
+  if #header < 64 or header:byte(19) ~= 2 then return false end
+  local a, b, c, d = header:byte(61, 64)
+  return ((a * 256 + b) * 256 + c) * 256 + d
+end
+
+local function has_stamp(fd, stamp)
+  local found = header_stamp(fd)
+  return found and (stamp == NO_STAMP or found == stamp)
+end
+
+--- The lock file has no stamp while the header changes, so that a crash leaves no false alarm.
+local function set_up(store, db)
+  local has_log = size_of(store.path .. "-wal") ~= nil
+  if
+    noted_stamp(store.lock) ~= NO_STAMP and not (has_log and has_stamp(store.fd, noted_stamp(store.lock)))
+  then
+    note_stamp(store.lock, NO_STAMP)
+    uv.fs_fdatasync(store.lock)
+  end
+  db:set_up()
+  if not has_log then db:set_stamp(uv.hrtime() % 0x7ffffffe + 1) end
+  local stamp = db:stamp()
+  note_stamp(store.lock, header_stamp(store.fd) == stamp and stamp or NO_STAMP)
+end
+
+-- ------------------------------------------------------------------------------------------------- checks --
+
+local function refuse_deleted(path)
+  if not size_of(path) then fail(true, "%s: has been deleted while the host used it", path) end
+end
+
+--- To SQLite an empty file is a new one. The lock file is empty, too, until the store has been opened once.
+local function refuse_truncated(path)
+  if size_of(path) ~= 0 or size_of(path .. ".lock") == 0 then return end
+  fail(true, "%s: is empty, and had records before. Restore a backup, or delete it to start from zero", path)
+end
+
+local function refuse_foreign_log(store)
+  local path = store.path
+  if (size_of(path .. "-wal") or 0) == 0 or size_of(path) == 0 then return end
+  if has_stamp(store.fd, noted_stamp(store.lock)) then return end
+  local text = "%s-wal: has the last commits of an earlier %s, and would corrupt this one. "
+    .. "If you have put a backup in its place, delete %s-wal; `dozor state restore` does both"
+  fail(true, text, path, path:match "[^/]*$", path)
+end
+
+--- Writes to a file that was deleted or replaced succeed, and are lost.
+local function refuse_replaced(path, opened)
+  refuse_deleted(path)
+  local now = uv.fs_stat(path)
+  if now and now.ino == opened.ino and now.dev == opened.dev then return end
+  fail(true, "%s: has been replaced while the host used it", path)
+end
+
+local function check_records_file(store)
+  refuse_replaced(store.path, store.stat)
+  if has_stamp(store.fd, store.stamp) then return end
+  fail(true, "%s: has been overwritten while the host used it", store.path)
+end
+
+--- SQLite has the other files open from the first commit on.
+local function check_files(store)
+  check_records_file(store)
+  local log, leases = store.path .. "-wal", store.path .. "-leases"
+  if not store.log then
+    store.log = open(log, "r+")
+    store.log_stat, store.leases_stat = uv.fs_fstat(store.log), must(leases, uv.fs_stat(leases))
+  end
+  refuse_replaced(log, store.log_stat)
+  refuse_replaced(leases, store.leases_stat)
+  store.checked_ms = posix.now_ms()
+end
+
+local function has_saved_state(path, prefix)
+  local ok, db = pcall(sqlite.open, { path = path, prefix = prefix, read_only = true })
+  if not ok then return false end
+  local _, found = pcall(db.has_values, db)
+  db:close()
+  return found == true
+end
+
+local function is_in_use(path)
+  local fd = uv.fs_open(path .. ".lock", "r", 0)
+  local is_locked = fd and C.flock(fd, LOCK_EX + LOCK_NB) ~= 0
+  if fd then uv.fs_close(fd) end
+  return is_locked
+end
+
+--- A host gets a new file when its node or its script is renamed. That must not go unnoticed.
+local function check_neighbours(settings)
+  local directory = directory_of(settings.path)
+  for name in uv.fs_scandir_next, must(directory, uv.fs_scandir(directory)) do
+    local other = directory .. "/" .. name
+    if name:find "%.db$" and not is_in_use(other) and has_saved_state(other, settings.prefix) then
+      local text = ("%s does not exist, but %s has saved state. "):format(settings.path, other)
+        .. "To continue from that, stop this host and run: "
+        .. ("dozor state restore %s --store %s"):format(other, settings.path)
+      if other == settings.path_without_node then fail(true, "%s. To start from zero, move it away", text) end
+      io.stderr:write(text, "\n")
+    end
   end
 end
+
+-- ------------------------------------------------------------------------------------------------- engine --
 
 --- Takes a turn only to create the file, so that a stuck save does not keep a new lease agent from working.
 local function open_leases(settings)
@@ -92,55 +200,132 @@ local function open_leases(settings)
   return db
 end
 
+--- It runs in turn, because a file that another node is creating is empty, too.
+local function open_records(store, settings)
+  local path = store.path
+  if settings.again then refuse_deleted(path) end
+  if not size_of(path) then check_neighbours(settings) end
+  refuse_truncated(path)
+  local db = sqlite.open(settings)
+  store.fd = open(path, "r") -- it stays open, see flush
+  refuse_foreign_log(store)
+  if not settings.again then set_up(store, db) end -- else the first commit does, which waits for a full disk
+  store.stat, store.stamp = uv.fs_fstat(store.fd), noted_stamp(store.lock)
+  return db
+end
+
 --- Locks and opens the store, and returns its engine.
 ---@param settings dozor.store.Settings
 function M.open(settings)
-  local path = settings.path
   if settings.only_leases then return open_leases(settings) end
-  local held = lock(path .. ".lock", settings.shared)
-  if settings.again then refuse_deleted(path) end
+  local path = settings.path
+  local store = { path = path, lock = lock(path .. ".lock", settings.shared), checked_ms = -math.huge }
   local turn = settings.shared and create(path .. ".turn") or nil
-  local db = in_turn(turn, path, function() -- a file that another node is creating is empty, too
-    refuse_truncated(path)
-    local opened = sqlite.open(settings)
-    if not settings.again then opened:set_up() end -- else a full disk is waited for
-    C.write(held, "opened\n", 7)
-    return opened
-  end)
-  return {
-    commit = function(_, batch)
-      return in_turn(turn and not operations.only_reads(batch) and turn, path, db.commit, db, batch)
-    end,
-    maintain = maintenance(path, not settings.flush),
-    close = function() db:close() end,
-  }
+  local db = in_turn(turn, path, open_records, store, settings)
+  local engine = {}
+
+  function engine.commit(_, batch)
+    local ok, results =
+      pcall(in_turn, turn and not operations.only_reads(batch) and turn, path, db.commit, db, batch)
+    if not ok then
+      check_records_file(store) -- a better cause than SQLite's
+      error(results, 0)
+    end
+    if posix.now_ms() - store.checked_ms > CHECK_MS then check_files(store) end
+    return results
+  end
+
+  --- Flushes the log, unless each commit does.
+  function engine.maintain()
+    check_files(store)
+    if settings.flush then return end
+    local ok, err = uv.fs_fdatasync(store.log)
+    if not ok then fail(false, "%s: %s", path, err) end
+  end
+
+  --- Closing writes the log into the file, which must still be ours.
+  function engine.close()
+    if pcall(check_records_file, store) then db:close() end
+  end
+
+  return engine
 end
 
---- Copies the store to the file `settings.backup`, which gets its name when it is complete and on the disk.
---- Like the store, it is readable by its owner only.
----@param settings dozor.store.Settings
----@param is_cancelled fun(): boolean
-function M.back_up(settings, is_cancelled)
-  local file = settings.backup
-  refuse_deleted(settings.path)
-  local db = sqlite.open(settings)
-  local template = file .. ".partial-XXXXXX"
-  local name = ffi.new("char[?]", #template + 1, template)
-  local fd = C.mkstemp(name)
-  if fd < 0 then fail_with_errno(file, true) end
-  local partial = ffi.string(name)
+-- ------------------------------------------------------------------------------------------------ backups --
+
+--- Copies the records to a temporary file beside `file`, flushes it, and calls finish(its path). Like the
+--- store, the copy is readable by its owner only. It is deleted after a failure.
+local function copy(db, file, finish)
+  local fd, partial = uv.fs_mkstemp(file .. ".partial-XXXXXX")
+  must(file, fd, partial)
   local ok, err = pcall(function()
     db:copy_to(partial)
-    if C.fdatasync(fd) ~= 0 then fail_with_errno(file, true) end
-    if is_cancelled() then fail("the backup was cancelled", true) end
-    if (size_of(file) or 0) > 0 then fail(file .. ": has been made by somebody else meanwhile", true) end
-    assert(os.rename(partial, file))
+    must(file, uv.fs_fsync(fd))
+    finish(partial)
+    flush(directory_of(file))
   end)
   db:close()
   if ok then return end
   os.remove(partial)
   os.remove(partial .. "-journal")
   error(err, 0)
+end
+
+--- Copies the store to the file `settings.backup`, which gets its name when it is complete and on the disk.
+---@param settings dozor.store.Settings
+---@param is_cancelled fun(): boolean
+function M.back_up(settings, is_cancelled)
+  local file = settings.backup
+  refuse_deleted(settings.path)
+  copy(sqlite.open(settings), file, function(partial)
+    if is_cancelled() then fail(true, "the backup was cancelled") end
+    if (size_of(file) or 0) > 0 then fail(true, "%s: has been made by somebody else meanwhile", file) end
+    must(file, uv.fs_rename(partial, file))
+  end)
+end
+
+--- Keeps the store's present records under a free name, and returns that name. The file itself stays until
+--- the backup takes its place, so that an interrupted restore cannot look like a new store.
+local function set_aside(path)
+  local n = 0
+  local aside
+  repeat
+    n = n + 1
+    aside = ("%s.replaced-%d"):format(path, n)
+  until not size_of(aside)
+  if not uv.fs_link(path, aside) then must(aside, uv.fs_copyfile(path, aside)) end
+  if size_of(path .. "-wal") then must(aside, uv.fs_rename(path .. "-wal", aside .. "-wal")) end
+  return aside
+end
+
+--- Replaces the records of a store that no host uses with those of a backup.
+---@param backup string
+---@param path string the store's file; it need not exist
+---@return string? aside where its earlier records are now
+function M.restore(backup, path)
+  local source = must(backup, uv.fs_stat(backup))
+  local owner = must(directory_of(path), uv.fs_stat(directory_of(path)))
+  local target, aside = uv.fs_stat(path), nil
+  if target and target.ino == source.ino and target.dev == source.dev then
+    fail(true, "%s: is the store itself, not a backup", backup)
+  end
+  local function give_to_owner(file) -- root restores for the user of a service
+    if uv.getuid() == 0 then must(file, uv.fs_lchown(file, owner.uid, owner.gid)) end
+  end
+  local lock_fd = lock(path .. ".lock", false)
+  give_to_owner(path .. ".lock")
+  local db = sqlite.open { path = backup, read_only = true }
+  db:verify()
+  copy(db, path, function(partial)
+    give_to_owner(partial)
+    aside = target and set_aside(path)
+    for _, suffix in ipairs { "-wal", "-shm", "-journal", "-leases", "-leases-wal", "-leases-shm" } do
+      os.remove(path .. suffix)
+    end
+    note_stamp(lock_fd, NO_STAMP)
+    must(path, uv.fs_rename(partial, path))
+  end)
+  return aside
 end
 
 return M

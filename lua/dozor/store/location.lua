@@ -7,13 +7,12 @@ local log = require "dozor.log"
 
 local M = {}
 
-local AGENT_FD = 4 -- in the list that luv takes: descriptor 3
-
 --- The first frame that an agent gets.
 ---@class dozor.store.Settings
 ---@field url? string of a PostgreSQL database; or
 ---@field path? string of an SQLite file
 ---@field shared? boolean other nodes use the same file
+---@field path_without_node? string the file that this host would have outside a cluster
 ---@field prefix? string of the table names
 ---@field flush? boolean the host option `store_flush`
 ---@field again? boolean this agent replaces another one, so the store must exist
@@ -39,10 +38,11 @@ function M.shared() return (M.url() or M.shared_file()) ~= nil end
 ---@return string
 function M.directory() return core.store or (core.script_dir or ".") .. "/dozor-state" end
 
+local function script_name() return ((arg and arg[0] or "dozor"):match "[^/]*$":gsub("%.lua$", "")) end
+
 local function file_name()
   local node = core.node()
-  if not node:find "^local@" then return node:match "^[^@]+" end
-  return ((arg and arg[0] or "dozor"):match "[^/]*$":gsub("%.lua$", ""))
+  return node:find "^local@" and script_name() or node:match "^[^@]+"
 end
 
 --- One file for each node; without a cluster it is named after the script. A script may join a cluster or
@@ -50,12 +50,20 @@ end
 ---@return string
 function M.file_name() return require("dozor.runtime.settings").fixed("store_file", file_name) end
 
+--- From now on agents refuse a store with another id.
+---@param id string
+function M.expect_id(id)
+  require("dozor.runtime.settings").fixed("store_id", function() return id end)
+end
+
 ---@return dozor.store.Settings
 function M.settings()
   local settings = { url = M.url(), prefix = core.store_prefix, flush = core.store_flush }
+  settings.id = require("dozor.runtime.settings").fixed "store_id"
   if settings.url then return settings end
   settings.path = (M.shared_file() or M.directory() .. "/" .. M.file_name()) .. ".db"
   settings.shared = M.shared()
+  settings.path_without_node = not settings.shared and M.directory() .. "/" .. script_name() .. ".db" or nil
   return settings
 end
 
@@ -66,25 +74,40 @@ local function make_directory(uv, dir)
   if not ok and not uv.fs_stat(dir) then error({ message = dir .. ": " .. err, fatal = true }, 0) end
 end
 
---- Starts an agent. Raises { message =, fatal = true } if the program cannot be run.
+--- What the agent and its libraries print, such as PostgreSQL's notices, goes through the host's log.
+local function log_lines(pipe)
+  local rest = ""
+  pipe:read_start(function(_, part)
+    rest = (rest .. (part or "\n")):gsub("([^\n]*)\n", function(line)
+      if line ~= "" then log.warn("store: " .. line) end
+      return ""
+    end)
+    if not part then pipe:close() end
+  end)
+end
+
+--- Starts an agent, which gets SIGTERM when the calling process ends. Its descriptor 3 is the pipe.
+--- Raises { message =, fatal = true } if the program cannot be run.
 ---@param settings dozor.store.Settings
 ---@return table pipe to the agent
 ---@return fun() kill
 function M.start_agent(settings)
   local uv = require "dozor.uv"
   if settings.path then make_directory(uv, settings.path:match "^(.*)/") end
-  local pipe, program = uv.new_pipe(true), core.agent or "dozor"
+  local pipe, output, program = uv.new_pipe(true), uv.new_pipe(false), core.agent or "dozor"
   local agent, err
   agent, err = uv.spawn(
     program,
-    { args = { "agent" }, stdio = { 2, 2, 2, [AGENT_FD] = pipe } },
+    { args = { "agent" }, stdio = { [3] = output, [4] = pipe } },
     function() agent:close() end
   )
   if not agent then
     pipe:close()
+    output:close()
     error({ message = ("cannot start '%s agent': %s"):format(program, err), fatal = true }, 0)
   end
   agent:unref()
+  log_lines(output)
   settings.host_pid = uv.os_getpid()
   pipe:write(frame.wrap(buffer.encode(settings)))
   return pipe, function()

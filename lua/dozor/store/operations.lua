@@ -73,6 +73,16 @@ function M.check_format(store, format)
   error({ message = text:format(store, format or "none", M.FORMAT), fatal = true }, 0)
 end
 
+--- Raises a fatal error if the store is not the one that the host has been using.
+---@param store string names the store in the message
+---@param id string
+---@param expected string? nil: the host has not seen a store yet
+function M.check_id(store, id, expected)
+  if not expected or id == expected then return end
+  local text = "%s: has been replaced while the host used it (the store's id was %s, and is now %s)"
+  error({ message = text:format(store, expected, id), fatal = true }, 0)
+end
+
 --- A list of lease ids as the SQL engines store it: "12,34".
 ---@param ids integer[]|false
 ---@return string

@@ -17,13 +17,13 @@ int close(int);
 int poll(struct pollfd *, unsigned long, int);
 intptr_t read(int, void *, size_t);
 intptr_t write(int, const void *, size_t);
-int open(const char *, int, ...);
-int mkstemp(char *);
 int flock(int, int);
-int fdatasync(int);
-int access(const char *, int);
 int clock_gettime(int, struct timespec *);
 int getppid(void);
+unsigned umask(unsigned);
+int sigaddset(void *, int);
+int sigprocmask(int, const void *, void *);
+int signalfd(int, const void *, int);
 long syscall(long, ...);
 char *strerror(int);
 void (*signal(int, void (*)(int)))(int);
@@ -33,6 +33,7 @@ local C = ffi.C
 local M = { EINTR = 4, EWOULDBLOCK = 11, POLLIN = 1, POLLOUT = 4, POLLHUP = 16 }
 
 local CLOCK_MONOTONIC = 1
+local SIGTERM, SIG_BLOCK = 15, 0
 local SYS_PIDFD_OPEN = 434 -- the same on all architectures
 
 ---@param errno? integer default: that of the last call
@@ -59,6 +60,24 @@ function M.watch_parent(pid)
   if fd < 0 or C.getppid() == pid then return fd end
   C.close(fd)
   return -1
+end
+
+--- From now on SIGTERM only makes the returned descriptor readable.
+---@return integer fd
+function M.catch_sigterm()
+  local set = ffi.new "uint64_t[16]"
+  C.sigaddset(set, SIGTERM)
+  C.sigprocmask(SIG_BLOCK, set, nil)
+  return C.signalfd(-1, set, 0)
+end
+
+--- Takes a signal from that descriptor, and returns the pid of its sender.
+---@param fd integer
+---@return integer
+function M.signal_sender(fd)
+  local info = ffi.new "uint32_t[32]" -- struct signalfd_siginfo
+  C.read(fd, info, ffi.sizeof(info))
+  return info[3]
 end
 
 return M

@@ -250,10 +250,7 @@ local function connect(self)
   end
   local store = rows_or_raise(outcome)[1] or {}
   common.check_format("PostgreSQL", store.format)
-  if self.id and self.id ~= store.id then
-    local text = "PostgreSQL: the database now has the store %s, but this host has been using %s"
-    error({ message = text:format(store.id, self.id), fatal = true }, 0)
-  end
+  common.check_id("PostgreSQL", store.id, self.id)
   self.id, self.is_ready = store.id, true
 end
 

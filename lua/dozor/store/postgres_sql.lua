@@ -46,7 +46,8 @@ M.SETTINGS = {
 
 M.FRAGMENTS = {
   INDEXES_ONLY = [[set_config('enable_seqscan', 'off', true), set_config('enable_hashjoin', 'off', true),
-    set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true)]],
+    set_config('enable_mergejoin', 'off', true), set_config('enable_bitmapscan', 'off', true),
+    set_config('jit', 'off', true)]],
   FLUSH = [[CASE WHEN current_setting('synchronous_commit') = 'off'
     THEN set_config('synchronous_commit', 'on', true) END]],
   HELD = "r.key = n.key AND r.lease = n.lease AND r.token = n.token",

@@ -39,7 +39,7 @@ local lib
 
 local OK, ROW, DONE = 0, 100, 101
 local INTEGER, NULL = 1, 5
-local READWRITE, CREATE, NOMUTEX = 2, 4, 0x8000
+local READONLY, READWRITE, CREATE, NOMUTEX = 1, 2, 4, 0x8000
 local STATIC = 0 -- bound bytes stay in place until the statement has run
 local BUSY_MS = 10000
 
@@ -83,6 +83,10 @@ local STATEMENTS = {
   lock_leases = "UPDATE dozor_lease SET beat = beat WHERE 0",
   commit = "COMMIT",
   store = "SELECT format, id FROM dozor_store",
+  stamp = "PRAGMA main.user_version",
+  integrity = "PRAGMA quick_check(1)",
+  store_tables = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name GLOB '*_store'",
+  any_value = "SELECT 1 FROM dozor_record WHERE value IS NOT NULL LIMIT 1",
   next_token = "UPDATE dozor_store SET token = token + 1 RETURNING token",
   look_up = "SELECT token, $LEASE, mark, lease FROM dozor_record r WHERE key = ?1",
   insert = "INSERT INTO dozor_record (key, lease, token) VALUES (?1, ?2, ?3) ON CONFLICT DO NOTHING",
@@ -121,6 +125,10 @@ local STATEMENTS = {
 --- The field names of the rows that statements return.
 local COLUMNS = {
   store = { "format", "id" },
+  stamp = { "stamp" },
+  integrity = { "verdict" },
+  store_tables = { "name" },
+  any_value = {},
   next_token = { "token" },
   look_up = { "token", "lease", "mark", "last_lease" },
   read = { "lease", "token", "version", "value", "alarms", "alarm_at", "mark", "args" },
@@ -313,6 +321,7 @@ function M:set_up()
     exec(self, expand(self, STORE_TABLE))
     local store = query(self, "store")[1] or {}
     common.check_format(self.path, store.format)
+    common.check_id(self.path, store.id, self.id)
     self.id = store.id
     exec(self, expand(self, RECORD_TABLES))
   end
@@ -325,6 +334,8 @@ end
 ---@field prefix? string of the table names; default "dozor"
 ---@field flush? boolean each commit is on the disk before it returns; else it only survives a crash
 ---@field only_leases? boolean the file of the records is not opened
+---@field read_only? boolean for a backup, or the store of another host
+---@field id? string the id that the store must have
 
 --- Opens the file, or creates it. The first commit calls `set_up`, unless the caller has.
 ---@param settings dozor.store.SqliteSettings
@@ -338,16 +349,43 @@ function M.open(settings)
     path = settings.path,
     prefix = settings.prefix or "dozor",
     flush = settings.flush,
+    id = settings.id,
     only_leases = settings.only_leases,
     statements = {},
   }, M)
   local out = ffi.new "sqlite3 *[1]"
   local file = self.only_leases and ":memory:" or self.path
-  local code = lib.sqlite3_open_v2(file, out, READWRITE + CREATE + NOMUTEX, nil)
+  local code =
+    lib.sqlite3_open_v2(file, out, NOMUTEX + (settings.read_only and READONLY or READWRITE + CREATE), nil)
   self.db = out[0]
   if code ~= OK then fail(self, code) end
   lib.sqlite3_busy_timeout(self.db, BUSY_MS)
   return self
+end
+
+--- The number that files.lua keeps in the file's header.
+---@return integer
+function M:stamp() return query(self, "stamp")[1].stamp end
+
+--- Also writes the log into the file, so that the header has the stamp.
+---@param stamp integer
+function M:set_stamp(stamp)
+  exec(self, ("PRAGMA main.user_version = %d; PRAGMA main.wal_checkpoint(TRUNCATE)"):format(stamp))
+end
+
+---@return boolean
+function M:has_values() return #query(self, "any_value") > 0 end
+
+--- Raises unless the file is an undamaged store in a known format, with any prefix.
+function M:verify()
+  local verdict, found = query(self, "integrity")[1].verdict, query(self, "store_tables")[1]
+  self.prefix = found and found.name:match "^([%w_]+)_store$"
+  if verdict ~= "ok" or not self.prefix then
+    local problem = verdict ~= "ok" and "is damaged: " .. verdict:gsub("%s+", " ")
+      or "is not a store of dozor"
+    error({ message = self.path .. ": " .. problem, fatal = true }, 0)
+  end
+  common.check_format(self.path, (query(self, "store")[1] or {}).format)
 end
 
 --- Writes the records of this moment into an empty file. Other connections can commit meanwhile.

@@ -1,0 +1,39 @@
+--- restore.lua - `dozor state restore BACKUP [--store WHERE]`. It runs while the store's host is stopped.
+
+local uv = require "luv"
+local files = require "dozor.store.files"
+
+local function refuse(text, ...) error({ misuse = text:format(...) }, 0) end
+
+--- The store's file: `where` itself, or the only one in that directory.
+local function file_of(where)
+  if where:find "://" then refuse "this restores SQLite stores; for PostgreSQL use pg_restore or psql" end
+  if where:find "%.db$" then return where end
+  local entries, found = uv.fs_scandir(where), {}
+  for name in entries and uv.fs_scandir_next or next, entries or {} do
+    found[#found + 1] = name:match "^(.*%.db)%.lock$"
+  end
+  if #found == 1 then return where .. "/" .. found[1] end
+  refuse(
+    "%s has %s; name the file, which is named after the node or the script: --store %s/%s",
+    where,
+    #found == 0 and "no store" or "several stores",
+    where,
+    found[1] or "main.db"
+  )
+end
+
+---@param backup string?
+---@param where string? the option --store
+---@return integer exit_code
+return function(backup, where)
+  if not backup then refuse "which backup? dozor state restore FILE [--store WHERE]" end
+  local path = file_of(where or "dozor-state")
+  uv.fs_mkdir(path:match "^(.*)/" or ".", 448) -- rwx for the owner
+  local ok, aside = pcall(files.restore, backup, path)
+  if not ok and type(aside) ~= "table" then error(aside, 0) end
+  if not ok then refuse("nothing was restored: %s", aside.message) end
+  print(("restored %s from %s"):format(path, backup))
+  if aside then print("its earlier records are in " .. aside) end
+  return 0
+end

@@ -1,0 +1,175 @@
+#!/usr/bin/env bash
+# store.sh DOZOR - the files of an SQLite store and its agents, while they are copied, replaced and killed.
+dozor="$1"
+source "$(dirname "${BASH_SOURCE[0]}")/store_lib.sh"
+
+count() { run "$1" "$dozor" run --store "$work/$2" "${@:4}" "$work/count.lua" "$3"; }
+
+counting() { # counting STORE: a host that counts until it is stopped; its pid is in $host
+  start counting "$dozor" run --store "$work/$1" "$work/count.lua" 1000000
+  host="$started"
+  goes_on counting || fail "it does not count"
+}
+
+cut_power() {
+  kill -STOP "$host"
+  kill -9 $(agents_of "$host") "$host"
+  wait "$host" 2>/dev/null
+}
+
+a_shared_file_has_leases_that_end_with_their_hosts() { leases_end_with_their_hosts "shared:$work/leases"; }
+
+a_renewal_does_not_wait_for_the_saves_of_a_shared_file() {
+  start renews "$dozor" run --store "shared:$work/busy" "$work/lease.lua" 1
+  wait_until 10 says renews "renewed=true" || fail "it has no lease"
+  write writer.lua <<'LUA'
+local ffi = require "ffi"
+local db = require("dozor.store.sqlite").open { path = arg[1] }
+assert(ffi.load("libsqlite3.so.0").sqlite3_exec(db.db, "PRAGMA busy_timeout = 9000; BEGIN IMMEDIATE", nil, nil, nil) == 0)
+print "writing"
+require("dozor").receive()
+LUA
+  start writer "$dozor" run "$work/writer.lua" "$work/busy.db"
+  wait_until 10 says writer writing || fail "nobody writes"
+  exec 9<"$work/busy.db.turn"
+  flock 9
+  kill -9 "$(lease_agent_of "${children[0]}")"
+  wait_until 10 has_counted renews $(($(count_of renews renewed=true) + 10)) renewed=true || fail "renewals wait"
+}
+
+the_log_of_an_earlier_file_is_not_applied_to_a_backup() {
+  count 0 stale 3
+  cp "$work/stale/count.db" "$work/cold.db"
+  counting stale
+  run 0 "$dozor" state backup "$work/hot.db" --node "local-$host"
+  cut_power
+  cp -a "$work/stale" "$work/crashed"
+  for backup in hot cold; do
+    cp "$work/$backup.db" "$work/stale/count.db"
+    count 1 stale 1
+    expect err "stale/count.db-wal: has the last commits of an earlier count.db"
+    cmp -s "$work/$backup.db" "$work/stale/count.db" || fail "the backup was changed"
+  done
+  rm "$work/stale/count.db-wal"
+  count 0 stale 1
+  expect out "count 4"
+  count 0 crashed 1
+  [ "$(cut -d' ' -f2 "$work/out.log")" -gt $((3 + $(count_of counting))) ] || fail "a file lost its own log"
+}
+
+restore_replaces_the_records_of_a_stopped_host_and_keeps_the_old_ones() {
+  count 0 restored 3
+  cp "$work/restored/count.db" "$work/three.db"
+  counting restored
+  run 2 "$dozor" state restore "$work/three.db" --store "$work/restored"
+  expect err "another host uses this store"
+  cut_power
+  head -c 5000 "$work/three.db" >"$work/half.db"
+  : >"$work/empty.db"
+  for bad in half.db empty.db count.lua none.db restored/count.db; do
+    run 2 "$dozor" state restore "$work/$bad" --store "$work/restored"
+    expect err "nothing was restored: $work/$bad: "
+  done
+  run 0 "$dozor" state restore "$work/three.db" --store "$work/restored"
+  expect out "its earlier records are in $work/restored/count.db.replaced-1"
+  count 0 restored 1
+  expect out "count 4"
+  run 0 "$dozor" state restore "$work/restored/count.db.replaced-1" --store "$work/elsewhere/count.db"
+  count 0 elsewhere 1
+  [ "$(cut -d' ' -f2 "$work/out.log")" -gt $((3 + $(count_of counting))) ] || fail "the old records are incomplete"
+}
+
+ends_with() {
+  wait_until 10 has_ended "$host" || fail "it answers what nobody will find again"
+  wait "$host" && fail "its exit code is 0"
+  expect counting "$1"
+}
+
+a_file_that_is_changed_under_a_host_ends_it() {
+  count 0 other 3
+  counting moved
+  cp "$work/other/count.db" "$work/copy.db" && mv "$work/copy.db" "$work/moved/count.db"
+  ends_with "moved/count.db: has been replaced while the host used it"
+  counting overwritten
+  cp "$work/other/count.db" "$work/overwritten/count.db"
+  ends_with "overwritten/count.db: has been overwritten while the host used it"
+  cmp -s "$work/other/count.db" "$work/overwritten/count.db" || fail "the new file was changed"
+  counting unlogged
+  rm "$work/unlogged/count.db-wal"
+  ends_with "unlogged/count.db-wal: has been deleted while the host used it"
+  counting swapped
+  kill -STOP "$host"
+  kill -9 $(agents_of "$host")
+  mv "$work/swapped" "$work/before" && mv "$work/other" "$work/swapped"
+  kill -CONT "$host"
+  ends_with "swapped/count.db: has been replaced while the host used it"
+}
+
+the_files_are_for_their_owner_only() {
+  umask 022
+  mkdir "$work/modes"
+  counting modes
+  [ "$(stat -c %a "$work"/modes/* | sort -u)" = 600 ] || fail "$(ls -l "$work/modes")"
+}
+
+a_host_with_a_new_name_does_not_silently_start_from_zero() {
+  local port
+  port="$(free_port)"
+  count 0 named 3
+  count 1 named 1 --node "a@127.0.0.1:$port"
+  expect err "dozor state restore $work/named/count.db --store $work/named/a.db"
+  run 0 "$dozor" state restore "$work/named/count.db" --store "$work/named/a.db"
+  rm "$work"/named/count.db*
+  count 0 named 1 --node "a@127.0.0.1:$port"
+  expect out "count 4"
+  count 0 named 1 --node "b@127.0.0.1:$port"
+  expect err "$work/named/b.db does not exist, but $work/named/a.db has saved state"
+  count 0 stateless 0
+  count 0 stateless 1 --node "a@127.0.0.1:$port"
+}
+
+a_store_of_an_unknown_format_is_refused() {
+  mkdir "$work/format"
+  write future.lua <<'LUA'
+require("dozor.store.operations").FORMAT = 2
+local db = require("dozor.store.sqlite").open { path = arg[1] }
+db:set_up()
+db:close()
+LUA
+  run 0 "$dozor" run "$work/future.lua" "$work/format/count.db"
+  count 1 format 1
+  expect err "format/count.db: the store has format 2, and this version of dozor supports only format 1"
+}
+
+only_its_host_can_stop_an_agent() {
+  counting signals
+  local agent
+  agent="$(agents_of "$host")"
+  kill -TERM "$agent"
+  kill -INT "$agent"
+  goes_on counting || fail "it does not go on"
+  [ "$(agents_of "$host")" = "$agent" ] || fail "a signal for the whole service has ended the agent"
+}
+
+no_password_is_printed() {
+  cd "$work"
+  for store in "postgresql://app:s3c%ret@127.0.0.1:1/shop" "postgres://app:a@s3cret@127.0.0.1:1/shop" \
+    "postgres://app:s3c/ret@127.0.0.1:1/shop" "postgres://127.0.0.1:1/shop?password=a&s3cret" \
+    "mysql://app:s3cret@127.0.0.1/shop" "host=127.0.0.1 password=s3cret" "postgresql:/app:s3cret@127.0.0.1"; do
+    timeout 30 "$dozor" run --store "$store" "$work/count.lua" 1 >"$work/out.log" 2>&1 && fail "$store is accepted"
+    expect out "store"
+    says out s3c && fail "the password is printed"
+  done
+  ! ls -R | grep s3c || fail "a file is named after the password"
+}
+
+run_tests a_shared_file_has_leases_that_end_with_their_hosts \
+  a_renewal_does_not_wait_for_the_saves_of_a_shared_file \
+  the_log_of_an_earlier_file_is_not_applied_to_a_backup \
+  restore_replaces_the_records_of_a_stopped_host_and_keeps_the_old_ones \
+  a_file_that_is_changed_under_a_host_ends_it \
+  the_files_are_for_their_owner_only \
+  a_host_with_a_new_name_does_not_silently_start_from_zero \
+  a_store_of_an_unknown_format_is_refused \
+  only_its_host_can_stop_an_agent \
+  no_password_is_printed

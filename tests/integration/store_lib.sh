@@ -1,0 +1,83 @@
+# store_lib.sh - what store.sh and state_postgres.sh share: scripts that use the store's operations directly.
+source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+export XDG_RUNTIME_DIR="$work/run"
+mkdir -m 700 "$XDG_RUNTIME_DIR"
+
+# count.lua TIMES [KEY...]: increments each record so often, and prints "KEY COUNT" after each save.
+write count.lua <<'LUA'
+local dozor = require "dozor"
+local store = require "dozor.store.client"
+local keys = { unpack(arg, 2) }
+local left = math.max(#keys, 1)
+for i = 1, left do
+  dozor.spawn(function()
+    local key, token = keys[i] or "count", nil
+    repeat token = store.ask("claim", key, 1, store.ask("look_up", key).token) until token
+    local first = store.ask("read", key).version + 1
+    for n = first, first + tonumber(arg[1]) - 1 do
+      assert(store.ask("save", key, 1, token, n, "value", false, false, false, false))
+      print(key .. " " .. n)
+      dozor.sleep(2)
+    end
+    left = left - 1
+    if left == 0 then dozor.shutdown() end
+  end, {}, { link = true })
+end
+dozor.receive()
+LUA
+
+# lease.lua ID: enters the lease, and prints the outcome of each renewal with the ids of all leases.
+write lease.lua <<'LUA'
+local dozor = require "dozor"
+local store = require "dozor.store.client"
+local id = tonumber(arg[1])
+while not store.lease("enter", id, "holder", false) do dozor.sleep(20) end
+while true do
+  local began = dozor.now()
+  local result, cause = store.lease("renew", id, {})
+  local ids = {}
+  for i, lease in ipairs(result and result.leases or {}) do ids[i] = lease.id end
+  print(result and ("renewed=%s leases=%s."):format(result.renewed, table.concat(ids, ",")) or "failed: " .. cause)
+  assert(dozor.now() - began < 3500, "the attempt took too long")
+  dozor.sleep(20)
+end
+LUA
+
+count_of() { grep -c "^${2:-count} " "$work/$1.log"; }
+has_counted() { [ "$(count_of "$1" "${3:-count}")" -ge "$2" ]; }
+goes_on() { wait_until 20 has_counted "$1" $(($(count_of "$1" "${2:-count}") + 5)) "${2:-count}"; }
+last_says() { tail -n 1 "$work/$1.log" | grep -qF -- "$2"; }
+agents_of() { pgrep -P "$1"; }
+# The agent with a lease operation to serve is the one that was started last.
+lease_agent_of() { pgrep -n -P "$1"; }
+has_ended() { [[ "$(ps -o stat= -p "$1")" != [^Z]* ]]; }
+
+# The same for every shared store: leases_end_with_their_hosts STORE...
+leases_end_with_their_hosts() {
+  start watcher "$dozor" run --store "$@" "$work/lease.lua" 1
+  local watcher="$started" host agent
+  wait_until 10 last_says watcher "renewed=true leases=1." || fail "the first host has no lease"
+
+  start killed "$dozor" run --store "$@" "$work/lease.lua" 2
+  host="$started"
+  wait_until 10 last_says killed "leases=1,2." || fail "the second host has no lease"
+  agent="$(lease_agent_of "$host")"
+  children+=("$agent")
+  kill -STOP "$agent"
+  wait_until 10 says killed "failed: the store has not answered for 2 s" || fail "a hung attempt does not end"
+  wait_until 10 last_says killed "renewed=true" || fail "the hung agent is not replaced"
+  wait_until 10 has_ended "$agent" || fail "the hung agent is not killed"
+  kill -9 "$host"
+  wait_until 10 last_says watcher "leases=1." || fail "the new agent does not end the lease of its dead host"
+
+  start frozen "$dozor" run --store "$@" "$work/lease.lua" 3
+  host="$started"
+  wait_until 10 last_says frozen "leases=1,3." || fail "the third host has no lease"
+  kill -STOP "$host"
+  kill -9 $(agents_of "$host") "$host"
+  local seen
+  seen="$(wc -l <"$work/watcher.log")"
+  renewals() { [ "$(wc -l <"$work/watcher.log")" -ge $((seen + 5)) ]; }
+  wait_until 10 renewals && last_says watcher "leases=1,3." || fail "a lease ended without proof of death"
+  kill -0 "$watcher" || fail "the first host has ended"
+}

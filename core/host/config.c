@@ -25,7 +25,15 @@ static bool starts_with(const char *s, size_t len, const char *head)
     return len >= strlen(head) && memcmp(s, head, strlen(head)) == 0;
 }
 
-/* A misspelt address must not become a directory. */
+/* True for a URL, also a misspelt one, and for libpq's "host=db password=..." form. */
+static bool looks_like_address(const char *s, size_t len)
+{
+    const char *equals = memchr(s, '=', len);
+    return memmem(s, len, "://", 3) || starts_with(s, len, "postgres:") ||
+           starts_with(s, len, "postgresql:") || (equals && !memchr(s, '/', (size_t)(equals - s)));
+}
+
+/* An address must not become a directory. The error does not show the value, which may have a password. */
 static int read_store(struct fields *x, struct read *r, void *target)
 {
     struct host_settings *settings = target;
@@ -34,8 +42,10 @@ static int read_store(struct fields *x, struct read *r, void *target)
     size_t len;
     bool known = read_string(&copy, &s, &len) == OK && len > 0 && len < STORE_MAX && !memchr(s, 0, len);
     bool is_database = known && (starts_with(s, len, "postgresql://") || starts_with(s, len, "postgres://"));
-    if (!known || (memmem(s, len, "://", 3) && !is_database))
-        return fields_wrong(x, r, "a directory, postgresql://... or memory");
+    if (!known || (!is_database && looks_like_address(s, len)))
+        return fields_fail(x, ERR_CONFIG,
+                           "expected a directory, postgresql://... or memory, of 1 to %d bytes",
+                           STORE_MAX - 1);
     memcpy(settings->store, s, len);
     settings->store[len] = 0;
     *r = copy;

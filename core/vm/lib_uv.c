@@ -3,10 +3,15 @@
 #include "vm/lib_uv.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <luv/lhandle.h>
 #include <luv/luv.h>
 #include <pthread.h>
+#include <signal.h>
+#include <spawn.h>
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -25,6 +30,7 @@
 
 #define CLOSE_ROUNDS   1000 /* of a millisecond, for requests under way when the state goes, */
 #define PROGRAM_ROUNDS 200  /* and for programs that were told to end */
+#define AGENT_SOCKET   3
 
 /* Keys of the registry: their addresses. The functions and the table that open_uv was given, and luv's `close`; */
 static const char run_key, lose_key, threads_key, close_key;
@@ -257,11 +263,60 @@ static int open_uv(lua_State *L)
     return 1;
 }
 
+/* --- the store's agent. uv_spawn would take SIGCHLD away from a program that embeds the host. --- */
+
+static int spawn_with(pid_t *pid, const char *program, posix_spawn_file_actions_t *files, int socket,
+                      int output)
+{
+    char *const argv[] = {(char *)(uintptr_t)program, (char[]){"agent"}, NULL};
+    int err = posix_spawn_file_actions_adddup2(files, output, STDERR_FILENO);
+    err = err ? err : posix_spawn_file_actions_adddup2(files, socket, AGENT_SOCKET);
+    err = err ? err : posix_spawn_file_actions_addopen(files, STDIN_FILENO, "/dev/null", O_RDWR, 0);
+    err = err ? err : posix_spawn_file_actions_adddup2(files, STDIN_FILENO, STDOUT_FILENO);
+    return err ? err : posix_spawnp(pid, program, files, NULL, argv, environ);
+}
+
+/* agent_spawn(program, socket, output) -> pid, or nil and the reason. The descriptors become the agent's 3 and
+ * 2, and stay open here. */
+static int agent_spawn(lua_State *L)
+{
+    const char *program = luaL_checkstring(L, 1);
+    int socket = luaL_checkint(L, 2), output = luaL_checkint(L, 3);
+    posix_spawn_file_actions_t files;
+    pid_t pid = 0;
+    int err = posix_spawn_file_actions_init(&files);
+    if (!err) {
+        err = spawn_with(&pid, program, &files, socket, output);
+        posix_spawn_file_actions_destroy(&files);
+    }
+    if (err) {
+        lua_pushnil(L);
+        lua_pushfstring(L, "%s: %s", uv_err_name(-err), uv_strerror(-err));
+        return 2;
+    }
+    lua_pushinteger(L, pid);
+    return 1;
+}
+
+/* agent_stop(pid, kill) -> whether it is gone. Sends SIGKILL or SIGTERM, and blocks a moment to reap it. The
+ * embedding program may have reaped it already. */
+static int agent_stop(lua_State *L)
+{
+    pid_t pid = luaL_checkint(L, 1);
+    bool runs = waitpid(pid, NULL, WNOHANG) == 0;
+    if (runs)
+        kill(pid, lua_toboolean(L, 2) ? SIGKILL : SIGTERM);
+    for (int i = 0; runs && i < PROGRAM_ROUNDS; i++) {
+        uv_sleep(1);
+        runs = waitpid(pid, NULL, WNOHANG) == 0;
+    }
+    lua_pushboolean(L, !runs);
+    return 1;
+}
+
 const luaL_Reg lib_uv[] = {
-    {"open_uv", open_uv},
-    {"uv_own", uv_own},
-    {"uv_requests", uv_requests},
-    {NULL, NULL},
+    {"agent_spawn", agent_spawn}, {"agent_stop", agent_stop},   {"open_uv", open_uv},
+    {"uv_own", uv_own},           {"uv_requests", uv_requests}, {NULL, NULL},
 };
 
 /* --- the end of a state --- */

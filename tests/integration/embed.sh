@@ -255,6 +255,70 @@ io.stderr:write "ready\n"'
   expect err "there is no behaviour 'words' on b"
 }
 
+# A program with a SIGCHLD handler, that runs two hosts with one store and forks a helper while the first runs.
+write parent.c <<'C'
+#include <dozor.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/wait.h>
+#include <unistd.h>
+static void reap(int number)
+{
+    while (waitpid(-1, NULL, WNOHANG) > 0)
+        ;
+}
+static int has_handler(void)
+{
+    struct sigaction action;
+    return sigaction(SIGCHLD, NULL, &action) == 0 && action.sa_handler == reap;
+}
+static int fork_helper(void *how, dz_reader *args, dz_builder *result)
+{
+    pid_t helper = fork();
+    if (helper == 0)
+        _exit((int)sleep(30));
+    printf("helper %d\nhandler while it runs: %d\n", helper, has_handler());
+    fflush(stdout);
+    if (*(char *)how == 'k')
+        raise(SIGKILL);
+    return 0;
+}
+int main(int argc, char **argv)
+{
+    dz_host *host;
+    dz_host_options options;
+    sigaction(SIGCHLD, &(struct sigaction){.sa_handler = reap, .sa_flags = SA_RESTART}, NULL);
+    dz_host_options_init(&options);
+    options.agent = argv[1];
+    for (int i = 0; i < 2; i++) {
+        if (dz_host_new(&host, &options) || dz_host_register_function(host, "fork_helper", fork_helper, argv[3]) ||
+            dz_host_run_script(host, argv[2], 0, NULL))
+            return 99;
+        int code = dz_host_run(host);
+        dz_host_free(host);
+        if (code)
+            return code;
+    }
+    printf("handler afterwards: %d\n", has_handler());
+}
+C
+
+the_agent_leaves_sigchld_alone_and_ends_with_its_host_despite_a_forked_child() {
+  write forks/main.lua <<<'require("dozor.store.client").store_id() require "fork_helper"() require("dozor").shutdown()'
+  link parent
+  for how in kill orderly; do
+    local code=0
+    timeout 30 "$work/parent" "$work/prefix/bin/dozor" "$work/forks/main.lua" "$how" >"$work/out.log" 2>"$work/err.log" || code=$?
+    children+=($(sed -n 's/^helper //p' "$work/out.log"))
+    expect out "handler while it runs: 1"
+  done
+  [ "$code" -eq 0 ] || fail "a later host does not get the store"
+  expect out "handler afterwards: 1"
+  run 1 "$work/parent" "$work/no_such_agent" "$work/forks/main.lua" orderly
+  expect err "cannot start '$work/no_such_agent agent': ENOENT"
+}
+
 the_header_is_cplusplus_too() {
   command -v c++ >/dev/null || return 0
   write use.cc <<<'#include <dozor.h>
@@ -291,7 +355,7 @@ run_tests the_installed_copy_is_complete the_example_builds_with_pkg_config_and_
   a_script_loads_modules_that_were_built_for_any_lua a_program_may_be_fully_static \
   numbers_keep_their_point_in_a_locale_with_a_comma the_watchdogs_signal_is_harmless_after_dlclose \
   commands_reach_an_embedded_host_which_has_the_behaviours_beside_its_script \
-  the_header_is_cplusplus_too \
+  the_agent_leaves_sigchld_alone_and_ends_with_its_host_despite_a_forked_child the_header_is_cplusplus_too \
   the_plugin_example_is_built_with_the_header_alone the_cmake_package_is_found \
   pkg_config_finds_the_folders_however_deep_they_are who_builds_only_the_program_can_install \
   a_plugin_may_be_cplusplus_and_register_a_selector_while_the_host_runs commands_say_why_they_cannot_handle_a_behaviour_in_c

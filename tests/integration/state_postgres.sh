@@ -78,12 +78,32 @@ a_server_that_takes_no_writes_for_a_while_is_waited_for_also_by_a_new_agent() {
   counted_without_gaps count
 }
 
-a_database_that_comes_later_is_waited_for() {
-  start counting "$dozor" run --store "postgres://dozor@/postgres?host=$work/later" --store-prefix later "$work/count.lua" 1
+a_database_that_comes_later_is_waited_for_and_the_node_is_not_ready_meanwhile() {
+  local port
+  port="$(free_port)"
+  readyz() { curl -s "http://127.0.0.1:$port/readyz" | grep -q "^$1"; }
+  start counting "$dozor" run --store "postgres://dozor@/postgres?host=$work/later" --store-prefix later \
+    --metrics "127.0.0.1:$port" "$work/count.lua" 1000000
   wait_until 20 says counting store_unavailable || fail "the log does not say what it waits for"
+  wait_until 20 readyz "nothing can be saved: PostgreSQL" || fail "/readyz does not say so"
   kill -9 $(agents_of "$started")
   ln -s "$socket" "$work/later"
   wait_until 20 says counting "count 1" || fail "it does not go on"
+  wait_until 20 readyz ready || fail "it does not become ready"
+}
+
+a_url_may_list_a_standby_first() {
+  local bin as=()
+  bin="$(dirname "$(readlink "/proc/$(head -n 1 "$socket/data/postmaster.pid")/exe")")"
+  [ "$(id -u)" -ne 0 ] || as=(setpriv --reuid nobody --regid nogroup --clear-groups)
+  cd /
+  "${as[@]}" "$bin/pg_basebackup" -d "$POSTGRES" -D "$socket/standby" -c fast --no-sync -R || fail "there is no standby"
+  start standby "${as[@]}" "$bin/postgres" -D "$socket/standby" -k "$socket" -p 5433 -c listen_addresses=
+  wait_until 20 says standby "ready to accept read-only connections" || fail "the standby does not start"
+  run 0 "$dozor" run --store "$POSTGRES,$socket&port=5433,5432" --store-prefix listed "$work/count.lua" 1
+  kill -QUIT "$started"
+  wait "$started"
+  expect out "count 1"
 }
 
 tables_that_disappear_are_not_created_again() {
@@ -179,7 +199,8 @@ run_tests a_database_has_leases_that_end_with_their_hosts \
   a_locked_row_stops_only_its_own_process_also_with_a_new_agent \
   a_locked_table_is_an_outage_with_that_cause \
   a_server_that_takes_no_writes_for_a_while_is_waited_for_also_by_a_new_agent \
-  a_database_that_comes_later_is_waited_for \
+  a_database_that_comes_later_is_waited_for_and_the_node_is_not_ready_meanwhile \
+  a_url_may_list_a_standby_first \
   tables_that_disappear_are_not_created_again \
   an_unknown_format_is_refused \
   on_a_lazy_server_claims_and_flushed_saves_reach_the_disk_and_notices_are_logged \

@@ -7,6 +7,7 @@ local node = require "dozor.operate.queries"
 local process = require "dozor.process"
 local recorded = require "dozor.runtime.metrics"
 local request = require "dozor.runtime.request"
+local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
 
 local M = {}
@@ -268,6 +269,8 @@ function M.missing()
   for _, record in ipairs(require("dozor.cluster").nodes()) do
     if record.id == core.node() and record.status == "draining" then return "the node is draining" end
   end
+  local trouble = store.trouble()
+  if trouble then return "nothing can be saved: " .. trouble end
   local ended = node.missed_roots()[1]
   return ended and ("supervisor %s does not run"):format(ended.path)
 end

@@ -74,19 +74,47 @@ local function make_directory(uv, dir)
   if not ok and not uv.fs_stat(dir) then error({ message = dir .. ": " .. err, fatal = true }, 0) end
 end
 
+local agents = {} -- process -> the OS pids of its agents that have not been reaped, as keys
+
+local function stop_agents(owner)
+  for pid in pairs(agents[owner]) do
+    core.agent_stop(pid, false)
+  end
+  agents[owner] = nil
+end
+
+--- The agents of the running process, which get SIGTERM when it ends.
+local function own_agents()
+  local me = core.self()
+  if not agents[me] then
+    agents[me] = {}
+    core.at_end(stop_agents)
+  end
+  return agents[me]
+end
+
 --- What the agent and its libraries print, such as PostgreSQL's notices, goes through the host's log.
-local function log_lines(pipe)
+local function log_lines(pipe, on_end)
   local rest = ""
   pipe:read_start(function(_, part)
     rest = (rest .. (part or "\n")):gsub("([^\n]*)\n", function(line)
       if line ~= "" then log.warn("store: " .. line) end
       return ""
     end)
-    if not part then pipe:close() end
+    if part then return end
+    pipe:close()
+    on_end()
   end)
 end
 
---- Starts an agent, which gets SIGTERM when the calling process ends. Its descriptor 3 is the pipe.
+--- Returns our end as a pipe, and the agent's as a descriptor.
+local function socket_pair(uv, ipc)
+  local ends, pipe = assert(uv.socketpair("stream", nil, { nonblock = true }, {})), uv.new_pipe(ipc)
+  pipe:open(ends[1])
+  return pipe, ends[2]
+end
+
+--- Starts an agent, which ends with the calling process.
 --- Raises { message =, fatal = true } if the program cannot be run.
 ---@param settings dozor.store.Settings
 ---@return table pipe to the agent
@@ -94,25 +122,25 @@ end
 function M.start_agent(settings)
   local uv = require "dozor.uv"
   if settings.path then make_directory(uv, settings.path:match "^(.*)/") end
-  local pipe, output, program = uv.new_pipe(true), uv.new_pipe(false), core.agent or "dozor"
-  local agent, err
-  agent, err = uv.spawn(
-    program,
-    { args = { "agent" }, stdio = { [3] = output, [4] = pipe } },
-    function() agent:close() end
-  )
-  if not agent then
+  local running, program = own_agents(), core.agent or "dozor"
+  local pipe, its_pipe = socket_pair(uv, true)
+  local output, its_output = socket_pair(uv, false)
+  local pid, err = core.agent_spawn(program, its_pipe, its_output)
+  uv.fs_close(its_pipe)
+  uv.fs_close(its_output)
+  if not pid then
     pipe:close()
     output:close()
     error({ message = ("cannot start '%s agent': %s"):format(program, err), fatal = true }, 0)
   end
-  agent:unref()
-  log_lines(output)
+  local function kill()
+    if running[pid] and core.agent_stop(pid, true) then running[pid] = nil end
+  end
+  running[pid] = true
+  log_lines(output, kill)
   settings.host_pid = uv.os_getpid()
   pipe:write(frame.wrap(buffer.encode(settings)))
-  return pipe, function()
-    if not agent:is_closing() then agent:kill "sigkill" end
-  end
+  return pipe, kill
 end
 
 return M

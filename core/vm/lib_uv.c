@@ -263,7 +263,7 @@ static int open_uv(lua_State *L)
     return 1;
 }
 
-/* --- the store's agent. uv_spawn would take SIGCHLD away from a program that embeds the host. --- */
+/* --- the store's agent. libuv would take SIGCHLD away from a program that embeds the host. --- */
 
 static int spawn_with(pid_t *pid, const char *program, posix_spawn_file_actions_t *files, int socket,
                       int output)
@@ -315,8 +315,12 @@ static int agent_stop(lua_State *L)
 }
 
 const luaL_Reg lib_uv[] = {
-    {"agent_spawn", agent_spawn}, {"agent_stop", agent_stop},   {"open_uv", open_uv},
-    {"uv_own", uv_own},           {"uv_requests", uv_requests}, {NULL, NULL},
+    {"open_uv", open_uv},
+    {"uv_own", uv_own},
+    {"uv_requests", uv_requests},
+    {"agent_spawn", agent_spawn},
+    {"agent_stop", agent_stop},
+    {NULL, NULL},
 };
 
 /* --- the end of a state --- */

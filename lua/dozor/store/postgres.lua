@@ -14,7 +14,7 @@ local UNDEFINED_TABLE = "42P01"
 local CONFLICTS = { ["55P03"] = true, ["40P01"] = true, ["40001"] = true } -- lock timeout, deadlock, snapshot
 local CONFLICTS_MS = 2000 -- conflicts that last longer are reported as a failure
 
-local ORDER = { "look_up", "read", "find_request", "save", "mark", "release", "erase", "claim" }
+local ORDER = { "look_up", "read", "find_request", "save", "mark", "release", "erase", "claim", "insert" }
 local TYPES = { bytes = "bytea", integer = "bigint", text = "text", boolean = "boolean" }
 
 -- --------------------------------------------------------------------------------------------- statements --
@@ -72,7 +72,7 @@ local function add_pages(jobs, name, list)
   table.sort(list, by_key)
   local page
   for i, operation in ipairs(list) do
-    if not page or #page == common.PAGE or common.WRITES[name] and operation[2] == list[i - 1][2] then
+    if not page or #page == common.PAGE or not common.READS[name] and operation[2] == list[i - 1][2] then
       page = { name = name }
       jobs[#jobs + 1] = page
     end
@@ -166,6 +166,7 @@ local function jobs_of(self, batch, results)
     elseif results[place] == nil and SINGLE[name] then
       jobs[#jobs + 1] = { operation, name = name }
     elseif results[place] == nil then
+      if name == "claim" and operation[4] == 0 then name = "insert" end
       local list = lists[name] or {}
       lists[name], list[#list + 1] = list, operation
     end
@@ -198,15 +199,21 @@ local function skip_locked(self, batch, results)
   end
 end
 
+local function run_job(self, job)
+  if SINGLE[job.name] then return self.session:run(single_transaction(self, job.name, job[1])) end
+  if job.name == "release" then
+    local outcome = self.session:run(keyed_transaction(self, "delete_empty", job))
+    if outcome.sqlstate then return outcome end
+  end
+  return self.session:run(keyed_transaction(self, job.name, job))
+end
+
 --- Runs what has no result yet. Returns the error of a statement that must be repeated after a conflict.
 local function attempt(self, batch, results)
   if next(self.suspects) then skip_locked(self, batch, results) end
   local conflict
   for _, job in ipairs(jobs_of(self, batch, results)) do
-    local outcome = self.session:run(
-      SINGLE[job.name] and single_transaction(self, job.name, job[1])
-        or keyed_transaction(self, job.name, job)
-    )
+    local outcome = run_job(self, job)
     if CONFLICTS[outcome.sqlstate] then
       conflict = outcome
       for _, operation in ipairs(SINGLE[job.name] and {} or job) do

@@ -52,6 +52,8 @@ M.FRAGMENTS = {
     THEN set_config('synchronous_commit', 'on', true) END]],
   HELD = "r.key = n.key AND r.lease = n.lease AND r.token = n.token",
   POSITIONS = "string_agg(int2send(position::smallint), '') AS positions",
+  NEXT_TOKEN = "next AS (UPDATE dozor_store SET token = token + 1 RETURNING token)",
+  TOKEN = "(SELECT token FROM next)",
   LEASE = "(SELECT l.id FROM dozor_lease l WHERE l.id = r.lease)",
   NO_REQUESTS = "NOT EXISTS (SELECT FROM dozor_request q WHERE q.key = r.key OFFSET 0)",
   TIMELINE = "left(pg_walfile_name(pg_current_wal_lsn()), 8)",
@@ -86,14 +88,16 @@ M.KEYED = {
   --- not read the leases: its snapshot may be older than the lease that it would take the record from.
   claim = {
     columns = "key:bytes lease:integer token:integer",
-    sql = [[WITH next AS (UPDATE dozor_store SET token = token + 1 RETURNING token),
-      n AS (SELECT * FROM $ARGUMENTS WHERE (SELECT token FROM next) > 0),
-      known AS (UPDATE dozor_record r SET lease = n.lease, token = (SELECT token FROM next) FROM n
-        WHERE n.token <> 0 AND r.key = n.key AND r.token = n.token RETURNING position),
-      inserted AS (INSERT INTO dozor_record (key, lease, token) SELECT key, lease, (SELECT token FROM next)
-        FROM n WHERE n.token = 0 ON CONFLICT DO NOTHING RETURNING key)
-      SELECT (SELECT token FROM next), $POSITIONS FROM (SELECT position FROM known
-        UNION ALL SELECT position FROM n WHERE (key IN (SELECT key FROM inserted)) IS TRUE) claimed]],
+    sql = [[WITH $NEXT_TOKEN, claimed AS (UPDATE dozor_record r SET lease = n.lease, token = $TOKEN
+        FROM $ARGUMENTS WHERE $TOKEN > 0 AND r.key = n.key AND r.token = n.token RETURNING position)
+      SELECT $TOKEN, $POSITIONS FROM claimed]],
+  },
+  --- The claims that have seen no record.
+  insert = {
+    columns = "key:bytes lease:integer",
+    sql = [[WITH $NEXT_TOKEN, inserted AS (INSERT INTO dozor_record (key, lease, token)
+        SELECT key, lease, $TOKEN FROM $ARGUMENTS ON CONFLICT DO NOTHING RETURNING key)
+      SELECT $TOKEN, $POSITIONS FROM $ARGUMENTS WHERE (key IN (SELECT key FROM inserted)) IS TRUE]],
   },
   save = {
     columns = SAVE_COLUMNS,
@@ -115,10 +119,12 @@ M.KEYED = {
   },
   release = {
     columns = "key:bytes lease:integer token:integer",
-    sql = [[WITH deleted AS (DELETE FROM dozor_record r USING $ARGUMENTS
-        WHERE $HELD AND (is_blank AND $NO_REQUESTS) IS TRUE RETURNING position)
-      UPDATE dozor_record r SET lease = NULL FROM $ARGUMENTS
-        WHERE $HELD AND position NOT IN (SELECT position FROM deleted)]],
+    sql = "UPDATE dozor_record r SET lease = NULL FROM $ARGUMENTS WHERE $HELD",
+  },
+  --- It runs before each release. As one statement, the two would not lock their rows in key order.
+  delete_empty = {
+    columns = "key:bytes lease:integer token:integer",
+    sql = "DELETE FROM dozor_record r USING $ARGUMENTS WHERE $HELD AND (is_blank AND $NO_REQUESTS) IS TRUE",
   },
   erase = {
     columns = "key:bytes lease:integer token:integer",

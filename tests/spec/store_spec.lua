@@ -77,7 +77,7 @@ describe("a claim", function()
     equal(ask("read", key), false)
     local token = ask("claim", key, holder, 0)
     truthy(token > 0)
-    equal(ask("look_up", key), { token = token, lease = holder, mark = false })
+    equal(ask("look_up", key), { token = token, lease = holder, last_lease = holder, mark = false })
     equal(ask("read", key), {
       lease = holder, token = token, version = 0, value = false, alarms = false, alarm_at = false, mark = false, args = false,
     })
@@ -270,7 +270,8 @@ describe("due and list", function()
       { key = folder .. "e", lease = living, mark = "always", alarm_at = 100, value = "e", args = "args" },
     })
     equal(#ask("list", folder, after), 6)
-    equal(ask("look_up", folder .. "a").lease, false)
+    local seen = ask("look_up", folder .. "a")
+    equal({ seen.lease, seen.last_lease }, { false, ended })
     equal(ask("read", folder .. "a").lease, ended)
   end)
 

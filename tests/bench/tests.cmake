@@ -2,5 +2,6 @@
 if(NOT DOZOR_SANITIZE AND NOT DOZOR_COVERAGE)
   add_test(NAME bench/quick COMMAND ${CMAKE_CURRENT_LIST_DIR}/compare --quick)
   add_test(NAME bench/servers COMMAND ${CMAKE_CURRENT_LIST_DIR}/compare-servers --quick)
-  set_tests_properties(bench/quick bench/servers PROPERTIES TIMEOUT 300 LABELS bench RUN_SERIAL TRUE ENVIRONMENT "DOZOR=$<TARGET_FILE:dozor-bin>")
+  add_test(NAME bench/clients COMMAND ${CMAKE_CURRENT_LIST_DIR}/compare-clients --quick)
+  set_tests_properties(bench/quick bench/servers bench/clients PROPERTIES TIMEOUT 300 LABELS bench RUN_SERIAL TRUE ENVIRONMENT "DOZOR=$<TARGET_FILE:dozor-bin>")
 endif()

@@ -36,9 +36,10 @@ end
 
 --- What the running process owns. When it ends, `release(resource)` is called for each entry that is left; it
 --- cannot wait. The keys are weak, so a resource that is no longer referenced can be collected earlier.
+---@param pid? dozor.Pid the running process, if the caller knows it already
 ---@return table<any, fun(resource: any)> resources
-function M.resources()
-  local pid = core.self()
+function M.resources(pid)
+  pid = pid or core.self()
   local resources = owned[pid]
   if not resources then
     resources = setmetatable({}, WEAK_KEYS)

@@ -24,7 +24,7 @@ local MAX_RECEIVE_BYTES = 256 * 1024 * 1024 -- of "*l" and "*a", whose size the 
 local WANTS = { wantread = READ, wantwrite = WRITE } -- LuaSec's timeouts
 
 local huge, min, now, current = math.huge, math.min, core.now, core.current
-local find, sub = string.find, string.sub
+local find, sub, concat = string.find, string.sub, table.concat
 
 -- -------------------------------------------------------------------------------------------------- state --
 
@@ -102,7 +102,7 @@ local function occupy(sock, state, fn, ...)
   local pid = current()
   if not pid then return fn(...) end
   state.waiter = { pid = pid }
-  local resources = io.resources()
+  local resources = io.resources(pid)
   local was_owned = resources[sock]
   resources[sock] = close
   return leave(state, resources, sock, was_owned, pcall(fn, ...))
@@ -119,10 +119,11 @@ local function be_fair(sock, state)
   io.sleep(0)
 end
 
---- Begins an operation. Returns the socket's state and the time.
+--- Begins an operation. Returns the socket's state, and the time if it has a timeout.
 local function begin(sock)
   be_fair()
-  return use(sock), now()
+  local state = use(sock)
+  return state, (state.block >= 0 or state.total >= 0) and now() or 0
 end
 
 local function wait_for(state, fd, events, ms) return io.wait(fd, events, ms, state.waiter) end
@@ -216,9 +217,10 @@ end
 
 --- Returns how many bytes are wanted, including the prefix, and whether a newline ends them.
 local function read_pattern(pattern)
+  if pattern == nil then return huge, true end
   local count = tonumber(pattern)
   if count and count >= 0 then return math.floor(count), false end
-  local kind = pattern == nil and "*l" or type(pattern) == "string" and sub(pattern, 1, 2)
+  local kind = type(pattern) == "string" and sub(pattern, 1, 2)
   if kind ~= "*l" and kind ~= "*a" then
     core.raise "bad argument #1 to 'receive' (invalid receive pattern)"
   end
@@ -229,18 +231,21 @@ local function receiving(receive)
   return function(sock, pattern, prefix)
     local state, began = begin(sock)
     local size, is_line = read_pattern(pattern)
-    local pieces = { prefix or "" }
-    local got = #tostring(pieces[1])
+    local got, is_first = prefix and #tostring(prefix) or 0, true
+    local pieces = got > 0 and { prefix } or nil -- most results are a single piece, and need no table
     while got < size do
-      local err = state.input == "" and fill(receive, sock, state, began, #pieces == 1)
-      if err == "closed" and size == huge and not is_line and #pieces > 1 then break end
-      if err then return nil, err, table.concat(pieces) end
+      local err = state.input == "" and fill(receive, sock, state, began, is_first)
+      if err == "closed" and size == huge and not is_line and not is_first then break end
+      if err then return nil, err, concat(pieces or {}) end
       local piece, is_complete = take(state, size - got, is_line)
-      pieces[#pieces + 1], got = piece, got + #piece
+      got, is_first = got + #piece, false
+      if not pieces and (is_complete or got == size) then return piece, nil, nil end
+      pieces = pieces or {}
+      pieces[#pieces + 1] = piece
       if is_complete then break end
       if size == huge and got > MAX_RECEIVE_BYTES then return nil, "more than 256 MB without an end", "" end
     end
-    return #pieces == 2 and pieces[1] == "" and pieces[2] or table.concat(pieces), nil, nil
+    return concat(pieces or {}), nil, nil
   end
 end
 

@@ -7,9 +7,10 @@
 #include "vm/state.h"
 #include "vm/traceback.h"
 
+/* Also the ready behaviours: an error in one of their client functions is about the line that has called it. */
 static bool is_ours(const lua_Debug *ar)
 {
-    return strcmp(ar->what, "C") == 0 || traceback_is_ours(ar);
+    return strcmp(ar->what, "C") == 0 || traceback_is_ours(ar) || strncmp(ar->short_src, "[builtin]", 9) == 0;
 }
 
 void error_push_where(lua_State *L)

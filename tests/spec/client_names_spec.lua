@@ -23,6 +23,10 @@ local lookups = {
   http = function(ms)
     return select(2, pcall(dozor.http.request, { url = "http://beta/", timeout_ms = ms })).code
   end,
+  postgres = function(ms)
+    local connection = require("dozor.pg").new "postgresql://beta/x"
+    return select(2, pcall(connection.query, connection, "SELECT 1", {}, ms)).message:match "'beta': (.*)"
+  end,
   socket = function(ms)
     local client = socket.tcp()
     client:settimeout(ms / 1000)

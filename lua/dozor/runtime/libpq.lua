@@ -27,6 +27,21 @@ char *PQgetvalue(const PGresult *, int, int);
 int PQgetlength(const PGresult *, int, int);
 int PQgetisnull(const PGresult *, int, int);
 void PQclear(PGresult *);
+char *PQcmdStatus(PGresult *);
+char *PQcmdTuples(PGresult *);
+void PQfreemem(void *);
+typedef struct { char *keyword, *envvar, *compiled, *val, *label, *dispchar; int dispsize; } PQconninfoOption;
+PGconn *PQconnectStartParams(const char *const *, const char *const *, int);
+int PQconnectPoll(PGconn *);
+int PQsocket(const PGconn *);
+int PQsetnonblocking(PGconn *, int);
+int PQtransactionStatus(const PGconn *);
+int PQsendQuery(PGconn *, const char *);
+int PQsetSingleRowMode(PGconn *);
+int PQflush(PGconn *);
+int PQconsumeInput(PGconn *);
+int PQisBusy(PGconn *);
+void *dozor_dlopen(const char *, int) __asm__("dlopen");
 ]]
 
 local M = {
@@ -41,6 +56,8 @@ local M = {
   DIAG_MESSAGE_PRIMARY = ("M"):byte(),
 }
 
+local RTLD_LAZY = 1
+
 local library
 
 --- Loads the library.
@@ -50,6 +67,8 @@ function M.load()
   if library then return library end
   local found, loaded = pcall(ffi.load, "libpq.so.5")
   if not found then return nil, "PostgreSQL's client library is missing (Debian: libpq5): " .. loaded end
+  -- A second reference, never released: the library has data in threads that outlive this Lua state.
+  ffi.C.dozor_dlopen("libpq.so.5", RTLD_LAZY)
   library = loaded
   return library
 end

@@ -2,11 +2,13 @@
 
 local dozor = require "dozor"
 local clock = require "wall_clock"
+local postgres = dozor.behaviors.get "postgres"
 
 local M = {}
 
 local jobs = {
   request = function(options) return dozor.http.request(options) end,
+  query = function(db) return postgres.query(db, "SELECT 1") end,
   today = function() return clock.today() end,
   mail = function(to) return require("mailer").send(to) end,
   cache = function(key)

@@ -27,6 +27,14 @@ test("LuaSocket uses the simulated clock, and a socket is an error that names te
   test.raises("test.stub", socket.connect, "127.0.0.1", 1)
 end)
 
+test("postgres starts without a server, and its queries can be replaced", function()
+  local postgres, db =
+    dozor.behaviors.get "postgres", dozor.spawn("postgres", { { url = "postgresql://db/x" } })
+  test.raises("test.stub", postgres.query, db, "SELECT 1")
+  test.stub("postgres", { query = function(_, sql) return { { sql = sql } } end })
+  test.equal(on(test.start_node(), { "query", db }).result, { { sql = "SELECT 1" } })
+end)
+
 test("without a handler a request is an error that names test.http", function()
   test.raises("test.http(", dozor.http.request, "https://api.example/")
   test.equal(on(test.start_node(), { "request", "https://api.example/" }).result.code, "not_in_simulation")

@@ -69,9 +69,10 @@ test("a handler can be slow, fail, or say too much, and delays no other request"
   test.equal(request("http://a/").body, "four")
 end)
 
-test("a stub outside a test applies to the tests of its file", function()
-  everywhere(callers(), { "mail", "ada" }, "sent to ada")
-end)
+test(
+  "a stub outside a test applies to the tests of its file",
+  function() everywhere(callers(), { "mail", "ada" }, "sent to ada") end
+)
 
 test("a stub replaces a module that running processes have loaded", function()
   local running, calls = callers(), 0

@@ -1,0 +1,220 @@
+--- postgres_spec.lua - the behaviour `postgres`, with the server of tests/support/with_postgres.sh.
+
+local dozor = require "dozor"
+local peers = require "peers"
+local postgres = dozor.behaviors.get "postgres"
+local query, transaction = postgres.query, postgres.transaction
+
+local URL = assert(os.getenv "POSTGRES", "run it with tests/support/with_postgres.sh")
+
+--- A test with a pool of its own, a second pool to look on, and an empty table `t`.
+local function with_pool(name, options, fn)
+  it(name, function()
+    options.url = URL .. "&application_name=spec"
+    local db, other = dozor.spawn("postgres", { options }), dozor.spawn("postgres", { { url = URL } })
+    query(other, "DROP TABLE IF EXISTS t; CREATE TABLE t (id int PRIMARY KEY)")
+    fn(db, other)
+    dozor.stop(db)
+    dozor.stop(other)
+  end)
+end
+
+local function ids(db)
+  return query(db, "SELECT coalesce(json_agg(id ORDER BY id), '[]') AS ids FROM t")[1].ids
+end
+
+local function backends(db, condition)
+  local sql = "SELECT pid FROM pg_stat_activity WHERE application_name = 'spec' AND "
+  return (query(db, sql .. (condition or "true")))
+end
+
+local function end_backends(db)
+  query(db, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'spec'")
+  wait_until(function() return #backends(db) == 0 end)
+end
+
+describe("a query", function()
+  with_pool("takes and returns Lua values", {}, function(db)
+    local function back(value, kind) return query(db, ("SELECT $1::%s AS v"):format(kind), value)[1].v end
+    for _, case in ipairs {
+      { "it's \\ ü; --", "text" },
+      { false, "bool" },
+      { -7, "int" },
+      { 2 ^ 53 - 1, "bigint" },
+      { "9007199254740993", "bigint" },
+      { 0.1 + 0.2, "float8" },
+      { -math.huge, "float8" },
+      { 19.99, "numeric" },
+      { "0.12345678901234567891", "numeric" },
+      { { a = { 1, 2 } }, "jsonb" },
+      { "2020-01-02", "date" },
+      { nil, "text" },
+    } do
+      equal(back(case[1], case[2]), case[1])
+    end
+    equal(back(dozor.json.null, "int"), nil)
+    equal(back(postgres.bytes "\0\\x\255", "bytea"), "\0\\x\255")
+    equal(#back(("x"):rep(5e6), "text"), 5e6)
+    contains(raises("bad_argument", back, "a\0b", "text").message, "postgres.bytes")
+  end)
+
+  with_pool("returns the count, and the result of the last statement", {}, function(db)
+    equal({ query(db, "INSERT INTO t SELECT generate_series(1, $1)", 1000) }, { {}, 1000 })
+    equal(
+      { query(db, "SELECT 1 AS a; SELECT id FROM t WHERE id < 3 ORDER BY id") },
+      { { { id = 1 }, { id = 2 } }, 2 }
+    )
+    equal(#query(db, "SELECT * FROM t"), 1000)
+    equal(dozor.json.encode((query(db, "SELECT * FROM t WHERE false"))), "[]")
+  end)
+
+  with_pool("raises the server's error, and keeps the connection", { size = 1 }, function(db, other)
+    query(db, "INSERT INTO t VALUES (1)")
+    local before = backends(other)
+    local err = raises("sql_error", function() query(db, "INSERT INTO t VALUES ($1)", 1) end)
+    equal({ err.sqlstate, err.constraint }, { "23505", "t_pkey" })
+    contains(tostring(err), "postgres_spec.lua")
+    raises("sql_error", query, db, "SELECT 1 / (3 - n) FROM generate_series(1, 5) n")
+    equal({ ids(db), backends(other) }, { { 1 }, before })
+  end)
+
+  with_pool("leaves the connection clean for the next caller", { size = 1 }, function(db)
+    raises("bad_argument", query, db, "BEGIN; INSERT INTO t VALUES (1)")
+    raises("sql_error", query, db, "BEGIN; SELECT 1 / 0")
+    raises("bad_argument", query, db, "COPY t FROM STDIN")
+    raises("too_large", query, db, "SELECT repeat('x', 1000), generate_series(1, 1000000000)")
+    equal(ids(db), {})
+  end)
+
+  with_pool("suspends only its caller", { size = 3 }, function(db, other)
+    local function wait_for_lock() return #query(db, "SELECT pg_advisory_xact_lock_shared(1)") end
+    transaction(other, function(tx)
+      query(tx, "SELECT pg_advisory_xact_lock(1)")
+      dozor.spawn(wait_for_lock)
+      dozor.spawn(wait_for_lock)
+      wait_until(
+        function() return query(db, "SELECT count(*) FROM pg_locks WHERE NOT granted")[1].count == 2 end
+      )
+    end)
+    wait_until(function() return postgres.stats(db).free == 3 end)
+  end)
+
+  with_pool("that takes too long is cancelled", { timeout_ms = 1000 }, function(db, other)
+    raises("timeout", query, db, "INSERT INTO t SELECT 1 FROM pg_sleep(60)")
+    wait_until(function() return #backends(other) == 0 end)
+    equal(ids(other), {})
+  end)
+
+  with_pool("reconnects by itself, and is never repeated", { size = 1 }, function(db, other)
+    query(db, "DROP SEQUENCE IF EXISTS runs; CREATE SEQUENCE runs")
+    end_backends(other)
+    raises("connection_lost", query, db, "SELECT nextval('runs'), pg_terminate_backend(pg_backend_pid())")
+    equal(query(db, "SELECT nextval('runs')")[1].nextval, 2)
+  end)
+end)
+
+describe("a transaction", function()
+  with_pool("commits, returns the function's results, and is hidden until then", {}, function(db, other)
+    local me, kept = dozor.self(), nil
+    local results = {
+      transaction(db, function(tx)
+        query(tx, "INSERT INTO t VALUES (1)")
+        query(db, "INSERT INTO t VALUES (2)")
+        equal({ ids(tx), ids(other), dozor.self() }, { { 1, 2 }, {}, me })
+        kept = tx
+        return "a", "b"
+      end),
+    }
+    equal({ results, ids(other) }, { { "a", "b" }, { 1, 2 } })
+    raises("bad_argument", query, kept, "SELECT 1")
+  end)
+
+  with_pool("is rolled back by an error, also one that the function has caught", { size = 1 }, function(db)
+    local _, err = pcall(transaction, db, function(tx)
+      query(tx, "INSERT INTO t VALUES (1)")
+      error("changed my mind", 0)
+    end)
+    equal(err, "changed my mind")
+    raises("sql_error", transaction, db, function(tx)
+      query(tx, "INSERT INTO t VALUES (2)")
+      pcall(query, tx, "SELECT 1 / 0")
+    end)
+    equal(ids(db), {})
+  end)
+
+  with_pool("inside another is a savepoint", { size = 1 }, function(db)
+    transaction(db, function()
+      transaction(db, function() query(db, "INSERT INTO t VALUES (1)") end)
+      raises("sql_error", transaction, db, function() query(db, "INSERT INTO t VALUES (2); SELECT 1 / 0") end)
+    end)
+    equal(ids(db), { 1 })
+  end)
+
+  with_pool(
+    "is rolled back when its caller is killed, and no descriptor leaks",
+    { size = 1 },
+    function(db, other)
+      ids(db)
+      local before = peers.sockets()
+      for _, rest in ipairs {
+        function() dozor.sleep "infinity" end,
+        function() query(db, "SELECT pg_sleep(60)") end,
+      } do
+        local has_inserted = false
+        local caller = dozor.spawn(function()
+          transaction(db, function()
+            has_inserted = query(db, "INSERT INTO t VALUES (1)")
+            rest()
+          end)
+        end)
+        wait_until(function() return has_inserted end)
+        dozor.kill(caller)
+        wait_until(function() return #backends(other) == 0 end)
+        equal(ids(db), {})
+      end
+      equal(peers.sockets(), before)
+    end
+  )
+
+  with_pool("never goes on with another connection", { size = 1 }, function(db, other)
+    raises("connection_lost", transaction, db, function(tx)
+      query(tx, "INSERT INTO t VALUES (1)")
+      end_backends(other)
+      raises("connection_lost", query, tx, "INSERT INTO t VALUES (2)")
+      raises("connection_lost", query, tx, "INSERT INTO t VALUES (3)")
+    end)
+    equal(ids(db), {})
+  end)
+end)
+
+describe("a bad server gives an error and leaks no descriptor", function()
+  local function fails(port)
+    local before, url = peers.sockets(), ("postgresql://localhost:%d/x"):format(port)
+    local db = dozor.spawn("postgres", { { url = url, timeout_ms = 200 } })
+    raises("connect_failed", query, db, "SELECT 1")
+    wait_until(function() return peers.sockets() <= before end)
+    dozor.stop(db)
+  end
+
+  it("no listener", function() fails(peers.closed_port()) end)
+  it("no answer", function() fails(peers.silent()) end)
+  it("a reset", function() fails(peers.resetting()) end)
+  it("an answer without end", function() fails(peers.endless("N", ("R"):rep(65536))) end)
+
+  it("and the next host of the URL is tried", function()
+    local url = ("host=127.0.0.1,%s port=%d,5432 user=dozor dbname=postgres"):format(
+      URL:match "host=(.*)",
+      (peers.silent())
+    )
+    local db = dozor.spawn("postgres", { { url = url, timeout_ms = 2000 } })
+    equal(query(db, "SELECT 1 AS one"), { { one = 1 } })
+    dozor.stop(db)
+  end)
+
+  it("a URL that is not valid fails the start, and is not quoted", function()
+    local text =
+      tostring(raises("init_failed", dozor.spawn, "postgres", { { url = "postgres//u:secret@h" } }))
+    contains(text, "url must look like")
+    equal(text:find "secret", nil)
+  end)
+end)

@@ -241,6 +241,8 @@ listening_off_loopback_needs_a_secret() {
 
 check_tells_what_is_wrong_with_a_file() {
   write good.lua <<<'local dozor = require "dozor" return { init = function() return {} end }'
+  write client.lua <<<'return { init = require("dozor").behaviors.get("postgres").query }'
+  run 0 "$dozor" check "$work/client.lua"
   run 0 "$dozor" check "$work/good.lua"
   expect out "a behaviour, ok"
   write bad.lua <<<'return { init = function() end, handle_cal = function() end, version = "one" }'

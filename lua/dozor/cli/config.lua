@@ -1,6 +1,7 @@
 --- config.lua - evaluates a cluster config, a supervisor spec or a behaviour before there is a host. The code
 --- may use those functions of dozor that need no host.
 
+local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
 local spec = require "dozor.runtime.spec"
@@ -22,13 +23,21 @@ local function refuse(name)
   return function() error(("dozor.%s cannot be called while the file is read"):format(name), 2) end
 end
 
+--- Stands in for behaviors.get. A ready behaviour needs no host to be found, and files commonly get one at
+--- their top for its client functions.
+local function get_ready(name)
+  local source = core.embedded("behaviors/" .. tostring(name))
+  if not source then error("dozor.behaviors.get cannot be called while the file is read", 2) end
+  return assert(loadstring(source, ("=[builtin]/%s.lua"):format(name)))()
+end
+
 --- Functions that need a host raise; values can be read.
 local function restrict(module, path)
   for name, value in pairs(module) do
     local field = path .. name
     if not PURE[field] then
       if type(value) == "function" then
-        module[name] = refuse(field)
+        module[name] = field == "behaviors.get" and get_ready or refuse(field)
       elseif type(value) == "table" then
         restrict(value, field .. ".")
       end

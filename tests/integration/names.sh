@@ -50,7 +50,8 @@ the_end_of_a_node_waits_for_no_name_server() {
 
 clients_wait_for_no_name_server() {
   ip address add 198.41.0.4/32 dev lo # public, for public_only
-  no_proxy='*' timeout 60 "$dozor" run --log-level off "$spec/run.lua" "$spec/client_names_spec.lua" || fail "see above"
+  mkdir "$work/certs" && mount --bind "$work/certs" /etc/ssl/certs || fail "cannot hide the system's certificates"
+  no_proxy='*' env -u SSL_CERT_FILE timeout 60 "$dozor" run --log-level off "$spec/run.lua" "$spec/client_names_spec.lua" || fail "see above"
 }
 
 run_tests every_address_of_a_name_is_tried the_end_of_a_node_waits_for_no_name_server clients_wait_for_no_name_server

@@ -6,6 +6,8 @@ local dozor = require "dozor"
 local peers = require "peers"
 local socket = require "socket"
 
+assert(os.getenv "DOZOR_NAMES_INSIDE", "run it with tests/integration/names.sh")
+
 --- Answers one request.
 local function serve(host, response)
   local server = assert(socket.bind(host, 0))
@@ -77,5 +79,15 @@ describe("public_only", function()
     equal(get("HTTP/1.1 200 OK").status, 200)
     local err = raises("connect_failed", get, "HTTP/1.1 302 Found\r\nLocation: http://localhost/admin")
     contains(err.message, "is not a public address")
+  end)
+end)
+
+describe("the system's certificates", function()
+  it("are trusted by default, and not beside ca_file", function()
+    local cert, key = peers.certificate("/etc/ssl/certs", "trusted") -- an empty folder of this namespace
+    peers.program({ "sh", "-c", "openssl rehash /etc/ssl/certs && echo done" }, "done")
+    local url = "https://localhost:" .. peers.https(cert, key)
+    equal(dozor.http.request(url).status, 200)
+    raises("tls_failed", dozor.http.request, { url = url, ca_file = peers.certificate(peers.folder(), "other") })
   end)
 end)

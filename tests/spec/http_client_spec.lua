@@ -36,6 +36,14 @@ local function mirror()
   end)
 end
 
+it("a host loads no client before it uses one", function()
+  local maps = assert(io.open "/proc/self/maps")
+  local libraries = maps:read "*a"
+  maps:close()
+  equal(libraries:match "libcurl" or libraries:match "libpq", nil)
+  equal(package.loaded["dozor.runtime.io"], nil)
+end)
+
 describe("a request", function()
   it("to a URL is a GET, and any status is a result", function()
     local headers = "X-Twice: a\r\nx-twice:  b \r\nSet-Cookie: a=1\r\nSet-Cookie: b=2\r\n"

@@ -6,7 +6,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
-local registry = require "dozor.runtime.behaviors"
+local behaviors = require "dozor.runtime.behaviors"
 local request = require "dozor.runtime.request"
 local specs = require "dozor.runtime.spec"
 
@@ -34,16 +34,16 @@ end
 
 --- The spec a registered name stands for; nil when only another Lua state has it.
 local function named_spec(name, args)
-  local found = registry.get(name)
+  local found = behaviors.get(name)
   if found == nil then
-    if registry.has(name) then return nil end
-    registry.not_found(name)
+    if behaviors.has(name) then return nil end
+    behaviors.not_found(name)
   end
   local spec = found
   if type(found) == "function" then
-    spec = registry.evaluate(name, found, unpack(args, 1, last_index(args)))
+    spec = behaviors.evaluate(name, found, unpack(args, 1, last_index(args)))
   end
-  if not registry.is_spec(spec) then
+  if not behaviors.is_spec(spec) then
     error(
       core.make_error(
         "invalid_spec",

@@ -216,6 +216,10 @@ local function locate_child(want)
   if not sup and not peers.kinds[want.name] and not want.only_if_running then
     error({ code = "supervisor_not_found", message = "there is no supervisor " .. want.name }, 0)
   end
+  if not sup and peers.kinds[want.name] == "tree" and not want.only_if_running then
+    local tree = locate_unit("start", { name = want.name, id = false })
+    return tree.pid and {} or tree
+  end
   if not sup then return { is_absent = want.only_if_running } end
   local ok, outcome = pcall(ask_supervisor, sup, want)
   if ok then return outcome end

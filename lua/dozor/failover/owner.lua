@@ -120,7 +120,7 @@ local function save(self, value, id, reply)
     local _, alarm_at = first_alarm(self)
     local alarms = alarm_at and core.pack(self.alarms) or false
     local version = self.version + 1
-    keep(false)
+    if self.layout then keep(false) end
     if
       not client.ask(
         "save",
@@ -201,17 +201,17 @@ end
 -- ------------------------------------------------------------------------------------------------ loading --
 
 --- Under `supervisor.start`, a child that cannot have its record is pending, and its crash is not counted.
-local function claim(self)
+local function give_up(self, err)
   core.pause_after_crash(not self.is_unit)
+  error({ code = err.code, message = err.message }, 0)
+end
+
+local function claim(self)
   core.give_way(true)
   local ok, grant = pcall(keeper.ask, "grant", { key = self.key, pid = core.self(), is_unit = self.is_unit })
   core.give_way(false)
-  if not ok and (grant.code == "fenced" or grant.code == "superseded") then
-    core.pause_after_crash(false)
-    core.exit(grant.code)
-  end
-  if not ok then error({ code = grant.code, message = grant.message }, 0) end
-  core.pause_after_crash(false)
+  if not ok and (grant.code == "fenced" or grant.code == "superseded") then core.exit(grant.code) end
+  if not ok then give_up(self, grant) end
   core.guard()
   self.lease, self.token, self.version, self.grant = grant.lease, grant.token, grant.version, grant
 end
@@ -232,10 +232,7 @@ local function restore(self, value)
     saved, refusal = decode(self, value)
   end
   self.peeked, self.upgraded = nil, nil
-  if refusal then
-    core.pause_after_crash(not self.is_unit)
-    error(refusal, 0)
-  end
+  if refusal then give_up(self, refusal) end
   self.state, self.layout, self.value =
     durable.restore(class.name, class.behavior, class.layout, self.state, saved, path.last(self.key))
 end

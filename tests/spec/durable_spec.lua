@@ -1,35 +1,10 @@
--- durable_spec.lua - state that survives, with a store in the test's hand: it answers late, or says that another copy has the record.
--- Run with `--store memory`, so that no agent is asked.
+-- durable_spec.lua - durable children of supervisor.start, on a store that the test controls. Run with `--store memory`.
 
 local dozor = require "dozor"
-local core = require "dozor.core"
 local frame = require "dozor.store.frame"
-local records = require "dozor.store.client"
+local store = require "held_store"
 
-local S = dozor.supervisor
-
--- The host asks whoever has this name: here everything runs on the script's worker, so the tests look into it.
-local store = { memory = require("dozor.store.memory").open(), held = {}, saves = 0 }
-dozor.behaviors.register("test_store", {
-  init = function() return {} end,
-  handle_call = function(message, _, from)
-    local values = frame.values(message[1])
-    store.saves = store.saves + (values[1] == "save" and message[2] or 0)
-    if store.holds == "all" and message[3] then return { cause = "the disk is full" } end
-    if values[1] == store.holds or store.holds == "all" then
-      store.held[#store.held + 1] = { from, values }
-      return dozor.NOREPLY
-    end
-    return store.memory:commit(values)
-  end,
-  handle_cast = function()
-    for _, one in ipairs(store.held) do dozor.reply(one[1], store.memory:commit(one[2])) end
-    store.held, store.holds = {}, nil
-  end,
-})
-local keeper = dozor.spawn("test_store", nil, { name = "$store" })
-
-local function release() dozor.cast(keeper, "release") end
+local S, release = dozor.supervisor, store.release
 
 local number = 0
 
@@ -175,7 +150,8 @@ it("an older copy cannot write: it ends as superseded", function()
     child.ask(1)
     local pid = child.pid()
     local ref = dozor.monitor(pid)
-    records.ask("claim", require("dozor.store.durable").key(child.name .. "/only", child.name), "<a newer copy>")
+    local key = child.name .. "/only"
+    truthy(store.run("claim", key, 1, store.run("look_up", key).token))
     local err = raises("call_failed", dozor.call, pid, 1)
     equal(err.reason, "superseded")
     equal(dozor.receive(5000, function(m) return m.ref == ref end).reason, "superseded")
@@ -212,14 +188,15 @@ it("a record of an older version goes through upgrade, one of a newer version st
   local M = counter { version = 1 }
   with(M, function(child)
     child.ask(2000)
-    local key = require("dozor.store.durable").key(child.name .. "/only", child.name)
+    local key = child.name .. "/only"
     S.stop(child.sup)
     local function again(more)
       number = number + 1
       local name = "durable_" .. number
       dozor.behaviors.register(name, counter(more))
-      local value = core.unpack(store.memory:commit { "get", key, false, false }[1])
-      store.memory:commit { "put", require("dozor.store.durable").key(name .. "/only", name), false, core.pack(value) }
+      local saved = store.saved(key)
+      saved.behavior = name
+      store.put(name .. "/only", saved)
       return S.start { name = name, children = { { id = "only", behavior = name } } }
     end
     local sup = again { version = 3, upgrade = function(saved, from) return { n = saved.n / 1000 + from } end }
@@ -246,34 +223,30 @@ it("an upgrade that raises fails the start and leaves the record as it was, for 
   end }, function(child)
     equal(child.ask(7), 7)
     S.stop_child(child.sup, "only")
-    local key = require("dozor.store.durable").key(child.name .. "/only", child.name)
-    local record = core.unpack(store.memory:commit({ "get", key, false, false })[1])
-    record[2] = 1 -- the version
-    local older = core.pack(record)
-    store.memory:commit { "put", key, false, older }
+    local key = child.name .. "/only"
+    local older = store.saved(key)
+    older.version = 1
+    store.put(key, older)
     contains(tostring(raises("child_start_failed", S.restart_child, child.sup, "only")), "no such unit")
-    equal(store.memory:commit({ "get", key, false, false })[1], older)
+    equal(store.saved(key), older)
     works = true
     S.restart_child(child.sup, "only")
     equal(child.ask(1), 71)
   end)
 end)
 
-it("a cast without a handler is warned of once, as for other behaviours", function()
+it("a cast without a handler is dropped, as for other behaviours", function()
   with(counter(), function(child)
-    local warn, lines = dozor.log.warn, {}
-    dozor.log.warn = function(text) lines[#lines + 1] = text end
-    for _ = 1, 2 do dozor.cast(child.pid(), "unheard") end
-    child.ask(1)
-    dozor.log.warn = warn
-    equal(lines, { "a cast is dropped: the behaviour has no handle_cast" })
+    local pid = child.pid()
+    dozor.cast(pid, "unheard")
+    equal(dozor.call(pid, 1), 1)
   end)
 end)
 
 it("a slow store does not fail the start of a behaviour with upgrade", function()
   with(counter { version = 2, upgrade = function() end }, function(child)
     equal(child.ask(7), 7)
-    store.holds = "get"
+    store.holds = "read"
     S.restart_child(child.sup, "only")
     truthy(#store.held > 0, "a read that is not answered")
     release()
@@ -366,22 +339,59 @@ it("neither the end of a supervisor nor a spec without the child takes away what
   end
 end)
 
-it("the next change writes a record in the form of the new version", function()
+it("the result of an upgrade is saved before the first reply", function()
   with(counter { version = 2, upgrade = function(saved) return { n = saved.n * 10 } end }, function(child)
-    equal(child.ask(7), 7)
     S.stop_child(child.sup, "only")
-    local key = require("dozor.store.durable").key(child.name .. "/only", child.name)
-    local function record() return core.unpack(store.memory:commit({ "get", key, false, false })[1]) end
-    local older = record()
-    older[2] = 1 -- the version
-    store.memory:commit { "put", key, false, core.pack(older) }
+    local key = child.name .. "/only"
+    store.put(key, { behavior = child.name, version = 1, known = { "n" }, fields = { n = 7 } })
     S.restart_child(child.sup, "only")
     equal(child.ask(0), 70)
-    equal(record()[2], 1)
-    equal(child.ask(1), 71)
-    equal(record()[2], 2)
+    equal({ store.saved(key).version, store.saved(key).fields }, { 2, { n = 70 } })
     child.crash()
-    equal(child.ask(0), 71)
+    equal(child.ask(0), 70)
+  end)
+end)
+
+for _, fields in ipairs { true, { "n", "key" } } do
+  local how = fields == true and "the whole state" or "named fields"
+  local made = 0
+  local function keyed()
+    local function init()
+      made = made + 1
+      return { n = 0, key = "key " .. made }
+    end
+    return { durable = fields, init = init, handle_call = function(_, s) return { s.n, s.key } end }
+  end
+
+  it("a value that init gives a new child is saved before the first reply: " .. how, function()
+    with(keyed(), function(child)
+      local first = child.ask()
+      child.crash()
+      equal(child.ask(), first)
+    end)
+  end)
+
+  it("a field that a newer init adds to an old record is kept and saved: " .. how, function()
+    with(keyed(), function(child)
+      S.stop_child(child.sup, "only")
+      store.put(child.name .. "/only", { behavior = child.name, version = 1, known = { "n" }, fields = { n = 7 } })
+      S.restart_child(child.sup, "only")
+      equal(child.ask(), { 7, "key " .. made })
+      local first = child.ask()
+      child.crash()
+      equal(child.ask(), first)
+    end)
+  end)
+end
+
+it("older code saves a field again that only newer code knows", function()
+  with(counter(), function(child)
+    local key = child.name .. "/only"
+    S.stop_child(child.sup, "only")
+    store.put(key, { behavior = child.name, version = 1, known = { "n", "card", "pin" }, fields = { n = 1, card = "x" } })
+    S.restart_child(child.sup, "only")
+    equal(child.ask(1), 2)
+    equal({ store.saved(key).known, store.saved(key).fields }, { { "n", "card", "pin" }, { n = 2, card = "x" } })
   end)
 end)
 
@@ -447,14 +457,32 @@ it("a record belongs to a path under a named supervisor, with an id of one's own
   S.stop(sup)
 end)
 
-it("another behaviour's record is not laid over", function()
+it("a child whose record another behaviour has saved is pending, and the record stays", function()
   dozor.behaviors.register("durable_one", counter())
   dozor.behaviors.register("durable_two", counter())
-  for _, behavior in ipairs { "durable_one", "durable_two" } do
-    local sup = S.start { name = "either", children = { { id = "x", behavior = behavior } } }
-    equal(dozor.call(S.child(sup, "x").pid, 1), 1)
-    S.stop(sup)
-  end
+  local sup = S.start { name = "either", children = { { id = "x", behavior = "durable_one" } } }
+  equal(dozor.call(S.child(sup, "x").pid, 1), 1)
+  S.stop(sup)
+  sup = S.start { name = "either", children = { { id = "x", behavior = "durable_two" } } }
+  wait_until(function() return S.child(sup, "x").status == "pending" end)
+  equal(S.child(sup, "x").last_exit.code, "saved_by_another_behavior")
+  equal(store.saved("either/x").fields, { n = 1 })
+  S.stop(sup)
+end)
+
+it("a child whose record another node holds is pending until that lease ends", function()
+  dozor.behaviors.register("contested", counter())
+  store.run("enter", 77, "other@127.0.0.1:1", false)
+  store.run("claim", "contested/x", 77, 0)
+  local backoff = { initial_ms = 10, max_ms = 10 }
+  local sup = S.start { name = "contested", children = { { id = "x", behavior = "contested", backoff = backoff } } }
+  wait_until(function() return S.child(sup, "x").status == "pending" end)
+  equal(S.child(sup, "x").last_exit.code, "owned_elsewhere")
+  store.run("leave", 77)
+  equal(dozor.call(dozor.address("contested", "x"), 1), 1)
+  equal(S.stats(sup).total_restarts, 0)
+  S.stop(sup)
+  wait_until(function() return not store.run("look_up", "contested/x").lease end)
 end)
 
 it("a claim that was given up before it was sent is not sent when the store works again", function()
@@ -480,8 +508,9 @@ it("the whole state is laid over init's table, too, also after an upgrade that r
     return s:show()
   end
   with(M, function(child)
-    records.ask("put", require("dozor.store.durable").key(child.name .. "/only", child.name), nil, core.pack { child.name, 1, { "n" }, { n = 7 } })
-    child.crash()
+    S.stop_child(child.sup, "only")
+    store.put(child.name .. "/only", { behavior = child.name, version = 1, known = { "n" }, fields = { n = 7 } })
+    S.restart_child(child.sup, "only")
     equal(child.ask(false), { 7000, "Wh" })
     child.ask(true)
     child.crash()
@@ -522,22 +551,6 @@ describe("ensure_child", function()
     S.stop(sup)
   end)
 
-  it("answers nobody before the child is recorded, also when the one who started it never comes to that", function()
-    local sup = rooms()
-    store.holds = "put"
-    local first = dozor.spawn(function() S.ensure_child(sup, "a") end)
-    wait_until(function() return #store.held == 1 end)
-    dozor.kill(first)
-    store.held = {}
-    local _, created = S.ensure_child(sup, "a")
-    equal(created, false)
-    local record = store.memory:commit({ "get", "child/rooms/a", false, false })[1]
-    equal(core.unpack(record)[2], { "a" })
-    store.holds = nil
-    S.forget_child(sup, "a")
-    S.stop(sup)
-  end)
-
   it("starts one again that ended by itself, and none that a person has stopped", function()
     local sup = S.start { name = "others" }
     local child = { behavior = "ensured", restart = "transient" }
@@ -553,205 +566,33 @@ describe("ensure_child", function()
     S.stop(sup)
   end)
 
-  it("has them again under a new supervisor: those of start_child not, who cannot start hinders nobody, who was stopped stays stopped", function()
-    local is_broken = false
-    dozor.behaviors.register("fragile", { init = function() assert(not is_broken, "out of order") end })
-    local function start(children) return S.start { name = "flats", children = children } end
-    local sup = start()
-    S.start_child(sup, { id = "by_script", behavior = "ensured" })
-    S.ensure_child(sup, "fragile", { behavior = "fragile" })
-    S.ensure_child(sup, "stopped", { behavior = "ensured" })
-    local pid = S.ensure_child(sup, "well", { behavior = "ensured" })
-    S.ensure_child(sup, "both", { behavior = "ensured" })
-    equal(dozor.call(pid, 5), 5)
-    S.stop_child(sup, "stopped")
-    equal(core.unpack(store.memory:commit({ "get", "child/flats/stopped", false, false })[1])[3], true) -- when that is answered
-    S.stop(sup)
-    is_broken = true
-    sup = start { { id = "both", behavior = "durable_one" } } -- the spec's goes first
-    local function status(id)
-      local child = S.child(sup, id)
-      return child and child.status
-    end
-    wait_until(function() return status "well" == "running" and status "fragile" == "stopped" and status "stopped" == "stopped" end)
-    equal(dozor.call(S.child(sup, "well").pid, 0), 5)
-    contains(S.child(sup, "fragile").last_failure.message, "out of order")
-    equal(S.child(sup, "both").spec.behavior, "durable_one")
-    equal(status "by_script", nil)
-    for _, id in ipairs { "fragile", "stopped", "well", "both" } do S.forget_child(sup, id) end
-    S.stop(sup)
-  end)
-
-  it("starts them side by side: an init that hangs holds up no other, and can be broken off", function()
-    local hangs = false
-    dozor.behaviors.register("sleepy", { init = function(id) if hangs and id:find "^slow" then dozor.receive "infinity" end end })
-    local spec = { name = "beds", strategy = "simple_one_for_one", child_template = { behavior = "sleepy", start_timeout = "infinity" } }
-    local sup, ids = S.start(spec), { "slow-1", "slow-2" }
-    for i = 1, 200 do ids[#ids + 1] = "quick-" .. i end
-    for _, id in ipairs(ids) do S.ensure_child(sup, id) end
-    S.stop(sup)
-    hangs = true
-    sup = S.start(spec)
-    wait_until(function() return #S.children(sup, { status = "running" }) == 200 end)
-    S.stop_child(sup, "slow-1")
-    equal({ S.child(sup, "slow-1").status, S.child(sup, "slow-2").status }, { "stopped", "starting" })
-    S.stop(sup)
-  end)
-
-  it("does not bring back a child that is forgotten while its supervisor starts", function()
+  it("remembers no child for the next supervisor, but its state", function()
     local sup = rooms()
-    S.ensure_child(sup, "a")
+    equal(dozor.call(S.ensure_child(sup, "a"), 5), 5)
     S.stop(sup)
-    store.holds = "list"
     sup = rooms()
-    wait_until(function() return #store.held == 1 end)
-    local list = table.remove(store.held)
-    store.holds = "drop"
-    local me = dozor.self()
-    dozor.spawn(function()
-      S.forget_child(sup, "a")
-      dozor.send(me, "forgotten")
-    end)
-    wait_until(function() return #store.held == 1 end)
-    dozor.reply(list[1], { store.memory:commit(list[2])[1] }) -- it is still in the list
-    wait_until(function() return S.child(sup, "a") end)
-    release()
-    equal(expect_message(), "forgotten")
-    equal(S.child(sup, "a"), nil)
-    S.stop(sup)
-  end)
-
-  it("has all of them again under a supervisor that is started right after the last one has stopped", function()
-    local function start() return S.start { name = "hotel", strategy = "simple_one_for_one", child_template = { behavior = "ensured" } } end
-    local sup = start()
-    for i = 1, 300 do S.ensure_child(sup, "r" .. i) end
-    for _ = 1, 3 do
-      S.stop(sup)
-      sup = start()
-      wait_until(function() return S.count_children(sup).active == 300 end)
-    end
-    S.stop(sup)
-  end)
-
-  it("needs a name for the root only", function()
-    local function start(root, inner)
-      local sup = S.start { name = root, children = { { id = "wing",
-        supervisor = { name = inner, strategy = "simple_one_for_one", child_template = { behavior = "ensured" } } } } }
-      return sup, S.child(sup, "wing").pid
-    end
-    local sup, wing = start "castle"
-    S.ensure_child(wing, "a")
-    S.stop(sup)
-    sup, wing = start "castle"
-    wait_until(function() return S.child(wing, "a") end)
-    S.stop(sup)
-    sup, wing = start(nil, "wing")
-    equal(raises("invalid_spec", S.ensure_child, wing, "a").field, "name")
-    S.stop(sup)
-  end)
-
-  it("knows a child's args, and that it was stopped, before its supervisor has it back", function()
-    dozor.behaviors.register("labelled", { init = function(label) return label end, handle_call = function(_, label) return label end })
-    local function start() return S.start { name = "inn", strategy = "simple_one_for_one", child_template = { behavior = "labelled" } } end
-    local sup = start()
-    S.ensure_child(sup, "a")
-    S.ensure_child(sup, "b", { "blue" })
-    S.stop_child(sup, "a")
-    S.stop(sup)
-    store.holds = "list"
-    sup = start()
-    contains(raises("child_start_failed", S.ensure_child, sup, "a"), "stopped by a person")
-    equal(dozor.call(S.ensure_child(sup, "b"), "label"), "blue")
-    release()
-    S.stop(sup)
-  end)
-
-  it("does not wait for a store that does not work, and neither does who stops a child", function()
-    local function start() return S.start { name = "motel", children = { { id = "plain", behavior = "counter" } } } end
-    local function record(id) return store.memory:commit({ "get", "child/motel/" .. id, false, false })[1] end
-    local sup, child = start(), { behavior = "ensured" }
-    for _, id in ipairs { "a", "b" } do dozor.call(S.ensure_child(sup, id, child), 1) end
-    wait_until(function() return dozor.call("$kept", "motel") end)
-    store.holds = "all"
-    S.stop_child(sup, "plain")
-    S.terminate_child(sup, "plain")
-    S.terminate_child(sup, "a")
-    contains(raises("store_unavailable", S.stop_child, sup, "b"), "b is stopped")
-    equal(raises("child_start_failed", S.ensure_child, sup, "c", child).cause.code, "store_unavailable")
-    wait_until(function() return S.child(sup, "c").status == "pending" end)
-    release()
-    wait_until(function() return not record "a" and core.unpack(record "b")[3] end)
-    S.stop(sup)
-    store.holds = "all"
-    sup = start()
-    raises("child_start_failed", S.ensure_child, sup, "b", child)
-    equal(S.child(sup, "b"), nil)
-    release()
-    S.stop(sup)
-  end)
-
-  it("keeps a child on the list that restart_child could not start", function()
-    local is_broken = false
-    dozor.behaviors.register("moody", { init = function() assert(not is_broken, "out of order") end })
-    local sup = S.start { name = "hostel" }
-    S.ensure_child(sup, "a", { behavior = "moody" })
-    local pid = S.ensure_child(sup, "b", { behavior = "moody", restart = "transient" })
-    is_broken = true
-    raises("child_start_failed", S.restart_child, sup, "a")
-    dozor.stop(pid)
-    wait_until(function() return not records.ask("get", "child/hostel/b") end)
-    truthy(records.ask("get", "child/hostel/a"))
-    S.stop(sup)
-  end)
-
-  it("has the others again when the record of one is damaged", function()
-    local sup = rooms()
-    for _, id in ipairs { "a", "b" } do dozor.call(S.ensure_child(sup, id), 1) end
-    S.stop(sup)
-    records.ask("put", "child/rooms/a", nil, "\193")
-    sup = rooms()
-    wait_until(function() return S.child(sup, "b") end)
-    equal(dozor.call(S.ensure_child(sup, "a"), 0), 1)
-    for _, id in ipairs { "a", "b" } do S.forget_child(sup, id) end
-    S.stop(sup)
-  end)
-
-  it("terminates, stops and restarts a child that its supervisor does not have back yet", function()
-    local sup, me, changes = rooms(), dozor.self(), { "terminate_child", "stop_child", "restart_child" }
-    for _, id in ipairs(changes) do S.ensure_child(sup, id) end
-    S.stop(sup)
-    store.holds = "list"
-    sup = rooms()
-    for _, id in ipairs(changes) do
-      dozor.spawn(function() dozor.send(me, (pcall(S[id], sup, id))) end)
-    end
-    raises("child_not_found", S.terminate_child, sup, "unknown")
-    release()
-    for _ in ipairs(changes) do equal(expect_message(), true) end
-    equal(S.child(sup, "terminate_child"), nil)
-    equal(records.ask("get", "child/rooms/terminate_child"), false)
-    equal(core.unpack(records.ask("get", "child/rooms/stop_child"))[3], true)
-    for _, id in ipairs(changes) do S.forget_child(sup, id) end
-    S.stop(sup)
-  end)
-
-  it("keeps a child on the list that it starts while terminate_child has not returned", function()
-    local sup, me = rooms(), dozor.self()
-    S.ensure_child(sup, "a")
-    store.holds = "drop"
-    dozor.spawn(function() dozor.send(me, (pcall(S.terminate_child, sup, "a"))) end)
-    wait_until(function() return #store.held >= 2 end) -- the caller's, and that of "$kept"
-    S.ensure_child(sup, "a")
-    release()
-    equal(expect_message(), true)
-    truthy(records.ask("get", "child/rooms/a"))
+    equal(S.children(sup), {})
+    equal(dozor.call(S.ensure_child(sup, "a"), 0), 5)
     S.forget_child(sup, "a")
+    equal(store.run("read", "rooms/a"), false)
     S.stop(sup)
+  end)
+
+  it("raises supervisor_not_found if the supervisor stops while it is asked", function()
+    for round = 1, 50 do
+      local sup, me = rooms(), dozor.self()
+      dozor.spawn(function() dozor.send(me, { pcall(S.ensure_child, "rooms", "r" .. round) }) end)
+      if round % 2 == 0 then dozor.sleep(0) end
+      S.stop(sup)
+      local result = expect_message()
+      local code = not result[1] and result[2].code
+      truthy(not code or code == "supervisor_not_found" or code == "child_start_failed" or code == "call_failed", code)
+    end
   end)
 
   it("gives no pid of a child whose record is of a newer version", function()
     local sup = rooms()
-    records.ask("put", require("dozor.store.durable").key("rooms/a", "ensured"), nil, core.pack { "ensured", 2, { "n" }, { n = 7 } })
+    store.put("rooms/a", { behavior = "ensured", version = 2, known = { "n" }, fields = { n = 7 } })
     local err = raises("child_start_failed", S.ensure_child, sup, "a")
     equal(err.cause.code, "saved_by_newer")
     equal(select(2, tostring(err):gsub("was saved by version 2", "")), 1)
@@ -767,35 +608,15 @@ describe("ensure_child", function()
     S.restart_child(sup, "a")
     wait_until(function() return S.child(sup, "a").status == "pending" end)
     release()
-    dozor.cast("$kept", "store_works")
     equal(dozor.call(wait_until(function() return S.child(sup, "a").pid end), 0), 1)
     S.stop(sup)
   end)
 
-  it("needs a supervisor with a name, and a spec that can be saved", function()
-    local sup = S.start { strategy = "simple_one_for_one", child_template = { behavior = "ensured" } }
-    equal(raises("invalid_spec", S.ensure_child, sup, "a").field, "name")
-    S.stop(sup)
-    sup = S.start { name = "others" }
-    equal(raises("invalid_spec", S.ensure_child, sup, "a", { start = function() end }).field, "start")
+  it("checks the id", function()
+    local sup = S.start { name = "others" }
     equal(raises("bad_argument", S.ensure_child, sup, "a\0b").argument, "id") -- it would be the child "a"
     equal(raises("bad_argument", S.ensure_child, sup, ("a"):rep(256)).argument, "id")
     equal(raises("bad_argument", S.ensure_child, sup, "a", { id = "b", behavior = "ensured" }).argument, "child.id")
-    S.stop(sup)
-  end)
-
-  it("has a supervisor's children again when its own supervisor has restarted it", function()
-    local sup = S.start { name = "house", children = { { id = "floor", supervisor = { name = "floor", restart_intensity = { max_restarts = 0 },
-      strategy = "simple_one_for_one", child_template = { behavior = "ensured" } } } } }
-    local pid = S.ensure_child("floor", "a")
-    equal(dozor.call(pid, 4), 4)
-    dozor.kill(pid) -- one crash is too many for the floor
-    local again = wait_until(function()
-      local ok, child = pcall(S.child, "floor", "a")
-      return ok and child and child.pid ~= pid and child.pid
-    end)
-    equal(dozor.call(again, 0), 4)
-    S.forget_child("floor", "a")
     S.stop(sup)
   end)
 end)
@@ -808,15 +629,4 @@ it("a behaviour says at once what is wrong with what it wants to save", function
   wrong("durable", {})
   wrong("restored", true)
   wrong("upgrade", {})
-end)
-
-it("a record in a file is deleted whatever was deleted before it", function()
-  local path = os.tmpname()
-  local file = require("dozor.store.sqlite").open(path, false)
-  local function first(...) return file:commit({ ... })[1] end
-  first("put", "a", false, "1")
-  equal({ first("add", "b", false, "2"), first("add", "b", false, "3"), first("get", "b", false, false) }, { true, false, "2" })
-  equal({ first("drop", "a", false, "other"), first("drop", "b", false, false), first("get", "b", false, false) }, { false, true, false })
-  file:close()
-  for _, ending in ipairs { "", "-wal", "-shm" } do os.remove(path .. ending) end
 end)

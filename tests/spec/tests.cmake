@@ -1,5 +1,5 @@
 # The Lua API's specs: each file is a test, run by the built program.
-foreach(spec values process links corners behaviors modules meta groups cli metrics tcp_server http_server program supervisor spec_errors events tools sup_fields sup_order sup_restart sup_events sup_corner sup_motion sup_part)
+foreach(spec lease values process links corners behaviors modules meta groups cli metrics tcp_server http_server program supervisor spec_errors events tools sup_fields sup_order sup_restart sup_events sup_corner sup_motion sup_part)
   add_test(NAME spec/${spec}
     COMMAND dozor-bin run --log-level off ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/${spec}_spec.lua)
   set_tests_properties(spec/${spec} PROPERTIES TIMEOUT 120 LABELS spec)
@@ -23,9 +23,11 @@ add_test(NAME spec/dashboard
   COMMAND dozor-bin run --log-level off ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/dashboard_spec.lua)
 set_tests_properties(spec/dashboard PROPERTIES TIMEOUT 120 LABELS spec)
 
-add_test(NAME spec/durable
-  COMMAND dozor-bin run --store memory --log-level off ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/durable_spec.lua)
-set_tests_properties(spec/durable PROPERTIES TIMEOUT 120 LABELS spec)
+foreach(spec durable ensure address)
+  add_test(NAME spec/${spec} COMMAND dozor-bin run --store memory --workers 2 --log-level off
+    ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/${spec}_spec.lua)
+  set_tests_properties(spec/${spec} PROPERTIES TIMEOUT 120 LABELS spec)
+endforeach()
 
 add_test(NAME spec/store COMMAND bash ${CMAKE_CURRENT_LIST_DIR}/store.sh $<TARGET_FILE:dozor-bin>)
 add_test(NAME spec/store_postgres COMMAND bash ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh

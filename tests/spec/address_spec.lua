@@ -1,0 +1,155 @@
+--- address_spec.lua - messages to addresses on one host. Run with `--store memory` and two workers.
+
+local dozor = require "dozor"
+local store = require "held_store"
+
+local S = dozor.supervisor
+local number = 0
+
+local function with(behavior, test)
+  number = number + 1
+  local limits = { max_restarts = 100000 }
+  local name = S.ensure { name = "addressed_" .. number, child_template = { behavior = behavior }, restart_intensity = limits }
+  dozor.register "watcher"
+  test(function(id) return dozor.address(name, id) end, name)
+  dozor.unregister "watcher"
+  S.stop(name)
+end
+
+it("an address is a plain value, for any id", function()
+  with("till", function(address)
+    local seen = {}
+    for _, id in ipairs { "a/b", "a%2Fb", "%", "<x>", "..", "ž", "\255\n", ("x"):rep(255) } do
+      truthy(not seen[address(id)])
+      seen[address(id)] = true
+      dozor.send(dozor.self(), address(id))
+      equal(dozor.call(expect_message(), { "state" }).id, id)
+    end
+  end)
+end)
+
+it("a wrong name, id or option is named", function()
+  local address = dozor.address("a", "b")
+  local function argument_of(...) return raises("bad_argument", ...).argument end
+  for _, id in ipairs { "", 5, "a\0", ("x"):rep(256) } do equal(argument_of(dozor.address, "a", id), "id") end
+  equal(argument_of(dozor.address, dozor.self(), "b"), "name")
+  equal(argument_of(dozor.call, address, 1, { id = 5 }), "options.id")
+  equal(argument_of(dozor.call, address, 1, { retry = "yes" }), "options.retry")
+  equal(argument_of(dozor.call, address, 1, { timeout_ms = -1 }), "options.timeout_ms")
+  equal(argument_of(dozor.call, "name", 1, { retry = true }), "dest")
+  contains(raises("bad_argument", dozor.call, address, 1, { retyr = true }), "retry")
+  raises("bad_argument", dozor.call, "<@forged", 1)
+  for _, name in ipairs { "monitor", "link", "stop", "kill" } do raises("bad_argument", dozor[name], address) end
+end)
+
+it("send, send_after and call_all take addresses", function()
+  with("till", function(address)
+    dozor.send(address "a", { "add", 1 })
+    dozor.send_after(1, address "b", { "add", 2 })
+    wait_until(function() return dozor.call(address "b", { "add", 0 }) == 2 end)
+    local replies, errors = dozor.call_all({ address "a", address "b", address "broken" }, { "add", 10 })
+    equal(replies, { [address "a"] = 11, [address "b"] = 12 })
+    equal(errors[address "broken"].code, "child_start_failed")
+  end)
+end)
+
+it("a luv callback can send to an address that is not known yet", function()
+  with("recorder", function(address)
+    local timer = dozor.uv.new_timer()
+    timer:start(0, 0, function()
+      dozor.cast(address "a", { n = 1 })
+      timer:close()
+    end)
+    equal(expect_message(), { n = 1 })
+  end)
+end)
+
+it("casts arrive once and in order while the child ends again and again", function()
+  with("recorder", function(address)
+    local SENDERS, CASTS, ENDS = 4, 1000, { "normal", "idle", "crash" }
+    for sender = 1, SENDERS do
+      dozor.spawn(function()
+        for n = 1, CASTS do
+          dozor.cast(address "a", { sender = sender, n = n, exit = n % 97 == 0 and ENDS[n % 3 + 1] or nil })
+          if n % 50 == 0 then dozor.sleep(0) end
+        end
+      end)
+    end
+    local last = {}
+    for _ = 1, SENDERS * CASTS do
+      local message = expect_message(nil, 20000)
+      equal(message.n, (last[message.sender] or 0) + 1)
+      last[message.sender] = message.n
+    end
+  end)
+end)
+
+it("a call waits for the casts before it, also when they come back", function()
+  with("recorder", function(address)
+    dozor.call(address "a", 1)
+    dozor.cast(address "a", { wait = 5, exit = "crash" })
+    dozor.cast(address "a", { n = 2 })
+    equal(dozor.call(address "a", "after"), "after")
+    equal({ dozor.receive(0).wait, dozor.receive(0).n }, { 5, 2 })
+  end)
+end)
+
+it("a durable turn holds back its casts to addresses until it is saved, or waits", function()
+  with("till", function(address)
+    equal(dozor.call(address "a", { "forward", address "b" }), 1)
+    equal(dozor.call(address "a", { "forward", address "b" }), 2)
+  end)
+end)
+
+it("a call that had begun is sent again only with retry, and only once", function()
+  with("till", function(address)
+    local me = dozor.self()
+    local function begin(options)
+      dozor.spawn(function() dozor.send(me, { pcall(dozor.call, address "a", { "block", me }, options) }) end)
+    end
+    begin()
+    dozor.kill(expect_message())
+    equal(expect_message()[2].code, "call_failed")
+    begin { retry = true }
+    dozor.kill(expect_message())
+    dozor.send(expect_message(), "go on")
+    equal(expect_message(), { true, 1 })
+    begin { retry = true }
+    dozor.kill(expect_message())
+    dozor.kill(expect_message())
+    equal(expect_message()[2].code, "call_failed")
+  end)
+end)
+
+it("a call whose handler raised is not sent again", function()
+  with("till", function(address, name)
+    raises("call_failed", dozor.call, address "a", { "raise" }, { retry = true })
+    dozor.call(address "a", { "add", 0 })
+    equal(S.stats(name).total_restarts, 1)
+  end)
+end)
+
+it("a call that has timed out while its address was resolved is never sent", function()
+  with("till", function(address)
+    store.holds = "look_up"
+    local err = raises("timeout", dozor.call, address "a", { "add", 1 }, 20)
+    equal({ err.dest, err.timeout_ms }, { address "a", 20 })
+    dozor.cast(address "a", { "add", 10 })
+    store.release()
+    equal(dozor.call(address "a", { "add", 0 }), 10)
+  end)
+end)
+
+it("an address also names a child of supervisor.start", function()
+  local sup = S.start { name = "classic", children = { { id = "p", behavior = probe() } } }
+  local address = dozor.address("classic", "p")
+  dozor.cast(address, { "crash", "boom" })
+  dozor.cast(address, "inc")
+  equal({ dozor.call(address, "get"), dozor.whereis(address) }, { 1, S.child(sup, "p").pid })
+  raises("child_not_found", dozor.call, dozor.address("classic", "q"), "get")
+  S.stop_child(sup, "p")
+  raises("noproc", dozor.call, address, "get")
+  S.stop(sup)
+  raises("supervisor_not_found", dozor.call, address, "get")
+  equal(dozor.whereis(address), nil)
+end)

@@ -1,0 +1,436 @@
+--- ensure_spec.lua - supervisor.ensure on one host, which is a cluster of one. Run with `--store memory`.
+--- tests/failover has the tests with several nodes.
+
+local dozor = require "dozor"
+local store = require "held_store"
+
+local S = dozor.supervisor
+local number = 0
+
+--- Ensures the spec under a new name, runs the test, and stops the supervisor.
+local function with(spec, test)
+  number = number + 1
+  spec.name = "shared_" .. number
+  equal(S.ensure(spec), spec.name)
+  test(spec.name, function(id) return dozor.address(spec.name, id) end)
+  S.stop(spec.name)
+end
+
+local function tills(fields)
+  fields = fields or {}
+  fields.child_template = fields.child_template or { behavior = "till" }
+  return fields
+end
+
+local function till(id, restart) return { id = id, behavior = "till", args = { id }, restart = restart } end
+
+local function add(address, n) return dozor.call(address, { "add", n }) end
+
+local function mark_of(key) return store.run("look_up", key).mark end
+
+local function ids_of(name)
+  local ids = {}
+  for i, child in ipairs(S.children(name)) do ids[i] = child.id end
+  return ids
+end
+
+local function wait_asleep(name, id)
+  wait_until(function() return not store.run("look_up", name .. "/" .. id).lease end)
+  equal(dozor.whereis(dozor.address(name, id)), nil)
+end
+
+describe("ensure", function()
+  it("returns when the static children run, and a second call changes nothing", function()
+    with({ children = { till "b", till "a" } }, function(name)
+      local pid = S.child(name, "a").pid
+      equal(ids_of(name), { "a", "b" })
+      equal(S.ensure { name = name, children = {} }, name)
+      equal({ S.child(name, "a").pid, S.count_children(name).active, S.stats(name).id }, { pid, 2, name })
+      equal({ S.is_running(name), mark_of(name .. "/a") }, { true, "always" })
+    end)
+  end)
+
+  it("takes the name of a registered spec, with args", function()
+    dozor.behaviors.register("shop_spec", function(id) return { name = "shop", children = { till(id) } } end)
+    equal(S.ensure("shop_spec", { "x" }), "shop")
+    equal(ids_of "shop", { "x" })
+    S.stop "shop"
+    equal(S.is_running "shop", false)
+    raises("supervisor_not_found", dozor.call, dozor.address("shop", "x"), 1)
+  end)
+
+  it("names the field of a wrong spec", function()
+    local function field_of(spec) return raises("invalid_spec", S.ensure, spec).field end
+    equal(field_of { children = {} }, "name")
+    equal(field_of(tills { name = "x", node_selector = "local" }), "node_selector")
+    equal(field_of(tills { name = "x", idle_timeout = -1 }), "idle_timeout")
+    equal(field_of(tills { name = "x", rebalance = true, node_selector = "random" }), "rebalance")
+    equal(field_of { name = "x", children = {}, max_children = 5 }, "max_children")
+    equal(raises("bad_argument", S.ensure, 5).argument, "spec")
+  end)
+
+  it("refuses a name that supervisor.start has", function()
+    local sup = S.start { name = "plain" }
+    raises("name_taken", S.ensure, tills { name = "plain" })
+    S.stop(sup)
+  end)
+
+  it("does not raise for a child that fails, and starts it when it can", function()
+    local is_broken = true
+    local moody = server { init = function() assert(not is_broken, "out of order") end }
+    with({ children = { { id = "moody", behavior = moody }, till "well" } }, function(name, address)
+      equal(add(address "well", 1), 1)
+      contains(raises("child_start_failed", dozor.call, address "moody", 1), "out of order")
+      is_broken = false
+      wait_until(function() return (S.child(name, "moody") or {}).pid end, 10000)
+    end)
+  end)
+
+  it("lets an init call a sibling that sleeps", function()
+    local function init(id) return id == "outer" and dozor.call(dozor.address("shared_" .. number, "inner"), 1) or id end
+    local child = { init = init, handle_call = function(_, s) return s end }
+    with(tills { child_template = { behavior = child } }, function(_, address) equal(dozor.call(address "outer", 1), "inner") end)
+  end)
+
+  it("supervises the process of a start function", function()
+    local function start() return dozor.spawn(probe()) end
+    with({ children = { { id = "f", start = start } } }, function(_, address)
+      dozor.cast(address "f", "inc")
+      equal(dozor.call(address "f", "get"), 1)
+    end)
+  end)
+end)
+
+describe("a child of a template", function()
+  it("starts at its first message, sleeps when idle, and wakes with its state", function()
+    with(tills { idle_timeout = 20 }, function(name, address)
+      equal(dozor.whereis(address "a"), nil)
+      equal(add(address "a", 2), 2)
+      wait_asleep(name, "a")
+      equal(S.children(name), {})
+      equal(dozor.call(address "a", { "state" }), { id = "a", n = 2, rings = {} })
+    end)
+  end)
+
+  it("does not sleep with an unanswered call, or when it is always on", function()
+    with(tills { idle_timeout = 10 }, function(name, address)
+      local me = dozor.self()
+      dozor.spawn(function() dozor.send(me, dozor.call(address "busy", { "defer" })) end)
+      add(address "kept", 1)
+      local pid = S.ensure_child(name, "kept")
+      S.ensure_child(name, "new")
+      wait_until(function() return store.saved(name .. "/busy") end)
+      add(address "idle", 1)
+      wait_asleep(name, "idle")
+      equal({ ids_of(name), dozor.whereis(address "kept") }, { { "busy", "kept", "new" }, pid })
+      dozor.call(address "busy", { "finish" })
+      equal(expect_message(), "late")
+    end)
+  end)
+
+  it("leaves no record if it was only read, or failed to start", function()
+    with(tills { idle_timeout = 10 }, function(name, address)
+      for i = 1, 50 do equal(add(address("made-up " .. i), 0), 0) end
+      raises("child_start_failed", add, address "broken", 1)
+      wait_until(function() return #store.run("list", name .. "/", name .. "0") == 0 end)
+    end)
+  end)
+
+  it("is refused beyond max_children, and the others go on", function()
+    with(tills { max_children = 2 }, function(name, address)
+      add(address "a", 1)
+      add(address "b", 1)
+      contains(raises("overloaded", add, address "c", 1), "max_children")
+      equal(add(address "a", 1), 2)
+      S.terminate_child(name, "b")
+      equal(add(address "c", 1), 1)
+    end)
+  end)
+
+  it("fails its calls with the cause if no node has its behaviour", function()
+    with({ child_template = { behavior = "no_such_file" } }, function(_, address)
+      equal(raises("child_start_failed", dozor.call, address "a", 1, 500).cause.code, "behavior_not_found")
+    end)
+  end)
+
+  it("refuses the record of another behaviour, and a damaged one, and harms no sibling", function()
+    with(tills(), function(name, address)
+      store.put(name .. "/a", { behavior = "older_name", version = 1, known = {}, fields = {} })
+      store.put(name .. "/b", "\193")
+      equal(raises("child_start_failed", add, address "a", 1).cause.code, "saved_by_another_behavior")
+      raises("child_start_failed", add, address "b", 1)
+      equal({ add(address "c", 1), store.saved(name .. "/a").behavior }, { 1, "older_name" })
+    end)
+  end)
+end)
+
+describe("marks", function()
+  it("bring back the children of ensure_child and start_child with their args, and no others", function()
+    local spec = tills()
+    with(spec, function(name, address)
+      equal(select(2, S.ensure_child(name, "a", { "a", "blue" })), true)
+      equal(select(2, S.ensure_child(name, "a")), false)
+      local _, generated = S.start_child(name, { "g" })
+      S.ensure_child(name, "terminated")
+      S.terminate_child(name, "terminated")
+      add(address "on-demand", 1)
+      S.stop(name)
+      S.ensure(spec)
+      wait_until(function() return S.count_children(name).active == 2 end)
+      equal(ids_of(name), { "a", generated })
+      equal(dozor.call(address "a", { "state" }).label, "blue")
+    end)
+  end)
+
+  it("bring back a dynamic child of one_for_one until it is terminated", function()
+    local spec = { children = {} }
+    with(spec, function(name, address)
+      local pid = S.start_child(name, till "d")
+      equal(raises("duplicate_child", S.start_child, name, till "d").pid, pid)
+      equal(raises("invalid_spec", S.start_child, name, { id = "f", start = print }).field, "start")
+      S.start_child(name, till("t", "temporary"))
+      S.stop(name)
+      S.ensure(spec)
+      equal(add(address "d", 1), 1)
+      raises("child_not_found", add, address "t", 1)
+      S.terminate_child(name, "d")
+      raises("child_not_found", add, address "d", 1)
+      raises("child_not_found", S.terminate_child, name, "never")
+    end)
+  end)
+
+  it("keep a child stopped that has finished, was terminated or was stopped, until it is started by hand", function()
+    local spec = { children = { till("finished", "transient"), till "terminated", till "stopped" } }
+    with(spec, function(name, address)
+      dozor.cast(address "finished", { "exit", "normal" })
+      wait_until(function() return mark_of(name .. "/finished") == "stopped" end)
+      S.terminate_child(name, "terminated")
+      S.stop_child(name, "stopped")
+      S.stop(name)
+      S.ensure(spec)
+      for _, child in ipairs(spec.children) do
+        raises("noproc", add, address(child.id), 1)
+        equal(S.restart_child(name, child.id), dozor.whereis(address(child.id)))
+        equal(mark_of(name .. "/" .. child.id), "always")
+      end
+    end)
+  end)
+
+  it("are cleared for an id that the spec no longer has, and its state is kept", function()
+    with({ children = { till "old" } }, function(name, address)
+      add(address "old", 3)
+      dozor.call(address "old", { "alarm", { "later", 3600000 } })
+      S.stop(name)
+      S.ensure { name = name, children = {} }
+      wait_until(function() return not mark_of(name .. "/old") end)
+      equal({ store.run("read", name .. "/old").alarm_at, store.saved(name .. "/old").fields.n }, { false, 3 })
+    end)
+  end)
+
+  it("are deleted with the state and the request ids by forget_child", function()
+    with(tills(), function(name, address)
+      S.ensure_child(name, "a")
+      equal(dozor.call(address "a", { "add", 5 }, { id = "r" }), 5)
+      S.forget_child(name, "a")
+      equal(store.run("read", name .. "/a"), false)
+      equal(dozor.call(address "a", { "add", 1 }, { id = "r" }), 1)
+    end)
+  end)
+end)
+
+describe("restart intensity", function()
+  it("does not count errors that messages cause", function()
+    with(tills(), function(_, address)
+      for i = 1, 20 do
+        raises("call_failed", dozor.call, address "a", { "raise" })
+        dozor.cast(address "a", { "raise" })
+        equal(dozor.call(address "a", { "add", 1 }, 900), i)
+      end
+    end)
+  end)
+
+  it("pauses only the child that exceeds it; calls wait if their timeout allows", function()
+    with(tills { restart_intensity = { max_restarts = 0 } }, function(name, address)
+      add(address "a", 1)
+      dozor.kill(dozor.whereis(address "a"))
+      wait_until(function() return S.child(name, "a").retry_in_ms end)
+      equal(raises("child_start_failed", dozor.call, address "a", { "add", 1 }, 300).cause, "killed")
+      equal(add(address "b", 1), 1)
+      equal(add(address "a", 1), 2)
+    end)
+  end)
+end)
+
+describe("a tree that is one unit", function()
+  it("restarts its children together, and starts again after it has given up", function()
+    local spec = { strategy = "one_for_all", restart_intensity = { max_restarts = 1 }, children = { till "a", till "b" } }
+    with(spec, function(name, address)
+      local tree, b = dozor.global.whereis(name), dozor.whereis(address "b")
+      equal(add(address "b", 4), 4)
+      dozor.kill(dozor.whereis(address "a"))
+      wait_until(function() return (dozor.whereis(address "b") or b) ~= b end)
+      dozor.kill(dozor.whereis(address "a") or wait_until(function() return dozor.whereis(address "a") end))
+      wait_until(function() return not dozor.alive(tree) end)
+      equal(add(address "b", 1), 5)
+      raises("child_not_found", add, address "c", 1)
+    end)
+  end)
+
+  it("stays stopped after auto_shutdown", function()
+    local child = till "a"
+    child.significant = true
+    with({ auto_shutdown = "any_significant", children = { child } }, function(name, address)
+      dozor.cast(address "a", { "exit", "normal" })
+      wait_until(function() return mark_of(name) == "stopped" end)
+      raises("noproc", add, address "a", 1)
+    end)
+  end)
+end)
+
+describe("a request id", function()
+  local function pay(address, id) return dozor.call(address, { "add", 5 }, { id = id }) end
+
+  it("changes the state once, also across a crash and sleep", function()
+    with(tills { idle_timeout = 20 }, function(name, address)
+      equal({ pay(address "a", "1"), pay(address "a", "2"), pay(address "a", "1") }, { 5, 10, 5 })
+      raises("call_failed", dozor.call, address "a", { "raise" })
+      wait_asleep(name, "a")
+      equal({ pay(address "a", "2"), pay(address "b", "2"), add(address "a", 0) }, { 10, 5, 10 })
+    end)
+  end)
+
+  it("is saved even if no field changed, and not if the handler raised", function()
+    with(tills(), function(_, address)
+      equal(dozor.call(address "a", { "add", 0 }, { id = "read" }), 0)
+      raises("call_failed", dozor.call, address "a", { "raise" }, { id = "bad" })
+      equal({ pay(address "a", "bad"), pay(address "a", "read") }, { 5, 0 })
+    end)
+  end)
+
+  it("fails its repeats if the reply was deferred", function()
+    with(tills(), function(_, address)
+      raises("timeout", dozor.call, address "a", { "defer" }, { id = "d", timeout_ms = 200 })
+      contains(raises("call_failed", dozor.call, address "a", { "defer" }, { id = "d" }), "deferred")
+      equal(add(address "a", 0), 1)
+    end)
+  end)
+
+  it("is sent again when the process ends between its commit and its reply", function()
+    with(tills(), function(_, address)
+      local me = dozor.self()
+      add(address "a", 1)
+      local pid = dozor.whereis(address "a")
+      store.holds = "save"
+      dozor.spawn(function() dozor.send(me, pay(address "a", "once")) end)
+      wait_until(function() return #store.held == 1 end)
+      store.memory:commit(store.held[1][2])
+      dozor.kill(pid)
+      store.release()
+      equal({ expect_message(), add(address "a", 0) }, { 6, 6 })
+    end)
+  end)
+
+  it("is refused by a unit that is not durable", function()
+    with({ child_template = { behavior = "recorder" } }, function(_, address)
+      contains(raises("bad_argument", pay, address "a", "1"), "options.id")
+    end)
+  end)
+end)
+
+describe("an alarm", function()
+  local function watched(spec, test)
+    dozor.register "watcher"
+    with(spec, test)
+    dozor.unregister "watcher"
+  end
+
+  local function set(address, ...) return dozor.call(address, { "alarm", { ... } }) end
+
+  it("arrives once, in the order of the times, unless it is cancelled or set again", function()
+    watched(tills(), function(name, address)
+      set(address "a", "cancelled", 60000)
+      equal({ dozor.call(address "a", { "cancel", "cancelled" }), dozor.call(address "a", { "cancel", "x" }) }, { true, false })
+      set(address "a", "twice", { at = 0 })
+      equal({ expect_message(), expect_message() }, { "twice", "twice" })
+      set(address "a", "moved", 60000)
+      set(address "a", "moved", 1)
+      equal(expect_message(), "moved")
+      equal(store.run("read", name .. "/a").alarm_at, false)
+    end)
+  end)
+
+  it("wakes a child that sleeps", function()
+    watched(tills { idle_timeout = 10 }, function(name, address)
+      set(address "a", "wake up", 700)
+      equal(expect_message(), "wake up")
+      wait_asleep(name, "a")
+      equal(store.saved(name .. "/a").fields.rings, { "wake up" })
+    end)
+  end)
+
+  it("is not set by a turn that raises", function()
+    with(tills(), function(name, address)
+      raises("call_failed", dozor.call, address "a", { "alarm", { "never", 0, then_raise = true } })
+      equal(dozor.call(address "a", { "state" }).rings, {})
+      equal(store.run("read", name .. "/a").alarm_at, false)
+    end)
+  end)
+
+  it("is put off with a growing pause while its turn raises, and the child serves meanwhile", function()
+    watched(tills { restart_intensity = { max_restarts = 0 } }, function(name, address)
+      set(address "a", "fails", 0)
+      for _, pause_ms in ipairs { 1000, 2000 } do
+        local call = expect_message()
+        local left_ms = store.run("read", name .. "/a").alarm_at - require("dozor.core").wall_ms()
+        truthy(left_ms > pause_ms / 2 and left_ms <= pause_ms, left_ms)
+        dozor.reply(call.from, true)
+        equal(dozor.call(address "a", { "add", 0 }, 900), 0)
+      end
+    end)
+  end)
+
+  it("that is saved takes precedence over the one that init sets", function()
+    with(tills(), function(name, address)
+      add(address "with-alarm", 0)
+      truthy(store.run("read", name .. "/with-alarm").alarm_at)
+      set(address "with-alarm", "yearly", { at = 2 ^ 45 })
+      S.restart_child(name, "with-alarm")
+      add(address "with-alarm", 1)
+      equal(store.run("read", name .. "/with-alarm").alarm_at, 2 ^ 45)
+    end)
+  end)
+
+  it("works in a unit that is not durable, and nowhere outside an owner", function()
+    local timer = server {
+      handle_call = function() return dozor.set_alarm("tick", 1) end,
+      handle_info = function(message) dozor.send("watcher", message) end,
+    }
+    watched({ children = { { id = "t", behavior = timer } } }, function(_, address)
+      pcall(dozor.call, address "t", 1)
+      equal(expect_message(), { type = "alarm", name = "tick" })
+    end)
+    contains(raises("bad_argument", dozor.set_alarm, "x", 1), "durable")
+    equal(raises("bad_argument", dozor.set_alarm, "", 1).argument, "name")
+    equal(raises("bad_argument", dozor.set_alarm, "x", -1).argument, "when")
+    equal(raises("bad_argument", dozor.set_alarm, "x", { at = "noon" }).argument, "when.at")
+  end)
+end)
+
+it("the fencing token grows with every process of a child, also after its record was deleted", function()
+  with(tills(), function(name, address)
+    local first = dozor.call(address "a", { "token" })
+    raises("call_failed", dozor.call, address "a", { "raise" })
+    local second = dozor.call(address "a", { "token" })
+    S.forget_child(name, "a")
+    truthy(first < second and second < dozor.call(address "a", { "token" }))
+  end)
+end)
+
+it("a unit whose save is refused ends as superseded, and starts again from the record", function()
+  with(tills(), function(name, address)
+    add(address "a", 1)
+    store.put(name .. "/a", { behavior = "till", version = 1, known = { "n" }, fields = { n = 100 } })
+    equal(raises("call_failed", add, address "a", 1).reason, "superseded")
+    equal(add(address "a", 1), 101)
+  end)
+end)

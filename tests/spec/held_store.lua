@@ -1,0 +1,51 @@
+--- held_store.lua - a store in memory that a test controls. It takes the name of the host's store, and runs on the
+--- script's worker, so that tests can look into it. Needs `--store memory`.
+---
+--- `store.holds = "save"` delays every batch with that operation, and "all" every batch, until `store.release()`.
+
+local dozor = require "dozor"
+local durable = require "dozor.store.durable"
+local frame = require "dozor.store.frame"
+
+local store = { memory = require("dozor.store.memory").open(), held = {}, saves = 0 }
+
+local pid = dozor.spawn({
+  init = function() return {} end,
+  handle_call = function(message, _, from)
+    if message == "?" then return store.holds == "all" and "the disk is full" end
+    local batch, is_held = frame.values(message[1]), store.holds == "all"
+    for _, operation in ipairs(batch) do
+      store.saves = store.saves + (operation[1] == "save" and 1 or 0)
+      is_held = is_held or operation[1] == store.holds
+    end
+    if store.holds == "all" and message[3] then return { cause = "the disk is full" } end
+    if not is_held then return store.memory:commit(batch) end
+    store.held[#store.held + 1] = { from, batch }
+    return dozor.NOREPLY
+  end,
+  handle_cast = function()
+    local held = store.held
+    store.held, store.holds = {}, nil
+    for _, one in ipairs(held) do dozor.reply(one[1], store.memory:commit(one[2])) end
+  end,
+}, nil, { name = "$store" })
+
+function store.release() dozor.cast(pid, "release") end
+
+--- Runs one operation at once.
+function store.run(...) return store.memory:commit({ { ... } })[1] end
+
+--- The saved state of a record, or nil.
+function store.saved(key)
+  local record = store.run("read", key)
+  return record and record.value and durable.decode(record.value) or nil
+end
+
+--- Writes a record as another node would have left it.
+function store.put(key, saved)
+  local token = store.run("claim", key, 1, store.run("look_up", key).token)
+  local value = type(saved) == "string" and saved or durable.encode(saved)
+  assert(store.run("save", key, 1, token, store.run("read", key).version + 1, value, false, false, false, false))
+end
+
+return store

@@ -1,0 +1,118 @@
+--- lease_spec.lua - the rules of leases, on the pure state machine.
+
+local lease = require "dozor.failover.lease"
+
+local function everyone() return true end
+local function nobody() return false end
+
+local function row(id, beat, cut) return { id = id, holder = "n" .. id .. "@h:1 1 1", beat = beat, cut = cut or {} } end
+
+--- A node with the lease `id`. `round(ms, rows)` lets time pass, and renews.
+local function node(id, is_connected)
+  local state, now = lease.new(), 0
+  if id then lease.entered(state, id) end
+  local function round(ms, rows, refused)
+    now = now + ms
+    local sent = { id = state.id or false, holder = row(id or 0).holder, cut = lease.cut(state, is_connected), at = now }
+    local decision = lease.step(state, sent, { renewed = not refused, leases = rows }, now, is_connected)
+    lease.check(state)
+    return decision
+  end
+  return state, round
+end
+
+--- The time after which the node decides something, with a renewal every 500 ms; nil: not within 20 s.
+local function time_until(round, field, rows_at)
+  for beat = 0, 40 do
+    local value = round(beat > 0 and 500 or 0, rows_at(beat))[field]
+    if type(value) == "string" or type(value) == "table" and value[1] then return beat * 500 end
+  end
+end
+
+it("a lease is valid for 2,500 ms from the moment its renewal was sent, however late the reply is", function()
+  local state = lease.new()
+  lease.entered(state, 1)
+  equal(state.valid_until, 0)
+  lease.step(state, { id = 1, holder = "a", cut = {}, at = 100 }, { renewed = true, leases = {} }, 2000, everyone)
+  equal(state.valid_until, 2600)
+end)
+
+it("the reply to an earlier lease's renewal does not make the present one valid", function()
+  local state = lease.new()
+  lease.entered(state, 2)
+  local decision = lease.step(state, { id = 1, holder = "a", cut = {}, at = 0 }, { renewed = true, leases = {} }, 0, everyone)
+  equal({ state.valid_until, decision.give_up }, { 0, nil })
+end)
+
+it("a node gives up when its renewal is refused", function()
+  local _, round = node(1, everyone)
+  contains(round(0, {}, true).give_up, "refused")
+end)
+
+it("another lease expires after 3 s without a change, or after 10 s if its holder is connected", function()
+  local function still() return { row(2, 5) } end
+  equal(time_until(select(2, node(1, nobody)), "expire", still), 3000)
+  equal(time_until(select(2, node(nil, nobody)), "expire", still), 3000)
+  equal(time_until(select(2, node(1, everyone)), "expire", still), 10000)
+  equal(time_until(select(2, node(1, nobody)), "expire", function(beat) return { row(2, beat) } end), nil)
+end)
+
+it("a database outage of any length counts as one second", function()
+  local state, round = node(1, nobody)
+  round(0, { row(2, 5) })
+  equal(round(3600000, { row(2, 5) }).expire, {})
+  equal(state.others[2].still_ms, 1000)
+end)
+
+it("a lease that has gone is reported once", function()
+  local _, round = node(1, everyone)
+  round(0, { row(2, 5) })
+  equal(round(500, {}).ended[1].id, 2)
+  equal(round(500, {}).ended, {})
+end)
+
+it("a node without a lease learns which holders it must reach first", function()
+  local _, round = node(nil, function(holder) return holder:find "^n2" ~= nil end)
+  local waits = round(0, { row(2, 1), row(3, 1) }).unreachable
+  equal({ #waits, waits[1].id }, { 1, 3 })
+end)
+
+describe("in a partition", function()
+  local function connected_to(...)
+    local nodes = {}
+    for _, id in ipairs { ... } do nodes[row(id).holder] = true end
+    return function(holder) return nodes[holder] or false end
+  end
+
+  local function gives_up_after(id, is_connected, cuts)
+    return time_until(select(2, node(id, is_connected)), "give_up", function(beat)
+      local rows = {}
+      for other, cut in pairs(cuts) do rows[#rows + 1] = row(other, beat, cut) end
+      return rows
+    end)
+  end
+
+  it("the smaller side gives up after 2 s, whatever its node id", function()
+    equal(gives_up_after(1, nobody, { [2] = { 1 }, [3] = { 1 } }), 2000)
+    equal(gives_up_after(2, connected_to(3), { [1] = { 2, 3 }, [3] = { 1 } }), nil)
+  end)
+
+  it("of two equal sides the one with the higher node id gives up", function()
+    equal(gives_up_after(1, nobody, { [2] = { 1 } }), nil)
+    equal(gives_up_after(2, nobody, { [1] = { 2 } }), 2000)
+  end)
+
+  it("it is enough that one of two nodes lists the other", function()
+    equal(gives_up_after(2, everyone, { [1] = { 2 } }), 2000)
+  end)
+
+  it("holders that no longer renew do not outvote the last one that does", function()
+    local _, round = node(5, nobody)
+    equal(time_until(round, "give_up", function() return { row(1, 9), row(2, 9), row(3, 9), row(4, 9) } end), nil)
+  end)
+
+  it("a cut that heals within 2 s changes nothing", function()
+    local _, round = node(2, everyone)
+    equal(time_until(round, "give_up", function(beat) return { row(1, beat, beat % 5 < 4 and { 2 } or {}) } end), nil)
+  end)
+end)

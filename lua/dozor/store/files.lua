@@ -315,7 +315,11 @@ function M.restore(backup, path)
   local lock_fd = lock(path .. ".lock", false)
   give_to_owner(path .. ".lock")
   local db = sqlite.open { path = backup, read_only = true }
-  db:verify()
+  local is_valid, problem = pcall(db.verify, db)
+  if not is_valid then
+    db:close()
+    error(problem, 0)
+  end
   copy(db, path, function(partial)
     give_to_owner(partial)
     aside = target and set_aside(path)

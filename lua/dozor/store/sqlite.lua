@@ -358,7 +358,11 @@ function M.open(settings)
   local code =
     lib.sqlite3_open_v2(file, out, NOMUTEX + (settings.read_only and READONLY or READWRITE + CREATE), nil)
   self.db = out[0]
-  if code ~= OK then fail(self, code) end
+  if code ~= OK then
+    local _, err = pcall(fail, self, code)
+    self:close()
+    error(err, 0)
+  end
   lib.sqlite3_busy_timeout(self.db, BUSY_MS)
   return self
 end

@@ -1,16 +1,19 @@
 /* selector.c - selector functions written in C. A supervisor sees one as a reference to a function of no Lua state. They run
  * on a worker of their own: one that blocks delays no process and no Lua selector, and its children fail to start after a
- * second.
+ * second. After max_turn_ms that worker is replaced, like one that is stuck in a C behaviour.
  * Fails:   a selector that fails is "no available node". */
 #include "api/selector.h"
 
 #include <string.h>
 
+#include "base/alloc.h"
 #include "base/err.h"
+#include "proc/process.h"
 #include "proc/send.h"
 #include "supervisor/selectors.h"
 #include "term/build.h"
 #include "term/read.h"
+#include "vm/interrupt.h"
 
 /* The generation that no Lua state has. */
 #define C_GENERATION UINT32_MAX
@@ -20,9 +23,13 @@
 static int make_worker(struct dz_host *host)
 {
     int worker = host->core.driven ? (int)THREAD_WORKER : sched_add_worker(&host->core.sched, true);
-    if (worker > 0)
-        host->selector_worker = (uint32_t)worker;
-    return worker < 0 ? worker : OK;
+    if (worker < 0)
+        return worker;
+    host->selector_worker = (uint32_t)worker;
+    /* relaxed: a setting for the watchdog, which then counts blocked time, too. */
+    atomic_store_explicit(&sched_worker(&host->core.sched, (uint32_t)worker)->may_block, false,
+                          memory_order_relaxed);
+    return OK;
 }
 
 static int add(struct dz_host *host, const char *name, dz_selector fn, void *ctx)
@@ -106,24 +113,77 @@ static bool choose(struct dz_host *host, const struct c_selector *selector, cons
     return err == 0 && memchr(out, 0, ANSWER_MAX) != NULL;
 }
 
-bool selector_answer(struct dz_host *host, struct thread *t, struct slot *slot, const struct spawn *s,
-                     struct msg *msg)
+/* --- its process: the watchdog sees only turns --- */
+
+struct selection {
+    struct proc proc;
+    struct dz_host *host;
+    struct c_selector selector;
+    const uint8_t *args; /* inside the SPAWN, which is pending until the end */
+    size_t args_len;
+};
+
+/* The node id, or nil, is the answer to the SPAWN. */
+static void answer_spawn(struct thread *t, struct proc *p, const char *node)
 {
-    char answer[ANSWER_MAX];
     struct buf buf;
     struct build b;
-    struct c_selector selector;
-    if (!find(host, s, &selector))
-        return false;
+    struct msg *spawn = calls_remove_kind(&p->calls, MSG_SPAWN);
     buf_init(&buf);
     build_init(&b, &buf);
-    build_cstring(&b, choose(host, &selector, s, answer) ? answer : NULL);
-    names_end(&t->rt->names, &t->rt->table, slot);
-    if (build_done(&b) == OK)
-        proc_send_reply(t, msg->to, msg->from, msg->ref, buf.data, buf.len);
-    else
-        proc_send_error(t, msg->to, msg->from, msg->ref, ERR_NOMEM, NULL);
+    build_cstring(&b, node);
+    if (build_done(&b) || proc_send_reply(t, p->pid, spawn->from, spawn->ref, buf.data, buf.len))
+        proc_send_error(t, p->pid, spawn->from, spawn->ref, ERR_NOMEM, NULL);
     buf_fini(&buf);
-    msg_free(msg);
+    msg_free(spawn);
+}
+
+static void run(struct thread *t, struct proc *p)
+{
+    char node[ANSWER_MAX];
+    const struct selection *s = container_of(p, struct selection, proc);
+    if (!(p->flags & PROC_EXITING)) { /* else it was cancelled while another selector ran */
+        struct spawn call = {.args = s->args, .args_len = s->args_len};
+        struct c_selector selector = s->selector;
+        struct dz_host *host = s->host;
+        interrupt_c_begin(t->vm, p); /* a lost worker frees `s`, and never returns from interrupt_c_end */
+        bool chosen = choose(host, &selector, &call, node);
+        interrupt_c_end(t->vm);
+        answer_spawn(t, p, chosen ? node : NULL);
+        process_begin_exit(t, p, t->rt->reasons[REASON_NORMAL], 0);
+    }
+    process_finish(t, p);
+}
+
+static void dispose(struct thread *t, struct proc *p)
+{
+    (void)t;
+    mem_free(container_of(p, struct selection, proc));
+}
+
+static void describe(struct thread *t, struct proc *p, const char **behavior, size_t *memory)
+{
+    (void)t, (void)p;
+    *behavior = "$selector";
+    *memory = sizeof(struct selection);
+}
+
+static const struct proc_kind selection_kind = {
+    .name = "selector", .run = run, .dispose = dispose, .describe = describe, .no_requests = true};
+
+bool selector_answer(struct dz_host *host, struct thread *t, struct slot *slot, const struct spawn *spawn,
+                     struct msg *msg)
+{
+    struct c_selector selector;
+    if (!find(host, spawn, &selector))
+        return false;
+    struct selection *s = mem_alloc(sizeof *s);
+    if (!s) {
+        process_refuse_with(t, slot, msg, ERR_NOMEM, NULL);
+        return true;
+    }
+    *s = (struct selection){
+        .host = host, .selector = selector, .args = spawn->args, .args_len = spawn->args_len};
+    process_init(t, &s->proc, &selection_kind, slot, msg->to, msg);
     return true;
 }

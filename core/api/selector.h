@@ -6,7 +6,7 @@
 #include "api/api.h"
 #include "proc/spawn.h"
 
-/* If the SPAWN asks to run one, it runs here and now, and its answer is the spawn's. Then takes the message. */
+/* If the SPAWN asks to run one, it runs in a process of this thread, and its result answers the SPAWN. Then takes the message. */
 bool selector_answer(struct dz_host *host, struct thread *t, struct slot *slot, const struct spawn *s,
                      struct msg *msg);
 

@@ -490,7 +490,8 @@ DZ_API void dz_host_unsubscribe(dz_host *host, dz_subscription *subscription);
  * host, port, status, process_count, uptime_ms, last_heartbeat_at, incarnation, attributes. Write the
  * chosen node's id, zero-terminated, to `out` (`size` bytes) and return 0; anything else is "no available
  * node". Runs on a thread that all C selectors of the host share. A selector that takes more than a second
- * counts as failed, and delays the other C selectors. */
+ * counts as failed, and delays the other C selectors until it returns. After max_turn_ms its thread is
+ * abandoned and replaced, as for a C behaviour. */
 typedef int (*dz_selector)(void *ctx, const dz_reader *nodes, const char *child_id, char *out, size_t size);
 
 /* Registers a selector by name, for specs with node_selector = { selector = NAME }. At any time before its

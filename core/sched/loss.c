@@ -151,6 +151,7 @@ static int put_fresh(struct sched *s, struct worker *old)
     atomic_store_explicit(&w->may_block, atomic_load_explicit(&old->may_block, memory_order_relaxed),
                           memory_order_relaxed);
     w->owner = old->owner;
+    w->reserved = old->reserved;
     /* seq_cst: pairs with the load in sched_worker. The new worker sees all messages posted to the old one. */
     atomic_store_explicit(&s->workers[w->thread.index], w, memory_order_seq_cst);
     return worker_start(w);

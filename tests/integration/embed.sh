@@ -53,6 +53,32 @@ dozor.supervisor.stop(sup)'
   [ "$(cat "$work/out.log")" = "local@127.0.0.1:0" ] || fail "the selector was not asked"
 }
 
+a_c_selector_that_hangs_loses_its_thread() {
+  write hangs.c <<<'#include <dozor.h>
+#include <stdio.h>
+#include <unistd.h>
+static int choose(void *hangs, const dz_reader *nodes, const char *child, char *out, size_t size)
+{
+    while (hangs)
+        pause();
+    return snprintf(out, size, "local@127.0.0.1:0") < 0;
+}
+int dozor_plugin(dz_host *host)
+{
+    return dz_host_register_selector(host, "hangs", choose, host) || dz_host_register_selector(host, "here", choose, NULL);
+}'
+  write hangs.lua <<<'local dozor = require "dozor"
+local function start(name)
+  return pcall(dozor.supervisor.start, { node_selector = { selector = name }, children = { { id = "c", behavior = "counter" } } })
+end
+assert(not start "hangs")
+assert(start "here" or start "here" or start "here" or start "here")
+dozor.shutdown(0)'
+  run 0 "$cc" -shared -fPIC -I"$work/prefix/include" "$work/hangs.c" -o "$work/hangs.so"
+  run 0 "$work/prefix/bin/dozor" run --max-turn-ms 300 --plugin "$work/hangs.so" "$work/hangs.lua"
+  expect err "worker lost"
+}
+
 the_example_builds_with_the_static_library() {
   lib="$(dirname "$(dirname "$(find "$work/prefix" -name dozor.pc)")")"
   # shellcheck disable=SC2046,SC2086
@@ -356,6 +382,7 @@ run_tests the_installed_copy_is_complete the_example_builds_with_pkg_config_and_
   numbers_keep_their_point_in_a_locale_with_a_comma the_watchdogs_signal_is_harmless_after_dlclose \
   commands_reach_an_embedded_host_which_has_the_behaviours_beside_its_script \
   the_agent_leaves_sigchld_alone_and_ends_with_its_host_despite_a_forked_child the_header_is_cplusplus_too \
+  a_c_selector_that_hangs_loses_its_thread \
   the_plugin_example_is_built_with_the_header_alone the_cmake_package_is_found \
   pkg_config_finds_the_folders_however_deep_they_are who_builds_only_the_program_can_install \
   a_plugin_may_be_cplusplus_and_register_a_selector_while_the_host_runs commands_say_why_they_cannot_handle_a_behaviour_in_c

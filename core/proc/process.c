@@ -84,6 +84,28 @@ void process_refuse_request_id(struct thread *t, struct proc *p, struct msg *m)
     msg_free(m);
 }
 
+/* True for a call that fails at once during `terminate`, which may be waiting for the caller. A call to an address
+ * stays until the process has ended, because only then can its successor take it. */
+static bool fails_in_terminate(const struct msg *m)
+{
+    return m->kind == MSG_CALL && !(m->flags & MSG_ADDRESSED);
+}
+
+static void fail_queued_calls(struct thread *t, struct proc *p)
+{
+    for (struct msg *m = mailbox_peek(&p->mail), *prev = NULL, *next; m; m = next) {
+        next = msg_next(m);
+        if (!fails_in_terminate(m)) {
+            prev = m;
+            continue;
+        }
+        mailbox_take(&p->mail, prev, m);
+        slot_give_back(p->slot, m);
+        process_answer_ahead(t, p, m);
+        msg_free(m);
+    }
+}
+
 void process_end_turn(struct thread *t, struct proc *p)
 {
     ASSERT(p->state == PROC_RUNNING);
@@ -97,6 +119,8 @@ void process_end_turn(struct thread *t, struct proc *p)
         process_enqueue(t, p);
     else
         p->state = PROC_IDLE;
+    if (terminating)
+        fail_queued_calls(t, p);
 }
 
 /* --- arrival --- */
@@ -357,6 +381,11 @@ void process_deliver(struct thread *t, struct proc *p, struct msg *m)
 {
     if (p->kind->deliver) {
         p->kind->deliver(t, p, m);
+        return;
+    }
+    if ((p->flags & PROC_TERMINATING) && fails_in_terminate(m)) {
+        slot_give_back(p->slot, m);
+        process_bounce(t, m);
         return;
     }
     if (m->kind <= MSG_INFO) {

@@ -55,7 +55,7 @@ int proc_send_to_slot(struct thread *t, struct slot *slot, struct msg **take)
     bool starts = here && !slot->proc && m->kind != MSG_SPAWN;
     if (!here || starts)
         t->rt->ports.post(t->rt->ports.ctx, t, thread, m);
-    else if (slot->proc && m->kind <= MSG_INFO)
+    else if (slot->proc && m->kind <= MSG_INFO && !(slot->proc->flags & PROC_TERMINATING))
         process_mail(t, slot->proc, m);
     else
         t->rt->ports.deliver(t, slot, m, 0);

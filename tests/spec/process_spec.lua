@@ -497,6 +497,37 @@ describe("receive", function()
 end)
 
 describe("ending", function()
+  it("a call to a process that waits in terminate fails at once with noproc", function()
+    local me = dozor.self()
+    local pid = dozor.spawn(probe {
+      terminate = function()
+        dozor.send(me, "terminating")
+        dozor.receive()
+      end,
+    })
+    dozor.cast(pid, { "exit", "normal" })
+    expect_message(function(m) return m == "terminating" end)
+    raises("noproc", dozor.call, pid, "get")
+    dozor.kill(pid)
+  end)
+
+  it("processes that call each other from terminate do not wait for each other", function()
+    local codes, ring = {}, {}
+    local member = {
+      init = function(i) return i end,
+      handle_call = function() return "goodbye" end,
+      terminate = function(_, i) codes[i] = select(2, pcall(dozor.call, ring[i % 3 + 1], "leaving")).code end,
+    }
+    local sup = dozor.supervisor.start { strategy = "simple_one_for_one", child_template = { behavior = member } }
+    for i = 1, 3 do
+      ring[i] = dozor.supervisor.start_child(sup, { i })
+    end
+    dozor.supervisor.stop(sup)
+    for i = 1, 3 do
+      truthy(codes[i] == "noproc" or codes[i] == "call_failed", codes[i])
+    end
+  end)
+
   it("terminate runs with the reason at exit, stop and error", function()
     local reasons = {}
     local function start()

@@ -49,7 +49,8 @@
 ---@field handle_cast? fun(msg: any, state: any): any
 ---sends, timers, down, exit, name_conflict; without it they are dropped
 ---@field handle_info? fun(msg: any, state: any): any
----@field terminate? fun(reason: any, state: any) runs at every end but a kill
+--- Runs at every end but a kill. While it waits, calls to the pid or name of this process fail at once.
+---@field terminate? fun(reason: any, state: any)
 ---the whole state, or these fields of it, survive the process and its host. A turn's answer and messages
 ---leave when its changes are saved. Needs a named root supervisor and an explicit child id
 ---@field durable? true|string[]

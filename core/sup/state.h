@@ -290,6 +290,7 @@ struct sup {
     uint32_t action_count;
     uint32_t action_cap;
     uint64_t announced_deadline;
+    uint32_t check_credit; /* children that sup_check may visit */
     struct sup_kept *kept;
 };
 

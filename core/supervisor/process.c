@@ -8,6 +8,7 @@
 #include "proc/delay.h"
 #include "proc/request.h"
 #include "proc/send.h"
+#include "sup/check.h"
 #include "supervisor/choice.h"
 #include "supervisor/info.h"
 #include "supervisor/starts.h"
@@ -257,6 +258,11 @@ static void act(struct thread *t, struct supervisor *s)
     const struct sup_action *a;
     while (s->phase == SUPERVISOR_RUNNING && (a = sup_next_action(s->sup)) != NULL)
         perform(t, s, a);
+    if (s->phase != SUPERVISOR_RUNNING || !(CHECKS_ALWAYS || t->rt->env->simulated))
+        return;
+    const char *broken = sup_check(s->sup);
+    if (broken)
+        die("supervisor %s: broken invariant: %s", s->id, broken);
 }
 
 void supervisor_begin(struct thread *t, struct supervisor *s)

@@ -23,6 +23,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "proc/message.h"
+#include "sup/check.h"
 #include "sup/children.h"
 #include "sup/machine.h"
 #include "term/read.h"
@@ -299,6 +300,9 @@ static inline void world_drain(struct world *w)
             break;
         }
     }
+    const char *broken = sup_check(w->sup);
+    if (broken)
+        fail_msg("broken invariant: %s", broken);
     world_note_restarts(w);
 }
 

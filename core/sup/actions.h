@@ -96,7 +96,6 @@ struct sup_event {
     uint32_t from_node;
     const char *from_id; /* CHILD_MIGRATED in a part: takes the place of from_node, and `reason` is shown */
     uint32_t attempt;
-    bool ensured; /* CHILD_STOPPED: ensure_child started it */
     uint64_t epoch;
     uint64_t root_epoch;         /* as in sup_start */
     const char *const *affected; /* child ids in start order */
@@ -171,7 +170,6 @@ struct sup_unit {
 
 /* Trouble that no reply tells of. */
 enum sup_trouble_type {
-    TROUBLE_RESTORE_FAILED, /* a kept child does not start, and stays stopped */
     TROUBLE_RESTART_FAILED,
     TROUBLE_PAUSES,   /* the child has exceeded its own limit */
     TROUBLE_GIVES_UP, /* more restarts than the intensity allows */

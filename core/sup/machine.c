@@ -130,11 +130,8 @@ static void handle_entry(struct sup *s, struct sup_entry *e)
 /* Ends every event: takes entries from the queue until an operation has to wait. */
 static void pump(struct sup *s)
 {
-    while (s->phase == PHASE_READY && !list_empty(&s->queue)) {
-        struct sup_entry *e = list_entry(s->queue.next, struct sup_entry, node);
-        if (s->op.kind != OP_NONE && !requests_joins_restore(s, e))
-            return;
-        list_remove(&e->node);
+    while (s->phase == PHASE_READY && s->op.kind == OP_NONE && !list_empty(&s->queue)) {
+        struct sup_entry *e = list_entry(list_pop_front(&s->queue), struct sup_entry, node);
         if (sup_is_part(s) && units_defer(s, e))
             continue;
         handle_entry(s, e);
@@ -213,7 +210,6 @@ static void outcome_of(struct sup *s, struct sup_child *c, enum sup_outcome outc
     case OP_START_CHILD:
     case OP_RESTART_CHILD:
     case OP_TERMINATE_CHILD:
-    case OP_RESTORE:
         requests_outcome(s, c, outcome, failure);
         return;
     case OP_RESTART:

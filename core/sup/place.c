@@ -241,7 +241,7 @@ const struct sup_failure *place_no_node(struct sup *s, const struct sup_child *c
 /* True if nobody waits for the start, so that a child without a node becomes pending. */
 static bool is_replacing(const struct sup *s)
 {
-    return s->op.kind == OP_RESTART || s->op.kind == OP_RESTART_GROUP || s->op.kind == OP_RESTORE;
+    return s->op.kind == OP_RESTART || s->op.kind == OP_RESTART_GROUP;
 }
 
 /* Ends a start for which no node is left. If nodes have declined, the first one's reason is the cause. */

@@ -182,7 +182,6 @@ void report_child_stopped(struct sup *s, struct sup_child *c)
     struct sup_event *e = event(s, EVENT_CHILD_STOPPED, c);
     e->reason = reason;
     e->ended = c->pid;
-    e->ensured = c->ensured;
     c->end_told = true;
 }
 
@@ -308,29 +307,26 @@ static void begin_error(struct sup *s, struct build *b, int code, const char *te
         build_kstring(b, "child_id", child_id);
 }
 
-static struct sup_reply *error_reply(struct sup *s, uint64_t requester, int code, const char *child_id,
-                                     bool ensured)
+static struct sup_reply *error_reply(struct sup *s, uint64_t requester, int code, const char *child_id)
 {
     struct buf buf;
     struct build b;
     struct sup_blob error = {NULL, 0};
     buf_init(&buf);
     build_init(&b, &buf);
-    begin_error(s, &b, code, err_text(code), child_id, ensured);
-    if (ensured)
-        build_kbool(&b, "ensured", true);
+    begin_error(s, &b, code, err_text(code), child_id, 0);
     finish_error(&buf, &b, code, &error);
     return reply_error(s, requester, code, &error);
 }
 
 void report_error(struct sup *s, uint64_t requester, int code, const char *child_id)
 {
-    error_reply(s, requester, code, child_id, false);
+    error_reply(s, requester, code, child_id);
 }
 
 void report_duplicate(struct sup *s, uint64_t requester, const struct sup_child *c)
 {
-    struct sup_reply *r = error_reply(s, requester, ERR_DUPLICATECHILD, c->id, c->ensured);
+    struct sup_reply *r = error_reply(s, requester, ERR_DUPLICATECHILD, c->id);
     r->has_pid = c->phase >= IS_RUNNING;
     r->pid = c->pid;
 }

@@ -106,26 +106,19 @@ static int read_args(struct sup *s, const uint8_t *term, size_t len, struct sup_
     return err;
 }
 
+bool requests_is_id(const char *id, size_t len)
+{
+    return len > 0 && len <= FIELD_MAX_NAME && memchr(id, 0, len) == NULL;
+}
+
 /* The child that a request asks to start. */
 struct wanted {
     const uint8_t *term; /* a child spec, or the list of args under simple_one_for_one */
     size_t len;
-    char *id;      /* ensure_child's; NULL: the spec's own, or a generated one */
-    bool restored; /* after a restart of the host: its record stays even if it does not start */
-    bool held;     /* it was held before the host ended: it gets a record, and does not start */
+    char *id; /* ensure_child's; NULL: the spec's own, or a generated one */
 };
 
-static bool is_restore(const struct sup_blob *term)
-{
-    struct read r;
-    const char *id;
-    size_t len;
-    return read_find(term->data, term->len, "restored", &r) && read_find(term->data, term->len, "with", &r) &&
-           read_find_string(term->data, term->len, "ensure", &id, &len);
-}
-
-/* Reads what start_child or ensure_child has sent. ensure_child sends { ensure = id, with = term }, for a
- * restored child also `restored` and maybe `held`. */
+/* Reads what start_child or ensure_child has sent. ensure_child sends { ensure = id, with = term }. */
 static int read_wanted(const struct sup_blob *term, struct wanted *out)
 {
     struct read with;
@@ -135,8 +128,8 @@ static int read_wanted(const struct sup_blob *term, struct wanted *out)
     if (!read_find_string(term->data, term->len, "ensure", &id, &len) ||
         !read_find(term->data, term->len, "with", &with))
         return OK;
-    out->held = read_find(term->data, term->len, "held", &(struct read){0});
-    out->restored = is_restore(term);
+    if (!requests_is_id(id, len))
+        return ERR_ARGUMENT;
     out->id = mem_strndup(id, len);
     return out->id ? read_skip(&with, &out->term, &out->len) : ERR_NOMEM;
 }
@@ -223,7 +216,6 @@ static void ensure_known(struct sup *s, const struct sup_entry *e, struct sup_ch
         report_duplicate(s, e->requester, c);
         return;
     }
-    c->ensured = true;
     restart(s, e, c);
 }
 
@@ -232,47 +224,10 @@ static struct sup_child *add(struct sup *s, const struct sup_entry *e, const str
 {
     struct sup_child *known = wanted->id ? children_find(s, wanted->id, strlen(wanted->id)) : NULL;
     if (known) {
-        if (wanted->restored)
-            report_ok(s, e->requester);
-        else
-            ensure_known(s, e, known);
+        ensure_known(s, e, known);
         return NULL;
     }
     return requests_add(s, e->requester, wanted->id, wanted->term, wanted->len);
-}
-
-/* Strategies that restart siblings together depend on their order, so there the starts follow each other. */
-bool requests_joins_restore(const struct sup *s, const struct sup_entry *e)
-{
-    return s->op.kind == OP_RESTORE && s->op.under_way < SUP_STARTS_PER_NODE &&
-           strategy_scope_of(s->spec->strategy) == SCOPE_SELF && e->type == ENTRY_START_CHILD &&
-           is_restore(&e->term);
-}
-
-static void restore(struct sup *s, struct sup_child *c, bool held)
-{
-    if (held) {
-        children_set_phase(s, c, IS_HELD);
-        return;
-    }
-    if (s->op.kind == OP_NONE)
-        sup_op_begin(s, OP_RESTORE);
-    s->op.under_way++;
-    requests_start_again(s, c);
-}
-
-static void restore_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
-                            const struct sup_failure *failure)
-{
-    if (outcome == OUTCOME_BROKEN) {
-        children_end_terminate(s, c);
-    } else if (outcome != OUTCOME_UP) {
-        sup_reason_failure(&c->failure, failure);
-        report_trouble(s, TROUBLE_RESTORE_FAILED, c, &c->failure);
-        children_set_status(s, c, CHILD_STOPPED);
-    }
-    if (--s->op.under_way == 0)
-        sup_op_end(s);
 }
 
 void requests_handle_start(struct sup *s, struct sup_entry *e)
@@ -280,12 +235,11 @@ void requests_handle_start(struct sup *s, struct sup_entry *e)
     struct wanted wanted;
     struct sup_blob functions = requests_functions_in(e->term.data, e->term.len);
     struct sup_child *c = NULL;
-    if (read_wanted(&e->term, &wanted) == OK)
+    int err = read_wanted(&e->term, &wanted);
+    if (err == OK)
         c = add(s, e, &wanted);
     else
-        report_error(s, e->requester, ERR_NOMEM, NULL);
-    if (c)
-        c->ensured = wanted.id != NULL;
+        report_error(s, e->requester, err, NULL);
     mem_free(wanted.id);
     if (c == NULL) {
         report_release(s, &functions);
@@ -293,11 +247,6 @@ void requests_handle_start(struct sup *s, struct sup_entry *e)
         return;
     }
     c->functions = functions;
-    if (wanted.restored) {
-        restore(s, c, wanted.held);
-        report_ok(s, e->requester);
-        return;
-    }
     sup_op_begin(s, OP_START_CHILD);
     s->op.requester = e->requester;
     s->op.child = c;
@@ -371,10 +320,6 @@ static void restart_outcome(struct sup *s, struct sup_child *c, enum sup_outcome
 void requests_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                       const struct sup_failure *failure)
 {
-    if (s->op.kind == OP_RESTORE) {
-        restore_outcome(s, c, outcome, failure);
-        return;
-    }
     ASSERT(s->op.child == c);
     if (outcome == OUTCOME_BROKEN)
         failure = report_broken_off();

@@ -5,6 +5,8 @@
 
 #include "sup/state.h"
 
+/* True for 1 to FIELD_MAX_NAME bytes, none of them zero. */
+bool requests_is_id(const char *id, size_t len);
 /* Adds the record for a child spec, or for a list of args and an id (NULL: a generated one). NULL: the
  * requester has its error. */
 struct sup_child *requests_add(struct sup *s, uint64_t requester, const char *id, const uint8_t *term,
@@ -15,9 +17,6 @@ struct sup_blob requests_functions_in(const uint8_t *term, size_t len);
 /* Starts a child without a process at somebody's request. */
 void requests_start_again(struct sup *s, struct sup_child *c);
 void requests_handle_start(struct sup *s, struct sup_entry *e);
-/* True when the entry restores a kept child, and may do so beside those that are starting. Such requests are answered
- * when the start begins. */
-bool requests_joins_restore(const struct sup *s, const struct sup_entry *e);
 void requests_handle_terminate(struct sup *s, struct sup_entry *e);
 void requests_handle_restart(struct sup *s, struct sup_entry *e);
 /* Goes on with restart_child after a step of its search for a node (target.h). */

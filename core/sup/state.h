@@ -142,7 +142,6 @@ struct sup_child {
     bool end_told;   /* an event has told what followed the last end */
     bool lost;       /* the last end was its node's loss */
     bool superseded; /* a newer copy lives elsewhere: the child is asked for on its old node */
-    bool ensured;    /* ensure_child started it, so it is recorded */
     uint32_t backoff_step;
     uint32_t unplaced_step;   /* 0: child_pending has not been told */
     uint32_t superseded_step; /* the same for a superseded or too old child, over its short lives */
@@ -201,7 +200,6 @@ enum sup_op_kind {
     OP_RESTART_CHILD,
     OP_RESTART, /* starts what is in `todo` */
     OP_RESTART_GROUP,
-    OP_RESTORE, /* starts kept children side by side, after a restart of the host */
     OP_SHUTDOWN,
 };
 
@@ -228,7 +226,7 @@ struct sup_op {
     struct sup_target target;  /* RESTART_CHILD */
     bool resume;               /* a group restart goes on afterwards, which this child kept waiting */
     struct list todo;          /* RESTART */
-    uint32_t under_way;        /* RESTART, RESTORE: starts */
+    uint32_t under_way;        /* RESTART: starts */
     bool serial;               /* RESTART: one after another */
     size_t boot_index;
 };

@@ -87,7 +87,7 @@ static struct sup_child *add(struct sup *s, const struct sup_entry *e)
             return refuse(s, e->requester, "ensure", "the name of the tree");
         return requests_add(s, e->requester, NULL, e->term.data, e->term.len);
     }
-    if (len == 0 || len > FIELD_MAX_NAME || memchr(text, 0, len) != NULL)
+    if (!requests_is_id(text, len))
         return refuse(s, e->requester, "id", "a string of 1 to 255 bytes without zero bytes");
     if (read_find(e->term.data, e->term.len, "token", &r) &&
         (read_uint(&r, &token) != OK || token == 0 || token > SUP_TOKEN_MAX))

@@ -85,7 +85,7 @@ static void copy_plain(struct build *b, struct read *r)
 /* The fields about the child's last end and its next start. */
 static uint32_t count_history(const struct sup_child *c)
 {
-    return (c->phase == IS_HELD) + c->ensured + (c->end.data != NULL) + (c->failure.data != NULL) +
+    return (c->phase == IS_HELD) + (c->end.data != NULL) + (c->failure.data != NULL) +
            (child_retry_ms(c) > 0) + !child_has_process(c);
 }
 
@@ -94,8 +94,6 @@ static void put_history(struct build *b, const struct supervisor *s, const struc
     uint64_t now = supervisor_now(s), retry_ms = child_retry_ms(c);
     if (c->phase == IS_HELD)
         build_kbool(b, "held", true);
-    if (c->ensured)
-        build_kbool(b, "kept", true);
     if (c->end.data)
         build_kraw(b, "last_exit", c->end.data, c->end.len);
     if (c->failure.data)
@@ -451,15 +449,13 @@ static void put_event(struct build *b, const struct supervisor *s, const struct 
     uint32_t count = 0;
     while (shown[count])
         count++;
-    build_map(b, 2 + count + e->ensured + (e->from_id != NULL));
+    build_map(b, 2 + count + (e->from_id != NULL));
     build_kstring(b, "type", events[e->type].name);
     put_path(b, &s->path, e->child_id);
     for (uint32_t i = 0; i < count; i++)
         put_shown(b, s, e, shown[i]);
     if (e->from_id)
         put_shown(b, s, e, SHOW_REASON);
-    if (e->ensured)
-        put_own_pid(b, s, "kept_by");
 }
 
 /* Events that nobody asks for later are only told: starts, orderly ends, and node failures, because each
@@ -624,11 +620,6 @@ void info_log_trouble(struct supervisor *s, const struct sup_trouble *t)
     const struct sup_spec *spec = s->sup->spec;
     char reason[TEXT_MAX], most[24], within[24];
     term_error_text(t->reason, t->len, reason, sizeof reason);
-    if (t->type == TROUBLE_RESTORE_FAILED) {
-        log_error(log_of(s), "a kept child does not start", "supervisor", s->id, "child", t->child_id,
-                  "cause", reason, NULL);
-        return;
-    }
     if (t->type == TROUBLE_PAUSES) {
         child_pauses(s, t, reason);
         return;

@@ -164,7 +164,6 @@
 ---numbers with dots between, compared number by number: the newer copy of a child has the greater one
 ---@field epoch? string
 ---@field held? boolean stopped by stop_child. Only `supervisor.child` gives this field and those below
----@field kept? boolean started by ensure_child
 ---@field last_exit? any the reason of its last end
 ---@field last_failure? any why its last restart failed
 ---ms since 1970, while it has no process; processes that lived under a second do not count
@@ -244,7 +243,6 @@
 ---@field path? string of the child, else of the supervisor, as the commands take it: "site/pages/news"
 ---@field node_id? string
 ---@field pid? dozor.Pid
----@field kept_by? dozor.Pid child_stopped of a child of ensure_child: its supervisor
 ---@field who? string long_turn, worker_stuck: the path of the child that was running, else its name
 ---@field ended? dozor.Pid child_stopped, child_restarted: the process that is gone
 ---@field epoch? string as in ChildRecord

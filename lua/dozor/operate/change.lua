@@ -182,8 +182,8 @@ function M.stop(ask)
   if target.inner and not target.child then
     ask.out "  a script can start it, too, as after a restart of the host or the loss of a node\n"
   end
-  local known, child = pcall(supervisor.child, target.sup, target.child and target.child.id)
-  if known and child and not child.kept then
+  local known, stats = pcall(supervisor.stats, target.sup)
+  if known and target.child and not stats.part then
     ask.out "  a child of the spec also runs again when its supervisor starts again, as after a restart of the host\n"
   end
   return 0

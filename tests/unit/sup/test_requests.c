@@ -332,22 +332,6 @@ static void a_child_of_the_template_may_have_an_id_of_its_own(void **state)
     world_delete(w);
 }
 
-static void a_restored_child_keeps_its_record_when_it_does_not_start(void **state)
-{
-    (void)state;
-    struct world *w = world_started(WORLD_THREE);
-    world_fail(w, "d", 1);
-    world_start_child(w, 1, "{ ensure = \"d\", with = { id = \"d\", behavior = \"w\" }, restored = true }");
-    world_expect(w, "reply 1 ok\nstart d@0\n");
-    world_start_child(
-        w, 2, "{ ensure = \"e\", with = { id = \"e\", behavior = \"w\" }, restored = true, held = true }");
-    world_expect(w, "reply 2 ok\n");
-    world_expect_children(w, "a:running b:running c:running d:stopped e:stopped");
-    world_restart_child(w, 3, "e");
-    world_expect(w, "start e@0\n+ started e\nreply 3 ok e\n");
-    world_delete(w);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -370,7 +354,6 @@ int main(void)
         cmocka_unit_test(a_restart_without_a_node_leaves_the_child_running),
         cmocka_unit_test(ensure_child_starts_what_is_not_there_and_tells_who_is),
         cmocka_unit_test(a_child_of_the_template_may_have_an_id_of_its_own),
-        cmocka_unit_test(a_restored_child_keeps_its_record_when_it_does_not_start),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

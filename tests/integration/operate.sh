@@ -313,6 +313,20 @@ a_child_that_cannot_move_runs_where_it_was() {
   tells "running on a" why own/x || fail "it does not run"
 }
 
+a_child_is_not_stopped_for_a_node_that_lacks_its_behaviour() {
+  start_cluster
+  run 0 "$dozor" shell --node a <<'LUA'
+dozor.behaviors.register("rare", { init = function() return 0 end, handle_call = function(_, n) return n + 1, n + 1 end })
+dozor.supervisor.start { name = "own", children = { { id = "x", behavior = "rare" } } }
+LUA
+  run 0 "$dozor" call own/x 0
+  run 1 "$dozor" move own/x b
+  expect err "own/x is left running: there is no behaviour 'rare' on b@"
+  run 1 "$dozor" drain a
+  expect out "own  1 child left running: there is no behaviour 'rare' on "
+  [ "$("$dozor" call own/x 0)" = 2 ] || fail "it was restarted"
+}
+
 a_supervisor_that_runs_again_on_another_node_is_not_missed() {
   start_cluster
   run 0 "$dozor" kill billing
@@ -482,6 +496,7 @@ run_tests status_and_the_log_name_the_child_that_blocks_a_worker an_ended_root_i
   ids_neither_hide_a_supervisor_nor_run_in_the_operators_shell \
   a_reload_that_stopped_halfway_is_undone_with_the_old_file \
   a_supervisor_that_runs_again_on_another_node_is_not_missed \
+  a_child_is_not_stopped_for_a_node_that_lacks_its_behaviour \
   a_child_that_cannot_move_runs_where_it_was a_child_that_waits_for_a_node_goes_on_waiting_after_a_restart \
   commands_and_the_store_work_when_all_threads_are_taken \
   children_are_stopped_started_killed_moved_and_asked a_node_is_emptied_before_it_is_stopped \

@@ -5,6 +5,10 @@ local request = require "dozor.runtime.request"
 local specs = require "dozor.runtime.spec"
 local supervisor = dozor.supervisor
 
+-- A unit's behaviour asks the keeper for its record and runs only under a lease. Here it has both at once.
+require("dozor.failover.keeper").ask = function() return { lease = 1, token = 1, version = 0 } end
+core.set_lease "infinity"
+
 local function ask(dest, code, value)
   core.request(dest, code, value, "infinity", true)
   return core.result()

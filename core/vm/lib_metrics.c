@@ -1,6 +1,7 @@
 /* lib_metrics.c - the host's metrics, and what dozor.http needs to know of a request's connection. Metrics and
  * series are light userdata: they live as long as the host. */
 #include <lauxlib.h>
+#include <math.h>
 
 #include "base/metrics.h"
 #include "serve/connection.h"
@@ -94,6 +95,17 @@ static int metrics_read(lua_State *L)
     return 1;
 }
 
+/* lease_left_ms() -> how long the host's lease stays valid: 0 without one, math.huge if it never expires */
+static int lease_left_ms(lua_State *L)
+{
+    struct rt *rt = vm_rt(L);
+    /* relaxed: it is only reported. */
+    uint64_t until_ns = atomic_load_explicit(&rt->lease_until_ns, memory_order_relaxed);
+    uint64_t now_ns = env_boot_ns(rt->env), left_ns = until_ns > now_ns ? until_ns - now_ns : 0;
+    lua_pushnumber(L, until_ns == TIME_FOREVER ? HUGE_VAL : (lua_Number)left_ns / 1e6);
+    return 1;
+}
+
 /* name_route(route): does nothing unless the running turn handles a request of a connection on this worker */
 static int name_route(lua_State *L)
 {
@@ -116,8 +128,7 @@ static int caller_of(lua_State *L)
 }
 
 const luaL_Reg lib_metrics[] = {
-    {"metric_define", metric_define}, {"metric_series", metric_series},
-    {"series_add", series_add},       {"series_set", series_set},
-    {"metrics_read", metrics_read},   {"name_route", name_route},
-    {"caller_of", caller_of},         {NULL, NULL},
+    {"metric_define", metric_define}, {"metric_series", metric_series}, {"series_add", series_add},
+    {"series_set", series_set},       {"metrics_read", metrics_read},   {"name_route", name_route},
+    {"caller_of", caller_of},         {"lease_left_ms", lease_left_ms}, {NULL, NULL},
 };

@@ -156,6 +156,30 @@ LUA
   expect err '--metrics: expected an IP address of this machine and a port, as in 127.0.0.1:9464, got "here"'
 }
 
+a_monitor_sees_the_backlog_and_the_lease_of_a_store_that_hangs() {
+  local port agents
+  port=$(free_port)
+  write saver.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("saver", { durable = true, init = function() return { n = 0 } end, handle_cast = function(_, state) state.n = state.n + 1 end })
+dozor.supervisor.start { name = "shop", children = { { id = "saver", name = "saver", behavior = "saver" } } }
+while true do
+  pcall(dozor.cast, "saver", "add")
+  dozor.sleep(20)
+end
+LUA
+  start saver "$dozor" run --store "shared:$work/metered" --metrics "127.0.0.1:$port" "$work/saver.lua"
+  has() { fetch "$port" /metrics && grep -q "^dozor_store_$1{.*} $2" "$work/fetched.log"; }
+  wait_until 30 has latency_seconds_count '[1-9][0-9]' 2>/dev/null || fail "no latency"
+  wait_until 30 has lease_valid 1 && wait_until 30 has lease_left_seconds "[12]" || fail "no lease"
+  read -r -a agents < <(cat "/proc/$started"/task/*/children)
+  children+=("${agents[@]}")
+  kill -STOP "${agents[@]}"
+  wait_until 30 has backlog '[1-9]' || fail "no backlog"
+  kill -CONT "${agents[@]}" 2>/dev/null
+  wait_until 30 has lease_valid 1 && wait_until 30 has backlog 0 || fail "it does not recover"
+}
+
 a_node_is_ready_once_it_has_joined() {
   local port first
   port=$(free_port 4)
@@ -405,6 +429,7 @@ LUA
 
 run_tests questions_are_answered_from_outside lua_is_typed_into_a_running_node \
   what_is_typed_harms_nobody_else a_child_has_one_name_in_all_commands a_child_that_ended_in_order_says_so output_that_cannot_be_written_is_told a_monitor_gets_figures_over_http \
+  a_monitor_sees_the_backlog_and_the_lease_of_a_store_that_hangs \
   programs_do_not_inherit_the_dashboard_key the_dashboard_is_there_as_long_as_its_command the_nodes_of_a_config_serve_at_ports_in_a_row who_follows_waits_while_nothing_happens \
   who_goes_away_leaves_nothing_behind a_stopped_node_holds_nobody_up a_node_is_ready_once_it_has_joined \
   one_of_several_nodes_has_to_be_chosen misuse_is_told_before_a_node_is_looked_for without_words_a_terminal_gets_a_shell clients_that_misbehave_hurt_nobody \

@@ -5,7 +5,6 @@
 local core = require "dozor.core"
 local node = require "dozor.operate.queries"
 local process = require "dozor.process"
-local recorded = require "dozor.runtime.metrics"
 local request = require "dozor.runtime.request"
 local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
@@ -129,7 +128,7 @@ end
 
 local function recorded_families(add)
   local dropped = {}
-  for _, metric in ipairs(recorded.read()) do
+  for _, metric in ipairs(node.metrics()) do
     local write = metric.type == "requests" and request_families or recorded_family
     write(add, metric)
     if metric.dropped > 0 then dropped[#dropped + 1] = { metric.dropped, "metric", metric.name } end

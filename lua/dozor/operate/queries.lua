@@ -405,7 +405,20 @@ function M.board(args)
   return { summary = M.summary(), trees = M.trees(args), counts = counts }
 end
 
-function M.metrics() return require("dozor.runtime.metrics").read() end
+--- The metrics of the servers, the store and the program. A lease expires only in a shared store.
+function M.metrics()
+  local metrics = require "dozor.runtime.metrics"
+  if require("dozor.store.client").are_used() then
+    local left_ms = core.lease_left_ms()
+    local help = "1 while this node may run durable processes, else 0."
+    metrics.define("gauge", "dozor_store_lease_valid", { help = help }):set(left_ms > 0 and 1 or 0)
+    if left_ms < math.huge then
+      help = "Until this node's lease runs out, unless it is renewed."
+      metrics.define("gauge", "dozor_store_lease_left_seconds", { help = help }):set(left_ms / 1000)
+    end
+  end
+  return metrics.read()
+end
 
 function M.pulse(server) return require("dozor.operate.pulse").keep(server) end
 

@@ -175,6 +175,30 @@ local asking, trying = new_queue(false), new_queue(true)
 local has_carriers = false
 local watcher -- { pid =, token = } while it waits for a batch to be sent
 
+local LATENCY_BUCKETS = { 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5 }
+local latency, backlog -- metrics, defined when the carriers start
+local reported = 0 -- this worker's share of the backlog
+
+local function define_metrics()
+  local define = require("dozor.runtime.metrics").define
+  latency = define("histogram", "dozor_store_latency_seconds", {
+    help = "From the first operation of a batch until the store has answered.",
+    buckets = LATENCY_BUCKETS,
+  })
+  backlog = define("gauge", "dozor_store_backlog", { help = "Operations that wait for the store." })
+end
+
+local function report_backlog()
+  local count = 0
+  for _, batches in ipairs { asking.waiting, asking.sent, trying.waiting, trying.sent } do
+    for _, batch in ipairs(batches) do
+      count = count + batch.count
+    end
+  end
+  backlog:inc(count - reported)
+  reported = count
+end
+
 local function wake(batch)
   local pids, tokens = batch.pids, batch.tokens
   for i = 1, batch.count do
@@ -184,6 +208,7 @@ end
 
 local function open_batch(queue)
   local batch = { count = 0, pids = {}, tokens = {}, age = 0, bytes = false, results = false, err = false }
+  batch.opened_ms = core.boot_ms()
   queue.waiting[#queue.waiting + 1], queue.open = batch, batch
   local carrier = remove(queue.idle)
   if carrier then await_wake(carrier.pid, carrier.token) end
@@ -219,6 +244,7 @@ local function watch_batches()
     result()
     age_batches(asking)
     age_batches(trying)
+    report_backlog()
   end
 end
 
@@ -235,6 +261,7 @@ local function carry(queue, batch)
     batch.err = { code = "store_unavailable", message = answer.cause }
   else
     batch.results = answer
+    latency:observe((core.boot_ms() - batch.opened_ms) / 1000)
   end
   if batch.age >= 2 then queue.late = queue.late - 1 end
   remove(sent, sent[1] == batch and 1 or 2)
@@ -262,6 +289,7 @@ end
 local function start_carriers()
   has_carriers = true
   local ok, err = pcall(spawn, function()
+    define_metrics()
     spawn(watch_batches)
     for _, queue in ipairs { asking, asking, trying, trying } do -- one sends while the other wakes
       spawn(function() run_carrier(queue) end)

@@ -14,10 +14,21 @@ static void a_series_is_read_back_with_its_cells(void **state)
     machine_delete(m);
 }
 
+static void the_time_left_of_a_lease_is_never_negative(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    machine_run(m, "eq(core.lease_left_ms(), math.huge) core.set_lease(core.boot_ms() + 60000)\n"
+                   "eq(math.ceil(core.lease_left_ms() / 30000 - 0.1), 2)\n"
+                   "core.set_lease(0) eq(core.lease_left_ms(), 0)");
+    machine_delete(m);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_series_is_read_back_with_its_cells),
+        cmocka_unit_test(the_time_left_of_a_lease_is_never_negative),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

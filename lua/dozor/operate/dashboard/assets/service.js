@@ -1,7 +1,7 @@
 // service.js - the service's own metrics: HTTP requests by server and route, the store, and the program's metrics.
 
 import { h } from './dom.js'
-import { duration, list, number, short } from './format.js'
+import { duration, list, number, plural, short } from './format.js'
 import { empty, loading, nodeMark } from './parts.js'
 import { asker } from './lists.js'
 
@@ -90,7 +90,7 @@ function valueCells(row, rate) {
   if (type === 'gauge') return [asText(row.total[0]), '', '', '']
   if (type === 'counter') return [decimal(row.total[0]), rate(row.recent[0]), '', '']
   const bounds = list(row.metric.buckets), recent = row.recent.slice(1)
-  return [number(sum(row.total.slice(1))), rate(sum(recent)), quantile(0.5, bounds, recent, asText), quantile(0.99, bounds, recent, asText)]
+  return [plural(sum(row.total.slice(1)), 'sample'), rate(sum(recent)), quantile(0.5, bounds, recent, asText), quantile(0.99, bounds, recent, asText)]
 }
 
 const nameOf = row => h('b', { title: row.metric.help }, row.metric.name)

@@ -33,6 +33,7 @@
       "children of simple_one_for_one have ids for terminate_child and restart_child; OTP takes the "        \
       "pid, and only for terminate_child; a pid changes, so only at rest")                                   \
     X(simple_order, OURS, "their children() is in start order; OTP's is in none, so both are sorted")        \
+    X(simple_auto_shutdown, ABSENT, "valid here and in OTP 25; left out where OTP refuses it, as 27 does")   \
     X(no_ignore, ABSENT, "a start function cannot answer `ignore`, there is no delete_child")                \
     X(start_timeout, ABSENT, "a start that takes too long fails; OTP waits for ever")                        \
     X(error_tables, OURS,                                                                                    \

@@ -11,6 +11,7 @@
 #define TARGETS     48u
 
 struct generator {
+    bool simple_auto_shutdown;
     struct script *script;
     uint64_t random;
     char targets[TARGETS][SCRIPT_PATH]; /* workers that may live at some time */
@@ -90,6 +91,8 @@ static void fill_flags(struct generator *g, struct decl *d, bool simple_allowed)
     d->auto_shutdown = chance(g, 60)   ? AUTO_NEVER
                        : chance(g, 50) ? AUTO_ANY_SIGNIFICANT
                                        : AUTO_ALL_SIGNIFICANT;
+    if (d->strategy == SIMPLE_ONE_FOR_ONE && !g->simple_auto_shutdown)
+        d->auto_shutdown = AUTO_NEVER;
 }
 
 static void add_children(struct generator *g, unsigned at, unsigned depth)
@@ -322,9 +325,11 @@ static void add_any(struct generator *g)
         add_step(g, STEP_STOP, "")->reason = (enum ending)below(g, 4);
 }
 
-void generate(struct script *out, uint64_t seed)
+void generate(struct script *out, uint64_t seed, bool simple_auto_shutdown)
 {
-    struct generator g = {.script = out, .random = seed * UINT64_C(0xD1342543DE82EF95) + 1};
+    struct generator g = {.simple_auto_shutdown = simple_auto_shutdown,
+                          .script = out,
+                          .random = seed * UINT64_C(0xD1342543DE82EF95) + 1};
     memset(out, 0, sizeof *out);
     struct decl *root = add_decl(&g, "", "r");
     fill_flags(&g, root, chance(&g, 40));

@@ -141,15 +141,39 @@ static void count(struct oracle *o, const struct script *script, const struct co
     exit(1);
 }
 
+/* OTP 25 accepts auto_shutdown with simple_one_for_one, as we do; OTP 27 refuses to start such a supervisor. */
+static bool otp_has_simple_auto_shutdown(struct oracle *o)
+{
+    static const char text[] = "sup r simple_one_for_one 1 1 any_significant\n"
+                               "child r/* permanent patient plain\nrun\nend\n";
+    char why[128];
+    struct script script;
+    struct comparison c;
+    bool refused = false;
+    if (script_read(&script, text, why, sizeof why) != 0) {
+        fprintf(stderr, "oracle: %s\n", why);
+        exit(1);
+    }
+    script_normalise(&script);
+    compare(o, &script, &c);
+    for (size_t i = 0; i < c.theirs.count; i++)
+        refused = refused || strcmp(c.theirs.lines[i].text, "boot r failed") == 0;
+    comparison_fini(&c);
+    if (refused)
+        printf("this OTP refuses auto_shutdown with simple_one_for_one: no script combines them\n");
+    return !refused;
+}
+
 static int run_seeds(struct oracle *o, const struct options *opt)
 {
     unsigned long different = 0;
+    bool simple_auto_shutdown = otp_has_simple_auto_shutdown(o);
     printf("seeds %llu to %llu\n", (unsigned long long)opt->from,
            (unsigned long long)(opt->from + opt->seeds - 1));
     for (uint64_t i = 0; i < opt->seeds && o->failures < FAILURES_MAX; i++) {
         struct script script;
         struct comparison c;
-        generate(&script, opt->from + i);
+        generate(&script, opt->from + i, simple_auto_shutdown);
         compare(o, &script, &c);
         count(o, &script, &c);
         bool differs = c.differs_at >= 0;
@@ -252,7 +276,7 @@ static int run(struct oracle *o, const struct options *opt)
         return run_file(o, opt);
     if (!opt->show)
         return run_seeds(o, opt);
-    generate(&script, opt->from);
+    generate(&script, opt->from, otp_has_simple_auto_shutdown(o));
     return show(o, &script);
 }
 

@@ -179,8 +179,17 @@ static void sort_owners(struct trace *t, const bool loose[TRACE_STEPS])
         }
 }
 
+/* A root with an invalid spec reports that and ends. OTP 25 does it in this order, OTP 27 in the other. */
+static void sort_invalid_boot(struct trace *t)
+{
+    for (size_t i = 1; i < t->count; i++)
+        if (begins(&t->lines[i], "boot r invalid") && begins(&t->lines[i - 1], "down r invalid"))
+            swap_back(t, i);
+}
+
 static void sort_all(struct trace *t, const struct script *script, const bool loose[TRACE_STEPS])
 {
+    sort_invalid_boot(t);
     sort_replies(t);
     sort_owners(t, loose);
     sort_simple_stops(t, script);

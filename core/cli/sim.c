@@ -102,7 +102,8 @@ static int parse_faults(void *ctx, const char *value, struct buf *why)
         size_t len = strcspn(value, ",");
         if (!find_fault(value, len, &kind)) {
             buf_printf(why,
-                       "'%.*s' is none of cut, stall, partition, freeze, crash, slow, power, store (or none)",
+                       "'%.*s' is none of cut, stall, partition, freeze, crash, slow, power, store, tangle, "
+                       "stop, drift (or none)",
                        (int)len, value);
             return ERR_CONFIG;
         }
@@ -159,7 +160,8 @@ static const struct cli_option sim_options[] = {
     {"--replay", NULL, "play it twice: is it the same run?", parse_replay},
     {"--time", "MS", "simulated time in which faults come (default 30000)", parse_time},
     {"--faults", "KIND,...",
-     "cut, stall, partition, freeze, crash, slow, power, store or none (default: all)", parse_faults},
+     "cut, stall, partition, freeze, crash, slow, power, store, tangle, stop, drift or none (default: all)",
+     parse_faults},
     {"--nodes", "N", "the file is a script, to be run on so many nodes", parse_nodes},
     {"--behaviors", "DIR", "one more directory searched for behaviours (may be repeated)", parse_behaviors},
     {"--jobs", "N", "runs at once (default: one per core)", parse_jobs},
@@ -337,7 +339,8 @@ const struct cli_command cli_sim = {
     .summary = "play a cluster under simulated faults",
     .help = "Plays a cluster with clocks, network and chance made from a seed, again and again: connections "
             "break, nodes stall, freeze,\n"
-            "crash and lose power, and stores fail. Then all heals, and what the scripts gave "
+            "crash, restart and lose power, clocks drift, and stores fail. Then all heals, and what the "
+            "scripts gave "
             "dozor.sim.check must hold. "
             "A seed that fails is\n"
             "the same run again.\n"

@@ -17,6 +17,7 @@
 /* A node that ended by itself in the storm comes back, as under a service manager. */
 #define RETURN_MS     1000u
 #define FOREVER_MS    UINT64_C(3153600000000) /* 100 years */
+#define DRIFT_PPM     50000                   /* the most that leases allow */
 #define WORKERS       2
 #define LOG_MAX_BYTES 65536u
 #define DATABASE      "postgresql://simulated"
@@ -156,11 +157,17 @@ static const uint8_t *read_file(void *ctx, enum vm_file file, size_t from, size_
     return *len ? bytes->data + from : (const uint8_t *)"";
 }
 
+static bool is_store_broken(const struct sim_run *run, int host)
+{
+    return run->now_ns < run->store_broken_until_ns[host];
+}
+
 static bool write_file(void *ctx, enum vm_file file, size_t at, const void *data, size_t len, bool flush)
 {
     struct sim_node *n = ctx;
     struct sim_disk *disk = file_of(n, file);
-    bool ok = sim_disk_write(disk, &n->run->rand, n->run->now_ns, at, data, len);
+    bool broken = (file == VM_FILE_STORE || file == VM_FILE_LEASES) && is_store_broken(n->run, n->index);
+    bool ok = sim_disk_write(disk, &n->run->rand, broken, at, data, len);
     if (flush)
         sim_disk_flush(disk);
     return ok;
@@ -200,6 +207,8 @@ static void keep_line(void *ctx, enum log_level level, const char *text, const s
 static void set_up(struct sim_node *n)
 {
     sim_env_init(&n->own, &n->run->rand, &n->run->trace, n->config->id);
+    if (n->run->options.kinds >> SIM_DRIFT & 1u)
+        n->own.clock.ppm = ((int64_t)sim_rand_below(&n->run->rand, 5) - 2) * DRIFT_PPM / 2;
     n->simulation = (struct vm_simulation){.ctx = n,
                                            .seed = n->run->options.seed,
                                            .phase = phase,
@@ -265,6 +274,8 @@ static void joined(void *ctx, int err, const dz_reader *value)
 {
     struct sim_node *n = ctx;
     char why[300] = "";
+    if (n->run->faults.stopping == n->index)
+        return;
     if (err) {
         dz_reader_print(value, why, sizeof why);
         sim_run_fail(n->run, "%s cannot join the cluster: %s: %s", n->config->id, err_name(err), why);
@@ -374,7 +385,7 @@ static void crash(void *ctx, int host, bool power_cut)
     struct buf *will = &run->wills[host].bytes;
     if (power_cut) {
         sim_disk_cut_power(disk_of(run, host, VM_FILE_STORE), &run->rand);
-    } else if (run->now_ns >= disk_of(run, host, VM_FILE_LEASES)->broken_until_ns) {
+    } else if (!is_store_broken(run, host)) {
         int err = buf_append(&disk_of(run, host, VM_FILE_DEATHS)->bytes, will->data, will->len);
         ASSERT(err == OK);
     }
@@ -391,8 +402,16 @@ static void start(void *ctx, int host)
 
 static void break_store(void *ctx, int host, uint64_t until_ns)
 {
-    disk_of(ctx, host, VM_FILE_STORE)->broken_until_ns = until_ns;
-    disk_of(ctx, host, VM_FILE_LEASES)->broken_until_ns = until_ns;
+    ((struct sim_run *)ctx)->store_broken_until_ns[host] = until_ns;
+}
+
+static void stop(void *ctx, int host)
+{
+    struct sim_node *n = ((struct sim_run *)ctx)->nodes[host];
+    if (n->finished)
+        return;
+    dz_host_stop(n->host, 0);
+    sim_env_changed(&n->own);
 }
 
 static void troubled(void *ctx)
@@ -415,6 +434,7 @@ static void begin_faults(struct sim_run *run)
                               .crash = crash,
                               .start = start,
                               .break_store = break_store,
+                              .stop = stop,
                               .troubled = troubled};
     sim_faults_init(&run->faults, &world);
 }
@@ -447,6 +467,10 @@ static struct turn next_turn(struct sim_run *run)
 static void look_at_end(struct sim_run *run, struct sim_node *n)
 {
     sim_trace_note(&run->trace, "%s has ended with exit code %d", n->config->id, n->exit_code);
+    if (n->exit_code == 0 && run->phase < SIM_END && sim_faults_stopped(&run->faults, n->index)) {
+        crash(run, n->index, false);
+        return;
+    }
     if (n->exit_code == 0 || run->phase >= SIM_END)
         return;
     if (run->phase != SIM_STORM) {
@@ -527,10 +551,8 @@ static void check_all_looked_at(struct sim_run *run)
 static void stop_all(struct sim_run *run)
 {
     for (size_t i = 0; i < run->options.up->node_count; i++)
-        if (run->nodes[i] && !run->nodes[i]->finished) {
-            dz_host_stop(run->nodes[i]->host, 0);
-            sim_env_changed(&run->nodes[i]->own);
-        }
+        if (run->nodes[i])
+            stop(run, (int)i);
 }
 
 static void check_all_stopped(struct sim_run *run)

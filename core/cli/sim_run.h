@@ -52,8 +52,9 @@ struct sim_run {
     struct sim_disk leases[SIM_HOSTS_MAX]; /* the same */
     struct sim_disk deaths[SIM_HOSTS_MAX]; /* the same */
     struct sim_disk wills[SIM_HOSTS_MAX];  /* one for each host */
-    struct sim_disk notes;                 /* values given to dozor.sim.remember */
-    struct sim_disk stubs;                 /* what test.stub and test.http have replaced */
+    uint64_t store_broken_until_ns[SIM_HOSTS_MAX];
+    struct sim_disk notes; /* values given to dozor.sim.remember */
+    struct sim_disk stubs; /* what test.stub and test.http have replaced */
     uint32_t lives;
     enum sim_phase phase;
     struct sim_checked *checked;

@@ -3,10 +3,9 @@
 #include "base/assert.h"
 #include "base/err.h"
 
-bool sim_disk_write(struct sim_disk *d, struct sim_rand *rand, uint64_t now_ns, size_t at, const void *data,
+bool sim_disk_write(struct sim_disk *d, struct sim_rand *rand, bool broken, size_t at, const void *data,
                     size_t len)
 {
-    bool broken = now_ns < d->broken_until_ns;
     ASSERT(at <= d->bytes.len);
     if (broken && sim_rand_percent(rand, 75))
         return false;

@@ -15,14 +15,13 @@
 /* Zeroed: empty. */
 struct sim_disk {
     struct buf bytes;
-    size_t flushed;           /* so many of them outlive a power cut */
-    uint64_t broken_until_ns; /* nothing can be written until then */
-    uint64_t lost;            /* bytes that power cuts have taken */
+    size_t flushed; /* so many of them outlive a power cut */
+    uint64_t lost;  /* bytes that power cuts have taken */
 };
 
-/* Puts the data at `at` (the end, or before it), and cuts off what was behind that. False: it did not work; now and then
+/* Puts the data at `at` (the end, or before it), and cuts off what follows. Returns false if the writer's access is `broken`; now and then
  * the data is there all the same, as with a connection that breaks before the answer. */
-bool sim_disk_write(struct sim_disk *d, struct sim_rand *rand, uint64_t now_ns, size_t at, const void *data,
+bool sim_disk_write(struct sim_disk *d, struct sim_rand *rand, bool broken, size_t at, const void *data,
                     size_t len);
 /* Makes all earlier writes outlive a power cut. */
 void sim_disk_flush(struct sim_disk *d);

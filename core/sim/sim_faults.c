@@ -4,15 +4,17 @@
 
 #define HEALTHY_DELAY_NS  100000u
 #define HEALTHY_JITTER_NS 200000u
+#define RESTART_MS        3000u /* at most, after a graceful stop */
 
 /* The more often a kind stands here, the more often it comes. */
 static const enum sim_fault deck[] = {SIM_CUT,    SIM_CUT,   SIM_STALL, SIM_PARTITION, SIM_PARTITION,
-                                      SIM_FREEZE, SIM_CRASH, SIM_SLOW,  SIM_POWER,     SIM_STORE};
+                                      SIM_FREEZE, SIM_CRASH, SIM_SLOW,  SIM_POWER,     SIM_STORE,
+                                      SIM_TANGLE, SIM_STOP,  SIM_STOP};
 
 const char *sim_fault_name(unsigned fault)
 {
-    static const char *const names[] = {"cut",   "stall", "partition", "freeze",
-                                        "crash", "slow",  "power",     "store"};
+    static const char *const names[] = {"cut",   "stall", "partition", "freeze", "crash", "slow",
+                                        "power", "store", "tangle",    "stop",   "drift"};
     return fault < SIM_FAULTS ? names[fault] : NULL;
 }
 
@@ -68,7 +70,6 @@ static void stall(struct sim_faults *f)
     block(f, a, b, now(f) + ns);
 }
 
-/* Half of the time the pair, half of the time two groups. */
 static void partition(struct sim_faults *f)
 {
     uint64_t until = now(f) + some_time(f);
@@ -89,6 +90,19 @@ static void partition(struct sim_faults *f)
         }
 }
 
+static void tangle(struct sim_faults *f)
+{
+    uint64_t ns = some_time(f);
+    for (int a = 0; a < (int)f->world.hosts; a++)
+        for (int b = 0; b < (int)f->world.hosts; b++) {
+            if (a == b || !sim_rand_percent(chance(f), 35))
+                continue;
+            sim_trace_note(f->world.trace, "fault: h%d -> h%d is blocked for %llu ms", a, b,
+                           (unsigned long long)(ns / SIM_MS));
+            block(f, a, b, now(f) + ns);
+        }
+}
+
 static void freeze(struct sim_faults *f)
 {
     int host = any_host(f);
@@ -106,6 +120,8 @@ static void go_down(struct sim_faults *f, int host, uint64_t ns, bool power_cut)
     sim_trace_note(f->world.trace, "fault: h%d %s, back in %llu ms", host,
                    power_cut ? "loses power" : "crashes", (unsigned long long)(ns / SIM_MS));
     f->back_ns[host] = now(f) + ns;
+    if (f->stopping == host)
+        f->stopping = -1;
     f->world.crash(f->world.ctx, host, power_cut);
 }
 
@@ -125,13 +141,30 @@ static void cut_power(struct sim_faults *f)
             go_down(f, i, some_time(f), true);
 }
 
+/* Half of the time for one host, half of the time for all. */
 static void break_store(struct sim_faults *f)
 {
     int host = any_host(f);
     uint64_t ns = some_time(f);
-    sim_trace_note(f->world.trace, "fault: h%d can save nothing for %llu ms", host,
-                   (unsigned long long)(ns / SIM_MS));
-    f->world.break_store(f->world.ctx, host, now(f) + ns);
+    bool all = sim_rand_percent(chance(f), 50);
+    for (int i = 0; i < (int)f->world.hosts; i++) {
+        if (!all && i != host)
+            continue;
+        sim_trace_note(f->world.trace, "fault: h%d cannot use the store for %llu ms", i,
+                       (unsigned long long)(ns / SIM_MS));
+        f->world.break_store(f->world.ctx, i, now(f) + ns);
+    }
+}
+
+/* One host at a time, and not before the last one has started again. */
+static void stop(struct sim_faults *f)
+{
+    int host = any_host(f);
+    if (f->stopping >= 0 || !f->world.is_up(f->world.ctx, host))
+        return;
+    sim_trace_note(f->world.trace, "fault: h%d is asked to stop", host);
+    f->stopping = host;
+    f->world.stop(f->world.ctx, host);
 }
 
 static void slow_down(struct sim_faults *f)
@@ -159,8 +192,9 @@ static enum sim_fault draw(struct sim_faults *f)
 static void cause_trouble(struct sim_faults *f)
 {
     static void (*const troubles[SIM_FAULTS])(struct sim_faults *) = {
-        [SIM_CUT] = cut,     [SIM_STALL] = stall,    [SIM_PARTITION] = partition, [SIM_FREEZE] = freeze,
-        [SIM_CRASH] = crash, [SIM_SLOW] = slow_down, [SIM_POWER] = cut_power,     [SIM_STORE] = break_store,
+        [SIM_CUT] = cut,       [SIM_STALL] = stall,    [SIM_PARTITION] = partition, [SIM_FREEZE] = freeze,
+        [SIM_CRASH] = crash,   [SIM_SLOW] = slow_down, [SIM_POWER] = cut_power,     [SIM_STORE] = break_store,
+        [SIM_TANGLE] = tangle, [SIM_STOP] = stop,
     };
     troubles[draw(f)](f);
     f->world.troubled(f->world.ctx);
@@ -172,6 +206,8 @@ static void cause_trouble(struct sim_faults *f)
 static void come_back(struct sim_faults *f, int host)
 {
     f->back_ns[host] = SIM_NEVER;
+    if (f->stopping == host)
+        f->stopping = -1;
     f->world.start(f->world.ctx, host);
     f->world.troubled(f->world.ctx);
 }
@@ -206,7 +242,9 @@ void sim_faults_init(struct sim_faults *f, const struct sim_world *world)
 {
     memset(f, 0, sizeof *f);
     f->world = *world;
-    f->next_ns = world->kinds ? sim_rand_between(world->rand, 200, 8000) * SIM_MS : SIM_NEVER;
+    f->stopping = -1;
+    f->next_ns =
+        world->kinds & ~(1u << SIM_DRIFT) ? sim_rand_between(world->rand, 200, 8000) * SIM_MS : SIM_NEVER;
     for (int a = 0; a < SIM_HOSTS_MAX; a++) {
         f->back_ns[a] = SIM_NEVER;
         for (int b = 0; b < SIM_HOSTS_MAX; b++)
@@ -230,6 +268,14 @@ void sim_faults_bring_back(struct sim_faults *f, int host, uint64_t at_ns)
 {
     f->back_ns[host] = at_ns;
     find_soonest(f);
+}
+
+bool sim_faults_stopped(struct sim_faults *f, int host)
+{
+    if (f->stopping != host)
+        return false;
+    sim_faults_bring_back(f, host, now(f) + sim_rand_between(chance(f), 1, RESTART_MS) * SIM_MS);
+    return true;
 }
 
 void sim_faults_heal(struct sim_faults *f)

@@ -15,13 +15,17 @@ enum sim_fault {
     SIM_CRASH,     /* a host is gone from one moment to the next, and comes back later */
     SIM_SLOW,      /* from now on a way takes longer */
     SIM_POWER,     /* a host, or all of them, crash with their disks */
-    SIM_STORE,     /* nothing can be saved for a while */
+    SIM_STORE,     /* a host, or all of them, cannot use the store for a while */
+    SIM_TANGLE,    /* each way between two hosts is blocked or not, by chance */
+    SIM_STOP,      /* a host stops gracefully and starts again, as in a rolling restart */
+    SIM_DRIFT,     /* clocks run up to 5 % too fast or too slow; the world applies this when a host starts */
     SIM_FAULTS
 };
 #define SIM_ALL_FAULTS  ((1u << SIM_FAULTS) - 1)
-#define SIM_DISK_FAULTS (1u << SIM_POWER | 1u << SIM_STORE) /* for hosts with disks only */
+#define SIM_CORE_FAULTS ((1u << SIM_POWER) - 1) /* those for hosts without Lua and without a store */
 #define SIM_PAIR_FAULTS                                                                                      \
-    (1u << SIM_CUT | 1u << SIM_STALL | 1u << SIM_PARTITION | 1u << SIM_SLOW) /* for two hosts or more */
+    (1u << SIM_CUT | 1u << SIM_STALL | 1u << SIM_PARTITION | 1u << SIM_SLOW |                                \
+     1u << SIM_TANGLE) /* for two hosts or more */
 
 /* "cut", ...; NULL behind the last. */
 const char *sim_fault_name(unsigned fault);
@@ -40,7 +44,8 @@ struct sim_world {
     void (*crash)(void *ctx, int host, bool power_cut);
     void (*start)(void *ctx, int host);
     void (*break_store)(void *ctx, int host, uint64_t until_ns); /* NULL without SIM_STORE */
-    void (*troubled)(void *ctx);                                 /* something began or ended now */
+    void (*stop)(void *ctx, int host); /* NULL without SIM_STOP; the world calls sim_faults_stopped later */
+    void (*troubled)(void *ctx);       /* something began or ended now */
 };
 
 struct sim_faults {
@@ -49,6 +54,7 @@ struct sim_faults {
     uint64_t next_ns;                                /* the next trouble */
     uint64_t until_ns[SIM_HOSTS_MAX][SIM_HOSTS_MAX]; /* a blocked way opens again */
     uint64_t back_ns[SIM_HOSTS_MAX];                 /* a host that is down comes back */
+    int stopping;                                    /* the host that is stopping gracefully, or -1 */
 };
 
 void sim_faults_init(struct sim_faults *f, const struct sim_world *world);
@@ -60,6 +66,8 @@ static inline uint64_t sim_faults_next(const struct sim_faults *f)
 void sim_faults_step(struct sim_faults *f);
 /* A host that went by itself comes back then. */
 void sim_faults_bring_back(struct sim_faults *f, int host, uint64_t at_ns);
+/* A host has ended. Returns true if SIM_STOP had asked it to; it then starts again after a while. */
+bool sim_faults_stopped(struct sim_faults *f, int host);
 /* Ends all faults, and begins no new ones. */
 void sim_faults_heal(struct sim_faults *f);
 

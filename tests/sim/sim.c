@@ -131,7 +131,7 @@ static void begin_faults(struct sim_faults *f, struct sim *sim)
 {
     struct sim_world world = {.ctx = sim,
                               .hosts = sim->options.hosts,
-                              .kinds = sim->options.faults ? SIM_ALL_FAULTS & ~SIM_DISK_FAULTS : 0,
+                              .kinds = sim->options.faults ? SIM_CORE_FAULTS : 0,
                               .now_ns = &sim->now_ns,
                               .rand = &sim->rand,
                               .net = sim->net,

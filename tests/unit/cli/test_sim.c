@@ -38,8 +38,8 @@ static void numbers_have_limits(void **state)
         {"--time 86400001 a.lua", "'86400001' is not a number from 1 to 86400000"},
         {"--nodes 9 a.lua", "'9' is not a number from 1 to 8"},
         {"--jobs 65 a.lua", "'65' is not a number from 1 to 64"},
-        {"--faults cut,crush a.lua",
-         "'crush' is none of cut, stall, partition, freeze, crash, slow, power, store (or none)"},
+        {"--faults cut,crush a.lua", "'crush' is none of cut, stall, partition, freeze, crash, slow, power, "
+                                     "store, tangle, stop, drift (or none)"},
         {"--behaviors ~/nowhere a.lua", "/nowhere is not a directory"},
     };
     for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {

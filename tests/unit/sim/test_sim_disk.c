@@ -5,7 +5,7 @@
 
 static bool append(struct sim_disk *d, struct sim_rand *rand, const char *text)
 {
-    return sim_disk_write(d, rand, 0, d->bytes.len, text, strlen(text));
+    return sim_disk_write(d, rand, false, d->bytes.len, text, strlen(text));
 }
 
 static void a_power_cut_leaves_a_beginning_that_has_all_that_was_flushed(void **state)
@@ -38,7 +38,7 @@ static void what_is_written_before_the_end_cuts_off_the_rest(void **state)
     struct sim_disk d = {0};
     append(&d, &rand, "one two");
     sim_disk_flush(&d);
-    assert_true(sim_disk_write(&d, &rand, 0, 4, "2", 1));
+    assert_true(sim_disk_write(&d, &rand, false, 4, "2", 1));
     assert_int_equal(d.bytes.len, 5);
     assert_memory_equal(d.bytes.data, "one 2", 5);
     assert_int_equal(d.flushed, 4);
@@ -49,11 +49,11 @@ static void while_it_is_broken_no_write_says_that_it_worked_and_some_have(void *
 {
     (void)state;
     struct sim_rand rand = {.state = 1};
-    struct sim_disk d = {.broken_until_ns = 10};
+    struct sim_disk d = {0};
     for (int i = 0; i < 100; i++)
-        assert_false(sim_disk_write(&d, &rand, 9, d.bytes.len, "x", 1));
+        assert_false(sim_disk_write(&d, &rand, true, d.bytes.len, "x", 1));
     assert_in_range(d.bytes.len, 5, 60);
-    assert_true(sim_disk_write(&d, &rand, 10, 0, "x", 1));
+    assert_true(sim_disk_write(&d, &rand, false, 0, "x", 1));
     assert_int_equal(d.bytes.len, 1);
     sim_disk_fini(&d);
 }

@@ -11,7 +11,7 @@ struct scene {
     struct sim_trace trace;
     struct sim_faults faults;
     bool up[SIM_HOSTS_MAX];
-    unsigned freezes, crashes, power_cuts, starts, breaks, troubles;
+    unsigned freezes, crashes, power_cuts, starts, breaks, stops, troubles;
 };
 
 static bool is_up(void *ctx, int host)
@@ -50,6 +50,13 @@ static void start(void *ctx, int host)
     s->starts++;
 }
 
+static void stop(void *ctx, int host)
+{
+    struct scene *s = ctx;
+    assert_true(s->up[host]);
+    s->stops++;
+}
+
 static void troubled(void *ctx)
 {
     ((struct scene *)ctx)->troubles++;
@@ -76,6 +83,7 @@ static void scene_init(struct scene *s, unsigned kinds, uint64_t seed)
                               .crash = crash,
                               .start = start,
                               .break_store = break_store,
+                              .stop = stop,
                               .troubled = troubled};
     sim_faults_init(&s->faults, &world);
 }
@@ -183,13 +191,31 @@ static void power_is_cut_for_one_host_or_for_all(void **state)
     scene_fini(&s);
 }
 
+static void hosts_are_stopped_one_at_a_time(void **state)
+{
+    (void)state;
+    struct scene s;
+    scene_init(&s, 1u << SIM_STOP, 3);
+    scene_run(&s, 20);
+    assert_int_equal(s.stops, 1);
+    int host = s.faults.stopping;
+    assert_false(sim_faults_stopped(&s.faults, (host + 1) % 4));
+    s.up[host] = false;
+    assert_true(sim_faults_stopped(&s.faults, host));
+    scene_run(&s, 20);
+    assert_int_equal(s.starts, 1);
+    assert_int_equal(s.stops, 2);
+    scene_fini(&s);
+}
+
 static void ways_that_are_blocked_open_again_when_their_time_is_over(void **state)
 {
     (void)state;
-    for (unsigned kind = 0; kind < 2; kind++) {
+    static const enum sim_fault kinds[] = {SIM_STALL, SIM_PARTITION, SIM_TANGLE};
+    for (unsigned kind = 0; kind < 3; kind++) {
         struct scene s;
         unsigned most = 0, opened = 0;
-        scene_init(&s, 1u << (kind ? SIM_PARTITION : SIM_STALL), 5);
+        scene_init(&s, 1u << kinds[kind], 5);
         for (int i = 0; i < 200; i++) {
             unsigned before = blocked(&s);
             scene_run(&s, 1);
@@ -225,6 +251,7 @@ int main(void)
         cmocka_unit_test(without_kinds_nothing_ever_happens),
         cmocka_unit_test(each_kind_does_what_it_says_and_nothing_else),
         cmocka_unit_test(power_is_cut_for_one_host_or_for_all),
+        cmocka_unit_test(hosts_are_stopped_one_at_a_time),
         cmocka_unit_test(ways_that_are_blocked_open_again_when_their_time_is_over),
         cmocka_unit_test(the_same_seed_brings_the_same_troubles),
     };

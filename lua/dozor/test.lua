@@ -157,8 +157,8 @@ local function need_simulator()
   end
 end
 
---- Starts another node, which has the same behaviours, and waits until it is in the cluster. It ends with the
---- test.
+--- Starts another node, and waits until it is in the cluster. It has the same behaviours, and ensures the
+--- supervisors that the test ensures, earlier or later. It ends with the test.
 ---@return string node_id
 function M.start_node()
   need_simulator()
@@ -167,6 +167,8 @@ function M.start_node()
     if not record(number) then
       core.sim_power(number - 1, true)
       M.eventually(function() return record(number) and record(number).status == "up" end)
+      local runner = package.loaded["dozor.operate.test_runner"]
+      if runner then runner.ensure_on(record(number).id) end
       return record(number).id
     end
   end

@@ -17,7 +17,8 @@ set_tests_properties(spec/postgres PROPERTIES TIMEOUT 120 LABELS spec SKIP_RETUR
 add_test(NAME spec/stubs COMMAND dozor-bin test ${CMAKE_CURRENT_LIST_DIR}/stubs)
 add_test(NAME spec/stubs_real_time COMMAND dozor-bin test --real-time ${CMAKE_CURRENT_LIST_DIR}/stubs/tests/stubs_test.lua)
 add_test(NAME spec/stubs_sim COMMAND dozor-bin sim --seeds 3 ${CMAKE_CURRENT_LIST_DIR}/stubs/sim.lua)
-set_tests_properties(spec/stubs spec/stubs_real_time spec/stubs_sim PROPERTIES TIMEOUT 120 LABELS spec)
+add_test(NAME spec/shared_in_tests COMMAND dozor-bin test ${CMAKE_CURRENT_LIST_DIR}/shared)
+set_tests_properties(spec/shared_in_tests spec/stubs spec/stubs_real_time spec/stubs_sim PROPERTIES TIMEOUT 120 LABELS spec)
 
 add_test(NAME spec/dashboard
   COMMAND dozor-bin run --log-level off ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/dashboard_spec.lua)

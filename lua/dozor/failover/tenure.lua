@@ -27,18 +27,20 @@ local obstacle -- { text, since, is_logged }: why this node has no lease
 --- node's lease.
 M.hooks = {}
 
---- Set by `dozor test`, where a node without peers has the store to itself and need not renew its lease.
-M.trusts_solitude = false
+--- Under `dozor test`, a node without peers has the store to itself and need not renew its lease.
+local IS_TEST = core.simulated and not core.sim_phase()
 
 --- Whether no other node can be using the store.
 ---@return boolean
 function M.is_alone()
-  return not client.shared() or M.trusts_solitude and not next(peers.others) and not next(state.others)
+  return not client.shared() or IS_TEST and not next(peers.others) and not next(state.others)
 end
 
 local function is_connected(holder)
-  local peer = peers.others[lease.node_of(holder)]
-  return peer ~= nil and peer.holder == holder and peers.is_connected(peer)
+  for _, peer in pairs(peers.others) do
+    if peer.holder == holder and peers.is_connected(peer) then return true end
+  end
+  return false
 end
 
 local function publish()
@@ -134,9 +136,12 @@ local function try_to_enter(unreachable)
   return true
 end
 
---- The holder names this life of the host, and the incarnation under which other nodes can dial it.
+--- The holder names this life of the host, and the incarnation under which other nodes can dial it. The
+--- node of a test keeps its lease, and so its processes, when `test.start_node` makes it join a cluster.
 local function refresh_holder()
   local node = core.node()
+  if IS_TEST and state.id and me.node ~= node then peers.announce() end
+  if IS_TEST and state.id then return end
   if me.holder and lease.node_of(me.holder) == node then return end
   if state.id then give_up "its node id has changed" end
   me.former_holder = me.holder

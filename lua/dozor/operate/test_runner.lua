@@ -4,7 +4,10 @@
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
 local errors = require "dozor.runtime.errors"
+local keeper = require "dozor.failover.keeper"
+local log = require "dozor.log"
 local process = require "dozor.process"
+local spawn = require "dozor.runtime.spawn"
 local store = require "dozor.store.client"
 local stubs = require "dozor.operate.stubs"
 local supervisor = require "dozor.supervisor"
@@ -25,6 +28,57 @@ local ffi = require "ffi"
 ffi.cdef 'long dozor_cpu_time(void) __asm__("clock");'
 local function cpu_ms() return tonumber(ffi.C.dozor_cpu_time()) / 1000 end
 
+-- ------------------------------------------------------------------------------------- shared supervisors --
+
+local ensure = supervisor.ensure
+local ensured = {} -- { name, spec, args } of each supervisor that the running test has ensured
+local started = {} -- the ids of the nodes that it has started
+
+local function ensure_remotely(node, entry)
+  if not pcall(core.pack, entry) then
+    local text = "a spec with functions or behaviour tables is ensured only on the node of the test"
+    return log.warn(text, { supervisor = entry.name })
+  end
+  local err = process.call(spawn.hidden("@ensure_for_test", {}, { node = node }), entry, "infinity")
+  if err then error(err, 0) end
+end
+
+local function is_shared(name) return keeper.runs() and keeper.ask("is_ensured", name) end
+
+--- Makes a node that the test has started ensure the test's supervisors, now and from now on.
+---@param node string
+function M.ensure_on(node)
+  started[node] = true
+  for _, entry in ipairs(ensured) do
+    if is_shared(entry.name) then ensure_remotely(node, entry) end
+  end
+end
+
+--- Replaces `supervisor.ensure` in the Lua state of the tests.
+local function ensure_everywhere(spec, args)
+  local entry = { name = ensure(spec, args), spec = spec, args = args }
+  for i = #ensured, 1, -1 do
+    if ensured[i].name == entry.name then table.remove(ensured, i) end
+  end
+  ensured[#ensured + 1] = entry
+  for _, node in ipairs(cluster.nodes()) do
+    if started[node.id] then ensure_remotely(node.id, entry) end
+  end
+  return entry.name
+end
+
+local function stop_shared()
+  local names = {}
+  for name in pairs(keeper.runs() and keeper.ask("status").shares or {}) do
+    names[#names + 1] = name
+  end
+  table.sort(names)
+  for _, name in ipairs(names) do
+    keeper.ask("stop", name)
+  end
+  ensured, started = {}, {}
+end
+
 -- -------------------------------------------------------------------------------------------------- files --
 
 --- The line "tests/meter_test.lua:12" is about; nil for a file that cannot be read.
@@ -42,6 +96,7 @@ end
 
 local loading_from
 local stubs_of = {} -- file -> the stubs that it has made while it was loaded
+local ensured_by = {} -- file -> the supervisors that it has ensured while it was loaded
 
 --- Registers a test of the file.
 ---@param name string
@@ -63,7 +118,9 @@ local function load_tests(path)
     ok, why = xpcall(chunk, function(err) return debug.traceback(tostring(err)) end)
   end
   if not ok then tests[#tests + 1] = { file = path, name = "the file can be loaded", why = why } end
-  loading_from = nil
+  loading_from, ensured_by[path] = nil, ensured
+  stop_shared()
+  if store.are_used() then store.ask "clear" end
   stubs.clear()
 end
 
@@ -95,6 +152,10 @@ local function end_what_is_new(known)
   for number = 2, 8 do
     core.sim_power(number - 1, false)
   end
+  while core.simulated and #cluster.nodes() > 1 do
+    process.sleep(10)
+  end
+  stop_shared()
   local supervisors = supervisor.list()
   for i = #supervisors, 1, -1 do
     if not known[supervisors[i]] then pcall(supervisor.stop, supervisors[i]) end
@@ -102,10 +163,7 @@ local function end_what_is_new(known)
   for _, pid in ipairs(process.processes()) do
     if not known[pid] and pid ~= process.self() then process.kill(pid) end
   end
-  if store.are_used() then store.ask("clear", "", "\255") end -- saved state
-  while core.simulated and #cluster.nodes() > 1 do
-    process.sleep(10)
-  end
+  if store.are_used() then store.ask "clear" end
   while process.receive(0) do
   end
 end
@@ -125,7 +183,12 @@ local function run(test)
   local me, problem = process.self(), nil
   local pid, ref = process.spawn(function()
     tester, elsewhere = core.current(), nil
-    local ok, err = xpcall(test.fn, describe)
+    local ok, err = xpcall(function()
+      for _, entry in ipairs(ensured_by[test.file]) do
+        ensure_everywhere(entry.spec, entry.args)
+      end
+      test.fn()
+    end, describe)
     if not ok then process.send(me, { problem = err }) end
   end, {}, { monitor = true })
   local began, cpu = core.now(), cpu_ms()
@@ -153,7 +216,7 @@ end
 
 local function indented(text) return "       " .. text:gsub("\n%s*$", ""):gsub("\n", "\n       ") end
 
-local function tell_failure(problem, log)
+local function tell_failure(problem, logged)
   local source = problem.at and source_line(problem.at)
   if problem.at then print(indented(problem.at .. (source and ":  " .. source or ""))) end
   print(indented(problem.text))
@@ -162,7 +225,7 @@ local function tell_failure(problem, log)
   end
   if problem.trace and select(2, problem.trace:gsub("\n", "")) > 1 then print(indented(problem.trace)) end
   local lines = {}
-  for line in (log or ""):gmatch "[^\n]+" do
+  for line in (logged or ""):gmatch "[^\n]+" do
     lines[#lines + 1] = line
   end
   if #lines == 0 then return end
@@ -176,6 +239,7 @@ end
 ---@param filter string only tests whose name holds it
 ---@param ... string files
 function M.run(filter, ...)
+  supervisor.ensure = ensure_everywhere
   for _, path in ipairs { ... } do
     load_tests(path)
   end

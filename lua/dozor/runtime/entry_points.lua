@@ -141,6 +141,14 @@ return function(internals)
   --- Applies the stubs of a test on this worker, or on all of this node.
   function internals.stubs(all) require("dozor.operate.stubs").refresh(all) end
 
+  --- Ensures a supervisor that a test has ensured on its own node; answers false or the error.
+  function internals.ensure_for_test()
+    local process = require "dozor.process"
+    local call = process.receive()
+    local ok, err = pcall(require("dozor.supervisor").ensure, call.message.spec, call.message.args)
+    process.reply(call.from, not ok and err)
+  end
+
   --- Gives a process of this host a cluster-wide name, at another node's request; answers nil or the error.
   function internals.register_name()
     local process = require "dozor.process"

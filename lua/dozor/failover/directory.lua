@@ -185,7 +185,9 @@ local function route_to(pid)
   return info and { pid = pid, worker = info.worker or 0 }
 end
 
-local SUPERVISOR_GONE = { noproc = true, noconnection = true, call_failed = true }
+--- A supervisor that has its name and is still starting replies `supervisor_not_found`.
+local SUPERVISOR_GONE =
+  { noproc = true, noconnection = true, call_failed = true, supervisor_not_found = true }
 
 local function ask_supervisor(sup, want)
   local child, share = request.ask(sup, request.CHILD, want.id), tree_share(want.name)

@@ -191,8 +191,24 @@ local function on_flush(lease, from)
   if flush.left == 0 then process.reply(from, true) end
 end
 
+--- Raises if an invariant of the routes does not hold.
+local function check()
+  local messages, unresolved = 0, 0
+  for address, route in pairs(routes) do
+    local held, state = route.held, route.state
+    messages = messages + (held and held.last - held.first + 1 or 0) + #(route.returned or {})
+    unresolved = unresolved + (state == "resolving" and 1 or 0)
+    assert(state and (state == "resolving") == not route.pid, "a route has a process unless it is resolving")
+    assert(not route.pid or by_pid[route.pid] == route, "a route is found by its process")
+    assert(not cache[address] or state == "open" and not held, "no message overtakes those that are held")
+    assert(state ~= "open" or cache[address] or route.is_stalled, "an open route is in use or stalled")
+  end
+  assert(messages == held_count and unresolved == resolving, "the totals are those of the routes")
+end
+
 function handlers.call(call)
   local question = call.message
+  if question.check then return process.reply(call.from, select(2, pcall(check)) or false) end
   if question.flush then return on_flush(question.flush, call.from) end
   local route, err = route_of(question.address)
   if not route then return core.reply_error(call.from, err) end

@@ -182,6 +182,15 @@ end
 waiting.rebalance, waiting.missing = mover.rebalance, scan.missing
 immediate.failure = scan.failure
 
+--- Raises if an invariant of this node's units or routes does not hold. Simulations call it.
+function waiting.check()
+  units.check()
+  for _, router in ipairs { unpack(routers) } do
+    local violation = process.call(router, { check = true }, "infinity")
+    if violation then error(violation, 0) end
+  end
+end
+
 --- This node's lease, and its share of each supervisor.
 function immediate.status()
   local status = { lease = tenure.status(), shares = {} }

@@ -467,6 +467,22 @@ function M.is_temporary(unit)
   return not unit.mark and (is_static(unit) and unit.token ~= nil or unit.is_kept_on)
 end
 
+--- Raises if an invariant of the table of units does not hold.
+function M.check()
+  local counted = {}
+  for key, unit in pairs(units) do
+    assert(unit.key == key and not unit.is_gone, "a unit is filed under its key until it is gone")
+    assert(not claims.is_held(key), "a record is held for a unit or for another process, never for both")
+    assert(unit.is_busy or unit.is_placed and not unit.has_ended, "a unit runs, or a task is working on it")
+    assert(not (unit.has_ended and unit.pid), "a unit that has ended has no process")
+    counted[unit.name] = (counted[unit.name] or 0) + 1
+  end
+  for name, count in pairs(counts) do
+    assert(count == (counted[name] or 0), "each supervisor's count is that of its units")
+  end
+  assert(starts >= 0 and starts <= MAX_STARTS, "the starts under way are within their limit")
+end
+
 --- How many units of a supervisor this node holds.
 function M.count(name) return counts[name] or 0 end
 

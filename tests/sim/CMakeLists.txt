@@ -36,7 +36,7 @@ if(TARGET dozor-bin)
   add_test(NAME sim/lua_bank_careful COMMAND dozor-bin sim --seeds ${few} ${bank}/bank_careful.lua)
   add_test(NAME sim/lua_bank COMMAND dozor-bin sim --seeds 3 ${bank}/bank.lua)
   add_test(NAME sim/lua_ledgers COMMAND dozor-bin sim --seeds ${few} ${lua}/ledgers.lua)
-  add_test(NAME sim/lua_rooms COMMAND dozor-bin sim --seeds ${few} ${lua}/rooms.lua)
+  add_test(NAME sim/lua_rooms COMMAND dozor-bin sim --seeds ${few} --nodes 2 ${lua}/rooms.lua)
   add_test(NAME sim/lua_broken COMMAND dozor-bin sim --seed 1 --faults none --nodes 2 ${lua}/broken.lua)
   add_test(NAME sim/lua_stuck COMMAND dozor-bin sim --seed 1 --faults none --nodes 1 ${lua}/stuck.lua)
   set(tests sim/lua_refused sim/lua_tree sim/lua_replay sim/lua_watch sim/lua_bank_careful sim/lua_bank sim/lua_ledgers sim/lua_rooms

@@ -187,7 +187,7 @@ local function run(test)
       for _, entry in ipairs(ensured_by[test.file]) do
         ensure_everywhere(entry.spec, entry.args)
       end
-      test.fn()
+      return test.fn()
     end, describe)
     if not ok then process.send(me, { problem = err }) end
   end, {}, { monitor = true })

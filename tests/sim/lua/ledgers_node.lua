@@ -1,45 +1,53 @@
---- One node of ledgers.lua: a client for each ledger, who begins anew with each life of the node, somebody who kills ledgers, and what
---- must be true.
+--- One node of ledgers.lua: two shared supervisors, a client for each ledger, a process that kills ledgers, and the checks.
 
 local dozor = require "dozor"
 
---- Sends each number until it is confirmed.
+local LEDGERS = { "a@127.0.0.1:4501", "b@127.0.0.1:4502" }
+local TOLERANT = { max_restarts = 1000, within_ms = 1000 }
+
+local ledgers = {}
+for i, node in ipairs(LEDGERS) do ledgers[i] = { id = node, behavior = "ledger", node_selector = { node = node } } end
+dozor.supervisor.ensure { name = "ledgers", children = ledgers, restart_intensity = TOLERANT }
+dozor.supervisor.ensure { name = "clerks", children = { { id = "a", behavior = "clerk" }, { id = "b", behavior = "clerk" } }, node_selector = "random" }
+
+local function call(ledger, message, options) return dozor.call(dozor.address("ledgers", ledger), message, options) end
+
+--- Sends each number until it is acknowledged.
 local function be_client(ledger)
   local client, number = dozor.node() .. " " .. math.random(2 ^ 40), 1
-  while true do
-    dozor.sleep(math.random(200))
-    if dozor.sim.phase() == "storm" and pcall(dozor.call, ledger, { client, number }, 20000) then
+  while dozor.sim.phase() == "storm" do
+    if pcall(call, ledger, client, { id = client .. " " .. number }) then
       dozor.sim.remember(ledger .. " " .. client, number)
       number = number + 1
     end
+    dozor.sleep(math.random(400))
   end
 end
 
 local function kill_ledgers()
-  while true do
-    dozor.sleep(math.random(2000))
-    local ledger = dozor.global.whereis("ledger_" .. math.random(3))
-    if ledger and dozor.sim.phase() == "storm" then dozor.kill(ledger) end
+  while dozor.sim.phase() == "storm" do
+    local ok, pid = pcall(dozor.whereis, dozor.address("ledgers", LEDGERS[math.random(#LEDGERS)]))
+    if ok and pid then dozor.kill(pid) end
+    dozor.sleep(math.random(4000))
   end
 end
 
-for i = 1, 12 do dozor.spawn(be_client, { "ledger_" .. i % 3 + 1 }) end
+for _, ledger in ipairs(LEDGERS) do dozor.spawn(be_client, { ledger }) end
 dozor.spawn(kill_ledgers)
 
-dozor.sim.check("what a ledger has confirmed is in it", function()
-  local ledgers = {}
-  for i = 1, 3 do ledgers["ledger_" .. i] = dozor.call("ledger_" .. i, "all") end
+dozor.sim.check("a ledger has each acknowledged entry once", function()
+  local entries = {}
+  for _, ledger in ipairs(LEDGERS) do entries[ledger] = call(ledger, "all") end
   for key, number in pairs(dozor.sim.remembered()) do
     local ledger, client = key:match "^(%S+) (.+)$"
-    local last = ledgers[ledger].last[client] or 0
-    if last < number then return false, ("%s: %d was confirmed, and %d is the last"):format(key, number, last) end
+    local count = entries[ledger][client] or 0 -- the entry after the last acknowledged one may be there too
+    if count ~= number and count ~= number + 1 then return false, ("%s: %d were acknowledged, and it has %d"):format(key, number, count) end
   end
 end)
 
-dozor.sim.check("a ledger's sum is that of its clients", function()
-  for i = 1, 3 do
-    local ledger, sum = dozor.call("ledger_" .. i, "all"), 0
-    for _, number in pairs(ledger.last) do sum = sum + number end
-    if sum ~= ledger.sum then return false, ("%d, not %d"):format(ledger.sum, sum) end
+dozor.sim.check("exactly one copy of each clerk runs", function()
+  local found = { [dozor.call(dozor.address("clerks", "a"), "pid")] = true, [dozor.call(dozor.address("clerks", "b"), "pid")] = true }
+  for _, pid in ipairs(dozor.processes()) do
+    if (dozor.info(pid) or {}).behavior == "clerk" and not found[pid] then return false, "a second copy lives: " .. pid end
   end
 end)

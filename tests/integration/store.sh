@@ -83,6 +83,7 @@ ends_with() {
   wait_until 10 has_ended "$host" || fail "it answers what nobody will find again"
   wait "$host" && fail "its exit code is 0"
   expect counting "$1"
+  ! says counting "cannot be opened" || fail "it has tried to open the new file"
 }
 
 a_file_that_is_changed_under_a_host_ends_it() {

@@ -12,6 +12,7 @@ local log = require "dozor.log"
 local process = require "dozor.process"
 local records = require "dozor.store.client"
 local request = require "dozor.runtime.request"
+local runtime_settings = require "dozor.runtime.settings"
 
 local STARTS = 10 -- of an agent that is killed again and again before it has opened the store
 
@@ -21,6 +22,7 @@ local STARTS = 10 -- of an agent that is killed again and again before it has op
 local function failed(s, why)
   if why.fatal then
     log.error("the store is lost", { cause = why.message })
+    runtime_settings.fixed("store_lost", function() return why.message end)
     core.shutdown(1)
     core.exit { code = "store_unavailable", message = why.message }
   end
@@ -77,7 +79,10 @@ end
 
 local M = {}
 
+--- A store that is lost is not opened again while the host shuts down: another file may be in its place.
 function M.init()
+  local lost = runtime_settings.fixed "store_lost"
+  if lost then error({ code = "store_unavailable", message = lost }, 0) end
   if core.store == "memory" then
     return { memory = require("dozor.store.memory").open(core.self():match "/(%d+)") } -- the host's random id
   end

@@ -122,7 +122,7 @@ static void files_are_read_and_written_at_a_place(void **state)
               "eq(core.sim_read('store', 0), 'abc') eq(core.sim_read('notes', 3), '')\n"
               "eq(core.sim_write('store', 7, 'x'), true) eq(core.sim_write('notes', 8, 'y', true), false)\n"
               "eq((pcall(core.sim_read, 'passwd', 0)), false)");
-    assert_string_equal(t.journal, "read 0 ;read 1 ;write 0 x;flush 1 y;");
+    assert_string_equal(t.journal, "read 0 ;read 4 ;write 0 x;flush 4 y;");
 }
 
 static void what_is_no_text_or_number_is_not_told(void **state)

@@ -160,6 +160,11 @@ function M.start(spec, args)
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
   spec = specs.prepare(spec, name)
+  local global = spec.name or spec.global
+  if type(global) == "string" and core.whereis_dest "$keeper" and as_shared(global) then
+    local text = ("the name %s is taken by a supervisor of supervisor.ensure"):format(global)
+    error(core.make_error("name_taken", text, { name = global }), 0)
+  end
   core.spawn_supervisor(spec)
   local ok, answer = pcall(core.result)
   if ok then return answer end

@@ -441,6 +441,10 @@ end)
 
 it("a record belongs to a path under a named supervisor, with an id of one's own", function()
   dozor.behaviors.register("homeless", counter())
+  dozor.behaviors.register("homeless_sender", counter {
+    init = function(to) return { to = to } end,
+    handle_cast = function(_, s) dozor.send_after(1, s.to, "not held back") end,
+  })
   local function refused(field, fn, ...)
     local ok_, err = pcall(fn, ...)
     truthy(not ok_)
@@ -450,6 +454,11 @@ it("a record belongs to a path under a named supervisor, with an id of one's own
   store.saves = 0
   equal(dozor.call(pid, 1), 1)
   equal(store.saves, 0)
+  dozor.stop(pid)
+  local me = dozor.self()
+  pid = dozor.spawn("homeless_sender", { me })
+  dozor.cast(pid, "go")
+  equal(expect_message(), "not held back")
   dozor.stop(pid)
   refused("name", S.start, { children = { { id = "x", behavior = "homeless" } } })
   local sup = S.start { name = "homes", strategy = "simple_one_for_one", child_template = { behavior = "homeless" } }

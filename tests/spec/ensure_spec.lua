@@ -69,10 +69,11 @@ describe("ensure", function()
     equal(raises("bad_argument", S.ensure, 5).argument, "spec")
   end)
 
-  it("refuses a name that supervisor.start has", function()
+  it("refuses a name that supervisor.start has, and the other way round", function()
     local sup = S.start { name = "plain" }
     raises("name_taken", S.ensure, tills { name = "plain" })
     S.stop(sup)
+    with(tills(), function(name) raises("name_taken", S.start, { name = name }) end)
   end)
 
   it("does not raise for a child that fails, and starts it when it can", function()

@@ -36,7 +36,8 @@ end
 --- after that.
 local function after_failure(err, address, timeout_ms, may_repeat)
   if type(err) ~= "table" then error(err, 0) end
-  if err.code == "noproc" and not err.child_id then return may_repeat end -- no process has begun to handle it
+  local has_come_back = err.code == "noproc" and not err.supervisor_id
+  if has_come_back then return may_repeat end
   if err.code == "timeout" then fail_timeout(address, timeout_ms) end
   local is_lost = err.code == "noconnection"
   local is_interrupted = is_lost or err.code == "call_failed" and INTERRUPTED[err.reason or false]

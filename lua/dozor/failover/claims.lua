@@ -66,15 +66,18 @@ local function fail_unavailable(cause)
   fail("store_unavailable", cause)
 end
 
+--- Waits on a condition for a while. Raises `store_unavailable` if the store is the reason for the wait.
+local function wait_for_store(condition)
+  local trouble = not tasks.wait(condition, STORE_CHECK_MS) and client.trouble()
+  if trouble and trouble ~= client.OPENING then fail_unavailable(trouble) end
+end
+
 --- Waits until this node has a valid lease, and returns it. Raises `store_unavailable`.
 ---@return integer
 function M.await_lease()
   tenure.start()
   while not me.is_ready do
-    if not tasks.wait(peers.changed, STORE_CHECK_MS) then
-      local trouble = client.trouble()
-      if trouble and trouble ~= client.OPENING then fail_unavailable(trouble) end
-    end
+    wait_for_store(peers.changed)
   end
   return me.lease
 end
@@ -85,10 +88,9 @@ local function remove(key, entry)
 end
 
 local function release(key, entry)
-  while entry.is_busy and held[key] == entry do
+  while entry.is_busy do
     tasks.wait(entry.changed)
   end
-  if held[key] ~= entry then return end
   entry.is_busy = true
   if entry.token and entry.lease == me.lease then client.ask("release", key, entry.lease, entry.token) end
   remove(key, entry)
@@ -105,7 +107,7 @@ function M.is_held(key) return held[key] ~= nil end
 function M.await_release(key)
   while held[key] do
     if core.alive_local(held[key].pid) then return false end
-    tasks.wait(held[key].changed)
+    wait_for_store(held[key].changed)
   end
   return true
 end
@@ -155,18 +157,12 @@ function M.grant(claim)
   end)
 end
 
---- Runs `fn(lease, token, record)` on a record that no process holds, and releases the record. Raises
---- `store_unavailable` and `owned_elsewhere`.
+--- Runs `fn(lease, token, record)` on a record that no process holds, and releases it when the calling task
+--- ends. Raises `store_unavailable` and `owned_elsewhere`.
 ---@param key string
 ---@param fn fun(lease: integer, token: integer, record: table): any
 function M.edit(key, fn)
-  local function run(entry, record) return fn(entry.lease, entry.token, record) end
-  local was_held = held[key]
-  local ok, result = pcall(hold, key, core.self(), run)
-  local entry = held[key]
-  if entry and entry ~= was_held and entry.pid == core.self() then release(key, entry) end
-  if not ok then error(result, 0) end
-  return result
+  return hold(key, core.self(), function(entry, record) return fn(entry.lease, entry.token, record) end)
 end
 
 --- Monitors the process of a record. It runs in the keeper's own process.

@@ -153,7 +153,7 @@ local function settle(self, state, id, reply)
   end
   self.state = state
   if self.idle_ms then self.used_at = now() end
-  while layout and not let_go() do
+  while self.class.layout and not let_go() do
   end
 end
 

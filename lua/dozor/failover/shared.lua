@@ -18,11 +18,24 @@ local function child_info(spec, child)
   return { behavior = behavior, is_hashed = selector == "hash", is_temporary = child.restart == "temporary" }
 end
 
+local function is_independent(spec)
+  local strategy = spec.strategy or "one_for_one"
+  return strategy == "one_for_one" or strategy == "simple_one_for_one"
+end
+
 local function kind_of(spec)
   if not client.shared() and not core.node():find "^local@" then return "named_tree" end
-  local strategy = spec.strategy or "one_for_one"
-  local is_independent = strategy == "one_for_one" or strategy == "simple_one_for_one"
-  return is_independent and (spec.auto_shutdown or "never") == "never" and "units" or "tree"
+  return is_independent(spec) and (spec.auto_shutdown or "never") == "never" and "units" or "tree"
+end
+
+--- Children of a shared supervisor have restart limits of their own, also where the tree is the unit.
+local function default_to_per_child(spec)
+  local given = spec.restart_intensity or {}
+  if not is_independent(spec) or type(given) ~= "table" or given.per_child ~= nil then return end
+  spec.restart_intensity = { per_child = true }
+  for field, value in pairs(given) do
+    spec.restart_intensity[field] = value
+  end
 end
 
 local function share_of(spec, name, kind, part)
@@ -54,6 +67,7 @@ function M.ensure(spec)
   local keeper_pid = keeper.pid()
   if keeper.ask("is_ensured", name) then return name end
   local kind = kind_of(spec)
+  if kind ~= "units" then default_to_per_child(spec) end
   core.spawn_part(spec, keeper_pid, kind == "units" and "units" or "tree")
   local part = core.result()
   local ok, is_new = pcall(keeper.ask, "ensure", share_of(spec, name, kind, part))

@@ -153,6 +153,7 @@ end
 M.awaits = core.awaits
 
 local is_address = path.is_address
+local id_prefix, id_count = nil, 0
 
 --- Sends a call and waits for the reply. See `dozor.call` in _meta/dozor.lua.
 ---@param dest dozor.Dest|dozor.Address
@@ -191,6 +192,13 @@ function M.set_alarm(name, when) return ports.owner.set_alarm(name, when) end
 ---@param name string
 ---@return boolean was_set
 function M.cancel_alarm(name) return ports.owner.cancel_alarm(name) end
+
+---@return string
+function M.unique_id()
+  id_prefix = id_prefix or ("%x-%x-"):format(core.random_id(), core.random_id())
+  id_count = id_count + 1
+  return id_prefix .. id_count
+end
 
 ---@return integer
 function M.fencing_token() return ports.owner.fencing_token() end

@@ -28,6 +28,18 @@ it("an address is a plain value, for any id", function()
   end)
 end)
 
+it("unique ids differ, also between workers", function()
+  local seen = {}
+  with("till", function(address)
+    for i = 1, 20 do
+      for _, id in ipairs { dozor.unique_id(), dozor.call(address("t" .. i), { "unique_id" }) } do
+        truthy(not seen[id])
+        seen[id] = true
+      end
+    end
+  end)
+end)
+
 it("a wrong name, id or option is named", function()
   local address = dozor.address("a", "b")
   local function argument_of(...) return raises("bad_argument", ...).argument end

@@ -96,6 +96,11 @@ function dozor.call(dest, msg, options) end
 ---@return dozor.Address
 function dozor.address(name, id) end
 
+---Returns a string that no call of this function has returned before, on any node. Use it as the `id` of a
+---call whose client has not chosen one. It is predictable, so it is not a secret. Does not wait.
+---@return string
+function dozor.unique_id() end
+
 ---Sets an alarm of this process, or changes the time of the alarm with that name. The alarm is saved with the
 ---present turn, survives crashes and moves, and wakes a sleeping child up to 1 s late. It arrives in
 ---`handle_info` as `{ type = "alarm", name = name }`, and that turn's save removes it unless the turn sets it

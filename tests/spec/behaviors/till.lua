@@ -45,6 +45,8 @@ end
 
 function calls.cancel(_, name) return dozor.cancel_alarm(name) end
 
+function calls.unique_id() return dozor.unique_id() end
+
 function calls.token() return dozor.fencing_token() end
 
 function calls.forward(s, to)

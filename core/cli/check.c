@@ -130,6 +130,21 @@ static int check_config(const char *path, const struct buf *value)
     return code ? code : good(path, "a cluster config");
 }
 
+/* A spec in a file of its own may be meant for supervisor.ensure, which takes more fields. */
+static bool can_be_ensured(const struct buf *value)
+{
+    static const enum sup_role roles[] = {ROLE_UNITS, ROLE_TREE};
+    for (size_t i = 0; i < sizeof roles / sizeof roles[0]; i++) {
+        struct sup_spec *spec;
+        struct field_error error;
+        if (sup_spec_read_as(&spec, roles[i], value->data, value->len, &error) == OK) {
+            sup_spec_delete(spec);
+            return true;
+        }
+    }
+    return false;
+}
+
 static int check_value(const char *path, const struct buf *value)
 {
     struct read r;
@@ -143,7 +158,7 @@ static int check_value(const char *path, const struct buf *value)
         return bad(path, "is none of: a behaviour (init, handle_call, ...), a supervisor spec (children or "
                          "child_template), "
                          "a cluster config (nodes)");
-    int code = check_spec(&(struct place){.path = path}, value->data, value->len);
+    int code = can_be_ensured(value) ? 0 : check_spec(&(struct place){.path = path}, value->data, value->len);
     return code ? code : good(path, "a supervisor spec");
 }
 

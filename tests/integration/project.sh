@@ -9,31 +9,9 @@ a_new_project_is_valid_and_its_tests_pass() {
   cd shop || exit 1
   run 0 "$dozor" check main.lua cluster.lua behaviors/*.lua tests/*.lua
   run 0 "$dozor" test
-  expect out "2 passed, 0 failed"
+  expect out "3 passed, 0 failed"
   grep -q '^ExecStart=dozor ' shop.service || fail "its service names a build, which ProtectHome may hide"
   grep -qx dozor-state/ .dockerignore || fail "its image would begin with what was saved here"
-}
-
-a_page_that_is_away_is_waited_for_and_never_unknown() {
-  run 0 "$dozor" new away
-  write away/away_test.lua <<'LUA'
-local dozor = require "dozor"
-local test = require "dozor.test"
-
-test("visitors", function()
-  local pages, web = dozor.supervisor.start "pages", dozor.spawn "web"
-  local function visit() return dozor.call(web, { method = "GET", path = "/news", query = { visitor = "Ann" } }) end
-  dozor.supervisor.stop_child(pages, "news")
-  test.equal(visit().status, 503)
-  dozor.spawn(function()
-    dozor.sleep(200)
-    dozor.supervisor.restart_child(pages, "news")
-  end)
-  test.equal(visit(), "Hello ANN, you are visitor 1 of news.\n")
-end)
-LUA
-  run 0 "$dozor" test away
-  expect out "3 passed, 0 failed"
 }
 
 a_bad_name_and_a_folder_that_is_there_are_refused() {
@@ -53,12 +31,12 @@ a_bad_name_and_a_folder_that_is_there_are_refused() {
 # Another one, on ports that nobody has.
 enter_project() {
   local web node
-  web="$(free_port)" node="$(free_port 3)"
+  web="$(free_port 3)" node="$(free_port 3)"
   run 0 "$dozor" new "$1"
   cd "$1" || exit 1
-  sed -i "s/8080/$web/" behaviors/site.lua main.lua
-  sed -i "s/14401/$node/; s/14402/$((node + 1))/; s/14403/$((node + 2))/" cluster.lua
-  url="localhost:$web" second="b@127.0.0.1:$((node + 1))"
+  sed -i "s/8080/$web/" main.lua cluster.lua
+  sed -i "s/14401/$node/" cluster.lua
+  url="localhost:$web" second_url="localhost:$((web + 1))"
 }
 
 greets() { curl -s "$url/news?visitor=Ann" | grep -q "Hello ANN, you are visitor $1 of news"; }
@@ -69,29 +47,20 @@ it_runs_and_goes_on_after_a_crash_until_it_is_stopped() {
   start shop "$dozor" run main.lua
   wait_until 10 greets 1 || fail "nobody greets"
   greets 2 || fail "visitors are not counted"
-  answers nowhere 404 || fail "there is a page that is not there"
-  answers site 404 || fail "a supervisor is taken for a page"
-  answers news 500 || fail "the page has not crashed"
-  wait_until 10 greets 3 || fail "it does not count on"
+  answers favicon.ico 404 || fail "a file name is taken for a page"
+  for _ in $(seq 20); do answers news 500 || fail "the page has not crashed"; done
+  greets 3 || fail "it does not count on after bad requests"
   expect shop "attempt to index field 'visitor'"
-  sed -i '/id = "about"/s/about/help/g' behaviors/pages.lua
-  run 0 "$dozor" reload pages --node "local-$started"
-  expect out "dozor restart SUPERVISOR"
-  run 0 "$dozor" restart pages --node "local-$started"
-  answers "help?visitor=Ann" 200 || fail "the new page is not there"
-  run 1 "$dozor" up cluster.lua
-  grep -q "a supervisor did not start: .*in use" "$work/out.log" "$work/err.log" || fail "the cause is not told"
   kill -TERM "$started"
   wait "$started" || fail "exit code $?"
 }
 
-has_pages() { "$dozor" ps --node "$second" 2>/dev/null | grep -q page; }
-
 it_runs_on_three_nodes() {
   enter_project triple
   start cluster "$dozor" up cluster.lua
-  wait_until 10 greets 1 || fail "nobody greets"
-  has_pages || fail "no page runs on the second node"
+  wait_until 10 answers favicon.ico 404 || fail "the first node does not serve"
+  url="$second_url" wait_until 10 answers favicon.ico 404 || fail "the second node does not serve"
+  greets 1 && url="$second_url" greets 2 || fail "the nodes do not share the page"
   kill -TERM "$started"
   wait "$started" || fail "exit code $?"
 }
@@ -242,6 +211,5 @@ LUA
 
 run_tests a_check_that_fails_in_another_process_fails_the_test \
   a_new_project_is_valid_and_its_tests_pass a_bad_name_and_a_folder_that_is_there_are_refused it_runs_and_goes_on_after_a_crash_until_it_is_stopped it_runs_on_three_nodes \
-  a_page_that_is_away_is_waited_for_and_never_unknown \
   a_failing_test_shows_the_line_and_both_values other_nodes_start_and_crash_as_a_test_says \
   every_worker_finds_modules_of_luarocks_and_of_the_scripts_own_path a_test_that_ends_the_host_hides_none_behind_it what_a_test_has_saved_is_gone_behind_it

@@ -11,7 +11,6 @@ local FILES = {
   { "cluster.lua" },
   { "behaviors/page.lua" },
   { "behaviors/pages.lua" },
-  { "behaviors/site.lua" },
   { "behaviors/web.lua" },
   { "tests/page_test.lua" },
   { "luarc.json", ".luarc.json" },
@@ -23,7 +22,7 @@ local FILES = {
 local FOLDERS = { "", "/behaviors", "/tests" }
 local FOLDER_MODE = 493 -- rwxr-xr-x
 local NEXT = [[
-@NAME@ is made. What to try next:
+Created @NAME@. Next steps:
   cd @PATH@
   @DOZOR@ run main.lua      one node; Ctrl-C stops it
   @DOZOR@ test              its tests

@@ -1,10 +1,15 @@
 --- cluster.lua - @NAME@ on three nodes, all on this machine. Run: dozor up cluster.lua
 
-return {
-  nodes = {
-    { id = "a@127.0.0.1:14401" },
-    { id = "b@127.0.0.1:14402", restart = true }, -- a node that dies is started again
-    { id = "c@127.0.0.1:14403", restart = true },
-  },
-  supervisors = { require "behaviors.site" }, -- started when all nodes are there
-}
+local FIRST_NODE_PORT, FIRST_HTTP_PORT = 14401, 8080
+
+local nodes = {}
+for i, name in ipairs { "a", "b", "c" } do
+  nodes[i] = {
+    id = ("%s@127.0.0.1:%d"):format(name, FIRST_NODE_PORT + i - 1),
+    script = "main.lua",
+    args = { tostring(FIRST_HTTP_PORT + i - 1) },
+    restart = true, -- a node that dies is started again
+  }
+end
+
+return { nodes = nodes }

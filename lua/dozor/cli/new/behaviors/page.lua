@@ -1,9 +1,9 @@
---- page.lua - one page: greets its visitors and counts them.
+--- page.lua - one page. It greets its visitors and counts them.
 ---
 ---     call { visitor = name }   -> a greeting
----     call "count"              -> how many have come
+---     call "count"              -> the number of visitors so far
 
-local M = { durable = { "count" } } -- this field outlives a crash, and the program
+local M = { durable = { "count" } } -- this field is saved before each reply
 
 function M.init(name)
   return { name = name, count = 0 }
@@ -11,7 +11,7 @@ end
 
 function M.handle_call(msg, page)
   if msg == "count" then return page.count end
-  local visitor = msg.visitor:upper() -- no name is a crash, and that is fine
+  local visitor = msg.visitor:upper() -- without a name the page crashes and restarts, and nothing is lost
   page.count = page.count + 1
   return ("Hello %s, you are visitor %d of %s.\n"):format(visitor, page.count, page.name)
 end

@@ -1,11 +1,8 @@
---- pages.lua - the supervisor of the pages: which there are, and what happens when one crashes.
+--- pages.lua - the supervisor of the pages. A page starts at its first visit.
 
 return {
   name = "pages",
-  strategy = "one_for_one", -- the others go on
-  node_selector = "round_robin", -- spread over the nodes there are
-  children = {
-    { id = "news", behavior = "page", args = { "news" }, global = "news" }, -- a name that every node knows
-    { id = "about", behavior = "page", args = { "about" }, global = "about" },
-  },
+  child_template = { behavior = "page" },
+  idle_timeout = 600000, -- after ten minutes without a visit, a page sleeps and uses no memory
+  rebalance = true, -- a node that joins or returns gets its share
 }

@@ -1,34 +1,28 @@
---- web.lua - what each HTTP connection runs.
+--- web.lua - the routes. Each HTTP connection runs this behaviour.
 
 local dozor = require "dozor"
 
 local M = {}
 
-local function is_page(name)
-  for _, child in ipairs(dozor.behaviors.get("pages").children) do
-    if child.global == name then return true end
-  end
-end
-
---- A page that starts again is away for a moment. Its visitors wait, a second at most.
-local function ask(page, msg)
-  for _ = 1, 100 do
-    local ok, answer = pcall(dozor.call, page, msg)
-    if ok then return answer end
-    -- a crash is not repeated
-    if answer.code ~= "noproc" and answer.reason ~= "shutdown" then error(answer) end
-    dozor.sleep(10)
-  end
-  return dozor.http.response { status = 503, body = "This page is down. Try again soon.\n" }
-end
-
 function M.init() return {} end
 
+--- The address of a page; nil, which becomes 404, for a name like "favicon.ico".
+local function page_of(request)
+  local name = request.params.page
+  return #name <= 64 and name:find "^[%w-]+$" and dozor.address("pages", name) or nil
+end
+
 M.handle_call = dozor.http.routes {
+  -- With an id, the call is sent again if a node dies under it, and still counts only once.
   ["GET /:page"] = function(request)
-    local page = request.params.page
-    if is_page(page) then return ask(page, { visitor = request.query.visitor }) end
-    return nil -- 404
+    local page, id = page_of(request), request.headers["idempotency-key"] or dozor.unique_id()
+    return page and dozor.call(page, { visitor = request.query.visitor }, { id = id })
+  end,
+
+  -- A call that changes nothing needs no id to be safe to repeat.
+  ["GET /:page/count"] = function(request)
+    local page = page_of(request)
+    return page and { count = dozor.call(page, "count", { retry = true }) }
   end,
 }
 

@@ -3,17 +3,27 @@
 local dozor = require "dozor"
 local test = require "dozor.test"
 
+local news = dozor.address("pages", "news")
+
 test("a page greets and counts its visitors", function()
-  local page = dozor.spawn("page", { "news" })
-  test.equal(dozor.call(page, { visitor = "Ann" }), "Hello ANN, you are visitor 1 of news.\n")
-  dozor.call(page, { visitor = "Ben" })
-  test.equal(dozor.call(page, "count"), 2)
+  dozor.supervisor.ensure "pages"
+  test.equal(dozor.call(news, { visitor = "Ann" }), "Hello ANN, you are visitor 1 of news.\n")
+  dozor.call(news, { visitor = "Ben" })
+  test.equal(dozor.call(news, "count"), 2)
 end)
 
-test("a page that crashes starts again, and has counted on", function()
-  dozor.supervisor.start "pages"
-  dozor.call("news", { visitor = "Ann" })
-  test.raises("call_failed", dozor.call, "news", "nonsense")
-  test.eventually(function() return dozor.global.whereis "news" end)
-  test.equal(dozor.call("news", { visitor = "Ben" }), "Hello BEN, you are visitor 2 of news.\n")
+test("a page keeps its count when it crashes", function()
+  dozor.supervisor.ensure "pages"
+  dozor.call(news, { visitor = "Ann" })
+  test.raises("call_failed", dozor.call, news, "nonsense")
+  test.equal(dozor.call(news, "count"), 1)
+end)
+
+test("a page keeps its count when its node is lost", function()
+  dozor.supervisor.ensure "pages"
+  local node = test.start_node()
+  dozor.call(news, { visitor = "Ann" })
+  dozor.supervisor.restart_child("pages", "news", node)
+  test.crash_node(node)
+  test.equal(dozor.call(news, "count", { retry = true }), 1)
 end)

@@ -1,9 +1,12 @@
---- boxes.lua - the three boxes, for the configs beside it. DOZOR_PORT_BASE moves their ports (default 14359, 14360, 14361).
+--- boxes.lua - settings that the files beside it share. DOZOR_PORT_BASE is the first of seven ports (default
+--- 14359), and METERS is the number of meters (default 10000).
 
-local base = tonumber(os.getenv("DOZOR_PORT_BASE") or "") or 14359
+local base = tonumber(os.getenv "DOZOR_PORT_BASE" or "") or 14359
 
-local boxes = {}
-for n = 1, 3 do boxes[n] = ("box-%d@127.0.0.1:%d"):format(n, base + n - 1) end
-boxes.http_port = base + 3
+local boxes = { meters = tonumber(os.getenv "METERS" or "") or 10000 }
+for n = 1, 3 do
+  boxes[n] = { id = ("box-%d@127.0.0.1:%d"):format(n, base + n - 1), http_port = base + n + 2 }
+end
+boxes.shop = ("shop@127.0.0.1:%d"):format(base + 6)
 
 return boxes

@@ -1,14 +1,9 @@
---- cluster.lua - three boxes look after ten thousand electricity meters; one of them is unplugged.
---- Run: dozor up examples/meters/cluster.lua
+--- cluster.lua - the demo: three boxes run ten thousand meters, and a shop sends them payments while each box is
+--- unplugged in turn. Run: dozor up examples/meters/cluster.lua
 
 local boxes = require "boxes"
 
-return {
-  cluster = { seeds = { boxes[1] } },
-  host = { log_level = "off" },
-  nodes = {
-    { id = boxes[1], script = "main.lua" },
-    { id = boxes[2] },
-    { id = boxes[3] },
-  },
-}
+local nodes = { { id = boxes.shop, script = "main.lua" } }
+for n, box in ipairs(boxes) do nodes[n + 1] = { id = box.id, script = "box.lua", restart = true } end
+
+return { host = { log_level = "off" }, nodes = nodes }

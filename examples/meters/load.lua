@@ -1,4 +1,4 @@
---- load.lua - asks the meters of service.lua as fast as they answer, and tells once a second how many have, and how long the slowest took.
+--- load.lua - reads the meters of service.lua as fast as they reply, and prints the rate once a second.
 --- Run: dozor run examples/meters/load.lua [SECONDS]
 
 local dozor = require "dozor"
@@ -6,31 +6,23 @@ local boxes = require "boxes"
 
 local SECONDS, READERS = tonumber((...)) or 10, 20
 
-dozor.cluster.start { node_name = "load", host = "127.0.0.1", port = 0, seeds = { boxes[1] } }
-if not dozor.global.whereis "meters" then error("no meters here; start them: dozor up examples/meters/service.lua", 0) end
+dozor.cluster.start { node_name = "load", port = 0, seeds = { boxes[1].id, boxes[2].id, boxes[3].id } }
+if not dozor.supervisor.is_running "meters" then error("start the meters: dozor up examples/meters/service.lua", 0) end
 
-local answers, failures, slowest_ms = 0, 0, 0
-local children = dozor.supervisor.children "meters"
+local replies, slowest_ms = 0, 0
 
 local function read_meters()
   while true do
-    local child = children[math.random(#children)]
     local began = dozor.now()
-    if pcall(dozor.call, child.pid, "read") then
-      answers = answers + 1
-      slowest_ms = math.max(slowest_ms, dozor.now() - began)
-    else -- it moved, or is about to
-      failures = failures + 1
-      dozor.sleep(10)
-    end
+    dozor.call(dozor.address("meters", "c-" .. math.random(boxes.meters)), "read", { retry = true })
+    replies, slowest_ms = replies + 1, math.max(slowest_ms, dozor.now() - began)
   end
 end
 
-for _ = 1, READERS do dozor.spawn(read_meters) end
+for _ = 1, READERS do dozor.spawn(read_meters, {}, { link = true }) end
 for _ = 1, SECONDS do
-  answers, failures, slowest_ms = 0, 0, 0
   dozor.sleep(1000)
-  children = dozor.supervisor.children "meters"
-  print(("%7d answers, the slowest after %.1f ms%s"):format(answers, slowest_ms, failures > 0 and (", %d not there"):format(failures) or ""))
+  print(("%7d replies, the slowest after %d ms"):format(replies, slowest_ms))
+  replies, slowest_ms = 0, 0
 end
 dozor.shutdown(0)

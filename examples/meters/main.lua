@@ -1,93 +1,117 @@
---- main.lua - the first box of cluster.lua: starts the meters, crashes one, unplugs a box, and tells what happens.
---- METERS sets how many there are (default 10000), PAUSE_MS how long a person has to read each step (default 3000).
+--- main.lua - the shop of cluster.lua. It pays into random meters all the time, crashes a meter, unplugs each box
+--- in turn, and checks that no payment failed, was lost or was counted twice.
+--- PAUSE_MS is how long a reader gets for each step (default 2000).
 
 local dozor = require "dozor"
-local add_up = dozor.behaviors.get("totals").add_up
+local boxes = require "boxes"
+local totals = dozor.behaviors.get "totals"
 
-local METERS = tonumber(os.getenv("METERS") or "") or 10000
-local PAUSE_MS = tonumber(os.getenv("PAUSE_MS") or "") or 3000
+local METERS, CUSTOMERS = boxes.meters, 20
+local PAUSE_MS = tonumber(os.getenv "PAUSE_MS" or "") or 2000
 
-local function say(text, ...)
-  print(text:format(...))
-end
+local function say(text, ...) print(text:format(...)) end
 
 local function next_step()
   dozor.sleep(PAUSE_MS)
   print ""
 end
 
-local function wait_until(what, cond)
-  local deadline = dozor.now() + 30000
-  while not cond() do
+local function wait_until(what, condition)
+  local deadline = dozor.now() + 120000
+  while not condition() do
     if dozor.now() > deadline then error("gave up waiting until " .. what) end
-    dozor.sleep(1)
+    dozor.sleep(5)
   end
 end
 
---- How many meters each box reads, and what they have counted together; gives that.
-local function show()
-  local all = add_up()
-  for n = 1, 3 do
-    local meters = all.boxes["box-" .. n]
-    say("   box-%d  %s", n, meters and ("%6d meters"):format(meters) or "     -")
+--- How many meters each box runs, by its node id, and their sum.
+local function census()
+  if not dozor.supervisor.is_running "meters" then return {}, 0 end
+  local stats = dozor.supervisor.stats "meters"
+  return stats.children_by_node, stats.children_by_status.running or 0
+end
+
+local function show_boxes()
+  local by_node, line = census(), ""
+  for n, box in ipairs(boxes) do line = line .. ("   box-%d %6s"):format(n, by_node[box.id] or "-") end
+  print(line)
+end
+
+--- Does what an operator would. The boxes would also do it by themselves, 10 s after the last one has joined.
+local function rebalance()
+  local args = { "rebalance", "--node", dozor.node() }
+  dozor.await(function(done)
+    local command
+    command = dozor.uv.spawn(dozor.uv.exepath(), { args = args }, function() command:close(done) end)
+  end)
+end
+
+local function wait_for_all_boxes()
+  wait_until("every box has its share", function()
+    if #dozor.cluster.nodes() == 4 then rebalance() end
+    local by_node, running = census()
+    return running == METERS and by_node[boxes[1].id] and by_node[boxes[2].id] and by_node[boxes[3].id]
+  end)
+end
+
+local paid = { count = 0, cents = 0, failed = 0, slowest_ms = 0 }
+local is_open, paying = true, CUSTOMERS
+
+--- There is no retry loop here: with an id, dozor sends the call again if a box dies under it.
+local function customer()
+  while is_open do
+    local meter, cents, began = dozor.address("meters", "c-" .. math.random(METERS)), math.random(500), dozor.now()
+    if pcall(dozor.call, meter, { pay = cents }, { id = dozor.unique_id() }) then
+      paid.count, paid.cents = paid.count + 1, paid.cents + cents
+    else
+      paid.failed = paid.failed + 1
+    end
+    paid.slowest_ms = math.max(paid.slowest_ms, dozor.now() - began)
+    dozor.sleep(math.random(10))
   end
-  say("   together they have counted %.4f kWh", all.kwh)
-  return all.kwh
+  paying = paying - 1
 end
 
-local function switch_all(position)
-  local pids = {}
-  for i, child in ipairs(dozor.supervisor.children "meters") do pids[i] = child.pid end
-  local _, errors = dozor.call_all(pids, position, 30000)
-  for _, err in pairs(errors) do error(err) end
-end
-
-wait_until("three boxes are there", function() return #dozor.cluster.nodes() == 3 end)
-
-say("\nThree boxes read %d electricity meters. Each meter is a process of its own.", METERS)
-dozor.supervisor.start("meters", { METERS })
-switch_all "on" -- the last run left them off
-dozor.sleep(PAUSE_MS)
-show()
+say("\nThree boxes run %d prepaid electricity meters. Each meter is a process of its own.", METERS)
+wait_for_all_boxes()
+local paid_before = totals.add_up(METERS).paid -- in earlier runs
+show_boxes()
+say "From now on, customers pay into random meters all the time."
+for _ = 1, CUSTOMERS do dozor.spawn(customer) end
 next_step()
 
-say "Meter c-17 sends a telegram that nobody can read. Its process crashes."
-local broken = dozor.supervisor.child("meters", "c-17").pid
+say "Meter c-17 gets a telegram that it cannot parse, and its process crashes."
+local broken = dozor.address("meters", "c-17")
 dozor.cast(broken, { telegram = "#!?" })
-wait_until("c-17 runs again", function()
-  local child = dozor.supervisor.child("meters", "c-17")
-  return child.status == "running" and child.pid ~= broken
-end)
-say("   Its supervisor has started it again. The other %d never noticed.", METERS - 1)
+dozor.call(broken, "read")
+say("   It has restarted. The other %d meters were not affected.", METERS - 1)
 next_step()
 
-say "All consumers are switched off, so that the sum stands still."
-switch_all "off"
-local before = add_up().kwh
-say("   together they have counted %.4f kWh", before)
-next_step()
-
-say "Now somebody unplugs box-2: its program is killed without a warning."
-dozor.sleep(PAUSE_MS / 2)
-local began = dozor.now()
-local unplugged
-for _, node in ipairs(dozor.cluster.nodes()) do
-  if node.name == "box-2" then unplugged = node.id end
+for n, box in ipairs(boxes) do
+  say("box-%d is unplugged: its program is killed without warning.", n)
+  local began, count = dozor.now(), paid.count
+  assert(totals.unplug("box-" .. n), "the box was not there")
+  wait_until("all meters run again", function() return select(2, census()) == METERS end)
+  say("   %d ms later, all %d meters run again. %d payments have failed.", dozor.now() - began, METERS, paid.failed)
+  show_boxes()
+  wait_until("payments go on", function() return paid.count > count + CUSTOMERS end)
+  wait_until(box.id .. " is back", function() return (dozor.cluster.node(box.id) or {}).status == "up" end)
+  wait_for_all_boxes()
+  say "   It is plugged in again, and gets its share back."
+  show_boxes()
+  next_step()
 end
-pcall(dozor.spawn, "plug", {}, { node = unplugged })
-wait_until("every meter is read again", function()
-  local has_noticed = not dozor.supervisor.stats("meters").children_by_node[unplugged]
-  return has_noticed and dozor.supervisor.count_children("meters").active == METERS
-end)
-say("   %.0f ms later all %d meters are read again:", dozor.now() - began, METERS)
-local after = show()
-if after ~= before then error(("it was %.17g kWh, and is %.17g now"):format(before, after)) end
-say "   The sums are equal: nothing is lost, for each meter saves what it has counted."
-next_step()
 
-say "That was all. The meters are stopped, each in order."
+is_open = false
+wait_until("the last payments are made", function() return paying == 0 end)
+local received = totals.add_up(METERS).paid - paid_before
+say("%d payments were made and %d failed. The slowest took %d ms.", paid.count, paid.failed, paid.slowest_ms)
+say("   the customers have paid  %d cents", paid.cents)
+say("   the meters have received %d cents", received)
+if paid.failed > 0 or received ~= paid.cents then error "a payment failed, was lost, or was counted twice" end
+say "   The sums are equal: no payment was lost or counted twice."
 dozor.supervisor.stop "meters"
-print ""
+next_step()
 
 local program, here = dozor.uv.exepath(), dozor.uv.cwd() .. "/"
 if program:sub(1, #here) == here then program = program:sub(#here + 1) end
@@ -95,8 +119,8 @@ say "What to try next:"
 for _, line in ipairs {
   { program .. " new shop", "a project of your own" },
   { program .. " up examples/meters/service.lua", "these meters as a service, until you stop it" },
-  { "examples/meters/behaviors/meter.lua", "all that a meter is: change it, and run this again" },
+  { "examples/meters/behaviors/meter.lua", "the whole meter: change it, and run the demo again" },
 } do
-  say("   %-" .. #program + 35 .. "s %s", line[1], line[2])
+  say("   %s  %s", line[1] .. (" "):rep(#program + 35 - #line[1]), line[2])
 end
 dozor.shutdown(0)

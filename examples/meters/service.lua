@@ -1,14 +1,9 @@
---- service.lua - the meters as a service: it runs until you stop it, a lost box comes back, and HTTP tells the totals.
---- Run: dozor up examples/meters/service.lua
+--- service.lua - the meters as a service that runs until you stop it. Every box serves HTTP, and a box that is
+--- killed comes back. Run: dozor up examples/meters/service.lua
 
-local boxes = require "boxes"
+local nodes = {}
+for n, box in ipairs(require "boxes") do
+  nodes[n] = { id = box.id, script = "box.lua", args = { tostring(box.http_port) }, restart = true }
+end
 
-return {
-  cluster = { seeds = { boxes[1] } },
-  host = { log_level = "warn" },
-  nodes = {
-    { id = boxes[1], script = "serve.lua", args = { tostring(boxes.http_port) } },
-    { id = boxes[2], restart = true },
-    { id = boxes[3], restart = true },
-  },
-}
+return { host = { log_level = "warn" }, nodes = nodes }

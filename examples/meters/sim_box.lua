@@ -1,14 +1,10 @@
---- sim_box.lua - each box of sim.lua: they are all alike, and whoever comes first has the supervisor.
+--- sim_box.lua - what every box of sim.lua runs.
 
 local dozor = require "dozor"
 
 local METERS = 30
 
-local function keep()
-  pcall(dozor.supervisor.start, "meters", { METERS }) -- raises name_taken where another box was first
-end
-
---- Answers how many meters this box reads.
+--- Replies with the number of meter processes on this box.
 local census = {
   init = function() return {} end,
   handle_call = function()
@@ -22,10 +18,9 @@ local census = {
 }
 
 dozor.spawn(census, {}, { name = "census" })
-keep()
-dozor.cluster.on_node_down(keep)
+dozor.supervisor.ensure("meters", { METERS })
 
-dozor.sim.check("each meter is read by exactly one box", function()
+dozor.sim.check("each meter runs on exactly one box", function()
   local count, boxes = 0, {}
   for _, node in ipairs(dozor.cluster.nodes()) do
     boxes[#boxes + 1] = node.name

@@ -1,5 +1,5 @@
---- meters.lua - the supervisor spec of all meters: a process for each, spread over the nodes there are.
---- dozor.supervisor.start("meters", { 10000 }) starts c-1 to c-10000.
+--- meters.lua - the supervisor spec of all meters. dozor.supervisor.ensure("meters", { 10000 }) runs c-1 to
+--- c-10000, spread over the boxes that make the same call.
 
 return function(count)
   local children = {}
@@ -7,5 +7,5 @@ return function(count)
     local id = "c-" .. i
     children[i] = { id = id, behavior = "meter", args = { id } }
   end
-  return { name = "meters", node_selector = "round_robin", children = children }
+  return { name = "meters", children = children, rebalance = true }
 end

@@ -1,4 +1,4 @@
---- plug.lua - pulls the plug of the node it is started on: the whole program is gone at once, without a goodbye.
+--- plug.lua - kills the node that it is started on, as a pulled plug would: nothing is shut down or announced.
 
 local uv = require("dozor").uv
 

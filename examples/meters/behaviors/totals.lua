@@ -1,42 +1,56 @@
---- totals.lua - what the meters have counted, over HTTP: http_server runs it for each connection.
+--- totals.lua - the meters over HTTP. http_server runs this behaviour for each connection.
 ---
----     GET /            {"kwh":15.25,"meters":10000,"boxes":{"box-1":3334,"box-2":3333,"box-3":3333}}
----     GET /meters/c-17 {"id":"c-17","kwh":0.5,"box":"box-2"}
----     POST /unplug/box-2   kills that box without a warning
+---     GET /                     {"kwh":15.25,"paid":1200,"boxes":{"box-1":3334,"box-2":3333,"box-3":3333}}
+---     GET /meters/c-17          {"kwh":0.5,"paid":100}
+---     POST /meters/c-17/pay/100 {"paid":200}
+---     POST /unplug/box-2        kills that box without warning
 
 local dozor = require "dozor"
 
 local M = {}
 
---- All meters together: the sum, how many have answered, and how many of them each box has.
-function M.add_up()
-  local pids, boxes, kwh, meters = {}, {}, 0, 0
-  for _, child in ipairs(dozor.supervisor.children "meters") do pids[#pids + 1] = child.pid end
-  local read = dozor.call_all(pids, "read")
-  for _, pid in ipairs(pids) do -- always in the same order, so that the same readings give the same sum
-    local box = dozor.node_of(pid):match "^[^@]+"
-    if read[pid] then boxes[box], kwh, meters = (boxes[box] or 0) + 1, kwh + read[pid], meters + 1 end
+--- Reads all meters. Returns the sums, and how many meters each box runs.
+function M.add_up(count)
+  local addresses, totals = {}, { kwh = 0, paid = 0, boxes = {} }
+  for i = 1, count do addresses[i] = dozor.address("meters", "c-" .. i) end
+  local readings, errors = dozor.call_all(addresses, "read", 60000)
+  for _, address in ipairs(addresses) do
+    local reading = readings[address] or error(errors[address])
+    totals.kwh, totals.paid = totals.kwh + reading.kwh, totals.paid + reading.paid
   end
-  return { kwh = kwh, meters = meters, boxes = boxes }
+  for node, meters in pairs(dozor.supervisor.stats("meters").children_by_node) do
+    totals.boxes[node:match "^[^@]+"] = meters
+  end
+  return totals
 end
 
-function M.init()
-  return {}
+--- Kills the box with that name. Returns false if there is none.
+function M.unplug(name)
+  for _, node in ipairs(dozor.cluster.nodes()) do
+    if node.name == name then return not pcall(dozor.spawn, "plug", {}, { node = node.id }) end
+  end
+  return false
+end
+
+function M.init(count) return { count = count } end
+
+local function meter_of(request, state)
+  local number = tonumber(request.params.id:match "^c%-([1-9]%d*)$")
+  return number and number <= state.count and dozor.address("meters", request.params.id) or nil
 end
 
 M.handle_call = dozor.http.routes {
-  ["GET /"] = M.add_up,
-  ["GET /meters/:id"] = function(request)
-    local child = dozor.supervisor.child("meters", request.params.id)
-    return child and { id = child.id, kwh = dozor.call(child.pid, "read"), box = child.node_id:match "^[^@]+" }
+  ["GET /"] = function(_, state) return M.add_up(state.count) end,
+  ["GET /meters/:id"] = function(request, state)
+    local meter = meter_of(request, state)
+    return meter and dozor.call(meter, "read", { retry = true })
+  end,
+  ["POST /meters/:id/pay/:cents"] = function(request, state)
+    local meter, cents = meter_of(request, state), tonumber(request.params.cents:match "^%d+$")
+    return meter and cents and { paid = dozor.call(meter, { pay = cents }, { id = dozor.unique_id() }) }
   end,
   ["POST /unplug/:box"] = function(request)
-    for _, node in ipairs(dozor.cluster.nodes()) do
-      if node.name == request.params.box then
-        pcall(dozor.spawn, "plug", {}, { node = node.id })
-        return node.name .. " is gone\n"
-      end
-    end
+    return M.unplug(request.params.box) and request.params.box .. " is gone\n" or nil
   end,
 }
 

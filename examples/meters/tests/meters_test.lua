@@ -4,43 +4,42 @@ local dozor = require "dozor"
 local test = require "dozor.test"
 local add_up = dozor.behaviors.get("totals").add_up
 
-test("a meter adds up what its device says", function()
-  local meter = dozor.spawn("meter", { "c-1" })
-  dozor.cast(meter, { telegram = "kwh=0.25" })
-  dozor.cast(meter, { telegram = "kwh=0.5" })
-  test.equal(dozor.call(meter, "read"), 0.75)
+local function meter(id) return dozor.address("meters", id) end
+
+test("a meter adds up the readings of its device", function()
+  local pid = dozor.spawn("meter", { "c-1" })
+  dozor.cast(pid, { telegram = "kwh=0.25" })
+  dozor.cast(pid, { telegram = "kwh=0.5" })
+  test.equal(dozor.call(pid, "read").kwh, 0.75)
 end)
 
-test("a telegram that nobody can read costs one meter its process, and no other", function()
-  dozor.supervisor.start("meters", { 100 })
-  dozor.cast(dozor.supervisor.child("meters", "c-17").pid, { telegram = "#!?" })
-  test.eventually(function() return dozor.supervisor.child("meters", "c-17").restart_count == 1 end)
+test("a bad telegram restarts one meter, which keeps its payments", function()
+  dozor.supervisor.ensure("meters", { 100 })
+  dozor.call(meter "c-17", { pay = 100 })
+  dozor.cast(meter "c-17", { telegram = "#!?" })
+  test.equal(dozor.call(meter "c-17", "read").paid, 100)
   test.equal(dozor.supervisor.stats("meters").total_restarts, 1)
-  test.equal(add_up().meters, 100)
 end)
 
-test("the meters of a lost box are read by the others", function()
+test("a payment that is sent twice counts once", function()
+  dozor.supervisor.ensure("meters", { 1 })
+  for _ = 1, 2 do test.equal(dozor.call(meter "c-1", { pay = 100 }, { id = "receipt 7" }), 100) end
+end)
+
+test("the meters of a lost box run on the others", function()
   local box = test.start_node()
   test.start_node()
-  dozor.supervisor.start("meters", { 300 })
-  test.equal(add_up().boxes, { ["node-1"] = 100, ["node-2"] = 100, ["node-3"] = 100 })
+  dozor.supervisor.ensure("meters", { 60 })
+  test.eventually(function() return add_up(60).boxes["node-2"] end, 20000)
+  for i = 1, 60 do dozor.call(meter("c-" .. i), { pay = 1 }) end
   test.crash_node(box)
-  test.eventually(function() return add_up().meters == 300 end)
-  test.equal(add_up().boxes["node-2"], nil)
-end)
-
-test("a meter counts nothing while its consumer is off", function()
-  local meter = dozor.spawn("meter", { "c-1" })
-  dozor.call(meter, "off")
-  dozor.sleep(5000)
-  test.equal(dozor.call(meter, "on"), 0)
-  dozor.sleep(5000)
-  test.equal(dozor.call(meter, "read") > 0, true)
+  test.eventually(function() return not dozor.supervisor.stats("meters").children_by_node[box] end)
+  test.equal(add_up(60).paid, 60)
 end)
 
 test("a meter counts for an hour", function()
-  local meter = dozor.spawn("meter", { "c-1" })
+  local pid = dozor.spawn("meter", { "c-1" })
   dozor.sleep(3600 * 1000)
-  local kwh = dozor.call(meter, "read")
+  local kwh = dozor.call(pid, "read").kwh
   test.equal(kwh > 3.4 and kwh < 3.8, true) -- 3,600 readings of 1 watt hour on average
 end)

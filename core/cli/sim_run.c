@@ -572,7 +572,8 @@ static void play(struct sim_run *run)
     go_on(run, SIM_CALM, CALM_MS);
     sim_trace_note(&run->trace, "settled");
     go_on(run, SIM_SETTLED, SETTLED_MS);
-    check_all_looked_at(run);
+    if (!run->failed)
+        check_all_looked_at(run);
     if (run->failed)
         return;
     run->phase = SIM_END;

@@ -124,6 +124,13 @@ local KINDS = {
   named_tree = "as one tree without a shared store",
 }
 
+--- A cluster-wide name can arrive here before the profile of the node that has it.
+local function greet_owner(name)
+  local owner = core.whereis_dest(name)
+  local node = owner and core.node_of(owner)
+  if node and node ~= core.node() then tasks.each({ node }, peers.greet, nil, ENSURE_MS) end
+end
+
 local function check_name(share)
   local is_shared = false
   for _, peer in ipairs(peers.list()) do
@@ -137,7 +144,7 @@ local function check_name(share)
     is_shared = is_shared or theirs
   end
   local owner = core.whereis_dest(share.name)
-  if owner and not (is_shared and share.kind ~= "units") then
+  if owner and core.is_connected(owner) and not (is_shared and share.kind ~= "units") then
     name_taken(
       share.name,
       ("a process on %s has it, which supervisor.ensure did not start"):format(core.node_of(owner))
@@ -190,6 +197,7 @@ end
 ---@param share dozor.failover.Share
 ---@return boolean
 function M.ensure(share)
+  greet_owner(share.name)
   if me.shares[share.name] then return false end
   check_name(share)
   me.shares[share.name] = share

@@ -13,7 +13,10 @@ local M = {}
 local HIDDEN, OWN_WORKER = 4, 16
 local GONE = { noproc = true, call_failed = true } -- the process that is asked: the agent was killed
 local PAUSE_MS = 20
-local PATIENCE_MS = 250 -- a batch is late after one to two such periods, see watch_batches
+local PATIENCE_MS = 250 -- the period of watch_batches
+--- After so many periods a batch is late, and a stop need not wait for it. With a shared store that is about
+--- when the lease lapses: a child that is moved during a slow commit must still answer its call.
+local LATE_AGE = location.shared() and 9 or 2
 local LOCKED_PAUSE_MS = 200
 local LEASE_MS = 2000
 local BATCH_BYTES = 4 * 1024 * 1024
@@ -222,7 +225,7 @@ end
 local function age_batches(queue)
   for _, batch in ipairs(queue.sent) do
     batch.age = batch.age + 1
-    if batch.age == 2 then
+    if batch.age == LATE_AGE then
       queue.late = queue.late + 1
       wake(batch)
       for _, behind in ipairs(queue.waiting) do
@@ -263,7 +266,7 @@ local function carry(queue, batch)
     batch.results = answer
     latency:observe((core.boot_ms() - batch.opened_ms) / 1000)
   end
-  if batch.age >= 2 then queue.late = queue.late - 1 end
+  if batch.age >= LATE_AGE then queue.late = queue.late - 1 end
   remove(sent, sent[1] == batch and 1 or 2)
   wake(batch)
 end
@@ -339,8 +342,8 @@ local function outwait_lock(name, key, ...)
 end
 
 --- Runs an operation on records, given its name and arguments (operations.lua). Waits until it is committed,
---- however long that takes; after half a second the process can be stopped meanwhile. Raises only if the
---- store cannot be opened.
+--- however long that takes; once it is late (LATE_AGE), the process can be stopped meanwhile. Raises only
+--- if the store cannot be opened.
 ---@param name string
 ---@return any
 function M.ask(name, a, b, c, d, e, f, g, h, i)

@@ -201,7 +201,7 @@ LUA
 write rooms.lua <<'LUA'
 local dozor = require "dozor"
 local S = dozor.supervisor
-S.start { name = "rooms", strategy = "simple_one_for_one", child_template = { behavior = "room", restart = "transient" } }
+S.ensure { name = "rooms", child_template = { behavior = "room", restart = "transient" } }
 local function list()
   local ids = {}
   for _, child in ipairs(S.children "rooms") do ids[#ids + 1] = child.id .. "=" .. child.status end
@@ -220,7 +220,12 @@ end
 -- That a child has ended by itself is recorded a moment later.
 function commands.recorded(count)
   local deadline = dozor.now() + 5000
-  while #require("dozor.store.client").ask("list", "child/rooms/", "child/rooms0") ~= 2 * count do
+  local function marked()
+    local n = 0
+    for _, row in ipairs(require("dozor.store.client").ask("list", "rooms/", "rooms0")) do n = n + (row.mark and 1 or 0) end
+    return n
+  end
+  while marked() ~= tonumber(count) do
     assert(dozor.now() < deadline, "other children are recorded")
     dozor.sleep(5)
   end
@@ -237,10 +242,10 @@ children_of_ensure_child_are_there_again_after_a_restart() {
   run 0 "$dozor" run --store "$work/e" "$work/rooms.lua" enter:b enter:a enter:a/1 enter:b
   expect out "b true 1"
   expect out "b false 2"
-  run 137 "$dozor" run --store "$work/e" "$work/rooms.lua" "expect:b=running a=running a/1=running" enter:a crash
-  expect out "rooms: b=running a=running a/1=running"
+  run 137 "$dozor" run --store "$work/e" "$work/rooms.lua" "expect:a=running a/1=running b=running" enter:a crash
+  expect out "rooms: a=running a/1=running b=running"
   expect out "a false 2"
-  run 0 "$dozor" run --store "$work/e" "$work/rooms.lua" "expect:b=running a=running a/1=running" leave:a close:b expect:a/1=running recorded:1
+  run 0 "$dozor" run --store "$work/e" "$work/rooms.lua" "expect:a=running a/1=running b=running" leave:a close:b expect:a/1=running recorded:1
   expect out "rooms: a/1=running"
   run 0 "$dozor" run --store "$work/e" "$work/rooms.lua" expect:a/1=running enter:a enter:b forget:a forget:b enter:b
   expect out "rooms: a/1=running"
@@ -273,7 +278,7 @@ an_operator_sees_moves_and_deletes_what_is_saved() {
   expect err "meters/c-1 runs, and would save again what it knows"
   run 0 "$dozor" stop meters/c-1 --node "$node"
   ask 2 mv meters/c-1 old
-  expect err "old is no path of a child"
+  expect err "old is not the path of a child"
   ask 0 mv meters/c-1 meters/old
   ask 2 show meters/c-1
   ask 0 forget meters/old
@@ -337,6 +342,52 @@ a_child_that_begins_anew_has_its_old_record_kept_aside() {
   expect err "--fresh: meters is no child"
 }
 
+a_renamed_behaviour_adopts_a_record() {
+  export XDG_RUNTIME_DIR="$work/run"
+  mkdir -p "$XDG_RUNTIME_DIR"
+  run 0 "$dozor" run --store "$work/renamed" "$work/count.lua" 3
+  cp "$work/behaviors/meter.lua" "$work/behaviors/gauge.lua"
+  write renamed.lua <<<'require("dozor").supervisor.start { name = "meters", children = { { id = "c-1", behavior = "gauge" } } } print "ready"'
+  cp "$work/renamed/count.db" "$work/renamed/renamed.db"
+  start renamed "$dozor" run --store "$work/renamed" "$work/renamed.lua"
+  local node="local-$started"
+  wait_until 10 says renamed ready || fail "it does not start"
+  wait_until 10 tells_why "dozor state adopt" meters/c-1 --node "$node" || fail "the cause is not shown"
+  run 2 "$dozor" state adopt meters/c-1 gaige --node "$node"
+  expect err "no node has a behaviour 'gaige'"
+  run 2 "$dozor" state adopt meters/c-9 gauge --node "$node"
+  expect err "meters/c-9 has saved nothing"
+  run 0 "$dozor" stop meters/c-1 --node "$node" # a pending child holds its record during each try
+  run 0 "$dozor" state adopt meters/c-1 gauge --node "$node"
+  expect out "meters/c-1 now belongs to the behaviour gauge; it was saved by meter"
+  run 0 "$dozor" start meters/c-1 --node "$node"
+  answers 3 meters/c-1 0 --node "$node" || fail "it does not go on from its record"
+}
+
+records_in_the_private_store_of_another_node_are_listed_and_changed() {
+  export XDG_RUNTIME_DIR="$work/run"
+  mkdir -p "$XDG_RUNTIME_DIR"
+  local port
+  port="$(free_port 2)"
+  start a "$dozor" run --store memory --node "a@127.0.0.1:$port" "$work/office.lua"
+  wait_until 10 says a ready || fail "it does not start"
+  write joined.lua <<<'local dozor = require "dozor" while #dozor.cluster.nodes() < 2 do dozor.sleep(5) end print "ready"'
+  start b "$dozor" run --store memory --node "b@127.0.0.1:$((port + 1))" --seeds "a@127.0.0.1:$port" "$work/joined.lua"
+  wait_until 10 says b ready || fail "it does not join"
+  rm "$XDG_RUNTIME_DIR"/dozor/a@*"$port"* # so that b answers
+  run 0 "$dozor" state ls
+  grep -qE '^meters/c-1 +meter +1 .* a$' "$work/out.log" || fail "the record on a is not listed"
+  run 0 "$dozor" state ls --node b
+  expect out "nothing is saved on b"
+  run 0 "$dozor" stop meters/c-1
+  run 0 "$dozor" state mv meters/c-1 meters/old
+  run 0 "$dozor" state show meters/old
+  expect out "meter, version 1: { kwh = 42 }"
+  run 0 "$dozor" state forget meters/old
+  run 0 "$dozor" state ls
+  expect out "nothing is saved"
+}
+
 a_large_state_is_warned_of_once_with_the_field_that_makes_it_large() {
   write behaviors/logbook.lua <<'LUA'
 local M = { durable = { "count", "lines" } }
@@ -389,7 +440,7 @@ LUA
   done
 }
 
-a_supervisor_on_a_node_without_a_script_has_its_children_again() {
+a_child_finds_its_record_on_a_node_without_a_script() {
   local port
   port="$(free_port 3)"
   write far.lua <<LUA
@@ -404,8 +455,7 @@ S.start { name = "site", children = { { id = "meters", node_selector = { node = 
   supervisor = { strategy = "simple_one_for_one", child_template = { behavior = "meter" } } } } }
 dozor.call(S.ensure_child(S.child("site", "meters").pid, "c-1"), 5)
 local moved = S.restart_child("site", "meters", nodes[3].id)
-while S.count_children(moved).active == 0 do dozor.sleep(5) end
-print("answer " .. dozor.call(S.child(moved, "c-1").pid, 0))
+print("answer " .. dozor.call(S.ensure_child(moved, "c-1"), 0))
 dozor.shutdown()
 LUA
   run 0 "$dozor" up --store "$work/far" "$work/far.lua"
@@ -568,7 +618,8 @@ run_tests a_backup_has_what_was_answered_and_does_not_occupy_the_hosts_agent \
   a_corrupt_file_is_named_and_never_begun_anew a_file_that_is_cut_to_nothing_is_named_and_begun_anew_when_it_is_deleted a_file_that_is_deleted_under_a_host_ends_it a_store_has_one_owner_at_a_time \
   while_the_disk_is_full_answers_are_late_and_none_is_lost \
   a_script_that_joins_a_cluster_itself_finds_its_records_again \
-  a_supervisor_on_a_node_without_a_script_has_its_children_again \
+  a_child_finds_its_record_on_a_node_without_a_script \
+  a_renamed_behaviour_adopts_a_record records_in_the_private_store_of_another_node_are_listed_and_changed \
   an_agent_that_is_killed_while_the_disk_is_full_does_not_end_the_host \
   without_a_shared_store_a_child_is_refused_that_could_start_on_another_node \
   a_shared_file_that_another_node_is_making_is_not_taken_for_one_that_was_cut \

@@ -88,9 +88,10 @@ local function remove(key, entry)
 end
 
 local function release(key, entry)
-  while entry.is_busy do
+  while entry.is_busy and held[key] == entry do
     tasks.wait(entry.changed)
   end
+  if held[key] ~= entry then return end
   entry.is_busy = true
   if entry.token and entry.lease == me.lease then client.ask("release", key, entry.lease, entry.token) end
   remove(key, entry)
@@ -157,12 +158,18 @@ function M.grant(claim)
   end)
 end
 
---- Runs `fn(lease, token, record)` on a record that no process holds, and releases it when the calling task
---- ends. Raises `store_unavailable` and `owned_elsewhere`.
+--- Runs `fn(lease, token, record)` on a record that no process holds, and releases the record. Raises
+--- `store_unavailable` and `owned_elsewhere`.
 ---@param key string
 ---@param fn fun(lease: integer, token: integer, record: table): any
 function M.edit(key, fn)
-  return hold(key, core.self(), function(entry, record) return fn(entry.lease, entry.token, record) end)
+  local function run(entry, record) return fn(entry.lease, entry.token, record) end
+  local was_held = held[key]
+  local ok, result = pcall(hold, key, core.self(), run)
+  local entry = held[key]
+  if entry and entry ~= was_held and entry.pid == core.self() then release(key, entry) end
+  if not ok then error(result, 0) end
+  return result
 end
 
 --- Monitors the process of a record. It runs in the keeper's own process.

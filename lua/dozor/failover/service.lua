@@ -12,6 +12,7 @@ local log = require "dozor.log"
 local mover = require "dozor.failover.mover"
 local peers = require "dozor.failover.peers"
 local process = require "dozor.process"
+local records = require "dozor.failover.records"
 local request = require "dozor.runtime.request"
 local scan = require "dozor.failover.scan"
 local shares = require "dozor.failover.shares"
@@ -180,7 +181,17 @@ function waiting.drain(is_on)
 end
 
 waiting.rebalance, waiting.missing = mover.rebalance, scan.missing
-immediate.failure = scan.failure
+immediate.failure, immediate.retry_starts = scan.failure, records.retry_starts
+
+function waiting.move_record(job)
+  await_greeting()
+  return records.move(job)
+end
+
+function waiting.adopt(job)
+  await_greeting()
+  return records.adopt(job)
+end
 
 --- Raises if an invariant of this node's units or routes does not hold. Simulations call it.
 function waiting.check()

@@ -6,9 +6,9 @@ local find = require "dozor.operate.find"
 local paths = require "dozor.runtime.path"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
-local records = require "dozor.store.client"
 local request = require "dozor.runtime.request"
 local serve = require "dozor.operate.serve"
+local state = require "dozor.operate.state"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 
@@ -111,17 +111,23 @@ local function restart_children(ask, target)
   end) and 1 or 0
 end
 
---- The child's record is on the node where it ran, or in the shared store.
-local function set_aside(ask, target)
+--- `restart --fresh`. A record can be moved only while no process holds it.
+local function restart_fresh(ask, target)
   local child = target.child
   if not child then serve.refuse("--fresh: %s is no child, so it has saved nothing", target.path) end
   local obstacle = target.pid and M.obstacle(target.sup, child.id)
   if obstacle then serve.refuse("%s is left running: %s", target.path, obstacle) end
-  local path = paths.join(supervisor.stats(target.sup).path, child.id)
-  local node = records.shared() and core.node() or child.node or process.node_of(target.sup)
-  local aside = nodes.ask_one("set_aside", path, node)
-  if not aside then serve.refuse("--fresh: %s has saved nothing", path) end
-  ask.out(("%s  begins anew; what it had saved: dozor state show %s\n"):format(path, text.quoted(aside)))
+  local set_aside = state.prepare_set_aside(ask, target)
+  ask.note("restart --fresh", target.path)
+  supervisor.stop_child(target.sup, child.id)
+  local ok, aside = pcall(set_aside)
+  if ok then
+    local hint = "dozor state show " .. text.quoted(aside)
+    ask.out(("%s  begins anew; what it had saved: %s\n"):format(target.path, hint))
+  else
+    ask.err(("dozor: %s keeps its saved state: %s\n"):format(target.path, text.reason(aside)))
+  end
+  return restart_child(ask, target) and ok and 0 or 1
 end
 
 --- A root supervisor that gave up or was stopped starts on the node where it was. False: no node knows of
@@ -152,8 +158,10 @@ function M.restart(ask)
   if not target.child and not target.inner then
     serve.refuse("%s has no supervisor that would start it again", target.path)
   end
-  if ask.options.fresh then set_aside(ask, target) end
-  ask.note(ask.options.fresh and "restart --fresh" or "restart", target.path)
+  if ask.options.fresh then
+    return patiently(ask, target.path, function() return restart_fresh(ask, target) end)
+  end
+  ask.note("restart", target.path)
   return patiently(ask, target.path, function()
     if target.inner and not target.child then return restart_children(ask, target) end
     return restart_child(ask, target) and 0 or 1

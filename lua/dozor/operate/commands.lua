@@ -273,21 +273,23 @@ does not answer is asked by signal (SIGQUIT) and writes it to its own standard e
 
   {
     name = "state",
-    usage = "state ls|show|mv|forget|backup|restore",
+    usage = "state ls|show|mv|forget|adopt|backup|restore",
     file = "state",
     options = { JSON, NODE, { "--store", "for restore: its directory or file", value = "WHERE" } },
     acts = true,
     prepare = add_folder,
     least = 1,
     most = 3,
-    missing = "do what with it? state ls, show, mv, forget, backup or restore",
+    missing = "do what with it? state ls, show, mv, forget, adopt, backup or restore",
     summary = "what processes have saved",
     help = [[
-What processes have saved, in the store of the node that answers.
-  state ls [PATH]        whose state there is, with its size
+What processes have saved: in the shared store, or else in the store of each node.
+  state ls [PATH]        whose state there is, with its size, mark and next alarm
   state show CHILD       its live state, on whichever node; if it does not run, what it has saved
   state forget PATH      deletes that; a child that runs has to be stopped first
   state mv PATH PATH     the child of another path goes on from it; neither may run
+  state adopt PATH BEHAVIOR
+                         gives the saved state to a behaviour that was renamed
   state backup FILE      copies the whole store while it is in use (SQLite)
   state restore FILE     replaces the records of a stopped host with that copy; --store is dozor-state
                          by default]],

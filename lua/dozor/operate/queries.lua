@@ -4,6 +4,7 @@ local core = require "dozor.core"
 local find = require "dozor.operate.find"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
+local records = require "dozor.operate.records"
 local request = require "dozor.runtime.request"
 local supervisor = require "dozor.supervisor"
 local child_path = require("dozor.runtime.path").join
@@ -472,6 +473,8 @@ function M.drain(on) request.ask(core.system(), request.DRAIN, on) end
 
 -- --------------------------------------------------------------------------------------------- behaviours --
 
+function M.has_behavior(name) return require("dozor.runtime.behaviors").has(name) end
+
 --- Does a changed file of this behaviour load?
 ---@param name string
 function M.check_behavior(name)
@@ -547,22 +550,17 @@ end
 
 -- -------------------------------------------------------------------------------------------------- store --
 
---- One operation on this node's records: see client.lua.
-function M.record(args) return require("dozor.store.client").ask(unpack(args, 1, 4)) end
+M.record, M.records = records.read, records.page
 
 function M.evaluate(source) return require("dozor.operate.call").evaluate(source) end
 
 function M.live_state(pid) return require("dozor.operate.state").live(pid) end
 
-function M.saved(path) return require("dozor.operate.state").saved(path) end
-
---- The same as text. It opens no store where none is used.
+--- A child's saved state as text. It opens no store where none is used.
 function M.saved_text(path)
-  local one = require("dozor.store.client").are_used() and M.saved(path)[1]
-  return one and require("dozor.operate.call").show(one.record[4], "") or nil
+  local record = require("dozor.store.client").are_used() and records.read(path)
+  return record and record.behavior and require("dozor.operate.call").show(record.state, "") or nil
 end
-
-function M.set_aside(path) return require("dozor.operate.state").set_aside(path) end
 
 -- -------------------------------------------------------------------------------------- what has happened --
 
@@ -640,9 +638,8 @@ end
 ---@param args { supervisor: string, child: string, limit: integer }
 function M.past(args)
   local types = { "child_restarted", "child_migrated", "child_stopped", "child_pending" }
-  local function is_its(event)
-    return event.supervisor_id == args.supervisor and event.child_id == args.child
-  end
+  local sup, child = args.supervisor, args.child
+  local function is_its(event) return event.supervisor_id == sup and event.child_id == child end
   return remembered(args.limit .. " " .. child_path(args.supervisor, args.child), types, is_its, function()
     local events = {}
     for _, event in ipairs(history(types)) do

@@ -1,12 +1,12 @@
---- state.lua - `dozor state ls | show | mv | forget | backup`: the records in the store of the node that
---- answers.
+--- state.lua - `dozor state ls | show | mv | forget | adopt | backup`. A shared store is read through the
+--- node that answers. Otherwise each node has a store of its own, and all of them are asked.
 
 local core = require "dozor.core"
+local client = require "dozor.store.client"
 local find = require "dozor.operate.find"
-local paths = require "dozor.runtime.path"
+local keeper = require "dozor.failover.keeper"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
-local records = require "dozor.store.client"
 local serve = require "dozor.operate.serve"
 local show = require("dozor.operate.call").show
 local supervisor = require "dozor.supervisor"
@@ -19,94 +19,90 @@ local HIDDEN = 4
 local LIVE_BYTES = 1024 * 1024 -- of a live state that are shown
 local LIVE_MS = 500
 
---- Calls visit(path, behavior, record, bytes) for each record whose path is this one, or below it; all of
---- them without one.
-local function each(path, visit)
-  local after, before = "state/", "state0" -- "0" follows "/"
-  if path then
-    after, before = "state/" .. path .. "/", "state/" .. path .. "0"
-  end
-  repeat
-    local rows = records.ask("list", after, before)
-    for i = 1, #rows, 2 do
-      local its, behavior = rows[i]:match "^state/(.-)//(.*)$"
-      visit(its, behavior, core.unpack(rows[i + 1]), #rows[i + 1])
-      after = rows[i]
-    end
-  until #rows == 0
+-- ------------------------------------------------------------------------------------------------ reading --
+
+--- Asks the nodes that have the records: this one if the store is shared, else all of them or `only`.
+local function ask_stores(question, args, only)
+  return nodes.ask(question, args, client.shared() and core.node() or only)
 end
 
---- The records of exactly this path.
-local function of(path)
-  local found = {}
-  each(path, function(its, behavior, record)
-    if its == path then found[#found + 1] = { behavior = behavior, record = record } end
-  end)
+local function fail_silent(node)
+  error(("the store of %s cannot be read: it %s"):format(text.short(node.node), node.why), 0)
+end
+
+--- The record of a path, with the `node` whose store has it; nil if there is none. Of several private stores
+--- that have one, `--node` decides, or else the node where the child ran last.
+---@param target? dozor.operate.Target
+---@return dozor.operate.Record?
+local function record_of(ask, path, target)
+  local answers, silent = ask_stores("record", path)
+  local preferred = ask.options.node or target and target.child and target.child.node
+  local found, names = nil, {}
+  for _, answer in ipairs(answers) do
+    if answer.value then
+      found, names[#names + 1] = answer.value, text.short(answer.node)
+      found.node = answer.node
+      if answer.node == preferred or text.short(answer.node) == preferred then return found end
+    end
+  end
+  if #names > 1 then
+    serve.refuse("%s each have a record of %s; choose one with --node", table.concat(names, " and "), path)
+  end
+  if not found and silent[1] then fail_silent(silent[1]) end
   return found
 end
 
---- Moves the child's record to a free path, such as "meters~1/c-17", so that it begins anew. The root is
---- renamed, for clients may choose the ids. A copy that still runs cannot save any more.
----@param path string
----@return string? aside nil: it has saved nothing
-function M.set_aside(path)
-  local found = (records.shared() or records.are_used()) and of(path) or {}
-  if #found == 0 then return end
-  local n, aside = 0, nil
-  repeat
-    n = n + 1
-    aside = path:gsub("/", "~" .. n .. "/", 1)
-  until #of(aside) == 0
-  for _, one in ipairs(found) do
-    local key = "//" .. one.behavior
-    local value
-    repeat -- until nothing was saved in between
-      value = records.ask("get", "state/" .. path .. key)
-      if value then records.ask("put", "state/" .. aside .. key, nil, value) end
-    until not value or records.ask("drop", "state/" .. path .. key, nil, value)
-  end
-  return aside
+local function must_exist(record, path)
+  return record or serve.refuse("%s has saved nothing: dozor state ls", path)
 end
 
-local function must_not_run(path)
-  local ok, target = pcall(find.one, path)
-  if ok and target.pid then
-    serve.refuse("%s runs, and would save again what it knows: dozor stop %s", path, text.quoted(path))
-  end
-end
+local MARKS = { always = "always on", stopped = "stopped" }
 
 local actions = {}
 
-function actions.ls(ask, path)
-  local rows, count = { { "path", "behavior", "version", "bytes" } }, 0
-  each(path, function(its, behavior, record, bytes)
-    count = count + 1
-    if ask.options.json then
-      ask.json { path = its, behavior = behavior, version = record[2], bytes = bytes }
-    else
-      rows[#rows + 1] = { its, behavior, record[2], bytes }
-      if #rows == 1000 then
-        ask.out(text.columns(rows))
-        rows = {}
-      end
+local function print_records(ask, list, is_first)
+  if ask.options.json then
+    for _, record in ipairs(list) do
+      ask.json(record)
     end
-  end)
-  if ask.options.json then return end
-  if count > 0 then
-    ask.out(text.columns(rows))
-  else
-    ask.out "nothing is saved\n"
+    return
   end
+  local rows = { is_first and { "path", "behavior", "version", "bytes", "mark", "next alarm" } or nil }
+  if is_first and list[1].node then rows[1][7] = "store of" end
+  for _, record in ipairs(list) do
+    rows[#rows + 1] = {
+      record.path,
+      record.is_damaged and "(damaged)" or record.behavior or "-",
+      record.version or "-",
+      record.bytes,
+      MARKS[record.mark] or "-",
+      record.alarm_at and text.clock(record.alarm_at) or "-",
+      record.node and text.short(record.node),
+    }
+  end
+  ask.out(text.columns(rows))
 end
 
---- The path's records in this node's store.
----@param path string
-function M.saved(path)
-  local trouble = records.trouble()
-  if trouble then
-    error(("the store of %s does not answer: %s"):format(text.short(core.node()), text.line(trouble)), 0)
+function actions.ls(ask, path)
+  path = path and path:match "^(.-)/*$"
+  local answers, silent = ask_stores("records", { path = path }, ask.options.node)
+  local is_named, count = not client.shared() and #require("dozor.cluster").nodes() > 1, 0
+  for _, answer in ipairs(answers) do
+    local page = answer.value
+    while page do
+      for _, record in ipairs(page.list) do
+        record.node = is_named and answer.node or nil
+      end
+      if #page.list > 0 then print_records(ask, page.list, count == 0) end
+      count = count + #page.list
+      page = page.after and nodes.ask_one("records", { path = path, after = page.after }, answer.node)
+    end
   end
-  return records.may_exist() and of(path) or {}
+  nodes.tell_silent(ask.err, silent)
+  if #silent > 0 then return 1 end
+  if count > 0 or ask.options.json then return end
+  local where = is_named and ask.options.node and " on " .. text.short(ask.options.node) or ""
+  ask.out(("nothing is saved%s\n"):format(where))
 end
 
 --- The state of a process of this node, read on its worker. Its mailbox is not waited for. False: it has
@@ -138,65 +134,127 @@ local function show_live(ask, pid)
   return true
 end
 
---- A child's state is asked of the node where it runs, or ran last.
-function actions.show(ask, word)
-  local target = find.maybe(word, ask.options.node)
-  if target and target.pid and show_live(ask, target.pid) then return end
-  local path = target and target.path or word
-  local node = not ask.options.node and target and target.child and target.child.node
-  local answer = node and nodes.ask("saved", path, node)[1]
-  local found = answer and answer.value or M.saved(path)
-  if #found == 0 and node and not answer and not records.shared() then
-    error(("the state of %s is not known: %s does not answer"):format(path, text.short(node)), 0)
-  end
-  if #found == 0 and not target and not path:find "/" then
-    serve.refuse("%s does not run, so give its whole path: dozor state ls", path)
-  end
-  if #found == 0 then serve.refuse("%s has saved nothing: dozor state ls", path) end
-  for _, one in ipairs(found) do
-    if ask.options.json then
-      ask.json { behavior = one.behavior, version = one.record[2], state = one.record[4] }
-    else
-      ask.out(("%s, version %s: %s\n"):format(one.behavior, one.record[2], show(one.record[4], "")))
-    end
+local function print_extras(ask, record)
+  if record.mark then ask.out(("  marked as %s\n"):format(MARKS[record.mark])) end
+  for _, alarm in ipairs(record.alarms or {}) do
+    ask.out(("  %s\n"):format(text.alarm(alarm)))
   end
 end
 
---- Deletes a record. A child of ensure_child is gone then; a child of its supervisor's spec begins with init.
-function actions.forget(ask, path)
-  must_not_run(path)
-  local ok, target = pcall(find.one, path)
-  if ok and target.sup and target.child and records.ask("get", "child/" .. path) then
-    supervisor.forget_child(target.sup, target.child.id)
+--- Shows the live state of a running child, and otherwise what it has saved.
+function actions.show(ask, word)
+  local target = find.maybe(word, ask.options.node)
+  local path = target and target.path or word
+  if target and target.pid and show_live(ask, target.pid) then
+    local ok, record = pcall(record_of, ask, path, target)
+    if ok and record and not ask.options.json then print_extras(ask, record) end
+    return
+  end
+  local record = record_of(ask, path, target)
+  if not record and not target and not path:find "/" then
+    serve.refuse("%s does not run, so give its whole path: dozor state ls", path)
+  end
+  must_exist(record, path)
+  if ask.options.json then return ask.json(record) end
+  if record.behavior then
+    ask.out(("%s, version %s: %s\n"):format(record.behavior, record.version, show(record.state, "")))
   else
-    local above, id = path:match "^(.+)/([^/]+)$"
-    if not above or #of(path) == 0 then serve.refuse("%s has saved nothing: dozor state ls", path) end
-    kept.forget(core.node(), above, kept.id_in(id))
+    ask.out(record.is_damaged and "its saved state is damaged\n" or "no saved state\n")
+  end
+  print_extras(ask, record)
+end
+
+-- ----------------------------------------------------------------------------------------------- changing --
+
+--- The child at exactly this path, if there is one. Refuses a child that runs.
+local function resting_child(path)
+  local target = find.maybe(path)
+  if not target or target.path ~= path then return end
+  if target.pid then
+    serve.refuse("%s runs, and would save again what it knows: dozor stop %s", path, text.quoted(path))
+  end
+  return target
+end
+
+local function must_be_child_path(path)
+  if not path:find "^[^/].*/[^/]+$" or path:find "//" then
+    serve.refuse("%s is not the path of a child, such as meters/c-17", path)
+  end
+end
+
+local REFUSALS = { not_saved = true, in_use = true, owned_elsewhere = true }
+
+--- Runs an operation in the keeper of the node whose store has the record.
+local function change(record, operation, job)
+  local ok, result = pcall(process.call, keeper.pid(record.node), { operation, job }, "infinity")
+  if ok then return result end
+  if REFUSALS[result.code] then serve.refuse("%s", result.message) end
+  error(result, 0)
+end
+
+--- For `restart --fresh`: returns a function that moves the child's state to a free path, such as
+--- "meters~1/c-17", and returns that path. The root is renamed, because clients may choose the ids.
+---@param ask dozor.operate.Ask
+---@param target dozor.operate.Target
+---@return fun(): string
+function M.prepare_set_aside(ask, target)
+  local path = target.path
+  local record = path:find "/" and record_of(ask, path, target)
+  if not record or record.bytes == 0 then serve.refuse("--fresh: %s has saved nothing", path) end
+  return function()
+    local n = 0
+    local aside
+    repeat
+      n = n + 1
+      aside = path:gsub("/", "~" .. n .. "/", 1)
+    until not nodes.ask_one("record", aside, record.node)
+    change(record, "move_record", { from = path, to = aside })
+    return aside
+  end
+end
+
+--- Deletes a record and those below it. A child that is in its supervisor's spec then begins with `init`.
+function actions.forget(ask, path)
+  must_be_child_path(path)
+  local target = resting_child(path)
+  local record = record_of(ask, path, target)
+  for _, answer in ipairs(not record and ask_stores("records", { path = path }, ask.options.node) or {}) do
+    record = record or answer.value.list[1] and { node = answer.node } -- a supervisor has none of its own
+  end
+  must_exist(record, path)
+  if target and target.unit then
+    supervisor.forget_child(target.unit.name, target.unit.id)
+  else
+    change(record, "erase", { path = path })
   end
   ask.note("state forget", path)
   ask.out(path .. " is forgotten\n")
 end
 
---- Moves a record: a child at `to` begins with the state saved at `from`.
+--- Moves a record's state and alarms: a child at `to` begins with what was saved at `from`.
 function actions.mv(ask, from, to)
   if not to then serve.refuse "where to? dozor state mv PATH PATH" end
-  if not to:find "^[^/].*/[^/]+$" or to:find "//" then
-    serve.refuse("%s is no path of a child, such as meters/c-17", to)
-  end
-  must_not_run(from)
-  must_not_run(to)
-  local found = of(from)
-  if #found == 0 then serve.refuse("%s has saved nothing: dozor state ls", from) end
-  if #of(to) > 0 then
-    serve.refuse("%s has saved something, too: dozor state forget %s", to, text.quoted(to))
-  end
-  for _, one in ipairs(found) do
-    local key = "//" .. one.behavior
-    records.ask("put", "state/" .. to .. key, nil, core.pack(one.record))
-    records.ask("drop", "state/" .. from .. key)
-  end
+  must_be_child_path(to)
+  if from == to then serve.refuse "the two paths are the same" end
+  local target = resting_child(from)
+  resting_child(to)
+  change(must_exist(record_of(ask, from, target), from), "move_record", { from = from, to = to })
   ask.note("state mv", from .. " " .. to)
   ask.out(("%s begins with what %s has saved\n"):format(to, from))
+end
+
+--- Gives a record to a behaviour that was renamed.
+function actions.adopt(ask, path, behavior)
+  if not behavior then serve.refuse "by which behaviour? dozor state adopt PATH BEHAVIOR" end
+  local record = must_exist(record_of(ask, path, resting_child(path)), path)
+  local is_known = false
+  for _, answer in ipairs((nodes.ask("has_behavior", behavior))) do
+    is_known = is_known or answer.value
+  end
+  if not is_known then serve.refuse("no node has a behaviour '%s'", behavior) end
+  local former = change(record, "adopt", { key = path, behavior = behavior })
+  ask.note("state adopt", path .. " " .. behavior)
+  ask.out(("%s now belongs to the behaviour %s; it was saved by %s\n"):format(path, behavior, former))
 end
 
 local function must_share(folder, askers)
@@ -211,6 +269,9 @@ local function must_share(folder, askers)
 end
 
 function actions.backup(ask, file)
+  if not client.may_exist() then
+    serve.refuse("%s has no store: nothing here saves its state", core.node())
+  end
   if file:sub(1, 1) ~= "/" then
     serve.refuse("the node may run elsewhere: give the whole path of the file")
   end
@@ -227,23 +288,15 @@ end
 ---@param ask dozor.operate.Ask
 function M.state(ask)
   local action = actions[ask.words[1]]
-  if not action then serve.refuse "what? dozor state ls | show | mv | forget | backup" end
+  if not action then serve.refuse "what? dozor state ls | show | mv | forget | adopt | backup" end
   if ask.words[1] ~= "ls" and not ask.words[2] then
     serve.refuse("which? dozor state %s PATH", ask.words[1])
   end
-  if action == actions.show then return action(ask, ask.words[2]) end
-  if not records.may_exist() then
-    serve.refuse("%s has no store: nothing here saves its state", core.node())
-  end
-  local trouble = records.trouble()
+  local trouble = action ~= actions.show and client.trouble()
   if trouble then
-    ask.err(
-      ("dozor: the store of %s does not answer: %s\n"):format(text.short(core.node()), text.line(trouble))
-    )
-    return 1
+    error(("the store of %s does not answer: %s"):format(text.short(core.node()), text.line(trouble)), 0)
   end
-  action(ask, ask.words[2], ask.words[3])
-  return 0
+  return action(ask, ask.words[2], ask.words[3])
 end
 
 return M

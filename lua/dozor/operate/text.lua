@@ -44,6 +44,13 @@ function M.clock(ms)
   return os.date(same_day and "%H:%M:%S" or "%Y-%m-%d %H:%M:%S", at)
 end
 
+--- "alarm close at 12:00:00"
+---@param alarm dozor.operate.Alarm
+function M.alarm(alarm)
+  local tries = alarm.tries and (", put off after %s"):format(M.plural(alarm.tries, "try", "tries")) or ""
+  return ("alarm %s at %s%s"):format(M.name(alarm.name), M.clock(alarm.at), tries)
+end
+
 --- "box-1@10.0.0.1:4369" -> "box-1"
 ---@param node string
 function M.short(node) return (node:gsub("@.*", "")) end

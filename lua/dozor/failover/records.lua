@@ -1,0 +1,72 @@
+--- records.lua - the keeper's operations behind `dozor state mv` and `adopt`. A record is claimed before it
+--- is changed, so each of them raises `owned_elsewhere` while a process holds it.
+
+local claims = require "dozor.failover.claims"
+local client = require "dozor.store.client"
+local durable = require "dozor.store.durable"
+local peers = require "dozor.failover.peers"
+local scan = require "dozor.failover.scan"
+local tasks = require "dozor.failover.tasks"
+
+local M = {}
+
+local function fail(code, text, ...) error({ code = code, message = text:format(...) }, 0) end
+
+--- Runs `fn(record, save)` on a claimed record. `save(contents)` replaces its value and its alarms.
+local function edit(key, fn)
+  return claims.edit(key, function(lease, token, record)
+    local function fail_fenced() fail("fenced", "this node has lost its lease; %s is unchanged", key) end
+    if not record then fail_fenced() end
+    return fn(record, function(new)
+      local value, alarms, alarm_at = new.value or false, new.alarms or false, new.alarm_at or false
+      if not client.ask("save", key, lease, token, record.version + 1, value, alarms, alarm_at) then
+        fail_fenced()
+      end
+    end)
+  end)
+end
+
+--- Tries at once to start this node's children that have failed on their records.
+function M.retry_starts()
+  scan.wake()
+  tasks.start(claims.retry_pending)
+end
+
+local function retry_everywhere()
+  M.retry_starts()
+  peers.broadcast "retry_starts"
+end
+
+--- Moves a record's state and alarms to a key that has neither. Marks and request ids stay where they are.
+--- The copy is committed first, so a failure in between loses nothing. Raises `not_saved` and `in_use`.
+---@param job { from: string, to: string }
+function M.move(job)
+  edit(job.from, function(source, save_source)
+    if not source.value and not source.alarms then fail("not_saved", "%s has saved nothing", job.from) end
+    edit(job.to, function(target, save_target)
+      if target.value or target.alarms then fail("in_use", "%s has saved something, too", job.to) end
+      save_target(source)
+    end)
+    save_source {}
+  end)
+  retry_everywhere()
+end
+
+--- Gives a record to another behaviour, and returns the name of the former one. Raises `not_saved`.
+---@param job { key: string, behavior: string }
+---@return string
+function M.adopt(job)
+  local former = edit(job.key, function(record, save)
+    if not record.value then fail("not_saved", "%s has saved nothing", job.key) end
+    local saved = durable.decode(record.value)
+    local name = saved.behavior
+    saved.behavior = job.behavior
+    record.value = durable.encode(saved)
+    save(record)
+    return name
+  end)
+  retry_everywhere()
+  return former
+end
+
+return M

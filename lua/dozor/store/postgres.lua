@@ -15,6 +15,7 @@ local CONFLICTS = { ["55P03"] = true, ["40P01"] = true, ["40001"] = true } -- lo
 local CONFLICTS_MS = 2000 -- conflicts that last longer are reported as a failure
 
 local ORDER = { "look_up", "read", "find_request", "save", "mark", "release", "erase", "claim", "insert" }
+local NO_RECORD = { token = 0, lease = false, mark = false }
 local TYPES = { bytes = "bytea", integer = "bigint", text = "text", boolean = "boolean" }
 
 -- --------------------------------------------------------------------------------------------- statements --
@@ -104,8 +105,7 @@ end
 local function take_keyed(page, rows, results)
   local name = page.name
   for _, operation in ipairs(page) do
-    results[operation.place] = name == "release"
-      or name == "look_up" and { token = 0, lease = false, mark = false }
+    results[operation.place] = name == "release" or name == "look_up" and NO_RECORD
   end
   if common.READS[name] then
     for _, row in ipairs(rows) do

@@ -6,6 +6,7 @@
 local ffi = require "ffi"
 local buffer = require "string.buffer"
 local libpq = require "dozor.runtime.libpq"
+local new_table = require "table.new"
 
 local M = {}
 M.__index = M
@@ -91,13 +92,14 @@ local function value_at(result, row, column, kind)
 end
 
 local function rows_of(result)
-  local rows = {}
-  for row = 1, lib.PQntuples(result) do
-    rows[row] = {}
+  local count, columns = lib.PQntuples(result), lib.PQnfields(result)
+  local rows = new_table(count, 0)
+  for row = 1, count do
+    rows[row] = new_table(0, columns)
   end
-  for column = 0, lib.PQnfields(result) - 1 do
+  for column = 0, columns - 1 do
     local name, kind = ffi.string(lib.PQfname(result, column)), lib.PQftype(result, column)
-    for row = 1, #rows do
+    for row = 1, count do
       rows[row][name] = value_at(result, row - 1, column, kind)
     end
   end

@@ -5,6 +5,7 @@
 --- Every function raises { message =, fatal = }.
 
 local ffi = require "ffi"
+local new_table = require "table.new"
 local common = require "dozor.store.operations"
 local posix = require "dozor.store.posix"
 
@@ -207,7 +208,7 @@ local function query(self, name, a, b)
   bind(statement, 2, b)
   local code = lib.sqlite3_step(statement)
   while code == ROW do
-    local row = {}
+    local row = new_table(0, #fields)
     for i = 1, #fields do
       row[fields[i]] = column(statement, i - 1)
     end

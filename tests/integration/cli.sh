@@ -60,6 +60,19 @@ require("dozor").sleep(5)
 collectgarbage()
 LUA
   run 0 "$dozor" run "$work/collected.lua"
+  write finalised.lua <<'LUA'
+local uv, weak = require "luv", setmetatable({}, { __mode = "k" })
+do
+  local timer = uv.new_timer()
+  weak[timer] = true
+  timer:close()
+end
+require("dozor").sleep(5)
+collectgarbage()
+print(pcall(uv.is_closing, (next(weak))))
+LUA
+  run 0 "$dozor" run "$work/finalised.lua"
+  expect out "Expected uv_handle userdata"
   write uv_run.lua <<<'require("luv").run()'
   run 1 "$dozor" run "$work/uv_run.lua"
   expect err "uv_run.lua:1: bad_argument: uv.run: dozor runs the loop"

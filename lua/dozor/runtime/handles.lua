@@ -212,6 +212,15 @@ M.uv.kill_at_end = kill_at_end
 for _, name in ipairs { "run", "stop", "walk", "loop_close", "loop_configure" } do
   M.uv[name] = refuse(name)
 end
+-- A finalised handle can still be reached, as a weak key or from another finaliser. luv 1.48 would follow its
+-- null pointer. Without its metatable, luv refuses it like any other userdata.
+for metatable in pairs(debug.getregistry().uv_handle) do
+  local finalise = metatable.__gc
+  function metatable.__gc(handle)
+    finalise(handle)
+    debug.setmetatable(handle, nil)
+  end
+end
 local methods = {} -- several kinds of handles may share them
 for name, metatable in pairs(debug.getregistry()) do
   local is_luvs = type(name) == "string"

@@ -20,6 +20,7 @@
 #include "base/list.h"
 
 #define LIBRARY        "libcurl.so.4"
+#define TOO_LARGE      100          /* the error of libcurl 8.6 and later for too many or too long headers */
 #define MAX_HEAD_BYTES (256u << 10) /* of all header lines of a response, interim responses included */
 #define IDLE_MS        30000        /* without any request for this long, all connections are closed */
 #define BATCH          64 /* socket events, or entries of the queue, before the other gets its turn */
@@ -276,7 +277,7 @@ static CURLcode set_options(const struct libcurl *curl, struct http_transfer *t)
 
 static const char *error_code(CURLcode err)
 {
-    switch (err) {
+    switch ((int)err) {
     case CURLE_OPERATION_TIMEDOUT:
         return "timeout";
     case CURLE_URL_MALFORMAT:
@@ -290,8 +291,9 @@ static const char *error_code(CURLcode err)
     case CURLE_SSL_CLIENTCERT:
     case CURLE_BAD_FUNCTION_ARGUMENT: /* a key that cannot be loaded */
         return "tls_failed";
-    case CURLE_OUT_OF_MEMORY: /* also a header line of more than 100 KB */
+    case CURLE_OUT_OF_MEMORY: /* before libcurl 8.6, also a header line of more than 100 KB */
     case CURLE_FILESIZE_EXCEEDED:
+    case TOO_LARGE:
         return "too_large";
     default:
         return "connect_failed";

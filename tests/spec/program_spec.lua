@@ -6,7 +6,7 @@ local program = dozor.behaviors.get "program"
 
 local function is_running(pid)
   local file = io.open("/proc/" .. pid .. "/stat")
-  local state = file and file:read "*a":match "%) (%a)"
+  local state = file and (file:read "*a" or ""):match "%) (%a)"
   if file then file:close() end
   return state ~= nil and state ~= "Z"
 end

@@ -17,7 +17,7 @@
 
 #define PATH_BYTES 4096
 
-/* With which the host ends when all tests have run, as testing.lua has them. */
+/* With which the host ends when all tests have run, as test_runner.lua has them. */
 enum { TESTS_PASSED = 100, TESTS_FAILED = 101 };
 
 /* The tests run on the first; the others are there for dozor.test to start and crash. */

@@ -198,21 +198,12 @@ local function check_heads(comments)
   end
 end
 
---- Files that are being rewritten.
-local function is_exempt(path)
-  if not io.open(root .. "/CMakeLists.txt") then return false end
-  local name = path:match("^lua/dozor/([%w_/]+)") or ""
-  return name:find("^store/") or name == "supervisor" or name == "operate/change" or name == "operate/reload" or name == "operate/state"
-end
-
 local function run_luacheck()
   local command = "cd '%s' && luacheck --formatter plain --codes lua behaviors examples tests 2>&1; echo $?"
   local pipe = assert(io.popen(command:format(root)))
   local output, code = pipe:read("*a"):match("^(.-)(%d+)\n$")
   pipe:close()
-  for line in output:gmatch("[^\n]+") do
-    if not is_exempt(line) then problem("%s", line) end
-  end
+  for line in output:gmatch("[^\n]+") do problem("%s", line) end
   if code ~= "0" and output == "" then problem("luacheck failed with exit code %s", code) end
 end
 
@@ -222,7 +213,7 @@ for _, path in ipairs(list_files()) do
   local code, list = text, nil
   if path:find("%.[ch]$") then code, list = split_comments(text) end
   if path:find("^core/") and list then files[path], comments[path] = code, list end
-  if path:find("%.lua$") and not is_exempt(path) then sources[path] = text end
+  if path:find("%.lua$") then sources[path] = text end
   for name in code:gmatch("[%a_][%w_]*") do known[name] = true end
   known[path:match("([^/]+)%.%w+$") or path] = true
   exists[path] = true

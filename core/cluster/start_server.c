@@ -58,7 +58,7 @@ static uint64_t now_ms(const struct start_server *s)
 }
 
 /* The deadline of an answered record is a whole second: each deadline costs a walk over all records. */
-static uint64_t kept_until(const struct start_server *s)
+static uint64_t remembered_until(const struct start_server *s)
 {
     return (now_ms(s) + START_KEEP_MS + 999) / 1000 * 1000;
 }
@@ -426,7 +426,7 @@ void start_note_reply(struct start_server *s, const struct msg *msg)
         r->answered = true;
         r->pid = pid_in(s, msg);
         r->confirmed = r->confirmed || pid_is_none(r->pid);
-        set_deadline(s, r, r->confirmed ? kept_until(s) : TIME_FOREVER);
+        set_deadline(s, r, r->confirmed ? remembered_until(s) : TIME_FOREVER);
     }
     pthread_mutex_unlock(&s->lock);
 }
@@ -446,7 +446,7 @@ int start_receive_cancel(struct start_server *s, uint32_t node, const uint8_t *d
     struct served was = r ? *r : (struct served){.answered = true, .confirmed = true};
     if (kind == START_CONFIRMED && was.answered && !was.confirmed) {
         r->confirmed = true;
-        set_deadline(s, r, kept_until(s));
+        set_deadline(s, r, remembered_until(s));
     }
     pthread_mutex_unlock(&s->lock);
     if (kind == START_CONFIRMED)

@@ -23,8 +23,8 @@
 #define LINGER_MS    2000u /* for the client to take the last answer and close */
 #define GRACE_MS                                                                                             \
     1000u /* while draining: how long after its last activity a client may still send a request */
-#define KEEPALIVE_S 60u
-#define LOG_EVERY_S 10u /* a limit is logged at most this often for a server */
+#define KEEPALIVE_S  60u
+#define LOG_EVERY_S  10u  /* a limit is logged at most this often for a server */
 #define ANSWER_BYTES 512u /* room for a usual one */
 
 /* A connection's phase only moves forward. */
@@ -134,7 +134,8 @@ static bool may_log(const struct connection *c, enum serve_topic topic)
     uint32_t last = atomic_load_explicit(logged, memory_order_relaxed);
     uint32_t now = (uint32_t)(thread_of(c)->now_ns / 1000000000u) + 1;
     return (last == 0 || (topic < TOPIC_RESPONSE && now >= last + LOG_EVERY_S)) &&
-           atomic_compare_exchange_strong_explicit(logged, &last, now, memory_order_relaxed, memory_order_relaxed);
+           atomic_compare_exchange_strong_explicit(logged, &last, now, memory_order_relaxed,
+                                                   memory_order_relaxed);
 }
 
 static void log_limit(const struct connection *c, enum serve_topic topic, const char *why)
@@ -364,7 +365,7 @@ static size_t parse_messages(struct connection *c, const uint8_t *data, size_t l
 }
 
 /* Reads on in the kept input, once there is room for questions or more bytes have come. */
-static void parse_kept(struct connection *c)
+static void parse_buffered(struct connection *c)
 {
     if (c->in.len == 0)
         return;
@@ -383,7 +384,7 @@ static void on_input(struct connection *c, const uint8_t *data, size_t len)
     if (used < len && buf_append(&c->in, data + used, len - used))
         enter(c, PHASE_CUT);
     if (had_some) {
-        parse_kept(c);
+        parse_buffered(c);
     } else if (c->in.len > 0) {
         c->active_ns = thread_of(c)->now_ns; /* the first byte of a message */
         watch(c);
@@ -523,7 +524,8 @@ static void wrote(struct connection *c, int err)
     if (!err)
         return;
     enter(c, PHASE_CUT);
-    log_error(thread_of(c)->rt->log, "a connection ends: its answer cannot be written", "server", c->options->address, "why",
+    log_error(thread_of(c)->rt->log, "a connection ends: its answer cannot be written", "server",
+              c->options->address, "why",
               err == ERR_ARGUMENT ? "its status, a header or a close code is invalid" : err_text(err), NULL);
 }
 
@@ -559,7 +561,8 @@ static struct pushes *pushes_of(struct connection *c)
 static void refuse_push(struct connection *c, struct msg *m)
 {
     if (m->kind == MSG_CALL)
-        proc_send_error(thread_of(c), c->proc.pid, m->from, m->ref, ERR_CLOSED, "the connection takes no more output");
+        proc_send_error(thread_of(c), c->proc.pid, m->from, m->ref, ERR_CLOSED,
+                        "the connection takes no more output");
     msg_free(m);
 }
 
@@ -589,7 +592,8 @@ static void push(struct connection *c, struct msg *m)
     } else if (has_pending_calls(c)) {
         hold_push(c, m);
     } else {
-        log_mistake(c, TOPIC_STRAY_CAST, "a cast to an HTTP connection is dropped: no stream or WebSocket is open");
+        log_mistake(c, TOPIC_STRAY_CAST,
+                    "a cast to an HTTP connection is dropped: no stream or WebSocket is open");
         refuse_push(c, m);
     }
 }
@@ -838,12 +842,13 @@ static bool has_more_output(const struct connection *c)
 {
     if (!is_streaming(c))
         return has_pending_calls(c);
-    return !pid_is_none(c->handler) && (c->stream.body.framing == BODY_SIZED || !(c->draining || c->heard_all));
+    return !pid_is_none(c->handler) &&
+           (c->stream.body.framing == BODY_SIZED || !(c->draining || c->heard_all));
 }
 
 static void go_on(struct connection *c)
 {
-    parse_kept(c);
+    parse_buffered(c);
     if (c->phase == PHASE_ANSWERING && !has_more_output(c))
         close_output(c);
     send_out(c);
@@ -1010,7 +1015,8 @@ void connection_name_route(struct thread *t, struct pid pid, uint64_t ref, const
         return;
     const struct connection *c = connection_of(slot->proc);
     if (c->timings)
-        timing_move(c->timings, ref >> NUMBER_SHIFT, timing_series(c->options->requests, c->options->address, route, len));
+        timing_move(c->timings, ref >> NUMBER_SHIFT,
+                    timing_series(c->options->requests, c->options->address, route, len));
 }
 
 bool connection_is(const struct proc *p)

@@ -230,10 +230,10 @@ const struct sup_failure *place_no_node(struct sup *s, const struct sup_child *c
         build_kraw(&b, "cause", term, len);
     else
         build_kstring(&b, "cause", text);
-    struct sup_failure *failure = report_keep(s, zalloc_must(1, sizeof *failure));
+    struct sup_failure *failure = report_own(s, zalloc_must(1, sizeof *failure));
     *failure = (struct sup_failure){.code = code, .own = true};
     if (build_done(&b) == OK)
-        failure->detail = report_keep(s, buf_detach(&buf, &failure->detail_len));
+        failure->detail = report_own(s, buf_detach(&buf, &failure->detail_len));
     buf_fini(&buf);
     return failure;
 }
@@ -252,7 +252,7 @@ static struct start_result no_node(struct sup *s, struct sup_child *c, const str
     give_up_start(s, c);
     if (d->set == NULL)
         return (struct start_result){c, OUTCOME_NO_NODE, place_no_node(s, c, q, code, text, term, len)};
-    struct sup_failure *failure = report_keep(s, zalloc_must(1, sizeof *failure));
+    struct sup_failure *failure = report_own(s, zalloc_must(1, sizeof *failure));
     *failure = (struct sup_failure){.code = d->code,
                                     .detail = report_keep_copy(s, &d->detail),
                                     .detail_len = d->detail.len,

@@ -12,8 +12,8 @@
 #define TEXT_MAX   1024
 #define DETAIL_MAX 640 /* leaves room for the ids behind it */
 
-struct sup_kept {
-    struct sup_kept *next;
+struct sup_scratch {
+    struct sup_scratch *next;
     void *memory;
 };
 
@@ -63,38 +63,38 @@ const struct sup_action *report_next_action(struct sup *s)
     return &s->current;
 }
 
-void *report_keep(struct sup *s, void *memory)
+void *report_own(struct sup *s, void *memory)
 {
-    struct sup_kept *k = alloc_must(sizeof *k);
-    k->next = s->kept;
+    struct sup_scratch *k = alloc_must(sizeof *k);
+    k->next = s->scratch;
     k->memory = memory;
-    s->kept = k;
+    s->scratch = k;
     return memory;
 }
 
-const char *report_keep_text(struct sup *s, const char *text)
+const char *report_copy_text(struct sup *s, const char *text)
 {
-    return report_keep(s, strndup_must(text, strlen(text)));
+    return report_own(s, strndup_must(text, strlen(text)));
 }
 
 const uint8_t *report_keep_copy(struct sup *s, const struct sup_blob *b)
 {
-    return report_keep(s, memcpy(alloc_must(b->len), b->data, b->len));
+    return report_own(s, memcpy(alloc_must(b->len), b->data, b->len));
 }
 
 /* More room than that is freed: stopping 100,000 children needs much, and once. */
-#define ACTIONS_KEPT 1024u
+#define ACTIONS_RETAINED 1024u
 
 void report_free_actions(struct sup *s)
 {
-    while (s->kept != NULL) {
-        struct sup_kept *k = s->kept;
-        s->kept = k->next;
+    while (s->scratch != NULL) {
+        struct sup_scratch *k = s->scratch;
+        s->scratch = k->next;
         mem_free(k->memory);
         mem_free(k);
     }
     s->action_first = s->action_count = 0;
-    if (s->action_cap > ACTIONS_KEPT) {
+    if (s->action_cap > ACTIONS_RETAINED) {
         mem_free(s->actions);
         s->actions = NULL;
         s->action_cap = 0;
@@ -109,7 +109,7 @@ static const char *reason_text(struct sup *s, const struct sup_blob *b)
     if (b->data == NULL)
         return "normal";
     term_reason_text(b->data, b->len, text, sizeof text);
-    return report_keep_text(s, text);
+    return report_copy_text(s, text);
 }
 
 static struct sup_event *event(struct sup *s, enum sup_event_type type, struct sup_child *c)
@@ -141,8 +141,8 @@ static void describe_unit(struct sup *s, struct child_unit *unit, struct sup_eve
     e->root_epoch = unit->root_epoch;
     if (unit->from_node == NULL)
         return;
-    e->from_id = report_keep(s, unit->from_node);
-    e->reason = report_keep(s, unit->cause);
+    e->from_id = report_own(s, unit->from_node);
+    e->reason = report_own(s, unit->cause);
     unit->from_node = unit->cause = NULL;
 }
 
@@ -192,16 +192,16 @@ void report_pending(struct sup *s, struct sup_child *c, const struct sup_failure
     const char *reason = err_name(failure->code);
     if (failure->detail != NULL && read_find(failure->detail, failure->detail_len, "cause", &cause)) {
         term_reason_text(cause.at, (size_t)(cause.end - cause.at), text, sizeof text);
-        reason = report_keep_text(s, text);
+        reason = report_copy_text(s, text);
     } else if ((failure->code == ERR_SUPERSEDED || failure->declined) && failure->detail != NULL) {
         term_reason_text(failure->detail, failure->detail_len, text, sizeof text);
-        reason = report_keep_text(s, text);
+        reason = report_copy_text(s, text);
     }
     const char *nodes = NULL;
     size_t len;
     if (failure->detail != NULL &&
         read_find_string(failure->detail, failure->detail_len, "nodes", &nodes, &len))
-        nodes = report_keep(s, strndup_must(nodes, len));
+        nodes = report_own(s, strndup_must(nodes, len));
     struct sup_event *e = event(s, EVENT_CHILD_PENDING, c);
     e->reason = reason;
     e->nodes = nodes;
@@ -214,7 +214,7 @@ struct sup_trouble *report_trouble(struct sup *s, enum sup_trouble_type type, co
     sup_reason_set(&copy, reason->data, reason->len);
     uint32_t left = sup_counts_alone(s, c) ? INTENSITY_UNLIMITED : intensity_left(&s->intensity, s->now_ms);
     struct sup_trouble *trouble = &report_action(s, SUP_TROUBLE)->as.trouble;
-    *trouble = (struct sup_trouble){type, c->id, report_keep(s, copy.data), copy.len, left, 0};
+    *trouble = (struct sup_trouble){type, c->id, report_own(s, copy.data), copy.len, left, 0};
     return trouble;
 }
 
@@ -224,7 +224,7 @@ struct sup_unit *report_unit(struct sup *s, const struct sup_child *c, enum sup_
     struct sup_blob copy = {NULL, 0};
     if (reason != NULL) {
         sup_reason_set(&copy, reason->data, reason->len);
-        report_keep(s, copy.data);
+        report_own(s, copy.data);
     }
     struct sup_unit *unit = &report_action(s, SUP_UNIT)->as.unit;
     *unit = (struct sup_unit){status, c->id, c->pid, c->at.worker, copy.data, copy.len, 0};
@@ -233,7 +233,7 @@ struct sup_unit *report_unit(struct sup *s, const struct sup_child *c, enum sup_
 
 void report_node_failure(struct sup *s, uint32_t node, const struct list *children, uint32_t count)
 {
-    const char **ids = report_keep(s, zalloc_must(count, sizeof *ids));
+    const char **ids = report_own(s, zalloc_must(count, sizeof *ids));
     uint32_t n = 0;
     list_each(children, it) ids[n++] = list_entry(it, struct sup_child, group)->id;
     ASSERT(n == count);
@@ -275,7 +275,7 @@ void report_pid(struct sup *s, uint64_t requester, struct sup_child *c)
 static struct sup_reply *reply_error(struct sup *s, uint64_t requester, int code, struct sup_blob *error)
 {
     struct sup_reply *r = reply(s, requester, code);
-    r->error = report_keep(s, error->data);
+    r->error = report_own(s, error->data);
     r->error_len = error->len;
     return r;
 }

@@ -11,8 +11,8 @@ bool report_has_action(const struct sup *s);
 const struct sup_action *report_next_action(struct sup *s);
 void report_free_actions(struct sup *s);
 /* The memory is freed when every action has been taken. */
-void *report_keep(struct sup *s, void *memory);
-const char *report_keep_text(struct sup *s, const char *text); /* a copy */
+void *report_own(struct sup *s, void *memory);
+const char *report_copy_text(struct sup *s, const char *text); /* a copy */
 const uint8_t *report_keep_copy(struct sup *s, const struct sup_blob *b);
 void report_supervisor(struct sup *s, enum sup_event_type type);
 /* Tells of a started child. To be called before children_attach. */

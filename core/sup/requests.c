@@ -243,7 +243,7 @@ void requests_handle_start(struct sup *s, struct sup_entry *e)
     mem_free(wanted.id);
     if (c == NULL) {
         report_release(s, &functions);
-        report_keep(s, functions.data);
+        report_own(s, functions.data);
         return;
     }
     c->functions = functions;

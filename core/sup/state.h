@@ -233,7 +233,7 @@ struct sup_op {
 
 enum sup_phase { PHASE_NEW, PHASE_BOOTING, PHASE_READY, PHASE_STOPPING, PHASE_ENDED };
 
-struct sup_kept; /* memory that actions point to */
+struct sup_scratch; /* memory that actions point to */
 
 struct sup {
     struct sup_spec *spec;
@@ -289,7 +289,7 @@ struct sup {
     uint32_t action_cap;
     uint64_t announced_deadline;
     uint32_t check_credit; /* children that sup_check may visit */
-    struct sup_kept *kept;
+    struct sup_scratch *scratch;
 };
 
 static inline bool sup_is_part(const struct sup *s)

@@ -109,7 +109,7 @@ void units_handle_start(struct sup *s, const struct sup_entry *e)
     struct sup_child *c = add(s, e);
     if (c == NULL) {
         report_release(s, &functions);
-        report_keep(s, functions.data);
+        report_own(s, functions.data);
         return;
     }
     c->functions = functions;

@@ -47,9 +47,10 @@ local function named_spec(name, args)
     error(
       core.make_error(
         "invalid_spec",
-        ("'%s' is no supervisor spec: a spec is a table with children or child_template, or a function that returns one"):format(
-          name
-        ),
+        (
+          "'%s' is no supervisor spec: a spec is a table with children or child_template, "
+          .. "or a function that returns one"
+        ):format(name),
         { field = "", name = name }
       ),
       0
@@ -67,14 +68,17 @@ end
 local GONE = { noproc = true, unhandled_call = true }
 
 local function question(sup, code, value, functions)
-  core.request(sup, code, value, "infinity", functions)
-  return core.result()
+  return request.ask(sup, code, value, "infinity", functions)
 end
 
 local function not_found(sup)
   local shown = type(sup) == "table" and tostring(sup.name) or tostring(sup)
   error(
-    core.make_error("supervisor_not_found", ("there is no supervisor %s"):format(shown), { supervisor = sup }),
+    core.make_error(
+      "supervisor_not_found",
+      "there is no supervisor " .. tostring(shown),
+      { supervisor = sup }
+    ),
     0
   )
 end
@@ -168,7 +172,8 @@ function M.start(spec, args)
   core.spawn_supervisor(spec)
   local ok, answer = pcall(core.result)
   if ok then return answer end
-  if spec.name and type(answer) == "table" and answer.child_id and is_up_in_cluster() then -- a takeover runs in a pcall
+  -- A takeover runs in a pcall.
+  if spec.name and type(answer) == "table" and answer.child_id and is_up_in_cluster() then
     require("dozor.log").error(
       "a supervisor does not start",
       { supervisor = spec.name, child = answer.child_id, cause = tostring(answer) }
@@ -468,9 +473,6 @@ end
 
 --- The pids of this node's supervisors, in the order they were started.
 ---@return dozor.Pid[]
-function M.list()
-  core.request(core.system(), request.SUPERVISORS)
-  return core.result()
-end
+function M.list() return request.ask(core.system(), request.SUPERVISORS) end
 
 return M

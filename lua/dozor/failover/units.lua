@@ -165,7 +165,7 @@ function M.grant(key)
     error({ code = "superseded", message = ("this node no longer holds %s"):format(key) }, 0)
   end
   unit.record, unit.is_wrapped = nil, true
-  local sleeps = not is_static(unit) and unit.mark ~= "always" and not unit.args and not unit.is_kept_on
+  local sleeps = not is_static(unit) and unit.mark ~= "always" and not unit.args and not unit.is_always_on
   record.idle_ms = sleeps and unit.share.idle_timeout or nil
   return record
 end
@@ -349,7 +349,7 @@ local function claim_and_run(unit, want)
   else
     with = want.with or record.args and core.unpack(record.args) or unit.share.template and { unit.id }
     if not with then M.fail(want, "child_not_found", "is not a child of its supervisor") end
-    unit.is_kept_on, unit.with = want.always_on, not unit.share.template and with or nil
+    unit.is_always_on, unit.with = want.always_on, not unit.share.template and with or nil
   end
   unit.record = record
   local outcome = run_in_part(unit, want, with)
@@ -389,8 +389,8 @@ end
 local function await(unit, want)
   while true do
     local route = not unit.is_busy and route_to(unit)
-    if route and want.always_on and not unit.mark and not unit.is_kept_on and unit.share.template then
-      unit.is_kept_on = true
+    if route and want.always_on and not unit.mark and not unit.is_always_on and unit.share.template then
+      unit.is_always_on = true
       keep_on(unit, want)
     elseif route then
       return route
@@ -464,7 +464,7 @@ function M.restart(unit) return request.ask(unit.share.part, request.RESTART_CHI
 
 --- Whether the unit would be lost if it were stopped here: a temporary child is never started again.
 function M.is_temporary(unit)
-  return not unit.mark and (is_static(unit) and unit.token ~= nil or unit.is_kept_on)
+  return not unit.mark and (is_static(unit) and unit.token ~= nil or unit.is_always_on)
 end
 
 --- Raises if an invariant of the table of units does not hold.

@@ -8,6 +8,7 @@ local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local serve = require "dozor.operate.serve"
+local spawn = require "dozor.runtime.spawn"
 local state = require "dozor.operate.state"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
@@ -21,7 +22,7 @@ local POLL_MS = 5
 --- still runs.
 local function patiently(ask, path, work)
   local done = false
-  core.spawn_hidden(function()
+  spawn.hidden(function()
     process.sleep(PATIENCE_MS)
     if not done then
       ask.out(
@@ -29,7 +30,6 @@ local function patiently(ask, path, work)
       )
     end
   end)
-  core.result()
   local ok, result = pcall(work)
   done = true
   if not ok then error(result, 0) end
@@ -60,8 +60,7 @@ M.why_no_node = why_no_node
 ---@param id string
 ---@return string?
 function M.obstacle(sup, id)
-  core.request(sup, request.RESTART_CHILD, { id = id, dry_run = true })
-  local ok, err = pcall(core.result)
+  local ok, err = pcall(request.ask, sup, request.RESTART_CHILD, { id = id, dry_run = true })
   if not ok and err.code == "no_available_node" then return why_no_node(err) end
 end
 
@@ -192,7 +191,7 @@ function M.stop(ask)
   end
   local known, stats = pcall(supervisor.stats, target.sup)
   if known and target.child and not stats.part then
-    ask.out "  a child of the spec also runs again when its supervisor starts again, as after a restart of the host\n"
+    ask.out "  a child of the spec also runs again when its supervisor starts, as after a host restart\n"
   end
   return 0
 end
@@ -214,8 +213,7 @@ end
 --- restart_child asks the child to stop; then there is nothing left to count for the one who kills it.
 local function kill_child(ask, target)
   local sup, id, done = target.sup, target.child.id, false
-  core.spawn_hidden(function() done = restart_child(ask, target) and 0 or 1 end)
-  core.result()
+  spawn.hidden(function() done = restart_child(ask, target) and 0 or 1 end)
   while not done do
     local child = supervisor.child(sup, id)
     if child and child.status == "stopping" and child.pid == target.pid then process.kill(child.pid) end

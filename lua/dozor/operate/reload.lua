@@ -8,7 +8,7 @@ local find = require "dozor.operate.find"
 local paths = require "dozor.runtime.path"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
-local registry = require "dozor.runtime.behaviors"
+local behaviors = require "dozor.runtime.behaviors"
 local serve = require "dozor.operate.serve"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
@@ -97,21 +97,15 @@ local function restart_all(ask, name, children, before)
   local watched, count, told = {}, 0, core.now()
   local function stop_at(path, why, done)
     ask.err(("dozor: %s crashed: %s\n"):format(path, text.line(why)))
-    local version = registry.get(name).durable and registry.get(name).version
+    local version = behaviors.get(name).durable and behaviors.get(name).version
     restore(name, before)
-    if version and done > 0 and version > (registry.get(name).version or 1) then
-      ask.err(
-        ("  the old code cannot read what version %s saves: such a child is pending after its next end\n"):format(
-          version
-        )
-      )
+    if version and done > 0 and version > (behaviors.get(name).version or 1) then
+      local warning = "the old code cannot read what version %s saves: "
+        .. "such a child is pending after its next end"
+      ask.err("  " .. warning:format(version) .. "\n")
     end
-    ask.err(
-      ("  reload stopped: %d of %d have the new code, until they start again; all others have the old code\n"):format(
-        done,
-        #children
-      )
-    )
+    local outcome = "%d of %d have the new code, until they start again; all others have the old code"
+    ask.err("  reload stopped: " .. outcome:format(done, #children) .. "\n")
     ask.err(("  fix the file, then: dozor reload %s; dozor start %s\n"):format(name, text.quoted(path)))
     return 1
   end
@@ -168,8 +162,8 @@ function M.reload(ask)
     end
   end
   ask.note("reload", name)
-  local loaded = registry.get(name)
-  if type(loaded) == "function" or registry.is_spec(loaded) then
+  local loaded = behaviors.get(name)
+  if type(loaded) == "function" or behaviors.is_spec(loaded) then
     ask.out "it describes a supervisor, and those that run stay as they are\n"
     ask.out "  one below another takes it at: dozor restart SUPERVISOR; a root when its script runs again\n"
     nodes.ask("settle_behavior", name)

@@ -9,13 +9,13 @@ local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
 local show = require("dozor.operate.call").show
+local spawn = require "dozor.runtime.spawn"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 local uv = require "dozor.uv"
 
 local M = {}
 
-local HIDDEN = 4
 local LIVE_BYTES = 1024 * 1024 -- of a live state that are shown
 local LIVE_MS = 500
 
@@ -114,8 +114,7 @@ function M.live(pid)
   if not answer then error("its worker is busy", 0) end
   local info = answer.ok and answer.value
   if not info or not info.worker then return false end
-  local reader = core.spawn("@inspect", {}, nil, nil, HIDDEN, LIVE_MS, 0, 0, info.worker)
-    or core.spawn_result(HIDDEN)
+  local reader = spawn.hidden("@inspect", {}, { worker = info.worker, timeout_ms = LIVE_MS })
   if not reader then error("its worker is busy", 0) end
   local found = process.call(reader, { pid = pid, bytes = LIVE_BYTES }, LIVE_MS)
   return found and { behavior = info.behavior or "(table)", state = found.state, live = true } or false

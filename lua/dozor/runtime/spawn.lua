@@ -39,14 +39,13 @@ function M.visible(what, args, opts, timeout_ms) return start(what, args, opts, 
 --- Starts a process of dozor's own, which `dozor.processes` does not list and which does not keep the host
 --- running. Waits until its `init` has returned. Raises what `dozor.spawn` raises, except `timeout`.
 ---
---- A function or a behaviour table runs on this worker, and takes neither `args` nor `opts`.
+--- A function or a behaviour table runs on this worker; without `args` and `opts` its start has no timeout.
 ---@param what string|table|function a behaviour's name, "@name" for an entry point, a table or a function
 ---@param args? any[]
 ---@param opts? dozor.runtime.SpawnOptions `timeout_ms` is 5000 by default
 ---@return dozor.Pid? pid nil after the timeout
 function M.hidden(what, args, opts)
-  if type(what) ~= "string" then
-    assert(args == nil and opts == nil, "a hidden function or table takes no args and no options")
+  if type(what) ~= "string" and not args and not opts then
     core.spawn_hidden(what)
     return core.result()
   end

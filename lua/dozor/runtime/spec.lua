@@ -11,7 +11,7 @@ local getmetatable, pairs, type = getmetatable, pairs, type
 
 -- fields that may be one; others that are inherited are methods
 local FUNCTIONS = { start = true, node_selector = true }
-local PARTS = { "restart_intensity", "backoff", "mailbox_limit", "node_selector" }
+local NESTED = { "restart_intensity", "backoff", "mailbox_limit", "node_selector" }
 
 --- Copies fields inherited by `__index` into the table: messages carry no metatables.
 local function own(fields)
@@ -43,16 +43,16 @@ end
 ---@return table
 function M.whole(spec)
   local copy = own(spec)
-  for i = 1, #PARTS do
-    local part = copy[PARTS[i]]
-    if type(part) == "table" and getmetatable(part) then
+  for i = 1, #NESTED do
+    local nested = copy[NESTED[i]]
+    if type(nested) == "table" and getmetatable(nested) then
       if copy == spec then
         copy = {}
         for key, value in pairs(spec) do
           copy[key] = value
         end
       end
-      copy[PARTS[i]] = own(part)
+      copy[NESTED[i]] = own(nested)
     end
   end
   return copy

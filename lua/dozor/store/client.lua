@@ -7,10 +7,10 @@ local connection = require "dozor.store.connection"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
 local operations = require "dozor.store.operations"
+local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
-local HIDDEN, OWN_WORKER = 4, 16
 local GONE = { noproc = true, call_failed = true } -- the process that is asked: the agent was killed
 local PAUSE_MS = 20
 local PATIENCE_MS = 250 -- the period of watch_batches
@@ -46,10 +46,9 @@ local function ask(dest, message, timeout_ms)
 end
 
 --- Returns the process of this name, and starts it if need be.
-local function the_one(behavior, name, flags)
-  local ok, found = pcall(
-    function() return core.spawn(behavior, nil, name, nil, flags, "infinity") or core.spawn_result(flags) end
-  )
+local function the_one(behavior, name, own_worker)
+  local opts = { name = name, own_worker = own_worker, timeout_ms = "infinity" }
+  local ok, found = pcall(spawn.hidden, behavior, nil, opts)
   if ok then return found end
   if found.code == "name_taken" then return found.owner end
   error(found.reason or found, 0)
@@ -68,11 +67,11 @@ end
 --- that has been open, so it starts only when "$store" has answered: somebody else may have started that, and
 --- it may still be opening the file.
 local function start()
-  local found = the_one("dozor.store.service", "$store", core.simulated and HIDDEN or HIDDEN + OWN_WORKER)
+  local found = the_one("dozor.store.service", "$store", not core.simulated)
   if has_agent then ask(found, M.TROUBLE, "infinity") end
-  the_one(opened, "$store/opened", HIDDEN)
+  the_one(opened, "$store/opened")
   if not has_agent then return found end
-  return the_one(connection.behavior, "$store/" .. core.own_info().worker, HIDDEN)
+  return the_one(connection.behavior, "$store/" .. core.own_info().worker)
 end
 
 --- Opens the host's store, unless it is open; raises if it cannot. Tries again if the agent is killed
@@ -283,19 +282,14 @@ local function run_carrier(queue)
   end
 end
 
-local function spawn(fn)
-  core.spawn_hidden(fn)
-  result()
-end
-
 --- A process of its own starts them, because the caller may be killed halfway.
 local function start_carriers()
   has_carriers = true
-  local ok, err = pcall(spawn, function()
+  local ok, err = pcall(spawn.hidden, function()
     define_metrics()
-    spawn(watch_batches)
+    spawn.hidden(watch_batches)
     for _, queue in ipairs { asking, asking, trying, trying } do -- one sends while the other wakes
-      spawn(function() run_carrier(queue) end)
+      spawn.hidden(function() run_carrier(queue) end)
     end
   end)
   has_carriers = ok
@@ -384,11 +378,7 @@ local function run_lease_operation(operation)
     return ask(store, { encode(operation), 1, true }, LEASE_MS)
   end
   local name = "$store/leases"
-  return ask(
-    core.whereis_dest(name) and name or the_one("dozor.store.leases", name, HIDDEN),
-    operation,
-    2 * LEASE_MS
-  )
+  return ask(core.whereis_dest(name) and name or the_one("dozor.store.leases", name), operation, 2 * LEASE_MS)
 end
 
 --- Makes one attempt at a lease operation, and waits 2 s at most. It never raises. Only one process of a host

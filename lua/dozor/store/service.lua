@@ -10,7 +10,7 @@ local frame = require "dozor.store.frame"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
 local process = require "dozor.process"
-local records = require "dozor.store.client"
+local client = require "dozor.store.client"
 local request = require "dozor.runtime.request"
 local runtime_settings = require "dozor.runtime.settings"
 
@@ -43,10 +43,10 @@ end
 local function start_agent(s)
   local uv = require "dozor.uv"
   local settings = location.settings()
-  settings.again = records.are_used()
+  settings.again = client.are_used()
   s.pipe = location.start_agent(settings)
   local late = uv.new_timer()
-  late:start(connection.SILENT_MS, 0, function() failed(s, { message = records.OPENING, silent = true }) end)
+  late:start(connection.SILENT_MS, 0, function() failed(s, { message = client.OPENING, silent = true }) end)
   local input, refused = buffer.new(), false
   local opened = process.await(function(done)
     s.pipe:read_start(function(failure, part)
@@ -122,12 +122,11 @@ end
 function M.handle_cast(cause, s)
   if type(cause) == "table" and cause.probe then return probe(s) end
   if type(cause) == "table" then return on_silence(s, cause) end
-  core.request(
+  request.ask(
     core.events(),
     request.EVENT,
     { type = "store_unavailable", node_id = core.node(), cause = cause }
   )
-  core.result()
 end
 
 --- Gives the agent its end of a connection. Returns why the store does not work, or false.
@@ -144,7 +143,7 @@ end
 
 --- Takes records.TROUBLE; { connection = descriptor, pid = }; or operations, see connection.lua.
 function M.handle_call(message, s, from)
-  if message == records.TROUBLE then return s.cause or false end
+  if message == client.TROUBLE then return s.cause or false end
   if message.connection then return pass(s, message.connection, message.pid) end
   if message.piece then return connection.piece(message) end
   if not s.memory then return s.connection:ask(message, from) end
@@ -164,7 +163,7 @@ function M.backup(file)
   if settings.url then
     return ("PostgreSQL has a program for that: pg_dump --table '%s_*'"):format(settings.prefix or "dozor")
   end
-  records.open()
+  client.open()
   local pipe, input = location.start_agent { path = settings.path, backup = file }, buffer.new()
   process.await(function(done)
     pipe:read_start(function(_, part)

@@ -9,6 +9,7 @@ local location = require "dozor.store.location"
 local operations = require "dozor.store.operations"
 local process = require "dozor.process"
 local sim_file = require "dozor.store.sim_file"
+local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
@@ -109,8 +110,7 @@ end
 ---@param hear fun(value: any) gets what the agent writes
 ---@return { write: fun(self: table, bytes: string) } pipe
 function M.start(hear)
-  core.spawn_hidden(function() agent.serve(open(), host_of(hear), buffer.new()) end)
-  local pid = core.result()
+  local pid = spawn.hidden(function() agent.serve(open(), host_of(hear), buffer.new()) end)
   process.link(pid)
   return { write = function(_, bytes) process.send(pid, bytes) end }
 end

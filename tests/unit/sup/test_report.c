@@ -134,7 +134,7 @@ static void kept_memory_stays_until_every_action_is_taken(void **state)
 {
     (void)state;
     struct world *w = world_started("{}");
-    const char *text = report_keep_text(w->sup, "kept");
+    const char *text = report_copy_text(w->sup, "kept");
     assert_string_equal(text, "kept");
     assert_non_null(w->sup->kept);
     assert_null(sup_next_action(w->sup));

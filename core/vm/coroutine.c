@@ -62,9 +62,9 @@ void co_clear(struct co *co)
     }
     if (co->unsent)
         unsent_free(co);
-    if (co->kept)
-        kept_free(co);
-    co->keeps = co->must_let_go = false;
+    if (co->withheld)
+        withheld_free(co);
+    co->withholds = co->must_let_go = false;
     if (co->made) {
         mem_free(co->made);
         co->made = NULL;

@@ -20,7 +20,7 @@
 #include "vm/unsent.h"
 #include "vm/wait.h"
 
-#define CALL_TIMEOUT_NS 5000000000ull
+#define CALL_TIMEOUT_NS    5000000000ull
 #define ADDRESS_TIMEOUT_NS 15000000000ull
 
 /* --- what a durable process says in a turn --- */
@@ -29,8 +29,8 @@
 static int keep(lua_State *L)
 {
     struct co *co = vm_state(L)->running;
-    co->keeps = true;
-    co->must_let_go = lua_toboolean(L, 1) && (co->kept || !list_empty(&co->timers));
+    co->withholds = true;
+    co->must_let_go = lua_toboolean(L, 1) && (co->withheld || !list_empty(&co->timers));
     return 0;
 }
 
@@ -39,13 +39,13 @@ static int let_go(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct co *co = vm->running;
-    co->keeps = co->must_let_go = false;
-    if (kept_send(vm, co)) {
+    co->withholds = co->must_let_go = false;
+    if (withheld_send(vm, co)) {
         lua_pushboolean(L, true);
         return 1;
     }
-    co->unsent = co->kept;
-    co->kept = co->kept->next;
+    co->unsent = co->withheld;
+    co->withheld = co->withheld->next;
     unsent_wait(vm);
     return wait_park(L);
 }
@@ -110,7 +110,7 @@ static int one_way_local(lua_State *L, struct vm *vm, struct slot *slot, struct 
 static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
 {
     struct pid to;
-    bool holds = vm->running && vm->running->keeps;
+    bool holds = vm->running && vm->running->withholds;
     if (!holds && address_route(L, vm, 1, &to)) {
         struct msg *m = encode_message(L, vm->thread, 2, "message", 0, kind);
         int err = address_post(vm, to, &m);
@@ -120,7 +120,7 @@ static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
     }
     struct msg *m = address_forward(L, vm, 1, kind);
     if (holds)
-        return kept_add(L, vm->running, &m, NULL);
+        return withheld_add(L, vm->running, &m, NULL);
     (void)proc_send(vm->thread, &m);
     msg_free(m);
     return wait_after_send(L, vm, vm->router);
@@ -144,8 +144,8 @@ static int one_way(lua_State *L, enum msg_kind kind)
     }
     m->from = self->pid;
     m->to = to;
-    if (vm->running && vm->running->keeps)
-        return kept_add(L, vm->running, &m, remote ? &n : NULL);
+    if (vm->running && vm->running->withholds)
+        return withheld_add(L, vm->running, &m, remote ? &n : NULL);
     struct rt *rt = vm->shared->rt;
     struct slot *slot = !remote && nodes_is_self(&rt->nodes, to.node) ? table_find(&rt->table, to) : NULL;
     if (slot)
@@ -378,8 +378,8 @@ static int send_reply(lua_State *L, bool failed)
     m->ref = from.num;
     if (failed)
         m->flags |= MSG_FAILED;
-    if (vm->running && vm->running->keeps)
-        return kept_add(L, vm->running, &m, NULL);
+    if (vm->running && vm->running->withholds)
+        return withheld_add(L, vm->running, &m, NULL);
     msg_free(calls_remove(&self->calls, from.owner, from.num));
     bool can_wait = vm->running && lua_isyieldable(L);
     if (!can_wait) {

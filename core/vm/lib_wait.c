@@ -20,7 +20,7 @@
 void vm_check_wait(lua_State *L, const char *call)
 {
     struct vm *vm = vm_state(L);
-    kept_let_go(L, vm);
+    withheld_let_go(L, vm);
     if (wait_allowed(L, vm))
         return;
     vm_push_error(L, ERR_CANNOTWAIT, "%s waits, and one cannot wait here%s", call,

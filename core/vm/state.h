@@ -86,7 +86,7 @@ struct made {
 struct unsent {
     struct msg *msg;
     uint64_t until_ns;   /* of a CALL: its timeout */
-    struct unsent *next; /* in co.kept */
+    struct unsent *next; /* in co.withheld */
     bool of_another;     /* a REPLY to a question that another process was asked */
     struct named to;     /* node_len 0: msg->to says where */
     char text[];         /* of `to` */
@@ -104,8 +104,8 @@ struct co {
     bool given;          /* the answer is on top of the coroutine's stack */
     bool ended;          /* never resumed again: its process is ending */
     bool read_again;     /* PREPARE: the behaviour's file was checked for changes */
-    bool keeps;          /* messages of this turn wait in `kept` until its change is saved */
-    bool must_let_go;    /* `kept` must be sent before the code waits */
+    bool withholds;      /* messages of this turn wait in `withheld` until its change is saved */
+    bool must_let_go;    /* `withheld` must be sent before the code waits */
     bool known;          /* coroutine.running() has given it to the process's code, which may resume it */
     int asked;           /* stack index of a question that is not encoded yet; 0: none */
     uint32_t turns_left; /* in the process's time slice */
@@ -115,12 +115,12 @@ struct co {
     struct list all;
     struct pid from; /* asker of the CALL being handled, with `ref` */
     uint64_t ref;
-    struct msg *msg;       /* the CAST, SEND or notice being handled */
-    struct msg *held;      /* a message being decoded */
-    struct msg *seen;      /* selective receive: the last message compared */
-    struct unsent *unsent; /* or NULL */
-    struct unsent *kept;   /* messages of a turn that is not saved yet, oldest first */
-    struct unsent *kept_last;
+    struct msg *msg;         /* the CAST, SEND or notice being handled */
+    struct msg *held;        /* a message being decoded */
+    struct msg *seen;        /* selective receive: the last message compared */
+    struct unsent *unsent;   /* or NULL */
+    struct unsent *withheld; /* messages of a turn that is not saved yet, oldest first */
+    struct unsent *withheld_last;
     struct list timers; /* set by send_after in such a turn; they start when it is saved */
     struct made *made;  /* START: the processes it has spawned, or NULL */
     uint64_t token;     /* of WAIT_EVENT */

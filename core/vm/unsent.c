@@ -168,28 +168,28 @@ bool unsent_retry(struct vm *vm, struct co *co)
     return false;
 }
 
-void kept_free(struct co *co)
+void withheld_free(struct co *co)
 {
     struct unsent *u;
-    while ((u = co->kept) != NULL) {
-        co->kept = u->next;
+    while ((u = co->withheld) != NULL) {
+        co->withheld = u->next;
         msg_free(u->msg);
         mem_free(u);
     }
 }
 
 /* A question stays pending while its answer is kept: should the process end first, the caller hears of that. */
-int kept_add(lua_State *L, struct co *co, struct msg **take, const struct named *n)
+int withheld_add(lua_State *L, struct co *co, struct msg **take, const struct named *n)
 {
     const struct msg *m = *take;
     bool of_another = m->kind == MSG_REPLY && !calls_find(&co->proc->calls, m->to, m->ref);
     struct unsent *u = new_unsent(L, take, n);
     u->of_another = of_another;
-    if (co->kept)
-        co->kept_last->next = u;
+    if (co->withheld)
+        co->withheld_last->next = u;
     else
-        co->kept = u;
-    co->kept_last = u;
+        co->withheld = u;
+    co->withheld_last = u;
     co->must_let_go = true;
     return 0;
 }
@@ -201,14 +201,14 @@ static bool is_remote(const struct vm *vm, const struct unsent *u)
 
 /* In order. False: the first of those that are left finds no room on its link. A full mailbox drops a message, as
  * it does any other. */
-bool kept_send(struct vm *vm, struct co *co)
+bool withheld_send(struct vm *vm, struct co *co)
 {
     struct unsent *u;
-    while ((u = co->kept) != NULL) {
+    while ((u = co->withheld) != NULL) {
         bool remote = is_remote(vm, u);
         if (resend(vm, co, u) == ERR_OVERLOADED && remote)
             return false;
-        co->kept = u->next;
+        co->withheld = u->next;
         msg_free(u->msg);
         mem_free(u);
     }
@@ -216,15 +216,15 @@ bool kept_send(struct vm *vm, struct co *co)
     return true;
 }
 
-void kept_let_go(lua_State *L, struct vm *vm)
+void withheld_let_go(lua_State *L, struct vm *vm)
 {
     struct co *co = vm->running;
     if (!co || !co->must_let_go)
         return;
     co->must_let_go = false;
-    if (kept_send(vm, co))
+    if (withheld_send(vm, co))
         return;
-    kept_free(co);
+    withheld_free(co);
     unsent_push_refused(L);
     lua_error(L);
 }

@@ -30,12 +30,12 @@ void unsent_push_refused(lua_State *L);
 /* --- what a durable process says in a turn --- */
 
 /* Keeps the message, which it takes. Returns 0. */
-int kept_add(lua_State *L, struct co *co, struct msg **take, const struct named *to);
+int withheld_add(lua_State *L, struct co *co, struct msg **take, const struct named *to);
 /* Sends all in order; false: the first of those that are left finds no room on its link. */
-bool kept_send(struct vm *vm, struct co *co);
+bool withheld_send(struct vm *vm, struct co *co);
 /* The same for the running process, which is about to wait, or to touch others in another way. Raises `overloaded` when a link has
  * no room. */
-void kept_let_go(lua_State *L, struct vm *vm);
-void kept_free(struct co *co);
+void withheld_let_go(lua_State *L, struct vm *vm);
+void withheld_free(struct co *co);
 
 #endif

@@ -42,6 +42,7 @@ struct c_process {
 };
 
 struct dz_context {
+    bool by_message; /* an error of this callback is EXIT_BY_MESSAGE */
     struct thread *t;
     struct c_process *c;
     struct blob *exit;
@@ -457,6 +458,8 @@ static void exit_with_result(struct dz_context *context, int err)
 static void after_callback(struct dz_context *context, int err)
 {
     struct c_process *c = context->c;
+    if (err && context->by_message && !(c->proc.flags & PROC_EXITING))
+        c->proc.exit_how = EXIT_BY_MESSAGE;
     if (err)
         exit_with_result(context, err);
     if (context->exit) {
@@ -574,6 +577,7 @@ static void on_call(struct thread *t, struct c_process *c, struct msg *m)
     if (err == OK || err == DZ_UNHANDLED)
         answer(&context, from, err == OK ? &reply : NULL);
     builder_fini(&reply);
+    context.by_message = true;
     after_callback(&context, failure_of(err));
 }
 
@@ -581,13 +585,15 @@ static void on_cast(struct thread *t, struct c_process *c, const struct msg *m)
 {
     struct dz_context context = context_of(t, c);
     dz_reader reader = reader_of(c, m->data, m->len);
+    context.by_message = m->flags & MSG_ADDRESSED;
     if (c->behavior->callbacks.cast)
         after_callback(&context, failure_of(enter_with(&context, CALL_CAST, &reader)));
 }
 
-static void on_info(struct thread *t, struct c_process *c, const uint8_t *data, size_t len)
+static void on_info(struct thread *t, struct c_process *c, const uint8_t *data, size_t len, bool addressed)
 {
     struct dz_context context = context_of(t, c);
+    context.by_message = addressed;
     dz_reader reader = reader_of(c, data, len);
     if (c->behavior->callbacks.info)
         after_callback(&context, failure_of(enter_with(&context, CALL_INFO, &reader)));
@@ -613,7 +619,7 @@ static void on_signal(struct thread *t, struct c_process *c, const struct msg *m
     build_pid_of(&b, &t->rt->nodes, m->from);
     build_kraw(&b, "reason", m->data, m->len);
     if (build_done(&b) == OK)
-        on_info(t, c, buf.data, buf.len);
+        on_info(t, c, buf.data, buf.len, false);
     else
         process_begin_exit(t, &c->proc, t->rt->reasons[REASON_OUT_OF_MEMORY], 0);
     buf_fini(&buf);
@@ -636,7 +642,7 @@ static void on_message(struct thread *t, struct c_process *c, struct msg *m)
         break;
     case MSG_SEND:
     case MSG_INFO:
-        on_info(t, c, m->data, m->len);
+        on_info(t, c, m->data, m->len, m->flags & MSG_ADDRESSED);
         break;
     case MSG_DOWN:
     case MSG_EXIT:
@@ -682,7 +688,9 @@ static void log_crash(struct thread *t, struct c_process *c)
     struct proc *p = &c->proc;
     char pid[PID_TEXT_MAX], parent[PID_TEXT_MAX], attempt[12];
     char reason[512];
-    if (!(p->flags & PROC_STARTED) || (p->flags & PROC_NO_TERMINATE) ||
+    bool moves =
+        reason_is(p->exit->data, p->exit->len, "idle") || reason_is(p->exit->data, p->exit->len, "fenced");
+    if (!(p->flags & PROC_STARTED) || (p->flags & PROC_NO_TERMINATE) || moves ||
         strategy_reason_is_normal(p->exit->data, p->exit->len) || !admit_crash(t, c->behavior))
         return;
     pid_format(&t->rt->nodes, p->pid, pid);

@@ -392,6 +392,21 @@ static void a_question_left_open_at_the_end_is_answered_with_the_reason(void **s
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, hosted_teardown)
 
+static void a_failed_call_does_not_count_against_the_childs_own_limit(void **state)
+{
+    struct hosted *f = *state;
+    dz_process sup;
+    dz_reader value;
+    assert_int_equal(hosted_supervise(f,
+                                      "{ restart_intensity = { per_child = true, max_restarts = 0 }, "
+                                      "children = { { id = \"a\", behavior = \"all\", name = \"a\" } } }",
+                                      &sup),
+                     0);
+    assert_int_equal(hosted_call(f, dz_host_whereis(f->host, "a"), "\"fail\"", &value), ERR_CALLFAILED);
+    seen_await_text(&f->heard, 5, "init"); /* after init, call, terminate and free */
+    assert_null(strstr(hosted_log(f), "is paused"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -413,6 +428,7 @@ int main(void)
         TEST(callbacks_that_are_not_there_are_not_called),
         TEST(a_process_left_when_the_host_ends_is_freed_with_its_thread),
         TEST(a_question_left_open_at_the_end_is_answered_with_the_reason),
+        TEST(a_failed_call_does_not_count_against_the_childs_own_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
 #include "names.h"
+#include "cluster/state.h"
 
 static void a_name_is_local_without_a_cluster(void **state)
 {
@@ -545,6 +546,27 @@ static void answers_to_nothing_are_passed_over(void **state)
     world_fini(&w);
 }
 
+static void a_root_with_a_fencing_token_takes_the_name_from_an_older_root_only(void **state)
+{
+    static const char epochs[3][8] = {{0, 0, 0, 0, 0, 2}, {0, 0, 0, 0, 0, 3}, {0, 0, 0, 0, 0, 1}};
+    struct world w;
+    struct actor *roots[3];
+    (void)state;
+    world_init(&w, 3);
+    world_mesh(&w);
+    for (int i = 0; i < 3; i++) {
+        struct place_key key = {"r", 1, epochs[i], 8};
+        roots[i] = host_actor(&w, i, (char)('A' + i));
+        assert_int_equal(placement_add(&w.hosts[i].cluster->placement, &key, roots[i]->proc.pid, 0), 0);
+        take_name(&w, i, roots[i], "r");
+    }
+    host_expect(&w, 1, "B reply nil;");
+    host_expect(&w, 2, "C failed name_taken;");
+    for (int i = 0; i < 3; i++)
+        assert_true(has_name(&w, i, "r", 1, roots[1]));
+    world_fini(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -574,6 +596,7 @@ int main(void)
         cmocka_unit_test(an_asking_that_waits_is_due_in_a_second_and_forgotten_with_the_host),
         cmocka_unit_test(malformed_frames_are_refused_and_change_nothing),
         cmocka_unit_test(answers_to_nothing_are_passed_over),
+        cmocka_unit_test(a_root_with_a_fencing_token_takes_the_name_from_an_older_root_only),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -48,6 +48,7 @@ local function told_once(w)
   for _ = 1, 3 do w:equal(a:run(SPAWN, "odd", b.id), "theirs", "the node that runs it runs its own") end
   w:equal(b:run(SPAWN, "odd", a.id), "ours")
   w:wait_until(function() return count(b:log_text(), "differs") == 1 end, "b has logged it")
+  w:wait_until(function() return count(a:log_text(), "differs") == 1 end, "a has logged it")
   w:ok(b:log_text():find("behavior=odd", 1, true) and b:log_text():find(a.id, 1, true), "the log names behaviour and node")
   w:equal({ count(a:log_text(), "differs"), count(b:log_text(), "differs") }, { 1, 1 }, "once per name and node")
   w:equal(a:run(SPAWN, "rare", b.id), "same", "only the node that runs it needs it")

@@ -72,6 +72,11 @@ static int parse_time(void *ctx, const char *value, struct buf *why)
     return parse_number(&((struct sim *)ctx)->run.storm_ms, value, 1, 24u * 3600u * 1000u, why);
 }
 
+static int parse_calm(void *ctx, const char *value, struct buf *why)
+{
+    return parse_number(&((struct sim *)ctx)->run.calm_ms, value, 1, 24u * 3600u * 1000u, why);
+}
+
 static int parse_nodes(void *ctx, const char *value, struct buf *why)
 {
     return parse_number(&((struct sim *)ctx)->nodes, value, 1, SIM_HOSTS_MAX, why);
@@ -159,6 +164,7 @@ static const struct cli_option sim_options[] = {
     {"--trace", NULL, "tell what happens in it", parse_trace},
     {"--replay", NULL, "play it twice: is it the same run?", parse_replay},
     {"--time", "MS", "simulated time in which faults come (default 30000)", parse_time},
+    {"--calm", "MS", "simulated time for recovery, before the checks (default 60000)", parse_calm},
     {"--faults", "KIND,...",
      "cut, stall, partition, freeze, crash, slow, power, store, tangle, stop, drift or none (default: all)",
      parse_faults},
@@ -318,6 +324,7 @@ static int sim_main(int argc, char **argv)
     sim.first = 1;
     sim.jobs = cpus < 1 ? 1 : cpus > (long)JOBS_MAX ? JOBS_MAX : (uint64_t)cpus;
     sim.run.storm_ms = 30000;
+    sim.run.calm_ms = SIM_CALM_MS;
     sim.run.kinds = SIM_ALL_FAULTS;
     host_settings_init(&sim.host.settings);
     int code = cli_parse(&cli_sim, argc, argv, &sim, &sim.host, &first);

@@ -10,8 +10,6 @@
 #include "base/assert.h"
 #include "base/err.h"
 
-/* Time for failure detection, for redials up to 30 s apart, and for superseded copies to stop. */
-#define CALM_MS    60000u
 #define SETTLED_MS 20000u
 #define END_MS     60000u
 /* A node that ended by itself in the storm comes back, as under a service manager. */
@@ -569,7 +567,7 @@ static void play(struct sim_run *run)
     go_on(run, SIM_STORM, run->options.storm_ms);
     sim_trace_note(&run->trace, "calm");
     sim_faults_heal(&run->faults);
-    go_on(run, SIM_CALM, CALM_MS);
+    go_on(run, SIM_CALM, run->options.calm_ms);
     sim_trace_note(&run->trace, "settled");
     go_on(run, SIM_SETTLED, SETTLED_MS);
     if (!run->failed)
@@ -584,7 +582,7 @@ static void play(struct sim_run *run)
 
 uint64_t sim_run_ms(const struct sim_options *options)
 {
-    return options->storm_ms + CALM_MS + SETTLED_MS;
+    return options->storm_ms + options->calm_ms + SETTLED_MS;
 }
 
 static void begin(struct sim_run *run, const struct sim_options *options)

@@ -16,9 +16,13 @@
 #include "sim/sim_env.h"
 #include "sim/sim_faults.h"
 
+/* The default calm: time for failure detection, for redials up to 30 s apart, and for superseded copies to stop. */
+#define SIM_CALM_MS 60000u
+
 struct sim_options {
     uint64_t seed;
     uint64_t storm_ms;
+    uint64_t calm_ms;
     unsigned kinds; /* of faults */
     bool trace;
     const struct up_settings *up; /* the cluster; its paths are complete */

@@ -56,6 +56,7 @@ static void the_same_seed_is_the_same_run_and_another_seed_another(void **state)
 {
     struct simulated *s = *state;
     simulated_cluster(s, 2, NULL);
+    s->options.calm_ms = SIM_CALM_MS;
     s->options.kinds = SIM_ALL_FAULTS;
     uint64_t one = play(s).hash, again = play(s).hash;
     assert_true(one == again);

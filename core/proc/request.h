@@ -18,6 +18,7 @@ enum request {
     REQ_RETRY_PENDING,   /* nil -> nil: pending children are tried now */
     REQ_SELECT_NODE,     /* { id=, with=, nodes=, origin= } -> node id: see supervisor/choice.h */
     REQ_PIN_CHILD,       /* id -> nil: only the node that the child is on has its saved state */
+    REQ_STAYS_STOPPED,   /* id -> true if the child does not run, and no start of it is planned */
 
     /* to rt->system */
     REQ_CLUSTER_START = 32, /* config map -> node id, once the first exchange is over */

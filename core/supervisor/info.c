@@ -180,6 +180,18 @@ static void put_one_child(struct build *b, const struct supervisor *s, const str
         build_nil(b);
 }
 
+/* A child also has the status "stopped" for a moment while its supervisor starts, restarts or stops. */
+static bool stays_stopped(const struct sup *sup, const struct msg *m)
+{
+    struct read r;
+    const char *id;
+    size_t len;
+    read_init(&r, m->data, m->len);
+    const struct sup_child *c = read_string(&r, &id, &len) == OK ? children_find(sup, id, len) : NULL;
+    return sup->phase == PHASE_READY &&
+           (!c || c->phase == IS_HELD || (c->phase == IS_IDLE && sup->op.kind == OP_NONE));
+}
+
 static void put_counts(struct build *b, const struct sup *sup)
 {
     build_map(b, 4);
@@ -300,6 +312,9 @@ static bool put_answer(struct build *b, const struct supervisor *s, const struct
         return true;
     case REQ_STATS:
         put_stats(b, s);
+        return true;
+    case REQ_STAYS_STOPPED:
+        build_bool(b, stays_stopped(s->sup, m));
         return true;
     case REQ_IS_SUPERVISOR:
         build_bool(b, (s->sup->phase == PHASE_READY));

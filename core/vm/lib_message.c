@@ -425,6 +425,7 @@ static const struct {
     REQUEST(STOP_CHILD, "supervisor.stop_child"),
     REQUEST(SELECT_NODE, "a node selection"),
     REQUEST(PIN_CHILD, "request"),
+    REQUEST(STAYS_STOPPED, "request"),
     REQUEST(CLUSTER_START, "cluster.start"),
     REQUEST(CLUSTER_STOP, "cluster.stop"),
     REQUEST(CLUSTER_NODES, "cluster.nodes"),

@@ -61,7 +61,7 @@ local function call_slowly(address, message, timeout_ms, deadline, has_id, may_r
       local ok, reply, given = pcall(send, pid, message, math.max(deadline - now(), 0), has_id, true)
       if ok and given then return reply end
       if not ok then may_repeat = after_failure(reply, address, timeout_ms, may_repeat) end
-      gone = not ok and pid or nil
+      gone = not ok and reply.code ~= "noconnection" and pid or nil -- a process that is cut off may live on
     end
   end
 end

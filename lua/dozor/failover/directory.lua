@@ -182,7 +182,8 @@ end
 
 local function route_to(pid)
   local info = process.info(pid)
-  return info and { pid = pid, worker = info.worker or 0 }
+  local is_leaving = (peers.others[core.node_of(pid)] or {}).is_leaving
+  return info and not is_leaving and { pid = pid, worker = info.worker or 0 }
 end
 
 --- A supervisor that has its name and is still starting replies `supervisor_not_found`.
@@ -197,15 +198,11 @@ local function ask_supervisor(sup, want)
     if not ok and reply.code ~= "duplicate_child" then error(reply, 0) end
     return { has_moved = true }
   end
-  local is_booting = not child
-    and share
-    and share.children[want.id]
-    and not request.ask(sup, request.IS_SUPERVISOR)
-  if not child and not is_booting then
-    units.fail(want, "child_not_found", "is not a child of its supervisor")
+  if not child or child.status == "stopped" then
+    if not request.ask(sup, request.STAYS_STOPPED, want.id) then return {} end
+    if not child then units.fail(want, "child_not_found", "is not a child of its supervisor") end
+    units.fail(want, "noproc", "is stopped")
   end
-  if not child then return {} end
-  if child.status == "stopped" then units.fail(want, "noproc", "is stopped") end
   if child.status == "pending" then return { retry_in_ms = 0, cause = child.last_failure } end
   if child.retry_in_ms then
     return { retry_in_ms = child.retry_in_ms, cause = child.last_failure or child.last_exit }

@@ -39,6 +39,7 @@ local GREETING_MS = 1000
 ---@field is_draining? boolean it takes no new children
 ---@field is_stopping? boolean it takes only children that no other node can take
 ---@field is_closed? boolean it starts no more children
+---@field is_leaving? boolean it is about to leave the cluster: nothing more is sent to its children
 
 --- This node's profile. Call `announce` after changing it.
 ---@type dozor.failover.Profile

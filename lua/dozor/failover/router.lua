@@ -191,6 +191,14 @@ local function on_flush(lease, from)
   if flush.left == 0 then process.reply(from, true) end
 end
 
+--- The node's processes are about to end, and messages that reach it after that could not come back.
+local function on_leaving(node, from)
+  for pid, route in pairs(by_pid) do
+    if core.node_of(pid) == node then close(route) end
+  end
+  process.reply(from, true)
+end
+
 --- Raises if an invariant of the routes does not hold.
 local function check()
   local messages, unresolved = 0, 0
@@ -208,6 +216,7 @@ end
 
 function handlers.call(call)
   local question = call.message
+  if question.leaving then return on_leaving(question.leaving, call.from) end
   if question.check then return process.reply(call.from, select(2, pcall(check)) or false) end
   if question.flush then return on_flush(question.flush, call.from) end
   local route, err = route_of(question.address)

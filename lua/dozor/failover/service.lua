@@ -56,6 +56,11 @@ function waiting.flush(lease)
   tasks.each(routers, function(router) pcall(process.call, router, { flush = lease or true }, FLUSH_MS) end)
 end
 
+--- Waits until this node's routers hold back all messages for that node. The reply follows their last ones.
+function waiting.leaving(node)
+  tasks.each(routers, function(router) pcall(process.call, router, { leaving = node }, FLUSH_MS) end)
+end
+
 --- A router's request for a route. The router gets the outcome, or { error = }.
 function waiting.route(route)
   await_greeting()
@@ -244,9 +249,12 @@ local function evacuate()
   end
 end
 
---- Durable children of another node's supervisor end later. The agent then ends the lease.
+--- The children of other nodes' supervisors end after this. If some are durable, the agent ends the lease.
 local function end_lease()
   waiting.flush()
+  me.is_leaving = true
+  peers.announce()
+  tasks.each(peers.list(), function(peer) peers.ask(peer, "leaving", core.node()) end, nil, FLUSH_MS)
   if not claims.are_in_use() then tenure.stop() end
 end
 

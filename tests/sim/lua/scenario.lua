@@ -15,6 +15,8 @@ local TOLERANT = { max_restarts = 1000, within_ms = 1000 }
 local life = ("%s.%d"):format(dozor.node():match "^[^@]+", random(1e6))
 local is_graceful, is_stopping, running = false, false, 0
 
+local sent = {} -- the number of the last cast, by stream, of those that must arrive
+
 local function pick(list) return list[random(#list)] end
 local function is_storm() return dozor.sim.phase() == "storm" and not is_stopping end
 local function address_of(key) return address(key:match "^(.-)/(.*)$") end
@@ -96,7 +98,7 @@ end
 function actions.alarm(key, client)
   client.number = client.number + 1
   local name = client.name .. "." .. client.number
-  if count(key, { alarm = name, delay_ms = pick { 0, 500, 5000, 30000 } }) then remember(("alarm %s %s"):format(key, name), true) end
+  if count(key, { alarm = name, delay_ms = pick { 0, 500, 3000, 10000 } }) then remember(("alarm %s %s"):format(key, name), true) end
 end
 
 --- A burst of casts, one of which may crash the child.
@@ -108,7 +110,7 @@ function actions.casts(key, client)
     dozor.cast(address_of(key), { sender = client.name, number = client.casts[key], is_lossless = is_graceful, crash = crash })
     if random(2) == 1 then dozor.sleep(random(3) - 1) end
   end
-  if is_graceful then remember("sent " .. stream, client.casts[key]) end
+  sent[stream] = is_graceful and client.casts[key] or nil
 end
 
 function actions.made_up() call("rooms/ghost " .. random(1000), {}) end
@@ -188,21 +190,18 @@ local function check_cluster()
   for _, key in ipairs(ALWAYS_ON) do check_running(key) end
   each_note("on", check_running)
   each_note("alarm", function(alarm) assert(remembered()["rang " .. alarm], "an alarm is lost: " .. alarm) end)
-  each_note("sent", function(stream, number) assert(remembered()["cast " .. stream] == number, "a cast is lost: " .. stream) end)
   for _, key in ipairs(keys) do
     assert(count(key, {}), "a child does not reply: " .. key)
     assert(not next(call(key, { alarms = true })), "an alarm is lost: " .. key)
   end
-  for _ = 1, 15 do -- the empty records of a crashed node are deleted once a minute
-    if #store.ask("list", "rooms/ghost", "rooms/ghosu") == 0 then return end
-    dozor.sleep(1000)
-  end
-  error "a made-up id has left a record"
+  if not is_graceful then store.ask("prune", 0) end -- a crash leaves empty records, which the scan deletes once a minute
+  assert(#store.ask("list", "rooms/ghost", "rooms/ghosu") == 0, "a made-up id has left a record")
 end
 
 local function check_node()
   assert(keeper.ask("status").lease.state == "valid", "this node has no lease")
   assert(running == 0, "a client still waits")
+  for stream, number in pairs(sent) do assert(remembered()["cast " .. stream] == number, "a cast is lost: " .. stream) end
   check_invariants()
   for _, pid in ipairs(dozor.processes()) do
     if (dozor.info(pid) or {}).behavior == "witness" then -- a second process of an owner would notice that in its turn

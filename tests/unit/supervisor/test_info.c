@@ -157,7 +157,8 @@ static void one_that_stops_is_no_running_supervisor_but_answers(void **state)
     tree_stop(&w);
     tree_ask(&w, REQ_IS_SUPERVISOR, "nil");
     tree_ask(&w, REQ_COUNT_CHILDREN, "nil");
-    tree_expect(&w, "end a shutdown;#3 false;#4 {specs=1,active=1,supervisors=0,workers=1};");
+    tree_ask(&w, REQ_STAYS_STOPPED, "\"a\"");
+    tree_expect(&w, "end a shutdown;#3 false;#4 {specs=1,active=1,supervisors=0,workers=1};#5 false;");
     rig_pass_ms(&w.rig, 50);
     tree_expect(&w, "gone a;+child_stopped a shutdown;+supervisor_stopped normal;#2 nil;");
     tree_fini(&w);

@@ -560,11 +560,15 @@ static int start_other(lua_State *L)
 void start_hand_over(struct vm *vm, struct proc *p)
 {
     struct co *co = p->kind_data;
-    if (!co || co->phase != PHASE_START || co->stage < STAGE_PASSED_ON || !(p->flags & PROC_NO_TERMINATE))
+    if (!co || co->phase != PHASE_START || co->stage < STAGE_PASSED_ON)
+        return;
+    /* A process that got the cancellation as a STOP may end before the kill that follows from the other thread. */
+    bool killed = p->flags & PROC_NO_TERMINATE;
+    if (!killed && !calls_find_kind(&p->calls, MSG_STOP))
         return;
     /* This process's SPAWN, and a STOP if the start was passed on to this process as well. */
     struct msg *m;
-    while ((m = calls_remove_kind(&p->calls, MSG_SPAWN)) != NULL ||
+    while ((killed && (m = calls_remove_kind(&p->calls, MSG_SPAWN)) != NULL) ||
            (m = calls_remove_kind(&p->calls, MSG_STOP)) != NULL) {
         proc_send_signal(vm->thread, MSG_STOP, m->from, p->wait->target, m->ref,
                          vm->shared->rt->reasons[REASON_SHUTDOWN]);

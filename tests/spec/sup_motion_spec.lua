@@ -111,6 +111,21 @@ describe("a slow init", function()
     nothing_new_since(before)
   end)
 
+  it("inside a named supervisor has ended when terminate_child returns, whichever workers pass the start on", function()
+    local slow = kid("slow", { init = function() dozor.sleep(60000) end }, { start_timeout = "infinity" })
+    dozor.behaviors.register("motion_passed_on", { children = { slow } })
+    local sup = S.start { children = {} }
+    for _ = 1, 200 do
+      reset(1)
+      local answer = at_once(S.start_child, sup, { id = "inner", supervisor = "motion_passed_on" })
+      while live "slow" == 0 do dozor.sleep(1) end
+      S.terminate_child(sup, "inner")
+      equal(live "slow", 0)
+      equal(answer(), false)
+    end
+    S.stop(sup)
+  end)
+
   it("inside a supervisor that is given inline, by name, or by a function of that name", function()
     local spec = { children = { kid "i1", kid("slow", { init = function() dozor.sleep(60000) end }, { start_timeout = "infinity" }), kid "i3" } }
     dozor.behaviors.register("motion_slow_inner", spec)

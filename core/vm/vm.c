@@ -230,6 +230,7 @@ static void pin_infinity(lua_State *L, struct vm *vm)
 static int setup(lua_State *L)
 {
     struct vm *vm = lua_touserdata(L, 1);
+    lua_gc(L, LUA_GCSTOP, 0); /* nearly all that a new state allocates stays in use */
     luaL_openlibs(L);
     if (vm->shared->simulation) /* the compiler's choices depend on real time */
         luaJIT_setmode(L, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
@@ -252,6 +253,7 @@ static int setup(lua_State *L)
     vm_add_searcher(L);
     boot(L, vm);
     release_init(L, vm);
+    lua_gc(L, LUA_GCRESTART, -1); /* -1: after the usual pause */
     return 0;
 }
 

@@ -98,6 +98,13 @@ function M.nearest(word, known)
   return best, least
 end
 
+local function contains(list, value)
+  for i = 1, #list do
+    if list[i] == value then return true end
+  end
+  return false
+end
+
 --- The rule and the wording are those of core/term/fields.c.
 local function fail_unknown_key(argument, key, known)
   local near, changes = M.nearest(key, known)
@@ -117,11 +124,7 @@ function M.options(argument, value, known)
   if value == nil then return {} end
   if type(value) ~= "table" then M.fail(argument, "a table", value) end
   for key in pairs(value) do
-    local found = false
-    for _, name in ipairs(known) do
-      if name == key then found = true end
-    end
-    if not found then fail_unknown_key(argument, tostring(key), known) end
+    if not contains(known, key) then fail_unknown_key(argument, tostring(key), known) end
   end
   return value
 end

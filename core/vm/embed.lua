@@ -36,6 +36,12 @@ end
 out:write '#include "vm/embed.h"\n\n'
 -- Code and sources lie apart: the kernel maps the pages around each one that is read, and most sources are never read.
 local files = { select(3, ...) }
+-- For the same reason the modules that every host loads come first.
+local function is_common(file) return file:find "^lua/dozor/[^/]+$" or file:find "^lua/dozor/runtime/" end
+table.sort(files, function(a, b)
+  if not is_common(a) ~= not is_common(b) then return not is_common(b) end
+  return a < b
+end)
 for _, file in ipairs(files) do
   local name, path, is_module = describe(file)
   if is_module then put("code", name, path, string.dump(assert(loadstring(read(root .. "/" .. file), "=" .. path)))) end

@@ -24,6 +24,10 @@ M.NOREPLY = core.NOREPLY
 -- -------------------------------------------------------------------------------------------------- spawn --
 
 local OPTIONS = { "name", "global", "link", "monitor", "node", "timeout_ms", "mailbox_limit", "own_worker" }
+local IS_OPTION = {}
+for _, name in ipairs(OPTIONS) do
+  IS_OPTION[name] = true
+end
 local WHAT = "a behaviour's name, a behaviour table or a function"
 
 local function check_flag(opts, name)
@@ -87,7 +91,10 @@ local function started(timeout_ms, pid, ref)
 end
 
 local function spawn_with(what, args, opts)
-  check.options("opts", opts, OPTIONS)
+  if type(opts) ~= "table" then check.fail("opts", "a table", opts) end
+  for key in pairs(opts) do -- a set is faster than the list that check.options searches
+    if not IS_OPTION[key] then check.options("opts", opts, OPTIONS) end
+  end
   check_flag(opts, "link")
   check_flag(opts, "monitor")
   check_flag(opts, "own_worker")
@@ -100,7 +107,9 @@ local function spawn_with(what, args, opts)
   check_mailbox_limit(opts.mailbox_limit)
   local timeout = opts.timeout_ms
   if timeout == nil then timeout = node and 10000 or 5000 end
-  return started(timeout, spawn.visible(what, args, opts, timeout))
+  local pid, ref = spawn.start(what, args, opts, timeout)
+  if pid and not ref then return pid end
+  return started(timeout, pid, ref)
 end
 
 --- Starts a process; returns when its `init` has.

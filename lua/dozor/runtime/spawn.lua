@@ -7,12 +7,23 @@ local core = require "dozor.core"
 local M = {}
 
 local LINK, MONITOR, HIDDEN, OWN_WORKER = 1, 2, 4, 16
+local core_spawn, type = core.spawn, type
 local NO_OPTIONS = {}
 
 ---@class dozor.runtime.SpawnOptions : dozor.SpawnOptions
 ---@field worker? integer the worker of this node that runs the process, as `dozor.info` numbers them
 
-local function start(what, args, opts, timeout_ms, flags)
+--- Starts a process and waits until its `init` has returned. Raises what `dozor.spawn` raises, except
+--- `timeout`.
+---@param what string|table|function
+---@param args any[]?
+---@param opts dozor.runtime.SpawnOptions
+---@param timeout_ms number|"infinity"
+---@param is_hidden? boolean
+---@return dozor.Pid? pid nil after the timeout
+---@return dozor.Ref|dozor.Pid|nil ref the monitor; after the timeout, the late process if it is known
+function M.start(what, args, opts, timeout_ms, is_hidden)
+  local flags = is_hidden and HIDDEN or 0
   if opts.link then flags = flags + LINK end
   if opts.monitor then flags = flags + MONITOR end
   if opts.own_worker then flags = flags + OWN_WORKER end
@@ -21,20 +32,10 @@ local function start(what, args, opts, timeout_ms, flags)
     messages, bytes = messages.messages, messages.bytes
   end
   local place = opts.node and opts.node ~= core.node() and opts.node or opts.worker
-  local pid, ref = core.spawn(what, args, opts.name, opts.global, flags, timeout_ms, messages, bytes, place)
+  local pid, ref = core_spawn(what, args, opts.name, opts.global, flags, timeout_ms, messages, bytes, place)
   if pid then return pid, ref end
   return core.spawn_result(flags)
 end
-
---- Starts a user's process and waits until its `init` has returned. Raises what `dozor.spawn` raises, except
---- `timeout`.
----@param what string|table|function
----@param args any[]?
----@param opts dozor.SpawnOptions
----@param timeout_ms number|"infinity"
----@return dozor.Pid? pid nil after the timeout
----@return dozor.Ref|dozor.Pid|nil ref the monitor; after the timeout, the late process if it is known
-function M.visible(what, args, opts, timeout_ms) return start(what, args, opts, timeout_ms, 0) end
 
 --- Starts a process of dozor's own, which `dozor.processes` does not list and which does not keep the host
 --- running. Waits until its `init` has returned. Raises what `dozor.spawn` raises, except `timeout`.
@@ -50,7 +51,7 @@ function M.hidden(what, args, opts)
     return core.result()
   end
   opts = opts or NO_OPTIONS
-  return (start(what, args, opts, opts.timeout_ms or 5000, HIDDEN))
+  return (M.start(what, args, opts, opts.timeout_ms or 5000, true))
 end
 
 return M

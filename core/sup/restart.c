@@ -46,8 +46,6 @@ static void restart_one(struct sup *s, struct sup_child *c)
 
 /* --- exits and due retries --- */
 
-static void wait_for_node(struct sup *s, struct sup_child *c, const struct sup_failure *failure);
-
 /* Leaves the child stopped. As in OTP, simple_one_for_one removes the records of such children: they come
  * and go by the thousand. */
 static void stay_ended(struct sup *s, struct sup_child *c)
@@ -71,7 +69,7 @@ static void wait_for_rival(struct sup *s, struct sup_child *c)
         return;
     }
     c->superseded = true;
-    wait_for_node(s, c, &superseded);
+    restart_wait_for_node(s, c, &superseded);
 }
 
 /* The child's record is too new for the code on its node. Other nodes may have been updated already. */
@@ -221,7 +219,7 @@ static void failed_attempt(struct sup *s, struct sup_child *c, const struct sup_
 
 /* --- children without a node --- */
 
-static void wait_for_node(struct sup *s, struct sup_child *c, const struct sup_failure *failure)
+void restart_wait_for_node(struct sup *s, struct sup_child *c, const struct sup_failure *failure)
 {
     static const struct backoff usual = {SUP_PENDING_INITIAL_MS, SUP_PENDING_MAX_MS, 2.0, 0.1, 0};
     const struct backoff *b = c->spec->backoff.initial_ms > 0 ? &c->spec->backoff : &usual;
@@ -285,7 +283,7 @@ void restart_child_outcome(struct sup *s, struct sup_child *c, enum sup_outcome 
     if (outcome == OUTCOME_FAILED)
         failed_attempt(s, c, failure);
     else if (outcome == OUTCOME_NO_NODE)
-        wait_for_node(s, c, failure);
+        restart_wait_for_node(s, c, failure);
     else if (outcome == OUTCOME_BROKEN)
         children_end_terminate(s, c);
     if (s->op.kind != OP_RESTART)
@@ -393,7 +391,7 @@ void restart_group_outcome(struct sup *s, struct sup_child *c, enum sup_outcome 
             return;
     }
     if (outcome == OUTCOME_NO_NODE)
-        wait_for_node(s, c, failure);
+        restart_wait_for_node(s, c, failure);
     else if (outcome == OUTCOME_BROKEN)
         children_end_terminate(s, c);
     start_step(s);

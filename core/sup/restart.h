@@ -27,4 +27,7 @@ void restart_begin(struct sup *s, bool serial);
 void restart_child_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                            const struct sup_failure *failure);
 
+/* Makes a child without a process pending. It is placed again with backoff, and when a node comes up. */
+void restart_wait_for_node(struct sup *s, struct sup_child *c, const struct sup_failure *failure);
+
 #endif

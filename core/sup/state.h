@@ -225,6 +225,7 @@ struct sup_op {
     uint64_t delay_ms;         /* RESTART_GROUP: between the halves */
     struct sup_target target;  /* RESTART_CHILD */
     bool resume;               /* a group restart goes on afterwards, which this child kept waiting */
+    bool was_running;          /* RESTART_CHILD: the request has stopped the child */
     struct list todo;          /* RESTART */
     uint32_t under_way;        /* RESTART: starts */
     bool serial;               /* RESTART: one after another */

@@ -1,5 +1,6 @@
 /* restart_child finds its node before it stops the child. */
 #include "world.h"
+#include "sup/children.h"
 
 #define ONE(more) "{ children = { " ON("a", more) " } }"
 
@@ -109,6 +110,18 @@ static void a_node_that_is_lost_during_the_stop_is_replaced(void **state)
     world_delete(w);
 }
 
+static void a_child_whose_only_node_is_lost_during_the_stop_is_pending(void **state)
+{
+    (void)state;
+    struct world *w = world_cluster(ONE(""), 2);
+    w->nodes[0].draining = w->hold_stops = true;
+    world_restart_child(w, 1, "a");
+    w->hold_stops = false;
+    world_lose_node(w, 1);
+    assert_int_equal(children_find(w->sup, "a", 1)->status, CHILD_PENDING);
+    world_delete(w);
+}
+
 static void a_dry_run_changes_nothing(void **state)
 {
     (void)state;
@@ -128,6 +141,7 @@ int main(void)
         cmocka_unit_test(a_selector_function_is_asked_once_while_the_child_runs),
         cmocka_unit_test(a_crash_during_the_search_leads_to_one_start),
         cmocka_unit_test(a_node_that_is_lost_during_the_stop_is_replaced),
+        cmocka_unit_test(a_child_whose_only_node_is_lost_during_the_stop_is_pending),
         cmocka_unit_test(a_dry_run_changes_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,9 +1,8 @@
---- Three banks that send one another money, and a mistake that `dozor sim` finds in behaviors/teller.lua:
+--- Tellers that move money between accounts, with a mistake in behaviors/teller.lua that `dozor sim` finds:
 ---
----     dozor sim --seeds 5 examples/sim/bank.lua
+---     dozor sim --seeds 20 examples/sim/bank.lua
 ---
---- It prints the command that plays a failing run again. Each bank saves its accounts on a disk of its own, and flushes each change:
---- without `store_flush` a power cut may take the money of the last second along, and the simulator finds that, too.
---- With `dozor up examples/sim/bank.lua` the banks run on real nodes, and nobody looks at the checks.
+--- It prints the command that replays a failing run. `dozor up examples/sim/bank.lua` runs the same code on real nodes, where the
+--- checks are ignored.
 
 return require "banks" "careless"

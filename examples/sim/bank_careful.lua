@@ -1,3 +1,3 @@
---- bank.lua with tellers who do not make its mistake: `dozor sim` finds nothing.
+--- bank.lua without its mistake: `dozor sim` finds nothing.
 
 return require "banks" "careful"

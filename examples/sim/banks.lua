@@ -5,5 +5,5 @@ return function(kind)
   for i, name in ipairs { "prague", "brno", "plzen" } do
     nodes[i] = { id = ("%s@127.0.0.1:%d"):format(name, 4400 + i), script = "bank_node.lua", args = { kind } }
   end
-  return { host = { store = "dozor-state", store_flush = true }, nodes = nodes }
+  return { nodes = nodes }
 end

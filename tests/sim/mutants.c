@@ -129,46 +129,68 @@ MISTAKE(void, children_kill, struct sup *s, struct sup_child *c)
 {
     (void)s, (void)c;
 }
-#elif MUTANT == 17 /* what is to be saved is confirmed before it is */
-#define MODULE "dozor.store.agent"
-#define RIGHT  "local pause_ms = 50"
-#define WRONG                                                                                                \
-    RIGHT " local early, saves = {}, true"                                                                   \
-          " for i = 1, #all do early[#early + 1], saves = true, saves and all[i][1] == 'save' end"           \
-          " if saves then"                                                                                   \
-          "   answer(host, sizes, early)"                                                                    \
-          "   host = { write = function() return true end, pause = host.pause }"                             \
-          " end"
-#elif MUTANT == 18 /* a process that starts gets the record before the last */
-#define MODULE "dozor.store.memory"
-#define RIGHT  "record.version, record.value = version, value or false"
-#define WRONG  "record.version, record.value, record.late = version, record.late or value, value"
-#elif MUTANT == 19 /* an older copy of a process can save, too */
-#define MODULE "dozor.store.memory"
-#define RIGHT  "if not record or record.version ~= version - 1 and record.version ~= version then"
-#define WRONG  "record = self.records[key] if not record then"
-#endif
-
-#ifdef MODULE
+#elif MUTANT == 17 /* a Lua module has the mistake that the environment names */
 #include <stdlib.h>
 #include <string.h>
 #include <lauxlib.h>
 #include "base/assert.h"
 #include "vm/embed.h"
 
+static const struct replacement {
+    const char *mistake, *module, *right, *wrong;
+} replacements[] = {
+    {"early_reply", "dozor.store.agent", "local pause_ms = 50",
+     "local pause_ms, early, saves = 50, {}, true"
+     " for i = 1, #all do early[#early + 1], saves = true, saves and all[i][1] == 'save' end"
+     " if saves then"
+     "   answer(host, sizes, early)"
+     "   host = { write = function() return true end, pause = host.pause }"
+     " end"},
+    {"old_record", "dozor.store.memory", "record.version, record.value = version, value or false",
+     "record.version, record.value, record.late = version, record.late or value, value"},
+    /* A lease is valid from the reply to its renewal, however late that is. */
+    {"valid_from_reply", "dozor.failover.lease", "sent.at + M.VALID_MS", "now + M.VALID_MS"},
+    /* A lease is ended while its holder still trusts it. */
+    {"early_expiry", "dozor.failover.lease", "M.EXPIRE_MS = 3000", "M.EXPIRE_MS = 1500"},
+    /* A claim does not compare the token. */
+    {"blind_claim", "dozor.store.memory", "if (record and record.token or 0) ~= token_seen then",
+     "if false then"},
+    /* A save compares neither lease, token nor version. */
+    {"blind_save", "dozor.store.memory",
+     "if not record or record.version ~= version - 1 and record.version ~= version then",
+     "record = self.records[key] if not record then"},
+    /* Owners take turns while the lease has lapsed. */
+    {"no_guard", "dozor.failover.tenure", "\"infinity\" or state.valid_until)",
+     "\"infinity\" or state.id and \"infinity\" or 0)"},
+    /* Request ids do not outlive the process that saved them. */
+    {"lost_ids", "dozor.store.memory", "self.token = self.token + 1",
+     "self.token, self.requests[key] = self.token + 1, nil"},
+};
+
+static const struct replacement *chosen(void)
+{
+    const char *name = getenv("MISTAKE");
+    for (size_t i = 0; name && i < sizeof replacements / sizeof replacements[0]; i++)
+        if (strcmp(replacements[i].mistake, name) == 0)
+            return &replacements[i];
+    abort();
+}
+
 MISTAKE(int, luaL_loadbuffer, lua_State *L, const char *data, size_t len, const char *name)
 {
-    const struct embedded *e = embedded_find(embedded_sources, MODULE);
+    const struct replacement *r = chosen();
+    const struct embedded *e = embedded_find(embedded_sources, r->module);
     if (strcmp(name + (*name == '='), e->path) != 0)
         return __real_luaL_loadbuffer(L, data, len, name);
-    const char *at = memmem(e->data, e->len, RIGHT, strlen(RIGHT));
-    ASSERT(at); /* else the module has changed, and this has to follow */
-    size_t before = (size_t)(at - (const char *)e->data), behind = e->len - before - strlen(RIGHT);
-    char *text = malloc(e->len + strlen(WRONG));
+    size_t right = strlen(r->right), wrong = strlen(r->wrong);
+    const char *at = memmem(e->data, e->len, r->right, right);
+    ASSERT(at); /* else the module has changed, and the replacement must follow */
+    size_t before = (size_t)(at - (const char *)e->data), after = e->len - before - right;
+    char *text = malloc(before + wrong + after);
     memcpy(text, e->data, before);
-    memcpy(text + before, WRONG, strlen(WRONG));
-    memcpy(text + before + strlen(WRONG), at + strlen(RIGHT), behind);
-    int err = __real_luaL_loadbuffer(L, text, before + strlen(WRONG) + behind, name);
+    memcpy(text + before, r->wrong, wrong);
+    memcpy(text + before + wrong, at + right, after);
+    int err = __real_luaL_loadbuffer(L, text, before + wrong + after, name);
     free(text);
     return err;
 }

@@ -91,7 +91,9 @@ function actions.add_once(key, client)
     dozor.sleep(random(500))
     reply = count(key, message, options)
   end
-  local again = reply and random(3) == 1 and count(key, message, options)
+  if not reply or random(2) == 1 then return end
+  dozor.sleep(random(500))
+  local again = count(key, message, options)
   if again and again ~= reply then verdict.fail("an id is applied twice", "%s replies %d, and then %d", key, reply, again) end
 end
 

@@ -132,42 +132,43 @@ local function claim_for(key, entry)
   return client.ask("read", key)
 end
 
---- Runs `fn(entry, record)` while this node holds the record for the process `pid`.
-local function hold(key, pid, fn)
+--- Claims and reads a record for the process `pid`. Returns its entry, and what pcall returns for the claim.
+local function hold(key, pid)
   local lease = M.await_lease()
   if not M.await_release(key) or M.units[key] then fail_owned(key, "another process on this node") end
   local entry = { pid = pid, lease = lease, is_busy = true, changed = {} }
   held[key] = entry
-  process.cast(me.pid, { "watch_owner", key })
-  local ok, result = pcall(function() return fn(entry, claim_for(key, entry)) end)
+  local ok, record = pcall(claim_for, key, entry)
   entry.is_busy = false
   tasks.wake(entry.changed)
-  if not ok then error(result, 0) end
-  return result
+  if ok and (not record or entry.lease ~= me.lease) then
+    return entry, false, { code = "fenced", message = "this node has lost its lease" }
+  end
+  return entry, ok, record
 end
 
---- Claims and reads the record of a durable process on this node. Raises `store_unavailable` and
---- `owned_elsewhere`.
+--- Claims and reads the record of a durable process on this node. It is released when that process ends.
+--- Raises `store_unavailable` and `owned_elsewhere`.
 ---@param claim { key: string, pid: dozor.Pid }
 ---@return dozor.failover.Grant
 function M.grant(claim)
-  return hold(claim.key, claim.pid, function(entry, record)
-    if not record or entry.lease ~= me.lease then fail("fenced", "this node has lost its lease") end
-    record.lease, record.token = entry.lease, entry.token
-    return record
-  end)
+  local entry, ok, record = hold(claim.key, claim.pid)
+  process.cast(me.pid, { "watch_owner", claim.key })
+  if not ok then error(record, 0) end
+  record.lease, record.token = entry.lease, entry.token
+  return record
 end
 
---- Runs `fn(lease, token, record)` on a record that no process holds, and releases the record. Raises
+--- Runs `fn(lease, token, record)` on a record that no process holds, and then releases it. Raises
 --- `store_unavailable` and `owned_elsewhere`.
 ---@param key string
 ---@param fn fun(lease: integer, token: integer, record: table): any
 function M.edit(key, fn)
-  local function run(entry, record) return fn(entry.lease, entry.token, record) end
-  local was_held = held[key]
-  local ok, result = pcall(hold, key, core.self(), run)
-  local entry = held[key]
-  if entry and entry ~= was_held and entry.pid == core.self() then release(key, entry) end
+  local entry, ok, result = hold(key, me.pid)
+  if ok then
+    ok, result = pcall(fn, entry.lease, entry.token, result)
+  end
+  release(key, entry)
   if not ok then error(result, 0) end
   return result
 end
@@ -193,7 +194,7 @@ end
 function M.fence()
   local pids = {}
   for key, entry in pairs(held) do
-    pids[#pids + 1] = entry.pid
+    if entry.pid ~= me.pid then pids[#pids + 1] = entry.pid end
     remove(key, entry)
   end
   table.sort(pids)

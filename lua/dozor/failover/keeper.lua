@@ -10,7 +10,7 @@ local M = { NAME = "$keeper" }
 --- Whether this node has a keeper. It has none until it ensures a supervisor, uses an address or starts a
 --- durable process.
 ---@return boolean
-function M.runs() return core.whereis_dest(M.NAME) ~= nil end
+function M.runs() return core.alive_local(M.NAME) end
 
 --- The keeper's pid. Starts it if need be. It has a worker of its own, so that no user code delays a renewal.
 ---@param node? string default: this node
@@ -31,7 +31,7 @@ end
 ---@param timeout_ms? number|"infinity" default infinity
 ---@return any
 function M.ask(operation, argument, timeout_ms)
-  return process.call(M.pid(), { operation, argument }, timeout_ms or "infinity")
+  return process.call(M.runs() and M.NAME or M.pid(), { operation, argument }, timeout_ms or "infinity")
 end
 
 return M

@@ -15,6 +15,8 @@ local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 
+local table_new = require "table.new"
+
 local M = { check = durable.check }
 
 local keep, let_go, now, value_of = core.keep, core.let_go, core.now, durable.value
@@ -106,7 +108,8 @@ end
 
 local function first_alarm(self)
   local first, at
-  for name, alarm in pairs(self.alarms or {}) do
+  if not self.alarms then return end
+  for name, alarm in pairs(self.alarms) do
     if not at or alarm.at < at or alarm.at == at and name < first then
       first, at = name, alarm.at
     end
@@ -208,7 +211,12 @@ end
 
 local function claim(self)
   core.give_way(true)
-  local ok, grant = pcall(keeper.ask, "grant", { key = self.key, pid = core.self(), is_unit = self.is_unit })
+  local ok, grant
+  if self.is_unit then
+    ok, grant = pcall(keeper.ask, "grant_unit", self.key)
+  else
+    ok, grant = pcall(keeper.ask, "grant", { key = self.key, pid = core.self() })
+  end
   core.give_way(false)
   if not ok and (grant.code == "fenced" or grant.code == "superseded") then core.exit(grant.code) end
   if not ok then give_up(self, grant) end
@@ -231,7 +239,9 @@ local function restore(self, value)
   elseif value then
     saved, refusal = decode(self, value)
   end
-  self.peeked, self.upgraded = nil, nil
+  if self.peeked then
+    self.peeked, self.upgraded = nil, nil
+  end
   if refusal then give_up(self, refusal) end
   self.state, self.layout, self.value =
     durable.restore(class.name, class.behavior, class.layout, self.state, saved, path.last(self.key))
@@ -269,7 +279,8 @@ end
 local function init(class, is_unit, ...)
   local me, behavior = core.self(), class.behavior
   local key = key_of(class.name, is_unit)
-  local self = setmetatable({ class = class, key = key, is_unit = is_unit, is_loaded = not key }, Owner)
+  local self = setmetatable(table_new(0, 16), Owner)
+  self.class, self.key, self.is_unit, self.is_loaded = class, key, is_unit, not key
   starting[me] = self
   if class.layout then core.mark_durable() end
   if is_unit then claim(self) end
@@ -308,8 +319,9 @@ end
 
 --- A handler that returns nothing at all has not taken the call.
 local function answer(self, ...)
-  settle(self, (select(2, ...)))
-  if select("#", ...) > 0 then return (...) end
+  local reply, state = ...
+  settle(self, state)
+  if reply ~= nil or select("#", ...) > 0 then return reply end
 end
 
 local function answer_once(self, id, ...)

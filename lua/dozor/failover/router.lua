@@ -15,13 +15,15 @@ local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 
+local table_new = require "table.new"
+
 local M = {}
 
 local MAX_HELD, MAX_HELD_BYTES, MAX_RESOLVING = 1000000, 256 * 1024 * 1024, 100000
 local STALLED_MS, ROUND_MS = 20, 1000
 local REPORT_EVERY_MS = 5000
 
-local cache, keeper_pid
+local cache, keeper_pid, me
 local routes, by_pid, by_monitor = {}, {}, {}
 local stalled, is_stall_timer_set = {}, false -- routes that wait for a suspect node or a full link
 local held_count, held_bytes, resolving = 0, 0, 0
@@ -41,7 +43,8 @@ end
 
 --- Answers the flushes that wait for this route.
 local function settle(route)
-  for _, flush in ipairs(route.flushes or {}) do
+  if not route.flushes then return end
+  for _, flush in ipairs(route.flushes) do
     flush.left = flush.left - 1
     if flush.left == 0 then process.reply(flush.from, true) end
   end
@@ -79,19 +82,15 @@ end
 
 --- Asks the keeper for the route, or forgets the route if nothing waits for it.
 local function resolve(route)
-  route.paused = nil
-  sift_callers(route)
+  if route.paused then route.paused = nil end
+  if route.state then sift_callers(route) end
   if not route.held and not route.callers then
     set_state(route, nil)
     routes[route.address] = nil
     return settle(route)
   end
   set_state(route, "resolving")
-  local name, id = path.parse_address(route.address)
-  process.cast(
-    keeper_pid,
-    { "route", { address = route.address, name = name, id = id, router = core.self() } }
-  )
+  process.cast(keeper_pid, { "route", { route.address, me } })
 end
 
 --- Sends what an open route holds, and then lets its callers go on.
@@ -103,7 +102,7 @@ local function deliver(route)
     held[held.first], held.first = nil, held.first + 1
     count(message, -1)
   end
-  route.held = nil
+  if held then route.held = nil end
   if route.callers and not core.is_connected(route.pid) then return stall(route) end
   local callers = route.callers
   route.callers, cache[route.address] = nil, route.pid
@@ -153,7 +152,8 @@ local function route_of(address)
   if resolving >= MAX_RESOLVING then
     return nil, { code = "overloaded", message = "too many addresses are waiting for their processes" }
   end
-  routes[address] = { address = address }
+  routes[address] = table_new(0, 8)
+  routes[address].address = address
   return routes[address]
 end
 
@@ -330,7 +330,7 @@ end
 
 --- The body of the router's process.
 function M.run()
-  keeper_pid = keeper.pid()
+  me, keeper_pid = core.self(), keeper.pid()
   process.cast(keeper_pid, { "add_router", core.self() })
   cache, routes, by_pid, by_monitor = core.routes(), {}, {}, {}
   stalled, is_stall_timer_set, held_count, held_bytes, resolving = {}, false, 0, 0, 0

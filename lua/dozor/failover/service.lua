@@ -10,6 +10,7 @@ local directory = require "dozor.failover.directory"
 local events = require "dozor.events"
 local log = require "dozor.log"
 local mover = require "dozor.failover.mover"
+local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
 local process = require "dozor.process"
 local records = require "dozor.failover.records"
@@ -61,14 +62,16 @@ function waiting.leaving(node)
   tasks.each(routers, function(router) pcall(process.call, router, { leaving = node }, FLUSH_MS) end)
 end
 
---- A router's request for a route. The router gets the outcome, or { error = }.
+--- A router's request for a route: { address, router }. The router gets the outcome, or { error = }.
 function waiting.route(route)
+  local address, router = route[1], route[2]
+  local name, id = path.parse_address(address)
   await_greeting()
   local ok, outcome =
-    pcall(directory.locate, "start", { name = route.name, id = route.id, origin = core.node() })
+    pcall(directory.locate, "start", { name = name, id = id, origin = me.node, token = false })
   if not ok then outcome = { error = outcome } end
-  outcome.type, outcome.address = "route", route.address
-  process.send(route.router, outcome)
+  outcome.type, outcome.address = "route", address
+  process.send(router, outcome)
 end
 
 -- -------------------------------------------------------------------------------------------------- peers --
@@ -111,9 +114,11 @@ immediate.watch_owner, immediate.watch_part = claims.watch, shares.watch
 ---@field alarms string|false
 ---@field idle_ms? number the unit sleeps after so long without a message
 
---- Gives a process its record. Raises `store_unavailable` and `owned_elsewhere`.
+--- Gives a unit's process its record, by the unit's key.
+waiting.grant_unit = units.grant
+
+--- Gives any other durable process its record. Raises `store_unavailable` and `owned_elsewhere`.
 function waiting.grant(claim)
-  if claim.is_unit then return units.grant(claim.key) end
   await_greeting()
   scan.wake()
   return claims.grant(claim)
@@ -223,7 +228,9 @@ local function at_shutdown(stage, fn)
   tasks.start(function()
     if not pcall(request.ask, core.system(), request.ON_SHUTDOWN, stage) then return end
     process.receive()
-    fn()
+    local ok, err = pcall(fn)
+    if not ok then log.error("a step of the shutdown failed", { cause = tostring(err) }) end
+    core.exit "normal" -- the host waits for this process to end
   end)
 end
 

@@ -6,21 +6,44 @@ local log = require "dozor.log"
 
 local M = {}
 
-local queue, first, last = {}, 1, 0
+local MAX_IDLE = 1024
+local await_token, await_park, await_wake, result =
+  core.await_token, core.await_park, core.await_wake, core.result
 
---- Runs `fn(a, b, c)` in a new task. Does not wait. An error is logged.
+local queue, first, last = {}, 1, 0 -- four slots for each task
+local idle = {} -- processes that have finished a task, each { pid, token }
+
+--- Runs `fn(a, b, c)` in a task. Does not wait. An error is logged.
 function M.start(fn, a, b, c)
-  last = last + 1
-  queue[last] = { fn, a, b, c }
-  core.launch "@task"
+  queue[last + 1], queue[last + 2], queue[last + 3], queue[last + 4] = fn, a, b, c
+  last = last + 4
+  local runner = idle[#idle]
+  if not runner then return core.launch "@task" end
+  idle[#idle] = nil
+  await_wake(runner.pid, runner.token)
 end
 
---- The body of a task's process.
-function M.run()
-  local task = queue[first]
-  queue[first], first = nil, first + 1
-  local ok, err = pcall(task[1], task[2], task[3], task[4])
+local function run_next()
+  local fn, a, b, c = queue[first], queue[first + 1], queue[first + 2], queue[first + 3]
+  queue[first], queue[first + 1], queue[first + 2], queue[first + 3] = nil, nil, nil, nil
+  first = first + 4
+  if first > last then
+    first, last = 1, 0
+  end
+  local ok, err = pcall(fn, a, b, c)
   if not ok and not core.is_stopping() then log.error("a failover task failed", { cause = tostring(err) }) end
+end
+
+--- The body of a task's process. It then waits for another task, which costs less than a new process.
+function M.run()
+  local runner = { pid = core.self(), token = 0 }
+  run_next()
+  while #idle < MAX_IDLE do
+    runner.token, idle[#idle + 1] = await_token(), runner
+    await_park(runner.token)
+    result()
+    run_next()
+  end
 end
 
 --- Waits until `wake` is called on the condition. Returns false after the timeout.

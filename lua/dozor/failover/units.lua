@@ -13,6 +13,8 @@ local peers = require "dozor.failover.peers"
 local request = require "dozor.runtime.request"
 local tasks = require "dozor.failover.tasks"
 
+local table_new = require "table.new"
+
 local M = {}
 
 local MAX_STARTS = 1000
@@ -85,7 +87,8 @@ end
 
 local function add(want, share)
   local key = M.key(want.name, want.id)
-  local unit = { key = key, name = want.name, id = want.id, share = share, lease = me.lease }
+  local unit = table_new(0, 16)
+  unit.key, unit.name, unit.id, unit.share, unit.lease = key, want.name, want.id, share, me.lease
   unit.is_busy, unit.changed = true, {}
   units[key], counts[want.name] = unit, (counts[want.name] or 0) + 1
   return unit
@@ -166,8 +169,15 @@ function M.grant(key)
   end
   unit.record, unit.is_wrapped = nil, true
   local sleeps = not is_static(unit) and unit.mark ~= "always" and not unit.args and not unit.is_always_on
-  record.idle_ms = sleeps and unit.share.idle_timeout or nil
-  return record
+  local idle_ms = sleeps and unit.share.idle_timeout or nil
+  return {
+    lease = record.lease,
+    token = record.token,
+    version = record.version,
+    value = record.value,
+    alarms = record.alarms,
+    idle_ms = idle_ms,
+  }
 end
 
 -- ------------------------------------------------------------------------------------------------- ending --
@@ -259,11 +269,20 @@ end
 
 -- ----------------------------------------------------------------------------------------------- starting --
 
+local known_behaviors = {}
+
+--- Remembers a yes, because looking a behaviour up copies its source.
+local function has_behavior(name)
+  known_behaviors[name] = known_behaviors[name] or behaviors.has(name)
+  return known_behaviors[name]
+end
+
+local function refuse(code, text) return { code = code, message = ("%s %s"):format(core.node(), text) } end
+
 --- Why this node cannot start the unit now; nil if it can.
 ---@param want dozor.failover.Want
 ---@return dozor.Error?
 function M.refusal(want)
-  local function refuse(code, text) return { code = code, message = ("%s %s"):format(core.node(), text) } end
   local share = me.shares[want.name]
   if not share then return refuse("supervisor_not_found", "has not ensured " .. want.name) end
   if not me.is_ready and share.kind ~= "named_tree" then
@@ -273,7 +292,7 @@ function M.refusal(want)
     return refuse("no_available_node", "is draining")
   end
   local child = want.id and (share.children[want.id] or share.template)
-  if child and child.behavior and not behaviors.has(child.behavior) then
+  if child and child.behavior and not has_behavior(child.behavior) then
     return refuse("behavior_not_found", ("has no behaviour '%s'"):format(child.behavior))
   end
   local most = share.template and want.id and (share.max_children or MAX_CHILDREN)
@@ -362,11 +381,8 @@ end
 
 local function begin(unit, want)
   local ok, result = pcall(claim_and_run, unit, want)
-  if not ok then
-    unit.failure = result
-  else
-    unit.outcome = result
-  end
+  if ok and unit.is_placed then return M.unlock(unit) end
+  unit[ok and "outcome" or "failure"] = result
   if unit.is_placed then return M.unlock(unit) end
   M.release(unit)
 end

@@ -10,12 +10,18 @@ local UNESCAPED = { ["%2F"] = "/", ["%25"] = "%" }
 --- The id as it is written inside a path.
 ---@param id string
 ---@return string
-function M.escape(id) return (id:gsub("[/%%]", ESCAPED)) end
+function M.escape(id)
+  if id:find("/", 1, true) or id:find("%", 1, true) then return (id:gsub("[/%%]", ESCAPED)) end
+  return id
+end
 
 --- The inverse of `escape`.
 ---@param segment string
 ---@return string id
-function M.unescape(segment) return (segment:gsub("%%2[F5]", UNESCAPED)) end
+function M.unescape(segment)
+  if segment:find("%", 1, true) then return (segment:gsub("%%2[F5]", UNESCAPED)) end
+  return segment
+end
 
 --- The path of a child.
 ---@param parent_path string the path of its supervisor
@@ -37,7 +43,7 @@ end
 --- The unescaped last id of a path.
 ---@param path string
 ---@return string
-function M.last(path) return M.unescape(path:match "[^/]*$") end
+function M.last(path) return M.unescape(path:match "^.*/(.*)$" or path) end
 
 --- Whether the root of a path has a name. Only then is the path the same after a restart of the host.
 ---@param path string
@@ -48,10 +54,7 @@ function M.is_named(path) return not path:find "^sup_%d+@" end
 ---@param name string
 ---@param id string
 ---@return dozor.Address
-function M.address(name, id)
-  if name:find "[/%%]" or id:find "[/%%]" then return "<@" .. M.join(M.escape(name), id) .. ">" end
-  return "<@" .. name .. "/" .. id .. ">"
-end
+function M.address(name, id) return "<@" .. M.escape(name) .. "/" .. M.escape(id) .. ">" end
 
 --- Whether a value begins like an address.
 ---@return boolean
@@ -62,8 +65,9 @@ function M.is_address(dest) return type(dest) == "string" and dest:byte(1) == 60
 ---@return string? name
 ---@return string? id
 function M.parse_address(address)
-  local name, id = address:match "^<@([^/%z]+)/([^/%z]+)>$"
-  if not name then return end
+  local slash = address:find("/", 4, true)
+  if not slash or slash + 1 >= #address or address:find("\0", 1, true) then return end
+  local name, id = address:sub(3, slash - 1), address:sub(slash + 1, -2)
   name, id = M.unescape(name), M.unescape(id)
   if #name <= 255 and #id <= 255 and M.address(name, id) == address then return name, id end
 end

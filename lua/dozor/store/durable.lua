@@ -91,16 +91,26 @@ end
 
 -- ------------------------------------------------------------------------------------------------ writing --
 
+local function set_of(list)
+  local set = {}
+  for _, name in ipairs(list) do
+    set[name] = true
+  end
+  return set
+end
+
 ---@class dozor.store.Layout how one process's state is packed
 ---@field head string the record's value up to its saved fields
 ---@field names? string[] the durable fields; nil: the whole state
+---@field is_mine? table<string, true> the same as a set
 ---@field picked? table a table for them. It also has the saved fields that only newer code knows
 
 --- The layout of a behaviour with a list of durable fields. All its processes can share it.
 ---@return dozor.store.Layout
 function M.layout(name, behavior)
   local names = behavior.durable ~= true and behavior.durable or nil
-  return { head = head_of(name, behavior.version or 1, names or {}), names = names, picked = names and {} }
+  local head = head_of(name, behavior.version or 1, names or {})
+  return { head = head, names = names, is_mine = names and set_of(names), picked = names and {} }
 end
 
 --- The record's value for a state.
@@ -152,14 +162,6 @@ end
 
 -- ---------------------------------------------------------------------------------------------- restoring --
 
-local function set_of(list)
-  local set = {}
-  for _, name in ipairs(list) do
-    set[name] = true
-  end
-  return set
-end
-
 local function is_blank_value(value, id)
   return not value
     or value == 0
@@ -173,9 +175,8 @@ end
 --- store.
 local function is_blank(layout, state, id)
   if type(state) ~= "table" then return is_blank_value(state, id) end
-  local names = layout.names and set_of(layout.names)
   for field, value in pairs(state) do
-    if (not names or names[field]) and not is_blank_value(value, id) then return false end
+    if (not layout.names or layout.is_mine[field]) and not is_blank_value(value, id) then return false end
   end
   return true
 end
@@ -204,7 +205,7 @@ end
 --- Fields that only newer code of the same version knows are saved again as they are.
 local function restore_fields(name, behavior, layout, state, saved)
   local fields = type(saved.fields) == "table" and saved.fields or {}
-  local is_known, is_mine, is_complete = set_of(saved.known), set_of(layout.names), true
+  local is_known, is_mine, is_complete = set_of(saved.known), layout.is_mine, true
   for _, field in ipairs(layout.names) do
     if is_known[field] or fields[field] ~= nil then
       state[field] = fields[field]

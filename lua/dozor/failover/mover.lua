@@ -95,7 +95,10 @@ end
 
 local function move_all(list, how)
   local moves = {}
-  tasks.each(list, function(unit) moves[#moves + 1] = move(unit, how) end, AT_ONCE)
+  tasks.each(list, function(unit)
+    local result = move(unit, how) -- it waits, and other tasks add to the list meanwhile
+    moves[#moves + 1] = result
+  end, AT_ONCE)
   table.sort(moves, function(a, b) return a.path < b.path end)
   return moves
 end

@@ -35,6 +35,9 @@ add_test(NAME spec/store_postgres COMMAND bash ${PROJECT_SOURCE_DIR}/tests/suppo
   bash ${CMAKE_CURRENT_LIST_DIR}/store.sh $<TARGET_FILE:dozor-bin>)
 set_tests_properties(spec/store spec/store_postgres PROPERTIES TIMEOUT 120 LABELS spec SKIP_RETURN_CODE 77)
 
+add_test(NAME spec/failover COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/tests/failover)
+set_tests_properties(spec/failover PROPERTIES TIMEOUT 180 LABELS spec)
+
 add_test(NAME spec/halt_order COMMAND ${CMAKE_COMMAND} -DPROGRAM=$<TARGET_FILE:dozor-bin>
   -DSCRIPT=${CMAKE_CURRENT_LIST_DIR}/halt_order.lua -DEXPECTED=${CMAKE_CURRENT_LIST_DIR}/expected/halt_order.txt
   -P ${CMAKE_CURRENT_LIST_DIR}/compare.cmake)

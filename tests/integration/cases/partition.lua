@@ -175,33 +175,30 @@ local function stopped_meanwhile(w)
   w:holds(200, function() return #w:live() == 0 end, "nothing comes back")
 end
 
-local function records_claimed_by_the_side_that_loses(w)
+local function a_record_has_one_owner(w)
   local a, b = w:cluster({ "a", "b" }, { proxied = true, host_options = { "--store", "shared:" .. w.dir .. "/store" } })
   local START = [[
     dozor.behaviors.register("sum", { durable = { "n" }, init = function() return { n = 0 } end,
       handle_call = function(n, s) s.n = s.n + n return s.n end })
-    S.sums = dozor.supervisor.start { name = "sums", children = { { id = "same", behavior = "sum" }, { id = "changed", behavior = "sum" } } }]]
-  local function add(node, id, n)
-    return node:run("local id, n = ... return select(2, pcall(dozor.call, dozor.supervisor.child(S.sums, id).pid, n))", id, n)
+    S.sums = dozor.supervisor.start { name = "sums", children = { { id = "x", behavior = "sum" } } }]]
+  local function add(node, n, timeout_ms)
+    return node:run("return select(2, pcall(dozor.call, dozor.address('sums', 'x'), ...))", n, timeout_ms)
   end
   a:run(START)
-  w:equal(add(a, "same", 1) + add(a, "changed", 1), 2)
+  w:equal(add(a, 1, 15000), 1)
   proxy.set(w, a, b, "cut")
   w:wait_until(function() return #a:events "node_down" == 1 and #b:events "node_down" == 1 end, "each has lost the other")
   b:run(START)
-  w:equal(add(b, "same", 1) + add(b, "changed", 1), 4)
-  a:run "dozor.supervisor.restart_child(S.sums, 'same') dozor.supervisor.restart_child(S.sums, 'changed')"
-  w:equal(add(a, "same", 0) + add(a, "changed", 10), 14)
+  w:equal(add(a, 10, 15000), 11)
+  w:equal(add(b, 0, 500).code, "timeout", "a read on the side that has no lease")
   proxy.set(w, a, b, "open")
-  w:wait_until(function() return not a:run "return dozor.alive(S.sums)" end, "the older supervisor has stopped")
-  w:equal(add(b, "same", 1), 3, "the first change after the heal")
-  a:run "require('dozor.store.client').ask('claim', 'state/sums/same//sum', dozor.spawn 'counter')"
-  w:equal(add(b, "same", 1).reason, "superseded", "a change while the record's owner lives")
-  w:wait_until(function() return add(b, "changed", 0) == 12 end, "what the other side has answered is known")
+  w:wait_until(function() return not a:run "return dozor.alive(S.sums)" or not b:run "return dozor.alive(S.sums)" end,
+    "one of the two supervisors has stopped")
+  w:wait_until(function() return add(b, 0, 1000) == 11 end, "the child that remains has every acknowledged change")
 end
 
 return {
-  { name = "the copy that outlives a partition gets its record back", fn = records_claimed_by_the_side_that_loses },
+  { name = "a record has one owner while both sides of a partition run its supervisor", fn = a_record_has_one_owner },
   { name = "a cut of 300 ms is nothing but a log line", fn = a_short_cut },
   { name = "a partition by closed connections heals", fn = function(w) children_on_both_sides(w, "cut") end },
   { name = "a partition by silence heals", fn = function(w) children_on_both_sides(w, "hole") end },

@@ -1,0 +1,219 @@
+--- failover_test.lua - shared supervisors on several simulated nodes. Run: dozor test tests/failover
+
+local dozor = require "dozor"
+local keeper = require "dozor.failover.keeper"
+local test = require "dozor.test"
+
+local S = dozor.supervisor
+
+local function room(id) return dozor.address("rooms", id) end
+
+local function where(id) return dozor.call(room(id), {}, { retry = true }).node end
+
+local function on(node, ...)
+  local result = dozor.call(dozor.spawn("agent", {}, { node = node }), { ... }, 60000)
+  if not result[1] then error(result[2], 0) end
+  return result[2]
+end
+
+local function ask_keeper(node, operation, argument)
+  return dozor.call({ name = keeper.NAME, node = node }, { operation, argument }, 60000)
+end
+
+local function wait_for_lease(node)
+  test.eventually(function()
+    local ok, status = pcall(ask_keeper, node, "status")
+    return ok and status.shares.rooms and status.lease.state == "valid"
+  end)
+  dozor.sleep(100) -- simulated time, in which the node's profile arrives
+end
+
+--- Ensures the supervisor on this node and two more, and returns those two.
+local function three_nodes(spec)
+  local b, c = test.start_node(), test.start_node()
+  spec = spec or {}
+  spec.name, spec.child_template = "rooms", not spec.children and { behavior = "room" } or nil
+  S.ensure(spec)
+  wait_for_lease(b)
+  wait_for_lease(c)
+  return b, c
+end
+
+local function spread(count, prefix)
+  local by_node, nodes = {}, {}
+  for i = 1, count do
+    nodes[i] = where((prefix or "r") .. i)
+    by_node[nodes[i]] = (by_node[nodes[i]] or 0) + 1
+  end
+  return by_node, nodes
+end
+
+local function id_on(node)
+  for i = 1, 1000 do
+    if where("r" .. i) == node then return "r" .. i end
+  end
+end
+
+test("all nodes reach one process, even if they ask at the same time", function()
+  local b, c = three_nodes { node_selector = "random" }
+  for i = 1, 20 do
+    local agents = { dozor.spawn("agent", {}, { node = b }), dozor.spawn("agent", {}, { node = c }), dozor.spawn "agent" }
+    dozor.call_all(agents, { "call", room("r" .. i), { add = 1 } })
+    test.equal(dozor.call(room("r" .. i), {}).n, 3)
+  end
+  test.equal({ S.count_children("rooms").active, #on(c, "supervisor.children", "rooms") }, { 20, 20 })
+end)
+
+test("hash spreads the children over the nodes", function()
+  local b, c = three_nodes()
+  local by_node = spread(90)
+  test.equal({ by_node[b] > 15, by_node[c] > 15, by_node[dozor.node()] > 15 }, { true, true, true })
+  test.equal(S.stats("rooms").children_by_node, by_node)
+end)
+
+test("round_robin takes the nodes in turn", function()
+  local b, c = three_nodes { node_selector = "round_robin" }
+  test.equal(spread(9), { [dozor.node()] = 3, [b] = 3, [c] = 3 })
+end)
+
+test("local_first means the node that asked", function()
+  local b = three_nodes { node_selector = "local_first" }
+  test.equal({ on(b, "call", room "x", {}).node, where "y", where "x" }, { b, dozor.node(), b })
+end)
+
+test("a pinned child waits for its node, and its calls fail with the cause", function()
+  local b = test.start_node()
+  S.ensure { name = "rooms", children = { { id = "x", behavior = "room", node_selector = { node = b } } } }
+  test.equal(dozor.call(room "x", { add = 1 }).node, b)
+  test.crash_node(b)
+  test.equal(test.raises("child_start_failed", dozor.call, room "x", {}, 8000).cause.code, "no_available_node")
+  test.equal(test.start_node(), b)
+  test.equal(dozor.call(room "x", {}).n, 1)
+end)
+
+test("the loss of a node restarts only its own children, with their state and a greater token", function()
+  local b, c = three_nodes()
+  local lost, other = id_on(b), id_on(c)
+  local before, pid = dozor.call(room(lost), { add = 5 }), dozor.whereis(room(other))
+  test.crash_node(b)
+  local after = dozor.call(room(lost), {})
+  test.equal({ after.n, after.node ~= b, after.token > before.token, dozor.whereis(room(other)) }, { 5, true, true, pid })
+end)
+
+test("an always-on child of a lost node starts again without a call, as child_migrated", function()
+  local b = three_nodes()
+  local id, events = id_on(b), {}
+  S.ensure_child("rooms", id)
+  dozor.on_event(function(event) events[#events + 1] = event end, { cluster = true, types = { "child_migrated" } })
+  test.crash_node(b)
+  test.eventually(function() return events[1] end)
+  test.equal({ #events, events[1].child_id, events[1].from_node, events[1].supervisor_id }, { 1, id, b, "rooms" })
+end)
+
+test("an alarm wakes the child of a lost node on another one", function()
+  local b = three_nodes()
+  local id = id_on(b)
+  dozor.call(room(id), { alarm = 30000 })
+  test.crash_node(b)
+  test.equal(dozor.whereis(room(id)), nil)
+  test.eventually(function() return dozor.whereis(room(id)) end)
+  dozor.sleep(100)
+  test.equal(dozor.call(room(id), {}).rang_on, where(id))
+end)
+
+test("a call under which the node dies fails, unless it has retry or an id", function()
+  local b = three_nodes()
+  local address, me = room(id_on(b)), dozor.self()
+  for name, options in pairs { plain = {}, retry = { retry = true }, id = { id = "once" } } do
+    dozor.spawn(function()
+      local ok, reply = pcall(dozor.call, address, { sleep = 200, add = name == "id" and 1 or 0 }, options)
+      dozor.send(me, { name, ok or reply.code })
+    end)
+  end
+  dozor.sleep(100)
+  test.crash_node(b)
+  local results = {}
+  for _ = 1, 3 do
+    local result = dozor.receive(20000)
+    results[result[1]] = result[2]
+  end
+  test.equal({ results, dozor.call(address, {}).n }, { { plain = "call_failed", retry = true, id = true }, 1 })
+end)
+
+test("restart_child moves a child, and casts keep their order across the move", function()
+  local b, c = three_nodes()
+  local id = id_on(b)
+  dozor.spawn(function()
+    for digit = 1, 9 do
+      dozor.cast(room(id), digit)
+      dozor.sleep(1)
+    end
+  end)
+  dozor.sleep(2)
+  test.equal(dozor.node_of(S.restart_child("rooms", id, c)), c)
+  dozor.sleep(100)
+  test.equal({ dozor.call(room(id), {}).n, where(id) }, { 123456789, c })
+  local pid = dozor.whereis(room(id))
+  test.raises("no_available_node", S.restart_child, "rooms", id, "nobody@127.0.0.1:1")
+  test.equal(dozor.whereis(room(id)), pid)
+end)
+
+test("a drain moves what can move, and leaves a pinned child running", function()
+  local b = test.start_node()
+  local children = { { id = "pinned", behavior = "room", node_selector = { node = b } }, { id = "free", behavior = "room" } }
+  S.ensure { name = "rooms", children = children }
+  local pid = S.restart_child("rooms", "pinned")
+  S.restart_child("rooms", "free", b)
+  local moves = ask_keeper(b, "drain", true)
+  test.equal({ moves[1].to, moves[2].cause.code, dozor.whereis(room "pinned") }, { dozor.node(), "no_available_node", pid })
+end)
+
+test("with rebalance, a node that joins gets its share after 10 s, and other children stay", function()
+  three_nodes { rebalance = true }
+  local _, before = spread(60)
+  local d = test.start_node()
+  wait_for_lease(d)
+  dozor.sleep(8000)
+  test.equal(spread(60)[d], nil)
+  dozor.sleep(4000)
+  local by_node, after = spread(60)
+  test.equal(by_node[d] > 5, true)
+  for i = 1, 60 do test.equal(after[i] == d or after[i] == before[i], true) end
+end)
+
+test("a tree starts again on another node, after its old children have ended", function()
+  local children = {}
+  for i = 1, 3 do children[i] = { id = "r" .. i, behavior = "room" } end
+  local b = three_nodes { strategy = "one_for_all", node_selector = "round_robin", children = children }
+  keeper.ask("unit", { "restart", { name = "rooms", id = false, to = b } })
+  local pids = {}
+  for i = 1, 3 do
+    dozor.call(room("r" .. i), { add = i })
+    pids[i] = dozor.whereis(room("r" .. i))
+  end
+  test.equal(dozor.node_of(dozor.global.whereis "rooms"), b)
+  test.crash_node(b)
+  for i = 1, 3 do test.equal({ dozor.call(room("r" .. i), {}, { retry = true }).n, dozor.alive(pids[i]) }, { i, false }) end
+end)
+
+test("another kind of unit under the same name is refused", function()
+  local b = test.start_node()
+  on(b, "supervisor.ensure", { name = "mixed", children = {} })
+  test.raises("name_taken", S.ensure, { name = "mixed", strategy = "one_for_all", children = {} })
+end)
+
+test("a child that only another node's spec lists is started there, also for a node that ensured nothing", function()
+  local b, c = test.start_node(), test.start_node()
+  on(b, "supervisor.ensure", { name = "jobs", children = { { id = "new", behavior = "room" } } })
+  on(c, "supervisor.ensure", { name = "jobs", children = {} })
+  local new = dozor.address("jobs", "new")
+  test.equal({ on(c, "call", new, {}).node, dozor.call(new, {}).node }, { b, b })
+  test.raises("child_not_found", dozor.call, dozor.address("jobs", "none"), {})
+end)
+
+test("stop ends the supervisor on all nodes", function()
+  local b = three_nodes()
+  local pid = dozor.whereis(room(id_on(b)))
+  S.stop "rooms"
+  test.equal({ dozor.alive(pid), on(b, "supervisor.is_running", "rooms") }, { false, false })
+end)

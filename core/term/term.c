@@ -476,8 +476,11 @@ size_t term_reason_text(const uint8_t *data, size_t len, char *out, size_t cap)
     read_init(&r, data, len);
     if (read_string(&r, &s, &slen) == 0)
         return copy_text(s, slen, out, cap);
-    if (!read_find_string(data, len, "code", &s, &slen))
-        return term_print(data, len, out, cap);
+    if (!read_find_string(data, len, "code", &s, &slen)) {
+        bool has_message =
+            read_find(data, len, "code", &r) && read_find_string(data, len, "message", &s, &slen);
+        return has_message ? copy_text(s, slen, out, cap) : term_print(data, len, out, cap);
+    }
     if (slen == 5 && memcmp(s, "error", 5) == 0) {
         const char *message;
         size_t message_len;

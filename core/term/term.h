@@ -26,7 +26,7 @@ size_t term_print(const uint8_t *data, size_t len, char *out, size_t cap);
 size_t term_print_redacted(const uint8_t *data, size_t len, char *out, size_t cap);
 
 /* The short text of an exit reason as events carry it: a string as it is, a table's `message` when its code
- * is "error", else its `code`, else term_print. Returns the length written. */
+ * is "error" or not a string, else its `code`, else term_print. Returns the length written. */
 size_t term_reason_text(const uint8_t *data, size_t len, char *out, size_t cap);
 /* True for an error that only says that a process or the host was shut down. */
 bool term_is_by_shutdown(const uint8_t *data, size_t len);

@@ -474,6 +474,20 @@ reload_names_a_changed_module() {
   expect out "till itself is unchanged"
 }
 
+an_error_table_is_shown_with_its_contents() {
+  write tables.lua <<'LUA'
+local raises = { init = function() return 0 end, handle_call = function(value) error(value) end }
+require("dozor").supervisor.start { children = { { id = "x", behavior = raises } } }
+print "ready"
+LUA
+  start tables "$dozor" run "$work/tables.lua"
+  wait_until 20 says tables ready || fail "it does not start"
+  for value in '{ a = 1 }' '{ code = 404 }'; do
+    run 1 "$dozor" call x "$value" --node "local-$started"
+    wait_until 10 tells "crashed in handle_call  $value" why x --node "local-$started" || fail "why does not show $value"
+  done
+}
+
 nodes_lists_the_members_and_their_status() {
   start_cluster
   run 0 "$dozor" shell --node c <<<'dozor.uv.os_getpid()'
@@ -488,7 +502,7 @@ nodes_lists_the_members_and_their_status() {
 }
 
 run_tests status_and_the_log_name_the_child_that_blocks_a_worker an_ended_root_is_remembered_until_it_runs_again \
-  reload_names_a_changed_module nodes_lists_the_members_and_their_status \
+  an_error_table_is_shown_with_its_contents reload_names_a_changed_module nodes_lists_the_members_and_their_status \
   a_kill_does_not_wait_for_the_endless_turn_of_its_child \
   a_takeover_that_fails_is_told_and_can_be_tried_again \
   a_reload_reaches_all_children_also_when_the_file_is_loaded_already_and_one_leaves \

@@ -191,7 +191,7 @@ function M.stop(ask)
   end
   local known, stats = pcall(supervisor.stats, target.sup)
   if known and target.child and not stats.part then
-    ask.out "  a child of the spec also runs again when its supervisor starts, as after a host restart\n"
+    ask.out "  a child of the spec also runs again when its supervisor restarts, as it does with the host\n"
   end
   return 0
 end

@@ -390,6 +390,8 @@ static int run_host(struct run *run, const char *script, int argc, char **argv)
 {
     run->host->core.on_finished = on_host_finished;
     run->host->core.on_finished_ctx = run;
+    if (script)
+        host_shutdown_expect_script(&run->host->core.shutdown);
     int err = dz_host_start(run->host);
     if (err)
         return cli_fail(EXIT_FAILED, "the host cannot be started: %s", dz_error_text(err));

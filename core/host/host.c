@@ -574,6 +574,7 @@ static int send_script(struct host *host, struct msg **take)
     host->main = pid;
     pthread_mutex_unlock(&host->lock);
     *take = NULL;
+    host_shutdown_expect_script(&host->shutdown);
     host_thread(host, &t);
     proc_send_must(&t, m);
     return requests_monitor(&host->requests, &t, pid, script_ended, NULL, host, NULL);

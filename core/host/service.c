@@ -304,7 +304,8 @@ static int figures(struct service_parts *host, struct service_request *q)
     struct build *b = &q->answer;
     size_t rss = 0;
     uv_resident_set_memory(&rss);
-    build_map(b, 7);
+    build_map(b, 8);
+    build_kbool(b, "script_runs", host_shutdown_script_runs(host->shutdown));
     build_kint(b, "workers_lost", host->sched->guard.lost_count);
     build_kstring(b, "node_id", nodes_self_id(&rt->nodes));
     build_kint(b, "processes", atomic_load_explicit(&rt->table.count, memory_order_relaxed));

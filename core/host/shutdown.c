@@ -506,6 +506,21 @@ static void log_remaining(void *ctx, struct thread *t, int err, const uint8_t *d
     buf_fini(&text);
 }
 
+void host_shutdown_expect_script(struct host_shutdown *s)
+{
+    pthread_mutex_lock(&s->lock);
+    s->has_script = true;
+    pthread_mutex_unlock(&s->lock);
+}
+
+bool host_shutdown_script_runs(struct host_shutdown *s)
+{
+    pthread_mutex_lock(&s->lock);
+    bool runs = s->has_script && !s->script_done;
+    pthread_mutex_unlock(&s->lock);
+    return runs;
+}
+
 void host_shutdown_script_done(struct host_shutdown *s, struct thread *t, const uint8_t *reason, size_t len)
 {
     pthread_mutex_lock(&s->lock);

@@ -66,6 +66,7 @@ struct host_shutdown {
     int exit_code;               /* lock */
     struct shutdown_hook *hooks; /* lock */
     size_t hook_count;           /* lock */
+    bool has_script;             /* lock */
     bool script_done;            /* lock, to write */
     enum shutdown_step step;     /* lock, to write */
     /* The rest belongs to the system thread. */
@@ -91,6 +92,9 @@ bool host_shutdown_begun(struct host_shutdown *s);
 /* In that step, which is SHUTDOWN_HOOKS, _UNITS or _LAST, the process gets { type = "shutdown" } and is waited
  * for until it has ended. ERR_NOMEM, ERR_TOOLARGE; ERR_SHUTDOWN for an internal hook whose step has begun. */
 int host_shutdown_add_hook(struct host_shutdown *s, struct pid pid, enum shutdown_step step);
+/* A script will run. It counts as running from now until it is done, so that the host is not ready before it. */
+void host_shutdown_expect_script(struct host_shutdown *s);
+bool host_shutdown_script_runs(struct host_shutdown *s);
 /* The script's process has ended. In a callback of requests.h. */
 void host_shutdown_script_done(struct host_shutdown *s, struct thread *t, const uint8_t *reason, size_t len);
 /* Stops the host if its script has returned and nothing is left that could work, or (exit code 1, unless `keep` is set)

@@ -162,6 +162,8 @@ end
 
 function immediate.is_ensured(name) return me.shares[name] ~= nil end
 
+immediate.has_ensured_within = shares.has_ensured_within
+
 function waiting.describe(name)
   await_greeting()
   return shares.describe(name)

@@ -20,6 +20,7 @@ local me = peers.me
 
 local by_monitor = {}
 local has_warned = false
+local ensuring, ensured_at = 0, -math.huge
 
 local function withdraw(share)
   if me.shares[share.name] ~= share then return end
@@ -215,11 +216,18 @@ function M.ensure(share)
     )
   end
   if share.rebalance and share.kind == "units" then tasks.start(mover.keep_balanced, share) end
+  ensuring = ensuring + 1
   local spec_error = start_static(share)
+  ensuring, ensured_at = ensuring - 1, core.now()
   if not spec_error then return true end
   M.stop(share.name)
   error(spec_error, 0)
 end
+
+--- Whether an `ensure` is waiting now, or was less than `ms` ago.
+---@param ms number
+---@return boolean
+function M.has_ensured_within(ms) return ensuring > 0 or core.now() - ensured_at < ms end
 
 --- The kind of a shared supervisor and its parts on the connected nodes; nil if no such node has ensured it.
 ---@param name string

@@ -3,15 +3,15 @@
 --- list of supervisors.
 
 local core = require "dozor.core"
+local keeper = require "dozor.failover.keeper"
 local node = require "dozor.operate.queries"
-local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
 
 local M = {}
 
-local STARTED_MS = 2000 -- a script that has run for so long has begun
+local STARTED_MS = 2000
 
 local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "pending" }
 
@@ -259,11 +259,17 @@ function M.text(node_id, plain)
   return table.concat(out)
 end
 
+--- A script that never returns has started its service after STARTED_MS. That time begins again after
+--- `supervisor.ensure`, which may wait for seconds before the script gets to its servers.
+local function is_starting(host)
+  if not host.script_runs then return false end
+  return host.uptime_ms < STARTED_MS or keeper.runs() and keeper.ask("has_ensured_within", STARTED_MS)
+end
+
 --- The reason why this node is not ready; nil when it is.
 ---@return string?
 function M.missing()
   local host = request.ask(core.system(), request.STATS_HOST)
-  if process.whereis "main" and host.uptime_ms < STARTED_MS then return "the script has just begun" end
   if host.cluster.awaits_seeds then return "the node has not joined: it has met none of its seeds" end
   for _, record in ipairs(require("dozor.cluster").nodes()) do
     if record.id == core.node() and record.status == "draining" then return "the node is draining" end
@@ -271,7 +277,8 @@ function M.missing()
   local trouble = store.trouble()
   if trouble then return "nothing can be saved: " .. trouble end
   local ended = node.missed_roots()[1]
-  return ended and ("supervisor %s does not run"):format(ended.path)
+  if ended then return ("supervisor %s does not run"):format(ended.path) end
+  return is_starting(host) and "the script is still starting the service" or nil
 end
 
 return M

@@ -6,7 +6,8 @@
 --- GET /metrics    the metrics of this node in the OpenMetrics format; in Prometheus' text format if an
 ---                 Accept header does not name OpenMetrics
 --- GET /healthz    200 while the node answers
---- GET /readyz     200 when its script has begun, it has joined, its supervisors run and it is not
+--- GET /readyz     200 when its script has returned (or has run for 2 s since its start and its last
+---                 supervisor.ensure), it has joined, its supervisors run and it is not
 ---                 draining; else 503 and what is missing
 
 local dozor = require "dozor"

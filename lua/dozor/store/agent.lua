@@ -24,6 +24,7 @@ local SIGHUP, SIGINT = 1, 2
 local PART = 65536
 local FLUSH_MS = 1000
 local STUCK_MS = 10000
+local LONGEST_PAUSE_MS = 250 -- between two attempts to commit; it adds to the length of every outage
 local DYING_MS = 1000 -- from the moment a dying host closes its sockets until it is dead
 
 --- An engine's error as a frame. An error in our own code is fatal: repeating the batch would repeat it.
@@ -215,7 +216,7 @@ local function commit(engine, host, all, sizes)
     local failure = failure_of(results)
     if not host.write(failure) or failure.fatal then return false end
     host.pause(pause_ms)
-    pause_ms = math.min(pause_ms * 2, 1000)
+    pause_ms = math.min(pause_ms * 2, LONGEST_PAUSE_MS)
   end
 end
 

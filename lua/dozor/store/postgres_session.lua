@@ -18,12 +18,13 @@ local BINARY = 1
 local MOST_PARAMETERS = 10
 
 --- The URL's own settings take precedence. Without the timeouts, TCP waits up to two hours for a machine that
---- is gone.
+--- is gone. `tcp_user_timeout` also limits the wait for each address of the URL, and does not affect a server
+--- that is only slow. It passes twice before a node reaches the standby of a primary that has vanished.
 local DEFAULTS = {
   connect_timeout = "5",
-  keepalives_idle = "5",
+  keepalives_idle = "1",
   keepalives_interval = "1",
-  tcp_user_timeout = "10000",
+  tcp_user_timeout = "1500",
   target_session_attrs = "read-write",
   fallback_application_name = "dozor",
 }

@@ -57,6 +57,15 @@ it("another lease expires after 3 s without a change, or after 10 s if its holde
   equal(time_until(select(2, node(1, nobody)), "expire", function(beat) return { row(2, beat) } end), nil)
 end)
 
+it("a node reads the leases when one is due to expire, and not a whole period later", function()
+  local state, round = node(1, nobody)
+  round(0, { row(2, 5) })
+  for _ = 1, 6 do equal(round(499, { row(2, 5) }).expire, {}) end
+  equal(state.decide_at, 3000)
+  equal(#round(6, { row(2, 5) }).expire, 1)
+  equal(state.decide_at, math.huge)
+end)
+
 it("a database outage of any length counts as one second", function()
   local state, round = node(1, nobody)
   round(0, { row(2, 5) })

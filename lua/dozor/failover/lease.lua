@@ -31,6 +31,7 @@ M.SEPARATED_MS = 2000
 ---@field valid_until number 0 without a lease
 ---@field others table<integer, dozor.failover.LeaseRow>
 ---@field replied_at? number
+---@field decide_at number when a reply like the last one would expire a lease or end this one: renew by then
 ---@field separated_ms? number how long this node has been on the losing side of a partition
 
 ---@class dozor.failover.LeaseDecision
@@ -42,7 +43,7 @@ M.SEPARATED_MS = 2000
 ---@alias dozor.failover.Connected fun(holder: string): boolean
 
 ---@return dozor.failover.LeaseState
-function M.new() return { valid_until = 0, others = {} } end
+function M.new() return { valid_until = 0, decide_at = math.huge, others = {} } end
 
 --- The store has accepted a new lease. It is not valid before its first renewal.
 function M.entered(s, id)
@@ -55,6 +56,9 @@ end
 function M.dropped(s)
   s.id, s.valid_until, s.separated_ms = nil, 0, nil
 end
+
+--- The store has not answered. Nothing is decided before it does.
+function M.failed(s) s.decide_at = math.huge end
 
 --- A peer reports that a lease has ended. Returns its row, if it was known.
 ---@return dozor.failover.LeaseRow?
@@ -134,13 +138,17 @@ end
 function M.step(s, sent, reply, now, is_connected)
   local gap_ms = math.min(now - (s.replied_at or now), M.GAP_MS)
   local decision = { ended = {}, expire = {}, unreachable = {} }
-  s.replied_at = now
+  s.replied_at, s.decide_at = now, math.huge
   update_others(s, reply.leases, gap_ms, decision.ended)
   local others = sorted_others(s)
   for _, row in ipairs(others) do
     local connected = is_connected(row.holder)
     local limit_ms = connected and M.EXPIRE_CONNECTED_MS or M.EXPIRE_MS
-    if row.still_ms >= limit_ms then decision.expire[#decision.expire + 1] = row end
+    if row.still_ms >= limit_ms then
+      decision.expire[#decision.expire + 1] = row
+    else
+      s.decide_at = math.min(s.decide_at, now + limit_ms - row.still_ms)
+    end
     if not connected then decision.unreachable[#decision.unreachable + 1] = row end
   end
   if not s.id or sent.id ~= s.id then return decision end
@@ -153,6 +161,8 @@ function M.step(s, sent, reply, now, is_connected)
   s.separated_ms = rival and (s.separated_ms and s.separated_ms + gap_ms or 0) or nil
   if rival and s.separated_ms >= M.SEPARATED_MS then
     decision.give_up = "this node is cut off from " .. M.node_of(rival.holder)
+  elseif rival then
+    s.decide_at = math.min(s.decide_at, now + M.SEPARATED_MS - s.separated_ms)
   end
   return decision
 end

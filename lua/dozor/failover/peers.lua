@@ -34,6 +34,7 @@ local GREETING_MS = 1000
 ---@field shares table<string, dozor.failover.Share> by name
 ---@field holder? string what it writes into its lease, if its store is shared
 ---@field store? string the id of that store
+---@field store_since? number when this node opened it, in milliseconds since 1970
 ---@field lease? integer
 ---@field is_ready? boolean its lease is valid
 ---@field is_draining? boolean it takes no new children

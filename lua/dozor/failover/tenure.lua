@@ -21,6 +21,7 @@ local state = lease.new()
 local due = {} -- a condition: renew now
 local watch_until = 0
 local is_started, is_fencing, is_retired = false, false, false
+local foreign_node -- one that has used the cluster's store, if that is not this node's
 local obstacle -- { text, since, is_logged }: why this node has no lease
 
 --- Set by service.lua. `fence()` ends all owners and waits for that. `ended(id, node)` reports another
@@ -88,20 +89,36 @@ local function expire(row)
   peers.broadcast("lease_ended", row.id)
 end
 
---- A peer with a lease in another store, if more nodes agree with it than with this one.
-local function foreign_peer()
-  local votes, found = { [me.store] = me.lease and 1 or 0 }, nil
-  for _, peer in ipairs(peers.list()) do
-    if peer.lease and peer.store and peers.is_connected(peer) then
-      votes[peer.store] = (votes[peer.store] or 0) + 1
+--- How many connected nodes hold a lease in the store, and since when the earliest of them has used it.
+local function support_of(store)
+  local count, since, profiles = 0, math.huge, peers.list()
+  profiles[#profiles + 1] = me
+  for _, profile in ipairs(profiles) do
+    if profile.store == store and profile.lease and peers.is_connected(profile) then
+      count, since = count + 1, math.min(since, profile.store_since)
     end
   end
+  return count, since
+end
+
+--- Why this node must not hold a lease, if the cluster uses another store. The cluster's store is the one in
+--- which most nodes hold leases, or else the one that was in use first. The verdict stands when those nodes
+--- are gone, or their children would start here without their records. A peer's lease in this store lifts it.
+local function check_store()
+  if support_of(me.store) > 0 then foreign_node = nil end
   for _, peer in ipairs(peers.list()) do
-    local theirs, ours = votes[peer.store or false] or 0, votes[me.store]
-    local wins = theirs > ours or theirs == ours and theirs > 0 and (peer.store or "") < me.store
-    if wins then found = found or peer end
+    if peer.store and peer.store ~= me.store and peer.lease and peers.is_connected(peer) then
+      local ours, our_since = support_of(me.store)
+      local theirs, their_since = support_of(peer.store)
+      local is_older = their_since < our_since or their_since == our_since and peer.store < me.store
+      if theirs > ours or theirs == ours and is_older then
+        foreign_node = peer.node
+        break
+      end
+    end
   end
-  return found and ("its store is not the one that %s uses; give all nodes the same store"):format(found.node)
+  local text = "its store is not the one that %s uses; restart it with the same store"
+  return foreign_node and text:format(foreign_node)
 end
 
 local function wait_for(text)
@@ -120,7 +137,7 @@ end
 
 --- Returns true if this node has a new lease, which must be renewed at once.
 local function try_to_enter(unreachable)
-  local problem = foreign_peer()
+  local problem = check_store()
   for _, row in ipairs(unreachable) do
     if row.holder ~= me.holder then
       local node = lease.node_of(row.holder)
@@ -157,11 +174,12 @@ local function renew()
   local sent = { id = state.id or false, holder = me.holder, cut = cut, at = core.boot_ms() }
   local reply, trouble = client.lease("renew", sent.id, cut)
   if not reply then
+    lease.failed(state)
     if not state.id then wait_for("the store does not work: " .. trouble) end
     return publish()
   end
   local decision = lease.step(state, sent, reply, core.boot_ms(), is_connected)
-  local reason = decision.give_up or state.id and foreign_peer()
+  local reason = decision.give_up or state.id and check_store()
   if reason then give_up(reason) end
   publish()
   for _, row in ipairs(decision.ended) do
@@ -180,12 +198,12 @@ end
 
 local function pause_ms(began)
   if core.now() < watch_until then return WATCH_EVERY_MS end
-  return began + lease.RENEW_MS - core.now()
+  return math.min(began + lease.RENEW_MS - core.now(), math.ceil(state.decide_at - core.boot_ms()))
 end
 
 local function hold_shared_lease()
   core.set_lease(0)
-  me.store = client.store_id()
+  me.store, me.store_since = client.store_id(), core.wall_ms()
   while not is_retired do
     local began = core.now()
     if not renew() then

@@ -1,0 +1,141 @@
+#!/usr/bin/env bash
+# ensure.sh DOZOR - supervisor.ensure on real nodes whose stores are shared, differ, or are their own. $POSTGRES is a database.
+dozor="$1"
+source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+export XDG_RUNTIME_DIR="$work/run"
+mkdir -m 700 "$XDG_RUNTIME_DIR"
+psql -qAt "$POSTGRES" -c "ALTER SYSTEM SET fsync = off" -c "SELECT pg_reload_conf()" >/dev/null
+
+write behaviors/meter.lua <<'LUA'
+return { durable = { "n" }, init = function() return { n = 0 } end, handle_call = function(add, s) s.n = s.n + add return s.n end }
+LUA
+write behaviors/lamp.lua <<'LUA'
+return { init = function() return {} end, handle_call = function() return require("dozor").node():match "^%a+" end }
+LUA
+write main.lua <<'LUA'
+local dozor = require "dozor"
+dozor.supervisor.ensure(assert(loadstring("return " .. arg[1]))())
+print "ensured"
+LUA
+meters='{ name = "site", child_template = { behavior = "meter" } }'
+
+id_of() { echo "$1@127.0.0.1:$((port + 0x$1 - 0xa))"; }
+
+node() { # node NAME SPEC OPTION...: its process id is in $started
+  start "$1" "$dozor" run --node "$(id_of "$1")" "${@:3}" "$work/main.lua" "$2"
+}
+ensured() { wait_until 20 says "$1" ensured || fail "$1 has not ensured its supervisor"; }
+
+yields() { # yields NODE EXPRESSION VALUE
+  echo "'<' .. tostring($2) .. '>'" | timeout 30 "$dozor" shell --node "$1" >"$work/shell.log" 2>&1
+  says shell "<$3>"
+}
+answers() { yields "$1" "dozor.call(dozor.address('site', '$2'), $3)" "$4"; } # answers NODE ID MESSAGE REPLY
+
+a_first_node_that_returns_without_seeds_finds_the_others_and_their_state() {
+  port="$(free_port 2)"
+  node a "$meters" --store "$POSTGRES" --store-prefix returns
+  local a="$started"
+  ensured a
+  answers a m 1 1 || fail "no first change"
+  node b "$meters" --store "$POSTGRES" --store-prefix returns
+  ensured b
+  kill -TERM "$a"
+  wait "$a" || fail "exit code $?"
+  node a "$meters" --store "$POSTGRES" --store-prefix returns
+  ensured a
+  answers a m 100 101 && answers b m 0 101 || fail "the nodes do not share one meter"
+}
+
+a_node_that_leaves_reports_every_child_that_it_has_moved() {
+  port="$(free_port 2)"
+  node a "$meters" --store "$POSTGRES" --store-prefix leaves
+  local a="$started"
+  ensured a
+  yields a "(function() for i = 1, 20 do dozor.supervisor.ensure_child('site', 'm' .. i) end return 20 end)()" 20 || fail "no meters"
+  node b "$meters" --store "$POSTGRES" --store-prefix leaves
+  ensured b
+  kill -TERM "$a"
+  wait "$a" || fail "exit code $?"
+  expect a "ended=20 moved=20"
+}
+
+# The nodes meet only when both hold a lease. Each store is the newcomer's once, so that their random ids do not decide.
+a_newcomer_with_another_store_says_so_and_gives_up_its_lease() {
+  local stores a b
+  for stores in "one two 1" "two one 2"; do
+    set -- $stores
+    port="$(free_port 2)"
+    node a "$meters" --store "$POSTGRES" --store-prefix "$1"
+    a="$started"
+    ensured a
+    answers a "m$3" 100 100 || fail "no first change"
+    kill -STOP "$a"
+    node b "$meters" --store "$POSTGRES" --store-prefix "$2" --seeds "$(id_of a)"
+    b="$started"
+    ensured b
+    kill -CONT "$a"
+    wait_until 20 says b "cannot take a lease yet" || fail "b says nothing"
+    expect b "its store is not the one that $(id_of a) uses"
+    [ "$(psql -qAt "$POSTGRES" -c "SELECT count(*) FROM $2_lease")" = 0 ] || fail "b has a lease"
+    ! says a "lost its lease" || fail "the cluster has yielded to the newcomer"
+    answers b "m$3" 0 100 || fail "the meter has started where its record is not"
+    kill -TERM "$a"
+    wait "$a"
+    yields b "pcall(dozor.call, dozor.address('site', 'm$3'), 0, 1200)" false || fail "b has taken over in its own store"
+    kill -KILL "$b"
+    wait "$b" 2>/dev/null || true
+  done
+}
+
+without_a_shared_store_a_durable_child_must_be_pinned() {
+  port="$(free_port 1)"
+  node a '{ name = "site", children = { { id = "m", behavior = "meter" } } }' --store "$work/own"
+  wait "$started" && fail "it has started"
+  expect a "invalid_spec"
+  expect a "Give all nodes one store"
+  node a "{ name = 'site', children = { { id = 'm', behavior = 'meter', node_selector = { node = '$(id_of a)' } } } }" --store "$work/own"
+  ensured a
+  answers a m 5 5 || fail "the pinned meter does not run"
+}
+
+without_a_shared_store_another_node_starts_the_whole_tree() {
+  local signal a lamps='{ name = "site", children = { { id = "l", behavior = "lamp" } } }'
+  for signal in KILL TERM; do
+    port="$(free_port 2)"
+    node a "$lamps" --store "$work/a"
+    a="$started"
+    ensured a
+    node b "$lamps" --store "$work/b" --seeds "$(id_of a)"
+    ensured b
+    wait_until 20 yields b "#dozor.cluster.nodes()" 2 || fail "the nodes do not meet"
+    answers b l 0 a || fail "the tree does not stay on a"
+    kill "-$signal" "$a"
+    wait "$a" 2>/dev/null
+    answers b l 0 b || fail "b has not taken over after SIG$signal"
+    [ "$(grep -c "no shared store" "$work/b.log")" = 1 ] || fail "the log does not say once that there is no guarantee"
+    kill -TERM "$started"
+    wait "$started"
+  done
+}
+
+a_node_is_not_ready_before_its_script_has_started_the_server_after_a_slow_ensure() {
+  port="$(free_port 2)"
+  write slow.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("slow", { init = function() dozor.sleep(2100) return {} end })
+dozor.supervisor.ensure { name = "site", children = { { id = "s", behavior = "slow" } } }
+dozor.sleep(200)
+dozor.spawn("http_server", { { port = tonumber(arg[1]), behavior = "lamp" } })
+LUA
+  start slow "$dozor" run --store memory --metrics "127.0.0.1:$((port + 1))" "$work/slow.lua" "$port"
+  wait_until 20 curl -sf -o /dev/null "127.0.0.1:$((port + 1))/readyz" || fail "it does not become ready"
+  curl -sf -o /dev/null "127.0.0.1:$port/" || fail "it was ready before its server"
+}
+
+run_tests a_first_node_that_returns_without_seeds_finds_the_others_and_their_state \
+  a_node_that_leaves_reports_every_child_that_it_has_moved \
+  a_newcomer_with_another_store_says_so_and_gives_up_its_lease \
+  without_a_shared_store_a_durable_child_must_be_pinned \
+  without_a_shared_store_another_node_starts_the_whole_tree \
+  a_node_is_not_ready_before_its_script_has_started_the_server_after_a_slow_ensure

@@ -17,6 +17,7 @@ if(TARGET dozor-bin)
   include(${CMAKE_CURRENT_LIST_DIR}/spec/tests.cmake)
   include(${CMAKE_CURRENT_LIST_DIR}/bench/tests.cmake)
   include(${CMAKE_CURRENT_LIST_DIR}/integration/tests.cmake)
+  include(${CMAKE_CURRENT_LIST_DIR}/cluster/tests.cmake)
   include(${CMAKE_CURRENT_LIST_DIR}/browser/tests.cmake)
 endif()
 

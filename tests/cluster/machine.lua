@@ -1,0 +1,123 @@
+--- machine.lua - a machine is a network namespace with one interface. The test's own namespace routes between
+--- machines, and cuts a path by dropping its packets silently. Clients can always reach every machine.
+
+local dozor = require "dozor"
+local uv = dozor.uv
+
+local M = {}
+M.__index = M
+
+local WAIT_MS = 40000
+
+--- Waits until `condition` returns a true value, and returns that. Raises after WAIT_MS.
+function M.wait_until(what, condition)
+  local deadline = dozor.now() + WAIT_MS
+  repeat
+    local result = condition()
+    if result then return result end
+    dozor.sleep(20)
+  until dozor.now() > deadline
+  error("gave up waiting until " .. what, 0)
+end
+
+--- Runs a shell command, and returns its output. Raises if it fails.
+function M.shell(format, ...)
+  local command, path = format:format(...), os.tmpname()
+  local code = dozor.await(function(done)
+    local process
+    process =
+      assert(uv.spawn("sh", { args = { "-c", ("(%s) >%s 2>&1"):format(command, path) } }, function(code)
+        process:close()
+        done(code)
+      end))
+  end)
+  local file = assert(io.open(path))
+  local output = file:read "*a"
+  file:close()
+  os.remove(path)
+  if code ~= 0 then error(("%s: %s"):format(command, output), 0) end
+  return output
+end
+
+local count = 0
+
+---@param name string
+---@param folder string for its log
+function M.new(name, folder)
+  count = count + 1
+  local script = [[
+    ip netns add $NS && ip link add $NS type veth peer name eth0 netns $NS &&
+    ip address add $NET.1/24 dev $NS && ip link set $NS up &&
+    ip -n $NS address add $NET.2/24 dev eth0 && ip -n $NS link set eth0 up && ip -n $NS link set lo up &&
+    ip -n $NS route add default via $NET.1]]
+  local namespace, net = "m" .. count, ("10.%d.%d"):format(count / 256, count % 256)
+  M.shell("%s", (script:gsub("%$(%u+)", { NS = namespace, NET = net })))
+  local log = ("%s/%s.log"):format(folder, name)
+  return setmetatable({ name = name, namespace = namespace, ip = net .. ".2", log = log }, M)
+end
+
+--- Starts the machine's program. `exit_code` is set when it has ended.
+---@param command string[]
+function M:start(command, environment)
+  local args = { "netns", "exec", self.namespace, "env", environment or "LC_ALL=C", unpack(command) }
+  local log, process = assert(uv.fs_open(self.log, "a", 420)), nil
+  self.exit_code = nil
+  process, self.pid = assert(uv.spawn("ip", { args = args, stdio = { nil, log, log } }, function(code, signal)
+    if self.pid == process:get_pid() then self.exit_code = signal > 0 and 128 + signal or code end
+    process:close()
+  end))
+  uv.fs_close(log)
+end
+
+--- Sends a signal to the program alone.
+function M:signal(name) assert(uv.kill(self.pid, name)) end
+
+function M:await_exit()
+  return M.wait_until(self.name .. " has ended", function() return self.exit_code end)
+end
+
+--- Sends a signal to every process on the machine.
+function M:signal_all(name)
+  local inode = assert(uv.fs_stat("/run/netns/" .. self.namespace)).ino
+  for entry in uv.fs_scandir_next, assert(uv.fs_scandir "/proc") do
+    local namespace = tonumber(entry) and uv.fs_stat("/proc/" .. entry .. "/ns/net")
+    if namespace and namespace.ino == inode then uv.kill(tonumber(entry), name) end
+  end
+end
+
+--- Ends every process on the machine, so that none of them sees another one die.
+function M:kill_all()
+  self:signal_all "sigstop"
+  self:signal_all "sigkill"
+  if self.pid then self:await_exit() end
+end
+
+local rules = {}
+
+local function change_rules(verb, list)
+  local lines = {}
+  for i, rule in ipairs(list) do
+    lines[i] = ("rule %s %s blackhole"):format(verb, rule)
+  end
+  M.shell("echo '%s' | ip -batch -", table.concat(lines, "\n"))
+end
+
+--- Drops the packets between the two machines of each pair; with `one_way`, only from the first to the second.
+---@param paths table[] each { machine, machine, one_way = boolean? }
+function M.cut(paths)
+  local added = {}
+  for _, path in ipairs(paths) do
+    added[#added + 1] = ("from %s to %s"):format(path[1].ip, path[2].ip)
+    added[#added + 1] = not path.one_way and ("from %s to %s"):format(path[2].ip, path[1].ip) or nil
+  end
+  change_rules("add", added)
+  table.move(added, 1, #added, #rules + 1, rules)
+end
+
+--- Ends all cuts.
+function M.heal()
+  change_rules("del", rules)
+  rules = {}
+end
+
+return M

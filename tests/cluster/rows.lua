@@ -1,0 +1,224 @@
+--- rows.lua - the failures. Each row gets a new cluster of the nodes a, b and c, unless it names others.
+--- `bound_ms` is the promised time until every account is served again. See world.lua for the vocabulary.
+
+local dozor = require "dozor"
+local clients = require "clients"
+local machine = require "machine"
+
+local rows = {}
+local now, wait_until = clients.now, machine.wait_until
+
+--- Longer than it takes for a lease to expire and for a silent node to be declared down.
+local OUTAGE_MS = 7000
+
+local function row(name, bound_ms, event, options)
+  options = options or {}
+  options.name, options.bound_ms, options.event = name, bound_ms, event
+  rows[#rows + 1] = options
+end
+
+local function others(w, names) return ((w.row.nodes or "abc"):gsub("[" .. names .. "]", "")) end
+
+local function signal_all(w, names, signal)
+  for _, node in ipairs(w:named(names)) do
+    node:signal_all(signal)
+  end
+end
+
+-- -------------------------------------------------------------------------------------------------- nodes --
+
+local function kill(name)
+  return function(w)
+    w:hit(name)
+    w[name]:signal "sigkill"
+    w:measure(others(w, name))
+    w[name]:await_exit()
+    w:start(name)
+  end
+end
+
+row("kill-a", 200, kill "a", { is_short = true })
+row("kill-b", 200, kill "b")
+row("kill-c", 200, kill "c")
+
+row("kill-with-10000", 500, function(w)
+  local lists = {}
+  for i = 1, 10000 do
+    lists[i % 100 + 1] = lists[i % 100 + 1] or {}
+    table.insert(lists[i % 100 + 1], "always-" .. i)
+  end
+  clients.each(lists, function(ids) w:ask("b", "/always-on", ids) end)
+  local running = w:ask("b", "/running").active
+  w:hit "a"
+  local since = now()
+  w.a:signal "sigkill"
+  w.a:await_exit()
+  wait_until("all children run again", function() return w:ask("b", "/running").active == running end)
+  w.recovery_ms = now() - since
+  w:start "a"
+end)
+
+row("kill-host-and-agent", 4000, function(w)
+  w:hit "a"
+  local since = now()
+  w.a:kill_all()
+  w:measure("bc", since)
+  w:start "a"
+end)
+
+row("kill-and-restart-at-once", 4000, function(w)
+  w:hit "a"
+  local since = now()
+  w.a:kill_all()
+  w:start "a"
+  w:measure("abc", since)
+end)
+
+local function freeze(names)
+  return function(w)
+    w:hit(names)
+    signal_all(w, names, "sigstop")
+    w:measure(others(w, names))
+    w:note "the nodes thaw"
+    signal_all(w, names, "sigcont")
+    w:await_ready(names)
+  end
+end
+
+local function unplug(names)
+  return function(w)
+    w:hit(names)
+    w:cut(names, "store")
+    for name in names:gmatch "%a" do
+      w:cut(name, others(w, name))
+    end
+    w:measure(others(w, names))
+    dozor.sleep(OUTAGE_MS - w.recovery_ms % OUTAGE_MS)
+    w:heal(names)
+  end
+end
+
+row("freeze", 4000, freeze "a", { is_short = true })
+row("freeze-1-of-2", 4000, freeze "a", { nodes = "ab" })
+row("freeze-4-of-5", 4000, freeze "abcd", { nodes = "abcde" })
+row("unplug", 4000, unplug "a")
+row("unplug-1-of-2", 4000, unplug "a", { nodes = "ab" })
+row("unplug-4-of-5", 4000, unplug "abcd", { nodes = "abcde" })
+
+-- ------------------------------------------------------------------------------------------------ network --
+
+--- `losers` are the nodes that the rules make give up their leases.
+local function cut(losers, ...)
+  local cuts = { ... }
+  return function(w)
+    w:hit(losers)
+    for _, sides in ipairs(cuts) do
+      w:cut(unpack(sides))
+    end
+    w:measure(others(w, losers))
+    dozor.sleep(OUTAGE_MS - w.recovery_ms % OUTAGE_MS)
+    w:heal(losers)
+  end
+end
+
+row("mesh-cut", 5000, cut("a", { "a", "bc" }), { is_short = true })
+row("mesh-cut-2-of-5", 5000, cut("ab", { "ab", "cde" }), { nodes = "abcde" })
+row("mesh-cut-one-link", 7000, cut("c", { "a", "c" }))
+row("mesh-cut-one-way", 7000, cut("a", { "bc", "a", true }))
+row("mesh-cut-chain", 7000, cut("bcd", { "b", "ac" }, { "d", "ce" }), { nodes = "abcde" })
+row("store-cut", 11000, cut("a", { "a", "store" }))
+
+-- ----------------------------------------------------------------------------------------------- database --
+
+local function restart_database(stop)
+  return function(w)
+    stop(w.db.machine)
+    w.db.machine:await_exit()
+    dozor.sleep(OUTAGE_MS)
+    w.db:start()
+    w:measure "abc"
+  end
+end
+
+row("database-restart", 1000, restart_database(function(db) db:signal "sigint" end), { is_short = true })
+row("database-crash", 1000, restart_database(machine.kill_all))
+
+row("database-stall", 1000, function(w)
+  w.db.machine:signal_all "sigstop"
+  dozor.sleep(OUTAGE_MS)
+  w.db.machine:signal_all "sigcont"
+  w:measure "abc"
+end)
+
+--- TCP repeats an unanswered SYN only once a second, which adds to the bound of a restart.
+row("database-unplug", 2000, function(w)
+  w:cut("abc", "store")
+  dozor.sleep(OUTAGE_MS)
+  w:heal()
+  w:measure "abc"
+end)
+
+--- All accounts restart, but no request may fail.
+local function fail_over(is_silent)
+  return function(w)
+    w.hurt = { a = true, b = true, c = true }
+    if is_silent then w:cut("abc", "store") end
+    w.db.machine:kill_all()
+    w.standby:promote()
+    w:measure "abc"
+    w:await_ready "abc"
+  end
+end
+
+row("database-failover", 4000, fail_over(false), { has_standby = true })
+row("database-failover-unplugged", 4000, fail_over(true), { has_standby = true })
+row("pgbouncer-kill", 200, kill "a", { has_pooler = true })
+row("pgbouncer-freeze", 4000, freeze "a", { has_pooler = true })
+
+-- ---------------------------------------------------------------------------------------------- deploying --
+
+--- Nothing is down here, so the time that counts is that of the slowest request.
+local AT_ONCE_MS = 500
+
+row("rolling-restart", AT_ONCE_MS, function(w)
+  for name in ("abc"):gmatch "%a" do
+    w:hit(name)
+    w[name]:signal "sigterm"
+    assert(w[name]:await_exit() == 0, "a graceful shutdown has failed")
+    w:start(name)
+  end
+end, { follows_readyz = true, is_short = true })
+
+row("power-cut", 4000, function(w)
+  w:hit "abc"
+  for _, one in ipairs(w.machines) do
+    one:signal_all "sigstop"
+  end
+  for _, one in ipairs(w.machines) do
+    one:kill_all()
+  end
+  w.db:start()
+  local since = now()
+  w:start "abc"
+  w:measure("abc", since)
+end)
+
+local function await_share(w, name)
+  wait_until(name .. " has its share", function()
+    dozor.sleep(500)
+    return (w.clients:read_all(w.a)[name] or 0) >= #w.clients.accounts / 8
+  end)
+end
+
+row("join", AT_ONCE_MS, function(w)
+  w:hit "ab"
+  w:start "c"
+  await_share(w, "c")
+end, { first_nodes = "ab", follows_readyz = true })
+
+row("return", 200, function(w)
+  kill "c"(w)
+  await_share(w, "c")
+end)
+
+return rows

@@ -1,0 +1,24 @@
+-- The HTTP interface of the accounts.
+local dozor = require "dozor"
+
+local M = {}
+
+local function account(request) return dozor.address("accounts", request.params.id) end
+
+function M.init() return {} end
+
+M.handle_call = dozor.http.routes {
+  ["GET /accounts/:id"] = function(request) return dozor.call(account(request), "read", { retry = true }) end,
+  ["POST /accounts/:id/payments"] = function(request)
+    return dozor.call(account(request), { pay = request.json.amount }, { id = request.json.id })
+  end,
+  ["POST /always-on"] = function(request)
+    for _, id in ipairs(request.json) do
+      dozor.supervisor.ensure_child("accounts", id)
+    end
+    return {}
+  end,
+  ["GET /running"] = function() return dozor.supervisor.count_children "accounts" end,
+}
+
+return M

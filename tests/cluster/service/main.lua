@@ -1,0 +1,11 @@
+-- The service under test, the same on every node: accounts behind an HTTP server.
+local dozor = require "dozor"
+
+dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" }, rebalance = true }
+dozor.supervisor.start {
+  node_selector = "local",
+  children = {
+    { id = "web", behavior = "http_server", args = { { host = "0.0.0.0", port = 8080, behavior = "api" } } },
+  },
+}
+dozor.on_shutdown(function() dozor.sleep(1000) end) -- time for the load balancer to see /readyz fail

@@ -1,0 +1,202 @@
+--- world.lua - the machines and clients of one row, and the words in which rows.lua describes its event.
+
+local dozor = require "dozor"
+local clients = require "clients"
+local database = require "database"
+local history = require "history"
+local machine = require "machine"
+
+local M = {}
+M.__index = M
+
+local SERVICE = arg[0]:match "^(.*)/" .. "/service/main.lua"
+local LOAD_MS = 1000 -- of load before and after the event
+local wait_until, now = machine.wait_until, clients.now
+
+function M.new(row, folder)
+  return setmetatable({ row = row, folder = folder, machines = {}, nodes = {}, hurt = {}, notes = {} }, M)
+end
+
+local function start_store(self)
+  self.db = database.new("db", self.folder)
+  self.machines[1], self.store = self.db.machine, self.db.machine
+  self.db:start()
+  if self.row.has_pooler then
+    self.store = self.db:add_pooler("pgbouncer", self.folder)
+    self.machines[2] = self.store
+  end
+  local hosts = self.store.ip
+  if self.row.has_standby then
+    self.standby = self.db:add_standby("standby", self.folder)
+    self.machines[2], hosts = self.standby.machine, hosts .. "," .. self.standby.machine.ip
+  end
+  self.url = ("postgresql://dozor@%s/postgres"):format(hosts)
+end
+
+--- The nodes with these one-letter names.
+function M:named(names)
+  local nodes = {}
+  for name in names:gmatch "%a" do
+    nodes[#nodes + 1] = self[name]
+  end
+  return nodes
+end
+
+--- Starts nodes, and waits until they are ready. They have no seeds.
+function M:start(names)
+  for _, node in ipairs(self:named(names)) do
+    node:start({
+      dozor.uv.exepath(),
+      "run",
+      "--node",
+      ("%s@%s:7000"):format(node.name, node.ip),
+      "--store",
+      self.url,
+      "--secret-file",
+      self.folder .. "/secret",
+      "--metrics",
+      node.ip .. ":9464",
+      "--workers",
+      "2",
+      SERVICE,
+    }, "XDG_RUNTIME_DIR=" .. self.folder .. "/run")
+  end
+  self:await_ready(names)
+end
+
+--- Waits until the nodes are ready. From then on, their requests must succeed again.
+function M:await_ready(names)
+  clients.each(self:named(names), function(node)
+    wait_until(node.name .. " is ready", function() return clients.is_ready(node) end)
+    local outage = node.outages[#node.outages]
+    if outage then outage.to = math.min(outage.to, now()) end
+  end)
+end
+
+--- Declares that the event hits these nodes: their accounts may restart, and unless the clients follow /readyz,
+--- requests to them may fail until they are ready again.
+function M:hit(names)
+  for _, node in ipairs(self:named(names)) do
+    self.hurt[node.name] = true
+    if not self.row.follows_readyz then table.insert(node.outages, { from = now(), to = math.huge }) end
+  end
+end
+
+--- Drops the packets between each node of the first set and each of the second.
+function M:cut(names, other_names, one_way)
+  local paths = {}
+  for _, node in ipairs(self:named(names)) do
+    for _, other in ipairs(other_names == "store" and { self.store } or self:named(other_names)) do
+      paths[#paths + 1] = { node, other, one_way = one_way }
+    end
+  end
+  machine.cut(paths)
+end
+
+function M:heal(names)
+  self:note "the network heals"
+  machine.heal()
+  self:await_ready(names or "")
+end
+
+--- Measures the time from now until every account has taken a payment through each of these nodes.
+function M:measure(names, since)
+  since = since or now()
+  self:note("measuring since " .. history.time_of_day(since))
+  self.recovery_ms = math.max(self.recovery_ms or 0, self.clients:probe(self:named(names)) - since)
+end
+
+--- Adds a line to the history file.
+function M:note(text) table.insert(self.notes, { began = now(), text = text }) end
+
+--- Sends a request that is not part of the history, and returns its JSON.
+function M:ask(name, path, json)
+  local response = dozor.http.request { url = ("http://%s:8080%s"):format(self[name].ip, path), json = json }
+  return assert(response.json, response.body)
+end
+
+local function set_up(self)
+  local names = self.row.nodes or "abc"
+  machine.shell("cd %s && mkdir -m 700 run && umask 077 && openssl rand -hex 32 >secret", self.folder)
+  start_store(self)
+  for name in names:gmatch "%a" do
+    local node = machine.new(name, self.folder)
+    self[name], node.outages = node, {}
+    table.insert(self.nodes, node)
+    table.insert(self.machines, node)
+  end
+  self.clients = clients.new(self.nodes)
+  names = self.row.first_nodes or names
+  for name in names:gmatch "%a" do
+    self:start(name) -- in turn, so that all are connected before the first account is placed
+  end
+  local counts = self.clients:read_all(self.a)
+  for name in names:gmatch "%a" do
+    assert(counts[name], "no account has started on " .. name)
+  end
+end
+
+local function write_history(self)
+  local lines = { unpack(self.notes) }
+  table.move(self.clients.history, 1, #self.clients.history, #lines + 1, lines)
+  table.sort(lines, function(a, b) return a.began < b.began end)
+  local file = assert(io.open(self.folder .. "/history", "w"))
+  for _, line in ipairs(lines) do
+    local text = line.text and "== " .. history.time_of_day(line.began) .. " " .. line.text
+    file:write(text or line.account .. ": " .. history.describe(line), "\n")
+  end
+  file:close()
+end
+
+local function judge(self)
+  local function must_succeed(request)
+    for _, outage in ipairs(self[request.via].outages) do
+      if request.ended >= outage.from and request.began <= outage.to then return false end
+    end
+    return true
+  end
+  local result = history.check(
+    self.clients.history,
+    must_succeed,
+    function(name) return not self.hurt[name] end
+  )
+  result.requests, result.recovery_ms, result.longest_ms = #self.clients.history, self.recovery_ms, 0
+  for _, request in ipairs(self.clients.history) do
+    if must_succeed(request) then
+      result.longest_ms = math.max(result.longest_ms, request.ended - request.began)
+    end
+  end
+  return result
+end
+
+local function play(self)
+  set_up(self)
+  self.clients:start(self.row.follows_readyz)
+  dozor.sleep(LOAD_MS + math.random(500)) -- at any phase of the renewals
+  self:note "the event begins"
+  self.row.event(self)
+  self:note "the event is over"
+  dozor.sleep(LOAD_MS)
+  self.clients:stop()
+  self.clients:settle(self.a)
+  return judge(self)
+end
+
+--- Runs the row, and ends all that it has started. Returns the faults of history.check with `requests`,
+--- `recovery_ms` and `longest_ms`, or nil and an error.
+function M:run()
+  local ok, result = pcall(play, self)
+  for _, one in ipairs(self.machines) do
+    one:kill_all()
+  end
+  machine.heal()
+  if self.clients then
+    self.clients:stop()
+    write_history(self)
+  end
+  machine.shell("cd %s && rm -rf db standby", self.folder)
+  if ok then return result end
+  return nil, result
+end
+
+return M

@@ -181,9 +181,9 @@ local function tree_share(name)
 end
 
 local function route_to(pid)
-  local info = process.info(pid)
+  local is_answered, info = pcall(process.info, pid) -- its node may be frozen or cut off
   local is_leaving = (peers.others[core.node_of(pid)] or {}).is_leaving
-  return info and not is_leaving and { pid = pid, worker = info.worker or 0 }
+  return is_answered and info and not is_leaving and { pid = pid, worker = info.worker or 0 }
 end
 
 --- A supervisor that has its name and is still starting replies `supervisor_not_found`.

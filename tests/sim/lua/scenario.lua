@@ -212,6 +212,14 @@ local function check_node()
   end
 end
 
+--- An error in a client or in the operator fails the run.
+local function spawn(fn, ...)
+  dozor.spawn(function(...)
+    local ok, err = pcall(fn, ...)
+    if not ok and not is_stopping then verdict.fail("a client raises no error", "%s", tostring(err)) end
+  end, { ... })
+end
+
 local function check_once(name, fn)
   local is_done = false
   dozor.sim.check(name, function()
@@ -227,10 +235,10 @@ return function(options)
   ensure_all()
   if not is_graceful then
     keys[#keys + 1], keys[#keys + 2] = "plain/a", "plain/b"
-    dozor.spawn(compete)
+    spawn(compete)
   end
-  for i = 1, 2 do dozor.spawn(function() be_client(life .. "." .. i) end) end
-  dozor.spawn(be_operator)
+  for i = 1, 2 do spawn(be_client, life .. "." .. i) end
+  spawn(be_operator)
   check_once("this node has recovered", check_node)
   if dozor.node():find "^n1@" then check_once("the cluster has recovered", check_cluster) end
 end

@@ -58,11 +58,19 @@ local function want_of(unit, cause, to)
   return want
 end
 
+--- Whether the unit's selector names this node.
+local function is_pinned(unit)
+  local share, selector = unit.share, unit.with and unit.with.node_selector
+  if selector then return type(selector) == "table" and selector.node == core.node() end
+  return unit.id and (share.children[unit.id] or share.template or share).pinned_to == core.node()
+end
+
 ---@class dozor.failover.Move
 ---@field path string
 ---@field from string
 ---@field to? string nil: it has stayed, or its start has failed
 ---@field cause? dozor.Error why
+---@field is_pinned? boolean it has stayed because its selector names this node
 ---@field has_failed? boolean it was stopped and does not run again yet
 
 --- Moves one unit if its selector picks another node. Returns nil if the unit has ended or stays by choice.
@@ -79,7 +87,7 @@ local function move(unit, how)
     units.stop(unit, not unit.id and MOVED or nil)
     return units.release(unit)
   end
-  result.to, result.cause = node, cause
+  result.to, result.cause, result.is_pinned = node, cause, not node and is_pinned(unit) or nil
   if not node or node == core.node() or how.dry_run then
     units.unlock(unit)
     return (how.leaves or node and node ~= core.node()) and result or nil
@@ -115,10 +123,15 @@ function M.evacuate()
 end
 
 --- Asks the selector of each unit again, and moves those for which it picks another node.
----@param options { name: string?, dry_run: boolean? }
+--- `except` has the paths of units that have just been moved here.
+---@param options { name: string?, dry_run: boolean?, except: table<string, boolean>? }
 ---@return dozor.failover.Move[]
 function M.rebalance(options)
-  return move_all(units.list(options.name), { cause = "rebalance", dry_run = options.dry_run })
+  local list, except = {}, options.except or {}
+  for _, unit in ipairs(units.list(options.name)) do
+    if not except[unit.key] then list[#list + 1] = unit end
+  end
+  return move_all(list, { cause = "rebalance", dry_run = options.dry_run })
 end
 
 --- `restart_child` on the node that holds the unit.

@@ -21,11 +21,13 @@ local GREETING_MS = 1000
 ---@field idle_timeout? number
 ---@field max_children? integer
 ---@field rebalance? boolean
+---@field pinned_to? string the node of the supervisor's own selector, if that is { node = }
 
 ---@class dozor.failover.ChildInfo
 ---@field behavior? string
 ---@field is_hashed boolean its selector is "hash"
 ---@field is_temporary boolean
+---@field pinned_to? string the node that its selector names
 
 ---@class dozor.failover.Profile
 ---@field node string

@@ -15,7 +15,12 @@ local M = {}
 local function child_info(spec, child)
   local behavior = type(child.behavior) == "string" and child.behavior or nil
   local selector = child.node_selector or spec.node_selector or "hash"
-  return { behavior = behavior, is_hashed = selector == "hash", is_temporary = child.restart == "temporary" }
+  return {
+    behavior = behavior,
+    is_hashed = selector == "hash",
+    is_temporary = child.restart == "temporary",
+    pinned_to = type(selector) == "table" and selector.node or nil,
+  }
 end
 
 local function is_independent(spec)
@@ -43,6 +48,7 @@ local function share_of(spec, name, kind, part)
   for i, child in ipairs(spec.children or {}) do
     share.order[i], share.children[child.id] = child.id, child_info(spec, child)
   end
+  share.pinned_to = child_info(spec, {}).pinned_to
   share.template = spec.child_template and child_info(spec, spec.child_template)
   share.idle_timeout = spec.idle_timeout ~= "infinity"
       and spec.idle_timeout ~= math.huge

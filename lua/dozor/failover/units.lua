@@ -188,6 +188,7 @@ INTERRUPTED.saved_by_newer, INTERRUPTED.max_restarts_exceeded = true, true
 --- Whether the unit ended because its work is done, so that it must not be started again.
 local function has_finished(unit)
   local reason = unit.exit_reason
+  if unit.has_failed_restart then return false end
   if INTERRUPTED[type(reason) == "table" and reason.code or reason] then return false end
   local ok, runs = pcall(request.ask, unit.share.part, request.IS_SUPERVISOR)
   return ok and runs and me.shares[unit.name] == unit.share
@@ -474,9 +475,14 @@ function M.change(want)
   return is_done and { is_done = true } or { has_moved = true }
 end
 
---- Restarts a locked unit in place.
+--- Restarts a locked unit in place. If that fails, its mark stays, as it does when a move fails.
 ---@return dozor.Pid
-function M.restart(unit) return request.ask(unit.share.part, request.RESTART_CHILD, unit.id or unit.name) end
+function M.restart(unit)
+  local ok, result = pcall(request.ask, unit.share.part, request.RESTART_CHILD, unit.id or unit.name)
+  if ok then return result end
+  unit.has_failed_restart = result.code == "child_start_failed"
+  error(result, 0)
+end
 
 --- Whether the unit would be lost if it were stopped here: a temporary child is never started again.
 function M.is_temporary(unit)
@@ -497,6 +503,19 @@ function M.check()
     assert(count == (counted[name] or 0), "each supervisor's count is that of its units")
   end
   assert(starts >= 0 and starts <= MAX_STARTS, "the starts under way are within their limit")
+end
+
+--- How many always-on units this node has claimed that have not run yet, and how many of those it has not
+--- given to their part yet. Both are tables by supervisor name.
+function M.count_starting()
+  local starting, queued = {}, {}
+  for _, unit in pairs(units) do
+    if unit.mark == "always" and not (unit.pid or unit.retry_at or unit.has_ended) then
+      starting[unit.name] = (starting[unit.name] or 0) + 1
+      if not unit.is_placed then queued[unit.name] = (queued[unit.name] or 0) + 1 end
+    end
+  end
+  return starting, queued
 end
 
 --- How many units of a supervisor this node holds.

@@ -54,11 +54,13 @@ int boot_write(struct buf *out, const struct up_settings *up, size_t node)
     int err = write_cluster(&cluster, up, node);
     if (!err) {
         build_init(&b, out);
-        build_map(&b, starts ? 3 : 2);
+        build_map(&b, 2 + starts + (up->ensure.data != NULL));
         build_kraw(&b, "cluster", cluster.data, cluster.len);
         write_nodes(&b, up);
         if (starts)
             build_kraw(&b, "supervisors", up->supervisors.data, up->supervisors.len);
+        if (up->ensure.data)
+            build_kraw(&b, "ensure", up->ensure.data, up->ensure.len);
         err = build_done(&b);
     }
     buf_fini(&cluster);
@@ -96,6 +98,7 @@ static int check(struct boot *boot)
     bool whole = part(boot, "cluster", &boot->cluster, &boot->cluster_len) &&
                  part(boot, "nodes", &boot->nodes, &boot->nodes_len);
     part(boot, "supervisors", &boot->supervisors, &boot->supervisors_len);
+    part(boot, "ensure", &boot->ensure, &boot->ensure_len);
     return whole ? OK : ERR_FORMAT;
 }
 

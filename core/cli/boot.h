@@ -3,7 +3,8 @@
  * Owns:    the bytes read.
  * Threads: the main thread.
  * Fails:   ERR_FORMAT, ERR_IO, ERR_NOMEM.
- * Form: one map { cluster = config map, nodes = list of ids, supervisors = list of specs }. */
+ * Form: one map { cluster = config map, nodes = list of ids, supervisors = list of specs,
+ *                 ensure = list of specs and names }. */
 #ifndef CLI_BOOT_H
 #define CLI_BOOT_H
 
@@ -22,6 +23,8 @@ struct boot {
     size_t nodes_len;
     const uint8_t *supervisors;
     size_t supervisors_len;
+    const uint8_t *ensure;
+    size_t ensure_len;
 };
 
 /* Reads all of the descriptor and closes it. The boot stays valid until boot_fini. */
@@ -34,7 +37,7 @@ int boot_write(struct buf *out, const struct up_settings *up, size_t node);
 /* Starts a process that starts the supervisors one after another, once all nodes are up. One that does not start ends the host with
  * exit code 1. */
 int boot_begin(const struct boot *boot, struct dz_host *host);
-/* Opens the store of a node that has no script, so that supervisors there get their kept children back. */
+/* For a node without a script: opens its store, and ensures the supervisors of the config. */
 int boot_open_store(struct dz_host *host);
 
 #endif

@@ -121,11 +121,87 @@ static int check_files(const char *path, const struct up_settings *up)
     return code;
 }
 
+static bool has_spec_file(const char *path, const char *dir, const char *name, size_t len)
+{
+    const char *slash = strrchr(path, '/');
+    char at[4096];
+    int base = slash && *dir != '/' ? (int)(slash - path + 1) : 0;
+    int size = snprintf(at, sizeof at, "%.*s%s/%.*s.lua", base, path, dir, (int)len, name);
+    return (size_t)size < sizeof at && access(at, R_OK) == 0;
+}
+
+/* Whether one of the node's behaviour directories has a file of this name. */
+static bool node_has_spec(const char *path, const struct up_settings *up, const struct up_node *node,
+                          const char *name, size_t len)
+{
+    const struct string_list *lists[] = {&up->behaviors, &node->behaviors};
+    const char *slash = node->script ? strrchr(node->script, '/') : NULL;
+    char beside_script[4096];
+    snprintf(beside_script, sizeof beside_script, "%.*sbehaviors",
+             slash ? (int)(slash - node->script + 1) : 0, slash ? node->script : "");
+    bool found = has_spec_file(path, "behaviors", name, len) || has_spec_file(path, beside_script, name, len);
+    for (size_t k = 0; k < 2; k++)
+        for (size_t i = 0; i < lists[k]->count; i++)
+            found = found || has_spec_file(path, lists[k]->items[i], name, len);
+    return found;
+}
+
+static int check_ensured_name(struct place *p, const struct up_settings *up, const char *name, size_t len)
+{
+    for (size_t i = 0; i < up->node_count; i++)
+        if (!node_has_spec(p->path, up, &up->nodes[i], name, len))
+            return cli_fail(EXIT_FAILED, "%s: %sthere is no %.*s.lua among the behaviours of nodes[%zu]",
+                            p->path, p->spec, (int)len, name, i + 1);
+    return 0;
+}
+
+/* With a shared store each child is a unit, unless the strategy or auto_shutdown ties them together. */
+static int check_ensured_spec(struct place *p, const struct up_settings *up, const uint8_t *data, size_t len)
+{
+    struct sup_spec *spec = NULL;
+    struct field_error error;
+    if (sup_spec_check_as(ROLE_TREE, data, len, print_spec_error, p))
+        return EXIT_FAILED;
+    if (strcmp(up->host.store, "memory") == 0 ||
+        sup_spec_read_as(&spec, ROLE_UNITS, data, len, &error) == OK) {
+        sup_spec_delete(spec);
+        return 0;
+    }
+    if (strcmp(error.field, "strategy") == 0 || strcmp(error.field, "auto_shutdown") == 0)
+        return 0;
+    print_spec_error(p, &error);
+    return EXIT_FAILED;
+}
+
+static int check_ensured(const char *path, const struct up_settings *up)
+{
+    struct read r;
+    uint32_t count = 0;
+    int code = 0;
+    read_init(&r, up->ensure.data, up->ensure.len);
+    if (!up->ensure.data || read_array(&r, &count))
+        return 0;
+    for (uint32_t i = 0; i < count; i++) {
+        struct read entry = r;
+        const uint8_t *data;
+        const char *name;
+        size_t len, name_len;
+        struct place p = {.path = path};
+        snprintf(p.spec, sizeof p.spec, "ensure[%u]: ", i + 1);
+        if (read_skip(&r, &data, &len) != OK)
+            break;
+        code |= read_string(&entry, &name, &name_len) == OK ? check_ensured_name(&p, up, name, name_len)
+                                                            : check_ensured_spec(&p, up, data, len);
+    }
+    return code;
+}
+
 static int check_config(const char *path, const struct buf *value)
 {
     struct up_settings up;
     int err = up_settings_check(&up, value->data, value->len, print_config_error, (void *)(uintptr_t)path);
     int code = (err ? EXIT_FAILED : 0) | check_specs(path, &up.supervisors) | check_files(path, &up);
+    code |= check_ensured(path, &up);
     up_settings_fini(&up);
     return code ? code : good(path, "a cluster config");
 }

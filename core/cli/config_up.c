@@ -107,12 +107,33 @@ static int check_supervisors(struct fields *x, const struct read *r, void *targe
     return read_array(&copy, &count) ? fields_wrong(x, r, "a list of supervisor specs") : OK;
 }
 
+static int check_ensure(struct fields *x, const struct read *r, void *target)
+{
+    uint32_t count;
+    struct read list = *r;
+    (void)target;
+    if (read_array(&list, &count))
+        return fields_wrong(x, r, "a list of supervisor specs, or of their names");
+    for (uint32_t i = 0; i < count; i++) {
+        struct value entry;
+        if (read_peek(&list, &entry) || (entry.type != TERM_STRING && entry.type != TERM_MAP)) {
+            size_t mark = fields_enter_index(x, i + 1);
+            int err = fields_wrong(x, &list, "a supervisor spec, or the name of one");
+            fields_leave(x, mark);
+            return err;
+        }
+        read_skip(&list, NULL, NULL);
+    }
+    return OK;
+}
+
 #define UP(member) offsetof(struct up_settings, member)
 static const struct field up_fields[] = {
     {"cluster", FIELD_OWN, .read = read_cluster_part},
     {"behaviors", FIELD_STRINGS, .at = UP(behaviors)},
     {"nodes", FIELD_OWN, .read = read_nodes},
     {"supervisors", FIELD_TERM, .at = UP(supervisors), .check = check_supervisors},
+    {"ensure", FIELD_TERM, .at = UP(ensure), .check = check_ensure},
     {"host", FIELD_OWN, .read = read_host},
 };
 #define UP_FIELDS (sizeof up_fields / sizeof up_fields[0])

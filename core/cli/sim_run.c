@@ -264,6 +264,8 @@ static int make_host(struct sim_node *n)
         return err;
     n->host->core.on_finished = finished;
     n->host->core.on_finished_ctx = n;
+    n->host->core.vm_shared.ensure = n->run->options.up->ensure.data;
+    n->host->core.vm_shared.ensure_len = n->run->options.up->ensure.len;
     err = add_dirs(n);
     return err ? err : dz_host_start(n->host);
 }

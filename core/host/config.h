@@ -99,6 +99,7 @@ struct up_settings {
     struct up_node *nodes;
     size_t node_count;
     struct term_copy supervisors; /* a list of specs, or empty */
+    struct term_copy ensure;      /* a list of specs and names of specs, or empty */
 };
 
 void up_settings_fini(struct up_settings *s);

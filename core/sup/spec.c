@@ -747,6 +747,11 @@ int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct
 
 int sup_spec_check(const uint8_t *data, size_t len, field_report tell, void *ctx)
 {
+    return sup_spec_check_as(ROLE_PLAIN, data, len, tell, ctx);
+}
+
+int sup_spec_check_as(enum sup_role role, const uint8_t *data, size_t len, field_report tell, void *ctx)
+{
     struct sup_spec *s = NULL;
     struct field_error error;
     struct fields x;
@@ -756,7 +761,7 @@ int sup_spec_check(const uint8_t *data, size_t len, field_report tell, void *ctx
     x.ctx = ctx;
     read_init(&r, data, len);
     whole = r;
-    int err = read_supervisor(&x, &r, ROLE_PLAIN, &s);
+    int err = read_supervisor(&x, &r, role, &s);
     if (err != OK)
         fields_go_on(&x, &r, &whole);
     else

@@ -124,6 +124,8 @@ static inline const struct dz_selector *sup_spec_selector(const struct sup_spec 
 }
 /* Tells of every error in a spec; returns the first one's code. */
 int sup_spec_check(const uint8_t *data, size_t len, field_report tell, void *ctx);
+/* The same for ROLE_UNITS or ROLE_TREE. */
+int sup_spec_check_as(enum sup_role role, const uint8_t *data, size_t len, field_report tell, void *ctx);
 void sup_spec_delete(struct sup_spec *spec);
 
 /* One child for start_child of a supervisor with this spec (the strategy is not simple_one_for_one). */

@@ -74,6 +74,8 @@ struct vm_shared {
     const char *store;            /* the host's option; NULL: not given */
     bool store_flush;
     const char *store_prefix; /* the same */
+    const uint8_t *ensure;    /* a cluster config's `ensure`, as a term that outlives the host; NULL: none */
+    size_t ensure_len;
     const char *agent; /* the program that has the command `agent`; NULL: `dozor` on the PATH */
     const struct vm_simulation *simulation; /* not NULL: JIT off, time from env, no luv, runaway by count */
     uint64_t memory_mb;                     /* soft limit of one state; 0: none */

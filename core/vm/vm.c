@@ -141,6 +141,10 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "store_flush");
     lua_pushstring(L, vm->shared->store_prefix);
     lua_setfield(L, -2, "store_prefix");
+    if (vm->shared->ensure) {
+        lua_pushlstring(L, (const char *)vm->shared->ensure, vm->shared->ensure_len);
+        lua_setfield(L, -2, "ensure");
+    }
     lua_pushstring(L, vm->shared->agent);
     lua_setfield(L, -2, "agent");
     lua_getfield(L, LUA_REGISTRYINDEX, "_LOADED");

@@ -56,6 +56,19 @@ local function open_store()
   if directory or core.store then require("dozor.store.client").open_for_host() end
 end
 
+--- Ensures the supervisors that a cluster config lists for every node. A wrong spec ends the host.
+---@return boolean ok
+local function ensure_configured()
+  for i, spec in ipairs(core.ensure and core.unpack(core.ensure) or {}) do
+    local ok, err = pcall(require("dozor.supervisor").ensure, spec)
+    if not ok then
+      core.shutdown(1, ("ensure[%d] of the cluster config: %s"):format(i, tostring(err)))
+      return false
+    end
+  end
+  return true
+end
+
 ---@param internals table<string, function> name -> what the process "@name" runs
 return function(internals)
   function internals.main(script, ...)
@@ -64,12 +77,16 @@ return function(internals)
     local chunk, err = load_script(script)
     if not chunk then error(err, 0) end
     open_store()
+    if not ensure_configured() then return end
     tell_of_unused(chunk(...))
     wait_for_handles()
   end
 
-  --- Opens the store of a node that has no script.
-  internals.store = open_store
+  --- Prepares a node that has no script.
+  function internals.store()
+    open_store()
+    ensure_configured()
+  end
 
   --- Holds the node's lease and its records.
   function internals.keeper() require("dozor.failover.service").run() end

@@ -6,7 +6,6 @@
 
 struct ended_root {
     struct list by_age;
-    struct smap *map; /* the one it is in */
     const char *path; /* in `bytes` */
     size_t path_len, record_len, spec_len;
     uint8_t bytes[]; /* the record, then the spec */
@@ -15,22 +14,16 @@ struct ended_root {
 void ended_roots_init(struct ended_roots *t)
 {
     smap_init(&t->ends);
-    smap_init(&t->failed_starts);
     list_init(&t->named);
     list_init(&t->unnamed);
     t->bytes = 0;
-}
-
-static uint32_t count_of(const struct ended_roots *t)
-{
-    return t->ends.count + t->failed_starts.count;
 }
 
 static void drop(struct ended_roots *t, struct ended_root *e)
 {
     if (!e)
         return;
-    smap_remove(e->map, e->path, e->path_len);
+    smap_remove(&t->ends, e->path, e->path_len);
     list_remove(&e->by_age);
     t->bytes -= e->record_len + e->spec_len;
     mem_free(e);
@@ -43,10 +36,9 @@ static void drop_oldest(struct ended_roots *t)
 
 void ended_roots_fini(struct ended_roots *t)
 {
-    while (count_of(t) > 0)
+    while (t->ends.count > 0)
         drop_oldest(t);
     smap_fini(&t->ends);
-    smap_fini(&t->failed_starts);
 }
 
 static bool has_flag(const struct ended_root *e, const char *key)
@@ -82,23 +74,20 @@ void ended_roots_put(struct ended_roots *t, const uint8_t *data, size_t len)
     struct ended_root *e = ended_root_new(data, len);
     if (!e)
         return;
-    e->map = has_flag(e, "start_failed") ? &t->failed_starts : &t->ends;
-    drop(t, smap_get(&t->failed_starts, e->path, e->path_len));
-    drop(t, smap_get(e->map, e->path, e->path_len));
-    if (smap_put(e->map, e->path, e->path_len, e)) {
+    drop(t, smap_get(&t->ends, e->path, e->path_len));
+    if (smap_put(&t->ends, e->path, e->path_len, e)) {
         mem_free(e);
         return;
     }
     list_push_back(has_flag(e, "named") ? &t->named : &t->unnamed, &e->by_age);
     t->bytes += e->record_len + e->spec_len;
-    while (count_of(t) > ENDED_ROOTS_MAX || t->bytes > ENDED_ROOTS_BYTES)
+    while (t->ends.count > ENDED_ROOTS_MAX || t->bytes > ENDED_ROOTS_BYTES)
         drop_oldest(t);
 }
 
 void ended_roots_remove(struct ended_roots *t, const char *path, size_t len)
 {
     drop(t, smap_get(&t->ends, path, len));
-    drop(t, smap_get(&t->failed_starts, path, len));
 }
 
 static void build_records(struct build *b, const struct list *list)
@@ -111,15 +100,14 @@ static void build_records(struct build *b, const struct list *list)
 
 void ended_roots_build(const struct ended_roots *t, struct build *b)
 {
-    build_array(b, count_of(t));
+    build_array(b, t->ends.count);
     build_records(b, &t->named);
     build_records(b, &t->unnamed);
 }
 
 void ended_roots_build_spec(const struct ended_roots *t, struct build *b, const char *path, size_t len)
 {
-    const struct ended_root *e = smap_get(&t->failed_starts, path, len);
-    e = e ? e : smap_get(&t->ends, path, len);
+    const struct ended_root *e = smap_get(&t->ends, path, len);
     if (e)
         build_raw(b, e->bytes + e->record_len, e->spec_len);
     else

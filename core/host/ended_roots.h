@@ -1,6 +1,6 @@
 /* ended_roots.h - the root supervisors of this node that have ended and not started again, for `dozor status`,
  * `why` and `start`.
- * Owns:    for each path, the record and spec of its last end, and of its last failed start.
+ * Owns:    for each path, the record and spec of its last end.
  * Threads: one at a time.
  * Fails:   a record that finds no memory is lost.
  * Beyond the limits the oldest records are dropped, those of roots without a name first. */
@@ -15,8 +15,8 @@
 #define ENDED_ROOTS_BYTES (8u << 20)
 
 struct ended_roots {
-    struct smap ends, failed_starts; /* by path */
-    struct list named, unnamed;      /* oldest first */
+    struct smap ends;           /* by path */
+    struct list named, unnamed; /* oldest first */
     size_t bytes;
 };
 
@@ -26,9 +26,9 @@ void ended_roots_fini(struct ended_roots *t);
 void ended_roots_put(struct ended_roots *t, const uint8_t *data, size_t len);
 /* A supervisor with this path has started. */
 void ended_roots_remove(struct ended_roots *t, const char *path, size_t len);
-/* Writes the list of all records, without the specs. The records of one path are in the order of time. */
+/* Writes the list of all records, without the specs. */
 void ended_roots_build(const struct ended_roots *t, struct build *b);
-/* Writes the spec that the root ended or failed to start with last; nil if there is none. */
+/* Writes the spec that the root ended with; nil if there is none. */
 void ended_roots_build_spec(const struct ended_roots *t, struct build *b, const char *path, size_t len);
 
 #endif

@@ -52,7 +52,7 @@ enum request {
     REQ_UNSUBSCRIBE, /* nil -> nil */
     REQ_HISTORY,     /* { types = list or nil, since = ms since 1970 } -> the events it keeps;
                       * { counts = true, since } -> restarts and moves by the quarter of an hour */
-    REQ_ROOT_ENDED,  /* NOTICE: [{ path, named, at, reason, gave_up, start_failed, again }, spec or nil] */
+    REQ_ROOT_ENDED,  /* NOTICE: [{ path, named, at, reason, gave_up, again }, spec or nil] */
     REQ_ENDED_ROOTS, /* nil -> the list of those records (host/ended_roots.h); path -> that root's spec, or nil */
 
     /* between core parts */

@@ -559,18 +559,18 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     bool again = !spec->function_at && spec->source_len <= ENDED_SPEC_BYTES;
     struct buf buf;
     struct build b;
-    if (pid_is_none(t->rt->events) || !pid_is_none(s->process->proc.parent) || sup_is_part(s->sup))
+    bool is_root = pid_is_none(s->process->proc.parent) && !sup_is_part(s->sup);
+    if (pid_is_none(t->rt->events) || !is_root || e->start_failed) /* a failed start is raised to its caller */
         return;
     buf_init(&buf);
     build_init(&b, &buf);
     build_array(&b, 2);
-    build_map(&b, 7);
+    build_map(&b, 6);
     build_kint(&b, "at", (int64_t)env_wall_ms(t->rt->env));
     build_kbool(&b, "named", spec->name != NULL);
     build_kbool(&b, "again", again);
     put_path(&b, &s->path, NULL);
     build_kbool(&b, "gave_up", e->gave_up);
-    build_kbool(&b, "start_failed", e->start_failed);
     build_kraw(&b, "reason", e->reason, e->len);
     if (again)
         build_raw(&b, spec->source, spec->source_len);

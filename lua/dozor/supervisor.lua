@@ -129,13 +129,6 @@ local function stays_here(err)
   )
 end
 
---- False also for a node that is stopping.
-local function is_up_in_cluster()
-  if core.node():find "^local@" then return false end
-  local ok, node = pcall(require("dozor.cluster").node, core.node())
-  return ok and node ~= nil and node.status == "up"
-end
-
 --- The module for shared supervisors, and the one that `sup` names, if its children are units. Such a
 --- supervisor is not a process, so a name that a process has needs no further look.
 local function as_shared(sup)
@@ -172,13 +165,6 @@ function M.start(spec, args)
   core.spawn_supervisor(spec)
   local ok, answer = pcall(core.result)
   if ok then return answer end
-  -- A takeover runs in a pcall.
-  if spec.name and type(answer) == "table" and answer.child_id and is_up_in_cluster() then
-    require("dozor.log").error(
-      "a supervisor does not start",
-      { supervisor = spec.name, child = answer.child_id, cause = tostring(answer) }
-    )
-  end
   raise(answer)
 end
 

@@ -393,18 +393,6 @@ a_reload_reaches_all_children_also_when_the_file_is_loaded_already_and_one_leave
   tells '{ "new"' call c-11 x || fail "it has the old code"
 }
 
-a_takeover_that_fails_is_told_and_can_be_tried_again() {
-  write behaviors/picky.lua <<<"return { init = function() return assert(io.open '$work/mended', 'no database') and 0 end }"
-  start_cluster
-  run 0 "$dozor" shell --node b <<<'pcall(dozor.supervisor.start, { name = "shop", children = { { id = "x", behavior = "picky" } } })'
-  wait_until 10 tells "shop  did not start" status || fail "all seems fine"
-  run 1 "$dozor" status
-  tells "no database" why shop || fail "the cause is not told"
-  touch "$work/mended"
-  run 0 "$dozor" start shop
-  run 0 "$dozor" status
-}
-
 a_kill_does_not_wait_for_the_endless_turn_of_its_child() {
   write endless.lua <<'LUA'
 local dozor = require "dozor"
@@ -504,7 +492,6 @@ nodes_lists_the_members_and_their_status() {
 run_tests status_and_the_log_name_the_child_that_blocks_a_worker an_ended_root_is_remembered_until_it_runs_again \
   an_error_table_is_shown_with_its_contents reload_names_a_changed_module nodes_lists_the_members_and_their_status \
   a_kill_does_not_wait_for_the_endless_turn_of_its_child \
-  a_takeover_that_fails_is_told_and_can_be_tried_again \
   a_reload_reaches_all_children_also_when_the_file_is_loaded_already_and_one_leaves \
   why_tells_the_message_of_an_error_and_a_worker_that_is_busy \
   ids_neither_hide_a_supervisor_nor_run_in_the_operators_shell \

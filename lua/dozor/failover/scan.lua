@@ -27,6 +27,9 @@ local is_due, is_started = false, false
 local starting = {} -- keys whose start is under way
 local failures = {} -- key -> { pause_ms, retry_at, cause }
 
+--- The static units that `ensure` is still asking for, by key: { cause }. They may have no record yet.
+M.unstarted = {}
+
 local function is_ready(profile) return profile.is_ready and not profile.is_closed end
 
 --- The request for the unit with this key; nil if the key is not a unit's.
@@ -144,24 +147,37 @@ end
 ---@return table<string, { count: integer, first: { path: string, cause: any }[] }>
 function M.missing()
   local missing = {}
-  each_due(0, function(key, mark)
-    local want = mark == "always" and want_of(key)
+  local function add(key)
+    local want = want_of(key)
     if not want then return end
     local entry = missing[want.name] or { count = 0, first = {} }
     missing[want.name], entry.count = entry, entry.count + 1
     if entry.count <= 20 then
-      entry.first[entry.count] = { path = key, cause = (failures[key] or {}).cause }
+      entry.first[entry.count] = { path = key, cause = (M.failure(key) or {}).cause }
     end
+  end
+  each_due(0, function(key, mark)
+    if mark == "always" then add(key) end
   end)
+  local keys = {}
+  for key in pairs(M.unstarted) do
+    keys[#keys + 1] = key
+  end
+  table.sort(keys)
+  tasks.each(keys, function(key)
+    local seen = client.ask("look_up", key)
+    if not seen.lease and not seen.mark then add(key) end
+  end, operations.PAGE)
   return missing
 end
 
---- Why the last start of this unit by the scan failed.
+--- Why the last start of this unit failed.
 ---@param key string
----@return { cause: any, retry_in_ms: number }?
+---@return { cause: any, retry_in_ms: number? }?
 function M.failure(key)
   local failure = failures[key]
-  return failure and { cause = failure.cause, retry_in_ms = math.max(0, failure.retry_at - core.now()) }
+  if not failure then return M.unstarted[key] end
+  return { cause = failure.cause, retry_in_ms = math.max(0, failure.retry_at - core.now()) }
 end
 
 return M

@@ -193,7 +193,7 @@ function waiting.drain(is_on)
 end
 
 waiting.rebalance, waiting.missing = mover.rebalance, scan.missing
-immediate.failure, immediate.retry_starts = scan.failure, records.retry_starts
+immediate.retry_starts = records.retry_starts
 
 function waiting.move_record(job)
   await_greeting()
@@ -214,13 +214,41 @@ function waiting.check()
   end
 end
 
---- This node's lease, and its share of each supervisor.
+--- This node's lease, and its share of each supervisor. `is_first`: no connected node with a lower id shares
+--- it. See `units.count_starting` for `starting` and `queued`.
 function immediate.status()
-  local status = { lease = tenure.status(), shares = {} }
+  local status, starting, queued = { lease = tenure.status(), shares = {} }, units.count_starting()
   for name, share in pairs(me.shares) do
-    status.shares[name] = { kind = share.kind, part = share.part, units = units.count(name) }
+    status.shares[name] = {
+      kind = share.kind,
+      part = share.part,
+      has_template = share.template ~= nil,
+      is_first = peers.nodes_with(name, function() return true end)[1] == core.node(),
+      units = units.count(name),
+      starting = starting[name] or 0,
+      queued = queued[name] or 0,
+    }
   end
   return status
+end
+
+--- What this node's spec says of a unit, its last failed start, and the known nodes by their leases.
+function immediate.describe_unit(want)
+  local share = me.shares[want.name] or units.fail(want, "supervisor_not_found", "has no supervisor here")
+  local child, holders = share.children[want.id], { [me.lease or 0] = core.node() }
+  for node, peer in pairs(peers.others) do
+    holders[peer.lease or 0] = node
+  end
+  return {
+    name = want.name,
+    id = want.id,
+    kind = share.kind,
+    is_listed = not want.id or child ~= nil,
+    is_temporary = child and child.is_temporary,
+    has_template = share.template ~= nil,
+    failure = scan.failure(units.key(want.name, want.id)),
+    holders = holders,
+  }
 end
 
 -- ----------------------------------------------------------------------------------------------- shutdown --

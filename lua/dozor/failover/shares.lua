@@ -78,15 +78,19 @@ end
 --- Asks for a unit until it runs or has failed once. Returns the error of that failure. From then on the
 --- record's mark has the unit started again.
 local function start_once(share, id, on_pause)
+  local key, failure = units.key(share.name, id), nil
   while me.shares[share.name] == share and not me.is_closed do
     local ok, outcome = pcall(directory.locate, "start", { name = share.name, id = id })
-    if not ok then return outcome.code ~= "noproc" and outcome or nil end
-    if outcome.pid then return end
+    failure = not ok and outcome.code ~= "noproc" and outcome or nil
+    if not ok or outcome.pid then break end
+    scan.unstarted[key] = { cause = outcome.cause }
     if outcome.retry_in_ms then
       on_pause(outcome.cause)
       tasks.wait(peers.changed, outcome.retry_in_ms)
     end
   end
+  scan.unstarted[key] = nil
+  return failure
 end
 
 --- Without a shared store, whoever has a tree's cluster-wide name holds it. Every node watches that name.

@@ -3,6 +3,7 @@
 local core = require "dozor.core"
 local find = require "dozor.operate.find"
 local nodes = require "dozor.operate.nodes"
+local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
 local text = require "dozor.operate.text"
@@ -17,17 +18,8 @@ local KEYWORDS = { ["nil"] = true, ["true"] = true, ["false"] = true }
 function M.evaluate(source)
   local chunk, err = loadstring("return " .. source, "=message")
   if not chunk then return { error = (err:gsub("^message:%d+: ", "")) } end
-  setfenv(
-    chunk,
-    setmetatable(
-      {},
-      {
-        __index = function(_, name)
-          error(("%s means nothing here; text is written in quotes"):format(name), 0)
-        end,
-      }
-    )
-  )
+  local function refuse(_, name) error(name .. " means nothing here; text is written in quotes", 0) end
+  setfenv(chunk, setmetatable({}, { __index = refuse }))
   local ok, value = pcall(function()
     local message = chunk()
     core.pack(message) -- raises if it cannot be sent
@@ -90,10 +82,11 @@ M.show = show
 function M.call(ask)
   local target = find.one(ask.words[1], ask.options.node)
   local message = message_of(ask.words[2])
-  if not target.pid then
-    serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path))
-  end
-  local ok, reply = pcall(process.call, target.pid, message)
+  local unit, dest = target.unit, target.pid
+  if target.parts then serve.refuse("%s is a shared supervisor; call one of its children", target.path) end
+  if unit and unit.id and target.child.status ~= "stopped" then dest = paths.address(unit.name, unit.id) end
+  if not dest then serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path)) end
+  local ok, reply = pcall(process.call, dest, message)
   if not ok then
     local crashed = type(reply) == "table" and reply.code == "call_failed" and reply.reason ~= nil
     ask.err(

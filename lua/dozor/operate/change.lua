@@ -8,6 +8,7 @@ local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local serve = require "dozor.operate.serve"
+local shared = require "dozor.operate.shared"
 local spawn = require "dozor.runtime.spawn"
 local state = require "dozor.operate.state"
 local supervisor = require "dozor.supervisor"
@@ -20,14 +21,13 @@ local POLL_MS = 5
 
 --- Returns the results of work(). Prints a note if that takes long: a node does not answer, or `terminate`
 --- still runs.
-local function patiently(ask, path, work)
+local function patiently(ask, path, work, hint)
   local done = false
   spawn.hidden(function()
     process.sleep(PATIENCE_MS)
     if not done then
-      ask.out(
-        ("%s  is not done yet, still waiting; to see why: dozor why %s\n"):format(path, text.quoted(path))
-      )
+      hint = hint or "dozor why " .. text.quoted(path)
+      ask.out(("%s  is not done yet, still waiting; to see why: %s\n"):format(path, hint))
     end
   end)
   local ok, result = pcall(work)
@@ -64,8 +64,18 @@ function M.obstacle(sup, id)
   if not ok and err.code == "no_available_node" then return why_no_node(err) end
 end
 
+--- A unit is stopped only when a node has agreed to take it. Its mark or its next message starts it again.
+local function report_unit_failure(ask, target, err)
+  if target.pid and process.info(target.pid) then
+    return ask.err(("dozor: %s is left running: %s\n"):format(target.path, why_no_node(err)))
+  end
+  ask.err(("dozor: %s does not start: %s\n"):format(target.path, text.line(text.cause(err))))
+  ask.err(("  to see what follows: dozor why %s\n"):format(text.quoted(target.path)))
+end
+
 --- Explains a failed restart. A child that was stopped for a move goes back to where it ran.
 local function report_failure(ask, target, node, err)
+  if target.unit then return report_unit_failure(ask, target, err) end
   local _, child = pcall(supervisor.child, target.sup, target.child.id)
   local status = err.code == "no_available_node" and child and child.status
   if status == "running" then
@@ -89,7 +99,7 @@ end
 --- Starts the child again; on `node`, if one is given. Returns whether it has started.
 local function restart_child(ask, target, node)
   local began = core.now()
-  local ok, result = pcall(supervisor.restart_child, target.sup, target.child.id, node)
+  local ok, result = pcall(shared.restart_child, target, node)
   if ok then
     tell_running(ask, target.path, result, began)
   else
@@ -98,6 +108,19 @@ local function restart_child(ask, target, node)
   return ok
 end
 M.restart_child = restart_child
+
+--- The running children of a shared supervisor. They are listed first, because a restart may move them.
+local function restart_units(ask, target)
+  local name, children = paths.last(target.path), {}
+  for _, part in ipairs(target.parts) do
+    find.each_child(part, function(child) children[#children + 1] = child end)
+  end
+  for _, child in ipairs(children) do
+    local path, unit = paths.join(target.path, child.id), { name = name, id = child.id }
+    if not restart_child(ask, { path = path, unit = unit, child = child, pid = child.pid }) then return 1 end
+  end
+  return 0
+end
 
 --- All children of a root supervisor, in order; the first that does not start ends it. One stopped by hand
 --- stays so.
@@ -118,7 +141,7 @@ local function restart_fresh(ask, target)
   if obstacle then serve.refuse("%s is left running: %s", target.path, obstacle) end
   local set_aside = state.prepare_set_aside(ask, target)
   ask.note("restart --fresh", target.path)
-  supervisor.stop_child(target.sup, child.id)
+  shared.stop_child(target)
   local ok, aside = pcall(set_aside)
   if ok then
     local hint = "dozor state show " .. text.quoted(aside)
@@ -149,6 +172,11 @@ local function start_ended(ask, word)
   return true
 end
 
+local function tell_sleeping(ask, target)
+  ask.out(("%s  is sleeping; its next message starts it\n"):format(target.path))
+  return 0
+end
+
 ---@param ask dozor.operate.Ask
 function M.restart(ask)
   local target = (ask.options.fresh and find.one or find.maybe)(ask.words[1], ask.options.node)
@@ -160,20 +188,33 @@ function M.restart(ask)
   if ask.options.fresh then
     return patiently(ask, target.path, function() return restart_fresh(ask, target) end)
   end
+  if target.child and target.child.status == "sleeping" then return tell_sleeping(ask, target) end
   ask.note("restart", target.path)
   return patiently(ask, target.path, function()
+    if target.parts then return restart_units(ask, target) end
     if target.inner and not target.child then return restart_children(ask, target) end
     return restart_child(ask, target) and 0 or 1
   end)
+end
+
+--- Stops a shared supervisor that has no record of its own to mark. The nodes forget its spec.
+local function stop_everywhere(ask, target)
+  patiently(ask, target.path, function() supervisor.stop(paths.last(target.path)) end)
+  ask.out(("%s  stopped on all nodes\n"):format(target.path))
+  ask.out "  it runs again when a node ensures it, as each does when it restarts\n"
+  return 0
 end
 
 ---@param ask dozor.operate.Ask
 function M.stop(ask)
   local target = find.one(ask.words[1], ask.options.node)
   ask.note("stop", target.path)
+  if target.parts or target.unit and target.unit.kind == "named_tree" then
+    return stop_everywhere(ask, target)
+  end
   patiently(ask, target.path, function()
     if target.child then
-      supervisor.stop_child(target.sup, target.child.id)
+      shared.stop_child(target)
     elseif target.inner then
       supervisor.stop(target.inner, { code = "shutdown", by_hand = true })
     else
@@ -187,10 +228,9 @@ function M.stop(ask)
     )
   )
   if target.inner and not target.child then
-    ask.out "  a script can start it, too, as after a restart of the host or the loss of a node\n"
+    ask.out "  a script can start it, too, as after a restart of the host\n"
   end
-  local known, stats = pcall(supervisor.stats, target.sup)
-  if known and target.child and not stats.part then
+  if target.child and not target.unit then
     ask.out "  a child of the spec also runs again when its supervisor restarts, as it does with the host\n"
   end
   return 0
@@ -206,6 +246,7 @@ function M.start(ask)
     ask.out(("%s  runs already\n"):format(target.path))
     return 0
   end
+  if target.child.status == "sleeping" then return tell_sleeping(ask, target) end
   ask.note("start", target.path)
   return patiently(ask, target.path, function() return restart_child(ask, target) and 0 or 1 end)
 end
@@ -219,6 +260,11 @@ local function kill_child(ask, target)
     if child and child.status == "stopping" and child.pid == target.pid then process.kill(child.pid) end
     process.sleep(POLL_MS)
   end
+  if done ~= 0 and target.unit and process.info(target.pid) then
+    process.kill(target.pid)
+    ask.out(("%s  killed where it runs, which counts as a crash\n"):format(target.path))
+    return 0
+  end
   return done
 end
 
@@ -226,6 +272,7 @@ end
 ---@param ask dozor.operate.Ask
 function M.kill(ask)
   local target = find.one(ask.words[1], ask.options.node)
+  if target.parts then serve.refuse("%s is a shared supervisor; kill one of its children", target.path) end
   if not target.pid then
     serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path))
   end

@@ -58,7 +58,8 @@ Exit code 0: fine, 1: degraded, 2: down, or no node answers, 3: misuse.]],
     summary = "the nodes of the cluster",
     help = [[
 Lists the nodes of the cluster, and those that were lost within a day. The status is up, draining, suspect
-(its heartbeats are missing), silent (it did not answer this command in time), refused or down.]],
+(its heartbeats are missing), silent (it did not answer this command in time), refused or down. The lease
+is valid, lapsed (not renewed in time) or waiting; a node without durable or shared children needs none.]],
   },
 
   {
@@ -154,7 +155,7 @@ children, one after the other, but those that were stopped by hand. Counts in no
     summary = "stop a child; it stays stopped",
     help = [[
 Stops a child, also one that waits for its restart. It stays stopped until `dozor start`, whatever happens
-to its siblings.]],
+to its siblings. A child of a shared supervisor stays stopped when nodes restart, too.]],
   },
 
   {
@@ -198,8 +199,8 @@ to its siblings.]],
     missing = "drain which node?",
     summary = "move everything off a node",
     help = [[
-The node takes no new children from now on, and those that run there move to other nodes, one after the
-other. Exit code 1: something stays.]],
+The node takes no new children from now on, and those that run there move to other nodes. Exit code 1:
+something stays that is not pinned to the node.]],
   },
 
   {
@@ -231,6 +232,21 @@ other. Exit code 1: something stays.]],
   },
 
   {
+    name = "rebalance",
+    usage = "rebalance [SUPERVISOR]",
+    file = "drain",
+    options = { { "--dry-run", "only show what would move" }, JSON, ANY_NODE },
+    acts = true,
+    steps = true,
+    most = 1,
+    summary = "give a new or returned node its share",
+    help = [[
+Asks the selector of each running child of a shared supervisor again, or of all such supervisors, and moves
+the children for which it picks another node. Messages to their addresses wait meanwhile. Exit code 1: a
+child did not start on its new node, or a node did not answer.]],
+  },
+
+  {
     name = "call",
     usage = "call CHILD MESSAGE",
     file = "call",
@@ -240,7 +256,8 @@ other. Exit code 1: something stays.]],
     most = 2,
     missing = "call whom, and with which message?",
     summary = "send a message, print the answer",
-    help = "Calls a process. MESSAGE is a Lua value: `read`, '{ op = \"close\", id = 7 }'.",
+    help = [[
+Calls a process, and wakes a child that sleeps. MESSAGE is a Lua value: `read`, '{ op = "close", id = 7 }'.]],
   },
 
   {

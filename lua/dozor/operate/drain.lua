@@ -1,12 +1,14 @@
---- drain.lua - `dozor drain`, `undrain` and `move`: take the sick machine out, and bring children where they
---- shall be.
+--- drain.lua - `dozor drain`, `undrain`, `move` and `rebalance`: the commands that move children between
+--- nodes.
 
 local core = require "dozor.core"
 local change = require "dozor.operate.change"
 local child_path = require("dozor.runtime.path").join
 local find = require "dozor.operate.find"
 local nodes = require "dozor.operate.nodes"
+local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
+local shared = require "dozor.operate.shared"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 
@@ -78,13 +80,88 @@ local function move_all(ask, sup, ids, node)
   return pinned, #ids - moved - pinned
 end
 
+--- Runs an operation in a node's keeper, however long it takes.
+local function ask_keeper(keeper, operation, argument)
+  return process.call(keeper, { operation, argument }, "infinity")
+end
+
+--- Groups a keeper's moves by supervisor and `key_of(move)`, in their order. Each group is a list.
+local function group(moves, key_of)
+  local groups, by_key = {}, {}
+  for _, move in ipairs(moves) do
+    local sup = move.path:match "^[^/]*"
+    local key = sup .. "/" .. key_of(move)
+    if not by_key[key] then
+      by_key[key] = { supervisor = sup }
+      groups[#groups + 1] = by_key[key]
+    end
+    table.insert(by_key[key], move)
+  end
+  return groups
+end
+
+local function subject_of(moves)
+  return moves[1].path == moves.supervisor and "the whole tree" or count_children(#moves)
+end
+
+local function report_failed_moves(ask, moves)
+  local first = moves[1]
+  local cause = text.line(text.cause(first.cause), 160)
+  ask.err(
+    ("dozor: %s: %s stopped and did not start again: %s\n"):format(moves.supervisor, subject_of(moves), cause)
+  )
+  ask.err(("  to see what follows: dozor why %s\n"):format(text.quoted(first.path)))
+end
+
+local function outcome_of(move)
+  return move.has_failed and "failed"
+    or move.is_pinned and "pinned"
+    or move.to ~= move.from and move.to and "moved"
+    or "left"
+end
+
+--- Has the node's keeper move its units. Returns how many are pinned, and how many others stay or fail.
+local function drain_units(ask, keeper, node)
+  local began, pinned, stays = core.now(), 0, 0
+  local all = change.patiently(
+    ask,
+    node.name,
+    function() return ask_keeper(keeper, "drain", true) end,
+    "dozor status"
+  )
+  for _, moves in ipairs(group(all, outcome_of)) do
+    local outcome, start = outcome_of(moves[1]), ("  %s  %s"):format(moves.supervisor, subject_of(moves))
+    if outcome == "moved" then
+      ask.out(("%s moved off %s in %s\n"):format(start, node.name, text.duration(core.now() - began)))
+    elseif outcome == "pinned" then
+      pinned = pinned + #moves
+      ask.out(start .. " may run there only\n")
+    elseif outcome == "left" then
+      stays = stays + #moves
+      ask.out(
+        ("%s left running: %s\n"):format(
+          start,
+          change.why_no_node(moves[1].cause or { cause = "it came back" })
+        )
+      )
+    else
+      stays = stays + #moves
+      report_failed_moves(ask, moves)
+    end
+  end
+  return pinned, stays
+end
+
 --- Exits with 0 if stopping the node would end nothing but children that are pinned to it.
 ---@param ask dozor.operate.Ask
 function M.drain(ask)
   local node, pinned, stays = node_named(ask.words[1]), 0, 0
-  nodes.ask_one("drain", true, node.id)
+  local keeper = nodes.ask_one("drain", true, node.id)
   ask.note("drain", node.id)
   ask.out(("%s  takes no new children from now on\n"):format(node.name))
+  if keeper then
+    pinned, stays = drain_units(ask, keeper, node)
+  end
   local answers, silent = nodes.ask("supervisors_of", node.id)
   for _, answer in ipairs(answers) do
     for _, sup in ipairs(answer.value) do
@@ -123,7 +200,8 @@ end
 ---@param ask dozor.operate.Ask
 function M.undrain(ask)
   local node = node_named(ask.words[1])
-  nodes.ask_one("drain", false, node.id)
+  local keeper = nodes.ask_one("drain", false, node.id)
+  if keeper then ask_keeper(keeper, "drain", false) end
   ask.note("undrain", node.id)
   ask.out(("%s  takes new children again; those that left stay where they are\n"):format(node.name))
   return 0
@@ -132,9 +210,15 @@ end
 ---@param ask dozor.operate.Ask
 function M.move(ask)
   local target, node = find.one(ask.words[1], ask.options.node), node_named(ask.words[2])
+  if target.parts then
+    serve.refuse("%s is a shared supervisor; move its children, or: dozor rebalance", target.path)
+  end
   if not target.child then serve.refuse("%s is no child of a supervisor; only these move", target.path) end
   if target.child.status == "stopped" then
     serve.refuse("%s is stopped; first: dozor start %s", target.path, text.quoted(target.path))
+  end
+  if target.child.status == "sleeping" then
+    serve.refuse("%s is sleeping, so it is on no node; its next message starts it", target.path)
   end
   if node.status ~= "up" then serve.refuse("%s is %s: it takes no children", node.name, node.status) end
   if target.child.node == node.id and target.pid then
@@ -147,6 +231,60 @@ function M.move(ask)
     target.path,
     function() return change.restart_child(ask, target, node.id) and 0 or 1 end
   )
+end
+
+--- Refuses a name that no node has ensured.
+local function must_be_shared(name)
+  local names = {}
+  for i, all in ipairs(shared.merge((nodes.ask "shared"))) do
+    if all.name == name then return end
+    names[i] = all.name
+  end
+  local known = #names > 0 and "there are: " .. table.concat(names, ", ") or "supervisor.ensure starts one"
+  serve.refuse("there is no shared supervisor '%s'; %s", name, known)
+end
+
+--- Prints one node's moves. Returns how many units have moved, and how many have failed.
+local function report_rebalanced(ask, all, verb)
+  local moved, failed = 0, 0
+  for _, moves in ipairs(group(all, function(move) return move.to or "" end)) do
+    local first = moves[1]
+    if first.has_failed then
+      failed = failed + #moves
+      report_failed_moves(ask, moves)
+    elseif first.to ~= first.from then
+      moved = moved + #moves
+      local from, to = text.short(first.from), text.short(first.to)
+      ask.out(("%s  %s %s from %s to %s\n"):format(moves.supervisor, subject_of(moves), verb, from, to))
+    end
+  end
+  return moved, failed
+end
+
+--- The nodes take turns, and each leaves alone what the earlier ones have sent it. So no unit moves twice,
+--- even under a selector that answers differently each time.
+---@param ask dozor.operate.Ask
+function M.rebalance(ask)
+  local name, dry_run = ask.words[1], ask.options["dry-run"]
+  if name then must_be_shared(name) end
+  local answers, silent = nodes.ask "keeper"
+  if not dry_run then ask.note("rebalance", name) end
+  local verb, arrived, moved, failed = dry_run and "would move" or "moved", {}, 0, 0
+  for _, answer in ipairs(answers) do
+    local options = { name = name, dry_run = dry_run, except = arrived[answer.node] }
+    local moves = answer.value and ask_keeper(answer.value, "rebalance", options) or {}
+    for _, move in ipairs(moves) do
+      if move.to then
+        arrived[move.to] = arrived[move.to] or {}
+        arrived[move.to][move.path] = true
+      end
+    end
+    local more_moved, more_failed = report_rebalanced(ask, moves, verb)
+    moved, failed = moved + more_moved, failed + more_failed
+  end
+  nodes.tell_silent(ask.err, silent)
+  ask.out(moved > 0 and ("%s %s in all\n"):format(count_children(moved), verb) or "nothing " .. verb .. "\n")
+  return failed + #silent > 0 and 1 or 0
 end
 
 return M

@@ -6,6 +6,7 @@ local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local serve = require "dozor.operate.serve"
+local shared = require "dozor.operate.shared"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 
@@ -16,7 +17,10 @@ M.GONE = { supervisor_not_found = true, noproc = true, call_failed = true }
 
 ---@class dozor.operate.Target
 ---@field path string how it is called here
----@field sup? dozor.Pid the supervisor whose child it is
+---@field sup? dozor.Pid the supervisor whose child it is. For a unit that is a part, which is only read
+---@field unit? dozor.operate.Unit
+---@field parts? dozor.Pid[] for a shared supervisor of units; `inner` is the first of them
+---@field nodes? table<string, boolean> for both of these: the nodes that have answered
 ---@field child? table its record, see M.plain
 ---@field inner? dozor.Pid itself, when it is a supervisor
 ---@field pid? dozor.Pid its process, if it has one
@@ -38,32 +42,48 @@ function M.plain(child)
     }
 end
 
+local function add_found(target, found)
+  if found.is_part then
+    target.parts = target.parts or {}
+    target.parts[#target.parts + 1], target.inner = found.sup, target.inner or found.sup
+  elseif found.is_supervisor then
+    target.inner, target.pid = found.sup, found.sup
+  elseif found.child or not target.child then
+    target.sup, target.child = found.sup or target.sup, found.child or target.child
+    target.pid = found.pid or found.child and found.child.pid or target.pid
+  end
+  if not found.unit then return end
+  local unit = target.unit or found.unit
+  for field, value in pairs(found.unit) do
+    unit[field] = unit[field] or value
+  end
+  target.unit, unit.trouble = unit, unit.has_record == nil and unit.trouble or nil -- one read is enough
+end
+
 --- The answers of the nodes as targets, each path once: a nested supervisor is known to the one above it, and
 --- to itself. A child on another node than its supervisor is known there by its name, and here by its path.
 local function merge(answers)
-  local targets, by_path = {}, {}
+  local targets, by_path, answered = {}, {}, {}
   for _, answer in ipairs(answers) do
+    answered[answer.node] = true
     for _, found in ipairs(answer.value) do
       local target = by_path[found.path]
       if not target then
         target = { path = found.path }
         by_path[found.path], targets[#targets + 1] = target, target
       end
-      if found.is_supervisor then
-        target.inner, target.pid = found.sup, found.sup
-      else
-        target.sup, target.child = found.sup or target.sup, found.child or target.child
-        target.pid = found.pid or found.child and found.child.pid or target.pid
-      end
+      add_found(target, found)
     end
   end
   local children = {}
   for _, target in ipairs(targets) do
+    target.nodes = (target.unit or target.parts) and answered or nil
+    if target.unit and not target.child then target.child = shared.absent_child(target.unit, answered) end
     if target.child and target.pid then children[tostring(target.pid)] = true end
   end
   local distinct = {}
   for _, target in ipairs(targets) do
-    if target.child or target.inner or not children[tostring(target.pid)] then
+    if target.child or target.inner or target.pid and not children[tostring(target.pid)] then
       distinct[#distinct + 1] = target
     end
   end
@@ -103,11 +123,16 @@ end
 local function descend(path)
   local first, rest = path:match "^([^/]+)/(.+)$"
   if not first then return end
-  local sup
-  for _, target in ipairs(merge((nodes.ask("find", id_in(first))))) do
-    if target.inner and target.path == first then sup = target.inner end
+  local second, below = rest:match "^([^/]+)/?(.*)$"
+  if not second then return end
+  local sup, target
+  for _, found in ipairs(merge((nodes.ask("find", { word = id_in(first), id = id_in(second) })))) do
+    if found.inner and found.path == first and not found.parts then sup = found.inner end
+    if found.unit and found.path == first .. "/" .. second then target = found end
   end
-  local target
+  if target then
+    sup, rest = target.pid, below ~= "" and below or nil
+  end
   while sup and rest do
     local id
     id, rest = rest:match "^([^/]+)/?(.*)$"
@@ -119,6 +144,7 @@ local function descend(path)
     target = { path = path, sup = sup, child = child, pid = child.pid }
     if rest then sup = child.pid end
   end
+  if rest and target and target.unit then return end
   if target and target.pid and M.is_supervisor(target.pid) then target.inner = target.pid end
   return target
 end
@@ -127,7 +153,7 @@ end
 local function prefer(targets, node)
   local there = {}
   for _, target in ipairs(targets) do
-    local id = target.child and target.child.node or process.node_of(target.pid or target.sup)
+    local id = target.child and target.child.node or process.node_of(target.pid or target.sup or target.inner)
     if id == node or text.short(id) == node then there[#there + 1] = target end
   end
   return #there > 0 and there or targets
@@ -140,12 +166,12 @@ end
 function M.maybe(word, node)
   local target = descend(word)
   if target then return target end
-  local answers, silent = nodes.ask("find", word)
+  local answers, silent = nodes.ask("find", { word = word })
   local targets = merge(answers)
   if node and #targets > 1 then targets = prefer(targets, node) end
   if #targets <= 1 then return targets[1], silent end
   for _, one in ipairs(targets) do
-    if one.inner and one.path == word then return one, silent end -- a root supervisor has no longer name
+    if (one.inner or one.unit) and one.path == word then return one, silent end -- a root has no longer name
   end
   local lines = {}
   for i, one in ipairs(targets) do
@@ -161,6 +187,11 @@ end
 
 --- Refuses a name that is gone with its root supervisor, and says so.
 local function refuse_ended(word)
+  local above = word:match "^(.+)/[^/]+$"
+  local unit = above and M.maybe(above)
+  if unit and unit.unit and not unit.pid then
+    serve.refuse("%s does not run, because %s does not: dozor why %s", word, above, text.quoted(above))
+  end
   for _, answer in ipairs((nodes.ask("departed", { word = word, limit = 0 }))) do
     local ended = answer.value.ended
     if ended and not M.maybe(ended.path) then
@@ -176,7 +207,26 @@ local function refuse_ended(word)
   end
 end
 
---- The same; that there is none is the asker's mistake, too.
+--- The last events of a child, the oldest first. Those of a unit are on all the nodes where it has run.
+---@param target dozor.operate.Target
+---@param sup_id string the id of its supervisor
+---@param limit integer
+function M.past(target, sup_id, limit)
+  local args, events = { supervisor = sup_id, child = target.child.id, limit = limit }, {}
+  local answers = nodes.ask("past", args, target.nodes or process.node_of(target.sup))
+  for _, answer in ipairs(answers) do
+    table.move(answer.value, 1, #answer.value, #events + 1, events)
+  end
+  if #answers > 1 then
+    table.sort(events, function(a, b)
+      if a.timestamp ~= b.timestamp then return a.timestamp < b.timestamp end
+      return a.seq < b.seq
+    end)
+  end
+  return events
+end
+
+--- The same as `maybe`; that there is none is the asker's mistake, too.
 ---@param word string
 ---@param node? string
 ---@return dozor.operate.Target

@@ -75,14 +75,7 @@ local function words_for(text_given, node)
   if not ok or not target or not target.child then return words end
   words[#words + 1] = target.pid
   local known, stats = pcall(require("dozor.supervisor").stats, target.sup)
-  local answers = known
-      and nodes.ask(
-        "past",
-        { supervisor = stats.id, child = target.child.id, limit = PAST },
-        process.node_of(target.sup)
-      )
-    or {}
-  for _, event in ipairs(answers[1] and answers[1].value or {}) do
+  for _, event in ipairs(known and find.past(target, stats.id, PAST) or {}) do
     words[#words + 1] = event.ended
   end
   return words, target

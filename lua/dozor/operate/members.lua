@@ -3,6 +3,7 @@
 local cluster = require "dozor.cluster"
 local json = require "dozor.json"
 local nodes = require "dozor.operate.nodes"
+local shared = require "dozor.operate.shared"
 local text = require "dozor.operate.text"
 
 local M = {}
@@ -24,6 +25,7 @@ local function collect()
   for _, answer in ipairs(answers) do
     local node, found = record(answer.node, "up"), answer.value
     node.processes, node.memory_bytes, node.uptime_ms = found.processes, found.memory_bytes, found.uptime_ms
+    node.lease, node.detail = found.lease and found.lease.state, shared.lease_problem(found.lease)
   end
   for _, one in ipairs(silent) do
     local node = record(one.node, "down")
@@ -42,7 +44,7 @@ end
 function M.nodes(ask)
   local list = collect()
   if ask.options.json then return ask.json(list) end
-  local rows = { { "NODE", "STATUS", "PROCESSES", "MEMORY", "UPTIME" } }
+  local rows = { { "NODE", "STATUS", "PROCESSES", "MEMORY", "UPTIME", "LEASE" } }
   for _, node in ipairs(list) do
     rows[#rows + 1] = {
       node.id,
@@ -50,6 +52,7 @@ function M.nodes(ask)
       node.processes and text.number(node.processes) or "-",
       node.memory_bytes and text.bytes(node.memory_bytes) or "-",
       node.uptime_ms and text.duration(node.uptime_ms) or "-",
+      node.lease or "-",
       node.detail,
     }
   end

@@ -6,6 +6,7 @@ local core = require "dozor.core"
 local keeper = require "dozor.failover.keeper"
 local node = require "dozor.operate.queries"
 local request = require "dozor.runtime.request"
+local shared = require "dozor.operate.shared"
 local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
 
@@ -190,7 +191,7 @@ local function supervisor_families(add)
   add(
     "dozor_supervisors_failed",
     "gauge",
-    "Root supervisors that gave up, did not start or were killed within a day, and do not run.",
+    "Root supervisors that gave up or were killed within a day, and do not run.",
     { { failed } }
   )
   add("dozor_restarts_left", "gauge", "Restarts before a supervisor gives up.", left)
@@ -276,6 +277,8 @@ function M.missing()
   end
   local trouble = store.trouble()
   if trouble then return "nothing can be saved: " .. trouble end
+  local problem = shared.lease_problem(shared.lease())
+  if problem then return "the node " .. problem end
   local ended = node.missed_roots()[1]
   if ended then return ("supervisor %s does not run"):format(ended.path) end
   return is_starting(host) and "the script is still starting the service" or nil

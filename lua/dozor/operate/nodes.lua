@@ -75,10 +75,10 @@ local WHY = {
   no_available_node = "is stopping", -- it starts nothing for others then
 }
 
---- Asks every node that is up, or the one whose name or id is `only`.
+--- Asks every node that is up, or the one whose name or id is `only`, or those whose ids are its keys.
 ---@param question string a function of queries.lua
 ---@param args any plain data
----@param only? string
+---@param only? string|table<string, boolean>
 ---@param again? boolean the same will be asked soon
 ---@return { node: string, value: any }[] answers this node's first, then by id
 ---@return { node: string, why: string, stopping?: boolean }[] silent those that did not answer, and what is
@@ -86,7 +86,7 @@ local WHY = {
 function M.ask(question, args, only, again)
   local wanted, answers, silent = {}, {}, {}
   for _, node in ipairs(require("dozor.cluster").nodes()) do
-    if not only or node.id == only or node.name == only then
+    if not only or node.id == only or node.name == only or type(only) == "table" and only[node.id] then
       if node.status == "suspect" then
         silent[#silent + 1] = { node = node.id, why = "does not answer (suspect)" }
       else

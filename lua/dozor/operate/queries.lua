@@ -2,10 +2,12 @@
 
 local core = require "dozor.core"
 local find = require "dozor.operate.find"
+local keeper = require "dozor.failover.keeper"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local records = require "dozor.operate.records"
 local request = require "dozor.runtime.request"
+local shared = require "dozor.operate.shared"
 local supervisor = require "dozor.supervisor"
 local child_path = require("dozor.runtime.path").join
 local last_id = require("dozor.runtime.path").last
@@ -145,7 +147,8 @@ local function name_children(list)
   nodes.at_once(list, function(process_info)
     local sup, pid = process_info.supervisor, process_info.pid
     if not sup then
-      local found = process_info.status == LONG_TURN and M.find(tostring(pid))[1]
+      local found = process_info.status == LONG_TURN
+        and M.find { word = tostring(pid), only_running = true }[1]
       process_info.child = found and found.path or nil
       return
     end
@@ -262,36 +265,27 @@ local function lost_nodes()
   return list
 end
 
---- The records of this node's root supervisors that have ended and do not run again on any node. A root may
---- have two: its end, and then a failed start.
+--- The records of this node's root supervisors that have ended and do not run again on any node.
 local function ended_roots()
-  local list = {}
+  local list, shares = {}, nil
   for _, root in ipairs(request.ask(core.events(), request.ENDED_ROOTS)) do
-    if not (root.named and core.global_whereis(last_id(root.path))) then list[#list + 1] = root end
+    shares = shares or (shared.status() or { shares = {} }).shares
+    local name = root.named and last_id(root.path)
+    if not (name and (shares[name] or core.global_whereis(name))) then list[#list + 1] = root end
   end
   return list
 end
 
---- In a cluster a named supervisor is started to take over from a lost node, where nobody may look at the
---- error.
-local function failed_to_take_over(root)
-  local child_failed = root.start_failed and type(root.reason) == "table" and root.reason.child_id ~= nil
-  return child_failed and root.named and not core.node():find "^local@"
-end
-
---- How each root ended within the last day, the oldest first. `missed` is true for one that gave up, did not
---- start, was killed or was stopped by hand.
+--- How each root ended within the last day, the oldest first. `missed` is true for one that gave up, was
+--- killed or was stopped by hand.
 local function recent_ends()
-  local last, list = {}, {}
+  local list = {}
   for _, root in ipairs(ended_roots()) do
-    local counts = not root.start_failed or failed_to_take_over(root)
-    if counts and root.at >= core.wall_ms() - DAY_MS then last[root.path] = root end
-  end
-  for _, root in pairs(last) do
     local reason = type(root.reason) == "table" and root.reason or {}
-    root.missed = root.gave_up or root.start_failed or root.reason == "killed" or reason.by_hand
+    root.missed = root.gave_up or root.reason == "killed" or reason.by_hand
     root.reason, root.by_hand = reason.cause or root.reason, reason.by_hand
-    if root.missed or root.named and root.reason ~= "superseded" then list[#list + 1] = root end
+    local counts = root.missed or root.named and root.reason ~= "superseded"
+    if counts and root.at >= core.wall_ms() - DAY_MS then list[#list + 1] = root end
   end
   table.sort(list, function(a, b) return a.at < b.at end)
   return list
@@ -303,6 +297,11 @@ function M.missed_roots()
     if root.missed then list[#list + 1] = root end
   end
   return list
+end
+
+local function store_trouble()
+  local ok, trouble = pcall(require("dozor.store.client").trouble)
+  return ok and trouble or nil
 end
 
 --- Totals, and the supervisors that have something to tell.
@@ -333,6 +332,7 @@ function M.summary()
     end
     local entry = {
       path = stats.path,
+      is_part = stats.part,
       restarts = stats.total_restarts,
       left = stats.restarts_left,
       most = stats.max_restarts,
@@ -349,8 +349,8 @@ function M.summary()
   end)
   found.fullest = M.processes({ by = "mailbox", limit = 1 }).list[1]
   found.lost, found.ended = lost_nodes(), recent_ends()
-  local ok, trouble = pcall(require("dozor.store.client").trouble)
-  found.store = ok and trouble or nil
+  found.store = store_trouble()
+  found.shared = shared.report(found.store)
   found.store_since = found.store and last_event("store_unavailable").timestamp
   found.worker_lost = host.workers_lost > 0 and last_event "worker_stuck" or nil
   found.long_turns = {}
@@ -367,18 +367,20 @@ function M.node()
     processes = host.processes,
     memory_bytes = host.memory_bytes,
     uptime_ms = host.uptime_ms,
+    lease = shared.lease(),
     lost = lost_nodes(),
   }
 end
 
 --- The supervisors of this node with their children, at most `fold` of each.
-function M.trees(args)
+local function trees_of(args)
   local deadline, trees = core.now() + LOOK_MS, {}
   each_supervisor(deadline, function(stats, pid)
     local tree = {
       path = stats.path,
       id = stats.id,
       pid = pid,
+      is_part = stats.part,
       strategy = stats.strategy,
       count = stats.child_count,
       by_status = stats.children_by_status,
@@ -396,6 +398,11 @@ function M.trees(args)
   return trees
 end
 
+--- This node's report on shared supervisors.
+function M.shared() return { shared = shared.report(store_trouble()) } end
+
+function M.trees(args) return { trees = trees_of(args), shared = M.shared().shared } end
+
 --- Both at once, with the restarts and moves of the last day, for the dashboard.
 function M.board(args)
   local counts = request.ask(
@@ -403,7 +410,8 @@ function M.board(args)
     request.HISTORY,
     { counts = true, since = math.floor(core.wall_ms() - DAY_MS) }
   )
-  return { summary = M.summary(), trees = M.trees(args), counts = counts }
+  local summary = M.summary()
+  return { summary = summary, trees = trees_of(args), shared = summary.shared, counts = counts }
 end
 
 --- The metrics of the servers, the store and the program. A lease expires only in a shared store.
@@ -423,12 +431,14 @@ end
 
 function M.pulse(server) return require("dozor.operate.pulse").keep(server) end
 
---- The supervisors that have children on the node.
+--- The supervisors that have children on the node, except parts: their keeper moves their children.
 ---@param node string
 function M.supervisors_of(node)
   local list = {}
   each_supervisor(core.now() + LOOK_MS, function(stats, pid)
-    if stats.children_by_node[node] then list[#list + 1] = { pid = pid, path = stats.path } end
+    if stats.children_by_node[node] and not stats.part then
+      list[#list + 1] = { pid = pid, path = stats.path }
+    end
   end)
   -- parents first: their subtrees move with them
   table.sort(list, function(a, b) return #a.path < #b.path end)
@@ -436,6 +446,7 @@ function M.supervisors_of(node)
 end
 
 --- This node's root supervisors whose trees have children on other nodes, which would end with this node.
+--- A shared supervisor would start again elsewhere.
 function M.roots_reaching_out()
   local roots, reaches_out = {}, {}
   each_supervisor(core.now() + LOOK_MS, function(stats)
@@ -445,9 +456,9 @@ function M.roots_reaching_out()
       if node ~= core.node() then reaches_out[root] = true end
     end
   end)
-  local paths = {}
+  local paths, shares = {}, (shared.status() or { shares = {} }).shares
   for _, root in ipairs(roots) do
-    if reaches_out[root] then paths[#paths + 1] = root end
+    if reaches_out[root] and not shares[last_id(root)] then paths[#paths + 1] = root end
   end
   return paths
 end
@@ -468,8 +479,16 @@ function M.start_ended(path)
   return supervisor.start(spec)
 end
 
+--- This node's keeper, if it has one.
+---@return dozor.Pid?
+function M.keeper() return keeper.runs() and keeper.pid() or nil end
+
+--- Returns the keeper, which has to be told, too. One that starts later sees the node's status.
 ---@param on boolean
-function M.drain(on) request.ask(core.system(), request.DRAIN, on) end
+function M.drain(on)
+  request.ask(core.system(), request.DRAIN, on)
+  return M.keeper()
+end
 
 -- --------------------------------------------------------------------------------------------- behaviours --
 
@@ -527,21 +546,28 @@ M.supervisors = supervisor.list
 
 -- ----------------------------------------------------------------------------------------------- children --
 
---- Finds the supervisors, children and registered processes of this node that are called `word`.
-function M.find(word)
-  local found, known, pid = {}, {}, nil
+--- Finds the supervisors, children and registered processes of this node that are called `word`, and the
+--- units that `shared.find` finds.
+---@param args { word: string, id: string?, only_running: boolean? }
+function M.find(args)
+  local word, known, pid = args.word, {}, nil
+  local found = args.only_running and {} or shared.find(word, args.id)
+  for _, entry in ipairs(found) do
+    entry.child = find.plain(entry.child)
+  end
   local ok, named = pcall(core.whereis_dest, word)
   if ok and named and core.alive_local(named) then pid = named end
   each_supervisor(core.now() + LOOK_MS, function(stats, sup)
     if stats.path == word or stats.id == word or sup == pid then
       known[sup] = true
-      found[#found + 1] = { path = stats.path, sup = sup, is_supervisor = true }
+      found[#found + 1] = { path = stats.path, sup = sup, is_supervisor = true, is_part = stats.part }
     end
     local child = request.ask(sup, request.CHILD, word, "infinity")
     if not child and pid then child = request.ask(sup, request.CHILD, pid, "infinity") end
     if child then
       if child.pid then known[child.pid] = true end
       found[#found + 1] = { path = child_path(stats.path, child.id), sup = sup, child = find.plain(child) }
+      found[#found].unit = stats.part and { name = stats.id, id = child.id, kind = "units" } or nil
     end
   end)
   if pid and not known[pid] then found[#found + 1] = { path = word, pid = pid } end
@@ -634,7 +660,7 @@ function M.dump()
   return found
 end
 
---- The last `limit` events of a child whose supervisor runs here.
+--- The last `limit` events of a child whose supervisor, or a part of it, runs here.
 ---@param args { supervisor: string, child: string, limit: integer }
 function M.past(args)
   local types = { "child_restarted", "child_migrated", "child_stopped", "child_pending" }

@@ -72,6 +72,17 @@ function M.read(path)
   return record
 end
 
+--- The lease that holds a record, if that lease exists.
+---@param path string
+---@return integer?
+function M.lease_of(path) return try("look_up", path).lease or nil end
+
+--- One page of the store's `list`, and whether more may follow.
+function M.rows(after, before)
+  local rows = try("list", after, before)
+  return rows, #rows == operations.PAGE
+end
+
 --- One page of the records at and below a path, or of all records. `after` is set if more may follow.
 ---@param args { path: string?, after: string? }
 ---@return { list: dozor.operate.Record[], after: string? }
@@ -81,11 +92,11 @@ function M.page(args)
   local own = path and not args.after and try("read", path)
   if own and not is_empty(own) then list[1] = describe(path, own) end
   local before = path and path .. "0" or ("\255"):rep(256) -- "0" follows "/"
-  local rows = try("list", args.after or path and path .. "/" or "", before)
+  local rows, has_more = M.rows(args.after or path and path .. "/" or "", before)
   for _, row in ipairs(rows) do
     if not is_empty(row) then list[#list + 1] = describe(row.key, row) end
   end
-  return { list = list, after = #rows == operations.PAGE and rows[#rows].key or nil }
+  return { list = list, after = has_more and rows[#rows].key or nil }
 end
 
 return M

@@ -62,10 +62,11 @@ end
 local function children_with(name)
   local children = {}
   local function add_those_of(sup)
-    local path = supervisor.stats(sup).path
+    local stats = supervisor.stats(sup)
     find.each_child(sup, function(child)
       if child.spec.behavior ~= name then return end
-      children[#children + 1] = { sup = sup, id = child.id, path = paths.join(path, child.id) }
+      children[#children + 1] =
+        { sup = sup, name = stats.part and stats.id, id = child.id, path = paths.join(stats.path, child.id) }
     end, "running")
   end
   local answers, silent = nodes.ask "supervisors"
@@ -88,6 +89,7 @@ local function crashed(watched, ms)
         and watched[msg.ref] ~= nil
         and msg.reason ~= "normal"
         and msg.reason ~= "shutdown"
+        and msg.reason ~= "idle"
     end
   )
   if message then return watched[message.ref], text.reason(message.reason) end
@@ -110,7 +112,7 @@ local function restart_all(ask, name, children, before)
     return 1
   end
   for i, child in ipairs(children) do
-    local ok, pid = pcall(supervisor.restart_child, child.sup, child.id)
+    local ok, pid = pcall(supervisor.restart_child, child.name or child.sup, child.id)
     local has_left = not ok and (pid.code == "child_not_found" or SUPERVISOR_GONE[pid.code])
     if not ok and not has_left then return stop_at(child.path, text.reason(pid.cause or pid), i - 1) end
     if ok then

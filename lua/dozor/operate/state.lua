@@ -169,7 +169,7 @@ end
 local function resting_child(path)
   local target = find.maybe(path)
   if not target or target.path ~= path then return end
-  if target.pid then
+  if target.pid or target.unit and target.child.status == "restarting" then
     serve.refuse("%s runs, and would save again what it knows: dozor stop %s", path, text.quoted(path))
   end
   return target

@@ -3,6 +3,7 @@
 local child_path = require("dozor.runtime.path").join
 local core = require "dozor.core"
 local nodes = require "dozor.operate.nodes"
+local shared = require "dozor.operate.shared"
 local text = require "dozor.operate.text"
 
 local M = {}
@@ -11,7 +12,7 @@ local LINES = 15
 
 --- The weights of findings. One below DEGRADED is shown, and the state stays fine.
 local NODE_SILENT, GAVE_UP, PENDING, RESTARTING, WORKER_LOST = 100, 90, 80, 70, 60
-local WORKER_BLOCKED = 65
+local NO_LEASE, WORKER_BLOCKED = 85, 65
 local MAILBOX_FULL, NEAR_LIMIT, DEGRADED, DRAINING, STOPPED = 55, 50, 40, 20, 10
 
 local MANY, TOO_MANY = 10000, 100000 -- messages that wait for one process
@@ -166,7 +167,7 @@ local function tell_ended(add, answers)
           GAVE_UP,
           sup.path,
           ("%s %s: %s"):format(
-            sup.gave_up and "gave up" or sup.start_failed and "did not start" or "ended",
+            sup.gave_up and "gave up" or "ended",
             text.clock(sup.at),
             text.line(text.reason(sup.reason), 80)
           ),
@@ -178,8 +179,74 @@ local function tell_ended(add, answers)
   end
 end
 
+--- A shared tree that does not run.
+local function tell_tree(add, all)
+  local tree, hint = all.tree, hint_about("why", all.path)
+  if all.is_stopped then return add(STOPPED, all.path, "stopped", hint_about("start", all.path)) end
+  if tree and tree.retry_in_ms then
+    local reason = tree.last_failure or tree.last_exit
+    local gave_up = type(reason) == "table" and reason.code == "max_restarts_exceeded"
+    local what = ("%s, and starts again in %s: %s"):format(
+      gave_up and "gave up" or "has ended",
+      text.duration(tree.retry_in_ms),
+      text.line(text.cause(gave_up and reason.cause or reason), 80)
+    )
+    add(GAVE_UP, all.path, what, hint, tree.down_since)
+  elseif not tree then
+    local cause = all.first_missing and all.first_missing.cause
+    add(GAVE_UP, all.path, "does not run" .. (cause and ": " .. text.line(text.cause(cause), 80) or ""), hint)
+  elseif tree.status ~= "running" then
+    add(PENDING, all.path, "is " .. tree.status, hint)
+  end
+end
+
+---@param all dozor.operate.Shared
+local function tell_shared(add, all)
+  if all.kind ~= "units" then return tell_tree(add, all) end
+  if all.missing > 0 then
+    local first = all.first_missing or { path = all.path }
+    local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, and not running yet"
+    add(
+      PENDING,
+      all.path,
+      ("%s missing: %s"):format(text.number(all.missing), cause),
+      hint_about("why", first.path)
+    )
+  end
+  for _, id in ipairs(all.stopped_ids) do
+    add(STOPPED, child_path(all.path, id), "stopped", hint_about("start", child_path(all.path, id)))
+  end
+end
+
+local function merge_group(total, group)
+  if not total or not group then return total or group end
+  total.count = total.count + group.count
+  table.move(group.children, 1, #group.children, #total.children + 1, total.children)
+  return total
+end
+
+--- The supervisors that have something to report, with the parts of a shared one merged.
+---@param answers { value: { telling: table[] } }[] changed in place, so call it once
+---@return table[]
+local function merge_telling(answers)
+  local list, parts = {}, {}
+  for _, answer in ipairs(answers) do
+    for _, sup in ipairs(answer.value.telling) do
+      local all = sup.is_part and parts[sup.path]
+      if all then
+        all.left = all.left and math.min(all.left, sup.left or all.left)
+        all.restarting = merge_group(all.restarting, sup.restarting)
+        all.pending = merge_group(all.pending, sup.pending)
+      else
+        list[#list + 1], parts[sup.path] = sup, sup.is_part and sup or parts[sup.path]
+      end
+    end
+  end
+  return list
+end
+
 --- All there is to tell, the worst first.
-local function collect(answers, silent, outside)
+local function collect(answers, silent, outside, telling, all_shared)
   local told, seen = {}, {}
   local function add(weight, subject, what, hint, since)
     local item = { weight = weight, subject = subject, text = what, hint = hint, since = since, at = #told }
@@ -240,13 +307,18 @@ local function collect(answers, silent, outside)
         found.store_since
       )
     end
+    local problem = shared.lease_problem(found.shared.lease)
+    if problem then add(NO_LEASE, text.short(answer.node), text.line(problem, 120), "dozor logs lease") end
     tell_mailbox(add, found.fullest)
-    for _, sup in ipairs(found.telling) do
-      tell_group(add, sup, "pending", PENDING)
-      tell_group(add, sup, "restarting", RESTARTING)
-      tell_limit(add, sup)
-      tell_held(add, sup)
-    end
+  end
+  for _, sup in ipairs(telling) do
+    tell_group(add, sup, "pending", PENDING)
+    tell_group(add, sup, "restarting", RESTARTING)
+    tell_limit(add, sup)
+    tell_held(add, sup)
+  end
+  for _, all in ipairs(all_shared) do
+    tell_shared(add, all)
   end
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if node.status == "draining" and not seen[node.id] then
@@ -260,6 +332,18 @@ local function collect(answers, silent, outside)
   return told
 end
 
+--- Adds the children that no part lists.
+local function add_resting(sum, all_shared)
+  sum.sleeping, sum.missing = 0, 0
+  for _, all in ipairs(all_shared) do
+    if all.kind == "units" then
+      sum.children, sum.stopped = sum.children + all.unlisted + all.stopped, sum.stopped + all.stopped
+      sum.sleeping, sum.missing = sum.sleeping + all.sleeping, sum.missing + all.missing
+      sum.is_partial = sum.is_partial or all.is_partial
+    end
+  end
+end
+
 local function add_up(answers, silent, outside)
   local lost = losses(answers)
   local sum = {
@@ -270,6 +354,7 @@ local function add_up(answers, silent, outside)
     stopped = 0,
     processes = 0,
     complete = true,
+    leases = {},
   }
   local known = {}
   for _, list in ipairs { silent, lost } do
@@ -287,7 +372,8 @@ local function add_up(answers, silent, outside)
     for _, key in ipairs { "children", "running", "stopped", "processes" } do
       sum[key] = sum[key] + answer.value[key]
     end
-    sum.complete = sum.complete and answer.value.complete
+    sum.complete = sum.complete and answer.value.complete and answer.value.shared.is_complete
+    sum.leases[answer.node] = (answer.value.shared.lease or {}).state
     -- Children on a node that does not answer are not counted as running.
     for node in pairs(known) do
       sum.running = sum.running - (answer.value.by_node[node] or 0)
@@ -315,21 +401,25 @@ local function headline(state, sum)
       text.duration(core.wall_ms() - sum.since)
     )
   end
-  return ("%s  %d of %s up, %s of %s%s\n"):format(
+  return ("%s  %d of %s up, %s of %s%s%s\n"):format(
     state,
     sum.up,
     text.plural(sum.nodes, "node"),
     text.number(sum.running),
     text.plural(sum.children, "child", "children"),
-    sum.complete and " run" or " run, as far as there was time to look"
+    sum.complete and " run" or " run, as far as there was time to look",
+    sum.sleeping > 0 and ", " .. shared.sleeping_text(sum) or ""
   )
 end
 
 --- Sums up the nodes' answers to the question `summary`.
 ---@return { state: "fine"|"degraded"|"down", told: table[] } sum with the figures; `told` has the worst first
+---@return table[] telling the supervisors that have something to report
 function M.judge(answers, silent, outside)
-  local told = collect(answers, silent, outside)
+  local telling, all_shared = merge_telling(answers), shared.merge(answers)
+  local told = collect(answers, silent, outside, telling, all_shared)
   local sum = add_up(answers, silent, outside)
+  add_resting(sum, all_shared)
   local degraded = told[1] and told[1].weight >= DEGRADED
   local down = degraded and sum.running == 0 and (sum.children > 0 or told[1].weight == GAVE_UP)
   sum.since = degraded and since(told) or nil
@@ -338,7 +428,7 @@ function M.judge(answers, silent, outside)
   for _, item in ipairs(told) do
     item.degrades, item.weight, item.at = item.weight >= DEGRADED, nil, nil
   end
-  return sum
+  return sum, telling
 end
 
 ---@param ask dozor.operate.Ask

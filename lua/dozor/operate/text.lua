@@ -173,4 +173,13 @@ function M.reason(reason)
   return ok and shown or "?"
 end
 
+--- The same, but of a failed start only its innermost cause, for a line that names the child already.
+---@param reason any
+function M.cause(reason)
+  while type(reason) == "table" and reason.code == "child_start_failed" and reason.cause ~= nil do
+    reason = reason.cause
+  end
+  return M.reason(reason)
+end
+
 return M

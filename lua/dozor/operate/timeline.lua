@@ -19,6 +19,18 @@ local LOSSES = {
 ---@param code string
 function M.loss(code) return LOSSES[code] or tostring(code) end
 
+local MOVES = {
+  node_down = "its node was lost",
+  shutdown = "its node was shut down",
+  drain = "drain",
+  rebalance = "rebalance",
+  restart_child = "restart or move",
+}
+
+--- " (drain)": why a unit has moved; "" for other children.
+---@param event table a `child_migrated`
+function M.move_cause(event) return MOVES[event.reason] and (" (%s)"):format(MOVES[event.reason]) or "" end
+
 --- The text for each type of event.
 local SAY = {
   node_up = function(e)
@@ -43,6 +55,7 @@ local SAY = {
   child_migrated = function(e)
     return e.path,
       ("moved from %s to %s"):format(text.short(e.from_node or "?"), text.short(e.to_node or "?"))
+        .. M.move_cause(e)
   end,
   child_pending = function(e) return e.path, "is pending: " .. reason(e.cause) end,
   process_crashed = function(e)
@@ -90,20 +103,18 @@ local function group_of(event)
   end
 end
 
+local function children_text(count) return text.plural(count, "child", "children") end
+
 local MANY = {
-  child_started = function(e, count)
-    return above(e), text.plural(count, "child", "children") .. " started"
-  end,
+  child_started = function(e, count) return above(e), children_text(count) .. " started" end,
   child_stopped = function(e, count)
-    return above(e),
-      ("%s ended for good: %s"):format(text.plural(count, "child", "children"), reason(e.reason))
+    return above(e), ("%s ended for good: %s"):format(children_text(count), reason(e.reason))
   end,
   child_migrated = function(e, count)
-    return above(e),
-      ("%s moved from %s"):format(text.plural(count, "child", "children"), text.short(e.from_node or "?"))
+    return above(e), ("%s moved from %s"):format(children_text(count), text.short(e.from_node or "?"))
   end,
   child_pending = function(e, count)
-    return above(e), ("%s are pending: %s"):format(text.plural(count, "child", "children"), reason(e.cause))
+    return above(e), ("%s are pending: %s"):format(children_text(count), reason(e.cause))
   end,
   child_restarted = function(e, count, children)
     if children == 1 then return e.path, ("restarted %d times: %s"):format(count, reason(e.reason)) end

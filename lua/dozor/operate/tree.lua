@@ -4,6 +4,7 @@ local child_path = require("dozor.runtime.path").join
 local find = require "dozor.operate.find"
 local nodes = require "dozor.operate.nodes"
 local serve = require "dozor.operate.serve"
+local shared = require "dozor.operate.shared"
 local text = require "dozor.operate.text"
 
 local M = {}
@@ -21,6 +22,26 @@ local function show(out, trees, tree, indent)
   if tree.count > #tree.children then
     out(("%s... %s more\n"):format(indent, text.number(tree.count - #tree.children)))
   end
+  local all = tree.parts and tree.shared
+  if not all then return end
+  for _, id in ipairs(all.stopped_ids) do
+    out(("%s%s  stopped\n"):format(indent, text.name(id)))
+  end
+  local rest = { shared.sleeping_text(all) }
+  local unnamed = all.stopped - #all.stopped_ids
+  rest[#rest + 1] = unnamed > 0 and text.number(unnamed) .. " more stopped" or nil
+  rest[#rest + 1] = all.unlisted > 0 and text.number(all.unlisted) .. " missing" or nil
+  if #rest > 0 then out(("%s... %s\n"):format(indent, table.concat(rest, ", "))) end
+end
+
+--- " on a", ", shared by a, b", or both.
+local function place_of(root)
+  local names = {}
+  for i, node in ipairs(root.shared and root.shared.nodes or {}) do
+    names[i] = text.short(node)
+  end
+  return (root.node and " on " .. text.short(root.node) or "")
+    .. (#names > 0 and ", shared by " .. table.concat(names, ", ") or "")
 end
 
 ---@param ask dozor.operate.Ask
@@ -28,14 +49,18 @@ function M.tree(ask)
   local target = ask.words[1] and find.one(ask.words[1], ask.options.node)
   local only = target and target.path
   if target and not target.inner then
-    serve.refuse("%s is no supervisor: dozor why %s", only, text.quoted(only))
+    serve.refuse(
+      "%s %s: dozor why %s",
+      only,
+      target.unit and not target.pid and "does not run" or "is no supervisor",
+      text.quoted(only)
+    )
   end
   local answers, silent = nodes.ask("trees", { fold = FOLD }, ask.options.node)
   local trees, roots = {}, {}
-  for _, answer in ipairs(answers) do
-    for _, tree in ipairs(answer.value) do
-      trees[tree.path] = tree
-    end
+  local list, all_shared = shared.merge_trees(answers, FOLD)
+  for _, tree in ipairs(list) do
+    trees[tree.path] = tree
   end
   for path, tree in pairs(trees) do
     local above = path:match "^(.*)/[^/]*$"
@@ -53,10 +78,15 @@ function M.tree(ask)
     return 0
   end
   for _, root in ipairs(roots) do
-    ask.out(("%s  %s on %s\n"):format(root.path, root.strategy, text.short(root.node)))
+    ask.out(("%s  %s%s\n"):format(root.path, root.strategy, place_of(root)))
     show(ask.out, trees, root, "  ")
   end
-  if #roots == 0 then ask.out "no supervisors\n" end
+  for _, all in ipairs(only and {} or all_shared) do
+    if not trees[all.path] then
+      ask.out(("%s  does not run    dozor why %s\n"):format(all.path, text.quoted(all.path)))
+    end
+  end
+  if #roots + #all_shared == 0 then ask.out "no supervisors\n" end
   return 0
 end
 

@@ -3,10 +3,13 @@
 local child_path = require("dozor.runtime.path").join
 local core = require "dozor.core"
 local find = require "dozor.operate.find"
+local last_id = require("dozor.runtime.path").last
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
+local shared = require "dozor.operate.shared"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
+local timeline = require "dozor.operate.timeline"
 
 local M = {}
 
@@ -16,12 +19,10 @@ local BUSY_MS = 250
 --- `billing` allows 3 restarts in 5.0 s, 3 left
 local function limit_of(stats)
   if not stats.max_restarts then return ("supervisor `%s` never gives up"):format(stats.path) end
-  return ("supervisor `%s` allows %s%s, %s left"):format(
-    stats.path,
-    text.plural(stats.max_restarts, "restart"),
-    stats.within_ms >= 0 and " in " .. text.duration(stats.within_ms) or "",
-    text.number(stats.restarts_left)
-  )
+  local limit = text.plural(stats.max_restarts, "restart")
+    .. (stats.within_ms >= 0 and " in " .. text.duration(stats.within_ms) or "")
+  if stats.per_child then return ("supervisor `%s` pauses a child after %s"):format(stats.path, limit) end
+  return ("supervisor `%s` allows %s, %s left"):format(stats.path, limit, text.number(stats.restarts_left))
 end
 
 -- ----------------------------------------------------------------------------------------------- the past --
@@ -48,13 +49,13 @@ local function runs_of(events)
 end
 
 --- The crash reports of the processes in `runs`, by pid.
-local function crashes_of(runs)
+local function crashes_of(runs, only)
   local pids, crashes = {}, {}
   for _, run in ipairs(runs) do
     pids[#pids + 1] = run.event.ended
   end
   if #pids == 0 then return crashes end
-  for _, answer in ipairs((nodes.ask("crashes", pids))) do
+  for _, answer in ipairs((nodes.ask("crashes", pids, only))) do
     for _, crash in ipairs(answer.value) do
       crashes[crash.pid] = crash
     end
@@ -98,7 +99,7 @@ local function tell_past(out, runs, crashes, with_names)
       what = ("moved from %s to %s"):format(
         text.short(event.from_node or "?"),
         text.short(event.to_node or "?")
-      )
+      ) .. timeline.move_cause(event)
     elseif crash then
       what = "crashed in " .. crash["in"]
     end
@@ -130,7 +131,7 @@ end
 
 --- "a@h:1: draining; b@h:2: ..." as a line for each.
 local function tell_failure(out, failure)
-  out(("  last try: %s\n"):format(text.line(text.reason(failure))))
+  out(("  last try: %s\n"):format(text.line(text.cause(failure))))
   for node in tostring(type(failure) == "table" and failure.nodes or ""):gmatch "[^;]+" do
     out("    " .. text.line(node):gsub("^%s+", "") .. "\n")
   end
@@ -138,13 +139,8 @@ end
 
 local function describe_child(target)
   local stats = supervisor.stats(target.sup)
-  local answers = nodes.ask(
-    "past",
-    { supervisor = stats.id, child = target.child.id, limit = PAST },
-    process.node_of(target.sup)
-  )
-  local runs = runs_of(answers[1] and answers[1].value or {})
-  return { stats = stats, runs = runs, crashes = crashes_of(runs) }
+  local runs = runs_of(find.past(target, stats.id, PAST))
+  return { stats = stats, runs = runs, crashes = crashes_of(runs, target.nodes) }
 end
 
 --- Describes an orderly end from the child's record: the node keeps no event of it.
@@ -177,6 +173,29 @@ local function tell_silence(out, child)
   end
 end
 
+--- What the status of a unit without a process means, and what would change it.
+---@param target dozor.operate.Target
+---@return string?
+local function explain_unit(target)
+  local unit, status = target.unit, target.child.status
+  if status == "sleeping" then
+    local saved = unit.has_record and "" or "it has saved nothing; "
+    return saved .. (unit.alarms and "its next message or alarm" or "its next message") .. " starts it"
+  elseif status == "stopped" then
+    return "it has finished or was stopped, and calls to it fail until: dozor start "
+      .. text.quoted(target.path)
+  elseif status == "missing" then
+    return "it is always on, but no node runs it" .. (unit.failure and "" or " yet: dozor status")
+  elseif status == "unreachable" then
+    local holder = unit.holder and text.short(unit.holder) or "a node"
+    return holder .. " holds it and does not answer; another node can start it when that lease has ended"
+  elseif status == "unknown" then
+    return "no node that answers runs it, and the store cannot be read: " .. text.line(unit.trouble)
+  elseif status == "restarting" and not unit.id then
+    return "the tree has ended, and its node starts it again after a pause"
+  end
+end
+
 local function tell_child(out, target, known)
   local child = target.child
   local status, more = status_of(child)
@@ -187,9 +206,14 @@ local function tell_child(out, target, known)
       text.place(child),
       more or "",
       child.restarts > 0 and ", restart " .. text.number(child.restarts) or "",
-      limit_of(known.stats)
+      target.unit and not target.unit.id and "a shared tree, which fails over as a whole"
+        or limit_of(known.stats)
     )
   )
+  if target.explanation then out(("  %s\n"):format(target.explanation)) end
+  for _, alarm in ipairs(target.unit and target.unit.alarms or {}) do
+    out(("  %s\n"):format(text.alarm(alarm)))
+  end
   if child.pid then tell_silence(out, child) end
   if child.status ~= "running" and child.last_failure ~= nil then tell_failure(out, child.last_failure) end
   tell_last_exit(out, child, known.runs[1])
@@ -197,38 +221,57 @@ local function tell_child(out, target, known)
   tell_past(out, known.runs, known.crashes)
 end
 
-local function last_restarts(sup)
-  local answer = nodes.ask(
-    "last_restarts",
-    { supervisor = supervisor.stats(sup).id, limit = SHOWN },
-    process.node_of(sup)
-  )[1]
-  return require("dozor.json").list(answer and answer.value or {})
+local function last_restarts(target)
+  local args, list = { supervisor = supervisor.stats(target.inner).id, limit = SHOWN }, {}
+  local where = target.parts and target.nodes or process.node_of(target.inner)
+  for _, answer in ipairs((nodes.ask("last_restarts", args, where))) do
+    table.move(answer.value, 1, #answer.value, #list + 1, list)
+  end
+  if target.parts then table.sort(list, function(a, b) return a.at > b.at end) end
+  return require("dozor.json").list { unpack(list, 1, math.min(#list, SHOWN)) }
 end
 
-local function tell_supervisor(out, target)
-  local stats, states = supervisor.stats(target.inner), {}
+--- What the nodes know of a shared supervisor of units.
+local function describe_shared(target)
+  for _, all in ipairs(shared.merge((nodes.ask("shared", nil, target.nodes)))) do
+    if all.path == target.path then return all end
+  end
+end
+
+local function states_of(stats, all)
+  local states = {}
   for status, count in pairs(stats.children_by_status) do
     states[#states + 1] = text.number(count) .. " " .. status
   end
   table.sort(states)
-  out(
-    ("%s  supervisor on %s, %s; %s\n"):format(
-      target.path,
-      text.short(process.node_of(target.inner)),
-      #states > 0 and table.concat(states, ", ") or "no children",
-      limit_of(stats)
-    )
-  )
+  if all then
+    states[#states + 1] = all.unlisted > 0 and text.number(all.unlisted) .. " missing" or nil
+    states[#states + 1] = all.stopped > 0 and text.number(all.stopped) .. " stopped" or nil
+    states[#states + 1] = shared.sleeping_text(all)
+  end
+  return #states > 0 and table.concat(states, ", ") or "no children"
+end
+
+local function tell_supervisor(out, target)
+  local parts, all, places = target.parts or { target.inner }, {}, {}
+  for i, part in ipairs(parts) do
+    all[i], places[i] = supervisor.stats(part), text.short(process.node_of(part))
+  end
+  table.sort(places)
+  local stats, where =
+    shared.merge_stats(all), (target.parts and "shared by " or "on ") .. table.concat(places, ", ")
+  local form = target.parts and "%s  supervisor %s; %s; %s\n" or "%s  supervisor %s, %s; %s\n"
+  out(form:format(target.path, where, states_of(stats, target.shared), limit_of(stats)))
+  local function refer(path, status)
+    out(("  %s is %s    dozor why %s\n"):format(last_id(path), status, text.quoted(path)))
+  end
+  local missing = target.shared and target.shared.first_missing
+  if missing then refer(missing.path, "missing") end
   for _, status in ipairs { "pending", "restarting" } do
-    for _, child in ipairs(supervisor.children(target.inner, { status = status, limit = SHOWN })) do
-      out(
-        ("  %s is %s    dozor why %s\n"):format(
-          child.id,
-          status,
-          text.quoted(child_path(target.path, child.id))
-        )
-      )
+    for _, part in ipairs(parts) do
+      for _, child in ipairs(supervisor.children(part, { status = status, limit = SHOWN })) do
+        refer(child_path(target.path, child.id), status)
+      end
     end
   end
   for _, child in ipairs(target.restarted) do
@@ -299,12 +342,15 @@ function M.why(ask)
   if not target and tell_departed(ask, ask.words[1]) then return 0 end
   target = target or find.one(ask.words[1]) -- says that there is none
   local known = target.child and describe_child(target)
-  target.restarted = target.inner and last_restarts(target.inner)
+  target.restarted = target.inner and last_restarts(target)
+  target.shared = target.parts and describe_shared(target)
+  target.explanation = target.unit and explain_unit(target)
   if ask.options.json then
     target.past, target.stats = known and known.runs, known and known.stats
     for _, run in ipairs(target.past or {}) do
       run.crash = known.crashes[run.event.ended]
     end
+    target.nodes = nil
     ask.json(target)
     return 0
   end

@@ -49,19 +49,6 @@ static void a_root_is_listed_with_its_last_end_until_it_starts_again(void **stat
     ended_roots_fini(&t);
 }
 
-static void a_failed_start_does_not_hide_the_end_before_it(void **state)
-{
-    struct ended_roots t;
-    (void)state;
-    ended_roots_init(&t);
-    put(&t, "a", "", 1);
-    put(&t, "a", ", start_failed = true", 2);
-    put(&t, "a", ", start_failed = true", 3);
-    expect(&t, NULL, "{{path = \"a\"}, {path = \"a\", start_failed = true}}");
-    expect(&t, "a", "3");
-    ended_roots_fini(&t);
-}
-
 static void unnamed_roots_never_push_out_a_named_one(void **state)
 {
     struct ended_roots t;
@@ -83,7 +70,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_root_is_listed_with_its_last_end_until_it_starts_again),
-        cmocka_unit_test(a_failed_start_does_not_hide_the_end_before_it),
         cmocka_unit_test(unnamed_roots_never_push_out_a_named_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

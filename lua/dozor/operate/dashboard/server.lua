@@ -3,7 +3,9 @@
 
 local core = require "dozor.core"
 local nodes = require "dozor.operate.nodes"
+local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
+local shared = require "dozor.operate.shared"
 local status = require "dozor.operate.status"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
@@ -68,6 +70,7 @@ local function describe_nodes(answers, silent)
       memory_bytes = value.memory_bytes,
       uptime_ms = value.uptime_ms,
       workers_lost = value.workers_lost,
+      lease = value.shared and value.shared.lease and value.shared.lease.state,
     })
   end
   for _, answer in ipairs(answers) do
@@ -90,32 +93,28 @@ local function describe_nodes(answers, silent)
 end
 
 --- All supervisors, with the causes of children that do not run. Paths show the nesting.
-local function describe_supervisors(answers)
-  local list = {}
-  for _, answer in ipairs(answers) do
-    local telling = {}
-    for _, entry in ipairs(answer.value.summary.telling) do
-      telling[entry.path] = entry
-    end
-    for _, tree in ipairs(answer.value.trees) do
-      local entry = telling[tree.path] or {}
-      tree.left, tree.most, tree.within_ms = entry.left, entry.most, entry.within_ms
-      tree.troubled = {}
-      for _, state in ipairs { "pending", "restarting", "stopped" } do
-        for _, child in ipairs(entry[state] and entry[state].children or {}) do
-          local cause = child.failure or child.exit
-          tree.troubled[#tree.troubled + 1] = {
-            id = child.id,
-            status = state,
-            held = child.held,
-            retry_in_ms = child.retry_in_ms,
-            cause = cause ~= nil and text.line(text.reason(cause), 200) or nil,
-          }
-        end
+local function describe_supervisors(answers, entries)
+  local list, telling = shared.merge_trees(answers, FOLD), {}
+  for _, entry in ipairs(entries) do
+    telling[entry.path] = entry
+  end
+  for _, tree in ipairs(list) do
+    local entry = telling[tree.path] or {}
+    tree.left, tree.most, tree.within_ms = entry.left, entry.most, entry.within_ms
+    tree.pid, tree.troubled = tree.pid or table.concat(tree.parts, " "), {}
+    for _, state in ipairs { "pending", "restarting", "stopped" } do
+      for _, child in ipairs(entry[state] and entry[state].children or {}) do
+        local cause = child.failure or child.exit
+        tree.troubled[#tree.troubled + 1] = {
+          id = child.id,
+          status = state,
+          held = child.held,
+          retry_in_ms = child.retry_in_ms,
+          cause = cause ~= nil and text.line(text.reason(cause), 200) or nil,
+        }
       end
-      if tree.count > #tree.children then tree.children = {} end
-      list[#list + 1] = tree
     end
+    if tree.count > #tree.children then tree.children = {} end
   end
   table.sort(list, function(a, b) return a.path < b.path end)
   return list
@@ -128,9 +127,9 @@ function M.now()
   for i, answer in ipairs(answers) do
     summaries[i] = { node = answer.node, value = answer.value.summary }
   end
-  local sum = status.judge(summaries, silent, {})
+  local sum, telling = status.judge(summaries, silent, {})
   sum.node, sum.time, sum.nodes_known = core.node(), core.wall_ms(), sum.nodes
-  sum.nodes, sum.supervisors = describe_nodes(summaries, silent), describe_supervisors(answers)
+  sum.nodes, sum.supervisors = describe_nodes(summaries, silent), describe_supervisors(answers, telling)
   sum.counts = {}
   for _, answer in ipairs(answers) do
     for _, slot in ipairs(answer.value.counts) do
@@ -168,15 +167,24 @@ local questions = {}
 
 questions.now = M.now
 
+--- A page of the children of a supervisor, or of the parts of a shared one, whose pids `of` then lists.
+local function page_of(of, from, limit, state)
+  if not of:find "> <" then return supervisor.children(of, { from = from, limit = limit, status = state }) end
+  local page = {}
+  for part in of:gmatch "<.->" do
+    local stats = supervisor.stats(part)
+    local children = supervisor.children(part, { from = from, limit = limit - #page, status = state })
+    table.move(children, 1, #children, #page + 1, page)
+    from = math.max(1, from - (state and (stats.children_by_status[state] or 0) or stats.child_count))
+  end
+  return page
+end
+
 --- A page of a supervisor's children; nil for one that has ended meanwhile.
 function questions.children(query)
   local list = {}
   local from = count_of(query.from, 1, 2 ^ 40)
-  local ok, found = pcall(
-    supervisor.children,
-    query.of,
-    { from = from, limit = count_of(query.limit, 100, 1000), status = query.status }
-  )
+  local ok, found = pcall(page_of, query.of, from, count_of(query.limit, 100, 1000), query.status)
   if not ok then return end
   for i, child in ipairs(found) do
     list[i] = {
@@ -223,8 +231,8 @@ function questions.why(query)
   local answer = run("why", { query.of }, { json = true })
   local found = answer.values[1]
   local pid = found and found.pid
-  local known = pid and nodes.at_once({ pid }, require("dozor.process").info, INFO_MS)[1]
-  local node = found and found.child and found.child.node
+  local known = pid and nodes.at_once({ pid }, process.info, INFO_MS)[1]
+  local node = found and (found.unit and process.node_of(found.sup) or found.child and found.child.node)
   local saved = node and nodes.ask("saved_text", found.path, node, true)[1]
   saved = saved and saved.value
   if saved and #saved > SAVED_BYTES then
@@ -285,7 +293,7 @@ function M.listen(address, behavior, args)
     idle_timeout_ms = IDLE_MS,
     message_timeout_ms = 2000, -- idle clients must not keep /healthz from answering
   }, { framing = "http", thread = core.thread(), internal = true })
-  return require("dozor.process").call(listener, "stats").address, listener
+  return process.call(listener, "stats").address, listener
 end
 
 local function serve_at(address, behavior, key)
@@ -317,7 +325,7 @@ function M.serve(metrics, dashboard, key)
   if dashboard ~= "" then serve_at(dashboard, "dashboard", key ~= "" and key or nil) end
   if metrics ~= "" and metrics ~= dashboard then serve_at(metrics, "metrics") end
   pcall(require("dozor.operate.pulse").keep, core.self()) -- the host may be stopping already
-  require("dozor.process").receive "infinity"
+  process.receive "infinity"
 end
 
 return M

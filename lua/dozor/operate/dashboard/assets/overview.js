@@ -20,13 +20,16 @@ function troubles(now) {
 
 const WORDS = { up: 'up', suspect: 'suspect', draining: 'draining', silent: 'no answer', lost: 'lost' }
 
+const LEASES = { valid: 'lease valid', lapsed: 'lease not renewed', waiting: 'waiting for a lease' }
+
 function nodeCard(node, all) {
   const gone = node.status === 'lost'
   const facts = gone
     ? [h('p', {}, `lost ${clock(node.since)}, ${duration(Math.max(0, state.now.time - node.since))} ago`),
         h('p', {}, node.moved > 0 ? `${node.more ? 'at least ' : ''}${plural(node.moved, 'child', 'children')} moved in ${duration(node.moved_ms)}` : String(node.reason || ''))]
     : [h('p', {}, node.processes === undefined ? node.why || ' ' : `${plural(node.processes, 'process', 'processes')}, ${bytes(node.memory_bytes)}`),
-        h('p', {}, node.uptime_ms === undefined ? ' ' : `up for ${duration(node.uptime_ms)}${node.workers_lost > 0 ? `, ${plural(node.workers_lost, 'worker')} lost` : ''}`)]
+        h('p', {}, node.uptime_ms === undefined ? ' ' : `up for ${duration(node.uptime_ms)}${node.workers_lost > 0 ? `, ${plural(node.workers_lost, 'worker')} lost` : ''}`),
+        node.lease && h('p', {}, LEASES[node.lease])]
   return h('li', { key: node.id, class: `node ${gone ? 'gone' : node.status === 'silent' ? 'silent' : ''}` },
     h('h3', {}, nodeMark(node.id), h('span', { title: node.id }, node.name), h('span', { class: 'state' }, sign(node.status), WORDS[node.status] || node.status)),
     h('p', { class: 'big' }, gone ? '–' : number(node.children), h('small', {}, node.children === 1 && !gone ? ' child' : ' children')),
@@ -69,6 +72,26 @@ function allChildren(tree, render) {
   longList(tree.path, count, (first, last) => childrenOf(tree.pid, status, first, last).map((child, i) => childRow(tree, child, first + i)), render)]
 }
 
+/** Rows for the children of a shared supervisor that have no process on any node. */
+function restingRows(tree) {
+  const { sleeping, stopped, stopped_ids, unlisted, first_missing, is_partial } = tree.shared
+  const ids = list(stopped_ids)
+  const row = (status, ...inside) => h('div', { key: `\0${status}`, class: 'child', role: 'listitem' }, inside)
+  const text = (status, count, words) => [sign(status), h('b', {}, count), h('span', { class: 'text' }, words)]
+  const rows = [
+    unlisted > 0 && row('missing', whyLink(first_missing?.path ?? tree.path, text('missing', number(unlisted), 'missing'))),
+    ...ids.map(id => troubledRow(tree, { id, status: 'stopped' })),
+    stopped > ids.length && row('stopped', whyLink(tree.path, text('stopped', number(stopped - ids.length), 'more stopped'))),
+    sleeping > 0 && row('sleeping', whyLink(tree.path, text('sleeping', `${is_partial ? 'at least ' : ''}${number(sleeping)}`, 'sleeping')))
+  ].filter(Boolean)
+  return rows.length > 0 && h('div', { key: 'resting', class: 'children', role: 'list' }, rows)
+}
+
+function placeOf(tree) {
+  const shared = tree.shared ? `, shared by ${plural(list(tree.shared.nodes).length, 'node')}` : ''
+  return tree.node ? ` on ${short(tree.node)}${shared}` : shared
+}
+
 function supervisor(tree, below, render) {
   const depth = tree.path.split('/').length - 1
   const few = list(tree.children)
@@ -76,6 +99,8 @@ function supervisor(tree, below, render) {
   const unsure = list(state.now.nodes).reduce((sum, node) => sum + (node.status === 'silent' && tree.by_node[node.id] || 0), 0)
   const running = Math.max(0, (tree.by_status.running || 0) - unsure) // as the head of the page counts
   const troubled = list(tree.troubled)
+  const units = tree.parts && tree.shared
+  const count = tree.count + (units ? units.unlisted + units.stopped : 0)
   const toggle = () => {
     open.set(tree.path, !isOpen)
     render()
@@ -88,16 +113,17 @@ function supervisor(tree, below, render) {
       h('button', { class: 'fold', 'aria-expanded': String(isOpen), 'aria-label': `children of ${tree.path}`, disabled: tree.count === 0, onclick: toggle },
         h('svg', { viewBox: '0 0 16 16', 'aria-hidden': 'true' }, h('path', { d: 'M6 4l4 4-4 4' }))),
       whyLink(tree.path, h('b', {}, depth ? decodeURIComponent(tree.path.split('/').pop()) : tree.path)),
-      h('span', { class: 'what' }, `${tree.strategy.replaceAll('_', ' ')} on ${short(tree.node)}`),
-      h('span', { class: `count ${running < tree.count ? 'less' : ''}` }, running === tree.count ? `${plural(tree.count, 'child runs', 'children run')}` : `${number(running)} of ${number(tree.count)} run`),
+      h('span', { class: 'what' }, `${tree.strategy.replaceAll('_', ' ')}${placeOf(tree)}`),
+      h('span', { class: `count ${running < count ? 'less' : ''}` }, running === count ? `${plural(count, 'child runs', 'children run')}` : `${number(running)} of ${number(count)} run`),
       shareBar(tree.by_node, tree.count)),
     !isOpen && troubled.length > 0 && h('div', { class: 'children', role: 'list' }, troubled.map(child => troubledRow(tree, child))),
-    isOpen && h('div', { class: 'children', role: few.length > 0 ? 'list' : undefined }, inside))
+    isOpen && h('div', { class: 'children', role: few.length > 0 ? 'list' : undefined }, inside),
+    units && restingRows(tree))
 }
 
 function supervisors(now, render) {
   const trees = list(now.supervisors)
-  if (trees.length === 0) return empty('No supervisor runs. dozor.supervisor.start starts one.')
+  if (trees.length === 0) return empty('No supervisor runs. dozor.supervisor.ensure starts one.')
   const below = new Set(trees.map(tree => tree.path))
   return h('ul', { class: 'sups' }, trees.map(tree => supervisor(tree, below, render)))
 }

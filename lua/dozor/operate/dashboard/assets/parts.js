@@ -11,6 +11,7 @@ const SIGNS = {
   turn: ['warn', 'M12.5 8A4.5 4.5 0 1 1 8 3.5h3M9 1.2l2.4 2.3L9 5.8'],
   wait: ['warn', 'M8 4v4l2.5 2M8 1.8a6.2 6.2 0 1 0 0 12.4A6.2 6.2 0 0 0 8 1.8'],
   stop: ['dim', 'M4.5 4.5h7v7h-7z'],
+  sleep: ['dim', 'M13 9.8A5.4 5.4 0 0 1 6.2 3 5.4 5.4 0 1 0 13 9.8z'],
   move: ['info', 'M2.5 8h10M9 4.5L12.5 8 9 11.5'],
   note: ['info', 'M8 7.5v4.5M8 4v.5'],
   start: ['ok', 'M5 3.5v9l7-4.5z'],
@@ -21,6 +22,7 @@ const OF_STATE = {
   up: 'fine', suspect: 'warn', draining: 'move', silent: 'warn', lost: 'bad',
   note: 'note',
   running: 'fine', starting: 'start', restarting: 'turn', stopping: 'stop', stopped: 'stop', pending: 'wait',
+  sleeping: 'sleep', missing: 'wait', unreachable: 'bad', unknown: 'warn',
   node_up: 'fine', node_down: 'bad', supervisor_started: 'start', supervisor_stopped: 'stop', child_started: 'start', child_stopped: 'stop',
   child_restarted: 'turn', child_migrated: 'move', child_pending: 'wait', process_crashed: 'bad', mailbox_overflow: 'warn',
   long_turn: 'warn', worker_stuck: 'bad', store_unavailable: 'bad', operator: 'hand'

@@ -85,7 +85,8 @@ async function perform(action, render) {
 function actions(found, render) {
   const running = found.inner || found.child?.status === 'running'
   const waits = found.child && found.child.status !== 'stopped'
-  const names = running ? ['restart', 'stop', 'kill'] : waits ? ['start', 'stop'] : found.pid && !found.child ? ['stop', 'kill'] : ['start']
+  const sleeps = found.child?.status === 'sleeping'
+  const names = found.parts ? ['restart'] : sleeps ? ['stop'] : running ? ['restart', 'stop', 'kill'] : waits ? ['start', 'stop'] : found.pid && !found.child ? ['stop', 'kill'] : ['start']
   const buttons = view.sure
     ? [h('span', {}, DOES[view.sure]), h('button', { key: 'yes', class: 'yes', onclick: () => perform(view.sure, render) }, `Yes, ${view.sure}`),
         h('button', { key: 'no', onclick: () => { view.sure = null; render() } }, 'No')]
@@ -102,12 +103,18 @@ function facts(found, info) {
   if (child) {
     const since = child.status === 'running' && child.started_at ? ` for ${duration(state.now.time - child.started_at)}` : ''
     add('state', sign(child.status), child.held ? 'stopped by hand' : child.status + since)
+    if (found.explanation) add('meaning', found.explanation)
+    for (const alarm of list(found.unit?.alarms)) add('alarm', `${alarm.name} at ${clock(alarm.at)}`)
     if (child.retry_in_ms) add('next try', `in ${duration(child.retry_in_ms)}`)
-    if (child.node) add(child.pid ? 'node' : 'last node', nodeMark(child.node), short(child.node))
+    if (child.node) add(child.pid || found.unit?.is_claimed ? 'node' : 'last node', nodeMark(child.node), short(child.node))
     add('restarts', number(child.restarts))
     if (child.status === 'restarting' && child.last_exit) add('last exit', reason(child.last_exit))
-    if (child.status !== 'running' && child.last_failure) add('last try', reason(child.last_failure))
+    if (child.status !== 'running' && child.last_failure) add('last try', reason(child.last_failure.code === 'child_start_failed' && child.last_failure.cause || child.last_failure))
     if (child.status !== 'running' && child.last_failure?.nodes) add('each node', child.last_failure.nodes.split('; ').map(said => h('p', {}, said)))
+  }
+  if (found.shared) {
+    add('shared by', list(found.shared.nodes).map(short).join(', '))
+    for (const name of ['missing', 'stopped', 'sleeping']) add(name, `${found.shared.is_partial && name !== 'missing' ? 'at least ' : ''}${number(found.shared[name])}`)
   }
   if (info) {
     if (!child) add('state', info.status)
@@ -119,8 +126,9 @@ function facts(found, info) {
     if (links.length > 0) add('links', links.slice(0, LINKS).map(pid => whyLink(pid, pid)), links.length > LINKS && `and ${number(links.length - LINKS)} more`)
   }
   const stats = found.stats
-  if (stats) {
-    const limit = stats.max_restarts === undefined ? 'never gives up' : `allows ${plural(stats.max_restarts, 'restart')}${stats.within_ms >= 0 ? ` in ${duration(stats.within_ms)}` : ''}, ${stats.restarts_left} left`
+  if (stats && found.unit?.id !== false) {
+    const limit = stats.max_restarts === undefined ? 'never gives up' :
+      `${stats.per_child ? 'pauses a child after' : 'allows'} ${plural(stats.max_restarts, 'restart')}${stats.within_ms >= 0 ? ` in ${duration(stats.within_ms)}` : ''}${stats.per_child ? '' : `, ${stats.restarts_left} left`}`
     add('supervisor', whyLink(stats.path, stats.path), h('span', { class: 'dim' }, ` ${limit}`))
   }
   add('log', h('a', { class: 'why', href: '#log', onclick: () => searchLog(found.path) }, 'lines about it'))

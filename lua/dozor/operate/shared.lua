@@ -1,0 +1,315 @@
+--- shared.lua - shared supervisors, as commands see them. Each node reports on its lease and its parts, and
+--- the command merges those reports, so that operators see one supervisor. Reporting starts no keeper, and
+--- does not wait long for the store.
+
+local core = require "dozor.core"
+local failover = require "dozor.failover.shared"
+local keeper = require "dozor.failover.keeper"
+local nodes = require "dozor.operate.nodes"
+local paths = require "dozor.runtime.path"
+local records = require "dozor.operate.records"
+local request = require "dozor.runtime.request"
+local supervisor = require "dozor.supervisor"
+local text = require "dozor.operate.text"
+
+local M = {}
+
+local KEEPER_MS, STORE_MS = 500, 800
+local EXAMPLES = 20 -- stopped children that are named
+local LARGE_BYTES, LARGE_KEPT_MS = 256 * 1024, 30000 -- a count that reads so much is not repeated at once
+
+-- ---------------------------------------------------------------------------------------------- this node --
+
+--- The keeper's `status`; nil if this node has no keeper, or it is too busy to reply.
+function M.status()
+  if not keeper.runs() then return end
+  local ok, status = pcall(keeper.ask, "status", nil, KEEPER_MS)
+  return ok and status or nil
+end
+
+--- This node's lease; nil if it needs none.
+---@return { state: "waiting"|"valid"|"lapsed", cause: string?, is_shared: boolean }?
+function M.lease(status)
+  status = status or M.status()
+  return status and status.lease.state ~= "none" and status.lease or nil
+end
+
+local large_counts = {} -- by name
+
+--- Counts the records of a supervisor's children that no node holds. It reads one page of them.
+local function count_resting(name)
+  local known = large_counts[name]
+  if known and core.now() < known.expires_at then return known.counts end
+  local root, bytes = paths.escape(name), 0
+  local rows, is_partial = records.rows(root .. "/", root .. "0") -- "0" follows "/"
+  local counts = { sleeping = 0, stopped = 0, stopped_ids = {}, is_partial = is_partial }
+  for _, row in ipairs(rows) do
+    bytes = bytes + #(row.value or "")
+    local is_free = not row.lease and not row.key:find("/", #root + 2, true)
+    if is_free and row.mark == "stopped" then
+      counts.stopped = counts.stopped + 1
+      if counts.stopped <= EXAMPLES then counts.stopped_ids[counts.stopped] = paths.last(row.key) end
+    elseif is_free and not row.mark and (row.value or row.alarm_at) then
+      counts.sleeping = counts.sleeping + 1
+    end
+  end
+  large_counts[name] = bytes > LARGE_BYTES and { counts = counts, expires_at = core.now() + LARGE_KEPT_MS }
+    or nil
+  return counts
+end
+
+--- Adds what only the store knows. Of the nodes that share a supervisor, the first one counts its records.
+local function read_store(shares)
+  local jobs = {}
+  for name, share in pairs(shares) do
+    if share.kind ~= "named_tree" then
+      jobs[1] = jobs[1]
+        or function()
+          for its_name, missing in pairs(keeper.ask("missing", nil, STORE_MS)) do
+            (shares[its_name] or {}).missing = missing
+          end
+        end
+      jobs[#jobs + 1] = share.is_first
+          and function()
+            if share.kind == "tree" then
+              share.is_stopped = (records.read(paths.escape(name)) or {}).mark == "stopped"
+            else
+              share.resting = count_resting(name)
+              share.resting.sleeping = share.has_template and share.resting.sleeping or 0
+            end
+          end
+        or nil
+    end
+  end
+  local results = nodes.at_once(jobs, function(job) return job() end, STORE_MS)
+  for i = 1, #jobs do
+    if not results[i] or not results[i].ok then return false end
+  end
+  return true
+end
+
+--- This node's lease and its share of each supervisor. `is_complete` is false if something could not be read.
+---@param trouble? string why the store does not work
+function M.report(trouble)
+  local status = M.status()
+  if not status then return { shares = {}, is_complete = not keeper.runs() } end
+  for name, share in pairs(status.shares) do
+    local ok, tree = pcall(request.ask, share.part, request.CHILD, name, KEEPER_MS)
+    share.tree = share.kind ~= "units" and ok and tree or nil
+    if share.tree then tree.spec = nil end
+  end
+  local is_complete = not next(status.shares) or not trouble and read_store(status.shares)
+  return { lease = M.lease(status), shares = status.shares, is_complete = is_complete }
+end
+
+---@class dozor.operate.Unit a child of a shared supervisor, or a whole shared tree
+---@field name string the supervisor
+---@field id string|false false: the whole tree
+---@field kind string see dozor.failover.Share
+---@field is_listed? boolean it is in the spec
+---@field is_temporary? boolean
+---@field has_template? boolean
+---@field failure? { cause: any, retry_in_ms: number } of the last attempt to start it
+---@field has_record? boolean
+---@field mark? string
+---@field alarms? dozor.operate.Alarm[]
+---@field is_claimed? boolean a lease holds its record
+---@field holder? string the node with that lease
+---@field trouble? string why the store could not be read
+
+local function read_unit(unit, holders)
+  local key = unit.id and paths.join(paths.escape(unit.name), unit.id) or paths.escape(unit.name)
+  local record, lease = records.read(key), records.lease_of(key)
+  unit.has_record, unit.is_claimed, unit.trouble = record ~= nil, lease ~= nil, nil
+  unit.mark, unit.alarms, unit.holder =
+    record and record.mark, record and record.alarms, lease and holders[lease]
+end
+
+--- What this node knows of the units that a command may mean: the tree `word`, and the child `id` of the
+--- supervisor `word`; without an id, the child `word` of any supervisor.
+---@return { path: string, sup: dozor.Pid, unit: dozor.operate.Unit, child: dozor.ChildRecord? }[]
+function M.find(word, id)
+  local wanted, found = {}, {}
+  for name, share in pairs((M.status() or { shares = {} }).shares) do
+    local is_tree = share.kind ~= "units"
+    if name == word and (is_tree or id) or not is_tree and not id then
+      wanted[#wanted + 1] = { name = name, id = not is_tree and (id or word), part = share.part }
+    end
+  end
+  nodes.at_once(wanted, function(want)
+    local root, unit = paths.escape(want.name), keeper.ask("describe_unit", want, KEEPER_MS)
+    local holders = unit.holders
+    want.entry = { path = want.id and paths.join(root, want.id) or root, sup = want.part, unit = unit }
+    want.entry.child = request.ask(want.part, request.CHILD, want.id or want.name)
+    unit.holders = nil
+    if unit.kind == "named_tree" then return end
+    unit.trouble = "it does not answer"
+    local ok, err = pcall(read_unit, unit, holders)
+    if not ok then unit.trouble = text.reason(err) end
+  end, STORE_MS)
+  for _, want in ipairs(wanted) do
+    local unit = want.entry and want.entry.unit
+    if unit and (id or unit.is_listed or unit.has_record or want.entry.child) then
+      found[#found + 1] = want.entry
+    end
+  end
+  return found
+end
+
+-- ------------------------------------------------------------------------------------------------ merging --
+
+--- A child's record for a unit that no part has reported; nil if its supervisor has no such child.
+---@param unit dozor.operate.Unit
+---@param answered table<string, boolean> by node id
+function M.absent_child(unit, answered)
+  local child = { id = unit.id or unit.name, restarts = 0 }
+  if unit.trouble then
+    child.status = "unknown"
+  elseif unit.is_claimed then
+    child.status, child.node = answered[unit.holder or false] and "starting" or "unreachable", unit.holder
+  elseif unit.mark == "stopped" then
+    child.status = "stopped"
+  elseif unit.mark == "always" or unit.is_listed and not unit.is_temporary then
+    child.status = "missing"
+  elseif unit.has_template or unit.is_listed then
+    child.status = "sleeping"
+  end
+  if unit.failure then
+    child.last_failure, child.retry_in_ms = unit.failure.cause, unit.failure.retry_in_ms
+  end
+  return child.status and child
+end
+
+local function add_missing(all, missing)
+  all.unclaimed = math.max(all.unclaimed, missing.count)
+  for _, child in ipairs(missing.first) do
+    if not all.first_missing or child.cause and not all.first_missing.cause then all.first_missing = child end
+  end
+end
+
+---@class dozor.operate.Shared
+---@field name string
+---@field path string
+---@field kind string
+---@field nodes string[] those that have ensured it
+---@field missing integer always-on units that have not started yet
+---@field unlisted integer those of them that no part lists
+---@field first_missing? { path: string, cause: any }
+---@field sleeping integer children with saved state or an alarm, and no process
+---@field stopped integer
+---@field stopped_ids string[] the first of them
+---@field is_partial? boolean more children may sleep or be stopped than were counted
+---@field tree? dozor.ChildRecord of a whole-tree unit, if a node holds it
+---@field is_stopped? boolean that unit is marked as stopped
+
+--- Merges the nodes' reports.
+---@param answers { node: string, value: { shared: table } }[]
+---@return dozor.operate.Shared[] by name
+function M.merge(answers)
+  local by_name, list = {}, {}
+  for _, answer in ipairs(answers) do
+    for name, share in pairs(answer.value.shared.shares) do
+      local all = by_name[name]
+      if not all then
+        all = { name = name, path = paths.escape(name), kind = share.kind, nodes = {}, stopped_ids = {} }
+        all.missing, all.unlisted, all.unclaimed, all.sleeping, all.stopped = 0, 0, 0, 0, 0
+        by_name[name], list[#list + 1] = all, all
+      end
+      all.nodes[#all.nodes + 1] = answer.node
+      all.missing, all.unlisted = all.missing + share.starting, all.unlisted + share.queued
+      all.tree, all.is_stopped = all.tree or share.tree, all.is_stopped or share.is_stopped
+      if share.missing then add_missing(all, share.missing) end
+      for field, value in pairs(share.resting or {}) do
+        all[field] = value
+      end
+    end
+  end
+  for _, all in ipairs(list) do
+    all.missing, all.unlisted, all.unclaimed = all.missing + all.unclaimed, all.unlisted + all.unclaimed, nil
+    table.sort(all.nodes)
+  end
+  table.sort(list, function(a, b) return a.name < b.name end)
+  return list
+end
+
+local function add_counts(total, counts)
+  for key, count in pairs(counts) do
+    total[key] = (total[key] or 0) + count
+  end
+end
+
+--- The nodes' supervisors as one list, in which the parts of a shared supervisor are one entry. Such an entry
+--- has `parts` in place of `pid` and `node`, and what `merge` found in `shared`.
+---@param answers { node: string, value: { trees: table[], shared: table } }[]
+---@param fold integer the most children to keep of each
+---@return table[] trees
+---@return dozor.operate.Shared[] shared
+function M.merge_trees(answers, fold)
+  local list, by_path, shared = {}, {}, M.merge(answers)
+  for _, answer in ipairs(answers) do
+    for _, tree in ipairs(answer.value.trees) do
+      local all = tree.is_part and by_path[tree.path]
+      if all then
+        all.count, all.restarts = all.count + tree.count, all.restarts + tree.restarts
+        add_counts(all.by_status, tree.by_status)
+        add_counts(all.by_node, tree.by_node)
+        table.move(tree.children, 1, #tree.children, #all.children + 1, all.children)
+        all.parts[#all.parts + 1] = tree.pid
+      else
+        list[#list + 1], by_path[tree.path] = tree, tree
+        if tree.is_part then
+          tree.parts, tree.pid, tree.node = { tree.pid }, nil, nil
+        end
+      end
+    end
+  end
+  for _, tree in ipairs(list) do
+    if tree.is_part then
+      table.sort(tree.children, function(a, b) return a.id < b.id end)
+      tree.children, tree.is_part = { unpack(tree.children, 1, math.min(fold, #tree.children)) }, nil
+    end
+  end
+  for _, all in ipairs(shared) do
+    (by_path[all.path] or {}).shared = all
+  end
+  return list, shared
+end
+
+--- "12 sleeping", "at least 950 sleeping"; nil if none is known to sleep.
+---@param all dozor.operate.Shared
+function M.sleeping_text(all)
+  if all.sleeping == 0 then return end
+  return ("%s%s sleeping"):format(all.is_partial and "at least " or "", text.number(all.sleeping))
+end
+
+--- Why a node's lease is not valid; nil if it is, or if the node needs none. A store that is not shared
+--- grants the lease as soon as it works.
+function M.lease_problem(lease)
+  if not lease or lease.state == "valid" or not lease.is_shared then return end
+  if lease.state == "lapsed" then return "cannot renew its lease; its durable processes and units wait" end
+  return "has no lease yet" .. (lease.cause and ": " .. lease.cause or "")
+end
+
+-- ----------------------------------------------------------------------------------------------- changing --
+
+--- Starts a child again, on `node` if one is given. A unit goes through its supervisor's name, so that its
+--- record follows.
+---@param target dozor.operate.Target
+---@return dozor.Pid
+function M.restart_child(target, node)
+  local unit = target.unit
+  if unit and not unit.id then return failover.restart_child(unit, false, node) end
+  return supervisor.restart_child(unit and unit.name or target.sup, target.child.id, node)
+end
+
+--- Stops a child until it is started by hand.
+---@param target dozor.operate.Target
+function M.stop_child(target)
+  local unit = target.unit
+  if unit and not unit.id then return failover.change_child(unit, false, "stop") end
+  supervisor.stop_child(unit and unit.name or target.sup, target.child.id)
+end
+
+M.merge_stats = failover.merge_stats
+
+return M

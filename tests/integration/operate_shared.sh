@@ -1,0 +1,290 @@
+#!/usr/bin/env bash
+# operate_shared.sh DOZOR - the operator's commands on shared supervisors, and the key `ensure` of a config.
+dozor="$1"
+source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+export XDG_RUNTIME_DIR="$work"
+
+write behaviors/room.lua <<LUA
+local dozor = require "dozor"
+local M = { durable = { "n" } }
+function M.init(id)
+  assert(not dozor.uv.fs_stat("$work/broken-" .. tostring(id)), "no database")
+  while dozor.uv.fs_stat "$work/slow" do dozor.sleep(50) end
+  return { n = 0 }
+end
+function M.handle_call(msg, s)
+  if msg == "alarm" then dozor.set_alarm("close", 3600000) return true end
+  if msg == "pid" then return dozor.uv.os_getpid() end
+  s.n = s.n + msg
+  return s.n
+end
+function M.handle_info() end
+return M
+LUA
+write behaviors/rooms.lua <<<'return { name = "rooms", child_template = { behavior = "room" }, idle_timeout = 100 }'
+write behaviors/fragile.lua <<<'return { init = function() return 0 end, handle_cast = function() error "boom" end }'
+# The first node's script finds the supervisors ensured.
+write main.lua <<'LUA'
+local dozor = require "dozor"
+assert(dozor.supervisor.is_running "rooms")
+while #dozor.cluster.nodes() < 3 do dozor.sleep(10) end
+io.stderr:write "ready\n"
+dozor.sleep "infinity"
+LUA
+
+# start_cluster [SPECS]: three nodes with a new store, which ensure "rooms" and the specs.
+start_cluster() {
+  rm -f "$work"/broken-* "$work/slow"
+  port=$(free_port 6)
+  write cluster.lua <<LUA
+local function rooms(count)
+  local children = {}
+  for i = 1, count do children[i] = { id = "j-" .. i, behavior = "room", args = { "j-" .. i } } end
+  return children
+end
+local b = "b@127.0.0.1:$((port + 1))"
+return {
+  cluster = { down_after_ms = 60000 }, host = { store = "store-$port", metrics = "127.0.0.1:$((port + 3))" },
+  nodes = { { id = "a@127.0.0.1:$port", script = "main.lua" }, { id = b }, { id = "c@127.0.0.1:$((port + 2))" } },
+  ensure = { ${1:-} "rooms" },
+}
+LUA
+  start up "$dozor" up "$work/cluster.lua"
+  wait_until 30 says up ready || fail "the cluster did not start"
+  wait_until 30 tells "shared by a, b, c" why rooms || fail "not all nodes share the supervisors"
+  wait_until 30 tells fine status || fail "it is not fine"
+}
+
+tells() { # tells TEXT COMMAND...
+  "$dozor" "${@:2}" >"$work/out.log" 2>&1
+  grep -qF -- "$1" "$work/out.log"
+}
+sees() { wait_until 20 tells "$@" || fail "dozor ${*:2} does not print: $1"; }
+lua() { run 0 "$dozor" shell --node "$1" <<<"$2"; }
+answers() { run 0 "$dozor" call "$2" "$3" && [ "$(cat "$work/out.log")" = "$1" ] || fail "$2 does not answer $1"; }
+place() { tells "running on $2" why "$1" || run 0 "$dozor" move "$1" "$2"; }
+
+the_parts_are_shown_and_changed_as_one_supervisor() {
+  start_cluster '{ name = "jobs", children = rooms(9) },'
+  run 0 "$dozor" rebalance jobs
+  run 0 "$dozor" status
+  expect out "fine  3 of 3 nodes up, 9 of 9 children run"
+  run 0 "$dozor" tree jobs
+  expect out "jobs  one_for_one, shared by a, b, c"
+  [ "$(grep -c "^  j-.  running on [abc]" "$work/out.log")" = 9 ] || fail "not all children are listed"
+  run 0 "$dozor" nodes
+  [ "$(grep -c " valid$" "$work/out.log")" = 3 ] || fail "the leases are not shown"
+  answers 5 j-1 5
+  place j-1 a
+  run 0 "$dozor" move jobs/j-1 c
+  run 0 "$dozor" why j-1
+  expect out "moved from a to c (restart or move)"
+  for _ in 1 2 3 4 5; do run 0 "$dozor" kill j-1; done
+  run 0 "$dozor" restart jobs
+  answers 5 jobs/j-1 0
+  run 0 "$dozor" stop j-1
+  run 0 "$dozor" status
+  expect out "8 of 9 children run"
+  expect out "jobs/j-1  stopped"
+  run 0 "$dozor" why j-1
+  expect out "dozor start jobs/j-1"
+  run 2 "$dozor" call j-1 0
+  run 0 "$dozor" start j-1
+  answers 5 j-1 0
+  run 0 "$dozor" restart j-1 --fresh
+  answers 1 j-1 1
+  echo "-- changed" >>"$work/behaviors/room.lua"
+  run 0 "$dozor" reload room
+  expect out "9 children run with the new code"
+  run 2 "$dozor" why jobs/typo
+  run 2 "$dozor" kill jobs
+  run 0 "$dozor" stop jobs
+  expect out "jobs  stopped on all nodes"
+  run 2 "$dozor" call jobs/j-2 0
+}
+
+a_sleeping_child_is_explained_woken_stopped_and_forgotten() {
+  start_cluster
+  run 0 "$dozor" why rooms/tea
+  expect out "it has saved nothing; its next message starts it"
+  answers 2 rooms/tea 2
+  answers true rooms/tea alarm
+  sees "rooms/tea  sleeping" why tea
+  expect out "alarm close at"
+  sees "0 of 0 children run, 1 sleeping" status
+  sees "... 1 sleeping" tree
+  run 0 "$dozor" state ls rooms
+  grep -qE '^rooms/tea +room +1 +[0-9]+ +- +.*[0-9]:[0-9]' "$work/out.log" || fail "its alarm is not listed"
+  run 0 "$dozor" state mv rooms/tea rooms/mate
+  run 0 "$dozor" state show rooms/mate
+  expect out "room, version 1: { n = 2 }"
+  expect out "alarm close at"
+  answers 2 rooms/mate 0
+  run 0 "$dozor" stop rooms/mate
+  run 2 "$dozor" call rooms/mate 0
+  run 0 "$dozor" start rooms/mate
+  answers 2 rooms/mate 0
+  sees "rooms/mate  sleeping" why rooms/mate
+  run 0 "$dozor" state forget rooms/mate
+  run 0 "$dozor" state ls
+  expect out "nothing is saved"
+}
+
+a_child_that_cannot_start_is_missing_with_its_cause() {
+  start_cluster '{ name = "jobs", children = rooms(3) },'
+  touch "$work/broken-j-2"
+  run 1 "$dozor" restart j-2
+  sees "no database" status
+  run 1 "$dozor" status
+  expect out "2 of 3 children run"
+  sees "no database" why j-2
+  rm "$work/broken-j-2"
+  run 0 "$dozor" start j-2
+  sees "fine  3 of 3 nodes up, 3 of 3 children run" status
+  lua a 'dozor.supervisor.ensure { name = "lost", children = { { id = "x", behavior = "nowhere" } } }'
+  sees "lost  1 missing: a@127.0.0.1:$port has no behaviour 'nowhere'" status
+  sees "has no behaviour 'nowhere'" why lost/x
+}
+
+always_on_children_are_missing_until_they_are_back_after_a_restart() {
+  write many.lua <<'LUA'
+local dozor = require "dozor"
+local S, me, count = dozor.supervisor, dozor.self(), tonumber(arg[1])
+S.ensure "rooms"
+for i = 1, count do dozor.spawn(function() dozor.send(me, (S.ensure_child("rooms", "r-" .. i))) end) end
+for _ = 1, count do dozor.receive "infinity" end
+print "ready"
+LUA
+  start many "$dozor" run "$work/many.lua" 1100
+  wait_until 60 says many ready || fail "it does not start"
+  kill -9 "$started"
+  touch "$work/slow"
+  start many "$dozor" run "$work/many.lua" 0
+  wait_until 20 says many ready || fail "it does not start again"
+  sees "0 of 1,100 children run" status --node "local-$started"
+  sees "1,100 missing" status --node "local-$started"
+  run 0 "$dozor" why rooms/r-999 --node "local-$started"
+  rm "$work/slow"
+  sees "fine  1 of 1 node up, 1,100 of 1,100 children run" status --node "local-$started"
+}
+
+readyz() { curl -s --max-time 5 "http://127.0.0.1:$1/readyz" >"$work/out.log"; says out "$2"; }
+
+a_frozen_holder_is_named() {
+  start_cluster '{ name = "jobs", children = rooms(1) },'
+  place j-1 c
+  run 0 "$dozor" call j-1 pid
+  local c
+  c=$(cat "$work/out.log")
+  kill -STOP "$c"
+  "$dozor" why jobs/j-1 --node a >"$work/why.log" 2>&1
+  kill -CONT "$c"
+  # On a slow machine its lease may have ended before the command has looked.
+  grep -qE "c holds it and does not answer|j-1  (running on [ab]|missing|starting)" "$work/why.log" || fail "it is not explained"
+}
+
+a_node_that_waits_for_its_lease_is_not_ready() {
+  port=$(free_port 3)
+  write lone.lua <<<'require("dozor").supervisor.ensure "rooms" print "ready"'
+  write secret-a <<<"one secret"
+  write secret-b <<<"another secret"
+  chmod 600 "$work"/secret-?
+  start a "$dozor" run --store "shared:$work/split" --node "a@127.0.0.1:$port" --secret-file "$work/secret-a" "$work/lone.lua"
+  wait_until 20 says a ready || fail "it does not start"
+  start b "$dozor" run --store "shared:$work/split" --node "b@127.0.0.1:$((port + 1))" --secret-file "$work/secret-b" \
+    --metrics "127.0.0.1:$((port + 2))" "$work/lone.lua"
+  wait_until 20 readyz $((port + 2)) "has no lease yet: it is not connected to a@" || fail "/readyz does not say why"
+  sees "has no lease yet: it is not connected to a@" status --node b
+  kill -TERM "${children[0]}"
+  wait_until 20 readyz $((port + 2)) ready || fail "it does not become ready"
+}
+
+a_shared_tree_moves_stops_and_starts_again_after_it_gave_up() {
+  start_cluster '{ name = "shop", strategy = "one_for_all", restart_intensity = { max_restarts = 0, within_ms = 1000 },
+    children = { { id = "till", behavior = "fragile" } } },'
+  place shop b
+  run 0 "$dozor" tree
+  expect out "shop  one_for_all on b, shared by a, b, c"
+  run 0 "$dozor" drain b
+  expect out "shop  the whole tree moved off b"
+  run 0 "$dozor" stop shop
+  sees "shop  stopped" status
+  run 2 "$dozor" call shop/till x
+  expect err "because shop does not"
+  run 0 "$dozor" start shop
+  crashes() { "$dozor" shell --node a <<<'dozor.cast(dozor.address("shop", "till"), 1)' >/dev/null; tells "gave up, and starts again in" status; }
+  wait_until 20 crashes || fail "status does not say that it gave up"
+  sees "fine  3 of 3 nodes up, 1 of 1 child run" status
+}
+
+drain_leaves_only_pinned_children_and_rebalance_brings_the_others_back() {
+  start_cluster '{ name = "jobs", children = rooms(30) }, { name = "tied", node_selector = { node = b }, children = rooms(1) },'
+  lua b 'dozor.supervisor.start { node_selector = "local", children = { { id = "web", behavior = "fragile" } } }'
+  run 0 "$dozor" rebalance
+  run 0 "$dozor" tree jobs
+  local on_b
+  on_b=$(grep -c "running on b" "$work/out.log")
+  run 0 "$dozor" drain b
+  expect out "jobs  $on_b children moved off b"
+  expect out "tied  1 child may run there only"
+  expect out "b  runs only children that are pinned to it"
+  run 0 "$dozor" rebalance
+  expect out "nothing moved"
+  run 0 "$dozor" undrain b
+  sees "$on_b children would move in all" rebalance --dry-run
+  run 0 "$dozor" rebalance jobs
+  expect out "$on_b children moved in all"
+  run 0 "$dozor" rebalance jobs --dry-run
+  expect out "nothing would move"
+  run 2 "$dozor" rebalance jbos
+  expect err "there are: jobs, rooms, tied"
+  run 0 "$dozor" drain a
+  run 0 "$dozor" drain c
+  run 1 "$dozor" drain b
+  expect out "jobs  30 children left running"
+  sees "32 of 32 children run" status
+}
+
+rebalance_moves_no_child_twice() {
+  start_cluster '{ name = "jobs", node_selector = "random", children = rooms(60) },'
+  run 0 "$dozor" rebalance jobs
+  run 0 "$dozor" events --json
+  grep '"reason":"rebalance"' "$work/out.log" | grep -o '"path":"[^"]*"' | sort >"$work/moves.log"
+  [ -s "$work/moves.log" ] || fail "nothing has moved"
+  [ -z "$(uniq -d "$work/moves.log")" ] || fail "a child has moved twice"
+}
+
+a_config_with_ensure_is_checked_and_simulated() {
+  check() {
+    write checked.lua <<<"return { nodes = { { id = 'a@127.0.0.1:1', script = 'uses.lua' }, { id = 'b@127.0.0.1:2' } }, ensure = $2 }"
+    run "$1" "$dozor" check "$work/checked.lua"
+  }
+  write behaviors/tally.lua <<<'return { init = function() return 0 end, handle_call = function() return require("dozor").node() end }'
+  write uses.lua <<'LUA'
+local dozor = require "dozor"
+dozor.sim.check("the child on b answers", function()
+  local ok, node = pcall(dozor.call, dozor.address("one", "x"), 1, 1000)
+  return ok and node == "b@127.0.0.1:2"
+end)
+LUA
+  check 1 '"rooms"'
+  expect err "ensure: expected a list"
+  check 1 '{ "rooms", 7 }'
+  expect err "ensure[2]: expected a supervisor spec, or the name of one"
+  check 1 '{ "room_s", { children = {} }, { name = "x", node_selector = "local", children = {} } }'
+  expect err "ensure[1]: there is no room_s.lua"
+  expect err "ensure[2]: invalid_spec: name"
+  expect err "ensure[3]: invalid_spec: node_selector"
+  check 0 '{ "rooms", { name = "one", children = { { id = "x", behavior = "tally", node_selector = { node = "b@127.0.0.1:2" } } } } }'
+  run 0 "$dozor" sim --seeds 2 --time 5000 "$work/checked.lua"
+  write wrong.lua <<<"return { nodes = { { id = 'a@127.0.0.1:$(free_port)' } }, ensure = { 'room_s' } }"
+  run 1 "$dozor" up "$work/wrong.lua"
+  expect err "ensure[1] of the cluster config"
+}
+
+run_tests the_parts_are_shown_and_changed_as_one_supervisor a_sleeping_child_is_explained_woken_stopped_and_forgotten \
+  a_child_that_cannot_start_is_missing_with_its_cause always_on_children_are_missing_until_they_are_back_after_a_restart \
+  a_frozen_holder_is_named a_node_that_waits_for_its_lease_is_not_ready \
+  a_shared_tree_moves_stops_and_starts_again_after_it_gave_up \
+  drain_leaves_only_pinned_children_and_rebalance_brings_the_others_back rebalance_moves_no_child_twice \
+  a_config_with_ensure_is_checked_and_simulated

@@ -76,13 +76,13 @@ check_page() {
   ! grep -q '^```c$' "$1" || install_library
   while IFS= read -r line; do
     if [ "${line#\`\`\`}" = "$line" ]; then
-      [ -z "$kind" ] || take_line "$line"
+      [ -z "$kind" ] || [ "$kind" = sql ] || take_line "$line" # state_postgres.sh runs the SQL
     elif [ -n "$kind" ]; then
       [ -z "$command" ] || check "$command" "$expected"
       kind="" file="" command="" expected=""
     else
       kind="${line#\`\`\`}"
-      [[ "$kind" =~ ^(lua|c|console)$ ]] || fail "$1: a block is lua, c or console, not '$kind'"
+      [[ "$kind" =~ ^(lua|c|console|sql)$ ]] || fail "$1: a block is lua, c, console or sql, not '$kind'"
     fi
   done < <(with_free_ports "$1")
   [ ! -d behaviors ] || dozor check behaviors/*.lua >"$work/check.log" 2>&1 || fail "a behaviour is not valid"

@@ -152,6 +152,8 @@ function M.reply_error(from, err)
   if type(err) ~= "table" or type(err.code) ~= "string" or type(err.message) ~= "string" then
     check.fail("err", "a table with the strings code and message", err)
   end
+  local handler = request.handlers[from]
+  if handler then handler.refusal = err end
   return core.reply_error(from, err)
 end
 

@@ -308,6 +308,17 @@ describe("a request id", function()
     end)
   end)
 
+  it("is saved with the error of reply_error if the state has changed, and is free otherwise", function()
+    with(tills(), function(_, address)
+      raises("declined", dozor.call, address "a", { "refuse", 0 }, { id = "free" })
+      equal(pay(address "a", "free"), 5)
+      for _ = 1, 2 do
+        local ok, err = pcall(dozor.call, address "a", { "refuse", 1 }, { id = "used" })
+        equal({ ok, err.code, err.n }, { false, "declined", 6 })
+      end
+    end)
+  end)
+
   it("fails its repeats if the reply was deferred", function()
     with(tills(), function(_, address)
       raises("timeout", dozor.call, address "a", { "defer" }, { id = "d", timeout_ms = 200 })

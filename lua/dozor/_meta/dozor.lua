@@ -28,7 +28,8 @@ local dozor = {}
 ---Starts a process and waits until its init has returned.
 ---@param what string|dozor.Behavior|function a behaviour's name; a behaviour table or a function (a plain
 ---  process) run on this worker, closures intact
----@param args? any[] up to its largest integer key, handed to init or to the function
+---@param args? any[] up to its largest integer key, handed to init or to the function. They are copied as
+---  a message is; to share a table or a socket with a function, use a closure
 ---@param opts? dozor.SpawnOptions
 ---@return dozor.Pid pid
 ---@return dozor.Ref? ref with opts.monitor
@@ -151,7 +152,8 @@ function dozor.cast(dest, msg) end
 function dozor.reply(from, value) end
 
 ---Answers a call with an error, from any process: the call raises a copy of `err`, and the server goes on. A
----handle_call that has used it returns NOREPLY.
+---handle_call that has used it returns NOREPLY. If that turn of a durable process changes nothing, the call's
+---`id` stays free for a retry; otherwise a repeat raises the same error.
 ---@param from dozor.From
 ---@param err { code: string, message: string } further fields are passed on
 function dozor.reply_error(from, err) end

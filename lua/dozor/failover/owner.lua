@@ -43,6 +43,7 @@ local DEFERRED = core.pack {}
 ---@field has_new_alarms? boolean
 ---@field idle_ms? number
 ---@field used_at? number when its last turn ended
+---@field refusal? dozor.Error what `reply_error` has answered to the present call, if that has an id
 local Owner = {}
 
 local starting = setmetatable({}, { __mode = "v" }) -- by pid, while `init` runs
@@ -324,9 +325,17 @@ local function answer(self, ...)
   if reply ~= nil or select("#", ...) > 0 then return reply end
 end
 
-local function answer_once(self, id, ...)
+--- A call that `reply_error` has refused without a change does not use up its id, so it can be tried again.
+local function answer_once(self, id, from, ...)
+  local refusal, reply, state = self.refusal, ...
+  request.handlers[from], self.refusal = nil, nil
+  if refusal then
+    if state == nil then state = self.state end
+    local has_changed = self.has_new_alarms or value_of(self.layout, state) ~= self.value
+    settle(self, state, has_changed and id, has_changed and core.pack({ false, refusal }, "reply"))
+    return core.NOREPLY
+  end
   if select("#", ...) == 0 then return answer(self) end
-  local reply, state = ...
   settle(self, state, id, reply == core.NOREPLY and DEFERRED or core.pack({ true, reply }, "reply"))
   return reply
 end
@@ -352,10 +361,14 @@ local function on_request(self, id, message, from)
   end
   if saved then
     if self.idle_ms then self.used_at = now() end
-    return core.unpack(saved)[2]
+    local ok, reply = unpack(core.unpack(saved), 1, 2)
+    if ok then return reply end
+    core.reply_error(from, reply)
+    return core.NOREPLY
   end
   keep(true)
-  return answer_once(self, id, self.class.behavior.handle_call(message, self.state, from))
+  request.handlers[from] = self
+  return answer_once(self, id, from, self.class.behavior.handle_call(message, self.state, from))
 end
 
 --- Takes the core's messages for owners: a call with an id, or the code of a cast.

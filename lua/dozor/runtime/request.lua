@@ -5,6 +5,11 @@ local core = require "dozor.core"
 
 local M = core.request_codes()
 
+--- The processes that are handling a call with a request id, by the call's `from`. `dozor.reply_error` sets
+--- the field `refusal` of such an entry, so that the turn's save knows how the call has ended.
+---@type table<dozor.From, { refusal: dozor.Error? }>
+M.handlers = setmetatable({}, { __mode = "v" })
+
 --- Sends a request and waits for the reply. Raises the error that the receiver replies with, `timeout`,
 --- `noproc` or `noconnection`.
 ---@param dest dozor.Dest `core.system()`, `core.events()` or a supervisor

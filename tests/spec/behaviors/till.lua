@@ -20,6 +20,12 @@ function calls.state(s) return s end
 
 function calls.raise() error "bad request" end
 
+function calls.refuse(s, n, from)
+  s.n = s.n + n
+  dozor.reply_error(from, { code = "declined", message = "no", n = s.n })
+  return dozor.NOREPLY
+end
+
 function calls.defer(s, _, from)
   s.n, s.deferred = s.n + 1, from
   return dozor.NOREPLY

@@ -253,6 +253,16 @@ describe("a bad peer gives an error and leaks no descriptor", function()
     equal(#request { url = url_of(port), max_body_bytes = 3000000 }.body, 3000000)
   end)
 
+  it("headers that would take seconds to parse in quadratic time", function()
+    local location = ("Location: http://%s@127.0.0.1:%d/\r\n"):format(("a"):rep(40000), peers.closed_port())
+    local repeating = answering(response_text(200, ("a:b\n"):rep(60000), ""))
+    local redirecting = answering(response_text(302, location, ""))
+    local began = os.clock() -- processor time, which a loaded machine does not stretch
+    equal(#request(url_of(repeating)).headers.a, #"b, " * 60000 - 2)
+    raises("connect_failed", request, url_of(redirecting))
+    truthy(os.clock() - began < 1, "less than a second")
+  end)
+
   it("processes that are killed while they wait", function()
     local port, counts = peers.silent()
     local before, pids = peers.sockets(), {}

@@ -39,7 +39,7 @@ local DEFAULT_HEADERS = { ["content-type"] = "", expect = "", ["user-agent"] = "
 local function origin_of(url)
   if url:find "[%c ]" then return nil end
   local scheme, authority = url:match "^([hH][tT][tT][pP][sS]?://)([^/?#]+)"
-  return scheme and (scheme .. authority:match "[^@]*$"):lower()
+  return scheme and (scheme .. authority:gsub("^.*@", "")):lower()
 end
 
 local function header_value(name, value)
@@ -135,16 +135,20 @@ end
 
 -- ---------------------------------------------------------------------------------------------- responses --
 
+--- The peer chooses the input, so this must take linear time, also for a name that is repeated.
 local function parse_head(head)
   local headers = {}
   for name, value in head:gmatch "\n([^:%s]+):[ \t]*([^\r\n]*)" do
     name, value = name:lower(), value:match "^.*[^ \t]" or ""
-    if name == "set-cookie" then -- cannot be joined: RFC 9110, 5.3
-      headers[name] = headers[name] or {}
-      table.insert(headers[name], value)
+    if not headers[name] and name ~= "set-cookie" then
+      headers[name] = value
     else
-      headers[name] = headers[name] and headers[name] .. ", " .. value or value
+      if type(headers[name]) ~= "table" then headers[name] = { headers[name] } end
+      table.insert(headers[name], value)
     end
+  end
+  for name, values in pairs(headers) do -- cookies cannot be joined: RFC 9110, 5.3
+    if type(values) == "table" and name ~= "set-cookie" then headers[name] = table.concat(values, ", ") end
   end
   return headers
 end

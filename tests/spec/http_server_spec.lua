@@ -544,10 +544,16 @@ end)
 
 describe("dozor.http.files", function()
   local big = ("0123456789abcdef"):rep(600000)
+  local latest -- the process of the latest connection
+
+  local function init()
+    latest = dozor.self()
+    return {}
+  end
 
   local function with_files(test)
     local top = assert(dozor.uv.fs_mkdtemp((os.getenv "TMPDIR" or "/tmp") .. "/files-XXXXXX"))
-    assert(os.execute(([[cd '%s' && mkdir -p www/sub www-private && echo secret | tee secret www/.env www-private/a > /dev/null &&
+    assert(os.execute(([[cd '%s' && mkdir -p www/sub www/odd/index.html www-private && echo secret | tee secret www/.env www-private/a > /dev/null &&
       printf home > www/index.html && printf below > www/sub/index.html && : > www/empty && mkfifo www/fifo &&
       ln -s ../secret www/out && ln -s .. www/up && ln -s ../www-private www/beside && ln -s .env www/env && ln -s index.html www/in.css]])
       :format(top)) == 0)
@@ -555,7 +561,7 @@ describe("dozor.http.files", function()
     file:write(big)
     file:close()
     local name = "spec_files_" .. top:match "%w+$"
-    dozor.behaviors.register(name, { init = function() return {} end, handle_call = dozor.http.routes { ["GET /s/*"] = dozor.http.files(top .. "/www") } })
+    dozor.behaviors.register(name, { init = init, handle_call = dozor.http.routes { ["GET /s/*"] = dozor.http.files(top .. "/www") } })
     local server = dozor.spawn("http_server", { { port = 0, behavior = name, max_unsent_bytes = 300000 } })
     local ok, err = pcall(test, http_server.port(server), server, top)
     stop(server)
@@ -587,7 +593,7 @@ describe("dozor.http.files", function()
     with_files(function(port, _, top)
       local c = client.connect(port)
       for _, path in ipairs { "../secret", "%2e%2e/secret", "..%2fsecret", "sub/../../secret", top .. "/secret", "out", "up/secret", "beside/a",
-        ".env", "env", "fifo", "index.html%00.png", "missing", ("x"):rep(5000) } do
+        ".env", "env", "fifo", "index.html%00.png", "missing", "odd/", ("x"):rep(5000) } do
         equal({ path, (get(c, "/s/" .. path)) }, { path, 404 })
       end
       truthy(not is_open(top))
@@ -604,6 +610,18 @@ describe("dozor.http.files", function()
       equal((receive(c:send(GET:format "/s/big"), true)), 200)
       dozor.stop(server, "shutdown", 60000)
       truthy(c:ended() == big)
+    end)
+  end)
+
+  it("closes a file at once when the process that streams it is killed", function()
+    with_files(function(port, _, top)
+      local c = client.connect(port, 65536)
+      equal((receive(c:send(GET:format "/s/big"), true)), 200)
+      collectgarbage "stop"
+      dozor.kill(latest)
+      local is_closed = pcall(wait_until, function() return not is_open(top) end)
+      collectgarbage "restart"
+      truthy(is_closed, "the file closed")
     end)
   end)
 end)

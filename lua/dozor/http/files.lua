@@ -2,6 +2,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local io = require "dozor.runtime.io"
 local process = require "dozor.process"
 local uv = require "dozor.uv"
 
@@ -53,18 +54,19 @@ local function is_inside(root, path)
   return real ~= nil and (real .. "/"):sub(1, #root) == root and is_public(real:sub(#root + 1))
 end
 
+--- Not `uv.fs_close`, which needs a running process: this is also called when the process has ended.
 local function close(file)
-  if file.fd then uv.fs_close(file.fd) end
+  if file.fd then io.close(file.fd) end
   file.fd = nil
 end
 
 --- A link may change between the check and the open, so the open file is checked again. If the process is
---- killed while it streams the file, the collector closes it.
+--- killed while it streams the file, the file is closed with it.
 local function open(root, path)
   local fd = is_inside(root, path) and uv.fs_open(path, uv.constants.O_RDONLY + uv.constants.O_NONBLOCK, 0)
   if not fd then return nil end
-  local file = { fd = fd, stat = uv.fs_fstat(fd), guard = newproxy(true) }
-  getmetatable(file.guard).__gc = function() close(file) end
+  local file = { fd = fd, stat = uv.fs_fstat(fd) }
+  io.resources()[file] = close
   if file.stat and is_inside(root, "/proc/self/fd/" .. fd) then return file end
   close(file)
 end
@@ -122,11 +124,12 @@ function M.route(http, folder)
     local root = uv.fs_realpath(folder) -- each time: a deployment may have pointed a link elsewhere
     if not root or not is_public(name) then return nil end
     root = root:gsub("/?$", "/", 1)
-    if name == "" or name:sub(-1) == "/" then name = name .. "index.html" end
+    local is_index = name == "" or name:sub(-1) == "/"
+    if is_index then name = name .. "index.html" end
     local file = open(root, root .. name)
     if not file then return nil end
     local response = file.stat.type == "file" and send(http, file, name, request, from)
-      or file.stat.type == "directory" and redirect(http, request)
+      or file.stat.type == "directory" and not is_index and redirect(http, request)
     close(file)
     return response or nil
   end

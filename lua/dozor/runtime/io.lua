@@ -7,6 +7,7 @@ local ffi = require "ffi"
 ffi.cdef [[
 typedef struct { int fd; short events, revents; } dozor_pollfd;
 int dozor_poll(dozor_pollfd *, unsigned long, int) __asm__("poll");
+int dozor_close(int) __asm__("close");
 int dozor_inet_pton(int, const char *, void *) __asm__("inet_pton");
 ]]
 
@@ -48,6 +49,10 @@ function M.resources(pid)
   end
   return resources
 end
+
+--- Closes a descriptor. It needs no running process, so a `release` function can use it.
+---@param fd integer
+function M.close(fd) C.dozor_close(fd) end
 
 -- ------------------------------------------------------------------------------------------------ waiting --
 

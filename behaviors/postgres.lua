@@ -61,8 +61,7 @@ function member.handle_call(msg, state, from)
   if ok then return result end
   if not msg.stays and state.connection:in_transaction() then state.connection:close() end
   if type(result) ~= "table" then error(result, 0) end
-  dozor.reply_error(from, result)
-  return dozor.NOREPLY
+  return dozor.reply_error(from, result)
 end
 
 function M.init(options)

@@ -148,13 +148,15 @@ M.reply = core.reply
 --- Answers a call with an error, which the call raises.
 ---@param from dozor.From
 ---@param err { code: string, message: string }
+---@return any NOREPLY for handle_call to return
 function M.reply_error(from, err)
   if type(err) ~= "table" or type(err.code) ~= "string" or type(err.message) ~= "string" then
     check.fail("err", "a table with the strings code and message", err)
   end
   local handler = request.handlers[from]
   if handler then handler.refusal = err end
-  return core.reply_error(from, err)
+  core.reply_error(from, err)
+  return core.NOREPLY
 end
 
 --- True while the caller still waits for the answer: false after a timeout, an answer, or its end. Only the

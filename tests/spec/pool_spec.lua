@@ -35,7 +35,7 @@ describe("dozor.reply_error", function()
     local pid = dozor.spawn(server {
       handle_call = function(msg, _, from)
         raises("bad_argument", dozor.reply_error, from, "not a table")
-        dozor.reply_error(from, { code = "sold_out", message = "none left", item = msg })
+        equal(dozor.reply_error(from, { code = "sold_out", message = "none left", item = msg }), dozor.NOREPLY)
         return dozor.NOREPLY
       end,
     })

@@ -151,11 +151,12 @@ function dozor.cast(dest, msg) end
 ---@param value any
 function dozor.reply(from, value) end
 
----Answers a call with an error, from any process: the call raises a copy of `err`, and the server goes on. A
----handle_call that has used it returns NOREPLY. If that turn of a durable process changes nothing, the call's
----`id` stays free for a retry; otherwise a repeat raises the same error.
+---Answers a call with an error, from any process: the call raises a copy of `err`, and the server goes on. In
+---handle_call, write `return dozor.reply_error(from, err)`. If that turn of a durable process changes
+---nothing, the call's `id` stays free for a retry; otherwise a repeat raises the same error.
 ---@param from dozor.From
 ---@param err { code: string, message: string } further fields are passed on
+---@return any NOREPLY
 function dozor.reply_error(from, err) end
 
 ---The oldest message (send, timer, down, exit, name_conflict; never a call or cast of a behaviour), or with

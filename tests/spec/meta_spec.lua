@@ -63,7 +63,9 @@ describe("_meta", function()
     for name, value in pairs(dozor) do real[name] = value end
     real.uv, real.listener, real.http, real.metrics = nil, dozor.listener, dozor.http, dozor.metrics -- loaded on first use
     compare("dozor", meta, real)
-    compare("dozor.test", assert(loadstring(read "lua/dozor/_meta/test.lua"))(), require "dozor.test")
+    for _, name in ipairs { "test", "pool", "pg" } do
+      compare("dozor." .. name, assert(loadstring(read("lua/dozor/_meta/" .. name .. ".lua")))(), require("dozor." .. name))
+    end
   end)
 
   it("has the fields that records have", function()

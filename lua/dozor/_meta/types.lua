@@ -152,6 +152,10 @@
 ---@field auto_shutdown? "never"|"any_significant"|"all_significant" default never
 ---@field name? string cluster-wide name
 ---@field global? string the same
+---@field idle_timeout? dozor.Time `ensure` with a child_template: a child sleeps after so long without a
+---  message; default "infinity"
+---@field max_children? integer `ensure` with a child_template: how many one node runs; default 100000
+---@field rebalance? boolean `ensure` only: units are spread anew 10 s after the last node has joined
 
 ---@class dozor.ChildRecord
 ---@field id string

@@ -1,5 +1,5 @@
 --- run.lua - runs specs of the Lua API: dozor run tests/spec/run.lua FILE_spec.lua...
---- A spec file describes tests with `describe(name, fn)` and `it(name, fn)` and looks at results with the functions of expect.lua,
+--- A spec file describes tests with `describe(name, fn)` and `it(name, fn, limit_ms)` and looks at results with the functions of expect.lua,
 --- all of them globals of the file. Each test runs in a process of its own. A test fails when its process ends abnormally, takes
 --- longer than its limit, or leaves processes, supervisors or names behind. Prints one line a test; exit code 1 when one failed.
 
@@ -19,11 +19,11 @@ local function environment()
     fn()
     names[#names] = nil
   end
-  function env.it(name, fn)
+  function env.it(name, fn, limit_ms)
     local path = {}
     for i, part in ipairs(names) do path[i] = part end
     path[#path + 1] = name
-    tests[#tests + 1] = { name = table.concat(path, ": "), fn = fn }
+    tests[#tests + 1] = { name = table.concat(path, ": "), fn = fn, limit_ms = limit_ms or LIMIT_MS }
   end
   return env
 end
@@ -64,11 +64,11 @@ end
 local function run(test)
   local before = footprint()
   local pid, ref = dozor.spawn(test.fn, {}, { monitor = true })
-  local down = dozor.receive(LIMIT_MS, function(msg) return type(msg) == "table" and msg.ref == ref end)
+  local down = dozor.receive(test.limit_ms, function(msg) return type(msg) == "table" and msg.ref == ref end)
   if not down then
     dozor.kill(pid)
     dozor.receive(1000, function(msg) return type(msg) == "table" and msg.ref == ref end)
-    return ("took longer than %d ms"):format(LIMIT_MS)
+    return ("took longer than %d ms"):format(test.limit_ms)
   end
   if down.reason ~= "normal" then return describe_reason(down.reason) end
   local left = left_behind(before)

@@ -68,6 +68,13 @@ add_test(NAME example/meters_tests COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/
 add_test(NAME example/meters_sim COMMAND dozor-bin sim --seeds 5 ${PROJECT_SOURCE_DIR}/examples/meters/sim.lua)
 set_tests_properties(example/meters_tests example/meters_sim PROPERTIES TIMEOUT 90 LABELS example)
 
+add_test(NAME example/webhooks_tests COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/examples/webhooks)
+add_test(NAME example/webhooks_sim COMMAND dozor-bin sim --nodes 3 --seeds 4 ${PROJECT_SOURCE_DIR}/examples/webhooks/sim.lua)
+add_test(NAME example/webhooks COMMAND ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
+  $<TARGET_FILE:dozor-bin> run ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/webhooks_spec.lua)
+set_tests_properties(example/webhooks example/webhooks_tests example/webhooks_sim PROPERTIES TIMEOUT 120 LABELS example)
+set_tests_properties(example/webhooks PROPERTIES SKIP_RETURN_CODE 77 ENVIRONMENT no_proxy=*)
+
 # Workers that are lost leave their memory behind on purpose. A thread interrupted under TSan is not where it seems to be.
 if(NOT DOZOR_SANITIZE MATCHES "thread")
   add_test(NAME spec/runaway COMMAND dozor-bin run --workers 3 --max-turn-ms 300

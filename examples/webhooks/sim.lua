@@ -1,0 +1,47 @@
+--- sim.lua - the service in the simulator: nodes crash and freeze, links break, and the store and the receiver
+--- fail. Run: dozor sim --nodes 3 --seeds 20 examples/webhooks/sim.lua
+
+local dozor = require "dozor"
+local test = require "dozor.test"
+local sim = dozor.sim
+
+test.http(function(request)
+  dozor.sleep(math.random(200))
+  if sim.phase() == "storm" and math.random(10) == 1 then return { status = 503 } end
+  sim.remember("received " .. request.headers["idempotency-key"], request.body)
+  return { status = 204 }
+end)
+test.stub(
+  "postgres",
+  { query = function(_, _, name, id) sim.remember(("audited %s/%d"):format(name, id), true) end }
+)
+
+dozor.supervisor.ensure "customers"
+
+sim.check("every acknowledged event is delivered and audited", function()
+  local notes, count = sim.remembered(), 0
+  for key, body in pairs(notes) do
+    local event = key:match "^acknowledged (%S+)"
+    if event then
+      if notes["received " .. event] ~= body then return false, event .. " was not delivered" end
+      if not notes["audited " .. event] then return false, event .. " has no audit row" end
+      count = count + 1
+    end
+  end
+  return count > 0, "no event was acknowledged"
+end)
+
+local function post(name)
+  local customer, id = dozor.address("customers", name), dozor.unique_id()
+  local body = dozor.json.encode { id = id }
+  dozor.call(customer, { url = "https://receiver.example/" .. name }, { retry = true })
+  local reply = dozor.call(customer, { event = body }, { id = id })
+  sim.remember(("acknowledged %s/%d %s"):format(name, reply.id, id), body)
+end
+
+dozor.spawn(function()
+  repeat
+    pcall(post, "customer-" .. math.random(6)) -- a call that fails during a fault acknowledges nothing
+    dozor.sleep(300)
+  until sim.phase() ~= "storm"
+end)

@@ -327,6 +327,20 @@ describe("libraries work unchanged", function()
     )
   end)
 
+  it("socket.smtp", function()
+    local seen, replies = "", { DATA = "354 go on\r\n", QUIT = "221 bye\r\n" }
+    local port = peers.tcp(function(connection, bytes) -- on this worker, so a client that blocks gets no reply
+      if not bytes then return end
+      seen = seen .. bytes
+      local is_in_message = seen:find "DATA\r\n." and not seen:find "\r\n%.\r\n"
+      if not is_in_message then connection:write(replies[bytes:sub(1, 4)] or "250 ok\r\n") end
+    end, function(connection) connection:write "220 ready\r\n" end)
+    local smtp = require "socket.smtp"
+    local source = smtp.message { headers = { subject = "tea" }, body = "It is ready." }
+    equal(smtp.send { from = "<a@example.org>", rcpt = "<b@example.org>", server = "localhost", port = port, source = source }, 1)
+    contains(seen, "It is ready.")
+  end)
+
   it("lua-redis", function()
     local redis, port = require "redis", peers.redis()
     local function pop() return redis.connect("127.0.0.1", port):blpop("jobs", 0)[2] end

@@ -13,6 +13,6 @@ pass().then(async () => {
   const began = process.cpuUsage();
   await pass();
   const { user, system } = process.cpuUsage(began);
-  console.log(`RESULT cpu_us=${(user + system) / (crowd * rounds)}`);
+  console.log(`RESULT cpu_us ${(user + system) / (crowd * rounds)}`);
   process.exit(0);
 });

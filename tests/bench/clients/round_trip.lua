@@ -19,5 +19,5 @@ end
 pass(trips / 10)
 local began = os.clock()
 pass(trips)
-print(("RESULT cpu_us=%f"):format((os.clock() - began) * 1e6 / trips))
+print(("RESULT cpu_us %f"):format((os.clock() - began) * 1e6 / trips))
 dozor.shutdown(0)

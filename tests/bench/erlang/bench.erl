@@ -4,7 +4,9 @@
 -behaviour(gen_server).
 -export([main/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
--export([ring_node/1, start_child/0]).
+-export([ring_node/1, start_child/0, repeat/2]).
+
+-define(RESTARTS_EACH, 50).
 
 main([Id, Scale0]) ->
     Scale = list_to_float(Scale0),
@@ -20,6 +22,12 @@ timed(Fun) ->
     Fun(),
     now_s() - T0.
 
+%% Unlike a list comprehension, this leaves no list for the garbage collector to copy.
+repeat(0, _Fun) -> ok;
+repeat(N, Fun) ->
+    Fun(),
+    repeat(N - 1, Fun).
+
 status_kb(Field) ->
     {ok, Bin} = file:read_file("/proc/self/status"),
     [_, Rest] = binary:split(Bin, list_to_binary(Field ++ ":")),
@@ -30,6 +38,16 @@ status_kb(Field) ->
 %% --- the server used everywhere ---
 
 init(count) -> {ok, 0};
+init(inbox) ->
+    process_flag(message_queue_data, off_heap), % the usual advice for a mailbox that grows long
+    {ok, 0};
+init({hibernate, State}) -> {ok, State, hibernate};
+init(child) ->
+    case whereis(watcher) of
+        undefined -> ok;
+        Watcher -> Watcher ! {started, self()}
+    end,
+    {ok, 0};
 init(echo) -> {ok, echo};
 init({forward, Next}) -> {ok, {forward, Next}};
 init(State) -> {ok, State}.
@@ -37,16 +55,14 @@ init(State) -> {ok, State}.
 handle_call(get, _From, State) -> {reply, State, State};
 handle_call(Msg, _From, State) -> {reply, Msg, State}.
 
-handle_cast(one, State) when is_integer(State) -> {noreply, State + 1};
+handle_cast(_, State) when is_integer(State) -> {noreply, State + 1};
 handle_cast({next, Pid}, _State) -> {noreply, {forward, Pid}};
 handle_cast({hop, 0, Main}, State) ->
     Main ! done,
     {noreply, State};
 handle_cast({hop, N, Main}, {forward, Next} = State) ->
     gen_server:cast(Next, {hop, N - 1, Main}),
-    {noreply, State};
-handle_cast(crash, _State) -> exit(crash);
-handle_cast(_, State) -> {noreply, State}.
+    {noreply, State}.
 
 handle_info(_, State) -> {noreply, State}.
 terminate(_, _) -> ok.
@@ -68,39 +84,39 @@ casts(Pid, N) ->
 %% --- measures ---
 
 run("P1", S) ->
-    N = S(2000000),
+    N = S(1000000),
     Pid = start(echo),
     calls(Pid, 1, N div 10),
     result("calls_per_s", N / timed(fun() -> calls(Pid, 1, N) end));
 run("P2", S) ->
-    N = S(1000000),
+    N = S(400000),
     Pid = start(echo),
     Msg = #{id => 1, name => <<"worker">>, kind => <<"job">>, priority => 5, retries => 0, delay => 1.5,
             owner => <<"alice">>, done => false, total => 100, list => lists:seq(1, 10)},
     calls(Pid, Msg, N div 10),
     result("calls_per_s", N / timed(fun() -> calls(Pid, Msg, N) end));
 run("P3", S) ->
-    %% Two schedulers: a process kept busy elsewhere does not pin; the caller is bound to one by spawn_opt's scheduler option.
-    N = S(1000000),
+    %% Left alone, the VM would keep both processes on one scheduler, as in P1. An undocumented option binds them.
+    N = S(100000),
     Server = bound(1, echo),
     Main = self(),
     spawn_opt(fun() ->
         calls(Server, 1, N div 10),
         T = timed(fun() -> calls(Server, 1, N) end),
         Main ! {took, T}
-    end, [{scheduler, 2}]),
+    end, [{scheduler, min(2, erlang:system_info(schedulers_online))}]),
     receive {took, T} -> result("calls_per_s", N / T) end;
 run("P4", S) ->
     N = S(2000000),
-    Pid = start(count),
+    Pid = start(inbox),
     T = timed(fun() ->
         casts(Pid, N),
         N = gen_server:call(Pid, get, infinity)
     end),
     result("casts_per_s", N / T);
 run("P5", S) ->
-    N = S(250000),
-    Pid = start(count),
+    N = S(125000),
+    Pid = start(inbox),
     Main = self(),
     Base = status_kb("VmHWM"),
     T = timed(fun() ->
@@ -112,7 +128,7 @@ run("P5", S) ->
     result("casts_per_s", 16 * N / T),
     result("peak_mib", (status_kb("VmHWM") - Base) / 1024);
 run("P6", S) ->
-    Hops = S(3000000),
+    Hops = S(1000000),
     [First | Rest] = [spawn(?MODULE, ring_node, [self()]) || _ <- lists:seq(1, 1000)],
     link_ring(First, [First | Rest]),
     T = timed(fun() -> First ! {hop, Hops}, receive done -> ok end end),
@@ -122,56 +138,31 @@ run("P6", S) ->
     T2 = timed(fun() -> gen_server:cast(PF, {hop, Hops, self()}), receive done -> ok end end),
     result("behavior_hops_per_s", Hops / T2);
 run("P7", S) ->
-    N = S(200000),
-    T = timed(fun() -> [start(count) || _ <- lists:seq(1, N)] end),
-    result("starts_per_s", N / T),
-    T2 = timed(fun() ->
-        [begin P = start(count), gen_server:stop(P) end || _ <- lists:seq(1, N)]
-    end),
-    result("cycles_per_s", N / T2);
+    N = S(100000),
+    result("starts_per_s", N / timed(fun() -> repeat(N, fun() -> start(count) end) end)),
+    result("cycles_per_s", N / timed(fun() -> repeat(N, fun() -> gen_server:stop(start(count)) end) end));
 run("P8", S) ->
     N = S(100000),
-    erlang:garbage_collect(),
-    Base = status_kb("VmRSS"),
-    Pids = [start(#{n => I}) || I <- lists:seq(1, N)],
-    result("bytes_per_process", (status_kb("VmRSS") - Base) * 1024 / length(Pids));
+    result("hibernated_bytes", bytes_each(N, fun() -> start({hibernate, #{n => erlang:unique_integer()}}) end)),
+    result("bytes_per_process", bytes_each(N, fun() -> start(#{n => erlang:unique_integer()}) end));
 run("P10", S) ->
-    restarts("restarts_per_s", S(2000)),
-    restarts("restarts_per_s_long", S(20000));
+    Samples = restarts(S(50000)),
+    result("restarts_per_s", length(Samples) / lists:sum(Samples));
 run("P11", S) ->
-    N = S(2000),
-    Sup = sup_with_one(1000000),
-    Samples = [begin
-        [{w, Pid, _, _}] = supervisor:which_children(Sup),
-        T0 = erlang:monotonic_time(nanosecond),
-        exit(Pid, kill),
-        await_new(Pid),
-        (erlang:monotonic_time(nanosecond) - T0) / 1000
-    end || _ <- lists:seq(1, N)],
-    Sorted = lists:sort(Samples),
-    result("p50_us", lists:nth(max(1, N div 2), Sorted)),
-    result("p99_us", lists:nth(max(1, N * 99 div 100), Sorted));
+    Sorted = lists:sort(restarts(S(10000))),
+    result("p50_us", lists:nth(ceil(length(Sorted) / 2), Sorted) * 1.0e6),
+    result("p99_us", lists:nth(ceil(length(Sorted) * 0.99), Sorted) * 1.0e6);
 run("P12", S) ->
-    N = S(100000),
-    Specs = [#{id => I, start => {?MODULE, start_child, []}} || I <- lists:seq(1, N)],
-    T0 = now_s(),
-    {ok, Sup} = supervisor_bridge_start({#{intensity => 1000, period => 1}, Specs}),
-    result("start_ms", (now_s() - T0) * 1000),
-    {_, Pid, _, _} = hd(supervisor:which_children(Sup)),
-    T1 = now_s(),
-    exit(Pid, kill),
-    await_registered_restart(Sup, Pid),
-    result("crash_ms", (now_s() - T1) * 1000),
-    T2 = now_s(),
-    Ref = monitor(process, Sup),
-    unlink(Sup),
-    exit(Sup, shutdown),
-    receive {'DOWN', Ref, _, _, _} -> ok end,
-    result("stop_ms", (now_s() - T2) * 1000);
+    Sup = start_supervisor(simple_one_for_one),
+    Start = fun() -> {ok, Pid} = supervisor:start_child(Sup, []), put(last, Pid) end,
+    result("start_ms", 1000 * timed(fun() -> repeat(S(100000), Start) end)),
+    register(watcher, self()),
+    result("restart_us", lists:nth(11, lists:sort(kill_each(get(last), 21))) * 1.0e6),
+    result("stop_ms", 1000 * timed(fun() -> gen_server:stop(Sup) end));
 run([$D, _] = Id, S) -> bench_durable:run(Id, S);
 run([$P, $1, Digit] = Id, S) when Digit >= $3, Digit =< $8 -> bench_dist:run(Id, S);
 run("P19", _S) ->
-    {ok, _} = supervisor_bridge_start({#{}, [#{id => w, start => {?MODULE, start_child, []}}]}),
+    start_supervisor(one_for_one),
     result("rss_mib", status_kb("VmRSS") / 1024);
 run("P20", S) ->
     N = S(30000000),
@@ -180,6 +171,12 @@ run("P20", S) ->
     T1 = timed(fun() -> spawn(Work), receive done -> ok end, spawn(Work), receive done -> ok end end),
     T2 = timed(fun() -> spawn(Work), spawn(Work), receive done -> ok end, receive done -> ok end end),
     result("speedup", T1 / T2).
+
+bytes_each(N, Start) ->
+    erlang:garbage_collect(),
+    Base = status_kb("VmRSS"),
+    repeat(N, Start),
+    (status_kb("VmRSS") - Base) * 1024 / N.
 
 spin(0, A) -> A;
 spin(N, A) -> spin(N - 1, (A * 31 + N) rem 1000003).
@@ -209,42 +206,26 @@ link_ring(First, [A, B | Rest]) -> A ! {next, B}, link_ring(First, [B | Rest]).
 
 %% --- supervision ---
 
-start_child() ->
-    {ok, Pid} = gen_server:start_link(?MODULE, count, []),
-    case whereis(watcher) of
-        undefined -> ok;
-        W -> W ! {started, Pid}
-    end,
-    {ok, Pid}.
+start_child() -> gen_server:start_link(?MODULE, child, []).
 
-supervisor_bridge_start(Spec) -> supervisor:start_link(bench_sup, Spec).
-
-sup_with_one(Max) ->
-    register(watcher, self()),
-    {ok, Sup} = supervisor_bridge_start({#{intensity => Max, period => 1}, [#{id => w, start => {?MODULE, start_child, []}}]}),
-    receive {started, _} -> ok end,
+start_supervisor(Strategy) ->
+    Flags = #{strategy => Strategy, intensity => ?RESTARTS_EACH, period => 1},
+    {ok, Sup} = supervisor:start_link(bench_sup, {Flags, [#{id => w, start => {?MODULE, start_child, []}}]}),
     Sup.
 
-restarts(Name, N) ->
-    Sup = sup_with_one(100000000),
-    [{w, Pid, _, _}] = supervisor:which_children(Sup),
-    T = timed(fun() -> crash_each(Pid, N) end),
-    result(Name, N / T),
-    unlink(Sup),
-    Ref = monitor(process, Sup),
-    exit(Sup, shutdown),
-    receive {'DOWN', Ref, _, _, _} -> ok end,
-    unregister(watcher).
+%% The seconds that each of about N restarts took. A supervisor scans its list of recent restarts at each one, so it is
+%% replaced before that list grows long.
+restarts(N) ->
+    register(watcher, self()),
+    lists:append([begin
+        Sup = start_supervisor(one_for_one),
+        Samples = receive {started, Pid} -> kill_each(Pid, ?RESTARTS_EACH) end,
+        gen_server:stop(Sup),
+        Samples
+    end || _ <- lists:seq(1, ceil(N / ?RESTARTS_EACH))]).
 
-crash_each(_Pid, 0) -> ok;
-crash_each(Pid, N) ->
+kill_each(_Pid, 0) -> [];
+kill_each(Pid, N) ->
+    T0 = now_s(),
     exit(Pid, kill),
-    receive {started, New} -> crash_each(New, N - 1) end.
-
-await_new(_Old) -> receive {started, _} -> ok end.
-
-await_registered_restart(Sup, Old) ->
-    case lists:keymember(Old, 2, supervisor:which_children(Sup)) of
-        true -> await_registered_restart(Sup, Old);
-        false -> ok
-    end.
+    receive {started, New} -> Took = now_s() - T0, [Took | kill_each(New, N - 1)] end.

@@ -1,4 +1,4 @@
-%% bench_dist.erl - the twins of P13 to P18: nodes as OS processes on the loopback, over the distribution protocol (no TLS).
+%% bench_dist.erl - the twins of P13 to P16 and P18: nodes as OS processes on the loopback, over the distribution protocol (no TLS).
 %% The failover that dozor's supervisors do is written by hand here: who holds the children watches their node and starts them anew.
 -module(bench_dist).
 -export([run/2, peer/1, agent/0]).
@@ -28,11 +28,10 @@ argument(Name) ->
     Value.
 
 %% A further node, once it has joined: {Node, OsPid}.
-start_peer(Name) -> start_peer(Name, []).
-start_peer(Name, More) ->
+start_peer(Name) ->
     Dir = argument(bench_dir),
     Args = ["-noshell", "-pa", filename:dirname(code:which(?MODULE)), "-start_epmd", "false", "-epmd_module", "bench_epmd",
-            "-bench_dir", Dir, "-kernel", "inet_dist_use_interface", "{127,0,0,1}", "logger_level", "none"] ++ More ++
+            "-bench_dir", Dir, "-kernel", "inet_dist_use_interface", "{127,0,0,1}", "logger_level", "none"] ++
            ["-name", Name ++ "@127.0.0.1", "-setcookie", atom_to_list(cookie()), "-run", "bench_dist", "peer",
             atom_to_list(node())],
     open_port({spawn_executable, os:find_executable("erl")}, [{args, Args}, nouse_stdio]),
@@ -65,23 +64,14 @@ agent() ->
         {os_pid, From} -> From ! {os_pid, os:getpid()};
         {start, Ref, From, Arg} ->
             {ok, Pid} = gen_server:start(bench, Arg, []),
-            From ! {started, Ref, Pid};
-        {burn, Seconds} -> spawn(fun() -> burn(now_s() + Seconds) end)
+            From ! {started, Ref, Pid}
     end,
     agent().
 
-burn(Till) ->
-    case now_s() < Till of
-        true -> burn(Till);
-        false -> ok
-    end.
-
-kill(OsPid) -> os:cmd("kill -9 " ++ OsPid).
-
-%% A guard wakes it should we end meanwhile.
-freeze(OsPid) ->
-    open_port({spawn_executable, "/bin/sh"}, [{args, ["-c", "read _; kill -CONT $1 2>/dev/null", "sh", OsPid]}]),
-    os:cmd("kill -STOP " ++ OsPid).
+%% Returns a function that kills the OS process. Its shell already runs, so that starting one is not measured.
+killer(OsPid) ->
+    Port = open_port({spawn_executable, "/bin/sh"}, [{args, ["-c", "echo; read _ && kill -9 $0", OsPid]}]),
+    receive {Port, {data, _}} -> fun() -> port_command(Port, "\n") end end.
 
 far_server(Node, Arg) ->
     {agent, Node} ! {start, 0, self(), Arg},
@@ -113,7 +103,7 @@ fail_over(T, Lost, Nodes) ->
 %% --- measures ---
 
 run("P13", S) ->
-    N = S(20000),
+    N = S(10000),
     begin_cluster(),
     {Far, _} = start_peer("far"),
     Pid = far_server(Far, echo),
@@ -121,7 +111,7 @@ run("P13", S) ->
     Samples = [timed(fun() -> gen_server:call(Pid, I) end) * 1.0e6 || I <- lists:seq(1, N)],
     result("p50_us", median(Samples));
 run("P14", S) ->
-    N = S(5000),
+    N = S(1000),
     begin_cluster(),
     {Far, _} = start_peer("far"),
     Pid = far_server(Far, echo),
@@ -129,7 +119,7 @@ run("P14", S) ->
     result("integers_per_s", per_second(Pid, 1, N)),
     result("kilobytes_per_s", per_second(Pid, binary:copy(<<"x">>, 1024), N));
 run("P15", S) ->
-    N = S(1000000),
+    N = S(300000),
     begin_cluster(),
     {Far, _} = start_peer("far"),
     casts_per_second(Far, one, N div 10 + 1),
@@ -141,32 +131,14 @@ run("P16", S) ->
     Samples = [begin
         {Dies, OsPid} = start_peer("dies" ++ integer_to_list(R)),
         T = start_children(30, [node(), Stays, Dies]),
+        Kill = killer(OsPid),
         T0 = now_s(),
-        kill(OsPid),
+        Kill(),
         receive {nodedown, Dies} -> ok end,
         10 = fail_over(T, Dies, [node(), Stays]),
         (now_s() - T0) * 1.0e3
-    end || R <- lists:seq(1, S(5))],
+    end || R <- lists:seq(1, S(3))],
     result("all_running_ms", median(Samples));
-run("P17", S) ->
-    %% Shortened, it says less: then the tick is made shorter, too.
-    Tick = case S(100) of 100 -> 60; _ -> 4 end,
-    Busy = max(1, 6 * S(100) / 100),
-    begin_cluster(),
-    net_kernel:set_net_ticktime(Tick, 0),
-    More = ["-kernel", "net_ticktime", integer_to_list(Tick)],
-    {Stays, _} = start_peer("stays", More),
-    {Dies, OsPid} = start_peer("dies", More),
-    [{agent, Node} ! {burn, Busy} || Node <- [Stays, Dies], _ <- [1, 2]],
-    [spawn(fun() -> burn(now_s() + Busy) end) || _ <- [1, 2]],
-    receive {nodedown, _} -> exit(false_alarm) after round(Busy * 1000) -> ok end,
-    T = start_children(30, [node(), Stays, Dies]),
-    T0 = now_s(),
-    freeze(OsPid),
-    receive {nodedown, Dies} -> ok end,
-    10 = fail_over(T, Dies, [node(), Stays]),
-    result("all_running_ms", (now_s() - T0) * 1.0e3),
-    kill(OsPid);
 run("P18", S) ->
     N = 3 * S(10000),
     begin_cluster(),
@@ -174,8 +146,9 @@ run("P18", S) ->
     {Dies, OsPid} = start_peer("dies"),
     T = start_children(N, [node(), Stays, Dies]),
     Third = N div 3,
+    Kill = killer(OsPid),
     T0 = now_s(),
-    kill(OsPid),
+    Kill(),
     receive {nodedown, Dies} -> ok end,
     T1 = now_s(),
     Third = fail_over(T, Dies, [node(), Stays]),
@@ -185,16 +158,16 @@ run("P18", S) ->
 per_second(Pid, Msg, N) ->
     Main = self(),
     T = timed(fun() ->
-        [spawn(fun() -> [gen_server:call(Pid, Msg, 60000) || _ <- lists:seq(1, N)], Main ! done end) || _ <- lists:seq(1, 64)],
+        [spawn(fun() -> bench:repeat(N, fun() -> gen_server:call(Pid, Msg, 60000) end), Main ! done end) || _ <- lists:seq(1, 64)],
         [receive done -> ok end || _ <- lists:seq(1, 64)]
     end),
     64 * N / T.
 
-%% The server counts only `one`; the call behind the casts says that they were handled.
+%% The call after the casts shows that all were handled.
 casts_per_second(Node, Msg, N) ->
-    Pid = far_server(Node, count),
+    Pid = far_server(Node, inbox),
     T = timed(fun() ->
-        [gen_server:cast(Pid, Msg) || _ <- lists:seq(1, N)],
-        gen_server:call(Pid, get, infinity)
+        bench:repeat(N, fun() -> gen_server:cast(Pid, Msg) end),
+        N = gen_server:call(Pid, get, infinity)
     end),
     N / T.

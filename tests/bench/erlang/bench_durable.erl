@@ -1,5 +1,6 @@
-%% bench_durable.erl - D1 and D2: servers whose state is in a dets table, or written by a Mnesia transaction (disc_copies).
-%% Both answer sooner than ours: what dets has in its cache, and Mnesia's log in its own, is lost for up to 3 s when the VM is killed.
+%% bench_durable.erl - D1 and D2: servers that write each change in a Mnesia transaction (disc_copies).
+%% When mnesia:transaction returns, the commit is still in a buffer of the VM, and kill -9 loses it. With -bench_flush true, the
+%% server also syncs the log before it replies.
 -module(bench_durable).
 -behaviour(gen_server).
 -export([run/2, init/1, handle_call/3, handle_cast/2]).
@@ -21,32 +22,36 @@ run(Id, S) ->
     {ok, [[Beams]]} = init:get_argument(bench_dir),
     Dir = filename:join(Beams, "erlang-" ++ os:getpid()),
     ok = file:make_dir(Dir),
-    {ok, dets} = dets:open_file(dets, [{file, filename:join(Dir, "dets")}]),
-    measure(Id, "dets_", fun(Key, Kwh) -> ok = dets:insert(dets, {Key, Kwh}) end, S),
-    ok = dets:close(dets),
     ok = application:set_env(mnesia, dir, Dir),
     ok = mnesia:create_schema([node()]),
     ok = mnesia:start(),
     {atomic, ok} = mnesia:create_table(meter, [{disc_copies, [node()]}]),
-    measure(Id, "mnesia_", fun(Key, Kwh) ->
-        {atomic, ok} = mnesia:transaction(fun() -> mnesia:write({meter, Key, Kwh}) end)
-    end, S),
+    measure(Id, save(init:get_argument(bench_flush)), S),
     stopped = mnesia:stop(),
     ok = file:del_dir_r(Dir).
 
-measure("D1", Kind, Save, S) ->
+%% mnesia:sync_log/0 would do one fsync for each caller. Called directly, disk_log shares one among all that wait.
+save({ok, [["true"]]}) ->
+    fun(Key, Kwh) ->
+        {atomic, ok} = mnesia:sync_transaction(fun() -> mnesia:write({meter, Key, Kwh}) end),
+        ok = disk_log:sync(latest_log)
+    end;
+save(_) ->
+    fun(Key, Kwh) -> {atomic, ok} = mnesia:transaction(fun() -> mnesia:write({meter, Key, Kwh}) end) end.
+
+measure("D1", Save, S) ->
     [Meter] = meters(Save, 1),
-    N = S(20000),
+    N = S(2000),
     [gen_server:call(Meter, 1) || _ <- lists:seq(1, N div 10)],
     Took = lists:sort([call(Meter) || _ <- lists:seq(1, N)]),
-    result(Kind ++ "p50_us", lists:nth(max(1, N div 2), Took)),
-    result(Kind ++ "p99_us", lists:nth(max(1, N * 99 div 100), Took));
-measure("D2", Kind, Save, S) ->
+    result("p50_us", lists:nth(max(1, N div 2), Took)),
+    result("p99_us", lists:nth(max(1, N * 99 div 100), Took));
+measure("D2", Save, S) ->
     Meters = meters(Save, 1000),
-    Each = S(100),
+    Each = S(30),
     change_all(Meters, 1),
     {Took, ok} = timer:tc(fun() -> change_all(Meters, Each) end),
-    result(Kind ++ "changes_per_s", 1000 * Each * 1.0e6 / Took).
+    result("changes_per_s", 1000 * Each * 1.0e6 / Took).
 
 meters(Save, Count) ->
     [begin {ok, Pid} = gen_server:start(?MODULE, {Save, Id}, []), Pid end || Id <- lists:seq(1, Count)].

@@ -38,6 +38,15 @@ function M.scaled(scale)
   return function(n) return math.max(1, math.floor(n * scale + 0.5)) end
 end
 
+---Checks the condition every 5 ms, for a minute at most.
+function M.wait_until(condition, what)
+  local deadline = dozor.now() + 60000
+  while not condition() do
+    assert(dozor.now() < deadline, "waited a minute for " .. what)
+    dozor.sleep(5)
+  end
+end
+
 M.echo = { init = function() end, handle_call = function(msg) return msg end }
 
 M.counter = {

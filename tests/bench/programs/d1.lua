@@ -1,7 +1,7 @@
 -- D1: calls to one durable process, one after another; each changes its state, so each answer waits for a commit.
 local dozor = require "dozor"
 local bench = require "bench"
-local N = bench.scaled(tonumber((...)) or 1)(20000)
+local N = bench.scaled(tonumber((...)) or 1)(2000)
 local meter = require "durable"(1)[1]
 local call, now = dozor.call, bench.now
 for _ = 1, N / 10 do call(meter, 1) end

@@ -1,7 +1,7 @@
 -- D2: 1,000 durable processes with messages waiting; each turn changes the state, so the next one waits for a commit.
 local dozor = require "dozor"
 local bench = require "bench"
-local EACH = bench.scaled(tonumber((...)) or 1)(100)
+local EACH = bench.scaled(tonumber((...)) or 1)(30)
 local meters = require "durable"(1000)
 local call, cast = dozor.call, dozor.cast
 local function change(times)

@@ -1,22 +1,27 @@
--- P12: 100,000 children under one supervisor: start, crash of one, stop.
+-- P12: 100,000 children under one simple_one_for_one supervisor: start one by one, restart one (the median of 21), stop all.
 local dozor = require "dozor"
 local bench = require "bench"
 local N = bench.scaled(tonumber((...)) or 1)(100000)
-local child = {
-  init = function() end,
-  handle_call = function() return dozor.self() end,
+local watcher
+local child = { init = function() if watcher then dozor.send(watcher, dozor.self()) end end }
+local sup = dozor.supervisor.start {
+  strategy = "simple_one_for_one",
+  restart_intensity = { max_restarts = 50, within_ms = 1000 },
+  child_template = { behavior = child },
 }
-local children = {}
-for i = 1, N do children[i] = { id = "c" .. i, behavior = child } end
-local sup
+local pid
 bench.result("start_ms", 1000 * bench.timed(function()
-  sup = dozor.supervisor.start { restart_intensity = { max_restarts = 1000, within_ms = 1000 }, children = children }
+  for _ = 1, N do pid = dozor.supervisor.start_child(sup, {}) end
 end))
-local victim = dozor.supervisor.child(sup, "c" .. math.ceil(N / 2)).pid
-bench.result("crash_ms", 1000 * bench.timed(function()
-  dozor.kill(victim)
-  local c
-  repeat c = dozor.supervisor.child(sup, "c" .. math.ceil(N / 2)) until c.pid and c.pid ~= victim
-end))
+watcher = dozor.self()
+local samples = {}
+for i = 1, 21 do
+  samples[i] = bench.timed(function()
+    dozor.kill(pid)
+    pid = dozor.receive("infinity")
+  end)
+end
+table.sort(samples)
+bench.result("restart_us", samples[11] * 1e6)
 bench.result("stop_ms", 1000 * bench.timed(function() dozor.supervisor.stop(sup) end))
 dozor.shutdown(0)

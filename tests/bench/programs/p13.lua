@@ -2,7 +2,7 @@
 local dozor = require "dozor"
 local bench = require "bench"
 local peers = require "peers"
-local N = bench.scaled(tonumber((...)) or 1)(20000)
+local N = bench.scaled(tonumber((...)) or 1)(10000)
 peers.begin()
 local server = dozor.spawn("echoer", {}, { node = peers.start("far").id })
 local call, now, samples = dozor.call, bench.now, {}
@@ -15,5 +15,4 @@ end
 local p50, floor = peers.median(samples), require("floor").measure(peers.run, N)
 bench.result("p50_us", p50)
 bench.result("floor_us", floor)
-bench.result("over_floor_us", p50 - floor)
 dozor.shutdown(0)

@@ -2,7 +2,7 @@
 local dozor = require "dozor"
 local bench = require "bench"
 local peers = require "peers"
-local N = bench.scaled(tonumber((...)) or 1)(5000)
+local N = bench.scaled(tonumber((...)) or 1)(1000)
 local CALLERS = 64
 peers.begin()
 local server = dozor.spawn("echoer", {}, { node = peers.start("far").id })

@@ -2,7 +2,7 @@
 local dozor = require "dozor"
 local bench = require "bench"
 local peers = require "peers"
-local N = bench.scaled(tonumber((...)) or 1)(1000000)
+local N = bench.scaled(tonumber((...)) or 1)(300000)
 peers.begin()
 local far = peers.start("far").id
 

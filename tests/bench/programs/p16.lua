@@ -2,7 +2,7 @@
 local dozor = require "dozor"
 local bench = require "bench"
 local peers = require "peers"
-local ROUNDS = bench.scaled(tonumber((...)) or 1)(5)
+local ROUNDS = bench.scaled(tonumber((...)) or 1)(3)
 peers.begin()
 peers.start("stays")
 local samples = {}

@@ -3,7 +3,7 @@
 local dozor = require "dozor"
 local bench = require "bench"
 local peers = require "peers"
-local BUSY_S = math.max(1, 6 * (tonumber((...)) or 1))
+local BUSY_S = math.max(1, 3 * (tonumber((...)) or 1))
 peers.begin()
 local stays, dies = peers.start("stays"), peers.start("dies")
 local lost = peers.watch_losses()

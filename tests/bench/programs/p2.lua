@@ -1,7 +1,7 @@
 -- P2: local call, a map of 10 fields with a list of 10 elements, echoed.
 local dozor = require "dozor"
 local bench = require "bench"
-local N = bench.scaled(tonumber((...)) or 1)(1000000)
+local N = bench.scaled(tonumber((...)) or 1)(400000)
 local server = dozor.spawn(bench.echo)
 local call = dozor.call
 local msg = { id = 1, name = "worker", kind = "job", priority = 5, retries = 0, delay = 1.5, owner = "alice",

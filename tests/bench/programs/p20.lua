@@ -1,7 +1,7 @@
 -- P20: two workers against one on independent CPU-bound behaviours.
 local dozor = require "dozor"
 local bench = require "bench"
-local N = bench.scaled(tonumber((...)) or 1)(200000000)
+local N = bench.scaled(tonumber((...)) or 1)(30000000)
 local function spinner() return dozor.spawn("spinner", {}, { own_worker = true }) end
 local a, b = spinner(), spinner()
 local function both(first, second)

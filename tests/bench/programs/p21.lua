@@ -22,7 +22,7 @@ end
 
 local scale = tonumber(role) or 1
 local PROCESSES, PEERS = bench.scaled(scale)(100000), 3
-local SETTLE_MS, MEASURE_MS = 2000 * math.max(scale, 0.25), 10000 * math.max(scale, 0.1)
+local SETTLE_MS, MEASURE_MS = 2000 * math.max(scale, 0.25), 5000 * math.max(scale, 0.2)
 
 local function free_port()
   local socket = uv.new_tcp()

@@ -1,7 +1,7 @@
 -- P5: casts from 16 processes to one, until handled; and the memory it takes at its peak.
 local dozor = require "dozor"
 local bench = require "bench"
-local N = bench.scaled(tonumber((...)) or 1)(250000)
+local N = bench.scaled(tonumber((...)) or 1)(125000)
 local server = dozor.spawn(bench.counter)
 local main = dozor.self()
 local base = bench.status_kb("VmHWM")

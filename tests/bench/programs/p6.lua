@@ -1,7 +1,7 @@
 -- P6: a ring of 1,000 plain processes, and of 1,000 behaviours by cast.
 local dozor = require "dozor"
 local bench = require "bench"
-local HOPS = bench.scaled(tonumber((...)) or 1)(3000000)
+local HOPS = bench.scaled(tonumber((...)) or 1)(1000000)
 local main = dozor.self()
 local send, cast, receive = dozor.send, dozor.cast, dozor.receive
 

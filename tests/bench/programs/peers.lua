@@ -6,6 +6,16 @@ local M = {}
 
 local here = arg[0]:match("^(.*)/[^/]*$") or "."
 local SECRET = "a secret of the benchmarks, 32 bytes"
+M.SECRET = SECRET
+
+---Kills this OS process when its standard input ends, that is, with the program that started it.
+function M.end_with_input()
+  local input = uv.new_pipe(false)
+  input:open(0)
+  input:read_start(function(_, data)
+    if not data then uv.kill(uv.os_getpid(), "sigkill") end
+  end)
+end
 
 ---Starts this node's side.
 function M.begin()
@@ -28,7 +38,7 @@ local function run(args)
     line = line or text:match("^([^\n]*)\n")
   end)
   function child.read()
-    local deadline = dozor.now() + 20000
+    local deadline = dozor.now() + 60000
     while not line do
       assert(not child.ended and dozor.now() < deadline, "a peer did not start")
       dozor.sleep(1)

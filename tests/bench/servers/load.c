@@ -122,8 +122,8 @@ int main(int argc, char **argv)
     }
     /* The first questions are not measured. */
     long answered = 0, first = idle ? 0 : (long)count * pipelined + (seconds < 1 ? 0 : UNMEASURED);
-    double from = now_s(), cpu = cpu_s(pid), until = idle ? 1e300 : from + seconds;
-    while (now_s() < until && (!idle || answered < count)) {
+    double from = now_s(), cpu = cpu_s(pid), until = from + seconds;
+    while (idle ? answered < count : first > 0 || answered == 0 || now_s() < until) {
         struct epoll_event events[AT_ONCE];
         int n = epoll_wait(epoll, events, AT_ONCE, ANSWER_MS);
         if (n <= 0)

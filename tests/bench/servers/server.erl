@@ -21,19 +21,25 @@ accept(Listener, Kind) ->
 
 serve(lines, Socket, Sum) ->
     inet:setopts(Socket, [{active, 100}]),
-    lines(Socket, Sum);
+    lines(Socket, Sum, []);
 serve(http, Socket, _) ->
     http(Socket, <<>>).
 
-lines(Socket, Sum) ->
+%% Replies are collected until the mailbox is empty, and then sent in one write, as server.js does.
+lines(Socket, Sum, Replies) ->
+    Timeout = case Replies of [] -> infinity; _ -> 0 end,
     receive
         {tcp, _, Line} ->
             {Message, _} = value(Line),
             #{<<"kwh">> := Kwh, <<"seq">> := Seq} = Message,
-            gen_tcp:send(Socket, [<<"{\"ok\":true,\"seq\":">>, integer_to_binary(Seq), <<"}\n">>]),
-            lines(Socket, Sum + Kwh);
-        {tcp_passive, _} -> serve(lines, Socket, Sum);
+            lines(Socket, Sum + Kwh, [Replies, <<"{\"ok\":true,\"seq\":">>, integer_to_binary(Seq), <<"}\n">>]);
+        {tcp_passive, _} ->
+            inet:setopts(Socket, [{active, 100}]),
+            lines(Socket, Sum, Replies);
         {tcp_closed, _} -> ok
+    after Timeout ->
+        gen_tcp:send(Socket, Replies),
+        lines(Socket, Sum, [])
     end.
 
 http(Socket, Path) ->
@@ -50,7 +56,7 @@ http(Socket, Path) ->
         {error, _} -> ok
     end.
 
-%% As much JSON as the questions have: OTP 25 brings none.
+%% Parses only as much JSON as the requests contain: OTP has a parser only since release 27.
 value(<<${, Rest/binary>>) -> members(Rest, #{});
 value(<<$", Rest/binary>>) ->
     [Text, Behind] = binary:split(Rest, <<$">>),

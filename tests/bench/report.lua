@@ -1,0 +1,190 @@
+--- report.lua - presents results: as lines on the terminal, as results.json, and as the tables and the chart of the docs.
+local chart = require "chart"
+local dozor = require "dozor"
+local rows = require "rows"
+local shell = require "shell"
+
+local M = {}
+
+local here = arg[0]:match "^(.*)/[^/]*$" or "."
+local RESULTS, ROOT = here .. "/results.json", here .. "/../../"
+
+local function sorted_keys(map)
+  local keys = {}
+  for key in pairs(map) do keys[#keys + 1] = key end
+  table.sort(keys)
+  return keys
+end
+
+local function summary(samples)
+  if not samples then return nil end
+  local list = { unpack(samples) }
+  table.sort(list)
+  local middle = (#list + 1) / 2
+  return { median = (list[math.floor(middle)] + list[math.ceil(middle)]) / 2, min = list[1], max = list[#list] }
+end
+
+--- Returns our figure, the rival's, and how many times better ours is. Each is nil if it was not measured.
+local function evaluate(row, results, other_build)
+  local trial = results.trials[row.trial] or {}
+  local ours = summary(trial.dozor and trial.dozor[row.figure])
+  local rival = trial[other_build or row.rival]
+  local theirs = summary(rival and rival[not other_build and row.theirs or row.figure])
+  if not (ours and theirs and ours.median > 0 and theirs.median > 0) then return ours, theirs end
+  local ratio = ours.median / theirs.median
+  return ours, theirs, (row.unit == "/s" or row.unit == "x") and ratio or 1 / ratio
+end
+
+--- Three significant digits, with commas between thousands.
+local function number(value)
+  value = tonumber(("%.3g"):format(value))
+  if value < 1000 then return ("%g"):format(value) end
+  return (("%d"):format(value):reverse():gsub("%d%d%d", "%0,"):reverse():gsub("^,", ""))
+end
+
+local SUFFIXES = { ["/s"] = "/s", x = "x", us = " µs" }
+
+local function amount(figure, unit)
+  return figure and number(figure.median) .. (SUFFIXES[unit] or " " .. unit) or "not measured"
+end
+
+local function with_range(figure, unit)
+  if not figure or figure.min == figure.max then return amount(figure, unit) end
+  return ("%s (%s–%s)"):format(amount(figure, unit), number(figure.min), number(figure.max))
+end
+
+local function times(ratio)
+  if not ratio then return "" end
+  return (ratio >= 10 and "%.0fx" or ratio >= 1 and "%.1fx" or "%.2fx"):format(ratio)
+end
+
+--- One row for the terminal.
+function M.line(row, results, other_build)
+  local ours, theirs, ratio = evaluate(row, results, other_build)
+  local line = ("%-4s %-56s %s"):format(row.id, row.name, with_range(ours, row.unit))
+  if not theirs then return line end
+  return ("%s; %s %s; %s"):format(line, other_build or row.rival, with_range(theirs, row.unit), times(ratio))
+end
+
+local function markdown(head, body)
+  local lines = { "| " .. table.concat(head, " | ") .. " |", ("|---"):rep(#head) .. "|" }
+  for _, cells in ipairs(body) do lines[#lines + 1] = "| " .. table.concat(cells, " | ") .. " |" end
+  return table.concat(lines, "\n")
+end
+
+local function section_table(section, results)
+  local body, rival, is_mixed = {}, section[1].rival, false
+  for _, row in ipairs(section) do is_mixed = is_mixed or row.rival ~= rival end
+  for i, row in ipairs(section) do
+    local ours, theirs, ratio = evaluate(row, results)
+    body[i] = { row.id, row.name, with_range(ours, row.unit) }
+    if rival then
+      body[i][4] = (is_mixed and row.rival .. ": " or "") .. with_range(theirs, row.unit)
+      body[i][5] = ratio and ratio < 1 and "**" .. times(ratio) .. "**" or times(ratio)
+    end
+  end
+  return markdown({ "row", "measure", "dozor", is_mixed and "rival" or rival, rival and "ratio" }, body)
+end
+
+--- The rows of the README and the chart.
+local function highlights(results)
+  local list = {}
+  for _, row in ipairs(rows.all) do
+    local ours, theirs, ratio = evaluate(row, results)
+    if row.short and ratio then
+      list[#list + 1] = {
+        name = row.short, rival = row.rival, ratio = ratio, label = times(ratio),
+        ours = amount(ours, row.unit), theirs = amount(theirs, row.unit),
+      }
+    end
+  end
+  return list
+end
+
+local function setting(results, names)
+  local versions = {}
+  for _, name in ipairs(names) do
+    local version = results.versions[name] -- "A + B" has the version "1 + 2"
+    versions[#versions + 1] = version and (name .. " " .. version):gsub("^(%S+) %+ (%S+) (%S+) %+", "%1 %3 with %2")
+  end
+  local text = ("Measured on %s, on %s; runs of each benchmark: %d.\nVersions: %s."):format(
+    results.date, results.machine, results.runs, table.concat(versions, ", "))
+  if results.scale == 1 then return text end
+  return "**Placeholders: these figures come from a shortened test run, and say nothing about speed.**\n" .. text
+end
+
+--- What one database carries, in the terms of somebody who plans a service.
+local function capacity(results)
+  local body = {}
+  for _, entry in ipairs {
+    { "S", "write_per_s", "changes, spread over many children (S1)" },
+    { "S", "once_per_s", "changes with request ids (S5)" },
+    { "S", "hot_per_s", "changes of one child (S3)" },
+    { "A2", "wakes_per_s", "children woken from sleep (A2)" },
+  } do
+    body[#body + 1] = { entry[3], amount(evaluate({ trial = entry[1], figure = entry[2] }, results), "/s") }
+  end
+  return markdown({ "load", "measured" }, body)
+end
+
+--- Replaces what stands between <!-- bench:NAME --> and <!-- /bench --> with blocks[NAME].
+local function fill(path, blocks)
+  local text = assert(shell.read(ROOT .. path))
+  for name, block in pairs(blocks) do
+    local marker, count = "<!-- bench:" .. name .. " -->"
+    text, count = text:gsub(marker:gsub("%p", "%%%0") .. ".-<!%-%- /bench %-%->", function()
+      return marker .. "\n\n" .. block .. "\n\n<!-- /bench -->"
+    end)
+    assert(count == 1, ("%s must contain %s and <!-- /bench --> once"):format(path, marker))
+  end
+  shell.write(ROOT .. path, text)
+end
+
+--- Regenerates the tables and the chart from results.json.
+function M.render()
+  local results = dozor.json.decode((assert(shell.read(RESULTS), RESULTS .. " does not exist")))
+  local blocks = { setting = setting(results, sorted_keys(results.versions)), capacity = capacity(results) }
+  for _, section in ipairs(rows.sections) do blocks[section.name] = section_table(section, results) end
+  fill("docs/performance.md", blocks)
+  local best, body = highlights(results), {}
+  for i, h in ipairs(best) do body[i] = { h.name, h.ours, h.rival .. ": " .. h.theirs, h.label } end
+  local short = markdown({ "", "dozor", "rival", "ratio" }, body)
+  fill("README.md", { summary = short .. "\n\n" .. setting(results, { "Node.js + pg", "OTP", "PostgreSQL" }) })
+  shell.write(ROOT .. "docs/performance.svg", chart.draw(best))
+end
+
+--- JSON with sorted keys and one list on each line, so that two results can be compared with diff.
+local function encode(value, indent)
+  if type(value) == "number" then return ("%.7g"):format(value) end
+  if type(value) ~= "table" then return dozor.json.encode(value) end
+  local parts = {}
+  for i, item in ipairs(value) do parts[i] = encode(item) end
+  if parts[1] then return "[" .. table.concat(parts, ", ") .. "]" end
+  for i, key in ipairs(sorted_keys(value)) do
+    parts[i] = ('%s  "%s": %s'):format(indent, key, encode(value[key], indent .. "  "))
+  end
+  return "{\n" .. table.concat(parts, ",\n") .. "\n" .. indent .. "}"
+end
+
+--- One file describes one setting, so rows from another machine or another rival's version are refused.
+local function merge(results, earlier)
+  local function same(what, now, before)
+    if before == nil or now == before then return end
+    error(("results.json has %s %s, and this run %s; publish all rows, without --only"):format(what, before, now), 0)
+  end
+  for _, field in ipairs { "machine", "runs", "scale" } do same(field, results[field], earlier[field]) end
+  for name, version in pairs(results.versions) do same(name, version, earlier.versions[name]) end
+  for _, field in ipairs { "versions", "trials" } do
+    for key, value in pairs(earlier[field]) do results[field][key] = results[field][key] or value end
+  end
+end
+
+---@param is_partial boolean keep the other trials of results.json
+function M.publish(results, is_partial)
+  local earlier = is_partial and shell.read(RESULTS)
+  if earlier then merge(results, dozor.json.decode(earlier)) end
+  shell.write(RESULTS, encode(results, "") .. "\n")
+  M.render()
+end
+
+return M

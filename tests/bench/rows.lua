@@ -1,0 +1,155 @@
+--- rows.lua - the rows of the benchmarks, by the section of docs/performance.md that shows them.
+local trials = require "trials"
+
+---@class bench.Row
+---@field id string
+---@field name string
+---@field trial string a key of `trials`; by default the id
+---@field figure string
+---@field unit string "/s" and "x": more is better; otherwise less is better
+---@field rival? string
+---@field theirs? string the rival's figure, if it has another name
+---@field short? string its name in the README and the chart, which show only rows that compare like with like
+
+local NODE, PG, OTP = "Node.js", "Node.js + pg", "OTP"
+
+local function row(id, name, figure, unit, rival, more)
+  local r = more or {}
+  r.id, r.name, r.figure, r.unit, r.rival, r.trial = id, name, figure, unit, rival, r.trial or id
+  return r
+end
+
+local function accounts(id, name, figure, unit, short)
+  return row(id, name, figure, unit, PG, { trial = "S", short = short })
+end
+
+local M = {}
+
+M.sections = {
+  { name = "service",
+    accounts("S1", "writes", "write_per_s", "/s", "HTTP writes, committed to PostgreSQL"),
+    accounts("S1", "writes, 99th percentile", "write_p99_ms", "ms"),
+    accounts("S2", "reads", "read_per_s", "/s", "HTTP reads, never stale"),
+    accounts("S2", "reads, 99th percentile", "read_p99_ms", "ms"),
+    accounts("S3", "writes to one account", "hot_per_s", "/s", "HTTP writes, all to one account"),
+    accounts("S4", "writes in the first 15 s of an empty database", "new_per_s", "/s"),
+    accounts("S5", "writes with request ids", "once_per_s", "/s", "HTTP writes with idempotency keys"),
+  },
+  { name = "addresses",
+    row("A1", "time of a local call to an address, relative to its pid", "slowdown", "times"),
+    row("A2", "waking sleeping children, 64 callers", "wakes_per_s", "/s"),
+    row("A3", "memory with 10,000 ids, all awake", "few_mib", "MiB"),
+    row("A3", "memory with 1,000,000 ids, 10,000 awake", "many_mib", "MiB"),
+    row("A4", "`kill -9` until a called child replies", "reply_ms", "ms"),
+    row("A4", "`kill -9` until 10,000 always-on children run", "all_running_ms", "ms"),
+    row("A5", "idle node with a lease: CPU, with its agents", "cpu_percent", "%"),
+    row("A5", "idle node with a lease: transactions", "transactions_per_s", "a second"),
+  },
+  { name = "processes",
+    row("P1", "local call, an integer", "calls_per_s", "/s", OTP, { short = "local calls, an integer" }),
+    row("P2", "local call, a map of 10 fields", "calls_per_s", "/s", OTP, { short = "local calls, a map of 10 fields" }),
+    row("P3", "call between two threads", "calls_per_s", "/s", OTP),
+    row("P4", "cast, one to one", "casts_per_s", "/s", OTP),
+    row("P5", "cast, 16 to one", "casts_per_s", "/s", OTP),
+    row("P5", "cast, 16 to one: peak memory", "peak_mib", "MiB", OTP),
+    row("P6", "hops in a ring of 1,000 plain processes", "plain_hops_per_s", "/s", OTP),
+    row("P6", "hops in a ring of 1,000 behaviours", "behavior_hops_per_s", "/s", OTP),
+    row("P7", "start a behaviour", "starts_per_s", "/s", OTP),
+    row("P7", "start and stop a behaviour", "cycles_per_s", "/s", OTP),
+    row("P8", "memory of an idle behaviour", "bytes_per_process", "B", OTP),
+    row("P8", "the same, against a hibernated `gen_server`", "bytes_per_process", "B", OTP,
+      { theirs = "hibernated_bytes", short = "memory of an idle process (OTP: hibernated)" }),
+    row("P10", "restarts, one after another", "restarts_per_s", "/s", OTP, { short = "restarts by a supervisor" }),
+    row("P11", "kill until the replacement runs, median", "p50_us", "us", OTP),
+    row("P11", "kill until the replacement runs, 99th percentile", "p99_us", "us", OTP),
+    row("P12", "100,000 dynamic children: start one by one", "start_ms", "ms", OTP,
+      { short = "adding 100,000 children, one by one" }),
+    row("P12", "100,000 dynamic children: restart one", "restart_us", "us", OTP),
+    row("P12", "100,000 dynamic children: stop all", "stop_ms", "ms", OTP),
+    row("P19", "program start until a supervised child runs", "first_output_ms", "ms", OTP),
+    row("P19", "memory of an idle node", "rss_mib", "MiB", OTP),
+    row("P20", "speed-up from a second core", "speedup", "x", OTP),
+  },
+  { name = "nodes",
+    row("P13", "one remote call after another, median", "p50_us", "us", OTP, { short = "one remote call after another" }),
+    row("P14", "remote calls, 64 callers, an integer", "integers_per_s", "/s", OTP, { short = "remote calls, 64 callers" }),
+    row("P14", "remote calls, 64 callers, 1 KB", "kilobytes_per_s", "/s", OTP),
+    row("P15", "remote casts, small", "small_per_s", "/s", OTP),
+    row("P15", "remote casts, 1 KB", "kilobytes_per_s", "/s", OTP),
+    row("P16", "`kill -9` of a node until its 10 children run again", "all_running_ms", "ms", OTP),
+    row("P18", "restarting 10,000 children of a lost node", "all_running_ms", "ms", OTP),
+  },
+  { name = "state",
+    row("D1", "flushed: one change after another, median", "p50_us", "us", OTP,
+      { trial = "D1 flushed", short = "one flushed change after another (OTP: Mnesia)" }),
+    row("D1", "flushed: one change after another, 99th percentile", "p99_us", "us", OTP, { trial = "D1 flushed" }),
+    row("D2", "flushed: changes by 1,000 processes", "changes_per_s", "/s", OTP, { trial = "D2 flushed" }),
+    row("D1", "defaults: one change after another, median", "p50_us", "us", OTP),
+    row("D1", "defaults: one change after another, 99th percentile", "p99_us", "us", OTP),
+    row("D2", "defaults: changes by 1,000 processes", "changes_per_s", "/s", OTP),
+  },
+  { name = "network",
+    row("N1", "JSON lines, 1,000 connections", "cpu_us", "us", NODE),
+    row("N1", "JSON lines, 1,000 connections", "cpu_us", "us", OTP),
+    row("N1", "JSON lines, 16 pipelined", "cpu_us", "us", NODE, { trial = "N1 pipelined" }),
+    row("N1", "JSON lines, 16 pipelined", "cpu_us", "us", OTP, { trial = "N1 pipelined" }),
+    row("N2", "HTTP, a small JSON response", "cpu_us", "us", NODE),
+    row("N2", "HTTP, a small JSON response", "cpu_us", "us", OTP),
+    row("N2", "HTTP, a small JSON response", "cpu_us", "us", "nginx"),
+    row("N3", "accept a connection and reply once", "accept_cpu_us", "us", NODE),
+    row("N3", "accept a connection and reply once", "accept_cpu_us", "us", OTP),
+    row("N3", "memory of an idle connection", "bytes_per_connection", "B", NODE),
+    row("N3", "memory of an idle connection", "bytes_per_connection", "B", OTP),
+    row("C1", "HTTP client, 1,000 requests at once", "cpu_us", "us", NODE),
+    row("C3", "a round trip on a socket", "cpu_us", "us", "blocking LuaSocket"),
+  },
+  { name = "alone",
+    row("P9", "longest GC pause with 1,000,000 idle processes", "worst_pause_us", "us"),
+    row("P9", "the same while the string table grows", "worst_pause_strings_us", "us"),
+    row("P9", "the same while the string table shrinks", "worst_pause_shrinking_us", "us"),
+    row("P9", "the same with 10,000 waiting processes", "worst_pause_waiting_us", "us"),
+    row("P13", "a bare TCP round trip, for comparison with a remote call", "floor_us", "us"),
+    row("P17", "a node freezes, until its 10 children run again", "all_running_ms", "ms"),
+    row("P21", "CPU of an idle node with 100,000 processes and 3 peers", "idle_cpu_percent", "%"),
+    row("P22", "longest wait of another supervisor while 100,000 children start", "start_ms", "ms"),
+    row("P22", "the same while they are listed", "children_ms", "ms"),
+    row("P22", "the same while they restart", "restart_ms", "ms"),
+    row("P22", "the same while they stop", "stop_ms", "ms"),
+    row("N4", "speed-up of a server from a second worker, by CPU time", "speedup", "x"),
+    row("C2", "longest delay of a process beside 1,000 HTTP requests", "delay_ms", "ms", nil, { trial = "C1" }),
+    row("C2", "the same in CPU time of its worker", "delay_cpu_ms", "ms", nil, { trial = "C1" }),
+  },
+}
+
+--- `run` takes a contender and a scale. `is_slow`: one run only. Any other trial is the program of its name.
+M.trials = {
+  S = { run = trials.accounts, needs_postgres = true },
+  A1 = { run = trials.program("a1", { workers = 1 }) },
+  A2 = { run = trials.on_postgres "a2", needs_postgres = true },
+  A3 = { run = trials.on_postgres "a3", needs_postgres = true, is_slow = true },
+  A4 = { run = trials.on_postgres "a4", needs_postgres = true },
+  A5 = { run = trials.on_postgres "a5", needs_postgres = true, is_slow = true },
+  P9 = { run = trials.program "p9", is_slow = true },
+  P17 = { run = trials.program "p17", is_slow = true },
+  P21 = { run = trials.program "p21", is_slow = true },
+  ["D1 flushed"] = { run = trials.program("d1", { flush = true }) },
+  ["D2 flushed"] = { run = trials.program("d2", { flush = true }) },
+  N1 = { run = trials.server("lines", 1000, 1) },
+  ["N1 pipelined"] = { run = trials.server("lines", 1000, 16) },
+  N2 = { run = trials.server("http", 64, 1) },
+  N3 = { run = trials.server("idle", 10000, 1) },
+  N4 = { run = trials.two_workers, is_slow = true },
+  C1 = { run = trials.http_client },
+  C3 = { run = trials.socket_client },
+}
+
+---@type bench.Row[]
+M.all = {}
+for _, section in ipairs(M.sections) do
+  for _, r in ipairs(section) do
+    M.all[#M.all + 1] = r
+    M.trials[r.trial] = M.trials[r.trial] or { run = trials.program(r.trial:lower()) }
+  end
+end
+
+return M

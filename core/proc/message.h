@@ -72,7 +72,7 @@ enum msg_flag {
 
 /* `code` of a CALL or CAST for the code around an owner's callbacks (lua/dozor/failover/owner.lua). */
 enum owner_code {
-    OWNER_REQUEST = 1, /* CALL; data: [request id, value] */
+    OWNER_REQUEST = 1, /* CALL; data: { id, message }, with names because crash reports show it */
     OWNER_LOAD,        /* CAST: read the record */
     OWNER_TIMER,       /* CAST: an alarm or the idle timeout is due */
     OWNER_STAY,        /* CAST: the child is always on from now on */

@@ -323,7 +323,7 @@ static int call(lua_State *L)
     return send_call(L, vm, to, NULL, given > LUA_TNIL ? timeout : ADDRESS_TIMEOUT_NS, MSG_ADDRESSED, 0);
 }
 
-/* call_with(dest, message, timeout_ms, identified, addressed) -> as call. With `identified` the message is { id, value }. With
+/* call_with(dest, message, timeout_ms, identified, addressed) -> as call. With `identified` the message is { id =, message = }. With
  * `addressed`, dest is an address or the pid that it has led to. */
 static int call_with(lua_State *L)
 {

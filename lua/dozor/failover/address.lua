@@ -92,7 +92,7 @@ function M.call(dest, message, options)
   end
   check_options(options, dest)
   local has_id = options.id ~= nil
-  if has_id then message = { options.id, message } end
+  if has_id then message = { id = options.id, message = message } end
   if not is_address(dest) then
     return (send(dest, message, limit(options.timeout_ms, PID_TIMEOUT_MS), has_id))
   end

@@ -311,7 +311,7 @@ function M.refusal_of(pid, key, name, behavior)
   local refusal = value and durable.refusal(key, durable.decode(value), name, behavior)
   if not refusal then return end
   local ok, err = pcall(function()
-    if select(2, core.call_with(pid, { false }, nil, true)) == nil then core.result() end
+    if select(2, core.call_with(pid, {}, nil, true)) == nil then core.result() end
   end)
   if not ok and (err.code == "noproc" or err.code == "call_failed") then return refusal end
 end
@@ -374,7 +374,7 @@ end
 --- Takes the core's messages for owners: a call with an id, or the code of a cast.
 local function on_owner_message(message, self, from)
   if not self.is_loaded then load(self) end
-  if from then return on_request(self, message[1], message[2], from) end
+  if from then return on_request(self, message.id, message.message, from) end
   if message == TIMER then on_timer(self) end
   if message == STAY then self.idle_ms = nil end
 end

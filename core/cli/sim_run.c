@@ -274,7 +274,7 @@ static void joined(void *ctx, int err, const dz_reader *value)
 {
     struct sim_node *n = ctx;
     char why[300] = "";
-    if (n->run->faults.stopping == n->index)
+    if (host_shutdown_begun(&n->host->core.shutdown))
         return;
     if (err) {
         dz_reader_print(value, why, sizeof why);

@@ -34,7 +34,7 @@ static struct outcome play(struct simulated *s)
 static void its_length_is_the_storm_and_the_time_to_settle(void **state)
 {
     (void)state;
-    struct sim_options some = {.storm_ms = 1}, more = {.storm_ms = 30000};
+    struct sim_options some = {.storm_ms = 1, .calm_ms = 60000}, more = {.storm_ms = 30000, .calm_ms = 60000};
     assert_int_equal(sim_run_ms(&some), 80001);
     assert_int_equal(sim_run_ms(&more), 110000);
 }

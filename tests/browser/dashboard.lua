@@ -104,7 +104,7 @@ call "plug"
 page:wait_until "document.querySelector('.node.gone')?.innerText.includes('box-2')"
 page:wait_until "document.querySelector('.state-of-all.degraded')"
 page:wait_until "document.querySelector('.node.gone').innerText.includes('at least')" -- more than events are kept
-page:wait_until [[document.querySelector('[aria-label="moves from lost nodes in the last day: 10,000"] rect')]]
+page:wait_until [[document.querySelector('[aria-label="moves between nodes in the last day: 10,000"] rect')]]
 page:wait_until [[document.querySelector('[aria-label="restarts in the last day: 1"] rect')]]
 assert(page:run "return window.same === document.querySelector('.sups')", "the page changes in place")
 

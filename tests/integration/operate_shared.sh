@@ -183,6 +183,38 @@ a_frozen_holder_is_named() {
   grep -qE "c holds it and does not answer|j-1  (running on [ab]|missing|starting)" "$work/why.log" || fail "it is not explained"
 }
 
+commands_answer_while_the_store_hangs() {
+  write one.lua <<<'local dozor = require "dozor" dozor.supervisor.ensure "rooms" dozor.call(dozor.address("rooms", "tea"), 1) print "ready"'
+  start one "$dozor" run --store "$work/hangs" "$work/one.lua"
+  wait_until 20 says one ready || fail "it does not start"
+  sees "1 sleeping" status --node "local-$started"
+  local agent
+  agent=$(pgrep -P "$started" -f 'agent$')
+  children+=("$agent")
+  kill -STOP "$agent"
+  run 0 "$dozor" why rooms/tea --node "local-$started"
+  expect out "the store cannot be read"
+  tells "1 of 1 node up" status --node "local-$started" || fail "status does not answer"
+  kill -CONT "$agent"
+  sees "rooms/tea  sleeping" why rooms/tea --node "local-$started"
+}
+
+without_a_shared_store_the_tree_moves_as_a_whole() {
+  port=$(free_port 2)
+  write private.lua <<LUA
+return { host = { store = "memory" }, nodes = { { id = "a@127.0.0.1:$port" }, { id = "b@127.0.0.1:$((port + 1))" } },
+  ensure = { { name = "shop", children = { { id = "till", behavior = "fragile" } } } } }
+LUA
+  start up "$dozor" up "$work/private.lua"
+  sees "shared by a, b" tree
+  sees "fine  2 of 2 nodes up, 1 of 1 child run" status
+  place shop b
+  run 0 "$dozor" drain b
+  sees "shop  running on a" why shop
+  run 0 "$dozor" stop shop
+  sees "no supervisors" tree
+}
+
 a_node_that_waits_for_its_lease_is_not_ready() {
   port=$(free_port 3)
   write lone.lua <<<'require("dozor").supervisor.ensure "rooms" print "ready"'
@@ -205,6 +237,7 @@ a_shared_tree_moves_stops_and_starts_again_after_it_gave_up() {
   place shop b
   run 0 "$dozor" tree
   expect out "shop  one_for_all on b, shared by a, b, c"
+  run 0 "$dozor" status --node a
   run 0 "$dozor" drain b
   expect out "shop  the whole tree moved off b"
   run 0 "$dozor" stop shop
@@ -284,6 +317,7 @@ LUA
 
 run_tests the_parts_are_shown_and_changed_as_one_supervisor a_sleeping_child_is_explained_woken_stopped_and_forgotten \
   a_child_that_cannot_start_is_missing_with_its_cause always_on_children_are_missing_until_they_are_back_after_a_restart \
+  commands_answer_while_the_store_hangs without_a_shared_store_the_tree_moves_as_a_whole \
   a_frozen_holder_is_named a_node_that_waits_for_its_lease_is_not_ready \
   a_shared_tree_moves_stops_and_starts_again_after_it_gave_up \
   drain_leaves_only_pinned_children_and_rebalance_brings_the_others_back rebalance_moves_no_child_twice \

@@ -97,6 +97,7 @@ function M.report(trouble)
     local ok, tree = pcall(request.ask, share.part, request.CHILD, name, KEEPER_MS)
     share.tree = share.kind ~= "units" and ok and tree or nil
     if share.tree then tree.spec = nil end
+    share.is_running = share.kind ~= "units" and core.global_whereis(name) ~= nil or nil
   end
   local is_complete = not next(status.shares) or not trouble and read_store(status.shares)
   return { lease = M.lease(status), shares = status.shares, is_complete = is_complete }
@@ -200,6 +201,7 @@ end
 ---@field stopped_ids string[] the first of them
 ---@field is_partial? boolean more children may sleep or be stopped than were counted
 ---@field tree? dozor.ChildRecord of a whole-tree unit, if a node holds it
+---@field is_running? boolean that unit has its cluster-wide name, maybe on a node that was not asked
 ---@field is_stopped? boolean that unit is marked as stopped
 
 --- Merges the nodes' reports.
@@ -218,6 +220,7 @@ function M.merge(answers)
       all.nodes[#all.nodes + 1] = answer.node
       all.missing, all.unlisted = all.missing + share.starting, all.unlisted + share.queued
       all.tree, all.is_stopped = all.tree or share.tree, all.is_stopped or share.is_stopped
+      all.is_running = all.is_running or share.is_running
       if share.missing then add_missing(all, share.missing) end
       for field, value in pairs(share.resting or {}) do
         all[field] = value

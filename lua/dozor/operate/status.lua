@@ -182,6 +182,7 @@ end
 --- A shared tree that does not run.
 local function tell_tree(add, all)
   local tree, hint = all.tree, hint_about("why", all.path)
+  if all.is_running and not tree then return end
   if all.is_stopped then return add(STOPPED, all.path, "stopped", hint_about("start", all.path)) end
   if tree and tree.retry_in_ms then
     local reason = tree.last_failure or tree.last_exit

@@ -82,7 +82,7 @@ function M.tree(ask)
     show(ask.out, trees, root, "  ")
   end
   for _, all in ipairs(only and {} or all_shared) do
-    if not trees[all.path] then
+    if not trees[all.path] and not all.is_running then
       ask.out(("%s  does not run    dozor why %s\n"):format(all.path, text.quoted(all.path)))
     end
   end

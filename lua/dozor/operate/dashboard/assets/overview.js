@@ -197,7 +197,7 @@ export function newest(count) {
 function happenings() {
   if (!state.events) return loading()
   const counts = list(state.now.counts)
-  return [h('div', { class: 'lanes' }, lane(counts, 'restarts', 'restarts', 'warn'), lane(counts, 'moves', 'moves from lost nodes', 'info'),
+  return [h('div', { class: 'lanes' }, lane(counts, 'restarts', 'restarts', 'warn'), lane(counts, 'moves', 'moves between nodes', 'info'),
     worstLane('mailbox', 'fullest mailbox', count => plural(count, 'message')),
     worstLane('answer_ms', 'slowest answer to a probe', ms => ms < 1000 ? `${Math.ceil(ms)} ms` : duration(ms)), axis(),
     h('small', {}, 'Mailboxes and workers are probed every 10 s while a dashboard or metrics are served.')),

@@ -72,7 +72,7 @@ static void a_check_tells_of_every_problem_once(void **state)
     (void)state;
     assert_int_equal(up_settings_check(&up, term.data, term.len, add_message, all), ERR_CONFIG);
     assert_string_equal(
-        all, "unknown key 'colour'; the valid keys are cluster, behaviors, nodes, supervisors, host\n"
+        all, "unknown key 'colour'; the valid keys are cluster, behaviors, nodes, supervisors, ensure, host\n"
              "cluster.port: expected a whole number from 0 to 65535, got \"x\"\n"
              "cluster.seeds[1]: 'nowhere' is not a node id (name@host:port): it must read name@host:port\n"
              "host.workers: expected a whole number from 0 to 254, got -1\n"

@@ -41,7 +41,9 @@ end
 
 dozor.spawn(function()
   repeat
-    pcall(post, "customer-" .. math.random(6)) -- a call that fails during a fault acknowledges nothing
+    -- A call that fails acknowledges nothing. Some customers get many events. Most get only one, so nothing
+    -- but their alarm wakes them after a fault.
+    pcall(post, "customer-" .. math.random(math.random(2) == 1 and 3 or 1000))
     dozor.sleep(300)
   until sim.phase() ~= "storm"
 end)

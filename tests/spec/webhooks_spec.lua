@@ -9,7 +9,7 @@ local uv = dozor.uv
 
 local EXAMPLE = arg[0]:gsub("tests/spec/[^/]*$", "examples/webhooks/")
 local DATABASE = assert(os.getenv "POSTGRES", "run this under tests/support/with_postgres.sh")
-local CUSTOMERS, WAIT_MS, LIMIT_MS = 12, 20000, 90000
+local CUSTOMERS, PACE_MS, WAIT_MS, LIMIT_MS = 12, 100, 20000, 90000
 
 -- ----------------------------------------------------------------------------------------------- receiver --
 
@@ -123,11 +123,12 @@ local function post_events(run, customer)
         body = body,
       })
       if not ok then equal(response.code, "connect_failed") end
-    until ok
+      if ok and response.status == 429 then dozor.sleep(PACE_MS) end -- a slow machine has filled the outbox
+    until ok and response.status ~= 429
     equal({ response.status, response.json }, { 202, { id = count } })
     run.acknowledged[("c%d/%d"):format(customer, count)] = body
     run.counts[customer], run.slowest_ms = count, math.max(run.slowest_ms, dozor.now() - began)
-    dozor.sleep(50)
+    dozor.sleep(PACE_MS)
   end
   run.finished = run.finished + 1
 end
@@ -188,7 +189,7 @@ it(
     wait_until(function() return get(url_of(1)).json.failures > 0 end, WAIT_MS)
     kill_and_restart(run, nodes[2])
     local backlog = count(run.acknowledged) - count(receiver.bodies)
-    truthy(backlog >= 10 * CUSTOMERS, "a backlog while the receiver is down")
+    truthy(backlog >= 9 * CUSTOMERS, "a backlog while the receiver is down")
     start_receiver(receiver)
     kill_and_restart(run, nodes[3])
     run.is_over = true

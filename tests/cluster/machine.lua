@@ -70,17 +70,20 @@ function M:start(command, environment)
 end
 
 --- Sends a signal to the program alone.
-function M:signal(name) assert(uv.kill(self.pid, name)) end
+function M:signal(name) uv.kill(self.pid, name) end
 
 function M:await_exit()
   return M.wait_until(self.name .. " has ended", function() return self.exit_code end)
 end
 
 --- Sends a signal to every process on the machine.
-function M:signal_all(name)
+---@param spared? integer a pid to leave out
+function M:signal_all(name, spared)
   local inode = assert(uv.fs_stat("/run/netns/" .. self.namespace)).ino
   for entry in uv.fs_scandir_next, assert(uv.fs_scandir "/proc") do
-    local namespace = tonumber(entry) and uv.fs_stat("/proc/" .. entry .. "/ns/net")
+    local namespace = tonumber(entry)
+      and tonumber(entry) ~= spared
+      and uv.fs_stat("/proc/" .. entry .. "/ns/net")
     if namespace and namespace.ino == inode then uv.kill(tonumber(entry), name) end
   end
 end
@@ -92,7 +95,7 @@ function M:kill_all()
   if self.pid then self:await_exit() end
 end
 
-local rules = {}
+local rules, is_cut = {}, {}
 
 local function change_rules(verb, list)
   local lines = {}
@@ -110,6 +113,13 @@ function M.cut(paths)
     added[#added + 1] = ("from %s to %s"):format(path[1].ip, path[2].ip)
     added[#added + 1] = not path.one_way and ("from %s to %s"):format(path[2].ip, path[1].ip) or nil
   end
+  for i = #added, 1, -1 do
+    if is_cut[added[i]] then
+      table.remove(added, i)
+    else
+      is_cut[added[i]] = true
+    end
+  end
   change_rules("add", added)
   table.move(added, 1, #added, #rules + 1, rules)
 end
@@ -117,7 +127,7 @@ end
 --- Ends all cuts.
 function M.heal()
   change_rules("del", rules)
-  rules = {}
+  rules, is_cut = {}, {}
 end
 
 return M

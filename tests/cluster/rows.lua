@@ -44,8 +44,8 @@ row("kill-c", 200, kill "c")
 row("kill-with-10000", 500, function(w)
   local lists = {}
   for i = 1, 10000 do
-    lists[i % 100 + 1] = lists[i % 100 + 1] or {}
-    table.insert(lists[i % 100 + 1], "always-" .. i)
+    lists[i % 500 + 1] = lists[i % 500 + 1] or {}
+    table.insert(lists[i % 500 + 1], "always-" .. i)
   end
   clients.each(lists, function(ids) w:ask("b", "/always-on", ids) end)
   local running = w:ask("b", "/running").active
@@ -74,6 +74,12 @@ row("kill-and-restart-at-once", 4000, function(w)
   w:measure("abc", since)
 end)
 
+--- The host replaces its agents, and nothing restarts.
+row("kill-agents", 1000, function(w)
+  w.a:signal_all("sigkill", w.a.pid)
+  w:measure "abc"
+end)
+
 local function freeze(names)
   return function(w)
     w:hit(names)
@@ -99,6 +105,13 @@ local function unplug(names)
 end
 
 row("freeze", 4000, freeze "a", { is_short = true })
+row("freeze-host-only", 4000, function(w)
+  w:hit "a"
+  w.a:signal "sigstop"
+  w:measure "bc"
+  w.a:signal "sigcont"
+  w:await_ready "a"
+end)
 row("freeze-1-of-2", 4000, freeze "a", { nodes = "ab" })
 row("freeze-4-of-5", 4000, freeze "abcd", { nodes = "abcde" })
 row("unplug", 4000, unplug "a")
@@ -189,6 +202,14 @@ row("rolling-restart", AT_ONCE_MS, function(w)
   end
 end, { follows_readyz = true, is_short = true })
 
+row("rolling-restart-two-at-once", AT_ONCE_MS, function(w)
+  w:hit "ab"
+  w.a:signal "sigterm"
+  w.b:signal "sigterm"
+  assert(w.a:await_exit() == 0 and w.b:await_exit() == 0, "a graceful shutdown has failed")
+  w:start "ab"
+end, { follows_readyz = true })
+
 row("power-cut", 4000, function(w)
   w:hit "abc"
   for _, one in ipairs(w.machines) do
@@ -219,6 +240,63 @@ end, { first_nodes = "ab", follows_readyz = true })
 row("return", 200, function(w)
   kill "c"(w)
   await_share(w, "c")
+end)
+
+-- ------------------------------------------------------------------------------------------------- random --
+
+local function restart(w, node, signal)
+  if node.exit_code then return w:launch(node.name) end
+  node:signal(signal)
+end
+
+local FAULTS = {
+  kill = function(w, node) restart(w, node, "sigkill") end,
+  terminate = function(w, node) restart(w, node, "sigterm") end,
+  kill_agents = function(_, node) node:signal_all("sigkill", node.pid) end,
+  freeze = function(_, node) node:signal_all "sigstop" end,
+  cut = function(w, node) w:cut(node.name, others(w, node.name):sub(math.random(2)), math.random(2) == 1) end,
+  cut_store = function(w, node) w:cut(node.name, "store") end,
+  stall_database = function(w) w.db.machine:signal_all "sigstop" end,
+  end_sessions = function(w)
+    w.db.machine:signal_all "sigcont"
+    w.db:sql "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'dozor'"
+  end,
+}
+
+local function repair(w)
+  w:note "everything is repaired"
+  machine.heal()
+  for _, one in ipairs(w.machines) do
+    one:signal_all "sigcont"
+  end
+  for _, node in ipairs(w.nodes) do
+    if node.exit_code then w:launch(node.name) end
+  end
+end
+
+--- Faults overlap, so any request may fail. No read may be stale and no sum wrong, and the cluster recovers.
+row("random", 11000, function(w)
+  local names = {}
+  for name in pairs(FAULTS) do
+    names[#names + 1] = name
+  end
+  w:hit "abc"
+  for _ = 1, 10 do
+    for _ = 1, math.random(3) do
+      local name, node = names[math.random(#names)], w.nodes[math.random(#w.nodes)]
+      w:note(name .. " " .. node.name)
+      FAULTS[name](w, node)
+      dozor.sleep(math.random(2500))
+    end
+    repair(w)
+    dozor.sleep(math.random(1500))
+  end
+  wait_until("no node is still shutting down", function()
+    repair(w)
+    return clients.is_ready(w.a) and clients.is_ready(w.b) and clients.is_ready(w.c)
+  end)
+  w:measure "abc"
+  w:await_ready "abc"
 end)
 
 return rows

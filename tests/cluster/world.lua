@@ -42,8 +42,8 @@ function M:named(names)
   return nodes
 end
 
---- Starts nodes, and waits until they are ready. They have no seeds.
-function M:start(names)
+--- Starts nodes, and does not wait. They have no seeds.
+function M:launch(names)
   for _, node in ipairs(self:named(names)) do
     node:start({
       dozor.uv.exepath(),
@@ -61,6 +61,11 @@ function M:start(names)
       SERVICE,
     }, "XDG_RUNTIME_DIR=" .. self.folder .. "/run")
   end
+end
+
+--- Starts nodes, and waits until they are ready.
+function M:start(names)
+  self:launch(names)
   self:await_ready(names)
 end
 

@@ -139,6 +139,19 @@ row("mesh-cut-2-of-5", 5000, cut("ab", { "ab", "cde" }), { nodes = "abcde" })
 row("mesh-cut-one-link", 7000, cut("c", { "a", "c" }))
 row("mesh-cut-one-way", 7000, cut("a", { "bc", "a", true }))
 row("mesh-cut-chain", 7000, cut("bcd", { "b", "ac" }, { "d", "ce" }), { nodes = "abcde" })
+
+--- Long enough for the pauses between the nodes' dials to grow. Requests time out meanwhile.
+row("switch-outage", 4000, function(w)
+  w:hit "abc"
+  w:cut("abc", "store")
+  w:cut("a", "bc")
+  w:cut("b", "c")
+  dozor.sleep(25000)
+  w:note "the network heals"
+  machine.heal()
+  w:measure "abc"
+  w:await_ready "abc"
+end)
 row("store-cut", 11000, cut("a", { "a", "store" }))
 
 -- ----------------------------------------------------------------------------------------------- database --
@@ -243,6 +256,34 @@ row("return", 200, function(w)
 end)
 
 -- ------------------------------------------------------------------------------------------------- random --
+
+--- One fault after another on the same node, each ending at any stage of the failover.
+local function interrupt(name)
+  local faults = {
+    function(w) w:cut(name, others(w, name)) end,
+    function(w) w[name]:signal_all "sigstop" end,
+    function(w)
+      w:cut(name, others(w, name))
+      w:cut(name, "store")
+    end,
+  }
+  return function(w)
+    for i = 1, 12 do
+      w:hit(name)
+      w:note(("fault %d"):format(i % #faults + 1))
+      faults[i % #faults + 1](w)
+      dozor.sleep(math.random(1500, 4500))
+      w[name]:signal_all "sigcont"
+      machine.heal()
+      w:note "repaired"
+      dozor.sleep(2000)
+      w:await_ready(name)
+    end
+  end
+end
+
+row("brief-faults-a", 5000, interrupt "a")
+row("brief-faults-c", 5000, interrupt "c")
 
 local function restart(w, node, signal)
   if node.exit_code then return w:launch(node.name) end

@@ -73,8 +73,9 @@ end
 function M:await_ready(names)
   clients.each(self:named(names), function(node)
     wait_until(node.name .. " is ready", function() return clients.is_ready(node) end)
-    local outage = node.outages[#node.outages]
-    if outage then outage.to = math.min(outage.to, now()) end
+    for _, outage in ipairs(node.outages) do
+      outage.to = math.min(outage.to, now())
+    end
   end)
 end
 
@@ -167,7 +168,7 @@ local function judge(self)
   )
   result.requests, result.recovery_ms, result.longest_ms = #self.clients.history, self.recovery_ms, 0
   for _, request in ipairs(self.clients.history) do
-    if must_succeed(request) then
+    if request.ended >= self.began and must_succeed(request) then
       result.longest_ms = math.max(result.longest_ms, request.ended - request.began)
     end
   end
@@ -179,6 +180,7 @@ local function play(self)
   self.clients:start(self.row.follows_readyz)
   dozor.sleep(LOAD_MS + math.random(500)) -- at any phase of the renewals
   self:note "the event begins"
+  self.began = now()
   self.row.event(self)
   self:note "the event is over"
   dozor.sleep(LOAD_MS)

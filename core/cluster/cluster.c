@@ -756,7 +756,7 @@ int cluster_dial(struct cluster *c, const char *id, size_t len, uint64_t incarna
 {
     if (!c->transport || node_id_parse(id, len, NULL, NULL, NULL, &(const char *){NULL}))
         return OK;
-    int err = membership_learnt(&c->membership, id, len, incarnation, cluster_now(c));
+    int err = membership_alive(&c->membership, id, len, incarnation, cluster_now(c));
     cluster_perform(c);
     return err;
 }

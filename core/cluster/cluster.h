@@ -72,8 +72,8 @@ const char *cluster_status_name(enum cluster_status status);
 bool cluster_awaits_seeds(const struct cluster *c);
 /* The list of records: this node, then by id those that are up or suspect. */
 void cluster_nodes(struct cluster *c, struct build *b);
-/* Dials a node that was found in the store, unless that incarnation is known. Does nothing without a cluster, or for an
- * invalid id. ERR_NOMEM. */
+/* Dials a node that is renewing its lease in the store, unless it has a session. Does nothing without a cluster, or for
+ * an invalid id. ERR_NOMEM. */
 int cluster_dial(struct cluster *c, const char *id, size_t len, uint64_t incarnation);
 /* The record of a node with any status; nil: it is unknown. */
 void cluster_node(struct cluster *c, struct build *b, const char *id, size_t len);

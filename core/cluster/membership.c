@@ -286,6 +286,16 @@ int membership_learnt(struct membership *m, const char *id, size_t len, uint64_t
     return 0;
 }
 
+int membership_alive(struct membership *m, const char *id, size_t len, uint64_t incarnation, uint64_t now_ms)
+{
+    struct node *n = membership_find(m, id, len);
+    if (!n || n->gone || n->status != NODE_DOWN || n->incarnation != incarnation)
+        return membership_learnt(m, id, len, incarnation, now_ms);
+    if (now_ms >= n->quiet_ms)
+        dial(m, n);
+    return 0;
+}
+
 enum refusal membership_admit(const struct membership *m, const struct peer_info *info, uint64_t *known,
                               uint64_t now_ms)
 {

@@ -94,6 +94,9 @@ int membership_seed(struct membership *m, const char *id, uint64_t now_ms);
 /* Another node knows this one, in this incarnation. ERR_NOMEM: it has to be told again. */
 int membership_learnt(struct membership *m, const char *id, size_t len, uint64_t incarnation,
                       uint64_t now_ms);
+/* Like membership_learnt, but the node is known to be running now. If it is down here, it is dialled at once instead of
+ * after its backoff, unless it is being kept out for flapping. */
+int membership_alive(struct membership *m, const char *id, size_t len, uint64_t incarnation, uint64_t now_ms);
 /* Whether the node may connect; for STALE and TAKEN *known is its known incarnation. Of two processes with one node id,
  * the one that has a session stays (TAKEN), unless it is silent and the other one is newer. */
 enum refusal membership_admit(const struct membership *m, const struct peer_info *info, uint64_t *known,

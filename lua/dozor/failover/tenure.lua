@@ -190,7 +190,7 @@ local function renew()
   end
   for _, row in ipairs(decision.unreachable) do
     local is_own = row.holder == me.holder or row.holder == me.former_holder
-    if not is_own then dial(row.holder) end
+    if not is_own and row.still_ms == 0 then dial(row.holder) end
     if is_own and not is_fencing then expire(row) end
   end
   return not state.id and not is_fencing and not is_retired and try_to_enter(decision.unreachable)

@@ -14,6 +14,25 @@ static void nodes_learnt_from_a_peer_are_dialled_once(void **state)
     end(&s);
 }
 
+static void a_lost_node_that_is_known_to_be_alive_is_dialled_without_its_backoff(void **state)
+{
+    struct script s;
+    (void)state;
+    begin(&s);
+    up(&s, "b@h:2", 1, 7, 0);
+    membership_alive(&s.m, "b@h:2", 5, 7, 1);
+    expect(&s, "");
+    membership_broken(&s.m, 1, "overloaded", 2);
+    expect(&s, "lost b overloaded close announce;dial b;");
+    membership_learnt(&s.m, "b@h:2", 5, 7, 3);
+    membership_alive(&s.m, "b@h:2", 5, 6, 3);
+    expect(&s, "");
+    membership_alive(&s.m, "b@h:2", 5, 7, 4);
+    membership_alive(&s.m, "c@h:3", 5, 7, 4);
+    expect(&s, "dial b;dial c;");
+    end(&s);
+}
+
 static void a_node_is_up_after_its_exchange_and_down_once(void **state)
 {
     struct script s;
@@ -406,6 +425,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_corrupted_record_breaks_an_invariant),
         cmocka_unit_test(nodes_learnt_from_a_peer_are_dialled_once),
+        cmocka_unit_test(a_lost_node_that_is_known_to_be_alive_is_dialled_without_its_backoff),
         cmocka_unit_test(a_node_is_up_after_its_exchange_and_down_once),
         cmocka_unit_test(a_session_that_ends_before_its_exchange_ends_silently),
         cmocka_unit_test(the_same_life_that_comes_back_is_healed_a_new_one_joins),

@@ -1,73 +1,77 @@
 ---@meta dozor
---- Signatures of `require "dozor"`. Functions marked "waits" suspend the calling process only; where Lua
---- cannot wait (a sort comparator, gsub, a finaliser, a luv callback) they raise `cannot_wait`. Misuse raises
---- `bad_argument` (argument, expected, got) at the caller's line.
+--- The functions of `require "dozor"`. A function that "waits" suspends only the calling process. Where Lua
+--- cannot yield (in a `sort` comparator, a `gsub` callback, a finaliser or a luv callback), such a function
+--- raises `cannot_wait`. A wrong argument raises `bad_argument`, at the caller's line.
 
 ---@class dozor
----@field NOREPLY any returned by handle_call: the answer comes later, by dozor.reply
----@field supervisor dozor.supervisor
----@field check dozor.check
----@field listener dozor.listener
----@field cluster dozor.cluster
----@field global dozor.global
----@field behaviors dozor.behaviors
----@field selectors dozor.selectors
----@field groups dozor.groups
----@field http dozor.http
----@field log dozor.log
----@field metrics dozor.metrics
----@field sim dozor.sim
----@field json dozor.json
----luv on this worker's loop: a callback is a turn of the process that passed it, may not wait, and its error
----ends that process; handles close with it. The script's process stays while luv has work for it.
----`kill_at_end(handle)` kills a detached program's process group when the calling process ends. `chdir` holds
----for the whole host: relative paths of behaviours and of the store move with it
+---@field NOREPLY any return it from `handle_call` to reply later, with `dozor.reply`
+---@field supervisor dozor.supervisor supervisors and their children
+---@field check dozor.check argument checks
+---@field listener dozor.listener the socket listener of the built-in servers
+---@field cluster dozor.cluster cluster membership
+---@field global dozor.global cluster-wide names
+---@field behaviors dozor.behaviors behaviours by name
+---@field selectors dozor.selectors custom node selectors
+---@field groups dozor.groups process groups
+---@field http dozor.http HTTP routes, responses and the client
+---@field log dozor.log the host's log
+---@field metrics dozor.metrics counters, gauges and histograms
+---@field sim dozor.sim checks for the simulator
+---@field json dozor.json JSON encoding and decoding
+---The libuv binding luv, on this worker's event loop. A callback runs as a turn of the process that passed
+---it. It must not wait, and an error in it ends that process. Handles close when their process ends, and the
+---script's process stays alive while it has active handles. `uv.kill_at_end(handle)` kills a detached
+---program's process group when the calling process ends. `uv.chdir` affects the whole host, including the
+---relative paths of behaviours and of the store.
 ---@field uv table
 local dozor = {}
 
----Starts a process and waits until its init has returned.
----@param what string|dozor.Behavior|function a behaviour's name; a behaviour table or a function (a plain
----  process) run on this worker, closures intact
----@param args? any[] up to its largest integer key, handed to init or to the function. They are copied as
----  a message is; to share a table or a socket with a function, use a closure
+---Starts a process, and waits until its `init` has returned. Raises `init_failed` (with `reason`), `timeout`,
+---`behavior_not_found`, `name_taken` (with `name` and `owner`) and `noconnection`. Waits.
+---@param what string|dozor.Behavior|function a behaviour's name, a behaviour table, or a function, which runs
+---  as a *plain process*. A table or a function runs on this worker, and keeps its upvalues
+---@param args? any[] the arguments of `init` or of the function, up to the largest integer key. They are
+---  copied as a message is; to share a table or a socket with a function, use a closure
 ---@param opts? dozor.SpawnOptions
 ---@return dozor.Pid pid
----@return dozor.Ref? ref with opts.monitor
----Raises init_failed (reason), timeout, behavior_not_found, name_taken (name, owner), noconnection. Waits.
+---@return dozor.Ref? ref the monitor's reference, if `opts.monitor` is set
 function dozor.spawn(what, args, opts) end
 
----The calling process.
+---Returns the pid of the calling process.
 ---@return dozor.Pid
 function dozor.self() end
 
----Does the process live? False for one on a lost node. May wait for another node.
+---Returns true if the process is running. A process on a lost node counts as not running. Waits if the
+---process is on another node.
 ---@param dest dozor.Dest
 ---@return boolean
 function dozor.alive(dest) end
 
----A process's status and figures, or nil when it is gone. Waits.
+---Returns the status and statistics of a process, or nil if it has ended. Waits.
 ---@param dest dozor.Dest
 ---@return dozor.ProcessInfo?
 function dozor.info(dest) end
 
----The pids of this node.
+---Returns the pids of this node's processes.
 ---@return dozor.Pid[]
 function dozor.processes() end
 
----The node id of a pid or ref.
+---Returns the id of the node that a pid or a reference belongs to.
 ---@param pid dozor.Pid
 ---@return string
 function dozor.node_of(pid) end
 
----This node's id; without a cluster local@127.0.0.1:0.
+---Returns this node's id, `name@host:port`. Without a cluster it is `local@127.0.0.1:0`.
 ---@return string
 function dozor.node() end
 
----Fire and forget: to handle_info, or to receive. To a missing process it does nothing. When it returns the
----message is in the receiver's queue (within one host). Raises bad_message (path) for what cannot be sent.
----Waits while the link to another node is full; where one cannot wait, in a luv callback for example, it
----raises overloaded instead.
----@param dest dozor.Dest
+---Sends a message, which the receiver gets in `handle_info` or from `receive`. A message to a process that
+---does not exist is dropped. If the receiver is on this host, the message is in its mailbox when `send`
+---returns.
+---
+---Raises `bad_message` (with `path`) for a value that cannot be sent. Waits while the send buffer for another
+---node is full. Where waiting is not possible, as in a luv callback, it raises `overloaded` instead.
+---@param dest dozor.Dest|dozor.Address
 ---@param msg any
 function dozor.send(dest, msg) end
 
@@ -102,51 +106,55 @@ function dozor.address(name, id) end
 ---@return string
 function dozor.unique_id() end
 
----Sets an alarm of this process, or changes the time of the alarm with that name. The alarm is saved with the
----present turn, survives crashes and moves, and wakes a sleeping child up to 1 s late. It arrives in
----`handle_info` as `{ type = "alarm", name = name }`, and that turn's save removes it unless the turn sets it
----again. If the turn raises, the alarm comes again after a pause that doubles from 1 s up to 1 h. A saved
----alarm takes precedence over one of the same name that `init` sets.
+---Sets an alarm for this process, or changes the time of the alarm with that name. The alarm is saved with
+---the current turn, survives crashes and moves, and wakes a sleeping child, at most 1 s late.
 ---
----Works in a durable behaviour and in a child of `supervisor.ensure` that is a unit. Elsewhere, and without
----`handle_info`, it raises `bad_argument`. Does not wait.
+---It arrives in `handle_info` as `{ type = "alarm", name = name }`, and is removed when that turn is saved,
+---unless the turn sets it again. If the turn raises an error, the alarm is delivered again after a delay that
+---doubles from 1 s up to 1 h. A saved alarm takes precedence over one of the same name that `init` sets.
+---
+---The process must have `handle_info`, and must be durable or a unit of `supervisor.ensure`. Otherwise this
+---raises `bad_argument`. Does not wait.
 ---@param name string 1 to 255 bytes
 ---@param when number|{ at: number } a delay in ms, or a time in ms since 1970
 function dozor.set_alarm(name, when) end
 
----Removes an alarm of this process, with the present turn's save. Raises like `set_alarm`. Does not wait.
+---Removes an alarm of this process. The removal is saved with the current turn. Raises the same errors as
+---`set_alarm`. Does not wait.
 ---@param name string
 ---@return boolean was_set
 function dozor.cancel_alarm(name) end
 
----Returns a number that is greater for every later process of this child. Pass it to other systems, so that
----they can reject writes from a process that has been replaced (the technique is from Martin Kleppmann's
----"How to do distributed locking"). It is 0 in a process without a supervisor. Raises like `set_alarm`. In
----`init` it may wait for the store.
+---Returns a number that increases each time this child gets a new process. Pass it to other systems, so that
+---they can reject writes from a process that has been replaced (the technique is from Martin Kleppmann's "How
+---to do distributed locking"). It is 0 in a process without a supervisor. Raises the same errors as
+---`set_alarm`. In `init` it may wait for the store.
 ---@return integer
 function dozor.fencing_token() end
 
----Asks many at once and waits until all have answered or the time is over. Both results are keyed by what
----`dests` holds; one that answered nil is in neither. Raises bad_message. Waits.
----@param dests dozor.Dest[]
+---Sends the same call to several processes at once, and waits until all have replied or the timeout expires.
+---Both results are keyed by the elements of `dests`. A process that replies with nil appears in neither.
+---Raises `bad_message`. Waits.
+---@param dests (dozor.Dest|dozor.Address)[]
 ---@param msg any
----@param timeout_ms? dozor.Time default 5000, for all together
+---@param timeout_ms? dozor.Time for all calls together; default 5000
 ---@return table<dozor.Dest, any> replies
 ---@return table<dozor.Dest, dozor.Error> errors
 function dozor.call_all(dests, msg, timeout_ms) end
 
----True while the caller still waits for the answer: false after a timeout, an answer, or its end. Only the
----process that was called can ask.
+---Returns true if the caller is still waiting for the reply, and false once it has timed out, received a
+---reply or ended. Only the process that received the call can use this.
 ---@param from dozor.From
 ---@return boolean
 function dozor.awaits(from) end
 
----To handle_cast; a plain process gets the bare message. Waits and raises as send does.
----@param dest dozor.Dest
+---Sends a message to `handle_cast`, and expects no reply. A plain process gets it from `receive`. Waits and
+---raises as `send` does.
+---@param dest dozor.Dest|dozor.Address
 ---@param msg any
 function dozor.cast(dest, msg) end
 
----Answers a call, from any process.
+---Replies to a call. Any process that has `from` can do so.
 ---@param from dozor.From
 ---@param value any
 function dozor.reply(from, value) end
@@ -159,54 +167,61 @@ function dozor.reply(from, value) end
 ---@return any NOREPLY
 function dozor.reply_error(from, err) end
 
----The oldest message (send, timer, down, exit, name_conflict; never a call or cast of a behaviour), or with
----`match` the first that it takes; the others stay. Waits.
+---Removes the oldest message from the mailbox and returns it. With `match`, it takes the first message for
+---which `match` returns true, and leaves the others. It sees messages from `send` and timers, and `down`,
+---`exit` and `name_conflict` messages. In a behaviour it never returns a call or a cast. Waits.
 ---@param timeout_ms? dozor.Time default "infinity"
 ---@param match? fun(msg: any): boolean
----@return any msg nil on timeout
----@return "timeout"?
+---@return any msg nil after a timeout
+---@return "timeout"? reason only after a timeout
 function dozor.receive(timeout_ms, match) end
 
----Calls fn(done) and waits until done(...) is called, from a luv callback for example. Raises timeout. Waits.
+---Calls `fn(done)`, and waits until `done(...)` is called, for example from a luv callback. Raises `timeout`.
+---Waits.
 ---@param fn fun(done: fun(...))
 ---@param timeout_ms? dozor.Time default "infinity"
----@return ... what done was given
+---@return ... results the arguments of `done`
 function dozor.await(fn, timeout_ms) end
 
----Ends this process; terminate runs. Cannot be caught by pcall.
+---Ends the calling process with this reason, and runs its `terminate`. `pcall` cannot catch it.
 ---@param reason any
 function dozor.exit(reason) end
 
----Ends a process in order and returns when it is gone, at once if it was. Messages sent before are handled
----first. When half of the time is over, a handler that still waits is broken off; `terminate` runs; on
----timeout the process is killed. A plain process ends where it waits. On a supervisor this is
----supervisor.stop. Waits.
+---Stops a process gracefully, and returns when it has ended. The process first handles the messages that were
+---sent earlier, and then runs `terminate`. A handler that is still waiting after half of the timeout is
+---interrupted, and after the whole timeout the process is killed. A plain process ends at the point where it
+---waits. For a supervisor, this is the same as `supervisor.stop`. Waits.
 ---@param dest dozor.Dest
 ---@param reason? any default "normal"
 ---@param timeout_ms? dozor.Time default 5000
 function dozor.stop(dest, reason, timeout_ms) end
 
----Ends it at once, without terminate; others see "killed".
+---Ends a process at once, without running `terminate`. Its exit reason is `"killed"`.
 ---@param dest dozor.Dest
 function dozor.kill(dest) end
 
----An abnormal end of one side ends the other with the same reason, unless it traps exits; also across nodes.
+---Links the calling process to another, on any node. If either ends abnormally, the other ends with the same
+---reason, unless it traps exits.
 ---@param pid dozor.Pid
 function dozor.link(pid) end
 
+---Removes the link between the calling process and `pid`.
 ---@param pid dozor.Pid
 function dozor.unlink(pid) end
 
----Exits of linked processes then arrive as { type = "exit", pid, reason }.
+---While this is on, the end of a linked process does not end the calling process. It arrives as the message
+---`{ type = "exit", pid = pid, reason = reason }` instead.
 ---@param on boolean
 function dozor.trap_exit(on) end
 
----Exactly one { type = "down", ref, pid, reason } when it ends, at once with noproc if it is gone,
----noconnection when its node is lost.
+---Monitors a process. When it ends, the caller gets exactly one message `{ type = "down", ref = ref, pid =
+---pid, reason = reason }`. The reason is `noproc` if the process had already ended, and `noconnection` if its
+---node is lost.
 ---@param dest dozor.Dest
 ---@return dozor.Ref
 function dozor.monitor(dest) end
 
+---Removes a monitor.
 ---@param ref dozor.Ref
 function dozor.demonitor(ref) end
 
@@ -214,218 +229,248 @@ function dozor.demonitor(ref) end
 ---@param ms dozor.Time
 function dozor.sleep(ms) end
 
----Sends `msg` after so many milliseconds, also when the calling process has ended by then, or its worker was
----lost.
+---Sends `msg` after `ms` milliseconds, even if the calling process has ended or its worker has been lost by
+---then. The timer does not survive its node; for that, use `set_alarm`.
 ---@param ms number
----@param dest dozor.Dest
+---@param dest dozor.Dest|dozor.Address
 ---@param msg any
----@return any timer
+---@return any timer for `cancel_timer`
 function dozor.send_after(ms, dest, msg) end
 
----Takes a message of send_after back; only where the timer was started, on the same worker.
+---Cancels a timer of `send_after`. This works only on the worker that started the timer.
 ---@param timer any
 ---@return boolean was_pending
 function dozor.cancel_timer(timer) end
 
----Milliseconds of a monotonic clock.
+---Returns the time of a monotonic clock, in milliseconds.
 ---@return number
 function dozor.now() end
 
----A name on this node; free again before anyone can observe the process's end. Raises name_taken (name,
----owner).
+---Gives a process a name on this node. When the process ends, the name is released before any other process
+---can observe that end. Raises `name_taken` (with `name` and `owner`).
 ---@param name string
 ---@param pid? dozor.Pid default: the calling process
 function dozor.register(name, pid) end
 
+---Releases a name on this node.
 ---@param name string
 function dozor.unregister(name) end
 
----Returns the pid with this local name, or nil. For an address it returns the child's present pid, or nil if
----the child does not run; that waits, and wakes nobody.
+---Returns the pid that has this name on this node, or nil. For an address it returns the child's current pid,
+---or nil if the child is not running. Looking up an address waits, and does not wake a sleeping child.
 ---@param name string|dozor.Address
 ---@return dozor.Pid?
 function dozor.whereis(name) end
 
+---Returns the names that are registered on this node.
 ---@return string[]
 function dozor.registered() end
 
----Calls handler(event) for each event in a process of its own on this worker; stands when it returns. A
----handler that raises is logged and unsubscribed.
----Waits.
+---Calls `handler(event)` for each event, in order, in a new process on this worker. The subscription is
+---active when this returns. It ends with the calling process, but outlives the script's normal return. If the
+---handler raises an error, the error is logged and the subscription ends. Waits.
 ---@param handler fun(event: dozor.Event)
----@param opts? { cluster?: boolean, types?: string[] }
+---@param opts? { cluster?: boolean, types?: dozor.EventType[] } `cluster` adds the events of other nodes, and
+---  `types` selects only those types
 ---@return fun() unsubscribe
 function dozor.on_event(handler, opts) end
 
----Calls fn() when the host stops, before its supervisors do; it may take 5 s. Waits.
+---Registers a function that runs when the host shuts down, before its servers and supervisors stop. The
+---function may take up to 5 s. Waits.
 ---@param fn fun()
 function dozor.on_shutdown(fn) end
 
----Stops the host in order and ends the program with this exit code.
+---Starts a graceful shutdown of the host, as SIGTERM does, and returns at once. The program then exits with
+---this code.
 ---@param code? integer default 0
 function dozor.shutdown(code) end
 
----Runs a function, or loads a module, once on every worker: at once here, elsewhere before the worker starts
----its next process or loads its next module; also on workers made later. For globals and settings that the
----whole program expects. Other workers get a copy of the function: it may use globals, modules and locals
----that hold plain values; else bad_argument. What the script sets in package.path, package.cpath and
----package.preload holds on every worker without it.
+---Runs a function, or loads a module, once on every worker, including workers that start later. Use it for
+---globals and settings that the whole program needs. It runs on this worker at once, and on each other worker
+---before that starts its next process or loads its next module.
+---
+---Other workers get a copy of the function, so its upvalues must be modules or plain values. Otherwise this
+---raises `bad_argument`. The script's changes to `package.path`, `package.cpath` and `package.preload` apply
+---to all workers without this function.
 ---@param what string|function a module's name or a function
 function dozor.every_worker(what) end
 
----Loads an extension in C.
+---Loads a plug-in: a shared library with behaviours written in C.
 ---@param path string
 function dozor.load_native(path) end
 
 ---@class dozor.behaviors
 local behaviors = {}
 
----name -> a module's name or file, a table, a supervisor spec, or a function of the args that returns one.
----The same again is fine, something else an error. A table belongs to this worker's Lua state, unless it is a
+---Gives a name to a behaviour or a supervisor spec. Registering the same value again has no effect, and a
+---different value under the same name is an error. A table can be used only on this worker, unless it is a
 ---loaded module.
 ---@param name string
----@param what string|table|function
+---@param what string|table|function a module's name or file, a behaviour table, a supervisor spec, or a
+---  function that returns a spec for its arguments
 function behaviors.register(name, what) end
 
----The behaviour or spec with this name: registered, or found as NAME.lua or NAME/init.lua in the behaviour
----path. nil if there is none.
+---Returns the behaviour or spec with this name, or nil. It is either registered, or found as `NAME.lua` or
+---`NAME/init.lua` in the behaviour directories.
 ---@param name string
 ---@return table|function|nil
 function behaviors.get(name) end
 
+---Returns true if there is a behaviour or spec with this name.
 ---@param name string
 ---@return boolean
 function behaviors.has(name) end
 
----Loads a behaviour's file again if it has changed, as supervisor.restart_child does for the child it starts.
----Processes that run keep their code until they are restarted; a restart after a crash never reads the file.
----Raises init_failed when the new code does not load: then the old stays in use. What the file requires is
----not loaded again. Raises bad_argument for a behaviour written in C.
+---Loads a behaviour's file again if it has changed, as `supervisor.restart_child` does. Running processes
+---keep their code until they restart, and a restart after a crash never reads the file. Modules that the file
+---requires are not reloaded.
+---
+---Raises `init_failed` if the new code does not load; the old code then stays in use. Raises `bad_argument`
+---for a behaviour written in C.
 ---@param name string
 ---@return boolean changed
 function behaviors.reload(name) end
 
+---Returns the names of the known behaviours and specs.
 ---@return string[]
 function behaviors.names() end
 
 ---@class dozor.supervisor
 local supervisor = {}
 
----Starts a supervisor and its children in order; linked to nobody. Waits.
----@param spec dozor.SupervisorSpec|string
+---Starts a supervisor on this node, and then its children in order. The supervisor is not linked to the
+---caller. Waits.
+---
+---A wrong spec raises `invalid_spec` (with `field`), `duplicate_child`, `missing_child_template`,
+---`invalid_simple_one_for_one` or `name_taken`. A child that cannot start raises `behavior_not_found`,
+---`no_available_node`, `timeout`, `noconnection` or `child_start_failed` (with `cause`), each with
+---`supervisor_id` and `child_id`.
+---@param spec dozor.SupervisorSpec|string a spec, or the name of a registered one
 ---@param args? any[] for a registered spec that is a function
 ---@return dozor.Pid
----Raises invalid_spec (field), duplicate_child, missing_child_template, invalid_simple_one_for_one,
----name_taken; behavior_not_found, no_available_node, timeout, noconnection, child_start_failed (cause), each
----with supervisor_id and child_id.
 function supervisor.start(spec, args) end
 
----Runs a supervisor that all nodes which ensure its name share. The store records which node holds each
----child, and that node supervises it. When a node is lost, only its own children start again, on the other
----nodes.
+---Runs a supervisor that is shared by all nodes that call `ensure` with its name. The store records which
+---node holds each child, and that node supervises it. When a node is lost, only its own children start again,
+---on the other nodes.
 ---
 ---Under `one_for_one` and `simple_one_for_one` without `auto_shutdown`, each child is a *unit*: it starts,
 ---restarts and moves by itself, in no particular order. With any other spec the whole tree is one unit. In a
 ---cluster without a shared store the tree is always one unit, and both sides of a partition may run it.
 ---
----Waits until each static child runs on some node or has failed once, for 10 s at most. A second call with
----the same name changes nothing. Raises `invalid_spec` (with `field`) and the other errors of a wrong spec,
----and `name_taken` if a connected node runs that name by `supervisor.start` or with another kind of unit.
+---Waits until each child of the spec runs on some node or has failed once, for at most 10 s. A second call
+---with the same name changes nothing. A wrong spec raises the same errors as in `supervisor.start`. Raises
+---`name_taken` if a connected node uses that name with `supervisor.start`, or with another kind of unit.
 ---@param spec dozor.SupervisorSpec|string a spec with a `name`, or the name of a registered one
 ---@param args? any[] for a registered spec that is a function
 ---@return string name pass it to the other functions of `supervisor`, and to `dozor.address`
 function supervisor.ensure(spec, args) end
 
----Children stop in reverse order of their start. When it returns none of its processes lives on any reachable
----node. Idempotent. Waits.
----A process that is no supervisor is supervisor_not_found and lives on.
+---Stops a supervisor and its children, in the reverse order of their start. When it returns, none of its
+---processes is running on any reachable node. Stopping it again has no effect. If `sup` is a process but not
+---a supervisor, this raises `supervisor_not_found` and leaves it running. Waits.
 ---@param sup dozor.Dest
 ---@param reason? any
 function supervisor.stop(sup, reason) end
 
----One more child, behind the others. Waits; no deadline of its own.
----From a process that the supervisor waits for, or whose answer such a process waits for, `cannot_wait` is
----raised. If processes of several workers stand between the two, only `start_timeout` ends the wait.
+---Adds a child after the existing ones, and starts it. Waits, with no timeout other than the child's
+---`start_timeout`.
+---
+---Raises `cannot_wait` if the call would deadlock, because the supervisor is waiting for the calling process,
+---directly or through other calls. If that chain of calls crosses several workers, the deadlock is not
+---detected, and only `start_timeout` ends it.
 ---@param sup dozor.Dest
----@param child? dozor.ChildSpec|any[] under simple_one_for_one a list of args
+---@param child? dozor.ChildSpec|any[] the child's spec, or a list of arguments under `simple_one_for_one`
 ---@return dozor.Pid pid
 ---@return string id
 function supervisor.start_child(sup, child) end
 
----Returns the running child with this id, and starts it if need be. Concurrent callers on all nodes get the
----same process. Under `supervisor.ensure` the child is *always on* from then on: it does not sleep, and it
----starts again after the loss of its node or a restart of the cluster, so its spec cannot contain functions.
----Under `supervisor.start` it ends with its supervisor. Raises what `start_child` raises, and
----`child_start_failed` (with `cause`) for a child that is stopped or pending. Waits.
+---Returns the running child with this id, and starts it if necessary. Concurrent callers on all nodes get the
+---same process.
+---
+---Under `supervisor.ensure` the child is *always on* from then on: it does not sleep, and it starts again
+---after the loss of its node or a restart of the cluster. Its spec is saved for that, and so cannot contain
+---functions. Under `supervisor.start` the child ends with its supervisor.
+---
+---Raises the errors of `start_child`, and `child_start_failed` (with `cause`) for a child that is stopped or
+---pending. Waits.
 ---@param sup dozor.Dest
 ---@param id string
----@param child? dozor.ChildSpec|any[] under simple_one_for_one the args behind the template's, default { id
----  }; else the child's spec
+---@param child? dozor.ChildSpec|any[] the child's spec. Under `simple_one_for_one`, the arguments that follow
+---  those of the template; default `{ id }`
 ---@return dozor.Pid pid
 ---@return boolean created
 function supervisor.ensure_child(sup, id, child) end
 
----Ends the child if it runs, and deletes what it and all below it have saved. Nothing else deletes that.
----Waits.
+---Stops the child if it is running, and deletes the saved state of the child and its descendants. No other
+---function deletes saved state. Waits.
 ---@param sup dozor.Dest
 ---@param id string
 function supervisor.forget_child(sup, id) end
 
----Gone wherever it lives, its record removed, never restarted; what it has saved stays. Raises
----child_not_found. Waits.
+---Stops the child, on whichever node it runs, and removes it from the supervisor. Its saved state remains.
+---Raises `child_not_found`. Waits.
 ---@param sup dozor.Dest
 ---@param id string
 function supervisor.terminate_child(sup, id) end
 
----Ends the child and keeps its record, `stopped`: only restart_child starts it again, also when all its
----siblings restart. Does not consume intensity. Raises child_not_found. Waits.
+---Stops the child, and keeps it in the supervisor with the status `stopped`. It stays stopped, even when its
+---siblings restart, until `restart_child`. This does not count towards the restart intensity. Raises
+---`child_not_found`. Waits.
 ---@param sup dozor.Dest
 ---@param id string
 function supervisor.stop_child(sup, id) end
 
----Stop, select again, start; does not consume intensity. A behaviour file that has changed is loaded again.
----Raises child_not_found and what start raises. Waits.
+---Stops the child, selects a node for it again, and starts it. If its behaviour's file has changed, the file
+---is reloaded. This does not count towards the restart intensity. Raises `child_not_found`, and the errors of
+---a child that cannot start (see `supervisor.start`). Waits.
 ---@param sup dozor.Dest
 ---@param id string
----@param node? string where it is to start, whatever its selector says
+---@param node? string the id of the node to start it on; overrides the selector
 ---@return dozor.Pid
 function supervisor.restart_child(sup, id, node) end
 
----In start order, answered from the present state; more than 5,000 are asked for in parts, between which they
----may change. Waits.
+---Returns the children in the order of their start. For a shared supervisor, it returns the running children
+---of all nodes, sorted by id. More than 5,000 children are fetched in batches, so such a list is not a
+---consistent snapshot. Waits.
 ---@param sup dozor.Dest
----@param opts? { from?: integer, limit?: integer, status?: string } `status`: only those
+---@param opts? { from?: integer, limit?: integer, status?: string } `from` and `limit` select a range, and
+---  `status` only the children with that status
 ---@return dozor.ChildRecord[]
 function supervisor.children(sup, opts) end
 
----With how it ended last. Waits.
+---Returns one child, including the reason of its last exit, or nil if there is no such child. Waits.
 ---@param sup dozor.Dest
 ---@param id string
 ---@return dozor.ChildRecord?
 function supervisor.child(sup, id) end
 
+---Counts all children (`specs`), those that are running (`active`), and those that are supervisors and
+---workers. Waits.
 ---@param sup dozor.Dest
 ---@return { specs: integer, active: integer, supervisors: integer, workers: integer }
 function supervisor.count_children(sup) end
 
----
+---Returns a supervisor's settings and statistics. Waits.
 ---@param sup dozor.Dest
 ---@return dozor.SupervisorStats
 function supervisor.stats(sup) end
 
+---Returns true if `sup` is a running supervisor. Waits.
 ---@param sup dozor.Dest
 ---@return boolean
 function supervisor.is_running(sup) end
 
----This node's supervisors.
+---Returns the supervisors on this node.
 ---@return dozor.Pid[]
 function supervisor.list() end
 
 ---@class dozor.selectors
 local selectors = {}
 
----Makes fn known as { selector = name } in this node's specs. It runs as a process on this worker and has 1
----s.
+---Registers a function that specs on this node can use as `node_selector = { selector = name }`. It runs as a
+---process on this worker, and must return the id of one of `nodes` within 1 s. Otherwise the child's start
+---fails with `no_available_node`.
 ---@param name string
 ---@param fn fun(nodes: dozor.NodeRecord[], child_id: string): string?
 function selectors.register(name, fn) end
@@ -433,30 +478,35 @@ function selectors.register(name, fn) end
 ---@class dozor.cluster
 local cluster = {}
 
----Returns after the first exchange with every seed that answers, at most about 2 s. Raises invalid_config,
----invalid_node_id, address_in_use, already_started. Waits.
+---Makes this host a node of a cluster, as `dozor run --node` does. It returns when it has contacted every
+---seed that responds, after about 2 s at most. Raises `invalid_config`, `invalid_node_id`, `address_in_use`
+---and `already_started`. Waits.
 ---@param config dozor.ClusterConfig
 ---@return string node_id
 function cluster.start(config) end
 
----Says goodbye: peers see this node down at once. Waits.
+---Leaves the cluster. The other nodes are notified, and mark this node as down at once. Waits.
 function cluster.stop() end
 
----Nodes up or suspect, this one first. Waits.
+---Returns the nodes that are up or suspect, starting with this one. Waits.
 ---@return dozor.NodeRecord[]
 function cluster.nodes() end
 
+---Returns the node with this id, or nil if it is unknown.
 ---@param id string
 ---@return dozor.NodeRecord?
 function cluster.node(id) end
 
+---Returns the state of this node's cluster membership.
 ---@return "starting"|"running"|"stopping"|"stopped"
 function cluster.status() end
 
+---Calls `fn` for each `node_up` event, as `dozor.on_event` does.
 ---@param fn fun(event: dozor.Event)
 ---@return fun() unsubscribe
 function cluster.on_node_up(fn) end
 
+---Calls `fn` for each `node_down` event, as `dozor.on_event` does.
 ---@param fn fun(event: dozor.Event)
 ---@return fun() unsubscribe
 function cluster.on_node_down(fn) end
@@ -464,76 +514,85 @@ function cluster.on_node_down(fn) end
 ---@class dozor.global
 local global = {}
 
----A cluster-wide name; asks every connected node, at most 1 s. Raises name_taken (name, owner). Waits.
+---Gives a process a cluster-wide name. It checks with every connected node, for at most 1 s. Raises
+---`name_taken` (with `name` and `owner`). Waits.
 ---@param name string
----@param pid? dozor.Pid
+---@param pid? dozor.Pid default: the calling process
 function global.register(name, pid) end
 
+---Releases a cluster-wide name.
 ---@param name string
 ---@return boolean had_owner
 function global.unregister(name) end
 
+---Returns the pid that has this cluster-wide name, or nil.
 ---@param name string
 ---@return dozor.Pid?
 function global.whereis(name) end
 
+---Returns all cluster-wide names with their pids.
 ---@return table<string, dozor.Pid>
 function global.names() end
 
----Process groups across the cluster, as Erlang's pg: a process that ends has left, a node that is lost takes
----its members along. What changes on another node is known here a moment later.
+---Process groups across the cluster, like Erlang's `pg`. A process leaves its groups when it ends or its node
+---is lost. A change on one node becomes visible on the others after a short delay.
 ---@class dozor.groups
 local groups = {}
 
----Joining twice is joining once. Waits.
+---Adds a process to a group. Joining a second time has no effect. Waits.
 ---@param group string
 ---@param pid? dozor.Pid default: the calling process
 function groups.join(group, pid) end
 
+---Removes a process from a group.
 ---@param group string
 ---@param pid? dozor.Pid default: the calling process
 ---@return boolean was_member
 function groups.leave(group, pid) end
 
----The members on all connected nodes, in no certain order. Waits.
+---Returns the members on all connected nodes, in no particular order. Waits.
 ---@param group string
 ---@return dozor.Pid[]
 function groups.members(group) end
 
----To each member, the caller too if it is one. Waits.
+---Sends a message to every member, including the caller if it is one. Waits.
 ---@param group string
 ---@param msg any
 function groups.send(group, msg) end
 
----A table is written as JSON, one that contains itself by its name there; a JSON log keeps numbers, booleans
----and tables what they are.
----For behaviours that `http_server` runs.
+---Routes and responses for the behaviours that `http_server` runs, and an HTTP client.
 ---@class dozor.http
 local http = {}
 
----Makes a handle_call of routes: { ["GET /meters/:id"] = function(request, state, from) ... end }. `:id` is
----any text between two slashes, found in request.params.id; `*` at the end is all the rest, in
----request.params.rest. HEAD asks GET's. No route: 404; none for the method: 405.
----Escapes in parameters are resolved, so they may hold any byte, a slash too.
----`message(data, state, from, type)` takes the messages of a WebSocket, once a route has accepted it with the
----status 101; `type` is "text" or "binary". Requests are counted and timed under their route's key.
+---Builds a `handle_call` from routes, such as `{ ["GET /meters/:id"] = function(request, state, from) ... end
+---}`. `:id` matches one path segment, and stores it in `request.params.id`. A final `*` matches the rest of
+---the path, and stores it in `request.params.rest`. Parameters are percent-decoded, so they may contain any
+---byte, including a slash.
+---
+---HEAD uses the route for GET. The response is 404 if no route matches the path, and 405 if none matches the
+---method. Requests are counted and timed under their route's key.
+---
+---The key `message` is a function `(data, state, from, type)` that handles the messages of a WebSocket, once
+---a route has accepted it with the status 101. `type` is "text" or "binary".
 ---@param routes table<string, fun(request: dozor.Request, state: any, from: dozor.From): any, any>
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any, any
 function http.routes(routes) end
 
----Makes a response for handle_call or dozor.reply. Any other table is data, and is sent as JSON with status
----200. A response can be sent in messages; decoded JSON can never be one. The status 101 accepts a WebSocket.
+---Creates a response for `handle_call` or `dozor.reply`. Any other table is treated as data, and is sent as
+---JSON with the status 200. A response can be sent in a message, and decoded JSON is never mistaken for one.
+---The status 101 accepts a WebSocket.
 ---
----With `stream = true` the response stays open, and `body` is its first chunk. Each value cast to the
----connection is a further chunk, also one cast before the route returned. `dozor.call(connection, chunk)`
----waits until the socket has taken it, and raises if the stream has ended. The stream ends with http.close,
----with the process, or when a given `content-length` is reached. The connection ends with it.
+---With `stream = true` the response stays open, and `body` is its first chunk. Each value that is cast to the
+---connection is a further chunk, even if it was cast before the route returned. `dozor.call(connection,
+---chunk)` waits until the chunk is written to the socket, and raises an error if the stream has ended. The
+---stream and its connection end with `http.close`, with the process, or when a given `content-length` is
+---reached.
 ---@param fields? dozor.Response
 ---@return dozor.Response
 function http.response(fields) end
 
----A streamed response for server-sent events (HTML standard, section 9.2). Cast http.event values to the
----connection.
+---Creates a streamed response for server-sent events (HTML standard, section 9.2). To send an event, cast the
+---result of `http.event` to the connection.
 ---@param headers? table<string, string|number|string[]> further headers
 ---@return dozor.Response
 function http.event_stream(headers) end
@@ -543,30 +602,31 @@ function http.event_stream(headers) end
 ---@return string
 function http.event(event) end
 
----A WebSocket text message, to return or to cast. A plain string is one, too, unless it answers a binary
----message. Bytes that are not UTF-8 are replaced with "?", and a warning is logged once.
+---Creates a WebSocket text message, to return or to cast. A plain string is also sent as text, unless it is
+---the reply to a binary message. Bytes that are not valid UTF-8 are replaced with "?", and a warning is
+---logged once.
 ---@param data string
 ---@return table
 function http.text(data) end
 
----A WebSocket binary message, to return or to cast. A handle_call without http.routes receives binary
----messages in this form, with the bytes in `body`, and text messages as strings.
+---Creates a WebSocket binary message, to return or to cast. A `handle_call` that does not use `http.routes`
+---receives binary messages in this form, with the bytes in `body`, and text messages as strings.
 ---@param data string
 ---@return table
 function http.binary(data) end
 
----Closes a WebSocket when it is returned for a message or cast to the connection. A cast also completes a
----streamed response, which ignores the arguments.
+---Creates a value that closes a WebSocket, if it is returned as the reply to a message or cast to the
+---connection. Casting it also ends a streamed response; `code` and `reason` are then ignored.
 ---@param code? integer default 1000; 3000 to 4999 are for applications (RFC 6455, section 7.4)
 ---@param reason? string at most 123 bytes
 ---@return table
 function http.close(code, reason) end
 
----Makes a route that serves the files of a folder: { ["GET /static/*"] = dozor.http.files "public" }. It
----answers 404 for anything outside the folder, also behind a symbolic link, and for names that begin with a
----dot, except .well-known. A path that ends with a slash serves index.html. Responses have an ETag; ranges
----are not supported. The route answers a file of more than 256 KiB itself, at the client's pace, and returns
----dozor.NOREPLY. Raises `bad_argument` if the folder does not exist.
+---Creates a route that serves the files of a folder: `{ ["GET /static/*"] = dozor.http.files "public" }`. It
+---responds with 404 for anything outside the folder, even through a symbolic link, and for names that begin
+---with a dot, except `.well-known`. A path that ends with a slash serves `index.html`. Responses have an
+---ETag; ranges are not supported. For a file of more than 256 KiB, the route streams the response at the
+---client's pace, and returns `dozor.NOREPLY`. Raises `bad_argument` if the folder does not exist.
 ---@param folder string absolute, or relative to the working directory
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any
 function http.files(folder) end
@@ -594,19 +654,19 @@ function http.request(request) end
 ---@class dozor.metrics
 local metrics = {}
 
----A number that only grows. /metrics appends `_total` to its name.
+---Defines a number that only increases. /metrics appends `_total` to its name.
 ---@param name string letters, digits and _
 ---@param options? dozor.MetricOptions
 ---@return dozor.Counter
 function metrics.counter(name, options) end
 
----A number that goes up and down.
+---Defines a number that can go up and down.
 ---@param name string letters, digits and _
 ---@param options? dozor.MetricOptions
 ---@return dozor.Gauge
 function metrics.gauge(name, options) end
 
----Counts values, such as durations in seconds, by the bucket they fall into.
+---Defines a histogram, which counts values, such as durations in seconds, by the bucket they fall into.
 ---@param name string letters, digits and _
 ---@param options? dozor.MetricOptions
 ---@return dozor.Histogram
@@ -614,45 +674,52 @@ function metrics.histogram(name, options) end
 
 dozor.metrics = metrics
 
+---Writes to the host's log. `fields` are added to the line as `key=value`, with tables written as JSON. With
+---`--log-format json`, numbers, booleans and tables keep their types.
 ---@class dozor.log
 local log = {}
 
+---Logs a line at the level `debug`, which is hidden by default.
 ---@param text string
 ---@param fields? table<string, any>
 function log.debug(text, fields) end
 
+---Logs a line at the level `info`.
 ---@param text string
 ---@param fields? table<string, any>
 function log.info(text, fields) end
 
+---Logs a line at the level `warn`.
 ---@param text string
 ---@param fields? table<string, any>
 function log.warn(text, fields) end
 
+---Logs a line at the level `error`.
 ---@param text string
 ---@param fields? table<string, any>
 function log.error(text, fields) end
 
----Values survive encoding and decoding: numbers with all their digits, null, empty lists. NaN and infinity
----become null, 64-bit cdata integers text.
+---Encoding and then decoding preserves all digits of numbers, null and empty lists. NaN and infinity are
+---encoded as null, and 64-bit cdata integers as strings.
 ---@class dozor.json
----@field null any a value that tables hold and messages carry; true in a condition
----@field empty_array table a new list each time, `[]` while it is empty
+---@field null any JSON's null. Unlike nil, it can be stored in a table, and it is true in a condition
+---@field empty_array table a new list at each use, which is encoded as `[]` while it is empty
 local json = {}
 
----Raises bad_argument with the path of what has no JSON form: functions, userdata, coroutines, cycles; and of
----what would make the text longer than 64 MiB.
+---Encodes a value as JSON. Raises `bad_argument`, with the path of the offending value, for a function,
+---userdata, a coroutine or a cycle, and if the result would exceed 64 MiB.
 ---@param value any
 ---@return string
 function json.encode(value) end
 
----Raises bad_argument with line and column. Lists are marked as json.list marks them.
+---Decodes JSON. Arrays are marked as with `json.list`. Invalid JSON raises `bad_argument`, with the line and
+---column.
 ---@param text string
 ---@return any
 function json.decode(text) end
 
----The same table, marked as a list: `[]` while it is empty, where other empty tables are `{}`. The mark of an
----empty list survives messages.
+---Marks a table as a list, and returns it. An empty list is encoded as `[]`, and any other empty table as
+---`{}`. An empty list keeps its mark when it is sent in a message.
 ---@param list? table default: a new one
 ---@return table
 function json.list(list) end
@@ -661,34 +728,34 @@ function json.list(list) end
 ---@class dozor.sim
 local sim = {}
 
----Where the run is: faults come, all have healed, or that was long enough ago for everything to have
----recovered; nil without a simulator.
+---Returns the phase of the simulation, or nil outside the simulator. Faults are injected during `"storm"`. In
+---`"calm"` all faults have ended, and in `"settled"` the cluster has had enough time to recover.
 ---@return "storm"|"calm"|"settled"|nil
 function sim.phase() end
 
----The seed of this run; nil without a simulator.
+---Returns the seed of this run, or nil outside the simulator.
 ---@return integer|nil
 function sim.seed() end
 
----A line in the trace.
+---Adds a line to the output of `dozor sim --trace`.
 ---@param text any
 function sim.note(text) end
 
----Something that must be true whenever all has settled, as seen from this node: `fn` runs again and again in
----a process of its own, and may call others. The run fails when it raises, or returns false and why, or never
----returns.
----@param name string
+---Registers a condition that must be true on this node once the cluster has settled. `fn` runs repeatedly in
+---a process of its own, and may call other processes. The run fails if `fn` raises an error, never returns,
+---or returns false and optionally a reason.
+---@param name string printed if the check fails
 ---@param fn fun(): boolean?, string?
----@param options? { always: boolean } in the storm, too
+---@param options? { always: boolean } `always`: the condition must also be true during the storm
 function sim.check(name, fn, options) end
 
----Keeps a value for the checks, whatever becomes of this node: a promise that a caller has heard, for
----example.
+---Records a value for the checks, such as a payment that was acknowledged to a client. The value survives any
+---fault of this node.
 ---@param key string
 ---@param value string|number|boolean
 function sim.remember(key, value) end
 
----The values remembered on all nodes, by key; empty without a simulator.
+---Returns the values that were remembered on all nodes, by key. The table is empty outside the simulator.
 ---@return table<string, string|number|boolean>
 function sim.remembered() end
 
@@ -702,7 +769,7 @@ dozor.cluster, dozor.global, dozor.groups, dozor.http, dozor.log, dozor.json, do
 ---@class dozor.check
 dozor.check = {}
 
----Always raises.
+---Raises `bad_argument` unconditionally.
 ---@param argument string
 ---@param expected string what would be valid, such as "an integer from 1 to 65535"
 ---@param got any
@@ -741,15 +808,15 @@ function dozor.check.positive(argument, value) end
 ---@return table options the value itself, or an empty table for nil
 function dozor.check.options(argument, value, known) end
 
----The known word that is closest to `word`, for a "did you mean" hint.
+---Returns the known word that is closest to `word`, for a "did you mean" hint.
 ---@param word string
 ---@param known string[]
 ---@return string nearest
 ---@return integer distance the Levenshtein distance
 function dozor.check.nearest(word, known) end
 
----The socket listener under the behaviours `tcp_server` and `http_server`, for a server behaviour of your
----own.
+---The socket listener that `tcp_server` and `http_server` are built on. Use it to write a server behaviour of
+---your own.
 ---@class dozor.listener
 dozor.listener = {}
 
@@ -760,8 +827,9 @@ dozor.listener = {}
 ---@return dozor.Pid
 function dozor.listener.start(options, defaults) end
 
----Stops accepting, and waits until the requests under way are answered and all connections have ended. If the
----caller is killed meanwhile, as its supervisor does after `shutdown_timeout`, the rest are cut off.
+---Stops accepting connections, and waits until the requests in progress are answered and all connections have
+---ended. If the caller is killed meanwhile, as by its supervisor after `shutdown_timeout`, the remaining
+---connections are closed.
 ---@param listener dozor.Pid
 function dozor.listener.stop(listener) end
 

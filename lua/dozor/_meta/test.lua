@@ -1,38 +1,38 @@
 ---@meta dozor.test
---- Signatures of `require "dozor.test"`, for the files that `dozor test` runs. Each test runs in a process of
---- its own, on a simulated clock that advances while all processes wait. The processes that a test starts are
+--- The functions of `require "dozor.test"`, for the files that `dozor test` runs. Each test runs in its own
+--- process, on a simulated clock that advances while all processes wait. The processes that a test starts are
 --- ended after it.
 
 ---@class dozor.test
----@overload fun(name: string, fn: fun()) a test: fails when fn raises an error. Its name is a sentence
+---@overload fun(name: string, fn: fun()) defines a test, which fails if `fn` raises an error.
 local test = {}
 
----Both must be alike; tables are compared by what is in them.
+---Fails the test unless the two values are equal. Tables are compared by their contents.
 ---@param got any
 ---@param expected any
 function test.equal(got, expected) end
 
----fn(...) must raise an error whose text holds this one, such as its code "noproc".
+---Fails the test unless `fn(...)` raises an error whose text contains `expected`, such as the code "noproc".
 ---@param expected string
 ---@param fn function
 ---@param ... any
 ---@return any err
 function test.raises(expected, fn, ...) end
 
----Calls fn each millisecond until it gives something true, and gives that. Waits.
+---Calls `fn` every millisecond until it returns a true value, and returns that value. Fails the test after
+---the timeout. Waits.
 ---@param fn function
 ---@param timeout_ms? number default 60000
 ---@return any
 function test.eventually(fn, timeout_ms) end
 
----Another node of a cluster, with the same behaviours; returns when it has joined. There are 7 at most. Not
----with --real-time. Waits.
+---Starts another node with the same behaviours, and returns when it has joined the cluster. A test can start
+---at most 7. Not available with `--real-time`. Waits.
 ---@return string node_id
 function test.start_node() end
 
----It is gone without a goodbye, as if somebody had pulled its plug. Returns when this node has given it up.
----Waits.
----@param node_id string what start_node gave
+---Ends a node without warning, as if it had lost power. Returns when this node has marked it as down. Waits.
+---@param node_id string the result of `start_node`
 function test.crash_node(node_id) end
 
 ---Answers `dozor.http.request` on all nodes until the test ends; outside a test, for each test of the file.
@@ -40,7 +40,7 @@ function test.crash_node(node_id) end
 ---{ status =, headers =, body =, json = }, where each field is optional; a dozor.http.response; a string,
 ---which is the body; or any other table, which is sent as JSON.
 ---An error that it raises is raised by the request, so
----`error { code = "connect_failed" }` plays a server that is down. Redirects are not followed.
+---`error { code = "connect_failed" }` simulates a server that is down. Redirects are not followed.
 ---
 ---It also works in a script of `dozor sim`. A node that has no handler of its own uses the latest one of
 ---another node, and gets `connect_failed` while that node is down. Waits.

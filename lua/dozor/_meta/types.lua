@@ -2,19 +2,19 @@
 --- The values and tables of dozor's API, for editors that understand LuaLS annotations. Nothing here is
 --- executed.
 
----A process. Opaque; `==` compares identity, it is a good table key, travels in messages and prints as
----`<name@host:port/...>`.
+---Identifies a process. Treat it as opaque. It can be compared with `==`, used as a table key and sent in
+---messages, and it prints as `<name@host:port/...>`.
 ---@alias dozor.Pid string
 
 ---A monitor's reference. Opaque like a pid.
 ---@alias dozor.Ref string
 
----Where a message goes: a pid, a registered name (looked up here, then cluster-wide), or a name on a certain
----node.
+---The destination of a message: a pid, a registered name, or a name on a specific node. A name is looked up
+---on this node first, and then among the cluster-wide names.
 ---@alias dozor.Dest dozor.Pid|string|{ name: string, node: string }
 
----A child of a named supervisor, wherever and whenever it runs. Made by `dozor.address`. It can be sent,
----saved, compared and used as a table key.
+---Identifies a child of a named supervisor, across restarts and moves. `dozor.address` creates it. It can be
+---sent, saved, compared and used as a table key.
 ---@alias dozor.Address string
 
 ---@class dozor.CallOptions
@@ -24,239 +24,261 @@
 ---@field id? string 1 to 255 bytes; implies `retry`. A durable process handles an id once within
 ---  24 hours, and answers a repeat with the saved reply
 
----Milliseconds; "infinity" and math.huge are the same.
+---A duration in milliseconds. `math.huge` is the same as "infinity".
 ---@alias dozor.Time number|"infinity"
 
----The sender of a call: handed to handle_call, good for one dozor.reply from any process.
+---Identifies a call and its sender. `handle_call` receives it, and any process can use it for one
+---`dozor.reply`.
 ---@alias dozor.From any
 
----Every error that dozor raises. `tostring` reads well.
+---Every error that dozor raises is such a table. `tostring` turns it into a readable message.
 ---@class dozor.Error
----@field code string short name: noproc, timeout, invalid_spec, ...
----@field message string for people
----@field where? string `file:line` of the call, for misuse
----more about it: `dest` that was asked, `reason` of a process's end, `field` of a spec, ...
----@field [string] any
+---@field code dozor.ErrorCode|string what has failed, for programs
+---@field message string what has failed, for people
+---@field where? string the `file:line` of the call, if a function was used incorrectly
+---@field [string] any details that depend on the code, such as `dest`, `reason`, `cause` or `field`
 
----The callbacks of a process. All but `init` are optional. A callback that returns nil for `state` keeps the
----present state; any of them may wait; an error raised in one ends the process with that reason.
+---The callbacks of a process. All but `init` are optional, and all may wait. A handler that returns nil as
+---the state keeps the current state. An error in a callback ends the process, with the error as its exit
+---reason.
 ---@class dozor.Behavior
----@field init? fun(...): any makes the state; raising refuses the start
----reply and state; no value at all: unhandled_call. `return text:gsub(...)` returns a count, too: put it in
----parentheses
+---@field init? fun(...): any Returns the initial state. If it raises an error, the start fails.
+---Returns the reply, and optionally the new state. If it returns no value at all, the call raises
+---`unhandled_call`. Write `return (text:gsub(...))` with parentheses, or the count becomes the state.
 ---@field handle_call? fun(msg: any, state: any, from: dozor.From): any, any
----without it casts are dropped, and a line of the log says so once
+---Handles a cast, and may return the new state. Without it, casts are dropped, which is logged once.
 ---@field handle_cast? fun(msg: any, state: any): any
----sends, timers, down, exit, name_conflict; without it they are dropped
+---Handles messages from `send`, timers and alarms, and `down`, `exit` and `name_conflict` messages. Without
+---it, they are dropped.
 ---@field handle_info? fun(msg: any, state: any): any
---- Runs at every end but a kill. While it waits, calls to the pid or name of this process fail at once.
+---Runs when the process ends, unless it is killed. While it waits, calls to the pid or name of this process
+---fail at once.
 ---@field terminate? fun(reason: any, state: any)
----the whole state, or these fields of it, survive the process and its host. A turn's answer and messages
----leave when its changes are saved. Needs a named root supervisor and an explicit child id
+---The fields of the state to save, or true for the whole state. A turn's reply and messages are sent only
+---after its changes are saved. The process needs a named root supervisor and an explicit child id.
 ---@field durable? true|string[]
----after saved fields were laid over what `init` made: set timers again, go on with what was under way
+---Runs after the saved fields have replaced those from `init`. Use it to resume unfinished work.
 ---@field restored? fun(state: any)
----@field upgrade? fun(saved: any, from: number): any converts the fields that version `from` saved
----@field version? number of the code; default 1 where state is saved
----@field jit? boolean false: its callbacks are interpreted, not compiled
+---@field upgrade? fun(saved: any, from: number): any Converts the fields that version `from` saved.
+---@field version? number The version of the code, which is saved with the state; default 1.
+---@field jit? boolean If false, the callbacks are interpreted and not compiled.
 
 ---@class dozor.SpawnOptions
----@field name? string local registered name
----@field global? string cluster-wide name
----@field link? boolean linked to the caller before init runs
----@field monitor? boolean spawn then also returns a ref
----@field node? string node id; behaviours by name only
----@field timeout_ms? dozor.Time for init: 5000, on another node 10000
+---@field name? string registers the process under this name on its node
+---@field global? string registers the process under this cluster-wide name
+---@field link? boolean links the process to the caller before `init` runs
+---@field monitor? boolean monitors the process; `spawn` then also returns the reference
+---@field node? string the id of the node to start it on; the behaviour must be given by name
+---@field timeout_ms? dozor.Time the time limit for `init`; default 5000, or 10000 on another node
+---default 1,000,000 messages and 256 MiB
 ---@field mailbox_limit? integer|{ messages?: integer, bytes?: integer }
----@field own_worker? boolean a worker of its own, for code that blocks
+---@field own_worker? boolean gives the process a worker thread of its own, for code that blocks
 
 ---@class dozor.ProcessInfo
 ---@field behavior? string
----@field name? string
----@field global? string
+---@field name? string its name on its node
+---@field global? string its cluster-wide name
 ---@field node_id string
 ---@field status string
----@field mailbox integer messages waiting
+---@field mailbox integer the number of messages in its mailbox
 ---@field mailbox_bytes integer
 ---@field memory_bytes integer
----@field worker? integer index of its worker; supervisors have none
----what the Lua state of that worker has allocated, all its processes together
----@field worker_memory_bytes? integer
----@field handled integer messages taken so far
+---@field worker? integer the index of its worker; supervisors have none
+---@field worker_memory_bytes? integer the Lua memory of all processes on that worker together
+---@field handled integer the number of messages that it has received so far
 ---@field links dozor.Pid[]
 ---@field monitors dozor.Pid[] the processes that it monitors
 ---@field supervisor? dozor.Pid
 ---@field started_at integer ms since 1970
 
----A selector picks the node of a child: a strategy by name, a node, a function (on this host only), or a
----registered function.
+---Chooses the node on which a child starts.
 ---@alias dozor.Selector
----| "local_first" this node unless excluded or draining, else like least_loaded
----| "local" this node
----| "round_robin" in turn: this node, then the peers by id
----| "least_loaded" fewest processes
----| "random"
----| "hash" by rendezvous hashing of the child's id: only the children of a node that comes or goes differ
----| { node: string }
----| { selector: string }
----| fun(nodes: dozor.NodeRecord[], child_id: string): string?
+---| "local_first" this node, unless it is excluded or draining; then like `least_loaded`
+---| "local" only this node
+---| "round_robin" each node in turn: first this one, then the others in the order of their ids
+---| "least_loaded" the node with the fewest processes
+---| "random" any node
+---| "hash" by rendezvous hashing of the child's id, so a node that joins or leaves affects only its own share
+---| { node: string } the node with this id
+---| { selector: string } the function that `dozor.selectors.register` has given this name
+---| fun(nodes: dozor.NodeRecord[], child_id: string): string? returns a node's id; runs on this host only
 
----Grows with each restart in a row, with jitter; starts over after `reset_after_ms` without a failure.
+---A delay before a restart, which grows with each consecutive failure.
 ---@class dozor.Backoff
----@field initial_ms number
----@field max_ms? number default 30000
----@field factor? number default 2
----@field jitter? number share of the delay, default 0.1
----@field reset_after_ms? number default 5000
+---@field initial_ms number the first delay
+---@field max_ms? number the longest delay; default 30000
+---@field factor? number multiplies the delay after each failure; default 2
+---@field jitter? number the random variation, as a fraction of the delay; default 0.1
+---@field reset_after_ms? number after this long without a failure, the delay is reset; default 5000
 
---- A supervisor that `start` starts besides the process it returns stops with that process, also when it has
---- a name. Make a process that several children use a child of its own, before them.
----@class dozor.ChildSpec exactly one of behavior, supervisor, start
----@field id? string unique in this supervisor; none in a child_template
----@field behavior? string|dozor.Behavior a registered name, or a table (this host only)
----@field supervisor? string|dozor.SupervisorSpec a nested supervisor
----gets args (this host only) and returns a process of this node that has no supervisor yet; a supervisor's
----pid makes this a supervisor child
+---Describes a child. Give exactly one of `behavior`, `supervisor` and `start`.
+---@class dozor.ChildSpec
+---@field id? string unique within its supervisor; not allowed in a `child_template`
+---@field behavior? string|dozor.Behavior a behaviour's name, or a table, which can run on this host only
+---@field supervisor? string|dozor.SupervisorSpec a nested supervisor: a spec, or the name of one
+---A function that is called with `args`, on this host only. It returns a process of this node that has no
+---supervisor yet; that process may itself be a supervisor. Any other supervisor that the function starts
+---stops with the returned process, even if it has a name. So if several children share a process, make it a
+---separate child that starts before them.
 ---@field start? fun(...): dozor.Pid
----to init at the first start, every restart, every migration; functions in them only with `start` or a
----behaviour table of this worker
+---The arguments of `init`, at the first start and at every restart or move. They can contain functions only
+---with `start`, or with a behaviour table of this worker.
 ---@field args? any[]
----@field name? string local registered name
----@field global? string cluster-wide name
----@field restart? "permanent"|"transient"|"temporary" default permanent; a significant child: temporary
----@field node_selector? dozor.Selector overrides the supervisor's
----@field shutdown_timeout? dozor.Time|"brutal_kill" default 5000, for a supervisor child "infinity"
----default 5000, on another node 10000; supervisor or start function "infinity"
+---@field name? string registers the child under this name on its node
+---@field global? string registers the child under this cluster-wide name
+---Whether the child restarts always, only after an abnormal exit, or never. The default is "permanent", or
+---"temporary" for a significant child.
+---@field restart? "permanent"|"transient"|"temporary"
+---@field node_selector? dozor.Selector overrides the supervisor's selector
+---How long the child may take to stop before it is killed. The default is 5000, or "infinity" for a
+---supervisor.
+---@field shutdown_timeout? dozor.Time|"brutal_kill"
+---How long the child may take to start. The default is 5000, or 10000 on another node, or "infinity" for a
+---supervisor or a `start` function.
 ---@field start_timeout? dozor.Time
+---default 1,000,000 messages and 256 MiB
 ---@field mailbox_limit? integer|{ messages?: integer, bytes?: integer }
----@field significant? boolean see auto_shutdown
----each of its processes gets a worker of its own, here and on other nodes, for code that blocks; only with a
----registered behaviour's name
+---@field significant? boolean its end counts for the supervisor's `auto_shutdown`
+---Gives the child a worker thread of its own, for code that blocks. The behaviour must be given by name.
 ---@field own_worker? boolean
----@field backoff? dozor.Backoff default none: at once, as in OTP
+---@field backoff? dozor.Backoff delays restarts; by default a child restarts at once, as in OTP
 
+---If there are more than `max_restarts` restarts within `within_ms`, the supervisor *gives up*: it stops its
+---children, and ends with `max_restarts_exceeded`.
 ---@class dozor.RestartIntensity
 ---@field max_restarts? integer|"infinity" default 3
 ---@field within_ms? number|"infinity" default 5000
---- Gives each child its own limit; one_for_one and simple_one_for_one only. A child that exceeds it pauses
---- alone, from 1 s doubling up to 1 min, and the supervisor never gives up. Errors raised while handling a
---- call are not counted. The default is true for durable children.
+---Gives each child its own limit; only for `one_for_one` and `simple_one_for_one`. A child that exceeds it
+---pauses, for 1 s at first and for up to 1 min, and the supervisor never gives up. Errors raised while
+---handling a call are not counted. The default is true for durable children and for the units of
+---`supervisor.ensure`.
 ---@field per_child? boolean
 
 ---@class dozor.SupervisorSpec
----@field strategy? "one_for_one"|"one_for_all"|"rest_for_one"|"simple_one_for_one" default one_for_one
----@field node_selector? dozor.Selector default local_first
----@field children? dozor.ChildSpec[] started in order
----@field child_template? dozor.ChildSpec simple_one_for_one only; its args come before start_child's
+---Which children restart when one fails, as in OTP: only that child (`one_for_one`, the default), all
+---children (`one_for_all`), or that child and those after it (`rest_for_one`). `simple_one_for_one` is
+---`one_for_one` for children that are created from `child_template`.
+---@field strategy? "one_for_one"|"one_for_all"|"rest_for_one"|"simple_one_for_one"
+---@field node_selector? dozor.Selector default "local_first", or "hash" for `supervisor.ensure`
+---@field children? dozor.ChildSpec[] started in order, and stopped in reverse order
+---The spec of every child under `simple_one_for_one`. Its `args` come before those given to `start_child`.
+---@field child_template? dozor.ChildSpec
 ---@field restart_intensity? dozor.RestartIntensity
----@field auto_shutdown? "never"|"any_significant"|"all_significant" default never
----@field name? string cluster-wide name
----@field global? string the same
----@field idle_timeout? dozor.Time `ensure` with a child_template: a child sleeps after so long without a
----  message; default "infinity"
----@field max_children? integer `ensure` with a child_template: how many one node runs; default 100000
----@field rebalance? boolean `ensure` only: units are spread anew 10 s after the last node has joined
+---Stops the supervisor when any or all of its significant children have ended and will not restart. The
+---default is "never".
+---@field auto_shutdown? "never"|"any_significant"|"all_significant"
+---@field name? string the supervisor's cluster-wide name
+---@field global? string another spelling of `name`
+---@field on_supervisor_loss? "stop" children on other nodes stop if the supervisor's node is lost; always so
+---Only for `ensure` with a `child_template`: a child sleeps after this long without a message. The default is
+---"infinity".
+---@field idle_timeout? dozor.Time
+---Only for `ensure` with a `child_template`: the most children that one node runs. The default is 100000.
+---@field max_children? integer
+---@field rebalance? boolean only for `ensure`: redistributes the units 10 s after the last node has joined
 
+---The state of a child. Only `supervisor.child` returns `held` and the fields after it.
 ---@class dozor.ChildRecord
 ---@field id string
 ---@field pid? dozor.Pid
 ---@field node_id? string where it runs or last ran
 ---@field status "running"|"starting"|"restarting"|"stopping"|"stopped"|"pending"
----@field restart_count integer how often its process was replaced, for whatever reason
+---@field restart_count integer how often its process was replaced, for any reason
 ---@field started_at? integer ms since 1970
 ---@field spec dozor.ChildSpec
----numbers with dots between, compared number by number: the newer copy of a child has the greater one
+---Numbers separated by dots, which are compared like version numbers. Of two processes of one child, the
+---newer has the greater epoch.
 ---@field epoch? string
----@field held? boolean stopped by stop_child. Only `supervisor.child` gives this field and those below
----@field last_exit? any the reason of its last end
+---@field held? boolean true if `stop_child` has stopped it
+---@field last_exit? any the reason of its last exit
 ---@field last_failure? any why its last restart failed
----ms since 1970, while it has no process; processes that lived under a second do not count
+---Since when it has had no process, in ms since 1970. Processes that ran for less than a second do not count.
 ---@field down_since? integer
----@field retry_in_ms? integer until a delayed restart or the next search for a node
+---@field retry_in_ms? integer the time until a delayed restart, or until the next search for a node
 
 ---@class dozor.SupervisorStats
----@field id string the name, or sup_<n>@<node id>
----@field path string the ids that lead to it, with slashes between: `name`, or `name/child`
+---@field id string the supervisor's name, or `sup_<n>@<node id>`
+---@field path string the ids from the root to this supervisor, such as `name/child`
 ---@field strategy string
----@field node_selector? any as its spec has it
----@field child_count integer records
----@field children_by_node table<string, integer> those with a process
+---@field node_selector? any as given in the spec
+---@field child_count integer all children, running or not
+---@field children_by_node table<string, integer> the number of children that have a process, by node id
 ---@field children_by_status table<string, integer>
----@field max_restarts? integer within `within_ms` (-1: ever), after which it gives up; nil: any number
----@field within_ms? integer
+---@field max_restarts? integer from the restart intensity; nil if there is no limit
+---@field within_ms? integer from the restart intensity; -1 stands for "infinity"
 ---@field per_child? boolean true if these limits apply to each child separately
----@field restarts_left? integer of them, as of now
----@field total_restarts integer exits that led to a restart, one per round, plus moves
----@field node_failure_restarts integer moves
+---@field part? boolean true for a *part*: the supervisor of one node's units of a shared supervisor
+---@field restarts_left? integer how many more restarts the limit allows at this moment
+---@field total_restarts integer restarts and moves; siblings that restart together count once
+---@field node_failure_restarts integer moves after the loss of a node
 ---@field started_at integer ms since 1970
 ---@field uptime_ms number
 
 ---@class dozor.NodeRecord
----@field id string
+---@field id string `name@host:port`
 ---@field name string
 ---@field host string
 ---@field port integer
----@field status "up"|"suspect"|"down"|"draining"|"refused" refused: its connections or ours are turned away
+---"refused" means that one of the two nodes rejects the other's connections.
+---@field status "up"|"suspect"|"down"|"draining"|"refused"
 ---@field process_count integer
 ---@field uptime_ms number
 ---@field last_heartbeat_at? integer ms since 1970
----@field incarnation integer
----@field attributes table
----@field refused? integer connections this node turned away; in its own record only
+---@field incarnation integer changes when the node restarts
+---@field attributes table from the node's configuration
+---@field refused? integer the number of connections that this node has rejected; only in its own record
 
----PEM files. They are read again when they have changed, so certificates can be renewed while the node runs;
----the log warns from 14 days before one expires. A certificate is good for every node, unless its
----subjectAltName has entries like `URI:dozor:NAME@HOST:PORT` or `URI:dozor:NAME`: then it is good for those
----nodes only.
+---The paths of PEM files. They are reloaded when they change, so certificates can be renewed while the node
+---runs. The log warns 14 days before a certificate expires. A certificate is valid for every node, unless its
+---subjectAltName has entries like `URI:dozor:NAME@HOST:PORT` or `URI:dozor:NAME`. Then it is valid only for
+---those nodes.
 ---@class dozor.TlsFiles
 ---@field cert string the node's certificate, with its chain
 ---@field key string its private key, without a passphrase
 ---@field ca string the authorities whose certificates are accepted
 
----Without a secret (32 bytes at least off loopback) or certificates only loopback is allowed.
+---The argument of `dozor.cluster.start`. To listen on an address other than loopback, a node needs `secret`,
+---`tls` or `insecure`.
 ---@class dozor.ClusterConfig
----@field node_name string a letter, then letters, digits, `_`, `-`; at most 64
----@field host? string default 127.0.0.1
----@field port? integer default 4369; 0 takes a free one
----@field listen? string "host:port" when the bound address is not the one peers dial
----@field seeds? string[] node ids; they need not be up
----@field secret? string
----@field strict_versions? boolean refuse to run a behaviour whose file differs
+---@field node_name string a letter, followed by letters, digits, `_` and `-`; at most 64 characters
+---@field host? string the address at which other nodes reach this one; default 127.0.0.1
+---@field port? integer default 4369; 0 picks a free port
+---@field listen? string the "host:port" to listen on, if it differs from the one that other nodes connect to
+---@field seeds? string[] the ids of the nodes to contact first; they need not be up yet
+---@field secret? string authenticates and encrypts connections; at least 32 bytes, except on loopback
+---@field strict_versions? boolean refuses to run a behaviour whose file differs between the nodes
 ---@field heartbeat_interval_ms? number default 500
----@field suspect_after_ms? number default 1500
----@field down_after_ms? number default 3000
----@field reconnect_base_delay_ms? number default 1000
----@field reconnect_max_delay_ms? number default 30000
+---@field suspect_after_ms? number a node that is silent for this long is suspect; default 1500
+---@field down_after_ms? number a node that is silent for this long is down; default 3000
+---@field reconnect_base_delay_ms? number the first delay between attempts to reconnect; default 1000
+---@field reconnect_max_delay_ms? number the longest such delay; default 30000
 ---@field attributes? table plain data that other nodes see in this node's record
----@field tls? dozor.TlsFiles instead of a secret: nodes prove themselves with certificates
----@field insecure? boolean plain text beyond loopback
+---@field tls? dozor.TlsFiles authenticates nodes with certificates instead of a secret
+---@field insecure? boolean allows unencrypted connections on addresses other than loopback
 
----An event, as plain data. Which other fields there are depends on the type.
+---An event is a plain table. Its type determines which of the optional fields it has.
 ---@class dozor.Event
----supervisor_started, supervisor_stopped, child_started, child_stopped, child_restarted, child_migrated,
----child_pending, node_failure_detected, node_up, node_down, mailbox_overflow, long_turn, worker_stuck,
----operator (somebody changed something with a command: user, command, target), store_unavailable (node_id,
----cause)
----@field type string
----@field timestamp integer ms since 1970, for people
----@field seq integer grows with every event of a node
----@field node? string the node that reported it, when that is not this one
----@field ref? { id: string, node_id: string } of supervisor_started, supervisor_stopped
+---@field type dozor.EventType
+---@field timestamp integer ms since 1970, for display; use `seq` to order events
+---@field seq integer increases with every event of a node
+---@field node? string the node that reported the event, if it is not this one
+---@field ref? { id: string, node_id: string } the supervisor that has started or stopped
 ---@field supervisor_id? string
 ---@field child_id? string
----@field path? string of the child, else of the supervisor, as the commands take it: "site/pages/news"
+---@field path? string the path of the child or supervisor, as commands accept it, such as "site/pages/news"
 ---@field node_id? string
 ---@field pid? dozor.Pid
----@field who? string long_turn, worker_stuck: the path of the child that was running, else its name
----@field ended? dozor.Pid child_stopped, child_restarted: the process that is gone
----@field epoch? string as in ChildRecord
----@field attempt? integer 1-based, per child
+---@field who? string the path or name of the process that was running on the worker
+---@field ended? dozor.Pid the process that has ended
+---@field epoch? string as in `ChildRecord`
+---@field attempt? integer the number of this child's restart, starting at 1
 ---@field reason? string readable text
 ---@field from_node? string
 ---@field to_node? string
 ---@field cause? any
 ---@field affected_children? string[]
 ---@field incarnation? integer
+---@field [string] any the other fields that `EventType` lists
 
 ---The argument of `dozor.http.request`.
 ---@class dozor.ClientRequest
@@ -280,32 +302,32 @@
 ---@field json? any the decoded body, if its content type is JSON and it is valid
 ---@field url string after redirects
 
----What the handler of `test.http` gets.
+---The request that the handler of `test.http` receives.
 ---@class dozor.TestRequest : dozor.Request
 ---@field url string
 ---@field host string with the port, if the URL has one
 
----A request, as `http_server` passes it to handle_call. That returns a string, a table for JSON, nil for 404,
----or a dozor.Response.
+---A request, as `http_server` passes it to `handle_call`. The handler returns a string, a table to send as
+---JSON, nil for 404, or the result of `dozor.http.response`.
 ---@class dozor.Request
 ---@field method string
----@field path string its escapes resolved
----@field raw_path? string the path as it was sent, if it has escapes
+---@field path string percent-decoded
+---@field raw_path? string the path as it was sent, if it contains percent-encoding
 ---@field query table<string, string>
----@field headers table<string, string> by name in lower case; those of one name joined
+---@field headers table<string, string> by name in lower case; repeated headers are joined
 ---@field body string
----@field json? any the body's value when its type is application/json or ends with +json
----@field params? table<string, string> with dozor.http.routes
+---@field json? any the decoded body, if its content type is application/json or ends with +json
+---@field params? table<string, string> the parameters of the route, with `dozor.http.routes`
 
 ---The argument and the result of dozor.http.response.
 ---@class dozor.Response
 ---@field status? integer default 200
 ---@field headers? table<string, string|number|string[]> `content-length` counts only for HEAD and for streams
----@field body? any a string, or what is written as JSON
+---@field body? any a string; any other value is sent as JSON
 ---@field stream? boolean the response stays open for more chunks
 
 ---@class dozor.ServerSentEvent
----@field data? any a string, which may have several lines, or what is written as JSON
+---@field data? any a string, which may have several lines; any other value is sent as JSON
 ---@field event? string its type; browsers default to "message"
 ---@field id? string|number sent back in the header `last-event-id` when the client reconnects
 ---@field retry_ms? integer how long the client waits before it reconnects
@@ -314,55 +336,155 @@
 ---@field help? string a description for people
 ---@field labels? string[] at most 16 names; every update must give a value for each
 ---@field buckets? number[] a histogram's ascending upper bounds, at most 64; default 0.001 to 10
----default 1000, at most 10000 combinations of label values. Updates with further ones are dropped, which is
----logged once and counted in dozor_metrics_dropped
+---The limit for combinations of label values: 1000 by default, and at most 10000. Updates with further
+---combinations are dropped, which is logged once and counted in `dozor_metrics_dropped`.
 ---@field max_series? integer
 
 ---The value of each label by its name. Strings are cut after 256 bytes.
 ---@alias dozor.Labels table<string, string|number|boolean>
 
 ---@class dozor.Counter
----@field inc fun(self: dozor.Counter, amount?: number|dozor.Labels, labels?: dozor.Labels) by 1 by default
+---@field inc fun(self: dozor.Counter, amount?: number|dozor.Labels, labels?: dozor.Labels) default amount 1
 
 ---@class dozor.Gauge
 ---@field set fun(self: dozor.Gauge, value: number, labels?: dozor.Labels) for the whole host
----@field inc fun(self: dozor.Gauge, amount?: number|dozor.Labels, labels?: dozor.Labels) by 1 by default
----@field dec fun(self: dozor.Gauge, amount?: number|dozor.Labels, labels?: dozor.Labels) by 1 by default
+---@field inc fun(self: dozor.Gauge, amount?: number|dozor.Labels, labels?: dozor.Labels) default amount 1
+---@field dec fun(self: dozor.Gauge, amount?: number|dozor.Labels, labels?: dozor.Labels) default amount 1
 
 ---@class dozor.Histogram
 ---@field observe fun(self: dozor.Histogram, value: number, labels?: dozor.Labels)
 
----Options of the behaviour `tcp_server`: dozor.spawn("tcp_server", { options }).
+---The options of the behaviours `tcp_server` and `http_server`, as in `dozor.spawn("tcp_server", { options
+---})`.
 ---@class dozor.TcpServerOptions
----@field port integer 0 takes a free one
----@field host? string an address; default "127.0.0.1"; "0.0.0.0" and "::" serve other machines, too
----@field behavior string runs for each connection; needs handle_call
----@field args? any[] for its init; behind them comes a dozor.Connection
----@field framing? "lines"|"json"|"length"|"raw" what a message is; default "lines"
----@field max_connections? integer default 10000; those beyond it wait
----@field max_message_bytes? integer default 1 MiB; a longer message ends its connection
----default 64; so many messages of a connection may wait for answers before more are read
+---@field port integer 0 picks a free port
+---@field host? string an IP address; default "127.0.0.1". Use "0.0.0.0" or "::" to serve other machines
+---@field behavior string runs for each connection; must have `handle_call`
+---@field args? any[] the arguments of its `init`, which gets a `Connection` after them
+---@field framing? "lines"|"json"|"length"|"raw" how `tcp_server` splits input into messages; default "lines"
+---@field max_connections? integer default 10000; further connections wait
+---@field max_message_bytes? integer default 1 MiB; a longer message closes its connection
+---Reading from a connection pauses while this many of its messages have no reply yet. The default is 64.
 ---@field max_pending? integer
----@field max_unsent_bytes? integer default 16 MiB; of answers that a client does not take
----default 256 MiB; of all clients together: one may leave as much as the others leave free
+---@field max_unsent_bytes? integer the limit for output that a client has not read yet; default 16 MiB
+---The same limit for all clients together; default 256 MiB. The connections with the most unsent output are
+---closed first.
 ---@field max_unsent_total_bytes? integer
----@field idle_timeout_ms? dozor.Time default 600000
----@field message_timeout_ms? dozor.Time default 30000, from the first byte of a message to its last
----@field write_timeout_ms? dozor.Time default 30000, in which a client takes nothing
+---@field idle_timeout_ms? dozor.Time the longest time without a message; default 600000, or 60000 for HTTP
+---@field message_timeout_ms? dozor.Time from the first byte of a message to its last; default 30000
+---@field write_timeout_ms? dozor.Time how long a client may read none of its output; default 30000
 
----A connection, as its behaviour sees it.
+---The last argument of `init` in a connection's behaviour.
 ---@class dozor.Connection
----@field pid dozor.Pid dozor.cast(connection.pid, value) sends without being asked
----@field peer string address and port of the client
+---@field pid dozor.Pid `dozor.cast(connection.pid, value)` sends a value to the client at any time
+---@field peer string the client's address and port
 
----Options of the behaviour `program`: dozor.spawn("program", { options }).
+---The options of the behaviour `program`, as in `dozor.spawn("program", { options })`.
 ---@class dozor.ProgramOptions
 ---@field command string[]|string the program and its arguments; a string is run by sh
----@field cwd? string
----@field env? table<string, string|false> added to this process's own; false takes a variable away
----when init returns; default: at once
+---@field cwd? string the working directory
+---@field env? table<string, string|false> added to the host's environment; false removes a variable
+---What `init` waits for: a line of output that matches a pattern, an open port, or a URL that responds. By
+---default it does not wait.
 ---@field ready? { line?: string, port?: integer, host?: string, http?: string }
 ---@field ready_timeout_ms? number default 30000
 ---@field stop_signal? string default "sigterm"
----@field stop_timeout_ms? number default 4000; then its process group is killed
----@field log_level? "debug"|"info"|"warn"|"error"|false of the lines it writes; default "info"
+---@field stop_timeout_ms? number the time after that signal until its process group is killed; default 4000
+---@field log_level? "debug"|"info"|"warn"|"error"|false for its output; default "info"; false discards it
+
+---A *cluster config*: the table that a file for `dozor up` or `dozor sim` returns.
+---@class dozor.UpConfig
+---@field nodes dozor.UpNode[]
+---the settings that all nodes share; each node's `id` gives its name and address
+---@field cluster? dozor.ClusterConfig
+---@field host? table host options for all nodes, such as `{ log_level = "warn" }`
+---@field behaviors? string[] more directories to search for behaviours, relative to this file
+---Specs, or their names, that every node passes to `supervisor.ensure` before its script runs.
+---@field ensure? (dozor.SupervisorSpec|string)[]
+---@field supervisors? dozor.SupervisorSpec[] specs that the first node passes to `supervisor.start`
+
+---One node of a cluster config.
+---@class dozor.UpNode
+---@field id string `name@host:port`
+---@field script? string the script that it runs; without one, the node only hosts children
+---@field args? string[] the script's arguments
+---@field attributes? table takes precedence over `cluster.attributes`
+---@field behaviors? string[] more behaviour directories for this node
+---@field restart? boolean if true, `dozor up` starts the node again when it dies
+
+---@alias dozor.EventType
+---| "supervisor_started" A supervisor has started. Fields: `ref`, `pid`.
+---| "supervisor_stopped" A supervisor has stopped or given up. Fields: `ref`, `reason`.
+---| "child_started" A child has started. Fields: `supervisor_id`, `child_id`, `node_id`, `pid`, `epoch`.
+---A child has ended, and will not restart. Fields: `supervisor_id`, `child_id`, `reason`, `ended`.
+---| "child_stopped"
+---A child has restarted. Fields: `supervisor_id`, `child_id`, `node_id`, `attempt`, `reason`, `ended`.
+---| "child_restarted"
+---A child has moved to another node. Fields: `supervisor_id`, `child_id`, `from_node`, `to_node`.
+---| "child_migrated"
+---A child cannot start yet, for example because no node is available. Fields: `supervisor_id`, `child_id`,
+---`cause`, `nodes`.
+---| "child_pending"
+---A supervisor has lost a node that ran some of its children. Fields: `supervisor_id`, `node_id`,
+---`affected_children`.
+---| "node_failure_detected"
+---| "node_up" A node has joined, or is reachable again. Fields: `node_id`, `incarnation`, `reason`.
+---| "node_down" A node has left or is lost. Fields: `node_id`, `incarnation`, `reason`.
+---| "mailbox_overflow" A full mailbox has dropped messages. Fields: `pid`, `messages`, `bytes`, `dropped`.
+---| "long_turn" A long turn is blocking its worker. Fields: `worker`, `pid`, `who`, `turn_ms`, `traceback`.
+---A worker could not be interrupted, and its processes have been ended. Fields: `worker`, `pid`, `who`,
+---`reason`, `processes`.
+---| "worker_stuck"
+---| "operator" A person has changed something with a command. Fields: `user`, `command`, `target`.
+---| "store_unavailable" A node cannot use its store. Fields: `node_id`, `cause`.
+
+---@alias dozor.ErrorCode
+---| "address_in_use" Another socket is already listening on the address.
+---| "already_started" The cluster or the host has already been started.
+---| "bad_argument" A function was called with a wrong argument. Fields: `argument`, `expected`, `got`.
+---| "bad_format" Encoded data is malformed.
+---| "bad_message" The value cannot be sent, for example because it contains a function. Field: `path`.
+---| "behavior_not_found" There is no behaviour with this name.
+---| "call_failed" The process ended before it replied, and may have handled the call. Field: `reason`.
+---| "cannot_wait" A function had to wait where Lua cannot yield, or where waiting would deadlock.
+---| "child_not_found" The supervisor has no child with this id.
+---| "child_start_failed" A child could not start. Field: `cause`.
+---| "closed" The connection or handle is closed.
+---| "connect_failed" An HTTP request or a SQL statement could not get a working connection.
+---| "connection_lost" The connection to PostgreSQL broke. The statement may have been executed.
+---| "duplicate_child" The supervisor already has a child with this id.
+---| "exists" The thing to be created already exists.
+---| "fenced" The node has lost its lease, so its units and durable processes must end.
+---| "init_failed" `init` raised an error, or the behaviour's code did not load. Field: `reason`.
+---| "invalid_config" A host or cluster setting is not valid.
+---| "invalid_node_id" A node id does not have the form `name@host:port`.
+---| "invalid_simple_one_for_one" The spec or the operation is not allowed with `simple_one_for_one`.
+---| "invalid_spec" A supervisor spec or a child spec is not valid. Field: `field`.
+---| "io" An operation on a file, a socket or a system library failed.
+---| "max_restarts_exceeded" A supervisor has exceeded its restart intensity, and has given up.
+---| "missing_child_template" A `simple_one_for_one` supervisor has no `child_template`.
+---| "name_taken" Another process has this name. Fields: `name`, `owner`.
+---| "no_available_node" The child's selector found no node that can run it.
+---| "noconnection" The node of the process is not connected, or the connection was lost.
+---| "noproc" The process does not exist. For an address: the child is stopped.
+---| "not_in_simulation" The operation is not available under `dozor test` or `dozor sim`.
+---| "out_of_memory" An allocation failed, or a worker exceeded `worker_memory_mb`.
+---| "overloaded" A mailbox, a queue or a send buffer is full, or a node has reached `max_children`.
+---| "owned_elsewhere" Another process holds the saved state of this child.
+---| "program_ended" The program of the behaviour `program` has failed. Field: `exit_code` or `signal`.
+---| "saved_by_another_behavior" Another behaviour saved this child's state. See `dozor state adopt`.
+---| "saved_by_newer" A newer `version` of the behaviour saved this child's state.
+---| "script_error" The script raised an error.
+---| "shutdown" The host or the supervisor is shutting down.
+---| "socket_busy" Another process is already waiting on this LuaSocket socket.
+---| "sql_error" PostgreSQL rejected the statement. Fields: `sqlstate`, `detail`, `hint`, `constraint`.
+---| "store_unavailable" The store cannot be reached or written.
+---| "superseded" A newer process has replaced this one.
+---| "supervisor_not_found" There is no such supervisor, or the process is not a supervisor.
+---| "timeout" The operation did not finish in time. It may still take effect.
+---| "tls_failed" The server's certificate was rejected, or the TLS handshake failed.
+---| "too_deep" A value is nested more deeply than the limit allows.
+---| "too_large" A size or a count exceeds its limit.
+---| "unauthenticated" The other node could not prove that it knows the cluster's secret.
+---| "unhandled_call" The behaviour has no `handle_call`, or `handle_call` returned no value.
+---| "version_mismatch" The other node has an incompatible version.

@@ -53,7 +53,7 @@ foreach(example auto_shutdown crash_restart logging_flat logging_system worker_p
   set_tests_properties(example/${name} PROPERTIES TIMEOUT 90 LABELS example)
 endforeach()
 # Those of several nodes run on ports nobody listens on.
-foreach(example across_nodes geo)
+foreach(example across_nodes geo placement)
   add_test(NAME example/${example} COMMAND bash ${CMAKE_CURRENT_LIST_DIR}/compare_up.sh $<TARGET_FILE:dozor-bin>
     ${PROJECT_SOURCE_DIR}/examples/${example}/cluster.lua ${CMAKE_CURRENT_LIST_DIR}/expected/${example}.txt)
   set_tests_properties(example/${example} PROPERTIES TIMEOUT 90 LABELS example)

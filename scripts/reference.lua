@@ -1,0 +1,306 @@
+--- reference.lua - writes docs/reference.md from the LuaLS annotations in lua/dozor/_meta, the comments at the
+--- top of behaviors/*.lua and the output of `dozor run --help`. The page's own text is in reference.md.in.
+--- It fails if the C code has an error code, an event type or a field that the annotations leave out.
+---
+---     dozor run scripts/reference.lua            write the page
+---     dozor run scripts/reference.lua --check    fail if the page is out of date
+
+local dozor = require "dozor"
+
+local ROOT = arg[0]:gsub("[^/]*$", "") .. "../"
+local PAGE = "docs/reference.md"
+
+--- The tables of fields in C, and the classes that must describe all of them.
+local FIELD_TABLES = {
+  ["core/sup/spec.c"] = { "SupervisorSpec", "ChildSpec", "RestartIntensity", "Backoff", "Selector" },
+  ["core/host/config.c"] = { "ClusterConfig", "TlsFiles" },
+  ["core/cli/config_up.c"] = { "UpConfig", "UpNode" },
+}
+
+local function fail(text, ...)
+  io.stderr:write("reference: ", text:format(...), "\n")
+  os.exit(1)
+end
+
+local function read(path)
+  local file = io.open(ROOT .. path)
+  if not file then return nil end
+  local text = file:read "*a"
+  file:close()
+  return text
+end
+
+local function lua_files(folder)
+  local names, scan = {}, assert(dozor.uv.fs_scandir(ROOT .. folder))
+  for name in dozor.uv.fs_scandir_next, scan do
+    names[#names + 1] = name:match "^(.*)%.lua$"
+  end
+  table.sort(names)
+  return names
+end
+
+-- ------------------------------------------------------------------------------------------------ parsing --
+
+--- Splits "TYPE description". A type has spaces only inside brackets, and after a colon or a comma.
+local function split_type(text)
+  local depth = 0
+  for i = 1, #text do
+    local c = text:sub(i, i)
+    if c:find "[({<]" then depth = depth + 1 end
+    if c:find "[)}>]" then depth = depth - 1 end
+    if c == " " and depth == 0 and not text:sub(i - 1, i - 1):find "[:,]" then
+      return text:sub(1, i - 1), text:sub(i + 1)
+    end
+  end
+  return text, ""
+end
+
+--- Adds one comment line, without its three dashes. An indented line continues the tag above it. Other text
+--- describes the next field or value if a class or an alias has begun, and otherwise the item.
+local function add_line(item, line)
+  local tag, rest = line:match "^@(%l+) ?(.*)"
+  if line:find "^| " then tag, rest = "value", line:sub(3) end
+  if tag == "class" or tag == "alias" or tag == "meta" then
+    item.kind = tag
+    item.name, item.rest = rest:match "^(%S*) ?(.*)"
+  elseif tag then
+    item.last = { tag = tag, text = rest, above = item.above }
+    item.tags[#item.tags + 1], item.above = item.last, nil
+  elseif item.last and line:find "^  " then
+    item.last.text = item.last.text .. " " .. line:match "^ *(.*)"
+  elseif item.kind == "class" or item.kind == "alias" then
+    item.last, item.above = nil, (item.above and item.above .. " " or "") .. line:match "^ *(.*)"
+  else
+    item.last, item.text[#item.text + 1] = nil, (line:gsub("^ ([^-])", "%1"))
+  end
+end
+
+--- The annotated items of a file, in order. A function is also listed in the `functions` of its class.
+local function parse(source)
+  local items, owners, item = {}, {}, nil
+  for line in (source .. "\n"):gmatch "(.-)\n" do
+    local owner, call, name, parameters = line:match "^function ([%w_.]+)([.:])([%w_]+)(%b())"
+    if line:find "^%-%-%-" then
+      item = item or { text = {}, tags = {}, functions = {} }
+      add_line(item, line:sub(4))
+    elseif item then
+      if owner then
+        item.kind, item.name, item.call, item.parameters = "function", name, call, parameters
+        if owners[owner] then table.insert(owners[owner].functions, item) end
+      elseif item.kind == "class" then
+        owners[line:match "^local ([%w_]+)" or line:match "^([%w_.]+) =" or ""] = item
+      end
+      items[#items + 1], item = item, nil
+    elseif owner and owners[owner] then
+      fail("%s.%s has no annotation", owner, name)
+    end
+  end
+  return items
+end
+
+--- Classes with a name in lower case are modules. `types` has the other classes and the aliases, also by name.
+local modules, types = {}, {}
+for _, file in ipairs(lua_files "lua/dozor/_meta") do
+  local items = parse(read("lua/dozor/_meta/" .. file .. ".lua"))
+  for _, item in ipairs(items) do
+    if item.kind == "class" and not item.name:find "%u" then
+      if item.name == items[1].name then item.text = { unpack(items[1].text) } end
+      modules[#modules + 1] = item
+    elseif item.kind == "class" or item.kind == "alias" then
+      item.short = item.name:gsub("^dozor%.", "")
+      types[#types + 1], types[item.short] = item, item
+    end
+  end
+end
+
+-- ------------------------------------------------------------------------------------------- completeness --
+
+local function require_described(what, name, type_names)
+  for _, type_name in ipairs(type_names) do
+    for _, tag in ipairs(types[type_name].tags) do
+      local declared = tag.tag == "field" and tag.text:match "^%S+ " .. split_type(tag.text:match " (.*)")
+      if (declared or split_type(tag.text)):find("%f[%w_]" .. name .. "%f[^%w_]") then return end
+    end
+  end
+  fail("the %s '%s' is missing from %s in lua/dozor/_meta", what, name, table.concat(type_names, " or "))
+end
+
+local function matches(what, text, pattern)
+  if not text or not text:find(pattern) then fail("found no %s; has the code moved?", what) end
+  return text:gmatch(pattern)
+end
+
+local host_table = read("core/host/config.c"):match "struct field host_fields%b[] = (%b{})"
+local is_host_option = {}
+for name in matches("host options", host_table, '{"([%l_]+)", FIELD_') do
+  is_host_option[name] = true
+end
+for code in matches("error codes", read "core/base/err.h", 'X%(ERR_%u+, %-%d+, "([%l_]+)"') do
+  require_described("error code", code, { "ErrorCode" })
+end
+local event_types = read("core/proc/request.h"):match "#define EVENT_TYPES(.-)\n\n"
+for name in matches("event types", event_types, '"([%l_]+)"') do
+  require_described("event type", name, { "EventType" })
+end
+for path, type_names in pairs(FIELD_TABLES) do
+  for name in matches("fields in " .. path, read(path), '{"([%l_]+)", [.%l =]*FIELD_') do
+    if not is_host_option[name] then require_described("field", name, type_names) end
+  end
+end
+
+-- ---------------------------------------------------------------------------------------------- rendering --
+
+local function anchor(heading) return "#" .. heading:lower():gsub("[^%w _-]", ""):gsub(" ", "-") end
+
+local function link(text, heading) return ("[`%s`](%s)"):format(text, anchor(heading or text)) end
+
+--- Escapes what Markdown would take for HTML, outside code spans.
+local function prose(text)
+  return (text:gsub("([^`]*)(`?[^`]*`?)", function(plain, code) return plain:gsub("<", "&lt;") .. code end))
+end
+
+--- A type as code, in which dozor's own types are links.
+local function type_text(text)
+  local linked = text:gsub("<", "&lt;"):gsub("%[%]", "&#91;]"):gsub("dozor%.([%w.]*%w)", function(short)
+    local target = types[short] and short or "dozor." .. short
+    return ("[%s](%s)"):format(target, anchor(target))
+  end)
+  return linked == text and "`" .. text .. "`" or "<code>" .. linked .. "</code>"
+end
+
+local function add_table(out, head, rows)
+  if #rows == 0 then return end
+  local lines = { "| " .. table.concat(head, " | ") .. " |", ("|---"):rep(#head) .. "|" }
+  for _, row in ipairs(rows) do
+    for i, cell in ipairs(row) do
+      row[i] = cell:gsub("|", "\\|")
+    end
+    lines[#lines + 1] = "| " .. table.concat(row, " | ") .. " |"
+  end
+  out[#out + 1] = table.concat(lines, "\n")
+end
+
+--- Adds an item's description, and its parameters, results, fields and values.
+local function add_body(out, item)
+  local text = table.concat(item.text, "\n"):match "^%s*(.-)%s*$"
+  if text ~= "" then out[#out + 1] = prose(text) end
+  local rows = { param = {}, field = {}, value = {} }
+  for _, tag in ipairs(item.tags) do
+    if tag.tag == "param" or tag.tag == "field" then
+      local name, rest = tag.text:match "^(%S+) (.*)"
+      local kind, meaning = split_type(rest)
+      meaning = tag.above and (tag.above .. " " .. meaning):match "^(.-) *$" or meaning
+      table.insert(rows[tag.tag], { "`" .. name .. "`", type_text(kind), prose(meaning) })
+    elseif tag.tag == "return" then
+      local kind, rest = split_type(tag.text)
+      local name, meaning = rest:match "^(%S*) ?(.*)"
+      local label = name == "" and "*returns*" or "*returns* `" .. name .. "`"
+      table.insert(rows.param, { label, type_text(kind), prose(meaning) })
+    elseif tag.tag == "value" then
+      local value, meaning = split_type(tag.text)
+      table.insert(rows.value, { type_text(value), prose(tag.above or meaning) })
+    elseif tag.tag == "overload" then
+      local kind, meaning = split_type(tag.text)
+      out[#out + 1] = ("`%s%s` %s"):format(item.name:match "%w+$", kind:sub(4), prose(meaning))
+    end
+  end
+  add_table(out, { "parameter", "type", "meaning" }, rows.param)
+  add_table(out, { "field", "type", "meaning" }, rows.field)
+  add_table(out, { "value", "meaning" }, rows.value)
+end
+
+local function add_function(out, prefix, fn)
+  local name = prefix .. fn.call .. fn.name
+  out[#out + 1] = ("#### %s\n\n`%s%s`"):format(name, name, fn.parameters)
+  add_body(out, fn)
+end
+
+local function add_type(out, item)
+  out[#out + 1] = "### " .. item.short
+  if item.kind == "alias" and item.rest ~= "" then out[#out + 1] = type_text(item.rest) end
+  local parent = item.kind == "class" and item.rest:match "^: (%S+)"
+  add_body(out, item)
+  if parent then out[#out + 1] = "It also has the fields of " .. type_text(parent) .. "." end
+  for _, fn in ipairs(item.functions) do
+    add_function(out, item.short, fn)
+  end
+  item.is_shown = true
+end
+
+--- Each `@@NAME ARGUMENT...` line of reference.md.in is replaced with what the function of that name adds.
+local SECTIONS = {}
+
+function SECTIONS.index(out)
+  local rows = {}
+  for i, module in ipairs(modules) do
+    local links = {}
+    for j, fn in ipairs(module.functions) do
+      links[j] = link(fn.name, module.name .. "." .. fn.name)
+    end
+    rows[i] = { link(module.name), table.concat(links, ", ") }
+  end
+  add_table(out, { "module", "functions" }, rows)
+end
+
+function SECTIONS.functions(out)
+  for _, module in ipairs(modules) do
+    out[#out + 1] = "### " .. module.name
+    add_body(out, module)
+    for _, fn in ipairs(module.functions) do
+      add_function(out, module.name, fn)
+    end
+  end
+end
+
+function SECTIONS.types(out, names)
+  for name in names:gmatch "%S+" do
+    add_type(out, types[name] or fail("there is no type %s", name))
+  end
+end
+
+function SECTIONS.other_types(out)
+  for _, item in ipairs(types) do
+    if not item.is_shown then add_type(out, item) end
+  end
+end
+
+function SECTIONS.options(out)
+  local pipe = assert(io.popen(("'%s' run --help"):format(dozor.uv.exepath():gsub("'", "'\\''"))))
+  local help, rows = pipe:read("*a"):gsub("\n     +", " "), {}
+  pipe:close()
+  for name, value, meaning in matches("options of dozor run", help, "\n  %-%-([%l-]+)( ?%S*)  +([^\n]+)") do
+    local key = name:gsub("-", "_")
+    local option = ("`--%s%s`"):format(name, value:gsub(" $", ""))
+    rows[#rows + 1] = { option, is_host_option[key] and "`" .. key .. "`" or "", prose(meaning) }
+  end
+  add_table(out, { "option", "key in `host`", "meaning" }, rows)
+end
+
+function SECTIONS.behaviors(out)
+  for _, name in ipairs(lua_files "behaviors") do
+    local source = read("behaviors/" .. name .. ".lua")
+    local comment = ("\n" .. source:match "^(.-)\n\n"):gsub("\n%-%-%- ", "\n    "):gsub("\n%-%-%-", "\n")
+    out[#out + 1] = ("### %s\n\n[behaviors/%s.lua](../behaviors/%s.lua)\n%s"):format(name, name, name, comment)
+    for _, item in ipairs(parse(source)) do
+      if item.kind == "function" and #item.tags > 0 then add_function(out, name, item) end
+    end
+  end
+end
+
+local page = read("scripts/reference.md.in"):gsub("\n@@([%l_]+) ?([^\n]*)", function(name, arguments)
+  local out = {}
+  SECTIONS[name](out, arguments)
+  return "\n" .. table.concat(out, "\n\n")
+end)
+
+if arg[1] == "--check" then
+  if read(PAGE) ~= page then
+    fail("%s is out of date. To update it, run: build/release/dozor run scripts/reference.lua", PAGE)
+  end
+elseif arg[1] then
+  fail("unknown argument '%s'; the only option is --check", arg[1])
+else
+  local file = assert(io.open(ROOT .. PAGE, "w"))
+  assert(file:write(page))
+  assert(file:close())
+end

@@ -1,7 +1,8 @@
 if(TARGET dozor-bin)
   add_test(NAME lint/source COMMAND dozor-bin run ${CMAKE_CURRENT_SOURCE_DIR}/source.lua ${PROJECT_SOURCE_DIR})
   add_test(NAME lint/planted COMMAND dozor-bin run ${CMAKE_CURRENT_SOURCE_DIR}/planted.lua ${PROJECT_SOURCE_DIR})
-  set_tests_properties(lint/source lint/planted PROPERTIES TIMEOUT 120 LABELS lint)
+  add_test(NAME lint/links COMMAND dozor-bin run ${CMAKE_CURRENT_SOURCE_DIR}/links.lua ${PROJECT_SOURCE_DIR})
+  set_tests_properties(lint/source lint/planted lint/links PROPERTIES TIMEOUT 120 LABELS lint)
 endif()
 
 set(archives "")

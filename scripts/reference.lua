@@ -204,7 +204,7 @@ local function add_body(out, item)
       out[#out + 1] = ("`%s%s` %s"):format(item.name:match "%w+$", kind:sub(4), prose(meaning))
     end
   end
-  add_table(out, { "parameter", "type", "meaning" }, rows.param)
+  add_table(out, { "name", "type", "meaning" }, rows.param)
   add_table(out, { "field", "type", "meaning" }, rows.field)
   add_table(out, { "value", "meaning" }, rows.value)
 end

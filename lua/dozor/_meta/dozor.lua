@@ -159,9 +159,10 @@ function dozor.cast(dest, msg) end
 ---@param value any
 function dozor.reply(from, value) end
 
----Answers a call with an error, from any process: the call raises a copy of `err`, and the server goes on. In
----handle_call, write `return dozor.reply_error(from, err)`. If that turn of a durable process changes
----nothing, the call's `id` stays free for a retry; otherwise a repeat raises the same error.
+---Replies to a call with an error, from any process. The call raises a copy of `err`, and the called process
+---keeps running. In `handle_call`, write `return dozor.reply_error(from, err)`. If that turn of a durable
+---process changes nothing, a retry with the same `id` is handled as a new call; otherwise it raises the same
+---error.
 ---@param from dozor.From
 ---@param err { code: string, message: string } further fields are passed on
 ---@return any NOREPLY

@@ -1,9 +1,9 @@
 ---@meta dozor.pg
---- Signatures of `require "dozor.pg"`: a single connection to PostgreSQL. Most programs use the behaviour
+--- `require "dozor.pg"` provides a single connection to PostgreSQL. Most programs use the behaviour
 --- `postgres`, which is a pool of these; behaviors/postgres.lua describes how values are converted.
 
----It is opened by its first query, is opened again after it was lost, and closes with the process that opened
----it. Only one process may use it.
+---A connection is opened by its first query, is reopened after it was lost, and closes when the process that
+---opened it ends. Only one process may use it.
 ---@class dozor.pg.Connection
 local Connection = {} -- luacheck: ignore 241
 
@@ -24,7 +24,7 @@ function Connection:query(sql, parameters, timeout_ms) end
 ---@return boolean
 function Connection:in_transaction() end
 
----Closes it, which rolls back an open transaction. The next query opens it again. Does not wait.
+---Closes the connection, which rolls back an open transaction. The next query reopens it. Does not wait.
 function Connection:close() end
 
 ---@class dozor.pg

@@ -1,6 +1,6 @@
 ---@meta dozor.pool
---- Signatures of `require "dozor.pool"`: the client functions of the behaviour `pool`, and its callbacks for
---- a behaviour that is a pool of its own kind, as `postgres` is.
+--- `require "dozor.pool"` has the client functions of the behaviour `pool`. It also exports the callbacks, so
+--- that you can build a specialised pool, as the behaviour `postgres` does.
 
 ---@class dozor.PoolOptions
 ---@field behavior string|dozor.Behavior what each member runs

@@ -35,21 +35,23 @@ function test.start_node() end
 ---@param node_id string the result of `start_node`
 function test.crash_node(node_id) end
 
----Answers `dozor.http.request` on all nodes until the test ends; outside a test, for each test of the file.
----The handler runs on the test's node, in a new process for each request, and may wait. It returns
----{ status =, headers =, body =, json = }, where each field is optional; a dozor.http.response; a string,
----which is the body; or any other table, which is sent as JSON.
----An error that it raises is raised by the request, so
----`error { code = "connect_failed" }` simulates a server that is down. Redirects are not followed.
+---Handles every `dozor.http.request` on all nodes until the test ends. Called outside a test, it applies to
+---each test of the file. Waits.
 ---
----It also works in a script of `dozor sim`. A node that has no handler of its own uses the latest one of
----another node, and gets `connect_failed` while that node is down. Waits.
+---The handler runs on the test's node, in a new process for each request, and may wait. It returns `{ status
+---=, headers =, body =, json = }`, where each field is optional; a `dozor.http.response`; a string, which is
+---the body; or any other table, which is sent as JSON. If it raises an error, the request raises that error,
+---so `error { code = "connect_failed" }` simulates a server that is down. Redirects are not followed.
+---
+---It also works in a script of `dozor sim`. A node without a handler of its own uses the one that was set
+---last on another node, and gets `connect_failed` while that node is down.
 ---@param handler fun(request: dozor.TestRequest): any
 function test.http(handler) end
 
----Replaces what `require(module)` returns on all nodes, for as long as `test.http` does. The module does not
----have to exist. If it is a table that is loaded already, it is changed in place. For a behaviour's name,
----such as "postgres", it replaces these functions in the table of `dozor.behaviors.get`.
+---Replaces what `require(module)` returns on all nodes, until the test ends. Called outside a test, it
+---applies to each test of the file. The module does not have to exist. If it is a table that is already
+---loaded, it is changed in place. Given a behaviour's name, such as "postgres", it replaces the client
+---functions that `dozor.behaviors.get` returns.
 ---
 ---The stub's functions run on the test's node, and their callers wait. Arguments are copied as messages are,
 ---so they cannot be functions. Results may contain functions, such as the methods of a connection. Waits.

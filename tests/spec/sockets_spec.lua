@@ -299,6 +299,21 @@ describe("a socket", function()
     dozor.kill(neighbour)
     truthy(turns >= 250, "a turn for each megabyte")
   end)
+
+  it("whose peer sends short lines without end lets other processes run between them", function()
+    local server, port = listen()
+    peers.program({ "bash", "-c", "echo up; exec yes >/dev/tcp/127.0.0.1/" .. port }, "up")
+    local client, turns = server:accept(), 0
+    local neighbour = dozor.spawn(function()
+      while true do
+        dozor.sleep(0)
+        turns = turns + 1
+      end
+    end)
+    for _ = 1, 30000 do assert(client:receive()) end
+    dozor.kill(neighbour)
+    truthy(turns >= 30, "a turn for each thousand lines")
+  end)
 end)
 
 describe("libraries work unchanged", function()

@@ -20,6 +20,7 @@ local READ, WRITE = io.READ, io.WRITE
 local SHUT_WR, F_SETFD, FD_CLOEXEC = 1, 2, ffi.new("int", 1)
 local CHUNK_BYTES = 65536 -- for one call of the library, which does not return while the peer keeps up
 local CALLS_PER_TURN = 16 -- of the library without a wait, before other processes get a turn
+local OPERATION_COST = 1 / 16 -- of a call, so that reading many short lines from `input` counts too
 local MAX_RECEIVE_BYTES = 256 * 1024 * 1024 -- of "*l" and "*a", whose size the peer decides
 local WANTS = { wantread = READ, wantwrite = WRITE } -- LuaSec's timeouts
 
@@ -121,6 +122,7 @@ end
 
 --- Begins an operation. Returns the socket's state, and the time if it has a timeout.
 local function begin(sock)
+  calls = calls + OPERATION_COST
   be_fair()
   local state = use(sock)
   return state, (state.block >= 0 or state.total >= 0) and now() or 0

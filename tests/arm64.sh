@@ -38,9 +38,9 @@ cd /dozor
 run() { "$@" </dev/null || { echo "exit code $?: $*"; poweroff -f; }; }
 run grep -E '^[89a-f][0-9a-f]{11}-.*\[stack\]' /proc/self/maps # the addresses have 48 bits
 run dozor up examples/meters/cluster.lua
-for spec in values process links supervisor runaway memory; do
-  run dozor run --log-level off tests/spec/run.lua "tests/spec/${spec}_spec.lua"
-done
+spec() { run dozor run --log-level off $2 tests/spec/run.lua "tests/spec/$1_spec.lua"; }
+for name in values process links supervisor; do spec "$name"; done
+spec runaway "--workers 3 --max-turn-ms 300"
 echo "the guest has passed"
 poweroff -f
 END

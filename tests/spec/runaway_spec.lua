@@ -137,7 +137,8 @@ describe("C code that does not return", function()
 
     local seen = {}
     for _, e in ipairs(events()) do
-      if e.type ~= "child_restarted" then seen[e.type] = e end
+      -- On a slow machine other turns are long, too.
+      if e.type ~= "long_turn" or e.pid == child.pid then seen[e.type] = e end
     end
     equal(seen.long_turn.pid, child.pid)
     equal(seen.worker_stuck.pid, child.pid)

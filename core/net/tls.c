@@ -7,9 +7,9 @@
 #include <openssl/x509v3.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 #include <sys/stat.h>
 #include <time.h>
+#include "base/ascii.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
@@ -473,7 +473,7 @@ static bool names_nodes(const GENERAL_NAME *entry, const char *node_id, bool *fo
         return false;
     const char *uri = (const char *)ASN1_STRING_get0_data(entry->d.uniformResourceIdentifier);
     size_t len = (size_t)ASN1_STRING_length(entry->d.uniformResourceIdentifier);
-    if (len < skip || strncasecmp(uri, scheme, skip) != 0)
+    if (len < skip || ascii_casecmp(uri, scheme, skip) != 0)
         return false;
     size_t id_len = strlen(node_id), name_len = strcspn(node_id, "@");
     len -= skip;

@@ -3,7 +3,7 @@
 #include <llhttp.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
+#include "base/ascii.h"
 #include "base/alloc.h"
 #include "base/err.h"
 #include "serve/answer.h"
@@ -178,7 +178,7 @@ static const char *text_of(const struct http *h, struct span s)
 
 static bool is_named(const struct http *h, const struct field *f, const char *name)
 {
-    return f->name.len == strlen(name) && strncasecmp(text_of(h, f->name), name, f->name.len) == 0;
+    return f->name.len == strlen(name) && ascii_casecmp(text_of(h, f->name), name, f->name.len) == 0;
 }
 
 static const struct field *find(const struct http *h, const char *name)
@@ -192,7 +192,8 @@ static const struct field *find(const struct http *h, const char *name)
 static bool has_value(const struct http *h, const char *name, const char *value)
 {
     const struct field *f = find(h, name);
-    return f && f->value.len == strlen(value) && strncasecmp(text_of(h, f->value), value, f->value.len) == 0;
+    return f && f->value.len == strlen(value) &&
+           ascii_casecmp(text_of(h, f->value), value, f->value.len) == 0;
 }
 
 bool http_is_token(const char *s, size_t len)
@@ -370,7 +371,7 @@ static void build_name(struct build *b, const char *s, size_t len)
 static bool same_name(const struct http *h, const struct field *a, const struct field *b)
 {
     return a->name.len == b->name.len &&
-           strncasecmp(text_of(h, a->name), text_of(h, b->name), a->name.len) == 0;
+           ascii_casecmp(text_of(h, a->name), text_of(h, b->name), a->name.len) == 0;
 }
 
 /* True if an earlier header has the same name. */
@@ -429,8 +430,8 @@ static bool is_json(const struct http *h)
     size_t len = 0;
     while (f && len < f->value.len && type[len] != ';' && type[len] > ' ')
         len++;
-    return (len == 16 && strncasecmp(type, "application/json", 16) == 0) ||
-           (len > 5 && strncasecmp(type + len - 5, "+json", 5) == 0);
+    return (len == 16 && ascii_casecmp(type, "application/json", 16) == 0) ||
+           (len > 5 && ascii_casecmp(type + len - 5, "+json", 5) == 0);
 }
 
 static void build_refusal(struct build *b, int status, const char *why, struct found *out)
@@ -532,7 +533,7 @@ static bool lists(const struct http *h, const char *name, const char *word)
         stop = stop ? stop : end;
         while (s < stop && *s == ' ')
             s++;
-        if ((size_t)(stop - s) == strlen(word) && strncasecmp(s, word, strlen(word)) == 0)
+        if ((size_t)(stop - s) == strlen(word) && ascii_casecmp(s, word, strlen(word)) == 0)
             return true;
         s = stop + 1;
     }

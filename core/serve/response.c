@@ -1,8 +1,8 @@
 #include "serve/response.h"
 
 #include <string.h>
-#include <strings.h>
 #include <time.h>
+#include "base/ascii.h"
 #include "base/err.h"
 #include "serve/found.h"
 #include "serve/http.h"
@@ -26,7 +26,8 @@ static bool is_one_line(const char *s, size_t len)
 
 static bool is(const struct value *name, const char *other)
 {
-    return name->as.str.len == strlen(other) && strncasecmp(name->as.str.bytes, other, name->as.str.len) == 0;
+    return name->as.str.len == strlen(other) &&
+           ascii_casecmp(name->as.str.bytes, other, name->as.str.len) == 0;
 }
 
 /* One line. Numbers are written as text. */
@@ -51,7 +52,8 @@ static bool begins_with(struct read value, const char *text)
 {
     const char *s;
     size_t len;
-    return read_string(&value, &s, &len) == 0 && len >= strlen(text) && strncasecmp(s, text, strlen(text)) == 0;
+    return read_string(&value, &s, &len) == 0 && len >= strlen(text) &&
+           ascii_casecmp(s, text, strlen(text)) == 0;
 }
 
 /* An integer, or a string of digits. */

@@ -200,9 +200,11 @@ a_program_may_be_fully_static() {
   expect out "device 3"
 }
 
-numbers_keep_their_point_in_a_locale_with_a_comma() {
+# The locale has a decimal comma and, like the Turkish one, does not take "i" for the lower case of "I".
+the_programs_locale_changes_no_format_or_protocol() {
   write ascii <<<$'<code_set_name> ASCII\n<escape_char> /\nCHARMAP\n<U0000>..<U007F> /x00\nEND CHARMAP'
   write numbers <<<$'LC_NUMERIC\ndecimal_point ","\nthousands_sep ""\ngrouping -1\nEND LC_NUMERIC'
+  printf '%s\n' LC_CTYPE 'toupper (<U0061>,<U0041>)' 'tolower (<U0041>,<U0061>)' 'END LC_CTYPE' >>"$work/numbers"
   localedef -c -f "$work/ascii" -i "$work/numbers" "$work/comma" 2>/dev/null # it misses the other categories
   write localized.c <<<'#include <dozor.h>
 #include <locale.h>
@@ -210,7 +212,8 @@ numbers_keep_their_point_in_a_locale_with_a_comma() {
 void before(void)
 {
     char text[64];
-    setlocale(LC_NUMERIC, "comma");
+    if (!setlocale(LC_NUMERIC, "comma") || !setlocale(LC_CTYPE, "comma"))
+        return;
     dz_builder *builder = dz_builder_new();
     dz_builder_lua(builder, "{ 1.5, 2.25 }", NULL);
     dz_reader reader = dz_builder_read(builder);
@@ -218,7 +221,16 @@ void before(void)
     dz_builder_delete(builder);
     printf("%.1f %s\n", 0.5, text);
 }'
-  write json.lua <<<'local json = require("dozor").json print(json.encode(json.decode "[1.25e-30]"))'
+  write json.lua <<LUA
+package.path = "$source/tests/spec/?.lua"
+local dozor = require "dozor"
+dozor.behaviors.register("echo", { init = function() return {} end, handle_call = function(request) return request.json end })
+local server = dozor.spawn("http_server", { { port = 0, behavior = "echo" } })
+local client = require("client").connect(dozor.behaviors.get("http_server").port(server))
+client:send "POST / HTTP/1.1\\r\\nHOST: a\\r\\nCONTENT-TYPE: APPLICATION/JSON\\r\\nCONTENT-LENGTH: 10\\r\\nCONNECTION: CLOSE\\r\\n\\r\\n[1.25e-30]"
+print(client:ended())
+dozor.shutdown(0)
+LUA
   link runner "$work/localized.c"
   # The C library keeps a copy of LOCPATH for good.
   run 0 env LOCPATH="$work" ASAN_OPTIONS=detect_leaks=0 "$work/runner" "$work/json.lua"
@@ -379,7 +391,7 @@ run_tests the_installed_copy_is_complete the_example_builds_with_pkg_config_and_
   a_program_may_have_another_lua \
   only_the_public_names_are_exported a_lua_that_is_linked_after_dozor_stays_the_programs_own \
   a_script_loads_modules_that_were_built_for_any_lua a_program_may_be_fully_static \
-  numbers_keep_their_point_in_a_locale_with_a_comma the_watchdogs_signal_is_harmless_after_dlclose \
+  the_programs_locale_changes_no_format_or_protocol the_watchdogs_signal_is_harmless_after_dlclose \
   commands_reach_an_embedded_host_which_has_the_behaviours_beside_its_script \
   the_agent_leaves_sigchld_alone_and_ends_with_its_host_despite_a_forked_child the_header_is_cplusplus_too \
   a_c_selector_that_hangs_loses_its_thread \

@@ -1,0 +1,22 @@
+/* ascii.h - case-insensitive comparison for protocols. strncasecmp follows the program's locale, and in a Turkish one the
+ * lower case of "I" is not "i". */
+#ifndef BASE_ASCII_H
+#define BASE_ASCII_H
+
+#include <stddef.h>
+
+static inline int ascii_lower(char c)
+{
+    return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : (unsigned char)c;
+}
+
+/* As memcmp, but ASCII letters are equal in both cases. */
+static inline int ascii_casecmp(const char *a, const char *b, size_t len)
+{
+    for (size_t i = 0; i < len; i++)
+        if (ascii_lower(a[i]) != ascii_lower(b[i]))
+            return ascii_lower(a[i]) - ascii_lower(b[i]);
+    return 0;
+}
+
+#endif

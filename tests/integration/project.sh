@@ -12,6 +12,7 @@ a_new_project_is_valid_and_its_tests_pass() {
   expect out "3 passed, 0 failed"
   grep -q '^ExecStart=dozor ' shop.service || fail "its service names a build, which ProtectHome may hide"
   grep -qx dozor-state/ .dockerignore || fail "its image would begin with what was saved here"
+  grep -qx secret .gitignore && grep -qx secret .dockerignore || fail "the cluster's secret would be published"
 }
 
 a_bad_name_and_a_folder_that_is_there_are_refused() {

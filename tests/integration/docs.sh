@@ -3,6 +3,8 @@
 # A block ```lua or ```c begins with a comment, its file's name; behaviours
 # are checked. In a block ```console each `$ command` is run, and prints what stands
 # below it; `...` stands for any text. A command that ends in & goes on, and those behind it are tried until they print that.
+# A block ```sh is a file, too. cd, export and kill run in this shell, so they affect the later commands.
+# A page that uses $POSTGRES runs only when it is named, under with_postgres.sh.
 dozor="$1" build="$2" cflags="${3:-}"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 docs="$(cd "$(dirname "${BASH_SOURCE[0]}")/../../docs" && pwd)"
@@ -41,6 +43,10 @@ check() { # check COMMAND EXPECTED
     start background bash -c "exec ${1%&}"
     return
   fi
+  if [[ "$1" =~ ^(cd|export|kill)\ [^\&]*$ ]]; then
+    eval "$1" || fail "\$ $1"
+    return
+  fi
   pattern="$(sed 's/[][*?\\]/\\&/g; s/\.\.\./*/g' <<<"$2")"
   if [ ${#children[@]} -gt 0 ]; then
     wait_until 20 prints "$1" "$pattern"
@@ -52,7 +58,7 @@ $2"
 }
 
 begin_file() {
-  [[ "$1" =~ ^(--|/\*)\ ([a-z/_-]+\.(lua|c)) ]] || fail "a block begins with the name of its file, not with: $1"
+  [[ "$1" =~ ^(--|/\*|#)\ ([a-z/_-]+\.(lua|c|sh)) ]] || fail "a block begins with the name of its file, not with: $1"
   file="${BASH_REMATCH[2]}"
   mkdir -p "$(dirname "$file")" && : >"$file"
 }
@@ -82,7 +88,7 @@ check_page() {
       kind="" file="" command="" expected=""
     else
       kind="${line#\`\`\`}"
-      [[ "$kind" =~ ^(lua|c|console|sql)$ ]] || fail "$1: a block is lua, c, console or sql, not '$kind'"
+      [[ "$kind" =~ ^(lua|c|sh|console|sql)$ ]] || fail "$1: a block is lua, c, sh, console or sql, not '$kind'"
     fi
   done < <(with_free_ports "$1")
   [ ! -d behaviors ] || dozor check behaviors/*.lua >"$work/check.log" 2>&1 || fail "a behaviour is not valid"
@@ -92,8 +98,9 @@ export XDG_RUNTIME_DIR="$work" # other nodes of this machine are none of its bus
 mkdir "$work/bin"
 ln -s "$(realpath "$dozor")" "$work/bin/dozor"
 PATH="$work/bin:$PATH"
-[ $# -gt 3 ] || set -- "" "" "" "$docs/../README.md" "$docs"/*.md
-for page in "${@:4}"; do
+pages=("${@:4}")
+[ $# -gt 3 ] || mapfile -t pages < <(grep -LF '$POSTGRES' "$docs/../README.md" "$docs"/*.md)
+for page in "${pages[@]}"; do
   echo "$(basename "$page")"
   (trap end_children EXIT; check_page "$(realpath "$page")") || exit 1
 done

@@ -33,6 +33,10 @@ add_test(NAME integration/embed COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integra
 add_test(NAME integration/docs COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/docs.sh $<TARGET_FILE:dozor-bin> ${PROJECT_BINARY_DIR}
   "${embed_flags}")
 set_tests_properties(integration/embed integration/docs PROPERTIES TIMEOUT 180 LABELS integration)
+add_test(NAME integration/tutorial COMMAND bash ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
+  bash ${PROJECT_SOURCE_DIR}/tests/integration/docs.sh $<TARGET_FILE:dozor-bin> ${PROJECT_BINARY_DIR} "${embed_flags}"
+  ${PROJECT_SOURCE_DIR}/docs/tutorial.md)
+set_tests_properties(integration/tutorial PROPERTIES TIMEOUT 180 LABELS integration SKIP_RETURN_CODE 77)
 
 # A thread interrupted under TSan is not where it seems to be.
 if(NOT DOZOR_SANITIZE MATCHES "thread")

@@ -8,7 +8,7 @@
 #include "base/err.h"
 
 /* Programs allocate these structs and the library cannot see their size. A change breaks every compiled program, so it needs
- * a new DZ_ABI and a new SONAME. dz_host_options and dz_native_behavior carry their size and may grow at the end. */
+ * a new DZ_ABI and a new SONAME. dz_host_options, dz_call_options and dz_native_behavior carry their size and may grow at the end. */
 static_assert(sizeof(dz_spawn_options) == 56 && sizeof(dz_reader) == 24 && sizeof(dz_process) == 16 &&
                   sizeof(dz_from) == 24,
               "a struct of the binary interface has changed its size");

@@ -15,14 +15,19 @@
 
 struct dz_host {
     struct host core;
-    uint32_t mark;         /* in every dz_process of this host: another one does not take it for its own */
-    pthread_mutex_t lock;  /* all below */
-    struct smap behaviors; /* name -> struct c_behavior; none is removed */
-    struct smap modules;   /* name -> struct c_module; none is removed */
+    uint32_t mark;           /* in every dz_process of this host: another one does not take it for its own */
+    pthread_mutex_t lock;    /* all below */
+    struct smap behaviors;   /* name -> struct c_behavior; none is removed */
+    struct smap modules;     /* name -> struct c_module; none is removed */
+    struct smap supervisors; /* name -> struct supervisor_name; none is removed */
+    struct map supervisor_numbers; /* the same entries by their number */
+    pthread_mutex_t gateway_lock;  /* guards the next two; taken before `lock` */
+    struct pid gateway;
+    int gateway_worker;        /* 0: not started yet */
     struct list subscriptions; /* struct dz_subscription */
     pthread_mutex_t
         selecting; /* held while a selector is registered, before `lock`: a worker starts then, which takes that */
-    uint32_t selector_worker; /* selecting: C selectors have one of their own; 0: not made yet */
+    uint32_t selector_worker;       /* selecting: C selectors have one of their own; 0: not made yet */
     pthread_mutex_t controlling;    /* held while `control` starts or ends, before `lock` */
     struct control_thread *control; /* NULL: the program has opened no control socket */
     size_t selector_count;

@@ -133,10 +133,33 @@ int dz_host_call(dz_host *host, dz_process to, const dz_builder *message, uint64
     return send_ask(ask_new(host, ASK_PLAIN, done, ctx), message_of(MSG_CALL, message), pid, timeout_ms);
 }
 
+int ask_gateway(dz_host *host, const struct gateway_request *request, enum ask_kind kind, dz_done done,
+                void *ctx)
+{
+    struct msg *m;
+    int err = ask_check(host, request->value, done, ctx);
+    err = err ? err : gateway_message(host, request, &m);
+    if (err)
+        return ask_refuse(done, ctx, err);
+    return send_ask(ask_new(host, kind, done, ctx), m, m->to, request->timeout_ms);
+}
+
+int dz_host_call_address(dz_host *host, const char *address, const dz_builder *message, uint64_t timeout_ms,
+                         const dz_call_options *options, dz_done done, void *ctx)
+{
+    struct gateway_request request = {GATEWAY_CALL, address, message, timeout_ms, options};
+    return message ? ask_gateway(host, &request, ASK_PLAIN, done, ctx) : ask_refuse(done, ctx, ERR_NOMEM);
+}
+
 int dz_host_end(dz_host *host, dz_process process, const dz_builder *reason, uint64_t timeout_ms,
                 dz_done done, void *ctx)
 {
     struct pid pid;
+    const char *name = gateway_supervisor_name(host, process);
+    if (name) {
+        struct gateway_request request = {GATEWAY_STOP, name, reason, timeout_ms, NULL};
+        return ask_gateway(host, &request, ASK_PLAIN, done, ctx);
+    }
     int err = ask_check(host, reason, done, ctx);
     err = err ? err : process_resolve(host, process, &pid);
     if (err)
@@ -184,6 +207,33 @@ int dz_host_send(dz_host *host, dz_process to, const dz_builder *message)
 int dz_host_cast(dz_host *host, dz_process to, const dz_builder *message)
 {
     return send_value(host, MSG_CAST, to, message);
+}
+
+static int send_to_address(dz_host *host, enum gateway_operation operation, const char *address,
+                           const dz_builder *message)
+{
+    struct gateway_request request = {.operation = operation, .to = address, .value = message};
+    struct thread t;
+    struct msg *m;
+    int err = host ? dz_builder_error(message) : ERR_ARGUMENT;
+    err = err ? err : gateway_message(host, &request, &m);
+    if (err)
+        return err;
+    host_thread(&host->core, &t);
+    m->from = host->core.requests.pid;
+    err = proc_send(&t, &m);
+    msg_free(m);
+    return err;
+}
+
+int dz_host_send_address(dz_host *host, const char *address, const dz_builder *message)
+{
+    return send_to_address(host, GATEWAY_SEND, address, message);
+}
+
+int dz_host_cast_address(dz_host *host, const char *address, const dz_builder *message)
+{
+    return send_to_address(host, GATEWAY_CAST, address, message);
 }
 
 dz_process dz_host_whereis(dz_host *host, const char *name)

@@ -4,6 +4,7 @@
 #define API_ASK_H
 
 #include "api/api.h"
+#include "api/gateway.h"
 #include "proc/spawn.h"
 
 /* How an answer is read. */
@@ -20,6 +21,9 @@ int ask_refuse(dz_done done, void *ctx, int err);
 /* Sends a REQUEST without a deadline. `value` NULL: nil. */
 int ask_request(dz_host *host, struct pid to, uint16_t code, const dz_builder *value, enum ask_kind kind,
                 dz_done done, void *ctx);
+/* Sends a request that has a reply to the gateway. */
+int ask_gateway(dz_host *host, const struct gateway_request *request, enum ask_kind kind, dz_done done,
+                void *ctx);
 /* Starts a process on `node` (NULL: this one). */
 int ask_spawn(dz_host *host, const struct spawn *s, const char *node, dz_done done, void *ctx);
 

@@ -1,12 +1,13 @@
-/* behavior.c - processes whose behaviour is written in C, and what their callbacks may do: the dz_context functions.
- * Owns:    of each process its struct and its timers; what its callbacks keep is theirs.
+/* behavior.c - the registry of C behaviours, and the plain C process: one that is neither durable nor a unit.
+ * Owns:    the struct of each process.
  * Threads: a process lives on one worker.
- * Fails:   what a callback reports becomes the exit reason. */
+ * Fails:   the error of a callback becomes the exit reason. */
 #include "api/behavior.h"
 
 #include <stdio.h>
 #include <string.h>
 
+#include "api/context.h"
 #include "api/values.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -20,33 +21,13 @@
 #include "sup/strategy.h"
 #include "vm/interrupt.h"
 
-/* A behaviour in C that is registered. */
-struct c_behavior {
-    dz_native_behavior callbacks;
-    struct dz_host *host;
-    struct crash_rate crashes; /* lock of the host */
-    char name[];
-};
-
 struct c_process {
     struct proc proc;
-    struct dz_host *host;
-    struct c_behavior *behavior;
-    void *state;
-    bool initialised;    /* init succeeded: the state is to be freed */
+    struct instance instance;
     const uint8_t *args; /* in the pending SPAWN */
     size_t args_len;
-    struct str global; /* in the pending SPAWN, until it is asked for */
+    struct str global; /* in the pending SPAWN, until it is requested */
     struct wait wait;
-    struct map timers; /* number -> struct later */
-};
-
-struct dz_context {
-    bool by_message; /* an error of this callback is EXIT_BY_MESSAGE */
-    struct thread *t;
-    struct c_process *c;
-    struct blob *exit;
-    char failure[256];
 };
 
 /* --- registering --- */
@@ -62,12 +43,16 @@ int dz_host_register_behavior(dz_host *host, const char *name, const dz_native_b
     if (!b)
         return ERR_NOMEM;
     memcpy(&b->callbacks, behavior, behavior->size);
+    if (!b->callbacks.save != !b->callbacks.restore || b->callbacks.version > UINT32_MAX) {
+        mem_free(b);
+        return ERR_ARGUMENT;
+    }
     b->host = host;
     strcpy(b->name, name);
     return api_register(host, &host->behaviors, name, b, sizeof b->callbacks);
 }
 
-static struct c_behavior *find(struct dz_host *host, const char *name, size_t len)
+struct c_behavior *behavior_find(struct dz_host *host, const char *name, size_t len)
 {
     pthread_mutex_lock(&host->lock);
     struct c_behavior *found = smap_get(&host->behaviors, name, len);
@@ -77,321 +62,7 @@ static struct c_behavior *find(struct dz_host *host, const char *name, size_t le
 
 bool behavior_exists(void *host, const char *name, size_t len)
 {
-    return find(api_host(host), name, len) != NULL;
-}
-
-/* --- what callbacks may do --- */
-
-/* Encloses each call of a callback into the core. If the worker was lost meanwhile, the thread blocks here
- * for ever. */
-static void enter_core(const dz_context *context)
-{
-    section_enter(&worker_of_thread(context->t)->section);
-}
-
-static int leave_core(const dz_context *context, int err)
-{
-    section_leave(&worker_of_thread(context->t)->section, false);
-    return err;
-}
-
-struct later {
-    struct timer timer;
-    struct c_process *c;
-    uint64_t number;
-    struct msg *msg;
-};
-
-static dz_from from_of(const struct dz_host *host, struct pid pid, uint64_t ref)
-{
-    return (dz_from){{pid.node, pid.slot, pid.gen, host->mark}, ref};
-}
-
-/* Answers with what was built, or (NULL) with unhandled_call. */
-static void answer(struct dz_context *context, dz_from from, const struct dz_builder *value)
-{
-    struct thread *t = context->t;
-    struct pid self = context->c->proc.pid;
-    struct pid to = {from.opaque[0], from.opaque[1], from.opaque[2]};
-    msg_free(calls_remove(&context->c->proc.calls, to, from.number));
-    int err = value ? dz_builder_error(value) : ERR_UNHANDLED;
-    if (!err)
-        err = proc_send_reply(t, self, to, from.number, value->buf.data, value->buf.len);
-    if (err)
-        proc_send_error(t, self, to, from.number, err, NULL);
-}
-
-dz_host *dz_context_host(dz_context *context)
-{
-    return context ? context->c->host : NULL;
-}
-
-dz_process dz_context_self(dz_context *context)
-{
-    return context ? process_of(context->c->host, context->c->proc.pid) : (dz_process)DZ_NO_PROCESS_INIT;
-}
-
-bool dz_context_is_lost(dz_context *context)
-{
-    return context && section_is_closed(&worker_of_thread(context->t)->section);
-}
-
-int dz_context_fail(dz_context *context, int err, const char *message)
-{
-    if (context)
-        snprintf(context->failure, sizeof context->failure, "%s", message ? message : "");
-    return err;
-}
-
-void dz_context_exit(dz_context *context, const dz_builder *reason)
-{
-    struct blob *blob = NULL;
-    if (!context)
-        return;
-    enter_core(context);
-    if (reason && dz_builder_error(reason) == OK)
-        blob = blob_new(reason->buf.data, reason->buf.len);
-    blob_unref(context->exit);
-    context->exit = blob ? blob : blob_ref(context->t->rt->reasons[REASON_NORMAL]);
-    (void)leave_core(context, OK);
-}
-
-static int send_value(dz_context *context, enum msg_kind kind, dz_process to, const dz_builder *value)
-{
-    struct pid pid;
-    int err = dz_builder_error(value);
-    err = err ? err : process_resolve(context->c->host, to, &pid);
-    if (err)
-        return err == ERR_NOPROC ? OK : err; /* a message to no process is dropped */
-    struct msg *m = msg_new_copy(kind, value->buf.data, value->buf.len);
-    if (!m)
-        return ERR_NOMEM;
-    m->to = pid;
-    m->from = context->c->proc.pid;
-    err = proc_send(context->t, &m);
-    msg_free(m);
-    return err;
-}
-
-int dz_context_send(dz_context *context, dz_process to, const dz_builder *message)
-{
-    if (!context)
-        return ERR_ARGUMENT;
-    enter_core(context);
-    return leave_core(context, send_value(context, MSG_SEND, to, message));
-}
-
-int dz_context_cast(dz_context *context, dz_process to, const dz_builder *message)
-{
-    if (!context)
-        return ERR_ARGUMENT;
-    enter_core(context);
-    return leave_core(context, send_value(context, MSG_CAST, to, message));
-}
-
-int dz_context_reply(dz_context *context, dz_from from, const dz_builder *value)
-{
-    int err = context && from.opaque[3] == context->c->host->mark ? dz_builder_error(value) : ERR_ARGUMENT;
-    if (!context)
-        return err;
-    enter_core(context);
-    if (!err)
-        answer(context, from, value);
-    return leave_core(context, err);
-}
-
-static void fire(struct thread *t, struct timer *timer)
-{
-    struct later *l = container_of(timer, struct later, timer);
-    struct msg *m = l->msg;
-    map_remove(&l->c->timers, l->number);
-    mem_free(l);
-    proc_send(t, &m);
-    msg_free(m); /* a full mailbox does not get it */
-}
-
-static void later_delete(struct thread *t, struct later *l)
-{
-    timer_stop(t, &l->timer);
-    msg_free(l->msg);
-    mem_free(l);
-}
-
-static int start_later(dz_context *context, uint64_t delay_ms, const dz_builder *message, uint64_t *number)
-{
-    struct c_process *c = context->c;
-    int err = dz_builder_error(message);
-    struct later *l = err ? NULL : mem_zalloc(1, sizeof *l);
-    if (!l)
-        return err ? err : ERR_NOMEM;
-    uint64_t now = env_now_ns(context->t->rt->env);
-    uint64_t most = (TIME_FOREVER - 1 - now) / 1000000u;
-    timer_init(&l->timer, fire);
-    l->c = c;
-    l->number = rt_next_ref(context->t->rt);
-    l->msg = msg_new_copy(MSG_SEND, message->buf.data, message->buf.len);
-    err = l->msg ? map_put(&c->timers, l->number, l) : ERR_NOMEM;
-    if (!err)
-        err = timer_start(context->t, &l->timer, now + (delay_ms < most ? delay_ms : most) * 1000000u);
-    if (err) {
-        map_remove(&c->timers, l->number);
-        later_delete(context->t, l);
-        return ERR_NOMEM;
-    }
-    l->msg->to = l->msg->from = c->proc.pid;
-    *number = l->number;
-    return OK;
-}
-
-int dz_context_start_timer(dz_context *context, uint64_t delay_ms, const dz_builder *message, uint64_t *timer)
-{
-    uint64_t number = 0;
-    if (timer)
-        *timer = 0;
-    if (!context)
-        return ERR_ARGUMENT;
-    enter_core(context);
-    int err = start_later(context, delay_ms, message, &number);
-    if (timer)
-        *timer = number;
-    return leave_core(context, err);
-}
-
-int dz_context_send_after(dz_context *context, uint64_t delay_ms, const dz_builder *message)
-{
-    return dz_context_start_timer(context, delay_ms, message, NULL);
-}
-
-bool dz_context_cancel_timer(dz_context *context, uint64_t timer)
-{
-    if (!context)
-        return false;
-    enter_core(context);
-    struct later *l = map_remove(&context->c->timers, timer);
-    if (l)
-        later_delete(context->t, l);
-    (void)leave_core(context, OK);
-    return l != NULL;
-}
-
-static void drop_timers(struct thread *t, struct c_process *c)
-{
-    uint32_t it = 0;
-    uint64_t number;
-    void *value;
-    while (map_next(&c->timers, &it, &number, &value))
-        later_delete(t, value);
-    map_fini(&c->timers);
-}
-
-/* The sender of a call, and the number of its question. */
-struct asked {
-    struct pid pid;
-    uint64_t number;
-};
-
-/* The answer goes to `info` in reserved room, so that a full mailbox does not lose it. */
-static void on_answer(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
-{
-    struct asked *a = ctx;
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
-    build_map(&b, 3);
-    build_kstring(&b, "type", "reply");
-    build_kint(&b, "number", (int64_t)a->number);
-    build_kraw(&b, err ? "error" : "value", data, len);
-    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_INFO, buf.data, buf.len);
-    buf_fini(&buf);
-    if (m) {
-        m->to = a->pid;
-        proc_send_must(t, m);
-    } else { /* the asking process would wait for ever */
-        proc_send_signal(t, MSG_KILL, PID_NONE, a->pid, 0, t->rt->reasons[REASON_OUT_OF_MEMORY]);
-    }
-    mem_free(a);
-}
-
-static int ask(dz_context *context, struct pid to, const dz_builder *message, uint64_t timeout_ms,
-               uint64_t number)
-{
-    struct asked *a = mem_zalloc(1, sizeof *a);
-    struct msg *m = a ? msg_new_copy(MSG_CALL, message->buf.data, message->buf.len) : NULL;
-    int err = ERR_NOMEM;
-    if (m) {
-        *a = (struct asked){context->c->proc.pid, number};
-        m->to = to;
-        err = requests_send(&context->c->host->core.requests, context->t, &m, timeout_ms, on_answer, a);
-    }
-    msg_free(m);
-    if (err)
-        mem_free(a);
-    return err;
-}
-
-int dz_context_call(dz_context *context, dz_process to, const dz_builder *message, uint64_t timeout_ms,
-                    uint64_t *number)
-{
-    struct pid pid;
-    if (number)
-        *number = 0;
-    int err = context ? dz_builder_error(message) : ERR_ARGUMENT;
-    err = err ? err : process_resolve(context->c->host, to, &pid);
-    if (err)
-        return err;
-    enter_core(context);
-    uint64_t own = rt_next_ref(context->t->rt);
-    err = ask(context, pid, message, timeout_ms, own);
-    if (!err && number)
-        *number = own;
-    return leave_core(context, err);
-}
-
-int dz_context_monitor(dz_context *context, dz_process other)
-{
-    uint64_t ref;
-    struct pid pid;
-    if (!context)
-        return ERR_ARGUMENT;
-    enter_core(context);
-    int err = process_resolve(context->c->host, other, &pid);
-    return leave_core(context, err ? err : process_monitor(context->t, &context->c->proc, pid, &ref));
-}
-
-int dz_context_link(dz_context *context, dz_process other)
-{
-    struct pid pid;
-    if (!context)
-        return ERR_ARGUMENT;
-    enter_core(context);
-    int err = process_resolve(context->c->host, other, &pid);
-    return leave_core(context, err ? err : process_link(context->t, &context->c->proc, pid));
-}
-
-void dz_context_trap_exit(dz_context *context, bool trap)
-{
-    if (!context)
-        return;
-    struct proc *p = &context->c->proc;
-    enter_core(context);
-    p->flags = (uint16_t)(trap ? p->flags | PROC_TRAPS : p->flags & ~PROC_TRAPS);
-    (void)leave_core(context, OK);
-}
-
-void dz_context_log(dz_context *context, const char *level, const char *text)
-{
-    char pid[PID_TEXT_MAX];
-    int n = level ? log_level_from_name(level) : LOG_INFO;
-    if (!context)
-        return;
-    if (n < 0 || n >= LOG_OFF)
-        n = LOG_INFO;
-    enter_core(context);
-    pid_format(&context->t->rt->nodes, context->c->proc.pid, pid);
-    log_fields(context->t->rt->log, (enum log_level)n, text ? text : "", "pid", pid, "behavior",
-               context->c->behavior->name, NULL);
-    (void)leave_core(context, OK);
+    return behavior_find(api_host(host), name, len) != NULL;
 }
 
 /* --- the user's code --- */
@@ -403,22 +74,22 @@ enum callback { CALL_INIT, CALL_CALL, CALL_CAST, CALL_INFO, CALL_TERMINATE, CALL
 static int enter(struct dz_context *context, enum callback which, dz_reader *value, dz_from from,
                  struct dz_builder *reply)
 {
-    struct c_process *c = context->c;
-    const dz_native_behavior *b = &c->behavior->callbacks;
+    struct c_process *c = container_of(context->c, struct c_process, instance);
+    const dz_native_behavior *b = &c->instance.behavior->callbacks;
     int err = OK;
     interrupt_c_begin(context->t->vm, &c->proc);
     if (which == CALL_INIT)
-        err = b->init(context, value, &c->state);
+        err = b->init(context, value, &c->instance.state);
     else if (which == CALL_CALL)
-        err = b->call(context, c->state, value, from, reply);
+        err = b->call(context, c->instance.state, value, from, reply);
     else if (which == CALL_CAST)
-        err = b->cast(context, c->state, value);
+        err = b->cast(context, c->instance.state, value);
     else if (which == CALL_INFO)
-        err = b->info(context, c->state, value);
+        err = b->info(context, c->instance.state, value);
     else if (which == CALL_TERMINATE)
-        b->terminate(context, c->state, value);
+        b->terminate(context, c->instance.state, value);
     else
-        b->free_state(c->state);
+        b->free_state(c->instance.state);
     interrupt_c_end(context->t->vm);
     return err;
 }
@@ -445,23 +116,16 @@ static void exit_with_error(struct thread *t, struct c_process *c, const char *m
     blob_unref(reason);
 }
 
-/* A number that is no error of ours is told as it is. */
-static void exit_with_result(struct dz_context *context, int err)
-{
-    char text[64];
-    snprintf(text, sizeof text, "a callback returned %d", err);
-    const char *known = strcmp(err_name(err), "unknown") == 0 ? text : err_text(err);
-    exit_with_error(context->t, context->c, context->failure[0] ? context->failure : known);
-}
-
 /* Acts on the result of a callback, and on an exit that the callback has asked for. */
 static void after_callback(struct dz_context *context, int err)
 {
-    struct c_process *c = context->c;
+    struct c_process *c = container_of(context->c, struct c_process, instance);
     if (err && context->by_message && !(c->proc.flags & PROC_EXITING))
         c->proc.exit_how = EXIT_BY_MESSAGE;
-    if (err)
-        exit_with_result(context, err);
+    if (err) {
+        context_describe_failure(context, err);
+        exit_with_error(context->t, c, context->failure);
+    }
     if (context->exit) {
         process_begin_exit(context->t, &c->proc, context->exit, 0);
         blob_unref(context->exit);
@@ -471,13 +135,14 @@ static void after_callback(struct dz_context *context, int err)
 
 static struct dz_context context_of(struct thread *t, struct c_process *c)
 {
-    return (struct dz_context){.t = t, .c = c};
+    return (struct dz_context){.t = t, .c = &c->instance};
 }
 
 static dz_reader reader_of(struct c_process *c, const uint8_t *data, size_t len)
 {
     static const uint8_t nil[] = {0xc0};
-    return len ? (dz_reader){data, data + len, c->host} : (dz_reader){nil, nil + 1, c->host};
+    return len ? (dz_reader){data, data + len, c->instance.host}
+               : (dz_reader){nil, nil + 1, c->instance.host};
 }
 
 /* --- starting --- */
@@ -524,7 +189,7 @@ static void run_init(struct thread *t, struct c_process *c)
     struct dz_context context = context_of(t, c);
     dz_reader args = c->args ? reader_of(c, c->args, c->args_len) : reader_of(c, empty, sizeof empty);
     int err = enter_with(&context, CALL_INIT, &args);
-    c->initialised = err == 0;
+    c->instance.initialised = err == 0;
     after_callback(&context, err);
     if (!(c->proc.flags & PROC_EXITING))
         process_started(t, &c->proc);
@@ -566,16 +231,16 @@ static void on_call(struct thread *t, struct c_process *c, struct msg *m)
         return;
     }
     struct dz_context context = context_of(t, c);
-    dz_from from = from_of(c->host, m->from, m->ref);
+    dz_from from = context_from(c->instance.host, m->from, m->ref);
     dz_reader reader = reader_of(c, m->data, m->len);
     struct dz_builder reply;
     int err = DZ_UNHANDLED;
     calls_add(&c->proc.calls, m);
     builder_init(&reply);
-    if (c->behavior->callbacks.call)
+    if (c->instance.behavior->callbacks.call)
         err = enter(&context, CALL_CALL, &reader, from, &reply);
     if (err == OK || err == DZ_UNHANDLED)
-        answer(&context, from, err == OK ? &reply : NULL);
+        context_reply(&context, from, err == OK ? &reply : NULL);
     builder_fini(&reply);
     context.by_message = true;
     after_callback(&context, failure_of(err));
@@ -586,7 +251,7 @@ static void on_cast(struct thread *t, struct c_process *c, const struct msg *m)
     struct dz_context context = context_of(t, c);
     dz_reader reader = reader_of(c, m->data, m->len);
     context.by_message = m->flags & MSG_ADDRESSED;
-    if (c->behavior->callbacks.cast)
+    if (c->instance.behavior->callbacks.cast)
         after_callback(&context, failure_of(enter_with(&context, CALL_CAST, &reader)));
 }
 
@@ -595,7 +260,7 @@ static void on_info(struct thread *t, struct c_process *c, const uint8_t *data, 
     struct dz_context context = context_of(t, c);
     context.by_message = addressed;
     dz_reader reader = reader_of(c, data, len);
-    if (c->behavior->callbacks.info)
+    if (c->instance.behavior->callbacks.info)
         after_callback(&context, failure_of(enter_with(&context, CALL_INFO, &reader)));
 }
 
@@ -691,21 +356,21 @@ static void log_crash(struct thread *t, struct c_process *c)
     bool moves =
         reason_is(p->exit->data, p->exit->len, "idle") || reason_is(p->exit->data, p->exit->len, "fenced");
     if (!(p->flags & PROC_STARTED) || (p->flags & PROC_NO_TERMINATE) || moves ||
-        strategy_reason_is_normal(p->exit->data, p->exit->len) || !admit_crash(t, c->behavior))
+        strategy_reason_is_normal(p->exit->data, p->exit->len) || !admit_crash(t, c->instance.behavior))
         return;
     pid_format(&t->rt->nodes, p->pid, pid);
     term_error_text(p->exit->data, p->exit->len, reason, sizeof reason);
     process_describe_child(&t->rt->nodes, p, parent, attempt);
-    log_error(t->rt->log, "process crashed", "process", pid, "behavior", c->behavior->name, "reason", reason,
-              "supervisor", parent, "attempt", attempt, NULL);
+    log_error(t->rt->log, "process crashed", "process", pid, "behavior", c->instance.behavior->name, "reason",
+              reason, "supervisor", parent, "attempt", attempt, NULL);
 }
 
 static void end(struct thread *t, struct c_process *c)
 {
     struct proc *p = &c->proc;
     log_crash(t, c);
-    bool terminates =
-        (p->flags & PROC_STARTED) && !(p->flags & PROC_NO_TERMINATE) && c->behavior->callbacks.terminate;
+    bool terminates = (p->flags & PROC_STARTED) && !(p->flags & PROC_NO_TERMINATE) &&
+                      c->instance.behavior->callbacks.terminate;
     if (terminates && !(p->flags & PROC_TERMINATING)) {
         struct dz_context context = context_of(t, c);
         struct blob *exit = blob_ref(p->exit); /* of its own: a kill puts another one in its place */
@@ -743,13 +408,13 @@ static void dispose(struct thread *t, struct proc *p)
 {
     struct c_process *c = (struct c_process *)(void *)p;
     bool lost = t->vm && vm_is_lost(t->vm);
-    drop_timers(t, c);
+    context_drop_timers(t, &c->instance);
     if (lost) { /* no callbacks: this is the system thread */
         if (interrupt_c_process(t->vm) != p)
             mem_free(c);
         return;
     }
-    if (c->initialised && c->behavior->callbacks.free_state) {
+    if (c->instance.initialised && c->instance.behavior->callbacks.free_state) {
         struct dz_context context = context_of(t, c);
         (void)enter_with(&context, CALL_FREE, NULL);
     }
@@ -760,7 +425,7 @@ static void describe(struct thread *t, struct proc *p, const char **behavior, si
 {
     struct c_process *c = (struct c_process *)(void *)p;
     (void)t;
-    *behavior = c->behavior->name;
+    *behavior = c->instance.behavior->name;
     *memory += sizeof *c - sizeof c->proc;
 }
 
@@ -771,17 +436,17 @@ bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, c
 {
     struct pid owner = PID_NONE;
     struct pid from = msg->from;
-    struct c_behavior *behavior = s->what == SPAWN_BEHAVIOR ? find(host, s->name.s, s->name.len) : NULL;
-    if (!behavior)
+    struct c_behavior *behavior =
+        s->what == SPAWN_BEHAVIOR ? behavior_find(host, s->name.s, s->name.len) : NULL;
+    if (!behavior || behavior->callbacks.save || (s->flags & SPAWN_UNIT))
         return false;
     struct c_process *c = mem_zalloc(1, sizeof *c);
     if (!c) {
         process_refuse_with(t, slot, msg, ERR_NOMEM, NULL);
         return true;
     }
-    c->host = host;
-    c->behavior = behavior;
-    map_init(&c->timers);
+    c->instance = (struct instance){.proc = &c->proc, .pid = msg->to, .host = host, .behavior = behavior};
+    map_init(&c->instance.timers);
     c->args = s->args; /* inside the message, which stays pending until the process has started */
     c->args_len = s->args_len;
     c->global = s->global_name;

@@ -6,9 +6,11 @@
 #include "api/api.h"
 #include "proc/spawn.h"
 
+/* The registered behaviour, or NULL. */
+struct c_behavior *behavior_find(struct dz_host *host, const char *name, size_t len);
 /* `host` is a struct host. */
 bool behavior_exists(void *host, const char *name, size_t len);
-/* Starts the process if the SPAWN names a behaviour in C; then takes the message. */
+/* Starts the process and takes the message, if the SPAWN is for a plain C process. */
 bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, const struct spawn *s,
                     struct msg *msg);
 /* The worker of this thread is lost: messages that the callback under way may be reading are left to it, and others are

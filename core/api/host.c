@@ -10,7 +10,9 @@
 #include "api/behavior.h"
 #include "api/control.h"
 #include "api/events.h"
+#include "api/gateway.h"
 #include "api/module.h"
+#include "api/owner.h"
 #include "api/plugin.h"
 #include "api/selector.h"
 #include "base/alloc.h"
@@ -95,10 +97,10 @@ static int read_common(struct host_settings *s, const dz_host_options *o, struct
 static int check_behaviors(const dz_host_options *o, struct field_error *error)
 {
     if (o->behavior_count && !o->behaviors)
-        return wrong(error, "behaviors", "expected as many directories as behavior_count says, got NULL");
+        return wrong(error, "behaviors", "expected an array of behavior_count directories, got NULL");
     for (size_t i = 0; i < o->behavior_count; i++)
         if (!o->behaviors[i])
-            return wrong(error, "behaviors", "expected the names of directories, got NULL among them");
+            return wrong(error, "behaviors", "expected directory names, but one element is NULL");
     return OK;
 }
 
@@ -148,8 +150,14 @@ static bool spawn(struct host *core, struct thread *t, struct slot *slot, const 
     return behavior_spawn(host, t, slot, s, msg) || selector_answer(host, t, slot, s, msg);
 }
 
+static void worker_lost(struct thread *t)
+{
+    behavior_worker_lost(t);
+    owner_worker_lost(t);
+}
+
 static const struct host_extension extension = {
-    .spawn = spawn, .worker_lost = behavior_worker_lost, .worker_ends = behavior_worker_ends};
+    .spawn = spawn, .worker_lost = worker_lost, .worker_ends = behavior_worker_ends};
 
 static void free_all(struct smap *registered)
 {
@@ -165,6 +173,9 @@ static void delete (struct dz_host *host)
 {
     free_all(&host->behaviors);
     free_all(&host->modules);
+    free_all(&host->supervisors);
+    map_fini(&host->supervisor_numbers);
+    pthread_mutex_destroy(&host->gateway_lock);
     pthread_mutex_destroy(&host->controlling);
     pthread_mutex_destroy(&host->selecting);
     pthread_mutex_destroy(&host->lock);
@@ -179,6 +190,9 @@ static int init(struct dz_host *host, const struct host_setup *setup)
     list_init(&host->subscriptions);
     smap_init(&host->behaviors);
     smap_init(&host->modules);
+    smap_init(&host->supervisors);
+    map_init(&host->supervisor_numbers);
+    pthread_mutex_init(&host->gateway_lock, NULL);
     int err = host_init(&host->core, setup);
     if (err)
         return err;
@@ -187,6 +201,9 @@ static int init(struct dz_host *host, const struct host_setup *setup)
     host->core.vm_shared.load_native = plugin_load;
     host->core.vm_shared.find_module = module_find;
     host->core.vm_shared.call_function = module_call;
+    host->core.vm_shared.describe_native = owner_describe;
+    host->core.vm_shared.run_native = owner_run;
+    host->core.vm_shared.gateway = gateway_pid;
     return OK;
 }
 
@@ -234,7 +251,8 @@ void dz_host_free(dz_host *host)
     if (!host)
         return;
     if (host_is_inside(&host->core)) {
-        log_error(&host->core.log, "dz_host_free was called on a thread of the host: nothing is freed", NULL);
+        log_error(&host->core.log,
+                  "dz_host_free was called on one of the host's own threads, so nothing was freed", NULL);
         return;
     }
     host_stop(&host->core, 0);

@@ -19,7 +19,7 @@ static void *open_library(const char *path)
 
 int plugin_load(void *host, const char *path, const char **why)
 {
-    *why = "a plug-in needs a path";
+    *why = "the path of the plug-in is missing";
     if (!path)
         return ERR_ARGUMENT;
     void *library = open_library(path);
@@ -29,14 +29,14 @@ int plugin_load(void *host, const char *path, const char **why)
     }
     const unsigned *abi = dlsym(library, "dozor_plugin_abi"); /* none: it was built without dozor.h */
     if (abi && *abi != DZ_ABI) {
-        *why = "the plug-in was built with another version of dozor.h: build it again";
+        *why = "the plug-in was built with another version of dozor.h; rebuild it";
         dlclose(library);
         return ERR_VERSION;
     }
     dz_plugin entry;
     void *symbol = dlsym(library, DZ_PLUGIN_ENTRY);
     if (!symbol) {
-        *why = "the library has no function dozor_plugin";
+        *why = "the library does not export the function dozor_plugin";
         dlclose(library);
         return ERR_ARGUMENT;
     }
@@ -51,7 +51,7 @@ int plugin_load(void *host, const char *path, const char **why)
 
 int dz_host_load_plugin(dz_host *host, const char *path, char **why)
 {
-    const char *text = "there is no host";
+    const char *text = "the host is NULL";
     int err = host ? plugin_load(host, path, &text) : ERR_ARGUMENT;
     if (why)
         *why = NULL;

@@ -2,6 +2,7 @@
  * deadline: a supervisor does one thing at a time, and ends each. */
 #include "api/ask.h"
 #include "api/values.h"
+#include "base/assert.h"
 #include "base/err.h"
 #include "proc/request.h"
 
@@ -20,15 +21,45 @@ int dz_host_start_supervisor(dz_host *host, const dz_builder *spec, dz_done done
     return ask_spawn(host, &s, NULL, done, ctx);
 }
 
+int dz_host_ensure_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx)
+{
+    struct gateway_request request = {.operation = GATEWAY_ENSURE, .value = spec, .timeout_ms = TIME_FOREVER};
+    return spec ? ask_gateway(host, &request, ASK_PLAIN, done, ctx) : ask_refuse(done, ctx, ERR_NOMEM);
+}
+
+static enum gateway_operation operation_of(uint16_t code)
+{
+    switch (code) {
+    case REQ_START_CHILD:
+        return GATEWAY_START_CHILD;
+    case REQ_TERMINATE_CHILD:
+        return GATEWAY_TERMINATE_CHILD;
+    case REQ_RESTART_CHILD:
+        return GATEWAY_RESTART_CHILD;
+    case REQ_CHILDREN:
+        return GATEWAY_CHILDREN;
+    case REQ_CHILD:
+        return GATEWAY_CHILD;
+    default:
+        ASSERT(code == REQ_STATS);
+        return GATEWAY_STATS;
+    }
+}
+
 static int ask(struct dz_host *host, dz_process supervisor, uint16_t code, const dz_builder *value,
                dz_done done, void *ctx)
 {
     struct pid pid;
+    enum ask_kind kind = code == REQ_START_CHILD ? ASK_NEW_CHILD : ASK_SUPERVISOR;
+    const char *name = gateway_supervisor_name(host, supervisor);
+    if (name) {
+        struct gateway_request request = {operation_of(code), name, value, TIME_FOREVER, NULL};
+        return ask_gateway(host, &request, kind, done, ctx);
+    }
     int err = ask_check(host, value, done, ctx);
     err = err ? err : process_resolve(host, supervisor, &pid);
     if (err)
         return ask_refuse(done, ctx, err == ERR_NOPROC ? ERR_NOSUPERVISOR : err);
-    enum ask_kind kind = code == REQ_START_CHILD ? ASK_NEW_CHILD : ASK_SUPERVISOR;
     return ask_request(host, pid, code, value, kind, done, ctx);
 }
 

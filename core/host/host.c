@@ -641,7 +641,8 @@ static struct msg *own_message(const struct nodes *nodes, const char *name, cons
     return spawn_pack(nodes, &s);
 }
 
-int host_spawn_apart(struct host *host, int *worker, const char *name, const struct buf *args)
+int host_spawn_apart(struct host *host, int *worker, const char *name, const struct buf *args,
+                     struct pid *out)
 {
     struct thread t;
     struct slot *slot;
@@ -662,6 +663,8 @@ int host_spawn_apart(struct host *host, int *worker, const char *name, const str
     m->to = pid;
     host_thread(host, &t);
     proc_send_must(&t, m);
+    if (out)
+        *out = pid;
     return OK;
 }
 
@@ -681,7 +684,7 @@ static int serve_pages(struct host *host)
     build_cstring(&b, s->dashboard);
     build_cstring(&b, host->dashboard_key ? host->dashboard_key : "");
     int err = build_done(&b);
-    err = err ? err : host_spawn_apart(host, &worker, "@pages", &args);
+    err = err ? err : host_spawn_apart(host, &worker, "@pages", &args, NULL);
     buf_fini(&args);
     return err;
 }

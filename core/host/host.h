@@ -130,8 +130,9 @@ void host_log_failure(struct host *host, const char *what, const char *traceback
  * that run already do not learn it. ERR_STARTED (it has a script), ERR_CLOSED, ERR_NOMEM. Takes both. */
 int host_run_script(struct host *host, struct msg *spawn, char *dir);
 /* Starts a hidden process of our own ("@control") on a worker that does nothing else, so that it answers while the others are
- * busy. *worker: 0 before the first one; then where the next ones go, too. */
-int host_spawn_apart(struct host *host, int *worker, const char *name, const struct buf *args);
+ * busy. *worker: 0 before the first one; then where the next ones go, too. `out` gets the pid, and may be NULL. */
+int host_spawn_apart(struct host *host, int *worker, const char *name, const struct buf *args,
+                     struct pid *out);
 /* Sets the folder in which modules are looked for first, for a host without a script. Before the start. */
 int host_set_script_dir(struct host *host, const char *dir);
 

@@ -156,6 +156,17 @@ int vm_at_end(struct vm *vm, struct pid pid, void (*fn)(struct vm *vm, void *arg
     return 0;
 }
 
+void *vm_at_end_find(struct vm *vm, const struct proc *p, void (*fn)(struct vm *vm, void *arg))
+{
+    struct list *list = hooks_of(vm, p);
+    for (struct list *node = list ? list->next : NULL; node != list; node = node->next) {
+        struct hook *h = list_entry(node, struct hook, all);
+        if (h->fn == fn)
+            return h->arg;
+    }
+    return NULL;
+}
+
 static void run_hooks(struct vm *vm, uint32_t slot)
 {
     struct list *list = vm->at_end.count ? map_remove(&vm->at_end, slot) : NULL;

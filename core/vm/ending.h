@@ -20,6 +20,8 @@ void ending_dispose(struct thread *t, struct proc *p);
 /* Calls fn(vm, arg) in the process's last moment, on its thread, once; for handles that close with their process. The process is
  * alive and of this vm. */
 int vm_at_end(struct vm *vm, struct pid pid, void (*fn)(struct vm *vm, void *arg), void *arg);
+/* The `arg` that was given to vm_at_end with this function for the process, or NULL. */
+void *vm_at_end_find(struct vm *vm, const struct proc *p, void (*fn)(struct vm *vm, void *arg));
 void ending_free_hooks(struct vm *vm);
 
 #endif

@@ -5,6 +5,7 @@
 #include "vm/decode.h"
 #include "vm/encode.h"
 #include "vm/error.h"
+#include "vm/ident.h"
 #include "vm/lib.h"
 #include "vm/state.h"
 
@@ -85,4 +86,74 @@ static int find_module(lua_State *L)
     return 1;
 }
 
-const luaL_Reg lib_program[] = {{"find_module", find_module}, {NULL, NULL}};
+/* --- owners whose behaviour is written in C --- */
+
+/* describe_native(name) -> { version =, durable =, [step] = whether it has that callback }; nil if no C behaviour
+ * has this name. */
+static int describe_native(lua_State *L)
+{
+    size_t len;
+    struct vm_native native;
+    const char *name = luaL_checklstring(L, 1, &len);
+    struct vm_shared *shared = vm_shared_of(L);
+    if (!shared->describe_native || !shared->describe_native(shared->ctx, name, len, &native))
+        return 0;
+    lua_createtable(L, NATIVE_STEPS, 2);
+    for (int step = 0; step < NATIVE_STEPS; step++) {
+        lua_pushboolean(L, native.has[step]);
+        lua_rawseti(L, -2, step);
+    }
+    lua_pushnumber(L, native.version);
+    lua_setfield(L, -2, "version");
+    lua_pushboolean(L, native.has[NATIVE_SAVE]);
+    lua_setfield(L, -2, "durable");
+    return 1;
+}
+
+/* run_native(step, argument, token, name | from | version) -> the callback's result, the value that it built, and its
+ * alarm changes. After an error: nil and the message. */
+static int run_native(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct proc *self = vm_self(L);
+    int step = luaL_checkint(L, 1);
+    luaL_argcheck(L, vm->shared->run_native && step >= 0 && step < NATIVE_STEPS, 1, "unknown step");
+    struct vm_native_call call = {.step = (enum vm_native_step)step, .token = (uint64_t)lua_tonumber(L, 3)};
+    lua_settop(L, 4);
+    if (step == NATIVE_INIT)
+        call.name = luaL_checkstring(L, 4);
+    else if (step == NATIVE_UPGRADE)
+        call.version = (uint32_t)lua_tointeger(L, 4);
+    else if (step == NATIVE_CALL && !vm_to_ref(L, 4, &call.from))
+        return vm_raise_argument(L, "from", "the `from` of a call", 4);
+    call.value = encode_scratch(vm);
+    if (step == NATIVE_INIT)
+        encode_args(L, 2, "args", 0, call.value);
+    else
+        encode_value(L, 2, "message", 0, call.value);
+    int result = vm->shared->run_native(vm->shared->ctx, vm->thread, self, &call);
+    if (result < 0) {
+        lua_pushnil(L);
+        if (call.value->len)
+            lua_pushlstring(L, (const char *)call.value->data, call.value->len);
+        else
+            lua_pushstring(L, err_text(result));
+        return 2;
+    }
+    lua_pushinteger(L, result);
+    return 1 + (call.value->len ? decode_args(L, call.value->data, call.value->len, 0) : 0);
+}
+
+/* gateway() -> the pid of the process that sends to addresses for C code; nil if there is none. */
+static int gateway(lua_State *L)
+{
+    struct vm_shared *shared = vm_shared_of(L);
+    vm_push_pid(L, shared->gateway ? shared->gateway(shared->ctx) : PID_NONE);
+    return 1;
+}
+
+const luaL_Reg lib_program[] = {{"find_module", find_module},
+                                {"describe_native", describe_native},
+                                {"run_native", run_native},
+                                {"gateway", gateway},
+                                {NULL, NULL}};

@@ -16,6 +16,7 @@
 #include "vm/behavior.h"
 
 struct metrics;
+struct proc;
 struct sched;
 struct selectors;
 
@@ -61,11 +62,42 @@ struct vm_module {
     void *function;            /* the module is a function that vm_shared.call_function calls */
 };
 
+/* The steps of an owner whose behaviour is written in C. lua/dozor/failover/native.lua has the same list. */
+enum vm_native_step {
+    NATIVE_INIT,
+    NATIVE_CALL,
+    NATIVE_CAST,
+    NATIVE_INFO,
+    NATIVE_TERMINATE,
+    NATIVE_SAVE,
+    NATIVE_RESTORE,
+    NATIVE_UPGRADE,
+    NATIVE_END_TURN,     /* no callback: begins the exit that a callback has requested */
+    NATIVE_AWAITS_REPLY, /* no callback: the result is 1 while a call of the process is unanswered */
+    NATIVE_STEPS,
+};
+
+/* A C behaviour, as far as Lua needs to know it. */
+struct vm_native {
+    uint32_t version;
+    bool has[NATIVE_STEPS]; /* the optional callbacks */
+};
+
+struct vm_native_call {
+    enum vm_native_step step;
+    const char *name; /* NATIVE_INIT: the behaviour */
+    struct ref from;  /* NATIVE_CALL */
+    uint32_t version; /* NATIVE_UPGRADE: the version of the record */
+    uint64_t token;   /* the fencing token; 0: unchanged */
+    /* The argument. Afterwards it holds an array of results or nothing, and after an error a message or nothing. */
+    struct buf *value;
+};
+
 /* The data that all Lua states of a host share. Filled by the host before the first vm_new, constant
  * afterwards. */
 struct vm_shared {
     struct rt *rt;
-    struct sched *sched;          /* for own_worker; NULL: refused */
+    struct sched *sched; /* for own_worker; NULL: refused */
     struct metrics *metrics;
     struct behaviors *behaviors;  /* locked inside */
     struct selectors *selectors;  /* locked inside; NULL: names of selector functions are not kept */
@@ -93,6 +125,12 @@ struct vm_shared {
     bool (*find_module)(void *ctx, const char *name, size_t len, struct vm_module *out);
     /* `value` holds the array of the arguments, afterwards the result, or with an error a text; empty: none. */
     int (*call_function)(void *ctx, void *function, struct buf *value);
+    /* False if there is no C behaviour of this name. NULL: there are none. Any thread. */
+    bool (*describe_native)(void *ctx, const char *name, size_t len, struct vm_native *out);
+    /* Runs one step for the current process. Returns the callback's result, which is negative after an error. */
+    int (*run_native)(void *ctx, struct thread *t, struct proc *p, const struct vm_native_call *call);
+    /* The process that sends to addresses for C code, or none. NULL: there is none. Any thread. */
+    struct pid (*gateway)(void *ctx);
 };
 
 #endif

@@ -179,19 +179,33 @@ void withheld_free(struct co *co)
 }
 
 /* A question stays pending while its answer is kept: should the process end first, the caller hears of that. */
-int withheld_add(lua_State *L, struct co *co, struct msg **take, const struct named *n)
+static void append_withheld(struct co *co, struct unsent *u)
 {
-    const struct msg *m = *take;
-    bool of_another = m->kind == MSG_REPLY && !calls_find(&co->proc->calls, m->to, m->ref);
-    struct unsent *u = new_unsent(L, take, n);
-    u->of_another = of_another;
+    const struct msg *m = u->msg;
+    u->of_another = m->kind == MSG_REPLY && !calls_find(&co->proc->calls, m->to, m->ref);
     if (co->withheld)
         co->withheld_last->next = u;
     else
         co->withheld = u;
     co->withheld_last = u;
     co->must_let_go = true;
+}
+
+int withheld_add(lua_State *L, struct co *co, struct msg **take, const struct named *n)
+{
+    append_withheld(co, new_unsent(L, take, n));
     return 0;
+}
+
+int withheld_try_add(struct vm *vm, struct msg **take)
+{
+    struct unsent *u = mem_zalloc(1, sizeof *u);
+    if (!u)
+        return ERR_NOMEM;
+    u->msg = *take;
+    *take = NULL;
+    append_withheld(vm->running, u);
+    return OK;
 }
 
 static bool is_remote(const struct vm *vm, const struct unsent *u)
@@ -206,7 +220,10 @@ bool withheld_send(struct vm *vm, struct co *co)
     struct unsent *u;
     while ((u = co->withheld) != NULL) {
         bool remote = is_remote(vm, u);
-        if (resend(vm, co, u) == ERR_OVERLOADED && remote)
+        int err = resend(vm, co, u);
+        if (u->msg && err && u->msg->kind == MSG_CALL)
+            proc_send_error(vm->thread, u->msg->to, u->msg->from, u->msg->ref, err, NULL);
+        else if (err == ERR_OVERLOADED && remote)
             return false;
         co->withheld = u->next;
         msg_free(u->msg);

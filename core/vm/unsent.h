@@ -31,6 +31,13 @@ void unsent_push_refused(lua_State *L);
 
 /* Keeps the message, which it takes. Returns 0. */
 int withheld_add(lua_State *L, struct co *co, struct msg **take, const struct named *to);
+/* True while the running turn holds its messages back. */
+static inline bool withheld_is_on(const struct vm *vm)
+{
+    return vm->running && vm->running->withholds;
+}
+/* withheld_add for C callbacks: it returns ERR_NOMEM instead of raising. The message may also be a CALL of a request. */
+int withheld_try_add(struct vm *vm, struct msg **take);
 /* Sends all in order; false: the first of those that are left finds no room on its link. */
 bool withheld_send(struct vm *vm, struct co *co);
 /* The same for the running process, which is about to wait, or to touch others in another way. Raises `overloaded` when a link has

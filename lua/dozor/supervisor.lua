@@ -291,7 +291,7 @@ end
 local function check_record(sup, id, pid)
   local child = M.child(sup, id)
   local name = child and child.spec.behavior
-  local behavior = type(name) == "string" and behaviors.get(name)
+  local behavior = type(name) == "string" and (core.describe_native(name) or behaviors.get(name))
   if type(behavior) ~= "table" or not behavior.durable then return end
   local key = path.join(M.stats(sup).path, id)
   local ok, refusal = pcall(require("dozor.failover.owner").refusal_of, pid, key, name, behavior)

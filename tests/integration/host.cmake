@@ -46,3 +46,9 @@ if(NOT DOZOR_SANITIZE MATCHES "thread")
     $<TARGET_FILE:stuck_plugin>)
   set_tests_properties(integration/runaway PROPERTIES TIMEOUT 180 LABELS integration)
 endif()
+
+add_library(accounts_plugin MODULE ${PROJECT_SOURCE_DIR}/examples/plugin/accounts.c)
+target_include_directories(accounts_plugin PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
+add_test(NAME integration/plugin COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/plugin.sh $<TARGET_FILE:dozor-bin>
+  $<TARGET_FILE:accounts_plugin>)
+set_tests_properties(integration/plugin PROPERTIES TIMEOUT 180 LABELS integration)

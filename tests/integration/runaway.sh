@@ -201,6 +201,19 @@ LUA
   [ "$(grep -c "worker lost" "$work/err.log")" -eq 4 ] || fail "not four workers were lost"
 }
 
+a_c_unit_that_does_not_return_starts_again_on_a_new_worker() {
+  write unit.lua <<'LUA'
+local dozor = require "dozor"
+dozor.supervisor.ensure { name = "units", child_template = { behavior = "stuck" } }
+local unit = dozor.address("units", "c")
+local _, err = pcall(dozor.call, unit, "core")
+print(err.code, err.reason, dozor.call(unit, "hello"))
+dozor.shutdown(0)
+LUA
+  run 0 "$dozor" run --store memory --plugin "$plugin" --workers 2 --max-turn-ms 300 "$work/unit.lua"
+  expect out "call_failed	worker_stuck	hello"
+}
+
 a_killed_c_behavior_that_does_not_return_costs_its_worker() {
   write killed.lua <<'LUA'
 local dozor = require "dozor"
@@ -220,5 +233,5 @@ run_tests eight_lost_workers_end_the_host_with_70 \
   a_script_that_never_ends_its_turn_ends_the_program_with_1 sigterm_stops_a_host_with_a_stuck_worker_in_order \
   without_a_limit_a_turn_may_take_as_long_as_it_likes a_kill_takes_effect_in_the_middle_of_a_turn \
   what_a_lost_worker_was_to_send_later_still_arrives \
-  a_c_behavior_that_does_not_return_costs_its_worker \
+  a_c_behavior_that_does_not_return_costs_its_worker a_c_unit_that_does_not_return_starts_again_on_a_new_worker \
   a_killed_c_behavior_that_does_not_return_costs_its_worker

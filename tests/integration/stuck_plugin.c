@@ -8,10 +8,13 @@ static volatile unsigned turns;
 
 static int init(dz_context *context, dz_reader *args, void **state)
 {
-    (void)context;
+    dz_builder *message = dz_builder_new();
     (void)args;
     *state = NULL;
-    return 0;
+    dz_builder_nil(message);
+    int err = dz_context_send_after(context, 600, message); /* still pending when the worker is lost */
+    dz_builder_delete(message);
+    return err;
 }
 
 static void ask_the_core(dz_context *context)

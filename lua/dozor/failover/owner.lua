@@ -31,7 +31,7 @@ local DEFERRED = core.pack {}
 
 ---@class dozor.failover.Owner
 ---@field state any
----@field class { name: string, behavior: table, layout: dozor.store.Layout? }
+---@field class { name: string, behavior: table, layout: dozor.store.Layout?, is_busy: function? }
 ---@field key? string nil: the process has no supervisor, and saves nothing
 ---@field is_loaded boolean
 ---@field lease? integer
@@ -196,7 +196,8 @@ local function on_timer(self)
   elseif self.has_new_alarms then
     settle(self)
   elseif self.idle_ms and self.used_at + self.idle_ms <= now() then
-    if core.is_quiet() then core.exit "idle" end
+    local is_busy = self.class.is_busy
+    if core.is_quiet() and not (is_busy and is_busy()) then core.exit "idle" end
     self.used_at = now()
   end
   arm(self)
@@ -392,11 +393,13 @@ end
 ---@param name string
 ---@param behavior table
 ---@param is_unit boolean
+---@param is_busy? fun(): boolean true keeps an idle unit awake
 ---@return table
-function M.wrap(name, behavior, is_unit)
+function M.wrap(name, behavior, is_unit, is_busy)
   local is_durable = behavior.durable ~= nil
   local class =
     { name = name, behavior = behavior, layout = is_durable and durable.layout(name, behavior) or nil }
+  class.is_busy = is_busy
   local call, terminate = behavior.handle_call, behavior.terminate
   local wrapped = {
     init = function(...) return init(class, is_unit, ...) end,

@@ -54,6 +54,8 @@ end
 --- Waits until this node's routers have delivered the messages that they hold. With a lease: until every
 --- message that they sent to that lease's units was handled or has come back.
 function waiting.flush(lease)
+  local gateway = not lease and core.gateway()
+  if gateway then pcall(process.call, gateway, { "flush" }, FLUSH_MS) end
   tasks.each(routers, function(router) pcall(process.call, router, { flush = lease or true }, FLUSH_MS) end)
 end
 

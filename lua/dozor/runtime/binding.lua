@@ -74,6 +74,11 @@ end
 ---@param is_unit boolean it runs as a unit of a shared supervisor
 ---@return function?
 function M.bind(name, is_unit)
+  if core.c_behavior(name) then
+    local run = ports.native.wrap(name, is_unit)
+    core.behavior_bind(name, 0, run, true, false, true, is_unit)
+    return
+  end
   local kind, thread, is_here = core.behavior_find(name)
   if not kind then behaviors.not_found(name) end
   if kind == "table" and not is_here then

@@ -11,6 +11,7 @@ local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
 
 ports.provide("address", "dozor.failover.address")
+ports.provide("native", "dozor.failover.native")
 ports.provide("owner", "dozor.failover.owner")
 ports.provide("stubs", "dozor.operate.stubs")
 ports.provide("queries", "dozor.operate.queries")
@@ -64,7 +65,7 @@ function M.steps.resolve(name, is_unit)
 end
 
 function M.steps.reload(name)
-  require("dozor.runtime.behaviors").reload(name)
+  if not core.c_behavior(name) then require("dozor.runtime.behaviors").reload(name) end
   return enter(prepare())
 end
 

@@ -97,6 +97,9 @@ return function(internals)
   --- Routes a worker's messages to addresses.
   function internals.router() require("dozor.failover.router").run() end
 
+  --- Uses addresses and shared supervisors on behalf of C code.
+  function internals.gateway() require("dozor.failover.gateway").run(require "dozor.supervisor") end
+
   --- Starts the supervisors of a cluster config once all of its nodes are up.
   function internals.boot(nodes, supervisors)
     local process = require "dozor.process"

@@ -166,7 +166,7 @@ static void without_a_host_there_is_an_error_or_nothing(void **state)
     assert_int_equal(dz_host_register_behavior(NULL, "quiet", &quiet), ERR_ARGUMENT);
     assert_int_equal(dz_host_register_selector(NULL, "s", select_nothing, NULL), ERR_ARGUMENT);
     assert_int_equal(dz_host_load_plugin(NULL, "x.so", &why), ERR_ARGUMENT);
-    assert_string_equal(why, "there is no host");
+    assert_string_equal(why, "the host is NULL");
     free(why);
 }
 
@@ -396,7 +396,7 @@ static void a_callback_that_would_wait_for_its_own_host_hears_cannot_wait(void *
     assert_int_equal(x.answer, ERR_CANNOTWAIT);
     assert_int_equal(x.waited, ERR_CANNOTWAIT);
     assert_int_equal(x.free_wait, ERR_CANNOTWAIT);
-    expect_text(hosted_log(f), "dz_host_free was called on a thread of the host");
+    expect_text(hosted_log(f), "dz_host_free was called on one of the host's own threads");
     sem_destroy(&x.over);
     assert_int_equal(dz_host_cluster_nodes(f->host, dz_answer_done, f->answer), 0); /* it lives */
     assert_int_equal(dz_answer_wait(f->answer, NULL), 0);

@@ -62,10 +62,10 @@ static void options_out_of_range_or_misspelt_are_refused(void **state)
     o.log_fd = -1;
     refused(&o, "log_fd: expected an open file descriptor");
     o.behavior_count = 1;
-    refused(&o, "behaviors: expected as many directories as behavior_count says, got NULL");
+    refused(&o, "behaviors: expected an array of behavior_count directories, got NULL");
     o.behaviors = &(const char *){NULL};
     o.behavior_count = 1;
-    refused(&o, "behaviors: expected the names of directories, got NULL among them");
+    refused(&o, "behaviors: expected directory names, but one element is NULL");
     assert_int_equal(dz_host_options_check(&o, NULL, 0), 0);
 }
 

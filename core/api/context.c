@@ -1,0 +1,470 @@
+/* context.c - the dz_context functions: what the callbacks of a C behaviour may do. */
+#include "api/context.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "api/gateway.h"
+#include "api/values.h"
+#include "base/alloc.h"
+#include "base/err.h"
+#include "proc/links.h"
+#include "proc/send.h"
+#include "vm/unsent.h"
+
+/* Encloses each call of a callback into the core. If the worker was lost meanwhile, the thread blocks here
+ * for ever. */
+static void enter_core(const dz_context *context)
+{
+    section_enter(&worker_of_thread(context->t)->section);
+}
+
+static int leave_core(const dz_context *context, int err)
+{
+    section_leave(&worker_of_thread(context->t)->section, false);
+    return err;
+}
+
+struct later {
+    struct timer timer;
+    struct instance *c;
+    uint64_t number;
+    struct msg *msg;
+};
+
+/* True while a durable process holds its messages back until its turn is committed. */
+static bool holds_messages(const dz_context *context)
+{
+    return context->c->owner && withheld_is_on(context->t->vm);
+}
+
+/* Sends the message, or holds it back. Takes it in any case. */
+static int emit(dz_context *context, struct msg *m)
+{
+    int err = holds_messages(context) ? withheld_try_add(context->t->vm, &m) : proc_send(context->t, &m);
+    msg_free(m);
+    return err;
+}
+
+void context_reply(struct dz_context *context, dz_from from, const struct dz_builder *value)
+{
+    struct thread *t = context->t;
+    struct pid self = context->c->pid;
+    struct pid to = {from.opaque[0], from.opaque[1], from.opaque[2]};
+    msg_free(calls_remove(&context->c->proc->calls, to, from.number));
+    int err = value ? dz_builder_error(value) : ERR_UNHANDLED;
+    if (!err)
+        err = proc_send_reply(t, self, to, from.number, value->buf.data, value->buf.len);
+    if (err)
+        proc_send_error(t, self, to, from.number, err, NULL);
+}
+
+static int hold_reply(dz_context *context, dz_from from, const dz_builder *value)
+{
+    struct msg *m = msg_new_copy(MSG_REPLY, value->buf.data, value->buf.len);
+    if (!m)
+        return ERR_NOMEM;
+    m->to = (struct pid){from.opaque[0], from.opaque[1], from.opaque[2]};
+    m->from = context->c->pid;
+    m->ref = from.number;
+    return emit(context, m);
+}
+
+void context_describe_failure(struct dz_context *context, int result)
+{
+    if (context->failure[0])
+        return;
+    if (strcmp(err_name(result), "unknown") == 0)
+        snprintf(context->failure, sizeof context->failure, "a callback returned %d", result);
+    else
+        snprintf(context->failure, sizeof context->failure, "%s", err_text(result));
+}
+
+dz_host *dz_context_host(dz_context *context)
+{
+    return context ? context->c->host : NULL;
+}
+
+dz_process dz_context_self(dz_context *context)
+{
+    return context ? process_of(context->c->host, context->c->pid) : (dz_process)DZ_NO_PROCESS_INIT;
+}
+
+bool dz_context_is_lost(dz_context *context)
+{
+    return context && section_is_closed(&worker_of_thread(context->t)->section);
+}
+
+int dz_context_fail(dz_context *context, int err, const char *message)
+{
+    if (context)
+        snprintf(context->failure, sizeof context->failure, "%s", message ? message : "");
+    return err;
+}
+
+void dz_context_exit(dz_context *context, const dz_builder *reason)
+{
+    struct blob *blob = NULL;
+    if (!context)
+        return;
+    enter_core(context);
+    if (reason && dz_builder_error(reason) == OK)
+        blob = blob_new(reason->buf.data, reason->buf.len);
+    blob_unref(context->exit);
+    context->exit = blob ? blob : blob_ref(context->t->rt->reasons[REASON_NORMAL]);
+    (void)leave_core(context, OK);
+}
+
+static int send_value(dz_context *context, enum msg_kind kind, dz_process to, const dz_builder *value)
+{
+    struct pid pid;
+    int err = dz_builder_error(value);
+    err = err ? err : process_resolve(context->c->host, to, &pid);
+    if (err)
+        return err == ERR_NOPROC ? OK : err; /* a message to no process is dropped */
+    struct msg *m = msg_new_copy(kind, value->buf.data, value->buf.len);
+    if (!m)
+        return ERR_NOMEM;
+    m->to = pid;
+    m->from = context->c->pid;
+    return emit(context, m);
+}
+
+int dz_context_send(dz_context *context, dz_process to, const dz_builder *message)
+{
+    if (!context)
+        return ERR_ARGUMENT;
+    enter_core(context);
+    return leave_core(context, send_value(context, MSG_SEND, to, message));
+}
+
+int dz_context_cast(dz_context *context, dz_process to, const dz_builder *message)
+{
+    if (!context)
+        return ERR_ARGUMENT;
+    enter_core(context);
+    return leave_core(context, send_value(context, MSG_CAST, to, message));
+}
+
+int dz_context_reply(dz_context *context, dz_from from, const dz_builder *value)
+{
+    int err = context && from.opaque[3] == context->c->host->mark ? dz_builder_error(value) : ERR_ARGUMENT;
+    if (!context)
+        return err;
+    enter_core(context);
+    if (!err && holds_messages(context))
+        err = hold_reply(context, from, value);
+    else if (!err)
+        context_reply(context, from, value);
+    return leave_core(context, err);
+}
+
+static void fire(struct thread *t, struct timer *timer)
+{
+    struct later *l = container_of(timer, struct later, timer);
+    struct msg *m = l->msg;
+    map_remove(&l->c->timers, l->number);
+    mem_free(l);
+    proc_send(t, &m);
+    msg_free(m); /* a full mailbox does not get it */
+}
+
+static void later_delete(struct thread *t, struct later *l)
+{
+    timer_stop(t, &l->timer);
+    msg_free(l->msg);
+    mem_free(l);
+}
+
+static int start_later(dz_context *context, uint64_t delay_ms, const dz_builder *message, uint64_t *number)
+{
+    struct instance *c = context->c;
+    int err = dz_builder_error(message);
+    struct later *l = err ? NULL : mem_zalloc(1, sizeof *l);
+    if (!l)
+        return err ? err : ERR_NOMEM;
+    uint64_t now = env_now_ns(context->t->rt->env);
+    uint64_t most = (TIME_FOREVER - 1 - now) / 1000000u;
+    timer_init(&l->timer, fire);
+    l->c = c;
+    l->number = rt_next_ref(context->t->rt);
+    l->msg = msg_new_copy(MSG_SEND, message->buf.data, message->buf.len);
+    err = l->msg ? map_put(&c->timers, l->number, l) : ERR_NOMEM;
+    if (!err)
+        err = timer_start(context->t, &l->timer, now + (delay_ms < most ? delay_ms : most) * 1000000u);
+    if (err) {
+        map_remove(&c->timers, l->number);
+        later_delete(context->t, l);
+        return ERR_NOMEM;
+    }
+    l->msg->to = l->msg->from = c->pid;
+    *number = l->number;
+    return OK;
+}
+
+int dz_context_start_timer(dz_context *context, uint64_t delay_ms, const dz_builder *message, uint64_t *timer)
+{
+    uint64_t number = 0;
+    if (timer)
+        *timer = 0;
+    if (!context)
+        return ERR_ARGUMENT;
+    enter_core(context);
+    int err = start_later(context, delay_ms, message, &number);
+    if (timer)
+        *timer = number;
+    return leave_core(context, err);
+}
+
+int dz_context_send_after(dz_context *context, uint64_t delay_ms, const dz_builder *message)
+{
+    return dz_context_start_timer(context, delay_ms, message, NULL);
+}
+
+bool dz_context_cancel_timer(dz_context *context, uint64_t timer)
+{
+    if (!context)
+        return false;
+    enter_core(context);
+    struct later *l = map_remove(&context->c->timers, timer);
+    if (l)
+        later_delete(context->t, l);
+    (void)leave_core(context, OK);
+    return l != NULL;
+}
+
+void context_drop_timers(struct thread *t, struct instance *c)
+{
+    uint32_t it = 0;
+    uint64_t number;
+    void *value;
+    while (map_next(&c->timers, &it, &number, &value))
+        later_delete(t, value);
+    map_fini(&c->timers);
+}
+
+/* The process that has made a call, and the number that it knows the call by. */
+struct asked {
+    struct pid pid;
+    uint64_t number;
+};
+
+/* The reply goes to `info` in reserved room, so that a full mailbox does not lose it. */
+static void on_answer(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+{
+    struct asked *a = ctx;
+    struct buf buf;
+    struct build b;
+    buf_init(&buf);
+    build_init(&b, &buf);
+    build_map(&b, 3);
+    build_kstring(&b, "type", "reply");
+    build_kint(&b, "number", (int64_t)a->number);
+    build_kraw(&b, err ? "error" : "value", data, len);
+    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_INFO, buf.data, buf.len);
+    buf_fini(&buf);
+    if (m) {
+        m->to = a->pid;
+        proc_send_must(t, m);
+    } else { /* the asking process would wait for ever */
+        proc_send_signal(t, MSG_KILL, PID_NONE, a->pid, 0, t->rt->reasons[REASON_OUT_OF_MEMORY]);
+    }
+    mem_free(a);
+}
+
+/* Sends the call, whose reply will go to `info`. Takes the message, which is NULL when out of memory. */
+static int ask(dz_context *context, struct msg *m, uint64_t timeout_ms, uint64_t *number)
+{
+    struct instance *c = context->c;
+    struct requests *requests = &c->host->core.requests;
+    struct asked *a = m ? mem_zalloc(1, sizeof *a) : NULL;
+    uint64_t own = rt_next_ref(context->t->rt), ref;
+    if (a)
+        *a = (struct asked){c->pid, own};
+    int err = a ? requests_open(requests, context->t, timeout_ms, on_answer, a, &ref) : ERR_NOMEM;
+    if (err) {
+        msg_free(m);
+        mem_free(a);
+        return err;
+    }
+    m->from = requests->pid;
+    m->ref = ref;
+    requests_sent_to(requests, ref, m->to);
+    err = c->owner ? map_put(&c->owner->calls, own, (void *)(uintptr_t)ref) : OK;
+    if (err)
+        msg_free(m);
+    else
+        err = emit(context, m);
+    if (err && requests_cancel(requests, ref)) {
+        if (c->owner)
+            map_remove(&c->owner->calls, own);
+        mem_free(a);
+        return err;
+    }
+    if (number)
+        *number = own;
+    return OK;
+}
+
+int dz_context_call(dz_context *context, dz_process to, const dz_builder *message, uint64_t timeout_ms,
+                    uint64_t *number)
+{
+    struct pid pid;
+    if (number)
+        *number = 0;
+    int err = context ? dz_builder_error(message) : ERR_ARGUMENT;
+    err = err ? err : process_resolve(context->c->host, to, &pid);
+    if (err)
+        return err;
+    enter_core(context);
+    struct msg *m = msg_new_copy(MSG_CALL, message->buf.data, message->buf.len);
+    if (m)
+        m->to = pid;
+    return leave_core(context, ask(context, m, timeout_ms, number));
+}
+
+/* --- addresses and shared supervisors --- */
+
+static int through_gateway(dz_context *context, const struct gateway_request *request, uint64_t *number)
+{
+    struct msg *m;
+    if (number)
+        *number = 0;
+    int err = context ? dz_builder_error(request->value) : ERR_ARGUMENT;
+    if (err)
+        return err;
+    enter_core(context);
+    err = gateway_message(context->c->host, request, &m);
+    if (err)
+        return leave_core(context, err);
+    m->from = context->c->pid;
+    err = m->kind == MSG_CALL ? ask(context, m, request->timeout_ms, number) : emit(context, m);
+    return leave_core(context, err);
+}
+
+int dz_context_send_address(dz_context *context, const char *address, const dz_builder *message)
+{
+    struct gateway_request request = {.operation = GATEWAY_SEND, .to = address, .value = message};
+    return through_gateway(context, &request, NULL);
+}
+
+int dz_context_cast_address(dz_context *context, const char *address, const dz_builder *message)
+{
+    struct gateway_request request = {.operation = GATEWAY_CAST, .to = address, .value = message};
+    return through_gateway(context, &request, NULL);
+}
+
+int dz_context_call_address(dz_context *context, const char *address, const dz_builder *message,
+                            uint64_t timeout_ms, const dz_call_options *options, uint64_t *number)
+{
+    struct gateway_request request = {GATEWAY_CALL, address, message, timeout_ms, options};
+    return through_gateway(context, &request, number);
+}
+
+int dz_context_ensure_supervisor(dz_context *context, const dz_builder *spec, uint64_t *number)
+{
+    struct gateway_request request = {.operation = GATEWAY_ENSURE, .value = spec, .timeout_ms = TIME_FOREVER};
+    return through_gateway(context, &request, number);
+}
+
+/* --- alarms and the fencing token --- */
+
+#define ALARM_LIMIT_MS (UINT64_C(1) << 50)
+
+enum alarm_change { ALARM_AFTER, ALARM_AT, ALARM_CANCEL };
+
+/* Records the change as [name, when]. The Lua side applies it when the callback has returned. */
+static int change_alarm(dz_context *context, const char *name, enum alarm_change change, uint64_t ms)
+{
+    struct build b;
+    if (!context || !context->c->owner || !context->c->behavior->callbacks.info || !api_is_name(name) ||
+        ms >= ALARM_LIMIT_MS)
+        return ERR_ARGUMENT;
+    size_t len = context->c->owner->alarms.len;
+    enter_core(context);
+    build_init(&b, &context->c->owner->alarms);
+    build_array(&b, 2);
+    build_string(&b, name, strlen(name));
+    if (change == ALARM_AT) {
+        build_map(&b, 1);
+        build_key(&b, "at");
+    }
+    if (change == ALARM_CANCEL)
+        build_bool(&b, false);
+    else
+        build_int(&b, (int64_t)ms);
+    int err = build_done(&b);
+    if (err)
+        context->c->owner->alarms.len = len;
+    else
+        context->c->owner->alarm_count++;
+    return leave_core(context, err);
+}
+
+int dz_context_set_alarm(dz_context *context, const char *name, uint64_t delay_ms)
+{
+    return change_alarm(context, name, ALARM_AFTER, delay_ms);
+}
+
+int dz_context_set_alarm_at(dz_context *context, const char *name, uint64_t unix_ms)
+{
+    return change_alarm(context, name, ALARM_AT, unix_ms);
+}
+
+int dz_context_cancel_alarm(dz_context *context, const char *name)
+{
+    return change_alarm(context, name, ALARM_CANCEL, 0);
+}
+
+uint64_t dz_context_fencing_token(dz_context *context)
+{
+    return context && context->c->owner ? context->c->owner->token : 0;
+}
+
+/* --- links, monitors and the log --- */
+
+int dz_context_monitor(dz_context *context, dz_process other)
+{
+    uint64_t ref;
+    struct pid pid;
+    if (!context)
+        return ERR_ARGUMENT;
+    enter_core(context);
+    int err = process_resolve(context->c->host, other, &pid);
+    return leave_core(context, err ? err : process_monitor(context->t, context->c->proc, pid, &ref));
+}
+
+int dz_context_link(dz_context *context, dz_process other)
+{
+    struct pid pid;
+    if (!context)
+        return ERR_ARGUMENT;
+    enter_core(context);
+    int err = process_resolve(context->c->host, other, &pid);
+    return leave_core(context, err ? err : process_link(context->t, context->c->proc, pid));
+}
+
+void dz_context_trap_exit(dz_context *context, bool trap)
+{
+    if (!context)
+        return;
+    struct proc *p = context->c->proc;
+    enter_core(context);
+    p->flags = (uint16_t)(trap ? p->flags | PROC_TRAPS : p->flags & ~PROC_TRAPS);
+    (void)leave_core(context, OK);
+}
+
+void dz_context_log(dz_context *context, const char *level, const char *text)
+{
+    char pid[PID_TEXT_MAX];
+    int n = level ? log_level_from_name(level) : LOG_INFO;
+    if (!context)
+        return;
+    if (n < 0 || n >= LOG_OFF)
+        n = LOG_INFO;
+    enter_core(context);
+    pid_format(&context->t->rt->nodes, context->c->pid, pid);
+    log_fields(context->t->rt->log, (enum log_level)n, text ? text : "", "pid", pid, "behavior",
+               context->c->behavior->name, NULL);
+    (void)leave_core(context, OK);
+}

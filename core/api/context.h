@@ -1,0 +1,60 @@
+/* context.h - what the callbacks of a C behaviour work on, in a plain C process and in an owner alike.
+ * Owns:    the timers of each instance. The state belongs to the behaviour's callbacks.
+ * Threads: the worker of the process. */
+#ifndef API_CONTEXT_H
+#define API_CONTEXT_H
+
+#include "api/api.h"
+#include "base/buf.h"
+#include "proc/crash_rate.h"
+
+/* A registered C behaviour. */
+struct c_behavior {
+    dz_native_behavior callbacks;
+    struct dz_host *host;
+    struct crash_rate crashes; /* guarded by the host's lock */
+    char name[];
+};
+
+/* The additional data of an instance that is durable or a unit. */
+struct owner {
+    uint64_t token;
+    struct map calls;  /* unanswered calls: the number that the behaviour knows -> the request's ref */
+    struct buf alarms; /* the alarm changes of the running callback */
+    uint32_t alarm_count;
+    struct buf saved;  /* the last result of `save` */
+    struct blob *exit; /* the reason to exit with when the turn is committed, or NULL */
+};
+
+/* One running copy of a C behaviour. */
+struct instance {
+    struct proc *proc;
+    struct pid pid;
+    bool initialised; /* init has succeeded, so the state must be freed */
+    struct dz_host *host;
+    struct c_behavior *behavior;
+    void *state;
+    struct map timers;   /* number -> struct later */
+    struct owner *owner; /* NULL in a plain C process */
+};
+
+struct dz_context {
+    struct thread *t;
+    struct instance *c;
+    struct blob *exit;
+    bool by_message; /* an error of this callback is EXIT_BY_MESSAGE */
+    char failure[256];
+};
+
+static inline dz_from context_from(const struct dz_host *host, struct pid pid, uint64_t ref)
+{
+    return (dz_from){{pid.node, pid.slot, pid.gen, host->mark}, ref};
+}
+
+/* Replies at once with the value, or with unhandled_call if it is NULL. */
+void context_reply(struct dz_context *context, dz_from from, const struct dz_builder *value);
+/* Fills `failure` from a callback's result, unless the callback has set it. */
+void context_describe_failure(struct dz_context *context, int result);
+void context_drop_timers(struct thread *t, struct instance *c);
+
+#endif

@@ -1,0 +1,195 @@
+#include "api/gateway.h"
+
+#include <string.h>
+
+#include "api/values.h"
+#include "base/alloc.h"
+#include "base/err.h"
+
+#define LONGEST_TIMEOUT_MS (UINT64_C(1) << 50)
+
+/* --- addresses --- */
+
+/* Appends a path segment, escaped as lua/dozor/runtime/path.lua describes. */
+static char *append_segment(char *out, const char *segment)
+{
+    for (; *segment; segment++) {
+        if (*segment == '/' || *segment == '%')
+            out = stpcpy(out, *segment == '/' ? "%2F" : "%25");
+        else
+            *out++ = *segment;
+    }
+    return out;
+}
+
+int dz_address(char *out, size_t size, const char *supervisor, const char *id)
+{
+    char text[DZ_ADDRESS_MAX];
+    if (out && size)
+        *out = 0;
+    if (!out || !api_is_name(supervisor) || *supervisor == '<' || !api_is_name(id))
+        return ERR_ARGUMENT;
+    char *end = append_segment(stpcpy(text, "<@"), supervisor);
+    end = stpcpy(append_segment(stpcpy(end, "/"), id), ">");
+    if ((size_t)(end - text) >= size)
+        return ERR_TOOLARGE;
+    strcpy(out, text);
+    return OK;
+}
+
+/* The router checks the rest. */
+static bool looks_like_address(const char *text)
+{
+    return text && strncmp(text, "<@", 2) == 0 && strchr(text, '/') && text[strlen(text) - 1] == '>';
+}
+
+/* --- supervisors by name --- */
+
+struct supervisor_name {
+    uint32_t number;
+    char name[];
+};
+
+/* Host marks are odd, so no host takes such a handle for one of its processes. */
+static uint32_t handle_mark(const struct dz_host *host)
+{
+    return host->mark ^ 1u;
+}
+
+/* The caller holds the host's lock. NULL when out of memory. */
+static struct supervisor_name *intern(struct dz_host *host, const char *name)
+{
+    size_t len = strlen(name);
+    struct supervisor_name *entry = smap_get(&host->supervisors, name, len);
+    if (entry || !(entry = mem_zalloc(1, sizeof *entry + len + 1)))
+        return entry;
+    entry->number = host->supervisor_numbers.count + 1;
+    memcpy(entry->name, name, len);
+    if (map_put(&host->supervisor_numbers, entry->number, entry) ||
+        smap_put(&host->supervisors, name, len, entry)) {
+        map_remove(&host->supervisor_numbers, entry->number);
+        mem_free(entry);
+        return NULL;
+    }
+    return entry;
+}
+
+dz_process dz_host_supervisor(dz_host *host, const char *name)
+{
+    if (!host || !api_is_name(name))
+        return (dz_process)DZ_NO_PROCESS_INIT;
+    pthread_mutex_lock(&host->lock);
+    const struct supervisor_name *entry = intern(host, name);
+    pthread_mutex_unlock(&host->lock);
+    return entry ? (dz_process){{0, entry->number, 0, handle_mark(host)}} : (dz_process)DZ_NO_PROCESS_INIT;
+}
+
+const char *gateway_supervisor_name(struct dz_host *host, dz_process supervisor)
+{
+    if (!host || supervisor.opaque[3] != handle_mark(host))
+        return NULL;
+    pthread_mutex_lock(&host->lock);
+    const struct supervisor_name *entry = map_get(&host->supervisor_numbers, supervisor.opaque[1]);
+    pthread_mutex_unlock(&host->lock);
+    return entry ? entry->name : NULL;
+}
+
+/* --- the process --- */
+
+struct pid gateway_pid(void *core)
+{
+    struct dz_host *host = api_host(core);
+    pthread_mutex_lock(&host->gateway_lock);
+    struct pid pid = host->gateway;
+    pthread_mutex_unlock(&host->gateway_lock);
+    return pid;
+}
+
+/* The spawn is posted under the lock, so every message to the gateway arrives after it. */
+static int find_or_start(struct dz_host *host, struct pid *pid)
+{
+    static const struct buf no_args = {0};
+    int err = OK;
+    pthread_mutex_lock(&host->gateway_lock);
+    if (pid_is_none(host->gateway) || !table_find(&host->core.rt.table, host->gateway)) {
+        if (host->core.vm_shared.simulation) /* the simulator cannot add workers */
+            host->gateway_worker = 1;
+        err = host_spawn_apart(&host->core, &host->gateway_worker, "@gateway", &no_args, &host->gateway);
+    }
+    *pid = host->gateway;
+    pthread_mutex_unlock(&host->gateway_lock);
+    return err;
+}
+
+/* --- messages --- */
+
+/* The struct of an older program is shorter, and its missing fields are zero. */
+static int copy_options(dz_call_options *out, const dz_call_options *options)
+{
+    memset(out, 0, sizeof *out);
+    if (!options)
+        return OK;
+    if (options->size < sizeof options->size || options->size > sizeof *out)
+        return ERR_ARGUMENT;
+    memcpy(out, options, options->size);
+    return OK;
+}
+
+static void write_request(struct dz_host *host, dz_builder *b, const struct gateway_request *request,
+                          const dz_call_options *options)
+{
+    static const char *const names[] = {
+        [GATEWAY_SEND] = "send",
+        [GATEWAY_CAST] = "cast",
+        [GATEWAY_CALL] = "call",
+        [GATEWAY_ENSURE] = "ensure",
+        [GATEWAY_STOP] = "stop",
+        [GATEWAY_START_CHILD] = "start_child",
+        [GATEWAY_TERMINATE_CHILD] = "terminate_child",
+        [GATEWAY_RESTART_CHILD] = "restart_child",
+        [GATEWAY_CHILDREN] = "children",
+        [GATEWAY_CHILD] = "child",
+        [GATEWAY_STATS] = "stats",
+    };
+    bool is_call = request->operation == GATEWAY_CALL;
+    dz_builder_array(b, is_call ? 6 : 3);
+    dz_builder_string(b, names[request->operation]);
+    dz_builder_string(b, request->to);
+    if (request->value)
+        build_raw(&b->build, request->value->buf.data, request->value->buf.len);
+    else
+        dz_builder_nil(b);
+    if (!is_call)
+        return;
+    if (request->timeout_ms < LONGEST_TIMEOUT_MS)
+        dz_builder_int(b, (int64_t)(env_now_ms(host->core.rt.env) + request->timeout_ms));
+    else
+        dz_builder_nil(b);
+    dz_builder_string(b, options->id);
+    dz_builder_bool(b, options->retry);
+}
+
+int gateway_message(struct dz_host *host, const struct gateway_request *request, struct msg **out)
+{
+    struct dz_builder b;
+    dz_call_options options;
+    struct pid pid;
+    *out = NULL;
+    if (copy_options(&options, request->options) ||
+        (request->operation <= GATEWAY_CALL && !looks_like_address(request->to)))
+        return ERR_ARGUMENT;
+    int err = host_is_running(&host->core) ? find_or_start(host, &pid) : ERR_CLOSED;
+    if (err)
+        return err;
+    builder_init(&b);
+    write_request(host, &b, request, &options);
+    err = dz_builder_error(&b);
+    if (!err) {
+        *out = msg_new_copy(request->operation < GATEWAY_CALL ? MSG_SEND : MSG_CALL, b.buf.data, b.buf.len);
+        err = *out ? OK : ERR_NOMEM;
+    }
+    if (!err)
+        (*out)->to = pid;
+    builder_fini(&b);
+    return err;
+}

@@ -1,0 +1,41 @@
+/* gateway.h - how C code reaches addresses and shared supervisors: by messages to a hidden Lua process,
+ * lua/dozor/failover/gateway.lua, which calls the Lua API. It has a worker of its own, and starts on first use.
+ * Owns:    the gateway's pid, and the supervisor names that dz_host_supervisor has given handles for.
+ * Threads: any.
+ * Fails:   ERR_ARGUMENT, ERR_NOMEM, ERR_CLOSED, ERR_TOOLARGE, ERR_TOODEEP. */
+#ifndef API_GATEWAY_H
+#define API_GATEWAY_H
+
+#include "api/api.h"
+
+/* The first three take an address. The last seven take a supervisor's name. */
+enum gateway_operation {
+    GATEWAY_SEND,
+    GATEWAY_CAST,
+    GATEWAY_CALL,
+    GATEWAY_ENSURE,
+    GATEWAY_STOP,
+    GATEWAY_START_CHILD,
+    GATEWAY_TERMINATE_CHILD,
+    GATEWAY_RESTART_CHILD,
+    GATEWAY_CHILDREN,
+    GATEWAY_CHILD,
+    GATEWAY_STATS,
+};
+
+struct gateway_request {
+    enum gateway_operation operation;
+    const char *to;
+    const dz_builder *value; /* complete, or NULL for nil */
+    uint64_t timeout_ms;     /* ignored by GATEWAY_SEND and GATEWAY_CAST */
+    const dz_call_options *options;
+};
+
+/* Makes the message for a request, with `to` filled in: a SEND for a send or cast, and otherwise a CALL. */
+int gateway_message(struct dz_host *host, const struct gateway_request *request, struct msg **out);
+/* The gateway's pid; none if it was never started. `host` is a struct host. */
+struct pid gateway_pid(void *host);
+/* The name behind a handle of dz_host_supervisor, valid for the life of the host; NULL for any other value. */
+const char *gateway_supervisor_name(struct dz_host *host, dz_process supervisor);
+
+#endif

@@ -1,0 +1,240 @@
+#include "api/owner.h"
+
+#include <string.h>
+
+#include "api/behavior.h"
+#include "api/context.h"
+#include "api/values.h"
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/err.h"
+#include "proc/send.h"
+#include "vm/ending.h"
+#include "vm/interrupt.h"
+
+struct owned_instance {
+    struct instance instance;
+    struct owner owner;
+};
+
+bool owner_describe(void *host, const char *name, size_t len, struct vm_native *out)
+{
+    const struct c_behavior *found = behavior_find(api_host(host), name, len);
+    if (!found)
+        return false;
+    const dz_native_behavior *b = &found->callbacks;
+    *out = (struct vm_native){.version = b->version ? (uint32_t)b->version : 1,
+                              .has = {[NATIVE_CALL] = b->call != NULL,
+                                      [NATIVE_CAST] = b->cast != NULL,
+                                      [NATIVE_INFO] = b->info != NULL,
+                                      [NATIVE_TERMINATE] = b->terminate != NULL,
+                                      [NATIVE_SAVE] = b->save != NULL,
+                                      [NATIVE_UPGRADE] = b->upgrade != NULL}};
+    return true;
+}
+
+/* --- the life of an instance --- */
+
+/* A call that was held back by a turn that failed would otherwise stay open until its timeout. */
+static void end_calls(struct thread *t, struct instance *c)
+{
+    uint32_t it = 0;
+    uint64_t number;
+    void *ref;
+    while (map_next(&c->owner->calls, &it, &number, &ref))
+        proc_send_error(t, c->pid, c->host->core.requests.pid, (uintptr_t)ref, ERR_CALLFAILED, NULL);
+    map_fini(&c->owner->calls);
+}
+
+static void delete_instance(struct vm *vm, void *arg)
+{
+    struct instance *c = arg;
+    context_drop_timers(vm->thread, c);
+    end_calls(vm->thread, c);
+    if (c->initialised && c->behavior->callbacks.free_state) {
+        interrupt_c_begin(vm, c->proc);
+        c->behavior->callbacks.free_state(c->state);
+        interrupt_c_end(vm);
+    }
+    buf_fini(&c->owner->alarms);
+    buf_fini(&c->owner->saved);
+    blob_unref(c->owner->exit);
+    mem_free(c);
+}
+
+/* NULL when out of memory. */
+static struct instance *new_instance(struct dz_host *host, struct thread *t, struct proc *p, const char *name)
+{
+    struct owned_instance *o = mem_zalloc(1, sizeof *o);
+    if (!o || vm_at_end(t->vm, p->pid, delete_instance, &o->instance)) {
+        mem_free(o);
+        return NULL;
+    }
+    struct c_behavior *behavior = behavior_find(host, name, strlen(name));
+    ASSERT(behavior);
+    o->instance =
+        (struct instance){.proc = p, .pid = p->pid, .host = host, .behavior = behavior, .owner = &o->owner};
+    map_init(&o->instance.timers);
+    map_init(&o->owner.calls);
+    buf_init(&o->owner.alarms);
+    buf_init(&o->owner.saved);
+    return &o->instance;
+}
+
+static void drop_timers_of(void *ctx, struct thread *t, struct proc *p)
+{
+    struct instance *c = vm_at_end_find(t->vm, p, delete_instance);
+    (void)ctx;
+    if (c)
+        context_drop_timers(t, c);
+}
+
+void owner_worker_lost(struct thread *t)
+{
+    sched_each_process(worker_of_thread(t), drop_timers_of, NULL);
+}
+
+/* --- callbacks --- */
+
+static int dispatch(struct dz_context *context, const struct vm_native_call *call, dz_reader *in,
+                    dz_builder *out)
+{
+    struct instance *c = context->c;
+    const dz_native_behavior *b = &c->behavior->callbacks;
+    switch (call->step) {
+    case NATIVE_INIT:
+        return b->init(context, in, &c->state);
+    case NATIVE_CALL:
+        return b->call(context, c->state, in, context_from(c->host, call->from.owner, call->from.num), out);
+    case NATIVE_CAST:
+        return b->cast(context, c->state, in);
+    case NATIVE_INFO:
+        return b->info(context, c->state, in);
+    case NATIVE_TERMINATE:
+        b->terminate(context, c->state, in);
+        return OK;
+    case NATIVE_SAVE:
+        return b->save(context, c->state, out);
+    case NATIVE_RESTORE:
+        return b->restore(context, c->state, in);
+    case NATIVE_UPGRADE:
+        return b->upgrade(context, in, call->version, out);
+    default:
+        ASSERT(!"this step has no callback");
+        return ERR_ARGUMENT;
+    }
+}
+
+/* Forgets the unanswered call that this message replies to, if it does. */
+static void note_reply(struct owner *owner, const dz_reader *message)
+{
+    dz_reader field;
+    int64_t number;
+    if (owner->calls.count && dz_reader_find(message, "type", &field) && dz_reader_is(&field, "reply") &&
+        dz_reader_find(message, "number", &field) && dz_reader_int(&field, &number))
+        map_remove(&owner->calls, (uint64_t)number);
+}
+
+/* `save` and `upgrade` must build one value other than nil. */
+static int check_state(struct dz_context *context, const dz_builder *state)
+{
+    dz_reader reader = dz_builder_read(state);
+    int err = dz_builder_error(state);
+    if (err == ERR_FORMAT || (!err && dz_reader_nil(&reader)))
+        return dz_context_fail(context, ERR_FORMAT,
+                               "save and upgrade must build exactly one value, and not nil");
+    return err;
+}
+
+/* Empties `state` if it equals the last one, so that Lua need not decode it. */
+static int skip_if_unchanged(struct owner *owner, dz_builder *state)
+{
+    const struct buf *bytes = &state->buf;
+    if (bytes->len == owner->saved.len && memcmp(bytes->data, owner->saved.data, bytes->len) == 0) {
+        dz_builder_clear(state);
+        return OK;
+    }
+    buf_clear(&owner->saved);
+    return buf_append(&owner->saved, bytes->data, bytes->len);
+}
+
+/* Runs the callback. Returns 0, DZ_NO_REPLY, DZ_UNHANDLED or a negative error. */
+static int run_callback(struct dz_context *context, const struct vm_native_call *call, dz_builder *out)
+{
+    struct instance *c = context->c;
+    enum vm_native_step step = call->step;
+    dz_reader in = {call->value->data, call->value->data + call->value->len, c->host};
+    if (step == NATIVE_INFO)
+        note_reply(c->owner, &in);
+    if (step == NATIVE_RESTORE)
+        buf_clear(&c->owner->saved);
+    interrupt_c_begin(context->t->vm, c->proc);
+    int result = dispatch(context, call, &in, out);
+    interrupt_c_end(context->t->vm);
+    c->initialised = c->initialised || (step == NATIVE_INIT && result == OK);
+    if (!result && (step == NATIVE_SAVE || step == NATIVE_UPGRADE))
+        result = check_state(context, out);
+    if (!result && step == NATIVE_SAVE)
+        result = skip_if_unchanged(c->owner, out);
+    if (!result && step == NATIVE_CALL && dz_builder_error(out)) {
+        int err = dz_builder_error(out);
+        msg_free(calls_remove(&c->proc->calls, call->from.owner, call->from.num));
+        proc_send_error(context->t, c->pid, call->from.owner, call->from.num, err, NULL);
+        result = DZ_NO_REPLY;
+    }
+    bool is_message = step == NATIVE_CALL || step == NATIVE_CAST || step == NATIVE_INFO;
+    if (!result || (is_message && (result == DZ_NO_REPLY || result == DZ_UNHANDLED)))
+        return result;
+    context_describe_failure(context, result);
+    return ERR_CALLFAILED;
+}
+
+/* Writes [what the callback built or nil, alarm change, ...]. */
+static int write_results(struct buf *value, struct owner *owner, const dz_builder *built)
+{
+    static const uint8_t nil[] = {0xc0};
+    uint32_t count = owner->alarm_count + 1;
+    const uint8_t array[] = {0xdd, (uint8_t)(count >> 24), (uint8_t)(count >> 16), (uint8_t)(count >> 8),
+                             (uint8_t)count};
+    bool has_value = built && built->buf.len;
+    int err = buf_append(value, array, sizeof array);
+    err = err ? err : buf_append(value, has_value ? built->buf.data : nil, has_value ? built->buf.len : 1);
+    return err || !owner->alarm_count ? err : buf_append(value, owner->alarms.data, owner->alarms.len);
+}
+
+static int run_step(struct thread *t, struct instance *c, const struct vm_native_call *call)
+{
+    struct dz_context context = {.t = t, .c = c};
+    struct owner *owner = c->owner;
+    struct dz_builder out;
+    builder_init(&out);
+    owner->token = call->token ? call->token : owner->token;
+    int result = run_callback(&context, call, &out);
+    buf_clear(call->value);
+    int err = result < 0 ? buf_append(call->value, context.failure, strlen(context.failure))
+                         : write_results(call->value, owner, result == OK ? &out : NULL);
+    builder_fini(&out);
+    buf_clear(&owner->alarms);
+    owner->alarm_count = 0;
+    if (context.exit) {
+        blob_unref(owner->exit);
+        owner->exit = context.exit;
+    }
+    if (err)
+        buf_clear(call->value);
+    return err ? err : result;
+}
+
+int owner_run(void *host, struct thread *t, struct proc *p, const struct vm_native_call *call)
+{
+    struct instance *c = call->step == NATIVE_INIT ? new_instance(api_host(host), t, p, call->name)
+                                                   : vm_at_end_find(t->vm, p, delete_instance);
+    if (c && call->step < NATIVE_END_TURN)
+        return run_step(t, c, call);
+    buf_clear(call->value);
+    if (!c)
+        return call->step == NATIVE_INIT ? ERR_NOMEM : ERR_ARGUMENT;
+    if (call->step == NATIVE_END_TURN && c->owner->exit)
+        process_begin_exit(t, p, c->owner->exit, 0);
+    return call->step == NATIVE_AWAITS_REPLY && c->owner->calls.count > 0;
+}

@@ -1,0 +1,63 @@
+/* accounts.c - a plug-in with a durable behaviour: an account whose balance survives crashes and lost nodes.
+ *
+ *     cc -shared -fPIC examples/plugin/accounts.c $(pkg-config --cflags dozor) -o accounts.so
+ *     dozor run --store memory --plugin accounts.so examples/plugin/accounts.lua */
+#include <dozor.h>
+
+#include <stdlib.h>
+
+struct account {
+    int64_t balance;
+};
+
+static int account_init(dz_context *context, dz_reader *args, void **state)
+{
+    (void)args;
+    *state = calloc(1, sizeof(struct account));
+    return *state ? 0 : dz_context_fail(context, -1, "out of memory");
+}
+
+/* A call is the amount to deposit. The reply, the new balance, is sent only after it is committed. */
+static int account_call(dz_context *context, void *state, dz_reader *message, dz_from from, dz_builder *reply)
+{
+    struct account *account = state;
+    int64_t amount;
+    (void)from;
+    if (!dz_reader_int(message, &amount) || amount < 0 || amount > INT64_MAX - account->balance)
+        return dz_context_fail(context, -1, "not a valid amount");
+    account->balance += amount;
+    dz_builder_int(reply, account->balance);
+    return 0;
+}
+
+static int account_save(dz_context *context, const void *state, dz_builder *value)
+{
+    const struct account *account = state;
+    (void)context;
+    dz_builder_map(value, 1);
+    dz_builder_string(value, "balance");
+    dz_builder_int(value, account->balance);
+    return 0;
+}
+
+static int account_restore(dz_context *context, void *state, dz_reader *value)
+{
+    struct account *account = state;
+    dz_reader balance;
+    if (!dz_reader_find(value, "balance", &balance) || !dz_reader_int(&balance, &account->balance))
+        return dz_context_fail(context, -1, "the record has no balance");
+    return 0;
+}
+
+int dozor_plugin(dz_host *host)
+{
+    static const dz_native_behavior account = {
+        .size = sizeof account,
+        .init = account_init,
+        .call = account_call,
+        .free_state = free,
+        .save = account_save,
+        .restore = account_restore,
+    };
+    return dz_host_register_behavior(host, "account", &account);
+}

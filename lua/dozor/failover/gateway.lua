@@ -1,0 +1,65 @@
+--- gateway.lua - the process through which C code uses addresses and shared supervisors (core/api/gateway.c).
+--- A request is the list { operation, to, value }; a call also has a deadline, an id and a retry flag.
+---
+--- The gateway sends casts itself, in the order of their arrival. Each request that waits gets a process of
+--- its own on the same worker, so it uses the same router and cannot overtake an earlier cast.
+
+local core = require "dozor.core"
+local log = require "dozor.log"
+local process = require "dozor.process"
+local spawn = require "dozor.runtime.spawn"
+
+local M = {}
+
+local supervisor -- dozor.supervisor
+local ONE_WAY = { send = process.send, cast = process.cast }
+
+--- Any other operation is the function of that name in `dozor.supervisor`.
+local operations = {}
+
+function operations.call(address, message, deadline, id, retry)
+  local timeout_ms = deadline and deadline - core.now() or math.huge
+  if timeout_ms < 0 then error(core.make_error("timeout", "timed out", { dest = address }), 0) end
+  return process.call(address, message, { timeout_ms = timeout_ms, id = id, retry = retry })
+end
+
+function operations.ensure(_, spec) return supervisor.ensure(spec) end
+
+function operations.start_child(name, child) return { supervisor.start_child(name, child) } end
+
+--- Returns when the router has delivered the messages that the gateway received before this request.
+function operations.flush() return process.call(core.router(), { flush = true }, "infinity") end
+
+local function reply_error(from, err)
+  if type(err) ~= "table" then err = { code = "error", message = tostring(err) } end
+  core.reply_error(from, err)
+end
+
+local function serve(request, from)
+  local operation = operations[request[1]] or supervisor[request[1]]
+  local ok, result = pcall(operation, unpack(request, 2, 6))
+  if ok then
+    ok, result = pcall(process.reply, from, result)
+  end
+  if not ok then reply_error(from, result) end
+end
+
+--- The body of the gateway's process.
+---@param supervisor_api table `dozor.supervisor`, which belongs to a higher layer
+function M.run(supervisor_api)
+  supervisor = supervisor_api
+  while true do
+    local message = process.receive()
+    if message.type == "call" then
+      local ok, err = pcall(spawn.hidden, function() serve(message.message, message.from) end)
+      if not ok then reply_error(message.from, err) end
+    else
+      local ok, err = pcall(ONE_WAY[message[1]], message[2], message[3])
+      if not ok then
+        log.warn("a message to an address is dropped", { address = message[2], cause = tostring(err) })
+      end
+    end
+  end
+end
+
+return M

@@ -1,0 +1,112 @@
+--- native.lua - the callbacks of a process whose behaviour is written in C, and which is durable or a unit.
+--- They are those of an ordinary owner around the C callbacks (core/api/owner.c). The state that the owner
+--- saves is the value that the `save` callback has built, as with `durable = true`.
+
+local core = require "dozor.core"
+local owner = require "dozor.failover.owner"
+local process = require "dozor.process"
+
+local M = {}
+
+-- enum vm_native_step
+local INIT, CALL, CAST, INFO, TERMINATE, SAVE, RESTORE, UPGRADE = 0, 1, 2, 3, 4, 5, 6, 7
+local END_TURN, AWAITS_REPLY = 8, 9
+local NO_REPLY, UNHANDLED = 1, 2 -- DZ_NO_REPLY, DZ_UNHANDLED
+local UNHANDLED_CALL = { code = "unhandled_call", message = "the behaviour did not handle the call" }
+
+local run_native = core.run_native
+
+local function change_alarms(changes)
+  for _, change in ipairs(changes) do
+    if change[2] then
+      owner.set_alarm(change[1], change[2])
+    else
+      owner.cancel_alarm(change[1])
+    end
+  end
+end
+
+local function finish_step(result, value, ...)
+  if not result then error({ code = "error", message = value }, 0) end
+  if ... then change_alarms { ... } end
+  return result, value
+end
+
+--- Runs a C callback. Returns its result and the value that it built; raises if it has failed.
+local function run(step, argument, token, extra)
+  return finish_step(run_native(step, argument, token, extra))
+end
+
+local function behavior_of(name, native, is_unit)
+  local token = owner.fencing_token
+  local behavior = { version = native.version, durable = native.durable or nil }
+
+  --- The new state; nil if it has not changed.
+  local function save()
+    if native.durable then return (select(2, run(SAVE))) end
+  end
+
+  --- Asking for the token would make a process that is not a unit wait for its claim inside `init`.
+  function behavior.init(...)
+    run(INIT, { ... }, is_unit and token() or nil, name)
+    return save()
+  end
+
+  local function handle_call(message, _, from)
+    local result, reply = run(CALL, message, token(), from)
+    local state = save()
+    if result == UNHANDLED then
+      if state == nil then return end
+      process.reply_error(from, UNHANDLED_CALL)
+    end
+    if result == NO_REPLY or result == UNHANDLED then reply = core.NOREPLY end
+    return reply, state
+  end
+
+  local function one_way(step)
+    return function(message)
+      run(step, message, token())
+      return save()
+    end
+  end
+
+  local function upgrade(saved, version) return (select(2, run(UPGRADE, saved, nil, version))) end
+
+  behavior.handle_call = native[CALL] and handle_call or nil
+  behavior.handle_cast = native[CAST] and one_way(CAST) or nil
+  behavior.handle_info = native[INFO] and one_way(INFO) or nil
+  behavior.terminate = native[TERMINATE] and function(reason) run(TERMINATE, reason) end or nil
+  behavior.upgrade = native[UPGRADE] and upgrade or nil
+  function behavior.restored(state) run(RESTORE, state, token()) end
+  return behavior
+end
+
+local function awaits_reply() return run_native(AWAITS_REPLY) == 1 end
+
+--- An exit that a callback has requested begins after the turn's commit, and before its reply.
+local function end_turn(...)
+  run_native(END_TURN)
+  return ...
+end
+
+--- The callbacks that the core runs for a C behaviour that is durable, or for any C behaviour as a unit.
+---@param name string
+---@param is_unit boolean
+---@return table
+function M.wrap(name, is_unit)
+  local behavior = behavior_of(name, core.describe_native(name), is_unit)
+  local callbacks = owner.wrap(name, behavior, is_unit, awaits_reply)
+  local wrapped = {}
+  for key, callback in pairs(callbacks) do
+    wrapped[key] = function(...) return end_turn(callback(...)) end
+  end
+  function wrapped.init(...)
+    local state = end_turn(callbacks.init(...))
+    core.check_exiting()
+    return state
+  end
+  wrapped.terminate = callbacks.terminate
+  return wrapped
+end
+
+return M

@@ -1,0 +1,71 @@
+#!/usr/bin/env bash
+# plugin.sh DOZOR PLUGIN - a durable C behaviour on real nodes; the plug-in is examples/plugin/accounts.c.
+dozor="$1" plugin="$2"
+source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+examples="$(dirname "${BASH_SOURCE[0]}")/../../examples/plugin"
+export XDG_RUNTIME_DIR="$work"
+
+the_example_prints_what_it_should() {
+  run 0 "$dozor" run --store memory --log-level off --plugin "$plugin" "$examples/accounts.lua"
+  [ "$(cat "$work/out.log")" = 'deposited: 40
+repeated: 40
+crashed: not a valid amount
+balance: 40' ] || fail "the output differs"
+}
+
+# node.lua NAME PORT SEED_PORT. The node "client" deposits into 12 accounts while the node "victim" is killed.
+write node.lua <<'LUA'
+local dozor = require "dozor"
+local name, port, seed = ...
+io.stdout:setvbuf "line"
+dozor.cluster.start { node_name = name, host = "127.0.0.1", port = tonumber(port), seeds = { "victim@127.0.0.1:" .. seed } }
+dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" }, node_selector = "round_robin" }
+print "ready"
+if name ~= "client" then return end
+
+local function holder(address) return dozor.node_of(dozor.whereis(address)):match "^%a+" end
+for i = 1, math.huge do -- until the victim takes children
+  local probe = dozor.address("accounts", "probe" .. i)
+  if dozor.call(probe, 0) and holder(probe) == "victim" then break end
+end
+local main, is_lost, busy = dozor.self(), false, 0
+dozor.cluster.on_node_down(function() is_lost = true end)
+local function deposit(address)
+  local count, after_loss, first = 0, 0, nil
+  while after_loss < 5 do
+    count, after_loss = count + 1, after_loss + (is_lost and 1 or 0)
+    local balance = dozor.call(address, 1, { id = "deposit-" .. count })
+    assert(balance == count, ("%s has %d after %d deposits"):format(address, balance, count))
+    first = first or holder(address)
+    if count == 5 then busy = busy + 1 end
+    if count == 5 and busy == 12 then print "depositing" end
+  end
+  assert(dozor.call(address, 1, { id = "deposit-1" }) == 1, "a request id was forgotten")
+  dozor.send(main, first ~= holder(address))
+end
+for i = 1, 12 do
+  dozor.spawn(function() deposit(dozor.address("accounts", "a" .. i)) end, {}, { link = true })
+end
+local moved = 0
+for _ = 1, 12 do moved = moved + (dozor.receive() and 1 or 0) end
+print(moved > 0 and "moved, and every deposit counted once" or "nothing has moved")
+dozor.shutdown(0)
+LUA
+
+a_durable_c_child_survives_kill_9_of_its_node() {
+  local port victim
+  port="$(free_port 2)"
+  node() {
+    start "$1" "$dozor" run --workers 1 --store "shared:$work/state" --plugin "$plugin" "$work/node.lua" "$1" "$2" "$port"
+  }
+  node victim "$port"
+  victim="$started"
+  wait_until 20 says victim ready || fail "the first node does not start"
+  node client $((port + 1))
+  wait_until 30 says client depositing || fail "the deposits do not begin"
+  kill -9 "$victim"
+  wait_until 30 gone "$started" || fail "the deposits do not finish"
+  expect client "moved, and every deposit counted once"
+}
+
+run_tests the_example_prints_what_it_should a_durable_c_child_survives_kill_9_of_its_node

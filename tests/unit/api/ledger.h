@@ -1,0 +1,223 @@
+/* ledger.h - a C behaviour with a sum, registered as the durable "ledger" and as the plain "tally", and a host with
+ * a store in memory. A call adds its field `n` to the sum, and then runs its `op`. */
+#ifndef TESTS_API_LEDGER_H
+#define TESTS_API_LEDGER_H
+
+#include "hosted.h"
+
+struct ledger {
+    int64_t sum;
+    int64_t out_of_order; /* casts whose number was not the sum plus one */
+    bool cannot_save;
+    dz_from waiting;
+};
+
+static _Atomic int ledgers_alive, ledger_calls;
+
+static inline int64_t int_field(const dz_reader *map, const char *key)
+{
+    dz_reader value;
+    int64_t n = 0;
+    if (dz_reader_find(map, key, &value))
+        dz_reader_int(&value, &n);
+    return n;
+}
+
+static inline int tell_ear(dz_context *context, const dz_reader *value)
+{
+    dz_builder *b = dz_builder_new();
+    dz_builder_copy(b, value);
+    int err = dz_context_cast(context, dz_host_whereis(dz_context_host(context), "ear"), b);
+    dz_builder_delete(b);
+    return err;
+}
+
+static inline int ledger_init(dz_context *context, dz_reader *args, void **state)
+{
+    if (dz_reader_array(args, NULL) && dz_reader_is(args, "broken"))
+        return dz_context_fail(context, -1, "this id does not start");
+    *state = calloc(1, sizeof(struct ledger));
+    ledgers_alive++;
+    return 0;
+}
+
+static inline void ledger_free(void *state)
+{
+    ledgers_alive--;
+    free(state);
+}
+
+/* The operations that send the field `body`. */
+static inline int ledger_forward(dz_context *context, const dz_reader *op, const dz_reader *message)
+{
+    char address[DZ_ADDRESS_MAX];
+    dz_reader body;
+    dz_call_options options = {.size = sizeof options, .id = "forwarded"};
+    dz_builder *b = dz_builder_new();
+    dz_address(address, sizeof address, "ledgers", "other");
+    if (dz_reader_find(message, "body", &body))
+        dz_builder_copy(b, &body);
+    int err = DZ_UNHANDLED;
+    if (dz_reader_is(op, "cast_other"))
+        err = dz_context_cast_address(context, address, b);
+    else if (dz_reader_is(op, "send_other"))
+        err = dz_context_send_address(context, address, b);
+    else if (dz_reader_is(op, "call_other"))
+        err = dz_context_call_address(context, address, b, 20000, &options, NULL);
+    else if (dz_reader_is(op, "call_ear"))
+        err = dz_context_call(context, dz_host_whereis(dz_context_host(context), "ear"), b, DZ_FOREVER, NULL);
+    else if (dz_reader_is(op, "ensure"))
+        err = dz_context_ensure_supervisor(context, b, NULL);
+    else if (dz_reader_is(op, "timer"))
+        err = dz_context_send_after(context, (uint64_t)int_field(message, "ms"), b);
+    dz_builder_delete(b);
+    return err;
+}
+
+static inline int ledger_call(dz_context *context, void *state, dz_reader *message, dz_from from,
+                              dz_builder *reply)
+{
+    struct ledger *l = state;
+    dz_reader op, field;
+    int result = 0;
+    ledger_calls++;
+    l->sum += int_field(message, "n");
+    l->cannot_save = dz_reader_find(message, "cannot_save", &field);
+    if (dz_reader_find(message, "tell", &field))
+        tell_ear(context, &field);
+    if (!dz_reader_find(message, "op", &op)) {
+        dz_builder_int(reply, l->sum);
+        return 0;
+    }
+    dz_builder_int(reply, dz_reader_is(&op, "token")          ? (int64_t)dz_context_fencing_token(context)
+                          : dz_reader_is(&op, "out_of_order") ? l->out_of_order
+                                                              : l->sum);
+    if (dz_reader_is(&op, "crash"))
+        result = dz_context_fail(context, -1, "asked to crash");
+    else if (dz_reader_is(&op, "exit"))
+        dz_context_exit(context, NULL);
+    else if (dz_reader_is(&op, "wait"))
+        l->waiting = from, result = DZ_NO_REPLY;
+    else if (dz_reader_is(&op, "release"))
+        result = dz_context_reply(context, l->waiting, reply);
+    else if (dz_reader_is(&op, "alarm"))
+        result = dz_context_set_alarm(context, "ring", (uint64_t)int_field(message, "ms"));
+    else if (dz_reader_is(&op, "two_alarms"))
+        result = dz_context_set_alarm(context, "first", 1) || dz_context_set_alarm_at(context, "second", 2) ||
+                 dz_context_set_alarm(context, "third", 30) || dz_context_cancel_alarm(context, "first");
+    else if (!dz_reader_is(&op, "token") && !dz_reader_is(&op, "out_of_order"))
+        result = ledger_forward(context, &op, message);
+    return result;
+}
+
+static inline int ledger_cast(dz_context *context, void *state, dz_reader *message)
+{
+    struct ledger *l = state;
+    int64_t n = 0;
+    (void)context;
+    dz_reader_int(message, &n);
+    l->out_of_order += n != ++l->sum;
+    return 0;
+}
+
+/* Tells the ear a reply's value or error code, an alarm's name, or any other message. */
+static inline int ledger_info(dz_context *context, void *state, dz_reader *message)
+{
+    dz_reader field = *message, error;
+    (void)state;
+    if (dz_reader_find(message, "error", &error))
+        dz_reader_find(&error, "code", &field);
+    else if (!dz_reader_find(message, "value", &error) && !dz_reader_find(message, "name", &error))
+        field = *message;
+    else
+        field = error;
+    return tell_ear(context, &field);
+}
+
+static inline int ledger_save(dz_context *context, const void *state, dz_builder *value)
+{
+    const struct ledger *l = state;
+    (void)context;
+    if (l->cannot_save)
+        return 0;
+    dz_builder_map(value, 1);
+    dz_builder_string(value, "sum");
+    dz_builder_int(value, l->sum);
+    return 0;
+}
+
+static inline int ledger_restore(dz_context *context, void *state, dz_reader *value)
+{
+    (void)context;
+    ((struct ledger *)state)->sum = int_field(value, "sum");
+    return 0;
+}
+
+static const dz_native_behavior ledger = {
+    .size = sizeof ledger,
+    .init = ledger_init,
+    .call = ledger_call,
+    .cast = ledger_cast,
+    .info = ledger_info,
+    .free_state = ledger_free,
+    .save = ledger_save,
+    .restore = ledger_restore,
+};
+
+static inline int ensure(struct hosted *f, const char *spec, dz_reader *value)
+{
+    return hosted_wait(
+        f, dz_host_ensure_supervisor(f->host, hosted_value(f, spec), dz_answer_done, f->answer), value);
+}
+
+/* "tally" is the ledger as a program with an older dozor.h registers it. */
+static inline int ledger_setup(void **state)
+{
+    static const dz_native_behavior ear = {
+        .size = sizeof ear, .init = ear_init, .cast = ear_take, .info = ear_take};
+    dz_native_behavior tally = ledger;
+    dz_host_options options;
+    struct hosted *f = *state = hosted_of_ear = hosted_empty();
+    tally.size = offsetof(dz_native_behavior, save);
+    hosted_options(f, &options);
+    options.store = "memory";
+    assert_int_equal(dz_host_new(&f->host, &options), 0);
+    assert_int_equal(dz_host_register_behavior(f->host, "ear", &ear), 0);
+    assert_int_equal(dz_host_register_behavior(f->host, "ledger", &ledger), 0);
+    assert_int_equal(dz_host_register_behavior(f->host, "tally", &tally), 0);
+    assert_int_equal(dz_host_start(f->host), 0);
+    hosted_ear(f);
+    assert_int_equal(ensure(f, "{ name = \"ledgers\", child_template = { behavior = \"ledger\" } }", NULL),
+                     0);
+    return 0;
+}
+
+static inline int ledger_teardown(void **state)
+{
+    hosted_teardown(state);
+    assert_int_equal(ledgers_alive, 0);
+    return 0;
+}
+
+#define LEDGER_TEST(name) cmocka_unit_test_setup_teardown(name, ledger_setup, ledger_teardown)
+
+static inline int call_with(struct hosted *f, const char *address, const char *message,
+                            const dz_call_options *options, dz_reader *value)
+{
+    dz_host_call_address(f->host, address, hosted_value(f, message), 20000, options, dz_answer_done,
+                         f->answer);
+    return dz_answer_wait(f->answer, value);
+}
+
+/* The reply of a call that must succeed. */
+static inline int64_t call_number(struct hosted *f, const char *address, const char *message)
+{
+    dz_reader value;
+    int64_t n;
+    if (call_with(f, address, message, NULL, &value))
+        fail_msg("%s: %s", message, hosted_text(f, &value, NULL));
+    assert_true(dz_reader_int(&value, &n));
+    return n;
+}
+
+#endif

@@ -1,0 +1,192 @@
+/* test_gateway.c - addresses and shared supervisors, used from C. */
+#include "ledger.h"
+
+#define A "<@ledgers/a>"
+
+static void an_address_is_the_string_that_lua_makes(void **state)
+{
+    struct hosted *f = *state;
+    char address[DZ_ADDRESS_MAX], longest[256] = "", script[DZ_ADDRESS_MAX + 100];
+    assert_int_equal(dz_address(address, sizeof address, "a/b", "50%"), 0);
+    snprintf(script, sizeof script,
+             "local d = require 'dozor' d.cast('ear', d.address('a/b', '50%%') == '%s')", address);
+    hosted_run_script(f, script);
+    seen_await(&f->heard, 1);
+    assert_string_equal(f->heard.last, "true");
+    memset(longest, '/', 255);
+    assert_int_equal(dz_address(address, sizeof address, longest, longest), 0);
+    assert_int_equal(dz_address(address, 6, "a", "b"), ERR_TOOLARGE);
+    assert_string_equal(address, "");
+    assert_int_equal(dz_address(address, 7, "a", "b"), 0);
+    assert_int_equal(dz_address(address, sizeof address, "a", ""), ERR_ARGUMENT);
+    assert_int_equal(dz_address(address, sizeof address, "<pid>", "b"), ERR_ARGUMENT);
+    assert_int_equal(dz_address(NULL, 0, "a", "b"), ERR_ARGUMENT);
+}
+
+static void ensure_replies_with_the_name_and_rejects_a_wrong_spec(void **state)
+{
+    struct hosted *f = *state;
+    dz_reader value;
+    assert_int_equal(ensure(f, "{ name = \"ledgers\", child_template = { behavior = \"ledger\" } }", &value),
+                     0);
+    assert_true(dz_reader_is(&value, "ledgers"));
+    assert_string_equal(dz_error_name(ensure(f, "{ children = {} }", &value)), "invalid_spec");
+    assert_string_equal(hosted_text(f, &value, "field"), "\"name\"");
+    assert_int_equal(ensure(f, "5", NULL), ERR_ARGUMENT);
+}
+
+static void casts_arrive_in_order_across_restarts_and_a_call_follows_them(void **state)
+{
+    struct hosted *f = *state;
+    dz_process ledgers = dz_host_supervisor(f->host, "ledgers");
+    for (int n = 1; n <= 600; n++) {
+        dz_builder_clear(f->b);
+        dz_builder_int(f->b, n);
+        assert_int_equal(dz_host_cast_address(f->host, A, f->b), 0);
+        if (n == 300)
+            assert_int_equal(dz_host_restart_child(f->host, ledgers, "a", NULL, NULL), 0);
+    }
+    assert_int_equal(call_number(f, A, "{}"), 600);
+    assert_int_equal(call_number(f, A, "{ op = \"out_of_order\" }"), 0);
+}
+
+static void a_send_reaches_info(void **state)
+{
+    struct hosted *f = *state;
+    assert_int_equal(dz_host_send_address(f->host, A, hosted_value(f, "\"hello\"")), 0);
+    seen_await(&f->heard, 1);
+    assert_string_equal(f->heard.last, "\"hello\"");
+}
+
+static void a_call_fails_with_the_errors_of_lua(void **state)
+{
+    struct hosted *f = *state;
+    dz_reader error;
+    dz_call_options empty_id = {.size = sizeof empty_id, .id = ""};
+    assert_int_equal(
+        ensure(f, "{ name = \"fixed\", children = { { id = \"t\", behavior = \"tally\" } } }", NULL), 0);
+    assert_int_equal(call_with(f, "<@fixed/nobody>", "{}", NULL, NULL), ERR_NOCHILD);
+    assert_string_equal(dz_error_name(call_with(f, "<@ledgers/broken>", "{}", NULL, NULL)),
+                        "child_start_failed");
+    assert_int_equal(call_with(f, A, "{ op = \"unknown\" }", NULL, NULL), ERR_UNHANDLED);
+    assert_int_equal(call_with(f, A, "{}", &empty_id, &error), ERR_ARGUMENT);
+    assert_non_null(strstr(hosted_text(f, &error, "message"), "options.id"));
+    assert_int_equal(call_with(f, "<@a/b/c>", "{}", NULL, NULL), ERR_ARGUMENT);
+    dz_host_call_address(f->host, A, hosted_value(f, "{ op = \"wait\" }"), 20, NULL, dz_answer_done,
+                         f->answer);
+    assert_int_equal(dz_answer_wait(f->answer, NULL), ERR_TIMEOUT);
+}
+
+static void wrong_arguments_are_rejected_at_once(void **state)
+{
+    struct hosted *f = *state;
+    dz_call_options unsized = {.retry = true};
+    hosted_value(f, "1");
+    assert_int_equal(dz_host_cast_address(f->host, "ear", f->b), ERR_ARGUMENT);
+    assert_int_equal(dz_host_send_address(f->host, NULL, f->b), ERR_ARGUMENT);
+    assert_int_equal(dz_host_send_address(NULL, A, f->b), ERR_ARGUMENT);
+    assert_int_equal(dz_host_cast_address(f->host, A, NULL), ERR_NOMEM);
+    assert_int_equal(dz_host_call_address(f->host, A, NULL, 1, NULL, NULL, NULL), ERR_NOMEM);
+    assert_int_equal(dz_host_call_address(f->host, A, f->b, 1, &unsized, NULL, NULL), ERR_ARGUMENT);
+    assert_int_equal(dz_host_cast(f->host, dz_host_supervisor(f->host, "ledgers"), f->b), ERR_ARGUMENT);
+    assert_true(dz_process_is_none(dz_host_supervisor(f->host, "")));
+    assert_int_equal(dz_context_cast_address(NULL, A, f->b), ERR_ARGUMENT);
+    dz_host_stop(f->host, 0);
+    dz_host_wait(f->host);
+    assert_int_equal(dz_host_cast_address(f->host, A, f->b), ERR_CLOSED);
+}
+
+static void a_call_whose_handler_failed_is_not_retried(void **state)
+{
+    struct hosted *f = *state;
+    dz_call_options options = {.size = sizeof options, .retry = true};
+    ledger_calls = 0;
+    assert_int_equal(call_with(f, A, "{ op = \"crash\" }", &options, NULL), ERR_CALLFAILED);
+    assert_int_equal(ledger_calls, 1);
+}
+
+static void a_call_with_retry_is_sent_again_when_its_child_is_stopped(void **state)
+{
+    struct hosted *f = *state;
+    dz_call_options options = {.size = sizeof options, .retry = true};
+    dz_answer *waiting = dz_answer_new();
+    hosted_value(f, "{ op = \"wait\", tell = \"waiting\" }");
+    assert_int_equal(dz_host_call_address(f->host, A, f->b, DZ_FOREVER, &options, dz_answer_done, waiting),
+                     0);
+    seen_await(&f->heard, 1);
+    assert_int_equal(dz_host_restart_child(f->host, dz_host_supervisor(f->host, "ledgers"), "a", NULL, NULL),
+                     0);
+    seen_await(&f->heard, 2);
+    call_number(f, A, "{ op = \"release\" }");
+    assert_int_equal(dz_answer_wait(waiting, NULL), 0);
+    dz_answer_delete(waiting);
+}
+
+#define REQUEST(function, value, ...)                                                                        \
+    hosted_wait(f, function(f->host, __VA_ARGS__, dz_answer_done, f->answer), value)
+
+static void supervisor_functions_take_the_name_of_a_shared_supervisor(void **state)
+{
+    struct hosted *f = *state;
+    dz_process jobs = dz_host_supervisor(f->host, "jobs"), first, second;
+    dz_reader value;
+    uint32_t count;
+    assert_true(dz_process_equal(jobs, dz_host_supervisor(f->host, "jobs")));
+    assert_int_equal(REQUEST(dz_host_stats, NULL, jobs), ERR_NOSUPERVISOR);
+    assert_int_equal(
+        ensure(f, "{ name = \"jobs\", children = { { id = \"a\", behavior = \"tally\" } } }", NULL), 0);
+    assert_int_equal(
+        REQUEST(dz_host_start_child, &value, jobs, hosted_value(f, "{ id = \"b\", behavior = \"ledger\" }")),
+        0);
+    assert_true(dz_reader_process(&value, &first) && dz_reader_is(&value, "b"));
+    assert_int_equal(REQUEST(dz_host_start_child, NULL, jobs, f->b), ERR_DUPLICATECHILD);
+    assert_int_equal(REQUEST(dz_host_restart_child, &value, jobs, "b"), 0);
+    assert_true(dz_reader_process(&value, &second) && !dz_process_equal(first, second));
+    assert_int_equal(REQUEST(dz_host_children, &value, jobs), 0);
+    assert_true(dz_reader_array(&value, &count) && count == 2);
+    assert_int_equal(REQUEST(dz_host_child, &value, jobs, "a"), 0);
+    assert_string_equal(hosted_text(f, &value, "status"), "\"running\"");
+    assert_int_equal(REQUEST(dz_host_terminate_child, NULL, jobs, "b"), 0);
+    assert_int_equal(REQUEST(dz_host_stats, &value, jobs), 0);
+    assert_int_equal(int_field(&value, "child_count"), 1);
+    assert_int_equal(hosted_end(f, jobs, "\"normal\""), 0);
+    assert_int_equal(REQUEST(dz_host_children, NULL, jobs), ERR_NOSUPERVISOR);
+    assert_int_equal(ledgers_alive, 0);
+}
+
+static void a_plain_c_process_ensures_a_supervisor_and_uses_addresses(void **state)
+{
+    struct hosted *f = *state;
+    dz_process plain;
+    assert_int_equal(hosted_spawn(f, "tally", "{}", NULL, &plain), 0);
+    assert_int_equal(
+        hosted_call(f, plain, "{ op = \"ensure\", body = { name = \"more\", children = {} } }", NULL), 0);
+    seen_await(&f->heard, 1);
+    assert_string_equal(f->heard.last, "\"more\"");
+    assert_int_equal(hosted_call(f, plain, "{ op = \"cast_other\", body = 1 }", NULL), 0);
+    for (int i = 2; i <= 3; i++) { /* the same request id twice */
+        assert_int_equal(hosted_call(f, plain, "{ op = \"call_other\", body = { n = 10 } }", NULL), 0);
+        seen_await(&f->heard, i);
+        assert_string_equal(f->heard.last, "11");
+    }
+    assert_int_equal(hosted_call(f, plain, "{ op = \"send_other\", body = \"sent\" }", NULL), 0);
+    seen_await(&f->heard, 4);
+    assert_string_equal(f->heard.last, "\"sent\"");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        LEDGER_TEST(an_address_is_the_string_that_lua_makes),
+        LEDGER_TEST(ensure_replies_with_the_name_and_rejects_a_wrong_spec),
+        LEDGER_TEST(casts_arrive_in_order_across_restarts_and_a_call_follows_them),
+        LEDGER_TEST(a_send_reaches_info),
+        LEDGER_TEST(a_call_fails_with_the_errors_of_lua),
+        LEDGER_TEST(wrong_arguments_are_rejected_at_once),
+        LEDGER_TEST(a_call_whose_handler_failed_is_not_retried),
+        LEDGER_TEST(a_call_with_retry_is_sent_again_when_its_child_is_stopped),
+        LEDGER_TEST(supervisor_functions_take_the_name_of_a_shared_supervisor),
+        LEDGER_TEST(a_plain_c_process_ensures_a_supervisor_and_uses_addresses),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,233 @@
+/* test_owner.c - C behaviours that are durable or run as units. */
+#include "ledger.h"
+
+#define A "<@ledgers/a>"
+
+static void crash(struct hosted *f, const char *address, const char *message, const char *expected)
+{
+    dz_reader error, reason;
+    assert_int_equal(call_with(f, address, message, NULL, &error), ERR_CALLFAILED);
+    assert_true(dz_reader_find(&error, "reason", &reason));
+    assert_non_null(strstr(hosted_text(f, &reason, "message"), expected));
+}
+
+static void a_crash_keeps_the_committed_state_and_raises_the_token(void **state)
+{
+    struct hosted *f = *state;
+    dz_process supervisor;
+    const char *addresses[] = {A, "<@started/a>"};
+    assert_int_equal(
+        hosted_supervise(f, "{ name = \"started\", children = { { id = \"a\", behavior = \"ledger\" } } }",
+                         &supervisor),
+        0);
+    for (int i = 0; i < 2; i++) {
+        assert_int_equal(call_number(f, addresses[i], "{ n = 5 }"), 5);
+        int64_t before = call_number(f, addresses[i], "{ op = \"token\" }");
+        crash(f, addresses[i], "{ op = \"crash\", n = 100 }", "asked to crash");
+        assert_int_equal(call_number(f, addresses[i], "{}"), 5);
+        assert_true(before > 0 && call_number(f, addresses[i], "{ op = \"token\" }") > before);
+    }
+    int64_t token = call_number(f, addresses[1], "{ op = \"token\" }");
+    dz_host_restart_child(f->host, supervisor, "a", dz_answer_done, f->answer);
+    assert_int_equal(dz_answer_wait(f->answer, NULL), 0);
+    assert_true(call_number(f, addresses[1], "{ op = \"token\" }") > token);
+    assert_int_equal(call_number(f, addresses[1], "{}"), 5);
+}
+
+static void large_integers_are_saved_exactly(void **state)
+{
+    struct hosted *f = *state;
+    for (int i = 0; i < 3; i++)
+        call_number(f, A, "{ n = 4503599627370497 }");
+    crash(f, A, "{ op = \"crash\" }", "asked to crash");
+    assert_int_equal(call_number(f, A, "{}"), 3 * INT64_C(4503599627370497));
+}
+
+static void the_messages_of_a_turn_that_is_not_committed_are_discarded(void **state)
+{
+    struct hosted *f = *state;
+    dz_answer *waiting = dz_answer_new();
+    hosted_value(f, "{ op = \"wait\", tell = \"waiting\" }");
+    assert_int_equal(dz_host_call_address(f->host, A, f->b, 20000, NULL, dz_answer_done, waiting), 0);
+    seen_await(&f->heard, 1);
+    crash(f, A, "{ op = \"release\", tell = \"lost\", cannot_save = true }", "exactly one value");
+    assert_int_equal(dz_answer_wait(waiting, NULL), ERR_CALLFAILED);
+    crash(f, A, "{ op = \"cast_other\", body = 1, cannot_save = true }", "exactly one value");
+    crash(f, A, "{ op = \"call_other\", body = { n = 1 }, cannot_save = true }", "exactly one value");
+    call_number(f, A, "{ op = \"call_other\", body = { n = 7 }, n = 1 }");
+    seen_await(&f->heard, 2);
+    assert_string_equal(f->heard.last, "7");
+    dz_answer_delete(waiting);
+}
+
+static void a_held_call_gets_its_reply_or_error(void **state)
+{
+    struct hosted *f = *state;
+    call_number(f, A, "{ op = \"call_ear\", body = 1, n = 1 }");
+    seen_await(&f->heard, 1);
+    assert_string_equal(f->heard.last, "\"unhandled_call\"");
+}
+
+static void a_request_id_changes_the_state_once(void **state)
+{
+    struct hosted *f = *state;
+    dz_call_options options = {.size = sizeof options, .id = "order-1"};
+    dz_reader reply;
+    for (int i = 0; i < 2; i++) {
+        assert_int_equal(call_with(f, A, "{ n = 5 }", &options, &reply), 0);
+        assert_string_equal(hosted_text(f, &reply, NULL), "5");
+        crash(f, A, "{ op = \"crash\" }", "asked to crash");
+    }
+    assert_int_equal(call_number(f, A, "{}"), 5);
+}
+
+static void exit_and_unhandled_calls_commit_their_change(void **state)
+{
+    struct hosted *f = *state;
+    int64_t token = call_number(f, A, "{ op = \"token\" }");
+    assert_int_equal(call_with(f, A, "{ op = \"unknown\", n = 1 }", NULL, NULL), ERR_UNHANDLED);
+    crash(f, A, "{ op = \"crash\" }", "asked to crash");
+    assert_int_equal(call_number(f, A, "{ op = \"exit\", n = 2 }"), 3);
+    assert_int_equal(call_number(f, A, "{}"), 3);
+    assert_true(call_number(f, A, "{ op = \"token\" }") > token);
+}
+
+static void alarms_ring_in_order_unless_cancelled(void **state)
+{
+    struct hosted *f = *state;
+    call_number(f, A, "{ op = \"two_alarms\" }");
+    seen_await(&f->heard, 2);
+    assert_string_equal(f->heard.last, "\"third\"");
+}
+
+static void an_alarm_survives_a_crash(void **state)
+{
+    struct hosted *f = *state;
+    call_number(f, A, "{ op = \"alarm\", ms = 200 }");
+    crash(f, A, "{ op = \"crash\" }", "asked to crash");
+    seen_await(&f->heard, 1);
+    assert_string_equal(f->heard.last, "\"ring\"");
+}
+
+static void a_plain_process_has_no_alarms_and_no_token(void **state)
+{
+    struct hosted *f = *state;
+    dz_process plain;
+    dz_reader reply;
+    assert_int_equal(hosted_spawn(f, "tally", "{}", NULL, &plain), 0);
+    assert_int_equal(hosted_call(f, plain, "{ op = \"token\" }", &reply), 0);
+    assert_string_equal(hosted_text(f, &reply, NULL), "0");
+    assert_int_equal(hosted_call(f, plain, "{ op = \"alarm\" }", NULL), ERR_CALLFAILED);
+}
+
+static bool two_are_alive(struct hosted *f)
+{
+    (void)f;
+    return ledgers_alive == 2;
+}
+
+static void idle_units_sleep_unless_they_await_a_reply(void **state)
+{
+    struct hosted *f = *state;
+    assert_int_equal(
+        ensure(f, "{ name = \"naps\", child_template = { behavior = \"tally\" }, idle_timeout = 20 }", NULL),
+        0);
+    assert_int_equal(
+        ensure(f, "{ name = \"saved\", child_template = { behavior = \"ledger\" }, idle_timeout = 20 }",
+               NULL),
+        0);
+    call_number(f, "<@naps/asking>", "{ op = \"call_other\", body = { op = \"wait\", tell = 1 }, n = 3 }");
+    seen_await(&f->heard, 1);
+    assert_int_equal(call_number(f, "<@naps/a>", "{ op = \"timer\", ms = 60000, body = 1, n = 1 }"), 1);
+    assert_int_equal(call_number(f, "<@saved/a>", "{ n = 1 }"), 1);
+    hosted_until(f, two_are_alive);
+    assert_int_equal(call_number(f, "<@naps/a>", "{}"), 0);
+    assert_int_equal(call_number(f, "<@saved/a>", "{}"), 1);
+    call_number(f, "<@ledgers/other>", "{ op = \"release\", n = 9 }");
+    seen_await(&f->heard, 2);
+    assert_string_equal(f->heard.last, "9");
+}
+
+static void a_unit_that_is_not_durable_rejects_request_ids(void **state)
+{
+    struct hosted *f = *state;
+    dz_call_options options = {.size = sizeof options, .id = "x"};
+    assert_int_equal(ensure(f, "{ name = \"plain\", child_template = { behavior = \"tally\" } }", NULL), 0);
+    assert_int_equal(call_with(f, "<@plain/a>", "{}", &options, NULL), ERR_ARGUMENT);
+    call_number(f, "<@plain/a>", "{ op = \"timer\", ms = 1, body = \"tick\" }");
+    seen_await(&f->heard, 1);
+    assert_string_equal(f->heard.last, "\"tick\"");
+}
+
+static int upgrade_from_tens(dz_context *context, dz_reader *saved, uint64_t version, dz_builder *value)
+{
+    struct ledger upgraded = {.sum = version == 1 ? 10 * int_field(saved, "tens") : -1};
+    return ledger_save(context, &upgraded, value);
+}
+
+static void an_old_record_is_upgraded_and_a_newer_one_is_refused(void **state)
+{
+    struct hosted *f = *state;
+    dz_native_behavior second = ledger;
+    dz_reader error;
+    second.version = 2;
+    second.upgrade = upgrade_from_tens;
+    assert_int_equal(dz_host_register_behavior(f->host, "second", &second), 0);
+    hosted_run_script(f,
+                      "local store, durable = require 'dozor.store.client', require 'dozor.store.durable'\n"
+                      "for key, version in pairs { ['v/old'] = 1, ['v/new'] = 3 } do\n"
+                      "  local token = store.ask('claim', key, 7, store.ask('look_up', key).token)\n"
+                      "  local saved = { behavior = 'second', version = version, known = { 'tens' } }\n"
+                      "  saved.fields = { tens = 4 }\n"
+                      "  local value = durable.encode(saved)\n"
+                      "  assert(store.ask('save', key, 7, token, 1, value, false, false, false, false))\n"
+                      "end\n"
+                      "require('dozor').cast('ear', 'written')");
+    seen_await(&f->heard, 1);
+    assert_int_equal(ensure(f, "{ name = \"v\", child_template = { behavior = \"second\" } }", NULL), 0);
+    assert_int_equal(call_number(f, "<@v/old>", "{ n = 1 }"), 41);
+    crash(f, "<@v/old>", "{ op = \"crash\" }", "asked to crash");
+    assert_int_equal(call_number(f, "<@v/old>", "{}"), 41);
+    dz_host_call_address(f->host, "<@v/new>", f->b, 900, NULL, dz_answer_done, f->answer);
+    assert_int_not_equal(dz_answer_wait(f->answer, &error), 0);
+    assert_non_null(strstr(hosted_text(f, &error, "message"), "saved by version 3"));
+}
+
+static void reading_a_new_child_leaves_no_record(void **state)
+{
+    struct hosted *f = *state;
+    assert_int_equal(call_number(f, A, "{}"), 0);
+    hosted_run_script(f, "local record = require('dozor.store.client').ask('read', 'ledgers/a')\n"
+                         "require('dozor').cast('ear', record.version)");
+    seen_await(&f->heard, 1);
+    assert_string_equal(f->heard.last, "0");
+}
+
+static void save_and_restore_are_registered_together(void **state)
+{
+    struct hosted *f = *state;
+    dz_native_behavior half = ledger;
+    half.restore = NULL;
+    assert_int_equal(dz_host_register_behavior(f->host, "half", &half), ERR_ARGUMENT);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        LEDGER_TEST(a_crash_keeps_the_committed_state_and_raises_the_token),
+        LEDGER_TEST(large_integers_are_saved_exactly),
+        LEDGER_TEST(the_messages_of_a_turn_that_is_not_committed_are_discarded),
+        LEDGER_TEST(a_held_call_gets_its_reply_or_error),
+        LEDGER_TEST(a_request_id_changes_the_state_once),
+        LEDGER_TEST(exit_and_unhandled_calls_commit_their_change),
+        LEDGER_TEST(alarms_ring_in_order_unless_cancelled),
+        LEDGER_TEST(an_alarm_survives_a_crash),
+        LEDGER_TEST(a_plain_process_has_no_alarms_and_no_token),
+        LEDGER_TEST(idle_units_sleep_unless_they_await_a_reply),
+        LEDGER_TEST(a_unit_that_is_not_durable_rejects_request_ids),
+        LEDGER_TEST(an_old_record_is_upgraded_and_a_newer_one_is_refused),
+        LEDGER_TEST(reading_a_new_child_leaves_no_record),
+        LEDGER_TEST(save_and_restore_are_registered_together),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -24,7 +24,7 @@ local DEFAULTS = {
   connect_timeout = "5",
   keepalives_idle = "1",
   keepalives_interval = "1",
-  tcp_user_timeout = "1500",
+  tcp_user_timeout = "1000",
   target_session_attrs = "read-write",
   fallback_application_name = "dozor",
 }

@@ -78,6 +78,7 @@ function M.on_ended(id)
   if id == state.id then return give_up "another node has ended it" end
   local row = lease.forget(state, id)
   if row then report_ended(row) end
+  M.retry()
 end
 
 local function expire(row)
@@ -139,7 +140,7 @@ end
 local function try_to_enter(unreachable)
   local problem = check_store()
   for _, row in ipairs(unreachable) do
-    if row.holder ~= me.holder then
+    if row.holder ~= me.holder and state.others[row.id] then -- it may have expired since it was read
       local node = lease.node_of(row.holder)
       problem = problem or ("it is not connected to %s, which holds a lease in the same store"):format(node)
     end

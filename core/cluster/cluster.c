@@ -183,7 +183,8 @@ static void lost(struct cluster *c, const struct membership_action *action)
         nodes_end(&c->rt->nodes, index, cluster_now(c));
     if (!action->open)
         return;
-    log_info(c->rt->log, "node lost", "node", n->id, "reason", action->reason, NULL);
+    if (strcmp(action->reason, "stopped") != 0) /* else this node is leaving, and the other is fine */
+        log_info(c->rt->log, "node lost", "node", n->id, "reason", action->reason, NULL);
     if (action->verdict)
         exchange_send_verdict(&c->exchange, n->id, action->incarnation, n->figures.returns);
     globals_node_lost(&c->globals, index, action->peer);

@@ -94,6 +94,14 @@ LUA
   none_left || fail "processes were left behind"
 }
 
+a_node_that_leaves_does_not_log_its_peers_as_lost() {
+  config false
+  write main.lua <<<"$preamble dozor.shutdown(0)"
+  run 0 "$dozor" up --log-level info "$work/up.lua"
+  grep -q '^\[a\].*node up' "$work/err.log" || fail "a has not logged its peer"
+  ! grep -q '^\[a\].*node lost' "$work/err.log" || fail "a has logged b as lost"
+}
+
 ctrl_c_stops_all_in_order() {
   config false
   write main.lua <<LUA
@@ -135,4 +143,5 @@ LUA
 }
 
 run_tests the_first_node_gives_output_arguments_and_the_exit_code an_error_in_the_first_script_ends_all_with_1 \
+  a_node_that_leaves_does_not_log_its_peers_as_lost \
   a_node_that_dies_is_reported_and_started_again ctrl_c_stops_all_in_order every_node_stops_in_order_when_the_launcher_is_killed

@@ -143,7 +143,11 @@ M.send = core.send
 --- The same to `handle_cast`.
 M.cast = core.cast
 --- Answers a call, from any process.
-M.reply = core.reply
+function M.reply(from, value)
+  local handler = request.handlers[from]
+  if handler and not handler.answer then handler.answer = core.pack({ true, value }, "reply") end
+  return core.reply(from, value)
+end
 
 --- Answers a call with an error, which the call raises.
 ---@param from dozor.From
@@ -154,7 +158,7 @@ function M.reply_error(from, err)
     check.fail("err", "a table with the strings code and message", err)
   end
   local handler = request.handlers[from]
-  if handler then handler.refusal = err end
+  if handler and not handler.answer then handler.refusal = err end
   core.reply_error(from, err)
   return core.NOREPLY
 end

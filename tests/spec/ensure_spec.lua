@@ -319,6 +319,13 @@ describe("a request id", function()
     end)
   end)
 
+  it("is saved with the value of a reply that the handler gave before it returned", function()
+    with(tills(), function(_, address)
+      local function ask(id) return dozor.call(address "a", { "reply_early", 2 }, { id = id }) end
+      equal({ ask "x", ask "y", ask "x", add(address "a", 0) }, { 2, 4, 2, 4 })
+    end)
+  end)
+
   it("fails its repeats if the reply was deferred", function()
     with(tills(), function(_, address)
       raises("timeout", dozor.call, address "a", { "defer" }, { id = "d", timeout_ms = 200 })

@@ -44,6 +44,7 @@ local DEFERRED = core.pack {}
 ---@field idle_ms? number
 ---@field used_at? number when its last turn ended
 ---@field refusal? dozor.Error what `reply_error` has answered to the present call, if that has an id
+---@field answer? string what `reply` has answered to that call, packed
 local Owner = {}
 
 local starting = setmetatable({}, { __mode = "v" }) -- by pid, while `init` runs
@@ -328,12 +329,16 @@ end
 
 --- A call that `reply_error` has refused without a change does not use up its id, so it can be tried again.
 local function answer_once(self, id, from, ...)
-  local refusal, reply, state = self.refusal, ...
-  request.handlers[from], self.refusal = nil, nil
+  local refusal, given, reply, state = self.refusal, self.answer, ...
+  request.handlers[from], self.refusal, self.answer = nil, nil, nil
   if refusal then
     if state == nil then state = self.state end
     local has_changed = self.has_new_alarms or value_of(self.layout, state) ~= self.value
     settle(self, state, has_changed and id, has_changed and core.pack({ false, refusal }, "reply"))
+    return core.NOREPLY
+  end
+  if given then
+    settle(self, state, id, given)
     return core.NOREPLY
   end
   if select("#", ...) == 0 then return answer(self) end

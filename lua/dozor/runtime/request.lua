@@ -5,9 +5,10 @@ local core = require "dozor.core"
 
 local M = core.request_codes()
 
---- The processes that are handling a call with a request id, by the call's `from`. `dozor.reply_error` sets
---- the field `refusal` of such an entry, so that the turn's save knows how the call has ended.
----@type table<dozor.From, { refusal: dozor.Error? }>
+--- The processes that are handling a call with a request id, by the call's `from`. `dozor.reply` sets
+--- the field `answer` of such an entry, and `dozor.reply_error` the field `refusal`, so that the turn's save
+--- knows how the call has ended.
+---@type table<dozor.From, { answer: string?, refusal: dozor.Error? }>
 M.handlers = setmetatable({}, { __mode = "v" })
 
 --- Sends a request and waits for the reply. Raises the error that the receiver replies with, `timeout`,

@@ -26,6 +26,12 @@ function calls.refuse(s, n, from)
   return dozor.NOREPLY
 end
 
+function calls.reply_early(s, n, from)
+  s.n = s.n + n
+  dozor.reply(from, s.n)
+  return dozor.NOREPLY
+end
+
 function calls.defer(s, _, from)
   s.n, s.deferred = s.n + 1, from
   return dozor.NOREPLY

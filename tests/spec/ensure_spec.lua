@@ -69,6 +69,17 @@ describe("ensure", function()
     equal(raises("bad_argument", S.ensure, 5).argument, "spec")
   end)
 
+  it("refuses an id that no child can have, before it reaches the store", function()
+    with({ children = {} }, function(name)
+      for _, id in ipairs { ("x"):rep(256), "a\0b" } do
+        equal(raises("invalid_spec", S.start_child, name, till(id)).field, "id")
+        for _, change in ipairs { S.terminate_child, S.stop_child, S.restart_child, S.forget_child } do
+          equal(raises("bad_argument", change, name, id).argument, "id")
+        end
+      end
+    end)
+  end)
+
   it("refuses a name that supervisor.start has, and the other way round", function()
     local sup = S.start { name = "plain" }
     raises("name_taken", S.ensure, tills { name = "plain" })

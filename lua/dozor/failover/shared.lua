@@ -2,6 +2,7 @@
 --- They run in the caller. Queries ask every part and merge the replies; changes go through the keeper.
 
 local core = require "dozor.core"
+local check = require "dozor.check"
 local client = require "dozor.store.client"
 local keeper = require "dozor.failover.keeper"
 local path = require "dozor.runtime.path"
@@ -172,7 +173,13 @@ function M.stats(shared) return M.merge_stats(ask_each(shared, request.STATS)) e
 
 -- ------------------------------------------------------------------------------------------------ changes --
 
+local ID = "a string of 1 to 255 bytes, none of them zero"
+
+local function is_id(id) return type(id) == "string" and #id >= 1 and #id <= 255 and not id:find "%z" end
+
+--- The id becomes part of a key, and a database may refuse a long key for the whole statement.
 local function on_unit(operation, shared, id, want)
+  if id and not is_id(id) then check.fail("id", ID, id) end
   want.name, want.id = shared.name, id
   return keeper.ask("unit", { operation, want })
 end
@@ -201,8 +208,8 @@ end
 ---@return dozor.Pid pid
 ---@return string id
 function M.start_child(shared, child)
-  if not shared.has_template and type(child.id) ~= "string" then
-    invalid("id", "a child spec needs an id, a string")
+  if not shared.has_template and not is_id(child.id) then
+    invalid("id", "a child spec needs an id, " .. ID)
   end
   local id = shared.has_template and ("child_%.0f"):format(core.random_id()) or child.id
   local pid, created = M.ensure_child(shared, id, child)

@@ -186,9 +186,10 @@ end
 
 --- Starts a child that is always on, unless it runs.
 ---@param with? any[]|dozor.ChildSpec
+---@param by_hand? boolean also if it is marked as stopped
 ---@return dozor.Pid pid
 ---@return boolean created
-function M.ensure_child(shared, id, with)
+function M.ensure_child(shared, id, with, by_hand)
   local is_saved, err = pcall(core.pack, with, "child")
   if not is_saved then
     local field = tostring(err.path):gsub("^child%.?", "")
@@ -198,7 +199,8 @@ function M.ensure_child(shared, id, with)
         .. "functions or behaviour tables; give a behaviour's name"
     )
   end
-  local ok, outcome = pcall(on_unit, "start", shared, id, { always_on = true, with = with })
+  local ok, outcome =
+    pcall(on_unit, "start", shared, id, { always_on = true, with = with, by_hand = by_hand })
   if ok then return outcome.pid, outcome.created == true end
   if outcome.code ~= "noproc" then error(outcome, 0) end
   local fields = { supervisor_id = shared.name, child_id = id, cause = "stopped by a person" }
@@ -212,7 +214,7 @@ function M.start_child(shared, child)
     invalid("id", "a child spec needs an id, " .. ID)
   end
   local id = shared.has_template and ("child_%.0f"):format(core.random_id()) or child.id
-  local pid, created = M.ensure_child(shared, id, child)
+  local pid, created = M.ensure_child(shared, id, child, true)
   if created then return pid, id end
   local fields = { supervisor_id = shared.name, child_id = id, pid = pid }
   error(core.make_error("duplicate_child", ("%s has a child %s already"):format(shared.name, id), fields), 0)

@@ -148,6 +148,7 @@ function M.count_children(shared)
   for _, counts in ipairs(ask_each(shared, request.COUNT_CHILDREN)) do
     add(total, counts)
   end
+  if shared.has_template then total.specs = 1 end -- every part has the same one
   return total
 end
 

@@ -62,6 +62,7 @@ test("all nodes reach one process, even if they ask at the same time", function(
     test.equal(dozor.call(room("r" .. i), {}).n, 3)
   end
   test.equal({ S.count_children("rooms").active, #on(c, "supervisor.children", "rooms") }, { 20, 20 })
+  test.equal(S.count_children("rooms").specs, 1)
 end)
 
 test("hash spreads the children over the nodes", function()

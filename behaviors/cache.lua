@@ -1,20 +1,20 @@
---- cache.lua - values by key, forgotten after a while, the least recently used first when it is full.
+--- cache.lua - a key-value cache with expiry. When it is full, the least recently used entry is evicted.
 ---
 --- Args: init { max_entries = 10000, ttl_ms = "infinity", sweep_ms = 1000 }
 ---
 ---     call { op = "get", key = k }                            -> the value, or nil
 ---     call { op = "put", key = k, value = v, ttl_ms = n }     -> true        (also as a cast)
----     call { op = "delete", key = k }                         -> was it there (also as a cast)
----     call { op = "clear" }                                   -> how many there were (also as a cast)
+---     call { op = "delete", key = k }                         -> true if it existed (also as a cast)
+---     call { op = "clear" }                                   -> the number removed (also as a cast)
 ---     call "stats"                                            -> { entries, hits, misses, evicted, expired }
 ---
---- The same as functions, with `cache` from dozor.behaviors.get "cache":
+--- The same operations are available as functions, where `cache` is dozor.behaviors.get "cache":
 ---
 ---     cache.get(pid, key)  cache.put(pid, key, value, ttl_ms)  cache.delete(pid, key)
 ---     cache.clear(pid)  cache.stats(pid)
 ---
---- Keys are strings, numbers, booleans, pids. An entry is never handed out after its time, whenever the sweep
---- comes.
+--- Keys can be strings, numbers, booleans or pids. An expired entry is never returned, even if the periodic
+--- sweep has not removed it yet.
 
 local dozor = require "dozor"
 local check = dozor.check

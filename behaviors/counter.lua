@@ -4,15 +4,14 @@
 ---
 ---     call "get"                     -> the value
 ---     call { op = "add", by = n }    -> the value after adding n (default 1)
----     call { op = "set", to = n }    -> the value before
+---     call { op = "set", to = n }    -> the previous value
 ---     cast "increment", "decrement", { op = "add", by = n }, { op = "set", to = n }
 ---
---- The same as functions, with `counter` from dozor.behaviors.get "counter":
+--- The same operations are available as functions, where `counter` is dozor.behaviors.get "counter":
 ---
 ---     counter.get(pid)  counter.add(pid, by)  counter.set(pid, to)
 ---
---- Calls are answered in the order they come, so the values that `add` returns are all different: it hands
---- out numbers.
+--- Calls are handled one at a time, in order of arrival, so `add` can be used to generate sequence numbers.
 
 local dozor = require "dozor"
 

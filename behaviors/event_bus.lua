@@ -1,17 +1,18 @@
 --- event_bus.lua - publish and subscribe between processes, on one node or across the cluster.
 ---
 ---     call { op = "subscribe", topic = t, pid = p }     -> true; p gets { type = "bus", topic =, data = }
----     call { op = "unsubscribe", topic = t, pid = p }   -> was it subscribed; without `topic`: from all
----     cast { op = "publish", topic = t, data = v }      (as a call: -> how many processes got it)
+---     call { op = "unsubscribe", topic = t, pid = p }   -> true if p was subscribed; no `topic` means all
+---     cast { op = "publish", topic = t, data = v }      (as a call: -> the number of recipients)
 ---     call "topics"                                     -> { [topic] = number of subscribers }
 ---
---- The same as functions, with `bus` from dozor.behaviors.get "event_bus"; the caller is the subscriber:
+--- The same operations are available as functions, where `bus` is dozor.behaviors.get "event_bus" and the
+--- subscriber is the calling process:
 ---
 ---     bus.subscribe(pid, topic)  bus.unsubscribe(pid, topic)  bus.publish(pid, topic, data)  bus.topics(pid)
 ---
---- A topic is text with dots; a subscription to "orders.*" takes every topic that begins with "orders.", one
---- to "*" all. A process subscribed in several ways gets each message once. The bus watches its subscribers:
---- one that ends is forgotten.
+--- A topic is a string of dot-separated words. A subscription to "orders.*" matches every topic that begins
+--- with "orders.", and "*" matches all topics. A process gets each message once, even if several of its
+--- subscriptions match. When a subscriber ends, its subscriptions are removed.
 
 local dozor = require "dozor"
 

@@ -2,35 +2,36 @@
 ---
 --- Args: init {
 ---   port = 8080, host = "127.0.0.1",   port 0 picks a free one; "0.0.0.0" or "::" serves other machines
----   behavior = "shop",                 what each connection runs: a behaviour's name
----   args = {},                         its arguments; after them init gets
+---   behavior = "shop",                 the name of the behaviour that each connection runs
+---   args = {},                         arguments for its init, which gets one more after them:
 ---                                      { peer = "10.0.0.7:40112", pid = connection }
----   max_message_bytes = 2^20,          of a request's body
----   idle_timeout_ms = 60000,           between requests, and for the response to a half-closed connection
+---   max_message_bytes = 2^20,          the maximum size of a request's body
+---   idle_timeout_ms = 60000,           the maximum time between requests, and the time to wait for a
+---                                      response after the client has closed its side
 --- }
 ---
---- and the other limits of tcp_server. Each request is a turn of the behaviour's handle_call:
+--- The other limits of tcp_server apply too. Each request is passed to the behaviour's handle_call:
 ---
 ---     { method = "GET", path = "/meters/17", query = { unit = "kwh" },
 ---       headers = { host = "localhost", ... }, body = "" }
 ---
---- The names of headers are in lower case, escapes in path and query are resolved; `json` is the body's value
---- when it is JSON. The result of handle_call is the response:
+--- Header names are in lower case, and percent-escapes in the path and the query are decoded. If the body is
+--- JSON, `json` is its decoded value. The return value of handle_call is the response:
 ---
 ---     "text"                                              200, text/plain
 ---     { kwh = 12.5 }                                      200, application/json
 ---     nil, or nothing                                     404
 ---     dozor.http.response { status = 201, headers = { location = "/meters/18" }, body = "text or a table" }
 ---
---- dozor.http.routes makes a handle_call of routes. A process that crashes answers 500, and its connection
---- ends.
+--- dozor.http.routes builds a handle_call from a table of routes. If the process crashes, the client gets a
+--- 500 response and the connection is closed.
 ---
---- A response with `stream = true` stays open, and one with the status 101 accepts a WebSocket. From then on
---- dozor.cast(connection, value) sends a chunk or a message; a value that is no string is written as JSON.
---- A WebSocket's text message arrives as a string, a binary one as dozor.http.binary makes it, and the result
---- of handle_call is the answer, if there is one. See dozor.http in _meta/dozor.lua.
+--- A response with `stream = true` stays open, and one with status 101 accepts a WebSocket. After that,
+--- dozor.cast(connection, value) sends a chunk or a message. A value that is not a string is sent as JSON.
+--- A WebSocket's text message arrives as a string, and a binary message as a dozor.http.binary value. If
+--- handle_call returns a value, it is sent as the reply. See dozor.http in _meta/dozor.lua.
 ---
---- call "stats", and the functions http_server.stats(pid) and http_server.port(pid): as tcp_server.
+--- call "stats", http_server.stats(pid) and http_server.port(pid) work as in tcp_server.
 
 local dozor = require "dozor"
 local listener = dozor.listener

@@ -2,7 +2,7 @@
 --- it to share connections, or to limit how much slow or blocking work runs at once.
 ---
 --- Args: init {
----   behavior = "redis_link", args = {},   what each member runs
+---   behavior = "redis_link", args = {},   the behaviour that each member runs, and its arguments
 ---   size = 10,                            the number of members
 ---   max_queue = 1000,                     calls that may wait for a member; further ones raise `overloaded`
 ---   queue_timeout_ms = nil,               a call that has waited this long for a member raises `timeout`
@@ -11,15 +11,15 @@
 ---
 ---     call ANYTHING   -> the member's reply, or its error: `call_failed` if it crashes, `unhandled_call`
 ---
---- Calls are served in order. One whose caller has given up while it was queued is dropped, and none is ever
---- repeated. A pool takes no casts. With `pool` from dozor.behaviors.get "pool":
+--- Calls are served in order, and are never retried. A queued call is dropped if its caller has given up.
+--- A pool does not accept casts. In these functions, `pool` is dozor.behaviors.get "pool":
 ---
----     pool.with(pid, function(member) ... end, timeout_ms)   several calls to one member, undisturbed
+---     pool.with(pid, function(member) ... end, timeout_ms)   reserves one member for several calls
 ---     pool.stats(pid)   -> { size = 10, free = 7, queued = 0, restarts = 2 }
 ---
---- The pool supervises its members. It starts when all of them have, and stops them when it ends. A member
---- that ends is replaced; if it cannot start, that is logged and tried again after 100 ms, doubling up to 5
---- s.
+--- The pool supervises its members. Its start completes when all members have started, and it stops them when
+--- it ends. A member that ends is replaced. If the replacement fails to start, the pool logs that and retries
+--- after a delay that doubles from 100 ms up to 5 s.
 
 local pool = require "dozor.pool"
 

@@ -1,24 +1,26 @@
 --- postgres.lua - a pool of connections to PostgreSQL. It needs libpq (Debian: libpq5).
 ---
 --- Args: init {
----   url = "postgresql://user@host/database",   as libpq takes it; the PG* variables and ~/.pgpass apply
----   size = 10,                                 connections; each is opened when it is first needed
----   timeout_ms = 30000,                        for a free connection, and again for each statement
+---   url = "postgresql://user@host/database",   a libpq URL; the PG* variables and ~/.pgpass apply
+---   size = 10,                                 the number of connections; each is opened on first use
+---   timeout_ms = 30000,                        limits the wait for a connection, and each statement
 ---   max_queue = 1000,                          callers that may wait; further ones raise `overloaded`
 --- }
 ---
---- With `postgres` from dozor.behaviors.get "postgres", and `db` the pid or the name of this process:
+--- Below, `postgres` is dozor.behaviors.get "postgres", and `db` is the pid or the name of this process:
 ---
 ---     local rows, count = postgres.query(db, "SELECT id, name FROM users WHERE age > $1", 30)
 ---     postgres.transaction(db, function(tx) postgres.query(tx, "UPDATE ...") end)
 ---
---- Parameters: nil and dozor.json.null are NULL, a table is JSON, and postgres.bytes(string) is a bytea.
---- A row is a table by column name, without its NULLs. Booleans, numbers, json, jsonb and bytea become Lua
---- values, and other types are strings. So is a bigint or a numeric with more digits than a Lua number holds.
+--- Parameters: nil and dozor.json.null become NULL, a table becomes JSON, and postgres.bytes(string) bytea.
+--- Results: a row is a table keyed by column name; NULL columns are absent. Booleans, numbers, json, jsonb
+--- and bytea become Lua values. All other types are returned as strings, and so is a bigint or a numeric that
+--- has more digits than a Lua number can represent.
 ---
---- Errors: `sql_error` has the fields sqlstate, detail, hint and constraint. After `connect_failed` and
---- `overloaded` the statement has not been executed. After `connection_lost`, `timeout` and `too_large` (12
---- MB of rows) it may have been. No statement is ever repeated; the next one opens a new connection.
+--- Errors: `sql_error` has the fields sqlstate, detail, hint and constraint. After `connect_failed` or
+--- `overloaded`, the statement has not been executed. After `connection_lost`, `timeout` or `too_large` (more
+--- than 12 MB of rows), it may have been. A statement is never retried. After a connection is lost, the next
+--- statement opens a new one.
 
 local dozor = require "dozor"
 local pg = require "dozor.pg"

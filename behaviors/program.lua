@@ -1,30 +1,33 @@
---- program.lua - a program of the operating system as a supervised child.
+--- program.lua - runs an external program as a supervised child.
 ---
 --- Args: init {
 ---   command = { "postgres", "-D", "data" },   the program and its arguments; a string is run by sh
----   cwd = "/srv", env = { LANG = "C" },       added to the host's environment; false removes a variable
+---   cwd = "/srv", env = { LANG = "C" },       env extends the host's environment; false removes a variable
 ---   ready = { line = "ready to accept" },     init waits for a line of output that matches this pattern,
----           { port = 5432 }                   a port that takes connections on 127.0.0.1 (or host =),
----           { http = "http://127.0.0.1:8080/healthz" }   or a URL that answers with a status below 400;
+---           { port = 5432 }                   a port that accepts connections on 127.0.0.1 (or host =),
+---           { http = "http://127.0.0.1:8080/healthz" }   or a URL that responds with a status below 400;
 ---                                             by default it does not wait
----   ready_timeout_ms = 30000,                 a child's start_timeout is another limit, 5000 by default
+---   ready_timeout_ms = 30000,                 the child's start_timeout (5000 by default) also applies
 ---   stop_signal = "sigterm",
----   stop_timeout_ms = 4000,                   then its whole process group is killed;
----                                             keep the child's shutdown_timeout above it
+---   stop_timeout_ms = 4000,                   after this time the whole process group is killed;
+---                                             the child's shutdown_timeout should be longer
 ---   log_level = "info",                       each line of output is logged at this level; false drops it
 --- }
 ---
---- The process ends with the program: `normal` when its exit code is 0, else { code = "program_ended",
---- exit_code = 3 } or { ..., signal = 9 }. So restart = "transient" restarts only a program that failed. The
---- program runs in a process group of its own, which ends with the process, also when the host is killed. A
---- descendant that leaves the group escapes. When the process is killed, so is the program: it gets no
---- stop_signal.
+--- The process ends when the program does. Its exit reason is `normal` if the exit code is 0, and otherwise
+--- { code = "program_ended", exit_code = 3 } or { ..., signal = 9 }. So restart = "transient" restarts the
+--- program only if it failed.
 ---
----     call "status"                            -> { pid = 4711, uptime_ms = 12000 }
+--- The program runs in its own process group, which is killed when the process ends, even if the host is
+--- killed. A descendant that has left the group is not killed. If the process is killed, the program is
+--- killed immediately, without stop_signal.
+---
+---     call "status"                              -> { pid = 4711, uptime_ms = 12000 }
 ---     call { op = "signal", signal = "sighup" }  -> true
 ---
---- The same as functions, with `program` from dozor.behaviors.get "program": program.status(pid)
---- program.signal(pid, name)
+--- The same operations are available as functions, where `program` is dozor.behaviors.get "program":
+---
+---     program.status(pid)  program.signal(pid, name)
 
 local dozor = require "dozor"
 local check = dozor.check

@@ -1,22 +1,22 @@
---- rate_limiter.lua - token buckets: so many things a second for each key, with a burst.
+--- rate_limiter.lua - a token bucket for each key, which limits the rate of operations and allows bursts.
 ---
 --- Args: init { rate = 10, burst = rate, idle_ms = 60000 }
 --- `rate` is in tokens per second. The default `burst` is at least 1.
 ---
 ---     call { op = "acquire", key = k, tokens = 1 }  -> { allowed = bool, remaining = n, retry_after_ms = n }
 ---                                                      never waits
----     call { op = "wait", key = k, tokens = 1 }     -> true, as soon as the tokens are there; first come,
+---     call { op = "wait", key = k, tokens = 1 }     -> true, once the tokens are available; first come,
 ---                                                      first served per key; a timed-out call takes none
----     call { op = "peek", key = k }                 -> how many tokens there are
----     cast { op = "reset", key = k }                full again
+---     call { op = "peek", key = k }                 -> the number of available tokens
+---     cast { op = "reset", key = k }                refills the bucket
 ---
---- The same as functions, with `limiter` from dozor.behaviors.get "rate_limiter":
+--- The same operations are available as functions, where `limiter` is dozor.behaviors.get "rate_limiter":
 ---
 ---     limiter.acquire(pid, key, tokens)  limiter.wait(pid, key, tokens, timeout_ms)
 ---     limiter.peek(pid, key)  limiter.reset(pid, key)
 ---
---- `key` may be left out: one bucket for all. A full bucket that was not used for idle_ms is forgotten. The
---- answer to a wrong key or number of tokens is { error = }, which the functions raise.
+--- All requests without a `key` share one bucket. A full bucket is removed when it has been unused for
+--- idle_ms. If the key or the number of tokens is invalid, the reply is { error = }, and the functions raise.
 
 local dozor = require "dozor"
 local check = dozor.check

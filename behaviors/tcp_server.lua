@@ -2,36 +2,38 @@
 ---
 --- Args: init {
 ---   port = 7000, host = "127.0.0.1",   port 0 picks a free one; "0.0.0.0" or "::" serves other machines
----   behavior = "meter_link",           what each connection runs: a behaviour's name
----   args = {},                         its arguments; after them init gets
+---   behavior = "meter_link",           the name of the behaviour that each connection runs
+---   args = {},                         arguments for its init, which gets one more after them:
 ---                                      { peer = "10.0.0.7:40112", pid = connection }
----   framing = "lines",                 what a message is, see below
----   max_connections = 10000,           those beyond it wait until one has ended
----   max_message_bytes = 2^20,          a longer message ends its connection
----   max_pending = 64,                  messages of a connection that wait for answers; more are not read yet
----   max_unsent_bytes = 16 * 2^20,      answers that a client does not take; beyond it the connection ends
----   max_unsent_total_bytes = 2^28,     the same for all clients together; the largest connections end first
----   idle_timeout_ms = 600000,          without a message
----   message_timeout_ms = 30000,        from the first byte of a message to its last
----   write_timeout_ms = 30000,          in which a client takes nothing of its answers
+---   framing = "lines",                 how the input is split into messages; see below
+---   max_connections = 10000,           further clients wait until a connection closes
+---   max_message_bytes = 2^20,          a longer message closes its connection
+---   max_pending = 64,                  reading pauses while this many messages of a connection await replies
+---   max_unsent_bytes = 16 * 2^20,      a connection is closed if it has more unsent output than this
+---   max_unsent_total_bytes = 2^28,     the same for all clients in total; the largest backlog goes first
+---   idle_timeout_ms = 600000,          the maximum time without a message
+---   message_timeout_ms = 30000,        the maximum time from the first byte of a message to its last
+---   write_timeout_ms = 30000,          the maximum time in which a client reads none of its pending output
 --- }
 ---
---- Each message is a turn of the behaviour's handle_call, and what that returns is the answer on the line.
---- Nothing and nil are no answer. Answers go out in the order of the messages, also those that dozor.reply
---- gives later.
+--- Each message is passed to the behaviour's handle_call, and the return value is sent to the client. If the
+--- handler returns nothing or nil, no reply is sent. Replies are sent in the order of the messages, including
+--- those that are deferred and sent with dozor.reply.
 ---
----     "lines"    a line is a message, without its end; an answer that is no string is written as JSON
----     "json"     a line is a message in JSON, and so is the answer
----     "length"   four bytes, the highest first, say how many follow
----     "raw"      whatever arrives together
+---     "lines"    each line is a message, without its line ending; a non-string reply is sent as JSON
+---     "json"     each line is a JSON message, and so is each reply
+---     "length"   each message is preceded by its length, as a 4-byte big-endian integer
+---     "raw"      a message is whatever bytes arrive together
 ---
---- To send without being asked: dozor.cast(connection, value). The process ends when the client has closed
---- the connection, and the connection when the process has ended; all of them end with the server. A client
---- may close its side and still read, so an answer that is missing then is awaited for idle_timeout_ms.
+--- To push a message to the client, use dozor.cast(connection, value). The process ends when the client
+--- closes the connection, and the connection is closed when the process ends. All of them end with the
+--- server. A client may close its sending side and keep reading, so the server then waits up to
+--- idle_timeout_ms for outstanding replies.
 ---
 ---     call "stats"   -> { address = "127.0.0.1:7000", connections = 12, accepted = 4711 }
 ---
---- The same as functions, with `tcp_server` from dozor.behaviors.get "tcp_server":
+--- The statistics and the port are also available as functions, where `tcp_server` is
+--- dozor.behaviors.get "tcp_server":
 ---
 ---     tcp_server.stats(pid)  tcp_server.port(pid)
 

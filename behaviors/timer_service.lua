@@ -1,19 +1,18 @@
---- timer_service.lua - delayed and repeated messages. A timer outlives the process that set it, and ends with
---- its receiver.
+--- timer_service.lua - delayed and repeating messages. A timer outlives the process that set it.
 ---
 ---     call { op = "after", ms = n, to = pid, message = v }   -> id
 ---     call { op = "every", ms = n, to = pid, message = v }   -> id; first after n ms, then without drift
----     call { op = "cancel", id = id }                        -> was it pending
+---     call { op = "cancel", id = id }                        -> true if the timer was pending
 ---     call "list"                                            -> { { id, kind, to, due_in_ms, ms, fired } }
 ---                                                               sorted by id
 ---
---- The same as functions, with `timers` from dozor.behaviors.get "timer_service"; without `to` the caller
---- gets the message:
+--- The same operations are available as functions, where `timers` is dozor.behaviors.get "timer_service".
+--- `to` defaults to the calling process:
 ---
 ---     timers.after(pid, ms, message, to)  timers.every(pid, ms, message, to)
 ---     timers.cancel(pid, id)  timers.list(pid)
 ---
---- The receiver gets `message` as it is, as a plain message. A receiver that ends takes its timers with it.
+--- The receiver gets `message` unchanged, as if by dozor.send. Its timers are cancelled when it ends.
 
 local dozor = require "dozor"
 

@@ -1,12 +1,13 @@
---- worker.lua - counts the work it is given: the smallest behaviour that is worth supervising.
+--- worker.lua - counts the work that it is given. This is a minimal behaviour for trying out supervisors.
 ---
----     cast "work"     one more piece of work is done
----     call "status"   -> how many were done since this process started
+---     cast "work"     adds 1 to the count
+---     call "status"   -> the count since this process started
 ---
---- The same as functions, with `worker` from dozor.behaviors.get "worker": worker.work(pid)
---- worker.status(pid)
+--- The same operations are available as functions, where `worker` is dozor.behaviors.get "worker":
 ---
---- The count is the process's own: a worker that is restarted, here or on another node, begins at 0 again.
+---     worker.work(pid)  worker.status(pid)
+---
+--- The count is not saved: a worker that is restarted, on this node or another, starts from 0 again.
 
 local dozor = require "dozor"
 

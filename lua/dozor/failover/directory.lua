@@ -216,7 +216,9 @@ local function locate_child(want)
     error({ code = "supervisor_not_found", message = "there is no supervisor " .. want.name }, 0)
   end
   if not sup and peers.kinds[want.name] == "tree" and not want.only_if_running then
-    local tree = locate_unit("start", { name = want.name, id = false })
+    local is_started, tree = pcall(locate_unit, "start", { name = want.name, id = false })
+    if not is_started and tree.code ~= "no_available_node" then error(tree, 0) end
+    if not is_started then return { retry_in_ms = M.ROUND_MS, cause = tree } end -- no node takes a child yet
     return tree.pid and {} or tree
   end
   if not sup then return { is_absent = want.only_if_running } end

@@ -146,6 +146,18 @@ a_child_that_cannot_start_is_missing_with_its_cause() {
   sees "has no behaviour 'nowhere'" why lost/x
 }
 
+many_failed_starts_do_not_flood_the_log() {
+  write lost.lua <<'LUA'
+local dozor, children = require "dozor", {}
+for i = 1, 200 do children[i] = { id = "x-" .. i, behavior = "nowhere" } end
+dozor.supervisor.ensure { name = "lost", children = children }
+dozor.shutdown(0)
+LUA
+  timeout 30 "$dozor" run --store memory "$work/lost.lua" >"$work/lost.log" 2>&1 || fail "it does not run"
+  [ "$(grep -c "a child cannot be started" "$work/lost.log")" = 20 ] || fail "20 failures should be logged"
+  expect lost "more children cannot be started"
+}
+
 always_on_children_are_missing_until_they_are_back_after_a_restart() {
   write many.lua <<'LUA'
 local dozor = require "dozor"
@@ -317,7 +329,7 @@ LUA
 
 run_tests the_parts_are_shown_and_changed_as_one_supervisor a_sleeping_child_is_explained_woken_stopped_and_forgotten \
   a_child_that_cannot_start_is_missing_with_its_cause always_on_children_are_missing_until_they_are_back_after_a_restart \
-  commands_answer_while_the_store_hangs without_a_shared_store_the_tree_moves_as_a_whole \
+  many_failed_starts_do_not_flood_the_log commands_answer_while_the_store_hangs without_a_shared_store_the_tree_moves_as_a_whole \
   a_frozen_holder_is_named a_node_that_waits_for_its_lease_is_not_ready \
   a_shared_tree_moves_stops_and_starts_again_after_it_gave_up \
   drain_leaves_only_pinned_children_and_rebalance_brings_the_others_back rebalance_moves_no_child_twice \

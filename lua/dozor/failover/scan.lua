@@ -20,6 +20,7 @@ local EVERY_MS = 1000
 local HORIZON_MS = 600000 -- a node that has the store to itself looks this far ahead
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
 local PRUNE_EVERY_MS, KEEP_IDS_MS = 60000, 24 * 3600 * 1000
+local MAX_REPORTS, REPORT_WINDOW_MS = 20, 5000
 local me = peers.me
 
 local due = {} -- a condition: scan now
@@ -41,13 +42,27 @@ local function want_of(key)
   end
 end
 
+local reports, reports_began = 0, -math.huge
+
+--- Logs that a unit cannot be started, unless many others have just failed.
+function M.report_failure(key, cause)
+  if core.now() - reports_began >= REPORT_WINDOW_MS then
+    reports, reports_began = 0, core.now()
+  end
+  reports = reports + 1
+  if reports <= MAX_REPORTS then
+    local text = errors.reason_text(cause)
+    log.error("a child cannot be started; it is tried again with backoff", { child = key, cause = text })
+  elseif reports == MAX_REPORTS + 1 then
+    log.error "more children cannot be started; they are not logged, but dozor status counts them"
+  end
+end
+
 local function note_failure(key, cause)
   local before = failures[key]
   local pause_ms = before and math.min(2 * before.pause_ms, LONGEST_PAUSE_MS) or FIRST_PAUSE_MS
   failures[key] = { pause_ms = pause_ms, retry_at = core.now() + pause_ms, cause = cause }
-  if before then return end
-  local text = errors.reason_text(cause)
-  log.error("a child cannot be started; it is tried again with backoff", { child = key, cause = text })
+  if not before then M.report_failure(key, cause) end
 end
 
 local function start(key, want)

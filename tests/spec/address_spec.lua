@@ -40,7 +40,7 @@ it("unique ids differ, also between workers", function()
   end)
 end)
 
-it("a wrong name, id or option is named", function()
+it("an invalid name, id or option is named in the error", function()
   local address = dozor.address("a", "b")
   local function argument_of(...) return raises("bad_argument", ...).argument end
   for _, id in ipairs { "", 5, "a\0", ("x"):rep(256) } do equal(argument_of(dozor.address, "a", id), "id") end
@@ -96,7 +96,7 @@ it("casts arrive once and in order while the child ends again and again", functi
   end)
 end)
 
-it("a call waits for the casts before it, also when they come back", function()
+it("a call is handled after earlier casts, even if those had to be resent", function()
   with("recorder", function(address)
     dozor.call(address "a", 1)
     dozor.cast(address "a", { wait = 5, exit = "crash" })

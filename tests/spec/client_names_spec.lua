@@ -54,8 +54,8 @@ describe("a silent name server", function()
   end
 end)
 
-describe("a name with addresses of both families", function()
-  it("is reached at either", function()
+describe("a name with IPv4 and IPv6 addresses", function()
+  it("is reachable at either address", function()
     for host, family in pairs { ["127.0.0.9"] = "inet", ["::1"] = "inet6" } do
       local server = assert(socket.bind(host, 0))
       local port, before = tonumber((select(2, server:getsockname()))), peers.sockets()
@@ -83,7 +83,7 @@ describe("public_only", function()
 end)
 
 describe("the system's certificates", function()
-  it("are trusted by default, and not beside ca_file", function()
+  it("are trusted by default, but not when ca_file is set", function()
     local cert, key = peers.certificate("/etc/ssl/certs", "trusted") -- an empty folder of this namespace
     peers.program({ "sh", "-c", "openssl rehash /etc/ssl/certs && echo done" }, "done")
     local url = "https://localhost:" .. peers.https(cert, key)

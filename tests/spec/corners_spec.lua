@@ -14,7 +14,7 @@ local function raised(code, fn, ...)
 end
 
 describe("errors", function()
-  it("of a call say where, whom and for how long", function()
+  it("of a call name the location, the callee and the timeout", function()
     local server = dozor.spawn(server { handle_call = function() dozor.sleep(50) return 1 end })
     local ok, err = pcall(function() dozor.call(server, 1, 5) end)
     equal(ok, false)
@@ -29,7 +29,7 @@ describe("errors", function()
     equal(raised("noconnection", dozor.call, NOWHERE, 1).node, NOWHERE.node)
   end)
 
-  it("of an init that ended say how", function()
+  it("of an init that ended include its exit reason", function()
     local _, text = raised("init_failed", dozor.spawn, server { init = function() dozor.exit("bye") end })
     contains(text, "bye")
   end)
@@ -42,7 +42,7 @@ describe("errors", function()
     end
   end)
 
-  it("of Lua's functions that dozor replaces have the user's line, too", function()
+  it("of standard Lua functions that dozor replaces include the caller's line", function()
     package.preload.ring = function() return require "ring" end
     for _, fn in ipairs { function() coroutine.wrap(5) end, function() coroutine.resume() end, function() os.exit {} end,
       function() require "ring" end, function() require "no.such.module" end, function() require {} end } do
@@ -51,7 +51,7 @@ describe("errors", function()
     end
   end)
 
-  it("too large for a message are shortened, not lost", function()
+  it("that are too large for a message are truncated, not lost", function()
     local huge = ("x"):rep(17 * 1024 * 1024)
     for _, value in ipairs { huge, { code = "mine", data = huge } } do
       dozor.spawn(function() error(value) end, {}, { monitor = true })
@@ -62,8 +62,8 @@ describe("errors", function()
   end)
 end)
 
-describe("an end", function()
-  it("of a recursion through functions of C is its process's alone", function()
+describe("a process's exit", function()
+  it("through a recursion in C functions affects only that process", function()
     local function through_gsub(text) return (text:gsub(".", through_gsub)) end
     local function through_sort() table.sort({ 2, 1 }, through_sort) end
     for _, fn in ipairs { function() return through_gsub "x" end, through_sort } do
@@ -72,7 +72,7 @@ describe("an end", function()
     end
   end)
 
-  it("by kill has happened when kill returns", function()
+  it("by kill is complete when kill returns", function()
     for _, opts in ipairs { { name = "victim" }, { name = "victim", global = "victim everywhere" } } do
       local plain = dozor.spawn(waits, {}, opts)
       dozor.kill(plain)
@@ -83,7 +83,7 @@ describe("an end", function()
     end
   end)
 
-  it("is what a node that is not reached looks like", function()
+  it("is reported for a process on an unreachable node", function()
     equal(dozor.alive(NOWHERE), false)
     equal(dozor.info(NOWHERE), nil)
     dozor.kill(NOWHERE)
@@ -92,13 +92,13 @@ describe("an end", function()
     expect_no_message()
   end)
 
-  it("is not made by a stop with a timeout that is none", function()
+  it("is not caused by a stop with an invalid timeout", function()
     raises("bad_argument", dozor.stop, dozor.self(), "normal", -1)
   end)
 end)
 
 describe("names", function()
-  it("info knows the cluster-wide one", function()
+  it("info includes the cluster-wide name", function()
     local pid = dozor.spawn(waits, {}, { global = "of a plain process" })
     equal(dozor.info(pid).global, "of a plain process")
     dozor.global.register("mine", dozor.self())
@@ -108,17 +108,17 @@ describe("names", function()
     dozor.kill(pid)
   end)
 
-  it("of the core are nobody's business", function()
+  it("of core processes are not listed by registered", function()
     for _, name in ipairs(dozor.registered()) do truthy(name:sub(1, 1) ~= "$", name) end
   end)
 end)
 
 describe("behaviours", function()
-  it("that start themselves while they load fail at once", function()
+  it("that spawn themselves while loading fail immediately", function()
     contains(raises("init_failed", dozor.spawn, "spawns_itself"), "loop or previous error loading module")
   end)
 
-  it("with a misspelled callback are refused, with functions of their own not", function()
+  it("are refused for a misspelled callback, but not for other functions of their own", function()
     local init = function() return {} end
     for field, meant in pairs { handle_calls = "handle_call", terminat = "terminate", handleCast = "handle_cast" } do
       contains(raises("bad_argument", dozor.spawn, { init = init, [field] = init }), meant)
@@ -127,12 +127,12 @@ describe("behaviours", function()
     dozor.stop(dozor.spawn { init = init, emit = init, exit = init, wait = init, terminate = init, terminated = init })
   end)
 
-  it("registered twice with something else are refused", function()
+  it("cannot be registered again with a different table", function()
     dozor.behaviors.register("corner", server {})
     equal(raises("name_taken", dozor.behaviors.register, "corner", server {}).name, "corner")
   end)
 
-  it("that are missing are told with the places", function()
+  it("that are missing are reported with the paths that were searched", function()
     local err = raises("behavior_not_found", dozor.spawn, "no such behaviour")
     contains(err, dozor.node())
     contains(err, "behaviors/no such behaviour.lua")

@@ -20,7 +20,7 @@ local function ask(port, request, headers)
 end
 
 describe("dashboard", function()
-  it("tells what runs, and why a child was restarted", function()
+  it("reports what is running, and why a child was restarted", function()
     local server, port = start()
     local sup = S.start { name = "shown", children = { { id = "a/b", behavior = "counter" }, { id = "c", behavior = "counter" } } }
     local status, _, now = ask(port, "GET /ask/now")
@@ -48,7 +48,7 @@ describe("dashboard", function()
     dozor.stop(server)
   end)
 
-  it("reads the past of a child again only when something has happened to it", function()
+  it("reads a child's history again only after a new event", function()
     local sup = S.start { name = "watched", children = { { id = "c", behavior = "counter" } } }
     local function past() return require("dozor.operate.queries").past { supervisor = "watched", child = "c", limit = 9 } end
     wait_until(function() return rawequal(past(), past()) end)
@@ -57,7 +57,7 @@ describe("dashboard", function()
     S.stop(sup)
   end)
 
-  it("keeps the fullest mailbox over connections, as long as it is served", function()
+  it("remembers the fullest mailbox across connections while it is served", function()
     local deaf = dozor.spawn(function() dozor.sleep "infinity" end)
     for i = 1, 70 do dozor.send(deaf, i) end
     local server, port = start { key = "k", server = deaf }
@@ -70,7 +70,7 @@ describe("dashboard", function()
     dozor.stop(server)
   end)
 
-  it("keeps the worst of each quarter of an hour, for a day", function()
+  it("keeps the worst value of each 15-minute interval for a day", function()
     local ring = {}
     for minute = 0, 25 * 60 - 1 do require("dozor.operate.pulse").note(ring, minute * 60000, minute, 15 - minute % 15) end
     equal({ #ring, ring[1] }, { 96, { at = 3600000, mailbox = 74, answer_ms = 15 } })
@@ -90,7 +90,7 @@ describe("dashboard", function()
     dozor.stop(server)
   end)
 
-  it("refuses everybody when it has no key", function()
+  it("refuses every request if no key is set", function()
     local server, port = start {}
     equal({ (ask(port, "GET /ask/now", "")), (ask(port, "GET /ask/now?key=", "")) }, { 403, 403 })
     dozor.stop(server)

@@ -42,7 +42,7 @@ local function counter(more)
   return M
 end
 
-it("what a process has answered it still knows after a crash", function()
+it("an acknowledged change survives a crash", function()
   with(counter(), function(child)
     equal(child.ask(5), 5)
     equal(child.ask(2), 7)
@@ -51,7 +51,7 @@ it("what a process has answered it still knows after a crash", function()
   end)
 end)
 
-it("nothing a process says leaves before its change is safe, then all of it does, in order", function()
+it("a turn's messages are held back until its change is committed, and then sent in order", function()
   local me, turns = dozor.self(), 0
   with(counter { handle_call = function(_, s, from)
     turns = turns + 1
@@ -95,7 +95,7 @@ it("a turn that raises leaves no change and none of its messages", function()
   end)
 end)
 
-it("what a handler has said leaves before it waits, and what it says afterwards waits for the change", function()
+it("messages sent before a wait go out first, and later ones wait for the commit", function()
   local me = dozor.self()
   with(counter { handle_cast = function(_, s)
     s.n = s.n + 1
@@ -114,7 +114,7 @@ it("what a handler has said leaves before it waits, and what it says afterwards 
   end)
 end)
 
-it("whoever asked a process that ends before its change is safe hears call_failed", function()
+it("the caller gets call_failed if the process ends before its change is committed", function()
   with(counter(), function(child)
     local pid, me = child.pid(), dozor.self()
     store.holds = "save"
@@ -129,7 +129,7 @@ it("whoever asked a process that ends before its change is safe hears call_faile
   end)
 end)
 
-it("a turn without a change does not ask the store, and neither does a process without durable", function()
+it("the store is not used by a turn without a change, or by a process that is not durable", function()
   with(counter(), function(child)
     child.ask(1)
     store.saves = 0
@@ -158,7 +158,7 @@ it("an older copy cannot write: it ends as superseded", function()
   end)
 end)
 
-it("saved fields are laid over what init made, also those saved as nil; restored runs then", function()
+it("saved fields, including nil ones, replace those from init, and then restored runs", function()
   local restored = 0
   local M = { durable = { "a", "b" } }
   function M.init() return { a = 1, b = 2, c = 3 } end
@@ -184,7 +184,7 @@ it("durable = true saves the whole state, whatever it is", function()
   end)
 end)
 
-it("a record of an older version goes through upgrade, one of a newer version starts nothing", function()
+it("an older record goes through upgrade, and a newer one prevents the start", function()
   local M = counter { version = 1 }
   with(M, function(child)
     child.ask(2000)
@@ -214,7 +214,7 @@ it("a record of an older version goes through upgrade, one of a newer version st
   end)
 end)
 
-it("an upgrade that raises fails the start and leaves the record as it was, for one that works", function()
+it("an upgrade that raises fails the start and leaves the record unchanged for a later upgrade", function()
   local works = false
   with(counter { version = 2, upgrade = function(saved)
     saved.n = saved.n * 10
@@ -254,7 +254,7 @@ it("a slow store does not fail the start of a behaviour with upgrade", function(
   end)
 end)
 
-it("what cannot be saved ends the turn with its path, and more than 1 MiB is refused", function()
+it("an unsavable value fails the turn with its path, and more than 1 MiB is refused", function()
   with(counter { handle_call = function(msg, s)
     s.n = msg == "function" and { x = print } or msg == "large" and ("x"):rep(2 ^ 20) or s.n
     return s.n
@@ -268,7 +268,7 @@ it("what cannot be saved ends the turn with its path, and more than 1 MiB is ref
   end)
 end)
 
-it("whatever waits or touches others first lets go what was said", function()
+it("every function that waits or affects other processes first sends the held-back messages", function()
   local me = dozor.self()
   local function short() -- it ends with the process that has started it
     local starter = dozor.self()
@@ -308,7 +308,7 @@ it("whatever waits or touches others first lets go what was said", function()
   end
 end)
 
-it("what terminate or a callback of luv changes is not saved", function()
+it("changes made in terminate or in a luv callback are not saved", function()
   local state
   with(counter { terminate = function(_, s) s.n = 100 end, handle_cast = function(_, s) state = s end }, function(child)
     equal(child.ask(1), 1)
@@ -327,7 +327,7 @@ it("what terminate or a callback of luv changes is not saved", function()
   end)
 end)
 
-it("neither the end of a supervisor nor a spec without the child takes away what it has saved", function()
+it("a record survives the end of its supervisor and the child's removal from the spec", function()
   dozor.behaviors.register("durable_kept", counter())
   local function start(children) return S.start { name = "office", children = children } end
   for turn = 1, 2 do
@@ -384,7 +384,7 @@ for _, fields in ipairs { true, { "n", "key" } } do
   end)
 end
 
-it("older code saves a field again that only newer code knows", function()
+it("older code preserves a field that only newer code knows", function()
   with(counter(), function(child)
     local key = child.name .. "/only"
     S.stop_child(child.sup, "only")
@@ -395,7 +395,7 @@ it("older code saves a field again that only newer code knows", function()
   end)
 end)
 
-it("while the store is slow a mailbox fills, and who asks then hears overloaded", function()
+it("while the store is slow the mailbox fills, and further callers get overloaded", function()
   dozor.behaviors.register("durable_small", counter())
   local sup = S.start { name = "small", children = { { id = "x", behavior = "durable_small", mailbox_limit = 10 } } }
   local pid, me = S.child(sup, "x").pid, dozor.self()
@@ -421,7 +421,7 @@ it("while the store is slow a mailbox fills, and who asks then hears overloaded"
   S.stop(sup)
 end)
 
-it("a durable child that exceeds the restart limit pauses, and its supervisor goes on", function()
+it("a durable child that exceeds the restart limit pauses, and its supervisor keeps running", function()
   dozor.behaviors.register("brittle", counter { handle_cast = function() error "bad record" end })
   local sup = S.start {
     name = "brittle",
@@ -439,7 +439,7 @@ it("a durable child that exceeds the restart limit pauses, and its supervisor go
   S.stop(sup)
 end)
 
-it("a record belongs to a path under a named supervisor, with an id of one's own", function()
+it("a record needs a path under a named supervisor, with an explicit id", function()
   dozor.behaviors.register("homeless", counter())
   dozor.behaviors.register("homeless_sender", counter {
     init = function(to) return { to = to } end,
@@ -494,7 +494,7 @@ it("a child whose record another node holds is pending until that lease ends", f
   wait_until(function() return not store.run("look_up", "contested/x").lease end)
 end)
 
-it("a claim that was given up before it was sent is not sent when the store works again", function()
+it("a claim that was abandoned before it was sent is not sent when the store recovers", function()
   local sent, me = {}, dozor.self()
   local connection = require("dozor.store.connection").new { write = function(_, bytes) sent[#sent + 1] = bytes end }
   for _, operation in ipairs { "first", "second", "claim", "save" } do
@@ -507,7 +507,7 @@ it("a claim that was given up before it was sent is not sent when the store work
   equal(sent[3], frame.wrap "save")
 end)
 
-it("the whole state is laid over init's table, too, also after an upgrade that returns nothing", function()
+it("with durable = true the saved state is merged into init's, even if upgrade returns nothing", function()
   local methods = { __index = { show = function(s) return { s.n, s.unit or "nil" } end } }
   local M = { durable = true, version = 2 }
   function M.init() return setmetatable({ n = 0, unit = "Wh" }, methods) end
@@ -527,7 +527,7 @@ it("the whole state is laid over init's table, too, also after an upgrade that r
   end)
 end)
 
-it("a state is refused before it is too deep to be read again", function()
+it("a state that would be too deeply nested to load is refused when it is saved", function()
   with({ durable = true, init = function() return {} end, handle_call = function(grows, s) return true, grows and { s } or s end }, function(child)
     raises("call_failed", function()
       while true do child.ask(true) end
@@ -542,7 +542,7 @@ describe("ensure_child", function()
     return S.start { name = "rooms", strategy = "simple_one_for_one", child_template = { behavior = "ensured", restart = restart } }
   end
 
-  it("starts a child once, whoever asks at the same time", function()
+  it("starts a child only once for concurrent callers", function()
     local sup, me = rooms(), dozor.self()
     for _ = 1, 20 do
       dozor.spawn(function() dozor.send(me, { S.ensure_child(sup, "a") }) end)
@@ -560,7 +560,7 @@ describe("ensure_child", function()
     S.stop(sup)
   end)
 
-  it("starts one again that ended by itself, and none that a person has stopped", function()
+  it("restarts a child that ended by itself, but not one that an operator has stopped", function()
     local sup = S.start { name = "others" }
     local child = { behavior = "ensured", restart = "transient" }
     local pid = S.ensure_child(sup, "a", child)
@@ -575,7 +575,7 @@ describe("ensure_child", function()
     S.stop(sup)
   end)
 
-  it("remembers no child for the next supervisor, but its state", function()
+  it("does not carry a child over to the next supervisor, but keeps its state", function()
     local sup = rooms()
     equal(dozor.call(S.ensure_child(sup, "a"), 5), 5)
     S.stop(sup)
@@ -587,7 +587,7 @@ describe("ensure_child", function()
     S.stop(sup)
   end)
 
-  it("raises supervisor_not_found if the supervisor stops while it is asked", function()
+  it("raises supervisor_not_found if the supervisor stops during the call", function()
     for round = 1, 50 do
       local sup, me = rooms(), dozor.self()
       dozor.spawn(function() dozor.send(me, { pcall(S.ensure_child, "rooms", "r" .. round) }) end)
@@ -599,7 +599,7 @@ describe("ensure_child", function()
     end
   end)
 
-  it("gives no pid of a child whose record is of a newer version", function()
+  it("returns no pid for a child whose record has a newer version", function()
     local sup = rooms()
     store.put("rooms/a", { behavior = "ensured", version = 2, known = { "n" }, fields = { n = 7 } })
     local err = raises("child_start_failed", S.ensure_child, sup, "a")
@@ -630,7 +630,7 @@ describe("ensure_child", function()
   end)
 end)
 
-it("a behaviour says at once what is wrong with what it wants to save", function()
+it("a behaviour with invalid durability settings is refused immediately", function()
   local function wrong(field, value)
     equal(raises("bad_argument", dozor.behaviors.register, "wrong", counter { [field] = value }).argument, field)
   end

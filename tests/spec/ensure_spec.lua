@@ -59,7 +59,7 @@ describe("ensure", function()
     raises("supervisor_not_found", dozor.call, dozor.address("shop", "x"), 1)
   end)
 
-  it("names the field of a wrong spec", function()
+  it("names the invalid field of a spec", function()
     local function field_of(spec) return raises("invalid_spec", S.ensure, spec).field end
     equal(field_of { children = {} }, "name")
     equal(field_of(tills { name = "x", node_selector = "local" }), "node_selector")
@@ -80,7 +80,7 @@ describe("ensure", function()
     end)
   end)
 
-  it("refuses a name that supervisor.start has, and the other way round", function()
+  it("refuses a name that supervisor.start uses, and vice versa", function()
     local sup = S.start { name = "plain" }
     raises("name_taken", S.ensure, tills { name = "plain" })
     S.stop(sup)
@@ -148,7 +148,7 @@ describe("a child of a template", function()
     end)
   end)
 
-  it("is refused beyond max_children, and the others go on", function()
+  it("is refused beyond max_children, and the others keep running", function()
     with(tills { max_children = 2 }, function(name, address)
       add(address "a", 1)
       add(address "b", 1)
@@ -415,7 +415,7 @@ describe("an alarm", function()
     end)
   end)
 
-  it("is put off with a growing pause while its turn raises, and the child serves meanwhile", function()
+  it("is retried with a growing delay while its turn raises, and the child serves meanwhile", function()
     watched(tills { restart_intensity = { max_restarts = 0 } }, function(name, address)
       set(address "a", "fails", 0)
       for _, pause_ms in ipairs { 1000, 2000 } do

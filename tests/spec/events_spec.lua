@@ -64,7 +64,7 @@ describe("on_event", function()
     equal(events(), {})
   end)
 
-  it("a handler that raises is unsubscribed and harms nobody", function()
+  it("a handler that raises is unsubscribed and affects no other process", function()
     local calls = 0
     dozor.on_event(function()
       calls = calls + 1
@@ -103,7 +103,7 @@ describe("on_event", function()
     equal(seen, 0)
   end)
 
-  it("the end of a child without restart is one child_stopped", function()
+  it("a child that ends and is not restarted emits one child_stopped", function()
     local events, unsubscribe = collect_events { "child_stopped" }
     local sup = supervisor.start { children = { { id = "t", behavior = probe(), restart = "temporary" } } }
     dozor.cast(supervisor.child(sup, "t").pid, { "exit", { code = "mine" } })
@@ -115,7 +115,7 @@ describe("on_event", function()
     unsubscribe()
   end)
 
-  it("restart_child is a child_restarted, terminate_child a child_stopped", function()
+  it("restart_child emits child_restarted, and terminate_child emits child_stopped", function()
     local events, unsubscribe = collect_events { "child_restarted", "child_stopped" }
     local sup = supervisor.start { children = { { id = "a", behavior = "worker" } } }
     supervisor.restart_child(sup, "a")
@@ -126,13 +126,13 @@ describe("on_event", function()
     unsubscribe()
   end)
 
-  it("refuses what is no handler and unknown options", function()
+  it("refuses an invalid handler and unknown options", function()
     raises("bad_argument", dozor.on_event, "fn")
     contains(raises("bad_argument", dozor.on_event, print, { type = { "x" } }).message, "types")
   end)
 end)
 
-it("what happens while on_event is called is told, too", function()
+it("events that occur during the call of on_event are delivered too", function()
   local process = require "dozor.process"
   local call, seen = process.call, nil
   function process.call(pid, ...)

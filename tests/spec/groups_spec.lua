@@ -11,7 +11,7 @@ local function sorted(list)
 end
 
 describe("groups", function()
-  it("know who joined, until they leave or end", function()
+  it("list their members until they leave or end", function()
     local a, b = dozor.spawn(probe()), dozor.spawn(probe())
     groups.join("spec", a)
     groups.join("spec", a)
@@ -39,7 +39,7 @@ describe("groups", function()
 end)
 
 describe("call_all", function()
-  it("gives replies and errors by whom was asked, within one deadline", function()
+  it("returns replies and errors keyed by callee, within one deadline", function()
     local quick = dozor.spawn(server { handle_call = function(msg) return msg * 2 end })
     local slow = dozor.spawn(server { handle_call = function() dozor.sleep(10000) end })
     local gone = dozor.spawn(probe())
@@ -60,7 +60,7 @@ describe("call_all", function()
     dozor.stop(quick)
   end)
 
-  it("asks a thousand", function()
+  it("calls a thousand processes", function()
     local pids = {}
     for i = 1, 1000 do pids[i] = dozor.spawn("worker") end
     local replies, errors = dozor.call_all(pids, "status")

@@ -36,7 +36,7 @@ local function mirror()
   end)
 end
 
-it("a host loads no client before it uses one", function()
+it("a host does not load the HTTP client until it is used", function()
   local maps = assert(io.open "/proc/self/maps")
   local libraries = maps:read "*a"
   maps:close()
@@ -108,7 +108,7 @@ describe("a request", function()
     equal(table.concat(peers.together(callers)), ("ok"):rep(100))
   end)
 
-  it("names the field that is wrong", function()
+  it("names the invalid field", function()
     local url = "http://127.0.0.1/"
     for field, options in pairs {
       url = { url = "file:///etc/passwd" },
@@ -145,7 +145,7 @@ describe("a redirect", function()
     equal(request { url = url_of(port, "/302//to"), max_redirects = 0 }.headers.location, "/to")
   end)
 
-  it("takes credentials only to the same origin", function()
+  it("sends credentials only to the same origin", function()
     local port, other, headers = mirror(), mirror(), { Authorization = "secret", Cookie = "secret" }
     contains(request { url = url_of(port, "/302//to"), headers = headers }.body, "authorization: secret")
     equal(request { url = url_of(port, "/302/" .. url_of(other)), headers = headers }.body:find "secret", nil)
@@ -200,7 +200,7 @@ describe("HTTPS", function()
     raises("tls_failed", request, { url = url, ca_file = cert, cert_file = own_cert, key_file = key })
   end)
 
-  it("fails on a server that speaks no TLS", function()
+  it("fails on a server that does not use TLS", function()
     local port = peers.tcp(function(connection) connection:write "HTTP/1.1 400 No\r\n\r\n" end)
     raises("tls_failed", request, "https://localhost:" .. port)
   end)
@@ -220,28 +220,28 @@ describe("a bad peer gives an error and leaks no descriptor", function()
   end
 
   it("no listener", function() fails("connect_failed", peers.closed_port()) end)
-  it("no answer", function() fails("timeout", peers.silent(), { timeout_ms = 50 }) end)
+  it("no response", function() fails("timeout", peers.silent(), { timeout_ms = 50 }) end)
   it("a reset", function() fails("connect_failed", (peers.resetting())) end)
   it("not HTTP", function() fails("connect_failed", (answering "-ERR unknown command\r\n")) end)
 
-  it("half a body", function()
+  it("a truncated body", function()
     local port = server(function(connection)
       connection:write(OK .. "Content-Length: 9\r\n\r\nhalf", function() connection:close() end)
     end)
     fails("connect_failed", port)
   end)
 
-  it("a body without end", function() fails("too_large", (peers.endless(OK .. "\r\n", ("x"):rep(65536)))) end)
-  it("headers without end", function() fails("too_large", (peers.endless(OK, ("a: b\r\n"):rep(5000)))) end)
-  it("a header without end", function() fails("too_large", (peers.endless(OK, ("a"):rep(65536)))) end)
+  it("an endless body", function() fails("too_large", (peers.endless(OK .. "\r\n", ("x"):rep(65536)))) end)
+  it("endless headers", function() fails("too_large", (peers.endless(OK, ("a: b\r\n"):rep(5000)))) end)
+  it("one endless header", function() fails("too_large", (peers.endless(OK, ("a"):rep(65536)))) end)
 
   it(
-    "interim responses without end",
+    "endless interim responses",
     function() fails("too_large", (peers.endless("", ("HTTP/1.1 100 Continue\r\n\r\n"):rep(1000)))) end
   )
 
   it(
-    "a trickle without end",
+    "an endless trickle of bytes",
     function() fails("timeout", peers.endless(OK .. "\r\n", "x", 5), { timeout_ms = 80 }) end
   )
 

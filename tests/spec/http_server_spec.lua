@@ -171,7 +171,7 @@ describe("an http_server that is stopped", function()
     for _ = 1, 8 do equal(dozor.receive(5000), 200) end
   end)
 
-  it("cuts off a request that outlasts the time to stop", function()
+  it("cuts off a request that outlasts the shutdown timeout", function()
     local server, port = start()
     local c = late(port)
     dozor.stop(server, "shutdown", 50)
@@ -191,7 +191,7 @@ describe("http_server", function()
     stop(server)
   end)
 
-  it("makes messages of requests, and responses of what handle_call returns", function()
+  it("turns requests into messages, and the results of handle_call into responses", function()
     local server, port = start()
     local c = client.connect(port)
     local status, headers, body = get(c, "/")
@@ -250,7 +250,7 @@ describe("http_server", function()
     stop(server)
   end)
 
-  it("takes bodies with a length and in chunks, whole and in pieces, and JSON as a value", function()
+  it("accepts bodies with a length or chunked, whole or in pieces, and decodes JSON", function()
     local server, port = start()
     local c = client.connect(port)
     c:send "POST /echo HTTP/1.1\r\nHost: spec\r\nContent-Type: application/json\r\nContent-Length: 9\r\n\r\n{\"a\":"
@@ -274,7 +274,7 @@ describe("http_server", function()
     stop(server)
   end)
 
-  it("answers requests that come at once in their order, and old clients", function()
+  it("responds to pipelined requests in order, and supports old clients", function()
     local server, port = start()
     local c = client.connect(port)
     c:send(("GET / HTTP/1.1\r\nHost: spec\r\n\r\n"):rep(200))
@@ -287,7 +287,7 @@ describe("http_server", function()
     stop(server)
   end)
 
-  it("refuses what two servers might read in two ways, and whatever is no request", function()
+  it("refuses ambiguous and malformed requests", function()
     local server, port = start()
     local line = "GET / HTTP/1.1\r\nHost: spec\r\n"
     local refused = {
@@ -325,7 +325,7 @@ describe("http_server", function()
     stop(server)
   end)
 
-  it("a crash answers 500, a header that would be two is never sent, and other connections go on", function()
+  it("a crash returns 500, a split header is never sent, and other connections are unaffected", function()
     local server, port = start()
     local good = client.connect(port)
     equal((get(good, "/")), 200)
@@ -339,7 +339,7 @@ describe("http_server", function()
     stop(server)
   end)
 
-  it("cuts off who sends a request too slowly", function()
+  it("disconnects a client that sends its request too slowly", function()
     local server, port = start { message_timeout_ms = 200 }
     local c = client.connect(port)
     local began = dozor.now()
@@ -403,7 +403,7 @@ describe("http_server", function()
     equal(c:ended(), "\136\2\3\233")
   end)
 
-  it("reads nothing behind the request for a WebSocket until that is answered", function()
+  it("reads nothing after a WebSocket upgrade request until it has responded", function()
     local server, port = start()
     local c = client.connect(port)
     dozor.register("spec_late", dozor.self())
@@ -424,7 +424,7 @@ describe("http_server", function()
     dozor.unregister "spec_late"
   end)
 
-  it("a WebSocket that no route accepts, or nobody asked for, stays with HTTP", function()
+  it("a connection stays HTTP unless a WebSocket is both requested and accepted", function()
     local server, port = start()
     local c = client.connect(port)
     equal((get(c, "/live")), 426)
@@ -485,7 +485,7 @@ describe("a streamed response", function()
   end
   local BEGINNING = "5\r\nfirst\r\n5\r\nearly\r\n"
 
-  it("takes casts and calls as chunks until it is closed, and is the last on its connection", function()
+  it("sends casts and calls as chunks until it is closed, and is the last on its connection", function()
     local server, port = start { idle_timeout_ms = 300 }
     local c, pids, headers = open(port, GET:format "/stream" .. GET:format "/")
     equal({ headers["transfer-encoding"], headers.connection }, { "chunked", "close" })

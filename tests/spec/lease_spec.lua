@@ -37,7 +37,7 @@ it("a lease is valid for 2,500 ms from the moment its renewal was sent, however 
   equal(state.valid_until, 2600)
 end)
 
-it("the reply to an earlier lease's renewal does not make the present one valid", function()
+it("the reply to an earlier lease's renewal does not make the current one valid", function()
   local state = lease.new()
   lease.entered(state, 2)
   local decision = lease.step(state, { id = 1, holder = "a", cut = {}, at = 0 }, { renewed = true, leases = {} }, 0, everyone)

@@ -46,14 +46,14 @@ describe("the soft limit", function()
     end)
   end
 
-  it("leaves alone who makes much garbage and keeps little", function()
+  it("spares a process that creates much garbage but retains little", function()
     local sup, busy = two_together()
     truthy(dozor.call(busy.pid, { garbage = 300000 }, 20000) > 300 * MB / 1.1, "300 MB of garbage")
     equal(dozor.supervisor.child(sup, busy.id).pid, busy.pid)
     dozor.supervisor.stop(sup)
   end)
 
-  it("finds who took it over many turns", function()
+  it("finds a process that accumulated memory over many turns", function()
     local sup, hoarder, neighbour = two_together()
     local ref = dozor.monitor(hoarder.pid)
     local held = 0
@@ -70,7 +70,7 @@ describe("the soft limit", function()
 end)
 
 describe("the hard limit", function()
-  it("costs the worker, never the host", function()
+  it("ends the worker, never the host", function()
     local events = collect_events { "worker_stuck" }
     local sup, eater, neighbour = two_together()
     local ref, other = dozor.monitor(eater.pid), dozor.monitor(neighbour.pid)
@@ -87,8 +87,8 @@ describe("the hard limit", function()
   end)
 end)
 
-describe("the figures", function()
-  it("follow what is kept", function()
+describe("the memory statistics", function()
+  it("track retained memory", function()
     local sup, keeper = two_together()
     dozor.call(keeper.pid, "collect")
     local before = worker_memory(keeper.pid)

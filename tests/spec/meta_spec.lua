@@ -58,7 +58,7 @@ local function check_record(class, record)
 end
 
 describe("_meta", function()
-  it("has every function of the API with its parameters, and no other", function()
+  it("declares exactly the functions of the API, with their parameters", function()
     local real = {}
     for name, value in pairs(dozor) do real[name] = value end
     real.uv, real.listener, real.http, real.metrics = nil, dozor.listener, dozor.http, dozor.metrics -- loaded on first use

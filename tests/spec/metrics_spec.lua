@@ -79,7 +79,7 @@ describe("metrics", function()
     dozor.stop(pid)
   end)
 
-  it("come with answers for those who ask whether it lives and is ready", function()
+  it("are served together with the health and readiness checks", function()
     local pid = dozor.spawn("metrics", {})
     equal(dozor.call(pid, { method = "GET", path = "/healthz" }), "ok\n")
     equal(dozor.call(pid, { method = "POST", path = "/metrics" }).status, 405)

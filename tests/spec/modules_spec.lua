@@ -15,7 +15,7 @@ local function at_once(count, fn)
 end
 
 describe("a module", function()
-  it("whose loader is killed is loaded by the next one who wants it", function()
+  it("whose loading process is killed is loaded by the next process that requires it", function()
     local loads = 0
     package.preload["spec.killed"] = function()
       loads = loads + 1
@@ -57,12 +57,12 @@ describe("a module", function()
     equal(found, { 1, 1, 1 })
   end)
 
-  it("that requires itself is told so", function()
+  it("that requires itself gets an error that says so", function()
     package.preload["spec.loop"] = function() return require "spec.loop" end
     contains(select(2, pcall(require, "spec.loop")), "loop or previous error loading module 'spec.loop'")
   end)
 
-  it("that fails is read with the lines of its own functions, and none of dozor's", function()
+  it("that fails has a traceback with its own functions, and none of dozor's", function()
     package.preload["spec.fails"] = function()
       local function deepest(t) return t.a.b end
       local value = deepest {}
@@ -98,7 +98,7 @@ local function elsewhere(source)
 end
 
 describe("what the script sets up", function()
-  it("holds on every worker: package.path, package.cpath and arg", function()
+  it("applies on every worker: package.path, package.cpath and arg", function()
     local before, cbefore = package.path, package.cpath
     package.path = arg[0]:gsub("[^/]*$", "lib/?.lua;") .. package.path
     package.cpath = "/nowhere/?.so;" .. package.cpath
@@ -116,7 +116,7 @@ describe("what the script sets up", function()
     dozor.supervisor.stop(sup)
   end)
 
-  it("holds for package.preload, unless a function uses what cannot leave the script's worker", function()
+  it("includes package.preload, unless a function uses values that cannot leave the script's worker", function()
     local greeting, shared = "hello", {}
     package.preload["spec.greets"] = function(name) return { greeting, name, type(dozor.self()) } end
     package.preload["spec.shares"] = function() return shared end
@@ -126,7 +126,7 @@ describe("what the script sets up", function()
     contains(tostring(err), "package.preload['spec.shares'] stays on the script's worker: other workers cannot have its local 'shared'")
   end)
 
-  it("holds for globals by dozor.every_worker", function()
+  it("includes globals set by dozor.every_worker", function()
     local unit = "kWh"
     dozor.every_worker(function()
       dozor.sleep(1)
@@ -141,7 +141,7 @@ describe("what the script sets up", function()
 end)
 
 describe("a worker", function()
-  it("has random numbers of its own", function()
+  it("has its own random number sequence", function()
     local seen = {}
     for _ = 1, 4 do
       local number = elsewhere "return math.random(2 ^ 31)"
@@ -152,7 +152,7 @@ describe("a worker", function()
 end)
 
 describe("a process", function()
-  it("leaves neither its globals nor its coroutine to the next one", function()
+  it("passes neither its globals nor its coroutine on to the next process", function()
     local me = dozor.self()
     local function ended(fn)
       local pid = dozor.spawn(fn)

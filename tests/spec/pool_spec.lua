@@ -31,7 +31,7 @@ local function finish(began)
 end
 
 describe("dozor.reply_error", function()
-  it("makes the call raise the error, and the server goes on", function()
+  it("makes the call raise the error, and the server keeps running", function()
     local pid = dozor.spawn(server {
       handle_call = function(msg, _, from)
         raises("bad_argument", dozor.reply_error, from, "not a table")
@@ -90,7 +90,7 @@ describe("pool", function()
     dozor.stop(pid)
   end)
 
-  it("fails to start without its members, but outlasts an outage later", function()
+  it("fails to start without its members, but survives a later outage", function()
     local pid = start { size = 1 }
     dozor.register "spec_pool_outage"
     contains(tostring(raises("init_failed", start, { size = 3 })), "cannot connect")
@@ -133,7 +133,7 @@ describe("pool", function()
     equal({ expect_message(), expect_message() }, { "terminated", "terminated" })
   end)
 
-  it("takes its members with it when it is killed", function()
+  it("ends its members when it is killed", function()
     local pid = start { size = 2 }
     ask(pid, 1)
     local began = next_with "began"
@@ -153,7 +153,7 @@ describe("pool", function()
     dozor.stop(pid)
   end)
 
-  it("names the option that is wrong", function()
+  it("names the invalid option", function()
     contains(tostring(raises("init_failed", start, { size = 0 })), "size must be an integer >= 1")
     contains(tostring(raises("init_failed", dozor.spawn, "pool", { {} })), "behavior must be")
   end)

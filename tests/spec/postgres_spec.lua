@@ -197,9 +197,9 @@ describe("a bad server gives an error and leaks no descriptor", function()
   end
 
   it("no listener", function() fails(peers.closed_port()) end)
-  it("no answer", function() fails(peers.silent()) end)
+  it("no response", function() fails(peers.silent()) end)
   it("a reset", function() fails(peers.resetting()) end)
-  it("an answer without end", function() fails(peers.endless("N", ("R"):rep(65536))) end)
+  it("an endless response", function() fails(peers.endless("N", ("R"):rep(65536))) end)
 
   it("and the next host of the URL is tried", function()
     local url = ("host=127.0.0.1,%s port=%d,5432 user=dozor dbname=postgres"):format(

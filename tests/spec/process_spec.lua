@@ -1,7 +1,7 @@
 local dozor = require "dozor"
 
 describe("spawn", function()
-  it("hands args to init, up to the largest integer key", function()
+  it("passes args to init, up to the largest integer key", function()
     local pid = dozor.spawn(probe(), { [1] = "a", [3] = "c" })
     equal(dozor.call(pid, "args"), { n = 3, [1] = "a", [3] = "c" })
     dozor.stop(pid)
@@ -53,7 +53,7 @@ describe("spawn", function()
     equal(dozor.receive(0), nil)
   end)
 
-  it("an init may end its own start, by exit and by kill", function()
+  it("an init can abort its own start with exit or kill", function()
     local suicidal = met(server { init = function(how) if how then dozor[how](how == "kill" and dozor.self() or "enough") end end })
     equal(raises("init_failed", dozor.spawn, suicidal, { "exit" }).reason, "enough")
     equal(raises("init_failed", dozor.spawn, suicidal, { "kill" }).reason, "killed")
@@ -70,7 +70,7 @@ describe("spawn", function()
     wait_until(function() return #dozor.processes() == before end)
   end)
 
-  it("inits may start others, deeper than turns nest", function()
+  it("inits can spawn other processes, beyond the nesting limit of turns", function()
     local nest
     nest = met {
       init = function(depth) return { below = depth and depth > 0 and dozor.spawn(nest, { depth - 1 }) or nil } end,
@@ -82,7 +82,7 @@ describe("spawn", function()
     dozor.stop(top)
   end)
 
-  it("a spawner killed by the init it waits for does not go on, and the start is broken off", function()
+  it("if init kills the waiting spawner, the spawner does not resume and the start is aborted", function()
     local killer = met(server { init = function(victim) if victim then dozor.kill(victim) end end })
     local went_on = false
     local spawner, ref = dozor.spawn(function()
@@ -96,7 +96,7 @@ describe("spawn", function()
     wait_until(function() return dozor.whereis("killer") == nil end)
   end)
 
-  it("what init sends to itself comes after init, and more starts than a share of turns fit a loop", function()
+  it("messages that init sends to itself arrive after init, and a loop can spawn beyond its share of turns", function()
     local got = {}
     local eager = met(server { init = function(i) if i then dozor.cast(dozor.self(), i) end end,
       handle_cast = function(i) got[#got + 1] = i end })
@@ -145,7 +145,7 @@ describe("spawn", function()
     equal(dozor.whereis("spec_name"), nil)
   end)
 
-  it("a name whose owner is ending is waited for", function()
+  it("waits for a name whose owner is exiting", function()
     for _, ends in ipairs { dozor.kill, function(pid) dozor.cast(pid, "exit") end, function(pid) dozor.spawn(dozor.stop, { pid }) end } do
       local slow = { init = function() return {} end, handle_cast = function() dozor.exit "normal" end,
         terminate = function() dozor.sleep(30) end }
@@ -159,7 +159,7 @@ describe("spawn", function()
     end
   end)
 
-  it("who waits for a name has the time of its start", function()
+  it("the wait for a name is limited by the start timeout", function()
     local stuck = dozor.spawn({ init = function() return {} end, terminate = function() dozor.sleep(300) end }, {}, { name = "spec_stuck" })
     dozor.spawn(dozor.stop, { stuck })
     wait_until(function() return dozor.info(stuck).status == "stopping" end)
@@ -183,7 +183,7 @@ describe("spawn", function()
     contains(exit.reason.message, "boom")
   end)
 
-  it("works on this very node by its id", function()
+  it("accepts the local node's own id", function()
     local pid = dozor.spawn("worker", {}, { node = dozor.node() })
     equal(dozor.call(pid, "status"), 0)
     dozor.stop(pid)
@@ -198,7 +198,7 @@ describe("spawn", function()
 end)
 
 describe("info", function()
-  it("tells what a process is", function()
+  it("describes a process", function()
     local pid = dozor.spawn(probe(), {}, { name = "spec_info" })
     dozor.call(pid, "get")
     local info = dozor.info("spec_info")
@@ -213,7 +213,7 @@ describe("info", function()
     equal(dozor.info(pid), nil)
   end)
 
-  it("processes lists the living ones", function()
+  it("processes lists the live processes", function()
     local pid = dozor.spawn(probe())
     local found = false
     for _, other in ipairs(dozor.processes()) do found = found or other == pid end
@@ -222,7 +222,7 @@ describe("info", function()
     for _, other in ipairs(dozor.processes()) do truthy(other ~= pid) end
   end)
 
-  it("alive follows the process", function()
+  it("alive reflects whether the process is running", function()
     local pid = dozor.spawn(probe())
     equal(dozor.alive(pid), true)
     dozor.kill(pid)
@@ -260,14 +260,14 @@ describe("call", function()
     wait_until(function() return not dozor.alive(pid) end)
   end)
 
-  it("raises unhandled_call when handle_call returns nothing, and the process lives", function()
+  it("raises unhandled_call when handle_call returns nothing, and the process keeps running", function()
     local pid = dozor.spawn(probe())
     raises("unhandled_call", dozor.call, pid, "what is this")
     equal(dozor.call(pid, "get"), 0)
     dozor.stop(pid)
   end)
 
-  it("nil and false are answers", function()
+  it("nil and false are valid replies", function()
     local pid = dozor.spawn(probe())
     equal(dozor.call(pid, { "echo", nil }), nil)
     equal(dozor.call(pid, { "echo", false }), false)
@@ -312,7 +312,7 @@ describe("call", function()
     dozor.stop(pid)
   end)
 
-  it("a call to oneself is refused at once, not a standstill", function()
+  it("a call to the caller itself is refused immediately instead of deadlocking", function()
     local pid = dozor.spawn(server {
       handle_call = function()
         local ok, err = pcall(dozor.call, dozor.self(), "again", "infinity")
@@ -323,7 +323,7 @@ describe("call", function()
     dozor.stop(pid)
   end)
 
-  it("a full mailbox is overloaded", function()
+  it("a full mailbox raises overloaded", function()
     local pid = dozor.spawn(server {
       handle_call = function(msg) if msg == "block" then dozor.sleep(50) end return true end,
     }, {}, { mailbox_limit = 2 })
@@ -336,7 +336,7 @@ describe("call", function()
     dozor.stop(pid)
   end)
 
-  it("as many calls may wait for an answer as the mailbox may hold messages", function()
+  it("the number of unanswered calls is limited by the mailbox limit", function()
     local waiting, refused, answered
     local function flood(what)
       waiting, refused, answered = {}, 0, 0
@@ -376,8 +376,8 @@ describe("call", function()
   end)
 end)
 
-describe("a process whose turns take long", function()
-  it("lets its neighbours run between them", function()
+describe("a process with long turns", function()
+  it("lets the other processes of its worker run between them", function()
     local handled, seen = 0, nil
     local pid = dozor.spawn(server {
       handle_cast = function()
@@ -398,7 +398,7 @@ describe("a process whose turns take long", function()
 end)
 
 describe("receive", function()
-  it("takes the oldest message, or nil and timeout", function()
+  it("returns the oldest message, or nil and timeout", function()
     dozor.send(dozor.self(), "a")
     dozor.send(dozor.self(), "b")
     equal(dozor.receive(0), "a")
@@ -408,13 +408,13 @@ describe("receive", function()
     equal(why, "timeout")
   end)
 
-  it("with match takes the first that fits and leaves the others", function()
+  it("with match returns the first matching message and leaves the others", function()
     for i = 1, 4 do dozor.send(dozor.self(), i) end
     equal(dozor.receive(0, function(m) return m == 3 end), 3)
     equal({ dozor.receive(0), dozor.receive(0), dozor.receive(0) }, { 1, 2, 4 })
   end)
 
-  it("with match may itself receive or demonitor: every message is had once", function()
+  it("with a match that calls receive or demonitor delivers every message once", function()
     for i = 1, 5 do dozor.send(dozor.self(), i) end
     local function is(wanted) return function(m) return m == wanted end end
     local inner
@@ -431,7 +431,7 @@ describe("receive", function()
     equal(dozor.receive(0, function() return dozor.receive(0) end), nil)
   end)
 
-  it("with match sees what comes after the message that its match took", function()
+  it("with a match that receives a message continues with the following one", function()
     local function refuse(m)
       if m ~= "first" then return m == "last" end
       equal(dozor.receive(0), "first")
@@ -443,7 +443,7 @@ describe("receive", function()
     equal({ dozor.receive(0), dozor.receive(0) }, { "second", "third" })
   end)
 
-  it("with match takes no other message for the one that its match took", function()
+  it("with a match that receives a message does not mistake another message for it", function()
     dozor.send(dozor.self(), "first")
     equal(dozor.receive(0, function(m)
       if m == "first" then
@@ -455,7 +455,7 @@ describe("receive", function()
     equal(dozor.receive(0), "second")
   end)
 
-  it("with match goes on when a callback of luv has dropped the notice that it looked at last", function()
+  it("with match continues when a luv callback has removed the last message that it examined", function()
     local me, timer = dozor.self(), dozor.uv.new_timer()
     local _, ref = dozor.spawn(function() end, {}, { monitor = true })
     local last = ("x"):rep(1000)
@@ -470,7 +470,7 @@ describe("receive", function()
     end), last)
   end)
 
-  it("with match waits for what fits", function()
+  it("with match waits for a matching message", function()
     local me = dozor.self()
     dozor.spawn(function()
       dozor.send(me, "other")
@@ -554,14 +554,14 @@ describe("ending", function()
     equal(terminated, false)
   end)
 
-  it("stop returns when the process is gone, at once if it was", function()
+  it("stop returns when the process has ended, or immediately if it was already dead", function()
     local pid = dozor.spawn(probe())
     dozor.stop(pid)
     equal(dozor.alive(pid), false)
     dozor.stop(pid)
   end)
 
-  it("stop kills what does not end in time", function()
+  it("stop kills a process that does not end in time", function()
     local pid = dozor.spawn(server { terminate = function() dozor.sleep("infinity") end })
     local ref = dozor.monitor(pid)
     dozor.stop(pid, "normal", 20)
@@ -590,7 +590,7 @@ describe("ending", function()
     }
   end
 
-  it("an orderly end comes behind all messages sent before it, however handlers wait and whoever stops", function()
+  it("a graceful stop follows all earlier messages, whatever the handlers wait for and whoever stops", function()
     local me = dozor.self()
     local function fill(pid)
       local senders = {}
@@ -612,7 +612,7 @@ describe("ending", function()
     end
   end)
 
-  it("a handler that waits too long is broken off at half the time, and terminate has the rest", function()
+  it("a waiting handler is aborted after half the timeout, and terminate gets the rest", function()
     local me, resumed = dozor.self(), false
     local pid = dozor.spawn(server {
       init = function() return "as it was" end,
@@ -632,7 +632,7 @@ describe("ending", function()
     equal(resumed, false)
   end)
 
-  it("a plain process takes what was there before the stop, and ends where it waits", function()
+  it("a plain process receives the messages sent before the stop, and ends at its next wait", function()
     local got = {}
     local function start()
       return dozor.spawn(function()
@@ -649,7 +649,7 @@ describe("ending", function()
     equal(got, { 1, 2, 3 })
   end)
 
-  it("two that wait for each other, one for the end of the other, do not wait for long", function()
+  it("a deadlock between a stop and the process being stopped does not last long", function()
     local me = dozor.self()
     local pid = dozor.spawn(server { handle_cast = function() dozor.call(me, "never", "infinity") end })
     dozor.cast(pid, 1)
@@ -679,13 +679,13 @@ describe("ending", function()
   end)
 end)
 
-describe("where one may not wait", function()
+describe("where waiting is not allowed", function()
   it("a sort comparator and gsub raise cannot_wait", function()
     raises("cannot_wait", table.sort, { 3, 2, 1 }, function(a, b) dozor.sleep(1) return a < b end)
     raises("cannot_wait", string.gsub, "abc", ".", function() dozor.receive(1) end)
   end)
 
-  it("an error in a finaliser harms nobody, whoever runs when the collector calls it", function()
+  it("an error in a finaliser does not affect the process that is running during the collection", function()
     local ffi = require "ffi"
     local pid, called = dozor.spawn(probe()), 0
     local finalisers = {
@@ -707,7 +707,7 @@ describe("where one may not wait", function()
     dozor.stop(pid)
   end)
 
-  it("coroutines that resume each other without end are an error", function()
+  it("coroutines that resume each other endlessly raise an error", function()
     local depth = 0
     local function deeper()
       depth = depth + 1
@@ -720,7 +720,7 @@ describe("where one may not wait", function()
     truthy(depth >= 1000, depth)
   end)
 
-  it("pcall and one's own coroutines may wait", function()
+  it("waiting works inside pcall and in user coroutines", function()
     truthy(pcall(dozor.sleep, 1))
     local co = coroutine.wrap(function()
       dozor.sleep(1)

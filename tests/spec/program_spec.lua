@@ -32,7 +32,7 @@ local function start_family(body)
 end
 
 describe("program", function()
-  it("ends with the program, and its exit code says how", function()
+  it("ends with the program, with a reason that reflects the exit code", function()
     local _, ref = start { command = { "true" } }
     equal(down(ref), "normal")
     _, ref = start { command = "echo out of paper >&2; exit 3" }
@@ -42,7 +42,7 @@ describe("program", function()
     equal(down(ref).signal, 9)
   end)
 
-  it("has arguments, environment and directory as they were given", function()
+  it("passes arguments, environment and directory unchanged", function()
     local path = os.tmpname()
     local _, ref = start { command = { "sh", "-c", 'echo "$1|$A|$PWD|$HOME" > "$0"', path, "a b" }, env = { A = "x y", HOME = false }, cwd = "/" }
     equal(down(ref), "normal")
@@ -56,7 +56,7 @@ describe("program", function()
     dozor.stop((start { command = "echo ready >/dev/stdout && exec sleep 100", ready = { line = "^ready$" }, ready_timeout_ms = "infinity" }))
   end)
 
-  it("is stopped with all it has started, by signal or by force", function()
+  it("is stopped together with its descendants, by signal or by force", function()
     local pid, _, pids = start_family "sleep 1000"
     for _, each in ipairs(pids) do truthy(is_running(each)) end
     equal(program.status(pid).pid, pids[2])
@@ -70,7 +70,7 @@ describe("program", function()
     wait_until(function() return not is_running(stubborn) end)
   end)
 
-  it("gives the command of a shell its time to end", function()
+  it("gives a shell command its full time to stop", function()
     local path = os.tmpname()
     local inner = ('trap "sleep 0.2; echo saved > %s; exit" TERM; echo ready; while :; do sleep 0.01; done'):format(path)
     dozor.stop((start { command = "sh -c '" .. inner .. "'; true", ready = { line = "ready" } }))
@@ -84,7 +84,7 @@ describe("program", function()
     for _, each in ipairs(pids) do wait_until(function() return not is_running(each) end) end
   end)
 
-  it("is ready when a line, a port or an address says so", function()
+  it("is ready when a line appears, a port accepts or a URL responds", function()
     local server = dozor.uv.new_tcp()
     server:bind("127.0.0.1", 0)
     local port = server:getsockname().port
@@ -105,7 +105,7 @@ describe("program", function()
     dozor.kill(other)
   end)
 
-  it("refuses to start what does not exist, ends early or is never ready, and says why", function()
+  it("fails to start, with the reason, if the program is missing, exits early or is never ready", function()
     local function wrong(options) return raises("init_failed", start, options).reason end
     equal(wrong({ command = { "no-such-program" } }).argument, "command[1]")
     equal(wrong({ command = { "/" } }).argument, "command[1]")
@@ -122,23 +122,23 @@ describe("program", function()
     contains(wrong({ command = "sleep 1000", ready = { line = "ready" }, ready_timeout_ms = 50 }).message, "not ready within 50 ms")
   end)
 
-  it("takes long output without an end of line as fast as any other", function()
+  it("reads long output without newlines as fast as other output", function()
     dozor.stop((start { command = "head -c 3000000 /dev/zero; echo; echo done; exec sleep 1000", ready = { line = "^done$" } }))
   end)
 
-  it("is killed with its process, and does not stay beside its replacement", function()
+  it("is killed with its process, and never runs alongside its replacement", function()
     local pid = start { command = "trap '' TERM; echo ready; exec sleep 60", ready = { line = "ready" }, stop_timeout_ms = 60000 }
     local stubborn = program.status(pid).pid
     dozor.kill(pid)
     wait_until(function() return not is_running(stubborn) end)
   end)
 
-  it("has no child that it has not started", function()
+  it("inherits no child processes", function()
     local _, ref = start { command = { "perl", "-e", "exit(wait == -1 ? 0 : 1)" } }
     equal(down(ref), "normal")
   end)
 
-  it("is looked for in the PATH that it is given, which needs no sh", function()
+  it("is looked up in the given PATH, which need not contain sh", function()
     local dir = dozor.uv.fs_mkdtemp(dozor.uv.os_tmpdir() .. "/dozor-XXXXXX")
     dozor.uv.fs_symlink("/bin/true", dir .. "/only-here")
     local _, ref = start { command = { "only-here" }, env = { PATH = dir } }
@@ -165,7 +165,7 @@ describe("program", function()
     truthy(most < 300000, most .. " lines in a row")
   end)
 
-  it("takes signals", function()
+  it("forwards signals", function()
     local pid, ref = start { command = "trap 'exit 5' USR1; echo ready; while :; do sleep 0.01; done", ready = { line = "ready" } }
     equal(raises("bad_argument", program.signal, pid, "usr1").argument, "signal")
     raises("unhandled_call", dozor.call, pid, { op = "signal" })

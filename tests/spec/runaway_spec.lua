@@ -102,7 +102,7 @@ describe("the script", function()
 end)
 
 describe("C code that does not return", function()
-  it("costs its worker; all else goes on, and its child runs again", function()
+  it("loses its worker; everything else keeps running, and its child is restarted", function()
     local events = collect_events { "long_turn", "worker_stuck", "child_restarted" }
     local sup = dozor.supervisor.start { children = victims(8) }
     local patient = dozor.supervisor.start {
@@ -149,7 +149,7 @@ describe("C code that does not return", function()
     dozor.supervisor.stop(patient)
   end)
 
-  it("is one event to a supervisor: one round, not one for each child", function()
+  it("is one event for a supervisor: one restart round, not one for each child", function()
     local sup = dozor.supervisor.start {
       strategy = "one_for_all", restart_intensity = { max_restarts = 1, within_ms = 60000 }, children = victims(8),
     }
@@ -162,7 +162,7 @@ describe("C code that does not return", function()
     dozor.supervisor.stop(sup)
   end)
 
-  it("tells callers, links and names at once", function()
+  it("notifies callers and links, and frees names, immediately", function()
     local sup = dozor.supervisor.start {
       children = { { id = "a", behavior = "victim", name = "stuck" }, unpack(victims(7)) },
     }
@@ -181,7 +181,7 @@ describe("C code that does not return", function()
     dozor.supervisor.stop(sup)
   end)
 
-  it("leaves its port to the child's next process", function()
+  it("frees its port for the child's next process", function()
     local probe = dozor.uv.new_tcp()
     assert(probe:bind("127.0.0.1", 0))
     local port = probe:getsockname().port
@@ -205,7 +205,7 @@ describe("C code that does not return", function()
 end)
 
 describe("a call that blocks", function()
-  it("costs an ordinary worker, and harms nobody when it comes back", function()
+  it("loses an ordinary worker, and does no harm when it finally returns", function()
     local sup = dozor.supervisor.start { children = victims(6) }
     local child = away(sup)[1]
     local ref = dozor.monitor(child.pid)
@@ -220,7 +220,7 @@ describe("a call that blocks", function()
     dozor.supervisor.stop(sup)
   end)
 
-  it("is what a worker of its own is for", function()
+  it("is allowed on a dedicated worker", function()
     local pid = dozor.spawn("victim", {}, { own_worker = true })
     local worker = worker_of(pid)
     local calling = dozor.spawn(function() dozor.call(pid, { block = 1000 }, "infinity") end, {}, { monitor = true })
@@ -242,7 +242,7 @@ describe("a call that blocks", function()
     while dozor.receive(0) do end
   end)
 
-  it("but computing without an end is runaway there, too, by the time it has computed", function()
+  it("is allowed on a dedicated worker, but an endless computation there is still runaway", function()
     local pid, ref = dozor.spawn("victim", {}, { own_worker = true, monitor = true })
     local before = thread_times()
     dozor.cast(pid, "interpreted")
@@ -264,7 +264,7 @@ describe("a loop that can be interrupted", function()
     equal(err.reason, "runaway")
   end)
 
-  it("does not get to terminate, and in terminate ends it", function()
+  it("skips terminate, and aborts terminate if it occurs there", function()
     local pid, ref = dozor.spawn("victim", { { tell = dozor.self() } }, { monitor = true })
     dozor.cast(pid, "calls")
     equal(down_reason(ref), "runaway")
@@ -287,15 +287,15 @@ describe("a loop that can be interrupted", function()
   end)
 end)
 
-describe("what is no runaway", function()
-  it("many messages that take long together", function()
+describe("runaway is not reported for", function()
+  it("many messages that take long in total", function()
     local pid = dozor.spawn("victim")
     for _ = 1, 16 do dozor.cast(pid, { busy = 50 }) end
     equal(dozor.call(pid, { busy = 10 }, "infinity"), "done")
     dozor.stop(pid)
   end)
 
-  it("a handler that waits long", function()
+  it("a handler that waits for a long time", function()
     local pid = dozor.spawn(function() dozor.sleep(1000) dozor.exit "slept" end, {}, { monitor = true })
     local down = expect_message(function(m) return m.pid == pid end)
     equal(down.reason, "slept")

@@ -105,7 +105,7 @@ describe("memory", function()
     end
   end
 
-  it("what a full mailbox took is given back when the host has nothing to do", function()
+  it("the memory of a full mailbox is released when the host is idle", function()
     local ffi = require "ffi"
     ffi.cdef "void __asan_init(void);"
     if pcall(function() return ffi.C.__asan_init end) then return end -- its allocator keeps what is freed

@@ -54,7 +54,7 @@ for name, make in pairs { TCP = pair, TLS = tls_pair } do
   local TIMEOUT = name == "TLS" and "wantread" or "timeout"
 
   describe(name, function()
-    it("receives by LuaSocket's patterns, across packets", function()
+    it("receives with LuaSocket's patterns, across packets", function()
       local a, b = make()
       meanwhile(function()
         for _, piece in ipairs { "on", "e\r", "\n\ntw\ro\n12", "345re", "st" } do
@@ -102,7 +102,7 @@ for name, make in pairs { TCP = pair, TLS = tls_pair } do
       equal(b:receive(6), "bcef42")
     end)
 
-    it("says how much was sent to a peer that does not read, and closes at once", function()
+    it("reports how much was sent to a peer that does not read, and closes immediately", function()
       local a, b = make()
       a:settimeout(0.05)
       local sent, err, last = a:send(("x"):rep(2 ^ 25))
@@ -285,7 +285,7 @@ describe("a socket", function()
     equal({ client:receive() }, { nil, "closed", "" })
   end)
 
-  it("whose peer never stops lets other processes run, and gives up", function()
+  it("whose peer sends endlessly lets other processes run, and times out", function()
     local server, port = listen()
     peers.program({ "bash", "-c", "echo up; exec cat /dev/zero >/dev/tcp/127.0.0.1/" .. port }, "up")
     local client, turns = server:accept(), 0
@@ -300,7 +300,7 @@ describe("a socket", function()
     truthy(turns >= 250, "a turn for each megabyte")
   end)
 
-  it("whose peer sends short lines without end lets other processes run between them", function()
+  it("whose peer sends endless short lines lets other processes run between them", function()
     local server, port = listen()
     peers.program({ "bash", "-c", "echo up; exec yes >/dev/tcp/127.0.0.1/" .. port }, "up")
     local client, turns = server:accept(), 0

@@ -113,7 +113,7 @@ describe("a claim", function()
     end
   end)
 
-  it("of 2,500 records at once gives each process its own", function()
+  it("of 2,500 records at once returns the right record to each process", function()
     local holder, folder = new_lease(), new_folder()
     at_once(2500, function(i)
       local key, token = claimed(holder, folder .. i)
@@ -247,7 +247,7 @@ describe("erase", function()
 end)
 
 describe("due and list", function()
-  it("take only existing leases into account", function()
+  it("consider only existing leases", function()
     local living, ended = new_lease(), new_lease()
     local folder, after = new_folder()
     local function add(name, holder, mark, alarm_at)
@@ -275,7 +275,7 @@ describe("due and list", function()
     equal(ask("read", folder .. "a").lease, ended)
   end)
 
-  it("return pages of 1,000 in the order of bytes", function()
+  it("return pages of 1,000 in byte order", function()
     local folder, after = new_folder()
     local function key_of(i) return folder .. string.char(math.floor(i / 256), i % 256) end
     at_once(1100, function(i)

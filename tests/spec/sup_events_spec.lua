@@ -69,7 +69,7 @@ end
 local function pid_of(sup, id) return S.child(sup, id).pid end
 
 describe("events", function()
-  it("of a plain life", function()
+  it("of a normal life cycle", function()
     local lines = lines_of(function()
       local sup = S.start { name = "life", children = { kid "a", kid "b" } }
       S.start_child(sup, kid "c")
@@ -81,7 +81,7 @@ describe("events", function()
       "child_restarted b 1 shutdown", "child_stopped c shutdown", "child_stopped b shutdown", "supervisor_stopped life normal" })
   end)
 
-  it("ref, supervisor_id and epoch", function()
+  it("include ref, supervisor_id and epoch", function()
     local sup, pid, id
     local _, events = lines_of(function()
       sup = S.start { children = { kid "a" } }
@@ -95,7 +95,7 @@ describe("events", function()
     end
   end)
 
-  it("of ends: reason texts", function()
+  it("of exits include the reason as a string", function()
     local lines = lines_of(function()
       local sup = S.start { name = "reasons", restart_intensity = { max_restarts = 100, within_ms = 5000 }, children = {
         kid("t1", { restart = "temporary" }), kid("t2", { restart = "temporary" }), kid("t3", { restart = "temporary" }), kid("t4", { restart = "temporary" }), kid("t5", { restart = "temporary" }), kid "p" } }
@@ -131,7 +131,7 @@ describe("events", function()
       "child_stopped b shutdown", "child_stopped a shutdown", "supervisor_stopped round normal" })
   end)
 
-  it("of excess", function()
+  it("of an exceeded restart intensity", function()
     local lines = lines_of(function()
       local sup = S.start { name = "excess", restart_intensity = { max_restarts = 0 }, children = { kid "a", kid "b", kid "c" } }
       dozor.kill(pid_of(sup, "b"))
@@ -178,7 +178,7 @@ describe("events", function()
     equal(seen["supervisor_stopped ko killed"], 1)
   end)
 
-  it("of nested ones: inner stopped before its child_stopped in the parent", function()
+  it("of nested supervisors: the inner one stops before the parent emits its child_stopped", function()
     local lines = lines_of(function()
       local sup = S.start { name = "out", children = { { id = "in", supervisor = { name = "inner", children = { kid "b" } } } } }
       S.stop(sup)
@@ -217,7 +217,7 @@ describe("events", function()
     equal(lines, { "child_started a", "supervisor_started again", "child_restarted a 1 killed", "child_stopped a shutdown", "supervisor_stopped again normal" })
   end)
 
-  it("of init failing too often: the end that no restart follows is one child_stopped", function()
+  it("of init failing too often: the final exit is one child_stopped", function()
     local fail = false
     local lines = lines_of(function()
       local sup = S.start { name = "never", restart_intensity = { max_restarts = 2, within_ms = 60000 }, children = { kid "z", kid("a", nil, { init = function() if fail then error("never", 0) end end }) } }
@@ -231,7 +231,7 @@ describe("events", function()
     equal(#lines, 6)
   end)
 
-  it("of a delayed restart that is called off", function()
+  it("of a delayed restart that is cancelled", function()
     for _, how in ipairs { "terminate", "stop" } do
       local lines = lines_of(function()
         local sup = S.start { name = "delayed", children = { kid("a", { backoff = { initial_ms = 200 } }) } }
@@ -300,7 +300,7 @@ describe("events", function()
     for i = 1, 5 do equal(lines[1 + i], "child_started child_" .. i) end
   end)
 
-  it("types filter, unknown types are refused", function()
+  it("can be filtered by type, and unknown types are refused", function()
     local lines = lines_of(function()
       local sup = S.start { name = "flt", children = { kid "a" } }
       S.stop(sup)
@@ -387,7 +387,7 @@ describe("selectors on one node", function()
       raises("no_available_node", S.start, { children = { kid("b", { node_selector = fn }) } })
     end)
   end
-  it("asked at the first start and by restart_child, not after a crash", function()
+  it("are called at the first start and by restart_child, but not after a crash", function()
     local asked = 0
     local sup = S.start { children = { kid("a", { node_selector = function(nodes) asked = asked + 1 return nodes[1].id end }) } }
     equal(asked, 1)
@@ -399,7 +399,7 @@ describe("selectors on one node", function()
     equal(asked, 2)
     S.stop(sup)
   end)
-  it("registered", function()
+  it("can be registered by name", function()
     dozor.selectors.register("aud_first", function(nodes) return nodes[1].id end)
     local sup = S.start { node_selector = { selector = "aud_first" }, children = { kid "a" } }
     S.stop(sup)
@@ -410,7 +410,7 @@ describe("selectors on one node", function()
     raises("bad_argument", dozor.selectors.register, "x")
     raises("bad_argument", dozor.selectors.register, 5, function() end)
   end)
-  it("the child's own one goes before the supervisor's", function()
+  it("a child's own selector takes precedence over the supervisor's", function()
     local sup = S.start { node_selector = { node = "far@1.2.3.4:5" }, children = { kid("a", { node_selector = "local" }) } }
     raises("no_available_node", S.start_child, sup, kid "b")
     S.stop(sup)

@@ -86,7 +86,7 @@ end
 local STRATEGIES = { "one_for_one", "one_for_all", "rest_for_one" }
 
 describe("a slow init", function()
-  it("stop during the start of an initial child: it and those before it are gone", function()
+  it("stop during the start of an initial child ends it and the children before it", function()
     reset(3)
     local before = processes()
     local answer = at_once(S.start, { name = "motion", children = {
@@ -111,7 +111,7 @@ describe("a slow init", function()
     nothing_new_since(before)
   end)
 
-  it("inside a named supervisor has ended when terminate_child returns, whichever workers pass the start on", function()
+  it("inside a named supervisor has ended when terminate_child returns, whichever workers relay the start", function()
     local slow = kid("slow", { init = function() dozor.sleep(60000) end }, { start_timeout = "infinity" })
     dozor.behaviors.register("motion_passed_on", { children = { slow } })
     local sup = S.start { children = {} }
@@ -146,7 +146,7 @@ describe("a slow init", function()
     end
   end)
 
-  it("an init that ends at the moment of the stop leaves nothing either", function()
+  it("an init that finishes at the moment of the stop leaves nothing behind", function()
     for delay = 0, 12 do
       reset(2)
       local before = processes()
@@ -355,7 +355,7 @@ describe("a supervisor that is killed leaves nothing behind", function()
     nothing_new_since(before)
   end
 
-  it("at rest, with one inside it", function()
+  it("while idle, with a nested supervisor", function()
     reset(4)
     local before = processes()
     local sup = S.start { children = { kid "a", { id = "inner", supervisor = { children = { kid "i1", kid "i2" } } }, kid "b" } }
@@ -375,7 +375,7 @@ describe("a supervisor that is killed leaves nothing behind", function()
     all_gone(before)
   end)
 
-  it("while one inside it starts, given inline or by name", function()
+  it("while a nested supervisor starts, given inline or by name", function()
     local spec = { children = { kid "i1", kid("slow", { init = function() dozor.sleep(60000) end }, { start_timeout = "infinity" }) } }
     dozor.behaviors.register("motion_inner", spec)
     for _, inner in ipairs { spec, "motion_inner" } do
@@ -390,7 +390,7 @@ describe("a supervisor that is killed leaves nothing behind", function()
     end
   end)
 
-  it("while a start function's answer is on its way", function()
+  it("while a start function's result is in transit", function()
     for spin = 0, 40 do
       reset(1)
       local before = processes()
@@ -406,7 +406,7 @@ describe("a supervisor that is killed leaves nothing behind", function()
     end
   end)
 
-  it("a terminate that does not return has its shutdown_timeout, not more", function()
+  it("a terminate that does not return is limited to its shutdown_timeout", function()
     reset(2)
     local before = processes()
     local sup = S.start { children = { kid("stuck", { terminate = function() dozor.sleep(60000) end }, { shutdown_timeout = 50 }),

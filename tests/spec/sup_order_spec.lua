@@ -160,21 +160,21 @@ describe("an initial child that fails", function()
     equal(dozor.whereis("twice"), nil)
   end)
 
-  it("by a behaviour nobody has", function()
+  it("by an unknown behaviour", function()
     reset()
     local err = raises("behavior_not_found", S.start, { children = { kid "a", { id = "b", behavior = "nobody_has_it" } } })
     equal(err.child_id, "b")
     equal(text(), "+a -a")
   end)
 
-  it("by a node nobody knows", function()
+  it("by an unknown node", function()
     reset()
     local err = raises("no_available_node", S.start, { children = { kid "a", kid("b", nil, { node_selector = { node = "far@10.0.0.1:1" } }) } })
     equal(err.child_id, "b")
     equal(alive(), 0)
   end)
 
-  it("deep inside", function()
+  it("in a deeply nested supervisor", function()
     reset()
     local ok, err = pcall(S.start, { name = "outer", children = { kid "a",
       { id = "inner", supervisor = { children = { kid "b", kid("bad", { init = function() error("deep") end }) } } } } })
@@ -188,7 +188,7 @@ describe("an initial child that fails", function()
 end)
 
 describe("start functions", function()
-  it("garbage is child_start_failed", function()
+  it("an invalid return value is child_start_failed", function()
     for i, fn in ipairs {
       function() return nil end, function() return 5 end, function() return "x" end, function() return {} end,
       function() error("raised") end, function() dozor.exit("left") end,
@@ -199,7 +199,7 @@ describe("start functions", function()
       equal(text(), "+a -a")
     end
   end)
-  it("a start function may return no other child, no supervisor above it and not itself", function()
+  it("a start function must not return another child, a supervisor above it, or itself", function()
     reset()
     local sup
     local inner = { id = "in", supervisor = { children = {} } }
@@ -430,7 +430,7 @@ describe("shutdown_timeout", function()
   local function stubborn(timeout, body)
     return S.start { children = { { id = "x", behavior = recorder("x", { trap = true, terminate = body }), shutdown_timeout = timeout } } }
   end
-  it("n: killed when it runs out", function()
+  it("a number: the child is killed when it expires", function()
     reset()
     local sup = stubborn(60, function() dozor.sleep("infinity") end)
     local pid = S.child(sup, "x").pid
@@ -465,7 +465,7 @@ describe("shutdown_timeout", function()
     S.stop(sup)
     truthy(dozor.now() - t < 500)
   end)
-  it("a plain process that traps gets the message and its time", function()
+  it("a plain process that traps exits gets the exit message and the full timeout", function()
     reset()
     local got, sup
     local plain = function()
@@ -510,7 +510,7 @@ describe("shutdown_timeout", function()
 end)
 
 describe("a start function that returns a supervisor", function()
-  it("makes a child that is given the time its own children need", function()
+  it("creates a child whose shutdown waits for all of its own children", function()
     reset()
     local sup = S.start { name = "outer_of_function", children = { { id = "inner", start = function()
       return S.start { children = { kid("slow", { terminate = function() dozor.sleep(5200) end }, { shutdown_timeout = "infinity" }) } }
@@ -547,7 +547,7 @@ describe("killing a supervisor", function()
 end)
 
 describe("concurrency", function()
-  it("queries are answered in a moment while an init is slow", function()
+  it("queries are answered promptly during a slow init", function()
     reset()
     local sup = S.start { children = { kid "a" } }
     local me = dozor.self()
@@ -599,7 +599,7 @@ describe("concurrency", function()
     equal(text(), "+a +slow -a")
   end)
 
-  it("stop during the very start of the supervisor", function()
+  it("stop while the supervisor itself is starting", function()
     reset()
     local me = dozor.self()
     dozor.spawn(function()
@@ -637,7 +637,7 @@ describe("concurrency", function()
     equal(text(), "+a +slow -a")
   end)
 
-  it("an exit signal to the supervisor breaks a start off", function()
+  it("an exit signal to the supervisor aborts a start", function()
     reset()
     local me = dozor.self()
     local owner = dozor.spawn(function()
@@ -715,7 +715,7 @@ describe("concurrency", function()
     equal(alive(), 0)
   end)
 
-  it("a child may ask and change its own supervisor", function()
+  it("a child may query and change its own supervisor", function()
     reset()
     local sup = S.start { name = "own", children = { { id = "asker", behavior = {
       init = function() return {} end,
@@ -729,7 +729,7 @@ describe("concurrency", function()
     S.stop(sup)
   end)
 
-  it("a child's init may ask its own supervisor", function()
+  it("a child's init may query its own supervisor", function()
     reset()
     local seen
     local sup = S.start { name = "own2", children = { kid "a", kid("b", { init = function() seen = S.children("own2") end }) } }
@@ -777,7 +777,7 @@ describe("concurrency", function()
     return err, went_on
   end
 
-  it("is told at once that a child which waits for its answer keeps the supervisor busy", function()
+  it("a deadlock between a child's request and its busy supervisor is reported immediately", function()
     local sup, asked = S.start { children = {} }, nil
     local helper = dozor.spawn(server { handle_call = function(first, _, from)
       if first then dozor.reply(from, 1) end
@@ -795,7 +795,7 @@ describe("concurrency", function()
     dozor.stop(helper)
   end)
 
-  it("who is waited for is told that it cannot wait", function()
+  it("a process that the supervisor is waiting for gets an error instead of deadlocking", function()
     for _, where in ipairs { "init", "terminate" } do
       for _, ask in ipairs { function() S.start_child("asked", kid "h") end, function() S.restart_child("asked", "y") end,
           function() S.terminate_child("asked", "y") end } do
@@ -807,7 +807,7 @@ describe("concurrency", function()
     end
   end)
 
-  it("who is waited for by a supervisor further up is told, too", function()
+  it("a process that a higher supervisor is waiting for gets that error too", function()
     reset()
     local asked
     local function asks() asked = select(2, pcall(S.start_child, "top", kid "h")) end
@@ -824,7 +824,7 @@ describe("concurrency", function()
     S.stop(top)
   end)
 
-  it("a terminate that stops the whole tree goes on", function()
+  it("a terminate that stops the whole tree runs to completion", function()
     reset()
     local took
     S.start { name = "tree", children = { kid("x", { terminate = function()

@@ -66,7 +66,7 @@ describe("a supervisor", function()
     supervisor.stop(sup)
   end)
 
-  it("is linked to nobody: it outlives who started it", function()
+  it("is not linked to the process that started it, and outlives it", function()
     local me = dozor.self()
     dozor.spawn(function()
       dozor.send(me, supervisor.start { children = { { id = "w", behavior = "worker" } } })
@@ -77,7 +77,7 @@ describe("a supervisor", function()
     supervisor.stop(sup)
   end)
 
-  it("tells about its children", function()
+  it("describes its children", function()
     local sup = supervisor.start { children = { { id = "w", behavior = "worker", args = { 1 }, name = "spec_w" } } }
     local child = supervisor.child(sup, "w")
     equal(child.id, "w")
@@ -96,7 +96,7 @@ describe("a supervisor", function()
     supervisor.stop(sup)
   end)
 
-  it("tells its figures", function()
+  it("reports its statistics", function()
     local sup = supervisor.start { name = "spec_stats", children = { { id = "w", behavior = "worker" } } }
     local stats = supervisor.stats("spec_stats")
     equal(stats.id, "spec_stats")
@@ -128,7 +128,7 @@ describe("a supervisor", function()
     equal(supervisor.list(), {})
   end)
 
-  it("that is gone is supervisor_not_found for every question", function()
+  it("that has ended is supervisor_not_found for every query", function()
     local sup = supervisor.start { children = {} }
     supervisor.stop(sup)
     for _, call in ipairs { "children", "count_children", "stats" } do
@@ -139,14 +139,14 @@ describe("a supervisor", function()
     raises("supervisor_not_found", supervisor.terminate_child, "no_such_supervisor", "x")
   end)
 
-  it("a process that is no supervisor is not taken for one", function()
+  it("a process that is not a supervisor is not mistaken for one", function()
     local pid = dozor.spawn("worker")
     equal(supervisor.is_running(pid), false)
     raises("supervisor_not_found", supervisor.stats, pid)
     dozor.stop(pid)
   end)
 
-  it("stop leaves a process alone that is no supervisor, and says so", function()
+  it("stop raises for a process that is not a supervisor, and leaves it running", function()
     local plain, served = dozor.spawn(function() dozor.receive("infinity") end), dozor.spawn("worker", nil, { name = "no_sup" })
     for _, dest in ipairs { plain, served, "no_sup", { name = "no_sup", node = dozor.node() }, dozor.self() } do
       raises("supervisor_not_found", supervisor.stop, dest)
@@ -159,7 +159,7 @@ describe("a supervisor", function()
     raises("bad_argument", supervisor.stop, 5)
   end)
 
-  it("dozor.stop on it is supervisor.stop", function()
+  it("dozor.stop on a supervisor is the same as supervisor.stop", function()
     local trace = {}
     local sup = supervisor.start { children = children_of(trace, { "a" }) }
     dozor.stop(sup)
@@ -181,7 +181,7 @@ describe("a supervisor", function()
     equal(supervisor.is_running(sup), false)
   end)
 
-  it("that is killed takes its subtree along, terminate runs", function()
+  it("that is killed ends its subtree, and terminate runs", function()
     local trace, reason = {}, nil
     local child = traced(trace, "a")
     child.terminate = function(why) reason = why end
@@ -205,7 +205,7 @@ describe("a supervisor", function()
     equal(supervisor.list(), {})
   end)
 
-  it("names what hindered a start", function()
+  it("reports the cause of a failed start", function()
     local missing = raises("behavior_not_found", supervisor.start, { children = { { id = "x", behavior = "no_such" } } })
     equal(missing.child_id, "x")
     local pid = dozor.spawn("worker", {}, { name = "spec_taken" })
@@ -330,7 +330,7 @@ describe("one_for_all", function()
 end)
 
 describe("rest_for_one", function()
-  it("restarts the dead one and those behind it", function()
+  it("restarts the crashed child and those after it", function()
     local trace = {}
     local sup = supervisor.start { strategy = "rest_for_one", children = children_of(trace, { "a", "b", "c", "d" }) }
     local before = pids(sup)
@@ -353,7 +353,7 @@ describe("rest_for_one", function()
     supervisor.stop(sup)
   end)
 
-  it("dynamic children take part by their order", function()
+  it("dynamic children are included, in the order of their start", function()
     local trace = {}
     local sup = supervisor.start { strategy = "rest_for_one", children = children_of(trace, { "a" }) }
     supervisor.start_child(sup, { id = "b", behavior = traced(trace, "b") })
@@ -387,7 +387,7 @@ describe("simple_one_for_one", function()
     supervisor.stop(sup)
   end)
 
-  it("says what does not fit it", function()
+  it("reports arguments that do not fit the template", function()
     raises("missing_child_template", supervisor.start, { strategy = "simple_one_for_one" })
     raises("invalid_simple_one_for_one", supervisor.start, {
       strategy = "simple_one_for_one", child_template = { behavior = "worker" }, children = { { id = "a", behavior = "worker" } },
@@ -399,7 +399,7 @@ describe("simple_one_for_one", function()
 end)
 
 describe("intensity", function()
-  it("on excess the others stop in reverse order and the supervisor ends with the figures", function()
+  it("when it is exceeded, the other children stop in reverse order and the exit reason has the counts", function()
     local trace = {}
     local sup = supervisor.start {
       name = "spec_intense",
@@ -500,7 +500,7 @@ describe("dynamic children", function()
     supervisor.stop(sup)
   end)
 
-  it("leave nothing of their functions and tables behind", function()
+  it("do not leak their functions and tables", function()
     local sup, known = supervisor.start { children = {} }, setmetatable({}, { __mode = "k" })
     local function own(value)
       known[value] = true
@@ -557,7 +557,7 @@ describe("dynamic children", function()
     supervisor.stop(sup)
   end)
 
-  it("stop breaks a start off", function()
+  it("stop aborts a start", function()
     local sup = supervisor.start { children = {} }
     local me = dozor.self()
     local never = { init = function() dozor.sleep("infinity") end }
@@ -686,7 +686,7 @@ describe("selectors", function()
     end
   end)
 
-  it("what a function returned is told when it is no text", function()
+  it("a function's return value is reported if it is not a string", function()
     for _, case in ipairs { { 3, "returned 3," }, { true, "returned true," }, { { "x" }, 'returned {"x"},' } } do
       local err = raises("no_available_node", supervisor.start,
         { node_selector = function() return case[1] end, children = { { id = "a", behavior = "worker" } } })

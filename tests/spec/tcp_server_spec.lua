@@ -48,7 +48,7 @@ dozor.behaviors.register("spec_link", {
 })
 
 describe("tcp_server", function()
-  it("answers each line with what handle_call returns, from a process of the connection's own", function()
+  it("replies to each line with the result of handle_call, from a process for each connection", function()
     local server, port = start { behavior = "spec_link", args = { "hello" } }
     local a, b = client.connect(port), client.connect(port)
     equal(a:send("one\r\ntwo\n"):receive "two\n", "one\ntwo\n")
@@ -62,7 +62,7 @@ describe("tcp_server", function()
     equal({ a:ended(), b:ended() }, { "", "" })
   end)
 
-  it("keeps the order of the questions whoever answers, and when", function()
+  it("sends replies in the order of the requests, whichever process replies and when", function()
     local server, port = start { behavior = "spec_link" }
     local c = client.connect(port)
     equal(c:send("later\nnow\nlast\n"):receive "last\n", "it is late\nnow\nlast\n")
@@ -70,7 +70,7 @@ describe("tcp_server", function()
     dozor.stop(server)
   end)
 
-  it("takes what comes in pieces, and answers a client that has closed its side", function()
+  it("reassembles fragmented input, and replies to a client that has closed its side", function()
     local server, port = start { behavior = "spec_link" }
     local c = client.connect(port)
     for letter in ("in pieces"):gmatch "." do
@@ -102,7 +102,7 @@ describe("tcp_server", function()
     truthy(not pcall(client.connect, port))
   end)
 
-  it("speaks JSON, and says what is none", function()
+  it("supports JSON framing, and reports invalid JSON", function()
     local server, port = start { behavior = "spec_link", framing = "json" }
     local c = client.connect(port)
     local function echo(text) return c:send(text .. "\n"):receive "\n":sub(1, -2) end
@@ -117,7 +117,7 @@ describe("tcp_server", function()
     dozor.stop(server)
   end)
 
-  it("speaks frames with a length, and raw bytes", function()
+  it("supports length-prefixed frames and raw bytes", function()
     local server, port = start { behavior = "spec_link", framing = "length" }
     local c = client.connect(port)
     equal(c:send("\0\0\0\5a\nb\0c\0\0\0\0"):receive "c%z%z%z%z", "\0\0\0\5a\nb\0c\0\0\0\0")
@@ -127,7 +127,7 @@ describe("tcp_server", function()
     dozor.stop(server)
   end)
 
-  it("cuts off whoever sends too much, too slowly, or nothing; others do not notice", function()
+  it("disconnects a client that sends too much, too slowly or nothing, without affecting others", function()
     local server, port = start { behavior = "spec_link", max_message_bytes = 100, idle_timeout_ms = 300, message_timeout_ms = 100 }
     local good = client.connect(port)
     equal(client.connect(port):send(("x"):rep(101)):ended(), "")
@@ -141,7 +141,7 @@ describe("tcp_server", function()
     dozor.stop(server)
   end)
 
-  it("a client that does not read is bounded, and cut off", function()
+  it("a client that does not read has a bounded buffer, and is disconnected", function()
     local server, port = start { behavior = "spec_link", write_timeout_ms = 200 }
     local c = client.connect(port)
     c.socket:read_stop()
@@ -150,7 +150,7 @@ describe("tcp_server", function()
     dozor.stop(server)
   end)
 
-  it("clients that do not read are bounded together, and others go on", function()
+  it("clients that do not read share a total limit, and others are unaffected", function()
     local server, port = start { behavior = "spec_link", framing = "raw", max_unsent_total_bytes = 30000000 }
     local reader, lazy = client.connect(port), {}
     for i = 1, 4 do
@@ -164,7 +164,7 @@ describe("tcp_server", function()
     dozor.stop(server)
   end)
 
-  it("a client that reads slowly gets all of it", function()
+  it("a client that reads slowly receives all output", function()
     local server, port = start { behavior = "spec_link", framing = "raw", write_timeout_ms = 2000 }
     local c, size = client.connect(port, 65536), 0
     c.socket:read_stop()
@@ -187,7 +187,7 @@ describe("tcp_server", function()
     dozor.stop(server)
   end)
 
-  it("a client that leaves without its answer does not keep its place", function()
+  it("a client that leaves before its reply frees its connection slot", function()
     local server, port = start { behavior = "spec_link", max_connections = 1, idle_timeout_ms = 200 }
     local gone = client.connect(port)
     equal(gone:send("1\nlater\n"):receive "\n", "1\n")
@@ -196,7 +196,7 @@ describe("tcp_server", function()
     dozor.stop(server)
   end)
 
-  it("lets those beyond max_connections wait", function()
+  it("makes clients beyond max_connections wait", function()
     local server, port = start { behavior = "spec_link", max_connections = 1 }
     local first, second = client.connect(port), client.connect(port)
     equal(first:send("1\n"):receive "\n", "1\n")
@@ -208,7 +208,7 @@ describe("tcp_server", function()
     dozor.stop(server)
   end)
 
-  it("tells what is wrong with its options, and why it cannot listen", function()
+  it("reports invalid options, and why it cannot listen", function()
     local function wrong(options, argument)
       local err = raises("init_failed", dozor.spawn, "tcp_server", { options })
       equal({ err.reason.code, err.reason.argument }, { "bad_argument", argument })
@@ -233,7 +233,7 @@ describe("tcp_server", function()
     dozor.stop((start { behavior = "spec_link", port = port }))
   end)
 
-  it("garbage on many connections hurts nobody else", function()
+  it("garbage on many connections does not affect other clients", function()
     math.randomseed(7)
     for _, framing in ipairs { "lines", "json", "length", "raw", "http" } do
       local name = framing == "http" and "http_server" or "tcp_server"

@@ -7,7 +7,7 @@ describe("json", function()
     equal(dozor.json.encode(0.1), "0.1")
   end)
 
-  it("NaN and infinity become null, 64-bit integers text", function()
+  it("NaN and infinity become null, and 64-bit integers become strings", function()
     equal(dozor.json.encode { 0 / 0, math.huge }, "[null,null]")
     equal(dozor.json.encode { n = 9007199254740993LL }, '{"n":"9007199254740993"}')
   end)
@@ -16,20 +16,20 @@ describe("json", function()
     equal(dozor.json.encode { 1, nil, 3 }, "[1,null,3]")
   end)
 
-  it("what has no JSON form is an error", function()
+  it("a value that JSON cannot represent is an error", function()
     truthy(not pcall(dozor.json.encode, { print }))
   end)
 end)
 
 describe("log", function()
-  it("takes text and fields of any kind", function()
+  it("accepts a message and fields of any type", function()
     dozor.log.debug("debug line", { pid = dozor.self(), t = {}, n = 1 })
     raises("bad_argument", dozor.log.error, "text", 5)
   end)
 end)
 
 describe("uv", function()
-  it("a timer's callback runs as the process that made it", function()
+  it("a timer's callback runs as the process that created it", function()
     local timer = dozor.uv.new_timer()
     local me, seen = dozor.self(), nil
     timer:start(1, 0, function()
@@ -138,7 +138,7 @@ describe("uv", function()
     return state
   end
 
-  it("a program ends with the process that started it and leaves no zombie, one that is detached goes on", function()
+  it("a program ends with the process that started it and leaves no zombie, unless it is detached", function()
     local me = dozor.self()
     local function start(options)
       local pid = dozor.spawn(function()
@@ -198,7 +198,7 @@ describe("uv", function()
     equal(require "luv" == dozor.uv, true)
   end)
 
-  it("what would take the loop away says what to do instead", function()
+  it("functions that would take over the event loop raise an error that names the alternative", function()
     for _, name in ipairs { "run", "stop", "walk", "loop_close" } do
       contains(raises("bad_argument", dozor.uv[name]).message, "uv." .. name .. ": dozor runs the loop")
     end
@@ -206,7 +206,7 @@ describe("uv", function()
 end)
 
 describe("cluster functions without a cluster", function()
-  it("tell of this node alone", function()
+  it("report only the local node", function()
     equal(dozor.node(), "local@127.0.0.1:0")
     equal(dozor.cluster.status(), "stopped")
     local nodes = dozor.cluster.nodes()

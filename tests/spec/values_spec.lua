@@ -9,7 +9,7 @@ local function echo(value)
 end
 
 describe("values", function()
-  it("what is plain arrives as it was", function()
+  it("plain values arrive unchanged", function()
     for _, value in ipairs { true, false, 0, -1, 1.5, 2 ^ 53, -2 ^ 53, 1e308, "", "text", "a\0b\255", math.huge, -math.huge } do
       equal(echo(value), value)
     end
@@ -32,14 +32,14 @@ describe("values", function()
     equal(echo {}, {})
   end)
 
-  it("a table met twice is copied twice", function()
+  it("a table that is referenced twice is copied twice", function()
     local shared = { 1 }
     local reply = echo { a = shared, b = shared }
     equal(reply.a, reply.b)
     truthy(reply.a ~= reply.b or rawequal(reply.a, reply.b) == false)
   end)
 
-  it("pids and refs compare equal after a journey and work as keys", function()
+  it("pids and refs compare equal after a round trip, and work as keys", function()
     local me, ref = dozor.self(), dozor.monitor(dozor.self())
     dozor.demonitor(ref)
     equal(echo(me), me)
@@ -48,7 +48,7 @@ describe("values", function()
     equal(dozor.node_of(me), dozor.node())
   end)
 
-  it("64-bit cdata integers stay what they are", function()
+  it("64-bit cdata integers keep their type and value", function()
     local big = echo(ffi.new("int64_t", -9007199254740993LL))
     equal(tostring(big), "-9007199254740993LL")
     equal(tostring(echo(18446744073709551615ULL)), "18446744073709551615ULL")

@@ -130,15 +130,15 @@ static void many_actions_come_in_the_order_they_were_made_and_their_memory_is_gi
     world_delete(w);
 }
 
-static void kept_memory_stays_until_every_action_is_taken(void **state)
+static void scratch_memory_stays_until_every_action_is_taken(void **state)
 {
     (void)state;
     struct world *w = world_started("{}");
     const char *text = report_copy_text(w->sup, "kept");
     assert_string_equal(text, "kept");
-    assert_non_null(w->sup->kept);
+    assert_non_null(w->sup->scratch);
     assert_null(sup_next_action(w->sup));
-    assert_null(w->sup->kept);
+    assert_null(w->sup->scratch);
     world_delete(w);
 }
 
@@ -184,7 +184,7 @@ int main(void)
         cmocka_unit_test(a_start_the_childs_code_did_not_answer_keeps_its_own_code_and_fields),
         cmocka_unit_test(any_other_failure_is_child_start_failed_with_its_cause),
         cmocka_unit_test(many_actions_come_in_the_order_they_were_made_and_their_memory_is_given_back),
-        cmocka_unit_test(kept_memory_stays_until_every_action_is_taken),
+        cmocka_unit_test(scratch_memory_stays_until_every_action_is_taken),
         cmocka_unit_test(a_deadline_is_announced_when_it_changes_and_after_each_tick),
         cmocka_unit_test(a_supervisor_found_out_by_its_start_function_is_given_time_to_stop),
     };

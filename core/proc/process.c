@@ -91,7 +91,8 @@ static bool fails_in_terminate(const struct msg *m)
     return m->kind == MSG_CALL && !(m->flags & MSG_ADDRESSED);
 }
 
-static void fail_queued_calls(struct thread *t, struct proc *p)
+/* Inlined, this would make every turn save its registers. */
+static __attribute__((noinline)) void fail_queued_calls(struct thread *t, struct proc *p)
 {
     for (struct msg *m = mailbox_peek(&p->mail), *prev = NULL, *next; m; m = next) {
         next = msg_next(m);

@@ -130,6 +130,7 @@ M.trials = {
   A4 = { run = trials.on_postgres "a4", needs_postgres = true },
   A5 = { run = trials.on_postgres "a5", needs_postgres = true, is_slow = true },
   P9 = { run = trials.program "p9", is_slow = true },
+  P12 = { run = trials.program "p12", is_slow = true },
   P17 = { run = trials.program "p17", is_slow = true },
   P21 = { run = trials.program "p21", is_slow = true },
   ["D1 flushed"] = { run = trials.program("d1", { flush = true }) },

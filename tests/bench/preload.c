@@ -1,0 +1,30 @@
+/* preload.c - adapts a host to callgrind, for ./instructions. */
+#define _GNU_SOURCE
+#include <limits.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+#define SLOWDOWN 100
+#define NS_PER_S 1000000000LL
+
+/* With slower monotonic clocks, a time slice holds about as many turns as it does without callgrind. */
+int clock_gettime(clockid_t clock, struct timespec *t)
+{
+    int err = (int)syscall(SYS_clock_gettime, clock, t);
+    if (err || (clock != CLOCK_MONOTONIC && clock != CLOCK_MONOTONIC_COARSE))
+        return err;
+    long long ns = (t->tv_sec * NS_PER_S + t->tv_nsec) / SLOWDOWN;
+    *t = (struct timespec){.tv_sec = ns / NS_PER_S, .tv_nsec = ns % NS_PER_S};
+    return 0;
+}
+
+/* The host starts its agent as /proc/self/exe, which would be Valgrind. Valgrind's readlink gives the host. */
+int execvp(const char *file, char *const argv[])
+{
+    char path[PATH_MAX] = "";
+    if (strcmp(file, "/proc/self/exe") == 0 && readlink(file, path, sizeof path - 1) > 0)
+        file = path;
+    return execvpe(file, argv, environ);
+}

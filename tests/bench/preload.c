@@ -1,6 +1,7 @@
 /* preload.c - adapts a host to callgrind, for ./instructions. */
 #define _GNU_SOURCE
 #include <limits.h>
+#include <spawn.h>
 #include <string.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -21,10 +22,21 @@ int clock_gettime(clockid_t clock, struct timespec *t)
 }
 
 /* The host starts its agent as /proc/self/exe, which would be Valgrind. Valgrind's readlink gives the host. */
+static const char *resolve(const char *file, char path[PATH_MAX])
+{
+    return strcmp(file, "/proc/self/exe") == 0 && readlink(file, path, PATH_MAX - 1) > 0 ? path : file;
+}
+
+int posix_spawnp(pid_t *pid, const char *file, const posix_spawn_file_actions_t *actions,
+                 const posix_spawnattr_t *attributes, char *const argv[], char *const env[])
+{
+    char path[PATH_MAX] = "";
+    return posix_spawn(pid, resolve(file, path), actions, attributes, argv, env);
+}
+
+/* Older builds start the agent with libuv. */
 int execvp(const char *file, char *const argv[])
 {
     char path[PATH_MAX] = "";
-    if (strcmp(file, "/proc/self/exe") == 0 && readlink(file, path, sizeof path - 1) > 0)
-        file = path;
-    return execvpe(file, argv, environ);
+    return execvpe(resolve(file, path), argv, environ);
 }

@@ -138,7 +138,9 @@ row("mesh-cut", 5000, cut("a", { "a", "bc" }), { is_short = true })
 row("mesh-cut-2-of-5", 5000, cut("ab", { "ab", "cde" }), { nodes = "abcde" })
 row("mesh-cut-one-link", 7000, cut("c", { "a", "c" }))
 row("mesh-cut-one-way", 7000, cut("a", { "bc", "a", true }))
-row("mesh-cut-chain", 7000, cut("bcd", { "b", "ac" }, { "d", "ce" }), { nodes = "abcde" })
+
+--- Only `a` is sure to stay. If b and c give up before d does, d and e are even, and e yields instead of d.
+row("mesh-cut-chain", 7000, cut("bcde", { "b", "ac" }, { "d", "ce" }), { nodes = "abcde" })
 
 --- Long enough for the pauses between the nodes' dials to grow. Requests time out meanwhile.
 row("switch-outage", 4000, function(w)
@@ -166,7 +168,7 @@ local function restart_database(stop)
   end
 end
 
-row("database-restart", 1000, restart_database(function(db) db:signal "sigint" end), { is_short = true })
+row("database-restart", 1000, restart_database(function(db) db:signal "sigint" end))
 row("database-crash", 1000, restart_database(machine.kill_all))
 
 row("database-stall", 1000, function(w)

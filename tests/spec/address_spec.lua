@@ -133,6 +133,28 @@ it("a call that had begun is sent again only with retry, and only once", functio
   end)
 end)
 
+it("a call with retry is sent again whenever its child is fenced, also after its one repeat", function()
+  dozor.behaviors.register("fenced_again", {
+    init = function() return {} end,
+    handle_call = function(asker)
+      local reason = dozor.call(asker, "reason")
+      if reason then dozor.exit(reason) end
+      return "done"
+    end,
+  })
+  local name = dozor.supervisor.ensure { name = "fences", child_template = { behavior = "fenced_again" } }
+  local function outcome(options, reasons)
+    local script = dozor.spawn { init = function() return {} end, handle_call = function() return table.remove(reasons, 1) or false end }
+    local ok, reply = pcall(dozor.call, dozor.address(name, "a"), script, options)
+    dozor.stop(script)
+    return ok and reply or reply.code
+  end
+  equal(outcome({ retry = true }, { "fenced", "shutdown", "fenced", "fenced" }), "done")
+  equal(outcome({ retry = true }, { "shutdown", "fenced", "shutdown" }), "call_failed")
+  equal(outcome({}, { "fenced" }), "call_failed")
+  dozor.supervisor.stop(name)
+end)
+
 it("a call whose handler raised is not sent again", function()
   with("till", function(address, name)
     raises("call_failed", dozor.call, address "a", { "raise" }, { retry = true })

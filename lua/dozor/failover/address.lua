@@ -32,16 +32,18 @@ local function send(dest, message, timeout_ms, has_id, by_address)
   return result(dest, timeout_ms), true
 end
 
---- Raises the error of an attempt, unless the call may be sent again. Returns whether it may be repeated
---- after that.
-local function after_failure(err, address, timeout_ms, may_repeat)
+--- Raises the error of an attempt, unless the call may be sent again. `repeats` is how often it may still be,
+--- or false if it is not safe to repeat; the new number is returned. The limit keeps a call that kills nodes
+--- from killing all of them. No call causes the loss of a lease, so `fenced` is not counted.
+local function after_failure(err, address, timeout_ms, repeats)
   if type(err) ~= "table" then error(err, 0) end
   local has_come_back = err.code == "noproc" and not err.supervisor_id
-  if has_come_back then return may_repeat end
+  if has_come_back then return repeats end
   if err.code == "timeout" then fail_timeout(address, timeout_ms) end
   local is_lost = err.code == "noconnection"
   local is_interrupted = is_lost or err.code == "call_failed" and INTERRUPTED[err.reason or false]
-  if is_interrupted and may_repeat then return false end
+  if is_interrupted and repeats and err.reason == "fenced" then return repeats end
+  if is_interrupted and repeats and repeats > 0 then return repeats - 1 end
   if is_lost then
     fail("call_failed", "the node was lost before it replied", address, { reason = "noconnection" })
   end
@@ -50,7 +52,7 @@ local function after_failure(err, address, timeout_ms, may_repeat)
 end
 
 --- Asks the router for the route, and calls it, until there is a reply. `gone` is a pid that has not replied.
-local function call_slowly(address, message, timeout_ms, deadline, has_id, may_repeat)
+local function call_slowly(address, message, timeout_ms, deadline, has_id, repeats)
   local gone
   while true do
     local question = { address = address, gone = gone, deadline = deadline }
@@ -60,7 +62,7 @@ local function call_slowly(address, message, timeout_ms, deadline, has_id, may_r
     if is_found then
       local ok, reply, given = pcall(send, pid, message, math.max(deadline - now(), 0), has_id, true)
       if ok and given then return reply end
-      if not ok then may_repeat = after_failure(reply, address, timeout_ms, may_repeat) end
+      if not ok then repeats = after_failure(reply, address, timeout_ms, repeats) end
       gone = not ok and reply.code ~= "noconnection" and pid or nil -- a process that is cut off may live on
     end
   end
@@ -96,12 +98,12 @@ function M.call(dest, message, options)
   if not is_address(dest) then
     return (send(dest, message, limit(options.timeout_ms, PID_TIMEOUT_MS), has_id))
   end
-  local timeout_ms, may_repeat = limit(options.timeout_ms, TIMEOUT_MS), has_id or options.retry
+  local timeout_ms, repeats = limit(options.timeout_ms, TIMEOUT_MS), (has_id or options.retry) and 1 or false
   local deadline = now() + timeout_ms
   local ok, reply, given = pcall(send, dest, message, timeout_ms, has_id, true)
   if ok and given then return reply end
-  if not ok then may_repeat = after_failure(reply, dest, timeout_ms, may_repeat) end
-  return call_slowly(dest, message, timeout_ms, deadline, has_id, may_repeat)
+  if not ok then repeats = after_failure(reply, dest, timeout_ms, repeats) end
+  return call_slowly(dest, message, timeout_ms, deadline, has_id, repeats)
 end
 
 --- `dozor.call` to an address when the core has sent the call, and its wait is over.

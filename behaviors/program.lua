@@ -121,7 +121,7 @@ local function check_program(name, cwd, path)
       found = found or is_executable(dir .. "/" .. name)
     end
   end
-  if not found then check.fail("command[1]", "a program that exists and can be run", name) end
+  if not found then check.fail("command[1]", "an existing executable", name) end
 end
 
 --- tostring would round a long integer.
@@ -142,7 +142,7 @@ local function command_of(options)
   local command = options.command
   if type(command) == "string" then return { "/bin/sh", "-c", command } end
   if type(command) ~= "table" or type(command[1]) ~= "string" then
-    check.fail("command", "a list, the program's name first, or a string for sh", command)
+    check.fail("command", "a list that starts with the program name, or a shell command", command)
   end
   check_program(command[1], options.cwd, options.env and options.env.PATH)
   local list = {}
@@ -397,15 +397,12 @@ function M.handle_info(msg, program)
   kill_group(program)
   local reason = reason_of(program)
   if reason ~= "normal" then
-    dozor.log.error(
-      "program ended",
-      {
-        program = program.name,
-        exit_code = reason.exit_code,
-        signal = reason.signal,
-        last_line = program.last_line,
-      }
-    )
+    dozor.log.error("program ended", {
+      program = program.name,
+      exit_code = reason.exit_code,
+      signal = reason.signal,
+      last_line = program.last_line,
+    })
   end
   dozor.exit(reason)
 end

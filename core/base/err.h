@@ -15,16 +15,16 @@
     X(ERR_TIMEOUT, -6, "timeout", "timed out")                                                               \
     X(ERR_OVERLOADED, -7, "overloaded", "the mailbox or the link is full")                                   \
     X(ERR_CALLFAILED, -8, "call_failed", "the process ended before it replied")                              \
-    X(ERR_UNHANDLED, -9, "unhandled_call", "the behaviour did not take the call")                            \
-    X(ERR_CANNOTWAIT, -10, "cannot_wait", "one cannot wait here")                                            \
+    X(ERR_UNHANDLED, -9, "unhandled_call", "the behaviour did not handle the call")                          \
+    X(ERR_CANNOTWAIT, -10, "cannot_wait", "cannot wait here")                                                \
     X(ERR_INITFAILED, -11, "init_failed", "init did not return")                                             \
     X(ERR_NAMETAKEN, -12, "name_taken", "the name is taken")                                                 \
     X(ERR_NODEID, -13, "invalid_node_id", "not a node id")                                                   \
     X(ERR_CONFIG, -14, "invalid_config", "invalid configuration")                                            \
     X(ERR_ADDRINUSE, -15, "address_in_use", "the address is in use")                                         \
     X(ERR_STARTED, -16, "already_started", "already started")                                                \
-    X(ERR_DUPLICATECHILD, -17, "duplicate_child", "a child of this id exists")                               \
-    X(ERR_NOCHILD, -18, "child_not_found", "no child of this id")                                            \
+    X(ERR_DUPLICATECHILD, -17, "duplicate_child", "a child with this id already exists")                     \
+    X(ERR_NOCHILD, -18, "child_not_found", "no child with this id")                                          \
     X(ERR_NOBEHAVIOR, -19, "behavior_not_found", "no such behaviour")                                        \
     X(ERR_NONODE, -20, "no_available_node", "no node fits")                                                  \
     X(ERR_MAXRESTARTS, -21, "max_restarts_exceeded", "too many restarts")                                    \
@@ -39,7 +39,7 @@
     X(ERR_CLOSED, -30, "closed", "closed")                                                                   \
     X(ERR_EXIST, -31, "exists", "exists already")                                                            \
     X(ERR_AUTH, -32, "unauthenticated", "the peer could not prove the cluster secret")                       \
-    X(ERR_VERSION, -33, "version_mismatch", "the peer speaks another version")                               \
+    X(ERR_VERSION, -33, "version_mismatch", "the peer uses a different protocol version")                    \
     X(ERR_IO, -34, "io", "input or output failed")                                                           \
     X(ERR_SCRIPT, -35, "script_error", "the script raised an error")                                         \
     X(ERR_SHUTDOWN, -36, "shutdown", "shutting down")                                                        \

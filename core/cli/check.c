@@ -227,8 +227,9 @@ static int check_value(const char *path, const struct buf *value)
     uint32_t count;
     read_init(&r, value->data, value->len);
     if (read_map(&r, &count))
-        return bad(path, "gives no table with named fields; a behaviour, a supervisor spec and a cluster "
-                         "config are such tables");
+        return bad(
+            path,
+            "does not return a table with named fields (a behaviour, a supervisor spec or a cluster config)");
     if (!read_find(value->data, value->len, "children", &r) &&
         !read_find(value->data, value->len, "child_template", &r))
         return bad(path, "is none of: a behaviour (init, handle_call, ...), a supervisor spec (children or "
@@ -247,7 +248,8 @@ static int check_kind(const char *path, enum eval_kind kind, const struct buf *v
         return check_config(path, value);
     case EVAL_FUNCTION:
         return good(
-            path, "a function that makes a supervisor spec (the spec itself is checked when it is started)");
+            path,
+            "a function that returns a supervisor spec (the spec itself is checked when it is started)");
     case EVAL_SCRIPT:
         return good(path, "a script, compiled and not run");
     default:
@@ -276,7 +278,7 @@ static int check_main(int argc, char **argv)
     if (code)
         return code < 0 ? 0 : code;
     if (first == argc)
-        return cli_fail(EXIT_USAGE, "which file? usage: dozor %s", cli_check.usage);
+        return cli_fail(EXIT_USAGE, "missing file; usage: dozor %s", cli_check.usage);
     for (int i = first; i < argc; i++)
         code |= check_file(argv[i]);
     return code;
@@ -287,10 +289,10 @@ static const struct cli_option check_options[] = {{NULL, NULL, NULL, NULL}};
 const struct cli_command cli_check = {
     .name = "check",
     .usage = "check FILE.lua...",
-    .summary = "find mistakes in a file without starting it",
+    .summary = "check a file for errors without starting it",
     .help = "Validates a behaviour, a supervisor spec or a cluster config without starting it. A file that "
             "returns none of\n"
-            "them is a script: it is compiled, and nothing of it runs.",
+            "them is treated as a script: it is compiled but not run.",
     .options = check_options,
     .main = check_main,
 };

@@ -46,7 +46,7 @@ void cli_help(const struct cli_command *command)
             print_option(o->name, o->value, o->help);
     for (size_t i = 0; command->host_options && i < HOST_FIELDS; i++)
         print_option(cli_option_name(&host_fields[i], name), host_fields[i].value, host_fields[i].help);
-    print_option("--help", NULL, "this text");
+    print_option("--help", NULL, "show this help");
 }
 
 static const struct cli_option *find_option(const struct cli_command *command, const char *name, size_t len)
@@ -158,7 +158,7 @@ int cli_read_config(const char *path, const char *hint, struct up_settings *up, 
     if (err)
         cli_fail(0, "%.*s", (int)message.len, (const char *)message.data);
     else if (kind != EVAL_CONFIG)
-        err = cli_fail(ERR_CONFIG, "%s: gives no cluster config%s", path,
+        err = cli_fail(ERR_CONFIG, "%s: does not return a cluster config%s", path,
                        kind == EVAL_SCRIPT && !*hint ? "; `dozor run` runs a script" : hint);
     else if ((err = up_settings_read(up, value->data, value->len, &error)) != OK)
         cli_fail(0, "%s: %s: %s%s", path, err_name(err), error.message, hint);

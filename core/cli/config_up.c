@@ -50,13 +50,13 @@ static int check_node(struct fields *x, const struct up_settings *s, size_t inde
     for (size_t i = 0; i < index; i++) {
         const char *other = s->nodes[i].id;
         if (other && strcmp(other, node->id) == 0)
-            return fields_fail(x, ERR_CONFIG, "the id '%.200s' is that of nodes[%zu] already", node->id,
+            return fields_fail(x, ERR_CONFIG, "the id '%.200s' is already used by nodes[%zu]", node->id,
                                i + 1);
         if (other && strcmp(address_of(other), address_of(node->id)) == 0)
-            return fields_fail(x, ERR_CONFIG,
-                               "the address of '%.200s' is that of nodes[%zu] already; each needs a port "
-                               "of its own",
-                               node->id, i + 1);
+            return fields_fail(
+                x, ERR_CONFIG,
+                "the address of '%.200s' is already used by nodes[%zu]; each node needs its own port",
+                node->id, i + 1);
     }
     return OK;
 }
@@ -67,7 +67,7 @@ static int read_nodes(struct fields *x, struct read *r, void *target)
     uint32_t count;
     struct read list = *r;
     if (read_array(&list, &count) || count == 0 || count > MAX_NODES)
-        return fields_wrong(x, r, "a list of nodes, from 1 to 64 of them");
+        return fields_wrong(x, r, "a list of 1 to 64 nodes");
     *r = list;
     s->nodes = mem_zalloc(count, sizeof *s->nodes);
     if (!s->nodes)

@@ -47,7 +47,7 @@ static int help(void)
         printf("  dozor %-38s %s\n", commands[i]->usage, commands[i]->summary);
     fflush(stdout);
     int code = run_lua(2, words);
-    puts("  dozor COMMAND --help                         its options\n"
+    puts("  dozor COMMAND --help                         show a command's options\n"
          "  dozor --version");
     return code;
 }
@@ -55,7 +55,7 @@ static int help(void)
 static int run(int argc, char **argv)
 {
     if (argc < 2 && isatty(STDIN_FILENO) && isatty(STDOUT_FILENO)) {
-        puts("dozor: Lua in a host of its own; Ctrl-D ends it, dozor --help lists the commands");
+        puts("dozor: interactive Lua in a new host. Ctrl-D exits; dozor --help lists the commands");
         return run_lua(argc, argv);
     }
     const char *word = argc < 2 ? "" : argv[1];
@@ -87,6 +87,5 @@ int main(int argc, char **argv)
     int code = run(argc, argv);
     if (code || fflush(stdout) == 0)
         return code;
-    return errno == EPIPE ? EXIT_PIPE
-                          : cli_fail(EXIT_FAILED, "the output cannot be written: %s", strerror(errno));
+    return errno == EPIPE ? EXIT_PIPE : cli_fail(EXIT_FAILED, "cannot write the output: %s", strerror(errno));
 }

@@ -112,7 +112,7 @@ static const char *check_secret(FILE *f, const char *secret, size_t len)
         return "is longer than 4096 bytes";
     if (len == 0)
         return "is empty";
-    return memchr(secret, 0, len) ? "holds a zero byte; a secret is text" : NULL;
+    return memchr(secret, 0, len) ? "contains a zero byte; the secret must be text" : NULL;
 }
 
 /* The file's bytes without the ends of lines behind them. */
@@ -174,12 +174,14 @@ static int parse_boot_fd(void *ctx, const char *value, struct buf *why)
 
 static const struct cli_option run_options[] = {
     {"--node", "NAME@HOST:PORT", "join a cluster under this node id before the script runs", parse_node},
-    {"--listen", "HOST:PORT", "listen there instead of at the address in the node id", parse_listen},
-    {"--seeds", "ID,ID", "nodes to meet first", parse_seeds},
-    {"--secret-file", "FILE", "the cluster's secret, 32 bytes at least off loopback", parse_secret_file},
-    {"--behaviors", "DIR", "one more directory searched for behaviours (may be repeated)", parse_behaviors},
-    {"--plugin", "FILE.so", "a plug-in with behaviours in C (may be repeated)", parse_plugin},
-    {"--keep", NULL, "stay when the last supervisor has given up, instead of ending with code 1", parse_keep},
+    {"--listen", "HOST:PORT", "listen on this address instead of the one in the node id", parse_listen},
+    {"--seeds", "ID,ID", "nodes to contact when joining the cluster", parse_seeds},
+    {"--secret-file", "FILE", "the cluster secret; at least 32 bytes unless listening on loopback",
+     parse_secret_file},
+    {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)", parse_behaviors},
+    {"--plugin", "FILE.so", "load a plug-in with behaviours written in C (may be repeated)", parse_plugin},
+    {"--keep", NULL, "keep running after the last supervisor gives up, instead of exiting with code 1",
+     parse_keep},
     {"--boot-fd", "N", NULL, parse_boot_fd}, /* from `dozor up`: see boot.h */
     {NULL, NULL, NULL, NULL},
 };
@@ -214,7 +216,7 @@ static int make_host(struct run *run, const char *script)
     int err = host_new_with(&run->host, settings, NULL);
     unsetenv(HOST_KEY_VARIABLE); /* the host has its copy; programs that it starts must not inherit the key */
     if (err)
-        return cli_fail(EXIT_FAILED, "the host cannot be made: %s", dz_error_text(err));
+        return cli_fail(EXIT_FAILED, "cannot create the host: %s", dz_error_text(err));
     run->host->core.shutdown.keep = run->keep;
     run->host->core.vm_shared.ensure = run->boot.ensure;
     run->host->core.vm_shared.ensure_len = run->boot.ensure_len;
@@ -396,7 +398,7 @@ static int run_host(struct run *run, const char *script, int argc, char **argv)
         host_shutdown_expect_script(&run->host->core.shutdown);
     int err = dz_host_start(run->host);
     if (err)
-        return cli_fail(EXIT_FAILED, "the host cannot be started: %s", dz_error_text(err));
+        return cli_fail(EXIT_FAILED, "cannot start the host: %s", dz_error_text(err));
     int code = run->joins ? join_cluster(run) : 0;
     bool stops = host_shutdown_begun(&run->host->core.shutdown);
     watch_sigquit(run);
@@ -467,7 +469,7 @@ static int check_joins(const struct run *run)
                                                   : NULL;
     if (!option || run->joins)
         return 0;
-    return cli_fail(EXIT_USAGE, "%s says how to join a cluster: it needs --node NAME@HOST:PORT", option);
+    return cli_fail(EXIT_USAGE, "%s is a cluster option and requires --node NAME@HOST:PORT", option);
 }
 
 static int run_main(int argc, char **argv)
@@ -484,7 +486,7 @@ static int run_main(int argc, char **argv)
     if (!code)
         code = check_joins(&run);
     if (!code && first == argc && run.boot_fd < 0)
-        code = cli_fail(EXIT_USAGE, "which script? usage: dozor %s", cli_run.usage);
+        code = cli_fail(EXIT_USAGE, "missing script; usage: dozor %s", cli_run.usage);
     if (!code)
         code = first < argc ? run_script(&run, argv[first], argc - first - 1, argv + first + 1)
                             : run_script(&run, NULL, 0, NULL);
@@ -502,10 +504,9 @@ const struct cli_command cli_run = {
     .name = "run",
     .usage = "run [OPTION...] SCRIPT.lua [ARG...]",
     .summary = "run a script as one node",
-    .help = "Runs a script as the process `main` of one node. When it returns, dozor ends as soon as nothing "
-            "is left that\n"
-            "could still work: no cluster, no supervisor, no other process. Options stand before the\n"
-            "script; what is behind it, ARG..., reaches the script as `...` and `arg`.",
+    .help = "Runs a script as the process `main` of one node. After the script returns, dozor keeps running\n"
+            "while the node is in a cluster or has a supervisor or another process. Options go before the\n"
+            "script name; the arguments after it are passed to the script as `...` and `arg`.",
     .options = run_options,
     .host_options = true,
     .main = run_main,

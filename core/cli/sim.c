@@ -157,20 +157,20 @@ static int parse_one(void *ctx, const char *value, struct buf *why)
 }
 
 static const struct cli_option sim_options[] = {
-    {"--seeds", "N", "so many runs, each with a seed of its own (default 100)", parse_seeds},
-    {"--first", "S", "the first of these seeds (default 1)", parse_first},
-    {"--seed", "S", "one run", parse_seed},
+    {"--seeds", "N", "number of runs, each with a different seed (default 100)", parse_seeds},
+    {"--first", "S", "seed of the first run (default 1)", parse_first},
+    {"--seed", "S", "run only this seed", parse_seed},
     {"--stop", NULL, "stop at the first run that fails", parse_stop},
-    {"--trace", NULL, "tell what happens in it", parse_trace},
-    {"--replay", NULL, "play it twice: is it the same run?", parse_replay},
-    {"--time", "MS", "simulated time in which faults come (default 30000)", parse_time},
+    {"--trace", NULL, "print the events of the run", parse_trace},
+    {"--replay", NULL, "run the seed twice and check that both runs are identical", parse_replay},
+    {"--time", "MS", "simulated time during which faults are injected (default 30000)", parse_time},
     {"--calm", "MS", "simulated time for recovery, before the checks (default 60000)", parse_calm},
     {"--faults", "KIND,...",
      "cut, stall, partition, freeze, crash, slow, power, store, tangle, stop, drift or none (default: all)",
      parse_faults},
-    {"--nodes", "N", "the file is a script, to be run on so many nodes", parse_nodes},
-    {"--behaviors", "DIR", "one more directory searched for behaviours (may be repeated)", parse_behaviors},
-    {"--jobs", "N", "runs at once (default: one per core)", parse_jobs},
+    {"--nodes", "N", "treat the file as a script and run it on this many nodes", parse_nodes},
+    {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)", parse_behaviors},
+    {"--jobs", "N", "number of parallel runs (default: one per core)", parse_jobs},
     {"--one", "S", NULL, parse_one}, /* the process of one run */
     {NULL, NULL, NULL, NULL},
 };
@@ -329,9 +329,9 @@ static int sim_main(int argc, char **argv)
     host_settings_init(&sim.host.settings);
     int code = cli_parse(&cli_sim, argc, argv, &sim, &sim.host, &first);
     if (!code && first == argc)
-        code = cli_fail(EXIT_USAGE, "which config or script? usage: dozor %s", cli_sim.usage);
+        code = cli_fail(EXIT_USAGE, "missing config or script; usage: dozor %s", cli_sim.usage);
     if (!code && first + 1 < argc)
-        code = cli_fail(EXIT_USAGE, "one file at a time; %s is one too many", argv[first + 1]);
+        code = cli_fail(EXIT_USAGE, "unexpected argument %s; give only one file", argv[first + 1]);
     if (!code)
         code = begin(&sim, argv[first]);
     up_settings_fini(&sim.up);
@@ -343,15 +343,12 @@ static int sim_main(int argc, char **argv)
 const struct cli_command cli_sim = {
     .name = "sim",
     .usage = "sim [OPTION...] CONFIG.lua",
-    .summary = "play a cluster under simulated faults",
-    .help = "Plays a cluster with clocks, network and chance made from a seed, again and again: connections "
-            "break, nodes stall, freeze,\n"
-            "crash, restart and lose power, clocks drift, and stores fail. Then all heals, and what the "
-            "scripts gave "
-            "dozor.sim.check must hold. "
-            "A seed that fails is\n"
-            "the same run again.\n"
-            "CONFIG.lua is a cluster config as for `dozor up`; with --nodes N any script.",
+    .summary = "run a cluster under simulated faults",
+    .help = "Simulates a cluster many times. In each run, a seed determines the clocks, the network and all\n"
+            "random choices. Connections break, clocks drift, stores fail, and nodes stall, freeze, crash,\n"
+            "restart and lose power. Then the faults stop, and every check registered with dozor.sim.check\n"
+            "must pass. Running a failed seed again reproduces the same run.\n"
+            "CONFIG.lua is a cluster config as for `dozor up`; with --nodes N it can be any script.",
     .options = sim_options,
     .main = sim_main,
 };

@@ -52,8 +52,8 @@ static int parse_real_time(void *ctx, const char *value, struct buf *why)
 }
 
 static const struct cli_option test_options[] = {
-    {"--filter", "TEXT", "only tests whose name holds this text", parse_filter},
-    {"--real-time", NULL, "on the real clock, for tests that use dozor.uv", parse_real_time},
+    {"--filter", "TEXT", "run only the tests whose name contains this text", parse_filter},
+    {"--real-time", NULL, "use the real clock, for tests that use dozor.uv", parse_real_time},
     {NULL, NULL, NULL, NULL},
 };
 
@@ -190,9 +190,9 @@ const struct cli_command cli_test = {
     .name = "test",
     .usage = "test [OPTION...] [FILE...]",
     .summary = "run a project's tests, on a simulated clock",
-    .help = "Runs the tests of each file, or of each folder: its tests/*.lua and *_test.lua; without FILE, "
-            "those here.\n"
-            "Time is simulated: nobody waits for a timer, and each run gives the same result.",
+    .help =
+        "Runs the tests in each FILE. For a directory (default: the current one), runs its tests/*.lua\n"
+        "and *_test.lua. Time is simulated, so timers take no real time and every run gives the same result.",
     .options = test_options,
     .main = test_main,
 };

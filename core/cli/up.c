@@ -24,9 +24,9 @@ static int up_main(int argc, char **argv)
     host_settings_init(&host.settings);
     int code = cli_parse(&cli_up, argc, argv, NULL, &host, &first);
     if (!code && first == argc)
-        code = cli_fail(EXIT_USAGE, "which config? usage: dozor %s", cli_up.usage);
+        code = cli_fail(EXIT_USAGE, "missing config; usage: dozor %s", cli_up.usage);
     if (!code && first + 1 < argc)
-        code = cli_fail(EXIT_USAGE, "one config at a time; %s is one too many", argv[first + 1]);
+        code = cli_fail(EXIT_USAGE, "unexpected argument %s; give only one config", argv[first + 1]);
     if (!code)
         code = launch(argv[first], &host);
     string_list_fini(&host.given);
@@ -39,9 +39,10 @@ const struct cli_command cli_up = {
     .name = "up",
     .usage = "up [OPTION...] CONFIG.lua",
     .summary = "run a whole cluster on this machine",
-    .help = "Runs a whole local cluster, one OS process for each node of the config, with the nodes' names "
-            "before their output.\n"
-            "Ctrl-C stops them in order. It ends when the first node does, with that node's exit code.",
+    .help =
+        "Runs a local cluster with one OS process per node, and prefixes each output line with the node "
+        "name.\n"
+        "Ctrl-C stops the nodes gracefully. The command exits when the first node does, with its exit code.",
     .options = up_options,
     .host_options = true,
     .main = up_main,

@@ -143,7 +143,7 @@ static void changed(struct cluster *c, const struct membership_action *a)
 {
     const struct node *n = a->node;
     if (n->status == NODE_DOWN && !n->incarnation)
-        log_info(c->rt->log, "a node has not been met yet; it is dialled on", "node", n->id, NULL);
+        log_info(c->rt->log, "a node has not been reached yet; still trying to connect", "node", n->id, NULL);
     else
         log_debug(c->rt->log, "node changed", "node", n->id, "status", node_status_text(n), "reason",
                   a->reason, NULL);
@@ -460,7 +460,7 @@ static void log_failure(struct cluster *c, const char *node_id, const char *addr
                         uint64_t known, const char *detail)
 {
     if (why == REFUSAL_TAKEN && known) { /* the other node has refused us, not we it */
-        log_error(c->rt->log, "not let in: another process, which is alive, has this node's id", "id",
+        log_error(c->rt->log, "join refused: another running process has this node's id", "id",
                   nodes_self_id(&c->rt->nodes), "told_by", node_id ? node_id : "?", NULL);
         return;
     }

@@ -62,6 +62,6 @@ int cluster_config_check(const struct cluster_config *config, const char **why)
     err = err ? err : detector_check(&settings, &text);
     err = err ? err : check_attributes(config, &text);
     if (why)
-        *why = err && !text ? "it must read name@host:port" : text;
+        *why = err && !text ? "the format is name@host:port" : text;
     return err;
 }

@@ -566,8 +566,9 @@ void globals_register(struct globals *g, const char *name, size_t len, struct pi
     }
     if (len == 0 || len > NAME_BYTES_MAX || !nodes_is_self(&g->rt->nodes, pid.node)) {
         reply_error(g, from, ref, ERR_ARGUMENT,
-                    len && len <= NAME_BYTES_MAX ? "a cluster-wide name is given on its process's own node"
-                                                 : NULL);
+                    len && len <= NAME_BYTES_MAX
+                        ? "a cluster-wide name must be registered on the node of its process"
+                        : NULL);
         return;
     }
     (void)placement_of(g->placement, pid, &c.place, &text); /* most processes have no placement */

@@ -79,8 +79,8 @@ static bool has_reason(const struct msg *m)
 static bool make_brief(struct msg **take, int err)
 {
     const struct msg *m = *take;
-    const char *why = err == ERR_OVERLOADED ? "the link to the caller's node has no room for the answer"
-                                            : "there is no memory to send the answer";
+    const char *why = err == ERR_OVERLOADED ? "the link to the caller's node has no room for the reply"
+                                            : "out of memory while sending the reply";
     if (m->len <= BRIEF_MAX || !(m->kind == MSG_REPLY || has_reason(m)))
         return false;
     if (m->kind == MSG_REPLY)
@@ -246,8 +246,8 @@ static struct msg *without_payload(struct router *r, struct envelope *e, int err
 {
     struct msg *m = e->msg;
     if (m->kind == MSG_REPLY) {
-        const char *why = err == ERR_NOMEM ? "there is no memory to receive the answer"
-                                           : "the answer is beyond the limits of a message";
+        const char *why = err == ERR_NOMEM ? "out of memory while receiving the reply"
+                                           : "the reply exceeds the message limits";
         replace(&m, proc_send_make_error(m->from, m->to, m->ref, err, why));
         return m;
     }

@@ -269,7 +269,7 @@ static int check_version(struct start_server *s, uint32_t node, const struct spa
     log_difference(s, &spawn->name, nodes_get(&s->rt->nodes, node)->id);
     if (!s->strict_versions)
         return 0;
-    *message = "the behaviour's file differs from the one of the node that asked (strict_versions)";
+    *message = "the behaviour's file differs from the file on the requesting node (strict_versions)";
     return ERR_NOBEHAVIOR;
 }
 

@@ -243,7 +243,7 @@ void host_cluster_start(struct host_cluster *c, struct thread *t, struct msg *ms
     struct field_error error;
     char text[NODE_ID_MAX + 64];
     if (c->state != CLUSTER_OFF) {
-        snprintf(text, sizeof text, "this host is the node %s already", nodes_self_id(&t->rt->nodes));
+        snprintf(text, sizeof text, "this host is already the node %s", nodes_self_id(&t->rt->nodes));
         answer_error(t, msg, ERR_STARTED, NULL, text);
         msg_free(msg);
         return;

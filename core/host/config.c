@@ -106,9 +106,9 @@ static const char *const formats[] = {"text", "json", NULL};
 #define HOST(member) offsetof(struct host_settings, member)
 const struct field host_fields[HOST_FIELDS] = {
     {"workers", FIELD_COUNT, .at = HOST(workers), .least = 0, .most = WORKERS_MAX, .value = "N",
-     .help = "threads that run processes (default: one per core)"},
+     .help = "number of worker threads (default: one per core)"},
     {"max_turn_ms", FIELD_COUNT, .at = HOST(max_turn_ms), .least = 0, .most = 24 * HOUR_MS, .value = "N",
-     .help = "a turn longer than this is interrupted (default 10000; 0: never)"},
+     .help = "interrupt a process that runs this long without waiting (default 10000; 0: never)"},
     {"worker_memory_mb", FIELD_COUNT, .at = HOST(worker_memory_mb), .least = 0, .most = 1u << 20,
      .value = "N", .help = "soft limit of one worker's Lua memory (default: none)"},
     {"spin_us", FIELD_COUNT, .at = HOST(spin_us), .least = 0, .most = 1000000, .value = "N",
@@ -121,15 +121,15 @@ const struct field host_fields[HOST_FIELDS] = {
     {"log_format", FIELD_WORD, .at = HOST(log_format), .words = formats, .expected = "text or json",
      .value = "FORMAT", .help = "text or json (default text)"},
     {"store", FIELD_OWN, .read = read_store, .value = "WHERE",
-     .help = "what processes save: a directory (default dozor-state), postgresql://..., memory"},
+     .help = "where state is saved: a directory (default dozor-state), postgresql://..., memory"},
     {"store_flush", FIELD_BOOL, .at = HOST(store_flush), .value = "BOOL",
-     .help = "true: it also outlives a power cut, and each change waits for the disk"},
+     .help = "true: sync each change to disk, so that it survives a power failure"},
     {"store_prefix", FIELD_OWN, .read = read_store_prefix, .value = "NAME",
      .help = "the store's tables are NAME_record, NAME_lease and so on (default dozor)"},
     {"metrics", FIELD_OWN, .at = HOST(metrics), .read = read_address, .value = "HOST:PORT",
-     .help = "serve /metrics, /healthz and /readyz there"},
+     .help = "serve /metrics, /healthz and /readyz on this address"},
     {"dashboard", FIELD_OWN, .at = HOST(dashboard), .read = read_address, .value = "HOST:PORT",
-     .help = "show the cluster in a browser there"},
+     .help = "serve the dashboard on this address"},
 };
 
 void host_settings_init(struct host_settings *s)
@@ -322,8 +322,7 @@ static int check_secret(const struct cluster_settings *s, struct fields *x)
 {
     if (s->tls_cert && s->secret)
         return fields_fail(x, ERR_CONFIG,
-                           "secret and tls exclude each other: nodes prove themselves with one or the "
-                           "other");
+                           "secret and tls are mutually exclusive: nodes authenticate with one or the other");
     if (s->tls_cert || s->insecure || listens_on_loopback(s))
         return OK;
     const char *where = s->listen ? s->listen : s->host;

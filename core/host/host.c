@@ -85,7 +85,7 @@ static void refuse_draining(struct thread *t, struct slot *slot, struct msg *msg
     build_init(&b, &buf);
     build_map(&b, 3);
     build_kstring(&b, "code", err_name(ERR_NONODE));
-    build_kstring(&b, "message", "this node is draining: it starts no supervisors and takes no children");
+    build_kstring(&b, "message", "this node is draining: it accepts no new supervisors or children");
     build_kstring(&b, "cause", SPAWN_DRAINING);
     if (build_done(&b) == OK)
         process_refuse(t, slot, msg, buf.data, buf.len);

@@ -68,7 +68,7 @@ static int node_record(struct service_parts *host, struct service_request *q)
     const char *id;
     size_t len;
     if (read_string(&q->value, &id, &len)) {
-        q->why = "a node id is a text like name@host:port";
+        q->why = "a node id must be a string like name@host:port";
         return ERR_ARGUMENT;
     }
     cluster_node(host->cluster->cluster, &q->answer, id, len);
@@ -112,7 +112,7 @@ static void register_name(struct service_parts *host, struct thread *t, const st
         len > NAME_BYTES_MAX || !read_find(m->data, m->len, "pid", &pid) ||
         read_pid_of(&pid, &t->rt->nodes, &p) || pid_is_none(p))
         proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT,
-                        "a name is a text of 1 to 255 bytes, its owner a pid");
+                        "a name must be a string of 1 to 255 bytes, and its owner a pid");
     else
         cluster_global_register(host->cluster->cluster, s, len, p, m->from, m->ref);
 }

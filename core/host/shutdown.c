@@ -155,7 +155,7 @@ static void on_hook_too_slow(void *ctx, struct thread *t, int err, const uint8_t
 {
     struct host_shutdown *s = ctx;
     (void)err, (void)data, (void)len;
-    log_warn(t->rt->log, "a shutdown hook took too long and is killed", NULL);
+    log_warn(t->rt->log, "a shutdown hook took too long and was killed", NULL);
     kill_process(t, s->hook);
 }
 

@@ -326,8 +326,8 @@ static enum refusal check_receiver(struct conn *conn, const struct hello *hello)
     const char *self = conn->hub->self.id;
     enum refusal why = hello_check_receiver(hello, &conn->hub->self);
     if (why == REFUSAL_WRONG_RECEIVER)
-        snprintf(conn->detail, sizeof(conn->detail), "there is %s, not %.*s", self, (int)hello->to_len,
-                 hello->to);
+        snprintf(conn->detail, sizeof(conn->detail), "the node at this address is %s, not %.*s", self,
+                 (int)hello->to_len, hello->to);
     return why;
 }
 
@@ -341,8 +341,8 @@ static enum refusal why_unread(int err)
 
 static void log_versions(struct conn *conn, unsigned theirs)
 {
-    snprintf(conn->detail, sizeof(conn->detail),
-             "the other side speaks version %u of the protocol, this one %u", theirs, NET_VERSION);
+    snprintf(conn->detail, sizeof(conn->detail), "the peer uses protocol version %u, and this node uses %u",
+             theirs, NET_VERSION);
 }
 
 static int keep_hello(struct conn *conn, const struct frame *frame)

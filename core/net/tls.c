@@ -242,7 +242,7 @@ static const char *load_files(SSL_CTX *ctx, const struct file files[FILES], cons
     if (SSL_CTX_use_PrivateKey_file(ctx, *path, SSL_FILETYPE_PEM) != 1)
         return "the key";
     if (SSL_CTX_check_private_key(ctx) != 1)
-        return "the key, which is not the certificate's,";
+        return "the key, which does not match the certificate,";
     *path = files[CA].path;
     if (SSL_CTX_load_verify_file(ctx, *path) != 1)
         return "the ca";
@@ -257,7 +257,7 @@ static void explain(const char *bad, const char *path, char *why, size_t why_len
     const char *reason =
         ERR_SYSTEM_ERROR(first) ? strerror((int)ERR_GET_REASON(first)) : ERR_reason_error_string(first);
     if (locked)
-        reason = "it is encrypted, and there is nobody to give a passphrase";
+        reason = "it is encrypted, and passphrases are not supported";
     snprintf(why, why_len, "cannot use %s %s: %s", bad, path, reason ? reason : "unknown reason");
 }
 
@@ -342,10 +342,10 @@ static bool refresh(struct tls_context *c)
     if (!tls_context_has_certificates(c) || !files_changed(c))
         return false;
     if (read_files(c, why, sizeof(why)))
-        log_warn(c->log, "the certificates have changed and are not usable; the former ones stay in use",
-                 "reason", why, NULL);
+        log_warn(c->log, "the new certificates are not usable; the previous ones stay in use", "reason", why,
+                 NULL);
     else
-        log_info(c->log, "the certificates have changed and were read again", "file", c->files[CERT].path,
+        log_info(c->log, "the certificates have changed and were reloaded", "file", c->files[CERT].path,
                  NULL);
     return true;
 }
@@ -437,13 +437,14 @@ static void keep_reason(struct tls *t)
     unsigned long first = ERR_peek_error();
     const char *text = ERR_reason_error_string(first);
     if (t->must_use_psk)
-        snprintf(t->reason, sizeof(t->reason), "the other side has another secret (%s)",
+        snprintf(t->reason, sizeof(t->reason), "the peer has a different secret (%s)",
                  text ? text : "no proof");
     else if (judged != X509_V_OK)
         snprintf(t->reason, sizeof(t->reason), "the other side's certificate: %s",
                  X509_verify_cert_error_string(judged));
     else if (ERR_GET_REASON(first) >= SSL_AD_REASON_OFFSET)
-        snprintf(t->reason, sizeof(t->reason), "the other side refuses: %s", text ? text : "unknown alert");
+        snprintf(t->reason, sizeof(t->reason), "the peer refused the connection: %s",
+                 text ? text : "unknown alert");
     else
         snprintf(t->reason, sizeof(t->reason), "%s", text ? text : "");
 }

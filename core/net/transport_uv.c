@@ -578,7 +578,7 @@ static void pause_accepting(struct transport_uv *t, int err)
     uint64_t now = env_now_ms(t->hub.config.env);
     if (!t->pause_told_ms || now - t->pause_told_ms >= PAUSE_TOLD_MS) {
         t->pause_told_ms = now;
-        log_warn(t->hub.config.log, "cannot accept connections of other nodes", "reason", strerror(err),
+        log_warn(t->hub.config.log, "cannot accept connections from other nodes", "reason", strerror(err),
                  NULL);
     }
     uv_poll_stop(&t->listener);
@@ -731,7 +731,7 @@ static int make_tls(const struct transport_uv_config *config, struct tls_context
     bool some = config->tls_cert || config->tls_key || config->tls_ca;
     bool all = config->tls_cert && config->tls_key && config->tls_ca;
     if (some && !all) {
-        snprintf(why, sizeof(why), "cert, key and ca go together");
+        snprintf(why, sizeof(why), "cert, key and ca must be given together");
         err = ERR_CONFIG;
     } else if (all) {
         struct tls_files files = {.cert = config->tls_cert, .key = config->tls_key, .ca = config->tls_ca};

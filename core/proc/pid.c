@@ -296,7 +296,7 @@ static const char *check_name(const char *id, size_t len)
         return "the name is longer than 64 characters";
     for (size_t i = 1; i < len; i++)
         if (!is_letter(id[i]) && !is_digit(id[i]) && id[i] != '_' && id[i] != '-')
-            return "the name may hold letters, digits, '_' and '-' only";
+            return "the name may contain only letters, digits, '_' and '-'";
     return NULL;
 }
 
@@ -308,7 +308,7 @@ static const char *check_host(const char *host, size_t len)
         return "the host is longer than 255 characters";
     for (size_t i = 0; i < len; i++)
         if ((unsigned char)host[i] <= ' ' || host[i] == 0x7f || strchr("/<>@", host[i]))
-            return "the host holds a character that hosts do not have";
+            return "the host contains an invalid character";
     return NULL;
 }
 
@@ -333,7 +333,7 @@ static const char *check_node_id(const char *id, size_t len, size_t *name_len, s
 {
     const char *at = memchr(id, '@', len);
     if (!at)
-        return "it must read name@host:port";
+        return "the format is name@host:port";
     *name_len = (size_t)(at - id);
     const char *why = check_name(id, *name_len);
     if (why)
@@ -342,7 +342,7 @@ static const char *check_node_id(const char *id, size_t len, size_t *name_len, s
     size_t rest = len - *name_len - 1;
     const char *colon = memrchr(host, ':', rest);
     if (!colon)
-        return "the port is missing: it must read name@host:port";
+        return "the port is missing: the format is name@host:port";
     *host_len = (size_t)(colon - host);
     why = check_host(host, *host_len);
     return why ? why : check_port(colon + 1, rest - *host_len - 1, port);

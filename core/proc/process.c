@@ -73,7 +73,7 @@ void process_refuse_call(struct thread *t, struct proc *p, struct msg *m)
     if (t->rt->ports.overflow)
         t->rt->ports.overflow(t->rt->ports.ctx, t, p->pid);
     proc_send_error(t, p->pid, m->from, m->ref, ERR_OVERLOADED,
-                    "too many calls wait for an answer of this process");
+                    "too many calls are waiting for a reply from this process");
     msg_free(m);
 }
 

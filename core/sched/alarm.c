@@ -67,7 +67,8 @@ static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, 
     buf_fini(&buf);
     format(t, pid, text);
     snprintf(age, sizeof age, "%llu", (unsigned long long)age_ms);
-    log_warn(t->rt->log, "a turn takes long", "who", who, "process", text, "ms", age, "traceback",
+    log_warn(t->rt->log, "a process has been running for a long time without waiting", "who", who, "process",
+             text, "ms", age, "traceback",
              traceback ? traceback : "unknown: the thread is in C code or in a system call", NULL);
 }
 

@@ -242,7 +242,7 @@ static int start_stepped(struct worker *w)
 /* Logs the system's reason, such as too many open files or threads. */
 static int no_worker(struct sched *s, int uv_err)
 {
-    log_error(s->rt->log, "a worker cannot be made", "why", uv_strerror(uv_err), NULL);
+    log_error(s->rt->log, "cannot create a worker", "why", uv_strerror(uv_err), NULL);
     return ERR_IO;
 }
 

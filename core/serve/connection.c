@@ -148,7 +148,7 @@ static void log_limit(const struct connection *c, enum serve_topic topic, const 
     if (uv_tcp_getpeername(&c->tcp, (struct sockaddr *)&address, &len) == 0)
         connection_format_address(&address, peer);
     const struct log *log = thread_of(c)->rt->log;
-    const char *text = "a connection is closed at a limit", *server = c->options->address;
+    const char *text = "a connection was closed because it exceeded a limit", *server = c->options->address;
     if (topic != TOPIC_IDLE)
         log_warn(log, text, "server", server, "peer", peer, "why", why, NULL);
     else if (stream_can_announce_close(&c->stream, c->options) && !has_pending_calls(c))
@@ -524,7 +524,7 @@ static void wrote(struct connection *c, int err)
     if (!err)
         return;
     enter(c, PHASE_CUT);
-    log_error(thread_of(c)->rt->log, "a connection ends: its answer cannot be written", "server",
+    log_error(thread_of(c)->rt->log, "closing a connection: its reply cannot be written", "server",
               c->options->address, "why",
               err == ERR_ARGUMENT ? "its status, a header or a close code is invalid" : err_text(err), NULL);
 }
@@ -562,7 +562,7 @@ static void refuse_push(struct connection *c, struct msg *m)
 {
     if (m->kind == MSG_CALL)
         proc_send_error(thread_of(c), c->proc.pid, m->from, m->ref, ERR_CLOSED,
-                        "the connection takes no more output");
+                        "the connection accepts no more output");
     msg_free(m);
 }
 
@@ -593,7 +593,7 @@ static void push(struct connection *c, struct msg *m)
         hold_push(c, m);
     } else {
         log_mistake(c, TOPIC_STRAY_CAST,
-                    "a cast to an HTTP connection is dropped: no stream or WebSocket is open");
+                    "a cast to an HTTP connection was dropped: no stream or WebSocket is open");
         refuse_push(c, m);
     }
 }

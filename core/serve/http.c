@@ -242,7 +242,8 @@ static const char *check_fields(struct http *h)
     if (encodings > 1 || h->parser.http_minor == 0 || !h->is_chunked ||
         !has_value(h, "transfer-encoding", "chunked"))
         return "the only supported transfer encoding is chunked, in HTTP/1.1";
-    return find(h, "content-length") ? "a request has either Content-Length or Transfer-Encoding" : NULL;
+    return find(h, "content-length") ? "a request cannot have both Content-Length and Transfer-Encoding"
+                                     : NULL;
 }
 
 /* Once all headers are there. llhttp also accepts RTSP and other versions of HTTP. */

@@ -257,8 +257,8 @@ static void cut_off(struct thread *t, struct listener *l)
     if (l->connections.count == 0)
         return;
     snprintf(count, sizeof count, "%u", (unsigned)l->connections.count);
-    log_warn(t->rt->log, "connections are cut off: the server's time to stop is over", "address",
-             l->options->address, "connections", count, NULL);
+    log_warn(t->rt->log, "closing the remaining connections: the server's shutdown timeout expired",
+             "address", l->options->address, "connections", count, NULL);
     for (uint32_t it = 0; next_connection(l, &it, &pid);)
         proc_send_signal(t, MSG_KILL, l->proc.pid, pid, 0, NULL);
 }

@@ -356,7 +356,7 @@ static int write_any(const struct msg *reply, const struct response_to *to, stru
         return ERR_ARGUMENT;
     if (a.resembles_response)
         written->warning = "a table with `status` or `headers` is sent as JSON with status 200; "
-                           "a response is made by dozor.http.response";
+                           "use dozor.http.response to build a response";
     written->status = (int)a.status;
     if (a.status == 101)
         return to->upgrade ? write_upgrade(&a, to->upgrade, out) : write_plain(426, to, out, written);

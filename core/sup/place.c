@@ -190,7 +190,7 @@ static void build_function(struct build *b, const char *function_at)
 {
     char message[512];
     snprintf(message, sizeof message,
-             "%s: functions and behaviour tables stay on the host they were made on; give a behaviour's name",
+             "%s: functions and behaviour tables cannot be sent to another node; use a behaviour name",
              function_at);
     build_kstring(b, "message", message);
     build_kstring(b, "field", function_at);

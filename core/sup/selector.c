@@ -75,7 +75,7 @@ static size_t find_id(const struct selector_query *q, const char *id)
     return NOBODY;
 }
 
-static const char stays_here[] = "the spec holds functions and runs only on the host it was made on";
+static const char stays_here[] = "the spec contains functions, so it runs only on the node that created it";
 
 static const char *why_not(const struct selector_query *q, size_t i)
 {
@@ -173,7 +173,7 @@ static size_t local_first(const struct selector_query *q)
 int selector_choose(const struct dz_selector *selector, const struct selector_query *query, uint64_t *counter,
                     uint64_t random, size_t *chosen, const char **cause)
 {
-    const char *none = "no connected node takes new processes";
+    const char *none = "no connected node accepts new processes";
     switch (selector->kind) {
     case SELECT_LOCAL_FIRST:
         return verdict(local_first(query), none, chosen, cause);

@@ -63,7 +63,7 @@ static int copy_source(struct fields *x, struct read r, uint8_t **out, size_t *l
 
 /* --- selectors --- */
 
-static const char both_selectors[] = "node and selector exclude each other";
+static const char both_selectors[] = "node and selector are mutually exclusive";
 
 static int selector_node(struct fields *x, struct read *r, void *target)
 {
@@ -129,7 +129,7 @@ enum { GIVEN_INITIAL = 1, GIVEN_MAX = 2 };
 static const struct field backoff_fields[] = {
     {"initial_ms", FIELD_TIME, AT(initial_ms), .mark = GIVEN_INITIAL},
     {"max_ms", FIELD_TIME, AT(max_ms), .mark = GIVEN_MAX},
-    {"factor", FIELD_NUMBER, AT(factor), .least = 1, .most = 1e6, .expected = "a number not below 1"},
+    {"factor", FIELD_NUMBER, AT(factor), .least = 1, .most = 1e6, .expected = "a number >= 1"},
     {"jitter", FIELD_NUMBER, AT(jitter), .most = 1, .expected = "a number from 0 to 1"},
     {"reset_after_ms", FIELD_TIME, AT(reset_after_ms)},
 };
@@ -209,10 +209,10 @@ static int child_args(struct fields *x, struct read *r, void *target)
 
 static int child_shutdown(struct fields *x, struct read *r, void *target)
 {
-    static const struct field time = {
-        .type = FIELD_TIME,
-        .at = offsetof(struct child_spec, shutdown_ms),
-        .expected = "milliseconds (a number not below 0), \"brutal_kill\" or \"infinity\""};
+    static const struct field time = {.type = FIELD_TIME,
+                                      .at = offsetof(struct child_spec, shutdown_ms),
+                                      .expected =
+                                          "milliseconds (a number >= 0), \"brutal_kill\" or \"infinity\""};
     struct child_spec *c = target;
     c->brutal_kill = fields_is(r, "brutal_kill");
     return c->brutal_kill ? OK : fields_value(x, r, &time, c);
@@ -290,18 +290,18 @@ static int check_child(struct fields *x, const struct child_spec *c, const struc
 {
     uint32_t what = c->given & (GIVEN_BEHAVIOR | GIVEN_SUPERVISOR | GIVEN_START);
     if (is_template && (c->given & GIVEN_ID))
-        return fields_fail(x, ERR_SPEC, "a child_template has no id, its children get generated ones");
+        return fields_fail(x, ERR_SPEC,
+                           "a child_template cannot have an id; the ids of its children are generated");
     if (!is_template && !(c->given & GIVEN_ID))
         return fields_fail(x, ERR_SPEC, "id is missing, expected a string unique in this supervisor");
     if (what == 0)
-        return fields_fail(x, ERR_SPEC, "one of behavior, supervisor and start is missing");
+        return fields_fail(x, ERR_SPEC, "one of behavior, supervisor or start is required");
     if (what & (what - 1))
         return fields_fail(x, ERR_SPEC, "exactly one of behavior, supervisor and start may be given");
     if (c->own_worker && (c->kind != CHILD_BEHAVIOR || !c->what))
-        return fail_at(
-            x, "own_worker",
-            "only a behaviour given by its name can have a worker of its own: tables and functions "
-            "stay on the worker that made them");
+        return fail_at(x, "own_worker",
+                       "a dedicated worker requires a behaviour name: tables and functions cannot move to "
+                       "another worker");
     if (c->significant && (c->given & GIVEN_RESTART) && c->restart == PERMANENT)
         return fail_at(x, "significant",
                        "a permanent child cannot be significant, expected restart \"transient\" or "
@@ -413,7 +413,7 @@ static int supervisor_name(struct fields *x, struct read *r, void *target)
         return OK;
     }
     if (err == OK && strcmp(*kept, given) != 0)
-        err = fields_fail(x, ERR_SPEC, "name and global mean the same and differ");
+        err = fields_fail(x, ERR_SPEC, "name and global are synonyms, but have different values");
     mem_free(given);
     return err;
 }
@@ -534,7 +534,7 @@ static int read_own_fields(struct fields *x, struct read *r, struct sup_spec *s)
         err = complete_ensured(x, s, given);
     if (err == OK && s->per_child != PER_CHILD_IF_DURABLE && strategy_scope_of(s->strategy) != SCOPE_SELF)
         err = fail_at(x, "restart_intensity.per_child",
-                      "is for the strategies \"one_for_one\" and \"simple_one_for_one\" only");
+                      "is valid only with strategy \"one_for_one\" or \"simple_one_for_one\"");
     return err;
 }
 
@@ -549,7 +549,7 @@ static int add_child(struct fields *x, struct read *r, struct sup_spec *s)
     x->child_id = c->id;
     x->child_id_len = strlen(c->id);
     if (smap_get(&s->by_id, c->id, x->child_id_len) != NULL)
-        err = fields_fail(x, ERR_DUPLICATECHILD, "the id is there twice");
+        err = fields_fail(x, ERR_DUPLICATECHILD, "duplicate id");
     else if (smap_put(&s->by_id, c->id, x->child_id_len, c) != OK)
         err = fields_no_memory(x);
     x->child_id = NULL;
@@ -597,7 +597,7 @@ static int read_lists(struct fields *x, struct sup_spec *s)
     bool has_template = read_find(s->source, s->source_len, "child_template", &template);
     bool is_simple = s->strategy == SIMPLE_ONE_FOR_ONE;
     if (has_template && !is_simple)
-        return fail_at(x, "child_template", "is for strategy \"simple_one_for_one\" only");
+        return fail_at(x, "child_template", "is valid only with strategy \"simple_one_for_one\"");
     if (has_children && is_simple) {
         read_peek(&children, &head);
         if ((head.type != TERM_ARRAY && head.type != TERM_MAP) || head.as.count > 0)

@@ -289,8 +289,8 @@ static void refuse_level(struct thread *t, struct slot *slot, struct msg *m, con
 {
     struct field_error error = {.code = ERR_SPEC};
     int shown = path->len < 200 ? (int)path->len : 200;
-    snprintf(error.message, sizeof error.message, "more than %u supervisors inside each other: %.*s%s",
-             SUP_LEVELS_MAX, shown, path->s, path->len > 200 ? "..." : "");
+    snprintf(error.message, sizeof error.message, "more than %u nested supervisors: %.*s%s", SUP_LEVELS_MAX,
+             shown, path->s, path->len > 200 ? "..." : "");
     refuse_spec(t, slot, m, &error);
 }
 

@@ -560,7 +560,8 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     struct buf buf;
     struct build b;
     bool is_root = pid_is_none(s->process->proc.parent) && !sup_is_part(s->sup);
-    if (pid_is_none(t->rt->events) || !is_root || e->start_failed) /* a failed start is raised to its caller */
+    if (pid_is_none(t->rt->events) || !is_root ||
+        e->start_failed) /* a failed start is raised to its caller */
         return;
     buf_init(&buf);
     build_init(&b, &buf);
@@ -601,8 +602,8 @@ void info_log_end(struct supervisor *s)
     char count[24];
     if (s->failed_restarts.left_out == 0)
         return;
-    log_error(log_of(s), "more restarts failed than are told one by one", "supervisor", s->id, "left_out",
-              number(s->failed_restarts.left_out, UINT64_MAX, count), NULL);
+    log_error(log_of(s), "too many failed restarts; further reports are suppressed", "supervisor", s->id,
+              "left_out", number(s->failed_restarts.left_out, UINT64_MAX, count), NULL);
     s->failed_restarts.left_out = 0;
 }
 
@@ -665,7 +666,7 @@ void info_log_kill(struct supervisor *s, const struct sup_stop_action *a)
     const struct sup_child *c = children_by_pid(s->sup, a->pid);
     char text[PID_TEXT_MAX], allowed[24];
     pid_format(&s->driver->rt->nodes, a->pid, text);
-    log_warn(log_of(s), "child did not end within its shutdown_timeout and is killed", "supervisor", s->id,
+    log_warn(log_of(s), "child did not end within its shutdown_timeout and was killed", "supervisor", s->id,
              "child", a->child_id, "process", text, "shutdown_timeout",
              c ? number(c->spec->shutdown_ms, TIME_INFINITY, allowed) : "", NULL);
 }

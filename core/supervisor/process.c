@@ -112,7 +112,7 @@ static void refuse_to_wait(struct thread *t, struct supervisor *s, struct pid to
 {
     char why[FIELD_MAX_NAME + 160];
     snprintf(why, sizeof why,
-             "the supervisor %s waits for this process to start or to end, and would answer only after that",
+             "deadlock: the supervisor %s cannot reply while it waits for this process to start or stop",
              s->id);
     proc_send_error(t, supervisor_pid(s), to, ref, ERR_CANNOTWAIT, why);
 }
@@ -386,7 +386,8 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
     }
     if ((!ends_child(m) && m->code != REQ_RESTART_CHILD) || !id_of(m, &id, &len)) {
         proc_send_error(t, supervisor_pid(s), m->from, m->ref, ERR_ARGUMENT,
-                        id ? "a supervisor does not take this request" : "the child's id must be a string");
+                        id ? "a supervisor does not support this request"
+                           : "the child's id must be a string");
         return;
     }
     if (ends_child(m)) {
@@ -504,7 +505,8 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
             on_worker_lost(s, m, now);
         break;
     case MSG_CALL:
-        proc_send_error(t, supervisor_pid(s), m->from, m->ref, ERR_UNHANDLED, "a supervisor takes no calls");
+        proc_send_error(t, supervisor_pid(s), m->from, m->ref, ERR_UNHANDLED,
+                        "a supervisor does not accept calls");
         break;
     case MSG_INFO:
         handle_info(s, m);

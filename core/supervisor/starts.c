@@ -208,7 +208,7 @@ void starts_start(struct thread *t, struct supervisor *s, const struct sup_start
     bool stays = err == ERR_ARGUMENT && start->spec->own_worker;
     if (err)
         fail_unsent(t, s, start->token, err,
-                    stays ? "own_worker: a table behaviour stays on its worker" : NULL);
+                    stays ? "own_worker: a behaviour table cannot move to another worker" : NULL);
     sup_sent(s->sup, start->token, starter);
 }
 
@@ -392,7 +392,7 @@ static void taken_by_child(struct supervisor *s, uint64_t token, struct pid pid)
     struct buf buf;
     struct build b;
     pid_format(&s->driver->rt->nodes, pid, text);
-    snprintf(why, sizeof why, "the start function returned %s, which is the child \"%s\" already", text,
+    snprintf(why, sizeof why, "the start function returned %s, which is already the child \"%s\"", text,
              children_by_pid(s->sup, pid)->id);
     buf_init(&buf);
     build_init(&b, &buf);

@@ -261,8 +261,7 @@ static int read_time(struct fields *x, struct read *r, const struct field *f, ui
         return OK;
     }
     if (read_number(&copy, &ms) != OK || !(ceil(ms) >= f->least && ms >= 0 && ms <= TIME_MAX))
-        return fields_wrong(
-            x, r, f->expected ? f->expected : "milliseconds (a number not below 0) or \"infinity\"");
+        return fields_wrong(x, r, f->expected ? f->expected : "milliseconds (a number >= 0) or \"infinity\"");
     *out = (uint64_t)ceil(ms);
     *r = copy;
     return OK;
@@ -393,7 +392,7 @@ static int read_entry(struct fields *x, struct read *r, const struct field *list
     if (!f) {
         err = unknown_key(x, list, count, key, len);
     } else if (*seen & bit) {
-        err = fields_fail(x, x->code, "the key is there twice");
+        err = fields_fail(x, x->code, "duplicate key");
     } else {
         *seen |= bit;
         *marks |= f->mark;

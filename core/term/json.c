@@ -137,7 +137,7 @@ static void parse_number(struct reader *r)
     size_t count = (size_t)(r->at - digits);
     if (*digits == '0' && count > 1) {
         r->at = digits + 1;
-        fail(r, ERR_FORMAT, "no digit behind a leading zero");
+        fail(r, ERR_FORMAT, "no digit after a leading zero");
         return;
     }
     bool whole = true;

@@ -103,7 +103,7 @@ static int refuse(struct encoder *e, const struct level *at, const char *why)
 
 static int refuse_kind(struct encoder *e, const struct level *at, const char *kind)
 {
-    const char *why = e->flags & ENCODE_JSON ? "%s has no JSON form" : "%s cannot be sent";
+    const char *why = e->flags & ENCODE_JSON ? "%s cannot be encoded as JSON" : "%s cannot be sent";
     luaL_checkstack(e->L, 8, "error");
     return refuse(e, at, lua_pushfstring(e->L, why, kind));
 }

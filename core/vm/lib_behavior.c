@@ -221,7 +221,7 @@ static int load_native(lua_State *L)
     struct vm_shared *shared = vm_shared_of(L);
     const char *path = check_text(L, 1, "path", &len);
     if (!shared->load_native)
-        return vm_raise(L, ERR_CONFIG, "this host loads no native extensions");
+        return vm_raise(L, ERR_CONFIG, "this host does not load native extensions");
     int err = shared->load_native(shared->ctx, path, &why);
     return err ? vm_raise(L, err, "%s: %s", path, why ? why : err_text(err)) : 0;
 }

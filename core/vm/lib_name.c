@@ -14,7 +14,7 @@ static const char *check_name_as(lua_State *L, int idx, const char *argument, si
         vm_raise_argument(L, argument, "a string", idx);
     const char *name = lua_tolstring(L, idx, len);
     if (*len == 0 || *len > NAME_BYTES_MAX || name[0] == '<')
-        vm_raise_argument(L, argument, "1 to 255 bytes, the first of them not \"<\"", idx);
+        vm_raise_argument(L, argument, "1 to 255 bytes, not starting with \"<\"", idx);
     return name;
 }
 

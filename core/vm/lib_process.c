@@ -82,10 +82,10 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
                     : vm->shared->sched ? sched_add_worker(vm->shared->sched, s->flags & SPAWN_HIDDEN)
                                         : ERR_SIMULATION;
         if (added == ERR_TOOLARGE)
-            vm_raise(L, added, "own_worker: all %d threads of this host are taken", (int)THREADS_USER);
+            vm_raise(L, added, "own_worker: all %d threads of this host are in use", (int)THREADS_USER);
         if (added < 0)
             vm_raise(L, added, "own_worker: %s",
-                     home ? "a table behaviour stays on its worker" : err_text(added));
+                     home ? "a behaviour table cannot move to another worker" : err_text(added));
         return (uint32_t)added;
     }
     return home ? home : rt->ports.choose_thread(rt->ports.ctx, vm->thread);

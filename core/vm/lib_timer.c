@@ -175,7 +175,7 @@ static int cancel_timer(lua_State *L)
     struct vm *vm = vm_state(L);
     struct ref ref;
     if (!vm_to_ref(L, 1, &ref))
-        return vm_raise_argument(L, "timer", "what send_after returned", 1);
+        return vm_raise_argument(L, "timer", "a timer returned by send_after", 1);
     struct send_timer *timer = map_get(&vm->timers, ref.num);
     if (timer)
         delete (vm->thread, timer);

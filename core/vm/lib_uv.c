@@ -95,7 +95,7 @@ void vm_leave(struct vm *vm, struct vm_frame *frame, lua_State *L, bool failed)
 /* Never called: upvalue 1 is the function, upvalue 2 the pid of its process. */
 static int owned(lua_State *L)
 {
-    return vm_raise(L, ERR_ARGUMENT, "a callback of luv is called by luv only");
+    return vm_raise(L, ERR_ARGUMENT, "a luv callback can be called only by luv");
 }
 
 /* uv_own(...) -> the same, functions as those that luv calls back as the running process */
@@ -315,12 +315,8 @@ static int agent_stop(lua_State *L)
 }
 
 const luaL_Reg lib_uv[] = {
-    {"open_uv", open_uv},
-    {"uv_own", uv_own},
-    {"uv_requests", uv_requests},
-    {"agent_spawn", agent_spawn},
-    {"agent_stop", agent_stop},
-    {NULL, NULL},
+    {"open_uv", open_uv},         {"uv_own", uv_own},         {"uv_requests", uv_requests},
+    {"agent_spawn", agent_spawn}, {"agent_stop", agent_stop}, {NULL, NULL},
 };
 
 /* --- the end of a state --- */
@@ -370,7 +366,7 @@ bool lib_uv_close(lua_State *L)
     if (!used)
         return true;
     if (runs_threads(L)) {
-        log_debug(t->rt->log, "a worker's Lua state is left behind: a thread of luv still runs", NULL);
+        log_debug(t->rt->log, "a worker's Lua state was not freed: a luv thread is still running", NULL);
         return false;
     }
     uv_loop_t *loop = &worker_of_thread(t)->loop;
@@ -383,6 +379,6 @@ bool lib_uv_close(lua_State *L)
         }
         uv_sleep(1);
     }
-    log_warn(t->rt->log, "a worker's Lua state is left behind: a request of luv is still under way", NULL);
+    log_warn(t->rt->log, "a worker's Lua state was not freed: a luv request is still in progress", NULL);
     return false;
 }

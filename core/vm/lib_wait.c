@@ -23,8 +23,9 @@ void vm_check_wait(lua_State *L, const char *call)
     withheld_let_go(L, vm);
     if (wait_allowed(L, vm))
         return;
-    vm_push_error(L, ERR_CANNOTWAIT, "%s waits, and one cannot wait here%s", call,
-                  vm->current ? " (inside a sort, gsub, finaliser or luv callback)" : ": no process runs");
+    vm_push_error(L, ERR_CANNOTWAIT, "%s has to wait, but cannot wait here%s", call,
+                  vm->current ? " (inside a sort, gsub, finaliser or luv callback)"
+                              : ": not called from a process");
     lua_pushstring(L, call);
     lua_setfield(L, -2, "call");
     lua_error(L);
@@ -73,7 +74,7 @@ static int raise_timeout(lua_State *L)
         lua_replace(L, 2);
     }
     lua_Number ms = lua_tonumber(L, 2);
-    vm_push_error(L, ERR_TIMEOUT, "no answer within %f ms", ms);
+    vm_push_error(L, ERR_TIMEOUT, "no reply within %f ms", ms);
     lua_pushvalue(L, 1);
     lua_setfield(L, -2, "dest");
     lua_pushvalue(L, 2);
@@ -84,7 +85,7 @@ static int raise_timeout(lua_State *L)
 static int refused(lua_State *L)
 {
     return vm_raise(L, ERR_CANNOTWAIT,
-                    "one cannot wait here: the coroutine was resumed inside a sort, gsub, finaliser or "
+                    "cannot wait here: the coroutine was resumed inside a sort, gsub, finaliser or "
                     "callback");
 }
 

@@ -195,10 +195,10 @@ void report_lost_state(struct vm *vm, struct co *co, const char *type)
     if (h->warned)
         return;
     h->warned = true;
-    log_warn(vm->shared->rt->log,
-             "a handler returned something else than a table as the new state, which was a table: is it one "
-             "value too many?",
-             "behavior", name_of(h), "in", phase_name(co->phase), "returned", type, NULL);
+    log_warn(
+        vm->shared->rt->log,
+        "a handler replaced its table state with a value that is not a table; did it return an extra value?",
+        "behavior", name_of(h), "in", phase_name(co->phase), "returned", type, NULL);
 }
 
 void report_dropped(struct vm *vm, const struct proc *p, const struct msg *m)
@@ -212,8 +212,8 @@ void report_dropped(struct vm *vm, const struct proc *p, const struct msg *m)
     char pid[PID_TEXT_MAX];
     pid[pid_format(&vm->shared->rt->nodes, p->pid, pid)] = '\0';
     log_warn(vm->shared->rt->log,
-             cast ? "a cast is dropped: the behaviour has no handle_cast"
-                  : "a message is dropped: the behaviour has no handle_info",
+             cast ? "a cast was dropped: the behaviour has no handle_cast"
+                  : "a message was dropped: the behaviour has no handle_info",
              "behavior", name_of(h), "process", pid, NULL);
 }
 

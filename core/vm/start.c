@@ -315,15 +315,15 @@ void start_check_request(lua_State *L, struct pid to, uint16_t code)
     bool changes = ends || code == REQ_START_CHILD || code == REQ_RESTART_CHILD;
     if (changes && answers_child_of(vm, to) && !driver_is_part(vm->shared->rt, to))
         vm_raise(L, ERR_CANNOTWAIT,
-                 "the supervisor is starting or ending a child that waits for this process, "
-                 "and would answer only after that");
+                 "deadlock: the supervisor cannot reply while it starts or stops a child that waits for this "
+                 "process");
     if (!changes || !p || (p->flags & PROC_STARTED) || !pid_eq(p->parent, to) ||
         nodes_is_self(&vm->shared->rt->nodes, to.node) || !unpack(vm, p, &s))
         return;
     const char *id = ends ? lua_tolstring(L, 3, &len) : NULL;
     if (!id || len != s.child_id.len || memcmp(id, s.child_id.s, len) != 0)
         vm_raise(L, ERR_CANNOTWAIT,
-                 "the supervisor waits for this process to start, and would answer only after that");
+                 "deadlock: the supervisor cannot reply while it waits for this process to start");
 }
 
 /* --- the answers --- */
@@ -359,7 +359,7 @@ static const char *refuses(struct rt *rt, struct pid function, struct pid parent
     if (!nodes_is_self(&rt->nodes, pid.node))
         return "a process of another node";
     if (pid_eq(pid, function))
-        return "its own process, which ends now";
+        return "its own process, which is about to exit";
     switch (driver_adopt(rt, pid, parent)) {
     case ADOPTED:
         return NULL;
@@ -368,7 +368,7 @@ static const char *refuses(struct rt *rt, struct pid function, struct pid parent
     case ADOPT_TAKEN:
         break;
     }
-    return "which has a supervisor already";
+    return "which already has a supervisor";
 }
 
 /* The reason for which the start function ends. `pid` may be none: it returned none. */

@@ -38,8 +38,7 @@ bool vm_check_compiler(lua_State *L)
 }
 
 static const char other_lua[] =
-    "modules in C cannot be loaded here: the program has another Lua beside the LuaJIT of "
-    "dozor, and they would use that one";
+    "cannot load C modules: the program links a second Lua besides dozor's LuaJIT, and they would bind to it";
 
 /* A loader of `require`. Its text is part of the error if no loader finds the module. */
 static int find_no_module(lua_State *L)

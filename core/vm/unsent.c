@@ -140,7 +140,7 @@ static int resend(struct vm *vm, struct co *co, struct unsent *u)
 void unsent_push_refused(lua_State *L)
 {
     vm_push_error(L, ERR_OVERLOADED,
-                  "the link to that node is full, and one cannot wait for room here (inside a sort, gsub, "
+                  "the link to that node is full, and the sender cannot wait here (inside a sort, gsub, "
                   "finaliser or luv callback)");
 }
 

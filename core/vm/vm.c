@@ -239,8 +239,8 @@ static int setup(lua_State *L)
     if (vm->shared->simulation) /* the compiler's choices depend on real time */
         luaJIT_setmode(L, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
     if (!vm_check_compiler(L) && vm->generation == 1)
-        log_warn(vm->shared->rt->log, "this system lets no program make code: Lua is interpreted, and slower",
-                 NULL);
+        log_warn(vm->shared->rt->log,
+                 "this system does not allow JIT compilation; Lua runs in the slower interpreter", NULL);
     vm_check_modules(L);
     seed(L, vm);
     reserve_references(L);

@@ -38,7 +38,7 @@ end
 ---@param argument string
 ---@param value any
 function M.text(argument, value)
-  if type(value) ~= "string" or value == "" then M.fail(argument, "a string that is not empty", value) end
+  if type(value) ~= "string" or value == "" then M.fail(argument, "a non-empty string", value) end
 end
 
 ---@param argument string

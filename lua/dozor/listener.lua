@@ -56,7 +56,7 @@ local function thread_of(behavior)
   if not known then behaviors.not_found(behavior) end
   local value = behaviors.get(behavior)
   if type(value) == "table" and not value.handle_call then
-    check.fail("behavior", "a behaviour with handle_call, which takes the messages", behavior)
+    check.fail("behavior", "a behaviour with handle_call, to receive the messages", behavior)
   end
   return 0
 end
@@ -65,7 +65,7 @@ local function check_args(args)
   if type(args) ~= "table" then check.fail("args", "a list of arguments for init", args) end
   for key in pairs(args) do
     if type(key) ~= "number" or key ~= 1 and args[key - 1] == nil then
-      check.fail("args", "a list without gaps or names", key)
+      check.fail("args", "a list without gaps or named keys", key)
     end
   end
 end
@@ -92,7 +92,7 @@ function M.start(options, defaults)
     check.fail("host", "an IP address of this machine", o.host)
   end
   if type(o.port) ~= "number" or o.port % 1 ~= 0 or o.port < 0 or o.port > 65535 then
-    check.fail("port", "an integer from 0 (any free one) to 65535", o.port)
+    check.fail("port", "an integer from 0 (any free port) to 65535", o.port)
   end
   if not FRAMINGS[o.framing] then check.fail("framing", '"lines", "json", "length" or "raw"', o.framing) end
   check_args(o.args)

@@ -165,7 +165,7 @@ local function on_exit(state, slot, reason)
   end
   state.slot_of[slot.keeper], state.restarts = nil, state.restarts + 1
   if not slot.member then
-    log.warn("a member of a pool cannot start", { reason = errors.reason_text(reason) })
+    log.warn("a pool member failed to start", { reason = errors.reason_text(reason) })
   end
   if slot.member and (job or not is_young) then
     slot.delay_ms = nil
@@ -219,7 +219,7 @@ end
 
 function M.handle_cast(msg, state)
   if type(msg) ~= "table" or msg[OP] ~= "checkin" then
-    return log.warn "a pool has dropped a cast; only a call tells it when the member is free again"
+    return log.warn "a pool dropped a cast; use a call, so that the pool knows when the member is free"
   end
   local job = state.leases[msg.lease]
   if job and job.keeper then

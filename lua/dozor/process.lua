@@ -100,7 +100,7 @@ local function spawn_with(what, args, opts)
   check_flag(opts, "own_worker")
   local node = check_node(opts.node)
   if type(what) ~= "string" and (node or opts.own_worker) then
-    check.fail("what", "a registered name: tables and functions stay on their worker", what)
+    check.fail("what", "a registered name: tables and functions cannot move to another worker", what)
   end
   if opts.name ~= nil then core.check_name(opts.name, "opts.name") end
   if opts.global ~= nil then core.check_name(opts.global, "opts.global") end
@@ -187,7 +187,7 @@ end
 
 local function check_segment(argument, value)
   if type(value) ~= "string" or #value == 0 or #value > 255 or value:find("\0", 1, true) then
-    check.fail(argument, "a string of 1 to 255 bytes, none of them zero", value)
+    check.fail(argument, "a string of 1 to 255 bytes without zero bytes", value)
   end
 end
 

@@ -14,7 +14,9 @@ local M = {}
 function M.register(name, fn)
   check.text("name", name)
   check.func("selector", fn)
-  if not core.register_selector(name, fn) then check.fail("name", "the name of no other selector", name) end
+  if not core.register_selector(name, fn) then
+    check.fail("name", "different from the names of other selectors", name)
+  end
 end
 
 return M

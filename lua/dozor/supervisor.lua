@@ -48,7 +48,7 @@ local function named_spec(name, args)
       core.make_error(
         "invalid_spec",
         (
-          "'%s' is no supervisor spec: a spec is a table with children or child_template, "
+          "'%s' is not a supervisor spec: a spec is a table with children or child_template, "
           .. "or a function that returns one"
         ):format(name),
         { field = "", name = name }
@@ -122,7 +122,7 @@ local function stays_here(err)
   error(
     core.make_error(
       "invalid_spec",
-      field .. ": functions and behaviour tables stay on the host they were made on; give a behaviour's name",
+      field .. ": functions and behaviour tables cannot be sent to another node; use a behaviour name",
       { field = field }
     ),
     0
@@ -322,7 +322,7 @@ end
 function M.ensure_child(sup, id, child)
   check.text("id", id)
   if #id > 255 or id:find "%z" then
-    check.fail("id", "a string of at most 255 bytes, none of them zero", id)
+    check.fail("id", "a string of at most 255 bytes without zero bytes", id)
   end
   if child ~= nil and type(child) ~= "table" then
     check.fail("child", "a child spec or a list of args", child)
@@ -389,7 +389,7 @@ function M.children(sup, opts)
     check.fail("from", "a whole number of at least 1", opts.from)
   end
   if opts.limit ~= nil and not is_whole(opts.limit, 0) then
-    check.fail("limit", "a whole number not below 0", opts.limit)
+    check.fail("limit", "a whole number >= 0", opts.limit)
   end
   if opts.status ~= nil then check_status(opts.status) end
   local from, left, all = opts.from or 1, opts.limit or math.huge, {}

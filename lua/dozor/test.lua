@@ -153,7 +153,7 @@ end
 
 local function need_simulator()
   if not core.simulated then
-    error("other nodes are there on the simulated clock only: dozor test without --real-time", 3)
+    error("extra nodes need the simulated clock: run dozor test without --real-time", 3)
   end
 end
 
@@ -180,7 +180,7 @@ end
 function M.crash_node(node_id)
   need_simulator()
   local number = tonumber(tostring(node_id):match "^node%-(%d)@")
-  if not number or number < 2 then check.fail("node_id", "what start_node() gave", node_id) end
+  if not number or number < 2 then check.fail("node_id", "a node returned by start_node()", node_id) end
   core.sim_power(number - 1, false)
   M.eventually(function() return not record(number) end)
 end
@@ -230,7 +230,7 @@ end
 
 local function replace(name, value)
   local runner = package.loaded["dozor.operate.test_runner"]
-  if not (runner or core.simulated) then error("stubs are for `dozor test` and `dozor sim`", 3) end
+  if not (runner or core.simulated) then error("stubs work only under `dozor test` and `dozor sim`", 3) end
   ports.stubs.set(name, value)
   if runner then runner.note_stub(name, value) end
 end

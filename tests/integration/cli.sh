@@ -106,7 +106,7 @@ misuse_ends_with_2_and_names_the_nearest_word() {
   run 2 "$dozor" run --max-turn-sm 5 x.lua
   expect err "did you mean --max-turn-ms?"
   run 2 "$dozor" run
-  expect err "which script?"
+  expect err "missing script"
   run 2 "$dozor" run --workers many x.lua
   expect err "expected a whole number"
   run 2 "$dozor" run --node bad x.lua
@@ -279,7 +279,7 @@ LUA
   expect err "did you mean 'heartbeat_interval_ms'?"
   expect err "nodes[2].id: 'nowhere' is not a node id"
   expect err "supervisors[1]: invalid_spec: strategy: expected \"one_for_one\""
-  expect err "supervisors[1]: invalid_spec: children[1] (child \"x\"): one of behavior, supervisor and start is missing"
+  expect err "supervisors[1]: invalid_spec: children[1] (child \"x\"): one of behavior, supervisor or start is required"
 }
 
 a_secret_file_that_cannot_be_used_says_why() {
@@ -309,8 +309,8 @@ LUA
   start b "$dozor" run --node "b@127.0.0.1:$((port + 1))" --seeds "a@127.0.0.1:$port" --secret-file "$work/other" "$work/node.lua"
   local b="$started"
   wait_until 10 says b ready || fail "the second node did not start"
-  wait_until 10 says a "another secret" || fail "the first node does not say it"
-  wait_until 10 says b "another secret" || fail "the second node does not say it"
+  wait_until 10 says a "a different secret" || fail "the first node does not say it"
+  wait_until 10 says b "a different secret" || fail "the second node does not say it"
   gone "$a" && fail "the first node has ended"
   gone "$b" && fail "the second node has ended"
   return 0

@@ -124,7 +124,7 @@ output_that_cannot_be_written_is_told() {
     code=0
     "$dozor" $command >/dev/full 2>"$work/err.log" || code=$?
     [ "$code" -eq 1 ] || fail "$command: exit code $code"
-    expect err "the output cannot be written: No space left on device"
+    expect err "cannot write the output: No space left on device"
     "$dozor" $command 2>"$work/err.log" | true
     [ ! -s "$work/err.log" ] || fail "$command: a reader that has gone is no news"
   done

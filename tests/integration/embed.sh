@@ -113,7 +113,7 @@ print(select(2, pcall(require, "no.such.module")))'
     -Wl,-rpath,"$(dirname "$pc")" -o "$work/other"
   run 0 "$work/other" "$work/other.lua"
   expect out "[true]"
-  expect out "the program has another Lua"
+  expect out "the program links a second Lua"
 }
 
 # link NAME ARGUMENTS...: compiles $work/NAME.c with the installed copy; ARGUMENTS come after -ldozor.

@@ -75,7 +75,7 @@ a_newcomer_with_another_store_says_so_and_gives_up_its_lease() {
     b="$started"
     ensured b
     kill -CONT "$a"
-    wait_until 20 says b "cannot take a lease yet" || fail "b says nothing"
+    wait_until 20 says b "cannot acquire a lease yet" || fail "b says nothing"
     expect b "its store is not the one that $(id_of a) uses"
     [ "$(psql -qAt "$POSTGRES" -c "SELECT count(*) FROM $2_lease")" = 0 ] || fail "b has a lease"
     ! says a "lost its lease" || fail "the cluster has yielded to the newcomer"

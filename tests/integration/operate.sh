@@ -248,7 +248,7 @@ dozor.supervisor.start { name = "safe", children = { { id = "eve", behavior = "a
 print(err.message)
 LUA
   start full prlimit --nofile="$(ulimit -Hn):" "$dozor" run --store "$work/full" "$work/full.lua"
-  wait_until 60 says full "all 256 threads of this host are taken" || fail "the threads were not used up"
+  wait_until 60 says full "all 256 threads of this host are in use" || fail "the threads were not used up"
   run 0 "$dozor" status
   run 0 "$dozor" call eve 5
   run 0 "$dozor" state show eve
@@ -420,8 +420,8 @@ for _, child in ipairs(dozor.supervisor.children(sup)) do dozor.cast(child.pid, 
 LUA
   mkfifo "$work/gate"
   start blocked "$dozor" run --max-turn-ms 600000 "$work/blocked.lua"
-  wait_until 20 says blocked "a turn takes long who=pool/blocks" || fail "the warning does not name the blocked child"
-  wait_until 20 says blocked "a turn takes long who=pool/spins" || fail "the warning does not name the busy child"
+  wait_until 20 says blocked "a process has been running for a long time without waiting who=pool/blocks" || fail "the warning does not name the blocked child"
+  wait_until 20 says blocked "a process has been running for a long time without waiting who=pool/spins" || fail "the warning does not name the busy child"
   run 1 "$dozor" status --node "local-$started"
   expect out "pool/blocks  has blocked a worker"
   touch "$work/enough"

@@ -76,11 +76,11 @@ an_agent_that_is_killed_before_it_has_opened_the_store_costs_no_answer_either() 
 
 the_default_is_a_directory_beside_the_script_and_the_log_says_so() {
   run 0 "$dozor" run "$work/count.lua" 1
-  expect err "made a directory for what processes save store=$work/dozor-state"
+  expect err "created the state directory store=$work/dozor-state"
   [ -f "$work/dozor-state/count.db" ] || fail "there is no file named after the script"
   run 0 "$dozor" run "$work/count.lua" 1
   expect out "answer 2"
-  says err "made a directory" && fail "it was there before"
+  says err "created the state directory" && fail "it was there before"
   return 0
 }
 
@@ -104,7 +104,7 @@ a_file_that_is_cut_to_nothing_is_named_and_begun_anew_when_it_is_deleted() {
   run 0 "$dozor" run --store "$work/cut" "$work/count.lua" 1
   : >"$work/cut/count.db"
   run 1 "$dozor" run --store "$work/cut" "$work/count.lua" 1
-  expect err "cut/count.db: is empty, and had records before"
+  expect err "cut/count.db: is empty, but had records before"
   rm "$work/cut/count.db"
   run 0 "$dozor" run --store "$work/cut" "$work/count.lua" 1
   expect out "answer 1"
@@ -115,7 +115,7 @@ a_file_that_is_deleted_under_a_host_ends_it() {
   wait_until 10 has_answered deleted 1 || fail "no answer"
   rm -r "$work/gone"
   wait_until 10 gone "$started" || fail "it answers what nobody will find again"
-  expect deleted "gone/count.db: has been deleted while the host used it"
+  expect deleted "gone/count.db: was deleted while in use"
 }
 
 a_store_has_one_owner_at_a_time() {
@@ -143,7 +143,7 @@ while_the_disk_is_full_answers_are_late_and_none_is_lost() {
   wait_until 20 is_degraded "local-$host" || fail "dozor status does not say so"
   expect out "cannot save: $work/d/count.db"
   prlimit --fsize=unlimited --pid "$agent"
-  wait_until 10 says full "the store works again" || fail "it does not go on"
+  wait_until 10 says full "the store is available again" || fail "it does not go on"
   wait_until 10 has_answered full $((stuck + 5)) || fail "no more answers"
   expect full "answer $((stuck + 2))"
 }
@@ -337,7 +337,7 @@ a_child_that_begins_anew_has_its_old_record_kept_aside() {
   run 0 "$dozor" call meters/c-1 0 --node "$node"
   [ "$(cat "$work/out.log")" = 42 ] || fail "it does not go on from its old record"
   run 2 "$dozor" restart meters/c-2 --fresh --node "$node"
-  expect err "--fresh: meters/c-2 has saved nothing"
+  expect err "--fresh: meters/c-2 has no saved state"
   run 2 "$dozor" restart meters --fresh --node "$node"
   expect err "--fresh: meters is no child"
 }
@@ -356,7 +356,7 @@ a_renamed_behaviour_adopts_a_record() {
   run 2 "$dozor" state adopt meters/c-1 gaige --node "$node"
   expect err "no node has a behaviour 'gaige'"
   run 2 "$dozor" state adopt meters/c-9 gauge --node "$node"
-  expect err "meters/c-9 has saved nothing"
+  expect err "meters/c-9 has no saved state"
   run 0 "$dozor" stop meters/c-1 --node "$node" # a pending child holds its record during each try
   run 0 "$dozor" state adopt meters/c-1 gauge --node "$node"
   expect out "meters/c-1 now belongs to the behaviour gauge; it was saved by meter"
@@ -591,7 +591,7 @@ LUA
   wait_until 10 says frozen store_unavailable || fail "the log does not say so"
   wait_until 20 is_degraded "local-$host" || fail "dozor status does not say so"
   kill -CONT "$agent"
-  wait_until 10 says frozen "the store works again" || fail "it does not go on"
+  wait_until 10 says frozen "the store is available again" || fail "it does not go on"
   ends_in_order frozen "$host"
 }
 

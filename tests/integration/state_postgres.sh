@@ -116,7 +116,7 @@ tables_that_disappear_are_not_created_again() {
   wait_until 20 has_said store_unavailable 2 || fail "the new agent does not wait"
   run 0 "$dozor" run --store "$POSTGRES" --store-prefix dropped "$work/count.lua" 1
   wait_until 20 has_ended "$host" || fail "it goes on with another store"
-  expect counting "has been replaced while the host used it"
+  expect counting "was replaced while in use"
 }
 
 the_documented_schema_serves_a_role_that_cannot_create_tables() {

@@ -90,20 +90,20 @@ a_file_that_is_changed_under_a_host_ends_it() {
   count 0 other 3
   counting moved
   cp "$work/other/count.db" "$work/copy.db" && mv "$work/copy.db" "$work/moved/count.db"
-  ends_with "moved/count.db: has been replaced while the host used it"
+  ends_with "moved/count.db: was replaced while in use"
   counting overwritten
   cp "$work/other/count.db" "$work/overwritten/count.db"
-  ends_with "overwritten/count.db: has been overwritten while the host used it"
+  ends_with "overwritten/count.db: was overwritten while in use"
   cmp -s "$work/other/count.db" "$work/overwritten/count.db" || fail "the new file was changed"
   counting unlogged
   rm "$work/unlogged/count.db-wal"
-  ends_with "unlogged/count.db-wal: has been deleted while the host used it"
+  ends_with "unlogged/count.db-wal: was deleted while in use"
   counting swapped
   kill -STOP "$host"
   kill -9 $(agents_of "$host")
   mv "$work/swapped" "$work/before" && mv "$work/other" "$work/swapped"
   kill -CONT "$host"
-  ends_with "swapped/count.db: has been replaced while the host used it"
+  ends_with "swapped/count.db: was replaced while in use"
 }
 
 the_files_are_for_their_owner_only() {

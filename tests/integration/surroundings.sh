@@ -60,12 +60,12 @@ local uv = require "dozor".uv
 uv.new_thread(function() local uv = require "luv" while true do uv.sleep(1) end end)
 local fails = uv.new_thread(function() error "only the thread ends" end)
 fails:join()
-assert(tostring(select(2, pcall(fails.join, fails))):find "joined once")
+assert(tostring(select(2, pcall(fails.join, fails))):find "can be joined, and only once")
 collectgarbage()
 LUA
   run 0 "$dozor" run --log-level debug "$work/thread.lua"
   expect err "only the thread ends"
-  expect err "a thread of luv still runs"
+  expect err "a luv thread is still running"
 }
 
 run_tests closed_descriptors_are_no_trouble a_missing_directory_is_no_trouble too_few_files_are_told \

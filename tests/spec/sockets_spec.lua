@@ -295,7 +295,7 @@ describe("a socket", function()
         turns = turns + 1
       end
     end)
-    equal({ client:receive "*l" }, { nil, "more than 256 MB without an end", "" })
+    equal({ client:receive "*l" }, { nil, "received more than 256 MB without a terminator", "" })
     dozor.kill(neighbour)
     truthy(turns >= 250, "a turn for each megabyte")
   end)

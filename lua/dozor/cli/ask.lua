@@ -147,7 +147,7 @@ local function put(stream, bytes)
   end
   if ok then return end
   if errno == EPIPE then return UNREAD end
-  M.say("the output cannot be written: %s", why)
+  M.say("cannot write the output: %s", why)
   return FAILED
 end
 

@@ -51,7 +51,7 @@ local function environment()
   local function note(_, key, value)
     if rawget(_G, key) == nil and not first then
       local at = debug.getinfo(2, "Sl")
-      first = ("%s:%d: assignment to undeclared global '%s' (a forgotten 'local'?)"):format(
+      first = ("%s:%d: assignment to undeclared global '%s' (missing 'local'?)"):format(
         at.short_src,
         at.currentline,
         tostring(key)

@@ -120,7 +120,7 @@ end
 ---@return dozor.Pid?
 function M.whereis(address)
   local name, id = path.parse_address(address)
-  if not name then check.fail("name", "an address that dozor.address has made", address) end
+  if not name then check.fail("name", "an address returned by dozor.address", address) end
   return keeper.ask("whereis", { name = name, id = id }, TIMEOUT_MS)
 end
 

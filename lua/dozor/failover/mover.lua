@@ -22,7 +22,7 @@ local MOVED = { code = "shutdown", cause = "moved" }
 --- none.
 local function destination(unit, want, excluded)
   if units.is_temporary(unit) then
-    return nil, { code = "no_available_node", message = "a temporary child is never started again" }
+    return nil, { code = "no_available_node", message = "a temporary child is never restarted" }
   end
   local cause
   while me.shares[unit.name] == unit.share do

@@ -83,14 +83,12 @@ local function key_of(name, is_unit)
   if is_unit then return key end
   if not key then
     if not has_warned[name] and not core.simulated then
-      log.warn("a process without a supervisor saves nothing", { behavior = name })
+      log.warn("a process needs a supervisor to save state", { behavior = name })
     end
     has_warned[name] = true
     return
   end
-  if not path.is_named(key) then
-    invalid(name, "name", "its supervisor, or the one above all others, needs a name")
-  end
+  if not path.is_named(key) then invalid(name, "name", "its root supervisor needs a name") end
   if key:find "/child_%d+$" then
     invalid(name, "id", "it needs an id of its own (supervisor.ensure_child gives it one)")
   end
@@ -99,7 +97,7 @@ local function key_of(name, is_unit)
     and not core.node():find "^local@"
     and not stays_here(core.own_info().supervisor, key)
   then
-    local text = "on %s it could start where its record is not. Give all nodes one store "
+    local text = "on %s it could start without its saved state. Give all nodes one store "
       .. "(postgresql://...), or pin the child with node_selector = { node = ... }"
     invalid(name, "store", text:format(core.node()))
   end
@@ -363,7 +361,7 @@ local function on_request(self, id, message, from)
   end
   local saved = client.ask("find_request", self.key, id)
   if saved == DEFERRED then
-    return refuse(from, "call_failed", "this request id was handled before, and its reply was deferred")
+    return refuse(from, "call_failed", "this request id was already handled, and its reply was deferred")
   end
   if saved then
     if self.idle_ms then self.used_at = now() end
@@ -468,7 +466,7 @@ function M.set_alarm(name, when)
   if not self.class.behavior.handle_info then
     check.fail(
       ("the behaviour '%s'"):format(self.class.name),
-      "one with handle_info, which gets the alarm",
+      "one with handle_info, to receive the alarm",
       nil
     )
   end

@@ -42,9 +42,9 @@ end
 ---@param job { from: string, to: string }
 function M.move(job)
   edit(job.from, function(source, save_source)
-    if not source.value and not source.alarms then fail("not_saved", "%s has saved nothing", job.from) end
+    if not source.value and not source.alarms then fail("not_saved", "%s has no saved state", job.from) end
     edit(job.to, function(target, save_target)
-      if target.value or target.alarms then fail("in_use", "%s has saved something, too", job.to) end
+      if target.value or target.alarms then fail("in_use", "%s already has saved state", job.to) end
       save_target(source)
     end)
     save_source {}
@@ -57,7 +57,7 @@ end
 ---@return string
 function M.adopt(job)
   local former = edit(job.key, function(record, save)
-    if not record.value then fail("not_saved", "%s has saved nothing", job.key) end
+    if not record.value then fail("not_saved", "%s has no saved state", job.key) end
     local saved = durable.decode(record.value)
     local name = saved.behavior
     saved.behavior = job.behavior

@@ -147,7 +147,7 @@ end
 local function route_of(address)
   if routes[address] then return routes[address] end
   if not path.parse_address(address) then
-    return nil, { code = "bad_argument", message = "dest must be an address that dozor.address has made" }
+    return nil, { code = "bad_argument", message = "dest must be an address returned by dozor.address" }
   end
   if resolving >= MAX_RESOLVING then
     return nil, { code = "overloaded", message = "too many addresses are waiting for their processes" }

@@ -71,7 +71,10 @@ local function start(key, want)
     want.change = "abandon"
     ok, outcome = pcall(directory.locate, "change", want)
     if ok and outcome.is_done then
-      log.warn("no spec has this child any more: it is not started, and its state is kept", { child = key })
+      log.warn(
+        "this child is no longer in any spec; it is not started, and its state is kept",
+        { child = key }
+      )
     end
   end
   starting[key] = nil

@@ -284,7 +284,7 @@ local function evacuate()
   waiting.flush()
   if me.lease then
     tasks.each(peers.list(), function(peer) peers.ask(peer, "flush", me.lease) end, nil, FLUSH_MS)
-    level "shutdown: no more messages are under way to this node"
+    level "shutdown: no more messages are in flight to this node"
   end
 end
 

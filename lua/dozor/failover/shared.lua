@@ -69,7 +69,7 @@ end
 function M.ensure(spec)
   local name = spec.name or spec.global
   if name == nil then
-    invalid("name", "supervisor.ensure needs a name, by which the nodes share the supervisor")
+    invalid("name", "supervisor.ensure needs a name, which identifies the supervisor on all nodes")
   end
   local keeper_pid = keeper.pid()
   if keeper.ask("is_ensured", name) then return name end
@@ -218,7 +218,7 @@ function M.start_child(shared, child)
   local pid, created = M.ensure_child(shared, id, child, true)
   if created then return pid, id end
   local fields = { supervisor_id = shared.name, child_id = id, pid = pid }
-  error(core.make_error("duplicate_child", ("%s has a child %s already"):format(shared.name, id), fields), 0)
+  error(core.make_error("duplicate_child", ("%s already has a child %s"):format(shared.name, id), fields), 0)
 end
 
 ---@param change "terminate"|"stop"|"forget"

@@ -108,7 +108,7 @@ local function keep_named_tree(share)
     else
       local failure = start_once(share, false, function() end)
       if failure and not core.whereis_dest(share.name) then
-        log.error("a supervisor does not start", { supervisor = share.name, cause = tostring(failure) })
+        log.error("a supervisor failed to start", { supervisor = share.name, cause = tostring(failure) })
         tasks.wait({}, pause_ms)
         pause_ms = math.min(2 * pause_ms, LONGEST_PAUSE_MS)
       elseif not core.whereis_dest(share.name) then
@@ -151,7 +151,7 @@ local function check_name(share)
   if owner and core.is_connected(owner) and not (is_shared and share.kind ~= "units") then
     name_taken(
       share.name,
-      ("a process on %s has it, which supervisor.ensure did not start"):format(core.node_of(owner))
+      ("it belongs to a process on %s that supervisor.ensure did not start"):format(core.node_of(owner))
     )
   end
 end

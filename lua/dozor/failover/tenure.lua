@@ -126,7 +126,7 @@ local function wait_for(text)
   if not obstacle or obstacle.text ~= text then obstacle = { text = text, since = core.now() } end
   if obstacle.is_logged or core.now() - obstacle.since < COMPLAIN_AFTER_MS then return end
   obstacle.is_logged = true
-  log.warn("this node cannot take a lease yet", { cause = text })
+  log.warn("this node cannot acquire a lease yet", { cause = text })
 end
 
 local function dial(holder)
@@ -148,7 +148,7 @@ local function try_to_enter(unreachable)
   if problem then return wait_for(problem) end
   local id = core.random_id()
   if not client.lease("enter", id, me.holder, false) then return end
-  if obstacle and obstacle.is_logged then log.info "this node has taken a lease" end
+  if obstacle and obstacle.is_logged then log.info "this node has acquired a lease" end
   obstacle = nil
   lease.entered(state, id)
   return true
@@ -176,7 +176,7 @@ local function renew()
   local reply, trouble = client.lease("renew", sent.id, cut)
   if not reply then
     lease.failed(state)
-    if not state.id then wait_for("the store does not work: " .. trouble) end
+    if not state.id then wait_for("the store is unavailable: " .. trouble) end
     return publish()
   end
   local decision = lease.step(state, sent, reply, core.boot_ms(), is_connected)

@@ -53,7 +53,7 @@ local function record_of(ask, path, target)
 end
 
 local function must_exist(record, path)
-  return record or serve.refuse("%s has saved nothing: dozor state ls", path)
+  return record or serve.refuse("%s has no saved state: dozor state ls", path)
 end
 
 local MARKS = { always = "always on", stopped = "stopped" }
@@ -199,7 +199,7 @@ end
 function M.prepare_set_aside(ask, target)
   local path = target.path
   local record = path:find "/" and record_of(ask, path, target)
-  if not record or record.bytes == 0 then serve.refuse("--fresh: %s has saved nothing", path) end
+  if not record or record.bytes == 0 then serve.refuse("--fresh: %s has no saved state", path) end
   return function()
     local n = 0
     local aside

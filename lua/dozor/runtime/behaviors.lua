@@ -94,7 +94,7 @@ local function environment()
     __index = _G,
     __newindex = function(_, key, value)
       if rawget(_G, key) == nil then
-        local text = "assignment to undeclared global '%s' in a behaviour (a forgotten 'local'?)"
+        local text = "assignment to undeclared global '%s' in a behaviour (missing 'local'?)"
         error(text:format(tostring(key)), 2)
       end
       rawset(_G, key, value)
@@ -109,7 +109,7 @@ local NOTHING = "%s returns nothing; it has to end with `return` and the behavio
 
 local function load_failed(name, path, err)
   local reason = type(err) == "table" and err or { message = err }
-  local text = ("behaviour '%s' does not load: %s"):format(name, tostring(reason.message or reason.code))
+  local text = ("behaviour '%s' failed to load: %s"):format(name, tostring(reason.message or reason.code))
   reason.behavior, reason.path = reason.behavior or name, reason.path or path
   error(core.make_error("init_failed", text, { behavior = name, path = path, reason = reason }), 0)
 end
@@ -133,7 +133,7 @@ function M.not_found(name)
   error(
     core.make_error(
       "behavior_not_found",
-      ("there is no behaviour '%s' on %s; looked at %s"):format(name, node, places),
+      ("there is no behaviour '%s' on %s; searched %s"):format(name, node, places),
       { behavior = name, node = node, places = places }
     ),
     0
@@ -252,7 +252,7 @@ end
 
 local function check_name(name)
   if type(name) ~= "string" or name == "" or #name > 255 or name:find("^[<@]") or name:find("[%z\n]") then
-    check.fail("name", "1 to 255 bytes, the first of them neither '<' nor '@'", name)
+    check.fail("name", "1 to 255 bytes, not starting with '<' or '@'", name)
   end
 end
 
@@ -260,7 +260,7 @@ local function taken(name)
   error(
     core.make_error(
       "name_taken",
-      ("the behaviour '%s' is registered with something else"):format(name),
+      ("the behaviour '%s' is already registered with a different definition"):format(name),
       { name = name }
     ),
     0

@@ -97,7 +97,7 @@ end
 
 local raw_resume = resume
 function resume(co, ...)
-  if depth >= DEPTH then return false, "stack overflow (coroutines inside each other)" end
+  if depth >= DEPTH then return false, "stack overflow (too many nested coroutines)" end
   depth = depth + 1
   return leave(raw_resume(co, ...))
 end

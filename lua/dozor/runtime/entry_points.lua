@@ -115,7 +115,7 @@ return function(internals)
     end
     for id in missing do
       if not warned and core.now() - began >= WARN_MS then
-        require("dozor.log").warn("the supervisors wait for a node that is not up", { node = id })
+        require("dozor.log").warn("the supervisors are waiting for a node that is not up", { node = id })
         warned = true
       end
       process.sleep(LOOK_MS)

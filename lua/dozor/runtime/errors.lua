@@ -106,7 +106,7 @@ function M.reason(err, traceback, brief)
   if reason.code == nil then reason.code = "error" end
   if reason.traceback == nil then reason.traceback = traceback end
   if not brief then return reason end
-  local short = { code = "error", message = "the error is too large for a reason" }
+  local short = { code = "error", message = "the error is too large for an exit reason" }
   for _, key in ipairs { "code", "message", "traceback" } do
     if type(reason[key]) == "string" then short[key] = reason[key]:sub(1, BRIEF_BYTES) end
   end

@@ -119,7 +119,7 @@ local function release(thread)
   if type(thread) ~= "userdata" then return end -- luv raises
   if not threads[thread] then
     error(
-      core.make_error("bad_argument", "a thread can be joined once, and only one that new_thread gave"),
+      core.make_error("bad_argument", "only a thread returned by new_thread can be joined, and only once"),
       0
     )
   end
@@ -197,7 +197,7 @@ local function refuse(name)
       core.make_error(
         "bad_argument",
         (
-          "uv.%s: dozor runs the loop. Leave the call out: a script stays while it has active handles, "
+          "uv.%s: dozor runs the loop. Remove the call: a script keeps running while it has active handles, "
           .. "and dozor.sleep or dozor.await wait for a callback"
         ):format(name)
       ),

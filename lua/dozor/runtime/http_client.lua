@@ -82,7 +82,7 @@ local function read_body(request, options)
   local body, method = options.body, options.method
   if body ~= nil and type(body) ~= "string" then check.fail("body", "a string (for a table: json)", body) end
   if options.json ~= nil then
-    if body then check.fail("json", "left out when there is a body", options.json) end
+    if body then check.fail("json", "omitted when there is a body", options.json) end
     body = core.json_encode(options.json)
     request.headers["content-type"] = request.headers["content-type"] or "application/json"
   end
@@ -91,7 +91,7 @@ local function read_body(request, options)
     check.fail("method", 'an HTTP method, such as "POST"', method)
   end
   request.method = method:upper()
-  if body and request.method == "HEAD" then check.fail("body", "left out of a HEAD request", body) end
+  if body and request.method == "HEAD" then check.fail("body", "omitted in a HEAD request", body) end
   request.body = body or HAS_BODY[request.method] and "" or nil
 end
 

@@ -84,7 +84,7 @@ local TYPES =
 
 function Counter:inc(amount, labels)
   amount, labels = amount_and_labels(amount, labels)
-  if amount < 0 then check.fail("amount", "a number >= 0, for a counter only grows", amount) end
+  if amount < 0 then check.fail("amount", "a number >= 0, because a counter only increases", amount) end
   local series = series_of(self, labels)
   if series then series_add(series, 0, amount) end
 end

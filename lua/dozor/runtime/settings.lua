@@ -299,7 +299,7 @@ function M.every_worker(what)
   elseif type(what) == "function" then
     packed, why = pack(what)
     if not packed then
-      check.fail("what", "a function that other workers can have (not with " .. why .. ")", what)
+      check.fail("what", "a function that can be copied to other workers (cannot copy " .. why .. ")", what)
     end
   else
     check.fail("what", "a module's name or a function", what)

@@ -245,7 +245,9 @@ local function receiving(receive)
       pieces = pieces or {}
       pieces[#pieces + 1] = piece
       if is_complete then break end
-      if size == huge and got > MAX_RECEIVE_BYTES then return nil, "more than 256 MB without an end", "" end
+      if size == huge and got > MAX_RECEIVE_BYTES then
+        return nil, "received more than 256 MB without a terminator", ""
+      end
     end
     return concat(pieces or {}), nil, nil
   end

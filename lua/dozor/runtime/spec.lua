@@ -22,7 +22,7 @@ local function own(fields)
     error(
       core.make_error(
         "invalid_spec",
-        "a supervisor or child spec cannot have a function as __index: which fields it gives is not known",
+        "a supervisor or child spec cannot have a function as __index: its fields cannot be listed",
         { field = "" }
       ),
       0
@@ -70,7 +70,7 @@ local function too_deep()
   error(
     core.make_error(
       "invalid_spec",
-      ("supervisor: more than %d supervisors inside each other"):format(MAX_LEVELS),
+      ("supervisor: more than %d nested supervisors"):format(MAX_LEVELS),
       { field = "supervisor" }
     ),
     0
@@ -94,7 +94,7 @@ local function visit(name, where, way, seen)
     error(
       core.make_error(
         "invalid_spec",
-        ("%s: these specs start each other without end: %s"):format(where.field, cycle),
+        ("%s: these specs start each other in a cycle: %s"):format(where.field, cycle),
         { field = where.field, child_id = where.child_id, cycle = cycle }
       ),
       0

@@ -184,10 +184,10 @@ local reported = 0 -- this worker's share of the backlog
 local function define_metrics()
   local define = require("dozor.runtime.metrics").define
   latency = define("histogram", "dozor_store_latency_seconds", {
-    help = "From the first operation of a batch until the store has answered.",
+    help = "Time from the first operation of a batch until the store replies.",
     buckets = LATENCY_BUCKETS,
   })
-  backlog = define("gauge", "dozor_store_backlog", { help = "Operations that wait for the store." })
+  backlog = define("gauge", "dozor_store_backlog", { help = "Operations waiting for the store." })
 end
 
 local function report_backlog()

@@ -154,7 +154,7 @@ function M.check_size(key, layout, state, value, has_warned)
     error(core.make_error("too_large", text, { bytes = #value, field = field }), 0)
   end
   log.warn(
-    "a large state is written whole with each change",
+    "a large state is rewritten in full on every change",
     { record = key, bytes = #value, largest_field = field }
   )
   return true

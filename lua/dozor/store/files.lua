@@ -116,13 +116,17 @@ end
 -- ------------------------------------------------------------------------------------------------- checks --
 
 local function refuse_deleted(path)
-  if not size_of(path) then fail(true, "%s: has been deleted while the host used it", path) end
+  if not size_of(path) then fail(true, "%s: was deleted while in use", path) end
 end
 
 --- To SQLite an empty file is a new one. The lock file is empty, too, until the store has been opened once.
 local function refuse_truncated(path)
   if size_of(path) ~= 0 or size_of(path .. ".lock") == 0 then return end
-  fail(true, "%s: is empty, and had records before. Restore a backup, or delete it to start from zero", path)
+  fail(
+    true,
+    "%s: is empty, but had records before. Restore a backup, or delete it to start with no state",
+    path
+  )
 end
 
 local function refuse_foreign_log(store)
@@ -139,13 +143,13 @@ local function refuse_replaced(path, opened)
   refuse_deleted(path)
   local now = uv.fs_stat(path)
   if now and now.ino == opened.ino and now.dev == opened.dev then return end
-  fail(true, "%s: has been replaced while the host used it", path)
+  fail(true, "%s: was replaced while in use", path)
 end
 
 local function check_records_file(store)
   refuse_replaced(store.path, store.stat)
   if has_stamp(store.fd, store.stamp) then return end
-  fail(true, "%s: has been overwritten while the host used it", store.path)
+  fail(true, "%s: was overwritten while in use", store.path)
 end
 
 --- SQLite has the other files open from the first commit on.
@@ -185,7 +189,9 @@ local function check_neighbours(settings)
       local text = ("%s does not exist, but %s has saved state. "):format(settings.path, other)
         .. "To continue from that, stop this host and run: "
         .. ("dozor state restore %s --store %s"):format(other, settings.path)
-      if other == settings.path_without_node then fail(true, "%s. To start from zero, move it away", text) end
+      if other == settings.path_without_node then
+        fail(true, "%s. To start with no state, move it away", text)
+      end
       io.stderr:write(text, "\n")
     end
   end
@@ -279,7 +285,9 @@ function M.back_up(settings, is_cancelled)
   refuse_deleted(settings.path)
   copy(sqlite.open(settings), file, function(partial)
     if is_cancelled() then fail(true, "the backup was cancelled") end
-    if (size_of(file) or 0) > 0 then fail(true, "%s: has been made by somebody else meanwhile", file) end
+    if (size_of(file) or 0) > 0 then
+      fail(true, "%s: was created by another process in the meantime", file)
+    end
     must(file, uv.fs_rename(partial, file))
   end)
 end

@@ -78,7 +78,7 @@ function M.init() return { timer = require("dozor.uv").new_timer() } end
 
 --- Replies { result } or { message = }.
 function M.handle_call(operation, s, from)
-  if s.request then return { message = "another lease operation is under way" } end
+  if s.request then return { message = "another lease operation is in progress" } end
   s.request = { operation = operation, from = from }
   s.timer:start(M.TIMEOUT_MS, 0, function() on_timeout(s) end)
   if s.agent then

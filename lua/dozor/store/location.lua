@@ -70,7 +70,7 @@ end
 local function make_directory(uv, dir)
   if uv.fs_stat(dir) then return end
   local ok, err = uv.fs_mkdir(dir, 448) -- rwx for the owner
-  if ok and dir ~= core.store then log.info("made a directory for what processes save", { store = dir }) end
+  if ok and dir ~= core.store then log.info("created the state directory", { store = dir }) end
   if not ok and not uv.fs_stat(dir) then error({ message = dir .. ": " .. err, fatal = true }, 0) end
 end
 

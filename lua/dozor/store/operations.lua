@@ -79,7 +79,7 @@ end
 ---@param expected string? nil: the host has not seen a store yet
 function M.check_id(store, id, expected)
   if not expected or id == expected then return end
-  local text = "%s: has been replaced while the host used it (the store's id was %s, and is now %s)"
+  local text = "%s: was replaced while in use (the store's id was %s, and is now %s)"
   error({ message = text:format(store, expected, id), fatal = true }, 0)
 end
 

@@ -36,7 +36,7 @@ end
 local function heard(s, value)
   if value.message then return failed(s, value) end
   if not s.cause then return end
-  log.info "the store works again"
+  log.info "the store is available again"
   s.cause = nil
 end
 
@@ -158,10 +158,10 @@ end
 ---@param file string
 ---@return string? failure
 function M.backup(file)
-  if core.store == "memory" then return "a store in memory ends with its host: there is nothing to copy" end
+  if core.store == "memory" then return "an in-memory store cannot be backed up" end
   local settings = location.settings()
   if settings.url then
-    return ("PostgreSQL has a program for that: pg_dump --table '%s_*'"):format(settings.prefix or "dozor")
+    return ("to back up a PostgreSQL store, use pg_dump --table '%s_*'"):format(settings.prefix or "dozor")
   end
   client.open()
   local pipe, input = location.start_agent { path = settings.path, backup = file }, buffer.new()

@@ -22,7 +22,7 @@ local function take_time()
   process.sleep(math.random() * (math.random(ONE_IN) == 1 and LATE_MS or COMMIT_MS))
 end
 
-local BROKEN = "the simulated store can save nothing"
+local BROKEN = "the simulated store is unavailable"
 
 --- The leases are a file of their own that each change overwrites, so renewals take no room. A host writes
 --- the id of its lease to "will", and the simulator appends that to "deaths" if only the host crashes: this

@@ -386,8 +386,7 @@ function M:verify()
   local verdict, found = query(self, "integrity")[1].verdict, query(self, "store_tables")[1]
   self.prefix = found and found.name:match "^([%w_]+)_store$"
   if verdict ~= "ok" or not self.prefix then
-    local problem = verdict ~= "ok" and "is damaged: " .. verdict:gsub("%s+", " ")
-      or "is not a store of dozor"
+    local problem = verdict ~= "ok" and "is damaged: " .. verdict:gsub("%s+", " ") or "is not a dozor store"
     error({ message = self.path .. ": " .. problem, fatal = true }, 0)
   end
   common.check_format(self.path, (query(self, "store")[1] or {}).format)

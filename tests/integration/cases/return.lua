@@ -220,7 +220,7 @@ local function one_id_twice(w)
   local twin = w:node("b", { port = b.port, listen = "127.0.0.1:" .. w:port(), seeds = { a.id } })
   twin.log_path = w.dir .. "/twin.log"
   twin:start()
-  local refused = "another process, which is alive, has this node's id"
+  local refused = "another running process has this node's id"
   w:wait_until(function() return twin:log_text():find(refused, 1, true) end, "the twin says that it is refused")
   w:holds(700, function() return heard(a, b.id) == "up" end, "a hears of one b")
   w:equal(#twin:up(), 1)

@@ -103,7 +103,7 @@ local function functions_stay(w)
     dozor.supervisor.start { children = { { id = "in", node_selector = { node = at }, supervisor = { children = {
       { id = "f", start = function() return dozor.spawn("probe", { "f" }) end } } } } } } ]], b.id)
   w:equal({ err.field, err.child_id }, { "children[1].supervisor.children[1].start", "in" }, "the function is named")
-  w:ok(err.message:find("stay on the host they were made on", 1, true), "the error says why: " .. err.message)
+  w:ok(err.message:find("cannot be sent to another node", 1, true), "the error says why: " .. err.message)
   --- What was handed over: a start function, a behaviour table, a selector, each here and to a supervisor over there.
   specs.start(b, specs.tree(0, { name = "there", children = {} }))
   a:run("S.sup = dozor.supervisor.start { children = {} }")

@@ -266,7 +266,7 @@ static void crashes_of_one_behaviour_are_told_ten_times_a_second_and_then_counte
         assert_int_equal(dz_host_cast(f->host, p, hosted_value(f, "\"fail silently\"")), 0);
     }
     hosted_until(f, all_crashes_are_told_of);
-    expect_text(f->logged, "more crashes than are told one by one behavior=all");
+    expect_text(f->logged, "too many crashes; further reports are suppressed behavior=all");
     assert_in_range(count_of(f->logged, "process crashed"), 10, 30);
     seen_clear(&f->heard);
 }

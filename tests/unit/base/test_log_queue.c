@@ -93,7 +93,7 @@ static void the_first_line_after_a_pause_says_how_many_were_dropped(void **state
         got += (size_t)n;
         text[got] = '\0';
         log_info(&log, "back", NULL);
-        const char *told = strstr(text, "lines were dropped: the log's reader was behind lines=");
+        const char *told = strstr(text, "log lines were dropped: the reader was too slow lines=");
         if (told)
             assert_int_equal(sscanf(strrchr(told, '=') + 1, "%zu", &dropped), 1);
     }

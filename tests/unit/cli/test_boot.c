@@ -153,7 +153,7 @@ static void one_that_does_not_start_ends_the_host_with_code_one(void **state)
 
 static bool has_warned(struct hosted *f)
 {
-    return strstr(hosted_log(f), "the supervisors wait for a node that is not up") != NULL;
+    return strstr(hosted_log(f), "the supervisors are waiting for a node that is not up") != NULL;
 }
 
 static void a_node_that_is_not_up_is_waited_for_and_told_once(void **state)
@@ -172,7 +172,8 @@ static void a_node_that_is_not_up_is_waited_for_and_told_once(void **state)
     expect_text(f->logged, "node=late@127.0.0.1:1");
     for (int i = 0; i < 5; i++)
         hosted_skip(f, 10001);
-    assert_null(strstr(strstr(hosted_log(f), "the supervisors wait") + 1, "the supervisors wait"));
+    assert_null(
+        strstr(strstr(hosted_log(f), "the supervisors are waiting") + 1, "the supervisors are waiting"));
     assert_int_equal(dz_host_process_count(f->host), 0);
     dz_host_stop(f->host, 0);
     assert_int_equal(dz_host_wait(f->host), 0);

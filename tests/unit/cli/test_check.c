@@ -34,7 +34,7 @@ static void each_kind_of_file_is_told_for_what_it_is(void **state)
          "a supervisor spec, ok");
     files_write(&c->files, "m.lua", "");
     good(c, "return { nodes = { { id = 'a@127.0.0.1:1001', script = 'm.lua' } } }", "a cluster config, ok");
-    good(c, "return function(n) return { children = {} } end", "a function that makes a supervisor spec");
+    good(c, "return function(n) return { children = {} } end", "a function that returns a supervisor spec");
 }
 
 static void a_script_is_compiled_and_nothing_of_it_runs(void **state)
@@ -112,7 +112,7 @@ static void what_up_would_refuse_in_a_config_is_told(void **state)
     bad(c, "return { nodes = { { id = 'a@127.0.0.1:1', behaviors = { '/dev/null' } } } }",
         "nodes[1].behaviors[1]: /dev/null is not");
     bad(c, "return { nodes = { { id = 'a@127.0.0.1:1' }, { id = 'b@127.0.0.1:1' } } }",
-        "is that of nodes[1] already");
+        "is already used by nodes[1]");
     bad(c, "return { cluster = { attributes = { f = print } }, nodes = { { id = 'a@127.0.0.1:1' } } }",
         "cluster.attributes.f: a function cannot be sent");
     bad(c, "return { nodes = { { id = 'a@127.0.0.1:1', attributes = { { f = print } } } } }",
@@ -128,7 +128,7 @@ static void what_up_would_refuse_in_a_config_is_told(void **state)
 static void what_is_no_table_of_a_known_kind_is_refused(void **state)
 {
     struct command *c = *state;
-    bad(c, "return 5", "gives no table");
+    bad(c, "return 5", "does not return a table");
     bad(c, "return { x = 1 }", "is none of: ");
     bad(c, "return { children = coroutine.create(function() end) }", "a coroutine cannot be sent");
     bad(c, "local t = {} t.children = { t } return t", "contains itself");
@@ -162,7 +162,7 @@ static void misuse_and_help_are_told_apart(void **state)
 {
     struct command *c = *state;
     expect_run(c, "", EXIT_USAGE);
-    expect_text(c->captured.err, "which file?");
+    expect_text(c->captured.err, "missing file");
     expect_run(c, "--hlep", EXIT_USAGE);
     expect_text(c->captured.err, "did you mean --help?");
     expect_run(c, "--help", 0);

@@ -74,9 +74,9 @@ static void a_check_tells_of_every_problem_once(void **state)
     assert_string_equal(
         all, "unknown key 'colour'; the valid keys are cluster, behaviors, nodes, supervisors, ensure, host\n"
              "cluster.port: expected a whole number from 0 to 65535, got \"x\"\n"
-             "cluster.seeds[1]: 'nowhere' is not a node id (name@host:port): it must read name@host:port\n"
+             "cluster.seeds[1]: 'nowhere' is not a node id (name@host:port): the format is name@host:port\n"
              "host.workers: expected a whole number from 0 to 254, got -1\n"
-             "nodes[1].id: 'bad' is not a node id (name@host:port): it must read name@host:port\n"
+             "nodes[1].id: 'bad' is not a node id (name@host:port): the format is name@host:port\n"
              "nodes[2]: unknown key 'skript'; did you mean 'script'?\n");
     assert_int_equal(up.node_count, 3);
     up_settings_fini(&up);
@@ -91,8 +91,8 @@ static void without_nodes_there_is_no_cluster(void **state)
 {
     (void)state;
     refuses("{}", ERR_CONFIG, "", "nodes is missing");
-    refuses("{ nodes = {} }", ERR_CONFIG, "nodes", "from 1 to 64");
-    refuses("{ nodes = { x = 1 } }", ERR_CONFIG, "nodes", "a list of nodes");
+    refuses("{ nodes = {} }", ERR_CONFIG, "nodes", "1 to 64 nodes");
+    refuses("{ nodes = { x = 1 } }", ERR_CONFIG, "nodes", "a list of 1 to 64 nodes");
     refuses("{ 1 }", ERR_CONFIG, "", "a table with named fields");
     refuses("nil", ERR_CONFIG, "", "the file returns nothing");
 }
@@ -104,9 +104,9 @@ static void a_node_needs_an_id_of_its_own_with_a_port(void **state)
     refuses("{ nodes = { { id = \"nonsense\" } } }", ERR_NODEID, "nodes[1].id", "is not a node id");
     refuses("{ nodes = { { id = \"a@127.0.0.1:0\" } } }", ERR_NODEID, "nodes[1].id", "from 1 to 65535");
     refuses("{ nodes = { { id = \"a@127.0.0.1:9\" }, { id = \"a@127.0.0.1:9\" } } }", ERR_CONFIG, "nodes[2]",
-            "that of nodes[1] already");
+            "already used by nodes[1]");
     refuses("{ nodes = { { id = \"a@127.0.0.1:9\" }, { id = \"b@127.0.0.1:9\" } } }", ERR_CONFIG, "nodes[2]",
-            "the address of 'b@127.0.0.1:9' is that of nodes[1] already");
+            "the address of 'b@127.0.0.1:9' is already used by nodes[1]");
 }
 
 static void unknown_keys_are_named_where_they_stand(void **state)

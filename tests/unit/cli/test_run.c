@@ -33,7 +33,7 @@ static void without_a_script_or_with_one_that_is_missing_nothing_runs(void **sta
 {
     struct command *c = *state;
     expect_run(c, "", EXIT_USAGE);
-    expect_text(c->captured.err, "which script?");
+    expect_text(c->captured.err, "missing script");
     expect_run(c, "~/nowhere.lua", EXIT_FAILED);
     expect_text(c->captured.err, "nowhere.lua: No such file or directory");
     expect_run(c, "--help", 0);
@@ -58,7 +58,7 @@ static void options_that_cannot_be_are_named(void **state)
     expect_run(c, "--seeds a@127.0.0.1:1,b ~/main.lua", EXIT_USAGE);
     expect_text(c->captured.err, "'b' is not a node id");
     expect_run(c, "--seeds a@127.0.0.1:1 ~/main.lua", EXIT_USAGE); /* not passed over in silence */
-    expect_text(c->captured.err, "--seeds says how to join a cluster: it needs --node");
+    expect_text(c->captured.err, "--seeds is a cluster option and requires --node");
     expect_run(c, "--behaviors ~/main.lua ~/main.lua", EXIT_USAGE);
     expect_text(c->captured.err, "is not a directory");
     expect_run(c, "--plugin ~/no.so ~/main.lua", EXIT_FAILED);
@@ -86,7 +86,7 @@ static void a_secret_file_that_cannot_be_used_says_why(void **state)
     assert_int_equal(write(fd, "a\0b", 3), 3);
     close(fd);
     expect_run(c, "--secret-file ~/zero ~/main.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "zero: holds a zero byte");
+    expect_text(c->captured.err, "zero: contains a zero byte");
 }
 
 static void off_loopback_a_secret_is_needed(void **state)

@@ -11,9 +11,9 @@ static void misuse_is_told(void **state)
 {
     struct command *c = *state;
     expect_run(c, "", EXIT_USAGE);
-    expect_text(c->captured.err, "which config or script?");
+    expect_text(c->captured.err, "missing config or script");
     expect_run(c, "a.lua b.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "one file at a time; b.lua is one too many");
+    expect_text(c->captured.err, "unexpected argument b.lua; give only one file");
     expect_run(c, "--replay a.lua", EXIT_USAGE);
     expect_text(c->captured.err, "--replay needs --seed");
     expect_run(c, "--trace a.lua", EXIT_USAGE);
@@ -56,7 +56,8 @@ static void a_file_that_is_no_cluster_is_not_played(void **state)
     expect_text(c->captured.err, "nowhere.lua: No such file or directory");
     files_write(&c->files, "main.lua", "return function() end");
     expect_run(c, "~/main.lua", EXIT_FAILED);
-    expect_text(c->captured.err, "main.lua: gives no cluster config; --nodes N runs a script on N nodes");
+    expect_text(c->captured.err,
+                "main.lua: does not return a cluster config; --nodes N runs a script on N nodes");
     files_write(&c->files, "main.lua", "return { nodes = {} }");
     expect_run(c, "~/main.lua", EXIT_FAILED);
     expect_text(c->captured.err, "main.lua: invalid_config: ");

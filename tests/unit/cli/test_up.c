@@ -11,9 +11,9 @@ static void misuse_is_told(void **state)
 {
     struct command *c = *state;
     expect_run(c, "", EXIT_USAGE);
-    expect_text(c->captured.err, "which config?");
+    expect_text(c->captured.err, "missing config");
     expect_run(c, "a.lua b.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "one config at a time; b.lua is one too many");
+    expect_text(c->captured.err, "unexpected argument b.lua; give only one config");
     expect_run(c, "--node a@127.0.0.1:1 a.lua", EXIT_USAGE);
     expect_text(c->captured.err, "unknown option --node");
     expect_run(c, "--help", 0);
@@ -34,7 +34,7 @@ static void a_config_that_is_wrong_starts_nothing(void **state)
     expect_text(c->captured.err, "up.lua:1: boom");
     files_write(&c->files, "up.lua", "require('dozor').spawn 'worker'");
     expect_run(c, "~/up.lua", EXIT_FAILED);
-    expect_text(c->captured.err, "up.lua: gives no cluster config; `dozor run` runs a script");
+    expect_text(c->captured.err, "up.lua: does not return a cluster config; `dozor run` runs a script");
     files_write(&c->files, "up.lua", "return function() end");
     expect_run(c, "~/up.lua", EXIT_FAILED);
     assert_string_equal(c->captured.out, "");

@@ -61,12 +61,12 @@ static void a_node_id_has_a_name_a_host_and_a_port(void **state)
     char longest[600];
     refused(&config, ERR_NODEID, "the port must be a number from 1 to 65535");
     config.node_id = NULL;
-    refused(&config, ERR_NODEID, "it must read name@host:port");
+    refused(&config, ERR_NODEID, "the format is name@host:port");
     memset(longest, 'h', sizeof longest);
     memcpy(longest, "a@", 2);
     memcpy(longest + sizeof longest - 6, ":4000", 6);
     config.node_id = longest;
-    refused(&config, ERR_NODEID, "it must read name@host:port");
+    refused(&config, ERR_NODEID, "the format is name@host:port");
     config.node_id = "1@h:1";
     assert_int_equal(cluster_config_check(&config, NULL), ERR_NODEID);
     config.node_id = "a@h:65535";

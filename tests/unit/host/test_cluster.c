@@ -53,7 +53,7 @@ static void a_second_start_is_refused_and_names_what_the_host_is(void **state)
     dz_reader value;
     assert_int_equal(hosted_join(f, "a", "", NULL), 0);
     assert_int_equal(hosted_join(f, "b", "", &value), ERR_STARTED);
-    expect_text(hosted_text(f, &value, "message"), "this host is the node a@127.0.0.1:");
+    expect_text(hosted_text(f, &value, "message"), "this host is already the node a@127.0.0.1:");
     assert_true(host_cluster_is_on(&f->host->core.cluster));
 }
 

@@ -137,7 +137,7 @@ static void a_secret_beside_certificates_is_refused(void **state)
     build_kstring(&b, "key", "k");
     build_kstring(&b, "ca", "a");
     assert_int_equal(read_cluster(&s, &error), ERR_CONFIG);
-    assert_non_null(strstr(error.message, "secret and tls exclude each other"));
+    assert_non_null(strstr(error.message, "secret and tls are mutually exclusive"));
     cluster_settings_fini(&s);
 }
 

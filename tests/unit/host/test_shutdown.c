@@ -163,7 +163,7 @@ static void a_hook_that_does_not_end_in_time_is_killed(void **state)
     hosted_skip(f, SHUTDOWN_HOOK_MS + 1);
     assert_int_equal(dz_host_wait(f->host), 0);
     assert_string_equal(f->heard.all, "hook deaf;end rest;");
-    expect_text(hosted_log(f), "a shutdown hook took too long and is killed");
+    expect_text(hosted_log(f), "a shutdown hook took too long and was killed");
 }
 
 static void a_hook_that_cannot_be_watched_leaves_its_limit_to_nobody(void **state)

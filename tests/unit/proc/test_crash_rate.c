@@ -40,9 +40,9 @@ static void what_was_left_out_is_told_once(void **state)
     size_t len = fread(text, 1, sizeof text - 1, file);
     fclose(file);
     text[len] = 0;
-    char *first = strstr(text, "more crashes than are told one by one behavior=worker left_out=7");
+    char *first = strstr(text, "too many crashes; further reports are suppressed behavior=worker left_out=7");
     assert_non_null(first);
-    assert_null(strstr(first + 1, "more crashes"));
+    assert_null(strstr(first + 1, "too many crashes"));
 }
 
 int main(void)

@@ -69,7 +69,8 @@ static void a_long_turn_is_an_event_and_a_line(void **state)
     assert_non_null(strstr(t.event, "turn_ms = 5000"));
     assert_non_null(strstr(t.event, "traceback = \"stack traceback: here\""));
     assert_non_null(strstr(t.event, "pid = <local@"));
-    assert_non_null(strstr(t.line, "warn a turn takes long who= process=<local@"));
+    assert_non_null(strstr(
+        t.line, "warn a process has been running for a long time without waiting who= process=<local@"));
     assert_non_null(strstr(t.line, "ms=5000 traceback=stack traceback: here"));
     told_fini(&t);
 }
@@ -83,7 +84,8 @@ static void what_is_not_known_is_left_empty(void **state)
     rig_turn(&t.rig);
     assert_non_null(strstr(t.event, "pid = nil"));
     assert_non_null(strstr(t.event, "traceback = nil"));
-    assert_string_equal(t.line, "warn a turn takes long who= process= ms=7 traceback=unknown: the thread is "
+    assert_string_equal(t.line, "warn a process has been running for a long time without waiting who= "
+                                "process= ms=7 traceback=unknown: the thread is "
                                 "in C code or in a system call");
     told_fini(&t);
 }
@@ -129,7 +131,7 @@ static void without_an_event_hub_the_line_remains(void **state)
     alarm_long_turn(&t.rig.threads[0], 1, PID_NONE, 1, NULL);
     rig_turn(&t.rig);
     assert_int_equal(t.events, 0);
-    assert_non_null(strstr(t.line, "a turn takes long"));
+    assert_non_null(strstr(t.line, "a process has been running for a long time without waiting"));
     told_fini(&t);
 }
 

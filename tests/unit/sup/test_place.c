@@ -66,14 +66,15 @@ static void a_function_pinned_to_another_node_is_an_invalid_spec_that_names_it(v
     (void)state;
     struct world *w = world_cluster("{}", 2);
     world_start_child(w, 1, "{ id = \"p\", behavior = table, node_selector = { node = \"b@h:2\" } }");
-    world_expect(w, "reply 1 invalid_spec the spec holds functions and runs only on the host it was made on\n"
-                    "release 1\n");
+    world_expect(
+        w, "reply 1 invalid_spec the spec contains functions, so it runs only on the node that created it\n"
+           "release 1\n");
     world_start_child(w, 2, "{ id = \"p\", start = function, node_selector = function }");
     sup_selected(w->sup, w->now, w->asked, "b@h:2", NULL, 0);
     world_run(w);
-    world_expect(
-        w, "ask p\nreply 2 invalid_spec the spec holds functions and runs only on the host it was made on\n"
-           "release 2\n");
+    world_expect(w, "ask p\nreply 2 invalid_spec the spec contains functions, so it runs only on the node "
+                    "that created it\n"
+                    "release 2\n");
     world_start_child(w, 3, "{ id = \"p\", start = function, node_selector = \"round_robin\" }");
     world_expect(w, "start p@0\n+ started p\nreply 3 ok p\n");
     world_delete(w);

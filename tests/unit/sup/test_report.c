@@ -54,7 +54,7 @@ static void an_error_names_the_supervisor_and_the_child(void **state)
     next_error(w, text, sizeof text);
     assert_string_equal(
         text,
-        "{code = \"child_not_found\", message = \"no child of this id (supervisor sup, child nobody)\", "
+        "{code = \"child_not_found\", message = \"no child with this id (supervisor sup, child nobody)\", "
         "supervisor_id = \"sup\", child_id = \"nobody\"}");
     struct buf bad = literal("{ id = \"x\", behaviour = \"w\" }");
     sup_start_child(w->sup, w->now, 2, bad.data, bad.len);

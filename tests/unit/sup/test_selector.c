@@ -112,7 +112,7 @@ static void specs_with_functions_stay_at_home(void **state)
     f.query.local_only = true;
     assert_int_equal(choose(&f, SELECT_LEAST_LOADED, "", 0, &why), 0);
     assert_int_equal(choose(&f, SELECT_NODE, "b@h:2", 0, &why), -2);
-    assert_string_equal(why, "the spec holds functions and runs only on the host it was made on");
+    assert_string_equal(why, "the spec contains functions, so it runs only on the node that created it");
 }
 
 static void functions_are_asked_and_their_answers_checked(void **state)

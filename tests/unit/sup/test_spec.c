@@ -107,9 +107,9 @@ static void wrong_values_say_what_would_be_valid(void **state)
     expect_error("{ restart_intensity = { within_ms = 0 } }", ERR_SPEC, "restart_intensity.within_ms",
                  "a number above 0");
     expect_error("{ node_selector = { node = \"b@h:2\", selector = \"mine\" } }", ERR_SPEC,
-                 "node_selector.selector", "exclude each other");
+                 "node_selector.selector", "mutually exclusive");
     expect_error("{ node_selector = { selector = \"mine\", node = \"b@h:2\" } }", ERR_SPEC,
-                 "node_selector.node", "exclude each other");
+                 "node_selector.node", "mutually exclusive");
     expect_error("{ node_selector = \"nearest\" }", ERR_SPEC, "node_selector", "local_first");
     expect_error("{ node_selector = { node = \"nowhere\" } }", ERR_SPEC, "node_selector.node",
                  "name@host:port");
@@ -141,7 +141,7 @@ static void wrong_values_say_what_would_be_valid(void **state)
                  "children[1].backoff", "initial_ms");
     expect_error(
         "{ children = { { id = \"a\", behavior = \"w\", backoff = { initial_ms = 1, factor = 0.5 } } } }",
-        ERR_SPEC, "children[1].backoff.factor", "not below 1");
+        ERR_SPEC, "children[1].backoff.factor", ">= 1");
     expect_error("{ children = { { id = \"a\", behavior = \"w\", mailbox_limit = 0 } } }", ERR_SPEC,
                  "children[1].mailbox_limit", "above 0");
 }
@@ -173,7 +173,7 @@ static void a_check_tells_of_every_problem_once(void **state)
         "invalid_spec: children[1].args (child \"a\"): expected",
         "invalid_spec: children[2] (child \"b\"): one of behavior",
         "invalid_spec: children[3].supervisor.children[1] (child \"i\"): one of behavior",
-        "duplicate_child: children[5] (child \"c\"): the id is there twice",
+        "duplicate_child: children[5] (child \"c\"): duplicate id",
     };
     size_t lines = 0;
     for (const char *at = all; *at; at++)
@@ -196,7 +196,7 @@ static void the_codes_of_misuse_are_their_own(void **state)
     expect_error("{ child_template = { behavior = \"w\" } }", ERR_SPEC, "child_template",
                  "simple_one_for_one");
     expect_error("{ strategy = \"simple_one_for_one\", child_template = { id = \"x\", behavior = \"w\" } }",
-                 ERR_SPEC, "child_template", "no id");
+                 ERR_SPEC, "child_template", "cannot have an id");
     struct sup_spec *s = read_spec(
         "{ strategy = \"simple_one_for_one\", children = {}, child_template = { behavior = \"w\" } }");
     assert_null(s->child_template->id);
@@ -336,7 +336,7 @@ static void a_child_is_exactly_one_of_three_things(void **state)
 static void what_a_child_cannot_be_is_refused(void **state)
 {
     (void)state;
-    refused("{ id = \"a\" }", "", "one of behavior, supervisor and start is missing");
+    refused("{ id = \"a\" }", "", "one of behavior, supervisor or start is required");
     refused("{ id = \"a\", behavior = \"w\", start = function }", "", "exactly one");
     refused("{ id = \"a\", behavior = 5 }", "behavior",
             "the name of a registered behaviour or a behaviour table");
@@ -414,9 +414,9 @@ static void only_a_named_behaviour_has_a_worker_of_its_own(void **state)
     assert_false(c->own_worker);
     child_spec_delete(c);
     refused("{ id = \"a\", behavior = \"w\", own_worker = 1 }", "own_worker", "true or false");
-    refused("{ id = \"a\", behavior = table, own_worker = true }", "own_worker", "given by its name");
-    refused("{ id = \"a\", start = function, own_worker = true }", "own_worker", "given by its name");
-    refused("{ id = \"a\", supervisor = {}, own_worker = true }", "own_worker", "given by its name");
+    refused("{ id = \"a\", behavior = table, own_worker = true }", "own_worker", "requires a behaviour name");
+    refused("{ id = \"a\", start = function, own_worker = true }", "own_worker", "requires a behaviour name");
+    refused("{ id = \"a\", supervisor = {}, own_worker = true }", "own_worker", "requires a behaviour name");
 }
 
 static void an_error_names_the_innermost_child(void **state)
@@ -521,7 +521,7 @@ static void backoff_that_makes_no_sense_is_refused(void **state)
     child_error("backoff = { initial_ms = -1 }", "backoff.initial_ms", "milliseconds");
     child_error("backoff = { initial_ms = 1, max_ms = \"x\" }", "backoff.max_ms", "milliseconds");
     child_error("backoff = { initial_ms = 1, jitter = 2 }", "backoff.jitter", "from 0 to 1");
-    child_error("backoff = { initial_ms = 1, factor = \"2\" }", "backoff.factor", "not below 1");
+    child_error("backoff = { initial_ms = 1, factor = \"2\" }", "backoff.factor", ">= 1");
     child_error("backoff = { initial_ms = 1, reset_after_ms = true }", "backoff.reset_after_ms",
                 "milliseconds");
     child_error("backoff = { initial = 1 }", "backoff.initial", "'initial_ms'");

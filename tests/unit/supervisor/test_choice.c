@@ -41,7 +41,7 @@ static void an_unknown_child_and_an_empty_list_are_errors(void **state)
     tree_ask(&w, REQ_SELECT_NODE, "{ id = \"b\", " TWO_NODES " }");
     tree_expect(&w, "#2 !child_not_found b ;");
     tree_ask(&w, REQ_SELECT_NODE, "{ id = \"a\", nodes = {} }");
-    tree_expect(&w, "#3 !no_available_node a no connected node takes new processes;");
+    tree_expect(&w, "#3 !no_available_node a no connected node accepts new processes;");
     tree_fini(&w);
 }
 

@@ -225,7 +225,8 @@ static void failures_by_the_hundred_are_counted(void **state)
     w.rig.len = 0;
     w.rig.journal[0] = 0;
     tree_stop(&w);
-    assert_non_null(strstr(w.rig.journal, "more restarts failed than are told one by one supervisor=shop"));
+    assert_non_null(
+        strstr(w.rig.journal, "too many failed restarts; further reports are suppressed supervisor=shop"));
     w.rig.len = 0;
     w.rig.journal[0] = 0;
     tree_fini(&w);
@@ -240,7 +241,7 @@ static void a_child_that_does_not_end_in_time(void **state)
        "{ name = \"shop\", children = { { id = \"a\", behavior = \"stubborn\", shutdown_timeout = 200 } } }");
     tree_stop(&w);
     rig_pass_ms(&w.rig, 200);
-    tree_expect(&w, "end a shutdown;warn: child did not end within its shutdown_timeout and is killed "
+    tree_expect(&w, "end a shutdown;warn: child did not end within its shutdown_timeout and was killed "
                     "supervisor=shop child=a shutdown_timeout=200;gone a;#2 nil;");
     tree_fini(&w);
 }

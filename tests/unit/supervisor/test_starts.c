@@ -341,7 +341,7 @@ static void what_is_somebody_s_already_is_no_child(void **state)
     tree_up(&w, "{ children = { { id = \"a\", behavior = \"ok\" } } }");
     w.parent = PID_NONE;
     w.function = TREE_RETURNS;
-    expect_refused(&w, tree_find(&w, "a")->pid, "which is the child \"a\" already");
+    expect_refused(&w, tree_find(&w, "a")->pid, "which is already the child \"a\"");
     expect_refused(&w, child_of_other, "refused");
     expect_refused(&w, w.sup, "refused");
     expect_refused(&w, other, "refused");

@@ -73,11 +73,9 @@ static void a_time_is_rounded_up_or_infinite(void **state)
     assert_int_equal(taken("{ ms = 9007199254740992 }").ms, 9007199254740992u);
     assert_true(taken("{ ms = inf }").ms == UINT64_MAX);
     assert_true(taken("{ ms = \"infinity\" }").ms == UINT64_MAX);
-    refused("{ ms = -1 }", "f.ms: expected milliseconds (a number not below 0) or \"infinity\", got -1");
-    refused("{ ms = \"soon\" }",
-            "f.ms: expected milliseconds (a number not below 0) or \"infinity\", got \"soon\"");
-    refused("{ ms = 1e300 }",
-            "f.ms: expected milliseconds (a number not below 0) or \"infinity\", got 1e+300");
+    refused("{ ms = -1 }", "f.ms: expected milliseconds (a number >= 0) or \"infinity\", got -1");
+    refused("{ ms = \"soon\" }", "f.ms: expected milliseconds (a number >= 0) or \"infinity\", got \"soon\"");
+    refused("{ ms = 1e300 }", "f.ms: expected milliseconds (a number >= 0) or \"infinity\", got 1e+300");
     assert_int_equal(taken("{ soon = 0.5 }").ms, 1);
     refused("{ soon = 0 }", "f.soon: expected a while, got 0");
     refused("{ soon = -0.5 }", "f.soon: expected a while, got -0.5");
@@ -146,7 +144,7 @@ static void a_table_tells_which_fields_were_given(void **state)
 static void what_is_no_table_of_known_fields_is_refused(void **state)
 {
     (void)state;
-    refused("{ flag = true, flag = false }", "f.flag: the key is there twice");
+    refused("{ flag = true, flag = false }", "f.flag: duplicate key");
     refused("{ flagg = true }", "f: unknown key 'flagg'; did you mean 'flag'?");
     refused("{ 1 }", "f: expected a table with named fields, got {1}");
     refused("1", "f: expected a table with named fields, got 1");

@@ -177,7 +177,7 @@ static void an_error_too_large_for_a_reason_is_shortened(void **state)
                  "_, ref = dozor.spawn(function() error { blob = ('x'):rep(17 * 2^20) } end, nil, { monitor "
                  "= true })\n"
                  "r = dozor.receive(100).reason\n"
-                 "eq(r.code, 'error') eq(r.message, 'the error is too large for a reason') "
+                 "eq(r.code, 'error') eq(r.message, 'the error is too large for an exit reason') "
                  "assert(r.traceback:find('stack traceback'))\n");
 }
 

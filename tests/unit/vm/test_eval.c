@@ -183,7 +183,7 @@ static void specs_that_start_each_other_are_told(void **state)
     (void)state;
     refuses("local d = require 'dozor' local spec = { children = { { id = 'a', supervisor = 's' } } }\n"
             "d.behaviors.register('s', spec) return spec",
-            ERR_SCRIPT, "these specs start each other without end");
+            ERR_SCRIPT, "these specs start each other in a cycle");
 }
 
 static void a_value_too_large_for_a_term_is_refused(void **state)

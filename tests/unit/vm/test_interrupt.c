@@ -89,7 +89,7 @@ static void a_hook_of_the_users_is_there_again_after_ours(void **state)
                    "local a = 1\n"
                    "local b = 2\n"
                    "debug.sethook() eq(lines, 3) jit.on()");
-    assert_non_null(strstr(m->logged, "a turn takes long"));
+    assert_non_null(strstr(m->logged, "a process has been running for a long time without waiting"));
     machine_delete(m);
 }
 
@@ -148,7 +148,7 @@ static void between_two_messages_a_worker_is_inside_the_core(void **state)
         "local pid = dozor.spawn { init = function() return {} end, handle_cast = function() return 1 end,\n"
         "  handle_call = function() return 0 end }\n"
         "dozor.cast(pid, 1) dozor.sleep(1)");
-    assert_non_null(strstr(m->logged, "new state"));
+    assert_non_null(strstr(m->logged, "replaced its table state"));
     assert_null(strstr(m->logged, "outside"));
     machine_delete(m);
 }

@@ -97,7 +97,7 @@ static void an_extension_loads_or_says_why_not(void **state)
     (void)state;
     struct machine *m = machine_new();
     machine_run(m, "local e = fails('invalid_config', dozor.load_native, 'good.so')\n"
-                   "eq(e.message, 'this host loads no native extensions')");
+                   "eq(e.message, 'this host does not load native extensions')");
     m->shared.load_native = load_native;
     machine_run(m, "dozor.load_native('good.so')\n"
                    "eq(fails('io', dozor.load_native, 'bad.so').message, 'bad.so: it is bad')\n"

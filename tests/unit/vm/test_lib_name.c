@@ -23,7 +23,7 @@ static void a_name_has_1_to_255_bytes_and_does_not_begin_like_a_pid(void **state
 {
     (void)state;
     machine_test(
-        "local expected = '1 to 255 bytes, the first of them not \"<\"'\n"
+        "local expected = '1 to 255 bytes, not starting with \"<\"'\n"
         "for _, call in ipairs { 'register', 'unregister', 'whereis' } do\n"
         "  local f = dozor[call]\n"
         "  wrong('name', expected, '\"\"', function() f('') end)\n"
@@ -79,7 +79,7 @@ static void check_name_names_the_option_it_was_given(void **state)
     (void)state;
     machine_test(
         "wrong('opts.name', 'a string', '5', function() dozor.spawn('counter', nil, { name = 5 }) end)\n"
-        "wrong('opts.global', '1 to 255 bytes, the first of them not \"<\"', '\"\"',\n"
+        "wrong('opts.global', '1 to 255 bytes, not starting with \"<\"', '\"\"',\n"
         "      function() core.check_name('', 'opts.global') end)\n"
         "core.check_name('fine', 'opts.name')\n");
 }

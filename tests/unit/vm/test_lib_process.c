@@ -120,7 +120,8 @@ static void options_that_are_wrong_are_named_at_the_callers_line(void **state)
         "fails('bad_argument', dozor.spawn, 'counter', nil, { timeout_ms = -1 })\n"
         "fails('bad_argument', dozor.spawn, 'counter', nil, 5)\n"
         "fails('bad_argument', dozor.spawn, 'counter', 5)\n"
-        "wrong('what', 'a registered name: tables and functions stay on their worker', 'a function',\n"
+        "wrong('what', 'a registered name: tables and functions cannot move to another worker', 'a "
+        "function',\n"
         "  function() dozor.spawn(print, nil, { node = 'b@127.0.0.1:4000' }) end)\n"
         "eq(dozor.registered(), {})\n");
 }
@@ -203,7 +204,7 @@ static void a_table_behaviour_has_no_worker_of_its_own(void **state)
     machine_test("dozor.behaviors.register('mine', { init = function() end })\n"
                  "dozor.spawn('mine')\n"
                  "local e = fails('bad_argument', dozor.spawn, 'mine', nil, { own_worker = true })\n"
-                 "assert(e.message:find('a table behaviour stays on its worker'), e.message)\n"
+                 "assert(e.message:find('a behaviour table cannot move to another worker'), e.message)\n"
                  "fails('behavior_not_found', dozor.spawn, 'nothing', nil, { own_worker = true })\n"
                  "dozor.kill(dozor.spawn('counter', nil, { own_worker = true }))\n");
 }

@@ -54,9 +54,9 @@ static void a_selectors_name_is_taken_once(void **state)
     machine_run(
         m, "local function pick() return dozor.node() end\n"
            "dozor.selectors.register('pick', pick) dozor.selectors.register('pick', pick)\n"
-           "wrong('name', 'the name of no other selector', '\"pick\"', function() "
+           "wrong('name', 'different from the names of other selectors', '\"pick\"', function() "
            "dozor.selectors.register('pick', print) end)\n"
-           "wrong('name', 'a string that is not empty', '\"\"', function() dozor.selectors.register('', "
+           "wrong('name', 'a non-empty string', '\"\"', function() dozor.selectors.register('', "
            "pick) end)\n"
            "wrong('selector', 'a function', 'a table', function() dozor.selectors.register('p', {}) end)\n"
            "assert(not pcall(core.register_selector, 'p', {})) assert(not pcall(core.register_selector, nil, "

@@ -38,8 +38,8 @@ static void what_send_after_cannot_do_is_refused_at_once(void **state)
         "wrong('dest', dest, '\"\"', function() dozor.send_after(1, '', 1) end)\n"
         "wrong('dest', dest, 'a table', function() dozor.send_after(1, { name = 'x' }, 1) end)\n"
         "wrong('dest', dest, 'a table', function() dozor.send_after(1, { node = 'b@h:1' }, 1) end)\n"
-        "wrong('timer', 'what send_after returned', '\"x\"', function() dozor.cancel_timer('x') end)\n"
-        "wrong('timer', 'what send_after returned', 'no value', function() dozor.cancel_timer() end)\n"
+        "wrong('timer', 'a timer returned by send_after', '\"x\"', function() dozor.cancel_timer('x') end)\n"
+        "wrong('timer', 'a timer returned by send_after', 'no value', function() dozor.cancel_timer() end)\n"
         "eq(fails('bad_message', dozor.send_after, 1, me, print).path, 'message')\n"
         "eq((dozor.receive(50)), nil)\n");
 }

@@ -26,10 +26,10 @@ static void crashes_of_one_behaviour_are_reported_ten_times_a_second(void **stat
     for (const char *at = m->logged; (at = strstr(at, "process crashed")) != NULL; at++)
         lines++;
     assert_int_equal(lines, 10);
-    assert_null(strstr(m->logged, "more crashes"));
+    assert_null(strstr(m->logged, "too many crashes"));
     machine_run(m, "dozor.sleep(1001)");
-    assert_non_null(
-        strstr(m->logged, "more crashes than are told one by one behavior=(function) left_out=40"));
+    assert_non_null(strstr(
+        m->logged, "too many crashes; further reports are suppressed behavior=(function) left_out=40"));
     machine_delete(m);
 }
 
@@ -39,7 +39,7 @@ static void what_was_left_out_is_told_when_the_state_ends_at_the_latest(void **s
     struct machine *m = machine_new();
     machine_run(m, "local b = { init = function() end, handle_cast = function() error('again') end }\n"
                    "for i = 1, 12 do dozor.cast(dozor.spawn(b), 1) end dozor.sleep(1)");
-    assert_null(strstr(m->logged, "more crashes"));
+    assert_null(strstr(m->logged, "too many crashes"));
     sched_stop(&m->sched);
     assert_non_null(strstr(m->logged, "behavior=(table) left_out=2"));
     sched_fini(&m->sched);
@@ -136,9 +136,9 @@ static void a_state_that_gives_way_to_a_count_is_told_once(void **state)
            "local n = { init = function() return 1 end, handle_call = function(m, s) return s, s + 1 end }\n"
            "local p = dozor.spawn(n) dozor.call(p, 1) eq(dozor.call(p, 1), 2)");
     const char *at =
-        strstr(m->logged, "is it one value too many? behavior=(table) in=handle_call returned=number");
+        strstr(m->logged, "did it return an extra value? behavior=(table) in=handle_call returned=number");
     assert_non_null(at);
-    assert_null(strstr(at + 1, "is it one value too many?"));
+    assert_null(strstr(at + 1, "did it return an extra value?"));
     machine_delete(m);
 }
 

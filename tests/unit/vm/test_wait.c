@@ -42,7 +42,7 @@ static void a_process_nobody_could_resume_ends_with_an_error_that_says_where(voi
                  "  local pid, ref = dozor.spawn(what, {}, { monitor = true })\n"
                  "  local down = dozor.receive(1000, function(m) return m.ref == ref end)\n"
                  "  eq(down.reason.code, 'error') eq(dozor.alive(pid), false)\n"
-                 "  eq(down.reason.message, 'body:7: attempt to yield outside of a coroutine: nobody could "
+                 "  eq(down.reason.message, 'body:7: attempt to yield outside of a coroutine: nothing could "
                  "resume this process')\n"
                  "end\n"
                  "local function yields() coroutine.yield(1, 2) error 'goes on' end\n"
@@ -91,13 +91,15 @@ static void a_callback_resumes_the_process_that_asked_for_its_coroutine(void **s
     call_back(m,
               "eq({ coroutine.resume(me, unpack({}, 1, 100)) }, { false, 'too many values for a process' })\n"
               "eq({ coroutine.resume(me) }, { true })\n");
-    machine_run(m, "dozor.sleep(1) eq(again, {})"
-                   "eq({ coroutine.resume(me) }, { false, 'cannot resume a coroutine that has ended or is "
-                   "another process\\'s' })");
+    machine_run(
+        m, "dozor.sleep(1) eq(again, {})"
+           "eq({ coroutine.resume(me) }, { false, 'cannot resume a coroutine that has ended or belongs to "
+           "another process' })");
     call_back(m, "eq({ coroutine.resume(me) }, { false, 'cannot resume non-suspended coroutine' })\n");
-    machine_run(m, "eq(slept, nil) dozor.sleep(100) eq(slept, true)\n"
-                   "eq({ coroutine.resume(me) }, { false, 'cannot resume a coroutine that has ended or is "
-                   "another process\\'s' })");
+    machine_run(
+        m, "eq(slept, nil) dozor.sleep(100) eq(slept, true)\n"
+           "eq({ coroutine.resume(me) }, { false, 'cannot resume a coroutine that has ended or belongs to "
+           "another process' })");
     machine_delete(m);
 }
 

@@ -76,7 +76,7 @@ local function not_found(sup)
   error(
     core.make_error(
       "supervisor_not_found",
-      "there is no supervisor " .. tostring(shown),
+      "there is not a supervisor " .. tostring(shown),
       { supervisor = sup }
     ),
     0

@@ -37,7 +37,7 @@ questions_are_answered_from_outside() {
   kill "$started"
   wait "$started" || fail "exit code $?"
   run 2 "$dozor" status --node "$node"
-  expect err "no node $node runs here"
+  expect err "no node $node is running on this machine"
 }
 
 lua_is_typed_into_a_running_node() {
@@ -67,7 +67,7 @@ what_is_typed_harms_nobody_else() {
   "$dozor" call --node "$node" till '(function() while true do end end)()' >"$work/call.log" 2>&1 &
   local call=$!
   until gone "$call"; do run 0 "$dozor" tree --node "$node"; done
-  expect call "the message is no Lua value: no answer"
+  expect call "the message is not a Lua value: no answer"
 }
 
 a_child_has_one_name_in_all_commands() {
@@ -94,7 +94,7 @@ LUA
   expect out "pages  stopped" # until `dozor start`
   run 0 "$dozor" start --node "local-$started" site/pages
   run 0 "$dozor" kill --node "local-$started" site
-  expect out "it stays down until: dozor start site"
+  expect out "to start it again: dozor start site"
   run 2 "$dozor" status --node "local-$started" # down
   expect out "dozor start site"
   run 0 "$dozor" start --node "local-$started" site
@@ -113,7 +113,7 @@ LUA
   wait_until 10 says once ready || fail "it did not start"
   node="local-$started"
   echo 'dozor.send("once", "go")' | run 0 "$dozor" shell --node "$node"
-  tells_the_end() { "$dozor" why job/once --node "$node" | grep -q "ended for good  normal"; }
+  tells_the_end() { "$dozor" why job/once --node "$node" | grep -q "ended permanently  normal"; }
   wait_until 20 tells_the_end || fail "why is it stopped?"
 }
 
@@ -359,16 +359,16 @@ misuse_is_told_before_a_node_is_looked_for() {
   run 3 "$dozor" status --node
   expect err "--node needs a value"
   run 2 "$dozor" why
-  expect err "why whom? supervisor/child, a name or a process id; usage: dozor why CHILD"
+  expect err "missing CHILD (supervisor/child, a name or a pid); usage: dozor why CHILD"
   run 2 "$dozor" why a --node x b
-  expect err "'b' is one word too many; usage: dozor why CHILD"
+  expect err "unexpected argument 'b'; usage: dozor why CHILD"
   run 2 "$dozor" logs text -f --node nobody
-  expect err "no node nobody runs here, nor in the cluster of one that does"
+  expect err "no node nobody is running on this machine or in its clusters"
   run 2 "$dozor" agent x
   local user=()
   [ "$(id -u)" != 0 ] || user=(setpriv --reuid 65534 --clear-groups)
   XDG_RUNTIME_DIR="$work/none" ASAN_OPTIONS=detect_leaks=0 run 2 "${user[@]}" /proc/self/fd/6 status 6<"$dozor"
-  expect err "a service is asked with sudo"
+  expect err "use sudo to reach a system service"
   run 0 "$dozor" status --help
   expect out "usage: dozor status"
 }

@@ -91,7 +91,7 @@ children_are_stopped_started_killed_moved_and_asked() {
   run 2 "$dozor" call c-1 '{"op": "read"}'
   expect err "a value like '{ op = "
   run 2 "$dozor" reload behaviors/meter.lua
-  expect err "without folder and .lua"
+  expect err "without directory and .lua"
   run 0 "$dozor" events
   expect out "kill meters/c-1"
   expect out "move meters/c-1 to b"
@@ -116,7 +116,7 @@ children_are_stopped_started_killed_moved_and_asked() {
   done
   run 2 "$dozor" move c-1 d --json
   expect out '"ok":false'
-  expect out '"errors":["there is no node'
+  expect out '"errors":["node '
 }
 
 children_are_told_apart_whatever_they_are_called() {
@@ -126,7 +126,7 @@ children_are_told_apart_whatever_they_are_called() {
     echo 'dozor.supervisor.start { children = { { id = "web", behavior = "meter", args = { 0 } } } }' | run 0 "$dozor" shell --node $node
   done
   run 2 "$dozor" stop web
-  expect err "2 are called 'web'"
+  expect err "2 processes are named 'web'"
   run 0 "$dozor" stop web --node c
   run 0 "$dozor" why web --node b
   expect out "running on b"
@@ -293,14 +293,14 @@ LUA
   run 0 "$dozor" drain b
   expect out "b  runs only children that are pinned to it"
   run 1 "$dozor" restart tied/x --node b
-  expect err "tied/x is left running: it may run only where it is"
+  expect err "tied/x is left running: it can run only on its current node"
   echo "-- changed" >>"$work/behaviors/meter.lua"
   run 2 "$dozor" reload meter --node b
   expect err "tied/x would not start again"
   run 0 "$dozor" kill tied/x --node b
   wait_until 10 tells pending why tied/x || fail "it does not wait"
   run 1 "$dozor" restart tied/x
-  expect err "it starts when a node takes it"
+  expect err "it starts when a node can accept it"
   run 0 "$dozor" undrain b
   wait_until 20 tells "running on b" why tied/x || fail "it has missed its node"
 }
@@ -334,7 +334,7 @@ a_supervisor_that_runs_again_on_another_node_is_not_missed() {
   run 0 "$dozor" shell --node b <<<'dozor.supervisor.start { name = "billing", children = {} }'
   run 0 "$dozor" status
   run 0 "$dozor" stop billing
-  expect out "a script can start it, too"
+  expect out "a script can also start it"
   wait_until 10 tells "billing  stopped by hand" status || fail "nobody knows that it was stopped"
   run 0 "$dozor" status
 }

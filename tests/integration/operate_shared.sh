@@ -106,7 +106,7 @@ the_parts_are_shown_and_changed_as_one_supervisor() {
 a_sleeping_child_is_explained_woken_stopped_and_forgotten() {
   start_cluster
   run 0 "$dozor" why rooms/tea
-  expect out "it has saved nothing; its next message starts it"
+  expect out "it has no saved state; its next message starts it"
   answers 2 rooms/tea 2
   answers true rooms/tea alarm
   sees "rooms/tea  sleeping" why tea
@@ -271,7 +271,7 @@ drain_leaves_only_pinned_children_and_rebalance_brings_the_others_back() {
   on_b=$(grep -c "running on b" "$work/out.log")
   run 0 "$dozor" drain b
   expect out "jobs  $on_b children moved off b"
-  expect out "tied  1 child may run there only"
+  expect out "tied  1 child can run only on that node"
   expect out "b  runs only children that are pinned to it"
   run 0 "$dozor" rebalance
   expect out "nothing moved"

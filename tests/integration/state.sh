@@ -275,7 +275,7 @@ an_operator_sees_moves_and_deletes_what_is_saved() {
   ask 0 backup "$work/copy.db"
   [ -s "$work/copy.db" ] || fail "there is no copy"
   ask 2 mv meters/c-1 meters/old
-  expect err "meters/c-1 runs, and would save again what it knows"
+  expect err "meters/c-1 is running and would save its state again"
   run 0 "$dozor" stop meters/c-1 --node "$node"
   ask 2 mv meters/c-1 old
   expect err "old is not the path of a child"
@@ -287,7 +287,7 @@ an_operator_sees_moves_and_deletes_what_is_saved() {
   run 0 "$dozor" start meters/c-1 --node "$node"
   run 0 "$dozor" call meters/c-1 5 --node "$node"
   ask 2 forget meters/c-1
-  expect err "meters/c-1 runs, and would save again what it knows"
+  expect err "meters/c-1 is running and would save its state again"
   run 0 "$dozor" stop meters/c-1 --node "$node"
   ask 0 forget meters/c-1
   run 0 "$dozor" start meters/c-1 --node "$node"
@@ -322,7 +322,7 @@ a_child_that_begins_anew_has_its_old_record_kept_aside() {
   local node="local-$started"
   wait_until 10 says fresh ready || fail "it does not start"
   run 0 "$dozor" restart meters/c-1 --fresh --node "$node"
-  expect out "meters/c-1  begins anew; what it had saved: dozor state show meters~1/c-1"
+  expect out "meters/c-1  starts fresh; to see its previous state: dozor state show meters~1/c-1"
   expect out "meters/c-1  runs on"
   run 0 "$dozor" call meters/c-1 1 --node "$node"
   [ "$(cat "$work/out.log")" = 1 ] || fail "it does not begin with init"
@@ -532,7 +532,7 @@ without_a_shared_store_a_drained_node_keeps_the_children_that_save() {
   start b "$dozor" run --store memory --node "b@127.0.0.1:$((port + 1))" --seeds "a@127.0.0.1:$port" "$work/joined.lua"
   wait_until 10 says b ready || fail "it does not join"
   run 0 "$dozor" drain a --node b
-  expect out "2 children may run there only"
+  expect out "2 children can run only on that node"
   answers 42 meters/c-1 0 --node a || fail "it does not run any more"
   run 1 "$dozor" call meters/c-1 true --node a # it crashes
   wait_until 10 tells_why pending meters/c-1 --node a || fail "it does not wait for its node"

@@ -90,7 +90,7 @@ LUA
   wait "$launcher" || code=$?
   [ "$code" -eq 0 ] || fail "exit code $code"
   expect up "was ended by signal 9"
-  expect up "is started again"
+  expect up "restarting node"
   none_left || fail "processes were left behind"
 }
 

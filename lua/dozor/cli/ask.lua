@@ -49,7 +49,10 @@ local function tell_all_silent(question, nodes)
     tell_silent(question, node)
   end
   if #nodes == 0 then
-    M.say("no node runs here%s", uv.getuid() ~= 0 and " as this user; a service is asked with sudo" or "")
+    M.say(
+      "no node is running on this machine%s",
+      uv.getuid() ~= 0 and " as this user; use sudo to reach a system service" or ""
+    )
   end
 end
 
@@ -74,9 +77,9 @@ local function find_named(question, nodes)
     end
   end
   M.say(
-    "no node %s runs here, nor in the cluster of one that does%s",
+    "no node %s is running on this machine or in its clusters%s",
     question.node,
-    #names > 0 and "; here run: " .. table.concat(names, ", ") or ""
+    #names > 0 and "; running here: " .. table.concat(names, ", ") or ""
   )
 end
 
@@ -98,7 +101,7 @@ local function find_any(question, nodes)
   local found = clusters(nodes)
   if #found == 0 then tell_all_silent(question, nodes) end
   if #found <= 1 then return found[1], DOWN end
-  M.say "several nodes run here that are in no cluster together; which one?"
+  M.say "nodes of several clusters are running on this machine; choose one:"
   for _, node in ipairs(found) do
     io.stderr:write(
       "  dozor ",
@@ -248,7 +251,7 @@ function M.shell_alone(shell, folder)
     running.wait(listens, 10)
   end
   if not host or ended or not listens() then
-    M.say "the host for a shell does not start"
+    M.say "cannot start a host for the shell"
     return FAILED
   end
   local code = M.answer({ command = shell, node = name, options = {}, words = {} }, folder)

@@ -18,9 +18,9 @@ local LOCAL = {
     options = {},
     least = 1,
     most = 1,
-    missing = "what is the project called?",
-    summary = "make a project that runs, with a test",
-    help = "Makes the folder NAME with a behaviour, its supervisor, a test, a cluster config, "
+    missing = "missing project name",
+    summary = "create a working project with a test",
+    help = "Creates the directory NAME with a behaviour, its supervisor, a test, a cluster config, "
       .. "a systemd unit and a Dockerfile.",
     run = function(name) return require "dozor.cli.new"(name) end,
   },
@@ -28,7 +28,7 @@ local LOCAL = {
     name = "agent",
     usage = "agent",
     options = {},
-    help = "The process beside a host that keeps its records; a host starts it by itself.",
+    help = "The helper process that accesses the store for a host. The host starts it automatically.",
     run = function() return require("dozor.store.agent").main() end,
   },
 }
@@ -57,7 +57,7 @@ local function show_help(command)
       option[2]
     )
   end
-  lines[#lines + 1] = ("  %-28s %s"):format("--help", "this text")
+  lines[#lines + 1] = ("  %-28s %s"):format("--help", "show this help")
   print(table.concat(lines, "\n"))
 end
 
@@ -105,11 +105,9 @@ local function parse(command, typed)
   end
   local most = command.most or 0
   if #words > most then
-    refuse("'%s' is one word too many; usage: dozor %s", words[most + 1], command.usage)
+    refuse("unexpected argument '%s'; usage: dozor %s", words[most + 1], command.usage)
   end
-  if #words < (command.least or 0) then
-    refuse("%s usage: dozor %s", (command.missing:gsub("[^?]$", "%0;")), command.usage)
-  end
+  if #words < (command.least or 0) then refuse("%s; usage: dozor %s", command.missing, command.usage) end
   return options, words
 end
 
@@ -140,7 +138,7 @@ local function unknown_command(word, others)
   end
   local what, near = is_option and "option" or "command", nearest(word, names)
   if near then refuse("unknown %s %s, did you mean %s?", what, word, near) end
-  if word:find "%.lua$" then refuse("unknown command %s; a script is run by: dozor run %s", word, word) end
+  if word:find "%.lua$" then refuse("unknown command %s; to run a script: dozor run %s", word, word) end
   refuse("unknown %s %s; see dozor --help", what, word)
 end
 
@@ -152,7 +150,7 @@ local function run(command, typed, folder)
   end
   if command.run then return command.run(unpack(words)) or 0 end
   if command.name == "state" and words[1] == "restore" then
-    if words[3] then refuse("'%s' is one word too many; the store is given by --store", words[3]) end
+    if words[3] then refuse("unexpected argument '%s'; use --store to specify the store", words[3]) end
     return require "dozor.cli.restore"(words[2], options.store)
   end
   if command.name == "state" and options.store then refuse "--store is only for `state restore`" end

@@ -42,7 +42,7 @@ local function check_name(name)
   local near = name:gsub("[^%w_-]+", "-"):gsub("^[^%a]+", ""):gsub("%-$", ""):sub(1, 64)
   local rule = "a letter, then letters, digits, _ and -, at most 64"
   local example = near ~= "" and (", for example '%s'"):format(near) or ""
-  error({ misuse = ("'%s' cannot be a project's name: %s%s"):format(name, rule, example) })
+  error({ misuse = ("'%s' is not a valid project name: %s%s"):format(name, rule, example) })
 end
 
 --- The folders in which LuaLS may find the types of dozor's API: beside this program, and where a package
@@ -75,7 +75,7 @@ return function(path)
   path = path:gsub("(.)/+$", "%1")
   local name = path:match "[^/]*$"
   check_name(name)
-  if uv.fs_lstat(path) then refuse("%s is there already; dozor new makes a folder of its own", path) end
+  if uv.fs_lstat(path) then refuse("%s already exists; dozor new creates a new directory", path) end
   for _, folder in ipairs(FOLDERS) do
     local made, why = uv.fs_mkdir(path .. folder, FOLDER_MODE)
     if not made then refuse("%s", why) end

@@ -15,7 +15,7 @@ local function file_of(where)
   end
   if #found == 1 then return where .. "/" .. found[1] end
   refuse(
-    "%s has %s; name the file, which is named after the node or the script: --store %s/%s",
+    "%s has %s; specify the file (named after the node or script): --store %s/%s",
     where,
     #found == 0 and "no store" or "several stores",
     where,
@@ -27,7 +27,7 @@ end
 ---@param where string? the option --store
 ---@return integer exit_code
 return function(backup, where)
-  if not backup then refuse "which backup? dozor state restore FILE [--store WHERE]" end
+  if not backup then refuse "missing backup file; usage: dozor state restore FILE [--store WHERE]" end
   local path = file_of(where or "dozor-state")
   uv.fs_mkdir(path:match "^(.*)/" or ".", 448) -- rwx for the owner
   local ok, aside = pcall(files.restore, backup, path)

@@ -22,8 +22,8 @@ local STATES = {
   D = "waiting for the disk",
   T = "stopped",
   t = "stopped",
-  Z = "ended, and its parent has not noticed",
-  X = "ended, and its parent has not noticed",
+  Z = "a zombie (exited, but not yet reaped)",
+  X = "a zombie (exited, but not yet reaped)",
 }
 
 --- Runs luv's loop until `done()` is true, which it returns; false after `ms` (nil: never).
@@ -202,12 +202,12 @@ end
 ---@return string
 function M.look(node)
   if node.stopping then return "stopping" end
-  if not node.process then return "taking no connections" end
+  if not node.process then return "not accepting connections" end
   local file = io.open(("/proc/%d/stat"):format(node.process))
   if not file then return "gone" end
   local state = (file:read "*a" or ""):match "^.*%) (%a)"
   file:close()
-  return STATES[state] or "in a state that /proc does not tell"
+  return STATES[state] or "in an unknown state"
 end
 
 return M

@@ -100,7 +100,7 @@ local function run_single(plan)
     passed_again, again = run_and_wait(plan)
   end
   say("seed %s: %s, hash %s", plan.first, passed and passed_again and "ok" or "FAILED", hash)
-  if again ~= hash then say("played again it was another run, hash %s", again) end
+  if again ~= hash then say("the replay was different, hash %s", again) end
   return passed and passed_again and again == hash
 end
 

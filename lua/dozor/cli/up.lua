@@ -185,7 +185,7 @@ end
 local function start_again(node)
   local young = uv.now() - node.started_ms < YOUNG_MS
   node.delay_ms = young and node.delay_ms and math.min(node.delay_ms * 2, RESTART_MAX_MS) or RESTART_MS
-  say("node %s is started again", node.id)
+  say("restarting node %s", node.id)
   node.timer:start(node.delay_ms, 0, function() start(node) end)
 end
 
@@ -258,7 +258,7 @@ function stop_all()
       if node.timer:is_active() then return end -- it was asked already
       ask_to_stop(node)
       node.timer:start(stop_ms, 0, function()
-        say("node %s did not stop in time and is killed", node.id)
+        say("node %s did not stop in time and was killed", node.id)
         node.process:kill "sigkill"
       end)
       return

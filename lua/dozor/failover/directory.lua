@@ -213,7 +213,7 @@ end
 local function locate_child(want)
   local sup = core.whereis_dest(want.name)
   if not sup and not peers.kinds[want.name] and not want.only_if_running then
-    error({ code = "supervisor_not_found", message = "there is no supervisor " .. want.name }, 0)
+    error({ code = "supervisor_not_found", message = "there is not a supervisor " .. want.name }, 0)
   end
   if not sup and peers.kinds[want.name] == "tree" and not want.only_if_running then
     local is_started, tree = pcall(locate_unit, "start", { name = want.name, id = false })

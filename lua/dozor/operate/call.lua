@@ -18,7 +18,7 @@ local KEYWORDS = { ["nil"] = true, ["true"] = true, ["false"] = true }
 function M.evaluate(source)
   local chunk, err = loadstring("return " .. source, "=message")
   if not chunk then return { error = (err:gsub("^message:%d+: ", "")) } end
-  local function refuse(_, name) error(name .. " means nothing here; text is written in quotes", 0) end
+  local function refuse(_, name) error(name .. " is not defined; put strings in quotes", 0) end
   setfenv(chunk, setmetatable({}, { __index = refuse }))
   local ok, value = pcall(function()
     local message = chunk()
@@ -35,7 +35,7 @@ local function message_of(source)
   local err = not ok and text.reason(result) or result.error
   if err then
     serve.refuse(
-      [[the message is no Lua value: %s; write a word, or a value like '{ op = "add", n = 2 }']],
+      [[the message is not a Lua value: %s; write a word, or a value like '{ op = "add", n = 2 }']],
       err
     )
   end

@@ -51,7 +51,7 @@ end
 --- Why no node fits, from the error no_available_node.
 local function why_no_node(err)
   local cause = text.line(text.reason(err.cause or err))
-  return err.pinned and "it may run only where it is; " .. err.nodes or cause
+  return err.pinned and "it can run only on its current node; " .. err.nodes or cause
 end
 M.why_no_node = why_no_node
 
@@ -69,8 +69,8 @@ local function report_unit_failure(ask, target, err)
   if target.pid and process.info(target.pid) then
     return ask.err(("dozor: %s is left running: %s\n"):format(target.path, why_no_node(err)))
   end
-  ask.err(("dozor: %s does not start: %s\n"):format(target.path, text.line(text.cause(err))))
-  ask.err(("  to see what follows: dozor why %s\n"):format(text.quoted(target.path)))
+  ask.err(("dozor: %s failed to start: %s\n"):format(target.path, text.line(text.cause(err))))
+  ask.err(("  for details: dozor why %s\n"):format(text.quoted(target.path)))
 end
 
 --- Explains a failed restart. A child that was stopped for a move goes back to where it ran.
@@ -81,10 +81,10 @@ local function report_failure(ask, target, node, err)
   if status == "running" then
     return ask.err(("dozor: %s is left running: %s\n"):format(target.path, why_no_node(err)))
   end
-  ask.err(("dozor: %s does not start: %s\n"):format(target.path, text.reason(err)))
+  ask.err(("dozor: %s failed to start: %s\n"):format(target.path, text.reason(err)))
   if err.cause then ask.err(("  %s\n"):format(text.line(text.reason(err.cause)))) end
   if status == "pending" or status == "restarting" then
-    ask.err(("  it starts when a node takes it: dozor why %s\n"):format(text.quoted(target.path)))
+    ask.err(("  it starts when a node can accept it: dozor why %s\n"):format(text.quoted(target.path)))
   elseif
     node
     and target.pid
@@ -136,7 +136,7 @@ end
 --- `restart --fresh`. A record can be moved only while no process holds it.
 local function restart_fresh(ask, target)
   local child = target.child
-  if not child then serve.refuse("--fresh: %s is no child, so it has saved nothing", target.path) end
+  if not child then serve.refuse("--fresh: %s is not a child, so it has no saved state", target.path) end
   local obstacle = target.pid and M.obstacle(target.sup, child.id)
   if obstacle then serve.refuse("%s is left running: %s", target.path, obstacle) end
   local set_aside = state.prepare_set_aside(ask, target)
@@ -145,7 +145,7 @@ local function restart_fresh(ask, target)
   local ok, aside = pcall(set_aside)
   if ok then
     local hint = "dozor state show " .. text.quoted(aside)
-    ask.out(("%s  begins anew; what it had saved: %s\n"):format(target.path, hint))
+    ask.out(("%s  starts fresh; to see its previous state: %s\n"):format(target.path, hint))
   else
     ask.err(("dozor: %s keeps its saved state: %s\n"):format(target.path, text.reason(aside)))
   end
@@ -162,7 +162,7 @@ local function start_ended(ask, word)
   if not last then return false end
   if not last.value.again then
     serve.refuse(
-      "%s cannot be started from here: its spec holds functions, or is too large; run its script again",
+      "%s cannot be started from here: its spec contains functions or is too large; rerun its script",
       word
     )
   end
@@ -183,7 +183,7 @@ function M.restart(ask)
   if not target and start_ended(ask, ask.words[1]) then return 0 end
   target = target or find.one(ask.words[1]) -- says that there is none
   if not target.child and not target.inner then
-    serve.refuse("%s has no supervisor that would start it again", target.path)
+    serve.refuse("%s has no supervisor to restart it", target.path)
   end
   if ask.options.fresh then
     return patiently(ask, target.path, function() return restart_fresh(ask, target) end)
@@ -201,7 +201,7 @@ end
 local function stop_everywhere(ask, target)
   patiently(ask, target.path, function() supervisor.stop(paths.last(target.path)) end)
   ask.out(("%s  stopped on all nodes\n"):format(target.path))
-  ask.out "  it runs again when a node ensures it, as each does when it restarts\n"
+  ask.out "  it starts again when a node calls supervisor.ensure, as each node does on restart\n"
   return 0
 end
 
@@ -224,14 +224,14 @@ function M.stop(ask)
   ask.out(
     ("%s  stopped%s\n"):format(
       target.path,
-      (target.child or target.inner) and "; it stays so until: dozor start " .. text.quoted(target.path) or ""
+      (target.child or target.inner) and "; to start it again: dozor start " .. text.quoted(target.path) or ""
     )
   )
   if target.inner and not target.child then
-    ask.out "  a script can start it, too, as after a restart of the host\n"
+    ask.out "  a script can also start it, for example after the host restarts\n"
   end
   if target.child and not target.unit then
-    ask.out "  a child of the spec also runs again when its supervisor restarts, as it does with the host\n"
+    ask.out "  a child listed in the spec also starts again when its supervisor or the host restarts\n"
   end
   return 0
 end
@@ -243,7 +243,7 @@ function M.start(ask)
   target = target or find.one(ask.words[1]) -- says that there is none
   if not target.child or target.child.status == "running" then
     if target.path ~= ask.words[1] and start_ended(ask, ask.words[1]) then return 0 end
-    ask.out(("%s  runs already\n"):format(target.path))
+    ask.out(("%s  is already running\n"):format(target.path))
     return 0
   end
   if target.child.status == "sleeping" then return tell_sleeping(ask, target) end
@@ -262,7 +262,7 @@ local function kill_child(ask, target)
   end
   if done ~= 0 and target.unit and process.info(target.pid) then
     process.kill(target.pid)
-    ask.out(("%s  killed where it runs, which counts as a crash\n"):format(target.path))
+    ask.out(("%s  killed, which counts as a crash\n"):format(target.path))
     return 0
   end
   return done
@@ -281,13 +281,15 @@ function M.kill(ask)
   if target.child and not obstacle then return kill_child(ask, target) end
   process.kill(target.pid)
   if obstacle then
-    ask.out(("%s  killed, which counts as a crash; no node takes it now: %s\n"):format(target.path, obstacle))
+    ask.out(
+      ("%s  killed, which counts as a crash; no node can accept it now: %s\n"):format(target.path, obstacle)
+    )
     return 0
   end
   ask.out(
     ("%s  killed%s\n"):format(
       target.path,
-      target.inner and "; it stays down until: dozor start " .. text.quoted(target.path) or ""
+      target.inner and "; to start it again: dozor start " .. text.quoted(target.path) or ""
     )
   )
   return 0

@@ -21,15 +21,16 @@
 ---@field prepare? fun(words: string[], options: table) adds what only the program that is typed knows
 ---@field file string which answers, in the node
 
-local JSON = { "--json", "answer in JSON" }
-local NODE = { "--node", "about this node only; `a` means a@HOST:PORT, too", value = "NODE" }
-local ANY_NODE = { "--node", "any node of the cluster that is meant", value = "NODE" }
-local FOLLOW = { "-f", "follow: print new ones as they come", name = "follow" }
-local FRESH = { "--fresh", "without its saved state; a copy of that is kept" }
-local SINCE = { "--since", "from so long ago (90s, 15m, 2h, 1d) or HH:MM on", value = "TIME" }
-local BY = { "--by", "mailbox (default), cpu, handled, memory or restarts", value = "KEY" }
+local JSON = { "--json", "print the result as JSON" }
+local NODE = { "--node", "only this node; `a` is short for a@HOST:PORT", value = "NODE" }
+local ANY_NODE = { "--node", "select the cluster by any of its nodes", value = "NODE" }
+local FOLLOW = { "-f", "follow: print new entries as they arrive", name = "follow" }
+local FRESH = { "--fresh", "start without the saved state; a copy of it is kept" }
+local SINCE =
+  { "--since", "only entries newer than this: an age (90s, 15m, 2h, 1d) or HH:MM", value = "TIME" }
+local BY = { "--by", "sort by mailbox (default), cpu, handled, memory or restarts", value = "KEY" }
 
-local WHOM = "whom? supervisor/child, a name or a process id"
+local MISSING_CHILD = "missing CHILD (supervisor/child, a name or a pid)"
 
 --- The folder of a backup as the asker sees it: a service has a /tmp of its own, which ends with it.
 local function add_folder(words, options)
@@ -44,10 +45,10 @@ return {
     usage = "status [--json]",
     file = "status",
     options = { JSON, NODE },
-    summary = "is it broken, since when, what is affected?",
+    summary = "show the health of the cluster",
     help = [[
-Is it broken, since when, what is affected? The whole cluster, the worst first.
-Exit code 0: fine, 1: degraded, 2: down, or no node answers, 3: misuse.]],
+Lists the problems in the whole cluster, worst first, with when each began and what it affects.
+Exit code 0: healthy, 1: degraded, 2: down or no node responds, 3: usage error.]],
   },
 
   {
@@ -55,9 +56,9 @@ Exit code 0: fine, 1: degraded, 2: down, or no node answers, 3: misuse.]],
     usage = "nodes [--json]",
     file = "members",
     options = { JSON, ANY_NODE },
-    summary = "the nodes of the cluster",
+    summary = "list the nodes of the cluster",
     help = [[
-Lists the nodes of the cluster, and those that were lost within a day. The status is up, draining, suspect
+Lists the nodes of the cluster, including those lost in the last day. The status is up, draining, suspect
 (its heartbeats are missing), silent (it did not answer this command in time), refused or down. The lease
 is valid, lapsed (not renewed in time) or waiting; a node without durable or shared children needs none.]],
   },
@@ -69,9 +70,9 @@ is valid, lapsed (not renewed in time) or waiting; a node without durable or sha
     options = { JSON, NODE },
     least = 1,
     most = 1,
-    missing = "why " .. WHOM,
-    summary = "why is a child down, or here?",
-    help = "Why is a child down, or here? CHILD: supervisor/child, a name or a process id.",
+    missing = MISSING_CHILD,
+    summary = "explain why a child is down, or where it runs",
+    help = "Explains why a child is down, or where it runs. CHILD is supervisor/child, a name or a pid.",
   },
 
   {
@@ -80,8 +81,8 @@ is valid, lapsed (not renewed in time) or waiting; a node without durable or sha
     file = "processes",
     options = { BY, JSON, NODE },
     most = 1,
-    summary = "the processes with the most to do",
-    help = "The COUNT (20) processes with the most messages waiting, or the most of what --by says.",
+    summary = "list the busiest processes",
+    help = "Lists the COUNT (default 20) processes with the longest mailboxes, or ranked as --by specifies.",
   },
 
   {
@@ -91,10 +92,10 @@ is valid, lapsed (not renewed in time) or waiting; a node without durable or sha
     options = { BY, JSON, NODE },
     most = 1,
     acts = true,
-    summary = "the same, once a second",
+    summary = "like ps, refreshed every second",
     help = [[
-The processes with the most to do, once a second. By `cpu` and `handled` it shows what they do at present, by
-`restarts` the last hour.]],
+Lists the busiest processes, refreshed every second. `--by cpu` and `--by handled` show current activity;
+`--by restarts` covers the last hour.]],
   },
 
   {
@@ -103,8 +104,8 @@ The processes with the most to do, once a second. By `cpu` and `handled` it show
     file = "tree",
     options = { JSON, NODE },
     most = 1,
-    summary = "supervisors and their children",
-    help = "Supervisors and their children, or those of one.",
+    summary = "show supervisors and their children",
+    help = "Shows all supervisors and their children, or only the tree of SUPERVISOR.",
   },
 
   {
@@ -113,8 +114,8 @@ The processes with the most to do, once a second. By `cpu` and `handled` it show
     file = "history",
     options = { FOLLOW, SINCE, JSON, NODE },
     most = 1,
-    summary = "the last log lines",
-    help = "The last log lines of all nodes, or those that hold TEXT. Of a child also its crashes.",
+    summary = "show recent log lines",
+    help = "Shows recent log lines of all nodes, or those containing TEXT. For a child, also its crashes.",
   },
 
   {
@@ -122,8 +123,8 @@ The processes with the most to do, once a second. By `cpu` and `handled` it show
     usage = "events [-f] [--since 1h]",
     file = "history",
     options = { FOLLOW, SINCE, JSON, NODE },
-    summary = "what changed before it broke",
-    help = "What changed before it broke: nodes, crashes, moves and what operators did, on one time line.",
+    summary = "show a timeline of recent events",
+    help = "Shows node changes, crashes, moves and operator actions on one timeline.",
   },
 
   {
@@ -135,11 +136,11 @@ The processes with the most to do, once a second. By `cpu` and `handled` it show
     steps = true,
     least = 1,
     most = 1,
-    missing = "restart " .. WHOM,
+    missing = MISSING_CHILD,
     summary = "stop a child and start it again",
     help = [[
-Stops a child and starts it again, where its selector says; of a supervisor without one above it all
-children, one after the other, but those that were stopped by hand. Counts in no restart intensity.]],
+Stops a child and starts it again on the node that its selector chooses. For a root supervisor, restarts
+its children one at a time, except those stopped by hand. Does not count towards the restart intensity.]],
   },
 
   {
@@ -151,10 +152,10 @@ children, one after the other, but those that were stopped by hand. Counts in no
     steps = true,
     least = 1,
     most = 1,
-    missing = "stop " .. WHOM,
+    missing = MISSING_CHILD,
     summary = "stop a child; it stays stopped",
     help = [[
-Stops a child, also one that waits for its restart. It stays stopped until `dozor start`, whatever happens
+Stops a child, even one that is waiting to restart. It stays stopped until `dozor start`, whatever happens
 to its siblings. A child of a shared supervisor stays stopped when nodes restart, too.]],
   },
 
@@ -167,8 +168,8 @@ to its siblings. A child of a shared supervisor stays stopped when nodes restart
     steps = true,
     least = 1,
     most = 1,
-    missing = "start whom? supervisor/child",
-    summary = "start what was stopped or has given up",
+    missing = "missing CHILD (supervisor/child)",
+    summary = "start a stopped child or supervisor",
     help = "Starts a child that was stopped, or a supervisor that gave up or was stopped.",
   },
 
@@ -181,10 +182,10 @@ to its siblings. A child of a shared supervisor stays stopped when nodes restart
     steps = true,
     least = 1,
     most = 1,
-    missing = "kill " .. WHOM,
-    summary = "end a process at once; its supervisor starts it again",
-    help = "Ends a process at once: `terminate` does not run. "
-      .. "A child starts again, which counts in no restart intensity.",
+    missing = MISSING_CHILD,
+    summary = "kill a process; its supervisor restarts it",
+    help = "Kills a process immediately: `terminate` does not run. "
+      .. "A child is restarted; this does not count towards the restart intensity.",
   },
 
   {
@@ -196,11 +197,11 @@ to its siblings. A child of a shared supervisor stays stopped when nodes restart
     steps = true,
     least = 1,
     most = 1,
-    missing = "drain which node?",
+    missing = "missing NODE",
     summary = "move everything off a node",
     help = [[
-The node takes no new children from now on, and those that run there move to other nodes. Exit code 1:
-something stays that is not pinned to the node.]],
+Moves the node's children to other nodes and stops placing new children on it. Exit code 1: something
+that is not pinned to the node is still running there.]],
   },
 
   {
@@ -212,9 +213,9 @@ something stays that is not pinned to the node.]],
     steps = true,
     least = 1,
     most = 1,
-    missing = "undrain which node?",
-    summary = "let a node take children again",
-    help = "The node takes new children again. Those that left stay where they are.",
+    missing = "missing NODE",
+    summary = "let a drained node accept children again",
+    help = "Lets a drained node accept new children again. Children that were moved away do not move back.",
   },
 
   {
@@ -226,9 +227,9 @@ something stays that is not pinned to the node.]],
     steps = true,
     least = 2,
     most = 2,
-    missing = "move whom, and where to?",
-    summary = "start a child on another node",
-    help = "Stops a child and starts it on the node, whatever its selector says.",
+    missing = "missing CHILD or NODE",
+    summary = "move a child to another node",
+    help = "Stops a child and starts it on NODE, regardless of its selector.",
   },
 
   {
@@ -239,9 +240,9 @@ something stays that is not pinned to the node.]],
     acts = true,
     steps = true,
     most = 1,
-    summary = "give a new or returned node its share",
+    summary = "redistribute children after a node joins or returns",
     help = [[
-Asks the selector of each running child of a shared supervisor again, or of all such supervisors, and moves
+Runs the selector again for each running child of SUPERVISOR (default: all shared supervisors), and moves
 the children for which it picks another node. Messages to their addresses wait meanwhile. Exit code 1: a
 child did not start on its new node, or a node did not answer.]],
   },
@@ -254,10 +255,10 @@ child did not start on its new node, or a node did not answer.]],
     acts = true,
     least = 2,
     most = 2,
-    missing = "call whom, and with which message?",
-    summary = "send a message, print the answer",
+    missing = "missing CHILD or MESSAGE",
+    summary = "call a process and print its reply",
     help = [[
-Calls a process, and wakes a child that sleeps. MESSAGE is a Lua value: `read`, '{ op = "close", id = 7 }'.]],
+Calls a process, waking it if it is sleeping. MESSAGE is a Lua value: `read`, '{ op = "close", id = 7 }'.]],
   },
 
   {
@@ -269,12 +270,12 @@ Calls a process, and wakes a child that sleeps. MESSAGE is a Lua value: `read`, 
     steps = true,
     least = 1,
     most = 1,
-    missing = "reload which behaviour?",
-    summary = "new code for running children",
+    missing = "missing BEHAVIOR",
+    summary = "reload a behaviour and restart its children",
     help = [[
-Reads a behaviour's changed file and checks it, on every node; then its children start again with it, one
-after the other. Stops at the first one that crashes. Modules loaded with `require` are not loaded again;
-those that have changed are named.]],
+Loads and checks a behaviour's changed file on every node, then restarts its children with the new code,
+one at a time. Stops at the first child that crashes. Modules loaded with `require` are not reloaded;
+the command lists those that have changed.]],
   },
 
   {
@@ -282,31 +283,35 @@ those that have changed are named.]],
     usage = "dump [--node NODE]",
     file = "dump",
     options = { JSON, NODE },
-    summary = "what every thread does at this moment",
+    summary = "show what every thread is doing",
     help = [[
-What every thread does at this moment, with a traceback of each turn under way. A node of this machine that
-does not answer is asked by signal (SIGQUIT) and writes it to its own standard error.]],
+Shows what every thread is doing, with a traceback of each running process. If a node on this machine
+does not respond, it is sent SIGQUIT and writes the dump to its own standard error.]],
   },
 
   {
     name = "state",
     usage = "state ls|show|mv|forget|adopt|backup|restore",
     file = "state",
-    options = { JSON, NODE, { "--store", "for restore: its directory or file", value = "WHERE" } },
+    options = {
+      JSON,
+      NODE,
+      { "--store", "for restore: the directory or file of the store", value = "WHERE" },
+    },
     acts = true,
     prepare = add_folder,
     least = 1,
     most = 3,
-    missing = "do what with it? state ls, show, mv, forget, adopt, backup or restore",
-    summary = "what processes have saved",
+    missing = "missing subcommand",
+    summary = "inspect and manage saved state",
     help = [[
-What processes have saved: in the shared store, or else in the store of each node.
-  state ls [PATH]        whose state there is, with its size, mark and next alarm
-  state show CHILD       its live state, on whichever node; if it does not run, what it has saved
-  state forget PATH      deletes that; a child that runs has to be stopped first
-  state mv PATH PATH     the child of another path goes on from it; neither may run
+Inspects and manages saved state: in the shared store if there is one, otherwise in each node's store.
+  state ls [PATH]        lists saved states with their size, mark and next alarm
+  state show CHILD       shows the child's live state, or its saved state if it is not running
+  state forget PATH      deletes a saved state; stop the child first
+  state mv PATH PATH     moves a saved state to another path; neither child may be running
   state adopt PATH BEHAVIOR
-                         gives the saved state to a behaviour that was renamed
+                         assigns a saved state to a renamed behaviour
   state backup FILE      copies the whole store while it is in use (SQLite)
   state restore FILE     replaces the records of a stopped host with that copy; --store is dozor-state
                          by default]],
@@ -317,11 +322,11 @@ What processes have saved: in the shared store, or else in the store of each nod
     usage = "dashboard [--port PORT]",
     file = "dashboard.command",
     acts = true,
-    options = { { "--port", "of 127.0.0.1; a free one by default", value = "PORT" }, NODE },
-    summary = "the cluster in a browser",
+    options = { { "--port", "port on 127.0.0.1 (default: any free port)", value = "PORT" }, NODE },
+    summary = "show the cluster in a browser",
     help = [[
-Prints an address at which a browser on this machine sees the whole cluster, until the command ends.
-From elsewhere:
+Serves a dashboard of the whole cluster on this machine and prints its URL. Runs until interrupted.
+To open it from another machine:
   ssh -L 8080:127.0.0.1:8080 MACHINE dozor dashboard --port 8080]],
   },
 
@@ -331,9 +336,9 @@ From elsewhere:
     file = "shell",
     options = { NODE },
     acts = true,
-    summary = "Lua inside a running node",
+    summary = "run Lua interactively in a running node",
     help = [[
-Lua inside a running node: an expression is printed, `dozor` is there. Ctrl-C gives up a line, Ctrl-D ends it.
-Where lines come from a pipe or a file, the exit code is 1 when one of them has failed.]],
+Runs Lua interactively in a running node. The value of an expression is printed, and `dozor` is predefined.
+Ctrl-C cancels a line; Ctrl-D exits. If input is a pipe or a file, the exit code is 1 if any line fails.]],
   },
 }

@@ -24,7 +24,7 @@ local function node_named(word)
     known[#known + 1] = node.name
   end
   table.sort(known)
-  serve.refuse("there is no node '%s' that is up; there are: %s", word, table.concat(known, ", "))
+  serve.refuse("node '%s' is unknown or not up; the nodes are: %s", word, table.concat(known, ", "))
 end
 
 --- The ids of one supervisor's children that run on the node.
@@ -46,7 +46,7 @@ end
 local function report_stopped(ask, path, node, err)
   ask.err(("dozor: %s is stopped now: %s\n"):format(path, text.line(text.reason(err))))
   ask.err(
-    ("  to have it back: dozor undrain %s; dozor start %s\n"):format(text.short(node), text.quoted(path))
+    ("  to start it again: dozor undrain %s; dozor start %s\n"):format(text.short(node), text.quoted(path))
   )
 end
 
@@ -75,7 +75,9 @@ local function move_all(ask, sup, ids, node)
     local took = text.duration(core.now() - began)
     ask.out(("  %s  %s moved off %s in %s\n"):format(sup.path, count_children(moved), text.short(node), took))
   end
-  if pinned > 0 then ask.out(("  %s  %s may run there only\n"):format(sup.path, count_children(pinned))) end
+  if pinned > 0 then
+    ask.out(("  %s  %s can run only on that node\n"):format(sup.path, count_children(pinned)))
+  end
   if why then ask.out(("  %s  %s left running: %s\n"):format(sup.path, count_children(homeless), why)) end
   return pinned, #ids - moved - pinned
 end
@@ -110,7 +112,7 @@ local function report_failed_moves(ask, moves)
   ask.err(
     ("dozor: %s: %s stopped and did not start again: %s\n"):format(moves.supervisor, subject_of(moves), cause)
   )
-  ask.err(("  to see what follows: dozor why %s\n"):format(text.quoted(first.path)))
+  ask.err(("  for details: dozor why %s\n"):format(text.quoted(first.path)))
 end
 
 local function outcome_of(move)
@@ -135,7 +137,7 @@ local function drain_units(ask, keeper, node)
       ask.out(("%s moved off %s in %s\n"):format(start, node.name, text.duration(core.now() - began)))
     elseif outcome == "pinned" then
       pinned = pinned + #moves
-      ask.out(start .. " may run there only\n")
+      ask.out(start .. " can run only on that node\n")
     elseif outcome == "left" then
       stays = stays + #moves
       ask.out(
@@ -158,7 +160,7 @@ function M.drain(ask)
   local node, pinned, stays = node_named(ask.words[1]), 0, 0
   local keeper = nodes.ask_one("drain", true, node.id)
   ask.note("drain", node.id)
-  ask.out(("%s  takes no new children from now on\n"):format(node.name))
+  ask.out(("%s  no longer accepts new children\n"):format(node.name))
   if keeper then
     pinned, stays = drain_units(ask, keeper, node)
   end
@@ -203,7 +205,7 @@ function M.undrain(ask)
   local keeper = nodes.ask_one("drain", false, node.id)
   if keeper then ask_keeper(keeper, "drain", false) end
   ask.note("undrain", node.id)
-  ask.out(("%s  takes new children again; those that left stay where they are\n"):format(node.name))
+  ask.out(("%s  accepts new children again; those that were moved do not move back\n"):format(node.name))
   return 0
 end
 
@@ -213,16 +215,20 @@ function M.move(ask)
   if target.parts then
     serve.refuse("%s is a shared supervisor; move its children, or: dozor rebalance", target.path)
   end
-  if not target.child then serve.refuse("%s is no child of a supervisor; only these move", target.path) end
+  if not target.child then
+    serve.refuse("%s is not a child of a supervisor; only children can be moved", target.path)
+  end
   if target.child.status == "stopped" then
-    serve.refuse("%s is stopped; first: dozor start %s", target.path, text.quoted(target.path))
+    serve.refuse("%s is stopped; start it first: dozor start %s", target.path, text.quoted(target.path))
   end
   if target.child.status == "sleeping" then
     serve.refuse("%s is sleeping, so it is on no node; its next message starts it", target.path)
   end
-  if node.status ~= "up" then serve.refuse("%s is %s: it takes no children", node.name, node.status) end
+  if node.status ~= "up" then
+    serve.refuse("%s is %s: it does not accept children", node.name, node.status)
+  end
   if target.child.node == node.id and target.pid then
-    ask.out(("%s  runs on %s already\n"):format(target.path, node.name))
+    ask.out(("%s  is already running on %s\n"):format(target.path, node.name))
     return 0
   end
   ask.note("move", target.path .. " to " .. node.name)

@@ -13,7 +13,7 @@ local function show_turn(out, turn)
       text.duration(turn.ms or 0)
     )
   )
-  if not turn.traceback then return out "  it is in C code, or takes no interruption\n" end
+  if not turn.traceback then return out "  it is in C code or cannot be interrupted\n" end
   for line in turn.traceback:gmatch "[^\n]+" do
     if not line:find "^stack traceback" then out("  " .. line:gsub("^%s+", "") .. "\n") end
   end

@@ -178,7 +178,7 @@ function M.maybe(word, node)
     lines[i] = "\n  " .. one.path
   end
   serve.refuse(
-    "%d are called '%s'; which one?%s",
+    "%d processes are named '%s'; choose one:%s",
     #targets,
     word,
     table.concat(lines, "", 1, math.min(#lines, 10))
@@ -239,9 +239,9 @@ function M.one(word, node)
     unasked[i] = one.node
   end
   serve.refuse(
-    "there is no child, supervisor or process '%s'%s; dozor tree shows what there is",
+    "there is no child, supervisor or process '%s'%s; see dozor tree",
     word,
-    #unasked > 0 and ", as far as is known without " .. table.concat(unasked, ", ") or ""
+    #unasked > 0 and "; no reply from " .. table.concat(unasked, ", ") or ""
   )
 end
 

@@ -96,7 +96,7 @@ function M.logs(ask)
   show_lines(ask, lines, several)
   if #lines == 0 and not ask.options.follow then
     ask.err(
-      ask.words[1] and ("dozor: no log line holds '%s'\n"):format(ask.words[1]) or "dozor: no log lines\n"
+      ask.words[1] and ("dozor: no log line contains '%s'\n"):format(ask.words[1]) or "dozor: no log lines\n"
     )
   end
   while ask.options.follow do

@@ -110,7 +110,7 @@ local function request_families(add, metric)
   add(
     "dozor_http_request_duration_seconds",
     "histogram",
-    "From a complete request to its response.",
+    "Time from a complete request to its response.",
     durations
   )
 end
@@ -134,7 +134,7 @@ local function recorded_families(add)
     write(add, metric)
     if metric.dropped > 0 then dropped[#dropped + 1] = { metric.dropped, "metric", metric.name } end
   end
-  add("dozor_metrics_dropped", "counter", "Values dropped because their metric has max_series.", dropped)
+  add("dozor_metrics_dropped", "counter", "Values dropped because their metric reached max_series.", dropped)
 end
 
 -- -------------------------------------------------------------------------------------------- the figures --
@@ -178,12 +178,7 @@ local function supervisor_families(add)
   end
   add("dozor_children", "gauge", "Children by their state.", children)
   add("dozor_restarts", "counter", "Exits that led to a restart, and moves.", restarts)
-  add(
-    "dozor_moves",
-    "counter",
-    "Children that came here because their node was lost, or left a lost one.",
-    moves
-  )
+  add("dozor_moves", "counter", "Children moved because their node was lost.", moves)
   local failed = 0
   for _, sup in ipairs(node.missed_roots()) do
     failed = failed + (sup.by_hand and 0 or 1)
@@ -191,7 +186,7 @@ local function supervisor_families(add)
   add(
     "dozor_supervisors_failed",
     "gauge",
-    "Root supervisors that gave up or were killed within a day, and do not run.",
+    "Root supervisors that gave up or were killed in the last day and are not running.",
     { { failed } }
   )
   add("dozor_restarts_left", "gauge", "Restarts before a supervisor gives up.", left)
@@ -211,11 +206,16 @@ local function behavior_families(add)
     return list
   end
   add("dozor_behavior_processes", "gauge", "Processes by their behaviour.", samples "processes")
-  add("dozor_behavior_messages", "gauge", "Messages that wait for them.", samples "messages")
+  add(
+    "dozor_behavior_messages",
+    "gauge",
+    "Messages waiting in the mailboxes of these processes.",
+    samples "messages"
+  )
   add(
     "dozor_behavior_memory_bytes",
     "gauge",
-    "What they have outside of Lua's heap, messages included.",
+    "Memory of these processes outside the Lua heap, including messages.",
     samples "bytes"
   )
 end
@@ -239,16 +239,16 @@ function M.text(node_id, plain)
   end
   local fullest = node.processes({ by = "mailbox", limit = 1 }).list[1]
   local function add(...) write_family(out, { ... }, node_id, plain) end
-  add("dozor_uptime_seconds", "gauge", "Since the host started.", { { host.uptime_ms / 1000 } })
+  add("dozor_uptime_seconds", "gauge", "Time since the host started.", { { host.uptime_ms / 1000 } })
   add("dozor_processes", "gauge", "Processes of this node.", { { host.processes } })
-  add("dozor_memory_bytes", "gauge", "Memory the program has in RAM.", { { host.memory_bytes } })
-  add("dozor_lua_memory_bytes", "gauge", "Of it, what Lua uses.", { { lua_bytes } })
+  add("dozor_memory_bytes", "gauge", "Resident memory of the OS process.", { { host.memory_bytes } })
+  add("dozor_lua_memory_bytes", "gauge", "Memory used by Lua.", { { lua_bytes } })
   add("dozor_workers_lost", "counter", "Workers lost to code that did not return.", { { host.workers_lost } })
   add("dozor_nodes", "gauge", "Nodes of the cluster as this one sees them.", states)
   add(
     "dozor_fullest_mailbox_messages",
     "gauge",
-    "Messages that wait in the fullest mailbox.",
+    "Messages waiting in the fullest mailbox.",
     { { fullest and fullest.mailbox or 0 } }
   )
   add("dozor_messages_received", "counter", "Messages from other nodes.", { { host.cluster.messages_in } })
@@ -271,7 +271,7 @@ end
 ---@return string?
 function M.missing()
   local host = request.ask(core.system(), request.STATS_HOST)
-  if host.cluster.awaits_seeds then return "the node has not joined: it has met none of its seeds" end
+  if host.cluster.awaits_seeds then return "the node has not joined: it has not reached any of its seeds" end
   for _, record in ipairs(require("dozor.cluster").nodes()) do
     if record.id == core.node() and record.status == "draining" then return "the node is draining" end
   end

@@ -71,7 +71,7 @@ end
 local WHY = {
   timeout = "does not answer",
   noconnection = "is not reachable",
-  behavior_not_found = "is of another version",
+  behavior_not_found = "runs a different version",
   no_available_node = "is stopping", -- it starts nothing for others then
 }
 
@@ -121,7 +121,7 @@ end
 ---@param silent { node: string, why: string }[]
 function M.tell_silent(write, silent)
   for _, node in ipairs(silent) do
-    write(("dozor: %s %s, so it is left out\n"):format(node.node, node.why))
+    write(("dozor: %s %s, so it is omitted\n"):format(node.node, node.why))
   end
 end
 

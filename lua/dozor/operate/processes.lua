@@ -73,7 +73,7 @@ local function tell_missing(write, found)
   nodes.tell_silent(write, found.silent)
   if found.busy > 0 then
     write(
-      ("dozor: the processes of %s in a long turn are left out; see dozor dump\n"):format(
+      ("dozor: the processes of %s in a long turn are omitted; see dozor dump\n"):format(
         text.plural(found.busy, "worker")
       )
     )

@@ -422,7 +422,7 @@ function M.metrics()
     local help = "1 while this node may run durable processes, else 0."
     metrics.define("gauge", "dozor_store_lease_valid", { help = help }):set(left_ms > 0 and 1 or 0)
     if left_ms < math.huge then
-      help = "Until this node's lease runs out, unless it is renewed."
+      help = "Time until this node's lease expires, unless it is renewed."
       metrics.define("gauge", "dozor_store_lease_left_seconds", { help = help }):set(left_ms / 1000)
     end
   end
@@ -500,9 +500,7 @@ function M.check_behavior(name)
   local behaviors = require "dozor.runtime.behaviors"
   if not behaviors.has(name) then
     return {
-      error = ("there is no behaviour '%s'; one is called as its file is, without folder and .lua"):format(
-        name
-      ),
+      error = ("there is no behaviour '%s'; use the file name without directory and .lua"):format(name),
     }
   end
   local readable, source, path = pcall(behaviors.changed_file, name)

@@ -48,7 +48,7 @@ local function load_everywhere(ask, name)
   end
   if changed > 0 then
     ask.out(
-      ("%s  is read and checked; %s new code\n"):format(
+      ("%s  loaded and checked; %s new code\n"):format(
         name,
         changed == 1 and "1 node has" or changed .. " nodes have"
       )
@@ -103,10 +103,10 @@ local function restart_all(ask, name, children, before)
     restore(name, before)
     if version and done > 0 and version > (behaviors.get(name).version or 1) then
       local warning = "the old code cannot read what version %s saves: "
-        .. "such a child is pending after its next end"
+        .. "such a child stays pending after it next exits"
       ask.err("  " .. warning:format(version) .. "\n")
     end
-    local outcome = "%d of %d have the new code, until they start again; all others have the old code"
+    local outcome = "%d of %d run the new code until they restart; the others run the old code"
     ask.err("  reload stopped: " .. outcome:format(done, #children) .. "\n")
     ask.err(("  fix the file, then: dozor reload %s; dozor start %s\n"):format(name, text.quoted(path)))
     return 1
@@ -140,7 +140,7 @@ local function warn_of_modules(ask, name)
       found = true
     end
   end
-  if found then ask.err "  reload does not load modules again; restart the node to use their new code\n" end
+  if found then ask.err "  modules are not reloaded; restart the node to use their new code\n" end
   return found
 end
 
@@ -166,8 +166,8 @@ function M.reload(ask)
   ask.note("reload", name)
   local loaded = behaviors.get(name)
   if type(loaded) == "function" or behaviors.is_spec(loaded) then
-    ask.out "it describes a supervisor, and those that run stay as they are\n"
-    ask.out "  one below another takes it at: dozor restart SUPERVISOR; a root when its script runs again\n"
+    ask.out "it is a supervisor spec; running supervisors are unchanged\n"
+    ask.out "  to apply it: dozor restart SUPERVISOR, or for a root supervisor, rerun its script\n"
     nodes.ask("settle_behavior", name)
     return 0
   end

@@ -151,7 +151,7 @@ function actions.show(ask, word)
   end
   local record = record_of(ask, path, target)
   if not record and not target and not path:find "/" then
-    serve.refuse("%s does not run, so give its whole path: dozor state ls", path)
+    serve.refuse("%s is not running, so give its full path: dozor state ls", path)
   end
   must_exist(record, path)
   if ask.options.json then return ask.json(record) end
@@ -170,7 +170,11 @@ local function resting_child(path)
   local target = find.maybe(path)
   if not target or target.path ~= path then return end
   if target.pid or target.unit and target.child.status == "restarting" then
-    serve.refuse("%s runs, and would save again what it knows: dozor stop %s", path, text.quoted(path))
+    serve.refuse(
+      "%s is running and would save its state again; first run: dozor stop %s",
+      path,
+      text.quoted(path)
+    )
   end
   return target
 end
@@ -232,19 +236,19 @@ end
 
 --- Moves a record's state and alarms: a child at `to` begins with what was saved at `from`.
 function actions.mv(ask, from, to)
-  if not to then serve.refuse "where to? dozor state mv PATH PATH" end
+  if not to then serve.refuse "missing destination; usage: dozor state mv PATH PATH" end
   must_be_child_path(to)
   if from == to then serve.refuse "the two paths are the same" end
   local target = resting_child(from)
   resting_child(to)
   change(must_exist(record_of(ask, from, target), from), "move_record", { from = from, to = to })
   ask.note("state mv", from .. " " .. to)
-  ask.out(("%s begins with what %s has saved\n"):format(to, from))
+  ask.out(("%s will start with the saved state of %s\n"):format(to, from))
 end
 
 --- Gives a record to a behaviour that was renamed.
 function actions.adopt(ask, path, behavior)
-  if not behavior then serve.refuse "by which behaviour? dozor state adopt PATH BEHAVIOR" end
+  if not behavior then serve.refuse "missing behaviour; usage: dozor state adopt PATH BEHAVIOR" end
   local record = must_exist(record_of(ask, path, resting_child(path)), path)
   local is_known = false
   for _, answer in ipairs((nodes.ask("has_behavior", behavior))) do
@@ -263,7 +267,7 @@ local function must_share(folder, askers)
   serve.refuse(
     "the node writes the backup, and cannot write to your %s%s",
     folder,
-    writable and "; it can to " .. writable or ""
+    writable and "; it can write to " .. writable or ""
   )
 end
 
@@ -272,12 +276,12 @@ function actions.backup(ask, file)
     serve.refuse("%s has no store: nothing here saves its state", core.node())
   end
   if file:sub(1, 1) ~= "/" then
-    serve.refuse("the node may run elsewhere: give the whole path of the file")
+    serve.refuse("the node may run elsewhere: give the absolute path of the file")
   end
   if ask.options.folder then must_share(file:match "^.*/", ask.options.folder) end
   local there = uv.fs_lstat(file)
   if there and (there.size > 0 or there.type ~= "file") then
-    serve.refuse("%s is there already; a backup makes a new file", file)
+    serve.refuse("%s already exists; a backup never overwrites a file", file)
   end
   local failure = require("dozor.store.service").backup(file)
   if failure then serve.refuse("%s", failure) end
@@ -287,9 +291,11 @@ end
 ---@param ask dozor.operate.Ask
 function M.state(ask)
   local action = actions[ask.words[1]]
-  if not action then serve.refuse "what? dozor state ls | show | mv | forget | adopt | backup" end
+  if not action then
+    serve.refuse "unknown subcommand; usage: dozor state ls | show | mv | forget | adopt | backup"
+  end
   if ask.words[1] ~= "ls" and not ask.words[2] then
-    serve.refuse("which? dozor state %s PATH", ask.words[1])
+    serve.refuse("missing path; usage: dozor state %s PATH", ask.words[1])
   end
   local trouble = action ~= actions.show and client.trouble()
   if trouble then

@@ -79,7 +79,7 @@ local function tell_mailbox(add, process)
   add(
     process.mailbox >= TOO_MANY and MAILBOX_FULL or DRAINING,
     process.child or process.name or process.behavior or process.pid,
-    text.plural(process.mailbox, "message") .. " wait for it",
+    text.plural(process.mailbox, "message") .. " waiting",
     "dozor ps"
   )
 end
@@ -296,7 +296,12 @@ local function collect(answers, silent, outside, telling, all_shared)
   for _, answer in ipairs(answers) do
     local found = answer.value
     if found.awaits_seeds then
-      add(PENDING, text.short(answer.node), "has not joined: it has met none of its seeds", "dozor logs")
+      add(
+        PENDING,
+        text.short(answer.node),
+        "has not joined: it has not reached any of its seeds",
+        "dozor logs"
+      )
     end
     tell_workers(add, text.short(answer.node), found)
     if found.store then
@@ -323,7 +328,7 @@ local function collect(answers, silent, outside, telling, all_shared)
   end
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if node.status == "draining" and not seen[node.id] then
-      add(DRAINING, text.short(node.id), "is draining: it takes no new children")
+      add(DRAINING, text.short(node.id), "is draining: it accepts no new children")
     end
   end
   table.sort(told, function(a, b)
@@ -408,7 +413,7 @@ local function headline(state, sum)
     text.plural(sum.nodes, "node"),
     text.number(sum.running),
     text.plural(sum.children, "child", "children"),
-    sum.complete and " run" or " run, as far as there was time to look",
+    sum.complete and " run" or " run (the count is incomplete)",
     sum.sleeping > 0 and ", " .. shared.sleeping_text(sum) or ""
   )
 end

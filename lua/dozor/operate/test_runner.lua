@@ -202,9 +202,9 @@ local function run(test)
       return elsewhere or problem
     end
     if core.now() - began > WEEK_MS then
-      problem = { text = "it still waited after a week of simulated time" }
+      problem = { text = "it was still waiting after a week of simulated time" }
     end
-    if cpu_ms() - cpu > REAL_MS then problem = { text = "it still ran after a minute" } end
+    if cpu_ms() - cpu > REAL_MS then problem = { text = "it was still running after a minute" } end
     if problem and not msg then
       process.kill(pid)
       return elsewhere or problem
@@ -229,7 +229,7 @@ local function tell_failure(problem, logged)
     lines[#lines + 1] = line
   end
   if #lines == 0 then return end
-  print(indented "logged meanwhile:")
+  print(indented "logged during the test:")
   for i = math.max(1, #lines - LOG_LINES + 1), #lines do
     print(indented("  " .. lines[i]))
   end
@@ -262,7 +262,7 @@ function M.run(filter, ...)
     end
   end
   if passed + failed == 0 then
-    print(filter == "" and "no tests" or ("no test's name holds '%s'"):format(filter))
+    print(filter == "" and "no tests" or ("no test name contains '%s'"):format(filter))
   end
   print(("%d passed, %d failed"):format(passed, failed))
   require "dozor".shutdown(failed == 0 and passed > 0 and PASSED or FAILED)

@@ -52,7 +52,7 @@ function M.tree(ask)
     serve.refuse(
       "%s %s: dozor why %s",
       only,
-      target.unit and not target.pid and "does not run" or "is no supervisor",
+      target.unit and not target.pid and "does not run" or "is not a supervisor",
       text.quoted(only)
     )
   end

@@ -63,7 +63,7 @@ local function crashes_of(runs, only)
   return crashes
 end
 
-local WHAT = { child_restarted = "ended", child_stopped = "ended for good", child_pending = "is pending" }
+local WHAT = { child_restarted = "ended", child_stopped = "ended permanently", child_pending = "is pending" }
 
 -- the first call that is in a file: its line is the crash's `source`
 local SOURCE_AT = "\n\t[^%[\n][^:\n]*:(%d+):"
@@ -149,7 +149,7 @@ local function tell_orderly_end(out, child, last)
     return
   end
   if last and last.type == "child_stopped" then return end
-  out(("  ended for good  %s\n"):format(text.line(text.reason(child.last_exit))))
+  out(("  ended permanently  %s\n"):format(text.line(text.reason(child.last_exit))))
 end
 
 --- The event of a crash comes with the restart; during a backoff only the child's record has the reason. Of
@@ -179,7 +179,7 @@ end
 local function explain_unit(target)
   local unit, status = target.unit, target.child.status
   if status == "sleeping" then
-    local saved = unit.has_record and "" or "it has saved nothing; "
+    local saved = unit.has_record and "" or "it has no saved state; "
     return saved .. (unit.alarms and "its next message or alarm" or "its next message") .. " starts it"
   elseif status == "stopped" then
     return "it has finished or was stopped, and calls to it fail until: dozor start "
@@ -327,7 +327,7 @@ local function tell_departed(ask, word)
           )
         )
       else
-        ask.out(("%s  is not there any more\n"):format(word))
+        ask.out(("%s  no longer exists\n"):format(word))
       end
       tell_past(ask.out, runs, crashes_of(runs), ended and ended.path == word)
       return true

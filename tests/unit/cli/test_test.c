@@ -66,7 +66,7 @@ static void without_a_test_it_fails(void **state)
     expect_text(c->captured.err, "neither tests/*.lua nor *_test.lua");
     write_project(c);
     assert_int_equal(run(c, "--filter nothing"), 1);
-    expect_text(c->captured.out, "no test's name holds 'nothing'");
+    expect_text(c->captured.out, "no test name contains 'nothing'");
     assert_int_equal(run(c, "missing.lua"), 1);
     expect_text(c->captured.err, "missing.lua: No such file or directory");
 }

@@ -35,7 +35,7 @@ function M.dashboard(ask)
   local address, server =
     dashboard.listen("127.0.0.1:" .. port, "dashboard", { { key = key, server = process.self() } })
   end_with_me(server)
-  local warning = "Whoever has this address may look and act, until this command ends (Ctrl-C)."
+  local warning = "Anyone with this URL can view and control the cluster until you press Ctrl-C."
   ask.out(("http://%s/?key=%s\n%s\n"):format(address, key, warning))
   require("dozor.operate.nodes").ask("pulse", process.self())
   ask.read "infinity"

@@ -306,7 +306,7 @@ local function serve_at(address, behavior, key)
     )
   elseif behavior == "dashboard" and not key then
     log.warn(
-      "the dashboard refuses everybody: set DOZOR_DASHBOARD_KEY, or use `dozor dashboard`",
+      "the dashboard refuses all requests: set DOZOR_DASHBOARD_KEY, or use `dozor dashboard`",
       { address = result }
     )
   elseif behavior == "dashboard" then

@@ -90,7 +90,7 @@ export function processes(render) {
   return h('section', { key: 'processes', class: 'wide' },
     h('div', { class: 'bar-of-buttons', role: 'group', 'aria-label': 'rank by' },
       Object.keys(BY).map(key => h('button', { 'aria-pressed': String(key === by), onclick: () => ranking.change({ by: key }, render) }, BY[key]))),
-    ranking.fault && !answer ? empty(ranking.fault) : !answer ? loading() : found.length === 0 ? empty(by === 'cpu' ? 'No process computes at this moment.' : 'There is none.')
+    ranking.fault && !answer ? empty(ranking.fault) : !answer ? loading() : found.length === 0 ? empty(by === 'cpu' ? 'No process is using the CPU right now.' : 'No processes.')
       : h('table', { class: 'ranking' },
         h('thead', {}, h('tr', {}, h('th', {}, BY[by]), h('th', {}, by === 'restarts' ? 'child' : 'process'), h('th', {}, by === 'restarts' ? 'last reason' : 'status'), h('th', {}, 'node'))),
         h('tbody', {}, found.slice(0, gradually(found.length, render)).map(info => processRow(by, info, found[0].score)))))
@@ -127,9 +127,9 @@ export function logView(render) {
   }
   const several = list(state.now?.nodes).length > 1
   return h('section', { key: 'log', class: 'wide' },
-    h('label', { class: 'search' }, 'Lines that name ', h('input', { type: 'search', key: log.query.of, value: log.query.of, placeholder: 'a child, a process, a word',
+    h('label', { class: 'search' }, 'Lines containing ', h('input', { type: 'search', key: log.query.of, value: log.query.of, placeholder: 'a child, a process, a word',
       onchange: event => log.change({ of: event.target.value.trim() }, render) })),
-    log.fault && !log.answer ? empty(log.fault) : !log.answer ? loading() : lines.length === 0 ? empty('No such line is kept.')
+    log.fault && !log.answer ? empty(log.fault) : !log.answer ? loading() : lines.length === 0 ? empty('No matching log lines.')
       : h('ol', { class: 'log', tabindex: 0 }, lines.slice(-gradually(lines.length, render)).map(entry => {
         const level = LEVEL.exec(entry.line)?.[0].toLowerCase()
         return h('li', { key: entry.key, class: level || '' }, several && h('span', { class: 'on' }, nodeMark(entry.node), short(entry.node)), h('code', {}, entry.line))

@@ -123,7 +123,7 @@ function supervisor(tree, below, render) {
 
 function supervisors(now, render) {
   const trees = list(now.supervisors)
-  if (trees.length === 0) return empty('No supervisor runs. dozor.supervisor.ensure starts one.')
+  if (trees.length === 0) return empty('No supervisor is running. dozor.supervisor.ensure starts one.')
   const below = new Set(trees.map(tree => tree.path))
   return h('ul', { class: 'sups' }, trees.map(tree => supervisor(tree, below, render)))
 }
@@ -199,7 +199,7 @@ function happenings() {
   const counts = list(state.now.counts)
   return [h('div', { class: 'lanes' }, lane(counts, 'restarts', 'restarts', 'warn'), lane(counts, 'moves', 'moves between nodes', 'info'),
     worstLane('mailbox', 'fullest mailbox', count => plural(count, 'message')),
-    worstLane('answer_ms', 'slowest answer to a probe', ms => ms < 1000 ? `${Math.ceil(ms)} ms` : duration(ms)), axis(),
+    worstLane('answer_ms', 'slowest probe response', ms => ms < 1000 ? `${Math.ceil(ms)} ms` : duration(ms)), axis(),
     h('small', {}, 'Mailboxes and workers are probed every 10 s while a dashboard or metrics are served.')),
     state.events.length === 0 ? empty('Nothing has happened in the last day.') : h('ol', { class: 'events' }, newest(40))]
 }

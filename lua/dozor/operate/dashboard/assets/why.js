@@ -37,7 +37,7 @@ export function about(target, render) {
 
 // ---------------------------------------------------------------------------------------------------------------- the past --
 
-const WHAT = { child_restarted: 'ended', child_stopped: 'ended for good', child_pending: 'is pending' }
+const WHAT = { child_restarted: 'ended', child_stopped: 'ended permanently', child_pending: 'is pending' }
 
 function crashOf(crash) {
   const line = /\n\t[^[\n][^:\n]*:(\d+):/.exec(crash.traceback)?.[1] || '' // of the first call that is in a file, as `source` is
@@ -64,9 +64,9 @@ function run(past, index) {
 
 const DOES = {
   restart: 'Stops it and starts it again.',
-  stop: 'It stays stopped until somebody starts it.',
+  stop: 'It stays stopped until it is started again.',
   start: 'Starts it again.',
-  kill: 'Ends it at once, without terminate.'
+  kill: 'Kills it immediately, without running terminate.'
 }
 
 async function perform(action, render) {
@@ -131,7 +131,7 @@ function facts(found, info) {
       `${stats.per_child ? 'pauses a child after' : 'allows'} ${plural(stats.max_restarts, 'restart')}${stats.within_ms >= 0 ? ` in ${duration(stats.within_ms)}` : ''}${stats.per_child ? '' : `, ${stats.restarts_left} left`}`
     add('supervisor', whyLink(stats.path, stats.path), h('span', { class: 'dim' }, ` ${limit}`))
   }
-  add('log', h('a', { class: 'why', href: '#log', onclick: () => searchLog(found.path) }, 'lines about it'))
+  add('log', h('a', { class: 'why', href: '#log', onclick: () => searchLog(found.path) }, 'related log lines'))
   return h('dl', {}, rows)
 }
 
@@ -140,10 +140,10 @@ function departed(found, render) {
   const { ended } = found
   const events = list(found.events).slice(-20).reverse()
   return [
-    h('p', {}, ended ? `Supervisor ${ended.path} ${ended.gave_up ? 'gave up' : 'ended'} at ${clock(ended.at)}: ${reason(ended.reason?.cause ?? ended.reason)}` : 'It is not there any more.'),
+    h('p', {}, ended ? `Supervisor ${ended.path} ${ended.gave_up ? 'gave up' : 'ended'} at ${clock(ended.at)}: ${reason(ended.reason?.cause ?? ended.reason)}` : 'It no longer exists.'),
     ended?.again && view.target === ended.path && actions({}, render),
     h('h3', {}, 'What happened'),
-    events.length === 0 ? h('p', { class: 'empty' }, 'Nothing is known.')
+    events.length === 0 ? h('p', { class: 'empty' }, 'No events are recorded.')
       : h('ol', { class: 'past' }, events.map((event, i) => run({ type: event.type, event, who: event.child_id, reason: reason(event.reason ?? event.cause), count: 1 }, i)))]
 }
 
@@ -155,7 +155,7 @@ function contents(render) {
   if (found.events) return departed(found, render)
   const past = list(found.past), restarted = list(found.restarted)
   return [facts(found, view.answer.info), actions(found, render),
-    view.answer.saved && [h('h3', {}, 'What it has saved'), h('pre', { class: 'saved' }, view.answer.saved)],
+    view.answer.saved && [h('h3', {}, 'Saved state'), h('pre', { class: 'saved' }, view.answer.saved)],
     restarted.length > 0 && [h('h3', {}, 'Restarted last'), h('ol', { class: 'past' }, restarted.map(restart))],
     found.child && h('h3', {}, 'What happened'),
     found.child && (past.length > 0 ? h('ol', { class: 'past' }, past.map(run)) : h('p', { class: 'empty' }, 'No restart or move is on record.'))]

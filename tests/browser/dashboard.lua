@@ -79,7 +79,7 @@ step "the page shows the nodes and the supervisors"
 page:wait_until "document.querySelectorAll('.node').length === 2 && document.querySelector('.state-of-all.fine')"
 page:wait_until "document.querySelector('.how').innerText.includes('live')"
 page:wait_until "[...document.querySelectorAll('.sup .child')].some(row => row.innerText.includes('till'))"
-page:wait_until [[document.querySelector('[aria-label^="fullest mailbox"] rect') && document.querySelector('[aria-label^="slowest answer"] rect')]]
+page:wait_until [[document.querySelector('[aria-label^="fullest mailbox"] rect') && document.querySelector('[aria-label^="slowest probe"] rect')]]
 page:run "window.same = document.querySelector('.sups')"
 
 step "a crash appears without a reload, and a click shows why"

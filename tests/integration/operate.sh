@@ -116,7 +116,7 @@ children_are_stopped_started_killed_moved_and_asked() {
   done
   run 2 "$dozor" move c-1 d --json
   expect out '"ok":false'
-  expect out '"errors":["node '
+  expect out '"errors":["node '"'d' is unknown"
 }
 
 children_are_told_apart_whatever_they_are_called() {
@@ -278,7 +278,7 @@ saved_state_is_shown_by_a_node_that_has_saved_none() {
   run 0 "$dozor" state backup "$work/backup.db"
   [ -s "$work/backup.db" ] || fail "there is no backup"
   run 2 "$dozor" state backup "$work/backup.db"
-  expect err "backup.db is there already"
+  expect err "backup.db already exists"
   cd "$work/behaviors" || exit 1
   run 2 "$dozor" state backup /proc/self/cwd/backup.db # another folder for each, as a service's /tmp is
   expect err "cannot write to your /proc/self/cwd/"

@@ -21,7 +21,7 @@ a_bad_name_and_a_folder_that_is_there_are_refused() {
   expect err "for example 'shop-x'"
   mkdir taken
   run 1 "$dozor" new taken
-  expect err "taken is there already"
+  expect err "taken already exists"
   run 1 "$dozor" new nowhere/shop
   expect err "no such file or directory"
   run 2 "$dozor" new

@@ -182,7 +182,7 @@ static void a_node_that_is_to_be_restarted_is(void **state)
                                                        "exit 0; fi\n"
                                                        ": >b.once; exit 1");
     assert_int_equal(code, 0);
-    expect_text(l->captured.err, "node b@127.0.0.1:1002 is started again");
+    expect_text(l->captured.err, "restarting node b@127.0.0.1:1002");
 }
 
 /* b leaves a program behind that ends with a, or gives up after some seconds. */
@@ -209,7 +209,7 @@ static void the_first_node_is_restarted_too_where_its_entry_says_so(void **state
                    "[ -e a.once ] && exit 0; : >a.once; exit 4");
     assert_int_equal(code, 0);
     expect_text(l->captured.err, "ended with exit code 4");
-    expect_text(l->captured.err, "node a@127.0.0.1:1001 is started again");
+    expect_text(l->captured.err, "restarting node a@127.0.0.1:1001");
 }
 
 static void a_first_node_killed_gives_the_code_of_a_shell(void **state)

@@ -67,7 +67,7 @@ what_is_typed_harms_nobody_else() {
   "$dozor" call --node "$node" till '(function() while true do end end)()' >"$work/call.log" 2>&1 &
   local call=$!
   until gone "$call"; do run 0 "$dozor" tree --node "$node"; done
-  expect call "the message is not a Lua value: no answer"
+  expect call "the message is not a Lua value: no reply"
 }
 
 a_child_has_one_name_in_all_commands() {

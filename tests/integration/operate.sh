@@ -85,7 +85,7 @@ children_are_stopped_started_killed_moved_and_asked() {
   run 0 "$dozor" why c-1
   expect out "3 left"
   run 2 "$dozor" move c-1 d
-  expect err "there are: a, b, c"
+  expect err "the nodes are: a, b, c"
   run 2 "$dozor" ps --node d
   expect err "b@127.0.0.1:$((port + 1))"
   run 2 "$dozor" call c-1 '{"op": "read"}'

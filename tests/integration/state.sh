@@ -339,7 +339,7 @@ a_child_that_begins_anew_has_its_old_record_kept_aside() {
   run 2 "$dozor" restart meters/c-2 --fresh --node "$node"
   expect err "--fresh: meters/c-2 has no saved state"
   run 2 "$dozor" restart meters --fresh --node "$node"
-  expect err "--fresh: meters is no child"
+  expect err "--fresh: meters is not a child"
 }
 
 a_renamed_behaviour_adopts_a_record() {

@@ -67,7 +67,7 @@ describe("the registry of behaviours", function()
   it("a table raised while a file loads is reported with its message and fields", function()
     local reason = raises("init_failed", dozor.spawn, "unloadable").reason
     equal({ reason.code, reason.message, reason.missing }, { "no_driver", "no driver for this disk", "disk" })
-    contains(select(2, pcall(dozor.spawn, "unloadable")), "'unloadable' does not load: no driver for this disk")
+    contains(select(2, pcall(dozor.spawn, "unloadable")), "'unloadable' failed to load: no driver for this disk")
   end)
 
   it("a non-numeric version and a non-boolean jit are refused with the field's name", function()

@@ -210,7 +210,7 @@ describe("start functions", function()
       truthy(err.cause.message:find(why, 1, true), err.cause.message)
       equal(S.child(under, "fn"), nil)
     end
-    refused(sup, a, 'the child "a" already')
+    refused(sup, a, 'already the child "a"')
     refused(below, a, "already has a supervisor")
     refused(sup, below, 'the child "in" already')
     refused(below, sup, "or one above it")

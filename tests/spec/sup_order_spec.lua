@@ -212,7 +212,7 @@ describe("start functions", function()
     end
     refused(sup, a, 'already the child "a"')
     refused(below, a, "already has a supervisor")
-    refused(sup, below, 'the child "in" already')
+    refused(sup, below, 'already the child "in"')
     refused(below, sup, "or one above it")
     refused(below, below, "own supervisor")
     refused(below, nil, "its own process")

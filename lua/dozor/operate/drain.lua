@@ -228,7 +228,7 @@ function M.move(ask)
     serve.refuse("%s is %s: it does not accept children", node.name, node.status)
   end
   if target.child.node == node.id and target.pid then
-    ask.out(("%s  is already running on %s\n"):format(target.path, node.name))
+    ask.out(("%s  runs on %s already\n"):format(target.path, node.name))
     return 0
   end
   ask.note("move", target.path .. " to " .. node.name)

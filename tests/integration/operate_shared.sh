@@ -154,8 +154,8 @@ dozor.supervisor.ensure { name = "lost", children = children }
 dozor.shutdown(0)
 LUA
   timeout 30 "$dozor" run --store memory "$work/lost.lua" >"$work/lost.log" 2>&1 || fail "it does not run"
-  [ "$(grep -c "a child cannot be started" "$work/lost.log")" = 20 ] || fail "20 failures should be logged"
-  expect lost "more children cannot be started"
+  [ "$(grep -c "a child failed to start" "$work/lost.log")" = 20 ] || fail "20 failures should be logged"
+  expect lost "more children failed to start"
 }
 
 always_on_children_are_missing_until_they_are_back_after_a_restart() {

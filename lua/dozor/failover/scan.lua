@@ -52,9 +52,9 @@ function M.report_failure(key, cause)
   reports = reports + 1
   if reports <= MAX_REPORTS then
     local text = errors.reason_text(cause)
-    log.error("a child cannot be started; it is tried again with backoff", { child = key, cause = text })
+    log.error("a child failed to start; retrying with backoff", { child = key, cause = text })
   elseif reports == MAX_REPORTS + 1 then
-    log.error "more children cannot be started; they are not logged, but dozor status counts them"
+    log.error "more children failed to start; they are not logged, but dozor status counts them"
   end
 end
 

@@ -146,7 +146,7 @@ static void an_id_that_is_somebody_elses_or_our_own_is_refused(void **state)
     assert_int_equal(a->hub.base.ops->dial(&a->hub.base, "c@127.0.0.1:2"), 0);
     net_run(&n, 30);
     assert_int_equal(a->failure, REFUSAL_WRONG_RECEIVER);
-    assert_string_equal(a->detail, "there is b@127.0.0.1:2, not c@127.0.0.1:2");
+    assert_string_equal(a->detail, "the node at this address is b@127.0.0.1:2, not c@127.0.0.1:2");
     assert_int_equal(a->ups, 0);
     net_close(&n);
     net_open(&n, NULL);

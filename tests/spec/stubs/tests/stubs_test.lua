@@ -16,7 +16,7 @@ local function callers()
   local core, host = require "dozor.core", require "dozor.runtime.request"
   local pids = {}
   for i, worker in ipairs(host.ask(core.system(), host.STATS_HOST).workers) do
-    pids[i] = require("dozor.runtime.spawn").visible("caller", {}, { worker = worker.index }, 5000)
+    pids[i] = require("dozor.runtime.spawn").start("caller", {}, { worker = worker.index }, 5000)
   end
   return pids
 end

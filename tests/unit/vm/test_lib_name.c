@@ -30,7 +30,7 @@ static void a_name_has_1_to_255_bytes_and_does_not_begin_like_a_pid(void **state
         "  wrong('name', expected, '\"<x\"', function() f('<x') end)\n"
         "  wrong('name', expected, 'a string', function() f(('x'):rep(256)) end)\n"
         "  wrong('name', 'a string', '7', function() f(7) end)\n"
-        "  wrong('name', 'a string', 'no value', function() f() end)\n"
+        "  wrong('name', 'a string', call == 'whereis' and 'nil' or 'no value', function() f() end)\n"
         "end\n"
         "local longest = ('x'):rep(255)\n"
         "dozor.register(longest) eq(dozor.whereis(longest), dozor.self()) eq(dozor.unregister(longest), "

@@ -12,6 +12,9 @@ void PQconninfoFree(void *);
 void PQfinish(PGconn *);
 int PQstatus(const PGconn *);
 char *PQerrorMessage(const PGconn *);
+int PQbackendPID(PGconn *);
+int PQsendPrepare(PGconn *, const char *, const char *, int, const unsigned *);
+int PQsendQueryPrepared(PGconn *, const char *, int, const char *const *, const int *, const int *, int);
 int PQsendQueryParams(PGconn *, const char *, int, const unsigned *, const char *const *, const int *,
   const int *, int);
 int PQenterPipelineMode(PGconn *);

@@ -202,10 +202,10 @@ end
 local function run_job(self, job)
   if SINGLE[job.name] then return self.session:run(single_transaction(self, job.name, job[1])) end
   if job.name == "release" then
-    local outcome = self.session:run(keyed_transaction(self, "delete_empty", job))
+    local outcome = self.session:run_prepared(keyed_transaction(self, "delete_empty", job))
     if outcome.sqlstate then return outcome end
   end
-  return self.session:run(keyed_transaction(self, job.name, job))
+  return self.session:run_prepared(keyed_transaction(self, job.name, job))
 end
 
 --- Runs what has no result yet. Returns the error of a statement that must be repeated after a conflict.

@@ -1,12 +1,13 @@
 --- postgres_session.lua - the agent's connection to PostgreSQL. A transaction takes one round trip, with
---- parameters and results in binary. It prepares nothing and sets nothing for the session, so it works behind
---- a pooler in transaction mode.
+--- parameters and results in binary. It sets nothing for the session, and prepares statements only if it is
+--- connected to the server itself, so it works behind a pooler in transaction mode.
 --- Every function raises { message =, fatal = }.
 
 local ffi = require "ffi"
 local buffer = require "string.buffer"
 local libpq = require "dozor.runtime.libpq"
 local new_table = require "table.new"
+local posix = require "dozor.store.posix"
 
 local M = {}
 M.__index = M
@@ -16,6 +17,9 @@ local lib
 local BOOL, BYTEA, INT8, TEXT = 16, 17, 20, 25 -- type ids
 local BINARY = 1
 local MOST_PARAMETERS = 10
+--- The plan that suits an empty table is slow for a full one, and a table can fill long before it is
+--- analysed.
+local PLAN_LIFETIME_MS = 250
 
 --- The URL's own settings take precedence. Without the timeouts, TCP waits up to two hours for a machine that
 --- is gone. `tcp_user_timeout` also limits the wait for each address of the URL, and does not affect a server
@@ -152,6 +156,10 @@ function M:connect()
   self.connection = lib.PQconnectdbParams(libpq.strings(names), libpq.strings(values), 1)
   if lib.PQstatus(self.connection) ~= libpq.CONNECTION_OK then fail(self) end
   if lib.PQenterPipelineMode(self.connection) == 0 then fail(self) end
+  self.prepared = nil
+  local rows = self:run { { "SELECT pg_backend_pid()::bigint AS pid" } }
+  local is_direct = rows[1] and rows[1].pid == lib.PQbackendPID(self.connection) -- a pooler invents a pid
+  self.prepared, self.prepared_count, self.planned_at = is_direct and {} or nil, 0, posix.now_ms()
 end
 
 local values = ffi.new("const char *[?]", MOST_PARAMETERS)
@@ -162,12 +170,11 @@ local function send(self, statement)
   for i = 2, #statement do
     values[i - 2], lengths[i - 2] = statement[i] or nil, statement[i] and #statement[i] or 0
   end
-  local count = #statement - 1
-  if
-    lib.PQsendQueryParams(self.connection, statement[1], count, nil, values, lengths, formats, BINARY) == 0
-  then
-    fail(self)
-  end
+  local count, name = #statement - 1, self.prepared and self.prepared[statement[1]]
+  local is_sent = name
+      and lib.PQsendQueryPrepared(self.connection, name, count, values, lengths, formats, BINARY)
+    or lib.PQsendQueryParams(self.connection, statement[1], count, nil, values, lengths, formats, BINARY)
+  if is_sent == 0 then fail(self) end
 end
 
 --- The rows of the next statement, its error, or nil if it was skipped after an error.
@@ -191,6 +198,20 @@ local function receive(self)
   return outcome
 end
 
+--- Ends the transaction of the statements that were sent, and returns the last outcome.
+local function finish(self, count)
+  if lib.PQpipelineSync(self.connection) == 0 then fail(self) end
+  local outcome
+  for _ = 1, count do
+    outcome = receive(self) or outcome
+  end
+  local result = lib.PQgetResult(self.connection) -- anything but the sync: the commit has failed
+  local status = lib.PQresultStatus(result)
+  lib.PQclear(result)
+  if status ~= libpq.PIPELINE_SYNC then fail(self) end
+  return outcome
+end
+
 --- Runs statements in one transaction. Each is its SQL followed by its parameters. After an error is raised
 --- the session must connect again. Only one transaction is sent at a time: pgbouncer 1.18 hangs on more.
 ---@param transaction (string|false)[][]
@@ -199,16 +220,28 @@ function M:run(transaction)
   for _, statement in ipairs(transaction) do
     send(self, statement)
   end
-  if lib.PQpipelineSync(self.connection) == 0 then fail(self) end
-  local outcome
-  for _ = 1, #transaction do
-    outcome = receive(self) or outcome
+  return finish(self, #transaction)
+end
+
+--- Like `run`, for frequent statements whose best plan does not depend on their parameters. Planning such a
+--- statement takes longer than running it for a small batch.
+function M:run_prepared(transaction)
+  if not self.prepared then return self:run(transaction) end
+  for _, statement in ipairs(transaction) do
+    if not self.prepared[statement[1]] then
+      self.prepared_count = self.prepared_count + 1
+      local name = "dozor_" .. self.prepared_count
+      if lib.PQsendPrepare(self.connection, name, statement[1], 0, nil) == 0 then fail(self) end
+      local outcome = finish(self, 1)
+      if outcome.sqlstate then return outcome end
+      self.prepared[statement[1]] = name
+    end
   end
-  local result = lib.PQgetResult(self.connection) -- anything but the sync: the commit has failed
-  local status = lib.PQresultStatus(result)
-  lib.PQclear(result)
-  if status ~= libpq.PIPELINE_SYNC then fail(self) end
-  return outcome
+  if posix.now_ms() - self.planned_at >= PLAN_LIFETIME_MS then
+    self.planned_at = posix.now_ms()
+    table.insert(transaction, 1, { "DISCARD PLANS" })
+  end
+  return self:run(transaction)
 end
 
 return M

@@ -2,7 +2,7 @@
 ---
 --- Each statement is a READ COMMITTED transaction of its own, and locks its rows in key order. A statement
 --- that writes returns at most 2 KB, so the server commits before it sends, and an unplugged node holds no
---- locks. Statements are planned each time, and always look their keys up in the index.
+--- locks. Statements always look their keys up in the index.
 
 local M = {}
 

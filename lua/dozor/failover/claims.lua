@@ -22,6 +22,7 @@ local me = peers.me
 ---@param token? integer the token that the record had when it was seen to be free
 ---@return integer? token
 ---@return integer? holder the lease of the node that has the record instead
+---@return boolean? is_new the claim has created the record, so it is empty
 function M.acquire(key, lease, token)
   while true do
     if not token then
@@ -29,8 +30,9 @@ function M.acquire(key, lease, token)
       if seen.lease and seen.lease ~= lease then return nil, seen.lease end
       token = seen.token
     end
+    local is_new = token == 0
     token = client.ask("claim", key, lease, token)
-    if token then return token end
+    if token then return token, nil, is_new end
   end
 end
 

@@ -134,8 +134,10 @@ end
 
 --- Returns the record, or nil if another node has it.
 local function claim(unit, token)
-  unit.token = claims.acquire(unit.key, unit.lease, token)
-  local record = has_record(unit) and client.ask("read", unit.key)
+  local claimed, _, is_new = claims.acquire(unit.key, unit.lease, token)
+  unit.token = claimed
+  local record = is_new and { version = 0, value = false, alarms = false, mark = false, args = false }
+    or has_record(unit) and client.ask("read", unit.key)
   if not record or not has_record(unit) then return end
   unit.mark, unit.args = record.mark, record.args
   record.lease, record.token = unit.lease, unit.token

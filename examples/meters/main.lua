@@ -52,6 +52,8 @@ local function wait_for_all_boxes()
     local by_node, running = census()
     return running == METERS and by_node[boxes[1].id] and by_node[boxes[2].id] and by_node[boxes[3].id]
   end)
+  rebalance() -- a box may have become ready halfway through the last one
+  wait_until("all meters run", function() return select(2, census()) == METERS end)
 end
 
 local paid = { count = 0, cents = 0, failed = 0, slowest_ms = 0 }

@@ -1,10 +1,12 @@
-/* calls.h - pending calls: the questions (CALL, STOP, SPAWN) that a process has taken and not answered yet.
- * Owns:    the messages. Who asked hears of the process's end.
- * Threads: the process's own.
- * Fails:   never; without memory for its table a search takes longer.
+/* calls.h - pending calls: the requests (CALL, STOP, SPAWN) that a process has received but not replied
+ * to.
+ * Owns:    the messages. Their senders are notified when the process exits.
+ * Threads: the thread of the process.
+ * Fails:   never; if the hash table cannot be allocated, lookups are slower.
  *
- * A new call is appended at the tail, so a server that answers in order finds each one at the head. Many calls are a hash
- * table of such lists, because a server may answer them in any order. process_may_take_call has the limit. */
+ * A new call is appended at the tail, so a server that replies in order finds each call at the head. With
+ * many calls, a hash table of such lists is used, because a server may reply in any order.
+ * process_may_take_call enforces the limit. */
 #ifndef PROC_CALLS_H
 #define PROC_CALLS_H
 
@@ -12,7 +14,7 @@
 
 #define CALLS_LISTED 16u /* the most in one list before the table grows */
 
-/* A list is a ring: the last message, whose next one is the first. */
+/* Each list is circular: it is stored as its last message, which points to the first. */
 struct calls {
     union {
         struct msg *last;   /* the only list while size is 0 */
@@ -30,7 +32,7 @@ static inline void calls_append(struct msg **last, struct msg *question)
     *last = question;
 }
 void calls_add_many(struct calls *c, struct msg *question);
-/* Takes the question. */
+/* Adds a pending call and takes ownership of the message. */
 static inline void calls_add(struct calls *c, struct msg *question)
 {
     if (c->size != 0 || c->count >= CALLS_LISTED) {
@@ -41,8 +43,7 @@ static inline void calls_add(struct calls *c, struct msg *question)
     c->count++;
 }
 struct msg *calls_remove_of_many(struct calls *c, struct pid from, uint64_t ref);
-/* The question with this ref, taken out; NULL when there is none. The caller
- * owns it. */
+/* Removes and returns the call with this sender and ref, or NULL. The caller owns the result. */
 static inline struct msg *calls_remove(struct calls *c, struct pid from, uint64_t ref)
 {
     struct msg *m = c->last;
@@ -53,13 +54,13 @@ static inline struct msg *calls_remove(struct calls *c, struct pid from, uint64_
     msg_set_next(m, NULL);
     return m;
 }
-/* The oldest one of this kind, taken out. */
+/* Removes and returns the oldest pending call of this kind. */
 struct msg *calls_remove_kind(struct calls *c, enum msg_kind kind);
 /* Finds the pending call with this sender and ref. It stays pending. */
 struct msg *calls_find(const struct calls *c, struct pid from, uint64_t ref);
-/* A question of this kind, or NULL. */
+/* Returns a pending call of this kind, or NULL. */
 struct msg *calls_find_kind(const struct calls *c, enum msg_kind kind);
-/* All of them, as a list that ends with NULL. */
+/* Removes all pending calls and returns them as a NULL-terminated list. */
 struct msg *calls_take_all(struct calls *c);
 /* The pending call after `m`; the first for NULL; NULL at the end. */
 struct msg *calls_next(const struct calls *c, const struct msg *m);

@@ -1,5 +1,5 @@
-/* crash_rate.h - how many crashes of one behaviour are told one by one: a few a second, then one line with
- * how many were left out.
+/* crash_rate.h - limits the crash reports of one behaviour to a few per second; one further line gives the
+ * number of suppressed reports.
  * Owns:    nothing.
  * Threads: one at a time.
  * Fails:   never. */
@@ -10,18 +10,18 @@
 #include <stdint.h>
 #include "base/log.h"
 
-#define CRASH_LINES 10u /* of one behaviour in one second */
+#define CRASH_LINES 10u /* reports per behaviour per second */
 
 struct crash_rate {
     uint64_t second;
     uint32_t reported; /* in that second */
-    uint32_t left_out; /* and not told of yet */
+    uint32_t left_out; /* suppressed reports that have not been summarized yet */
 };
 
-/* True when this crash may be told. The first one that may not be sets *over_ns to the end of its second,
- * when crash_rate_report is due; all others set it to 0. */
+/* True if this crash may be reported. The first suppressed crash sets *over_ns to the end of the current
+ * second, when crash_rate_report is due; all other calls set it to 0. */
 bool crash_rate_admit(struct crash_rate *r, uint64_t now_ns, uint64_t *over_ns);
-/* Tells how many were left out, if any. */
+/* Logs the number of suppressed reports, if any. */
 void crash_rate_report(struct crash_rate *r, const struct log *log, const char *behavior);
 
 #endif

@@ -1,4 +1,4 @@
-/* delay.h - messages that the system thread sends after a while.
+/* delay.h - messages that the system thread sends after a delay.
  * Threads: any; delay_drop_all: the system thread.
  * Fails:   without memory it aborts, because a deadline would be missed. */
 #ifndef PROC_DELAY_H
@@ -6,11 +6,11 @@
 
 #include "proc/rt.h"
 
-/* A NOTICE with this code and ref. */
+/* Sends a NOTICE with this code and ref after the delay. */
 void delay_notice(struct thread *t, struct pid to, uint16_t code, uint64_t ref, uint64_t delay_ms);
 /* Sends a KILL, which does nothing if the process has ended by then. */
 void delay_kill(struct thread *t, struct pid pid, uint64_t delay_ms);
-/* Drops the messages that were not sent. For the end of the thread. */
+/* Discards the messages that have not been sent yet. Called when the thread stops. */
 void delay_drop_all(struct thread *t);
 
 #endif

@@ -1,35 +1,37 @@
-/* dependent.h - processes that belong to another one. A dependent ends with its parent, whatever the reason,
- * and the parent has ended when all its dependents have. Owns:    nothing: a dependent is a marked monitor of
- * the parent (links.h). Threads: the parent's own. Fails:   never: without memory for the record the
- * dependent is killed. */
+/* dependent.h - processes that belong to another process. A dependent exits with its parent, whatever the
+ * reason, and the parent's exit completes only when all its dependents have exited.
+ * Owns:    nothing: a dependent is recorded as a marked monitor of the parent (links.h).
+ * Threads: the thread of the parent.
+ * Fails:   never: if the record cannot be allocated, the dependent is killed. */
 #ifndef PROC_DEPENDENT_H
 #define PROC_DEPENDENT_H
 
 #include "proc/proc.h"
 
-/* Makes `dependent` a dependent of p, which becomes its parent unless it has one. `shutdown_ms`: the time it
- * has to end in; 0: not known. */
+/* Makes `dependent` a dependent of p, which becomes its parent unless it already has one. `shutdown_ms` is
+ * the time the dependent is given to exit; 0 if unknown. */
 void dependent_add(struct thread *t, struct proc *p, struct pid dependent, uint64_t shutdown_ms);
-/* The same for `parent`, another process of this host: `by` hands over a dependent of its own. */
+/* Transfers a dependent of `by` to `parent`, another process on this host. */
 void dependent_give(struct thread *t, struct proc *by, struct pid parent, struct pid dependent,
                     uint64_t shutdown_ms);
 /* Handles the MSG_DEPENDENT that dependent_give has sent. */
 void dependent_on_message(struct thread *t, struct proc *p, const struct msg *m);
 
-/* p ends, and its dependents are told to end. True: some are still alive. p then stays, as PROC_ENDED, until
- * the last one is gone. */
+/* Signals the dependents of the exiting process p to exit. Returns true if some are still alive; p then
+ * remains in the state PROC_ENDED until the last one has exited. */
 bool dependent_end_all(struct thread *t, struct proc *p);
 /* Stops waiting for the dependents of p. */
 void dependent_forget_all(struct proc *p);
-/* For a p that waits for its dependents, when its supervisor is gone (hurry) or it is killed (kill_all). No
- * effect on any other p. */
+/* If p is waiting for its dependents to exit, call dependent_hurry when its supervisor is gone and
+ * dependent_kill_all when p is killed. Neither has any effect on a process that is not waiting for
+ * dependents. */
 void dependent_hurry(struct thread *t, struct proc *p);
 void dependent_kill_all(struct thread *t, struct proc *p);
 
 /* True when this DOWN comes from a dependent; its record is removed. If the dependent was a supervisor that
  * gave up, p is stopped for the same reason. */
 bool dependent_down(struct thread *t, struct proc *p, const struct msg *m);
-/* The last dependent of p is gone: process_finish is due. */
+/* True if the last dependent of p has exited, so process_finish must be called. */
 bool dependent_is_last(const struct proc *p);
 static inline bool dependent_is_awaited(const struct proc *p)
 {

@@ -1,13 +1,14 @@
-/* inbox.h - what a thread does with a message out of its inbox.
- * Threads: the one the message is for. */
+/* inbox.h - dispatches the messages in a thread's inbox.
+ * Threads: the thread that the message was posted to. */
 #ifndef PROC_INBOX_H
 #define PROC_INBOX_H
 
 #include "proc/rt.h"
 
-/* Delivers the message to its process. If that has ended, the sender is answered. Takes the message. */
+/* Delivers the message to its process. If the process has exited, a sender that expects a reply gets one.
+ * Takes ownership of the message. */
 void inbox_deliver(struct thread *t, struct msg *msg);
-/* The port `deliver`. */
+/* Implements the port `deliver` (rt.h). */
 void inbox_arrive(struct thread *t, struct slot *slot, struct msg *msg, int err);
 
 #endif

@@ -1,6 +1,6 @@
 /* lease.h - pauses guarded processes while the host's lease is not valid.
  * Owns:    rt.lease_until_ns, and each thread's list of paused processes.
- * Threads: lease_set any; the others the process's own.
+ * Threads: lease_set any; the other functions the thread of the process.
  * Fails:   never.
  *
  * A process is guarded (ROLE_GUARDED) if it is durable, a unit of a shared supervisor, or supervised by such a unit on

@@ -1,7 +1,8 @@
-/* links.h - links and monitors, as the records that each side keeps.
- * Owns:    a record on each side. The message that tells the other side of the end is inside, so an end cannot fail.
- * Threads: the process's own.
- * Fails:   ERR_NOMEM when a link or monitor is made; to end one never fails. */
+/* links.h - links and monitors, stored as one record on each side.
+ * Owns:    the records. Each contains a preallocated notification for the other side, so an exit cannot
+ *          fail.
+ * Threads: the thread of the process.
+ * Fails:   ERR_NOMEM when a link or monitor is created; removing one never fails. */
 #ifndef PROC_LINKS_H
 #define PROC_LINKS_H
 
@@ -27,11 +28,12 @@ struct proc_link {
     struct proc *proc;
     struct pid other;
     uint64_t ref;
-    uint64_t
-        allowed_ms; /* LINK_PARENT, and a dependent: the time to end in once the other side is gone; 0: not known */
+    /* For LINK_PARENT and for a dependent: the time allowed to exit once the other side is gone; 0 if
+     * unknown. */
+    uint64_t allowed_ms;
     enum link_kind kind;
     enum dependent dependent;
-    struct msg *notice; /* becomes the EXIT, DOWN, UNLINK or DEMONITOR that tells the other side */
+    struct msg *notice; /* becomes the EXIT, DOWN, UNLINK or DEMONITOR that notifies the other side */
 };
 
 struct proc_links {
@@ -46,22 +48,24 @@ struct proc_links {
 struct proc_link *links_find(const struct proc *p, enum link_kind kind, struct pid other, uint64_t ref);
 /* The record of a monitor that this process has made, or NULL. */
 struct proc_link *links_find_monitor(const struct proc *p, uint64_t ref);
-/* Makes the record on this side; one that exists is returned as it is. `out` may be NULL. */
+/* Creates the record on this side, or returns the existing one unchanged. `out` may be NULL. */
 int links_add(struct thread *t, struct proc *p, enum link_kind kind, struct pid other, uint64_t ref,
               struct proc_link **out);
-/* Removes and frees the record. The other side is not told. */
+/* Removes and frees the record. The other side is not notified. */
 void links_drop(struct proc *p, struct proc_link *l);
-/* The process ends with this reason: every other side and the supervisor is told, all records go. */
+/* Notifies all linked and monitoring processes and the supervisor that p exits with this reason, and
+ * removes all records. */
 void links_break_all(struct thread *t, struct proc *p, struct blob *reason, unsigned how);
-/* This thread's processes that supervisors of other nodes have adopted. */
+/* Calls `visit` for each process of this thread that a supervisor on another node has adopted. */
 void links_each_adopted(struct thread *t, void (*visit)(void *ctx, struct thread *t, struct pid pid),
                         void *ctx);
 
-/* In a turn of p: the record on this side, and a signal that makes the other side's. */
+/* Called during a turn of p. These functions update the record on this side and signal the other side to
+ * update its record. */
 int process_link(struct thread *t, struct proc *p, struct pid other);
 void process_unlink(struct thread *t, struct proc *p, struct pid other);
 int process_monitor(struct thread *t, struct proc *p, struct pid other, uint64_t *ref);
-/* False when the monitor had fired, or never was. */
+/* Returns false if the monitor has already fired or never existed. */
 bool process_demonitor(struct thread *t, struct proc *p, uint64_t ref);
 /* A monitor that also makes p the parent of `other`, unless that has one. p is its supervisor (DEPENDENT_NONE), or `other`
  * becomes a dependent of p. `attempt` (from 1 on) and `shutdown_ms` as in struct spawn. */

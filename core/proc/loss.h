@@ -1,12 +1,13 @@
-/* loss.h - what the loss of a node does to this thread's processes.
- * Threads: each tells its own processes. */
+/* loss.h - applies the loss of a node to the processes of this thread.
+ * Threads: each thread notifies its own processes. */
 #ifndef PROC_LOSS_H
 #define PROC_LOSS_H
 
 #include "proc/rt.h"
 
-/* A node is lost: links and monitors of this thread's processes with it end with `noconnection`. With `given_up` the
- * other node has lost this one: its supervisors have placed their children anew, so those here are superseded. */
+/* Breaks the links and monitors between this thread's processes and a lost node, with reason
+ * `noconnection`. `given_up` means that the other node has declared this node lost: its supervisors have
+ * restarted their children elsewhere, so the copies on this node are superseded. */
 void loss_of_links(struct thread *t, uint32_t node, bool given_up);
 /* Calls to processes of that node fail with `noconnection`. */
 void loss_of_answers(struct thread *t, uint32_t node);

@@ -39,8 +39,8 @@ static inline struct msg *mailbox_pop(struct mailbox *m)
     msg_set_next(msg, NULL);
     return msg;
 }
-/* Takes `msg`, whose predecessor is `prev` (NULL: it is the head), out of the middle: for selective
- * receive. */
+/* Removes `msg` from any position, for selective receive. `prev` is its predecessor, or NULL if `msg` is
+ * the head. */
 void mailbox_take(struct mailbox *m, struct msg *prev, struct msg *msg);
 
 #endif

@@ -1,6 +1,6 @@
 /* message.h - one message or signal on its way to one process.
- * Owns:    its bytes, or a share of a blob.
- * Threads: one at a time; blobs are counted and may be shared between threads.
+ * Owns:    its payload, or a reference to a blob.
+ * Threads: one at a time; blobs are reference-counted and may be shared between threads.
  * Fails:   ERR_NOMEM.
  *
  * The header fills one cache line, and the bytes follow it. */
@@ -21,34 +21,43 @@ enum msg_kind {
     MSG_CAST,     /* data: the value */
     MSG_CALL,     /* data: the value; from + ref: where the reply goes */
     MSG_INFO,     /* a notice to handle_info, made by the core (name_conflict): data: the value */
-    MSG_STOP, /* orderly end; data: reason; from + ref: reply address (ref 0: no reply); code: stop_code (send.h) */
+    MSG_STOP, /* graceful stop; data: reason; from + ref: reply address (ref 0: no reply); code: stop_code (send.h) */
     MSG_REQUEST, /* to core processes: code: the operation, data: arguments, from + ref as in CALL */
     MSG_NOTICE,  /* to core processes; code: from request.h; no answer */
-    /* Answered or acted upon where the process lives, never in the mailbox. */
-    MSG_REPLY, /* ref: of the question; data: the value, or with MSG_FAILED an error table; code: 0, or
-                          REPLY_CHILD */
-    MSG_DOWN, /* ref: the monitor; from: the process that ended; data: reason. Mailed as it is when the monitor stands:
-                          the kind makes { type="down", ref=, pid=, reason= } of it when it is taken */
-    MSG_EXIT, /* from: the linked process that ended; data: reason. Mailed as it is to a process that traps:
-                          the kind makes { type="exit", pid=, reason= } of it */
+    /* Handled on the thread of the process without going through the mailbox. */
+    /* ref: that of the request; data: the value, or an error table with MSG_FAILED; code: 0 or REPLY_CHILD */
+    MSG_REPLY,
+    /* ref: the monitor; from: the process that exited; data: reason. Queued in the mailbox unchanged if
+     * the monitor is still active; the process kind converts it to { type="down", ref=, pid=, reason= } on
+     * receipt. */
+    MSG_DOWN,
+    /* from: the linked process that exited; data: reason. Queued in the mailbox unchanged if the recipient
+     * traps exits; the process kind converts it to { type="exit", pid=, reason= }. */
+    MSG_EXIT,
     MSG_KILL,
     MSG_LINK, /* from asks to be linked */
     MSG_UNLINK,
-    MSG_MONITOR, /* from watches, under ref; with a code: from is the supervisor that takes the process on; code: which
-                          process of that child it is, from 1 on; data: its shutdown time in ms */
+    /* `from` monitors the recipient under `ref`. With a nonzero code, `from` is a supervisor that adopts
+     * the process; code: the child's attempt number, starting at 1; data: its shutdown timeout in ms. */
+    MSG_MONITOR,
     MSG_DEMONITOR,
-    MSG_ANSWERED, /* the question `ref` of `from` is over: it was answered by somebody else, or given up */
+    /* The request `ref` of `from` is no longer pending: another process replied, or it was abandoned. */
+    MSG_ANSWERED,
     MSG_GET_INFO, /* ref: answered with the table of dozor.info */
     MSG_SPAWN,    /* to a reserved slot: data: struct spawn packed or held (spawn.h) */
-    /* the supervisor has ended without stopping its children: end now, terminate runs; data: reason. With
-     * code EXIT_NODE_LOST it lives, and this host is about to leave it */
+    /* The supervisor has exited without stopping its children: the recipient exits now, and `terminate`
+     * runs; data: reason. With code EXIT_NODE_LOST the supervisor is alive, but this host is about to
+     * leave its cluster. */
     MSG_PARENT_EXIT,
     MSG_CHILD_EXIT, /* to a supervisor: its child `from` ended; data: reason; code: enum exit_how */
-    MSG_DEPENDENT, /* on this host only: data: the pid of a process that is a dependent of this one from now on (dependent.h);
-                          ref: the time it has to end, in ms */
+    /* Local only. data: the pid of a process that becomes a dependent of the recipient (dependent.h); ref:
+     * the time the dependent is given to exit, in ms. */
+    MSG_DEPENDENT,
     /* To a thread itself (slot 0). */
-    MSG_NODE_LOST, /* code: 1 when it had lost us; ref: number of the node; links and monitors with it end */
-    MSG_TASK,      /* a function to run there, see thread_post in rt.h */
+    /* code: 1 if the other node declared this node lost; ref: the node's number. Breaks links and monitors
+     * with that node. */
+    MSG_NODE_LOST,
+    MSG_TASK, /* a function to run there, see thread_post in rt.h */
 };
 
 /* Code of an EXIT or DOWN made here because the node of `from` is lost. */
@@ -57,17 +66,17 @@ enum msg_kind {
 enum msg_flag {
     MSG_FAILED = 1,          /* a REPLY that carries an error */
     MSG_RESERVED = 2,        /* counted in the slot's `load`, */
-    MSG_RESERVED_LOCAL = 32, /* or in its `load_local`; given back when the message is taken */
+    MSG_RESERVED_LOCAL = 32, /* or in its `load_local`; released when the message is dequeued */
     MSG_WIRE = 4,            /* came from another node */
     MSG_PATIENT =
-        16, /* a REPLY for another node whose sender waits for room on the link (proc_send_patiently) */
+        16,        /* a REPLY to another node; its sender waits for room on the link (proc_send_patiently) */
     MSG_HOST = 64, /* a SPAWN in the form that stays on this host (spawn.h) */
     /* A SEND, CAST or CALL that was sent to an address. If no process begins to handle it, a CALL fails with noproc,
      * and the others go back to `from` as an INFO with this flag, their `ref`, and their kind as `code`. A SEND with
      * `ref` 0 is a marker: it goes back by way of the thread `code`, after the messages that were waiting there. */
     MSG_ADDRESSED = 128,
-    MSG_SMALL =
-        8, /* the block has room for MSG_SMALL_ROOM bytes, whatever len says: for a thread's spares (rt.h) */
+    /* The block has room for MSG_SMALL_ROOM bytes regardless of `len`, so a thread can reuse it (rt.h). */
+    MSG_SMALL = 8,
 };
 
 /* `code` of a CALL or CAST for the code around an owner's callbacks (lua/dozor/failover/owner.lua). */
@@ -98,7 +107,7 @@ enum exit_how {
 /* Added to the `code` of a CHILD_EXIT if the process had PROC_DURABLE. */
 #define EXIT_DURABLE 256u
 
-/* Bytes shared by many messages: an exit reason, mostly. */
+/* Reference-counted bytes shared by many messages, usually an exit reason. */
 struct blob {
     _Atomic uint32_t refs;
     uint32_t len;
@@ -121,17 +130,17 @@ struct msg {
 
 /* A message with room for `len` bytes, which `data` points to. All else is zero. NULL when out of memory. */
 struct msg *msg_new(enum msg_kind kind, size_t len);
-/* The same for small messages that must be sent: aborts when out of memory. The payload is a share of the
- * blob, or (NULL) `len` bytes. */
+/* Like msg_new, for small messages that must be sent: aborts when out of memory. The payload is a
+ * reference to the blob, or `len` bytes if `blob` is NULL. */
 struct msg *msg_new_must(enum msg_kind kind, struct blob *blob, size_t len);
 /* A message made of `block`, which it takes over. The payload `data` stays where it is in the block; the
  * header goes to the start, so there must be room for it. */
 struct msg *msg_new_within(enum msg_kind kind, struct buf *block, const uint8_t *data, size_t len);
-/* A message whose payload is a share of the blob (the share is taken here). */
+/* A message whose payload is the blob; adds a reference to the blob. */
 struct msg *msg_new_blob(enum msg_kind kind, struct blob *blob);
 /* A message with a copy of the bytes. */
 struct msg *msg_new_copy(enum msg_kind kind, const uint8_t *data, size_t len);
-/* Gives a message without a payload a share of the blob. Allocates nothing. */
+/* Sets the payload of an empty message to a reference to the blob. Allocates nothing. */
 void msg_set_blob(struct msg *m, struct blob *blob);
 void msg_free(struct msg *m); /* NULL is fine */
 
@@ -148,7 +157,7 @@ static inline void msg_set_next(struct msg *m, struct msg *next)
 struct blob *blob_new(const uint8_t *data, size_t len);
 struct blob *blob_ref(struct blob *b);
 void blob_unref(struct blob *b); /* NULL is fine */
-/* The reason, one term, is this string. */
+/* True if the reason, an encoded term, is this string. */
 bool reason_is(const uint8_t *reason, size_t len, const char *text);
 /* A blob holding the string as a term. */
 struct blob *blob_new_string(const char *s);

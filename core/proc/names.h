@@ -1,8 +1,8 @@
 /* names.h - local registered names.
  * Owns:    the names and which process has each.
  * Threads: any; one lock.
- * Fails:   ERR_NAMETAKEN (*owner says who), ERR_NOPROC (the process has ended), ERR_NOMEM.
- * A name is free again in the same step that makes its process dead (names_end), so a restarted process
+ * Fails:   ERR_NAMETAKEN (*owner is the current owner), ERR_NOPROC (the process has ended), ERR_NOMEM.
+ * A name is released in the same step that marks its process dead (names_end), so a restarted process
  * can take it. */
 #ifndef PROC_NAMES_H
 #define PROC_NAMES_H
@@ -25,7 +25,7 @@ int names_register(struct names *n, struct table *t, const char *name, size_t le
                    struct pid *owner);
 /* False when the name was not registered. */
 bool names_unregister(struct names *n, const char *name, size_t len);
-/* None when unknown. */
+/* Returns PID_NONE if the name is not registered. */
 struct pid names_whereis(struct names *n, const char *name, size_t len);
 /* One of the process's names, copied to `out` (NAME_BYTES_MAX + 1 bytes); false if it has none. */
 bool names_find_by_pid(struct names *n, struct pid pid, char *out);

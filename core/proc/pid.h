@@ -1,14 +1,15 @@
-/* pid.h - who a process is: pids, refs, and the table of hosts they name.
- * Owns:    nodes: every host this one has met, with all it has been called.
- * Threads: reading any, without a lock; learning and ending any, under the table's lock.
- * Fails:   ERR_FORMAT (not the fixed form), ERR_TOOLARGE (more names at once than NODES_MAX).
+/* pid.h - process identity: pids, refs, and the table of the hosts they refer to.
+ * Owns:    struct nodes: every host known to this host, with all the names it has had.
+ * Threads: any; reads take no lock, while nodes_learn and nodes_end take the table's lock.
+ * Fails:   ERR_FORMAT (malformed text), ERR_TOOLARGE (more than NODES_MAX names at once).
  *
- * Each life of a host has a random number. A pid carries it, and it alone says where the process lives. The text
- * in front of it is what the host was called when the process was made: "local@127.0.0.1:0" before it had a node
- * id. So a pid stays valid and equal on every node, whatever becomes of the host's node id.
+ * Each run of a host is identified by a random number, its `life`. A pid contains that number, which alone
+ * determines where the process runs. The text before the number is the name that the host had when the
+ * process was created: "local@127.0.0.1:0" if it had no node id yet. A pid therefore stays valid and
+ * compares equal on every node, even if the host's node id changes.
  *
- * Hosts tell each other their names in the handshake. Reading a pid changes nothing: one of a host that was not
- * met has the node NODE_UNKNOWN, which no connection leads to. */
+ * Hosts exchange their names in the handshake. Parsing a pid never changes the table: a pid of an unknown
+ * host gets the node NODE_UNKNOWN, which has no connection. */
 #ifndef PROC_PID_H
 #define PROC_PID_H
 
@@ -27,7 +28,8 @@
 #define NODES_MAX     65536u
 #define NODE_UNKNOWN  UINT32_MAX
 #define PID_TEXT_MAX  400 /* with the zero byte */
-/* How long the records of a host that is gone are kept. Pointers to them stay valid as long again. */
+/* How long the records of a departed host are retained. Pointers to them stay valid for the same time
+ * after their removal. */
 #define NODES_KEEP_MS 3600000u
 
 struct pid {
@@ -55,7 +57,7 @@ static inline bool pid_eq(struct pid a, struct pid b)
 /* One name of one host. */
 struct node_entry {
     const char
-        *_Atomic id; /* "name@host:port", zero-terminated; of a first name: what the host is called now */
+        *_Atomic id; /* "name@host:port", zero-terminated. In a host's first entry: its current name. */
     uint64_t life;   /* the random number of the host's life */
     uint32_t number;
     uint32_t host; /* the number of the host's first name, "local@127.0.0.1:0", which stands for the host */
@@ -63,10 +65,10 @@ struct node_entry {
     char prefix[NODE_ID_MAX + 24]; /* "<name@host:port/LIFE." */
     char text[NODE_ID_MAX];        /* the name itself */
     struct node_entry *next;       /* the host's next name */
-    /* Of a first name only: */
+    /* Used only in the entry of a host's first name: */
     _Atomic uint32_t named;  /* the number of the host's present name */
-    _Atomic uint64_t route;  /* the session that leads there, 0: none (cluster/routes.h) */
-    atomic_bool unreachable; /* of that session, too */
+    _Atomic uint64_t route;  /* the session to the host; 0: none (cluster/routes.h) */
+    atomic_bool unreachable; /* also describes that session */
     atomic_bool suspect;
     atomic_bool overrun;
     struct list ended; /* in nodes.ended or .removed */
@@ -86,7 +88,7 @@ struct nodes {
     _Atomic(struct node_cell *) chunks[NODES_MAX / NODES_CHUNK];
     uint32_t count;
     uint32_t next;
-    struct list ended;         /* hosts that are gone, the first one first */
+    struct list ended;         /* departed hosts, oldest first */
     struct list removed;       /* no longer in the table; other threads may still read them */
     _Atomic uint32_t self;     /* number of this host's present name; new pids carry it */
     struct node_entry unknown; /* for NODE_UNKNOWN, and for numbers whose records are gone */
@@ -95,8 +97,8 @@ struct nodes {
 /* life: this host's random number; ERR_NOMEM. */
 int nodes_init(struct nodes *n, uint64_t life);
 void nodes_fini(struct nodes *n);
-/* Notes the present name of the host with that life. `id` is a well-formed node id; *host gets the number
- * that stands for the host. ERR_NODEID, ERR_TOOLARGE, ERR_NOMEM. */
+/* Records the current name of the host identified by `life`. `id` must be a well-formed node id; *host
+ * receives the number that represents the host. Errors: ERR_NODEID, ERR_TOOLARGE, ERR_NOMEM. */
 int nodes_learn(struct nodes *n, uint64_t life, const char *id, size_t len, uint32_t *host);
 /* Notes that the host is gone. Its records are removed by the first such call after NODES_KEEP_MS, unless
  * the host is learnt again. */
@@ -105,15 +107,15 @@ void nodes_end(struct nodes *n, uint32_t host, uint64_t now_ms);
 int nodes_name_self(struct nodes *n, const char *id);
 void nodes_unname_self(struct nodes *n);
 
-/* The host of that node id that was met last; NODE_UNKNOWN. */
+/* Returns the most recently seen host with this node id, or NODE_UNKNOWN. */
 uint32_t nodes_find(const struct nodes *n, const char *id, size_t len);
-/* The former names of this host, the earliest first: an array of texts. Only the latest of very many are
- * listed. */
+/* Builds an array of strings with the former names of this host, oldest first. If there are very many,
+ * only the most recent are listed. */
 void nodes_build_former(const struct nodes *n, struct build *b);
 
-/* False for numbers without a record. For numbers that come from outside. */
+/* True if the number has a record. Use it to validate numbers from external input. */
 bool nodes_has(const struct nodes *n, uint32_t number);
-/* The place of a number in the table; NULL if its chunk was never made. */
+/* Returns the table cell for a number, or NULL if its chunk was never allocated. */
 static inline struct node_cell *nodes_cell(const struct nodes *n, uint32_t number)
 {
     uint32_t at = number % NODES_MAX;
@@ -122,7 +124,7 @@ static inline struct node_cell *nodes_cell(const struct nodes *n, uint32_t numbe
         atomic_load_explicit(&((struct nodes *)(uintptr_t)n)->chunks[at / NODES_CHUNK], memory_order_acquire);
     return chunk ? &chunk[at % NODES_CHUNK] : NULL;
 }
-/* The name of that number; never NULL. */
+/* Returns the entry for this number; never NULL. */
 static inline struct node_entry *nodes_get(const struct nodes *n, uint32_t number)
 {
     struct node_cell *cell = nodes_cell(n, number);
@@ -158,19 +160,19 @@ static inline bool nodes_is_self(const struct nodes *n, uint32_t number)
 /* This host's node id ("local@127.0.0.1:0" without a cluster). */
 const char *nodes_self_id(const struct nodes *n);
 
-/* "name@host:port": ERR_NODEID with *why (static text) when malformed. host may be NULL-terminated out of
- * `id` by lengths. */
+/* Parses "name@host:port". If it is malformed, returns ERR_NODEID and sets *why to a static string. The
+ * returned lengths locate the name and the host within `id`. */
 int node_id_parse(const char *id, size_t len, size_t *name_len, size_t *host_len, uint16_t *port,
                   const char **why);
 
 /* Text forms; `out` has PID_TEXT_MAX bytes; the length without the zero byte is returned. */
 size_t pid_format(const struct nodes *n, struct pid pid, char *out);
 size_t ref_format(const struct nodes *n, struct ref ref, char *out);
-/* The reverse. ERR_FORMAT. */
+/* Parse the text forms. Return ERR_FORMAT for malformed input. */
 int pid_parse(const struct nodes *n, const char *s, size_t len, struct pid *pid);
 int ref_parse(const struct nodes *n, const char *s, size_t len, struct ref *ref);
 
-/* Into and out of terms. */
+/* Encode a pid as a term, and decode it. */
 void build_pid_of(struct build *b, const struct nodes *n, struct pid pid); /* nil for none */
 int read_pid_of(struct read *r, const struct nodes *n, struct pid *pid);   /* nil gives none */
 

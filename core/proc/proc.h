@@ -1,4 +1,4 @@
-/* proc.h - one process as its own thread has it: its state, its mailbox, what it waits for.
+/* proc.h - the thread-local data of one process: its state, its mailbox and its current wait.
  * Owns:    its mailbox, links, monitors, pending calls and exit reason.
  * Threads: the one it lives on.
  *
@@ -10,7 +10,7 @@
  *     RUNNING  its turn is over          -> IDLE, READY (more messages) or WAITING
  *     IDLE     a message comes           -> READY
  *     WAITING  a reply, message, timeout -> READY
- *     IDLE or WAITING, its end decided   -> READY with PROC_EXITING; the next turn ends it: ENDED */
+ *     IDLE or WAITING, exit requested    -> READY with PROC_EXITING; the next turn ends it: ENDED */
 #ifndef PROC_PROC_H
 #define PROC_PROC_H
 
@@ -34,18 +34,18 @@ enum proc_state {
 enum proc_flag {
     PROC_STARTED = 1,      /* init returned */
     PROC_TRAPS = 2,        /* trap_exit */
-    PROC_EXITING = 4,      /* `exit` says why; the kind ends it in its next turn */
+    PROC_EXITING = 4,      /* `exit` is the reason; the kind ends it in its next turn */
     PROC_NO_TERMINATE = 8, /* killed, runaway, out of memory, worker lost: terminate does not run */
     PROC_TERMINATING = 16, /* terminate runs (or waits) */
     PROC_PLAIN = 32,       /* a function: no callbacks; exit signals of its supervisor can be trapped */
     PROC_SYSTEM = 64,
     PROC_GLOBAL = 128, /* has cluster-wide names */
     PROC_HIDDEN = 256,
-    PROC_GIVES_WAY = 512,    /* a STOP ends its wait at once, because what it waits for may never come */
+    PROC_GIVES_WAY = 512,    /* a STOP interrupts its wait, which might otherwise never end */
     PROC_STOP_MAILED = 1024, /* a STOP waits in the mailbox */
-    PROC_ADOPTED = 2048,     /* `parent` did not spawn it: it hears of the end by its monitor */
-    PROC_ORPHAN = 4096,      /* its supervisor is gone: it is killed if its end takes too long */
-    PROC_SCRIPT = 8192,      /* the host's own script, whose end the host tells */
+    PROC_ADOPTED = 2048,     /* `parent` did not spawn it and sees its exit through a monitor */
+    PROC_ORPHAN = 4096,      /* its supervisor is gone: it is killed if it exits too slowly */
+    PROC_SCRIPT = 8192,      /* the host's main script; the host reports its exit */
     /* A crash is not counted by its supervisor, which starts it again after a pause. */
     PROC_PAUSES = 16384,
     PROC_DURABLE = 32768, /* keeps a record in the store: by default it has a restart limit of its own */
@@ -70,10 +70,10 @@ struct wait {
     bool timed_out;
     bool woken;
     bool addressed; /* a call that was sent to an address */
-    bool timed;  /* `timer` may be running, */
-    bool listed; /* `remote` is in a list */
+    bool timed;     /* `timer` may be running, */
+    bool listed;    /* `remote` is in a list */
     uint64_t ref;
-    struct pid target; /* of a call: the process asked; its node's loss ends the wait */
+    struct pid target; /* for a call: the callee; the loss of its node ends the wait */
     struct msg *reply; /* the answer, owned here until the kind takes it */
     struct proc *proc;
     struct list remote; /* in thread.remote_waits when target is on another node */
@@ -85,10 +85,10 @@ struct proc;
 /* The functions of one kind of process. */
 struct proc_kind {
     const char *name;
-    /* One stretch of turns: the process is RUNNING. Takes messages with process_take, ends the process
-     * when it finds it exiting. Before it returns it calls process_end_turn or has called process_finish. */
+    /* Runs a batch of consecutive turns of a RUNNING process. Dequeues messages with process_take, and
+     * ends the process if it is exiting. Must call process_end_turn or process_finish before it returns. */
     void (*run)(struct thread *t, struct proc *p);
-    /* The process is gone for everybody: free what the kind keeps of it, and the struct. */
+    /* Called when the exit is complete: frees the kind's data for the process, and the struct itself. */
     void (*dispose)(struct thread *t, struct proc *p);
     /* Adds the kind's fields to dozor.info: "behavior" (text or NULL) and memory in bytes. */
     void (*describe)(struct thread *t, struct proc *p, const char **behavior, size_t *memory);
@@ -104,17 +104,17 @@ struct proc {
     const struct proc_kind *kind;
     struct mailbox mail;
     struct pid pid;
-    uint8_t state; /* enum proc_state */
-    uint8_t role;  /* enum proc_role */
+    uint8_t state;            /* enum proc_state */
+    uint8_t role;             /* enum proc_role */
     uint16_t flags;           /* enum proc_flag */
     struct proc_links *links; /* links.h; NULL while there are none */
-    struct calls calls;       /* pending: their senders hear of the end */
+    struct calls calls;       /* pending; their senders are notified of the exit */
     struct blob *exit;        /* the reason, once exiting */
     struct wait *wait;        /* while WAITING or until its result is taken */
-    uint64_t started_ms;      /* wall clock, for people */
+    uint64_t started_ms;      /* wall clock, for display */
     struct pid parent;        /* its supervisor, or none */
     uint32_t handled;         /* messages taken */
-    /* The kind's own: */
+    /* Private to the kind: */
     void *kind_data;
     void *kind_state;
     uint32_t kind_index;
@@ -134,11 +134,11 @@ static inline void process_enqueue(struct thread *t, struct proc *p)
     list_push_back(&t->runq, &p->run);
 }
 
-/* The next message to handle, its room given back; NULL when there is none. The caller owns it. Kinds in a
- * mailbox: SEND, CAST, CALL, INFO, REQUEST, NOTICE, CHILD_EXIT, STOP, DOWN, EXIT. A plain process that traps
- * exits finds an EXIT from its supervisor instead of the supervisor's STOP. */
+/* Dequeues the next message and releases its reserved room; NULL if there is none. The caller owns the
+ * message. A mailbox can contain SEND, CAST, CALL, INFO, REQUEST, NOTICE, CHILD_EXIT, STOP, DOWN and EXIT.
+ * A plain process that traps exits receives an EXIT from its supervisor instead of the supervisor's STOP. */
 static inline struct msg *process_take(struct proc *p);
-/* The room that a message was counted with. */
+/* Releases the mailbox room that was reserved for the message. */
 static inline void slot_give_back(struct slot *slot, struct msg *msg)
 {
     if (msg->flags & MSG_RESERVED)
@@ -147,7 +147,8 @@ static inline void slot_give_back(struct slot *slot, struct msg *msg)
         table_give_back_local(slot, msg->len);
     msg->flags &= (uint8_t) ~(MSG_RESERVED | MSG_RESERVED_LOCAL);
 }
-/* For kinds that take a message out of the middle: gives its room back and counts it. */
+/* For kinds that remove a message from the middle of the mailbox: releases its room and counts it as
+ * handled. */
 static inline void process_taken(struct proc *p, struct msg *msg)
 {
     slot_give_back(p->slot, msg);

@@ -1,5 +1,5 @@
-/* process.h - making processes, how messages and signals act on them, their turns, and their info.
- * Threads: the one the process lives on.
+/* process.h - process creation, delivery of messages and signals, turns, and process information.
+ * Threads: the thread of the process.
  * Fails:   functions that allocate return ERR_NOMEM. */
 #ifndef PROC_PROCESS_H
 #define PROC_PROCESS_H
@@ -15,22 +15,24 @@
  * it (taken: pending until process_started) or NULL for a process the core makes itself. */
 void process_init(struct thread *t, struct proc *p, const struct proc_kind *kind, struct slot *slot,
                   struct pid pid, struct msg *spawn);
-/* init returned: answers the spawn with the pid; `links` and monitor as the spawn asked were made at init. */
+/* Called when init has returned: replies to the spawn with the pid. Any link or monitor that the spawn
+ * requested was already created at init. */
 void process_started(struct thread *t, struct proc *p);
 
 /* --- arrival: called by send and by the inbox --- */
 
-/* Begins an orderly end, for the reason in this STOP. The sender gets a reply at the end. Takes the STOP. */
+/* Begins a graceful stop with the reason in this STOP. The sender gets a reply when the process has
+ * exited. Takes ownership of the STOP. */
 void process_stop(struct thread *t, struct proc *p, struct msg *stop);
-/* The same for the STOP that waits in the mailbox, whatever else is there. */
+/* Like process_stop, for the STOP that is queued in the mailbox, regardless of other queued messages. */
 void process_heed_stop(struct thread *t, struct proc *p);
-/* The message or signal reaches the process it is for (p lives on t). Takes the message. */
+/* Delivers a message or signal to p, which runs on t. Takes ownership of the message. */
 void process_deliver(struct thread *t, struct proc *p, struct msg *msg);
 /* The part of deliver that system processes share: true if the message was one of LINK, UNLINK, MONITOR, DEMONITOR,
  * ANSWERED, GET_INFO, KILL and is dealt with. */
 bool process_deliver_signal(struct thread *t, struct proc *p, struct msg *msg);
-/* True when this PARENT_EXIT comes because this host leaves the supervisor's cluster. The supervisor is
- * then told so. */
+/* True if this PARENT_EXIT was sent because this host is leaving the supervisor's cluster. In that case
+ * the supervisor is notified. */
 bool process_leaves(struct proc *p, const struct msg *m);
 
 /* --- turns: called by kinds --- */
@@ -39,11 +41,11 @@ bool process_leaves(struct proc *p, const struct msg *m);
 void process_refuse_call(struct thread *t, struct proc *p, struct msg *call);
 /* Fails a CALL with OWNER_REQUEST that came to a process without a record. Takes it. */
 void process_refuse_request_id(struct thread *t, struct proc *p, struct msg *m);
-/* The turn is over: IDLE, READY (messages left, exiting; goes to the end of the run queue) or WAITING (has a
- * wait). */
+/* Ends the turn. The process becomes IDLE, WAITING (if it has a wait), or READY at the end of the run
+ * queue (if it has messages left or is exiting). */
 void process_end_turn(struct thread *t, struct proc *p);
-/* The following four let a process run within the turn of one that waits for its answer, past mailbox and
- * run queue. process_begin: a process that is idle or new is RUNNING at once. */
+/* The following four functions let a process run inside the turn of a caller that waits for its reply,
+ * bypassing the mailbox and the run queue. process_begin makes an idle or new process RUNNING immediately. */
 static inline void process_begin(struct proc *p)
 {
     ASSERT((p->state == PROC_IDLE || p->state == PROC_READY) && !(p->flags & PROC_EXITING));
@@ -51,13 +53,13 @@ static inline void process_begin(struct proc *p)
         list_remove(&p->run);
     p->state = PROC_RUNNING;
 }
-/* True when p still waits for the answer to this question. */
+/* True when p still waits for the reply to this request. */
 static inline bool process_awaits(const struct proc *p, uint64_t ref)
 {
     const struct wait *w = p->wait;
     return w && w->kind == WAIT_REPLY && w->ref == ref && !w->woken && !(p->flags & PROC_EXITING);
 }
-/* Notes that p has its answer, which the kind hands over. */
+/* Records that p has its reply, which the kind passes on directly. */
 static inline void process_answer(struct proc *p)
 {
     p->wait->answered = p->wait->woken = true;
@@ -78,7 +80,8 @@ static inline bool process_go_on(struct proc *p)
 
 /* The table of dozor.info, as a term. */
 int process_info(struct thread *t, struct proc *p, struct buf *out);
-/* For the log: its supervisor, and how many processes the child had before; empty where that is not known. */
+/* Formats, for the log, the supervisor of p and the number of earlier processes of this child. Unknown
+ * values are empty strings. */
 void process_describe_child(const struct nodes *nodes, const struct proc *p, char parent[PID_TEXT_MAX],
                             char attempt[12]);
 

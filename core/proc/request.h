@@ -1,11 +1,11 @@
-/* request.h - the operations core processes answer: one catalogue for all who ask and all who answer. A
- * REQUEST carries code + data (one term) and is answered by a REPLY (a term, or with MSG_FAILED an error
- * table). A NOTICE is not answered. The codes travel between nodes: numbers are never reused. */
+/* request.h - the operations of core processes, in one list shared by clients and servers. A REQUEST
+ * carries a code and data (one term) and gets a REPLY (a term, or an error table with MSG_FAILED). A
+ * NOTICE gets no reply. The codes are sent between nodes, so numbers are never reused. */
 #ifndef PROC_REQUEST_H
 #define PROC_REQUEST_H
 
 enum request {
-    /* to a supervisor. Its orderly end is MSG_STOP. */
+    /* to a supervisor. It is stopped gracefully with MSG_STOP. */
     REQ_START_CHILD = 1, /* child spec (map), or args (array) for simple_one_for_one -> {pid, id} */
     REQ_TERMINATE_CHILD, /* id, or { id=, reason= } -> nil */
     REQ_RESTART_CHILD,   /* id, or { id=, node= } -> pid; { id=, dry_run=true } -> nil if it has a node */
@@ -30,28 +30,29 @@ enum request {
     REQ_GLOBAL_UNREGISTER,  /* name -> bool */
     REQ_GLOBAL_NAMES,       /* nil -> map name -> pid */
     REQ_SUPERVISORS,        /* nil -> list of pids of this node's supervisors */
-    REQ_SHUTDOWN,           /* exit code -> nil; the host stops in order */
-    REQ_STATS_HOST,         /* nil -> figures of workers, memory, links */
+    REQ_SHUTDOWN,           /* exit code -> nil; the host stops gracefully */
+    REQ_STATS_HOST,         /* nil -> statistics of workers, memory, links */
     /* nil, "units" or "last" -> nil: in that step of the shutdown (host/shutdown.h; nil: the user's hooks),
      * `from` gets { type = "shutdown" } as SEND and is waited for until it has ended. Fails with `shutdown`
      * if the named stage has begun. */
     REQ_ON_SHUTDOWN,
-    REQ_LOG_LINES,    /* n -> { text =, total = }: the kept part of the log after its first n bytes */
-    REQ_DRAIN,        /* bool -> nil: this node is draining, or takes new children again */
-    REQ_PROCESSES,    /* see host/ranking.h: the processes of one thread with the most to do */
-    REQ_RUNNING,      /* nil -> pids of the processes that are in a turn */
-    REQ_DUMP,         /* nil -> text: what every thread does; those in a turn tell where as `long_turn` */
+    REQ_LOG_LINES, /* n -> { text =, total = }: the retained part of the log after its first n bytes */
+    REQ_DRAIN,     /* bool -> nil: this node is draining, or takes new children again */
+    REQ_PROCESSES, /* see host/ranking.h: the processes of one thread with the highest load */
+    REQ_RUNNING,   /* nil -> pids of the processes that are in a turn */
+    /* nil -> string: the state of every thread; threads in a turn report a traceback as `long_turn` */
+    REQ_DUMP,
     REQ_SUPERSEDE,    /* { path=, token= } -> nil, once the older copies at or below the path have ended */
     REQ_CLUSTER_DIAL, /* { id, incarnation } -> nil */
 
     /* to rt->events */
-    REQ_EVENT =
-        64, /* NOTICE, or a question answered nil: a map with `type` and its fields; ref: enum event_use. The hub adds
-                        timestamp and seq, counted while somebody listens */
+    /* NOTICE, or a request with the reply nil: a map with `type` and its fields; ref: enum event_use. The
+     * hub adds timestamp and seq; seq is incremented while there are subscribers. */
+    REQ_EVENT = 64,
     REQ_SUBSCRIBE,   /* { types = list or nil, cluster = bool } -> nil; from gets each event as SEND */
     REQ_UNSUBSCRIBE, /* nil -> nil */
-    REQ_HISTORY,     /* { types = list or nil, since = ms since 1970 } -> the events it keeps;
-                      * { counts = true, since } -> restarts and moves by the quarter of an hour */
+    REQ_HISTORY,     /* { types = list or nil, since = ms since 1970 } -> the stored events;
+                      * { counts = true, since } -> restarts and moves per quarter of an hour */
     REQ_ROOT_ENDED,  /* NOTICE: [{ path, named, at, reason, gave_up, again }, spec or nil] */
     REQ_ENDED_ROOTS, /* nil -> the list of those records (host/ended_roots.h); path -> that root's spec, or nil */
 
@@ -63,9 +64,10 @@ enum request {
                              their worker; from: the one of them that was running, or none. Stays on this host */
     REQ_STARTS_TREE, /* NOTICE to a supervisor: child id: this child has turned out to be a supervisor,
                         whose start takes as long as its children's */
-    REQ_BREAK_OFF,   /* NOTICE to any process: act on the STOP in the mailbox now. Half of its time is over,
-                      or the process still waits for the answer (ref) of the STOP's sender */
-    REQ_END_ORPHAN,  /* NOTICE to any process: its supervisor is gone, and the time it had to end is over */
+    /* NOTICE to any process: handle the STOP in the mailbox now. Either half of the STOP's timeout has
+     * elapsed, or the process is still waiting for a reply (ref) from the STOP's sender. */
+    REQ_BREAK_OFF,
+    REQ_END_ORPHAN, /* NOTICE to any process: its supervisor is gone, and the time it had to end is over */
     REQ_DRAIN_SERVER, /* to a listener: nil -> nil, once it has stopped accepting and its connections have ended.
                          As a NOTICE to a connection: answer the requests that have arrived, then close */
     REQ_CUT_OFF,      /* NOTICE to a listener: the time to drain is over */
@@ -74,7 +76,7 @@ enum request {
 /* The hub's use of the event in a NOTICE. */
 enum event_use {
     EVENT_TELL_AND_KEEP,
-    EVENT_TELL, /* it happens all the time, and nobody asks for it later */
+    EVENT_TELL, /* published but not stored in the history: a frequent event */
     EVENT_KEEP, /* goes into the history only */
 };
 

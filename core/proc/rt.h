@@ -1,8 +1,8 @@
-/* rt.h - what all processes of one host share, and the context of the thread one is on.
- * Owns:    the table, the names, the node identities, the common exit reasons.
- * Threads: see each member; a thread belongs to its thread.
- * Ports are filled once by the host before any thread starts. Every function that may send takes the
- * thread it runs on. */
+/* rt.h - the state shared by all processes of a host, and the per-thread context.
+ * Owns:    the process table, the names, the node identities, the common exit reasons.
+ * Threads: see each member; a struct thread is used by its own thread.
+ * The host sets the ports once, before any thread starts. Every function that may send takes the current
+ * thread as an argument. */
 #ifndef PROC_RT_H
 #define PROC_RT_H
 
@@ -48,18 +48,18 @@ enum reason {
 struct thread {
     struct rt *rt;
     uint32_t index;
-    bool in_turn;     /* a Lua or C process's turn runs here */
-    bool unflushed;   /* something was sent to another node and may wait for ports.flush */
-    struct list runq; /* ready processes of this thread (proc.run) */
+    bool in_turn;       /* a Lua or C process's turn runs here */
+    bool unflushed;     /* something was sent to another node and may wait for ports.flush */
+    struct list runq;   /* ready processes of this thread (proc.run) */
     struct list paused; /* ready processes that wait for the lease (lease.h) */
     struct heap timers;
     struct list lazy;            /* timers not armed yet (timer.h) */
     struct list remote;          /* links and monitors with processes of other nodes (proc_link.remote) */
     struct list remote_waits;    /* waits for answers of other nodes (wait.remote) */
     struct list delayed;         /* system thread: messages to send after a while (delay.h) */
-    struct msg *spare;           /* small blocks without a message, */
+    struct msg *spare;           /* cached small message blocks, */
     uint32_t spares;             /* at most THREAD_SPARES */
-    uint64_t next_ref, last_ref; /* numbers for refs this thread has taken for itself */
+    uint64_t next_ref, last_ref; /* range of ref numbers reserved by this thread */
     uint64_t now_ns; /* read once in each round of the scheduler: good for timeouts, not for measuring */
     void *sched;     /* struct worker */
     void *vm;        /* struct vm, NULL on the system thread */
@@ -75,13 +75,15 @@ struct ports {
     void (*post)(void *ctx, struct thread *from, uint32_t thread, struct msg *msg);
     /* The number of threads that `post` takes, the system thread included. Any thread. May be NULL: one. */
     uint32_t (*thread_count)(const void *sched);
-    /* Delivers a message to a process of this thread when that takes more than its mailbox. `slot` NULL:
-     * there is no process, and `err` says why. Takes the message. */
+    /* Delivers a message to a process of this thread when appending it to the mailbox is not enough. If
+     * `slot` is NULL, there is no such process and `err` is the reason. Takes ownership of the message. */
     void (*deliver)(struct thread *t, struct slot *slot, struct msg *msg, int err);
-    /* All below may be NULL without a cluster, but for post, deliver, spawn and choose_thread. Sends to
-     * another node: msg->to.node is not this host. Any thread. 0 or ERR_OVERLOADED, ERR_NOMEM,
-     * ERR_NOCONNECTION: the caller still owns the message (a signal or reply that found little room may have
-     * become a shorter one). Keeps the order of each pair (from, to). NULL without a cluster. */
+    /* Without a cluster, all ports may be NULL except post, deliver, spawn and choose_thread.
+     *
+     * Sends a message to another node (msg->to.node is not this host). Any thread. Returns 0, or
+     * ERR_OVERLOADED, ERR_NOMEM or ERR_NOCONNECTION; after an error the caller still owns the message (if
+     * the link had little room, a signal or reply may have been replaced by a shorter one). Preserves the
+     * order for each pair (from, to). */
     int (*wire)(void *remote, struct thread *from, struct msg **take);
     /* The same for the process with this local name on that node, which may be this host. msg->to is
      * ignored. */
@@ -93,8 +95,9 @@ struct ports {
                         struct msg **take, struct pid *cancel);
     /* Sends what this thread has collected for other nodes in this round. NULL: nothing is collected. */
     void (*flush)(void *remote, struct thread *t);
-    /* True while there is a session with that life of a node. Ask after making a link or monitor with a
-     * process there: either the node's loss ends the link, or this returns false. Any thread. */
+    /* True while there is a session with that incarnation of a node. Call it after creating a link or
+     * monitor to a process on that node: either the loss of the node breaks the link, or this returns
+     * false. Any thread. */
     bool (*reachable)(void *remote, uint32_t node);
     /* The thread a new process should live on: the parent's own (`from`) unless it is clearly busier. Any
      * thread. */
@@ -106,15 +109,16 @@ struct ports {
     void (*spawn)(void *ctx, struct thread *t, struct slot *slot, struct msg *msg);
     /* A message to slot 0 of this thread of a kind that proc does not know. Takes the message. */
     void (*thread_message)(void *ctx, struct thread *t, struct msg *msg);
-    /* A process with cluster-wide names ends, before anyone can observe it. */
+    /* Called when a process with cluster-wide names exits, before the exit can be observed. */
     void (*global_end)(void *remote, struct thread *t, struct pid pid);
-    /* `owner` no longer needs these functions, which messages to it have named: what EXT_FUNCTION carries,
-     * one behind the other. NULL: their Lua states keep them until `owner` ends. */
+    /* Releases functions that messages to `owner` referred to and that `owner` no longer needs.
+     * `functions` is a sequence of EXT_FUNCTION payloads. If this port is NULL, the Lua states retain the
+     * functions until `owner` exits. */
     void (*release)(void *ctx, struct thread *t, struct pid owner, const uint8_t *functions, size_t len);
     /* Appends the path of a supervised process of this host, such as "shop/orders"; nothing for any other. The
      * system thread only. May be NULL. */
     void (*child_path)(void *ctx, struct pid pid, struct buf *out);
-    /* A mailbox turned a message away (rate-limited by the receiver of this call). */
+    /* Reports that a full mailbox rejected a message. The implementation limits the rate of reports. */
     void (*overflow)(void *ctx, struct thread *t, struct pid pid);
     /* A process ended; for the log. `last` is the message it was handling, or NULL. */
     void (*crashed)(void *ctx, struct thread *t, struct proc *proc, struct blob *reason);
@@ -133,18 +137,19 @@ struct rt {
     /* Number of event subscribers. At 0, emitters build no events. A subscription is counted (release;
      * emitters acquire) before its owner goes on, so that it misses nothing from then on. */
     _Atomic uint32_t event_listeners;
-    _Atomic uint64_t next_ref; /* numbers for refs: unique in this host */
+    _Atomic uint64_t next_ref;       /* numbers for refs: unique in this host */
     _Atomic uint64_t lease_until_ns; /* see lease.h */
-    atomic_bool is_stopping;   /* the host's orderly end has begun */
+    atomic_bool is_stopping;         /* the host's graceful shutdown has begun */
     atomic_bool
-        /* a system call of a user is still running in libuv's threads, which the host's end waits for */
+        /* A system call of user code is still running in libuv's thread pool, and the host's shutdown
+         * waits for it. */
         is_held_up;
     pthread_mutex_t system_processes_lock;
     struct map system_processes; /* the core's own processes, by slot */
 };
 
 int rt_init(struct rt *rt, const struct env *env, const struct log *log);
-/* Every process has ended and every thread has stopped. */
+/* Call only after every process has exited and every thread has stopped. */
 void rt_fini(struct rt *rt);
 
 void thread_init(struct thread *t, struct rt *rt, uint32_t index);
@@ -199,7 +204,7 @@ static inline struct msg *thread_new_message(struct thread *t, enum msg_kind kin
     *m = (struct msg){.kind = (uint8_t)kind, .flags = MSG_SMALL, .data = m->bytes};
     return m;
 }
-/* msg_free, but small blocks are kept for the next one. NULL is fine. */
+/* msg_free, but small blocks are cached for reuse. Accepts NULL. */
 static inline void thread_free_message(struct thread *t, struct msg *m)
 {
     if (!m || !(m->flags & MSG_SMALL) || m->blob || t->spares >= THREAD_SPARES) {
@@ -216,8 +221,8 @@ int thread_post(struct thread *from, uint32_t thread, void (*fn)(struct thread *
 /* The same; aborts when out of memory. */
 void thread_post_must(struct thread *from, uint32_t thread, void (*fn)(struct thread *t, void *arg),
                       void *arg);
-/* The same with a copy of `len` (> 0) bytes, which `arg` points to while fn runs, unaligned. Nothing is
- * left behind when the thread ends before that. */
+/* Like thread_post, with a copy of `len` (> 0) bytes. `arg` points to the unaligned copy while fn runs.
+ * Nothing leaks if the thread stops before it runs fn. */
 int thread_post_copy(struct thread *from, uint32_t thread, void (*fn)(struct thread *t, void *arg),
                      const void *data, size_t len);
 /* The same; aborts when out of memory. */

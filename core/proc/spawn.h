@@ -1,5 +1,5 @@
-/* spawn.h - the request to make a process. It travels as a term to another node, and as the struct itself, with its
- * data behind it, to a thread of this host.
+/* spawn.h - the request to create a process. It is sent to another node as a term, and to a thread of this
+ * host as the struct itself, followed by its data.
  * Owns:    nothing: strings and bytes point into the message.
  * Threads: any.
  * Fails:   ERR_FORMAT for malformed requests of other nodes. */
@@ -52,28 +52,29 @@ struct spawn {
     uint64_t timeout_ms;   /* for init, or TIME_FOREVER. Enforced by the spawner, and by a remote node */
     struct pid parent;     /* supervisor, or none */
     struct str child_id;
-    uint32_t attempt;     /* which process of that child it is, from 1 on; 0: of none, or not known */
+    uint32_t attempt;     /* the child's attempt number, starting at 1; 0: not a child, or unknown */
     struct str path;      /* "root/child/child", '/' and '%' inside an id written %2F and %25; or absent */
     struct str epoch;     /* its numbers, root first, 8 bytes big-endian each; or absent */
     struct str hash;      /* SHA-256 of the behaviour file on the asking node, 32 bytes; or absent */
-    uint64_t shutdown_ms; /* of a child, for its end without its supervisor; 0: not known */
+    uint64_t shutdown_ms; /* time a child has to exit once its supervisor is gone; 0: unknown */
     struct pid keeper; /* SUPERVISOR: it is a part, and reports to this process; or none. On this host only */
 };
 
-/* A SPAWN message holding all of it, for any node; from, ref and to are the caller's to fill. NULL when out
- * of memory. */
-/* `cause` of the no_available_node with which a draining node answers a SPAWN: another one may take it. */
+/* The `cause` of the no_available_node error with which a draining node rejects a SPAWN. Another node may
+ * accept the request. */
 #define SPAWN_DRAINING "draining"
 
+/* Encodes the request as a SPAWN message for any node. The caller sets from, ref and to. Returns NULL when
+ * out of memory. */
 struct msg *spawn_pack(const struct nodes *nodes, const struct spawn *s);
-/* The same for this host only: no term to write and to read. */
+/* Like spawn_pack, but for this host only, which avoids encoding and decoding a term. */
 struct msg *spawn_hold(const struct spawn *s);
-/* Such a message's struct, in place; NULL for one that came as a term. */
+/* Returns the struct inside a message from spawn_hold, or NULL if the message contains a term. */
 static inline const struct spawn *spawn_held(const struct msg *m)
 {
     return m->flags & MSG_HOST ? (const struct spawn *)(const void *)m->bytes : NULL;
 }
-/* Reads either. */
+/* Decodes a SPAWN message in either form. */
 int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s);
 
 /* Reserves a slot on `thread` (for a supervisor: on the system thread) and sends the SPAWN there. The answer is a REPLY (ref) to `from`: the pid, or
@@ -86,7 +87,7 @@ static inline void spawn_set_role(struct proc *p, const struct msg *spawn)
 {
     p->role = spawn->code & SPAWN_GUARDED ? ROLE_GUARDED : 0;
 }
-/* Notes in the process table whose child the process in this slot is. */
+/* Records the parent of the process in this slot in the process table. */
 void spawn_note_parent(const struct rt *rt, struct slot *slot, struct pid parent);
 /* Applies a spawn request to a new process before init runs: limits, local name, supervisor, and its side
  * of the link and the monitor. The spawner adds its own side for the reserved pid before it sends the
@@ -94,7 +95,7 @@ void spawn_note_parent(const struct rt *rt, struct slot *slot, struct pid parent
  * supervisor's node is lost), ERR_NOMEM: the caller refuses the start (process_begin_exit with the error,
  * or process_refuse before process_init). */
 int spawn_apply(struct thread *t, struct proc *p, const struct spawn *s, struct pid from, struct pid *owner);
-/* The error table for a start whose name `owner` has. */
+/* Builds the error table for a start that failed because `owner` already has the name. */
 void spawn_build_name_taken(struct build *b, const struct nodes *nodes, struct str name, struct pid owner);
 /* Asks for a cluster-wide name for p; the answer is a REPLY with *ref. ERR_NOMEM. */
 int spawn_ask_global(struct thread *t, struct proc *p, struct str name, uint64_t *ref);

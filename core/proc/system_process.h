@@ -16,8 +16,9 @@ struct system_process_ops {
     /* The process was killed or finished: free its `data`. It may still send; links, monitors and callers are told
      * right after. */
     void (*end)(struct thread *t, struct system_process *n);
-    /* May be NULL. After the end, when pid and names are free and everybody was told: the last moment of
-     * `data`, for answers that must find the process gone. `end` then leaves `data` alone. */
+    /* Optional. Called after the exit, when the pid and names are free and all notifications are sent.
+     * This is the last use of `data`, for replies that must not arrive before the process is gone. If
+     * `gone` is set, `end` must not free `data`. */
     void (*gone)(struct thread *t, struct pid pid, void *data);
 };
 
@@ -27,25 +28,26 @@ struct system_process {
     void *data;
 };
 
-/* A process in the reserved slot `slot` with `pid` (a SPAWN's), or in a fresh one when slot is NULL. `spawn` is the
- * SPAWN message to answer with process_started, or NULL; taken on success. `data` is the ops' own, and theirs to free
- * in `end`. *pid is its pid from then on. `out` is for callers on the system thread; NULL for others. */
+/* Creates a process in the reserved `slot` with `pid` (from a SPAWN), or in a new slot if `slot` is NULL.
+ * `spawn` is the SPAWN message that process_started replies to, or NULL; it is taken on success. `data`
+ * belongs to the ops, which free it in `end`. *pid receives the pid. Only callers on the system thread may
+ * pass `out`; others pass NULL. */
 int system_process_new(struct thread *t, const struct system_process_ops *ops, void *data, bool hidden,
                        struct slot *slot, struct pid *pid, struct msg **spawn, struct system_process **out);
-/* Inside `handle`: this message was the last one. */
+/* Ends the process. Call it from `handle`; the current message is the last one handled. */
 void system_process_finish(struct thread *t, struct system_process *n, struct blob *reason);
 
-/* Calls visit for each, in the order they were made, under a lock: it may read what never changes, and send. False
- * when there are none. Any thread. */
+/* Calls `visit` for each system process, in order of creation, under a lock. `visit` may read immutable
+ * fields and send messages. Returns false if there are no system processes. Any thread. */
 bool system_process_each(struct thread *t,
                          void (*visit)(void *ctx, struct thread *t, const struct system_process *n),
                          void *ctx);
 /* The system process with this pid, or NULL. Valid while the caller holds rt->system_processes_lock. */
 struct system_process *system_process_find(const struct rt *rt, struct pid pid);
 
-/* A NODE_LOST for each. */
+/* Sends a NODE_LOST to each system process. */
 void system_process_node_lost(struct thread *t, uint32_t node, bool given_up);
-/* A NOTICE with this code, ref and payload for each. */
+/* Sends a NOTICE with this code, ref and payload to each system process. */
 void system_process_notify_all(struct thread *t, uint16_t code, uint64_t ref, const uint8_t *data,
                                size_t len);
 

@@ -1,6 +1,6 @@
-/* table.h - the process table: slots that any thread may look at, whoever lives in them.
+/* table.h - the process table: one slot per process, readable by any thread.
  * Owns:    the slots (type-stable: never freed before the table), the count of processes.
- * Threads: any. A slot's `proc` may be followed by the thread named in it only.
+ * Threads: any. Only the thread recorded in a slot may dereference the slot's `proc`.
  * Fails:   ERR_NOMEM, ERR_TOOLARGE (more than TABLE_MAX processes). */
 #ifndef PROC_TABLE_H
 #define PROC_TABLE_H
@@ -39,7 +39,8 @@ struct slot {
 };
 
 #define PARENT_REMOTE 1ull
-/* A load: bytes, messages, and above them, in `load` only, four bits that tell the processes of one slot apart. */
+/* A load value packs a byte count and a message count. In `load` only, the top four bits distinguish
+ * successive processes in the same slot. */
 #define LOAD_MESSAGE (1ull << 36)
 #define LOAD_BYTES   (LOAD_MESSAGE - 1)
 #define LOAD_OWNER   (1ull << 60)
@@ -48,7 +49,7 @@ struct table {
     pthread_mutex_t lock;
     _Atomic(struct slot *) chunks[TABLE_MAX / TABLE_CHUNK];
     uint32_t chunk_count;
-    uint32_t first_free; /* a queue, so that a generation comes back as late as possible */
+    uint32_t first_free; /* a queue, so that a generation is reused as late as possible */
     uint32_t last_free;
     _Atomic uint32_t count; /* visible processes */
 };
@@ -56,11 +57,12 @@ struct table {
 int table_init(struct table *t);
 void table_fini(struct table *t);
 
-/* Reserves a slot for a process on `thread` with the default limits: the pid (of identity `node`) is good
- * from now on, messages wait in that thread's inbox. */
+/* Reserves a slot with the default limits for a process on `thread`. The pid, which carries the identity
+ * `node`, is valid immediately; messages to it wait in that thread's inbox. */
 int table_reserve(struct table *t, uint32_t thread, bool hidden, uint32_t node, struct slot **slot,
                   struct pid *pid);
-/* The end: the pid is dead for everybody once this returns. The caller holds the names lock (names.h). */
+/* Frees the slot. When this returns, every thread sees the pid as dead. The caller holds the names lock
+ * (names.h). */
 void table_release(struct table *t, struct slot *slot);
 
 /* The slot of an index, NULL if there never was one. Slot 0 is never used. */
@@ -80,7 +82,8 @@ static inline struct slot *table_find(const struct table *t, struct pid pid)
     struct slot *s = pid.gen % 2 ? table_slot(t, pid.slot) : NULL;
     return s && atomic_load_explicit(&s->gen, memory_order_acquire) == pid.gen ? s : NULL;
 }
-/* A KILL to it has been posted to the thread it lives on. The mark goes with the process. */
+/* Records that a KILL has been posted to the thread of the process. The mark lasts only as long as the
+ * process. */
 static inline void table_set_killed(const struct table *t, struct pid pid)
 {
     struct slot *s = table_find(t, pid);
@@ -104,7 +107,7 @@ static inline bool table_is_ending(const struct table *t, struct pid pid)
     return !s || atomic_load_explicit(&s->ending, memory_order_relaxed);
 }
 
-/* Tells a process of this host from all others, whatever the host was called when its pid was made. */
+/* Returns a key that uniquely identifies a process of this host, whichever host name its pid carries. */
 static inline uint64_t table_key(struct pid pid)
 {
     return (uint64_t)pid.slot << 32 | pid.gen;
@@ -120,11 +123,11 @@ static inline bool table_set_parent(struct slot *s, uint64_t parent)
 /* The same for a process that may end meanwhile; the next process in its slot gets no parent. True also
  * when it has ended. Any thread. */
 bool table_set_parent_of(struct table *t, struct pid pid, uint64_t parent);
-/* The child of `above` that is `pid` or stands above it; none when `pid` is not below `above`. Only what is on
- * this host is seen. Any thread; may be outdated at once. */
+/* Returns the child of `above` that is `pid` or an ancestor of `pid`; none if `pid` is not a descendant of
+ * `above`. Only processes on this host are considered. Any thread; the result may be stale immediately. */
 struct pid table_branch(const struct table *t, struct pid pid, struct pid above);
 
-/* The most its mailbox may hold; 0 means the default. */
+/* Sets the mailbox limits; 0 selects the default. */
 void table_set_limits(struct slot *s, uint32_t messages, uint64_t bytes);
 static inline uint64_t table_load(const struct slot *s)
 {
@@ -141,8 +144,9 @@ static inline uint64_t table_bytes(const struct slot *s)
 {
     return table_load(s) & LOAD_BYTES;
 }
-/* Room for one message of `bytes` to the process of generation `gen`: false when its mailbox is full. Given back
- * with table_give_back. True without room when the process has ended: the message will find nobody. */
+/* Reserves room for one message of `bytes` to the process of generation `gen`; release it with
+ * table_give_back. Returns false if the mailbox is full. If the process has exited, returns true without
+ * reserving anything, because the message will not be delivered. */
 bool table_reserve_room(struct slot *s, uint32_t gen, uint32_t bytes);
 void table_give_back(struct slot *s, uint32_t bytes);
 static inline bool table_fits(const struct slot *s, uint64_t load)

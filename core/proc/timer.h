@@ -1,4 +1,4 @@
-/* timer.h - what becomes due on one thread.
+/* timer.h - the timers of one thread.
  * Owns:    nothing; a timer lives inside its owner, which stops it before it goes away.
  * Threads: the thread it was started on only.
  * Fails:   ERR_NOMEM on start. */
@@ -26,11 +26,11 @@ static inline void timer_init(struct timer *timer, void (*fire)(struct thread *,
 int timer_start(struct thread *t, struct timer *timer, uint64_t due_ns);
 /* The same; aborts when out of memory. */
 void timer_start_must(struct thread *t, struct timer *timer, uint64_t due_ns);
-/* Due `timeout_ns` after the thread's next look at its timers, never earlier. A timer that is stopped
- * before that look costs neither clock nor heap. */
+/* Starts a timer that is due `timeout_ns` after the thread next checks its timers, never earlier. A timer
+ * that is stopped before that check needs neither a clock read nor a heap operation. */
 void timer_start_lazy(struct thread *t, struct timer *timer, uint64_t timeout_ns);
 void timer_stop(struct thread *t, struct timer *timer);
-/* Arms the lazy ones, then fires all that is due at now_ns; returns how many. */
+/* Arms the lazy timers, then fires all timers that are due at now_ns. Returns the number fired. */
 unsigned timers_run(struct thread *t, uint64_t now_ns);
 /* When the next one is due, TIME_FOREVER when none is. */
 uint64_t timers_next(const struct thread *t);

@@ -7,9 +7,9 @@
 
 /* Gives a wait a timeout, counted from now. */
 void process_time_wait(struct thread *t, struct wait *w, uint64_t timeout_ns);
-/* The process (RUNNING) will wait. `w` is the kind's memory, zeroed, with kind, ref and target set;
- * timeout_ns relative, TIME_FOREVER none. process_end_turn then makes it WAITING. The timer is only armed when
- * the wait lasts. */
+/* Prepares a RUNNING process to wait; process_end_turn then makes it WAITING. `w` is zeroed memory owned
+ * by the kind, with kind, ref and target set. timeout_ns is relative; TIME_FOREVER means no timeout. The
+ * timer is armed lazily, so a short wait never arms it. */
 static inline void process_wait(struct thread *t, struct proc *p, struct wait *w, uint64_t timeout_ns)
 {
     ASSERT(p->state == PROC_RUNNING && !p->wait);
@@ -22,16 +22,17 @@ static inline void process_wait(struct thread *t, struct proc *p, struct wait *w
     if (timeout_ns != TIME_FOREVER)
         process_time_wait(t, w, timeout_ns);
 }
-/* The wait is over and its result read: stops its timer, unlinks it; the memory is the kind's again. A reply
- * not taken is freed. When the question was not answered, the one asked is told (ANSWERED). */
+/* Cleans up a finished wait after its result was read: stops the timer, unlinks the wait and returns its
+ * memory to the kind. An unread reply is freed. If the request got no reply, the callee is sent an
+ * ANSWERED. */
 void process_unwait(struct thread *t, struct proc *p);
 
 /* Ends the wait that this REPLY answers; drops it if there is none. Takes it. */
 void process_on_reply(struct thread *t, struct proc *p, struct msg *reply);
-/* Ends the question `ref` of `asker`, which `by` has answered, or nobody (none). `asked` is told unless it
- * has answered itself; a start under way is cancelled by that. */
+/* Completes the request `ref` of `asker`. `by` is the process that replied, or none. `asked` is notified
+ * unless it sent the reply itself; the notification cancels a start in progress. */
 void process_end_call(struct thread *t, struct pid asker, struct pid asked, uint64_t ref, struct pid by);
-/* Takes a REPLY that comes too late. If it tells of a new process, that is stopped. */
+/* Discards a REPLY that arrived too late. If the reply announces a new process, that process is stopped. */
 void process_drop_late(struct thread *t, struct msg *reply);
 
 #endif

@@ -1,8 +1,8 @@
-/* cluster.h - takes a host into a cluster and out of it: its settings become a transport and a membership.
- * Owns:    the transport while there is one, and the requests of those who wait for the start or the end.
- * Threads: leave and is_on any; the rest the system thread.
- * Fails:   a start that cannot be is answered with an error table (invalid_config, invalid_node_id, address_in_use,
- *          already_started) and leaves nothing behind. */
+/* cluster.h - makes a host join and leave a cluster: creates a transport and a membership from the settings.
+ * Owns:    the transport while it exists, and the requests that wait for the join or the leave to finish.
+ * Threads: host_cluster_leave and host_cluster_is_on on any thread; the rest on the system thread.
+ * Fails:   a failed start replies with an error table (invalid_config, invalid_node_id, address_in_use,
+ *          already_started) and leaves no state behind. */
 #ifndef HOST_CLUSTER_H
 #define HOST_CLUSTER_H
 
@@ -12,8 +12,8 @@
 #include "host/network.h"
 #include "host/requests.h"
 
-/* Processes here that belong to supervisors of other nodes have their own shutdown time. Whatever that is, they are killed
- * after this long, and waited for a little more. */
+/* Local children of remote supervisors have their own shutdown timeouts. Regardless of those, they are killed
+ * after CLUSTER_DRAIN_MS, and the node then waits up to CLUSTER_KILL_MS for them to exit. */
 #define CLUSTER_DRAIN_MS 5000u
 #define CLUSTER_KILL_MS  1000u
 
@@ -31,22 +31,22 @@ struct host_cluster {
     void *network_ctx;
     enum host_cluster_state state;
     uint64_t drain_ms; /* CLUSTER_DRAIN_MS, or less when the shutdown of the host has less time left */
-    void *transport;   /* made by `network` */
+    void *transport;   /* created by `network` */
     char node_id[NODE_ID_MAX];
-    struct msg *asked;                /* CLUSTER_START, until it is answered */
-    struct cluster_settings settings; /* of it, until the listener is open */
-    int failure;                      /* error to answer with once the transport is closed, or 0 */
+    struct msg *asked;                /* the CLUSTER_START request, until it is answered */
+    struct cluster_settings settings; /* from that request, until the listener is open */
+    int failure;                      /* error to reply with once the transport is closed, or 0 */
     char why[512];
     struct list leaving; /* requests that wait until the node has left */
 };
 
-/* The pointers before `state` are set. */
+/* The caller must first set the pointers that precede `state`. */
 void host_cluster_init(struct host_cluster *c);
 void host_cluster_fini(struct host_cluster *c);
-/* A REQUEST CLUSTER_START with the config map. Takes the message. */
+/* Handles a REQUEST CLUSTER_START, which carries the config map. Takes ownership of the message. */
 void host_cluster_start(struct host_cluster *c, struct thread *t, struct msg *msg);
-/* Ends the children of remote supervisors, says goodbye and closes everything. `done` runs on the system
- * thread, also when there was no cluster to leave. */
+/* Stops the children of remote supervisors, notifies the peers and closes the transport. `done` runs on the
+ * system thread, even if the host was not in a cluster. */
 void host_cluster_leave(struct host_cluster *c, struct thread *t, void (*done)(void *ctx, struct thread *t),
                         void *ctx);
 bool host_cluster_is_on(const struct host_cluster *c);

@@ -1,10 +1,10 @@
-/* config.h - the settings of a host, of its place in a cluster, and of a whole local cluster.
- * Owns:    the texts and bytes inside the settings, until their _fini.
+/* config.h - the settings of a host, of its cluster membership, and of a whole local cluster.
+ * Owns:    the strings and bytes inside the settings, until the matching _fini call.
  * Threads: any; pure.
- * Fails:   ERR_CONFIG, ERR_NODEID, ERR_NOMEM, described in `error`; what was read so far stands and is freed
- *          by _fini.
- * Secrets: without certificates or a secret only loopback is allowed; off loopback a secret has 32 bytes at
- *          least. */
+ * Fails:   ERR_CONFIG, ERR_NODEID, ERR_NOMEM, described in `error`. Values read before the error remain set
+ *          and are freed by _fini.
+ * Secrets: without certificates or a secret, only loopback addresses are allowed. For other addresses a
+ *          secret must be at least 32 bytes long. */
 #ifndef HOST_CONFIG_H
 #define HOST_CONFIG_H
 
@@ -13,15 +13,15 @@
 #include <stdint.h>
 #include "term/fields.h"
 
-#define SECRET_MIN  32u
-#define STORE_PREFIX_MAX 41 /* PostgreSQL cuts names at 63 bytes */
-#define STORE_MAX   1024u
-#define ADDRESS_MAX 64u
+#define SECRET_MIN       32u
+#define STORE_PREFIX_MAX 41 /* PostgreSQL truncates names to 63 bytes */
+#define STORE_MAX        1024u
+#define ADDRESS_MAX      64u
 
 struct host_settings {
     uint64_t workers;          /* 0: one per core */
     uint64_t max_turn_ms;      /* 0: off */
-    uint64_t worker_memory_mb; /* 0: none */
+    uint64_t worker_memory_mb; /* 0: no limit */
     uint64_t spin_us;
     uint64_t shutdown_timeout_ms;
     int log_level;         /* enum log_level */
@@ -29,20 +29,20 @@ struct host_settings {
     char store[STORE_MAX]; /* "": the default */
     bool store_flush;
     char store_prefix[STORE_PREFIX_MAX]; /* "": the default */
-    char metrics[ADDRESS_MAX];   /* HOST:PORT; "": nowhere */
-    char dashboard[ADDRESS_MAX]; /* the same */
-    char agent[STORE_MAX];       /* the program that has the command `agent`; "": dozor, on the PATH */
+    char metrics[ADDRESS_MAX];           /* HOST:PORT; "": disabled */
+    char dashboard[ADDRESS_MAX];         /* HOST:PORT; "": disabled */
+    char agent[STORE_MAX];               /* the program with the `agent` command; "": dozor on the PATH */
 };
 
-/* The options that configs and command lines have for a host. */
+/* The host options that config files and command lines accept. */
 #define HOST_FIELDS 12u
 extern const struct field host_fields[HOST_FIELDS];
 
 void host_settings_init(struct host_settings *s);
-/* The map `host = {}` of a cluster config, at r. */
+/* Reads the `host = {}` map of a cluster config from `r`. */
 int host_settings_read(struct host_settings *s, struct fields *x, struct read *r);
-/* Sets an option from text, as the command line gives it; `max_turn_ms` and `max-turn-ms` are the same.
- * ERR_EXIST, without a description, for a name that is no option of a host. */
+/* Sets an option from a command-line string; `max_turn_ms` and `max-turn-ms` are equivalent. Returns
+ * ERR_EXIST, without a description, if `name` is not a host option. */
 int host_settings_set(struct host_settings *s, const char *name, const char *value,
                       struct field_error *error);
 
@@ -68,27 +68,27 @@ struct cluster_settings {
 
 void cluster_settings_init(struct cluster_settings *s);
 void cluster_settings_fini(struct cluster_settings *s);
-/* The map given to cluster.start, checked as a whole. */
+/* Reads the map given to cluster.start, and validates it as a whole. */
 int cluster_settings_read(struct cluster_settings *s, const uint8_t *data, size_t len, const char *path,
                           struct field_error *error);
 /* Reads the part that several nodes share, without checks that need a node id. */
 int cluster_settings_read_part(struct cluster_settings *s, struct fields *x, struct read *r);
-/* Writes the settings as a map that cluster.start of another process takes. */
+/* Writes the settings as a map that another process can pass to cluster.start. */
 int cluster_settings_write(const struct cluster_settings *s, struct buf *out);
-/* Takes name, host and port apart from a node id. ERR_NODEID. */
+/* Splits a node id into name, host and port. Returns ERR_NODEID if the id is invalid. */
 int cluster_settings_set_id(struct cluster_settings *s, const char *id, struct field_error *error);
-/* Checks what concerns several fields: identity, seeds, secret, times. */
+/* Checks the rules that involve several fields: identity, seeds, secret and timing. */
 int cluster_settings_check(struct cluster_settings *s, struct fields *x);
 
-/* 127.0.0.0/8, ::1 or localhost. */
+/* True if `host` is in 127.0.0.0/8, or is ::1 or localhost. */
 bool config_is_loopback(const char *host, size_t len);
 
 struct up_node {
     char *id;
-    char *script;                 /* NULL: an empty one */
-    struct string_list args;      /* of the script */
-    struct term_copy attributes;  /* beats the common ones */
-    struct string_list behaviors; /* more directories */
+    char *script;                 /* NULL: an empty script */
+    struct string_list args;      /* the script's arguments */
+    struct term_copy attributes;  /* take precedence over the cluster-wide attributes */
+    struct string_list behaviors; /* additional behaviour directories */
     bool restart;
 };
 
@@ -103,9 +103,9 @@ struct up_settings {
 };
 
 void up_settings_fini(struct up_settings *s);
-/* The table a cluster config file returns. `s` is zeroed or uninitialised memory. */
+/* Reads the table that a cluster config file returns. `s` is zeroed or uninitialised memory. */
 int up_settings_read(struct up_settings *s, const uint8_t *data, size_t len, struct field_error *error);
-/* Reads the settings and tells of all errors, not only of the first, whose code it returns. */
+/* Reads the settings and reports every error through `tell`. Returns the code of the first error. */
 int up_settings_check(struct up_settings *s, const uint8_t *data, size_t len, field_report tell, void *ctx);
 
 #endif

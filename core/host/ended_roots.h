@@ -1,9 +1,9 @@
-/* ended_roots.h - the root supervisors of this node that have ended and not started again, for `dozor status`,
- * `why` and `start`.
- * Owns:    for each path, the record and spec of its last end.
+/* ended_roots.h - the root supervisors of this node that have exited and not been started again, for `dozor
+ * status`, `why` and `start`.
+ * Owns:    for each path, the record and spec of its last exit.
  * Threads: one at a time.
- * Fails:   a record that finds no memory is lost.
- * Beyond the limits the oldest records are dropped, those of roots without a name first. */
+ * Fails:   a record is dropped if memory runs out.
+ * When a limit is exceeded the oldest records are dropped, starting with those of unnamed roots. */
 #ifndef HOST_ENDED_ROOTS_H
 #define HOST_ENDED_ROOTS_H
 
@@ -22,13 +22,13 @@ struct ended_roots {
 
 void ended_roots_init(struct ended_roots *t);
 void ended_roots_fini(struct ended_roots *t);
-/* Takes the value of a REQ_ROOT_ENDED notice. */
+/* Records the value of a REQ_ROOT_ENDED notice. */
 void ended_roots_put(struct ended_roots *t, const uint8_t *data, size_t len);
-/* A supervisor with this path has started. */
+/* Removes the record for `path`. Called when a supervisor with that path has started. */
 void ended_roots_remove(struct ended_roots *t, const char *path, size_t len);
 /* Writes the list of all records, without the specs. */
 void ended_roots_build(const struct ended_roots *t, struct build *b);
-/* Writes the spec that the root ended with; nil if there is none. */
+/* Writes the spec that the root had when it exited, or nil if there is none. */
 void ended_roots_build_spec(const struct ended_roots *t, struct build *b, const char *path, size_t len);
 
 #endif

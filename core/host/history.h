@@ -1,7 +1,7 @@
-/* history.h - the last events of a node, for those who ask later what happened.
- * Owns:    copies of the events, HISTORY_CHILDREN and HISTORY_OTHERS at most.
+/* history.h - the recent events of a node, stored for later queries.
+ * Owns:    copies of the events: at most HISTORY_CHILDREN child events and HISTORY_OTHERS other events.
  * Threads: one at a time.
- * Fails:   an event that finds no memory is not kept. */
+ * Fails:   an event is not stored if memory runs out. */
 #ifndef HOST_HISTORY_H
 #define HOST_HISTORY_H
 
@@ -11,15 +11,16 @@
 
 #define HISTORY_CHILDREN 8000u
 #define HISTORY_OTHERS   2000u
-/* The most bytes of children's events, and of others. */
+/* The byte limit for child events and, separately, for other events. */
 #define HISTORY_BYTES (4u << 20)
 
-/* Restarts and moves are counted by the quarter of an hour, for a day: a crash loop pushes their events out sooner. */
+/* Restarts and moves are also counted in 15-minute slots for one day, because a crash loop evicts the events
+ * themselves sooner than that. */
 #define HISTORY_SLOT_MS 900000u
 #define HISTORY_SLOTS   96u
 
 struct history_slot {
-    uint64_t at_ms; /* its beginning, since 1970 */
+    uint64_t at_ms; /* start of the slot, in Unix time */
     uint32_t restarts;
     uint32_t moves;
 };
@@ -37,13 +38,13 @@ struct history_ring {
 struct event {
     const uint8_t *data;
     size_t len;
-    uint64_t at_ms; /* since 1970 */
+    uint64_t at_ms; /* Unix time */
     uint64_t seq;
 };
 /* Writes the event with two more fields, `timestamp` and `seq`. */
 void event_build(struct build *b, const struct event *event);
 
-/* Children's events have a ring of their own, so that they do not push out events of nodes and operators. */
+/* Child events have a separate ring, so that they do not evict node and operator events. */
 struct history {
     struct history_ring children;
     struct history_ring others;
@@ -53,10 +54,12 @@ struct history {
 void history_init(struct history *h);
 void history_fini(struct history *h);
 void history_add(struct history *h, const char *type, size_t type_len, const struct event *event);
-/* The list of those from `since_ms` on for which `wants` is true (NULL: all); each sort in its order. */
+/* Writes the list of events at or after `since_ms` for which `wants` returns true (all of them if `wants` is
+ * NULL). The events of each ring are in order, but the two rings are not merged. */
 void history_build(const struct history *h, struct build *b, uint64_t since_ms,
                    bool (*wants)(const void *ctx, const char *type, size_t len), const void *ctx);
-/* The list of { at, restarts, moves } for the slots that count any and begin at `since_ms` or later, in no order. */
+/* Writes an unordered list of { at, restarts, moves } for the slots that have a nonzero count and begin at or
+ * after `since_ms`. */
 void history_build_counts(const struct history *h, struct build *b, uint64_t since_ms);
 
 #endif

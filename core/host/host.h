@@ -1,11 +1,11 @@
-/* host.h - one host: its parts, how they reach each other, and the order in which they start and stop.
- * Owns:    all parts; a program may hold several hosts, which share nothing.
- * Threads: as each member says; the others do not change between start and stop.
- * Fails:   init and start; stopping never fails.
+/* host.h - one host: its components, their connections, and the order in which they start and stop.
+ * Owns:    all components. A program may have several hosts, which share nothing.
+ * Threads: as documented on each member; the other members do not change between start and stop.
+ * Fails:   host_init and host_start can fail; stopping never fails.
  *
- * The order of the start: log, processes, scheduler, supervisors, cluster, threads; on the system thread the requests of
- * non-processes, the event hub and the service process; then the script. The stop: shutdown.h, then the workers end, and
- * the system thread last. */
+ * Startup order: log, processes, scheduler, supervisors, cluster, threads; then, on the system thread, the
+ * request handler (requests.h), the event hub and the service process; then the script. Shutdown order: the
+ * steps in shutdown.h, then the workers exit, and the system thread exits last. */
 #ifndef HOST_HOST_H
 #define HOST_HOST_H
 
@@ -31,8 +31,8 @@ enum host_phase { HOST_NEW, HOST_STARTING, HOST_RUNNING, HOST_FINISHED, HOST_JOI
 
 struct host;
 
-/* A simulator gives a host time, chance and network, and steps its threads with sched_step after the start. host_wait is
- * then for after `on_finished`. */
+/* A simulator supplies a host's time, randomness and network, and steps the host's threads with sched_step
+ * after the start. In that case, call host_wait only after `on_finished` has run. */
 struct host_drive {
     struct env env;
     struct log log;
@@ -43,19 +43,20 @@ struct host_drive {
 
 /* Functions that run processes written in C. */
 struct host_extension {
-    /* Starts the process if its behaviour is written in C. Takes the message when true. */
+    /* Starts the process if its behaviour is written in C. Takes ownership of the message if it returns
+     * true. */
     bool (*spawn)(struct host *host, struct thread *t, struct slot *slot, const struct spawn *s,
                   struct msg *msg);
-    /* The worker of this thread is lost; its processes are about to be ended on the system thread. */
+    /* Called when this thread's worker is lost, before its processes are terminated on the system thread. */
     void (*worker_lost)(struct thread *t);
-    /* On the worker's own thread, which ends. */
+    /* Called on the worker's own thread when that thread exits. */
     void (*worker_ends)(struct thread *t);
 };
 
 struct host_setup {
     struct host_settings settings;
     int log_fd;
-    /* Takes the log lines instead of log_fd, if not NULL. */
+    /* If not NULL, receives the log lines instead of log_fd. */
     void (*log_line)(void *ctx, const char *level, const char *line);
     void *log_ctx;
     const struct host_drive *drive; /* copied; NULL: the host has threads of its own */
@@ -67,7 +68,7 @@ struct host {
     struct host_settings settings;
     struct log_fd log_to;
     struct log log;
-    void (*log_line)(void *ctx, const char *level, const char *line); /* the program's, or NULL */
+    void (*log_line)(void *ctx, const char *level, const char *line); /* the program's callback, or NULL */
     void *log_ctx;
     const struct host_extension *extension;
     struct rt rt;
@@ -82,19 +83,20 @@ struct host {
     struct metrics metrics;
     struct listeners listeners;
     struct host_shutdown shutdown;
-    bool driven; /* by a simulator */
+    bool driven; /* a simulator drives this host */
     uint64_t started_ns;
-    _Atomic uint64_t overflow_ns; /* when mailbox_overflow was last told */
+    _Atomic uint64_t overflow_ns; /* when mailbox_overflow was last reported */
     uv_async_t interrupt;         /* on the system loop: host_interrupt wakes it */
     _Atomic uint32_t interrupts;
     _Atomic bool interruptible;          /* `interrupt` may be signalled */
-    _Atomic int thread_ids[THREADS_MAX]; /* of the kernel; each thread writes its own */
-    /* Called once on a host thread when all has stopped but the threads. Set before the start. */
+    _Atomic int thread_ids[THREADS_MAX]; /* kernel thread ids; each thread writes its own */
+    /* Called once, on a host thread, when everything except the threads has stopped. Set it before the
+     * start. */
     void (*on_finished)(void *ctx);
     void *on_finished_ctx;
 
-    pthread_mutex_t lock;   /* all below */
-    pthread_cond_t changed; /* phase */
+    pthread_mutex_t lock;   /* guards the fields below */
+    pthread_cond_t changed; /* signalled when `phase` changes */
     enum host_phase phase;
     int exit_code;
     bool has_script;
@@ -106,34 +108,38 @@ struct host {
     struct blob *main_exit; /* the script's exit reason, once it has ended */
 };
 
-/* The host is zeroed memory. */
+/* `host` must point to zeroed memory. */
 int host_init(struct host *host, const struct host_setup *setup);
 /* Frees a host that has never run, or for which host_wait has returned. */
 void host_fini(struct host *host);
-/* ERR_STARTED, ERR_NOMEM, ERR_IO. */
+/* Fails with ERR_STARTED, ERR_NOMEM or ERR_IO. */
 int host_start(struct host *host);
 void host_stop(struct host *host, int exit_code);
-/* Waits until the threads have ended and returns the exit code. Not on the host's own threads. */
+/* Waits until the threads have exited and returns the exit code. Must not be called on a host thread. */
 int host_wait(struct host *host);
-/* Stops it in order; the second time ends the program. May be called by a signal handler. */
+/* The first call stops the host gracefully; a second call exits the program. Safe in a signal handler. */
 void host_interrupt(struct host *host);
-/* Waits while the host starts, so it must not be called on the host's threads then. */
+/* Blocks while the host is starting, so it must not be called on a host thread during startup. */
 bool host_is_running(struct host *host);
-/* Does this run on one of its threads? Waiting for the host there would never end. */
+/* True if the caller runs on one of the host's threads, where waiting for the host would deadlock. */
 bool host_is_inside(const struct host *host);
-/* A context for sending from any thread. */
+/* Initialises `t` as a context for sending messages from any thread. */
 void host_thread(struct host *host, struct thread *t);
-/* Logs the reason why the program ends, at any log level. Any thread. */
+/* Logs the reason why the program exits, regardless of the log level. Any thread. */
 void host_log_failure(struct host *host, const char *what, const char *traceback);
 
-/* Runs the script whose SPAWN this is as the process `main`. `dir`: where its modules are looked for first, or NULL; workers
- * that run already do not learn it. ERR_STARTED (it has a script), ERR_CLOSED, ERR_NOMEM. Takes both. */
+/* Runs the script in the SPAWN message `spawn` as the process `main`. `dir` is the directory that is searched
+ * first for the script's modules, or NULL; it does not apply to workers that are already running. Takes
+ * ownership of `spawn` and `dir`. Fails with ERR_STARTED (the host already has a script), ERR_CLOSED or
+ * ERR_NOMEM. */
 int host_run_script(struct host *host, struct msg *spawn, char *dir);
-/* Starts a hidden process of our own ("@control") on a worker that does nothing else, so that it answers while the others are
- * busy. *worker: 0 before the first one; then where the next ones go, too. `out` gets the pid, and may be NULL. */
+/* Starts a hidden internal process (such as "@control") on a dedicated worker, so that the process responds
+ * while the other workers are busy. *worker must be 0 on the first call, which sets it to the worker that
+ * later calls reuse. `out` receives the pid, and may be NULL. */
 int host_spawn_apart(struct host *host, int *worker, const char *name, const struct buf *args,
                      struct pid *out);
-/* Sets the folder in which modules are looked for first, for a host without a script. Before the start. */
+/* Sets the directory that is searched first for modules, for a host without a script. Call it before the
+ * start. */
 int host_set_script_dir(struct host *host, const char *dir);
 
 #endif

@@ -1,7 +1,7 @@
-/* network.h - the network a host is on: sockets, or the one of a simulator. Both make a transport, whose life is that
- * of net/transport_uv.h: make, open, start, close, delete.
+/* network.h - the network that a host uses: real sockets or a simulated network. Both create a transport with
+ * the life cycle of net/transport_uv.h: make, open, start, close, delete.
  * Threads: the system thread.
- * Fails:   as transport_uv.h says. */
+ * Fails:   as described in transport_uv.h. */
 #ifndef HOST_NETWORK_H
 #define HOST_NETWORK_H
 

@@ -1,8 +1,8 @@
-/* ranking.h - which processes have the most to do: worked out on the thread they live on, so that 100,000 of them need
- * not be asked.
- * Owns:    nothing that lasts.
- * Threads: the system thread asks, each thread answers for its own.
- * Fails:   an answer that finds no memory is an error table. */
+/* ranking.h - finds the busiest processes. Each thread ranks its own processes, which avoids sending a
+ * request to each of, say, 100,000 processes.
+ * Owns:    no persistent state.
+ * Threads: the system thread sends the request; each thread replies for its own processes.
+ * Fails:   if memory runs out, the reply is an error table. */
 #ifndef HOST_RANKING_H
 #define HOST_RANKING_H
 
@@ -10,12 +10,14 @@
 
 #define RANKING_MAX 1000u
 
-/* Answers the request { thread =, by =, limit =, marks = }: { count =, list = the tables of dozor.info, the most first,
- * each with `score`, marks = }. `by` is "mailbox", "memory" or "handled"; with the `marks` of an earlier answer the
- * messages handled since then. By "behavior" it is a map, what all processes of each have together:
- * { meter = { processes =, messages = that wait, bytes = } }. A thread that does not end its turn answers later. */
+/* Handles the request { thread =, by =, limit =, marks = }. The reply is { count =, list =, marks = }, where
+ * `list` contains dozor.info tables, each with a `score`, highest score first.
+ * `by` is "mailbox", "memory" or "handled". Given the `marks` of an earlier reply, "handled" counts only the
+ * messages handled since that reply. If `by` is "behavior", the result is a map with the totals of each
+ * behaviour, such as { meter = { processes =, messages =, bytes = } }; `messages` counts queued messages.
+ * A thread that is in a long turn replies after the turn ends. */
 void ranking_ask(struct sched *s, struct thread *t, const struct msg *m);
-/* The list of the processes whose turn is under way at this moment, at most one a thread. */
+/* Writes the list of the processes that are running a turn right now, at most one per thread. */
 void ranking_running(struct sched *s, struct build *b);
 
 #endif

@@ -1,9 +1,10 @@
-/* requests.h - how code that is no process asks processes: threads of an embedding program, and the host itself.
- * Owns:    open requests and monitors, each with the callback that takes its end. They belong to a hidden system
- *          process, to which the answers come.
+/* requests.h - lets code outside any process (the threads of an embedding program, and the host itself) send
+ * requests to processes.
+ * Owns:    the open requests and monitors, each with its completion callback. They belong to a hidden system
+ *          process, which receives the replies.
  * Threads: any; callbacks run on whichever thread runs the system process, one at a time.
- * Fails:   ERR_NOMEM, ERR_CLOSED (the host does not run); then the callback never runs. Else it runs exactly once, also
- *          when the host stops first (with ERR_CLOSED). */
+ * Fails:   ERR_NOMEM, ERR_CLOSED (the host is not running); the callback then never runs. Otherwise the
+ *          callback runs exactly once, with ERR_CLOSED if the host stops first. */
 #ifndef HOST_REQUESTS_H
 #define HOST_REQUESTS_H
 
@@ -13,7 +14,7 @@
 #include "base/map.h"
 #include "proc/system_process.h"
 
-/* err 0: data is the reply's term. Else it is the error table. */
+/* If `err` is 0, `data` is the reply term; otherwise `data` is the error table. */
 typedef void (*request_done)(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len);
 typedef void (*request_down)(void *ctx, struct thread *t, struct pid pid, const uint8_t *reason, size_t len);
 
@@ -29,26 +30,29 @@ struct requests {
 
 void requests_init(struct requests *r);
 void requests_fini(struct requests *r);
-/* Makes the system process. On the system thread. It is killed when the host stops. */
+/* Creates the system process, which is killed when the host stops. Call it on the system thread. */
 int requests_start(struct requests *r, struct thread *t);
 
-/* Opens a request; *ref is what its answer will carry. timeout_ms TIME_FOREVER: no deadline. A request that
- * is sent to no process is a timer: `done` runs with ERR_TIMEOUT. */
+/* Opens a request and sets *ref to the reference that its reply will carry. A `timeout_ms` of TIME_FOREVER
+ * means no deadline. A request that is never sent to a process acts as a timer: `done` runs with
+ * ERR_TIMEOUT. */
 int requests_open(struct requests *r, struct thread *t, uint64_t timeout_ms, request_done done, void *ctx,
                   uint64_t *ref);
-/* Notes the receiver of an open request, who is told when the request is given up. */
+/* Records the receiver of an open request. The receiver is notified if the request is abandoned. */
 void requests_sent_to(struct requests *r, uint64_t ref, struct pid target);
-/* As if it had never been opened. False when it has ended: its callback runs or has run. */
+/* Cancels a request, as if it had never been opened. Returns false if the request has already completed, in
+ * which case its callback is running or has run. */
 bool requests_cancel(struct requests *r, uint64_t ref);
-/* Opens a request and sends this message with it, whose `from` and `ref` it fills in. The caller still owns a message
- * that was not sent (*take not NULL). */
+/* Opens a request, fills in the message's `from` and `ref`, and sends the message. If the message was not
+ * sent (*take is not NULL), the caller still owns it. */
 int requests_send(struct requests *r, struct thread *t, struct msg **take, uint64_t timeout_ms,
                   request_done done, void *ctx);
 
-/* Tells the end of a process once. `drop` (may be NULL) frees ctx when the monitor goes, told or not. */
+/* Calls `down` once when the process exits. `drop` (may be NULL) frees `ctx` when the monitor is removed,
+ * whether or not `down` ran. */
 int requests_monitor(struct requests *r, struct thread *t, struct pid pid, request_down down,
                      void (*drop)(void *ctx), void *ctx, uint64_t *ref);
-/* True: `down` did not run and never will. */
+/* Removes a monitor. Returns true if `down` has not run and never will. */
 bool requests_demonitor(struct requests *r, struct thread *t, uint64_t ref);
 
 #endif

@@ -13,7 +13,7 @@ struct log_queue;
 struct requests;
 struct sched;
 
-/* The parts of the host that requests are about. */
+/* The host components that the requests operate on. */
 struct service_parts {
     struct sched *sched;
     struct driver *driver;
@@ -21,12 +21,12 @@ struct service_parts {
     struct host_cluster *cluster;
     struct host_shutdown *shutdown;
     struct log_queue *log; /* NULL: the log goes to the program */
-    uint64_t started_ns;   /* the host */
+    uint64_t started_ns;   /* when the host started */
 };
 
-/* Makes the process and fills rt->system. On the system thread. */
+/* Creates the service process and sets rt->system. Call it on the system thread. */
 int service_start(const struct service_parts *parts, struct thread *t);
-/* Ends it. On the system thread, when that stops. */
+/* Terminates the service process. Call it on the system thread when that thread stops. */
 void service_end(struct thread *t);
 
 #endif

@@ -1,5 +1,5 @@
-/* boot.h - what a node started by `dozor up` is told through a pipe: its place in the cluster, and what the
- * first node starts.
+/* boot.h - the boot message that a node started by `dozor up` receives through a pipe: the node's cluster
+ * settings, and the supervisors that the first node starts.
  * Owns:    the bytes read.
  * Threads: the main thread.
  * Fails:   ERR_FORMAT, ERR_IO, ERR_NOMEM.
@@ -27,15 +27,15 @@ struct boot {
     size_t ensure_len;
 };
 
-/* Reads all of the descriptor and closes it. The boot stays valid until boot_fini. */
+/* Reads the descriptor to end of file and closes it. `boot` stays valid until boot_fini. */
 int boot_read(struct boot *boot, int fd);
-/* Reads the message from a buffer that boot_write filled, and takes its memory. */
+/* Reads the message from a buffer that boot_write filled, and takes ownership of the buffer's memory. */
 int boot_take(struct boot *boot, struct buf *bytes);
 void boot_fini(struct boot *boot);
-/* The launcher's side. `seeds`: all nodes. */
+/* Encodes the boot message for one node; called by the launcher. All nodes are listed as `seeds`. */
 int boot_write(struct buf *out, const struct up_settings *up, size_t node);
-/* Starts a process that starts the supervisors one after another, once all nodes are up. One that does not start ends the host with
- * exit code 1. */
+/* Spawns a process that waits until all nodes are up and then starts the supervisors one after another. If a
+ * supervisor fails to start, the host stops with exit code 1. */
 int boot_begin(const struct boot *boot, struct dz_host *host);
 /* For a node without a script: opens its store, and ensures the supervisors of the config. */
 int boot_open_store(struct dz_host *host);

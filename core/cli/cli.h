@@ -1,7 +1,7 @@
-/* cli.h - the commands that are written in C, their options, and what they share.
- * Owns:    nothing; texts point into argv.
+/* cli.h - the commands that are written in C, their options, and their shared helpers.
+ * Owns:    nothing; strings point into argv.
  * Threads: the main thread.
- * Fails:   misuse is told on stderr with the nearest known word, exit code 2. */
+ * Fails:   a usage error is reported on stderr with the closest valid name; the exit code is 2. */
 #ifndef CLI_H
 #define CLI_H
 
@@ -16,7 +16,7 @@
 
 struct cli_option {
     const char *name;  /* "--node" */
-    const char *value; /* name of the value in the help; NULL: takes none */
+    const char *value; /* name of the value in the help; NULL if the option takes no value */
     const char *help;  /* NULL: not shown */
     int (*take)(void *ctx, const char *value, struct buf *why);
 };
@@ -27,7 +27,7 @@ struct cli_command {
     const char *summary; /* for the list of all commands */
     const char *help;
     const struct cli_option *options; /* ends with a NULL name */
-    bool host_options;                /* takes the options of a host, too */
+    bool host_options;                /* the command also accepts the host options */
     int (*main)(int argc, char **argv);
 };
 
@@ -37,26 +37,26 @@ extern const struct cli_command cli_check;
 extern const struct cli_command cli_sim;
 extern const struct cli_command cli_test;
 
-/* The host options of a command line, and the same as words for another `dozor run`. */
+/* The host options of a command line, both parsed and as arguments to pass to another `dozor run`. */
 struct cli_host {
     struct host_settings settings;
     struct string_list given; /* "--workers", "2", ... */
 };
 
-/* "--max-turn-ms" for max_turn_ms. */
+/* Returns the option name of a field, such as "--max-turn-ms" for max_turn_ms. */
 const char *cli_option_name(const struct field *f, char out[static 32]);
-/* Parses options up to the first word that is none. *first is its index. 0, or an exit code (help was asked
- * for: -1). */
+/* Parses options up to the first argument that is not an option, and sets *first to that argument's index.
+ * Returns 0 on success, -1 if help was requested, or an exit code. */
 int cli_parse(const struct cli_command *command, int argc, char **argv, void *ctx, struct cli_host *host,
               int *first);
 void cli_help(const struct cli_command *command);
-/* "dozor: text" on stderr; returns `code`. */
+/* Prints "dozor: MESSAGE" on stderr and returns `code`. */
 int cli_fail(int code, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Reads the cluster config that a file returns into `up` (zeroed), and its bytes into `value`. The caller frees
- * both, also after a failure. Errors go to stderr, followed by `hint`. Returns 0 or EXIT_FAILED. */
+/* Reads the cluster config that a file returns into `up` (zeroed), and its bytes into `value`. The caller
+ * frees both, even after a failure. Errors go to stderr, followed by `hint`. Returns 0 or EXIT_FAILED. */
 int cli_read_config(const char *path, const char *hint, struct up_settings *up, struct buf *value);
-/* Runs `main` of a module in lua/dozor/cli with the value that `b` has built in `argument`. Returns its exit
- * code. */
+/* Runs `main` of a module in lua/dozor/cli, passing the value that `b` has built in `argument`. Returns the
+ * module's exit code. */
 int cli_run_lua(const char *module, const struct build *b, const struct buf *argument);
 
 #endif

@@ -1,8 +1,9 @@
-/* notify.h - tells a service manager how the program is in systemd's way: a datagram to $NOTIFY_SOCKET.
- * Ready is a host whose script has returned, or has run for 2 s. While its system thread answers, the watchdog is fed.
+/* notify.h - reports the program's state to a service manager, using systemd's protocol: datagrams to
+ * $NOTIFY_SOCKET. A host is ready when its script has returned or has run for 2 s. Watchdog keep-alives are
+ * sent as long as the host's system thread replies.
  * Owns:    a timer on the loop and a socket.
- * Threads: the loop's; answers come on any.
- * Fails:   never: without a service manager nothing happens. */
+ * Threads: the loop's thread; replies from the host may arrive on any thread.
+ * Fails:   never. Without a service manager the functions do nothing. */
 #ifndef CLI_NOTIFY_H
 #define CLI_NOTIFY_H
 
@@ -16,14 +17,14 @@ struct notify {
     dz_host *host;
     uv_timer_t timer;
     int fd;               /* -1: no service manager */
-    uint64_t started_ms;  /* by the loop's clock, as the next two */
-    uint64_t fed_ms;      /* the watchdog */
-    uint64_t feed_ms;     /* how often; 0: there is none */
-    bool ready, stopping; /* was told */
-    atomic_int answer;    /* of the system thread: enum notify_answer */
+    uint64_t started_ms;  /* in loop time, like the next two fields */
+    uint64_t fed_ms;      /* when the last watchdog keep-alive was sent */
+    uint64_t feed_ms;     /* keep-alive interval; 0: no watchdog */
+    bool ready, stopping; /* this state has been reported */
+    atomic_int answer;    /* state of the system thread's reply: enum notify_answer */
 };
 
-/* Programs that scripts start do not inherit the socket's name. */
+/* Removes $NOTIFY_SOCKET from the environment, so that programs started by scripts do not inherit it. */
 void notify_open(struct notify *n, dz_host *host, uv_loop_t *loop);
 void notify_close(struct notify *n);
 

@@ -1,10 +1,10 @@
-/* sim_run.h - one run of `dozor sim`: whole hosts in one thread, on clocks and a network that a seed decides.
- * Owns:    everything of the run; hosts that crashed are left as they stand, for the process ends with the
- *          run.
+/* sim_run.h - one run of `dozor sim`: complete hosts in one thread, with clocks and a network that are
+ * determined by a seed.
+ * Owns:    all state of the run. Crashed hosts are not freed, because the OS process exits with the run.
  * Threads: one.
- * Fails:   what is not true of the run makes it fail, in words.
- * A run has four phases: the storm (faults come), the calm (they have healed), settled (the checks of
- * dozor.sim must hold), the end (every host is stopped in order). */
+ * Fails:   a violated check fails the run with a message.
+ * A run has four phases: storm (faults are injected), calm (the faults have healed), settled (the checks of
+ * dozor.sim must pass) and end (every host is stopped gracefully). */
 #ifndef CLI_SIM_RUN_H
 #define CLI_SIM_RUN_H
 
@@ -16,18 +16,19 @@
 #include "sim/sim_env.h"
 #include "sim/sim_faults.h"
 
-/* The default calm: time for failure detection, for redials up to 30 s apart, and for superseded copies to stop. */
+/* The default length of the calm phase: enough time for failure detection, for reconnection attempts up to 30
+ * s apart, and for superseded copies to stop. */
 #define SIM_CALM_MS 60000u
 
 struct sim_options {
     uint64_t seed;
     uint64_t storm_ms;
     uint64_t calm_ms;
-    unsigned kinds; /* of faults */
+    unsigned kinds; /* the kinds of faults to inject */
     bool trace;
-    const struct up_settings *up; /* the cluster; its paths are complete */
+    const struct up_settings *up; /* the cluster config, with its paths resolved */
     const struct string_list *behaviors;
-    const char *dir; /* the script's, or the config's */
+    const char *dir; /* the directory of the script or of the config */
     /* For sim_run_alone: */
     const char *code;
     const struct string_list *args;
@@ -37,11 +38,11 @@ enum sim_phase { SIM_STORM, SIM_CALM, SIM_SETTLED, SIM_END, SIM_ALONE };
 
 struct sim_node;
 
-/* A check that a script gave to dozor.sim.check. */
+/* A check that a script registered with dozor.sim.check. */
 struct sim_checked {
-    const struct sim_node *node; /* the life it was said in */
+    const struct sim_node *node; /* the node incarnation that registered the check */
     char *name;
-    uint64_t held; /* how often, since all has settled */
+    uint64_t held; /* times the check has passed since the settled phase began */
 };
 
 struct sim_run {
@@ -52,9 +53,9 @@ struct sim_run {
     struct sim_net *net;
     struct sim_faults faults;
     struct sim_node *nodes[SIM_HOSTS_MAX]; /* NULL: down */
-    struct sim_disk disks[SIM_HOSTS_MAX];  /* with a database for all it is the first */
-    struct sim_disk leases[SIM_HOSTS_MAX]; /* the same */
-    struct sim_disk deaths[SIM_HOSTS_MAX]; /* the same */
+    struct sim_disk disks[SIM_HOSTS_MAX];  /* with a shared database, all hosts use element 0 */
+    struct sim_disk leases[SIM_HOSTS_MAX]; /* indexed like `disks` */
+    struct sim_disk deaths[SIM_HOSTS_MAX]; /* indexed like `disks` */
     struct sim_disk wills[SIM_HOSTS_MAX];  /* one for each host */
     uint64_t store_broken_until_ns[SIM_HOSTS_MAX];
     struct sim_disk notes; /* values given to dozor.sim.remember */
@@ -64,13 +65,13 @@ struct sim_run {
     struct sim_checked *checked;
     uint32_t checked_count;
     bool failed;
-    /* Of `dozor test`: nodes to switch on or off after this turn, as bits, and the log since it was last
-     * read. */
+    /* For `dozor test`: bit masks of the nodes to switch on or off after this turn, and the log output since
+     * the last read. */
     uint64_t switched_on, switched_off;
     struct buf log;
 };
 
-/* One life of a simulated host. */
+/* One incarnation of a simulated host. */
 struct sim_node {
     struct sim_run *run;
     int index;
@@ -79,27 +80,28 @@ struct sim_node {
     struct vm_simulation simulation;
     dz_host *host;
     struct boot boot;
-    struct sim_station *station; /* NULL: in no cluster */
+    struct sim_station *station; /* NULL: not in a cluster */
     uint16_t listen_port;
-    bool dead;     /* crashed: it does nothing any more */
-    bool finished; /* its orderly stop is through */
+    bool dead;     /* the host has crashed and no longer runs */
+    bool finished; /* the host has completed its graceful shutdown */
     int exit_code;
 };
 
-/* 0, or 1 when something was not true; *hash is that of the run's trace. */
+/* Returns 0, or 1 if a check failed. Sets *hash to the hash of the run's trace. */
 int sim_run_once(const struct sim_options *options, uint64_t *hash);
-/* No faults: Lua code runs on the first node until it shuts that down, and says when others start and crash. Clocks are
- * exact. Gives its exit code. */
+/* Runs Lua code on the first node, without faults and with exact clocks, until the code shuts that node down.
+ * The code decides when other nodes start and crash. Returns the first node's exit code. */
 int sim_run_alone(const struct sim_options *options);
-/* How much time goes by in it. */
+/* Returns the simulated duration of a run. */
 uint64_t sim_run_ms(const struct sim_options *options);
 void sim_run_fail(struct sim_run *run, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
-/* The host starts, joins, runs its script. */
+/* Starts a host, which joins the cluster and runs its script. */
 struct sim_node *sim_node_new(struct sim_run *run, int index);
-/* Ends a host without any notice to the others. */
+/* Crashes a host without notifying the other hosts. */
 void sim_node_crash(struct sim_node *n);
-/* When its next thread has something to do, and which; SIM_NEVER. */
+/* Returns the earliest time at which a thread of the node has work, and sets *thread to that thread. Returns
+ * SIM_NEVER if no thread has work. */
 uint64_t sim_node_next(struct sim_node *n, uint32_t *thread);
 void sim_node_step(struct sim_node *n, uint32_t thread);
 

@@ -1,15 +1,17 @@
-/* startup.h - makes what the program inherits from whoever started it what the rest takes for granted.
- * Threads: the main thread, before there is any other. */
+/* startup.h - puts the inherited process state (descriptors, signals, limits) into the condition that the
+ * rest of the program assumes.
+ * Threads: the main thread, before any other thread exists. */
 #ifndef CLI_STARTUP_H
 #define CLI_STARTUP_H
 
-/* Afterwards: descriptors 0 to 2 are open. No signal is blocked. SIGCHLD is not ignored. SIGPIPE and SIGXFSZ are
- * errors of the write here, and keep their meaning for the programs that scripts start. As many files may be open as
- * a worker for each processor needs, where the system allows it.
- * As process 1 (the first of a container) the program goes on in a child, and the parent runs startup_tend. */
+/* After this call, descriptors 0 to 2 are open, no signal is blocked, and SIGCHLD is not ignored. SIGPIPE and
+ * SIGXFSZ only make the write fail in this process, but keep their default action in programs that scripts
+ * start. The open-file limit is high enough for one worker per processor, if the system allows it.
+ * If the program is process 1 (the first process of a container), it continues in a child process, and the
+ * parent runs startup_tend. */
 void startup(void);
-/* The work of process 1: passes its signals on to `child`, reaps orphans, and returns the child's exit code,
- * or 128 and the signal that ended it. All signals are blocked. */
+/* Performs the duties of process 1: forwards signals to `child` and reaps orphans. Returns the child's exit
+ * code, or 128 plus the number of the signal that killed it. The caller must have blocked all signals. */
 int startup_tend(int child);
 
 #endif

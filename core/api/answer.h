@@ -1,5 +1,5 @@
-/* answer.h - the inside of dozor.h's dz_answer: which request it waits for.
- * Owns:    a copy of the answer, until the next request or its deletion.
+/* answer.h - the internals of dz_answer (dozor.h): tracks which request the answer is waiting for.
+ * Owns:    a copy of the reply, until the next request begins or the dz_answer is deleted.
  * Threads: any. */
 #ifndef API_ANSWER_H
 #define API_ANSWER_H
@@ -9,7 +9,8 @@
 /* Prepares the answer for a new request, and returns that request's number. Replies to earlier requests are
  * dropped from now on. */
 uint64_t answer_begin(dz_answer *answer, const dz_host *host);
-/* The request has ended. Once for each answer_begin; an answer deleted meanwhile is freed with the last of them. */
+/* Completes a request. Call it once for each answer_begin. If the answer was deleted in the meantime, the
+ * last of these calls frees it. */
 void answer_end(dz_answer *answer, uint64_t request, int err, const dz_reader *value);
 
 #endif

@@ -1,4 +1,5 @@
-/* ask.h - requests of dozor.h: the answer comes to a callback once, unless the function returns an error.
+/* ask.h - sends the requests of dozor.h. The callback receives the reply exactly once, unless the function
+ * returns an error.
  * Threads: any. */
 #ifndef API_ASK_H
 #define API_ASK_H
@@ -7,24 +8,26 @@
 #include "api/gateway.h"
 #include "proc/spawn.h"
 
-/* How an answer is read. */
+/* How a reply is interpreted. */
 enum ask_kind {
     ASK_PLAIN,
-    ASK_SUPERVISOR, /* a process that does not know the request is no supervisor */
-    ASK_NEW_CHILD,  /* of a supervisor: { pid, id } is read as the two */
+    ASK_SUPERVISOR, /* a process that does not handle the request is not a supervisor */
+    ASK_NEW_CHILD,  /* as ASK_SUPERVISOR, and the reply { pid, id } is split into its two values */
 };
 
-/* Checks the arguments of a request: a host, a place for the answer, a value that was built (NULL: there is none). */
+/* Validates the arguments of a request: the host, the destination of the reply, and that `value` was built
+ * without error. `value` is NULL if the request has no value. */
 int ask_check(const dz_host *host, const dz_builder *value, dz_done done, const void *ctx);
-/* The request is not made. A dz_answer keeps the error, so that waiting for it ends. Returns err. */
+/* Rejects a request without sending it, and returns `err`. If the destination is a dz_answer, the error is
+ * stored there, so that a wait for the answer returns. */
 int ask_refuse(dz_done done, void *ctx, int err);
-/* Sends a REQUEST without a deadline. `value` NULL: nil. */
+/* Sends a REQUEST without a deadline. A NULL `value` is sent as nil. */
 int ask_request(dz_host *host, struct pid to, uint16_t code, const dz_builder *value, enum ask_kind kind,
                 dz_done done, void *ctx);
-/* Sends a request that has a reply to the gateway. */
+/* Sends the gateway a request that expects a reply. */
 int ask_gateway(dz_host *host, const struct gateway_request *request, enum ask_kind kind, dz_done done,
                 void *ctx);
-/* Starts a process on `node` (NULL: this one). */
+/* Starts a process on `node`, or on the local node if `node` is NULL. */
 int ask_spawn(dz_host *host, const struct spawn *s, const char *node, dz_done done, void *ctx);
 
 #endif

@@ -1,5 +1,5 @@
 /* behavior.h - processes whose behaviour is written in C.
- * Threads: each function on the worker it is about; `exists` any. */
+ * Threads: each function runs on the worker that it concerns; behavior_exists may run on any thread. */
 #ifndef API_BEHAVIOR_H
 #define API_BEHAVIOR_H
 
@@ -10,13 +10,13 @@
 struct c_behavior *behavior_find(struct dz_host *host, const char *name, size_t len);
 /* `host` is a struct host. */
 bool behavior_exists(void *host, const char *name, size_t len);
-/* Starts the process and takes the message, if the SPAWN is for a plain C process. */
+/* If the SPAWN is for a plain C process, starts the process and takes ownership of the message. */
 bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, const struct spawn *s,
                     struct msg *msg);
-/* The worker of this thread is lost: messages that the callback under way may be reading are left to it, and others are
- * pending in their place. */
+/* Called when this thread's worker is lost. The running callback may still be reading the messages of its
+ * pending calls, so those messages are left to the callback and replaced with placeholders. */
 void behavior_worker_lost(struct thread *t);
-/* Ends the C processes of this thread, which stops. */
+/* Terminates the C processes of this thread when the thread stops. */
 void behavior_worker_ends(struct thread *t);
 
 #endif

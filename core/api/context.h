@@ -1,4 +1,5 @@
-/* context.h - what the callbacks of a C behaviour work on, in a plain C process and in an owner alike.
+/* context.h - the data that the callbacks of a C behaviour use, both in a plain C process and in an owner (a
+ * durable process or a unit).
  * Owns:    the timers of each instance. The state belongs to the behaviour's callbacks.
  * Threads: the worker of the process. */
 #ifndef API_CONTEXT_H

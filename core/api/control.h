@@ -1,10 +1,11 @@
-/* control.h - the socket through which `dozor status` and its like reach a running node.
- * Owns:    the socket and its file, NODE.sock or local-PID.sock in a folder of the user's own.
- * Threads: the given loop's: the main thread in `dozor run`, a thread of its own after dz_host_open_control.
- * Fails:   ERR_EXIST if a running node has the socket's name, else ERR_IO; the cause is logged at `debug`.
+/* control.h - the socket through which commands such as `dozor status` reach a running node.
+ * Owns:    the socket and its file, NODE.sock or local-PID.sock, in a directory private to the user.
+ * Threads: the thread of the given loop: the main thread in `dozor run`, or a dedicated thread after
+ *          dz_host_open_control.
+ * Fails:   ERR_EXIST if a running node uses the socket's name, else ERR_IO; the cause is logged at `debug`.
  *
- * A connection is handed to a process of the node, `@control`, on a worker that the first one starts: see
- * lua/dozor/operate/serve.lua, and frames.lua for what both sides write. */
+ * Each connection is handed to a `@control` process on the node. These processes run on a worker that is
+ * started for the first connection. See lua/dozor/operate/serve.lua, and frames.lua for the wire format. */
 #ifndef API_CONTROL_H
 #define API_CONTROL_H
 
@@ -18,17 +19,18 @@ struct control {
     struct dz_host *host;
     uv_poll_t poll;
     int fd;     /* -1: none */
-    int spare;  /* given up to turn a connection away when no more files may be open */
+    int spare;  /* reserved descriptor, closed to reject a connection when the open-file limit is reached */
     int worker; /* 0: not started */
     char path[108];
 };
 
-/* The folder, made if it is not there; false when it is not the user's own. */
+/* Writes the path of the socket directory to `out`, and creates the directory if `make` is set. Returns false
+ * if the directory is missing or is not private to the user. */
 bool control_folder(char *out, size_t size, bool make);
 int control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool in_cluster);
 /* Removes the file; the loop closes the handle. */
 void control_close(struct control *c);
-/* Ends what dz_host_open_control started, if anything. Any thread but the host's own. */
+/* Stops the thread that dz_host_open_control started, if any. Must not be called on a thread of the host. */
 void control_stop_thread(struct dz_host *host);
 
 #endif

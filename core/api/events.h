@@ -1,10 +1,11 @@
-/* events.h - subscriptions of a program to events. */
+/* events.h - the event subscriptions of an embedding program. */
 #ifndef API_EVENTS_H
 #define API_EVENTS_H
 
 #include "api/api.h"
 
-/* Frees those that the program has not ended. The host's threads have ended. */
+/* Frees the subscriptions that the program has not cancelled. Call it after the host's threads have
+ * exited. */
 void events_drop_subscriptions(struct dz_host *host);
 
 #endif

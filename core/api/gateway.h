@@ -1,6 +1,7 @@
-/* gateway.h - how C code reaches addresses and shared supervisors: by messages to a hidden Lua process,
- * lua/dozor/failover/gateway.lua, which calls the Lua API. It has a worker of its own, and starts on first use.
- * Owns:    the gateway's pid, and the supervisor names that dz_host_supervisor has given handles for.
+/* gateway.h - gives C code access to addresses and shared supervisors. Requests are sent as messages to a
+ * hidden Lua process, lua/dozor/failover/gateway.lua, which calls the Lua API. That process has a dedicated
+ * worker and starts on first use.
+ * Owns:    the gateway's pid, and the supervisor names for which dz_host_supervisor has returned handles.
  * Threads: any.
  * Fails:   ERR_ARGUMENT, ERR_NOMEM, ERR_CLOSED, ERR_TOOLARGE, ERR_TOODEEP. */
 #ifndef API_GATEWAY_H
@@ -31,11 +32,12 @@ struct gateway_request {
     const dz_call_options *options;
 };
 
-/* Makes the message for a request, with `to` filled in: a SEND for a send or cast, and otherwise a CALL. */
+/* Creates the message for a request, with `to` filled in: a SEND for a send or cast, and otherwise a CALL. */
 int gateway_message(struct dz_host *host, const struct gateway_request *request, struct msg **out);
 /* The gateway's pid; none if it was never started. `host` is a struct host. */
 struct pid gateway_pid(void *host);
-/* The name behind a handle of dz_host_supervisor, valid for the life of the host; NULL for any other value. */
+/* Returns the supervisor name for a handle from dz_host_supervisor, or NULL for any other value. The name is
+ * valid for the lifetime of the host. */
 const char *gateway_supervisor_name(struct dz_host *host, dz_process supervisor);
 
 #endif

@@ -1,10 +1,10 @@
-/* host.h - hosts of the C API, made with settings instead of options: by the command line and by simulators. */
+/* host.h - creates a C API host from settings instead of options, for the command line and simulators. */
 #ifndef API_HOST_H
 #define API_HOST_H
 
 #include "api/api.h"
 
-/* dz_host_new; its log goes to stderr. `drive` (may be NULL) as host/host.h has it. */
+/* Like dz_host_new, but the host logs to stderr. `drive` may be NULL; see host_drive in host/host.h. */
 int host_new_with(dz_host **out, const struct host_settings *settings, const struct host_drive *drive);
 
 #endif

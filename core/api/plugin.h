@@ -1,14 +1,15 @@
 /* plugin.h - shared libraries that add behaviours, selectors and modules to a host.
- * Owns:    nothing: a library stays loaded for the life of the program, for its code may be in use anywhere.
+ * Owns:    nothing. A library stays loaded until the program exits, because its code may still be in use.
  * Threads: any.
- * Fails:   ERR_IO (cannot be loaded), ERR_ARGUMENT (no entry point), ERR_VERSION, or what the plug-in returned. */
+ * Fails:   ERR_IO (cannot be loaded), ERR_ARGUMENT (no entry point), ERR_VERSION, or the error that the
+ *          plug-in returned. */
 #ifndef API_PLUGIN_H
 #define API_PLUGIN_H
 
 #include "api/api.h"
 
-/* As vm_shared.load_native has it; `host` is a struct host. *why is static or the dynamic loader's, good until its next
- * call. */
+/* The load_native callback of struct vm_shared; `host` is a struct host. *why is either a static string or
+ * the dynamic loader's error message, which is valid until the next call to the loader. */
 int plugin_load(void *host, const char *path, const char **why);
 
 #endif

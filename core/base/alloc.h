@@ -1,9 +1,11 @@
-/* alloc.h - all allocations of the core.
- * Owns:    nothing; the caller owns what it gets.
+/* alloc.h - memory allocation for the whole core.
+ * Owns:    nothing; the caller owns the memory that is returned.
  * Threads: any.
- * Fails:   mem_alloc and friends return NULL; the _must forms abort with a message and are for small, fixed
- *          control structs only (never for sizes chosen by a script, a peer or input).
- * Tests link tests/support/fault_alloc.c in its place: the same functions, counted, failing on demand. */
+ * Fails:   the functions return NULL when out of memory. The _must variants abort with a message instead; use
+ *          them only for small, fixed-size control structs (never for sizes chosen by a script, a peer or
+ *          input).
+ * Tests link tests/support/fault_alloc.c instead, which has the same functions but counts allocations and can
+ * make them fail on demand. */
 #ifndef BASE_ALLOC_H
 #define BASE_ALLOC_H
 
@@ -11,15 +13,15 @@
 
 void *mem_alloc(size_t size);                   /* uninitialised; size 0 gives a unique pointer */
 void *mem_zalloc(size_t count, size_t size);    /* zeroed; NULL when count * size overflows */
-void *mem_realloc(void *p, size_t size);        /* on NULL the old block stands */
-void *alloc_aligned(size_t align, size_t size); /* uninitialised, at a multiple of `align`, a power of two */
-void mem_free(void *p);                         /* NULL is fine */
+void *mem_realloc(void *p, size_t size);        /* on failure the old block stays valid */
+void *alloc_aligned(size_t align, size_t size); /* uninitialised; `align` is a power of two */
+void mem_free(void *p);                         /* accepts NULL */
 
 void *alloc_must(size_t size);
 void *zalloc_must(size_t count, size_t size);
 void *realloc_must(void *p, size_t size);
 
-/* A copy of len bytes with a terminating zero byte behind them. NULL when out of memory. */
+/* Returns a copy of `len` bytes followed by a terminating zero byte, or NULL when out of memory. */
 char *mem_strndup(const char *s, size_t len);
 char *strndup_must(const char *s, size_t len);
 

@@ -1,5 +1,5 @@
-/* ascii.h - case-insensitive comparison for protocols. strncasecmp follows the program's locale, and in a Turkish one the
- * lower case of "I" is not "i". */
+/* ascii.h - case-insensitive ASCII comparison for protocols. strncasecmp is unsuitable because it depends on
+ * the program's locale: in a Turkish locale the lower case of "I" is not "i". */
 #ifndef BASE_ASCII_H
 #define BASE_ASCII_H
 
@@ -10,7 +10,7 @@ static inline int ascii_lower(char c)
     return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : (unsigned char)c;
 }
 
-/* As memcmp, but ASCII letters are equal in both cases. */
+/* Like memcmp, but ignores the case of ASCII letters. */
 static inline int ascii_casecmp(const char *a, const char *b, size_t len)
 {
     for (size_t i = 0; i < len; i++)

@@ -1,4 +1,5 @@
-/* assert.h - assertions on what the core itself guarantees; on in release, never on bytes from outside. */
+/* assert.h - assertions on what the core itself guarantees. They stay enabled in release builds and must
+ * never be used to validate external input. */
 #ifndef BASE_ASSERT_H
 #define BASE_ASSERT_H
 
@@ -12,22 +13,22 @@
             die("%s:%d: %s: assertion failed: %s", __FILE__, __LINE__, __func__, #cond);                     \
     } while (0)
 
-/* State machines check all their invariants after every step in this build. Under a simulator they do so in any
- * build: see struct env. */
+/* With DOZOR_CHECKS, state machines check all their invariants after every step. Under a simulator they do so
+ * in every build: see struct env. */
 #ifdef DOZOR_CHECKS
 #define CHECKS_ALWAYS 1
 #else
 #define CHECKS_ALWAYS 0
 #endif
 
-/* In a function that returns the first invariant that does not hold, as a string, or NULL. */
+/* For use in a function that returns the first violated invariant as a string, or NULL if all hold. */
 #define INVARIANT(cond)                                                                                      \
     do {                                                                                                     \
         if (!(cond))                                                                                         \
             return #cond;                                                                                    \
     } while (0)
 
-/* Writes one line to stderr, without waiting for its reader, and aborts. */
+/* Writes one line to stderr, without blocking on a slow reader, and aborts. */
 _Noreturn void die(const char *format, ...) __attribute__((format(printf, 1, 2), cold));
 
 #define container_of(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))

@@ -1,7 +1,8 @@
-/* env.h - time and randomness, passed in. Production fills it from the operating system, the simulator from a
- * seed.
+/* env.h - an injectable source of time and randomness. In production the values come from the operating
+ * system; the simulator derives them from a seed.
  * Owns:    nothing.
- * Threads: `now_ns` and `wall_ms` any; `random` any (production) or the simulator's only thread.
+ * Threads: any may call `now_ns` and `wall_ms`. Any may call `random` in production; in a simulation, only
+ *          the simulator's single thread.
  * Rule:    only incarnations, alarms and the age of request ids depend on the wall clock. */
 #ifndef BASE_ENV_H
 #define BASE_ENV_H
@@ -11,15 +12,15 @@
 
 struct env {
     uint64_t (*now_ns)(void *ctx);  /* monotonic */
-    uint64_t (*wall_ms)(void *ctx); /* since 1970, for people and incarnations */
+    uint64_t (*wall_ms)(void *ctx); /* since 1970; for display and for incarnations */
     uint64_t (*random)(void *ctx);  /* 64 unpredictable bits */
     void *ctx;
     bool simulated; /* state machines check their invariants after every step */
-    /* Monotonic, and counts the time for which the machine was suspended. NULL: the same as now_ns. */
+    /* Monotonic, and includes the time during which the machine was suspended. If NULL, now_ns is used. */
     uint64_t (*boot_ns)(void *ctx);
 };
 
-/* The operating system's clocks and getrandom. */
+/* Fills `env` with the operating system's clocks and getrandom. */
 void env_system(struct env *env);
 
 static inline uint64_t env_now_ns(const struct env *env)

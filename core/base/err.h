@@ -1,12 +1,12 @@
-/* err.h - the one table of error codes.
- * Owns:    the numbers, short names and texts of every error the core can return; Lua sees the short name as
- *          `code`.
+/* err.h - the table of all error codes.
+ * Owns:    the number, short name and message of every error that the core can return; Lua sees the short
+ *          name as `code`.
  * Threads: any; the table is constant. */
 #ifndef BASE_ERR_H
 #define BASE_ERR_H
 
-/* X(symbol, number, short name, text). Numbers are never reused: they travel on the wire. -1 is not used:
- * users' C code often returns it for any failure. */
+/* X(symbol, number, short name, text). Numbers are never reused, because they are part of the wire protocol.
+ * -1 is not used, because users' C code often returns it for any failure. */
 #define ERRORS(X)                                                                                            \
     X(ERR_ARGUMENT, -2, "bad_argument", "bad argument")                                                      \
     X(ERR_MESSAGE, -3, "bad_message", "the value cannot be sent")                                            \
@@ -54,13 +54,14 @@ enum err {
 #undef ERR_ENUM
 };
 
-/* The short name ("noproc"), "ok" for 0, "unknown" for a number that is not in the table. Static storage. */
+/* Returns the short name ("noproc"), "ok" for 0, or "unknown" for a number that is not in the table. The
+ * string is static. */
 const char *err_name(int err);
 
-/* The text for people. Static storage. */
+/* Returns the human-readable message. The string is static. */
 const char *err_text(int err);
 
-/* The code of a short name; 0 when the name is not in the table. */
+/* Returns the code for a short name, or 0 if the name is not in the table. */
 int err_from_name(const char *name);
 
 #endif

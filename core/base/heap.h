@@ -1,9 +1,9 @@
-/* heap.h - an intrusive binary min-heap of times, for timers.
- * Owns:    the array of pointers; nodes live inside their owners and know their place, so removal is O(log
- *          n).
+/* heap.h - an intrusive binary min-heap keyed by time, for timers.
+ * Owns:    the array of node pointers. Nodes are embedded in their owners and store their own index, so
+ *          removal is O(log n).
  * Threads: one at a time.
- * Fails:   ERR_NOMEM on push, the heap unchanged.
- * Equal times leave in the order they were pushed (`seq`), so that runs repeat. */
+ * Fails:   a push returns ERR_NOMEM and leaves the heap unchanged.
+ * Nodes with equal keys are popped in the order they were pushed (`seq`), so that runs are reproducible. */
 #ifndef BASE_HEAP_H
 #define BASE_HEAP_H
 
@@ -16,7 +16,7 @@
 struct heap_node {
     uint64_t key;
     uint64_t seq;   /* set by push */
-    uint32_t place; /* HEAP_NONE when not in a heap */
+    uint32_t place; /* index in the heap, or HEAP_NONE when not in a heap */
 };
 
 struct heap {
@@ -38,12 +38,12 @@ static inline bool heap_holds(const struct heap_node *n)
     return n->place != HEAP_NONE;
 }
 int heap_push(struct heap *h, struct heap_node *n, uint64_t key);
-/* Aborts with a message when out of memory: for few nodes of our own. */
+/* Aborts with a message when out of memory. Use only for a small number of internal nodes. */
 void heap_push_must(struct heap *h, struct heap_node *n, uint64_t key);
-/* NULL when empty. */
+/* Both return NULL if the heap is empty. */
 struct heap_node *heap_top(const struct heap *h);
 struct heap_node *heap_pop(struct heap *h);
-/* Nothing happens when the node is not in the heap. */
+/* Does nothing if the node is not in the heap. */
 void heap_remove(struct heap *h, struct heap_node *n);
 
 #endif

@@ -1,5 +1,5 @@
 /* list.h - an intrusive doubly linked list with a head node.
- * Owns:    nothing; nodes live inside their owners.
+ * Owns:    nothing; nodes are embedded in their owners.
  * Threads: one at a time. */
 #ifndef BASE_LIST_H
 #define BASE_LIST_H
@@ -44,7 +44,7 @@ static inline void list_remove(struct list *node)
     list_init(node);
 }
 
-/* NULL when empty. */
+/* Returns NULL if the list is empty. */
 static inline struct list *list_pop_front(struct list *head)
 {
     struct list *node = head->next;
@@ -54,7 +54,7 @@ static inline struct list *list_pop_front(struct list *head)
     return node;
 }
 
-/* Moves all of `from` to the end of `to`. */
+/* Moves all nodes of `from` to the end of `to`. */
 static inline void list_splice_back(struct list *to, struct list *from)
 {
     if (list_empty(from))
@@ -68,7 +68,7 @@ static inline void list_splice_back(struct list *to, struct list *from)
 
 #define list_entry(node, type, member) container_of(node, type, member)
 #define list_each(head, it)            for (struct list *it = (head)->next; it != (head); it = it->next)
-/* The present node may be removed inside the loop. */
+/* The current node may be removed inside the loop. */
 #define list_each_safe(head, it)                                                                             \
     for (struct list *it = (head)->next, *it##_next = it->next; it != (head);                                \
          it = it##_next, it##_next = it->next)

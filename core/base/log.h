@@ -1,8 +1,9 @@
 /* log.h - a leveled, structured log with one sink.
- * Owns:    nothing but the level; the sink owns where lines go.
+ * Owns:    only the level; the sink owns the output destination.
  * Threads: any.
  * Fails:   never; a line that cannot be written is lost.
- * Fields are pairs of name and text: log_info(log, "link closed", "peer", id, "reason", why, NULL). */
+ * Fields are pairs of strings, a name and a value:
+ * log_info(log, "link closed", "peer", id, "reason", why, NULL). */
 #ifndef BASE_LOG_H
 #define BASE_LOG_H
 
@@ -19,7 +20,7 @@ enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR, LOG_OFF };
 struct log_field {
     const char *name;
     const char *value;
-    bool is_json; /* the value is JSON: a number, a boolean, a table. A JSON log has it as it is */
+    bool is_json; /* the value is JSON (a number, boolean or table); a JSON log includes it verbatim */
 };
 
 typedef void (*log_sink)(void *ctx, enum log_level level, const char *text, const struct log_field *fields,
@@ -28,40 +29,43 @@ typedef void (*log_sink)(void *ctx, enum log_level level, const char *text, cons
 struct log {
     log_sink sink;
     void *ctx;
-    enum log_level level; /* lines below it are dropped */
+    enum log_level level; /* lines below this level are dropped */
 };
 
-/* Text lines to a file descriptor: "12:34:56.789 info  link closed peer=a@127.0.0.1:1 reason=eof". On a terminal the level
- * has a colour, and long values have lines of their own. */
+/* A sink that writes text lines to a file descriptor:
+ * "12:34:56.789 info  link closed peer=a@127.0.0.1:1 reason=eof".
+ * On a terminal the level is coloured, and long values are printed on separate lines. */
 struct log_fd {
     int fd;
-    int json;      /* one JSON object per line instead */
-    bool terminal; /* found out by log_init_fd; the variables NO_COLOR and CLICOLOR_FORCE change it */
+    int json;      /* write one JSON object per line instead of text */
+    bool terminal; /* detected by log_init_fd; the variables NO_COLOR and CLICOLOR_FORCE override it */
     const struct env *env;
-    struct log_queue *queue; /* NULL: the thread that logs writes the line */
+    struct log_queue *queue; /* if NULL, the calling thread writes the line itself */
 };
 void log_init_fd(struct log *log, struct log_fd *to, enum log_level level);
-/* When no line may follow: tells how many were dropped for a reader that is behind. */
+/* Logs how many lines were dropped because the reader was too slow. Call it when no further line may be
+ * logged. */
 void log_fd_end(const struct log_fd *to);
-/* The failure that ends a program, whatever the level: for people, with its traceback as it is; in a JSON log as an
- * error line. `traceback` may be "". */
+/* Logs the fatal error that ends the program, regardless of the log level. A text log gets the message and
+ * the unmodified traceback; a JSON log gets a line at level error. `traceback` may be "". */
 void log_fd_failure(struct log_fd *to, const char *what, const char *traceback);
 
-/* Appends the line that the standard sink would write, without its end; a text line without time and level, too. 0 or
- * ERR_NOMEM. */
+/* Appends the line that the standard sink would write, without the newline. The text format also omits the
+ * time and level. Returns 0 or ERR_NOMEM. */
 int log_format_line(struct buf *out, bool json, uint64_t wall_ms, enum log_level level, const char *text,
                     const struct log_field *fields, size_t count);
 
-/* Appends it for people: without time and level, long values on lines of their own. */
+/* Appends the entry in human-readable form: without time and level, and with long values on separate
+ * lines. */
 int log_format_text(struct buf *out, const char *text, const struct log_field *fields, size_t count);
 
-/* -1 when the name is none of debug, info, warn, error, off. */
+/* Returns -1 unless the name is debug, info, warn, error or off. */
 int log_level_from_name(const char *name);
 const char *log_level_name(enum log_level level);
 
 void log_write(const struct log *log, enum log_level level, const char *text, const struct log_field *fields,
                size_t count);
-/* name, value, ... , NULL */
+/* The variable arguments are name, value, ..., NULL. */
 void log_fields(const struct log *log, enum log_level level, const char *text, ...) __attribute__((sentinel));
 
 #define log_debug(log, ...) log_fields(log, LOG_DEBUG, __VA_ARGS__)

@@ -1,7 +1,7 @@
-/* log_queue.h - log lines on their way to a descriptor: whoever logs never waits for the reader.
- * Owns:    the lines pushed and not yet written, and the thread that writes them; it starts with the first line.
+/* log_queue.h - queues log lines for a file descriptor, so that logging never blocks on a slow reader.
+ * Owns:    the lines pushed and not yet written, and the writer thread, which starts at the first push.
  * Threads: any may push.
- * Fails:   beyond LOG_QUEUE_BYTES lines are dropped and counted. */
+ * Fails:   lines that would take the queue beyond LOG_QUEUE_BYTES are dropped and counted. */
 #ifndef BASE_LOG_QUEUE_H
 #define BASE_LOG_QUEUE_H
 
@@ -15,21 +15,22 @@
 struct buf;
 struct log_queue;
 
-/* NULL when out of memory. The descriptor is the caller's. */
+/* Returns NULL when out of memory. The caller keeps ownership of the descriptor. */
 struct log_queue *log_queue_new(int fd);
-/* Waits until all is written, at most `ms`; false when that was too short. */
+/* Waits at most `ms` for all queued lines to be written. Returns false on timeout. */
 bool log_queue_wait(struct log_queue *q, unsigned ms);
-/* The same before the end. Where one has waited in vain it is not done again. A thread that the reader holds up
- * ends by itself later, and writes nothing more. */
+/* Waits like log_queue_wait, then deletes the queue. Does not wait if an earlier wait timed out. A writer
+ * thread that is blocked by the reader exits later on its own and writes nothing more. */
 void log_queue_delete(struct log_queue *q, unsigned ms);
-/* A whole line with its end. */
+/* Queues one complete line, which includes its newline. */
 void log_queue_push(struct log_queue *q, const void *line, size_t len);
 /* Raises the queue's limit to twice LOG_QUEUE_BYTES, for the last lines of a program. */
 void log_queue_make_room(struct log_queue *q);
-/* Appends the kept lines that follow the first `after` bytes ever pushed. *total is the number of bytes
- * pushed so far. At least the last LOG_KEPT_BYTES are kept. */
+/* Appends the retained lines that follow the first `after` bytes ever pushed. Sets *total to the number of
+ * bytes pushed so far. The queue retains at least the last LOG_KEPT_BYTES. */
 int log_queue_read(struct log_queue *q, uint64_t after, struct buf *out, uint64_t *total);
-/* How many lines were dropped since the last answer, as soon as there is room to say so; 0 until then. */
+/* Returns the number of dropped lines and resets that count. Returns 0, without resetting, until the queue
+ * has space for a line that reports the count. */
 size_t log_queue_take_dropped(struct log_queue *q);
 
 #endif

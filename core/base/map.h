@@ -1,10 +1,10 @@
-/* map.h - hash tables: by number (map) and by string (smap).
- * Owns:    the slots; smap also a copy of each key. Values are the caller's pointers.
+/* map.h - hash tables with integer keys (map) and string keys (smap).
+ * Owns:    the slots; smap also owns a copy of each key. Values are pointers that the caller owns.
  * Threads: one at a time.
- * Fails:   ERR_NOMEM on insertion, the table unchanged. Missing keys are not errors (NULL). The _must form
- *          aborts with a message; it is for small tables of our own.
- * Iteration is in insertion order (so that a simulated run is the same on every machine), and the entry the
- * iterator stands on may be removed. */
+ * Fails:   an insertion returns ERR_NOMEM and leaves the table unchanged. A missing key is not an error (the
+ *          result is NULL). The _must variant aborts with a message; use it only for small internal tables.
+ * Iteration is in insertion order, so that a simulated run is the same on every machine. The current entry
+ * may be removed during iteration. */
 #ifndef BASE_MAP_H
 #define BASE_MAP_H
 
@@ -14,11 +14,11 @@
 
 /* The part that both kinds of map share. The type of `entries` depends on the kind. */
 struct table_of {
-    void *entries; /* in insertion order; removed ones marked */
+    void *entries; /* in insertion order; removed entries are marked */
     uint32_t *index;
-    uint32_t used; /* entries filled, removed ones included */
+    uint32_t used; /* number of entries filled, including removed ones */
     uint32_t count;
-    uint32_t cap; /* of entries */
+    uint32_t cap; /* capacity of `entries` */
     uint32_t mask;
 };
 #define TABLE_OF(entry)                                                                                      \
@@ -46,12 +46,12 @@ struct map_entry {
 void map_init(struct map *m);
 void map_fini(struct map *m);
 void *map_get(const struct map *m, uint64_t key);
-/* Inserts or replaces; `value` is not NULL. */
+/* Inserts or replaces an entry. `value` must not be NULL. */
 int map_put(struct map *m, uint64_t key, void *value);
 void map_put_must(struct map *m, uint64_t key, void *value);
-/* The value removed, or NULL. Never fails. */
+/* Returns the removed value, or NULL if the key is missing. Never fails. */
 void *map_remove(struct map *m, uint64_t key);
-/* *it starts at 0; false at the end. */
+/* Gets the next entry. Set *it to 0 before the first call. Returns false when no entries remain. */
 bool map_next(const struct map *m, uint32_t *it, uint64_t *key, void **value);
 
 struct smap {

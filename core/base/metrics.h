@@ -1,8 +1,9 @@
-/* metrics.h - the numbers that a host's threads add up together: metrics, each with a series for each set of labels.
+/* metrics.h - metrics shared by all threads of a host. A metric has one series for each set of label values.
  * Owns:    all metrics and series, until metrics_fini. None is ever removed, so pointers to them stay valid.
  * Threads: any. Finding and updating a series takes no lock.
- * Fails:   by returning NULL, at a limit or without memory.
- * A series is a row of numbers, its cells. Their meaning is the business of lua/dozor/runtime/metrics.lua. */
+ * Fails:   returns NULL when a limit is reached or memory runs out.
+ * A series is an array of numbers, called cells. lua/dozor/runtime/metrics.lua defines what the cells
+ * mean. */
 #ifndef BASE_METRICS_H
 #define BASE_METRICS_H
 
@@ -12,12 +13,12 @@
 #include <stdint.h>
 
 #define METRICS_MAX    1000u
-#define METRIC_BUCKETS 64u /* of the hash table of its series */
+#define METRIC_BUCKETS 64u /* buckets in a metric's hash table of series */
 
 struct series {
     struct series *next;
     _Atomic double *cells; /* several copies, so that workers rarely share a cache line */
-    uint32_t stride;       /* from one copy to the next */
+    uint32_t stride;       /* distance from one copy of the cells to the next */
     uint32_t key_len;
     char key[]; /* the values of its labels, separated by zero bytes */
 };
@@ -33,28 +34,29 @@ struct metric {
     struct metric *next;
     struct metrics *all;
     struct metric_spec spec;  /* owns the strings */
-    uint32_t series_count;    /* the lock of `all` */
-    _Atomic uint64_t dropped; /* how often a series was refused */
+    uint32_t series_count;    /* protected by all->lock */
+    _Atomic uint64_t dropped; /* number of times a new series was refused */
     _Atomic(struct series *) series[METRIC_BUCKETS];
 };
 
 struct metrics {
-    pthread_mutex_t lock; /* to add a metric or a series */
+    pthread_mutex_t lock; /* held while adding a metric or a series */
     _Atomic(struct metric *) first;
-    uint32_t count; /* lock */
+    uint32_t count; /* protected by `lock` */
 };
 
 void metrics_init(struct metrics *all);
 void metrics_fini(struct metrics *all);
-/* The metric of that name. The first definition counts: compare `spec` to detect a conflict. */
+/* Returns the metric named in `spec`, creating it if necessary. The first definition takes precedence:
+ * compare the result's `spec` to detect a conflict. */
 struct metric *metrics_define(struct metrics *all, const struct metric_spec *spec);
-/* The series with this key, created if necessary. */
+/* Returns the series with this key, creating it if necessary. */
 struct series *metrics_series(struct metric *m, const char *key, size_t len);
 /* `thread` is any number that differs between threads. */
 void metrics_add(struct series *s, uint32_t thread, uint32_t cell, double amount);
-/* For a cell to which all threads add as thread 0. */
+/* Sets a cell. Valid only for a cell that every thread updates with `thread` = 0. */
 void metrics_set(struct series *s, uint32_t cell, double value);
-/* The sum over all threads. */
+/* Returns the sum of the cell over all threads. */
 double metrics_get(const struct series *s, uint32_t cell);
 
 #endif

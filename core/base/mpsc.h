@@ -1,6 +1,6 @@
 /* mpsc.h - an intrusive queue with many producers and one consumer (after D. Vyukov's non-blocking design).
- * Owns:    nothing; nodes live inside their owners.
- * Threads: push from any; pop, each and empty only from the consumer.
+ * Owns:    nothing; nodes are embedded in their owners.
+ * Threads: any may push; only the consumer may call mpsc_pop, mpsc_each and mpsc_empty.
  * Fails:   never. */
 #ifndef BASE_MPSC_H
 #define BASE_MPSC_H
@@ -21,16 +21,16 @@ struct mpsc {
 
 void mpsc_init(struct mpsc *q);
 void mpsc_push(struct mpsc *q, struct mpsc_node *node);
-/* NULL when empty, or when a producer stands between its two steps: then mpsc_empty is false and the node
- * is there soon. */
+/* Returns NULL if the queue is empty, or if a producer is between the two steps of a push. In the second case
+ * mpsc_empty is false and the node becomes available shortly. */
 struct mpsc_node *mpsc_pop(struct mpsc *q);
-/* Visits the queued nodes, oldest first, and leaves them there. The consumer only. */
+/* Visits the queued nodes, oldest first, without removing them. Only the consumer may call this. */
 void mpsc_each(struct mpsc *q, void (*visit)(void *ctx, struct mpsc_node *node), void *ctx);
 /* True only if every finished push has been popped. */
 static inline bool mpsc_empty(struct mpsc *q)
 {
-    /* seq_cst: see mpsc_push. The stub at both ends: everything before it was popped, nothing came behind
-     * it. */
+    /* seq_cst: see mpsc_push. If the stub is at both ends, every node before it has been popped and none has
+     * been pushed after it. */
     return q->tail == &q->stub && atomic_load_explicit(&q->head, memory_order_seq_cst) == &q->stub;
 }
 

@@ -1,17 +1,19 @@
-/* near.h - the known word that is most like one nobody knows, for messages that help.
+/* near.h - finds the known name closest to an unknown word, for suggestions in error messages.
  * Owns:    nothing.
  * Threads: any; pure.
- * Fails:   never; NULL when no word is near enough. */
+ * Fails:   never; returns NULL if no name is close enough. */
 #ifndef BASE_NEAR_H
 #define BASE_NEAR_H
 
 #include <stddef.h>
 
-#define NEAR_MAX 40u /* longer words are like none */
+#define NEAR_MAX 40u /* longer words never match */
 
-/* The first of the names with the fewest letters to change, add or leave out, if these are at most `most`. */
+/* Returns the name with the smallest edit (Levenshtein) distance from `word`, if that distance is at most
+ * `most`. In a tie the first name wins. */
 const char *near_name(const char *word, size_t len, const char *const *names, size_t count, unsigned most);
-/* The name that `word` probably misspells: the nearest, if about a third of its letters differ at most. */
+/* Returns the name that `word` probably misspells: the closest name, if at most about a third of the letters
+ * differ. */
 const char *near_misspelt(const char *word, size_t len, const char *const *names, size_t count);
 
 #endif

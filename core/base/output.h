@@ -1,5 +1,5 @@
 /* output.h - writing to a descriptor whose reader may pause: a pager, a terminal after Ctrl-S, a log shipper.
- * Threads: any; a descriptor that several write to at once may make them wait for a moment.
+ * Threads: any; concurrent writers to the same descriptor may block briefly.
  * Fails:   with the negative errno of the write. */
 #ifndef BASE_OUTPUT_H
 #define BASE_OUTPUT_H
@@ -8,16 +8,16 @@
 #include <stddef.h>
 #include <sys/types.h>
 
-/* Writes as much as the descriptor takes without waiting and returns how much that was: 0 while the reader is
- * behind. A pipe takes up to PIPE_BUF bytes in one piece. */
+/* Writes as much as the descriptor accepts without blocking and returns the number of bytes written, which is
+ * 0 while the descriptor is full. A pipe accepts up to PIPE_BUF bytes atomically. */
 ssize_t output_try(int fd, const void *data, size_t len);
-/* Could writing wait for somebody? Not for a file. */
+/* True if a write could block on a reader. False for a regular file. */
 bool output_has_reader(int fd);
-/* Would it take something now? */
+/* True if a write would not block now. */
 bool output_ready(int fd);
-/* Has it lost its last reader? */
+/* True if the last reader has closed its end. */
 bool output_is_unread(int fd);
-/* Waits until it would take something, at most `ms`. */
+/* Waits at most `ms` for the descriptor to become writable. */
 void output_wait(int fd, int ms);
 
 #endif

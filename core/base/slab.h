@@ -1,10 +1,10 @@
-/* slab.h - blocks of one size, packed into pages: no header and no rounding for each.
- * Owns:    its pages. One without blocks goes to the pool, whence any slab of that may take it; what the pool
- *          has too much of goes back to the heap, and its memory to the system.
+/* slab.h - an allocator of fixed-size blocks, packed into pages with no per-block header or rounding.
+ * Owns:    its pages. An empty page goes to the pool, where any slab that shares the pool can reuse it. The
+ *          pool frees surplus pages and returns their memory to the operating system.
  * Threads: one at a time.
- * Fails:   slab_take returns NULL when the heap does.
- * A page is aligned to its size, so a block leads to it. Under AddressSanitizer what is not given out is
- * poisoned. */
+ * Fails:   slab_take returns NULL when out of memory.
+ * A page is aligned to its size, so the page address can be computed from a block address. Under
+ * AddressSanitizer, unallocated blocks are poisoned. */
 #ifndef BASE_SLAB_H
 #define BASE_SLAB_H
 
@@ -23,44 +23,44 @@
 #endif
 
 #define SLAB_PAGE 65536u
-/* The heap keeps a few bytes of its own before each block: with these left free its pages stand side by
- * side. */
+/* The heap allocator stores a small header before each allocation. Leaving space for that header lets
+ * consecutive pages be adjacent. */
 #define SLAB_ROOM   (SLAB_PAGE - 16u)
-#define SLAB_MAX    1024u /* bytes of a block */
-#define SLAB_SPARES 16u   /* pages without blocks that a pool keeps: garbage comes and goes */
+#define SLAB_MAX    1024u /* maximum block size in bytes */
+#define SLAB_SPARES 16u   /* empty pages that a pool keeps, because usage fluctuates with garbage */
 
 struct slab_pool {
-    struct list spare; /* slab_page.all */
+    struct list spare; /* empty pages, linked by slab_page.all */
     uint32_t count;
 };
 
 struct slab_page {
-    struct list all;  /* of the slab, or spare */
-    struct list open; /* in slab.open while it has room */
-    void *given_back; /* blocks used before; each holds the next */
+    struct list all;  /* in slab.all or slab_pool.spare */
+    struct list open; /* in slab.open while the page has free blocks */
+    void *given_back; /* free list; each freed block points to the next */
     uint32_t used;
-    uint32_t fresh; /* where the blocks never used begin */
+    uint32_t fresh; /* offset of the first block that has never been allocated */
 };
 
 struct slab {
     struct list all, open;
     struct slab_pool *pool;
-    uint32_t size; /* of a block */
+    uint32_t size; /* block size in bytes */
     uint32_t per_page;
-    size_t used; /* blocks given out */
+    size_t used; /* number of allocated blocks */
 };
 
 void slab_pool_init(struct slab_pool *pool);
-/* After all its slabs. */
+/* Call after slab_fini on every slab that uses the pool. */
 void slab_pool_fini(struct slab_pool *pool);
 
-/* `size`: a multiple of 8 up to SLAB_MAX. */
+/* `size` must be a multiple of 8 and at most SLAB_MAX. */
 void slab_init(struct slab *s, uint32_t size, struct slab_pool *pool);
-/* All blocks have been given back. */
+/* All blocks must have been freed with slab_give. */
 void slab_fini(struct slab *s);
-/* One more page to take from; false when out of memory. */
+/* Adds a page to the slab. Returns false when out of memory. */
 bool slab_grow(struct slab *s);
-/* The page has no blocks any more. */
+/* Releases a page that has no allocated blocks. */
 void slab_release_page(struct slab *s, struct slab_page *page);
 
 static inline struct slab_page *slab_page_of(void *block)
@@ -68,7 +68,7 @@ static inline struct slab_page *slab_page_of(void *block)
     return (struct slab_page *)(void *)((char *)block - ((uintptr_t)block & (SLAB_PAGE - 1)));
 }
 
-/* A block, its bytes as they happen to be; NULL when out of memory. */
+/* Returns an uninitialised block, or NULL when out of memory. */
 static inline void *slab_take(struct slab *s)
 {
     if (list_empty(&s->open) && !slab_grow(s))

@@ -1,4 +1,4 @@
-/* utf8.h - tells UTF-8 characters from other bytes. */
+/* utf8.h - recognises valid UTF-8 sequences. */
 #ifndef BASE_UTF8_H
 #define BASE_UTF8_H
 
@@ -8,8 +8,8 @@
 
 #define UTF8_MAX_BYTES 4
 
-/* The length of the character at s; 0 if there is none. Reads at most `len` bytes (at least 1), and none behind a zero
- * byte. */
+/* Returns the length in bytes of the UTF-8 character at `s`, or 0 if the sequence is invalid. Reads at most
+ * `len` bytes (`len` must be at least 1) and never reads past a zero byte. */
 static inline size_t utf8_len(const uint8_t *s, size_t len)
 {
     if (s[0] < 0x80)

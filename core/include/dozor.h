@@ -63,15 +63,15 @@ typedef enum dz_error {
     DZ_ERROR_OVERLOADED = -7,                  /* the mailbox or the link is full */
     DZ_ERROR_CALL_FAILED = -8,                 /* the process ended before it replied */
     DZ_ERROR_UNHANDLED_CALL = -9,              /* the behaviour did not handle the call */
-    DZ_ERROR_CANNOT_WAIT = -10,                /* waiting is not allowed here */
+    DZ_ERROR_CANNOT_WAIT = -10,                /* cannot wait here */
     DZ_ERROR_INIT_FAILED = -11,                /* init failed */
     DZ_ERROR_NAME_TAKEN = -12,                 /* the name is in use */
     DZ_ERROR_INVALID_NODE_ID = -13,            /* not a valid node id */
     DZ_ERROR_INVALID_CONFIG = -14,             /* invalid configuration */
     DZ_ERROR_ADDRESS_IN_USE = -15,             /* the network address is in use */
     DZ_ERROR_ALREADY_STARTED = -16,            /* already started */
-    DZ_ERROR_DUPLICATE_CHILD = -17,            /* a child with this id exists */
-    DZ_ERROR_CHILD_NOT_FOUND = -18,            /* no child has this id */
+    DZ_ERROR_DUPLICATE_CHILD = -17,            /* a child with this id already exists */
+    DZ_ERROR_CHILD_NOT_FOUND = -18,            /* no child with this id */
     DZ_ERROR_BEHAVIOR_NOT_FOUND = -19,         /* no such behaviour */
     DZ_ERROR_NO_AVAILABLE_NODE = -20,          /* no node can run the child */
     DZ_ERROR_MAX_RESTARTS_EXCEEDED = -21,      /* too many restarts */
@@ -86,7 +86,7 @@ typedef enum dz_error {
     DZ_ERROR_CLOSED = -30,                     /* closed, or the host is not running */
     DZ_ERROR_EXISTS = -31,                     /* already exists */
     DZ_ERROR_UNAUTHENTICATED = -32,            /* the peer does not know the cluster secret */
-    DZ_ERROR_VERSION_MISMATCH = -33,           /* the peer or plug-in has an incompatible version */
+    DZ_ERROR_VERSION_MISMATCH = -33,           /* the peer or plug-in uses a different version */
     DZ_ERROR_IO = -34,                         /* an I/O operation failed */
     DZ_ERROR_SCRIPT_ERROR = -35,               /* the script raised an error */
     DZ_ERROR_SHUTDOWN = -36,                   /* shutting down */

@@ -1,5 +1,5 @@
-/* sim_clock.h - the clock of one host: it starts anywhere and runs a little too fast or too slow. An exact one shows
- * whole milliseconds.
+/* sim_clock.h - the clock of one simulated host. It starts at an arbitrary value and runs slightly fast or
+ * slow. An exact clock shows whole milliseconds.
  * Owns:    nothing.
  * Threads: one. */
 #ifndef SIM_SIM_CLOCK_H
@@ -15,8 +15,8 @@ struct sim_clock {
     const uint64_t *now_ns; /* the true time */
     uint64_t born_ns;       /* the true time at which this clock showed base_ns */
     uint64_t base_ns;
-    int64_t ppm;       /* how much too fast */
-    uint64_t ahead_ns; /* of a host that is being taken apart, outside of the true time */
+    int64_t ppm;       /* drift in parts per million; positive is fast */
+    uint64_t ahead_ns; /* extra time added during host teardown, while the true time stands still */
     bool exact;
 };
 
@@ -28,7 +28,8 @@ static inline uint64_t sim_clock_local(const struct sim_clock *c)
     return c->exact ? shown - shown % SIM_MS : shown;
 }
 
-/* The true time at which the clock shows at least local_ns; now when it does already. */
+/* Returns the true time at which the clock shows at least local_ns, or the current true time if it already
+ * does. */
 static inline uint64_t sim_clock_true(const struct sim_clock *c, uint64_t local_ns)
 {
     uint64_t shown = sim_clock_local(c);

@@ -1,8 +1,8 @@
-/* sim_disk.h - a file on a simulated disk. It outlives the host that writes it; a power cut takes a part of what
- * was not flushed.
+/* sim_disk.h - a file on a simulated disk. The file outlives the host that writes it. A power cut loses part
+ * of the unflushed data.
  * Owns:    its bytes.
  * Threads: one.
- * Fails:   writing, while the disk is full or the database gone; aborts when memory runs out. */
+ * Fails:   writes fail while the disk is full or the database is unavailable; aborts when out of memory. */
 #ifndef SIM_SIM_DISK_H
 #define SIM_SIM_DISK_H
 
@@ -12,18 +12,19 @@
 #include "base/buf.h"
 #include "sim/sim_rand.h"
 
-/* Zeroed: empty. */
+/* A zeroed struct is an empty file. */
 struct sim_disk {
     struct buf bytes;
-    size_t flushed; /* so many of them outlive a power cut */
-    uint64_t lost;  /* bytes that power cuts have taken */
+    size_t flushed; /* number of bytes that survive a power cut */
+    uint64_t lost;  /* number of bytes lost in power cuts */
 };
 
-/* Puts the data at `at` (the end, or before it), and cuts off what follows. Returns false if the writer's access is `broken`; now and then
- * the data is there all the same, as with a connection that breaks before the answer. */
+/* Writes the data at offset `at` (at most the file size) and truncates the file after it. Returns false if
+ * the writer's access is `broken`. Such a write sometimes takes effect anyway, as when a connection breaks
+ * before the reply arrives. */
 bool sim_disk_write(struct sim_disk *d, struct sim_rand *rand, bool broken, size_t at, const void *data,
                     size_t len);
-/* Makes all earlier writes outlive a power cut. */
+/* Makes all earlier writes survive a power cut. */
 void sim_disk_flush(struct sim_disk *d);
 void sim_disk_cut_power(struct sim_disk *d, struct sim_rand *rand);
 void sim_disk_fini(struct sim_disk *d);

@@ -1,11 +1,12 @@
-/* sim_net.h - the network between the simulated hosts: connections as the kernel would give them, below
- * the real transport (core/net/hub.c), which makes sessions of them.
- * Owns:    the connections and what is on its way; a station is one life of a host on the network.
+/* sim_net.h - the network between simulated hosts. It provides connections as the kernel would; the real
+ * transport (core/net/hub.c) builds sessions on top of them.
+ * Owns:    the connections and the data in flight. A station is the network endpoint of one incarnation of a
+ *          host.
  * Threads: one.
- * Bytes from one host to another take a while, which differs from connection to connection, so nothing is
- * ordered across links. A way (from, to) can be blocked: what is sent waits, and nobody is told. Connections
- * can be cut: what was under way is lost, both ends see an error. A station that is closed refuses who comes;
- * its connections end. */
+ * Latency differs from connection to connection, so there is no ordering across links. A direction (from,
+ * to), called a way, can be blocked: sent data is held back and no error is reported. Connections can be cut:
+ * data in flight is lost and both ends see an error. A closed station refuses new connections, and its
+ * existing connections end. */
 #ifndef SIM_SIM_NET_H
 #define SIM_SIM_NET_H
 
@@ -29,28 +30,29 @@ struct sim_net_way {
 struct sim_net *sim_net_new(struct sim_rand *rand, const uint64_t *now_ns);
 void sim_net_delete(struct sim_net *net);
 struct sim_net_way *sim_net_way(struct sim_net *net, int from, int to);
-/* Every connection between the two breaks. */
+/* Breaks every connection between hosts `a` and `b`. */
 void sim_net_cut(struct sim_net *net, int a, int b);
 /* Runs the simulated kernels. True if they did anything. */
 bool sim_net_step(struct sim_net *net);
-/* When they next will. */
+/* Returns the time at which the simulated kernels next have work. */
 uint64_t sim_net_next(const struct sim_net *net);
 uint64_t sim_net_carried(const struct sim_net *net);
 
-/* A host's place on the network; it listens nowhere yet. The config's settings for libuv and TLS are
+/* Creates a host's network endpoint, which is not listening yet. The libuv and TLS settings in `config` are
  * ignored. */
 struct sim_station *sim_station_new(struct sim_net *net, int index, const struct sim_clock *clock,
                                     const struct transport_uv_config *config);
-/* Listens where the node id says. ERR_NODEID, ERR_ADDRINUSE. */
+/* Listens on the address in the node id. Fails with ERR_NODEID or ERR_ADDRINUSE. */
 int sim_station_start(struct sim_station *s, const char *id, uint64_t incarnation);
-/* No event comes any more; `closed` is called in a later step, and may delete the station. */
+/* Closes the station; no further events are delivered. `closed` is called in a later step and may delete the
+ * station. */
 void sim_station_close(struct sim_station *s, void (*closed)(void *ctx), void *ctx);
 struct transport *sim_station_transport(struct sim_station *s);
-/* The host stops listening, and all that it still sends is dropped. */
+/* Stops listening and drops everything that the host sends from now on. */
 void sim_station_mute(struct sim_station *s);
-/* Every connection ends. */
+/* Deletes the station and ends all its connections. */
 void sim_station_delete(struct sim_station *s);
-/* The transport's turn: handles arrivals and due timers. True if there were any. */
+/* Runs one turn of the transport: handles received data and due timers. True if there were any. */
 bool sim_station_step(struct sim_station *s);
 uint64_t sim_station_next(const struct sim_station *s);
 

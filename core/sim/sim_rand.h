@@ -1,5 +1,5 @@
-/* sim_rand.h - the one source of chance of a run: everything that is not decided by the code is decided
- * here, from the seed.
+/* sim_rand.h - the only source of randomness in a simulated run. Every nondeterministic choice is derived
+ * from the seed.
  * Owns:    nothing.
  * Threads: one. */
 #ifndef SIM_SIM_RAND_H
@@ -20,13 +20,13 @@ static inline uint64_t sim_rand_next(struct sim_rand *r)
     return z ^ z >> 31;
 }
 
-/* 0 .. n-1 */
+/* Returns a number from 0 to n-1. */
 static inline uint64_t sim_rand_below(struct sim_rand *r, uint64_t n)
 {
     return sim_rand_next(r) % n;
 }
 
-/* low .. high */
+/* Returns a number from `low` to `high`, inclusive. */
 static inline uint64_t sim_rand_between(struct sim_rand *r, uint64_t low, uint64_t high)
 {
     return low + sim_rand_below(r, high - low + 1);

@@ -1,5 +1,4 @@
-/* sim_trace.h - what happened in a run, as lines for people and as one hash for the comparison of two
- * runs.
+/* sim_trace.h - the trace of a simulated run: human-readable lines, and one hash for comparing two runs.
  * Owns:    nothing.
  * Threads: one. */
 #ifndef SIM_SIM_TRACE_H
@@ -20,13 +19,13 @@ struct sim_trace {
 void sim_trace_init(struct sim_trace *t, bool print, const uint64_t *now_ns);
 void sim_trace_note(struct sim_trace *t, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
-/* Whether a note is worth its making. */
+/* True if trace notes are recorded. */
 static inline bool sim_trace_wants_notes(const struct sim_trace *t)
 {
     return t->print || !t->silent;
 }
 
-/* Something too small for a line. */
+/* Adds a minor event to the hash without writing a trace line. */
 static inline void sim_trace_step(struct sim_trace *t, uint64_t what)
 {
     t->steps++;

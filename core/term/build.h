@@ -1,9 +1,9 @@
-/* build.h - writes one value into a buffer.
- * Owns:    nothing; the buffer is the caller's.
+/* build.h - encodes one value into a buffer.
+ * Owns:    nothing; the caller owns the buffer.
  * Threads: one at a time.
- * Fails:   never call by call: the first error sticks in `err` and later calls do nothing, so a caller checks
- *          once, with build_done.
- * Arrays and maps are announced with their count; a map's entries are key, value, key, value. */
+ * Fails:   individual calls return no error. The first error is stored in `err` and later calls do nothing,
+ *          so the caller checks once, with build_done.
+ * An array or map starts with its count; a map's entries follow as key, value, key, value. */
 #ifndef TERM_BUILD_H
 #define TERM_BUILD_H
 
@@ -19,17 +19,17 @@ struct build {
 };
 
 void build_init(struct build *b, struct buf *buf);
-/* The first error, or 0. */
+/* Returns the first error, or 0. */
 int build_done(const struct build *b);
 
 void build_nil(struct build *b);
 void build_bool(struct build *b, bool v);
 void build_int(struct build *b, int64_t v);
 void build_uint(struct build *b, uint64_t v);
-/* An integer if it is one exactly within +-2^53 (and not -0.0), else float 64. */
+/* Writes an integer if `v` is a whole number within +-2^53 (and not -0.0), otherwise a float 64. */
 void build_number(struct build *b, double v);
 void build_string(struct build *b, const char *s, size_t len);
-void build_cstring(struct build *b, const char *s); /* NULL gives nil */
+void build_cstring(struct build *b, const char *s); /* writes nil for NULL */
 void build_array(struct build *b, uint32_t count);
 void build_map(struct build *b, uint32_t count);
 void build_ext(struct build *b, enum term_ext type, const void *data, size_t len);
@@ -37,7 +37,7 @@ void build_pid(struct build *b, const char *text, size_t len);
 void build_ref(struct build *b, const char *text, size_t len);
 void build_int64(struct build *b, int64_t v);   /* boxed */
 void build_uint64(struct build *b, uint64_t v); /* boxed */
-/* Bytes that are one value already. */
+/* Appends bytes that already encode exactly one value. */
 void build_raw(struct build *b, const uint8_t *data, size_t len);
 
 /* Map entries with a constant key. */

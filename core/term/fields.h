@@ -1,7 +1,7 @@
-/* fields.h - reads a table into a struct, from a list of its fields. Supervisor specs, host options and
- * cluster configs are read this way, so their errors have one wording.
- * Owns:    nothing; what a field's reader allocates belongs to the record.
- * Threads: any; a reader belongs to one.
+/* fields.h - reads a table into a struct, driven by a list of field descriptions. Supervisor specs, host
+ * options and cluster configs are all read this way, so their error messages are consistent.
+ * Owns:    nothing; memory allocated while reading a field belongs to the record.
+ * Threads: any; each reader is used by one thread.
  * Fails:   ERR_NOMEM, or the code of the error described in `error`. */
 #ifndef TERM_FIELDS_H
 #define TERM_FIELDS_H
@@ -12,27 +12,28 @@
 #include "term/build.h"
 #include "term/read.h"
 
-/* The longest id, name or selector name. */
+/* The maximum length of an id, name or selector name. */
 #define FIELD_MAX_NAME 255u
 
 struct field_error {
     int code;
-    /* Path: `children[2].restart`, `cluster.secret`; empty: the value itself. */
+    /* The path of the field, such as `children[2].restart` or `cluster.secret`; empty for the top-level
+     * value. */
     char field[192];
     char child_id[256]; /* the child concerned, empty if none or unnamed */
-    char message[704];  /* for people: the field, what would be valid, and the value */
+    char message[704];  /* human-readable: names the field, the valid values and the actual value */
 };
 
 typedef void (*field_report)(void *ctx, const struct field_error *error);
 
 struct fields {
     struct field_error *error;
-    int code;          /* of a wrong value or an unknown key */
-    field_report tell; /* gets every error; NULL: reading ends at the first one */
+    int code;          /* error code for an invalid value or an unknown key */
+    field_report tell; /* called for every error; if NULL, reading stops at the first error */
     void *ctx;
-    const char *whole; /* what messages call the value itself, whose path is empty; may be NULL */
+    const char *whole; /* name of the top-level value (empty path) in messages; may be NULL */
     char path[sizeof(((struct field_error *)0)->field)];
-    const char *child_id; /* not terminated; the innermost child that has an id */
+    const char *child_id; /* id of the innermost child that has one; not zero-terminated */
     size_t child_id_len;
 };
 
@@ -44,7 +45,7 @@ void string_list_fini(struct string_list *list);
 int string_list_push(struct string_list *list, const char *s, size_t len);
 void string_list_write(struct build *b, const struct string_list *list);
 
-/* A copy of one value's bytes. */
+/* A copy of one encoded value. */
 struct term_copy {
     uint8_t *data;
     size_t len;
@@ -56,69 +57,70 @@ enum field_type {
     FIELD_STRING,     /* char *: not empty, without zero bytes */
     FIELD_STRINGS,    /* struct string_list */
     FIELD_NAME,       /* char *: 1 to 255 bytes */
-    FIELD_REGISTERED, /* char *: a name for a process, which does not begin as a pid does */
-    FIELD_WORD,       /* an enum: the word's place in `words` */
-    FIELD_TIME,       /* uint64_t: milliseconds from `least` on, rounded up, or UINT64_MAX for "infinity" */
+    FIELD_REGISTERED, /* char *: a process name, which must not begin like a pid */
+    FIELD_WORD,       /* an enum: the word's index in `words` */
+    FIELD_TIME,       /* uint64_t: milliseconds (at least `least`), rounded up; UINT64_MAX for "infinity" */
     FIELD_NUMBER,     /* double from `least` to `most` */
     FIELD_COUNT,      /* uint64_t: a whole number from `least` to `most` */
     FIELD_TERM,       /* struct term_copy */
     FIELD_TABLE,      /* the fields of `table`, in the same record */
     FIELD_LATER,      /* nothing: the value is skipped, and read later from the table's bytes */
-    FIELD_OWN,        /* anything: `read` takes exactly one value */
+    FIELD_OWN,        /* any type: the `read` callback consumes exactly one value */
 };
 
 struct field {
     const char *name;
     enum field_type type;
     size_t at;     /* offset in the record */
-    uint32_t mark; /* set in `given` when the field is there */
+    uint32_t mark; /* set in `given` if the field is present */
     double least;
     double most;
-    const char *expected;     /* describes valid values; NULL: the type's own text */
-    const char *const *words; /* FIELD_WORD: up to NULL */
+    const char *expected;     /* describes valid values; if NULL, the type's default is used */
+    const char *const *words; /* FIELD_WORD: the valid words, NULL-terminated */
     int (*read)(struct fields *x, struct read *r, void *target);
     const struct field *table;
     size_t table_count;
-    /* Checks the record after the value was read; r is at the value's beginning. May be NULL. */
+    /* Validates the record after the value has been read; `r` is at the start of the value. May be NULL. */
     int (*check)(struct fields *x, const struct read *r, void *record);
-    const char *value; /* for the help of a command line option: the name of its value, */
-    const char *help;  /* and its purpose */
+    const char *value; /* command line help: the name of the option's value */
+    const char *help;  /* command line help: the option's description */
 };
 
-/* `path` is that of the value to be read, or "". */
+/* `path` is the path of the value to be read, or "". */
 void fields_init(struct fields *x, struct field_error *error, int code, const char *path);
 
-/* Extends the path; the mark restores it. A path that is too long is cut. */
+/* Extends the path and returns a mark with which fields_leave restores it. A path that is too long is
+ * truncated. */
 size_t fields_enter(struct fields *x, const char *key);
 size_t fields_enter_index(struct fields *x, uint32_t index);
 void fields_leave(struct fields *x, size_t mark);
 
-/* Describes an error at the present path and returns its code. */
+/* Records an error at the current path and returns its code. */
 int fields_fail(struct fields *x, int code, const char *format, ...) __attribute__((format(printf, 3, 4)));
 int fields_no_memory(struct fields *x);
-/* "expected <expected>, got <the value at r>", with the reader's code. */
+/* Records the error "expected <expected>, got <the value at r>" with the code x->code. */
 int fields_wrong(struct fields *x, const struct read *r, const char *expected);
-/* After an error in the value at `value`: true when reading goes on, because every error is wanted. r then
- * stands behind the value. */
+/* Call after an error in the value at `value`. Returns true if reading continues because x->tell collects all
+ * errors; `r` is then positioned after that value. */
 bool fields_go_on(struct fields *x, struct read *r, const struct read *value);
 
-/* All entries of the table at r into the record. Unknown and repeated keys are errors. `given` (may be NULL) gets
- * the marks of the fields that were there. */
+/* Reads all entries of the table at `r` into the record. Unknown and duplicate keys are errors. `given` (may
+ * be NULL) receives the marks of the fields that were present. */
 int fields_read(struct fields *x, struct read *r, const struct field *list, size_t count, void *record,
                 uint32_t *given);
-/* One value, as the field's type says. */
+/* Reads one value according to the field's type. */
 int fields_value(struct fields *x, struct read *r, const struct field *f, void *record);
-/* The head of a list: an array, or a table without entries. */
+/* Reads the header of a list, which is an array or an empty table. */
 int fields_list(struct fields *x, struct read *r, const char *expected, uint32_t *count);
-/* Skips the value and returns true if it is this string. */
+/* If the next value is the string `word`, skips it and returns true. */
 bool fields_is(struct read *r, const char *word);
-/* The same for "infinity" and inf. */
+/* Like fields_is, for the string "infinity" and the number inf. */
 bool fields_is_infinity(struct read *r);
-/* A `check`: the value is a table with named fields, or empty. */
+/* A `check` callback that accepts a table with named fields, or an empty table. */
 int fields_check_map(struct fields *x, const struct read *r, void *record);
 
-/* Writes the record as a map that fields_read accepts. It has the bools, words and counts, and those strings,
- * lists, terms and tables that are set. */
+/* Writes the record as a map that fields_read accepts. The map contains all bools, words and counts, and the
+ * strings, lists, terms and tables that are set. */
 void fields_write(struct build *b, const struct field *list, size_t count, const void *record);
 /* Frees the record's strings, lists and terms, and zeroes them. */
 void fields_free(const struct field *list, size_t count, void *record);

@@ -1,8 +1,8 @@
-/* read.h - reads values from bytes, without copying.
- * Owns:    nothing; strings point into the bytes read.
- * Threads: one reader, one thread.
- * Fails:   ERR_FORMAT for malformed or truncated bytes, ERR_TOODEEP; the cursor then does not move. Callers
- *          that passed the bytes through term_check may treat errors as impossible. */
+/* read.h - decodes values from bytes, without copying.
+ * Owns:    nothing; strings point into the input.
+ * Threads: each reader is used by one thread.
+ * Fails:   ERR_FORMAT for malformed or truncated input, ERR_TOODEEP; on failure the cursor does not move.
+ *          Callers that have validated the input with term_check may treat errors as impossible. */
 #ifndef TERM_READ_H
 #define TERM_READ_H
 
@@ -19,7 +19,7 @@ struct read {
 struct value {
     enum term_type type;
     union {
-        bool boolean; /* BOOL; NIL: it is JSON's null */
+        bool boolean; /* BOOL: the value; NIL: true for JSON's null */
         int64_t integer;
         uint64_t uinteger;
         double number;
@@ -33,30 +33,30 @@ struct value {
 
 void read_init(struct read *r, const uint8_t *data, size_t len);
 bool read_at_end(const struct read *r);
-/* The next scalar or the head of the next array or map. */
+/* Reads the next scalar, or the header of the next array or map. */
 int read_next(struct read *r, struct value *out);
 /* Reads the next value without moving the cursor. */
 int read_peek(const struct read *r, struct value *out);
-/* Passes over one whole value; `data`/`len` (may be NULL) get its bytes. */
+/* Skips one whole value. `data` and `len` (may be NULL) receive its encoded bytes. */
 int read_skip(struct read *r, const uint8_t **data, size_t *len);
 
-/* Was the value that began at `at` a TERM_EMPTY_LIST? */
+/* True if the value `v`, read from `at`, is a TERM_EMPTY_LIST. */
 static inline bool read_is_empty_list(const uint8_t *at, const struct value *v)
 {
     return v->type == TERM_ARRAY && v->as.count == 0 && *at != 0x90;
 }
 
-/* Typed reads: ERR_FORMAT, cursor unmoved, when the next value is of another type. */
+/* Typed reads. If the next value has another type, they return ERR_FORMAT and do not move the cursor. */
 int read_string(struct read *r, const char **s, size_t *len);
-int read_int(struct read *r, int64_t *v); /* also a float that is an integer exactly */
+int read_int(struct read *r, int64_t *v); /* also accepts a float with an exact integer value */
 int read_uint(struct read *r, uint64_t *v);
 int read_number(struct read *r, double *v); /* INT, UINT or FLOAT */
 int read_bool(struct read *r, bool *v);
 int read_array(struct read *r, uint32_t *count);
 int read_map(struct read *r, uint32_t *count);
 
-/* In the map that starts at [data, len): the bytes of the value under a string key. False when missing or not
- * a map. */
+/* Looks up a string key in the map at `data` and sets `value` to the bytes of the key's value. Returns false
+ * if the key is missing or the input is not a map. */
 bool read_find(const uint8_t *data, size_t len, const char *key, struct read *value);
 /* Finds a field and reads it as a string. */
 bool read_find_string(const uint8_t *data, size_t len, const char *key, const char **s, size_t *slen);

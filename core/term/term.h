@@ -1,4 +1,4 @@
-/* term.h - whether bytes are one well-formed value, and values as text for people.
+/* term.h - validates encoded values and formats them as human-readable text.
  * Threads: any; everything here is pure.
  * Fails:   ERR_FORMAT, ERR_TOOLARGE, ERR_TOODEEP. */
 #ifndef TERM_TERM_H
@@ -9,32 +9,33 @@
 #include <stdint.h>
 #include "term/types.h"
 
-/* Checks that [data, data+len) is exactly one value within the limits; pids and refs have their fixed form,
- * map keys are not nil or NaN. Everything that came over a socket passes here once, before anyone else reads
- * it. */
+/* Checks that [data, data+len) is exactly one value within the limits, that pids and refs are well-formed,
+ * and that no map key is nil or NaN. All data received from a socket is checked here once, before any other
+ * code reads it. */
 int term_check(const uint8_t *data, size_t len, unsigned flags);
 
-/* The fixed forms. A name is [A-Za-z][A-Za-z0-9_-]{0,63}, a host has no '/', '>', '@' or control byte, a port
- * is 0..65535, numbers are decimal without leading zeros. */
+/* These check the syntax of a pid or ref. A name is [A-Za-z][A-Za-z0-9_-]{0,63}, a host has no '/', '>', '@'
+ * or control byte, a port is 0..65535, and numbers are decimal without leading zeros. */
 bool term_is_pid(const char *s, size_t len);
 bool term_is_ref(const char *s, size_t len);
 
-/* Readable text of a value for logs and events, Lua-like: {1, 2, code = "x"}; at most `cap` bytes with the
- * zero byte, cut with "...". Returns the length written. */
+/* Formats a value in Lua-like syntax for logs and events: {1, 2, code = "x"}. Writes at most `cap` bytes,
+ * including the terminating zero; truncated output ends with "...". Returns the length written. */
 size_t term_print(const uint8_t *data, size_t len, char *out, size_t cap);
-/* The same without the values of the HTTP headers that carry credentials. */
+/* Like term_print, but omits the values of HTTP headers that carry credentials. */
 size_t term_print_redacted(const uint8_t *data, size_t len, char *out, size_t cap);
 
-/* The short text of an exit reason as events carry it: a string as it is, a table's `message` when its code
- * is "error" or not a string, else its `code`, else term_print. Returns the length written. */
+/* Formats the short form of an exit reason, as used in events. A string is written unchanged. For a table,
+ * the result is its `message` if its `code` is "error" or not a string, and its `code` otherwise. Anything
+ * else is formatted by term_print. Returns the length written. */
 size_t term_reason_text(const uint8_t *data, size_t len, char *out, size_t cap);
-/* True for an error that only says that a process or the host was shut down. */
+/* True if the error only reports that a process or the host was shut down. */
 bool term_is_by_shutdown(const uint8_t *data, size_t len);
-/* The whole of an exit reason for people, as an error reads in Lua: where, code, message, and what was behind it, down to
- * the first cause. Returns the length written. */
+/* Formats a complete exit reason the way Lua displays the error: location, code, message, and the chain of
+ * causes down to the root cause. Returns the length written. */
 size_t term_error_text(const uint8_t *data, size_t len, char *out, size_t cap);
-/* The traceback of an exit reason: that of its first cause, then the calls that led there, as one. "" when there is none.
- * Returns the length written. */
+/* Formats the combined traceback of an exit reason: the traceback of the root cause, followed by the calls
+ * that led to it. Writes "" if there is no traceback. Returns the length written. */
 size_t term_traceback(const uint8_t *data, size_t len, char *out, size_t cap);
 
 #endif

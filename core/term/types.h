@@ -1,28 +1,29 @@
-/* types.h - the types of values, and the limits of their byte form: MessagePack, with ext types for what
- * MessagePack does not have.
- * Integers that a double holds exactly travel as MessagePack integers, other numbers (also -0.0, NaN, inf) as
- * float 64, strings of any bytes as str (also not UTF-8), tables as array (keys 1..n, none missing) or
- * map. */
+/* types.h - the value types and the limits of their encoding. The encoding is MessagePack, with ext types for
+ * the values that MessagePack lacks.
+ * Integers that a double represents exactly are encoded as MessagePack integers, and other numbers (including
+ * -0.0, NaN and inf) as float 64. Strings are encoded as str, even if they are not valid UTF-8. A table is
+ * encoded as an array if its keys are 1..n without holes, and as a map otherwise. */
 #ifndef TERM_TYPES_H
 #define TERM_TYPES_H
 
 enum term_ext {
     EXT_PID = 1,   /* the text form, "<name@host:port/INC.SLOT.GEN>" */
     EXT_REF = 2,   /* the text form, "<ref name@host:port/INC.SLOT.GEN.NUM>" */
-    EXT_INT64 = 3, /* 8 bytes big-endian: a boxed 64-bit integer that stays one */
+    EXT_INT64 = 3, /* 8 bytes big-endian: a boxed 64-bit integer, which stays boxed when decoded */
     EXT_UINT64 = 4,
     EXT_FUNCTION = 5, /* a function or table of one Lua state: worker u32, generation u32, number u32, then
                             the byte 'f' or 't'. Only inside specs and spawns on one host; refused in messages */
-    EXT_NULL = 6,     /* no bytes: JSON's null, which a table can hold. C reads it as nil */
+    EXT_NULL = 6,     /* no payload: JSON's null, which can be stored in a table. C reads it as nil */
 };
 
-/* An empty table that is a list for JSON: an array of no elements whose head is longer than it need be. */
+/* An empty table that JSON treats as a list. It is encoded as an empty array with a longer header than
+ * necessary. */
 #define TERM_EMPTY_LIST "\xdc\0\0"
 
 #define TERM_MAX_DEPTH 64
 #define TERM_MAX_BYTES (16u * 1024u * 1024u)
-/* The longest text form of a pid or ref: "<ref " + 64 + 1 + 255 + 1 + 5 + "/" + 20 + 3 * 11 + 20 + ">" and
- * room. */
+/* The maximum length of the text form of a pid or ref:
+ * "<ref " + 64 + 1 + 255 + 1 + 5 + "/" + 20 + 3 * 11 + 20 + ">", plus a margin. */
 #define TERM_MAX_ID 512
 
 enum term_type {

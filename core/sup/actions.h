@@ -1,4 +1,4 @@
-/* actions.h - what the machine of a supervisor hears of starts and ends, and what it decides.
+/* actions.h - the inputs (start results, exits) and outputs (actions) of a supervisor's state machine.
  * Owns:    nothing. Pointers in an action stay valid until sup_next_action has returned NULL. */
 #ifndef SUP_ACTIONS_H
 #define SUP_ACTIONS_H
@@ -14,32 +14,34 @@
 
 struct sup_started {
     struct pid pid;
-    uint32_t worker; /* where it runs on its node, SUP_ANY_WORKER if unknown */
-    /* A start function may return a supervisor's pid; ignored where the spec says what it is. */
+    uint32_t worker; /* the worker that runs the process; SUP_ANY_WORKER if unknown */
+    /* A start function may return a supervisor's pid. Ignored if the spec determines the kind of child. */
     bool is_supervisor;
-    bool elsewhere; /* its node has been lost and is back in a new life: the machine ends the process */
+    /* The process runs on a new incarnation of a lost node, so the state machine stops it. */
+    bool elsewhere;
 };
 struct sup_failure {
     int code;
-    /* One term: the cause, or (sup_code_was_not_asked) an error table whose fields are kept; may be NULL. */
+    /* One term, or NULL: the cause. If sup_code_was_not_asked(code), an error table whose fields are
+     * preserved. */
     const uint8_t *detail;
     size_t detail_len;
-    bool refused;    /* the node is lost, draining or not connected: another one may take it */
-    bool draining;   /* the node said so itself: nothing was started there */
-    bool declined;   /* the node lacks the code or the record: another one may have them */
-    bool superseded; /* a newer copy lives; the child waits like one without a node */
-    bool own;        /* found by the machine itself: the error is raised as it is, not as a cause */
+    bool refused;    /* the node is lost, draining or not connected; another node may be tried */
+    bool draining;   /* the node itself reported that it is draining, so nothing was started there */
+    bool declined;   /* the node lacks the child's code or record; another node may have them */
+    bool superseded; /* a newer copy of the child is running; the child becomes pending */
+    bool own;        /* detected by the state machine; the error is raised directly, not wrapped as a cause */
 };
-/* True for codes of starts that failed before the child's own code ran. */
+/* True if the error code means that the start failed before the child's own code ran. */
 static inline bool sup_code_was_not_asked(int code)
 {
     return code == ERR_NOBEHAVIOR || code == ERR_NONODE || code == ERR_NAMETAKEN || code == ERR_TIMEOUT ||
            code == ERR_NOCONNECTION;
 }
-/* How a child ended: flags. */
+/* Flags that describe how a child exited. */
 enum sup_how {
-    SUP_EXITED = 0,     /* by itself, or by the STOP that was asked for */
-    SUP_SUPERSEDED = 1, /* for a newer copy, or it asked for a pause: the child is pending */
+    SUP_EXITED = 0,     /* it exited on its own, or in response to a STOP */
+    SUP_SUPERSEDED = 1, /* a newer copy replaced it, or it requested a pause; it becomes pending */
     SUP_BY_MESSAGE = 2, /* it raised an error while it handled a call, or a message sent to its address */
     SUP_DURABLE = 4,    /* it keeps a record in the store */
 };
@@ -57,20 +59,20 @@ enum sup_status {
 /* --- actions --- */
 
 enum sup_action_type {
-    SUP_ASK,   /* have the selector function decide, call sup_selected */
-    SUP_PROBE, /* ask a node whether it could start the child (as.start), call sup_probed */
+    SUP_ASK,   /* run the selector function, then call sup_selected */
+    SUP_PROBE, /* ask a node whether it can start the child (as.start), then call sup_probed */
     SUP_START,
-    SUP_CANCEL, /* the answer to that ASK or START is not wanted any more: end the function or the init */
+    SUP_CANCEL, /* an ASK or START is no longer needed: abort the selector function or the init */
     SUP_STOP,
-    SUP_KILL,  /* the process has not ended within its shutdown_timeout */
-    SUP_TIMER, /* call sup_tick at this time; replaces the timer set before */
-    SUP_READY, /* the static children run; the starter gets the supervisor's pid */
+    SUP_KILL,  /* the process has not exited within its shutdown_timeout */
+    SUP_TIMER, /* call sup_tick at the given time; replaces the previous timer */
+    SUP_READY, /* the static children are running; send the supervisor's pid to its starter */
     SUP_REPLY,
     SUP_EVENT,
-    SUP_RELEASE, /* the Lua states may forget the functions that a start_child named: its record is gone */
-    SUP_UNIT,    /* for the keeper of a part */
-    SUP_TROUBLE, /* for the log */
-    SUP_EXIT,    /* the supervisor ends; only replies follow */
+    SUP_RELEASE, /* a child's record was removed: Lua states may release its start_child functions */
+    SUP_UNIT,    /* a status report for the keeper of a part (see units.h) */
+    SUP_TROUBLE, /* a problem to be logged */
+    SUP_EXIT,    /* the supervisor exits; only REPLY actions follow */
 };
 
 enum sup_event_type {
@@ -88,13 +90,13 @@ struct sup_event {
     enum sup_event_type type;
     const char *child_id;
     const char *reason; /* readable text */
-    /* CHILD_PENDING: each node with the reason why it does not take the child; NULL: not known */
+    /* CHILD_PENDING: lists each node and why it cannot run the child; NULL if unknown */
     const char *nodes;
     struct pid pid;
     struct pid ended; /* the process that was replaced, or has stopped */
     uint32_t node;
     uint32_t from_node;
-    const char *from_id; /* CHILD_MIGRATED in a part: takes the place of from_node, and `reason` is shown */
+    const char *from_id; /* CHILD_MIGRATED in a part: replaces from_node, and `reason` is reported too */
     uint32_t attempt;
     uint64_t epoch;
     uint64_t root_epoch;         /* as in sup_start */
@@ -112,16 +114,16 @@ struct sup_start {
     uint64_t token;
     const char *child_id;
     const struct child_spec *spec; /* the template under simple_one_for_one */
-    const uint8_t *args;           /* one array term, complete */
+    const uint8_t *args;           /* the complete argument list, as one array term */
     size_t args_len;
     uint32_t node;
-    uint32_t worker;     /* where it ran before on that node, SUP_ANY_WORKER: any */
-    uint64_t timeout_ms; /* for its init; TIME_INFINITY none */
-    uint64_t epoch;      /* the last number of the placement's epoch, behind the supervisor's own */
-    uint64_t root_epoch; /* of a unit with a fencing token: replaces the supervisor's own epoch; else 0 */
-    uint32_t attempt;    /* 0 the first process of this child */
-    bool fresh;          /* restart_child asked for it: a changed behaviour file is loaded */
-    bool superseded;     /* the last process ended for a newer copy: that one may still live */
+    uint32_t worker;     /* the child's previous worker on that node, or SUP_ANY_WORKER */
+    uint64_t timeout_ms; /* limit for the child's init; TIME_INFINITY: no limit */
+    uint64_t epoch;      /* the last component of the child's epoch, appended to the supervisor's epoch */
+    uint64_t root_epoch; /* replaces the supervisor's epoch for a unit with a fencing token; otherwise 0 */
+    uint32_t attempt;    /* 0 for the child's first process */
+    bool fresh;          /* requested by restart_child: a changed behaviour file is reloaded */
+    bool superseded;     /* a newer copy replaced the previous process and may still be running */
 };
 
 struct sup_stop_action {
@@ -129,7 +131,7 @@ struct sup_stop_action {
     const char *child_id;
     const uint8_t *reason; /* one term; NULL: "shutdown" */
     size_t reason_len;
-    uint64_t timeout_ms; /* KILL follows then; TIME_INFINITY: never. 0 with brutal */
+    uint64_t timeout_ms; /* time until KILL; TIME_INFINITY: never; 0 if `brutal` is set */
     bool brutal;         /* kill at once */
 };
 
@@ -141,22 +143,22 @@ struct sup_cancel {
 struct sup_reply {
     uint64_t requester;
     int code;     /* 0, or the error's code */
-    bool has_pid; /* start_child, restart_child; duplicate_child: of the one that runs */
+    bool has_pid; /* set for start_child, restart_child, and duplicate_child (the running child) */
     struct pid pid;
-    const char *child_id; /* start_child, restart_child: the id, also a generated one */
+    const char *child_id; /* start_child, restart_child: the given or generated id */
     const uint8_t *error; /* code != 0: the complete error table as one term */
     size_t error_len;
 };
 
 struct sup_release {
-    const uint8_t *functions; /* payloads of EXT_FUNCTION, one after another, one for each mention */
+    const uint8_t *functions; /* concatenated EXT_FUNCTION payloads, one for each reference */
     size_t len;
 };
 
 enum sup_unit_status {
-    UNIT_RUNNING,    /* it has been restarted: pid, worker */
+    UNIT_RUNNING,    /* the unit has been restarted: pid, worker */
     UNIT_RESTARTING, /* its restart is delayed, or an attempt failed: reason, retry_in_ms */
-    UNIT_ENDED,      /* its record is gone: reason */
+    UNIT_ENDED,      /* its record was removed: reason */
 };
 struct sup_unit {
     enum sup_unit_status status;
@@ -168,18 +170,18 @@ struct sup_unit {
     uint64_t retry_in_ms;
 };
 
-/* Trouble that no reply tells of. */
+/* Problems that are logged because no reply reports them. */
 enum sup_trouble_type {
     TROUBLE_RESTART_FAILED,
-    TROUBLE_PAUSES,   /* the child has exceeded its own limit */
+    TROUBLE_PAUSES,   /* the child has exceeded its own restart limit */
     TROUBLE_GIVES_UP, /* more restarts than the intensity allows */
 };
 struct sup_trouble {
     enum sup_trouble_type type;
     const char *child_id;
-    const uint8_t *reason; /* why the start failed, or the last end: one term */
+    const uint8_t *reason; /* one term: why the start failed, or the last exit reason */
     size_t len;
-    uint32_t restarts_left; /* before it gives up; INTENSITY_UNLIMITED: any number */
+    uint32_t restarts_left; /* before the supervisor gives up; INTENSITY_UNLIMITED: no limit */
     uint64_t pause_ms;      /* TROUBLE_PAUSES */
 };
 

@@ -1,18 +1,18 @@
-/* args.h - lists of arguments: up to their largest integer key, holes filled with nil.
- * Fails:   ERR_SPEC for what is no list or too long, ERR_NOMEM; the error says which. */
+/* args.h - argument lists. A list extends to its largest integer key, and holes are filled with nil.
+ * Fails:   ERR_SPEC if a value is not a list or is too long (the error says which), ERR_NOMEM. */
 #ifndef SUP_ARGS_H
 #define SUP_ARGS_H
 
 #include "base/buf.h"
 #include "term/fields.h"
 
-/* The longest list. */
+/* The maximum length of an argument list. */
 #define SPEC_MAX_ARGS 1000u
 
 /* Appends to `out` one array: the elements of the list `base`, then those of `more`. */
 int args_join(struct buf *out, const uint8_t *base, size_t base_len, const uint8_t *more, size_t more_len,
               struct field_error *error);
-/* The list at r as one array; the caller owns it. */
+/* Reads the list at `r` into one array term, which the caller owns. */
 int args_read(struct fields *x, struct read *r, uint8_t **out, size_t *len);
 
 #endif

@@ -8,17 +8,18 @@
 
 struct backoff {
     uint64_t initial_ms; /* 0: no backoff, restart at once */
-    uint64_t max_ms;     /* TIME_INFINITY: none; a delay never exceeds a year */
+    uint64_t max_ms;     /* TIME_INFINITY: no maximum, except that a delay never exceeds a year */
     double factor;       /* >= 1 */
-    double jitter;       /* 0..1: the part of the delay by which it is shortened or lengthened */
+    double jitter;       /* 0..1: the maximum fraction by which the delay is shortened or lengthened */
     uint64_t reset_after_ms;
 };
 
-/* The delay before the restart number `step` (0 the first) of a row; `random` is 64 unpredictable bits. The
- * result is within delay * (1 -+ jitter), and never above max_ms. */
+/* Returns the delay before consecutive restart number `step` (0 for the first). `random` is 64 unpredictable
+ * bits. The result is within delay * (1 -+ jitter), and never above max_ms. */
 uint64_t backoff_delay(const struct backoff *backoff, uint32_t step, uint64_t random);
 
-/* The next restart's step after a child ran for `ran_ms`: 0 again if that was long enough. */
+/* Returns the step for the next restart of a child that ran for `ran_ms`. The step is reset to 0 if the child
+ * ran long enough (reset_after_ms). */
 uint32_t backoff_step_after(const struct backoff *backoff, uint32_t step, uint64_t ran_ms);
 
 #endif

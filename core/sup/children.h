@@ -1,16 +1,16 @@
-/* children.h - the records of children, and the indexes that find them without walking the list.
- * Owns:    each record from children_add until every action is taken after children_remove.
- * Fails:   children_add returns NULL; the small tables by token and node abort when memory runs out. */
+/* children.h - the records of a supervisor's children, and the indexes for looking them up.
+ * Owns:    each record, from children_add until it is removed and all queued actions have been taken.
+ * Fails:   children_add returns NULL when out of memory; the small token and node indexes abort instead. */
 #ifndef SUP_CHILDREN_H
 #define SUP_CHILDREN_H
 
 #include "sup/state.h"
 
-/* NULL when out of memory. The record is in the order and in by_id. */
+/* Adds a record to the start order and to by_id. Returns NULL when out of memory. */
 struct sup_child *children_add(struct sup *s, const char *id, const struct child_spec *spec);
-/* Removes the record. The child has no process, and no start under way. */
+/* Removes the record. The child must have no process and no start in progress. */
 void children_remove(struct sup *s, struct sup_child *c);
-/* Puts the requests that waited for this child of a part back into the queue. */
+/* In a part, moves the requests that were waiting for this child back to the supervisor's queue. */
 void children_requeue(struct sup *s, struct sup_child *c);
 /* Resets the child's own restart limit. */
 void children_forget_limit(struct sup_child *c);
@@ -21,9 +21,9 @@ struct sup_child *children_last(const struct sup *s);
 struct sup_child *children_next(const struct sup *s, const struct sup_child *c);
 struct sup_child *children_before(const struct sup *s, const struct sup_child *c);
 struct sup_child *children_by_pid(const struct sup *s, struct pid pid);
-/* A node where children run; *it starts at 0; NULL at the end. */
+/* Iterates over the nodes on which children run. Set *it to 0 first. Returns NULL at the end. */
 const struct sup_node *children_next_node(const struct sup *s, uint32_t *it);
-/* As OTP counts: under simple_one_for_one the template is the one spec. */
+/* The number of child specs. As in OTP, simple_one_for_one has exactly one: the template. */
 static inline uint32_t children_specs(const struct sup *s)
 {
     return s->spec->strategy == SIMPLE_ONE_FOR_ONE ? 1 : s->child_count;
@@ -37,12 +37,12 @@ static inline struct pid child_pid(const struct sup_child *c)
 {
     return child_has_process(c) ? c->by_pid.pid : PID_NONE;
 }
-/* When it last started, in ms since 1970; 0: never. */
+/* The time of the child's last start, in ms since 1970; 0 if it has never started. */
 static inline uint64_t child_started_at(const struct sup *s, const struct sup_child *c)
 {
     return c->ever_started ? s->born_wall_ms + (c->started_ms - s->born_ms) : 0;
 }
-/* When a delayed restart or the next try is due, on the monotonic clock; 0: none is. */
+/* The monotonic time of the child's delayed restart or next placement attempt; 0 if none is scheduled. */
 static inline uint64_t child_retry_ms(const struct sup_child *c)
 {
     bool waits = c->phase == IS_DELAYED || c->phase == IS_UNPLACED;
@@ -52,37 +52,38 @@ static inline bool child_is_starting(const struct sup_child *c)
 {
     return c->phase >= IS_SELECTING && c->phase <= IS_CANCELLED;
 }
-/* The number of the child's next process, from 0 on. */
+/* The attempt number of the child's next process, starting at 0. */
 static inline uint32_t child_attempt(const struct sup_child *c)
 {
     return c->ever_started ? c->restart_count + 1 : 0;
 }
-/* Another attempt to start it is planned. */
+/* True if another attempt to start the child is scheduled. */
 static inline bool child_will_restart(const struct sup_child *c)
 {
     return c->phase == IS_DELAYED || c->phase == IS_RETRYING;
 }
 void children_set_phase(struct sup *s, struct sup_child *c, enum child_phase phase);
 void children_set_status(struct sup *s, struct sup_child *c, enum sup_status status);
-/* Notes the child's new process in the indexes and counters. */
+/* Records the child's new process in the indexes and counters. */
 void children_attach(struct sup *s, struct sup_child *c, const struct sup_started *started);
-/* Notes that the process is gone, and keeps the reason. `next`: IS_ENDED or IS_IDLE. */
+/* Records that the child's process has exited, and saves the reason. `next` is IS_ENDED or IS_IDLE. */
 void children_detach(struct sup *s, struct sup_child *c, enum child_phase next, const uint8_t *reason,
                      size_t len);
-/* Cancels what is planned for a child without a process: the handling of its end, its timer, its next try. */
+/* Cancels the scheduled work of a child without a process: exit handling, timer and next start attempt. */
 void children_forget_plans(struct sup *s, struct sup_child *c);
-struct sup_node *children_node(struct sup *s, uint32_t node); /* made if missing */
+struct sup_node *children_node(struct sup *s, uint32_t node); /* created if missing */
 void children_release_node(struct sup *s, struct sup_node *n);
 /* Sorts a list linked through `group` by start order. */
 void children_sort(struct list *group);
 
 /* Sends the child's process a STOP, and starts its shutdown_timeout. */
 void children_stop(struct sup *s, struct sup_child *c);
-/* The same for an operation, which goes on when the process is gone. False: the child has none. */
+/* Like children_stop, for an operation that resumes when the process has exited. Returns false if the child
+ * has no process. */
 bool children_stop_for_op(struct sup *s, struct sup_child *c);
-/* Kills a process that has not ended within that time. */
+/* Kills a process that has not exited within its shutdown_timeout. */
 void children_kill(struct sup *s, struct sup_child *c);
-/* Ends a terminate_child or stop_child: the record is removed or held, and the requester gets its reply. */
+/* Completes terminate_child (removes the record) or stop_child (holds it), and replies to the requester. */
 void children_end_terminate(struct sup *s, struct sup_child *c);
 
 #endif

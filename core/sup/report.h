@@ -1,5 +1,5 @@
-/* report.h - what the machine says: actions, events, replies and error tables.
- * Owns:    the actions not taken, and the memory that actions point to. */
+/* report.h - builds the output of the state machine: actions, events, replies and error tables.
+ * Owns:    the actions not yet taken, and the memory that actions point to. */
 #ifndef SUP_REPORT_H
 #define SUP_REPORT_H
 
@@ -7,33 +7,33 @@
 
 struct sup_action *report_action(struct sup *s, enum sup_action_type type);
 bool report_has_action(const struct sup *s);
-/* The next one not taken, or NULL: then the memory that actions pointed to is free. */
+/* Returns the next queued action, or NULL. On NULL, the memory that actions pointed to has been freed. */
 const struct sup_action *report_next_action(struct sup *s);
 void report_free_actions(struct sup *s);
-/* The memory is freed when every action has been taken. */
+/* Takes ownership of `memory`, and frees it when every action has been taken. */
 void *report_own(struct sup *s, void *memory);
-const char *report_copy_text(struct sup *s, const char *text); /* a copy */
+const char *report_copy_text(struct sup *s, const char *text); /* returns a copy */
 const uint8_t *report_keep_copy(struct sup *s, const struct sup_blob *b);
 void report_supervisor(struct sup *s, enum sup_event_type type);
-/* Tells of a started child. To be called before children_attach. */
+/* Reports that a child has started. Call it before children_attach. */
 void report_child_started(struct sup *s, struct sup_child *c, const struct sup_started *started);
-/* Tells that the child stays stopped after its last end; once for each end. */
+/* Reports that the child remains stopped after its last exit. Each exit is reported only once. */
 void report_child_stopped(struct sup *s, struct sup_child *c);
 void report_pending(struct sup *s, struct sup_child *c, const struct sup_failure *failure);
 struct sup_trouble *report_trouble(struct sup *s, enum sup_trouble_type type, const struct sup_child *c,
                                    const struct sup_blob *reason);
-/* For the keeper of a part. `reason` is NULL for UNIT_RUNNING. */
+/* Reports a unit's status to the keeper of a part. `reason` is NULL for UNIT_RUNNING. */
 struct sup_unit *report_unit(struct sup *s, const struct sup_child *c, enum sup_unit_status status,
                              const struct sup_blob *reason);
-/* `children` is linked through `group`, `count` of them. */
+/* `children` is a list of `count` children, linked through `group`. */
 void report_node_failure(struct sup *s, uint32_t node, const struct list *children, uint32_t count);
-/* The bytes stay as long as the action. */
+/* The bytes remain valid as long as the action does. */
 void report_release(struct sup *s, const struct sup_blob *functions);
 void report_ok(struct sup *s, uint64_t requester);
 void report_pid(struct sup *s, uint64_t requester, struct sup_child *c);
-/* An error table { code, message, supervisor_id, child_id }; child_id may be NULL. */
+/* Replies with the error table { code, message, supervisor_id, child_id }. child_id may be NULL. */
 void report_error(struct sup *s, uint64_t requester, int code, const char *child_id);
-/* The id is taken, by this child. */
+/* Replies that the requested id is already used by the child `c`. */
 void report_duplicate(struct sup *s, uint64_t requester, const struct sup_child *c);
 void report_spec_error(struct sup *s, uint64_t requester, const struct field_error *error);
 void report_start_failed(struct sup *s, uint64_t requester, struct sup_child *c,
@@ -41,7 +41,7 @@ void report_start_failed(struct sup *s, uint64_t requester, struct sup_child *c,
 /* Builds the error table that start, start_child and restart_child raise; returns its code. */
 int report_start_error(struct sup *s, struct sup_child *c, const struct sup_failure *failure,
                        struct sup_blob *out);
-/* The failure of a start that was broken off. */
+/* Returns the failure that describes an aborted start. */
 const struct sup_failure *report_broken_off(void);
 
 #endif

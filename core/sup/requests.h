@@ -1,25 +1,25 @@
-/* requests.h - start_child, terminate_child, stop_child and restart_child in their turn.
- * Owns:    the operations of these names; each ends with exactly one reply. */
+/* requests.h - handles queued start_child, terminate_child, stop_child and restart_child requests.
+ * Owns:    the operations for these requests; each ends with exactly one reply. */
 #ifndef SUP_REQUESTS_H
 #define SUP_REQUESTS_H
 
 #include "sup/state.h"
 
-/* True for 1 to FIELD_MAX_NAME bytes, none of them zero. */
+/* True if `id` has 1 to FIELD_MAX_NAME bytes, none of them zero. */
 bool requests_is_id(const char *id, size_t len);
-/* Adds the record for a child spec, or for a list of args and an id (NULL: a generated one). NULL: the
- * requester has its error. */
+/* Adds the record for a child spec, or for an argument list and an id (generated if NULL). On failure,
+ * replies to the requester with the error and returns NULL. */
 struct sup_child *requests_add(struct sup *s, uint64_t requester, const char *id, const uint8_t *term,
                                size_t len);
 /* Finds the functions and behaviour tables in the term. Their Lua states keep them for this supervisor
  * until SUP_RELEASE. The caller frees the result. */
 struct sup_blob requests_functions_in(const uint8_t *term, size_t len);
-/* Starts a child without a process at somebody's request. */
+/* Starts, on request, a child that has no process. */
 void requests_start_again(struct sup *s, struct sup_child *c);
 void requests_handle_start(struct sup *s, struct sup_entry *e);
 void requests_handle_terminate(struct sup *s, struct sup_entry *e);
 void requests_handle_restart(struct sup *s, struct sup_entry *e);
-/* Goes on with restart_child after a step of its search for a node (target.h). */
+/* Continues restart_child after one step of its search for a node (target.h). */
 void requests_target_found(struct sup *s, struct start_result r);
 void requests_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                       const struct sup_failure *failure);

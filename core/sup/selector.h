@@ -1,4 +1,4 @@
-/* selector.h - which node a child is placed on.
+/* selector.h - chooses the node on which a child is placed.
  * Owns:    nothing.
  * Threads: any; everything here is pure. */
 #ifndef SUP_SELECTOR_H
@@ -9,7 +9,7 @@
 #include <stdint.h>
 #include "sup/types.h"
 
-/* The kinds that a spec names by a word come first, in the order of `words` in read_selector (spec.c). */
+/* The kinds that a spec names by a keyword come first, in the order of `words` in read_selector (spec.c). */
 enum selector_kind {
     SELECT_LOCAL_FIRST,
     SELECT_LOCAL,
@@ -18,7 +18,7 @@ enum selector_kind {
     SELECT_RANDOM,
     SELECT_HASH,
     SELECT_NODE,     /* `name` is the node id */
-    SELECT_NAMED,    /* `name` is that of a registered selector function */
+    SELECT_NAMED,    /* `name` identifies a registered selector function */
     SELECT_FUNCTION, /* `function` */
 };
 
@@ -36,17 +36,18 @@ struct candidate {
     bool connected; /* always true for the local node */
     bool draining;
     uint32_t process_count; /* last reported */
-    uint32_t placed_since;  /* placed there since that report */
-    bool down;              /* lost, not merely silent; such nodes stand at the end */
+    uint32_t placed_since;  /* processes placed on the node since that report */
+    bool down;              /* lost, not merely unresponsive; such nodes are listed last */
 };
 
-/* Gives the machine the nodes. */
+/* The interface through which the state machine gets the list of nodes. */
 struct sup_nodes {
-    /* The nodes of this moment; returns how many. They stay valid until the next call. */
+    /* Sets *out to the current nodes and returns their number. They stay valid until the next call. */
     size_t (*get)(struct sup_nodes *nodes, const struct candidate **out);
 };
 
-/* Stands for this node in `pinned_to`, because its id changes when it joins or leaves a cluster. */
+/* Represents the local node in `pinned_to`, because the node's id changes when it joins or leaves a
+ * cluster. */
 #define SELECTOR_HERE 1u
 
 struct node_set {
@@ -73,20 +74,23 @@ uint64_t selector_score(uint64_t key_hash, uint64_t node_hash);
 bool selector_fits(const struct selector_query *query, size_t i);
 
 /* Results of selector_choose other than a node. */
-#define SELECTOR_ASK 1 /* a function decides; see selector_check_answer */
+#define SELECTOR_ASK 1 /* a selector function must choose; see selector_check_answer */
 
-/* OK: nodes[*chosen]. SELECTOR_ASK: a function decides. ERR_NONODE: *cause has the reason, as static text.
- * ERR_SPEC: only the functions in the spec keep the child from its node; *cause too. `counter` is for
- * round_robin, `random` is 64 unpredictable bits. */
+/* Chooses a node. `counter` is the state of round_robin; `random` is 64 unpredictable bits. Returns:
+ *  - OK: the node is nodes[*chosen].
+ *  - SELECTOR_ASK: a selector function must choose.
+ *  - ERR_NONODE: no node is eligible; *cause is the reason, as a static string.
+ *  - ERR_SPEC: only the functions in the spec prevent the child from running on its node; *cause is set
+ *    too. */
 int selector_choose(const struct dz_selector *selector, const struct selector_query *query, uint64_t *counter,
                     uint64_t random, size_t *chosen, const char **cause);
 
-/* The same for the node id that a selector function returned (NULL: nil). */
+/* Like selector_choose, but checks the node id that a selector function returned (NULL for nil). */
 int selector_check_answer(const struct selector_query *query, const char *answer, size_t *chosen,
                           const char **cause);
 
-/* Writes for each node why it does not take the child, cut to `size`: "a@h:1: the node is draining; b@h:2:
- * ...". */
+/* Writes the reason why each node cannot run the child, truncated to `size` bytes. For example:
+ * "a@h:1: the node is draining; b@h:2: ...". */
 void selector_explain(const struct selector_query *query, char *out, size_t size);
 
 #endif

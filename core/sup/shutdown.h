@@ -1,6 +1,6 @@
-/* shutdown.h - every way in which the supervisor itself ends: stop, exit signal, a failed start, too many restarts,
- * auto-shutdown, being killed.
- * Owns:    the operation SHUTDOWN, the exit reason, those who wait for stop. */
+/* shutdown.h - all the ways in which the supervisor itself exits: stop, an exit signal, a failed start, too
+ * many restarts, auto-shutdown, and being killed.
+ * Owns:    the operation SHUTDOWN, the exit reason, and the stop requests that await a reply. */
 #ifndef SUP_SHUTDOWN_H
 #define SUP_SHUTDOWN_H
 
@@ -9,13 +9,13 @@
 void shutdown_begin(struct sup *s, const uint8_t *reason, size_t len);
 void shutdown_begin_text(struct sup *s, const char *reason);
 void shutdown_step(struct sup *s);
-/* Goes on when a process or a start has ended while the supervisor stops. */
+/* Continues the shutdown after a child's process has exited or its start has ended. */
 void shutdown_child_gone(struct sup *s, struct sup_child *c);
 void shutdown_abandon(struct sup *s, const uint8_t *reason, size_t len);
 void shutdown_boot_failed(struct sup *s, struct sup_child *c, const struct sup_failure *failure);
-/* Ends the supervisor because a restart of this child was one too many. */
+/* Shuts the supervisor down because a restart of this child exceeded the restart intensity. */
 void shutdown_excess(struct sup *s, const struct sup_child *c, const struct sup_blob *cause);
-/* Ends the supervisor if auto_shutdown says so, after a child has ended by itself. */
+/* Shuts the supervisor down if auto_shutdown requires it, after a child has exited on its own. */
 void shutdown_check_auto(struct sup *s, const struct child_spec *ended);
 
 #endif

@@ -1,8 +1,9 @@
-/* spec.h - a supervisor's specification, checked and with every default filled in.
- * Owns:    a sup_spec owns all it points to, nested specs too; sup_spec_delete frees it.
- * Threads: any; a spec never changes after it was read.
- * Fails:   ERR_SPEC, ERR_DUPLICATECHILD, ERR_SIMPLE, ERR_NOTEMPLATE, ERR_NOMEM; `error` then says where and
- *          why, and nothing is left behind. The bytes have passed term_check(TERM_ALLOW_FUNCTIONS). */
+/* spec.h - a supervisor's specification, validated and with every default filled in.
+ * Owns:    a sup_spec owns everything it points to, including nested specs; sup_spec_delete frees it.
+ * Threads: any; a spec never changes after it has been read.
+ * Fails:   ERR_SPEC, ERR_DUPLICATECHILD, ERR_SIMPLE, ERR_NOTEMPLATE, ERR_NOMEM; `error` then gives the
+ *          location and the cause, and nothing stays allocated. The input must have passed
+ *          term_check(TERM_ALLOW_FUNCTIONS). */
 #ifndef SUP_SPEC_H
 #define SUP_SPEC_H
 
@@ -23,12 +24,12 @@ enum auto_shutdown {
     AUTO_ALL_SIGNIFICANT,
 };
 
-/* What a spec is read for. A *part* runs the units of a shared supervisor that one node holds: see units.h. */
+/* The role for which a spec is read. A *part* runs one node's units of a shared supervisor: see units.h. */
 enum sup_role {
     ROLE_PLAIN,     /* supervisor.start */
     ROLE_UNITS,     /* a part in which each child is a unit */
     ROLE_TREE_PART, /* a part whose only child is the spec itself, as a supervisor */
-    ROLE_TREE,      /* that child: a plain supervisor whose spec may have the fields of supervisor.ensure */
+    ROLE_TREE, /* the child of a ROLE_TREE_PART: a plain supervisor that accepts supervisor.ensure fields */
 };
 
 /* restart_intensity.per_child */
@@ -44,7 +45,7 @@ enum child_kind {
     CHILD_FUNCTION,   /* `function` returns the pid */
 };
 
-/* Fields that a child's spec named. */
+/* Flags for the fields that a child's spec sets explicitly. */
 enum child_given {
     GIVEN_ID = 1,
     GIVEN_BEHAVIOR = 2,
@@ -71,7 +72,7 @@ struct child_spec {
     char *name;          /* local registered name or NULL */
     char *global_name;   /* cluster-wide name or NULL */
     enum restart restart;
-    struct dz_selector selector; /* with GIVEN_SELECTOR, else the supervisor's counts */
+    struct dz_selector selector; /* used with GIVEN_SELECTOR; otherwise the supervisor's applies */
     bool brutal_kill;
     uint64_t shutdown_ms; /* 0 when brutal_kill */
     uint64_t start_local_ms;
@@ -80,11 +81,11 @@ struct child_spec {
     uint64_t mailbox_bytes;    /* 0: the default */
     bool significant;
     bool own_worker; /* each of its processes runs on a worker of its own */
-    /* Path of the first function or behaviour table in the spec, nested specs included, which keeps the
-     * child on its host. NULL: any node may run it. */
+    /* The path of the first function or behaviour table in the spec, including nested specs. Such a value
+     * restricts the child to its host. NULL if any node may run the child. */
     char *function_at;
     struct backoff backoff;
-    const uint8_t *source; /* its term: inside the supervisor's source, or behind this struct */
+    const uint8_t *source; /* the encoded spec: inside the supervisor's source, or after this struct */
     size_t source_len;
 };
 
@@ -102,14 +103,15 @@ struct sup_spec {
     bool rebalance;
     enum auto_shutdown auto_shutdown;
     char *name;        /* cluster-wide name or NULL */
-    char *function_at; /* as a child's; selector functions count, too */
+    char *function_at; /* as in child_spec, but selector functions are included */
     uint8_t *source;
     size_t source_len;
-    size_t selector_at; /* of `node_selector` in the source, where a search may pass all children; 0: none */
+    /* The offset of `node_selector` in `source`, or 0 if absent. Avoids a search past all the children. */
+    size_t selector_at;
 };
 
 int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct field_error *error);
-/* The same for any role. */
+/* Like sup_spec_read, for any role. */
 int sup_spec_read_as(struct sup_spec **out, enum sup_role role, const uint8_t *data, size_t len,
                      struct field_error *error);
 static inline bool sup_spec_is_part(const struct sup_spec *spec)
@@ -122,13 +124,13 @@ static inline const struct dz_selector *sup_spec_selector(const struct sup_spec 
 {
     return child->given & GIVEN_SELECTOR ? &child->selector : &spec->selector;
 }
-/* Tells of every error in a spec; returns the first one's code. */
+/* Reports every error in a spec through `tell`. Returns the code of the first error. */
 int sup_spec_check(const uint8_t *data, size_t len, field_report tell, void *ctx);
-/* The same for ROLE_UNITS or ROLE_TREE. */
+/* Like sup_spec_check, for ROLE_UNITS or ROLE_TREE. */
 int sup_spec_check_as(enum sup_role role, const uint8_t *data, size_t len, field_report tell, void *ctx);
 void sup_spec_delete(struct sup_spec *spec);
 
-/* One child for start_child of a supervisor with this spec (the strategy is not simple_one_for_one). */
+/* Reads a child spec for start_child. The strategy of `parent` must not be simple_one_for_one. */
 int child_spec_read(struct child_spec **out, const struct sup_spec *parent, const uint8_t *data, size_t len,
                     struct field_error *error);
 void child_spec_delete(struct child_spec *spec);

@@ -1,4 +1,4 @@
-/* strategy.h - what the end of a child means for it and for its siblings.
+/* strategy.h - how the exit of a child affects that child and its siblings.
  * Owns:    nothing.
  * Threads: any; everything here is pure. */
 #ifndef SUP_STRATEGY_H
@@ -21,23 +21,23 @@ enum restart {
     TEMPORARY,
 };
 
-/* Which children one restart touches. */
+/* The children that one restart affects. */
 enum strategy_scope {
-    SCOPE_SELF,   /* the dead child only */
+    SCOPE_SELF,   /* only the child that exited */
     SCOPE_ALL,    /* every child */
-    SCOPE_SUFFIX, /* the dead child and those behind it in start order */
+    SCOPE_SUFFIX, /* the child that exited, and the children after it in start order */
 };
 
 enum strategy_scope strategy_scope_of(enum strategy strategy);
 
-/* True for `normal`, `shutdown` and a table whose code is `shutdown`; everything else, malformed bytes too,
- * is abnormal. */
+/* True for `normal`, `shutdown` and a table whose code is `shutdown`. Every other reason is abnormal,
+ * including malformed bytes. */
 bool strategy_reason_is_normal(const uint8_t *reason, size_t len);
 
 /* True for a table whose code is `saved_by_newer`: the child's record is too new for this node's code. */
 bool strategy_reason_is_too_old(const uint8_t *reason, size_t len);
 
-/* Whether a child that ended by itself with this reason is started again. */
+/* True if a child that exited on its own with this reason is restarted. */
 bool strategy_restarts(enum restart restart, const uint8_t *reason, size_t len);
 
 const char *strategy_name(enum strategy strategy);

@@ -1,12 +1,13 @@
 /* units.h - the requests of a part: a supervisor that runs one node's share of a shared supervisor.
- * Owns:    each child's job, and the requests that wait for it.
+ * Owns:    each child's job, and the requests that wait for that job.
  *
- * Its keeper (lua/dozor/failover) claims a unit in the store, then asks the part to start it. A part differs from
- * other supervisors in these ways:
- *  - It starts no child by itself, and starts every child on its own node.
- *  - It has no operation under way. A request waits only for earlier requests for the same child.
- *  - It keeps no record of a child that has ended, and reports restarts and ends to the keeper (SUP_UNIT).
- *  - It outlives an exceeded intensity. */
+ * The part's keeper (lua/dozor/failover) claims a unit in the store, then asks the part to start the unit. A
+ * part differs from other supervisors in these ways:
+ *  - It starts no child on its own initiative, and it starts every child on the local node.
+ *  - No operation blocks its queue. A request waits only for earlier requests for the same child.
+ *  - It removes the record of a child that has ended, and reports restarts and exits to the keeper
+ *    (SUP_UNIT).
+ *  - It keeps running when its restart intensity is exceeded. */
 #ifndef SUP_UNITS_H
 #define SUP_UNITS_H
 
@@ -19,7 +20,7 @@ void units_handle_start(struct sup *s, const struct sup_entry *e);
 void units_handle_terminate(struct sup *s, const struct sup_entry *e);
 void units_handle_restart(struct sup *s, const struct sup_entry *e);
 void units_handle_give_up(struct sup *s, const struct sup_entry *e);
-/* The result of a start, or OUTCOME_BROKEN for a child that was told to end and has. */
+/* Handles the result of a start, or OUTCOME_BROKEN when a child that was asked to stop has exited. */
 void units_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                    const struct sup_failure *failure);
 

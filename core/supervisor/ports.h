@@ -1,5 +1,5 @@
-/* ports.h - what all supervisors of a host share: the ways to the parts of the host that they do not see, selectors, and
- * the nodes.
+/* ports.h - the state that all supervisors of a host share: callbacks into other components of the host, the
+ * registered selectors, and the list of nodes.
  * Threads: any. */
 #ifndef SUP_PORTS_H
 #define SUP_PORTS_H
@@ -14,28 +14,30 @@
 
 struct place_ports {
     void *ctx;
-    /* Fills up to `cap` nodes, this one first, then peers by id; returns how many there are. */
+    /* Writes up to `cap` nodes, the local node first, then peers by id. Returns the total number. */
     size_t (*candidates)(void *ctx, struct candidate *out, size_t cap);
-    /* Writes the record of a node, as a selector function gets it. False, with nothing written, if it is unknown. */
+    /* Writes the node record that a selector function receives. If the node is unknown, writes nothing and
+     * returns false. */
     bool (*node_record)(void *ctx, struct build *b, const char *id);
-    /* Counts one process more on that node. */
+    /* Counts one more process as placed on that node. */
     void (*count_placed)(void *ctx, uint32_t node);
-    /* The worker of this node for a child that has not run before: children are spread. */
+    /* Chooses a local worker for a child that has not run before, spreading children across workers. */
     uint32_t (*spread)(void *ctx);
-    /* The first number of a root supervisor's epoch; 0: out of memory. */
+    /* Returns the first component of a root supervisor's epoch, or 0 when out of memory. */
     uint64_t (*root_epoch)(void *ctx, const char *path, size_t len);
-    /* Notes that a supervisor with this path and epoch lives here. ERR_SUPERSEDED when a newer one is
-     * known. */
+    /* Records that a supervisor with this path and epoch runs on this node. Returns ERR_SUPERSEDED if a newer
+     * copy is known. */
     int (*placed)(void *ctx, const char *path, size_t path_len, const char *epoch, size_t epoch_len,
                   struct pid pid);
-    /* True: older copies live here, so that a local start has to go through rt->ports.spawn_remote with this
-     * node's own id. */
+    /* True if older copies are running on this node. A local start must then go through
+     * rt->ports.spawn_remote with this node's own id. */
     bool (*place_waits)(void *ctx, const char *path, size_t path_len, const char *epoch, size_t epoch_len);
-    /* A root supervisor has given up and is gone: driver_gave_up may be true now. May be NULL. */
+    /* Called when a root supervisor has given up and exited, so driver_gave_up may now be true. May be
+     * NULL. */
     void (*root_gave_up)(void *root_ctx, struct thread *t);
     void *root_ctx;
-    /* The SHA-256 of the behaviour file of this name on this node; false when it is not a file. May be
-     * NULL. */
+    /* Gets the SHA-256 of the named behaviour's file on this node. Returns false if the behaviour is not a
+     * file. May be NULL. */
     bool (*behavior_hash)(void *ctx, const char *name, size_t len, uint8_t hash[32]);
 };
 
@@ -44,10 +46,10 @@ struct driver {
     struct place_ports ports;
     struct selectors selectors;
     struct sup_nodes nodes;
-    struct candidate *candidates; /* the answer of nodes.get; the system thread's */
+    struct candidate *candidates; /* the result of nodes.get; system thread only */
     size_t candidate_cap;
-    _Atomic uint64_t next_id; /* of supervisors without a name */
-    _Atomic bool gave_up;     /* the last root supervisor to end gave up; false: it was stopped */
+    _Atomic uint64_t next_id; /* numbers the supervisors that have no name */
+    _Atomic bool gave_up;     /* true if the last root supervisor to exit gave up, false if it was stopped */
 };
 
 #endif

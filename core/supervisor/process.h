@@ -1,18 +1,19 @@
-/* process.h - the turns of a running supervisor: each message becomes an event of the machine, and the machine's actions
- * are performed.
- * Owns:    the requests not answered. */
+/* process.h - the message loop of a running supervisor: converts each message into an event for the state
+ * machine, and performs the resulting actions.
+ * Owns:    the requests that await a reply. */
 #ifndef SUP_PROCESS_H
 #define SUP_PROCESS_H
 
 #include "supervisor/supervisor.h"
 
-/* The machine's first event. */
+/* Sends the state machine its first event. */
 void supervisor_begin(struct thread *t, struct supervisor *s);
 /* The caller still owns the message. */
 void supervisor_on_message(struct thread *t, struct supervisor *s, const struct msg *m);
-/* Ends the supervisor without stopping its children: everything below ends at once, for the same reason. */
+/* Terminates the supervisor without a graceful stop of its children: all its descendants exit immediately,
+ * with the same reason. */
 void supervisor_abandon(struct thread *t, struct supervisor *s, struct blob *reason);
-/* Answers the requests that are still open when the supervisor has ended. */
+/* Replies to the requests that are still pending when the supervisor has exited. */
 void supervisor_last_replies(struct thread *t, struct supervisor *s, struct pid by);
 
 #endif

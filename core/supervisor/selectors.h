@@ -18,7 +18,7 @@ struct selectors {
 
 void selectors_init(struct selectors *s);
 void selectors_fini(struct selectors *s);
-/* The same function again is no error. */
+/* Registering the same function again under the same name is not an error. */
 int selectors_register(struct selectors *s, const char *name, size_t len,
                        const struct sup_function *function);
 bool selectors_find(struct selectors *s, const char *name, size_t len, struct sup_function *out);

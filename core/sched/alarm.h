@@ -1,7 +1,7 @@
-/* alarm.h - what is told of workers in trouble: the events long_turn and worker_stuck, and their log lines.
+/* alarm.h - reports stuck and slow workers: the events long_turn and worker_stuck, and their log lines.
  * Owns:    nothing.
- * Threads: any; `t` is the thread one runs on.
- * Fails:   an event that finds no memory is lost. */
+ * Threads: any; `t` is the calling thread.
+ * Fails:   an event is dropped if it cannot be allocated. */
 #ifndef SCHED_ALARM_H
 #define SCHED_ALARM_H
 
@@ -9,16 +9,17 @@
 
 #define ALARM_WHO_MAX 512u
 
-/* What people call a process: its path in the supervision tree, else a registered name, else "". It does not
- * ask the process, which may be stuck. The system thread only. */
+/* Writes a display name for a process: its path in the supervision tree, else a registered name, else "".
+ * It sends no request to the process, which may be stuck. The system thread only. */
 void alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_WHO_MAX]);
 
-/* Reports a long turn. `pid` may be none, `traceback` NULL: not known. */
+/* Reports a long turn. `pid` may be none and `traceback` may be NULL if they are unknown. */
 void alarm_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t age_ms,
                      const char *traceback);
-/* A process is ended for what it does: runaway or out_of_memory. */
+/* Reports that a process is terminated with the reason runaway or out_of_memory. */
 void alarm_ended(struct thread *t, struct pid pid, enum reason reason, const char *traceback);
-/* A worker was lost with `count` processes; `pid` (or none) was the one running. The system thread only. */
+/* Reports the loss of a worker with `count` processes. `pid` is the process that was running, or none. The
+ * system thread only. */
 void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum reason reason, uint32_t count);
 
 #endif

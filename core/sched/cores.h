@@ -5,7 +5,8 @@
 
 #include <stdint.h>
 
-/* At least 1: the processors it may run on, or fewer where a container's limit allows less time than they have. */
+/* Returns the number of processors this program may run on, reduced to the container's CPU quota if that
+ * is lower. The result is at least 1. */
 uint32_t usable_cores(void);
 /* The number of cores allowed by the control groups listed in `groups` (/proc/self/cgroup), whose files are
  * below `root` (/sys/fs/cgroup). UINT32_MAX: no limit. */

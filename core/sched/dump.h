@@ -1,7 +1,7 @@
-/* dump.h - what every thread of a host does at this moment, for a person who wonders why it does not answer.
+/* dump.h - describes what every thread of a host is doing, to diagnose a host that does not respond.
  * Owns:    nothing.
- * Threads: any, also while the system thread hangs: it waits for nobody.
- * Fails:   what finds no memory is left out. */
+ * Threads: any, even while the system thread hangs: it never waits for another thread.
+ * Fails:   output that cannot be allocated is omitted. */
 #ifndef SCHED_DUMP_H
 #define SCHED_DUMP_H
 
@@ -9,8 +9,8 @@
 
 struct sched;
 
-/* Appends a line for each thread. Workers whose turn is under way are asked for a traceback, too, which comes as
- * the event `long_turn` and as a log line. */
+/* Appends one line per thread. Each worker that is in a turn is also asked for a traceback, which is
+ * reported as a `long_turn` event and as a log line. */
 void sched_dump(struct sched *s, struct buf *out);
 
 #endif

@@ -1,19 +1,20 @@
-/* loss.h - a worker that is lost: its processes end, another worker takes its place.
+/* loss.h - handles a lost worker: ends its processes and replaces it with a new worker.
  * Owns:    nothing.
- * Threads: the system thread's.
- * Fails:   when no new worker can be made the host is told to end (guard_hooks.failed). */
+ * Threads: the system thread.
+ * Fails:   if no replacement can be created, the host is asked to exit (guard_hooks.failed). */
 #ifndef SCHED_LOSS_H
 #define SCHED_LOSS_H
 
 #include "sched/state.h"
 
-/* The host ends with this many lost workers: stack, heap and some descriptors of each are gone for good. */
+/* The host exits after this many lost workers, because each one permanently leaks its stack, its heap and
+ * some file descriptors. */
 #define LOST_MAX 8u
 
-/* The section of `w` is closed and empty: its thread does nothing to the core any more. Ends its processes
- * (reason worker_stuck or out_of_memory), tells each supervisor once, and puts a fresh worker in its place unless
- * the scheduler stops. Nothing of the old one is freed: its thread may be anywhere. The guard's lock of the worker
- * is held. */
+/* Ends the processes of `w` (reason worker_stuck or out_of_memory), notifies each supervisor once, and
+ * replaces the worker unless the scheduler is stopping. The old worker is not freed, because its thread
+ * may still be running. The section of `w` must be closed and empty, so that its thread can no longer
+ * access the core. The caller holds the guard's lock for this worker. */
 void loss_of_worker(struct worker *system, struct worker *w);
 
 #endif

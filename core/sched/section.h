@@ -1,15 +1,15 @@
-/* section.h - whether a worker's thread is inside the core, and the way to keep it out for good.
+/* section.h - tracks whether a worker's thread is inside the core, and can lock it out permanently.
  * Owns:    struct section of each worker.
- * Threads: enter and leave the worker's own; close any; is_empty any, after close.
+ * Threads: enter and leave on the worker's own thread; close on any; is_empty on any, after close.
  * Fails:   never.
  *
- * A thread leaves the core to run Lua or C code of users, which may never return. Another thread that is to end
- * its processes closes the section and waits until it is empty. From then on the thread does not get in any more:
- * it stands still at its first try, wherever it has been meanwhile.
+ * A thread leaves the core to run the user's Lua or C code, which may never return. Before another thread
+ * ends the worker's processes, it closes the section and waits until the section is empty. After that, the
+ * worker's thread blocks forever on its next attempt to enter the core.
  *
- * Entering happens several times in each turn, closing hardly ever: enter stores `inside` and reads `closed`
- * without a fence between them, and close makes up for it with one on all threads (membarrier). So either enter
- * sees `closed`, or is_empty sees `inside`. */
+ * A section is entered several times per turn but rarely closed. So enter stores `inside` and reads
+ * `closed` without a fence between them, and close compensates with a fence on all threads (membarrier).
+ * Either enter sees `closed`, or is_empty sees `inside`. */
 #ifndef SCHED_SECTION_H
 #define SCHED_SECTION_H
 
@@ -21,10 +21,10 @@ struct section {
     _Atomic bool closed;
 };
 
-/* Once in a program that will close one. */
+/* Call once in any program that will close a section. */
 void section_prepare(void);
 void section_close(struct section *s);
-/* For ever. */
+/* Blocks the calling thread forever. */
 void section_stand_still(struct section *s) __attribute__((noreturn, cold));
 
 static inline bool section_is_closed(struct section *s)
@@ -33,12 +33,13 @@ static inline bool section_is_closed(struct section *s)
     return atomic_load_explicit(&s->closed, memory_order_acquire);
 }
 
-/* Gives whether the thread was inside before, for leave: the core calls Lua, which calls the core. */
+/* Returns whether the thread was already inside; pass the result to section_leave. Sections nest because
+ * the core calls Lua, which calls the core. */
 static inline bool section_enter(struct section *s)
 {
     bool before = atomic_load_explicit(&s->inside, memory_order_relaxed);
     atomic_store_explicit(&s->inside, true, memory_order_relaxed);
-    atomic_signal_fence(memory_order_seq_cst); /* the machine's order is section_close's business */
+    atomic_signal_fence(memory_order_seq_cst); /* section_close issues the hardware fence */
     if (__builtin_expect(section_is_closed(s), 0))
         section_stand_still(s);
     return before;
@@ -50,7 +51,8 @@ static inline void section_leave(struct section *s, bool before)
     atomic_store_explicit(&s->inside, before, memory_order_release);
 }
 
-/* For the rest of a function, however it is left: INSIDE(section). Errors of Lua unwind C frames, too. */
+/* INSIDE(section) enters the section until the enclosing function exits by any path, including a Lua
+ * error, which also unwinds C frames. */
 struct section_stay {
     struct section *section;
     bool before;

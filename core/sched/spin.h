@@ -1,9 +1,10 @@
-/* spin.h - how long a thread with nothing to do should spin before it sleeps.
- * Owns:    the memory of how the recent waits ended.
- * Threads: one at a time. Pure: durations in, a duration out.
+/* spin.h - decides how long an idle thread spins before it sleeps.
+ * Owns:    the history of recent waits.
+ * Threads: one at a time. Pure: takes durations and returns a duration.
  * Fails:   never.
- * Two threads that answer each other while both sleep wait 20-60 us each time, so neither would ever see a
- * short wait: now and then a thread tries a longer spin, and goes on trying while it helps. */
+ * If two threads exchange messages and both sleep, every wait takes 20-60 us, so neither would ever
+ * observe a short wait. A thread therefore periodically tries a longer spin, and continues as long as that
+ * helps. */
 #ifndef SCHED_SPIN_H
 #define SCHED_SPIN_H
 
@@ -17,9 +18,9 @@
 
 struct spin {
     uint64_t limit_ns; /* 0: never spin */
-    uint32_t score;    /* short waits of late; 0: sleep at once */
+    uint32_t score;    /* recent short waits; 0: sleep immediately */
     uint32_t sleeps;   /* waits since the last try */
-    uint32_t tries;    /* waits left of the try */
+    uint32_t tries;    /* waits remaining in the current try */
 };
 
 void spin_init(struct spin *s, uint64_t limit_ns);

@@ -1,44 +1,48 @@
-/* standin.h - workers that serve the system thread's messages and its loop in its stead.
- * Owns:    who has the system thread's rounds: it itself, or one worker between its own.
- * Threads: as each says.
+/* standin.h - lets workers process the system thread's messages and event loop on its behalf.
+ * Owns:    the right to run the system thread's rounds, held by that thread or by one worker between its
+ *          own rounds.
+ * Threads: documented per function.
  * Fails:   never.
  *
- * A process that asks a supervisor, and one that waits for another node, would each need two changes of threads: 20 to
- * 60 us, and milliseconds on a busy machine. So the system thread lends its rounds when it has nothing to do and had
- * messages a short while ago:
+ * A request to a supervisor, or a wait for another node, would otherwise need two thread switches: 20 to
+ * 60 us, or milliseconds on a busy machine. So the system thread lends its rounds to the workers when it is
+ * idle and has recently received messages:
  *
- *     worker  has sent something to a supervisor, and has nothing else to do -> visits: runs the system thread's round
+ *     worker  has sent to a supervisor and is idle -> runs a round of the system thread (a "visit")
  *     worker  has other processes to run -> wakes the system thread
- *     system  no visit for a tick -> takes the rounds back, looks around, and lends them again; after some quiet
- *             ticks it sleeps in its loop
+ *     system  no visit for a tick -> takes the rounds back, checks for work, and lends them again; after
+ *             several idle ticks it sleeps in its loop
  *
- * A worker that the system thread has fed again and again while it waited gets the loop, too: it watches that in its
- * sleep. Between two visits the rounds are nobody's, so a long turn of a worker holds up the system thread's work for
- * two ticks at most. */
+ * A waiting worker that repeatedly receives messages from the system thread also takes over that thread's
+ * event loop, and watches it while sleeping. No thread holds the rounds between two visits, so a long turn on
+ * a worker delays the system thread's work by at most two ticks. */
 #ifndef SCHED_STANDIN_H
 #define SCHED_STANDIN_H
 
 #include "sched/state.h"
 
-#define STANDIN_TICK_MS  1u       /* how often the system thread looks whether it is needed */
-#define STANDIN_CYCLE_NS 1000000u /* between two waits of a worker that count as one pattern */
-#define STANDIN_CYCLES   8u       /* so many in a row, and the worker gets the loop */
+#define STANDIN_TICK_MS  1u       /* how often the system thread checks whether it is needed */
+#define STANDIN_CYCLE_NS 1000000u /* maximum gap between consecutive waits of a worker */
+#define STANDIN_CYCLES   8u       /* consecutive waits after which the worker takes over the loop */
 
-/* The system thread has nothing to do. Lends its rounds if that may be of use, and returns true when it has them
- * back; false at once if not. */
+/* Called when the system thread is idle. If lending its rounds may help, lends them and returns true after
+ * taking them back. Otherwise returns false immediately. */
 bool standin_lend(struct worker *system);
-/* The system thread's rounds have sent `w` something. */
+/* Records that a round of the system thread has sent a message to `w`. */
 void standin_note_fed(struct worker *w);
-/* A worker has put a message into the system thread's inbox. True: the worker will serve it after its
- * round, so the system thread need not be woken. */
+/* Called after a worker has put a message into the system thread's inbox. Returns true if the worker will
+ * process the message after its own round, so the system thread need not be woken. */
 bool standin_leave(struct thread *from);
-/* Between two rounds of the worker: serves the messages it left for the system thread, or wakes that. */
+/* Called between two rounds of the worker: processes the messages that it posted to the system thread, or
+ * wakes the system thread. */
 void standin_serve(struct worker *w);
-/* The worker is about to sleep in its loop: has it watch the system thread's as long as that is lent to it. */
+/* Called before the worker sleeps in its loop: makes it watch the system thread's loop for as long as that
+ * loop is lent to it. */
 void standin_before_sleep(struct worker *w);
 /* Between two steps of idle work: polls the system thread's loop, if this worker watches it. */
 void standin_glance(struct worker *w);
-/* Does this worker watch the system thread's loop? Then it should sleep rather than spin. The worker's own. */
+/* True if this worker watches the system thread's loop; it should then sleep rather than spin. The
+ * worker's own thread only. */
 bool standin_is(const struct worker *w);
 
 #endif

@@ -1,6 +1,6 @@
-/* state.h - the data of a scheduler and its threads. The files that share it use each other in this order only:
- * sched, guard, loss, worker, standin, round.
- * Threads: as each struct says. */
+/* state.h - the data structures of a scheduler and its threads. Each file that shares them may call only
+ * the files after it in this list: sched, guard, loss, worker, standin, round.
+ * Threads: documented per struct. */
 #ifndef SCHED_STATE_H
 #define SCHED_STATE_H
 
@@ -18,28 +18,29 @@ struct worker;
 
 /* --- the guard (guard.h) --- */
 
-/* Called on the system thread while the worker's thread is known to run rounds (but for `failed`). */
+/* Except for `failed`, the hooks are called on the system thread while the worker's thread is known to be
+ * running rounds. */
 struct guard_hooks {
     void *ctx;
     /* Interrupts the thread, which then sets w->guarded.heard and acts on w->guarded.asks. */
     void (*interrupt)(void *ctx, struct worker *w);
-    /* The worker is lost: its thread is outside the core for good. The calling thread is about to end its
+    /* The worker is lost: its thread can never reenter the core. The calling thread is about to end its
      * processes through w->thread. Memory that the user's code may still use must not be touched. */
     void (*take)(void *ctx, struct worker *w);
-    /* The host cannot go on: too many workers were lost, or one cannot be replaced. Any thread of the host. */
+    /* The host cannot continue: too many workers were lost, or one cannot be replaced. Any thread of the host. */
     void (*failed)(void *ctx, struct thread *t, const char *why);
 };
 
 enum guard_ask {
-    ASK_REPORT = 1, /* tell where the turn is */
+    ASK_REPORT = 1, /* report a traceback of the turn */
     ASK_END = 2,    /* end its process: `killed` after a kill, else `runaway` */
 };
 
 /* The guard's record of one worker. */
 struct guarded {
-    pthread_mutex_t
-        lock; /* held while the guard is at work on it, and by the thread when it begins and ends */
-    bool on;  /* lock: it runs rounds */
+    /* Held while the guard operates on the worker, and by the worker's thread when it starts and stops. */
+    pthread_mutex_t lock;
+    bool on; /* protected by `lock`: the worker is running rounds */
     struct watchdog watch;
     bool given_up; /* its section is closed */
     bool lost;     /* its processes have been ended by the system thread */
@@ -50,7 +51,7 @@ struct guarded {
     _Atomic uint32_t asks;       /* enum guard_ask, */
     _Atomic uint64_t asked_turn; /* about this turn, */
     _Atomic uint64_t age_ms;     /* and how long that had lasted */
-    _Atomic bool heard;          /* from the thread: it was interrupted */
+    _Atomic bool heard;          /* set by the thread when it receives the interruption */
 };
 
 struct guard {
@@ -58,31 +59,32 @@ struct guard {
     struct guard_hooks hooks;
     struct watchdog_limits limits;
     struct timer timer;
-    _Atomic bool called; /* another thread asks for a look at once */
-    uint64_t next_ns;    /* how long until the next look */
+    _Atomic bool called; /* another thread asks for an immediate check */
+    uint64_t next_ns;    /* how long until the next check */
     uint32_t lost_count;
 };
 
 /* --- the stand-in (standin.h) --- */
 
-#define STANDIN_PATIENCE 16u /* ticks without a visit or a message until it sleeps in its loop */
+#define STANDIN_PATIENCE                                                                                     \
+    16u /* ticks without a visit or a message until the system thread sleeps in its loop */
 
 /* The system thread's side of standing in. */
 struct standin {
     _Atomic uint32_t rounds; /* enum rounds of standin.c */
     _Atomic(struct worker *)
-        by; /* watches the loop; changes only while the rounds are the system thread's own */
+        by; /* The worker that watches the loop. Changes only while the system thread holds its own rounds. */
     _Atomic uint32_t visits;
     /* Used by the thread that has the rounds: */
     uint32_t patience;  /* ticks left */
-    struct worker *fed; /* the last worker that waited and was sent something, */
-    uint64_t fed_ns;    /* when that was known, */
-    uint32_t cycles;    /* and how many times in a row it was the same one */
+    struct worker *fed; /* the last waiting worker that was sent a message, */
+    uint64_t fed_ns;    /* when that was recorded, */
+    uint32_t cycles;    /* and how many consecutive times it was the same worker */
 };
 
 /* A worker's side of standing in. Used by its own thread only. */
 struct standin_watch {
-    uv_poll_t poll; /* on its loop, for the system thread's */
+    uv_poll_t poll; /* on the worker's loop; polls the system thread's loop */
     bool made;
     bool on;
     bool resting; /* sleeps in its loop; a busy worker that only polls makes no visit */
@@ -91,7 +93,7 @@ struct standin_watch {
 
 /* --- threads --- */
 
-/* The messages for one thread index. It outlives a worker that is lost: the next one goes on with it. */
+/* The messages for one thread index. An inbox outlives a lost worker and is inherited by the replacement. */
 struct inbox {
     char pad0[64];
     struct mpsc queue;
@@ -109,17 +111,17 @@ struct worker {
     struct inbox *inbox;
     char pad0[64];
     _Atomic uint32_t asleep; /* 1: a producer must signal `wake` */
-    _Atomic uint32_t load;   /* processes in the run queue at the last look; LOAD_MAX: that or more */
+    _Atomic uint32_t load;   /* processes in the run queue at the last check; LOAD_MAX: that or more */
     _Atomic uint64_t turn;   /* number of the turn under way, 0 between turns; never repeats on this worker */
     _Atomic uint64_t turn_of;         /* slot << 32 | gen of the process whose turn it is, or was */
-    _Atomic uint64_t turn_started_ns; /* the last look at the clock before it: up to a slice early */
+    _Atomic uint64_t turn_started_ns; /* last clock reading before the turn: up to a slice early */
     _Atomic uint64_t woken_ns;        /* when a producer last signalled `wake` */
     _Atomic bool stopping;
-    _Atomic bool exclusive; /* choose_thread passes it over */
+    _Atomic bool exclusive; /* choose_thread skips this worker */
     _Atomic bool may_block; /* only the CPU time of its turns is limited */
     struct section section; /* the scheduler is part of the core */
     char pad1[64];
-    /* The thread's own: */
+    /* Used only by the worker's thread: */
     struct spin spin;
     uint64_t turns; /* number of turns so far */
     uint64_t slice_end_ns;
@@ -133,10 +135,10 @@ struct worker {
     /* For exclusive workers, under the scheduler's lock: */
     struct pid owner; /* has this worker to itself while it lives */
     bool reserved;    /* for an owner that is not known yet */
-    /* The owner's: */
+    /* Used only by the scheduler's owner: */
     uv_thread_t id;
     uv_sem_t started; /* posted once thread_start has returned */
-    uv_sem_t ended;   /* posted when the thread has no more to do, or is given up */
+    uv_sem_t ended;   /* posted when the thread has finished or is abandoned */
     int start_error;  /* result of thread_start */
     bool replaces;    /* replaces a lost worker, so its start is not awaited */
     bool running;     /* a thread exists and was not joined */
@@ -145,12 +147,12 @@ struct worker {
 
 struct sched_hooks {
     void *ctx;
-    /* On the thread itself (the system thread, too), before its first round and after its last: the vm makes
-     * and frees its Lua state here. thread_stop is not called where thread_start failed. */
+    /* Called on each thread, including the system thread, before its first round and after its last. The
+     * vm creates and frees its Lua state here. thread_stop is not called if thread_start failed. */
     int (*thread_start)(void *ctx, struct worker *w);
     void (*thread_stop)(void *ctx, struct worker *w);
-    /* The worker has nothing to do and is about to sleep: a moment for garbage. True: call again before
-     * sleeping. */
+    /* Called when the worker is idle and about to sleep, which is a good time to collect garbage. Returns
+     * true to be called again before the worker sleeps. */
     bool (*idle)(void *ctx, struct worker *w);
 };
 
@@ -167,7 +169,7 @@ struct sched {
     struct sched_options options;
     _Atomic(struct worker *) workers[THREADS_MAX]; /* [0] is the system thread; valid below count */
     _Atomic uint32_t count;                        /* system thread included */
-    _Atomic uint32_t next_worker;                  /* turn of the ties in choose_thread */
+    _Atomic uint32_t next_worker;                  /* rotates to break ties in choose_thread */
     pthread_mutex_t lock;                          /* growing, replacing and stopping */
     bool started;
     bool stopped;

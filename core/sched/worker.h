@@ -1,25 +1,25 @@
-/* worker.h - one thread of the scheduler: how it is made, started and ended. A thread with nothing to do
- * spins for a moment if its recent waits were short, then sleeps in its loop.
+/* worker.h - creates, starts and stops one thread of the scheduler. An idle thread spins briefly if its
+ * recent waits were short, then sleeps in its event loop.
  * Owns:    the struct worker, its loop and its thread.
- * Threads: new, start, await, join and delete the owner's; ask_stop any.
+ * Threads: new, start, await, join and delete on the owner's thread; ask_stop on any thread.
  * Fails:   ERR_NOMEM, ERR_IO. */
 #ifndef SCHED_WORKER_H
 #define SCHED_WORKER_H
 
 #include "sched/round.h"
 
-/* `inbox`: that of the lost worker which this one replaces, or NULL. It stays the caller's on failure. */
+/* `inbox` is the inbox of the lost worker being replaced, or NULL. On failure the caller still owns it. */
 int worker_new(struct sched *s, uint32_t index, struct inbox *inbox, struct worker **out);
 /* After worker_join: frees the messages in the inbox and closes the loop's handles. Of a lost worker only
  * the inbox is freed. */
 void worker_delete(struct worker *w);
 /* Starts the thread, or without threads calls thread_start. */
 int worker_start(struct worker *w);
-/* Waits until thread_start has returned and gives its result. Once for each worker_start that returned 0.
- */
+/* Waits for thread_start to finish and returns its result. Call once for each successful worker_start. */
 int worker_await(struct worker *w);
-/* The thread ends after its present round. */
+/* Asks the thread to stop after its current round. */
 void worker_ask_stop(struct worker *w);
-/* Waits for that; without threads calls thread_stop. Nothing happens when the worker does not run. */
+/* Waits for the thread to stop; without threads, calls thread_stop. Does nothing if the worker is not
+ * running. */
 void worker_join(struct worker *w);
 #endif

@@ -21,7 +21,8 @@ enum msg_kind {
     MSG_CAST,     /* data: the value */
     MSG_CALL,     /* data: the value; from + ref: where the reply goes */
     MSG_INFO,     /* a notice to handle_info, made by the core (name_conflict): data: the value */
-    MSG_STOP, /* graceful stop; data: reason; from + ref: reply address (ref 0: no reply); code: stop_code (send.h) */
+    /* Graceful stop. data: reason; from + ref: reply address (ref 0: no reply); code: stop_code (send.h). */
+    MSG_STOP,
     MSG_REQUEST, /* to core processes: code: the operation, data: arguments, from + ref as in CALL */
     MSG_NOTICE,  /* to core processes; code: from request.h; no answer */
     /* Handled on the thread of the process without going through the mailbox. */

@@ -22,17 +22,17 @@ struct answer {
     enum answer_kind kind;
     bool resembles_response; /* data that was probably meant as a response */
     bool stream;
-    int64_t status;      /* 200 if there is none, 0 if it is not an integer */
-    struct read headers; /* the pairs of the map follow */
+    int64_t status;      /* 200 if absent, 0 if it is not an integer */
+    struct read headers; /* positioned at the key-value pairs of the header map */
     uint32_t header_count;
-    const uint8_t *body; /* a value */
-    size_t body_len;     /* 0: there is none */
+    const uint8_t *body; /* an encoded value */
+    size_t body_len;     /* 0: no body */
 };
 
-/* What writing an answer has led to. Zero it before the call. */
+/* The outcome of writing a reply. Zero it before the call. */
 struct written {
-    bool last;           /* the connection ends after it */
-    int status;          /* of the HTTP response, if it was one */
+    bool last;           /* the connection closes after this reply */
+    int status;          /* the status, if the reply was an HTTP response */
     const char *warning; /* a likely mistake of the behaviour; a static string */
 };
 

@@ -1,4 +1,4 @@
-/* found.h - one message that was found in a connection's bytes, and what its answer has to be like.
+/* found.h - a message found in a connection's input, and the requirements for its reply.
  * Owns:    nothing. */
 #ifndef SERVE_FOUND_H
 #define SERVE_FOUND_H
@@ -6,25 +6,26 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* Travels with the message's number. */
+/* Flags that are carried along with the message's sequence number. */
 enum found_flag {
-    FOUND_LAST = 1,    /* the connection ends behind the answer */
-    FOUND_HEAD = 2,    /* HTTP: without its body */
+    FOUND_LAST = 1,    /* the connection closes after the reply */
+    FOUND_HEAD = 2,    /* HTTP: the response is sent without its body */
     FOUND_OLD = 4,     /* HTTP/1.0 */
     FOUND_UPGRADE = 8, /* HTTP: may become a WebSocket */
     FOUND_BINARY = 16, /* WebSocket: a binary message */
-    FOUND_FLAGS = 31,  /* all of them */
+    FOUND_FLAGS = 31,  /* mask of all flags */
 };
 
 struct found {
-    size_t used;         /* bytes of it */
-    unsigned flags;      /* enum found_flag */
-    bool empty;          /* no message for the handler */
-    bool is_answer;      /* the value is the answer, not a message for the handler */
-    int err;             /* it is answered with this error instead of being handled, */
-    char why[160];       /* and this text */
-    const char *limit; /* the limit that it has exceeded, for the log; or NULL */
-    const char *interim; /* to be sent at once, or NULL; also where there is no message. May lie in `why` */
+    size_t used;       /* input bytes consumed */
+    unsigned flags;    /* enum found_flag */
+    bool empty;        /* no message for the handler */
+    bool is_answer;    /* the value is the reply, not a message for the handler */
+    int err;           /* if set, the message is not handled and this error is the reply */
+    char why[160];     /* the error message for `err` */
+    const char *limit; /* the limit that the message exceeded, for the log; or NULL */
+    /* Bytes to send immediately, even if no message was found; or NULL. May point into `why`. */
+    const char *interim;
     size_t interim_len;
 };
 

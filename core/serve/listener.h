@@ -1,11 +1,12 @@
 /* listener.h - the process that accepts connections and spreads them over the workers.
- * Owns:    the listening socket; its connections end with it.
- * Threads: its worker's; listeners_* any.
- * Fails:   the start tells why the address cannot be had.
+ * Owns:    the listening socket; the connections end when the listener exits.
+ * Threads: the listener's worker; listeners_* on any thread.
+ * Fails:   the start fails with the reason why the address cannot be bound.
  *
- * lua/dozor/listener.lua starts it. It answers the call "stats" with { address=, connections=, accepted= }.
- * A STOP or REQ_DRAIN_SERVER drains it: it stops accepting, and its connections answer the requests that have
- * arrived. Draining has no time limit of its own; REQ_CUT_OFF or an exit signal cuts it short. */
+ * lua/dozor/listener.lua starts the listener. It replies to the call "stats" with { address=,
+ * connections=, accepted= }. A STOP or REQ_DRAIN_SERVER drains it: it stops accepting, and its connections
+ * reply to the requests that have already arrived. Draining has no time limit of its own; REQ_CUT_OFF or
+ * an exit signal cuts it short. */
 #ifndef SERVE_LISTENER_H
 #define SERVE_LISTENER_H
 
@@ -18,8 +19,8 @@
 struct listeners {
     struct metrics *metrics; /* where their requests are counted, or NULL */
     pthread_mutex_t lock;
-    struct list all; /* lock */
-    bool closed;     /* lock: new listeners accept nothing */
+    struct list all; /* guarded by `lock` */
+    bool closed;     /* guarded by `lock`; new listeners accept no connections */
 };
 
 void listeners_init(struct listeners *all, struct metrics *metrics);
@@ -28,11 +29,11 @@ void listeners_fini(struct listeners *all);
 void listeners_close(struct listeners *all, struct thread *t,
                      void (*visit)(void *ctx, struct thread *t, struct pid listener), void *ctx);
 
-/* Does the SPAWN ask for a listener? Its name is "@listener", its arguments are those of options.h. */
+/* True if the SPAWN requests a listener: its name is "@listener", and options.h describes its arguments. */
 bool listener_is(const struct spawn *s);
-/* For the `spawn` port. Takes the message. */
+/* The `spawn` port for listeners. Takes ownership of the message. */
 void listener_spawn(struct listeners *all, struct thread *t, struct slot *slot, struct msg *spawn);
-/* Ends the listeners and connections of this thread, when it stops. */
+/* Ends the listeners and connections of this thread. Called when the thread stops. */
 void listener_end_all(struct thread *t);
 
 #endif

@@ -1,7 +1,7 @@
-/* stream.h - messages in a connection's bytes: finds the next one and makes its value, writes the answers.
- * Owns:    what is known of a message that has not come as a whole.
- * Threads: one at a time; no input or output happens here.
- * Fails:   what a client has sent wrong is answered like a message, with an error. */
+/* stream.h - message framing for a connection: decodes the next message from the input and writes replies.
+ * Owns:    the parser state of a partially received message.
+ * Threads: one at a time; performs no I/O.
+ * Fails:   invalid input from a client gets an error reply, in the same way as a message gets its reply. */
 #ifndef SERVE_STREAM_H
 #define SERVE_STREAM_H
 
@@ -15,38 +15,39 @@
 enum stream_ending {
     ENDING_AWAY,   /* the server stops, or the client has closed its side */
     ENDING_NORMAL, /* the behaviour has finished */
-    ENDING_FAILED, /* it has crashed, or does not keep up */
+    ENDING_FAILED, /* the behaviour has crashed or cannot keep up */
 };
 
 struct stream {
-    size_t scanned;              /* so many bytes of the message under way hold no end */
-    struct http *http;           /* the request under way, or NULL */
+    size_t scanned;              /* bytes of the partial message already searched for its end */
+    struct http *http;           /* the request being parsed, or NULL */
     struct websocket *websocket; /* after a request for an upgrade; else NULL */
-    struct body body; /* of a streamed response */
+    struct body body;            /* of a streamed response */
 };
 
-/* The next message in these bytes, which begin with it: its value is added to `value`. False: more bytes are needed, and
- * come behind the same ones next time. */
+/* Parses the message at the start of `data` and adds its value to `value`. Returns false if more bytes are
+ * needed; the next call must pass the same bytes followed by the new ones. */
 bool stream_read(struct stream *f, const struct serve_options *o, const uint8_t *data, size_t len,
                  struct build *value, struct found *out);
-/* Appends a REPLY in the stream's framing. `now_s`: since 1970. */
+/* Appends a REPLY in the stream's framing. `now_s` is Unix time. */
 int stream_write(struct stream *s, const struct serve_options *o, const struct msg *answer, unsigned flags,
                  uint64_t now_s, struct buf *out, struct written *written);
 /* False for HTTP without an open WebSocket or a streamed response. */
 bool stream_can_push(const struct stream *s, const struct serve_options *o);
-/* Appends a value that no message has asked for. Only if stream_can_push. */
+/* Appends a value that is not a reply to any message. Requires stream_can_push. */
 int stream_push(struct stream *s, const struct serve_options *o, const uint8_t *value, size_t len,
                 struct buf *out, struct written *written);
 
-/* Must the answer under way be written before anything more can be read? */
+/* True if the pending reply must be written before more input can be read. */
 bool stream_waits(const struct stream *s);
-/* True for HTTP between responses: the next one can tell the client that the connection closes. */
+/* True for HTTP between responses: the next response can announce that the connection will close. */
 bool stream_can_announce_close(const struct stream *s, const struct serve_options *o);
-/* Adds a question whether the client is still there, which it answers by itself. False: it would not understand. */
+/* Appends a ping, which the client answers automatically. False if the protocol has no ping or when out of
+ * memory. */
 bool stream_ping(struct stream *s, struct buf *out);
-/* Appends the framing's goodbye, if it has one. */
+/* Appends the framing's closing sequence, if it has one. */
 int stream_end(struct stream *s, enum stream_ending why, struct buf *out);
-/* Forgets the message under way. */
+/* Discards the partially received message. */
 void stream_fini(struct stream *f);
 
 #endif

@@ -1,7 +1,7 @@
-/* websocket.h - RFC 6455, the server's side: frames as messages and back, without extensions.
- * Owns:    a message that has not come as a whole.
- * Threads: one at a time; no input or output happens here.
- * Fails:   what a client does wrong is answered with a close frame that says what it was. */
+/* websocket.h - the server side of RFC 6455, without extensions: converts between frames and messages.
+ * Owns:    a partially received message.
+ * Threads: one at a time; performs no I/O.
+ * Fails:   a protocol violation by the client gets a close frame that identifies the violation. */
 #ifndef SERVE_WEBSOCKET_H
 #define SERVE_WEBSOCKET_H
 
@@ -21,27 +21,28 @@ enum close_code {
 };
 
 struct websocket {
-    bool open;          /* the upgrade was accepted: frames are spoken from then on */
-    bool closed;        /* a close frame is written */
-    bool is_text;       /* the message under way */
-    bool begun;         /* there is one */
-    uint16_t code;      /* why the client is sent away; 0: it is not */
+    bool open;          /* the upgrade was accepted; all further data is frames */
+    bool closed;        /* a close frame has been written */
+    bool is_text;       /* the partial message is a text message */
+    bool begun;         /* a partial message exists */
+    uint16_t code;      /* the close code for the client's violation; 0: none */
     struct buf message; /* fragments received so far */
-    char accept[32];    /* the answer to the client's key */
+    char accept[32];    /* the value of Sec-WebSocket-Accept */
 };
 
-/* For a request with this Sec-WebSocket-Key. NULL when out of memory. */
+/* Creates the state for a request with this Sec-WebSocket-Key. NULL when out of memory. */
 struct websocket *websocket_new(const char *key, size_t len);
-void websocket_free(struct websocket *w); /* NULL is fine */
+void websocket_free(struct websocket *w); /* accepts NULL */
 
-/* As stream_read. A text message is a string, a binary one an ANSWER_BINARY. */
+/* Like stream_read. A text message becomes a string, a binary message an ANSWER_BINARY. */
 bool websocket_read(struct websocket *w, const struct serve_options *o, const uint8_t *data, size_t len,
                     struct build *value, struct found *out);
 /* Appends a message or a close frame. A plain string becomes a binary message if `binary`, else a text message. */
-int websocket_push(struct websocket *w, const struct answer *a, bool binary, struct buf *out, struct written *written);
-/* Adds a question whether the client is still there. */
+int websocket_push(struct websocket *w, const struct answer *a, bool binary, struct buf *out,
+                   struct written *written);
+/* Appends a ping frame. */
 int websocket_ping(struct buf *out);
-/* Adds the close frame, unless there was one. */
+/* Appends a close frame, unless one has already been written. */
 int websocket_close(struct websocket *w, uint16_t code, struct buf *out);
 
 #endif

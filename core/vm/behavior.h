@@ -1,9 +1,9 @@
-/* behavior.h - the code this host knows: behaviours by name, the bytes they are compiled from, and what the script has set
- * for all Lua states (package.path, say).
+/* behavior.h - the host's registry of behaviours and their source code, and the settings that the script
+ * has made for all Lua states (such as package.path).
  * Owns:    the names, the bytes of each file (read once per host, kept until fini), the directories, the settings.
- * Threads: any; one lock. What find returns stays valid and constant until fini.
- * Fails:   ERR_NOBEHAVIOR, ERR_EXIST (registered with something else), ERR_NOMEM.
- * Compiled functions are each Lua state's own; this is only where they come from. */
+ * Threads: any; guarded by one lock. The result of behaviors_find stays valid and constant until fini.
+ * Fails:   ERR_NOBEHAVIOR, ERR_EXIST (the name is registered with different code), ERR_NOMEM.
+ * Each Lua state compiles its own functions; the registry only provides the source. */
 #ifndef VM_BEHAVIOR_H
 #define VM_BEHAVIOR_H
 
@@ -28,12 +28,12 @@ struct behavior {
     char *path; /* where it was found, for messages and tracebacks; "=[builtin]/..." when embedded */
     uint8_t *source;
     size_t source_len;
-    uint8_t hash[BEHAVIOR_HASH]; /* SHA-256 of source, */
-    bool hashed;                 /* computed at the first request; under the lock */
+    uint8_t hash[BEHAVIOR_HASH]; /* SHA-256 of `source` */
+    bool hashed;                 /* `hash` is computed on first use, under the lock */
     uint32_t thread;
     uint32_t generation;
-    bool registered;           /* by register(); else found by its name */
-    struct behavior *replaced; /* the version before its file was read again */
+    bool registered;           /* added by register(), not found by a search for its name */
+    struct behavior *replaced; /* the previous version, if the file was reloaded */
 };
 
 struct behaviors {
@@ -41,7 +41,7 @@ struct behaviors {
     struct smap by_name;           /* struct behavior, never removed */
     struct smap dirs;              /* in the order they are searched */
     struct smap settings;          /* struct setting, never removed */
-    _Atomic uint32_t last_setting; /* the highest number given out */
+    _Atomic uint32_t last_setting; /* the highest setting number assigned */
 };
 
 struct setting {
@@ -55,37 +55,38 @@ void behaviors_fini(struct behaviors *b);
 /* Adds a directory to the end of the search path. Built-in behaviours come last. */
 int behaviors_add_dir(struct behaviors *b, const char *dir);
 
-/* The behaviour of that name, from its registration or from NAME.lua or NAME/init.lua in the path;
- * ERR_NOBEHAVIOR if none. */
+/* Finds a behaviour by name: a registered one, or NAME.lua or NAME/init.lua in the search path. Returns
+ * ERR_NOBEHAVIOR if there is none. */
 int behaviors_find(struct behaviors *b, const char *name, size_t len, const struct behavior **out);
-/* Appends the places a name is looked for, "; " between: for behavior_not_found. */
+/* Appends the locations that are searched for a name, separated by "; ". Used for behavior_not_found. */
 int behaviors_places(struct behaviors *b, const char *name, size_t len, struct buf *out);
 
-/* name -> the file `path` (read now), or the text given. Registering the same bytes again is fine, something
- * else ERR_EXIST. */
+/* Registers the file `path`, which is read now, under a name. Registering the same contents again
+ * succeeds; different contents return ERR_EXIST. */
 int behaviors_register_file(struct behaviors *b, const char *name, size_t len, const char *path);
-/* The bytes that the file of a name has now, if they are others than those in use; else *source is NULL. The caller frees
- * them. */
+/* Rereads the behaviour's file. Sets *source to the contents if they differ from the code in use,
+ * otherwise to NULL. The caller frees *source. */
 int behaviors_read_again(struct behaviors *b, const char *name, size_t len, uint8_t **source,
                          size_t *source_len);
 /* Replaces the code of the behaviour with this name. */
 int behaviors_replace(struct behaviors *b, const char *name, size_t len, const char *source,
                       size_t source_len);
-/* name -> a table of the Lua state (thread, generation). Each state may register its own table under one name
- * when the first one's state is gone; else ERR_EXIST. */
+/* Registers a table of the Lua state (thread, generation) under a name. Another state may register its own
+ * table under that name only after the first state is gone; otherwise returns ERR_EXIST. */
 int behaviors_register_table(struct behaviors *b, const char *name, size_t len, uint32_t thread,
                              uint32_t generation);
 
-/* The worker a spawn of this name must go to: 0 when any will do (or the name is unknown). */
+/* Returns the worker on which this behaviour must be spawned; 0 if any worker can run it or the name is
+ * unknown. */
 uint32_t behaviors_thread(struct behaviors *b, const char *name, size_t len);
 /* The content hash of a file behaviour; false for tables and unknown names. */
 bool behaviors_hash(struct behaviors *b, const char *name, size_t len, uint8_t out[BEHAVIOR_HASH]);
-/* Keeps a value for all Lua states. It replaces an earlier value of that name. */
+/* Stores a setting for all Lua states, replacing an earlier value of that name. */
 int behaviors_set(struct behaviors *b, const char *name, size_t len, struct blob *value);
-/* The oldest setting above *number, which becomes its own; the caller has a share of the value, the name is valid until fini.
- * NULL: none. */
+/* Returns the oldest setting numbered above *number and updates *number to its number; NULL if there is
+ * none. The caller owns a reference to the value. *name is valid until fini. */
 struct blob *behaviors_next_setting(struct behaviors *b, uint32_t *number, const char **name);
-/* Is there one? relaxed: it is looked for with the lock. */
+/* True if a setting numbered above `number` exists. relaxed: the setting itself is read under the lock. */
 static inline bool behaviors_has_setting_above(const struct behaviors *b, uint32_t number)
 {
     return atomic_load_explicit(&b->last_setting, memory_order_relaxed) > number;

@@ -1,22 +1,23 @@
 /* coroutine.h - the pool of coroutines that run turns; each runs the loop of lua/dozor/runtime/boot.lua around turn_next.
- * Owns:    struct co: those of the pool, and that of each process that has one.
- * Threads: the state's own.
- * Fails:   co_get, out of memory. */
+ * Owns:    every struct co, whether in the pool or assigned to a process.
+ * Threads: the thread of the Lua state only.
+ * Fails:   only co_get, when out of memory. */
 #ifndef VM_COROUTINE_H
 #define VM_COROUTINE_H
 
 #include "vm/state.h"
 
-/* A coroutine for the process; NULL when out of memory. */
+/* Returns a coroutine for the process; NULL when out of memory. */
 struct co *co_get(struct vm *vm, struct proc *p);
-/* May another process run in it? Not when code of the last one may remember it, or has changed its globals. */
+/* True if another process may reuse the coroutine. False if the previous process's code may still refer to
+ * the coroutine or has replaced its global environment. */
 static inline bool co_is_reusable(const struct vm *vm, const struct co *co)
 {
     return !co->known && gcrefp(co->L->env, const void) == vm->globals;
 }
 /* Returns an idle coroutine to the pool; it waits in turn_next. */
 void co_put(struct vm *vm, struct co *co);
-/* Frees a coroutine that will not go on: it has raised an error, or its process is ending. */
+/* Frees a coroutine that will not be resumed: it has raised an error, or its process is exiting. */
 void co_drop(struct vm *vm, struct co *co);
 /* Drops the idle coroutines. Their stacks still hold their last handler's arguments, which would keep the
  * objects of dead processes from being collected. */

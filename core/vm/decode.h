@@ -1,7 +1,8 @@
-/* decode.h - bytes into Lua values.
+/* decode.h - decodes terms into Lua values.
  * Owns:    nothing.
- * Threads: the state's own.
- * Fails:   by raising: malformed bytes (those that came from outside have passed term_check), out of memory. */
+ * Threads: the thread of the Lua state only.
+ * Fails:   raises on malformed bytes (external input has already passed term_check) and when out of
+ *          memory. */
 #ifndef VM_DECODE_H
 #define VM_DECODE_H
 
@@ -12,15 +13,17 @@
 
 struct vm;
 
-/* Pushes the one value in the bytes; four slots of the stack are free. With ENCODE_FUNCTIONS references become the functions of
- * this state (nil if they are another's), else nil. */
+/* Pushes the single value encoded in `data`. Requires four free stack slots. With ENCODE_FUNCTIONS,
+ * function references become functions of this state (nil if they belong to another state); without the
+ * flag they become nil. */
 void decode_value(lua_State *L, const uint8_t *data, size_t len, unsigned flags);
 /* Pushes nil, a boolean, a number or a string that is cached: these allocate nothing in Lua and cannot raise.
  * False for other values. */
 bool decode_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len);
-/* Pushes the value of a message: decode_value, but a string that comes often is remembered. */
+/* Pushes the value of a message. Like decode_value, but caches frequent strings. */
 void decode_message(lua_State *L, struct vm *vm, const uint8_t *data, size_t len);
-/* Pushes the elements of the array in the bytes one by one; returns how many. Raises for another state's function. */
+/* Pushes each element of the encoded array and returns their count. Raises if a function belongs to
+ * another state. */
 int decode_args(lua_State *L, const uint8_t *data, size_t len, unsigned flags);
 
 #endif

@@ -15,10 +15,10 @@ struct embedded {
 };
 
 extern const struct embedded embedded_sources[];
-/* The modules once more, as the LuaJIT of the build compiled them. */
+/* The same modules as bytecode, compiled by the build's LuaJIT. */
 extern const struct embedded embedded_code[];
 
-/* NULL when there is none. */
+/* Returns the entry with this name, or NULL. */
 static inline const struct embedded *embedded_find(const struct embedded *list, const char *name)
 {
     for (const struct embedded *e = list; e->name; e++) {

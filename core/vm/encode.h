@@ -1,8 +1,9 @@
-/* encode.h - Lua values into bytes.
- * Owns:    nothing; bytes are the caller's buffers and messages.
- * Threads: the state's own.
- * Fails:   by raising: bad_message {path=} for what cannot be sent or is beyond the limits, out_of_memory.
- * The text of a pid or a ref is marked as one, and int64 and uint64 cdata stay what they are. */
+/* encode.h - encodes Lua values as terms.
+ * Owns:    nothing; the output goes into the caller's buffers and messages.
+ * Threads: the thread of the Lua state only.
+ * Fails:   raises bad_message {path=} for a value that cannot be sent or exceeds the limits;
+ *          out_of_memory.
+ * Pid and ref strings are tagged as such, and int64 and uint64 cdata keep their types. */
 #ifndef VM_ENCODE_H
 #define VM_ENCODE_H
 
@@ -16,14 +17,14 @@ enum encode_flag {
     ENCODE_FUNCTIONS = 1, /* functions become references (specs); tables of functions stay tables */
     ENCODE_LOSSY =
         2, /* unsendable values become their tostring instead of an error: for exit reasons and logs */
-    ENCODE_JSON =
-        4, /* for a JSON text: errors are bad_argument and say so, there may be 64 MiB, and lists are marked */
-    ENCODE_ITEM = 8, /* the caller puts the value into a list, which is one of its levels */
+    ENCODE_JSON = 4, /* for JSON: raises bad_argument naming JSON; 64 MiB limit; lists are marked */
+    ENCODE_ITEM = 8, /* the caller wraps the value in a list, which counts as one nesting level */
 };
 
 /* Appends the value at idx to `out`. `what` begins the path in errors ("message", "args", "spec"). */
 void encode_value(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out);
-/* Appends the table at idx as an array up to its largest integer key: arguments. nil and none give an empty one. */
+/* Appends the argument table at idx as an array, up to its largest integer key. A nil or absent value
+ * gives an empty array. */
 void encode_args(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out);
 /* Writes the value at idx if it is a plain scalar: nil, a boolean, a number, a short string. Returns the
  * number of bytes, else 0. Never raises. */
@@ -41,12 +42,12 @@ static inline struct msg *encode_message(lua_State *L, struct thread *t, int idx
         m->len = (uint32_t)len;
         return m;
     }
-    thread_free_message(t, m); /* the encoder may raise: it does so before there is a message */
+    thread_free_message(t, m); /* the encoder may raise, so no message may be allocated yet */
     return encode_large_message(L, t, idx, what, flags, kind);
 }
-/* Encodes the value as a blob, which exit reasons are. */
+/* Encodes the value as a blob, the representation of exit reasons. */
 struct blob *encode_blob(lua_State *L, int idx, const char *what, unsigned flags);
-/* The vm's buffer for encodings, emptied; the next one overwrites it. */
+/* Returns the vm's scratch buffer, emptied. The next encoding overwrites it. */
 struct buf *encode_scratch(struct vm *vm);
 
 #endif

@@ -1,6 +1,7 @@
-/* handlers.h - behaviours as this state compiled them: callbacks looked up once, not per message.
- * Owns:    struct handlers. One with a name lives as long as the state, a table's at least as long as it has processes.
- * Threads: the state's own.
+/* handlers.h - behaviours as compiled by this Lua state. Callbacks are looked up once, not per message.
+ * Owns:    struct handlers. A named behaviour lives as long as the state; a behaviour given as a table
+ *          lives at least as long as it has processes.
+ * Threads: the thread of the Lua state only.
  * Fails:   handlers_bind raises. */
 #ifndef VM_HANDLERS_H
 #define VM_HANDLERS_H
@@ -12,13 +13,13 @@
 #define HANDLERS_UNIT_SUFFIX '\n'
 #define HANDLERS_UNIT_NUMBER 0x80000000u
 
-/* Registers the behaviour table on top of L (popped) under a name, or under a function number when name is
- * NULL. Raises invalid callbacks. */
+/* Pops the behaviour table on top of L and registers it under a name, or under a function number if name
+ * is NULL. Raises if a callback is invalid. */
 struct handlers *handlers_bind(lua_State *L, struct vm *vm, const char *name, size_t len, uint32_t number);
-/* The process runs these from now on, until release. */
+/* Makes the process use these handlers until handlers_release. */
 void handlers_attach(struct vm *vm, struct handlers *h, struct proc *p);
 void handlers_release(struct vm *vm, struct handlers *h);
-/* Forgets the behaviour bound to the name: the next process binds it anew. */
+/* Unbinds the behaviour from the name, so that the next process binds it again. */
 void handlers_forget(struct vm *vm, const char *name, size_t len);
 void handlers_free_all(struct vm *vm);
 

@@ -1,17 +1,18 @@
-/* interrupt.h - the code of users interrupted: made to say where it is, or ended; and the border between it and
- * the core.
+/* interrupt.h - interrupts user code to report its location or to end it, and marks the boundary between
+ * user code and the core.
  * Owns:    struct interrupt of each vm; one real-time signal of the program.
- * Threads: the worker's own, but for interrupt_signal (the system thread's, while the guard knows that the thread
- *          runs rounds) and interrupt_c_process (that of who takes a lost worker's processes, too).
- * Fails:   without a free signal nobody is interrupted.
+ * Threads: the owning worker, with two exceptions. The system thread calls interrupt_signal, while the
+ *          guard knows that the worker's thread is running rounds. The thread that takes over a lost
+ *          worker's processes also calls interrupt_c_process.
+ * Fails:   if no signal is available, code is never interrupted.
  *
- * The signal's handler runs on the thread itself and sets a hook, which LuaJIT calls before the next instruction,
- * in compiled code at the next loop. The hook does what the guard has asked for (guarded.asks). A hook set from
- * another thread would break the state.
+ * The signal handler runs on the worker's thread and sets a hook, which LuaJIT calls before the next
+ * instruction or, in compiled code, at the next loop iteration. The hook does what the guard has requested
+ * (guarded.asks). Setting a hook from another thread would corrupt the Lua state.
  *
- * The functions of the core that Lua calls are inside its section (sched/section.h), whatever way they are left;
- * gate_* lead out of it: they run Lua or foreign code, with all structures of the core in order and no lock
- * held. */
+ * Core functions called from Lua run inside the core's section (sched/section.h) and leave it however they
+ * exit. The gate_* functions leave the section to run Lua or foreign code; all core structures must then
+ * be consistent, and no lock may be held. */
 #ifndef VM_INTERRUPT_H
 #define VM_INTERRUPT_H
 
@@ -21,34 +22,34 @@
 struct proc;
 struct vm;
 
-/* On the worker's thread, when the vm is new, and before anything of it is freed. */
+/* Call both on the worker's thread: open when the vm is new, close before any part of the vm is freed. */
 void interrupt_open(struct vm *vm);
 void interrupt_close(struct vm *vm);
-/* The handler will run on the vm's thread. */
+/* Sends the signal, whose handler will run on the vm's thread. */
 void interrupt_signal(struct vm *vm);
 
-/* Sets the hook, for the running process, which is exiting, or for a look at the memory. */
+/* Sets the hook, either to unwind the running process, which is exiting, or to check memory use. */
 void interrupt_arm(struct vm *vm);
-/* The turn is over: the user's own hook is back. */
+/* Restores the user's own hook at the end of the turn. */
 void interrupt_disarm(struct vm *vm);
 /* Raises the error that unwinds an exiting process. */
 int interrupt_raise(lua_State *L);
 
-/* Lets every function in the table on top of the stack run inside the core. */
+/* Wraps every function in the table on top of the stack so that it runs inside the core's section. */
 void interrupt_wrap(lua_State *L);
 
 /* lua_resume and lua_pcall, outside the core's section while the Lua code runs. */
 int gate_resume(struct vm *vm, lua_State *L, int values);
 int gate_pcall(struct vm *vm, lua_State *L, int nargs, int nresults, int handler);
 
-/* The worker is given up: its thread runs no more of the core. */
+/* True if the worker has been abandoned: its thread runs no more core code. */
 bool vm_is_lost(const struct vm *vm);
 
-/* Around C code of the process; end does not return on the thread of a lost worker. The process may be gone then,
- * but not its memory. */
+/* Call these around a process's C code. On a lost worker's thread, interrupt_c_end does not return; the
+ * process may have exited by then, but its memory remains valid. */
 void interrupt_c_begin(struct vm *vm, const struct proc *p);
 void interrupt_c_end(struct vm *vm);
-/* The process whose C code the thread is in, or NULL. */
+/* Returns the process whose C code the thread is running, or NULL. */
 const struct proc *interrupt_c_process(const struct vm *vm);
 
 #endif

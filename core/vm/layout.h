@@ -1,6 +1,7 @@
-/* layout.h - values and tables of LuaJIT in hand: the types are those of lj_obj.h, of the very LuaJIT that is linked.
+/* layout.h - direct access to LuaJIT's values and tables, using the types in lj_obj.h of the linked
+ * LuaJIT.
  * Owns:    nothing.
- * Threads: the state's own.
+ * Threads: the thread of the Lua state only.
  * Fails:   never. */
 #ifndef VM_LAYOUT_H
 #define VM_LAYOUT_H
@@ -25,7 +26,7 @@ enum {
     T_STRING = TYPE(LJ_TSTR),
     T_TABLE = TYPE(LJ_TTAB),
     T_CDATA = TYPE(LJ_TCDATA),
-    T_NUMBER_MAX = TYPE(LJ_TISNUM) /* of whole numbers, on machines where they have a form of their own */
+    T_NUMBER_MAX = TYPE(LJ_TISNUM) /* also the tag of integers, on platforms that store them separately */
 };
 
 #define TVALUE_NIL (~(tvalue)0)
@@ -50,7 +51,7 @@ static inline double tvalue_number(tvalue v)
     return d;
 }
 
-/* Encodes a number that is no NaN; for NaN there is TVALUE_NAN. */
+/* Encodes a number other than NaN; use TVALUE_NAN for NaN. */
 static inline tvalue tvalue_of_number(double d)
 {
     tvalue v;
@@ -86,8 +87,8 @@ static inline const Node *tab_nodes(const GCtab *t)
 
 struct tab_size {
     uint32_t entries;
-    uint32_t largest;  /* positive whole key */
-    bool only_indices; /* there are no other keys */
+    uint32_t largest;  /* the largest positive integer key */
+    bool only_indices; /* all keys are positive integers */
 };
 
 static inline void tab_measure_key(struct tab_size *s, tvalue key)

@@ -1,5 +1,5 @@
-/* lib.h - the functions that Lua calls, `require "dozor.core"`: a list for each file that has some, which open.c joins. All run
- * on the state's own thread and raise what is wrong.
+/* lib.h - the C functions of `require "dozor.core"`. Each file exports a list, and open.c merges the
+ * lists. All functions run on the thread of the Lua state and report errors by raising.
  *
  * A function that waits ends with `return wait_park(L)` or with what one of the functions of lib_wait.h returned. The Lua function
  * around it then calls core.result(), which returns the decoded answer or raises its error table:
@@ -17,8 +17,8 @@ extern const luaL_Reg lib_address[], lib_behavior[], lib_cluster[], lib_durable[
     lib_process[], lib_program[], lib_release[], lib_sim[], lib_start[], lib_supervisor[], lib_timer[],
     lib_uv[], lib_wait[], lib_yield[];
 
-/* Defines a function that runs the given one inside the core's section. interrupt_wrap does that for all others, by way
- * of a call through a pointer, which takes 2 % of the time of a message. */
+/* Defines a wrapper that runs the given function inside the core's section. interrupt_wrap does the same
+ * for all other functions, but through an indirect call, which costs 2 % of the time per message. */
 #define INSIDE_FUNCTION(name)                                                                                \
     static int inside_##name(lua_State *L)                                                                   \
     {                                                                                                        \

@@ -1,5 +1,5 @@
-/* lib_name.h - lists of names for Lua. They are collected as bytes while a lock is held, under which nothing may raise, and
- * pushed as a list afterwards. */
+/* lib_name.h - builds lists of names for Lua. Nothing may raise while a lock is held, so the names are
+ * collected in a buffer under the lock and pushed as a list afterwards. */
 #ifndef VM_LIB_NAME_H
 #define VM_LIB_NAME_H
 

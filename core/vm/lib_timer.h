@@ -1,7 +1,7 @@
 /* lib_timer.h - messages that are sent later (dozor.send_after).
- * Owns:    the timers. They belong to the worker they were started on; when that is lost, the system thread fires those that are for
- *          others than its processes.
- * Threads: the state's own, but for vm_inherit_timers and vm_free_inherited_timers.
+ * Owns:    the timers. A timer belongs to the worker on which it was started. If that worker is lost, the
+ *          system thread fires the timers whose destination is not one of the worker's processes.
+ * Threads: the thread of the Lua state, except for vm_inherit_timers and vm_free_inherited_timers.
  * Fails:   out of memory raises. */
 #ifndef VM_LIB_TIMER_H
 #define VM_LIB_TIMER_H
@@ -16,7 +16,8 @@ struct vm_shared;
 void timers_let_go(struct vm *vm, struct co *co);
 void timers_forget(struct vm *vm, struct co *co);
 void lib_timer_free(struct vm *vm);
-/* The timers of a lost worker go on, from the system thread, which calls both. Before its processes are ended. */
+/* Moves the timers of a lost worker to the system thread; call it before the worker's processes are ended.
+ * The system thread calls both functions. */
 void vm_inherit_timers(struct vm *lost, struct thread *system);
 void vm_free_inherited_timers(struct vm_shared *shared, struct thread *system);
 

@@ -1,10 +1,11 @@
 /* lib_uv.h - luv on the worker's own loop: `dozor.uv`.
- * Owns:    luv's place in the registry; which process made which handle is known to lua/dozor/runtime/handles.lua.
- * Threads: the state's own.
+ * Owns:    luv's registry entry. lua/dozor/runtime/handles.lua tracks which process created each handle.
+ * Threads: the thread of the Lua state only.
  * Fails:   by raising; not_in_simulation under the simulator.
- * A callback is a turn of the process that passed it: it may send but not wait, its error ends that process,
- * and what the process opened is closed when it ends. What would take the loop out of the scheduler's hands
- * (run, stop, walk, loop_close) raises and says what to do instead. */
+ * A callback runs as a turn of the process that passed it: it may send but not wait, and an error in it
+ * ends that process. The handles of a process are closed when it exits. Functions that would take control
+ * of the loop from the scheduler (run, stop, walk, loop_close) raise an error that suggests an
+ * alternative. */
 #ifndef VM_LIB_UV_H
 #define VM_LIB_UV_H
 
@@ -20,13 +21,14 @@ struct vm_frame {
 /* Runs Lua code as a process, outside of its turns. Until vm_leave, `self`, `send` and `cast` work and waiting
  * is refused. False when the process is gone: its code must not run. */
 bool vm_enter(struct vm *vm, struct pid pid, struct vm_frame *frame);
-/* `failed`: an error value is on top of L's stack, with the traceback below it or nil (both are popped): the
- * process ends with it. L is then not the main coroutine, which looks at the value. */
+/* Undoes vm_enter. If `failed`, an error value is on top of L's stack, with a traceback or nil below it;
+ * both are popped, and the process exits with that error. L must then not be the main coroutine, which is
+ * used to inspect the value. */
 void vm_leave(struct vm *vm, struct vm_frame *frame, lua_State *L, bool failed);
 
-/* Before lua_close, when every process of the state has ended: lets handles and requests finish. False: a
- * request is still under way in another thread (a name lookup, say); then the state must not be freed, for
- * its answer will look for it. */
+/* Lets handles and requests finish. Call it before lua_close, after every process of the state has exited.
+ * Returns false if a request (such as a name lookup) is still running on another thread; the state must
+ * then not be freed, because the request's completion will access it. */
 bool lib_uv_close(lua_State *L);
 
 #endif

@@ -1,19 +1,21 @@
-/* made.h - what a child's start function has spawned so far: its own until it returns, then dependents of the child.
+/* made.h - the processes that a child's start function has spawned so far. They belong to the start
+ * function until it returns, and then become dependents of the child.
  * Owns:    struct made of the function's coroutine.
- * Threads: the state's own.
- * Fails:   made_reserve raises; after it nothing can fail. */
+ * Threads: the thread of the Lua state only.
+ * Fails:   made_reserve raises; nothing can fail after it has succeeded. */
 #ifndef VM_MADE_H
 #define VM_MADE_H
 
 #include "vm/state.h"
 
-/* The running process is about to ask for a new one: in a start function there will be room to remember it. */
+/* Call before the running process spawns another. In a start function, reserves room to record the new
+ * pid. */
 void made_reserve(lua_State *L, struct vm *vm);
-/* The spawn was sent with this ref. */
+/* Records the ref with which the spawn was sent. */
 void made_expect(struct co *co, uint64_t ref);
-/* Notes the new process if this is the expected reply. */
+/* Records the new process if `m` is the expected reply. */
 void made_on_reply(struct vm *vm, struct co *co, const struct msg *m);
-/* Ends all that a start function has spawned, when the function will never return. */
+/* Ends all processes spawned by a start function that will never return. */
 void made_abandon(struct vm *vm, struct proc *p);
 
 #endif

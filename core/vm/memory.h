@@ -1,9 +1,10 @@
-/* memory.h - the memory of one Lua state: counted, and limited.
+/* memory.h - counts and limits the memory of one Lua state.
  * Owns:    struct memory of each vm.
- * Threads: the worker's own.
- * Fails:   the allocator gives NULL only where the system does, never for a limit: an allocation that fails
- * inside compiled code may crash. Above the soft limit the next interpreted instruction collects, and ends
- * the process that has too much; at the hard limit the worker is given up (sched/guard.h). */
+ * Threads: the owning worker only.
+ * Fails:   the allocator returns NULL only when the system is out of memory, never because of a limit:
+ * a failed allocation may crash compiled code. Above the soft limit, the next interpreted instruction runs
+ * a collection and ends the process that uses too much memory. At the hard limit the worker is abandoned
+ * (sched/guard.h). */
 #ifndef VM_MEMORY_H
 #define VM_MEMORY_H
 
@@ -13,19 +14,18 @@
 #include <stdint.h>
 #include "vm/state.h"
 
-#define MEMORY_SLACK                                                                                         \
-    (64u << 20) /* the hard limit is at least that far above the soft one, or a quarter of it */
-#define MEMORY_NOTED      (256u << 10) /* turns that take less are not remembered */
+#define MEMORY_SLACK      (64u << 20)  /* hard limit = soft limit + max(this, soft limit / 4) */
+#define MEMORY_NOTED      (256u << 10) /* turns that allocate less are not recorded */
 #define MEMORY_GC_HURRY   1000         /* stepmul once the soft limit was passed; LuaJIT's default is 200 */
 #define MEMORY_GC_STEPMUL 200
 
-/* Without limits. `arm` makes the state's thread call memory_relieve soon. */
+/* Initialises `h` without limits. `arm` must make the state's thread call memory_relieve soon. */
 void memory_init(struct memory *h, void (*arm)(struct vm *vm));
-/* 0: none. */
+/* Sets the soft limit; 0 means no limit. */
 void memory_set_limit(struct memory *h, uint64_t soft_mb);
 /* Lua's allocator; ctx is the vm. */
 void *vm_alloc(void *ctx, void *p, size_t old_size, size_t new_size);
-/* Notes how much memory the turn took; called when a turn ends or another one begins. */
+/* Records how much memory the turn allocated; called when a turn ends or another one begins. */
 void memory_remember_turn(struct memory *h, struct pid pid);
 static inline void memory_note_turn(struct memory *h, struct pid pid)
 {
@@ -33,24 +33,25 @@ static inline void memory_note_turn(struct memory *h, struct pid pid)
         memory_remember_turn(h, pid);
     h->turn_start = h->used;
 }
-/* In the hook: collects, and when that is not enough ends the process that took most. */
+/* Called from the hook: collects garbage and, if that is not enough, ends the process that allocated most. */
 void memory_relieve(lua_State *L, struct vm *vm);
-/* After a collection while idle. */
+/* Call after a collection that ran while the worker was idle. */
 void memory_note_collected(struct memory *h);
 
-/* One pass over the states of a worker. It begins as zeros, and ends with map_fini of `seen`. */
+/* One measuring pass over the process states of a worker. Zero it first; call map_fini on `seen`
+ * afterwards. */
 struct weighing {
     struct map seen;
     uint32_t slots_used;
 };
 
-/* The bytes of the tables and strings in a behaviour's state; 0 for other processes. Those that several
- * states share count for the first. The pass's work is limited, so huge states are counted in part. Call it
- * between turns. */
+/* Returns the size in bytes of the tables and strings in a behaviour's state; 0 for other processes.
+ * Objects shared by several states count towards the first one measured. The work per pass is limited, so
+ * huge states are only partly counted. Call it between turns. */
 size_t memory_of_state(struct vm *vm, const struct proc *p, struct weighing *w);
 
 /* Chooses the process to end when a collection has not freed enough. `current` is the running process, or
- * none; `alive` is asked about each remembered one. None: no process is known. Pure. */
+ * none; `alive` is called for each recorded process. Returns no pid if there is no candidate. Pure. */
 struct pid memory_choose_victim(const struct memory *h, struct pid current,
                                 bool (*alive)(void *ctx, struct pid pid), void *ctx);
 

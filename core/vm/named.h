@@ -1,5 +1,5 @@
-/* named.h - a process by its name on a node, `{ name =, node = }`: kept, and written to.
- * Owns:    nothing; the texts are on a Lua stack, or where named_copy put them.
+/* named.h - destinations of the form `{ name =, node = }`: copying them and sending to them.
+ * Owns:    nothing; the strings are on a Lua stack or in the buffer given to named_copy.
  * Threads: any. */
 #ifndef VM_NAMED_H
 #define VM_NAMED_H
@@ -10,13 +10,14 @@
 
 struct named {
     const char *name, *node;
-    size_t name_len, node_len; /* node_len 0: on no node in particular */
+    size_t name_len, node_len; /* node_len 0: no node is specified */
 };
 
 bool named_is_local(const struct named *n, const struct rt *rt);
-/* A pid that stands for the node only: a wait for it ends when the node is lost. */
+/* Returns a placeholder pid that identifies only the node, so that a wait for it ends when the node is
+ * lost. */
 struct pid named_someone(const struct named *n, const struct nodes *nodes);
-/* Copies the texts into `room`, which has name_len + node_len bytes. */
+/* Copies the strings into `room`, which must have name_len + node_len bytes. */
 struct named named_copy(const struct named *n, char *room);
 /* Sends to that name on the other node. On failure the caller still owns the message. */
 int named_send(const struct named *n, struct thread *t, struct msg **take);

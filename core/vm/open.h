@@ -1,4 +1,4 @@
-/* open.h - makes the table that `require "dozor.core"` gives. */
+/* open.h - builds the table that `require "dozor.core"` returns. */
 #ifndef VM_OPEN_H
 #define VM_OPEN_H
 
@@ -6,7 +6,7 @@
 
 /* The value of dozor.NOREPLY. */
 void *vm_noreply(void);
-/* Pushes it. */
+/* Pushes the dozor.core table. */
 void vm_open_core(lua_State *L);
 
 #endif

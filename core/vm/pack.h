@@ -1,9 +1,9 @@
-/* pack.h - the memory of a Lua state: small blocks packed by size, without a header and without gaps between those of
- * one size.
- * Owns:    the pages; LuaJIT's allocator keeps the larger blocks. Under a simulator an arena keeps all.
- * Threads: the state's own.
- * Fails:   a block is NULL when the heap has no page, or LuaJIT's allocator no block.
- * Lua says how long a block is when it gives it back, so none has to remember it. */
+/* pack.h - the allocator of a Lua state: small blocks are packed by size, without headers or gaps.
+ * Owns:    the pages; LuaJIT's allocator owns the larger blocks. Under a simulator, an arena owns all
+ *          blocks.
+ * Threads: the thread of the Lua state only.
+ * Fails:   an allocation returns NULL when the heap or LuaJIT's allocator is out of memory.
+ * Lua passes the size of a block when it frees the block, so sizes are not stored. */
 #ifndef VM_PACK_H
 #define VM_PACK_H
 
@@ -29,26 +29,28 @@ void arena_close(struct arena *a);
 /* A lua_Alloc. */
 void *arena_alloc(void *arena, void *p, size_t old_size, size_t new_size);
 
-#define PACK_MAX  128u /* bytes; larger blocks are LuaJIT's */
+#define PACK_MAX  128u /* bytes; larger blocks go to LuaJIT's allocator */
 #define PACK_STEP 8u
 
 struct pack {
-    lua_Alloc large;    /* for what is not packed, */
-    void *ctx;          /* and its context; NULL: there is none */
-    size_t max;         /* of a packed block; 0: none is */
-    uint64_t random[4]; /* of LuaJIT's allocator, which looks for free addresses on some machines */
+    lua_Alloc large; /* allocates the blocks that are not packed */
+    void *ctx;       /* the context of `large`; NULL: none */
+    size_t max;      /* the largest packed block size; 0: packing is off */
+    /* PRNG state of LuaJIT's allocator, which probes for free addresses on some platforms */
+    uint64_t random[4];
     struct slab slabs[PACK_MAX / PACK_STEP];
     struct arena arena;
 };
 
 /* An address near the top of this process's address space: the heap lies below it. */
 uintptr_t pack_top_address(void);
-/* False when out of memory; close it all the same. A Lua value holds 47 bits of an address. If `top_address` needs more,
- * as on ARM64 kernels with 48-bit addresses, nothing is packed: LuaJIT's allocator finds low addresses, the heap does not. */
+/* Returns false when out of memory; pack_close must still be called. A Lua value stores 47 bits of an
+ * address. If `top_address` needs more, as on ARM64 kernels with 48-bit addresses, packing is off:
+ * LuaJIT's allocator finds low addresses, but the heap does not. */
 bool pack_open(struct pack *h, struct slab_pool *pool, bool simulated, uintptr_t top_address);
-/* A lua_Alloc, but for the context. */
+/* Like a lua_Alloc, except for the type of the context. */
 void *pack_alloc(struct pack *h, void *p, size_t old_size, size_t new_size);
-/* After the state. */
+/* Call after the Lua state has been closed. */
 void pack_close(struct pack *h);
 
 #endif

@@ -1,10 +1,10 @@
-/* pages.h - Lua values kept by number, in tables of 256: what the collector looks at in one go stays small
- * however many there are.
+/* pages.h - Lua values stored by number in tables of 256, so that the collector traverses only a small
+ * table per step, however many values there are.
  * Owns:    struct pages of each vm: the numbers; the values belong to the Lua state.
- * Threads: the state's own.
- * Fails:   taking a number, out of memory; nothing else can fail.
- * A page is a table of 256 values. The registry refers to the first pages directly, to those behind them by
- * tables of 256 pages: otherwise it would become the large table that pages are there to avoid. */
+ * Threads: the thread of the Lua state only.
+ * Fails:   reserving a number fails when out of memory; nothing else can fail.
+ * A page is a table of 256 values. The registry refers to the first pages directly, and to later pages
+ * through tables of 256 pages; otherwise the registry itself would become a large table. */
 #ifndef VM_PAGES_H
 #define VM_PAGES_H
 
@@ -14,22 +14,22 @@
 #include "vm/stack.h"
 
 #define REFERENCE_PAGE 256u
-#define PAGES_DIRECT   128u /* pages that the registry refers to: a turn of theirs looks into one table less */
+#define PAGES_DIRECT   128u /* pages referenced directly by the registry, which saves one lookup */
 
 struct pages {
-    int *references;               /* of the direct pages, then of the tables of further ones */
-    uint32_t count;                /* numbers ever given out: 1..count */
-    uint32_t *free;                /* those given back, */
-    uint32_t free_count, free_cap; /* with room for all that are out */
+    int *references;               /* registry references: the direct pages, then the tables of later pages */
+    uint32_t count;                /* numbers ever issued: 1..count */
+    uint32_t *free;                /* released numbers */
+    uint32_t free_count, free_cap; /* `free` has room for all numbers in use */
 };
 
-/* A number for a value, which is nil; 0, or an error of Lua's: out of memory. */
+/* Reserves a number, whose value is initially nil. When out of memory, returns 0 or raises a Lua error. */
 uint32_t pages_reserve(lua_State *L, struct pages *p);
-/* The value is dropped, the number free again. */
+/* Drops the value and releases its number. */
 void pages_give(lua_State *L, struct pages *p, uint32_t number);
-/* Pushes the page behind the direct ones. */
+/* Pushes a page that is not one of the direct pages. */
 void pages_push_remote(lua_State *L, const struct pages *p, uint32_t page) __attribute__((cold));
-/* The Lua state is about to be closed. */
+/* Call just before the Lua state is closed. */
 void pages_fini(struct pages *p);
 
 static inline void pages_push_page(lua_State *L, const struct pages *p, uint32_t number)
@@ -48,7 +48,8 @@ static inline void pages_push(lua_State *L, const struct pages *p, uint32_t numb
     lua_replace(L, -2);
 }
 
-/* The value where it takes no more than loads (stack.h); else nil: pages_push tells. */
+/* Returns the value if plain memory loads can reach it (stack.h). Otherwise returns nil; use pages_push
+ * then. */
 static inline tvalue pages_get(const GCtab *registry, const struct pages *p, uint32_t number)
 {
     bool direct = number < REFERENCE_PAGE * PAGES_DIRECT;
@@ -58,7 +59,7 @@ static inline tvalue pages_get(const GCtab *registry, const struct pages *p, uin
     return values && at < values->asize ? tab_array(values)[at].u64 : TVALUE_NIL;
 }
 
-/* The value becomes the one on top of L (popped). Allocates nothing. */
+/* Pops the top of L and stores it under `number`. Allocates nothing. */
 static inline void pages_set(lua_State *L, const struct pages *p, uint32_t number)
 {
     pages_push_page(L, p, number);

@@ -1,20 +1,21 @@
-/* release.h - what a dead process held in C libraries is released before its replacement starts. A socket or a database handle lies in a
- * userdata or cdata with a finaliser. The collector has no reason to run soon only because the process is gone, and the replacement
- * would find the port or the file taken. So the replacement's first turns are steps of a collection; nobody else waits.
- * Threads: the state's own.
+/* release.h - releases a dead process's resources in C libraries before its replacement starts. A socket
+ * or a database handle lives in a userdata or cdata with a finaliser. The exit of a process does not
+ * trigger a collection, so the replacement would find the port or the file still in use. The replacement's
+ * first turns therefore run the steps of a collection; no other process waits.
+ * Threads: the thread of the Lua state only.
  * Fails:   never. */
 #ifndef VM_RELEASE_H
 #define VM_RELEASE_H
 
 #include "vm/state.h"
 
-/* At the end of the state's making. */
+/* Call as the last step of creating the Lua state. */
 void release_init(lua_State *L, struct vm *vm);
-/* luv has been opened: its handles are closed with their process. */
+/* Call after opening luv. Its handles need no collection, because they are closed with their process. */
 void release_know_luv(lua_State *L);
-/* The userdata made last belongs to a module of our own, not to a process. */
+/* Marks the most recently created userdata as belonging to a dozor module, not to a process. */
 void release_know_newest(lua_State *L);
-/* Must the process asked for so wait for a collection? */
+/* True if the process requested by this spawn must wait for a collection. */
 bool release_due(const struct vm *vm, const struct spawn *s);
 
 #endif

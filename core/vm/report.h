@@ -1,6 +1,6 @@
-/* report.h - log lines of crashes, and of messages that a behaviour does not take. One that crashes again and again gets a few lines a
- * second, and one that says how many were left out.
- * Threads: the state's own.
+/* report.h - logs crashes, and messages that a behaviour does not handle. A behaviour that crashes
+ * repeatedly is limited to a few lines per second, plus one line with the number of suppressed reports.
+ * Threads: the thread of the Lua state only.
  * Fails:   never. */
 #ifndef VM_REPORT_H
 #define VM_REPORT_H
@@ -15,16 +15,17 @@ struct proc;
 struct vm;
 
 void report_init(struct handlers *h);
-/* Tells how many crashes were left out; nothing of it is under way any more. */
+/* Logs the number of suppressed crash reports, and leaves no report pending. */
 void report_fini(struct vm *vm, struct handlers *h);
-/* The handler that runs in `co` has replaced a table, its state, by a value of this type. Told once for each behaviour. */
+/* Logs that the handler running in `co` replaced its state, a table, with a value of this type. Logged
+ * once per behaviour. */
 void report_lost_state(struct vm *vm, struct co *co, const char *type);
-/* A cast or a message of `send` that the behaviour has no callback for: told once for each behaviour. */
+/* Logs a cast or `send` message for which the behaviour has no callback. Logged once per behaviour. */
 void report_dropped(struct vm *vm, const struct proc *p, const struct msg *m);
 void report_crash(struct vm *vm, struct co *co, const struct blob *reason);
 void report_callback(struct vm *vm, struct proc *p, const struct blob *reason);
 
-/* The line of code that a traceback leads to first, as its file has it; "" when there is none. Any thread. */
+/* Copies the source line of the traceback's first location from its file; "" if there is none. Any thread. */
 void vm_source_line(const char *traceback, char *out, size_t cap);
 
 #endif

@@ -1,9 +1,9 @@
-/* stack.h - scalars on a Lua stack read and pushed in place, on the way that each message takes: a call of
- * Lua's API costs several times what there is to do.
+/* stack.h - reads and pushes scalars directly on a Lua stack. Used on the path of every message, where a
+ * Lua API call would cost several times the actual work.
  * Owns:    nothing.
- * Threads: the state's own.
+ * Threads: the thread of the Lua state only.
  * Fails:   never.
- * Stacks have no write barrier, so nothing has to be told to the collector. */
+ * Stacks have no write barrier, so the collector needs no notification. */
 #ifndef VM_STACK_H
 #define VM_STACK_H
 
@@ -26,14 +26,14 @@ static inline const GCstr *stack_string(lua_State *L, int idx)
     return tvalue_type(v) == T_STRING ? tvalue_address(v) : NULL;
 }
 
-/* As with the API, there is room: each function of C has LUA_MINSTACK slots, and asks for more. */
+/* As with the Lua API, the caller ensures room: a C function has LUA_MINSTACK slots and must request more. */
 static inline void stack_push(lua_State *L, tvalue v)
 {
     ASSERT(L->top < tvref(L->maxstack));
     (L->top++)->u64 = v;
 }
 
-/* The value of a registry reference; nil where only Lua's API can tell. */
+/* Returns the value of a registry reference, or nil if it can be read only through the Lua API. */
 static inline tvalue stack_reference(const GCtab *registry, int reference)
 {
     return (uint32_t)reference < registry->asize ? tab_array(registry)[reference].u64 : TVALUE_NIL;

@@ -1,6 +1,7 @@
-/* start.h - the first turn of a process: its behaviour, its names and links, init, and the answer to who asked for it.
- * Threads: the state's own.
- * Fails:   what is raised in the first turn is the answer to the spawn. */
+/* start.h - the first turn of a process: resolves its behaviour, sets up names and links, runs init, and
+ * replies to the spawn.
+ * Threads: the thread of the Lua state only.
+ * Fails:   an error raised in the first turn becomes the reply to the spawn. */
 #ifndef VM_START_H
 #define VM_START_H
 
@@ -12,33 +13,35 @@ struct co;
 struct proc;
 struct vm;
 
-/* The `spawn` port for what Lua runs: BEHAVIOR (not one in C), TABLE, FUNCTION, START. Makes the process; the rest happens in its
- * first turn. Takes the message. */
+/* The `spawn` port for Lua processes: BEHAVIOR (except C behaviours), TABLE, FUNCTION, START. Creates the
+ * process; everything else happens in its first turn. Takes ownership of the message. */
 void vm_spawn(struct thread *t, struct slot *slot, struct msg *msg);
-/* The SPAWN the process answers, or NULL. */
+/* Returns the SPAWN to which the process must reply, or NULL. */
 struct msg *start_spawn_of(const struct proc *p);
-/* A process ends before it has started: removes its link to the asker, who gets an answer instead of an exit. */
+/* For a process that exits before it has started: removes its link to the spawner, which receives a reply
+ * instead of an exit signal. */
 void start_unlink(struct vm *vm, struct proc *p);
-/* Pushes the first turn of the coroutine's process: its init and arguments when no step of it needs Lua, else
- * the function of boot.lua that takes the steps. */
+/* Pushes the function for the first turn of the coroutine's process: init and its arguments if no start
+ * step needs Lua, otherwise the function in boot.lua that runs the steps. */
 int start_first(lua_State *L, struct vm *vm, struct co *co);
-/* The process of a spawn just sent, if it lives on this worker and its behaviour is known; else NULL. */
+/* Returns the process of a spawn that was just sent, if it is on this worker and its behaviour is known;
+ * otherwise NULL. */
 struct proc *start_resolved(const struct vm *vm, struct pid pid);
-/* Raises when the running process is about to ask the supervisor, on another node, that waits for its init.
- * The question's value is at index 3. */
+/* Raises if the running process is about to send a request to a remote supervisor that is waiting for the
+ * process's init. The request's value is at index 3. */
 void start_check_request(lua_State *L, struct pid to, uint16_t code);
-/* init returned (its results are on L): the state is stored, the spawn answered. */
+/* Call when init has returned, with its results on L. Stores the state and replies to the spawn. */
 void start_init_returned(lua_State *L, struct vm *vm, struct co *co);
-/* A start or selector function returned: its value is the answer. */
+/* Call when a start or selector function has returned. Its result is the reply to the spawn. */
 void start_function_returned(lua_State *L, struct vm *vm, struct co *co);
-/* The first turn raised the value whose reason is given: the spawn gets `error` (a term) as it is, or
- * init_failed. */
+/* Call when the first turn has raised an error with this exit reason. The spawn fails with that reason
+ * unchanged if `preparing`, otherwise with init_failed. */
 void vm_start_failed(struct vm *vm, struct proc *p, bool preparing, struct blob *reason);
-/* Before a process that waits in its first turn ends: the process that it is starting in its place will
- * answer the spawn. */
+/* Call before ending a process that is waiting in its first turn. The process that it is starting in its
+ * place will reply to the spawn. */
 void start_hand_over(struct vm *vm, struct proc *p);
-/* Sends the packed SPAWN to this worker and waits for its answer without a deadline; `return` the result at once. NULL is out
- * of memory. Check with vm_check_wait before. */
+/* Sends the packed SPAWN to this worker and waits for the reply without a deadline. Return the result to
+ * Lua immediately. A NULL `spawn` means out of memory. Call vm_check_wait first. */
 int start_on_this_worker(lua_State *L, struct msg *spawn);
 
 #endif

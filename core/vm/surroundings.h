@@ -1,17 +1,18 @@
-/* surroundings.h - what the machine and the program around a Lua state keep it from doing.
- * Threads: the state's own.
- * Fails:   only vm_check_module_name does; what is not possible is switched off. */
+/* surroundings.h - checks for restrictions that the system and the embedding program place on a Lua state.
+ * Threads: the thread of the Lua state only.
+ * Fails:   only vm_check_module_name fails; the other checks disable the unavailable feature. */
 #ifndef VM_SURROUNDINGS_H
 #define VM_SURROUNDINGS_H
 
 #include <lua.h>
 #include <stdbool.h>
 
-/* False: this system does not let programs make code, and the state is interpreted for good. */
+/* Returns false if the system forbids generating machine code; the state then always uses the interpreter. */
 bool vm_check_compiler(lua_State *L);
-/* Refuses modules in C where they would use another Lua of the program. */
+/* Disables C modules if they would bind to a different Lua library in the program. */
 void vm_check_modules(lua_State *L);
-/* May the program register a module of this name? ERR_EXIST if the name belongs to LuaJIT or dozor; ERR_NOMEM. Any thread. */
+/* Checks that the program may register a module of this name. Returns ERR_EXIST if the name belongs to
+ * LuaJIT or dozor, or ERR_NOMEM. Any thread. */
 int vm_check_module_name(const char *name);
 
 #endif

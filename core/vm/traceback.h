@@ -1,6 +1,6 @@
-/* traceback.h - the calls that led to a place, as debug.traceback writes them but without dozor's own functions. A call into one of
- * those reads like a call of a C function.
- * Threads: the state's own.
+/* traceback.h - tracebacks in the format of debug.traceback, but without dozor's own functions. A call
+ * into dozor appears as a call of a C function.
+ * Threads: the thread of the Lua state only.
  * Fails:   out of memory raises Lua's own error. */
 #ifndef VM_TRACEBACK_H
 #define VM_TRACEBACK_H
@@ -8,11 +8,11 @@
 #include <lauxlib.h>
 #include <stdbool.h>
 
-/* Is the function one of dozor's own? Needs the fields of "S". */
+/* True if the function is one of dozor's own. `ar` must have the fields of lua_getinfo option "S". */
 bool traceback_is_ours(const lua_Debug *ar);
-/* Pushes the calls on L1's stack from `level` on. */
+/* Pushes the traceback of L1, starting at `level`. */
 void traceback_push(lua_State *L, lua_State *L1, const char *message, int level);
-/* Makes debug.traceback do the same. */
+/* Makes debug.traceback behave like traceback_push. */
 void traceback_open(lua_State *L);
 
 #endif

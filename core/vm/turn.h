@@ -1,31 +1,33 @@
-/* turn.h - turns: a coroutine takes one message after another, of one ready process after another; and turns inside turns.
- * Threads: the state's own.
- * Fails:   what a handler raises ends its process. */
+/* turn.h - runs turns, including nested turns. One coroutine handles the messages of successive ready
+ * processes.
+ * Threads: the thread of the Lua state only.
+ * Fails:   an error raised by a handler ends its process. */
 #ifndef VM_TURN_H
 #define VM_TURN_H
 
 #include "vm/state.h"
 
-/* The next handler and its arguments; for the loop of lua/dozor/runtime/boot.lua, as core.next. */
+/* core.next: returns the next handler and its arguments to the loop in lua/dozor/runtime/boot.lua. */
 int turn_next(lua_State *L);
-/* The process `to` if the running one may put a question to it at once: it lives here, is idle, and the
- * slices allow it. */
+/* Returns the process `to` if the running process may call it directly: it is on this worker, it is idle,
+ * and the time slices allow it. Otherwise returns NULL. */
 struct proc *turn_idle(struct vm *vm, struct pid to);
-/* Pushes the value at idx as a process of the same state may have it: a scalar as it is, a table copied.
- * False: it has to become bytes. */
+/* Pushes the value at idx for another process of the same Lua state: a scalar unchanged, a table as a
+ * copy. Returns false if the value must be encoded instead. */
 bool turn_share(lua_State *L, int idx);
-/* May a question to this process go by the stack? */
+/* True if a request to this process may be passed on the Lua stack, without encoding. */
 bool turn_takes_shared(const struct proc *p);
-/* Lets the idle process handle this CALL in a turn nested in that of the running process, the caller.
- * `shared`: a copy of the question is on top of the caller's stack (popped), the original at idx; else it
- * is in the message. True: the caller's wait is over. False: its turn is ended, and it has to be parked.
- * Takes the message. */
+/* Runs the idle process's handler for this CALL in a turn nested in the caller's turn. If `shared`, a copy
+ * of the request is popped from the caller's stack and the original is at idx; otherwise the request is in
+ * the message. Returns true if the caller's wait is over, false if the caller's turn has ended and it must
+ * be parked. Takes ownership of the message. */
 bool turn_ask(struct vm *vm, struct proc *idle, struct msg *call, bool shared, int idx);
-/* May the running process stand still around the first turn of one it has just made? */
+/* True if the first turn of a process that was just spawned may be nested in the running process's turn. */
 bool turn_may_start(const struct vm *vm);
-/* The running process waits for the answer to its SPAWN: the new one, ready in the run queue, has its first
- * turn inside the present one. True: the wait is over, and wait.reply is the answer, or with co->given that
- * init has returned. Else the running process is at rest and has to be parked. */
+/* Runs the first turn of `p`, which is ready in the run queue, nested in the turn of the process that is
+ * waiting for the reply to its SPAWN. Returns true if the wait is over: either wait.reply is the reply, or
+ * co->given indicates that init has returned. Returns false if the spawner's turn has ended and it must be
+ * parked. */
 bool turn_start(struct vm *vm, struct proc *p);
 
 #endif

@@ -1,8 +1,8 @@
-/* unsent.h - messages that a process has said and that are not sent yet: the link to their node is full, or they wait until the
- * change of a durable process is saved.
+/* unsent.h - outgoing messages that are held back, either because the link to their node is full or until
+ * the change of a durable process is saved.
  * Owns:    struct unsent of each coroutine.
- * Threads: the state's own.
- * Fails:   by raising; what is said of out of memory is said of each function. */
+ * Threads: the thread of the Lua state only.
+ * Fails:   by raising a Lua error; out-of-memory behaviour is documented for each function. */
 #ifndef VM_UNSENT_H
 #define VM_UNSENT_H
 
@@ -11,25 +11,28 @@
 
 /* --- a full link: the sender waits instead of losing the message --- */
 
-/* Takes the message, for `to` (NULL: msg->to says where), and parks. `return` it. */
+/* Takes ownership of the message for `to` (NULL: msg->to) and parks the process. Return its result to Lua. */
 int unsent_park(lua_State *L, struct msg **take, const struct named *to);
-/* The same for a question: it waits for room, then for the answer, both within its timeout. The wait for the answer has begun. */
+/* Like unsent_park, for a request: the process waits for room on the link and then for the reply, both
+ * within the timeout. The wait for the reply must already have begun. */
 int unsent_park_question(lua_State *L, struct msg **take, const struct named *to, uint64_t timeout_ns);
-/* Sends the answer, or keeps it (true): then the process must park, with unsent_wait. Takes the message. */
+/* Sends the reply, or holds it back and returns true; the process must then park, using unsent_wait. Takes
+ * ownership of the message. */
 bool unsent_reply(struct vm *vm, struct co *co, struct msg *m);
-/* Begins the wait after which the unsent is tried again. */
+/* Begins the wait after which the unsent message is retried. */
 void unsent_wait(struct vm *vm);
-/* Tries again; false: the process is parked for another while. */
+/* Retries the send. Returns false if the process is parked again. */
 bool unsent_retry(struct vm *vm, struct co *co);
-/* The process cannot wait after all: a reply becomes an error if it still finds no room, the rest is lost. */
+/* Call when the process turns out to be unable to wait. A reply becomes an error if the link is still
+ * full; other messages are dropped. */
 void unsent_give_up(struct vm *vm, struct co *co);
 void unsent_free(struct co *co);
-/* Pushes the error of a send that found no room where it could not wait for it. */
+/* Pushes the error for a send that found the link full and could not wait. */
 void unsent_push_refused(lua_State *L);
 
-/* --- what a durable process says in a turn --- */
+/* --- what a durable process sends in a turn --- */
 
-/* Keeps the message, which it takes. Returns 0. */
+/* Takes ownership of the message and holds it back. Returns 0. */
 int withheld_add(lua_State *L, struct co *co, struct msg **take, const struct named *to);
 /* True while the running turn holds its messages back. */
 static inline bool withheld_is_on(const struct vm *vm)
@@ -38,10 +41,10 @@ static inline bool withheld_is_on(const struct vm *vm)
 }
 /* withheld_add for C callbacks: it returns ERR_NOMEM instead of raising. The message may also be a CALL of a request. */
 int withheld_try_add(struct vm *vm, struct msg **take);
-/* Sends all in order; false: the first of those that are left finds no room on its link. */
+/* Sends the withheld messages in order. Returns false if it stopped at a message whose link is full. */
 bool withheld_send(struct vm *vm, struct co *co);
-/* The same for the running process, which is about to wait, or to touch others in another way. Raises `overloaded` when a link has
- * no room. */
+/* Like withheld_send, for the running process before it waits or otherwise affects other processes. Raises
+ * `overloaded` if a link is full. */
 void withheld_let_go(lua_State *L, struct vm *vm);
 void withheld_free(struct co *co);
 

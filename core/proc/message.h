@@ -25,7 +25,9 @@ enum msg_kind {
     MSG_STOP,
     MSG_REQUEST, /* to core processes: code: the operation, data: arguments, from + ref as in CALL */
     MSG_NOTICE,  /* to core processes; code: from request.h; no answer */
-    /* Handled on the thread of the process without going through the mailbox. */
+
+    /* The following kinds are handled on the thread of the process instead of being queued directly. */
+
     /* ref: that of the request; data: the value, or an error table with MSG_FAILED; code: 0 or REPLY_CHILD */
     MSG_REPLY,
     /* ref: the monitor; from: the process that exited; data: reason. Queued in the mailbox unchanged if
@@ -54,7 +56,9 @@ enum msg_kind {
     /* Local only. data: the pid of a process that becomes a dependent of the recipient (dependent.h); ref:
      * the time the dependent is given to exit, in ms. */
     MSG_DEPENDENT,
+
     /* To a thread itself (slot 0). */
+
     /* code: 1 if the other node declared this node lost; ref: the node's number. Breaks links and monitors
      * with that node. */
     MSG_NODE_LOST,

@@ -27,7 +27,8 @@ struct guard_hooks {
     /* The worker is lost: its thread can never reenter the core. The calling thread is about to end its
      * processes through w->thread. Memory that the user's code may still use must not be touched. */
     void (*take)(void *ctx, struct worker *w);
-    /* The host cannot continue: too many workers were lost, or one cannot be replaced. Any thread of the host. */
+    /* The host cannot continue: too many workers were lost, or one cannot be replaced. Any thread of the
+     * host. */
     void (*failed)(void *ctx, struct thread *t, const char *why);
 };
 

@@ -2,7 +2,8 @@
  * lua/dozor/runtime/io.lua is its Lua side.
  * Owns:    struct vm_io, which a Lua state gets on first use: an epoll instance on the worker's loop, and the HTTP
  *          client.
- * Threads: the thread of the Lua state only. Lookups and requests run on other threads, which wake the worker's loop.
+ * Threads: the thread of the Lua state only. Lookups and requests run on other threads, which wake the
+ *          worker's loop.
  * Fails:   by raising; not_in_simulation under the simulator. */
 #ifndef VM_LIB_IO_H
 #define VM_LIB_IO_H

@@ -1,4 +1,4 @@
-/* admission.h - which accepted connections may begin a handshake, and which ones are closed when there are too many.
+/* admission.h - limits how many accepted connections may be in their handshake, and closes the excess.
  * Threads: the loop's thread. */
 #ifndef NET_ADMISSION_H
 #define NET_ADMISSION_H

@@ -1,9 +1,10 @@
-/* channel.h - frames over the bytes of one connection, which may be encrypted.
+/* channel.h - sends and receives frames on one connection, with or without encryption.
  * Owns:    its end of the TLS connection, received bytes that are not consumed, the bytes to be written.
- * Threads: channel_feed and channel_seal one at a time. channel_next and its frame only the thread that feeds.
- * Fails:   ERR_AUTH: the other side has no secret, or another one; `out` may contain a refusal for it. ERR_FORMAT:
- *          another protocol. ERR_CLOSED: the peer ended the encryption. ERR_NOMEM. After a failure `out` may still be
- *          written; then only channel_fini is allowed. */
+ * Threads: calls of channel_feed and channel_seal must not overlap. Only the thread that calls channel_feed
+ *          may call channel_next and use the frame it returns.
+ * Fails:   ERR_AUTH: the peer has no secret or a different one; `out` may contain a refusal to send to it.
+ *          ERR_FORMAT: the peer uses another protocol. ERR_CLOSED: the peer closed the TLS session.
+ *          ERR_NOMEM. After a failure `out` may still be written; then only channel_fini is allowed. */
 #ifndef NET_CHANNEL_H
 #define NET_CHANNEL_H
 
@@ -28,17 +29,17 @@ struct channel {
 
 #define CHANNEL_ALLOW(type) (1u << (type))
 
-/* The dialling end of TLS has its ClientHello in `out` when this returns. */
+/* On the dialling side of a TLS connection, `out` contains the ClientHello when this returns. */
 int channel_init(struct channel *c, struct tls_context *context, bool server);
 void channel_fini(struct channel *c);
 
-/* Explains an ERR_AUTH to people. */
+/* A human-readable explanation of an ERR_AUTH failure. */
 const char *channel_reason(const struct channel *c);
 
-/* Bytes have come from the peer. */
+/* Adds bytes received from the peer. */
 int channel_feed(struct channel *c, const uint8_t *data, size_t len);
-/* 1: a frame, good until the next feed. 0: more bytes are needed. ERR_FORMAT: it is malformed, or its type is not in
- * the set `allowed`. */
+/* Returns 1 with a frame that is valid until the next channel_feed, or 0 if more bytes are needed.
+ * ERR_FORMAT: the frame is malformed, or its type is not in the set `allowed`. */
 int channel_next(struct channel *c, unsigned allowed, struct frame *out);
 /* Appends encoded frames to `out`. Precondition: open. */
 int channel_seal(struct channel *c, const void *data, size_t len);

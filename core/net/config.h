@@ -18,7 +18,7 @@ struct transport_uv_config {
     const struct transport_events *events;
     void *ctx;               /* given to every event */
     const char *listen_host; /* a numeric address or a name */
-    uint16_t listen_port;    /* 0: a free one */
+    uint16_t listen_port;    /* 0: any free port */
     const char *secret;      /* NULL: none. With a secret every connection uses TLS 1.3, also on loopback */
     size_t secret_len;
     const char *tls_cert; /* files, all three or none; they replace the secret */
@@ -26,14 +26,14 @@ struct transport_uv_config {
     const char *tls_ca;
     bool insecure; /* allows plain text to other machines */
     uint64_t birth;
-    /* 0 in any of these: the default. */
+    /* In each of the following fields, 0 selects the default shown. */
     uint32_t redial_base_ms;       /* 1,000 */
     uint32_t redial_max_ms;        /* 30,000 */
     uint32_t handshake_timeout_ms; /* 5,000 */
     uint32_t max_handshakes;       /* 64 */
     uint32_t max_peers;            /* 1,024 */
     size_t session_limit;          /* NET_SESSION_LIMIT */
-    char *why; /* receives the reason of an error, until the transport is open; NULL: it is logged */
+    char *why; /* receives the error message until the transport is open; NULL: the message is logged */
     size_t why_size;
 };
 

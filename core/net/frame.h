@@ -2,8 +2,8 @@
  * Threads: any; pure.
  * Fails:   encode: ERR_NOMEM, ERR_TOOLARGE; the buffer is unchanged.
  *
- *     HELLO, HELLO_ACK   who one is (hello.h)
- *     REFUSE             u16 version, u8 reason, u64 known incarnation, a text that explains the reason
+ *     HELLO, HELLO_ACK   the identity of the sender (hello.h)
+ *     REFUSE             u16 version, u8 reason, u64 known incarnation, a string that explains the reason
  *     READY              u64 challenge: the dialler has accepted the session of the HELLO_ACK
  *     DATA               u64 number, u64 acknowledged, u64 key, u32 total, bytes: a message of `total` bytes, or
  *                        the next part of it
@@ -46,20 +46,21 @@ struct frame {
     uint16_t version;           /* REFUSE */
     uint64_t known_incarnation; /* REFUSE */
     uint64_t challenge;         /* READY */
-    const uint8_t *data;        /* the bytes behind the fields; of a decoded frame, a part of what was read */
+    /* The bytes after the fields; in a decoded frame, this points into the input. */
+    const uint8_t *data;
     size_t len;
 };
 
-/* The lane of a message. Messages of one lane follow each other; the lanes take turns. Keys may be pointers or
- * counters, so the multiplier spreads their low bits. */
+/* The lane of a message. Messages in one lane are sent in order; the lanes are served round-robin. Keys may
+ * be pointers or counters, so the multiplier spreads their low bits. */
 static inline unsigned frame_lane(uint64_t key)
 {
     return (unsigned)((key * 0x9e3779b97f4a7c15u) >> 32) % FRAME_LANES;
 }
 
 int frame_encode(struct buf *out, const struct frame *frame);
-/* 1: a whole frame, and how many bytes it used; 0: more bytes are needed. ERR_FORMAT: an unknown type, a length that
- * the type cannot have, or a malformed body. */
+/* Returns 1 with a complete frame and its size in *used, or 0 if more bytes are needed. ERR_FORMAT: an
+ * unknown type, an invalid length for the type, or a malformed body. */
 int frame_decode(const uint8_t *data, size_t len, struct frame *out, size_t *used);
 
 #endif

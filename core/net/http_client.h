@@ -1,10 +1,10 @@
-/* http_client.h - outbound HTTP and HTTPS requests, by libcurl's multi interface on a thread of the client's own.
+/* http_client.h - outbound HTTP and HTTPS requests, using libcurl's multi interface on a dedicated thread.
  * Loading libcurl, TLS handshakes and decompression take milliseconds each, so none of them runs on a worker.
  * Owns:    the thread, its connections, and a copy of every request until http_transfer_delete.
  * Threads: one thread calls the functions. `finished` runs on the client's thread, once at most, and never after
  *          http_transfer_delete.
- * Fails:   ERR_NOMEM; ERR_IO when there is no descriptor or thread to be had. A request that fails has a result
- *          that says why. */
+ * Fails:   ERR_NOMEM; ERR_IO when no file descriptor or thread is available. A failed request reports the
+ *          reason in its result. */
 #ifndef NET_HTTP_CLIENT_H
 #define NET_HTTP_CLIENT_H
 
@@ -43,7 +43,7 @@ int http_client_new(struct http_client **out);
 /* Closes all connections and joins the thread. Precondition: all transfers have been deleted. */
 void http_client_delete(struct http_client *c);
 
-/* Copies the request. `finished` may not wait, nor call a function of this header. */
+/* Copies the request. `finished` must not block or call a function of this header. */
 int http_transfer_new(struct http_transfer **out, struct http_client *c, const struct http_outbound *request,
                       void (*finished)(void *ctx), void *ctx);
 /* Cancels a transfer that is still running, and closes its connection. Does not wait. */

@@ -1,7 +1,7 @@
-/* operations.h - a hub as a transport: its operations, and the events of its connections.
- * Threads: the operations: transport.h. The functions here: the loop's thread.
- * Fails:   a connection without memory is closed. Malformed frames close the connection (PROTOCOL), and after
- *          MAX_VIOLATIONS in a row the session (RESET). */
+/* operations.h - implements the transport operations on a hub, and handles connection events.
+ * Threads: the functions here run on the loop's thread; transport.h gives the rules for the operations.
+ * Fails:   a connection is closed if it runs out of memory. A malformed frame closes the connection
+ *          (PROTOCOL); MAX_VIOLATIONS of them in a row also end the session (RESET). */
 #ifndef NET_OPERATIONS_H
 #define NET_OPERATIONS_H
 
@@ -10,7 +10,7 @@
 
 extern const struct transport_ops hub_operations;
 
-/* Called by the port after link_port.attention: looks at the connections that asked for it. */
+/* Called by the port after link_port.attention: services the connections that requested attention. */
 void hub_attention(struct hub *hub);
 /* Called by the port with received bytes, and when the connection has ended: PEER_EOF or PEER_ERROR. */
 void conn_bytes(struct conn *conn, const uint8_t *data, size_t len);

@@ -1,9 +1,9 @@
 /* transport_uv.h - sessions over TCP on a libuv loop: the only part of net with sockets.
  * Owns:    the listener, every connection, the timer and the wake-up handle of its loop; a copy of its settings.
- * Threads: the functions here: the loop's thread. The operations: transport.h.
- * Fails:   each function says how. After `open`, successful or not, `close` has to be called; its callback runs once.
- *          Then no event comes any more, and `delete` frees the memory. Until that a `send` from another thread is
- *          safe and answers ERR_NOCONNECTION.
+ * Threads: the functions here run on the loop's thread; transport.h gives the rules for the operations.
+ * Fails:   as documented for each function. After `open`, successful or not, `close` must be called; its
+ *          callback runs once. No events are delivered after that, and `delete` frees the memory. Until
+ *          `delete`, a `send` from another thread is safe and returns ERR_NOCONNECTION.
  *
  *     new -> open -> start(id) -> ... -> ops->stop (optional: says goodbye) -> close(callback) -> delete */
 #ifndef NET_TRANSPORT_UV_H

@@ -1,6 +1,7 @@
 /* wire.h - a cursor that reads big-endian fields from untrusted bytes.
  * Threads: any; pure.
- * Fails:   a read beyond the end sets `bad`. It and all later reads give zero, so a decoder checks `bad` once. */
+ * Fails:   a read beyond the end sets `bad`. That read and all later reads return zero, so a decoder checks
+ *          `bad` once. */
 #ifndef NET_WIRE_H
 #define NET_WIRE_H
 

@@ -12,30 +12,31 @@
 #define CLUSTER_SUSPECT_MS        1500u
 #define CLUSTER_DOWN_MS           3000u
 #define CLUSTER_FIRST_EXCHANGE_MS 2000u
-/* A node that only other nodes reach is lost after this time. */
+/* A node that other nodes can reach, but this node cannot, counts as lost after this time. */
 #define CLUSTER_UNREACHABLE_MS 10000u
 #define CLUSTER_SEEDS_MAX      256u
 
 /* Functions of the host, called on the system thread unless they say otherwise. */
 struct cluster_callbacks {
     void *ctx;
-    /* How many threads there are now; their indexes are 0 .. n-1. */
+    /* The current number of threads; their indexes are 0 .. n-1. */
     uint32_t (*thread_count)(void *ctx);
     /* The SHA-256 of this node's behaviour file of that name; false: there is no such file. May be NULL. */
     bool (*behavior_hash)(void *ctx, const char *name, size_t len, uint8_t hash[32]);
-    /* False if this node has no behaviour of that name. NULL: it has all. */
+    /* False if this node has no behaviour of that name. If NULL, every behaviour is assumed to exist. */
     bool (*has_behavior)(void *ctx, const char *name, size_t len);
-    /* Makes a thread for one process of that behaviour. Returns its index, or an error. `own_thread` names
-     * the process afterwards, or none if the thread is not needed. Any thread. NULL: ERR_SIMULATION. */
+    /* Creates a dedicated thread for one process of that behaviour, and returns its index or an error.
+     * `own_thread` is then called with the pid of the process, or with PID_NONE if the thread is not needed.
+     * Any thread. If NULL, such a start fails with ERR_SIMULATION. */
     int (*add_thread)(void *ctx, const char *name, size_t len, bool hidden);
     void (*own_thread)(void *ctx, uint32_t thread, struct pid pid);
-    /* A node takes processes from now on, or is lost; `node` is its number (proc/pid.h). All processes know it already.
-     * May be NULL. They may not start or stop the cluster. */
+    /* Called when a node starts to accept processes, or is lost; `node` is its number (proc/pid.h). All
+     * processes have already been notified. Either may be NULL. They must not start or stop the cluster. */
     void (*node_up)(void *ctx, uint32_t node, const char *id, const char *reason);
     void (*node_down)(void *ctx, uint32_t node, const char *id, const char *reason);
 };
 
-/* Copied by cluster_start. 0: the default. */
+/* Copied by cluster_start. A field that is 0 takes its default. */
 struct cluster_config {
     const char *node_id;
     uint64_t incarnation;     /* as given to the transport */
@@ -50,10 +51,11 @@ struct cluster_config {
     bool strict_versions;
 };
 
-/* ERR_NODEID: node_id or a seed. ERR_CONFIG: the times do not fit together, or the attributes are no map or too large.
- * *why is a static text for people; it may be NULL. Any thread. */
+/* ERR_NODEID: node_id or a seed is invalid. ERR_CONFIG: the intervals are inconsistent, or the attributes are
+ * not a map or are too large. *why receives a static, human-readable message; `why` may be NULL. Any
+ * thread. */
 int cluster_config_check(const struct cluster_config *config, const char **why);
-/* The times, with the defaults filled in. */
+/* The failure detector's intervals, with the defaults filled in. */
 struct detector_settings cluster_settings_of(const struct cluster_config *config);
 
 #endif

@@ -1,10 +1,10 @@
-/* envelope.h - the bytes of a message between processes of two nodes.
+/* envelope.h - the wire format of a message between processes of two nodes.
  * Threads: any; pure.
  *
  *     u8 frame, u8 kind, u8 flags, u16 code, u64 ref, from, to, payload (one term, or nothing)
  *
- * A process of one of the two nodes is a byte that says which node, then slot u32 and gen u32. Any other process is its
- * text. A receiver that is given by its local name is that name. */
+ * A pid on either of the two nodes is encoded as a byte that selects the node, then slot u32 and gen u32. Any
+ * other pid is encoded in its string form. A receiver addressed by its local name is encoded as that name. */
 #ifndef CLUSTER_ENVELOPE_H
 #define CLUSTER_ENVELOPE_H
 
@@ -14,8 +14,8 @@
 
 /* The first byte of every message to another node. */
 enum frame_kind {
-    CLUSTER_MESSAGE = 1, /* an envelope; it keeps its order with others of the same process */
-    /* All below keep their order with each other. */
+    CLUSTER_MESSAGE = 1, /* an envelope; ordered with the other messages of the same process */
+    /* The following frames are ordered relative to each other. */
     CLUSTER_SPAWN, /* an envelope */
     CLUSTER_CANCEL,
     CLUSTER_EXCHANGE,
@@ -41,20 +41,22 @@ struct envelope_ends {
     uint32_t peer;
 };
 
-/* Appends the envelope of msg. `name` stands for msg->to; NULL: none. ERR_NOMEM, ERR_TOOLARGE. */
+/* Appends the envelope of msg. If `name` is not NULL, it is sent in place of msg->to. ERR_NOMEM,
+ * ERR_TOOLARGE. */
 int envelope_encode(struct buf *out, const struct envelope_ends *ends, const struct msg *msg,
                     const char *name, size_t name_len);
 
 struct envelope {
-    struct msg *msg;  /* the caller's; without `to` when there is a name */
-    const char *name; /* in the bytes read, like the payload */
+    struct msg *msg;  /* owned by the caller; `to` is not set if there is a name */
+    const char *name; /* points into the input, like the payload */
     size_t name_len;
     const uint8_t *payload;
     size_t payload_len;
 };
-/* `data` begins behind the frame byte. The message takes `block` over, if there is one (net/transport.h), else it is a
- * copy. ERR_FORMAT: an honest peer cannot have sent that. After ERR_TOODEEP, ERR_TOOLARGE and ERR_NOMEM out->msg has no
- * payload, and the caller can still answer it; after other errors it is NULL. */
+/* `data` starts after the frame byte. The message takes ownership of `block` if there is one
+ * (net/transport.h); otherwise the bytes are copied. ERR_FORMAT: the peer violated the protocol. After
+ * ERR_TOODEEP, ERR_TOOLARGE or ERR_NOMEM, out->msg has no payload, but the caller can still reply to it;
+ * after other errors it is NULL. */
 int envelope_decode(const struct envelope_ends *ends, const uint8_t *data, size_t len, struct buf *block,
                     struct envelope *out);
 

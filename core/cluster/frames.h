@@ -1,7 +1,7 @@
 /* frames.h - writes and reads the control messages of the cluster: one byte for the kind, then one term.
- * Threads: any; frame_send_urgent the system thread.
- * Fails:   frame_send: ERR_NOMEM, and the errors of routes_send. A session that misses a frame ends. Reading:
- *          ERR_FORMAT. */
+ * Threads: any, but only the system thread may call frame_send_urgent.
+ * Fails:   frame_send: ERR_NOMEM, and the errors of routes_send. If a frame cannot be sent, its session ends.
+ *          Reading: ERR_FORMAT. */
 #ifndef CLUSTER_FRAMES_H
 #define CLUSTER_FRAMES_H
 
@@ -23,11 +23,11 @@ void frame_broadcast(struct frame_out *f, struct routes *routes, uint64_t except
 void frame_send_urgent(struct frame_out *f, struct routes *routes, uint64_t peer);
 void frame_drop(struct frame_out *f);
 
-/* A string of 1 to `max` bytes. */
+/* Reads a string of 1 to `max` bytes. */
 int frame_read_text(struct read *r, size_t max, const char **s, size_t *len);
-/* The same, or nil: then *s is NULL. */
+/* Like frame_read_text, but also accepts nil, for which *s is NULL. */
 int frame_read_optional(struct read *r, size_t max, const char **s, size_t *len);
-/* The beginning of an array of `count` elements. */
+/* Reads the header of an array of `count` elements. */
 int frame_read_array(struct read *r, uint32_t count);
 
 #endif

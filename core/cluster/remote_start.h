@@ -1,14 +1,15 @@
 /* remote_start.h - asks other nodes to start processes.
- * Owns:    the starts that are not answered yet.
- * Threads: remote_start_ask, remote_start_cancel and remote_start_receive_reply any; everything else the system thread.
- * Fails:   a start is always answered: by the process, by the other node, or here when that node is lost or exceeds the
- *          deadline. Error tables of other nodes get a field `node`.
+ * Owns:    the start requests that have no reply yet.
+ * Threads: any thread may call remote_start_ask, remote_start_cancel and remote_start_receive_reply; all
+ *          other functions run on the system thread.
+ * Fails:   a start always gets a reply: from the new process, from the other node, or from this node if the
+ *          other node is lost or misses the deadline. Error tables of other nodes get a field `node`.
  *
  *     ask -> SPAWN frame -> start_server.h there -> REPLY to the process that asked -> CONFIRMED
  *     KILL or ANSWERED to the cancel pid -> CANCEL frame -> the start is killed, or its process is stopped
  *
- * A start has a ref of its own. The lower half is the number of the request, which is in CANCEL frames and in the
- * cancel pid, too. */
+ * Each start has its own ref. The lower half of the ref is the request number, which also appears in CANCEL
+ * frames and in the cancel pid. */
 #ifndef CLUSTER_REMOTE_START_H
 #define CLUSTER_REMOTE_START_H
 
@@ -19,33 +20,34 @@
 
 /* The slot of a cancel pid, which no process has. Its gen is the number of the request. */
 #define CANCEL_SLOT UINT32_MAX
-/* In every ref of a start; other refs are never so high. */
+/* This bit is set in the ref of every start; other refs never reach this value. */
 #define START_REF (UINT64_C(1) << 63)
-/* In a CANCEL frame, besides MSG_KILL and MSG_ANSWERED: the answer has arrived. */
+/* A CANCEL frame contains MSG_KILL, MSG_ANSWERED or this value, which confirms that the reply has arrived. */
 #define START_CONFIRMED 0u
-/* The other node watches the deadline; this one gives up so much later. */
+/* The remote node enforces the deadline; this node waits this much longer before it gives up. */
 #define START_GRACE_MS 1000u
 
 struct remote_starts {
     struct rt *rt;
     struct thread *system;
     struct routes *routes;
-    pthread_mutex_t lock; /* of asked */
+    pthread_mutex_t lock; /* protects `asked` */
     struct map asked;     /* number of the request -> struct ask */
     _Atomic uint32_t next_request;
 };
 
 void remote_starts_init(struct remote_starts *r, struct rt *rt, struct thread *system, struct routes *routes);
-/* Starts under way stay unanswered. */
+/* Starts in progress get no reply. */
 void remote_starts_fini(struct remote_starts *r);
 
 /* ERR_NOCONNECTION, ERR_NOMEM, ERR_OVERLOADED: the caller still owns the message. */
 int remote_start_ask(struct remote_starts *r, struct thread *from, uint32_t node, struct msg **take,
                      struct pid *cancel);
-/* A message to a cancel pid; takes it. */
+/* Handles a message sent to a cancel pid, and takes ownership of the message. */
 void remote_start_cancel(struct remote_starts *r, struct msg *msg);
-/* A REPLY has come from another node. If it answers a start, it gets the ref and the sender that the asking process
- * expects. Takes and returns the message; NULL: nobody waits for it any more. */
+/* Handles a REPLY from another node. A reply to a start is given the ref and the sender that the requesting
+ * process expects. Takes ownership of the message and returns it, or returns NULL if no process is waiting
+ * for it any more. */
 struct msg *remote_start_receive_reply(struct remote_starts *r, struct msg *msg);
 
 void remote_starts_node_lost(struct remote_starts *r, uint32_t node);
@@ -53,7 +55,8 @@ void remote_starts_node_lost(struct remote_starts *r, uint32_t node);
 uint32_t remote_starts_stranded(struct remote_starts *r);
 void remote_starts_tick(struct remote_starts *r, uint64_t now_ms);
 
-/* Answers a start with { code, message, node }; `message` NULL: the text of the code. */
+/* Replies to a start with { code, message, node }. If `message` is NULL, the default message for the code is
+ * used. */
 void remote_start_fail(struct thread *t, struct pid by, struct pid to, uint64_t ref, int err,
                        const char *message, const char *node_id);
 /* TIME_FOREVER for a start without a limit. */

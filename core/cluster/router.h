@@ -1,6 +1,7 @@
-/* router.h - sends messages to processes of other nodes, and delivers those that come.
- * Threads: router_receive the system thread, the others any.
- * Fails:   sending: struct ports (proc/rt.h). Receiving: ERR_FORMAT; the caller ends the session. */
+/* router.h - sends messages to processes of other nodes, and delivers incoming messages.
+ * Threads: router_receive runs on the system thread; any thread may call the other functions.
+ * Fails:   sending: as documented for struct ports (proc/rt.h). Receiving: ERR_FORMAT; the caller ends the
+ *          session. */
 #ifndef CLUSTER_ROUTER_H
 #define CLUSTER_ROUTER_H
 
@@ -15,7 +16,8 @@ struct router {
     struct remote_starts *asked;
     struct start_server *served;
     _Atomic uint64_t received;
-    _Atomic uint64_t bounced; /* messages for a former life of this host, or to names that nobody has */
+    /* Messages for a previous incarnation of this host, or for unregistered names. */
+    _Atomic uint64_t bounced;
 };
 
 int router_send(struct router *r, struct thread *from, struct msg **take);

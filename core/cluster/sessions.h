@@ -1,20 +1,20 @@
-/* sessions.h - when sessions with nodes open, and how their end is told.
- * Owns:    the barriers: losses that some thread of this host has not processed yet.
+/* sessions.h - decides when a session with a node opens, and announces its end to the threads.
+ * Owns:    the barriers: node losses that some thread of this host has not processed yet.
  * Threads: the system thread; a barrier's tasks run on the thread they wait for.
  *
- * A node may be back before every thread has broken its links and monitors with it. So that none of the new
- * session falls to the loss of the old one, a session opens, and its messages are looked at, only when each thread
- * has processed the loss. */
+ * A node may reconnect before every thread has broken its links and monitors to that node. The loss of the
+ * old session must not affect anything in the new one. Therefore a session opens, and its messages are
+ * processed, only after every thread has processed the loss. */
 #ifndef CLUSTER_SESSIONS_H
 #define CLUSTER_SESSIONS_H
 
 #include "cluster/membership.h"
 #include "proc/rt.h"
 
-/* The session may end within any of these. */
+/* The session may end during any of these callbacks. */
 struct sessions_ports {
     void *ctx;
-    /* How many threads there are now; their indexes are 0 .. n-1. */
+    /* The current number of threads; their indexes are 0 .. n-1. */
     uint32_t (*thread_count)(void *ctx);
     void (*opened)(void *ctx, struct node *n);
     /* A message of an open session, in order; `block` as the transport hands it over. */
@@ -35,11 +35,11 @@ void sessions_fini(struct sessions *s);
 
 /* Opens the node's session now, or when every thread has processed the node's last loss. */
 void sessions_open(struct sessions *s, struct node *n);
-/* A message has come. ERR_NOMEM, ERR_TOOLARGE: it cannot be held until the session opens. A peer without a session is
- * no error. */
+/* Handles a received message. ERR_NOMEM, ERR_TOOLARGE: the message cannot be held back until the session
+ * opens. A peer without a session is not an error. */
 int sessions_message(struct sessions *s, uint64_t peer, const uint8_t *data, size_t len, struct buf *block);
 
-/* Tells every thread that the node is lost. `given_up`: that node had lost this one before. */
+/* Notifies every thread that the node is lost. `given_up`: the remote node had lost this node first. */
 void sessions_announce_loss(struct sessions *s, uint32_t node, bool given_up);
 /* Stops waiting for a thread that has not processed a loss in time. */
 void sessions_tick(struct sessions *s, uint64_t now_ms);

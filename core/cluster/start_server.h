@@ -1,12 +1,13 @@
 /* start_server.h - starts processes for other nodes.
  * Owns:    every request for a while, so that it can be cancelled late; requests that wait until older copies of their
  *          path have ended.
- * Threads: start_local, start_note_reply and start_stop any; everything else the system thread.
- * Fails:   a request is always answered.
+ * Threads: any thread may call start_local, start_note_reply and start_stop; all other functions run on the
+ *          system thread.
+ * Fails:   every request gets a reply.
  *
- *     SPAWN -> same behaviour? newer than what lives here? -> older copies are told to end, wait
+ *     SPAWN -> same behaviour? newer than the local copies? -> stop older copies, wait for their exit
  *           -> SPAWN to a thread -> REPLY to the process that asked -> CONFIRMED
- *     the session is lost before CONFIRMED: the process is stopped, because its asker got the error noconnection */
+ *     the session is lost before CONFIRMED: the process is stopped, because the caller got noconnection */
 #ifndef CLUSTER_START_SERVER_H
 #define CLUSTER_START_SERVER_H
 
@@ -19,7 +20,7 @@
 /* How long a started process can be cancelled, and how many requests are kept. */
 #define START_KEEP_MS  60000u
 #define START_KEEP_MAX 65536u
-/* A superseded or late process that has not ended by then is killed. */
+/* A superseded or late process is killed if it has not exited within this time. */
 #define START_STOP_MS 5000u
 /* How often waiting requests check whether the older copies have ended. */
 #define START_POLL_MS 2u
@@ -28,7 +29,7 @@ struct start_server_ports {
     void *ctx;
     /* Whether this node accepts the process now; a draining one refuses some. */
     bool (*takes)(void *ctx, const struct spawn *s);
-    /* start_server_next is sooner than it was. Any thread. */
+    /* Called when the time returned by start_server_next moves earlier. Any thread. */
     void (*wake)(void *ctx, struct thread *from);
 };
 
@@ -39,11 +40,11 @@ struct start_server {
     const struct cluster_callbacks *host;
     struct start_server_ports ports;
     bool strict_versions;
-    struct smap told_hashes; /* "name@node" of behaviours whose difference is logged */
-    _Atomic uint64_t late;   /* processes stopped because their start had been given up */
-    pthread_mutex_t lock;    /* of all below */
+    struct smap told_hashes; /* "name@node" of behaviours whose version mismatch was logged */
+    _Atomic uint64_t late;   /* processes stopped because their start had been abandoned */
+    pthread_mutex_t lock;    /* protects all fields below */
     struct map served;       /* asking node and request -> struct served */
-    struct list all;         /* in their order */
+    struct list all;         /* all requests, in order of arrival */
     struct list held;        /* starts that wait for older copies to end */
     uint64_t due_ms;         /* no deadline is earlier */
 };
@@ -53,10 +54,10 @@ void start_server_init(struct start_server *s, struct rt *rt, struct thread *sys
                        const struct start_server_ports *ports);
 void start_server_fini(struct start_server *s);
 
-/* A SPAWN of this host for itself; it ends older copies of its path first. After an error the caller still owns the
- * message. */
+/* Handles a SPAWN that this host sends to itself; older copies of its path are stopped first. After an error
+ * the caller still owns the message. */
 int start_local(struct start_server *s, struct thread *from, struct msg **take, struct pid *cancel);
-/* A REPLY is sent to another node; it may answer one of its starts. */
+/* Call when a REPLY is sent to another node; it may be the reply to one of that node's start requests. */
 void start_note_reply(struct start_server *s, const struct msg *msg);
 
 /* Frames of another node without their first byte. ERR_FORMAT, ERR_NOMEM. */

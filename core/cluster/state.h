@@ -1,13 +1,13 @@
 /* state.h - the parts of a cluster. Only cluster.c and tests know them all.
- * Threads: the parts: their headers. Everything else: the system thread.
+ * Threads: each part's header gives its rules. All other fields belong to the system thread.
  *
  *     membership.h     which nodes there are, and which are up; node.h is one record, detector.h judges one node
- *     sessions.h       when a session with a node opens, and how its loss is told
- *     exchange.h       what nodes tell each other about themselves and about others
- *     routes.h         the sessions as threads that send see them
- *     router.h         messages between processes; envelope.h has their bytes
- *     remote_start.h   processes that other nodes start for this one; start_server.h the other way round
- *     globals.h        cluster-wide names; registrations.h decides who has one
+ *     sessions.h       when a session with a node opens, and how its loss is announced
+ *     exchange.h       the information that nodes exchange about themselves and about other nodes
+ *     routes.h         the sessions, as seen by sending threads
+ *     router.h         messages between processes; envelope.h defines their wire format
+ *     remote_start.h   processes that other nodes start for this one; start_server.h the serving side
+ *     globals.h        cluster-wide names; registrations.h decides which process owns a name
  *     placement.h      which copy of a supervised process is the newer one
  *     view.h           the nodes as supervisors and scripts see them */
 #ifndef CLUSTER_STATE_H
@@ -49,7 +49,7 @@ struct cluster {
     struct timer timer;
     _Atomic uint64_t malformed; /* see struct cluster_stats */
     _Atomic uint64_t superseded;
-    bool joined; /* it has met a node since its start, or begins the cluster */
+    bool joined; /* this node has connected to another since its start, or is the cluster's first node */
 };
 
 static inline uint64_t cluster_now(const struct cluster *c)

@@ -1,6 +1,6 @@
 /* view.h - the nodes as supervisors, selector functions and scripts see them: this host first, then the others by id.
- * Owns:    this host's attributes. What is said of other nodes is read from their records when somebody asks.
- * Threads: the system thread; view_set_draining and view_is_draining any. */
+ * Owns:    this host's attributes. Information about other nodes is read from their records on demand.
+ * Threads: the system thread; any thread may call view_set_draining and view_is_draining. */
 #ifndef CLUSTER_VIEW_H
 #define CLUSTER_VIEW_H
 
@@ -12,35 +12,35 @@
 struct view {
     struct rt *rt;
     const struct membership *membership;
-    uint64_t started_ms;  /* this host's uptime counts from then on */
+    uint64_t started_ms;  /* this host's uptime is measured from this time */
     uint64_t incarnation; /* of this host; 0: it is in no cluster */
     uint8_t *attributes;
     size_t attributes_len;
     atomic_bool draining;
-    bool leaving; /* it leaves the cluster soon: the others see it as draining */
+    bool leaving; /* this host is about to leave the cluster; other nodes see it as draining */
 };
 
 void view_init(struct view *v, struct rt *rt, const struct membership *m);
 void view_fini(struct view *v);
 /* Sets this host's own record. The attributes are copied. After ERR_NOMEM it has no attributes. */
 int view_set_self(struct view *v, const uint8_t *attributes, size_t len, uint64_t incarnation);
-/* Whether this host takes no new children. */
+/* A draining host accepts no new children. */
 void view_set_draining(struct view *v, bool draining);
 bool view_is_draining(const struct view *v);
-/* This host's figures for its next heartbeat. */
+/* This host's statistics for its next heartbeat. */
 struct node_figures view_own_figures(const struct view *v);
 
-/* This host, the nodes that are up or suspect, then those that were lost. How many there are, of which at most `cap`
- * are written. Ids are good for this turn of the thread. */
+/* Lists this host, then the nodes that are up or suspect, then the lost nodes. Writes at most `cap` entries
+ * and returns the total number. The ids are valid during the current turn of the thread. */
 size_t view_candidates(const struct view *v, struct candidate *out, size_t cap);
-/* One process more was placed on that node. */
+/* Counts one more process as placed on that node. */
 void view_count_placed(const struct view *v, uint32_t node);
 
 /* Records, as cluster.nodes() gives them. `refused`: connections that this host has turned away. */
 void view_build_self(const struct view *v, struct build *b, uint64_t refused);
-/* The list of this host and all that are up or suspect. */
+/* Builds the list of this host and all nodes that are up or suspect. */
 void view_build(const struct view *v, struct build *b, uint64_t refused);
-/* The record of one of those. False, with nothing written, for any other id. */
+/* Builds the record of one node in that list. For any other id, writes nothing and returns false. */
 bool view_build_node(const struct view *v, struct build *b, const char *id);
 
 #endif

@@ -139,7 +139,11 @@ local function losses(answers)
         known.moved, known.moved_ms = known.moved + lost.moved, math.max(known.moved_ms, lost.moved_ms)
         known.at, known.more = math.min(known.at, lost.at), known.more or lost.more
       else
-        by_node[lost.node], list[#list + 1] = lost, lost
+        known = {} -- a copy, because the dashboard adds up the same answers
+        for field, value in pairs(lost) do
+          known[field] = value
+        end
+        by_node[lost.node], list[#list + 1] = known, known
       end
     end
   end

@@ -48,7 +48,7 @@ local SAY = {
         or "stopped (" .. reason(e.reason) .. ")"
   end,
   child_started = function(e) return e.path, "started on " .. text.short(e.node_id) end,
-  child_stopped = function(e) return e.path, "ended permanently: " .. reason(e.reason) end,
+  child_stopped = function(e) return e.path, "stopped: " .. reason(e.reason) end,
   child_restarted = function(e)
     return e.path, ("restart %d on %s: %s"):format(e.attempt, text.short(e.node_id or "?"), reason(e.reason))
   end,
@@ -108,7 +108,7 @@ local function children_text(count) return text.plural(count, "child", "children
 local MANY = {
   child_started = function(e, count) return above(e), children_text(count) .. " started" end,
   child_stopped = function(e, count)
-    return above(e), ("%s ended permanently: %s"):format(children_text(count), reason(e.reason))
+    return above(e), ("%s stopped: %s"):format(children_text(count), reason(e.reason))
   end,
   child_migrated = function(e, count)
     return above(e), ("%s moved from %s"):format(children_text(count), text.short(e.from_node or "?"))

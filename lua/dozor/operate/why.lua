@@ -63,7 +63,7 @@ local function crashes_of(runs, only)
   return crashes
 end
 
-local WHAT = { child_restarted = "ended", child_stopped = "ended permanently", child_pending = "is pending" }
+local WHAT = { child_restarted = "ended", child_stopped = "stopped", child_pending = "is pending" }
 
 -- the first call that is in a file: its line is the crash's `source`
 local SOURCE_AT = "\n\t[^%[\n][^:\n]*:(%d+):"

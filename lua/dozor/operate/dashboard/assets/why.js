@@ -37,7 +37,7 @@ export function about(target, render) {
 
 // ---------------------------------------------------------------------------------------------------------------- the past --
 
-const WHAT = { child_restarted: 'ended', child_stopped: 'ended permanently', child_pending: 'is pending' }
+const WHAT = { child_restarted: 'ended', child_stopped: 'stopped', child_pending: 'is pending' }
 
 function crashOf(crash) {
   const line = /\n\t[^[\n][^:\n]*:(\d+):/.exec(crash.traceback)?.[1] || '' // of the first call that is in a file, as `source` is

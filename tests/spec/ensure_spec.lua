@@ -98,6 +98,22 @@ describe("ensure", function()
     end)
   end)
 
+  it("starts an always-on child again after restart_child has timed out", function()
+    dozor.behaviors.register("slow_to_start", {
+      init = function()
+        if dozor.whereis "brake" then dozor.sleep(5000) end
+        return {}
+      end,
+      handle_call = function() return true end,
+    })
+    with({ children = { { id = "a", behavior = "slow_to_start", start_timeout = 200 } } }, function(name, at)
+      local brake = dozor.spawn(function() dozor.receive "infinity" end, {}, { name = "brake" })
+      raises("timeout", S.restart_child, name, "a")
+      dozor.stop(brake)
+      equal({ dozor.call(at "a", "ping"), mark_of(name .. "/a") }, { true, "always" })
+    end)
+  end)
+
   it("lets an init call a sibling that sleeps", function()
     local function init(id) return id == "outer" and dozor.call(dozor.address("shared_" .. number, "inner"), 1) or id end
     local child = { init = init, handle_call = function(_, s) return s end }

@@ -187,11 +187,13 @@ end
 local INTERRUPTED = { idle = true, fenced = true, superseded = true }
 INTERRUPTED.saved_by_newer, INTERRUPTED.max_restarts_exceeded = true, true
 
---- Whether the unit ended because its work is done, so that it must not be started again.
+--- Whether the unit ended because its work is done, so that it must not be started again. One that is
+--- always on finishes only with a normal reason: any other means that its restart has failed.
 local function has_finished(unit)
   local reason = unit.exit_reason
-  if unit.has_failed_restart then return false end
-  if INTERRUPTED[type(reason) == "table" and reason.code or reason] then return false end
+  local code = type(reason) == "table" and reason.code or reason
+  if INTERRUPTED[code] then return false end
+  if unit.mark == "always" and code ~= "normal" and code ~= "shutdown" then return false end
   local ok, runs = pcall(request.ask, unit.share.part, request.IS_SUPERVISOR)
   return ok and runs and me.shares[unit.name] == unit.share
 end
@@ -479,12 +481,7 @@ end
 
 --- Restarts a locked unit in place. If that fails, its mark stays, as it does when a move fails.
 ---@return dozor.Pid
-function M.restart(unit)
-  local ok, result = pcall(request.ask, unit.share.part, request.RESTART_CHILD, unit.id or unit.name)
-  if ok then return result end
-  unit.has_failed_restart = result.code == "child_start_failed"
-  error(result, 0)
-end
+function M.restart(unit) return request.ask(unit.share.part, request.RESTART_CHILD, unit.id or unit.name) end
 
 --- Whether the unit would be lost if it were stopped here: a temporary child is never started again.
 function M.is_temporary(unit)

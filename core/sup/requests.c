@@ -54,7 +54,7 @@ void requests_target_found(struct sup *s, struct start_result r)
         sup_op_end(s);
     } else {
         s->op.resume = keeps_group_waiting(s, c);
-        s->op.was_running = child_has_process(c);
+        s->op.was_active = c->status != CHILD_STOPPED;
         if (!children_stop_for_op(s, c))
             requests_start_again(s, c);
     }
@@ -307,7 +307,7 @@ static void restart_outcome(struct sup *s, struct sup_child *c, enum sup_outcome
     struct sup_child *next = children_next(s, c);
     if (outcome == OUTCOME_UP) {
         report_pid(s, s->op.requester, c);
-    } else if (outcome == OUTCOME_NO_NODE && s->op.was_running && c->spec->restart != TEMPORARY) {
+    } else if (outcome == OUTCOME_NO_NODE && s->op.was_active && c->spec->restart != TEMPORARY) {
         /* Its new node has gone or begun to drain since it was chosen. That must not stop the child for good. */
         report_start_failed(s, s->op.requester, c, failure);
         restart_wait_for_node(s, c, failure);

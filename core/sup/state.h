@@ -227,7 +227,7 @@ struct sup_op {
     uint64_t delay_ms;         /* RESTART_GROUP: the delay between stopping and starting */
     struct sup_target target;  /* RESTART_CHILD */
     bool resume;               /* afterwards, resume the group restart that this child blocked */
-    bool was_running;          /* RESTART_CHILD: the request has stopped the child */
+    bool was_active;           /* RESTART_CHILD: the child was not stopped before the request */
     struct list todo;          /* RESTART */
     uint32_t under_way;        /* RESTART: the number of starts in progress */
     bool serial;               /* RESTART: start the children one at a time */

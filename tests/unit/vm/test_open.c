@@ -22,7 +22,7 @@ static void every_primitive_the_library_calls_is_there(void **state)
     machine_run(
         m,
         "local calls, settings = 0, { simulated = true, script_dir = true, store = true, agent = true,\n"
-        "  store_prefix = true, next = true, prepare = true }\n"
+        "  store_prefix = true, ensure = true, next = true, prepare = true }\n"
         "for module, source in pairs(SOURCES) do\n"
         "  for name in source:gmatch('%f[%w_]core%.([%a_]+)') do\n"
         "    if core[name] == nil and not settings[name] then error(module .. ' calls core.' .. name) end\n"

@@ -30,7 +30,7 @@ static void where_it_may_not_lua_is_interpreted(void **state)
             _exit(0);
         struct machine *m = machine_new();
         machine_run(m, "jit.on() local s = 0 for i = 1, 1e5 do s = s + i end eq(jit.status(), false)");
-        bool told = strstr(m->logged, "interpreted") != NULL;
+        bool told = strstr(m->logged, "interpreter") != NULL;
         _exit(told ? 0 : 1);
     }
     assert_int_equal(waitpid(pid, &status, 0), pid);

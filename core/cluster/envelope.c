@@ -17,7 +17,7 @@ enum whose {
     WHOSE_NAME, /* u8 length, a local name of the receiver */
 };
 
-_Static_assert(sizeof(struct msg) <= NET_HEADROOM, "a message's header fits in front of what came");
+_Static_assert(sizeof(struct msg) <= NET_HEADROOM, "a message header fits before the received payload");
 
 #define HEAD 13u /* kind, flags, code, ref */
 /* Without memory for a payload up to this size the host aborts: signals and answers are not sent again. */

@@ -115,7 +115,7 @@ static void spawn(void *ctx, struct thread *t, struct slot *slot, struct msg *ms
 static void thread_message(void *ctx, struct thread *t, struct msg *msg)
 {
     (void)ctx;
-    log_warn(t->rt->log, "a message to a thread that it does not know", NULL);
+    log_warn(t->rt->log, "a message to an unknown thread", NULL);
     msg_free(msg);
 }
 

@@ -44,8 +44,8 @@ void process_refuse_request_id(struct thread *t, struct proc *p, struct msg *m);
 /* Ends the turn. The process becomes IDLE, WAITING (if it has a wait), or READY at the end of the run
  * queue (if it has messages left or is exiting). */
 void process_end_turn(struct thread *t, struct proc *p);
-/* The following four functions let a process run inside the turn of a caller that waits for its reply,
- * bypassing the mailbox and the run queue. process_begin makes an idle or new process RUNNING immediately. */
+/* The following four functions run a called process directly, inside the waiting caller's turn. They
+ * bypass the mailbox and the run queue. process_begin makes an idle or new process RUNNING immediately. */
 static inline void process_begin(struct proc *p)
 {
     ASSERT((p->state == PROC_IDLE || p->state == PROC_READY) && !(p->flags & PROC_EXITING));

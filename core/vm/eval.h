@@ -28,7 +28,8 @@ int eval_text(const char *code, size_t len, struct buf *out, struct buf *message
 int eval_file(const char *path, enum eval_kind *kind, struct buf *out, struct buf *message);
 
 /* Runs the function `main` of an embedded module with these string arguments. *code is its result, or 0.
- * The module can use `luv`, whose loop it must run itself, and the parts of dozor that need no host. */
+ * The module can use `luv` and the parts of dozor that need no host.
+ * It must run the event loop of `luv` itself. */
 int eval_main(const char *module, const char *const *words, size_t count, int *code, struct buf *message);
 /* Like eval_main, with one argument given as a term of plain data. */
 int eval_main_with(const char *module, const struct buf *argument, int *code, struct buf *message);

@@ -34,7 +34,7 @@ static void spawn(void *ctx, struct thread *t, struct slot *slot, struct msg *ms
 static void thread_message(void *ctx, struct thread *t, struct msg *msg)
 {
     (void)t;
-    sim_fail(life_of(ctx)->sim, "a message to a thread that it does not know");
+    sim_fail(life_of(ctx)->sim, "a message to an unknown thread");
     msg_free(msg);
 }
 

@@ -632,7 +632,8 @@ function http.close(code, reason) end
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any
 function http.files(folder) end
 
----Sends an HTTP/1.1 request and waits for the whole response; a string is the URL of a GET. Any status is a
+---Sends an HTTP/1.1 request and waits for the whole response.
+--- To send a GET, you can pass just the URL. Any status is a
 ---normal result. Connections are reused, compressed bodies are unpacked, and the variables `https_proxy`,
 ---`http_proxy` and `no_proxy` apply. If the process ends while it waits, the request is cancelled.
 ---

@@ -38,7 +38,7 @@ local function tell_silent(question, node)
   M.say("%s does not answer; %s is %s", node.name, process, running.look(node))
   if question.command.name == "dump" and node.process and uv.kill(node.process, "sigquit") then
     M.say(
-      "it was sent SIGQUIT, to write a dump of its threads to its standard error "
+      "SIGQUIT was sent, so the node writes a thread dump to its standard error "
         .. "(the journal, or the terminal it runs in)"
     )
   end

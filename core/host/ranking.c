@@ -33,8 +33,6 @@ struct sum {
 };
 
 struct ranking {
-    struct pid asker, service;
-    uint64_t ref;
     enum key by;
     uint32_t limit;
     uint32_t count; /* processes seen */
@@ -179,18 +177,49 @@ static int build_answer(struct ranking *r, struct thread *t, struct buf *out)
     return build_done(&b);
 }
 
+/* The request, followed by `marks_len` bytes. It is copied into the task, so that nothing leaks if the thread
+ * stops before it runs the task. */
+struct job {
+    struct pid asker, service;
+    uint64_t ref;
+    enum key by;
+    uint32_t limit;
+    size_t marks_len;
+};
+
+static struct ranking *ranking_new(const struct job *job, const uint8_t *marks)
+{
+    struct ranking *r = mem_zalloc(1, sizeof *r);
+    if (!r)
+        return NULL;
+    smap_init(&r->sums);
+    r->by = job->by;
+    r->limit = job->limit;
+    r->list = mem_zalloc(RANKING_MAX, sizeof *r->list);
+    if (r->list && buf_append(&r->before, marks, job->marks_len) == OK)
+        return r;
+    ranking_delete(r);
+    return NULL;
+}
+
 /* On the thread whose processes are looked at, between two turns. */
 static void rank(struct thread *t, void *arg)
 {
-    struct ranking *r = arg;
+    struct job job;
+    memcpy(&job, arg, sizeof job);
+    struct ranking *r = ranking_new(&job, (const uint8_t *)arg + sizeof job);
+    if (!r) {
+        proc_send_error(t, job.service, job.asker, job.ref, ERR_NOMEM, NULL);
+        return;
+    }
     struct buf out;
     buf_init(&out);
     sched_each_process(worker_of_thread(t), visit, r);
     int err = r->by == BY_BEHAVIOR ? build_sums(r, &out) : build_answer(r, t, &out);
     if (err)
-        proc_send_error(t, r->service, r->asker, r->ref, err, NULL);
+        proc_send_error(t, job.service, job.asker, job.ref, err, NULL);
     else
-        proc_send_reply(t, r->service, r->asker, r->ref, out.data, out.len);
+        proc_send_reply(t, job.service, job.asker, job.ref, out.data, out.len);
     buf_fini(&out);
     ranking_delete(r);
 }
@@ -215,27 +244,17 @@ void ranking_ask(struct sched *s, struct thread *t, const struct msg *m)
     (void)read_find_int(m->data, m->len, "thread", &thread);
     (void)read_find_int(m->data, m->len, "limit", &limit);
     (void)read_find_string(m->data, m->len, "marks", &before, &len);
-    struct ranking *r = mem_zalloc(1, sizeof *r);
-    struct ranked *list = mem_zalloc(RANKING_MAX, sizeof *list);
-    if (r) {
-        r->list = list;
-        smap_init(&r->sums);
-    }
-    if (!r || !list || buf_append(&r->before, before, len) || thread < 0 || thread >= threads || limit < 1 ||
-        limit > RANKING_MAX) {
-        proc_send_error(t, m->to, m->from, m->ref, r && list ? ERR_ARGUMENT : ERR_NOMEM, NULL);
-        if (r)
-            ranking_delete(r);
-        else
-            mem_free(list);
+    if (thread < 0 || thread >= threads || limit < 1 || limit > RANKING_MAX) {
+        proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT, NULL);
         return;
     }
-    r->asker = m->from;
-    r->service = m->to;
-    r->ref = m->ref;
-    r->by = key_named(m);
-    r->limit = (uint32_t)limit;
-    thread_post_must(t, (uint32_t)thread, rank, r);
+    struct job job = {m->from, m->to, m->ref, key_named(m), (uint32_t)limit, len};
+    struct buf task;
+    buf_init(&task);
+    if (buf_append(&task, &job, sizeof job) || buf_append(&task, before, len) ||
+        thread_post_copy(t, (uint32_t)thread, rank, task.data, task.len))
+        proc_send_error(t, m->to, m->from, m->ref, ERR_NOMEM, NULL);
+    buf_fini(&task);
 }
 
 void ranking_running(struct sched *s, struct build *b)

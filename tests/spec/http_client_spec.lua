@@ -258,7 +258,8 @@ describe("a bad peer gives an error and leaks no descriptor", function()
     local repeating = answering(response_text(200, ("a:b\n"):rep(60000), ""))
     local redirecting = answering(response_text(302, location, ""))
     local began = os.clock() -- processor time, which a loaded machine does not stretch
-    equal(#request(url_of(repeating)).headers.a, #"b, " * 60000 - 2)
+    local ok, result = pcall(request, url_of(repeating)) -- newer versions of libcurl refuse so many headers
+    equal(ok and #result.headers.a or result.code, ok and #"b, " * 60000 - 2 or "too_large")
     raises("connect_failed", request, url_of(redirecting))
     truthy(os.clock() - began < 1, "less than a second")
   end)

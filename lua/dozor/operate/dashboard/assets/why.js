@@ -9,65 +9,46 @@ import { loading, nodeMark, sign, whyLink } from './parts.js'
 const AGAIN_MS = 3000
 const LINKS = 5
 
-const view =
-    {
-        target : null,
-        answer : null,
-        fault : null,
-        timer : 0,
-        sure : null,
-        doing : null,
-        said : null
-    }
+const view = { target: null, answer: null, fault: null, timer: 0, sure: null, doing: null, said: null }
 
 async function load(render) {
-    clearTimeout(view.timer)
-    const target = view.target
-    try {
-        const answer = await ask('why', {of : target})
-        if (target !== view.target) return view.answer = answer
-        view.fault = null
-    } catch (error) {
-        if (target !== view.target)
-            return view.fault = error.message
-    }
-    render()
-    view.timer = setTimeout(() => load(render), AGAIN_MS)
+  clearTimeout(view.timer)
+  const target = view.target
+  try {
+    const answer = await ask('why', { of: target })
+    if (target !== view.target) return
+    view.answer = answer
+    view.fault = null
+  } catch (error) {
+    if (target !== view.target) return
+    view.fault = error.message
+  }
+  render()
+  view.timer = setTimeout(() => load(render), AGAIN_MS)
 }
 
 /** Sets the target of the panel; null closes it. */
 export function about(target, render) {
-    if (target === view.target)
-        return clearTimeout(view.timer)
-        Object.assign(view, {target, answer : null, fault : null, sure : null, doing : null, said : null})
-        if (target) load(render)
+  if (target === view.target) return
+  clearTimeout(view.timer)
+  Object.assign(view, { target, answer: null, fault: null, sure: null, doing: null, said: null })
+  if (target) load(render)
 }
 
 // ---------------------------------------------------------------------------------------------------------------- the past --
 
-const WHAT =
-    {
-        child_restarted : 'ended',
-        child_stopped : 'stopped',
-        child_pending : 'is pending'
-    }
+const WHAT = { child_restarted: 'ended', child_stopped: 'stopped', child_pending: 'is pending' }
 
 function crashOf(crash) {
-    const line = /\n\t[^[\n][^:\n]*:(\d+):/.exec(crash.traceback)?.[1] ||
-                 '' // of the first call that is in a file, as `source` is
-    return [
-        crash.source && h('pre', {class : 'source'}, h('span', {class : 'at'}, line), crash.source.trim()),
-        crash.message && h('p', {class : 'message'}, 'message ', h('code', {}, crash.message)),
-        crash.traceback &&
-            h('details', {}, h('summary', {}, 'traceback'),
-              h('pre', {}, crash.traceback.replace(/^stack traceback:\n/, '').replace(/^\t/gm, '')))
-    ]
+  const line = /\n\t[^[\n][^:\n]*:(\d+):/.exec(crash.traceback)?.[1] || '' // of the first call that is in a file, as `source` is
+  return [
+    crash.source && h('pre', { class: 'source' }, h('span', { class: 'at' }, line), crash.source.trim()),
+    crash.message && h('p', { class: 'message' }, 'message ', h('code', {}, crash.message)),
+    crash.traceback && h('details', {}, h('summary', {}, 'traceback'), h('pre', {}, crash.traceback.replace(/^stack traceback:\n/, '').replace(/^\t/gm, '')))]
 }
 
-const restart = child =>
-    h('li', {key : child.path}, sign('child_restarted'),
-      h('div', {}, h('p', {}, h('time', {}, clock(child.at)), ' ', whyLink(child.path, h('b', {}, child.id))),
-        h('p', {class : 'reason'}, reason(child.reason))))
+const restart = child => h('li', { key: child.path }, sign('child_restarted'), h('div', {},
+  h('p', {}, h('time', {}, clock(child.at)), ' ', whyLink(child.path, h('b', {}, child.id))), h('p', { class: 'reason' }, reason(child.reason))))
 
 function run(past, index) {
   const { event, crash } = past

@@ -15,7 +15,6 @@
 #include "proc/request.h"
 #include "supervisor/driver.h"
 #include "term/read.h"
-#include "supervisor/driver.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
 #include "vm/error.h"

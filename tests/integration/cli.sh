@@ -282,7 +282,7 @@ LUA
   expect err "supervisors[1]: invalid_spec: children[1] (child \"x\"): one of behavior, supervisor or start is required"
 }
 
-a_secret_file_that_cannot_be_used_says_why() {
+unusable_secret_file_is_reported_with_the_reason() {
   write node.lua <<<'print("ready")'
   run 2 "$dozor" run --secret-file "$work/none" "$work/node.lua"
   expect err "none: No such file or directory"
@@ -367,6 +367,6 @@ run_tests a_script_that_returns_ends_the_program_with_0 an_error_in_the_script_i
   a_crash_is_logged_with_all_that_helps_to_find_it \
   a_supervisor_keeps_the_program_up_until_sigterm_stops_it_in_order a_second_signal_ends_at_once \
   a_signal_that_comes_twice_is_one_request a_port_in_use_is_named the_last_supervisor_gives_up \
-  listening_off_loopback_needs_a_secret a_secret_file_that_cannot_be_used_says_why \
+  listening_off_loopback_needs_a_secret unusable_secret_file_is_reported_with_the_reason \
   nodes_with_different_secrets_say_so_and_go_on certificates_that_cannot_be_used_are_named \
   a_spinning_script_ends_at_a_signal_even_without_a_limit check_tells_what_is_wrong_with_a_file

@@ -176,7 +176,7 @@ static double mesh(int count)
     return cpu / wall / count;
 }
 
-static void fifty_hosts_settle_and_an_idle_one_costs_no_more_than_its_peers(void **state)
+static void fifty_hosts_form_a_mesh_and_idle_cost_grows_at_most_linearly(void **state)
 {
     (void)state;
     write_behavior();
@@ -190,7 +190,7 @@ static void fifty_hosts_settle_and_an_idle_one_costs_no_more_than_its_peers(void
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(fifty_hosts_settle_and_an_idle_one_costs_no_more_than_its_peers),
+        cmocka_unit_test(fifty_hosts_form_a_mesh_and_idle_cost_grows_at_most_linearly),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

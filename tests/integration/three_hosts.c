@@ -188,7 +188,7 @@ static int64_t work_and_count(dz_host *host, dz_process pid)
     return count;
 }
 
-static void a_lost_host_s_children_run_again_on_the_others(void **state)
+static void children_of_a_lost_host_restart_on_the_remaining_hosts(void **state)
 {
     (void)state;
     struct seen seen = {.lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
@@ -268,7 +268,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(hosts_with_the_same_names_do_not_see_each_other),
-        cmocka_unit_test(a_lost_host_s_children_run_again_on_the_others),
+        cmocka_unit_test(children_of_a_lost_host_restart_on_the_remaining_hosts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -33,7 +33,7 @@ static dz_reader value_of(struct buf *buf)
     return (dz_reader){buf->data, buf->data + buf->len, NULL};
 }
 
-static void an_answer_that_came_first_is_kept_for_who_waits(void **state)
+static void reply_that_arrives_before_the_wait_is_stored(void **state)
 {
     dz_reader given = value_of(&term), got;
     uint32_t count = 0;
@@ -54,7 +54,7 @@ static void *answers(void *arg)
     return NULL;
 }
 
-static void who_waits_is_woken_by_another_thread_with_its_error(void **state)
+static void another_thread_wakes_the_waiter_with_an_error(void **state)
 {
     pthread_t other;
     (void)state;
@@ -63,7 +63,7 @@ static void who_waits_is_woken_by_another_thread_with_its_error(void **state)
     pthread_join(other, NULL);
 }
 
-static void it_may_be_asked_with_again_and_again(void **state)
+static void answer_object_is_reusable(void **state)
 {
     (void)state;
     for (int i = 0; i < 3; i++) {
@@ -76,7 +76,7 @@ static void it_may_be_asked_with_again_and_again(void **state)
     }
 }
 
-static void an_answer_that_finds_no_memory_is_an_error_with_nothing_to_read(void **state)
+static void reply_that_cannot_be_allocated_is_an_error_without_a_value(void **state)
 {
     dz_reader given = value_of(&term), got;
     (void)state;
@@ -87,7 +87,7 @@ static void an_answer_that_finds_no_memory_is_an_error_with_nothing_to_read(void
     assert_int_equal(dz_reader_type(&got), DZ_TYPE_NONE);
 }
 
-static void a_wait_with_a_limit_ends_and_may_go_on(void **state)
+static void wait_times_out_and_can_be_resumed(void **state)
 {
     dz_reader given = value_of(&term), got;
     (void)state;
@@ -99,7 +99,7 @@ static void a_wait_with_a_limit_ends_and_may_go_on(void **state)
     assert_int_equal(dz_reader_type(&got), DZ_TYPE_ARRAY);
 }
 
-static void a_late_answer_is_not_taken_for_that_of_the_next_question(void **state)
+static void late_reply_is_not_mistaken_for_the_next_reply(void **state)
 {
     dz_reader given = value_of(&term);
     (void)state;
@@ -111,7 +111,7 @@ static void a_late_answer_is_not_taken_for_that_of_the_next_question(void **stat
 }
 
 /* teardown sees that nothing is left. */
-static void an_answer_deleted_with_open_questions_goes_with_the_last_of_them(void **state)
+static void deleted_answer_object_is_freed_after_its_last_pending_request(void **state)
 {
     dz_reader given = value_of(&term);
     (void)state;
@@ -122,7 +122,7 @@ static void an_answer_deleted_with_open_questions_goes_with_the_last_of_them(voi
     answer = NULL;
 }
 
-static void without_memory_there_is_no_answer_and_none_is_fine_to_delete(void **state)
+static void creation_fails_when_out_of_memory_and_deleting_null_is_safe(void **state)
 {
     (void)state;
     fault_alloc_fail_at(1);
@@ -135,14 +135,14 @@ static void without_memory_there_is_no_answer_and_none_is_fine_to_delete(void **
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(an_answer_that_came_first_is_kept_for_who_waits),
-        TEST(who_waits_is_woken_by_another_thread_with_its_error),
-        TEST(it_may_be_asked_with_again_and_again),
-        TEST(an_answer_that_finds_no_memory_is_an_error_with_nothing_to_read),
-        TEST(a_wait_with_a_limit_ends_and_may_go_on),
-        TEST(a_late_answer_is_not_taken_for_that_of_the_next_question),
-        TEST(an_answer_deleted_with_open_questions_goes_with_the_last_of_them),
-        TEST(without_memory_there_is_no_answer_and_none_is_fine_to_delete),
+        TEST(reply_that_arrives_before_the_wait_is_stored),
+        TEST(another_thread_wakes_the_waiter_with_an_error),
+        TEST(answer_object_is_reusable),
+        TEST(reply_that_cannot_be_allocated_is_an_error_without_a_value),
+        TEST(wait_times_out_and_can_be_resumed),
+        TEST(late_reply_is_not_mistaken_for_the_next_reply),
+        TEST(deleted_answer_object_is_freed_after_its_last_pending_request),
+        TEST(creation_fails_when_out_of_memory_and_deleting_null_is_safe),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

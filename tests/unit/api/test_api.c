@@ -10,7 +10,7 @@ static int put(struct hosted *f, const char *name, int value)
     return api_register(f->host, &f->host->modules, name, entry, sizeof *entry);
 }
 
-static void the_same_once_more_is_no_error_and_anything_else_is(void **state)
+static void registering_a_name_again_succeeds_only_with_the_same_value(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(put(f, "a", 1), 0);
@@ -33,7 +33,7 @@ static void names_have_from_1_to_255_bytes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        HOSTED_NEW(the_same_once_more_is_no_error_and_anything_else_is),
+        HOSTED_NEW(registering_a_name_again_succeeds_only_with_the_same_value),
         cmocka_unit_test(names_have_from_1_to_255_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -70,7 +70,7 @@ static void ask_everything(dz_host *host, dz_process p, const dz_builder *value,
                      dz_error_name(expected[i]));
 }
 
-static void the_numbers_of_the_header_are_those_of_the_core(void **state)
+static void public_constants_match_the_core_constants(void **state)
 {
 #define PUBLIC(name)                                                                                         \
     {                                                                                                        \
@@ -131,7 +131,7 @@ static void the_numbers_of_the_header_are_those_of_the_core(void **state)
     assert_string_equal(dz_error_name(-1), "unknown");
 }
 
-static void without_a_host_there_is_an_error_or_nothing(void **state)
+static void null_host_is_an_error_or_a_no_op(void **state)
 {
     static const int all[12] = {[0 ... 11] = ERR_ARGUMENT};
     struct hosted *f = *state;
@@ -170,7 +170,7 @@ static void without_a_host_there_is_an_error_or_nothing(void **state)
     free(why);
 }
 
-static void a_builder_that_found_no_memory_says_so_wherever_it_goes(void **state)
+static void builder_allocation_failure_is_reported_by_every_function_that_takes_it(void **state)
 {
     /* end takes no reason, and cluster_stop and the questions about children take no value. */
     static const int all[12] = {ERR_NOMEM,
@@ -209,7 +209,7 @@ static void a_builder_that_found_no_memory_says_so_wherever_it_goes(void **state
     ask_everything(f->host, none(), NULL, NULL, NULL, all);
 }
 
-static void an_answer_that_found_no_memory_says_so_to_who_asks_and_to_who_waits(void **state)
+static void answer_allocation_failure_is_reported_to_sender_and_waiter(void **state)
 {
     static const int all[12] = {[0 ... 11] = ERR_NOMEM};
     struct hosted *f = *state;
@@ -222,7 +222,7 @@ static void an_answer_that_found_no_memory_says_so_to_who_asks_and_to_who_waits(
     dz_answer_delete(NULL);
 }
 
-static void what_could_not_be_asked_is_the_answer_of_who_waits_all_the_same(void **state)
+static void failure_to_send_a_request_is_also_returned_by_the_wait(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(dz_host_call(f->host, none(), hosted_value(f, "1"), 1, dz_answer_done, f->answer),
@@ -235,7 +235,7 @@ static void what_could_not_be_asked_is_the_answer_of_who_waits_all_the_same(void
                      0); /* a good question is not answered by it */
 }
 
-static void names_are_neither_empty_nor_too_long(void **state)
+static void empty_and_overlong_names_are_rejected(void **state)
 {
     struct hosted *f = *state;
     dz_process ear = hosted_ear(f);
@@ -262,7 +262,7 @@ static void names_are_neither_empty_nor_too_long(void **state)
     }
 }
 
-static void structs_and_functions_that_are_missing_or_of_a_wrong_size_are_refused(void **state)
+static void null_callbacks_and_null_or_wrongly_sized_structs_are_rejected(void **state)
 {
     struct hosted *f = *state;
     dz_native_behavior wrong = quiet;
@@ -295,7 +295,7 @@ static void structs_and_functions_that_are_missing_or_of_a_wrong_size_are_refuse
     assert_int_equal(dz_host_run_script(f->host, "x.lua", 2, types), ERR_ARGUMENT);
 }
 
-static void a_host_that_cannot_be_made_leaves_null_behind(void **state)
+static void failed_host_creation_sets_the_result_to_null(void **state)
 {
     dz_host_options options;
     dz_host *host = (dz_host *)state;
@@ -315,7 +315,7 @@ static void a_host_that_cannot_be_made_leaves_null_behind(void **state)
     assert_int_equal(dz_host_new(NULL, NULL), ERR_ARGUMENT);
 }
 
-static void readers_that_are_missing_are_at_their_end(void **state)
+static void null_reader_behaves_as_an_exhausted_reader(void **state)
 {
     struct hosted *f = *state;
     dz_reader list = dz_builder_read(hosted_value(f, "{ true, 1, 2.5, \"text\" }")), found = list;
@@ -345,7 +345,7 @@ static void readers_that_are_missing_are_at_their_end(void **state)
     assert_int_equal(dz_reader_type(&list), DZ_TYPE_NONE);
 }
 
-static void texts_and_places_that_are_missing_are_errors(void **state)
+static void null_strings_and_output_pointers_are_errors(void **state)
 {
     struct hosted *f = *state;
     dz_process ear = hosted_ear(f), p = ear;
@@ -385,7 +385,7 @@ static void wait_inside(void *ctx, int err, const dz_reader *value)
     sem_post(&x->over);
 }
 
-static void a_callback_that_would_wait_for_its_own_host_hears_cannot_wait(void **state)
+static void callback_waiting_on_its_own_host_gets_cannot_wait(void **state)
 {
     struct hosted *f = *state;
     struct inside x = {.f = f};
@@ -417,7 +417,7 @@ static void hear_once(void *ctx, const dz_reader *event)
     seen_value(&x->seen, event);
 }
 
-static void an_event_handler_may_end_its_own_subscription(void **state)
+static void event_handler_may_cancel_its_own_subscription(void **state)
 {
     struct hosted *f = *state;
     struct once x = {.f = f, .seen = SEEN_INIT};
@@ -437,7 +437,7 @@ static void an_event_handler_may_end_its_own_subscription(void **state)
 
 /* --- too early, too late --- */
 
-static void before_the_start_and_after_the_end_everything_is_closed(void **state)
+static void calls_return_closed_before_start_and_after_stop(void **state)
 {
     static const int all[12] = {[0 ... 11] = ERR_CLOSED};
     struct hosted *f = *state;
@@ -466,19 +466,19 @@ static void before_the_start_and_after_the_end_everything_is_closed(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_numbers_of_the_header_are_those_of_the_core),
-        cmocka_unit_test(a_host_that_cannot_be_made_leaves_null_behind),
-        HOSTED(without_a_host_there_is_an_error_or_nothing),
-        HOSTED(a_builder_that_found_no_memory_says_so_wherever_it_goes),
-        HOSTED(an_answer_that_found_no_memory_says_so_to_who_asks_and_to_who_waits),
-        HOSTED(what_could_not_be_asked_is_the_answer_of_who_waits_all_the_same),
-        HOSTED(names_are_neither_empty_nor_too_long),
-        HOSTED(structs_and_functions_that_are_missing_or_of_a_wrong_size_are_refused),
-        HOSTED(readers_that_are_missing_are_at_their_end),
-        HOSTED(texts_and_places_that_are_missing_are_errors),
-        HOSTED(a_callback_that_would_wait_for_its_own_host_hears_cannot_wait),
-        HOSTED(an_event_handler_may_end_its_own_subscription),
-        HOSTED_NEW(before_the_start_and_after_the_end_everything_is_closed),
+        cmocka_unit_test(public_constants_match_the_core_constants),
+        cmocka_unit_test(failed_host_creation_sets_the_result_to_null),
+        HOSTED(null_host_is_an_error_or_a_no_op),
+        HOSTED(builder_allocation_failure_is_reported_by_every_function_that_takes_it),
+        HOSTED(answer_allocation_failure_is_reported_to_sender_and_waiter),
+        HOSTED(failure_to_send_a_request_is_also_returned_by_the_wait),
+        HOSTED(empty_and_overlong_names_are_rejected),
+        HOSTED(null_callbacks_and_null_or_wrongly_sized_structs_are_rejected),
+        HOSTED(null_reader_behaves_as_an_exhausted_reader),
+        HOSTED(null_strings_and_output_pointers_are_errors),
+        HOSTED(callback_waiting_on_its_own_host_gets_cannot_wait),
+        HOSTED(event_handler_may_cancel_its_own_subscription),
+        HOSTED_NEW(calls_return_closed_before_start_and_after_stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

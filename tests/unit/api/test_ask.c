@@ -12,7 +12,7 @@ static int setup(void **state)
     return dz_host_start(f->host);
 }
 
-static void a_c_process_answers_casts_and_calls_in_order(void **state)
+static void c_process_handles_casts_and_calls_in_order(void **state)
 {
     struct hosted *f = *state;
     dz_process p;
@@ -30,7 +30,7 @@ static void a_c_process_answers_casts_and_calls_in_order(void **state)
     assert_true(dz_reader_is(&value, "now"));
 }
 
-static void every_call_ends_with_the_error_it_should(void **state)
+static void each_kind_of_failed_call_returns_its_error_code(void **state)
 {
     struct hosted *f = *state;
     dz_process p, none;
@@ -61,7 +61,7 @@ static bool is_empty(struct hosted *f)
     return dz_host_process_count(f->host) == 0;
 }
 
-static void a_process_that_starts_after_its_time_is_stopped(void **state)
+static void process_that_starts_after_the_spawn_timeout_is_stopped(void **state)
 {
     static const dz_native_behavior gated = {.size = sizeof gated, .init = gated_init};
     struct hosted *f = *state;
@@ -84,7 +84,7 @@ static bool owes_nothing(struct hosted *f)
     return table_find(&f->host->core.rt.table, pid)->proc->calls.count == 0;
 }
 
-static void a_process_does_not_keep_a_question_whose_time_is_up(void **state)
+static void timed_out_call_is_removed_from_the_callee(void **state)
 {
     struct hosted *f = *state;
     dz_process p;
@@ -108,7 +108,7 @@ static int passing_call(dz_context *context, void *state, dz_reader *message, dz
     return dz_context_reply(context, asker, reply) ? -1 : 0;
 }
 
-static void another_process_may_answer_and_the_one_asked_keeps_nothing(void **state)
+static void reply_from_another_process_clears_the_pending_call(void **state)
 {
     static const dz_native_behavior passing = {
         .size = sizeof passing, .init = keeper_init, .call = passing_call, .free_state = free};
@@ -133,7 +133,7 @@ static void another_process_may_answer_and_the_one_asked_keeps_nothing(void **st
 
 static void on_down(void *ctx, dz_process process, const dz_reader *reason);
 
-static void a_process_of_another_host_is_told_apart(void **state)
+static void process_of_another_host_is_distinguished(void **state)
 {
     struct hosted *f = *state;
     dz_process foreign = {{70, 5, 1, 0}};
@@ -158,7 +158,7 @@ static void a_process_of_another_host_is_told_apart(void **state)
 }
 
 /* Two hosts that were set up alike number their processes alike. */
-static void a_process_of_a_host_set_up_alike_is_another_one(void **state)
+static void process_of_an_identically_configured_host_is_distinguished(void **state)
 {
     struct hosted *f = *state, *other = hosted_setup_with((void **)&other, "keeper", &keeper);
     dz_process ours, theirs;
@@ -177,7 +177,7 @@ static void a_process_of_a_host_set_up_alike_is_another_one(void **state)
     hosted_free(other);
 }
 
-static void a_taken_name_and_a_failing_init_refuse_the_start(void **state)
+static void duplicate_name_or_failing_init_fails_the_spawn(void **state)
 {
     struct hosted *f = *state;
     dz_process p, other;
@@ -223,7 +223,7 @@ static void a_monitor_fires_once_with_the_reason(void **state)
     assert_false(dz_host_demonitor(f->host, first));
 }
 
-static void questions_left_open_are_answered_when_the_host_stops(void **state)
+static void pending_calls_fail_when_the_host_stops(void **state)
 {
     struct hosted *f = *state;
     dz_process p;
@@ -238,7 +238,7 @@ static void questions_left_open_are_answered_when_the_host_stops(void **state)
                         "closed");
 }
 
-static void hosts_in_one_program_know_nothing_of_each_other(void **state)
+static void hosts_in_one_program_are_isolated(void **state)
 {
     struct hosted *f = *state;
     dz_host *hosts[4];
@@ -254,7 +254,7 @@ static void hosts_in_one_program_know_nothing_of_each_other(void **state)
     assert_int_equal(call(f, p, "get", 5000, NULL), 0);
 }
 
-static void a_builder_that_is_not_one_value_is_refused(void **state)
+static void builder_must_contain_exactly_one_value(void **state)
 {
     struct hosted *f = *state;
     dz_process p;
@@ -271,18 +271,18 @@ static void a_builder_that_is_not_one_value_is_refused(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(a_c_process_answers_casts_and_calls_in_order),
-        TEST(every_call_ends_with_the_error_it_should),
-        TEST(a_process_that_starts_after_its_time_is_stopped),
-        TEST(a_process_does_not_keep_a_question_whose_time_is_up),
-        TEST(another_process_may_answer_and_the_one_asked_keeps_nothing),
-        TEST(a_process_of_another_host_is_told_apart),
-        TEST(a_process_of_a_host_set_up_alike_is_another_one),
-        TEST(a_taken_name_and_a_failing_init_refuse_the_start),
+        TEST(c_process_handles_casts_and_calls_in_order),
+        TEST(each_kind_of_failed_call_returns_its_error_code),
+        TEST(process_that_starts_after_the_spawn_timeout_is_stopped),
+        TEST(timed_out_call_is_removed_from_the_callee),
+        TEST(reply_from_another_process_clears_the_pending_call),
+        TEST(process_of_another_host_is_distinguished),
+        TEST(process_of_an_identically_configured_host_is_distinguished),
+        TEST(duplicate_name_or_failing_init_fails_the_spawn),
         TEST(a_monitor_fires_once_with_the_reason),
-        TEST(questions_left_open_are_answered_when_the_host_stops),
-        TEST(hosts_in_one_program_know_nothing_of_each_other),
-        TEST(a_builder_that_is_not_one_value_is_refused),
+        TEST(pending_calls_fail_when_the_host_stops),
+        TEST(hosts_in_one_program_are_isolated),
+        TEST(builder_must_contain_exactly_one_value),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

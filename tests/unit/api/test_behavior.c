@@ -124,7 +124,7 @@ static dz_process start_all(struct hosted *f)
     return p;
 }
 
-static void a_name_is_registered_once_and_found_whole(void **state)
+static void behavior_is_registered_once_and_found_by_its_full_name(void **state)
 {
     struct hosted *f = *state;
     dz_native_behavior mine = bare;
@@ -136,7 +136,7 @@ static void a_name_is_registered_once_and_found_whole(void **state)
     assert_false(behavior_exists(f->host, "one", 2) || behavior_exists(f->host, "ones", 4));
 }
 
-static void a_struct_of_an_older_header_has_no_callbacks_beyond_its_size(void **state)
+static void callbacks_beyond_the_size_of_an_older_struct_are_ignored(void **state)
 {
     struct hosted *f = *state;
     dz_native_behavior old = all;
@@ -149,7 +149,7 @@ static void a_struct_of_an_older_header_has_no_callbacks_beyond_its_size(void **
     heard(f, "init {};call 2;");
 }
 
-static void bad_arguments_of_registering_are_refused(void **state)
+static void invalid_registration_arguments_are_rejected(void **state)
 {
     struct hosted *f = *state;
     dz_native_behavior broken = all;
@@ -177,7 +177,7 @@ static void each_kind_of_message_reaches_its_callback_in_order(void **state)
 }
 
 /* Lua's process ids are text, too. */
-static void text_that_only_looks_like_a_process_id_arrives_as_text(void **state)
+static void string_that_looks_like_a_pid_arrives_as_a_string(void **state)
 {
     struct hosted *f = *state;
     start_all(f);
@@ -185,7 +185,7 @@ static void text_that_only_looks_like_a_process_id_arrives_as_text(void **state)
     heard(f, "cast \"<a@b:1/1.1.1>\";");
 }
 
-static void what_a_call_returns_is_what_the_caller_gets(void **state)
+static void caller_receives_the_reply_from_the_callback(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_all(f);
@@ -197,7 +197,7 @@ static void what_a_call_returns_is_what_the_caller_gets(void **state)
     assert_true(dz_process_is_none(dz_host_whereis(f->host, "all")));
 }
 
-static void a_callback_that_fails_ends_its_process_and_terminate_hears_why(void **state)
+static void failing_callback_ends_the_process_and_passes_the_reason_to_terminate(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_all(f);
@@ -211,7 +211,7 @@ static void a_callback_that_fails_ends_its_process_and_terminate_hears_why(void 
 }
 
 /* -1, or a number of errno, is no error of ours: its text is not that of another one. */
-static void any_other_result_is_a_failure_and_told_as_it_is(void **state)
+static void unknown_callback_result_is_reported_as_a_failure(void **state)
 {
     struct hosted *f = *state;
     dz_process p;
@@ -257,7 +257,7 @@ static bool all_crashes_are_told_of(struct hosted *f)
     return left_out > 0 && left_out + count_of(log, "process crashed") == CRASHES;
 }
 
-static void crashes_of_one_behaviour_are_told_ten_times_a_second_and_then_counted(void **state)
+static void crash_reports_are_limited_to_ten_per_second_per_behavior(void **state)
 {
     struct hosted *f = *state;
     dz_process p;
@@ -271,7 +271,7 @@ static void crashes_of_one_behaviour_are_told_ten_times_a_second_and_then_counte
     seen_clear(&f->heard);
 }
 
-static void an_exit_asked_for_has_the_reason_that_was_given(void **state)
+static void requested_exit_uses_the_given_reason(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_all(f);
@@ -280,7 +280,7 @@ static void an_exit_asked_for_has_the_reason_that_was_given(void **state)
     assert_int_equal(hosted_call(f, p, "1", NULL), ERR_NOPROC);
 }
 
-static void a_stop_takes_its_turn_and_answers_when_the_process_is_gone(void **state)
+static void stop_is_queued_in_order_and_replies_after_the_exit(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_all(f);
@@ -290,7 +290,7 @@ static void a_stop_takes_its_turn_and_answers_when_the_process_is_gone(void **st
     assert_null(strstr(hosted_log(f), "crashed"));
 }
 
-static void a_kill_runs_no_terminate_but_frees_the_state(void **state)
+static void kill_skips_terminate_but_frees_the_state(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_all(f);
@@ -299,7 +299,7 @@ static void a_kill_runs_no_terminate_but_frees_the_state(void **state)
     heard(f, "free;");
 }
 
-static void an_init_that_fails_refuses_the_start_and_nothing_is_freed(void **state)
+static void failing_init_fails_the_spawn_without_calling_free(void **state)
 {
     struct hosted *f = *state;
     dz_process p;
@@ -316,7 +316,7 @@ static void an_init_that_fails_refuses_the_start_and_nothing_is_freed(void **sta
     assert_int_equal(hosted_spawn(f, "all", "{}", "all", &p), 0); /* the name is free */
 }
 
-static void a_name_that_is_taken_refuses_the_start_before_init(void **state)
+static void duplicate_name_fails_the_spawn_before_init(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_all(f), owner;
@@ -334,7 +334,7 @@ static void a_name_that_is_taken_refuses_the_start_before_init(void **state)
     assert_int_equal(dz_host_process_count(f->host), 1);
 }
 
-static void a_cluster_wide_name_is_had_before_init_and_taken_only_once(void **state)
+static void global_name_is_unique_and_registered_before_init(void **state)
 {
     struct hosted *f = *state;
     dz_spawn_options options = {.global = "one"};
@@ -354,7 +354,7 @@ static void a_cluster_wide_name_is_had_before_init_and_taken_only_once(void **st
     assert_true(dz_process_is_none(dz_host_whereis(f->host, "one")));
 }
 
-static void callbacks_that_are_not_there_are_not_called(void **state)
+static void missing_callbacks_are_skipped(void **state)
 {
     struct hosted *f = *state;
     dz_process p;
@@ -367,7 +367,7 @@ static void callbacks_that_are_not_there_are_not_called(void **state)
     heard(f, "init {};");
 }
 
-static void a_process_left_when_the_host_ends_is_freed_with_its_thread(void **state)
+static void process_alive_at_host_shutdown_is_freed_with_its_thread(void **state)
 {
     struct hosted *f = *state;
     dz_process p;
@@ -378,7 +378,7 @@ static void a_process_left_when_the_host_ends_is_freed_with_its_thread(void **st
     assert_int_equal(frees, 20);
 }
 
-static void a_question_left_open_at_the_end_is_answered_with_the_reason(void **state)
+static void call_pending_at_exit_fails_with_the_exit_reason(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_all(f);
@@ -392,7 +392,7 @@ static void a_question_left_open_at_the_end_is_answered_with_the_reason(void **s
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, hosted_teardown)
 
-static void a_failed_call_does_not_count_against_the_childs_own_limit(void **state)
+static void failed_call_does_not_count_against_the_per_child_restart_limit(void **state)
 {
     struct hosted *f = *state;
     dz_process sup;
@@ -410,25 +410,25 @@ static void a_failed_call_does_not_count_against_the_childs_own_limit(void **sta
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(a_name_is_registered_once_and_found_whole),
-        TEST(a_struct_of_an_older_header_has_no_callbacks_beyond_its_size),
-        TEST(bad_arguments_of_registering_are_refused),
+        TEST(behavior_is_registered_once_and_found_by_its_full_name),
+        TEST(callbacks_beyond_the_size_of_an_older_struct_are_ignored),
+        TEST(invalid_registration_arguments_are_rejected),
         TEST(each_kind_of_message_reaches_its_callback_in_order),
-        TEST(text_that_only_looks_like_a_process_id_arrives_as_text),
-        TEST(what_a_call_returns_is_what_the_caller_gets),
-        TEST(a_callback_that_fails_ends_its_process_and_terminate_hears_why),
-        TEST(any_other_result_is_a_failure_and_told_as_it_is),
-        TEST(crashes_of_one_behaviour_are_told_ten_times_a_second_and_then_counted),
-        TEST(an_exit_asked_for_has_the_reason_that_was_given),
-        TEST(a_stop_takes_its_turn_and_answers_when_the_process_is_gone),
-        TEST(a_kill_runs_no_terminate_but_frees_the_state),
-        TEST(an_init_that_fails_refuses_the_start_and_nothing_is_freed),
-        TEST(a_name_that_is_taken_refuses_the_start_before_init),
-        TEST(a_cluster_wide_name_is_had_before_init_and_taken_only_once),
-        TEST(callbacks_that_are_not_there_are_not_called),
-        TEST(a_process_left_when_the_host_ends_is_freed_with_its_thread),
-        TEST(a_question_left_open_at_the_end_is_answered_with_the_reason),
-        TEST(a_failed_call_does_not_count_against_the_childs_own_limit),
+        TEST(string_that_looks_like_a_pid_arrives_as_a_string),
+        TEST(caller_receives_the_reply_from_the_callback),
+        TEST(failing_callback_ends_the_process_and_passes_the_reason_to_terminate),
+        TEST(unknown_callback_result_is_reported_as_a_failure),
+        TEST(crash_reports_are_limited_to_ten_per_second_per_behavior),
+        TEST(requested_exit_uses_the_given_reason),
+        TEST(stop_is_queued_in_order_and_replies_after_the_exit),
+        TEST(kill_skips_terminate_but_frees_the_state),
+        TEST(failing_init_fails_the_spawn_without_calling_free),
+        TEST(duplicate_name_fails_the_spawn_before_init),
+        TEST(global_name_is_unique_and_registered_before_init),
+        TEST(missing_callbacks_are_skipped),
+        TEST(process_alive_at_host_shutdown_is_freed_with_its_thread),
+        TEST(call_pending_at_exit_fails_with_the_exit_reason),
+        TEST(failed_call_does_not_count_against_the_per_child_restart_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -169,7 +169,7 @@ static int64_t told_about(struct hosted *f, dz_process p, const char *what, dz_p
     return result;
 }
 
-static void a_process_knows_itself(void **state)
+static void process_can_read_its_own_identity(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f), self;
@@ -179,7 +179,7 @@ static void a_process_knows_itself(void **state)
     assert_true(dz_process_equal(self, p));
 }
 
-static void it_sends_and_casts_to_others_in_order(void **state)
+static void sends_and_casts_arrive_in_order(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f), other = start_doer(f);
@@ -189,7 +189,7 @@ static void it_sends_and_casts_to_others_in_order(void **state)
     assert_string_equal(f->heard.all, "\"one\";\"two\";");
 }
 
-static void sending_to_nobody_is_no_error_but_sending_no_value_is(void **state)
+static void sending_to_a_dead_process_succeeds_but_a_missing_value_is_an_error(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f), gone = start_doer(f);
@@ -199,14 +199,14 @@ static void sending_to_nobody_is_no_error_but_sending_no_value_is(void **state)
     assert_int_equal(told(f, p, "{ \"send nothing\" }"), ERR_FORMAT);
 }
 
-static void a_full_mailbox_is_overloaded(void **state)
+static void full_mailbox_returns_overloaded(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f);
     assert_int_equal(told_about(f, p, "send", hosted_deaf_ear(f), "much too long"), ERR_OVERLOADED);
 }
 
-static void a_timer_sends_when_its_time_has_come_and_not_before(void **state)
+static void timer_never_fires_early(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f);
@@ -221,7 +221,7 @@ static void a_timer_sends_when_its_time_has_come_and_not_before(void **state)
     assert_string_equal(f->heard.last, "\"second\"");
 }
 
-static void a_timer_that_is_cancelled_in_time_sends_nothing(void **state)
+static void cancelled_timer_sends_nothing(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f);
@@ -235,7 +235,7 @@ static void a_timer_that_is_cancelled_in_time_sends_nothing(void **state)
     assert_int_equal(told(f, p, "{ \"cancel\" }"), false);
 }
 
-static void a_callback_asks_another_process_and_hears_the_answer_once(void **state)
+static void call_from_a_callback_gets_exactly_one_reply(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f), other = start_doer(f);
@@ -257,7 +257,7 @@ static void a_callback_asks_another_process_and_hears_the_answer_once(void **sta
     assert_int_equal(told_about(f, p, "call", (dz_process)DZ_NO_PROCESS_INIT, "self"), ERR_NOPROC);
 }
 
-static void timers_end_with_their_process_and_may_be_as_late_as_one_likes(void **state)
+static void timers_accept_any_delay_and_end_with_their_process(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f);
@@ -270,7 +270,7 @@ static void timers_end_with_their_process_and_may_be_as_late_as_one_likes(void *
     assert_int_equal(seen_count(&f->heard), 0);
 }
 
-static void a_monitor_tells_the_end_once_with_its_reason(void **state)
+static void monitor_fires_once_with_the_exit_reason(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f), other = start_doer(f), none = DZ_NO_PROCESS_INIT;
@@ -286,7 +286,7 @@ static void a_monitor_tells_the_end_once_with_its_reason(void **state)
     expect_text(f->heard.last, "reason = \"noproc\"");
 }
 
-static void an_abnormal_end_breaks_the_link_and_a_normal_one_does_not(void **state)
+static void only_an_abnormal_exit_propagates_through_a_link(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f), kind = start_doer(f), rude = start_doer(f);
@@ -298,7 +298,7 @@ static void an_abnormal_end_breaks_the_link_and_a_normal_one_does_not(void **sta
     assert_int_not_equal(hosted_call(f, p, "\"self\"", NULL), 0);
 }
 
-static void an_exit_that_is_trapped_is_a_message_until_it_is_trapped_no_more(void **state)
+static void exit_arrives_as_a_message_only_while_exits_are_trapped(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f), a = start_doer(f), b = start_doer(f);
@@ -314,7 +314,7 @@ static void an_exit_that_is_trapped_is_a_message_until_it_is_trapped_no_more(voi
     assert_int_not_equal(hosted_call(f, p, "\"self\"", NULL), 0);
 }
 
-static void a_question_is_answered_later_and_only_once(void **state)
+static void deferred_reply_is_sent_only_once(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f);
@@ -329,7 +329,7 @@ static void a_question_is_answered_later_and_only_once(void **state)
     assert_int_equal(told(f, p, "{ \"send to none\" }"), 0);
 }
 
-static void the_last_exit_asked_for_counts_and_no_value_means_normal(void **state)
+static void last_exit_request_wins_and_defaults_to_normal(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f), watcher = start_doer(f), q = start_doer(f);
@@ -343,7 +343,7 @@ static void the_last_exit_asked_for_counts_and_no_value_means_normal(void **stat
     expect_text(f->heard.last, "reason = \"normal\"");
 }
 
-static void a_failure_text_too_long_is_cut(void **state)
+static void overlong_failure_message_is_truncated(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f);
@@ -370,20 +370,20 @@ static void a_log_line_names_process_and_behaviour(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(a_process_knows_itself),
-        TEST(it_sends_and_casts_to_others_in_order),
-        TEST(sending_to_nobody_is_no_error_but_sending_no_value_is),
-        TEST(a_full_mailbox_is_overloaded),
-        TEST(a_timer_sends_when_its_time_has_come_and_not_before),
-        TEST(a_timer_that_is_cancelled_in_time_sends_nothing),
-        TEST(a_callback_asks_another_process_and_hears_the_answer_once),
-        TEST(timers_end_with_their_process_and_may_be_as_late_as_one_likes),
-        TEST(a_monitor_tells_the_end_once_with_its_reason),
-        TEST(an_abnormal_end_breaks_the_link_and_a_normal_one_does_not),
-        TEST(an_exit_that_is_trapped_is_a_message_until_it_is_trapped_no_more),
-        TEST(a_question_is_answered_later_and_only_once),
-        TEST(the_last_exit_asked_for_counts_and_no_value_means_normal),
-        TEST(a_failure_text_too_long_is_cut),
+        TEST(process_can_read_its_own_identity),
+        TEST(sends_and_casts_arrive_in_order),
+        TEST(sending_to_a_dead_process_succeeds_but_a_missing_value_is_an_error),
+        TEST(full_mailbox_returns_overloaded),
+        TEST(timer_never_fires_early),
+        TEST(cancelled_timer_sends_nothing),
+        TEST(call_from_a_callback_gets_exactly_one_reply),
+        TEST(timers_accept_any_delay_and_end_with_their_process),
+        TEST(monitor_fires_once_with_the_exit_reason),
+        TEST(only_an_abnormal_exit_propagates_through_a_link),
+        TEST(exit_arrives_as_a_message_only_while_exits_are_trapped),
+        TEST(deferred_reply_is_sent_only_once),
+        TEST(last_exit_request_wins_and_defaults_to_normal),
+        TEST(overlong_failure_message_is_truncated),
         TEST(a_log_line_names_process_and_behaviour),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -9,7 +9,7 @@ static int closed_handles(uv_loop_t *loop)
     return uv_loop_close(loop);
 }
 
-static void the_folder_is_the_users_own(void **state)
+static void socket_directory_belongs_to_the_user(void **state)
 {
     struct hosted *f = *state;
     char folder[80];
@@ -23,7 +23,7 @@ static void the_folder_is_the_users_own(void **state)
     assert_false(control_folder(folder, sizeof folder, true));
 }
 
-static void the_socket_goes_with_its_host_and_replaces_a_stale_one(void **state)
+static void socket_replaces_a_stale_file_and_is_removed_with_its_host(void **state)
 {
     struct hosted *f = *state;
     struct control c;
@@ -45,7 +45,7 @@ static void the_socket_goes_with_its_host_and_replaces_a_stale_one(void **state)
     assert_int_equal(closed_handles(&loop), 0);
 }
 
-static void a_program_opens_one_for_a_running_host_until_that_has_stopped(void **state)
+static void socket_opened_on_a_running_host_stays_open_until_it_stops(void **state)
 {
     struct hosted *f = *state;
     dz_host *second;
@@ -72,9 +72,9 @@ static void a_program_opens_one_for_a_running_host_until_that_has_stopped(void *
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        HOSTED(the_folder_is_the_users_own),
-        HOSTED(the_socket_goes_with_its_host_and_replaces_a_stale_one),
-        HOSTED(a_program_opens_one_for_a_running_host_until_that_has_stopped),
+        HOSTED(socket_directory_belongs_to_the_user),
+        HOSTED(socket_replaces_a_stale_file_and_is_removed_with_its_host),
+        HOSTED(socket_opened_on_a_running_host_stays_open_until_it_stops),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -20,7 +20,7 @@ static dz_subscription *subscribe(struct hosted *f, const char *const *types, si
     return s;
 }
 
-static void all_events_of_the_node_come_in_order(void **state)
+static void node_events_arrive_in_order(void **state)
 {
     struct hosted *f = *state;
     struct seen seen = SEEN_INIT;
@@ -34,7 +34,7 @@ static void all_events_of_the_node_come_in_order(void **state)
     dz_host_unsubscribe(f->host, s);
 }
 
-static void types_limit_what_comes(void **state)
+static void subscription_filters_by_event_type(void **state)
 {
     struct hosted *f = *state;
     struct seen seen = SEEN_INIT;
@@ -66,7 +66,7 @@ static void wait_at_the_gate(void *ctx, const dz_reader *event)
     pthread_mutex_unlock(&g->lock);
 }
 
-static void a_handler_that_blocks_delays_nobody_else(void **state)
+static void blocking_handler_delays_no_other_subscriber(void **state)
 {
     struct hosted *f = *state;
     struct gate gate = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, false, false};
@@ -92,7 +92,7 @@ static void a_handler_that_blocks_delays_nobody_else(void **state)
 }
 
 /* Both see the first supervisor; the second is seen only by the one that is left, in order, so the other had its chance. */
-static void nothing_comes_after_the_subscription_has_ended(void **state)
+static void no_event_arrives_after_unsubscribing(void **state)
 {
     struct hosted *f = *state;
     struct seen seen = SEEN_INIT, other = SEEN_INIT;
@@ -108,7 +108,7 @@ static void nothing_comes_after_the_subscription_has_ended(void **state)
     dz_host_unsubscribe(f->host, stays);
 }
 
-static void a_subscription_may_outlive_the_running_host_and_is_freed_then(void **state)
+static void subscription_can_be_freed_after_the_host_has_stopped(void **state)
 {
     struct hosted *f = *state;
     struct seen seen = SEEN_INIT;
@@ -150,7 +150,7 @@ static void end_host_with_events_left(struct hosted *f, struct late *l)
     dz_host_wait(f->host);
 }
 
-static void unsubscribing_from_an_ended_host_hands_over_its_last_events(void **state)
+static void unsubscribing_from_a_stopped_host_delivers_the_remaining_events(void **state)
 {
     struct late l = {.seen = SEEN_INIT};
     end_host_with_events_left(*state, &l);
@@ -159,7 +159,7 @@ static void unsubscribing_from_an_ended_host_hands_over_its_last_events(void **s
                         "\"child_started\";\"supervisor_started\";\"child_stopped\";\"supervisor_stopped\";");
 }
 
-static void a_handler_may_unsubscribe_while_it_gets_the_last_events(void **state)
+static void handler_may_unsubscribe_during_the_final_events(void **state)
 {
     struct hosted *f = *state;
     struct late l = {.unsubscribes = true, .seen = SEEN_INIT};
@@ -170,7 +170,7 @@ static void a_handler_may_unsubscribe_while_it_gets_the_last_events(void **state
 }
 
 /* That they are, LeakSanitizer says. */
-static void what_nobody_has_ended_is_freed_with_the_host(void **state)
+static void remaining_subscriptions_are_freed_with_the_host(void **state)
 {
     static struct seen seen = SEEN_INIT;
     subscribe(*state, NULL, 0, &seen);
@@ -178,7 +178,7 @@ static void what_nobody_has_ended_is_freed_with_the_host(void **state)
     assert_false(list_empty(&((struct hosted *)*state)->host->subscriptions));
 }
 
-static void bad_arguments_and_a_host_that_does_not_run_are_refused(void **state)
+static void invalid_arguments_and_a_host_that_is_not_running_are_rejected(void **state)
 {
     struct hosted *f = *state;
     dz_subscription *s = NULL;
@@ -198,15 +198,15 @@ static void bad_arguments_and_a_host_that_does_not_run_are_refused(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        HOSTED(all_events_of_the_node_come_in_order),
-        HOSTED(types_limit_what_comes),
-        HOSTED(a_handler_that_blocks_delays_nobody_else),
-        HOSTED(nothing_comes_after_the_subscription_has_ended),
-        HOSTED(a_subscription_may_outlive_the_running_host_and_is_freed_then),
-        HOSTED(unsubscribing_from_an_ended_host_hands_over_its_last_events),
-        HOSTED(a_handler_may_unsubscribe_while_it_gets_the_last_events),
-        HOSTED(what_nobody_has_ended_is_freed_with_the_host),
-        HOSTED_NEW(bad_arguments_and_a_host_that_does_not_run_are_refused),
+        HOSTED(node_events_arrive_in_order),
+        HOSTED(subscription_filters_by_event_type),
+        HOSTED(blocking_handler_delays_no_other_subscriber),
+        HOSTED(no_event_arrives_after_unsubscribing),
+        HOSTED(subscription_can_be_freed_after_the_host_has_stopped),
+        HOSTED(unsubscribing_from_a_stopped_host_delivers_the_remaining_events),
+        HOSTED(handler_may_unsubscribe_during_the_final_events),
+        HOSTED(remaining_subscriptions_are_freed_with_the_host),
+        HOSTED_NEW(invalid_arguments_and_a_host_that_is_not_running_are_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

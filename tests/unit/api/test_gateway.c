@@ -3,7 +3,7 @@
 
 #define A "<@ledgers/a>"
 
-static void an_address_is_the_string_that_lua_makes(void **state)
+static void address_string_matches_the_lua_format(void **state)
 {
     struct hosted *f = *state;
     char address[DZ_ADDRESS_MAX], longest[256] = "", script[DZ_ADDRESS_MAX + 100];
@@ -23,7 +23,7 @@ static void an_address_is_the_string_that_lua_makes(void **state)
     assert_int_equal(dz_address(NULL, 0, "a", "b"), ERR_ARGUMENT);
 }
 
-static void ensure_replies_with_the_name_and_rejects_a_wrong_spec(void **state)
+static void ensure_replies_with_the_name_and_rejects_an_invalid_spec(void **state)
 {
     struct hosted *f = *state;
     dz_reader value;
@@ -50,7 +50,7 @@ static void casts_arrive_in_order_across_restarts_and_a_call_follows_them(void *
     assert_int_equal(call_number(f, A, "{ op = \"out_of_order\" }"), 0);
 }
 
-static void a_send_reaches_info(void **state)
+static void send_to_an_address_reaches_the_info_callback(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(dz_host_send_address(f->host, A, hosted_value(f, "\"hello\"")), 0);
@@ -58,7 +58,7 @@ static void a_send_reaches_info(void **state)
     assert_string_equal(f->heard.last, "\"hello\"");
 }
 
-static void a_call_fails_with_the_errors_of_lua(void **state)
+static void call_fails_with_the_same_errors_as_in_lua(void **state)
 {
     struct hosted *f = *state;
     dz_reader error;
@@ -77,7 +77,7 @@ static void a_call_fails_with_the_errors_of_lua(void **state)
     assert_int_equal(dz_answer_wait(f->answer, NULL), ERR_TIMEOUT);
 }
 
-static void wrong_arguments_are_rejected_at_once(void **state)
+static void invalid_arguments_are_rejected_immediately(void **state)
 {
     struct hosted *f = *state;
     dz_call_options unsized = {.retry = true};
@@ -177,12 +177,12 @@ static void a_plain_c_process_ensures_a_supervisor_and_uses_addresses(void **sta
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        LEDGER_TEST(an_address_is_the_string_that_lua_makes),
-        LEDGER_TEST(ensure_replies_with_the_name_and_rejects_a_wrong_spec),
+        LEDGER_TEST(address_string_matches_the_lua_format),
+        LEDGER_TEST(ensure_replies_with_the_name_and_rejects_an_invalid_spec),
         LEDGER_TEST(casts_arrive_in_order_across_restarts_and_a_call_follows_them),
-        LEDGER_TEST(a_send_reaches_info),
-        LEDGER_TEST(a_call_fails_with_the_errors_of_lua),
-        LEDGER_TEST(wrong_arguments_are_rejected_at_once),
+        LEDGER_TEST(send_to_an_address_reaches_the_info_callback),
+        LEDGER_TEST(call_fails_with_the_same_errors_as_in_lua),
+        LEDGER_TEST(invalid_arguments_are_rejected_immediately),
         LEDGER_TEST(a_call_whose_handler_failed_is_not_retried),
         LEDGER_TEST(a_call_with_retry_is_sent_again_when_its_child_is_stopped),
         LEDGER_TEST(supervisor_functions_take_the_name_of_a_shared_supervisor),

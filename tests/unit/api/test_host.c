@@ -13,7 +13,7 @@ static int make(dz_host_options *options)
     return err;
 }
 
-static void defaults_are_filled_in_and_null_means_them(void **state)
+static void null_options_select_the_defaults(void **state)
 {
     dz_host_options o;
     (void)state;
@@ -40,7 +40,7 @@ static void refused(dz_host_options *o, const char *expected)
     dz_host_options_init(o);
 }
 
-static void options_out_of_range_or_misspelt_are_refused(void **state)
+static void out_of_range_or_misspelled_options_are_rejected(void **state)
 {
     dz_host_options o;
     (void)state;
@@ -69,7 +69,7 @@ static void options_out_of_range_or_misspelt_are_refused(void **state)
     assert_int_equal(dz_host_options_check(&o, NULL, 0), 0);
 }
 
-static void a_struct_of_another_size_is_an_older_one_or_refused(void **state)
+static void older_options_struct_is_accepted_and_invalid_sizes_are_rejected(void **state)
 {
     dz_host_options o;
     (void)state;
@@ -84,7 +84,7 @@ static void a_struct_of_another_size_is_an_older_one_or_refused(void **state)
     assert_int_equal(make(&o), ERR_ARGUMENT);
 }
 
-static void options_are_filled_up_to_the_size_of_the_callers_header(void **state)
+static void option_defaults_are_written_only_up_to_the_callers_struct_size(void **state)
 {
     struct {
         dz_host_options options;
@@ -105,7 +105,7 @@ static void options_are_filled_up_to_the_size_of_the_callers_header(void **state
     assert_non_null(strstr(why, "not newer than this library"));
 }
 
-static void directories_of_behaviours_are_copied_and_searched(void **state)
+static void behavior_directories_are_copied_and_searched(void **state)
 {
     struct hosted *f = *state;
     dz_host_options o;
@@ -123,7 +123,7 @@ static void directories_of_behaviours_are_copied_and_searched(void **state)
     assert_int_equal(hosted_spawn(f, "from_file", "{}", NULL, &p), 0);
 }
 
-static void want_of_memory_is_told_and_leaves_nothing(void **state)
+static void allocation_failure_is_reported_without_leaks(void **state)
 {
     dz_host_options o;
     const char *dirs[] = {"behaviors"};
@@ -147,7 +147,7 @@ static void want_of_memory_is_told_and_leaves_nothing(void **state)
     assert_true(n > 10);
 }
 
-static void it_starts_once_stops_once_and_may_be_waited_for_again(void **state)
+static void host_starts_and_stops_once_and_can_be_awaited_repeatedly(void **state)
 {
     struct hosted *f = *state;
     dz_host_stop(f->host, 9);                   /* it does not run yet: nothing to stop, */
@@ -168,7 +168,7 @@ static void *wait_for_it(void *host)
     return (void *)(uintptr_t)((struct dz_host *)host)->core.phase;
 }
 
-static void who_waits_beside_others_returns_when_the_threads_have_ended(void **state)
+static void concurrent_waiters_return_after_the_threads_exit(void **state)
 {
     struct hosted *f = *state;
     pthread_t waiting[4];
@@ -182,14 +182,14 @@ static void who_waits_beside_others_returns_when_the_threads_have_ended(void **s
     }
 }
 
-static void an_interrupt_before_the_start_stops_it_once_it_runs(void **state)
+static void interrupt_before_start_stops_the_host_once_it_is_running(void **state)
 {
     struct hosted *f = *state;
     dz_host_interrupt(f->host);
     assert_int_equal(dz_host_run(f->host), 0);
 }
 
-static void run_starts_it_unless_it_runs_and_gives_the_exit_code(void **state)
+static void run_starts_the_host_if_needed_and_returns_the_exit_code(void **state)
 {
     struct hosted *f = *state;
     hosted_run_script(f, "require('dozor').shutdown(11)");
@@ -197,7 +197,7 @@ static void run_starts_it_unless_it_runs_and_gives_the_exit_code(void **state)
     assert_int_equal(dz_host_run(f->host), 11);
 }
 
-static void freeing_stops_what_still_runs_and_none_is_fine(void **state)
+static void free_stops_a_running_host_and_accepts_null(void **state)
 {
     struct hosted *f = *state;
     dz_process sup;
@@ -216,7 +216,7 @@ static void finished(void *ctx)
     finished_times++;
 }
 
-static void who_has_a_loop_of_its_own_is_told_once_of_the_end(void **state)
+static void external_event_loop_is_notified_once_when_the_host_stops(void **state)
 {
     struct hosted *f = *state;
     finished_times = 0;
@@ -230,7 +230,7 @@ static void who_has_a_loop_of_its_own_is_told_once_of_the_end(void **state)
     assert_int_equal(finished_times, 1);
 }
 
-static void an_interrupt_is_a_stop_with_code_zero(void **state)
+static void interrupt_stops_the_host_with_exit_code_zero(void **state)
 {
     struct hosted *f = *state;
     dz_host_interrupt(f->host);
@@ -252,7 +252,7 @@ static void the_second_interrupt_ends_the_program(void **state)
     assert_int_equal(WEXITSTATUS(status), 130);
 }
 
-static void the_node_and_the_processes_are_what_they_are(void **state)
+static void host_reports_its_node_id_and_process_count(void **state)
 {
     struct hosted *f = *state;
     assert_string_equal(dz_host_node(f->host), "local@127.0.0.1:0");
@@ -263,7 +263,7 @@ static void the_node_and_the_processes_are_what_they_are(void **state)
     expect_text(dz_host_node(f->host), "a@127.0.0.1:");
 }
 
-static void nothing_is_asked_of_a_host_that_does_not_run(void **state)
+static void requests_fail_if_the_host_is_not_running(void **state)
 {
     struct hosted *f = *state;
     dz_process ear = {{0, 5, 1, f->host->mark}};
@@ -297,7 +297,7 @@ static void keep_line(void *ctx, const char *level, const char *line)
     seen_note(ctx, text);
 }
 
-static void a_program_takes_the_log_lines_itself(void **state)
+static void embedder_can_receive_the_log_lines(void **state)
 {
     static const char script[] = "require('dozor').log.warn('a line', { key = 'two words' })";
     struct seen seen = SEEN_INIT;
@@ -323,7 +323,7 @@ static void a_program_takes_the_log_lines_itself(void **state)
     assert_int_equal(seen.count, 2);
 }
 
-static void code_in_memory_has_a_name_and_arguments(void **state)
+static void in_memory_script_has_a_name_and_arguments(void **state)
 {
     static const char code[] =
         "assert(arg[0] == 'rules' and arg[1] == 'a' and (...) == 'a')\n"
@@ -345,26 +345,26 @@ static void code_in_memory_has_a_name_and_arguments(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(defaults_are_filled_in_and_null_means_them),
-        cmocka_unit_test(options_out_of_range_or_misspelt_are_refused),
-        cmocka_unit_test(a_struct_of_another_size_is_an_older_one_or_refused),
-        cmocka_unit_test(options_are_filled_up_to_the_size_of_the_callers_header),
-        cmocka_unit_test_setup_teardown(directories_of_behaviours_are_copied_and_searched, setup_empty,
+        cmocka_unit_test(null_options_select_the_defaults),
+        cmocka_unit_test(out_of_range_or_misspelled_options_are_rejected),
+        cmocka_unit_test(older_options_struct_is_accepted_and_invalid_sizes_are_rejected),
+        cmocka_unit_test(option_defaults_are_written_only_up_to_the_callers_struct_size),
+        cmocka_unit_test_setup_teardown(behavior_directories_are_copied_and_searched, setup_empty,
                                         hosted_teardown),
-        cmocka_unit_test(want_of_memory_is_told_and_leaves_nothing),
-        HOSTED_NEW(it_starts_once_stops_once_and_may_be_waited_for_again),
-        HOSTED(who_waits_beside_others_returns_when_the_threads_have_ended),
-        HOSTED_NEW(an_interrupt_before_the_start_stops_it_once_it_runs),
-        HOSTED_NEW(run_starts_it_unless_it_runs_and_gives_the_exit_code),
-        HOSTED(freeing_stops_what_still_runs_and_none_is_fine),
-        HOSTED_NEW(who_has_a_loop_of_its_own_is_told_once_of_the_end),
-        HOSTED(an_interrupt_is_a_stop_with_code_zero),
+        cmocka_unit_test(allocation_failure_is_reported_without_leaks),
+        HOSTED_NEW(host_starts_and_stops_once_and_can_be_awaited_repeatedly),
+        HOSTED(concurrent_waiters_return_after_the_threads_exit),
+        HOSTED_NEW(interrupt_before_start_stops_the_host_once_it_is_running),
+        HOSTED_NEW(run_starts_the_host_if_needed_and_returns_the_exit_code),
+        HOSTED(free_stops_a_running_host_and_accepts_null),
+        HOSTED_NEW(external_event_loop_is_notified_once_when_the_host_stops),
+        HOSTED(interrupt_stops_the_host_with_exit_code_zero),
         HOSTED_NEW(the_second_interrupt_ends_the_program),
-        HOSTED(the_node_and_the_processes_are_what_they_are),
-        HOSTED_NEW(nothing_is_asked_of_a_host_that_does_not_run),
+        HOSTED(host_reports_its_node_id_and_process_count),
+        HOSTED_NEW(requests_fail_if_the_host_is_not_running),
         cmocka_unit_test(versions_and_errors_have_names),
-        cmocka_unit_test(a_program_takes_the_log_lines_itself),
-        cmocka_unit_test(code_in_memory_has_a_name_and_arguments),
+        cmocka_unit_test(embedder_can_receive_the_log_lines),
+        cmocka_unit_test(in_memory_script_has_a_name_and_arguments),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

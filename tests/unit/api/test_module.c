@@ -54,7 +54,7 @@ static int run(struct hosted *f, const char *code)
     return dz_host_run(f->host);
 }
 
-static void a_script_calls_them_on_every_worker(void **state)
+static void module_functions_are_callable_on_every_worker(void **state)
 {
     struct hosted *f = *state;
     struct seen seen = SEEN_INIT;
@@ -73,7 +73,7 @@ static void a_script_calls_them_on_every_worker(void **state)
     assert_int_equal(calls, 2);
 }
 
-static void half_a_value_is_an_error_and_no_crash(void **state)
+static void incomplete_return_value_is_an_error_and_does_not_crash(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(dz_host_register_function(f->host, "half", half_a_value, NULL), 0);
@@ -82,7 +82,7 @@ static void half_a_value_is_an_error_and_no_crash(void **state)
                      7);
 }
 
-static void a_name_stands_for_one_thing(void **state)
+static void conflicting_and_invalid_registrations_are_rejected(void **state)
 {
     struct hosted *f = *state;
     int calls;
@@ -116,9 +116,9 @@ static void names_of_built_in_modules_are_refused(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        HOSTED_NEW(a_script_calls_them_on_every_worker),
-        HOSTED_NEW(half_a_value_is_an_error_and_no_crash),
-        HOSTED_NEW(a_name_stands_for_one_thing),
+        HOSTED_NEW(module_functions_are_callable_on_every_worker),
+        HOSTED_NEW(incomplete_return_value_is_an_error_and_does_not_crash),
+        HOSTED_NEW(conflicting_and_invalid_registrations_are_rejected),
         HOSTED_NEW(names_of_built_in_modules_are_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -43,7 +43,7 @@ static void large_integers_are_saved_exactly(void **state)
     assert_int_equal(call_number(f, A, "{}"), 3 * INT64_C(4503599627370497));
 }
 
-static void the_messages_of_a_turn_that_is_not_committed_are_discarded(void **state)
+static void messages_of_an_uncommitted_turn_are_discarded(void **state)
 {
     struct hosted *f = *state;
     dz_answer *waiting = dz_answer_new();
@@ -60,7 +60,7 @@ static void the_messages_of_a_turn_that_is_not_committed_are_discarded(void **st
     dz_answer_delete(waiting);
 }
 
-static void a_held_call_gets_its_reply_or_error(void **state)
+static void call_deferred_until_commit_gets_its_reply_or_error(void **state)
 {
     struct hosted *f = *state;
     call_number(f, A, "{ op = \"call_ear\", body = 1, n = 1 }");
@@ -92,7 +92,7 @@ static void exit_and_unhandled_calls_commit_their_change(void **state)
     assert_true(call_number(f, A, "{ op = \"token\" }") > token);
 }
 
-static void alarms_ring_in_order_unless_cancelled(void **state)
+static void alarms_fire_in_order_unless_cancelled(void **state)
 {
     struct hosted *f = *state;
     call_number(f, A, "{ op = \"two_alarms\" }");
@@ -165,7 +165,7 @@ static int upgrade_from_tens(dz_context *context, dz_reader *saved, uint64_t ver
     return ledger_save(context, &upgraded, value);
 }
 
-static void an_old_record_is_upgraded_and_a_newer_one_is_refused(void **state)
+static void old_record_is_upgraded_and_newer_record_is_rejected(void **state)
 {
     struct hosted *f = *state;
     dz_native_behavior second = ledger;
@@ -216,16 +216,16 @@ int main(void)
     const struct CMUnitTest tests[] = {
         LEDGER_TEST(a_crash_keeps_the_committed_state_and_raises_the_token),
         LEDGER_TEST(large_integers_are_saved_exactly),
-        LEDGER_TEST(the_messages_of_a_turn_that_is_not_committed_are_discarded),
-        LEDGER_TEST(a_held_call_gets_its_reply_or_error),
+        LEDGER_TEST(messages_of_an_uncommitted_turn_are_discarded),
+        LEDGER_TEST(call_deferred_until_commit_gets_its_reply_or_error),
         LEDGER_TEST(a_request_id_changes_the_state_once),
         LEDGER_TEST(exit_and_unhandled_calls_commit_their_change),
-        LEDGER_TEST(alarms_ring_in_order_unless_cancelled),
+        LEDGER_TEST(alarms_fire_in_order_unless_cancelled),
         LEDGER_TEST(an_alarm_survives_a_crash),
         LEDGER_TEST(a_plain_process_has_no_alarms_and_no_token),
         LEDGER_TEST(idle_units_sleep_unless_they_await_a_reply),
         LEDGER_TEST(a_unit_that_is_not_durable_rejects_request_ids),
-        LEDGER_TEST(an_old_record_is_upgraded_and_a_newer_one_is_refused),
+        LEDGER_TEST(old_record_is_upgraded_and_newer_record_is_rejected),
         LEDGER_TEST(reading_a_new_child_leaves_no_record),
         LEDGER_TEST(save_and_restore_are_registered_together),
     };

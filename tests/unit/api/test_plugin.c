@@ -25,7 +25,7 @@ static void a_plugin_adds_its_behaviours_to_this_host(void **state)
     assert_true(dz_reader_is(&value, "from the plug-in"));
 }
 
-static void loaded_once_more_it_registers_the_same(void **state)
+static void loading_a_plugin_twice_is_idempotent(void **state)
 {
     struct hosted *f = *state;
     char why[256];
@@ -34,7 +34,7 @@ static void loaded_once_more_it_registers_the_same(void **state)
     assert_string_equal(why, "");
 }
 
-static void a_name_without_a_slash_is_a_file_here(void **state)
+static void name_without_a_slash_is_relative_to_the_current_directory(void **state)
 {
     struct hosted *f = *state;
     char why[512], link[64];
@@ -48,7 +48,7 @@ static void a_name_without_a_slash_is_a_file_here(void **state)
     expect_text(why, "path");
 }
 
-static void a_file_that_is_missing_or_no_library_is_told_by_the_loader(void **state)
+static void missing_or_invalid_library_reports_the_loader_error(void **state)
 {
     struct hosted *f = *state;
     char why[512];
@@ -67,7 +67,7 @@ static void a_library_without_the_entry_point_is_refused(void **state)
     expect_text(why, "dozor_plugin");
 }
 
-static void a_plugin_of_another_interface_is_refused_before_it_runs(void **state)
+static void plugin_with_another_abi_version_is_rejected_before_it_runs(void **state)
 {
     struct hosted *f = *state;
     char why[256];
@@ -75,7 +75,7 @@ static void a_plugin_of_another_interface_is_refused_before_it_runs(void **state
     expect_text(why, "another version of dozor.h");
 }
 
-static void what_the_entry_point_returns_is_the_error_and_no_positive_number(void **state)
+static void entry_point_result_is_returned_as_a_negative_error_code(void **state)
 {
     struct hosted *f = *state;
     char why[256];
@@ -84,7 +84,7 @@ static void what_the_entry_point_returns_is_the_error_and_no_positive_number(voi
     assert_int_equal(load(f, PLUGIN_ODD, why, sizeof why), ERR_ARGUMENT);
 }
 
-static void a_script_loads_one_and_spawns_its_behaviour(void **state)
+static void script_loads_a_plugin_and_spawns_its_behavior(void **state)
 {
     struct hosted *f = *state;
     char script[1024];
@@ -105,13 +105,13 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         HOSTED(a_plugin_adds_its_behaviours_to_this_host),
-        HOSTED(loaded_once_more_it_registers_the_same),
-        HOSTED(a_name_without_a_slash_is_a_file_here),
-        HOSTED(a_file_that_is_missing_or_no_library_is_told_by_the_loader),
+        HOSTED(loading_a_plugin_twice_is_idempotent),
+        HOSTED(name_without_a_slash_is_relative_to_the_current_directory),
+        HOSTED(missing_or_invalid_library_reports_the_loader_error),
         HOSTED(a_library_without_the_entry_point_is_refused),
-        HOSTED(a_plugin_of_another_interface_is_refused_before_it_runs),
-        HOSTED(what_the_entry_point_returns_is_the_error_and_no_positive_number),
-        HOSTED(a_script_loads_one_and_spawns_its_behaviour),
+        HOSTED(plugin_with_another_abi_version_is_rejected_before_it_runs),
+        HOSTED(entry_point_result_is_returned_as_a_negative_error_code),
+        HOSTED(script_loads_a_plugin_and_spawns_its_behavior),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -59,7 +59,7 @@ static int setup(void **state)
 static const char spec[] =
     "{ node_selector = { selector = \"mine\" }, children = { { id = \"the child\", behavior = \"ear\" } } }";
 
-static void a_selector_is_asked_once_for_each_start_with_nodes_and_child(void **state)
+static void selector_is_called_once_per_start_with_the_nodes_and_the_child(void **state)
 {
     struct hosted *f = *state;
     dz_process sup;
@@ -71,7 +71,7 @@ static void a_selector_is_asked_once_for_each_start_with_nodes_and_child(void **
 }
 
 /* What went wrong is in the cause of the error; the host is unharmed. */
-static void answers_that_name_no_node(void **state)
+static void invalid_selector_results_fail_with_no_available_node(void **state)
 {
     static const enum mode modes[] = {FAILS, UNTERMINATED, UNKNOWN, EMPTY};
     struct hosted *f = *state;
@@ -93,7 +93,7 @@ static int block(void *ctx, const dz_reader *nodes, const char *child_id, char *
     return -1;
 }
 
-static void one_that_blocks_is_in_nobodys_way(void **state)
+static void blocking_selector_delays_no_other_process(void **state)
 {
     struct hosted *f = *state;
     sem_t go_on;
@@ -112,7 +112,7 @@ static void one_that_blocks_is_in_nobodys_way(void **state)
     sem_destroy(&go_on);
 }
 
-static void a_name_that_is_not_registered_is_no_selector(void **state)
+static void unregistered_selector_name_is_an_error(void **state)
 {
     struct hosted *f = *state;
     dz_process sup;
@@ -124,7 +124,7 @@ static void a_name_that_is_not_registered_is_no_selector(void **state)
     assert_int_equal(asked.times, 0);
 }
 
-static void one_registered_after_the_start_is_asked_like_the_others(void **state)
+static void selector_can_be_registered_after_the_host_starts(void **state)
 {
     struct hosted *f = *state;
     dz_process sup;
@@ -139,7 +139,7 @@ static void one_registered_after_the_start_is_asked_like_the_others(void **state
     assert_int_equal(dz_host_register_selector(f->host, "none", NULL, NULL), ERR_ARGUMENT);
 }
 
-static void two_of_one_name_are_refused_and_the_limit_is_sixty_four(void **state)
+static void duplicate_names_and_more_than_64_selectors_are_rejected(void **state)
 {
     struct hosted *f = *state;
     char name[16];
@@ -161,7 +161,7 @@ static struct msg *spawn_message(struct hosted *f, const uint8_t *function, size
 }
 
 /* The reference's generation is that of C, its number that of no selector; or it is of a Lua state. */
-static void a_reference_to_none_of_them_is_left_to_lua(void **state)
+static void reference_that_matches_no_c_selector_is_left_to_lua(void **state)
 {
     static const uint8_t references[][15] = {
         {0xc7, 13, EXT_FUNCTION, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 9},
@@ -186,13 +186,13 @@ static void a_reference_to_none_of_them_is_left_to_lua(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(a_selector_is_asked_once_for_each_start_with_nodes_and_child),
-        TEST(answers_that_name_no_node),
-        TEST(one_that_blocks_is_in_nobodys_way),
-        TEST(a_name_that_is_not_registered_is_no_selector),
-        TEST(one_registered_after_the_start_is_asked_like_the_others),
-        HOSTED_NEW(two_of_one_name_are_refused_and_the_limit_is_sixty_four),
-        TEST(a_reference_to_none_of_them_is_left_to_lua),
+        TEST(selector_is_called_once_per_start_with_the_nodes_and_the_child),
+        TEST(invalid_selector_results_fail_with_no_available_node),
+        TEST(blocking_selector_delays_no_other_process),
+        TEST(unregistered_selector_name_is_an_error),
+        TEST(selector_can_be_registered_after_the_host_starts),
+        HOSTED_NEW(duplicate_names_and_more_than_64_selectors_are_rejected),
+        TEST(reference_that_matches_no_c_selector_is_left_to_lua),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

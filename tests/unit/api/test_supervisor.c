@@ -37,7 +37,7 @@ static void on_event(void *ctx, const dz_reader *event)
 static const char spec[] = "{ node_selector = { selector = \"first\" },"
                            "  children = { { id = \"k\", behavior = \"keeper\", name = \"k\" } } }";
 
-static void a_supervisor_asks_the_c_selector_and_its_events_are_seen(void **state)
+static void supervisor_calls_the_c_selector_and_emits_events(void **state)
 {
     struct hosted *f = *state;
     struct seen seen = SEEN_INIT;
@@ -55,7 +55,7 @@ static void a_supervisor_asks_the_c_selector_and_its_events_are_seen(void **stat
     dz_host_unsubscribe(f->host, subscription);
 }
 
-static void a_spec_that_is_wrong_is_refused_with_its_error(void **state)
+static void invalid_spec_is_rejected_with_its_error(void **state)
 {
     struct hosted *f = *state;
     dz_process sup;
@@ -71,7 +71,7 @@ static int64_t number_in(const dz_reader *map, const char *key)
     return n;
 }
 
-static void a_supervisor_is_asked_and_changed(void **state)
+static void supervisor_can_be_queried_and_modified(void **state)
 {
     struct hosted *f = *state;
     dz_process sup, child, again;
@@ -108,7 +108,7 @@ static void a_supervisor_is_asked_and_changed(void **state)
     assert_true(dz_reader_nil(&value));
 }
 
-static void who_is_no_supervisor_or_gone_is_not_found(void **state)
+static void dead_process_or_non_supervisor_is_not_found(void **state)
 {
     struct hosted *f = *state;
     dz_process plain, sup;
@@ -128,10 +128,10 @@ static void who_is_no_supervisor_or_gone_is_not_found(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(a_supervisor_asks_the_c_selector_and_its_events_are_seen),
-        TEST(a_spec_that_is_wrong_is_refused_with_its_error),
-        TEST(a_supervisor_is_asked_and_changed),
-        TEST(who_is_no_supervisor_or_gone_is_not_found),
+        TEST(supervisor_calls_the_c_selector_and_emits_events),
+        TEST(invalid_spec_is_rejected_with_its_error),
+        TEST(supervisor_can_be_queried_and_modified),
+        TEST(dead_process_or_non_supervisor_is_not_found),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

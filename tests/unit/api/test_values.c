@@ -17,7 +17,7 @@ static int teardown(void **state)
     return 0;
 }
 
-static void what_is_built_is_read_back_in_order(void **state)
+static void built_values_are_read_back_in_order(void **state)
 {
     dz_builder *b = *state;
     const char *s;
@@ -51,7 +51,7 @@ static void what_is_built_is_read_back_in_order(void **state)
     assert_false(dz_reader_skip(&r));
 }
 
-static void a_read_of_another_type_is_false_and_stays(void **state)
+static void reading_the_wrong_type_fails_without_advancing(void **state)
 {
     dz_builder *b = *state;
     const char *s;
@@ -72,7 +72,7 @@ static void a_read_of_another_type_is_false_and_stays(void **state)
     assert_false(dz_reader_string(&r, &s, &len));
 }
 
-static void whole_numbers_are_read_as_int64_and_no_others(void **state)
+static void only_whole_numbers_are_read_as_int64(void **state)
 {
     static const int64_t all[] = {0,         -1,       1 << 20, INT64_C(1) << 53, -(INT64_C(1) << 53),
                                   INT64_MAX, INT64_MIN};
@@ -96,7 +96,7 @@ static void whole_numbers_are_read_as_int64_and_no_others(void **state)
     }
 }
 
-static void a_boxed_number_beyond_int64_is_no_int(void **state)
+static void boxed_number_beyond_int64_is_not_an_int(void **state)
 {
     dz_builder *b = *state;
     int64_t i;
@@ -110,7 +110,7 @@ static void a_boxed_number_beyond_int64_is_no_int(void **state)
     assert_true(i == INT64_MAX);
 }
 
-static void a_field_is_found_without_moving_and_keys_are_whole(void **state)
+static void field_lookup_matches_whole_keys_without_advancing(void **state)
 {
     struct buf term = literal("{ name = \"n\", names = 2, 5 = 3 }");
     dz_reader r = {term.data, term.data + term.len, NULL}, v;
@@ -127,7 +127,7 @@ static void a_field_is_found_without_moving_and_keys_are_whole(void **state)
     buf_fini(&term);
 }
 
-static void cut_bytes_are_read_up_to_the_cut_and_no_further(void **state)
+static void truncated_input_is_not_read_past_its_end(void **state)
 {
     struct buf term = literal("{ { a = \"text\" }, 1.5, -70000 }");
     (void)state;
@@ -144,7 +144,7 @@ static void cut_bytes_are_read_up_to_the_cut_and_no_further(void **state)
     buf_fini(&term);
 }
 
-static void printing_is_cut_to_its_room(void **state)
+static void printing_is_truncated_to_the_buffer_size(void **state)
 {
     dz_builder *b = *state;
     char out[8] = "unset";
@@ -156,7 +156,7 @@ static void printing_is_cut_to_its_room(void **state)
     assert_int_equal(dz_reader_print(&r, out, 0), 0);
 }
 
-static void what_is_not_exactly_one_value_is_an_error(void **state)
+static void anything_but_exactly_one_value_is_an_error(void **state)
 {
     dz_builder *b = *state;
     assert_int_equal(dz_builder_error(b), ERR_FORMAT);
@@ -170,7 +170,7 @@ static void what_is_not_exactly_one_value_is_an_error(void **state)
     assert_int_equal(dz_builder_error(b), ERR_FORMAT);
 }
 
-static void the_first_error_sticks_until_the_builder_is_cleared(void **state)
+static void first_error_persists_until_the_builder_is_cleared(void **state)
 {
     dz_builder *b = *state;
     dz_reader none = {NULL, NULL, NULL};
@@ -184,7 +184,7 @@ static void the_first_error_sticks_until_the_builder_is_cleared(void **state)
     assert_int_equal(dz_builder_error(b), 0);
 }
 
-static void sixteen_mebibytes_are_the_limit(void **state)
+static void values_are_limited_to_16_mib(void **state)
 {
     dz_builder *b = *state;
     char *bytes = calloc(1, TERM_MAX_BYTES);
@@ -219,7 +219,7 @@ static void a_copy_takes_one_whole_value(void **state)
     buf_fini(&term);
 }
 
-static void lua_text_is_a_value_among_others_and_its_errors_stick(void **state)
+static void lua_literal_is_appended_as_one_value_and_its_errors_persist(void **state)
 {
     dz_builder *b = *state;
     char out[64], *why = (char *)b;
@@ -243,7 +243,7 @@ static void lua_text_is_a_value_among_others_and_its_errors_stick(void **state)
     free(why);
 }
 
-static void a_process_goes_through_values_and_text_and_back(void **state)
+static void pid_round_trips_through_values_and_strings(void **state)
 {
     struct hosted *f = *state;
     dz_process ear = hosted_ear(f), again;
@@ -272,7 +272,7 @@ static void a_process_goes_through_values_and_text_and_back(void **state)
     assert_int_equal(strlen(cut), 5);
 }
 
-static void a_text_that_is_no_process_is_refused_and_none_has_no_text(void **state)
+static void invalid_pid_string_is_rejected_and_no_process_formats_as_empty(void **state)
 {
     struct hosted *f = *state;
     dz_process none = DZ_NO_PROCESS_INIT, p = none;
@@ -289,21 +289,21 @@ static void a_text_that_is_no_process_is_refused_and_none_has_no_text(void **sta
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(what_is_built_is_read_back_in_order),
-        TEST(a_read_of_another_type_is_false_and_stays),
-        TEST(whole_numbers_are_read_as_int64_and_no_others),
-        TEST(a_boxed_number_beyond_int64_is_no_int),
-        TEST(a_field_is_found_without_moving_and_keys_are_whole),
-        TEST(cut_bytes_are_read_up_to_the_cut_and_no_further),
-        TEST(printing_is_cut_to_its_room),
-        TEST(what_is_not_exactly_one_value_is_an_error),
-        TEST(the_first_error_sticks_until_the_builder_is_cleared),
-        TEST(sixteen_mebibytes_are_the_limit),
+        TEST(built_values_are_read_back_in_order),
+        TEST(reading_the_wrong_type_fails_without_advancing),
+        TEST(only_whole_numbers_are_read_as_int64),
+        TEST(boxed_number_beyond_int64_is_not_an_int),
+        TEST(field_lookup_matches_whole_keys_without_advancing),
+        TEST(truncated_input_is_not_read_past_its_end),
+        TEST(printing_is_truncated_to_the_buffer_size),
+        TEST(anything_but_exactly_one_value_is_an_error),
+        TEST(first_error_persists_until_the_builder_is_cleared),
+        TEST(values_are_limited_to_16_mib),
         TEST(nesting_has_a_limit),
         TEST(a_copy_takes_one_whole_value),
-        TEST(lua_text_is_a_value_among_others_and_its_errors_stick),
-        HOSTED(a_process_goes_through_values_and_text_and_back),
-        HOSTED(a_text_that_is_no_process_is_refused_and_none_has_no_text),
+        TEST(lua_literal_is_appended_as_one_value_and_its_errors_persist),
+        HOSTED(pid_round_trips_through_values_and_strings),
+        HOSTED(invalid_pid_string_is_rejected_and_no_process_formats_as_empty),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

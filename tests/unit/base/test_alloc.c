@@ -19,7 +19,7 @@ static void size_zero_gives_a_unique_pointer(void **state)
     mem_free(c);
 }
 
-static void zalloc_zeroes_and_sees_overflow(void **state)
+static void zalloc_zeroes_memory_and_detects_overflow(void **state)
 {
     (void)state;
     unsigned char *p = mem_zalloc(16, 4);
@@ -30,7 +30,7 @@ static void zalloc_zeroes_and_sees_overflow(void **state)
     assert_null(mem_zalloc(half, 3));
 }
 
-static void realloc_keeps_the_contents_and_takes_null(void **state)
+static void realloc_preserves_the_contents_and_accepts_null(void **state)
 {
     (void)state;
     char *p = mem_realloc(NULL, 4);
@@ -43,7 +43,7 @@ static void realloc_keeps_the_contents_and_takes_null(void **state)
     mem_free(NULL);
 }
 
-static void the_must_forms_give_memory(void **state)
+static void must_variants_return_usable_memory(void **state)
 {
     (void)state;
     char *a = alloc_must(10);
@@ -54,7 +54,7 @@ static void the_must_forms_give_memory(void **state)
     mem_free(b);
 }
 
-static void strndup_copies_bytes_and_ends_them(void **state)
+static void strndup_copies_and_terminates_the_bytes(void **state)
 {
     (void)state;
     char *s = mem_strndup("a\0bc", 3);
@@ -70,10 +70,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(size_zero_gives_a_unique_pointer),
-        cmocka_unit_test(zalloc_zeroes_and_sees_overflow),
-        cmocka_unit_test(realloc_keeps_the_contents_and_takes_null),
-        cmocka_unit_test(the_must_forms_give_memory),
-        cmocka_unit_test(strndup_copies_bytes_and_ends_them),
+        cmocka_unit_test(zalloc_zeroes_memory_and_detects_overflow),
+        cmocka_unit_test(realloc_preserves_the_contents_and_accepts_null),
+        cmocka_unit_test(must_variants_return_usable_memory),
+        cmocka_unit_test(strndup_copies_and_terminates_the_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

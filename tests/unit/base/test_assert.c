@@ -37,7 +37,7 @@ static void say_too_much(void)
     die("%2000d", 1);
 }
 
-static void an_assertion_names_its_place_and_aborts(void **state)
+static void failed_assertion_prints_its_location_and_aborts(void **state)
 {
     (void)state;
     int ends[2];
@@ -56,7 +56,7 @@ static void an_assertion_names_its_place_and_aborts(void **state)
     close(ends[1]);
 }
 
-static void it_does_not_wait_for_a_reader(void **state)
+static void failed_assertion_does_not_block_on_a_full_pipe(void **state)
 {
     (void)state;
     int ends[2];
@@ -73,8 +73,8 @@ static void it_does_not_wait_for_a_reader(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_assertion_names_its_place_and_aborts),
-        cmocka_unit_test(it_does_not_wait_for_a_reader),
+        cmocka_unit_test(failed_assertion_prints_its_location_and_aborts),
+        cmocka_unit_test(failed_assertion_does_not_block_on_a_full_pipe),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

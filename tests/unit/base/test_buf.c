@@ -39,7 +39,7 @@ static void bytes_survive_growth(void **state)
     buf_fini(&b);
 }
 
-static void the_limit_is_exact_and_what_was_written_stands(void **state)
+static void limit_is_exact_and_earlier_bytes_are_preserved(void **state)
 {
     (void)state;
     struct buf b;
@@ -69,7 +69,7 @@ static void a_size_that_overflows_is_too_large(void **state)
     buf_fini(&b);
 }
 
-static void printf_takes_short_and_long_texts_up_to_the_limit(void **state)
+static void printf_accepts_short_and_long_strings_up_to_the_limit(void **state)
 {
     (void)state;
     struct buf b;
@@ -90,7 +90,7 @@ static void printf_takes_short_and_long_texts_up_to_the_limit(void **state)
     buf_fini(&b);
 }
 
-static void consume_moves_the_rest_down(void **state)
+static void consume_shifts_the_remaining_bytes_to_the_front(void **state)
 {
     (void)state;
     struct buf b;
@@ -120,7 +120,7 @@ static void clear_keeps_the_memory(void **state)
     buf_fini(&b);
 }
 
-static void detach_hands_the_bytes_over(void **state)
+static void detach_transfers_ownership_of_the_bytes(void **state)
 {
     (void)state;
     struct buf b;
@@ -144,12 +144,12 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(numbers_are_big_endian),
         cmocka_unit_test(bytes_survive_growth),
-        cmocka_unit_test(the_limit_is_exact_and_what_was_written_stands),
+        cmocka_unit_test(limit_is_exact_and_earlier_bytes_are_preserved),
         cmocka_unit_test(a_size_that_overflows_is_too_large),
-        cmocka_unit_test(printf_takes_short_and_long_texts_up_to_the_limit),
-        cmocka_unit_test(consume_moves_the_rest_down),
+        cmocka_unit_test(printf_accepts_short_and_long_strings_up_to_the_limit),
+        cmocka_unit_test(consume_shifts_the_remaining_bytes_to_the_front),
         cmocka_unit_test(clear_keeps_the_memory),
-        cmocka_unit_test(detach_hands_the_bytes_over),
+        cmocka_unit_test(detach_transfers_ownership_of_the_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,7 +4,7 @@
 #include <locale.h>
 #include "check.h"
 
-static void seventeen_digits_give_the_number_back(void **state)
+static void doubles_round_trip_with_seventeen_digits(void **state)
 {
     char text[40];
     (void)state;
@@ -25,7 +25,7 @@ static void the_thread_keeps_its_locale(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(seventeen_digits_give_the_number_back),
+        cmocka_unit_test(doubles_round_trip_with_seventeen_digits),
         cmocka_unit_test(the_thread_keeps_its_locale),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

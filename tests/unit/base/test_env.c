@@ -4,7 +4,7 @@
 
 #include "check.h"
 
-static void monotonic_time_never_runs_back(void **state)
+static void monotonic_time_never_decreases(void **state)
 {
     (void)state;
     struct env env;
@@ -19,7 +19,7 @@ static void monotonic_time_never_runs_back(void **state)
     assert_true(env_now_ms(&env) >= last / 1000000u);
 }
 
-static void wall_time_is_that_of_the_machine(void **state)
+static void wall_time_matches_the_system_clock(void **state)
 {
     (void)state;
     struct env env;
@@ -50,8 +50,8 @@ static void random_numbers_differ_in_all_their_bits(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(monotonic_time_never_runs_back),
-        cmocka_unit_test(wall_time_is_that_of_the_machine),
+        cmocka_unit_test(monotonic_time_never_decreases),
+        cmocka_unit_test(wall_time_matches_the_system_clock),
         cmocka_unit_test(random_numbers_differ_in_all_their_bits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -12,7 +12,7 @@ static const int all[] = {
 
 #define COUNT (sizeof all / sizeof all[0])
 
-static void every_code_comes_back_from_its_name(void **state)
+static void every_code_round_trips_through_its_name(void **state)
 {
     (void)state;
     for (size_t i = 0; i < COUNT; i++) {
@@ -41,7 +41,7 @@ static void names_are_snake_case(void **state)
     }
 }
 
-static void zero_is_ok_and_strangers_are_unknown(void **state)
+static void zero_is_ok_and_undefined_codes_are_unknown(void **state)
 {
     (void)state;
     assert_string_equal(err_name(0), "ok");
@@ -57,10 +57,10 @@ static void zero_is_ok_and_strangers_are_unknown(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_code_comes_back_from_its_name),
+        cmocka_unit_test(every_code_round_trips_through_its_name),
         cmocka_unit_test(no_two_codes_share_a_number_or_a_name),
         cmocka_unit_test(names_are_snake_case),
-        cmocka_unit_test(zero_is_ok_and_strangers_are_unknown),
+        cmocka_unit_test(zero_is_ok_and_undefined_codes_are_unknown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -161,7 +161,7 @@ static void a_heap_that_cannot_grow_is_unchanged(void **state)
     each_failure_in_turn(heap_work);
 }
 
-static void tables_that_only_pack_allocate_nothing(void **state)
+static void compacting_a_table_allocates_nothing(void **state)
 {
     (void)state;
     struct map m;
@@ -176,7 +176,7 @@ static void tables_that_only_pack_allocate_nothing(void **state)
     map_fini(&m);
 }
 
-static void a_full_map_without_memory_uses_the_room_of_what_was_removed(void **state)
+static void full_map_reuses_removed_entries_when_out_of_memory(void **state)
 {
     (void)state;
     struct map m;
@@ -195,7 +195,7 @@ static void a_full_map_without_memory_uses_the_room_of_what_was_removed(void **s
 }
 
 /* The injector spares them, as it spares what aborts without memory. */
-static void what_may_not_be_missing_is_there(void **state)
+static void must_variants_bypass_fault_injection(void **state)
 {
     (void)state;
     size_t live = fault_alloc_live();
@@ -283,9 +283,9 @@ int main(void)
         cmocka_unit_test(a_map_that_cannot_grow_is_unchanged),
         cmocka_unit_test(an_smap_that_cannot_grow_is_unchanged),
         cmocka_unit_test(a_heap_that_cannot_grow_is_unchanged),
-        cmocka_unit_test(tables_that_only_pack_allocate_nothing),
-        cmocka_unit_test(a_full_map_without_memory_uses_the_room_of_what_was_removed),
-        cmocka_unit_test(what_may_not_be_missing_is_there),
+        cmocka_unit_test(compacting_a_table_allocates_nothing),
+        cmocka_unit_test(full_map_reuses_removed_entries_when_out_of_memory),
+        cmocka_unit_test(must_variants_bypass_fault_injection),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -69,7 +69,7 @@ static void random_step(struct model *m, uint64_t random, bool grow)
     }
 }
 
-static void a_heap_does_what_the_model_does(void **state)
+static void heap_matches_the_reference_model(void **state)
 {
     (void)state;
     struct model m = {.now = 0};
@@ -91,7 +91,7 @@ static void a_heap_does_what_the_model_does(void **state)
     heap_fini(&m.heap);
 }
 
-static void equal_times_leave_in_the_order_they_were_pushed(void **state)
+static void equal_times_pop_in_insertion_order(void **state)
 {
     (void)state;
     struct model m = {.now = 0};
@@ -103,7 +103,7 @@ static void equal_times_leave_in_the_order_they_were_pushed(void **state)
     heap_fini(&m.heap);
 }
 
-static void an_empty_heap_answers(void **state)
+static void operations_on_an_empty_heap_are_safe(void **state)
 {
     (void)state;
     struct heap h;
@@ -117,7 +117,7 @@ static void an_empty_heap_answers(void **state)
     heap_fini(&h);
 }
 
-static void the_extremes_of_time_keep_their_order(void **state)
+static void extreme_times_keep_their_order(void **state)
 {
     (void)state;
     struct heap h;
@@ -134,7 +134,7 @@ static void the_extremes_of_time_keep_their_order(void **state)
     heap_fini(&h);
 }
 
-static void the_end_of_a_heap_lets_its_nodes_go(void **state)
+static void destroying_a_heap_detaches_its_nodes(void **state)
 {
     (void)state;
     struct heap h;
@@ -152,11 +152,11 @@ static void the_end_of_a_heap_lets_its_nodes_go(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_heap_does_what_the_model_does),
-        cmocka_unit_test(equal_times_leave_in_the_order_they_were_pushed),
-        cmocka_unit_test(an_empty_heap_answers),
-        cmocka_unit_test(the_extremes_of_time_keep_their_order),
-        cmocka_unit_test(the_end_of_a_heap_lets_its_nodes_go),
+        cmocka_unit_test(heap_matches_the_reference_model),
+        cmocka_unit_test(equal_times_pop_in_insertion_order),
+        cmocka_unit_test(operations_on_an_empty_heap_are_safe),
+        cmocka_unit_test(extreme_times_keep_their_order),
+        cmocka_unit_test(destroying_a_heap_detaches_its_nodes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -29,7 +29,7 @@ static void check_order(struct list *head, const int *numbers, int count)
         assert_int_equal(list_entry(it, struct item, link)->number, numbers[--i]);
 }
 
-static void both_ends_take_nodes(void **state)
+static void nodes_can_be_added_at_both_ends(void **state)
 {
     (void)state;
     struct list head;
@@ -53,7 +53,7 @@ static void removing_twice_is_harmless(void **state)
     check_order(&head, (int[]){1, 3}, 2);
 }
 
-static void the_present_node_may_be_removed(void **state)
+static void current_node_may_be_removed_during_iteration(void **state)
 {
     (void)state;
     struct list head;
@@ -67,7 +67,7 @@ static void the_present_node_may_be_removed(void **state)
     check_order(&head, (int[]){0, 2, 4}, 3);
 }
 
-static void splice_moves_all_and_leaves_nothing(void **state)
+static void splice_moves_all_nodes_and_empties_the_source(void **state)
 {
     (void)state;
     struct list a, b;
@@ -85,10 +85,10 @@ static void splice_moves_all_and_leaves_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(both_ends_take_nodes),
+        cmocka_unit_test(nodes_can_be_added_at_both_ends),
         cmocka_unit_test(removing_twice_is_harmless),
-        cmocka_unit_test(the_present_node_may_be_removed),
-        cmocka_unit_test(splice_moves_all_and_leaves_nothing),
+        cmocka_unit_test(current_node_may_be_removed_during_iteration),
+        cmocka_unit_test(splice_moves_all_nodes_and_empties_the_source),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -59,7 +59,7 @@ static void a_line_has_time_level_text_and_fields(void **state)
     close_log(&f);
 }
 
-static void values_that_would_be_misread_are_quoted(void **state)
+static void ambiguous_values_are_quoted(void **state)
 {
     (void)state;
     struct fixture f;
@@ -117,7 +117,7 @@ static void a_json_field_never_hides_time_level_or_text(void **state)
     close_log(&f);
 }
 
-static void json_keeps_what_is_json_already(void **state)
+static void json_values_are_embedded_unchanged(void **state)
 {
     (void)state;
     struct fixture f;
@@ -128,7 +128,7 @@ static void json_keeps_what_is_json_already(void **state)
     close_log(&f);
 }
 
-static void json_that_is_cut_becomes_a_string(void **state)
+static void truncated_json_becomes_a_string(void **state)
 {
     (void)state;
     static char huge[20000];
@@ -142,7 +142,7 @@ static void json_that_is_cut_becomes_a_string(void **state)
     buf_fini(&out);
 }
 
-static void a_terminal_gets_colours_and_long_values_below(void **state)
+static void terminal_output_has_colors_and_long_values_on_separate_lines(void **state)
 {
     (void)state;
     struct fixture f;
@@ -157,7 +157,7 @@ static void a_terminal_gets_colours_and_long_values_below(void **state)
     close_log(&f);
 }
 
-static void variables_say_whether_a_person_reads_a_pipe(void **state)
+static void clicolor_force_and_no_color_override_terminal_detection(void **state)
 {
     (void)state;
     struct fixture f;
@@ -198,7 +198,7 @@ static void a_missing_value_ends_the_list(void **state)
     close_log(&f);
 }
 
-static void a_huge_value_is_cut(void **state)
+static void huge_value_is_truncated(void **state)
 {
     (void)state;
     struct fixture f;
@@ -221,7 +221,7 @@ static void a_huge_value_is_cut(void **state)
     assert_string_equal(last, " b=2\n");
 }
 
-static void a_log_without_a_reader_harms_nobody(void **state)
+static void logging_to_a_closed_pipe_is_harmless(void **state)
 {
     (void)state;
     struct fixture f;
@@ -234,7 +234,7 @@ static void a_log_without_a_reader_harms_nobody(void **state)
     log_write(&none, LOG_ERROR, "lost", NULL, 0);
 }
 
-static void level_names_come_back(void **state)
+static void level_names_round_trip(void **state)
 {
     (void)state;
     for (int level = LOG_DEBUG; level <= LOG_OFF; level++)
@@ -244,7 +244,7 @@ static void level_names_come_back(void **state)
     assert_int_equal(log_level_from_name(NULL), -1);
 }
 
-static void a_line_for_people_has_neither_time_nor_level(void **state)
+static void plain_line_has_no_time_or_level(void **state)
 {
     struct buf out;
     const struct log_field fields[] = {{.name = "a", .value = "short"}, {.name = "b", .value = "two\nlines"}};
@@ -260,21 +260,21 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_line_has_time_level_text_and_fields),
-        cmocka_unit_test(values_that_would_be_misread_are_quoted),
+        cmocka_unit_test(ambiguous_values_are_quoted),
         cmocka_unit_test(control_bytes_cannot_forge_a_second_line),
         cmocka_unit_test(utf8_passes_and_other_bytes_are_escaped),
         cmocka_unit_test(json_lines_are_one_object_each),
         cmocka_unit_test(a_json_field_never_hides_time_level_or_text),
-        cmocka_unit_test(json_keeps_what_is_json_already),
-        cmocka_unit_test(json_that_is_cut_becomes_a_string),
-        cmocka_unit_test(a_terminal_gets_colours_and_long_values_below),
-        cmocka_unit_test(variables_say_whether_a_person_reads_a_pipe),
+        cmocka_unit_test(json_values_are_embedded_unchanged),
+        cmocka_unit_test(truncated_json_becomes_a_string),
+        cmocka_unit_test(terminal_output_has_colors_and_long_values_on_separate_lines),
+        cmocka_unit_test(clicolor_force_and_no_color_override_terminal_detection),
         cmocka_unit_test(lines_below_the_level_are_dropped),
         cmocka_unit_test(a_missing_value_ends_the_list),
-        cmocka_unit_test(a_huge_value_is_cut),
-        cmocka_unit_test(a_log_without_a_reader_harms_nobody),
-        cmocka_unit_test(level_names_come_back),
-        cmocka_unit_test(a_line_for_people_has_neither_time_nor_level),
+        cmocka_unit_test(huge_value_is_truncated),
+        cmocka_unit_test(logging_to_a_closed_pipe_is_harmless),
+        cmocka_unit_test(level_names_round_trip),
+        cmocka_unit_test(plain_line_has_no_time_or_level),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -27,7 +27,7 @@ static uint64_t now_ms(void)
     return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
 }
 
-static void the_end_waits_for_what_is_queued(void **state)
+static void closing_waits_for_queued_lines(void **state)
 {
     (void)state;
     int ends[2];
@@ -43,14 +43,14 @@ static void the_end_waits_for_what_is_queued(void **state)
     close(ends[1]);
 }
 
-static void one_without_lines_ends_at_once(void **state)
+static void empty_queue_closes_immediately(void **state)
 {
     (void)state;
     log_queue_delete(log_queue_new(-1), 10000);
     log_queue_delete(NULL, 10000);
 }
 
-static void a_reader_that_never_comes_back_holds_nobody_up(void **state)
+static void stalled_reader_blocks_no_writer(void **state)
 {
     (void)state;
     int ends[2];
@@ -65,7 +65,7 @@ static void a_reader_that_never_comes_back_holds_nobody_up(void **state)
     close(ends[1]);
 }
 
-static void the_first_line_after_a_pause_says_how_many_were_dropped(void **state)
+static void first_line_after_a_stall_reports_the_number_dropped(void **state)
 {
     (void)state;
     int ends[2];
@@ -103,7 +103,7 @@ static void the_first_line_after_a_pause_says_how_many_were_dropped(void **state
     close(ends[1]);
 }
 
-static void what_ends_the_program_is_told_behind_a_full_queue(void **state)
+static void fatal_error_is_written_even_if_the_queue_is_full(void **state)
 {
     (void)state;
     int ends[2];
@@ -142,11 +142,11 @@ int main(void)
 {
     signal(SIGPIPE, SIG_IGN);
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_end_waits_for_what_is_queued),
-        cmocka_unit_test(one_without_lines_ends_at_once),
-        cmocka_unit_test(a_reader_that_never_comes_back_holds_nobody_up),
-        cmocka_unit_test(the_first_line_after_a_pause_says_how_many_were_dropped),
-        cmocka_unit_test(what_ends_the_program_is_told_behind_a_full_queue),
+        cmocka_unit_test(closing_waits_for_queued_lines),
+        cmocka_unit_test(empty_queue_closes_immediately),
+        cmocka_unit_test(stalled_reader_blocks_no_writer),
+        cmocka_unit_test(first_line_after_a_stall_reports_the_number_dropped),
+        cmocka_unit_test(fatal_error_is_written_even_if_the_queue_is_full),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

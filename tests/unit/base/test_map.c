@@ -96,7 +96,7 @@ static bool is_put(uint64_t random, int step)
     return random % 100 < ((step / 4000) % 2 ? 35u : 65u);
 }
 
-static void a_map_does_what_the_model_does(void **state)
+static void map_matches_the_reference_model(void **state)
 {
     (void)state;
     uint64_t seed = 11;
@@ -121,7 +121,7 @@ static void a_map_does_what_the_model_does(void **state)
     map_fini(&map);
 }
 
-static void an_smap_does_what_the_model_does(void **state)
+static void smap_matches_the_reference_model(void **state)
 {
     (void)state;
     uint64_t seed = 12;
@@ -148,7 +148,7 @@ static void an_smap_does_what_the_model_does(void **state)
     smap_fini(&map);
 }
 
-static void empty_tables_answer(void **state)
+static void operations_on_empty_tables_are_safe(void **state)
 {
     (void)state;
     struct map map;
@@ -191,7 +191,7 @@ static void the_entry_under_the_iterator_may_be_removed(void **state)
     map_fini(&map);
 }
 
-static void a_key_that_was_removed_comes_back_at_the_end(void **state)
+static void reinserted_key_is_iterated_last(void **state)
 {
     (void)state;
     struct smap map;
@@ -211,7 +211,7 @@ static void a_key_that_was_removed_comes_back_at_the_end(void **state)
     smap_fini(&map);
 }
 
-static void coming_and_going_does_not_grow_a_table(void **state)
+static void repeated_insertion_and_removal_does_not_grow_a_table(void **state)
 {
     (void)state;
     struct map map;
@@ -256,12 +256,12 @@ static void an_smap_keeps_its_own_copy_of_a_key(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_map_does_what_the_model_does),
-        cmocka_unit_test(an_smap_does_what_the_model_does),
-        cmocka_unit_test(empty_tables_answer),
+        cmocka_unit_test(map_matches_the_reference_model),
+        cmocka_unit_test(smap_matches_the_reference_model),
+        cmocka_unit_test(operations_on_empty_tables_are_safe),
         cmocka_unit_test(the_entry_under_the_iterator_may_be_removed),
-        cmocka_unit_test(a_key_that_was_removed_comes_back_at_the_end),
-        cmocka_unit_test(coming_and_going_does_not_grow_a_table),
+        cmocka_unit_test(reinserted_key_is_iterated_last),
+        cmocka_unit_test(repeated_insertion_and_removal_does_not_grow_a_table),
         cmocka_unit_test(keys_differ_by_length_and_by_zero_bytes),
         cmocka_unit_test(an_smap_keeps_its_own_copy_of_a_key),
     };

@@ -31,7 +31,7 @@ static void a_new_queue_is_empty(void **state)
     assert_true(mpsc_empty(&q));
 }
 
-static void nodes_leave_in_the_order_they_came(void **state)
+static void nodes_pop_in_fifo_order(void **state)
 {
     (void)state;
     struct mpsc q;
@@ -60,7 +60,7 @@ static void note(void *ctx, struct mpsc_node *node)
     v->seen[v->count++] = node;
 }
 
-static void a_visit_sees_what_would_be_popped_and_takes_nothing(void **state)
+static void visit_sees_the_queued_nodes_without_removing_them(void **state)
 {
     (void)state;
     struct mpsc q;
@@ -98,7 +98,7 @@ static void a_popped_node_can_be_pushed_again_at_once(void **state)
     }
 }
 
-static void one_node_goes_round_for_ever(void **state)
+static void single_node_can_be_pushed_and_popped_repeatedly(void **state)
 {
     (void)state;
     struct mpsc q;
@@ -112,7 +112,7 @@ static void one_node_goes_round_for_ever(void **state)
 }
 
 /* What a push looks like between its two steps: the head swung, the link missing. */
-static void a_half_done_push_is_not_empty_and_not_there(void **state)
+static void incomplete_push_is_neither_empty_nor_poppable(void **state)
 {
     (void)state;
     struct mpsc q;
@@ -185,11 +185,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_new_queue_is_empty),
-        cmocka_unit_test(nodes_leave_in_the_order_they_came),
-        cmocka_unit_test(a_visit_sees_what_would_be_popped_and_takes_nothing),
+        cmocka_unit_test(nodes_pop_in_fifo_order),
+        cmocka_unit_test(visit_sees_the_queued_nodes_without_removing_them),
         cmocka_unit_test(a_popped_node_can_be_pushed_again_at_once),
-        cmocka_unit_test(one_node_goes_round_for_ever),
-        cmocka_unit_test(a_half_done_push_is_not_empty_and_not_there),
+        cmocka_unit_test(single_node_can_be_pushed_and_popped_repeatedly),
+        cmocka_unit_test(incomplete_push_is_neither_empty_nor_poppable),
         cmocka_unit_test(four_producers_lose_and_reorder_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -12,7 +12,7 @@ static const char *near(const char *word, unsigned most)
     return near_name(word, strlen(word), names, 5, most);
 }
 
-static void a_letter_changed_added_or_left_out_is_one_step(void **state)
+static void substitution_insertion_and_deletion_have_distance_one(void **state)
 {
     (void)state;
     assert_string_equal(near("children", 0), "children");
@@ -23,14 +23,14 @@ static void a_letter_changed_added_or_left_out_is_one_step(void **state)
     assert_null(near("xyz", 2));
 }
 
-static void of_two_as_near_the_first_is_named(void **state)
+static void first_of_two_equally_close_names_is_chosen(void **state)
 {
     (void)state;
     assert_string_equal(near("namex", 1), "name");
     assert_string_equal(near("names", 1), "names");
 }
 
-static void with_no_bound_any_word_is_near_some_name(void **state)
+static void unlimited_distance_always_finds_a_match(void **state)
 {
     (void)state;
     assert_string_equal(near("", UINT_MAX), "name");
@@ -38,7 +38,7 @@ static void with_no_bound_any_word_is_near_some_name(void **state)
     assert_null(near_name("x", 1, names, 0, UINT_MAX));
 }
 
-static void words_longer_than_the_limit_are_like_none(void **state)
+static void overlong_words_match_nothing(void **state)
 {
     char word[NEAR_MAX + 2];
     const char *const one[] = {word};
@@ -54,10 +54,10 @@ static void words_longer_than_the_limit_are_like_none(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_letter_changed_added_or_left_out_is_one_step),
-        cmocka_unit_test(of_two_as_near_the_first_is_named),
-        cmocka_unit_test(with_no_bound_any_word_is_near_some_name),
-        cmocka_unit_test(words_longer_than_the_limit_are_like_none),
+        cmocka_unit_test(substitution_insertion_and_deletion_have_distance_one),
+        cmocka_unit_test(first_of_two_equally_close_names_is_chosen),
+        cmocka_unit_test(unlimited_distance_always_finds_a_match),
+        cmocka_unit_test(overlong_words_match_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

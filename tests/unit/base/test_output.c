@@ -10,7 +10,7 @@
 
 #include "check.h"
 
-static void a_full_pipe_takes_nothing_until_it_is_read(void **state)
+static void full_pipe_accepts_nothing_until_it_is_read(void **state)
 {
     (void)state;
     int ends[2];
@@ -29,7 +29,7 @@ static void a_full_pipe_takes_nothing_until_it_is_read(void **state)
     close(ends[1]);
 }
 
-static void a_file_takes_all_at_once(void **state)
+static void file_accepts_the_whole_write(void **state)
 {
     (void)state;
     char path[] = "/tmp/dozor-output-XXXXXX";
@@ -42,7 +42,7 @@ static void a_file_takes_all_at_once(void **state)
     close(fd);
 }
 
-static void a_reader_that_is_gone_is_an_error(void **state)
+static void closed_reader_is_an_error(void **state)
 {
     (void)state;
     int ends[2];
@@ -57,9 +57,9 @@ static void a_reader_that_is_gone_is_an_error(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_full_pipe_takes_nothing_until_it_is_read),
-        cmocka_unit_test(a_file_takes_all_at_once),
-        cmocka_unit_test(a_reader_that_is_gone_is_an_error),
+        cmocka_unit_test(full_pipe_accepts_nothing_until_it_is_read),
+        cmocka_unit_test(file_accepts_the_whole_write),
+        cmocka_unit_test(closed_reader_is_an_error),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -59,7 +59,7 @@ static void use_at_random(uint32_t size)
     slab_pool_fini(&pool);
 }
 
-static void blocks_keep_their_bytes_whatever_happens_to_others(void **state)
+static void blocks_are_unaffected_by_operations_on_other_blocks(void **state)
 {
     (void)state;
     for (uint32_t size = 8; size <= 160; size += 8)
@@ -85,7 +85,7 @@ static void pages_are_filled_to_the_last_block(void **state)
     slab_pool_fini(&pool);
 }
 
-static void pages_without_blocks_serve_other_slabs_and_only_some_are_kept(void **state)
+static void empty_pages_are_shared_between_slabs_in_a_bounded_cache(void **state)
 {
     (void)state;
     enum { PAGES = SLAB_SPARES + 10 };
@@ -113,7 +113,7 @@ static void pages_without_blocks_serve_other_slabs_and_only_some_are_kept(void *
     slab_pool_fini(&pool);
 }
 
-static void a_slab_never_used_holds_nothing(void **state)
+static void unused_slab_holds_no_memory(void **state)
 {
     (void)state;
     struct slab s;
@@ -126,7 +126,7 @@ static void a_slab_never_used_holds_nothing(void **state)
 }
 
 #if defined(__SANITIZE_ADDRESS__)
-static void what_was_given_back_is_poisoned(void **state)
+static void freed_blocks_are_poisoned(void **state)
 {
     (void)state;
     struct slab s;
@@ -146,12 +146,12 @@ static void what_was_given_back_is_poisoned(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(blocks_keep_their_bytes_whatever_happens_to_others),
+        cmocka_unit_test(blocks_are_unaffected_by_operations_on_other_blocks),
         cmocka_unit_test(pages_are_filled_to_the_last_block),
-        cmocka_unit_test(pages_without_blocks_serve_other_slabs_and_only_some_are_kept),
-        cmocka_unit_test(a_slab_never_used_holds_nothing),
+        cmocka_unit_test(empty_pages_are_shared_between_slabs_in_a_bounded_cache),
+        cmocka_unit_test(unused_slab_holds_no_memory),
 #if defined(__SANITIZE_ADDRESS__)
-        cmocka_unit_test(what_was_given_back_is_poisoned),
+        cmocka_unit_test(freed_blocks_are_poisoned),
 #endif
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

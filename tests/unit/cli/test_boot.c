@@ -45,7 +45,7 @@ static void told(size_t index, struct boot *boot, char *cluster, size_t size)
     buf_fini(&bytes);
 }
 
-static void each_node_is_told_its_own_place_and_only_the_first_what_to_start(void **state)
+static void each_node_gets_its_own_config_and_only_the_first_gets_supervisors(void **state)
 {
     struct boot boot;
     char cluster[1024], nodes[256];
@@ -72,7 +72,7 @@ static void each_node_is_told_its_own_place_and_only_the_first_what_to_start(voi
     up_settings_fini(&up);
 }
 
-static void seeds_that_are_given_stay(void **state)
+static void explicit_seeds_are_preserved(void **state)
 {
     struct boot boot;
     char cluster[1024];
@@ -85,7 +85,7 @@ static void seeds_that_are_given_stay(void **state)
     up_settings_fini(&up);
 }
 
-static void bytes_that_are_no_such_map_are_refused(void **state)
+static void malformed_boot_data_is_rejected(void **state)
 {
     static const char *const texts[] = {"{ 1 }", "{ cluster = {} }", "{ nodes = {} }", "5"};
     struct boot boot;
@@ -127,7 +127,7 @@ static void the_supervisors_start_one_after_another(void **state)
     boot_fini(&boot);
 }
 
-static void without_supervisors_nothing_happens(void **state)
+static void boot_without_supervisors_does_nothing(void **state)
 {
     struct hosted *f = *state;
     struct boot boot;
@@ -136,7 +136,7 @@ static void without_supervisors_nothing_happens(void **state)
     boot_fini(&boot);
 }
 
-static void one_that_does_not_start_ends_the_host_with_code_one(void **state)
+static void failed_supervisor_start_exits_with_code_one(void **state)
 {
     struct hosted *f = *state;
     struct boot boot;
@@ -156,7 +156,7 @@ static bool has_warned(struct hosted *f)
     return strstr(hosted_log(f), "the supervisors are waiting for a node that is not up") != NULL;
 }
 
-static void a_node_that_is_not_up_is_waited_for_and_told_once(void **state)
+static void waiting_for_a_missing_node_is_logged_once(void **state)
 {
     struct hosted *f = *state;
     struct boot boot;
@@ -183,14 +183,14 @@ static void a_node_that_is_not_up_is_waited_for_and_told_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_node_is_told_its_own_place_and_only_the_first_what_to_start),
-        cmocka_unit_test(seeds_that_are_given_stay),
-        cmocka_unit_test(bytes_that_are_no_such_map_are_refused),
+        cmocka_unit_test(each_node_gets_its_own_config_and_only_the_first_gets_supervisors),
+        cmocka_unit_test(explicit_seeds_are_preserved),
+        cmocka_unit_test(malformed_boot_data_is_rejected),
         cmocka_unit_test(a_descriptor_that_cannot_be_read_is_an_error),
         HOSTED(the_supervisors_start_one_after_another),
-        HOSTED(without_supervisors_nothing_happens),
-        HOSTED(one_that_does_not_start_ends_the_host_with_code_one),
-        HOSTED(a_node_that_is_not_up_is_waited_for_and_told_once),
+        HOSTED(boot_without_supervisors_does_nothing),
+        HOSTED(failed_supervisor_start_exits_with_code_one),
+        HOSTED(waiting_for_a_missing_node_is_logged_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

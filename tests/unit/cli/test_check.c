@@ -24,7 +24,7 @@ static void bad(struct command *c, const char *text, const char *why)
     assert_string_equal(c->captured.out, "");
 }
 
-static void each_kind_of_file_is_told_for_what_it_is(void **state)
+static void each_kind_of_file_is_recognized(void **state)
 {
     struct command *c = *state;
     good(c, "return { init = function() end, handle_call = function() end, version = 2, jit = false }",
@@ -37,7 +37,7 @@ static void each_kind_of_file_is_told_for_what_it_is(void **state)
     good(c, "return function(n) return { children = {} } end", "a function that returns a supervisor spec");
 }
 
-static void a_script_is_compiled_and_nothing_of_it_runs(void **state)
+static void script_is_compiled_but_not_run(void **state)
 {
     struct command *c = *state;
     good(c, "#!/usr/bin/env -S dozor run\nprint 'ran' require('dozor').spawn('x') error 'ran' -- the end",
@@ -46,7 +46,7 @@ static void a_script_is_compiled_and_nothing_of_it_runs(void **state)
     bad(c, "print 'x' )", "unexpected symbol near ')'");
 }
 
-static void callbacks_have_their_types_and_their_names(void **state)
+static void callback_names_and_types_are_checked(void **state)
 {
     struct command *c = *state;
     bad(c, "return { init = 5 }", "init must be a function, got a number");
@@ -59,7 +59,7 @@ static void callbacks_have_their_types_and_their_names(void **state)
     bad(c, "return { init = function() end, terminat = function() end }", "did you mean 'terminate'?");
 }
 
-static void functions_and_values_of_its_own_are_a_behaviours_business(void **state)
+static void behavior_may_have_extra_functions_and_values(void **state)
 {
     struct command *c = *state;
     good(c,
@@ -68,7 +68,7 @@ static void functions_and_values_of_its_own_are_a_behaviours_business(void **sta
          "ok");
 }
 
-static void a_spec_names_the_field_that_is_wrong(void **state)
+static void spec_error_names_the_invalid_field(void **state)
 {
     struct command *c = *state;
     bad(c, "return { children = { { id = 'a', behavior = 'b', restrat = 'permanent' } } }", "invalid_spec: ");
@@ -79,7 +79,7 @@ static void a_spec_names_the_field_that_is_wrong(void **state)
         "duplicate_child");
 }
 
-static void functions_may_stand_where_a_spec_takes_them(void **state)
+static void functions_are_accepted_where_a_spec_allows_them(void **state)
 {
     struct command *c = *state;
     good(c,
@@ -98,7 +98,7 @@ static void a_config_is_checked_with_its_supervisors(void **state)
         "supervisors[2]: ");
 }
 
-static void what_up_would_refuse_in_a_config_is_told(void **state)
+static void config_errors_that_up_would_reject_are_reported(void **state)
 {
     struct command *c = *state;
     bad(c, "return { nodes = { { id = 'a@127.0.0.1:1' }, { id = 'b@127.0.0.1:2', script = 'none.lua' } } }",
@@ -125,7 +125,7 @@ static void what_up_would_refuse_in_a_config_is_told(void **state)
         "dozor.spawn cannot be called while the file is read");
 }
 
-static void what_is_no_table_of_a_known_kind_is_refused(void **state)
+static void value_of_an_unknown_kind_is_rejected(void **state)
 {
     struct command *c = *state;
     bad(c, "return 5", "does not return a table");
@@ -134,7 +134,7 @@ static void what_is_no_table_of_a_known_kind_is_refused(void **state)
     bad(c, "local t = {} t.children = { t } return t", "contains itself");
 }
 
-static void an_error_in_the_file_is_told_with_its_line(void **state)
+static void error_in_the_file_is_reported_with_its_line(void **state)
 {
     struct command *c = *state;
     bad(c, "return {", "file.lua:1:");
@@ -142,14 +142,14 @@ static void an_error_in_the_file_is_told_with_its_line(void **state)
     expect_text(c->captured.err, "stack traceback");
 }
 
-static void a_file_that_is_missing_is_named(void **state)
+static void missing_file_is_named_in_the_error(void **state)
 {
     struct command *c = *state;
     expect_run(c, "~/nowhere.lua", EXIT_FAILED);
     expect_text(c->captured.err, "nowhere.lua: cannot be read");
 }
 
-static void all_files_are_checked_and_one_that_is_bad_decides(void **state)
+static void all_files_are_checked_and_any_error_fails_the_command(void **state)
 {
     struct command *c = *state;
     files_write(&c->files, "good.lua", "return { init = function() end }");
@@ -158,7 +158,7 @@ static void all_files_are_checked_and_one_that_is_bad_decides(void **state)
     expect_text(c->captured.out, "good.lua: a behaviour, ok");
 }
 
-static void misuse_and_help_are_told_apart(void **state)
+static void usage_errors_are_distinguished_from_help(void **state)
 {
     struct command *c = *state;
     expect_run(c, "", EXIT_USAGE);
@@ -177,7 +177,7 @@ static void modules_beside_the_file_are_found(void **state)
 }
 
 /* What a file may do while it is loaded: read and call the pure parts of dozor, as the host lets it. */
-static void a_file_may_use_what_needs_no_host_while_it_is_loaded(void **state)
+static void file_may_call_host_independent_functions_while_loading(void **state)
 {
     struct command *c = *state;
     good(c,
@@ -188,14 +188,14 @@ static void a_file_may_use_what_needs_no_host_while_it_is_loaded(void **state)
          "a behaviour, ok");
 }
 
-static void what_needs_a_process_cannot_be_called_while_a_file_is_loaded(void **state)
+static void file_cannot_call_process_functions_while_loading(void **state)
 {
     struct command *c = *state;
     bad(c, "local dozor = require 'dozor' dozor.send('x', 1) return { init = function() end }", "dozor.send");
     bad(c, "local dozor = require 'dozor' dozor.spawn('x') return { init = function() end }", "dozor.spawn");
 }
 
-static void a_file_that_writes_a_global_is_refused_with_its_name(void **state)
+static void assignment_to_a_global_is_rejected_with_its_name(void **state)
 {
     struct command *c = *state;
     bad(c, "counter = 0\nreturn { init = function() end }", "file.lua:1: ");
@@ -209,23 +209,23 @@ static void a_file_that_writes_a_global_is_refused_with_its_name(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(each_kind_of_file_is_told_for_what_it_is),
-        TEST(a_script_is_compiled_and_nothing_of_it_runs),
-        TEST(callbacks_have_their_types_and_their_names),
-        TEST(functions_and_values_of_its_own_are_a_behaviours_business),
-        TEST(a_spec_names_the_field_that_is_wrong),
-        TEST(functions_may_stand_where_a_spec_takes_them),
+        TEST(each_kind_of_file_is_recognized),
+        TEST(script_is_compiled_but_not_run),
+        TEST(callback_names_and_types_are_checked),
+        TEST(behavior_may_have_extra_functions_and_values),
+        TEST(spec_error_names_the_invalid_field),
+        TEST(functions_are_accepted_where_a_spec_allows_them),
         TEST(a_config_is_checked_with_its_supervisors),
-        TEST(what_up_would_refuse_in_a_config_is_told),
-        TEST(what_is_no_table_of_a_known_kind_is_refused),
-        TEST(an_error_in_the_file_is_told_with_its_line),
-        TEST(a_file_that_is_missing_is_named),
-        TEST(all_files_are_checked_and_one_that_is_bad_decides),
-        TEST(misuse_and_help_are_told_apart),
+        TEST(config_errors_that_up_would_reject_are_reported),
+        TEST(value_of_an_unknown_kind_is_rejected),
+        TEST(error_in_the_file_is_reported_with_its_line),
+        TEST(missing_file_is_named_in_the_error),
+        TEST(all_files_are_checked_and_any_error_fails_the_command),
+        TEST(usage_errors_are_distinguished_from_help),
         TEST(modules_beside_the_file_are_found),
-        TEST(a_file_may_use_what_needs_no_host_while_it_is_loaded),
-        TEST(what_needs_a_process_cannot_be_called_while_a_file_is_loaded),
-        TEST(a_file_that_writes_a_global_is_refused_with_its_name),
+        TEST(file_may_call_host_independent_functions_while_loading),
+        TEST(file_cannot_call_process_functions_while_loading),
+        TEST(assignment_to_a_global_is_rejected_with_its_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

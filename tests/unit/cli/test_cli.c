@@ -84,7 +84,7 @@ static void refuses(int code, const char *said)
     assert_string_equal(captured.out, "");
 }
 
-static void options_end_at_the_first_word_that_is_none(void **state)
+static void options_end_at_the_first_positional_argument(void **state)
 {
     char value[] = "x", equals[] = "--name=y", dash[] = "-";
     (void)state;
@@ -95,7 +95,7 @@ static void options_end_at_the_first_word_that_is_none(void **state)
     assert_int_equal(first, 0);
 }
 
-static void two_dashes_end_the_options_and_are_no_argument(void **state)
+static void double_dash_ends_the_options_and_is_consumed(void **state)
 {
     char dashes[] = "--";
     (void)state;
@@ -104,7 +104,7 @@ static void two_dashes_end_the_options_and_are_no_argument(void **state)
     assert_string_equal(taken.words, "fast=;");
 }
 
-static void no_words_are_no_options(void **state)
+static void empty_command_line_has_no_options(void **state)
 {
     (void)state;
     assert_int_equal(parse(0, NULL), 0);
@@ -119,7 +119,7 @@ static void a_value_may_contain_an_equals_sign_and_be_empty(void **state)
     assert_string_equal(taken.words, "name=a=b;name=;");
 }
 
-static void an_unknown_option_names_the_nearest_known_one_but_no_hidden_one(void **state)
+static void unknown_option_suggests_the_closest_visible_option(void **state)
 {
     char nmae[] = "--nmae", remote[] = "--quite-different", hidden[] = "--secret-dor",
          worker[] = "--worker=2";
@@ -139,14 +139,14 @@ static void a_missing_or_superfluous_value_is_named(void **state)
     refuses(PARSE(workers), "dozor: --workers needs a value\n");
 }
 
-static void what_an_option_refuses_is_told_with_its_name(void **state)
+static void invalid_value_is_reported_with_the_option_name(void **state)
 {
     char bad[] = "bad";
     (void)state;
     refuses(PARSE(name, bad, file), "dozor: --name: 'bad' will not do\n");
 }
 
-static void host_options_are_set_and_kept_for_another_command_line(void **state)
+static void host_options_are_applied_and_saved_for_forwarding(void **state)
 {
     char level[] = "--log-level=debug";
     (void)state;
@@ -157,7 +157,7 @@ static void host_options_are_set_and_kept_for_another_command_line(void **state)
     assert_string_equal(host.given.items[3], "debug");
 }
 
-static void a_host_option_out_of_range_is_told_as_it_was_typed(void **state)
+static void out_of_range_host_option_is_reported_as_typed(void **state)
 {
     char many[] = "999", level[] = "--log-level", loud[] = "loud";
     (void)state;
@@ -169,7 +169,7 @@ static void a_host_option_out_of_range_is_told_as_it_was_typed(void **state)
     assert_int_equal(host.given.count, 0);
 }
 
-static void help_lists_what_there_is_and_nothing_hidden(void **state)
+static void help_lists_all_options_except_hidden_ones(void **state)
 {
     char help[] = "--help", h[] = "-h";
     (void)state;
@@ -182,7 +182,7 @@ static void help_lists_what_there_is_and_nothing_hidden(void **state)
     assert_int_equal(PARSE(h), -1);
 }
 
-static void every_host_option_of_the_help_is_one_of_the_settings(void **state)
+static void every_host_option_in_the_help_is_a_valid_setting(void **state)
 {
     static const char *const names[] = {"--workers", "--max-turn-ms", "--worker-memory-mb", "--spin-us"};
     (void)state;
@@ -196,7 +196,7 @@ static void every_host_option_of_the_help_is_one_of_the_settings(void **state)
     assert_int_equal(host.settings.spin_us, 1);
 }
 
-static void a_failure_is_one_line_on_stderr_behind_what_was_printed(void **state)
+static void failure_prints_one_line_to_stderr_after_earlier_output(void **state)
 {
     (void)state;
     capture_begin(&captured);
@@ -212,18 +212,18 @@ static void a_failure_is_one_line_on_stderr_behind_what_was_printed(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(options_end_at_the_first_word_that_is_none),
-        TEST(two_dashes_end_the_options_and_are_no_argument),
-        TEST(no_words_are_no_options),
+        TEST(options_end_at_the_first_positional_argument),
+        TEST(double_dash_ends_the_options_and_is_consumed),
+        TEST(empty_command_line_has_no_options),
         TEST(a_value_may_contain_an_equals_sign_and_be_empty),
-        TEST(an_unknown_option_names_the_nearest_known_one_but_no_hidden_one),
+        TEST(unknown_option_suggests_the_closest_visible_option),
         TEST(a_missing_or_superfluous_value_is_named),
-        TEST(what_an_option_refuses_is_told_with_its_name),
-        TEST(host_options_are_set_and_kept_for_another_command_line),
-        TEST(a_host_option_out_of_range_is_told_as_it_was_typed),
-        TEST(help_lists_what_there_is_and_nothing_hidden),
-        TEST(every_host_option_of_the_help_is_one_of_the_settings),
-        TEST(a_failure_is_one_line_on_stderr_behind_what_was_printed),
+        TEST(invalid_value_is_reported_with_the_option_name),
+        TEST(host_options_are_applied_and_saved_for_forwarding),
+        TEST(out_of_range_host_option_is_reported_as_typed),
+        TEST(help_lists_all_options_except_hidden_ones),
+        TEST(every_host_option_in_the_help_is_a_valid_setting),
+        TEST(failure_prints_one_line_to_stderr_after_earlier_output),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

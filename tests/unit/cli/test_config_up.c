@@ -27,7 +27,7 @@ static void refuses(const char *text, int code, const char *field, const char *w
     up_settings_fini(&up);
 }
 
-static void a_whole_config_gives_each_node_its_own_settings(void **state)
+static void full_config_gives_each_node_its_own_settings(void **state)
 {
     (void)state;
     assert_int_equal(
@@ -63,7 +63,7 @@ static void add_message(void *ctx, const struct field_error *problem)
     snprintf(all + len, 1024 - len, "%s\n", problem->message);
 }
 
-static void a_check_tells_of_every_problem_once(void **state)
+static void check_reports_each_problem_once(void **state)
 {
     char all[1024] = "";
     struct buf term =
@@ -87,7 +87,7 @@ static void a_check_tells_of_every_problem_once(void **state)
     buf_fini(&term);
 }
 
-static void without_nodes_there_is_no_cluster(void **state)
+static void config_without_nodes_is_rejected(void **state)
 {
     (void)state;
     refuses("{}", ERR_CONFIG, "", "nodes is missing");
@@ -97,7 +97,7 @@ static void without_nodes_there_is_no_cluster(void **state)
     refuses("nil", ERR_CONFIG, "", "the file returns nothing");
 }
 
-static void a_node_needs_an_id_of_its_own_with_a_port(void **state)
+static void each_node_needs_a_unique_id_with_a_port(void **state)
 {
     (void)state;
     refuses("{ nodes = { { script = \"m.lua\" } } }", ERR_CONFIG, "nodes[1]", "id is missing");
@@ -109,7 +109,7 @@ static void a_node_needs_an_id_of_its_own_with_a_port(void **state)
             "the address of 'b@127.0.0.1:9' is already used by nodes[1]");
 }
 
-static void unknown_keys_are_named_where_they_stand(void **state)
+static void unknown_keys_are_reported_with_their_path(void **state)
 {
     (void)state;
     refuses("{ node = {} }", ERR_CONFIG, "node", "did you mean 'nodes'?");
@@ -119,7 +119,7 @@ static void unknown_keys_are_named_where_they_stand(void **state)
     refuses("{ cluster = { seed = {} } }", ERR_CONFIG, "cluster.seed", "did you mean 'seeds'?");
 }
 
-static void wrong_types_are_named_where_they_stand(void **state)
+static void wrong_types_are_reported_with_their_path(void **state)
 {
     (void)state;
     refuses("{ nodes = { { id = \"a@127.0.0.1:9\", restart = \"yes\" } } }", ERR_CONFIG, "nodes[1].restart",
@@ -132,7 +132,7 @@ static void wrong_types_are_named_where_they_stand(void **state)
     refuses("{ host = { workers = -1 } }", ERR_CONFIG, "host.workers", "a whole number");
 }
 
-static void what_concerns_a_node_as_a_whole_is_checked_before_any_starts(void **state)
+static void node_settings_are_validated_before_any_node_starts(void **state)
 {
     (void)state;
     refuses("{ nodes = { { id = \"a@127.0.0.1:9\" }, { id = \"b@10.0.0.1:9\" } } }", ERR_CONFIG, "nodes[2]",
@@ -160,13 +160,13 @@ static void at_most_sixty_four_nodes_are_launched(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_whole_config_gives_each_node_its_own_settings),
-        cmocka_unit_test(a_check_tells_of_every_problem_once),
-        cmocka_unit_test(without_nodes_there_is_no_cluster),
-        cmocka_unit_test(a_node_needs_an_id_of_its_own_with_a_port),
-        cmocka_unit_test(unknown_keys_are_named_where_they_stand),
-        cmocka_unit_test(wrong_types_are_named_where_they_stand),
-        cmocka_unit_test(what_concerns_a_node_as_a_whole_is_checked_before_any_starts),
+        cmocka_unit_test(full_config_gives_each_node_its_own_settings),
+        cmocka_unit_test(check_reports_each_problem_once),
+        cmocka_unit_test(config_without_nodes_is_rejected),
+        cmocka_unit_test(each_node_needs_a_unique_id_with_a_port),
+        cmocka_unit_test(unknown_keys_are_reported_with_their_path),
+        cmocka_unit_test(wrong_types_are_reported_with_their_path),
+        cmocka_unit_test(node_settings_are_validated_before_any_node_starts),
         cmocka_unit_test(at_most_sixty_four_nodes_are_launched),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

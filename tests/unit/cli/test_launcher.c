@@ -67,7 +67,7 @@ static int run(struct counted *l, const char *nodes, const char *program)
 /* Waits for the file, as long as one node has to wait for another. */
 #define AWAIT(file) "until [ -e " file " ]; do sleep 0.01; done; "
 
-static void each_line_has_the_nodes_name_before_it(void **state)
+static void each_output_line_is_prefixed_with_the_node_name(void **state)
 {
     struct counted *l = *state;
     assert_int_equal(run(l, A, "echo one; echo two >&2; printf 'no end'"), 0);
@@ -75,7 +75,7 @@ static void each_line_has_the_nodes_name_before_it(void **state)
     assert_string_equal(l->captured.err, "[a] two\n");
 }
 
-static void a_line_without_end_is_cut(void **state)
+static void overlong_line_is_split(void **state)
 {
     struct counted *l = *state;
     size_t lines = 0, bytes = 0;
@@ -91,7 +91,7 @@ static void a_line_without_end_is_cut(void **state)
     assert_int_equal(bytes, 2500000);
 }
 
-static void the_command_line_holds_options_directories_script_and_arguments(void **state)
+static void command_line_contains_options_directories_script_and_arguments(void **state)
 {
     struct counted *l = *state;
     char expected[1024];
@@ -109,7 +109,7 @@ static void the_command_line_holds_options_directories_script_and_arguments(void
     assert_string_equal(l->captured.out, expected);
 }
 
-static void typed_options_override_the_config_and_each_node_gets_its_own_port(void **state)
+static void command_line_overrides_the_config_and_each_node_gets_its_own_port(void **state)
 {
     struct counted *l = *state;
     l->more = "host = { workers = 1, max_turn_ms = 86400000, store = 'memory', metrics = '[::1]:9000', "
@@ -123,7 +123,7 @@ static void typed_options_override_the_config_and_each_node_gets_its_own_port(vo
                                  "--metrics [::1]:9001 ");
 }
 
-static void the_pipe_tells_each_node_its_place(void **state)
+static void each_node_receives_its_config_through_the_pipe(void **state)
 {
     struct counted *l = *state;
     struct boot boot;
@@ -136,7 +136,7 @@ static void the_pipe_tells_each_node_its_place(void **state)
     boot_fini(&boot);
 }
 
-static void the_first_nodes_end_stops_the_others_in_order(void **state)
+static void exit_of_the_first_node_stops_the_others_gracefully(void **state)
 {
     struct counted *l = *state;
     int code = run(l, A "," B "," C,
@@ -149,7 +149,7 @@ static void the_first_nodes_end_stops_the_others_in_order(void **state)
     expect_text(l->captured.err, "ended with exit code 3");
 }
 
-static void a_node_that_dies_is_told_and_the_others_go_on(void **state)
+static void node_crash_is_reported_and_the_others_keep_running(void **state)
 {
     struct counted *l = *state;
     int code = run(l, A "," B "," C,
@@ -160,7 +160,7 @@ static void a_node_that_dies_is_told_and_the_others_go_on(void **state)
     assert_string_equal(l->captured.out, "[a] still here\n");
 }
 
-static void its_code_or_signal_is_named(void **state)
+static void exit_code_or_signal_of_a_node_is_reported(void **state)
 {
     struct counted *l = *state;
     int code = run(l, A "," B,
@@ -172,7 +172,7 @@ static void its_code_or_signal_is_named(void **state)
     expect_text(l->captured.err, "was ended by signal 9 (Killed)");
 }
 
-static void a_node_that_is_to_be_restarted_is(void **state)
+static void node_is_restarted_if_configured(void **state)
 {
     struct counted *l = *state;
     int code =
@@ -186,7 +186,7 @@ static void a_node_that_is_to_be_restarted_is(void **state)
 }
 
 /* b leaves a program behind that ends with a, or gives up after some seconds. */
-static void what_a_node_has_started_does_not_hold_up_its_restart(void **state)
+static void subprocess_of_a_node_does_not_delay_its_restart(void **state)
 {
     struct counted *l = *state;
     int code =
@@ -202,7 +202,7 @@ static void what_a_node_has_started_does_not_hold_up_its_restart(void **state)
     assert_string_equal(l->captured.out, "[b] last words\n[a] back\n");
 }
 
-static void the_first_node_is_restarted_too_where_its_entry_says_so(void **state)
+static void first_node_is_also_restarted_if_configured(void **state)
 {
     struct counted *l = *state;
     int code = run(l, "{ id = \"a@127.0.0.1:1001\", script = \"a\", restart = true }",
@@ -212,13 +212,13 @@ static void the_first_node_is_restarted_too_where_its_entry_says_so(void **state
     expect_text(l->captured.err, "restarting node a@127.0.0.1:1001");
 }
 
-static void a_first_node_killed_gives_the_code_of_a_shell(void **state)
+static void killed_first_node_gives_a_shell_style_exit_code(void **state)
 {
     struct counted *l = *state;
     assert_int_equal(run(l, A, "kill -KILL $$"), 128 + SIGKILL);
 }
 
-static void a_signal_stops_all_in_order(void **state)
+static void signal_stops_all_nodes_gracefully(void **state)
 {
     struct counted *l = *state;
     int code =
@@ -229,7 +229,7 @@ static void a_signal_stops_all_in_order(void **state)
     assert_string_equal(l->captured.out, "[a] stopped\n[b] stopped\n");
 }
 
-static void a_second_signal_kills_what_does_not_stop(void **state)
+static void second_signal_kills_the_remaining_nodes(void **state)
 {
     struct counted *l = *state;
     int code = run(l, A, "kill -INT $PPID; " UNTIL_ASKED "kill -INT $PPID; while :; do sleep 0.01; done");
@@ -237,7 +237,7 @@ static void a_second_signal_kills_what_does_not_stop(void **state)
     expect_text(l->captured.err, "was ended by signal 9");
 }
 
-static void a_program_that_cannot_be_started_ends_all(void **state)
+static void failure_to_launch_a_node_stops_all_nodes(void **state)
 {
     struct counted *l = *state;
     assert_int_equal(launch(l, A "," B), EXIT_FAILED);
@@ -250,21 +250,21 @@ static void a_program_that_cannot_be_started_ends_all(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(each_line_has_the_nodes_name_before_it),
-        TEST(a_line_without_end_is_cut),
-        TEST(the_command_line_holds_options_directories_script_and_arguments),
-        TEST(typed_options_override_the_config_and_each_node_gets_its_own_port),
-        TEST(the_pipe_tells_each_node_its_place),
-        TEST(the_first_nodes_end_stops_the_others_in_order),
-        TEST(a_node_that_dies_is_told_and_the_others_go_on),
-        TEST(its_code_or_signal_is_named),
-        TEST(a_node_that_is_to_be_restarted_is),
-        TEST(what_a_node_has_started_does_not_hold_up_its_restart),
-        TEST(the_first_node_is_restarted_too_where_its_entry_says_so),
-        TEST(a_first_node_killed_gives_the_code_of_a_shell),
-        TEST(a_signal_stops_all_in_order),
-        TEST(a_second_signal_kills_what_does_not_stop),
-        TEST(a_program_that_cannot_be_started_ends_all),
+        TEST(each_output_line_is_prefixed_with_the_node_name),
+        TEST(overlong_line_is_split),
+        TEST(command_line_contains_options_directories_script_and_arguments),
+        TEST(command_line_overrides_the_config_and_each_node_gets_its_own_port),
+        TEST(each_node_receives_its_config_through_the_pipe),
+        TEST(exit_of_the_first_node_stops_the_others_gracefully),
+        TEST(node_crash_is_reported_and_the_others_keep_running),
+        TEST(exit_code_or_signal_of_a_node_is_reported),
+        TEST(node_is_restarted_if_configured),
+        TEST(subprocess_of_a_node_does_not_delay_its_restart),
+        TEST(first_node_is_also_restarted_if_configured),
+        TEST(killed_first_node_gives_a_shell_style_exit_code),
+        TEST(signal_stops_all_nodes_gracefully),
+        TEST(second_signal_kills_the_remaining_nodes),
+        TEST(failure_to_launch_a_node_stops_all_nodes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -70,7 +70,7 @@ static void a_service_is_ready_when_its_script_has_returned(void **state)
     assert_string_equal(m.heard, " READY=1 STOPPING=1");
 }
 
-static void the_watchdog_is_fed_while_the_host_lives(void **state)
+static void watchdog_is_notified_while_the_host_is_running(void **state)
 {
     struct manager m;
     setenv("WATCHDOG_USEC", "200000", 1);
@@ -78,7 +78,7 @@ static void the_watchdog_is_fed_while_the_host_lives(void **state)
     expect_text(m.heard, "READY=1");
 }
 
-static void a_script_that_goes_on_is_ready_after_a_while(void **state)
+static void long_running_script_is_reported_ready_after_a_delay(void **state)
 {
     struct manager m;
     run_under(*state, "require('dozor').receive('infinity')", "READY=1", &m);
@@ -90,8 +90,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_service_is_ready_when_its_script_has_returned, setup,
                                         command_teardown),
-        cmocka_unit_test_setup_teardown(the_watchdog_is_fed_while_the_host_lives, setup, command_teardown),
-        cmocka_unit_test_setup_teardown(a_script_that_goes_on_is_ready_after_a_while, setup,
+        cmocka_unit_test_setup_teardown(watchdog_is_notified_while_the_host_is_running, setup,
+                                        command_teardown),
+        cmocka_unit_test_setup_teardown(long_running_script_is_reported_ready_after_a_delay, setup,
                                         command_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

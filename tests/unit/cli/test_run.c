@@ -16,7 +16,7 @@ static void script(struct command *c, const char *text)
     files_write(&c->files, "main.lua", text);
 }
 
-static void a_script_gives_the_exit_code_and_gets_its_arguments(void **state)
+static void script_receives_its_arguments_and_sets_the_exit_code(void **state)
 {
     struct command *c = *state;
     script(c, "io.stdout:setvbuf('no') print(select('#', ...), arg[1], arg[2])");
@@ -29,7 +29,7 @@ static void a_script_gives_the_exit_code_and_gets_its_arguments(void **state)
     expect_text(c->captured.err, "boom");
 }
 
-static void without_a_script_or_with_one_that_is_missing_nothing_runs(void **state)
+static void omitted_or_missing_script_is_an_error(void **state)
 {
     struct command *c = *state;
     expect_run(c, "", EXIT_USAGE);
@@ -41,7 +41,7 @@ static void without_a_script_or_with_one_that_is_missing_nothing_runs(void **sta
     assert_null(strstr(c->captured.out, "--boot-fd"));
 }
 
-static void options_that_cannot_be_are_named(void **state)
+static void invalid_options_are_named_in_the_error(void **state)
 {
     struct command *c = *state;
     script(c, "");
@@ -65,7 +65,7 @@ static void options_that_cannot_be_are_named(void **state)
     expect_text(c->captured.err, "no.so");
 }
 
-static void a_secret_file_that_cannot_be_used_says_why(void **state)
+static void unusable_secret_file_is_reported_with_the_reason(void **state)
 {
     struct command *c = *state;
     char large[5001];
@@ -89,7 +89,7 @@ static void a_secret_file_that_cannot_be_used_says_why(void **state)
     expect_text(c->captured.err, "zero: contains a zero byte");
 }
 
-static void off_loopback_a_secret_is_needed(void **state)
+static void non_loopback_address_requires_a_secret(void **state)
 {
     struct command *c = *state;
     script(c, "print('never')");
@@ -108,7 +108,7 @@ static void off_loopback_a_secret_is_needed(void **state)
         c, "--log-level off --node a@127.0.0.1:1001 --listen 0.0.0.0:0 --secret-file ~/long ~/main.lua", 0);
 }
 
-static void the_node_is_joined_before_the_script_runs(void **state)
+static void node_joins_the_cluster_before_the_script_runs(void **state)
 {
     struct command *c = *state;
     char line[128], said[64];
@@ -138,7 +138,7 @@ static void behaviours_beside_the_script_and_in_given_directories_are_found(void
     assert_string_equal(c->captured.out, "beside\ngiven\n");
 }
 
-static void a_signal_runs_the_hooks_and_is_exit_code_zero(void **state)
+static void signal_runs_the_hooks_and_exits_with_zero(void **state)
 {
     static const char text[] = "local d = require 'dozor' io.stdout:setvbuf('no')\n"
                                "d.on_shutdown(function() print('hook') end)\n"
@@ -191,7 +191,7 @@ static int run_booted(struct command *c, const struct buf *bytes, const char *li
     return WEXITSTATUS(status);
 }
 
-static void a_launched_node_learns_its_place_from_the_pipe(void **state)
+static void launched_node_reads_its_config_from_the_pipe(void **state)
 {
     struct command *c = *state;
     struct up_settings up;
@@ -230,15 +230,15 @@ static void a_launched_node_learns_its_place_from_the_pipe(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(a_script_gives_the_exit_code_and_gets_its_arguments),
-        TEST(without_a_script_or_with_one_that_is_missing_nothing_runs),
-        TEST(options_that_cannot_be_are_named),
-        TEST(a_secret_file_that_cannot_be_used_says_why),
-        TEST(off_loopback_a_secret_is_needed),
-        TEST(the_node_is_joined_before_the_script_runs),
+        TEST(script_receives_its_arguments_and_sets_the_exit_code),
+        TEST(omitted_or_missing_script_is_an_error),
+        TEST(invalid_options_are_named_in_the_error),
+        TEST(unusable_secret_file_is_reported_with_the_reason),
+        TEST(non_loopback_address_requires_a_secret),
+        TEST(node_joins_the_cluster_before_the_script_runs),
         TEST(behaviours_beside_the_script_and_in_given_directories_are_found),
-        TEST(a_signal_runs_the_hooks_and_is_exit_code_zero),
-        TEST(a_launched_node_learns_its_place_from_the_pipe),
+        TEST(signal_runs_the_hooks_and_exits_with_zero),
+        TEST(launched_node_reads_its_config_from_the_pipe),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

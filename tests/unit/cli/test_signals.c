@@ -79,7 +79,7 @@ static void send_twins(void)
     kill(getpid(), SIGINT);
 }
 
-static void twins_ask_once_and_limit_the_stop(void **state)
+static void duplicate_signals_request_one_stop_with_a_time_limit(void **state)
 {
     struct fixture *f = *state;
     send_twins();
@@ -90,7 +90,7 @@ static void twins_ask_once_and_limit_the_stop(void **state)
     assert_int_equal(f->stops, 1);
 }
 
-static void a_second_request_ends_at_once(void **state)
+static void second_stop_request_exits_immediately(void **state)
 {
     struct fixture *f = *state;
     kill(getpid(), SIGTERM);
@@ -101,7 +101,7 @@ static void a_second_request_ends_at_once(void **state)
     assert_int_equal(f->stops, 1);
 }
 
-static void a_third_signal_ends_at_once(void **state)
+static void third_signal_exits_immediately(void **state)
 {
     struct fixture *f = *state;
     send_twins();
@@ -110,7 +110,7 @@ static void a_third_signal_ends_at_once(void **state)
     until_ended(f, 1, SIGNALS_LIMIT_MS / 2);
 }
 
-static void a_twin_that_comes_when_all_is_done_is_swallowed(void **state)
+static void duplicate_signal_after_shutdown_is_ignored(void **state)
 {
     struct fixture *f = *state;
     struct sigaction action;
@@ -124,7 +124,7 @@ static void a_twin_that_comes_when_all_is_done_is_swallowed(void **state)
     assert_true(action.sa_handler == SIG_DFL); /* the next one is the program's end */
 }
 
-static void without_a_signal_they_mean_again_what_they_mean_to_every_program(void **state)
+static void default_handlers_are_restored_if_no_signal_arrived(void **state)
 {
     struct fixture *f = *state;
     struct sigaction action;
@@ -139,11 +139,11 @@ static void without_a_signal_they_mean_again_what_they_mean_to_every_program(voi
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(twins_ask_once_and_limit_the_stop),
-        TEST(a_second_request_ends_at_once),
-        TEST(a_third_signal_ends_at_once),
-        TEST(a_twin_that_comes_when_all_is_done_is_swallowed),
-        TEST(without_a_signal_they_mean_again_what_they_mean_to_every_program),
+        TEST(duplicate_signals_request_one_stop_with_a_time_limit),
+        TEST(second_stop_request_exits_immediately),
+        TEST(third_signal_exits_immediately),
+        TEST(duplicate_signal_after_shutdown_is_ignored),
+        TEST(default_handlers_are_restored_if_no_signal_arrived),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -7,7 +7,7 @@ static int setup(void **state)
     return 0;
 }
 
-static void misuse_is_told(void **state)
+static void usage_errors_are_reported(void **state)
 {
     struct command *c = *state;
     expect_run(c, "", EXIT_USAGE);
@@ -25,7 +25,7 @@ static void misuse_is_told(void **state)
     assert_null(strstr(c->captured.out, "--one"));
 }
 
-static void numbers_have_limits(void **state)
+static void numeric_options_are_range_checked(void **state)
 {
     struct command *c = *state;
     static const struct {
@@ -49,7 +49,7 @@ static void numbers_have_limits(void **state)
     }
 }
 
-static void a_file_that_is_no_cluster_is_not_played(void **state)
+static void file_that_is_not_a_cluster_config_is_rejected(void **state)
 {
     struct command *c = *state;
     expect_run(c, "~/nowhere.lua", EXIT_FAILED);
@@ -71,7 +71,7 @@ static void a_file_that_is_no_cluster_is_not_played(void **state)
     expect_text(c->captured.err, "more than 8 nodes cannot be simulated");
 }
 
-static void one_seed_is_played_and_played_again(void **state)
+static void single_seed_replays_identically(void **state)
 {
     struct command *c = *state;
     files_write(&c->files, "main.lua", "local d = require 'dozor' d.sim.note('seed ' .. d.sim.seed())");
@@ -96,7 +96,7 @@ static void a_cluster_finds_its_scripts_and_behaviours_beside_it(void **state)
     expect_text(c->captured.out, "a@127.0.0.1:4601: spawned");
 }
 
-static void many_seeds_are_counted_and_those_that_fail_told_of(void **state)
+static void multiple_seeds_are_counted_and_failures_reported(void **state)
 {
     struct command *c = *state;
     files_write(&c->files, "main.lua",
@@ -114,7 +114,7 @@ static void many_seeds_are_counted_and_those_that_fail_told_of(void **state)
     expect_text(c->captured.out, "1 seeds, 0 failed; ");
 }
 
-static void a_run_that_breaks_off_has_failed(void **state)
+static void aborted_run_counts_as_failed(void **state)
 {
     struct command *c = *state;
     files_write(&c->files, "main.lua",
@@ -127,15 +127,16 @@ static void a_run_that_breaks_off_has_failed(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(misuse_is_told, setup, command_teardown),
-        cmocka_unit_test_setup_teardown(numbers_have_limits, setup, command_teardown),
-        cmocka_unit_test_setup_teardown(a_file_that_is_no_cluster_is_not_played, setup, command_teardown),
-        cmocka_unit_test_setup_teardown(one_seed_is_played_and_played_again, setup, command_teardown),
+        cmocka_unit_test_setup_teardown(usage_errors_are_reported, setup, command_teardown),
+        cmocka_unit_test_setup_teardown(numeric_options_are_range_checked, setup, command_teardown),
+        cmocka_unit_test_setup_teardown(file_that_is_not_a_cluster_config_is_rejected, setup,
+                                        command_teardown),
+        cmocka_unit_test_setup_teardown(single_seed_replays_identically, setup, command_teardown),
         cmocka_unit_test_setup_teardown(a_cluster_finds_its_scripts_and_behaviours_beside_it, setup,
                                         command_teardown),
-        cmocka_unit_test_setup_teardown(many_seeds_are_counted_and_those_that_fail_told_of, setup,
+        cmocka_unit_test_setup_teardown(multiple_seeds_are_counted_and_failures_reported, setup,
                                         command_teardown),
-        cmocka_unit_test_setup_teardown(a_run_that_breaks_off_has_failed, setup, command_teardown),
+        cmocka_unit_test_setup_teardown(aborted_run_counts_as_failed, setup, command_teardown),
     };
     if (argc > 1 && strcmp(argv[1], cli_sim.name) == 0)
         return cli_sim.main(argc - 2, argv + 2);

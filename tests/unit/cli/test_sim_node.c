@@ -75,7 +75,7 @@ static void end(void)
     sim_net_delete(run.net);
 }
 
-static void a_life_joins_the_cluster_and_stops_in_order(void **state)
+static void node_joins_the_cluster_and_stops_gracefully(void **state)
 {
     uint32_t thread = 0;
     begin(*state, 2, NULL);
@@ -97,7 +97,7 @@ static void a_life_joins_the_cluster_and_stops_in_order(void **state)
     end();
 }
 
-static void its_script_runs_and_its_exit_code_is_the_lifes(void **state)
+static void script_determines_the_exit_code_of_the_node(void **state)
 {
     begin(*state, 1, "require('dozor').shutdown(9)");
     assert_false(run.nodes[0]->finished);
@@ -108,7 +108,7 @@ static void its_script_runs_and_its_exit_code_is_the_lifes(void **state)
     end();
 }
 
-static void checks_are_the_runs_and_count_once_all_has_settled(void **state)
+static void checks_belong_to_the_run_and_count_only_after_settling(void **state)
 {
     begin(*state, 1, "require('dozor').sim.check('true', function() return true end, { always = true })");
     go_on(5000);
@@ -123,7 +123,7 @@ static void checks_are_the_runs_and_count_once_all_has_settled(void **state)
     assert_false(run.failed);
 }
 
-static void a_check_that_does_not_hold_fails_the_run_but_not_in_its_end(void **state)
+static void failing_check_fails_the_run_except_in_the_final_phase(void **state)
 {
     struct simulated *s = *state;
     begin(s, 1, "require('dozor').sim.check('no', function() return false end, { always = true })");
@@ -172,7 +172,7 @@ static struct candidate other_node(void)
     return nodes[1];
 }
 
-static void a_crash_is_a_loss_to_the_others_and_the_next_life_joins_again(void **state)
+static void crashed_node_is_declared_down_and_rejoins_after_restart(void **state)
 {
     begin(*state, 2, NULL);
     go_on(2000);
@@ -193,7 +193,7 @@ static void a_crash_is_a_loss_to_the_others_and_the_next_life_joins_again(void *
     end();
 }
 
-static void a_script_with_an_error_ends_the_life_and_not_the_run(void **state)
+static void script_error_stops_the_node_but_not_the_run(void **state)
 {
     begin(*state, 1, "error('boom')");
     go_on(5000);
@@ -208,14 +208,14 @@ static void a_script_with_an_error_ends_the_life_and_not_the_run(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        simulated_test(a_life_joins_the_cluster_and_stops_in_order),
-        simulated_test(its_script_runs_and_its_exit_code_is_the_lifes),
-        simulated_test(checks_are_the_runs_and_count_once_all_has_settled),
-        simulated_test(a_check_that_does_not_hold_fails_the_run_but_not_in_its_end),
+        simulated_test(node_joins_the_cluster_and_stops_gracefully),
+        simulated_test(script_determines_the_exit_code_of_the_node),
+        simulated_test(checks_belong_to_the_run_and_count_only_after_settling),
+        simulated_test(failing_check_fails_the_run_except_in_the_final_phase),
         simulated_test(a_frozen_host_does_nothing_until_it_thaws),
         simulated_test(a_thread_is_busy_for_a_while_after_each_turn),
-        simulated_test(a_crash_is_a_loss_to_the_others_and_the_next_life_joins_again),
-        simulated_test(a_script_with_an_error_ends_the_life_and_not_the_run),
+        simulated_test(crashed_node_is_declared_down_and_rejoins_after_restart),
+        simulated_test(script_error_stops_the_node_but_not_the_run),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -31,7 +31,7 @@ static struct outcome play(struct simulated *s)
     return o;
 }
 
-static void its_length_is_the_storm_and_the_time_to_settle(void **state)
+static void run_lasts_for_the_fault_phase_plus_the_settling_time(void **state)
 {
     (void)state;
     struct sim_options some = {.storm_ms = 1, .calm_ms = 60000}, more = {.storm_ms = 30000, .calm_ms = 60000};
@@ -39,7 +39,7 @@ static void its_length_is_the_storm_and_the_time_to_settle(void **state)
     assert_int_equal(sim_run_ms(&more), 110000);
 }
 
-static void nodes_that_do_nothing_join_and_stop(void **state)
+static void idle_nodes_join_and_stop(void **state)
 {
     struct simulated *s = *state;
     simulated_cluster(s, 2, NULL);
@@ -52,7 +52,7 @@ static void nodes_that_do_nothing_join_and_stop(void **state)
     assert_null(strstr(s->captured.out, "FAILED"));
 }
 
-static void the_same_seed_is_the_same_run_and_another_seed_another(void **state)
+static void seed_determines_the_run(void **state)
 {
     struct simulated *s = *state;
     simulated_cluster(s, 2, NULL);
@@ -65,7 +65,7 @@ static void the_same_seed_is_the_same_run_and_another_seed_another(void **state)
     assert_string_equal(s->captured.out, "");
 }
 
-static void a_check_that_does_not_hold_fails_the_run_in_words(void **state)
+static void failing_check_fails_the_run_with_a_message(void **state)
 {
     struct simulated *s = *state;
     simulated_cluster(
@@ -77,7 +77,7 @@ static void a_check_that_does_not_hold_fails_the_run_in_words(void **state)
     assert_null(strchr(strchr(s->captured.out, '\n') + 1, '\n'));
 }
 
-static void a_check_is_looked_at_only_when_all_has_settled(void **state)
+static void check_is_evaluated_only_after_settling(void **state)
 {
     struct simulated *s = *state;
     simulated_cluster(s, 1,
@@ -88,7 +88,7 @@ static void a_check_is_looked_at_only_when_all_has_settled(void **state)
     assert_string_equal(s->captured.out, "");
 }
 
-static void a_check_that_never_answers_is_told_of(void **state)
+static void check_that_never_returns_is_reported(void **state)
 {
     struct simulated *s = *state;
     simulated_cluster(s, 1, "local d = require 'dozor' d.sim.check('x', function() d.sleep('infinity') end)");
@@ -96,7 +96,7 @@ static void a_check_that_never_answers_is_told_of(void **state)
     expect_text(s->captured.out, SIMULATED_A ": x: its function did not return in 20 s\n");
 }
 
-static void a_node_that_fails_comes_back_in_the_storm_and_not_later(void **state)
+static void failed_node_restarts_only_during_the_fault_phase(void **state)
 {
     struct simulated *s = *state;
     simulated_cluster(
@@ -114,14 +114,14 @@ static void a_node_that_fails_comes_back_in_the_storm_and_not_later(void **state
     expect_text(s->captured.out, SIMULATED_A " ended with exit code 3\n");
 }
 
-static void a_node_that_is_through_with_code_0_may_stay_away(void **state)
+static void node_that_exits_with_zero_need_not_restart(void **state)
 {
     struct simulated *s = *state;
     simulated_cluster(s, 1, "require('dozor').shutdown(0)");
     assert_int_equal(play(s).failed, 0);
 }
 
-static void crashed_nodes_begin_another_life(void **state)
+static void crashed_nodes_restart(void **state)
 {
     struct simulated *s = *state;
     unsigned crash = 0;
@@ -162,7 +162,7 @@ static const char counter[] =
     "second are'\n"
     "end)\n";
 
-static void what_was_saved_outlives_a_host_and_with_store_flush_a_power_cut(void **state)
+static void saved_state_survives_a_crash_and_with_store_flush_a_power_cut(void **state)
 {
     struct simulated *s = *state;
     simulated_cluster(s, 1, counter);
@@ -188,16 +188,16 @@ static void what_was_saved_outlives_a_host_and_with_store_flush_a_power_cut(void
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        simulated_test(its_length_is_the_storm_and_the_time_to_settle),
-        simulated_test(nodes_that_do_nothing_join_and_stop),
-        simulated_test(the_same_seed_is_the_same_run_and_another_seed_another),
-        simulated_test(a_check_that_does_not_hold_fails_the_run_in_words),
-        simulated_test(a_check_is_looked_at_only_when_all_has_settled),
-        simulated_test(a_check_that_never_answers_is_told_of),
-        simulated_test(a_node_that_fails_comes_back_in_the_storm_and_not_later),
-        simulated_test(a_node_that_is_through_with_code_0_may_stay_away),
-        simulated_test(crashed_nodes_begin_another_life),
-        simulated_test(what_was_saved_outlives_a_host_and_with_store_flush_a_power_cut),
+        simulated_test(run_lasts_for_the_fault_phase_plus_the_settling_time),
+        simulated_test(idle_nodes_join_and_stop),
+        simulated_test(seed_determines_the_run),
+        simulated_test(failing_check_fails_the_run_with_a_message),
+        simulated_test(check_is_evaluated_only_after_settling),
+        simulated_test(check_that_never_returns_is_reported),
+        simulated_test(failed_node_restarts_only_during_the_fault_phase),
+        simulated_test(node_that_exits_with_zero_need_not_restart),
+        simulated_test(crashed_nodes_restart),
+        simulated_test(saved_state_survives_a_crash_and_with_store_flush_a_power_cut),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

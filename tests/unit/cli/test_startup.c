@@ -35,7 +35,7 @@ static int without_descriptors(void)
     return next > 2 && write(2, "x", 1) == 1 && read(0, &next, 1) == 0 ? 0 : 1;
 }
 
-static void closed_descriptors_are_filled(void **state)
+static void closed_standard_descriptors_are_reopened(void **state)
 {
     (void)state;
     assert_int_equal(code_of(without_descriptors), 0);
@@ -61,7 +61,7 @@ static int with_signals_of_others(void)
                                                                                                          : 3;
 }
 
-static void inherited_signals_are_set_right(void **state)
+static void inherited_signal_settings_are_reset(void **state)
 {
     (void)state;
     assert_int_equal(code_of(with_signals_of_others), 0);
@@ -112,7 +112,7 @@ static int as_process_1(void)
     return startup_tend(child);
 }
 
-static void process_1_passes_signals_on_and_reaps(void **state)
+static void pid_1_forwards_signals_and_reaps_children(void **state)
 {
     (void)state;
     assert_int_equal(code_of(as_process_1), 5);
@@ -121,9 +121,9 @@ static void process_1_passes_signals_on_and_reaps(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(closed_descriptors_are_filled),
-        cmocka_unit_test(inherited_signals_are_set_right),
-        cmocka_unit_test(process_1_passes_signals_on_and_reaps),
+        cmocka_unit_test(closed_standard_descriptors_are_reopened),
+        cmocka_unit_test(inherited_signal_settings_are_reset),
+        cmocka_unit_test(pid_1_forwards_signals_and_reaps_children),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -59,7 +59,7 @@ static void the_tests_of_a_folder_are_found_and_run(void **state)
     expect_text(c->captured.out, "1 passed, 0 failed\n");
 }
 
-static void without_a_test_it_fails(void **state)
+static void command_fails_if_it_finds_no_tests(void **state)
 {
     struct command *c = *state;
     assert_int_equal(run(c, ""), 1);
@@ -84,7 +84,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(the_tests_of_a_folder_are_found_and_run, setup, command_teardown),
-        cmocka_unit_test_setup_teardown(without_a_test_it_fails, setup, command_teardown),
+        cmocka_unit_test_setup_teardown(command_fails_if_it_finds_no_tests, setup, command_teardown),
         cmocka_unit_test_setup_teardown(a_file_that_cannot_be_loaded_fails, setup, command_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

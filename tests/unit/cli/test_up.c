@@ -7,7 +7,7 @@ static int setup(void **state)
     return 0;
 }
 
-static void misuse_is_told(void **state)
+static void usage_errors_are_reported(void **state)
 {
     struct command *c = *state;
     expect_run(c, "", EXIT_USAGE);
@@ -20,7 +20,7 @@ static void misuse_is_told(void **state)
     expect_text(c->captured.out, "usage: dozor up");
 }
 
-static void a_config_that_is_wrong_starts_nothing(void **state)
+static void invalid_config_starts_nothing(void **state)
 {
     struct command *c = *state;
     expect_run(c, "~/nowhere.lua", EXIT_FAILED);
@@ -67,8 +67,8 @@ static void a_cluster_runs_until_its_first_node_ends(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(misuse_is_told, setup, command_teardown),
-        cmocka_unit_test_setup_teardown(a_config_that_is_wrong_starts_nothing, setup, command_teardown),
+        cmocka_unit_test_setup_teardown(usage_errors_are_reported, setup, command_teardown),
+        cmocka_unit_test_setup_teardown(invalid_config_starts_nothing, setup, command_teardown),
         cmocka_unit_test_setup_teardown(a_cluster_runs_until_its_first_node_ends, setup, command_teardown),
     };
     if (argc > 1 && strcmp(argv[1], cli_run.name) == 0)

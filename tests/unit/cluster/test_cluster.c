@@ -19,7 +19,7 @@ static void a_mesh_forms_from_one_seed(void **state)
     world_fini(&w);
 }
 
-static void one_node_up_is_told_for_each_node(void **state)
+static void node_up_is_emitted_once_per_node(void **state)
 {
     struct world w;
     const char *seeds[] = {"a@127.0.0.1:4000"};
@@ -57,7 +57,7 @@ static void start_waits_two_seconds_for_seeds_that_do_not_answer(void **state)
 }
 
 /* c remembers a life of b that came later than the present one, by b's clock; a has met this one only. */
-static void a_node_remembered_as_newer_takes_a_later_incarnation_though_others_know_it_already(void **state)
+static void node_with_a_stale_incarnation_takes_a_later_one_even_after_joining(void **state)
 {
     struct world w;
     const char *to_a[] = {"a@127.0.0.1:4000"}, *to_b[] = {"b@127.0.0.1:4001"};
@@ -96,7 +96,7 @@ static void a_node_remembered_as_newer_takes_a_later_incarnation_though_others_k
     world_fini(&w);
 }
 
-static void a_seed_that_is_not_there_does_not_delay_the_start(void **state)
+static void unreachable_seed_does_not_delay_the_start(void **state)
 {
     struct world w;
     const char *seeds[] = {"nobody@127.0.0.1:9"};
@@ -108,7 +108,7 @@ static void a_seed_that_is_not_there_does_not_delay_the_start(void **state)
     world_fini(&w);
 }
 
-static void a_killed_node_is_down_at_once_everywhere(void **state)
+static void killed_node_is_immediately_down_on_all_nodes(void **state)
 {
     struct world w;
     (void)state;
@@ -145,7 +145,7 @@ static void a_silent_node_is_suspect_and_then_down(void **state)
     world_fini(&w);
 }
 
-static void a_node_that_others_reach_stays_suspect_and_is_unreachable_after_ten_seconds(void **state)
+static void node_reachable_only_by_others_is_suspect_then_unreachable_after_ten_seconds(void **state)
 {
     struct world w;
     (void)state;
@@ -161,7 +161,7 @@ static void a_node_that_others_reach_stays_suspect_and_is_unreachable_after_ten_
     world_fini(&w);
 }
 
-static void time_in_which_we_stood_still_does_not_count(void **state)
+static void local_pause_does_not_count_as_peer_silence(void **state)
 {
     struct world w;
     (void)state;
@@ -195,7 +195,7 @@ static void a_node_that_leaves_says_goodbye_and_may_come_back(void **state)
     world_fini(&w);
 }
 
-static void records_have_all_fields(void **state)
+static void node_records_have_all_fields(void **state)
 {
     struct world w;
     struct buf buf;
@@ -230,7 +230,7 @@ static struct place_ports ports_of(struct world *w, int i)
     return p;
 }
 
-static void every_port_is_filled(void **state)
+static void every_port_function_is_set(void **state)
 {
     (void)state;
     struct world w;
@@ -245,7 +245,7 @@ static void every_port_is_filled(void **state)
     world_fini(&w);
 }
 
-static void a_silent_peer_is_a_candidate_that_is_not_connected(void **state)
+static void silent_peer_is_listed_as_a_disconnected_candidate(void **state)
 {
     (void)state;
     struct world w;
@@ -294,7 +294,7 @@ static void each_candidate_has_a_record(void **state)
     world_fini(&w);
 }
 
-static void a_placed_process_is_counted_where_it_is(void **state)
+static void placed_process_is_counted_on_its_node(void **state)
 {
     (void)state;
     struct world w;
@@ -317,7 +317,7 @@ static uint32_t second_worker(void *ctx, struct thread *from)
     return 2;
 }
 
-static void a_worker_is_chosen_as_from_no_worker_of_the_host(void **state)
+static void spread_port_chooses_a_worker_without_affinity(void **state)
 {
     (void)state;
     struct world w;
@@ -328,7 +328,7 @@ static void a_worker_is_chosen_as_from_no_worker_of_the_host(void **state)
     world_fini(&w);
 }
 
-static void epochs_and_copies_are_the_hosts(void **state)
+static void placement_ports_use_the_epochs_and_copies_of_the_host(void **state)
 {
     (void)state;
     struct world w;
@@ -351,7 +351,7 @@ static void epochs_and_copies_are_the_hosts(void **state)
     world_fini(&w);
 }
 
-static void the_hash_of_a_behavior_is_the_hosts_or_none(void **state)
+static void behavior_hash_comes_from_the_host_or_is_absent(void **state)
 {
     (void)state;
     struct world w;
@@ -368,7 +368,7 @@ static void the_hash_of_a_behavior_is_the_hosts_or_none(void **state)
     world_fini(&w);
 }
 
-static void a_link_that_drops_for_a_moment_causes_nothing(void **state)
+static void brief_link_drop_emits_no_event(void **state)
 {
     struct world w;
     (void)state;
@@ -412,7 +412,7 @@ static void a_host_whose_clock_is_behind_takes_a_later_incarnation(void **state)
     world_fini(&w);
 }
 
-static void the_hello_carries_this_nodes_attributes(void **state)
+static void hello_carries_the_node_attributes(void **state)
 {
     (void)state;
     struct world w;
@@ -443,7 +443,7 @@ static void the_hello_carries_this_nodes_attributes(void **state)
     world_fini(&w);
 }
 
-static void a_malformed_word_outside_of_the_session_ends_it(void **state)
+static void malformed_urgent_message_ends_the_session(void **state)
 {
     (void)state;
     struct world w;
@@ -461,7 +461,7 @@ static void a_malformed_word_outside_of_the_session_ends_it(void **state)
     world_fini(&w);
 }
 
-static void events_of_sessions_nobody_knows_change_nothing(void **state)
+static void events_for_unknown_sessions_are_ignored(void **state)
 {
     (void)state;
     struct world w;
@@ -479,7 +479,7 @@ static void events_of_sessions_nobody_knows_change_nothing(void **state)
     world_fini(&w);
 }
 
-static void after_the_stop_nothing_is_heard(void **state)
+static void no_events_are_emitted_after_stop(void **state)
 {
     (void)state;
     struct world w;
@@ -503,29 +503,29 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_mesh_forms_from_one_seed),
-        cmocka_unit_test(one_node_up_is_told_for_each_node),
+        cmocka_unit_test(node_up_is_emitted_once_per_node),
         cmocka_unit_test(start_waits_two_seconds_for_seeds_that_do_not_answer),
-        cmocka_unit_test(a_node_remembered_as_newer_takes_a_later_incarnation_though_others_know_it_already),
-        cmocka_unit_test(a_seed_that_is_not_there_does_not_delay_the_start),
-        cmocka_unit_test(a_killed_node_is_down_at_once_everywhere),
+        cmocka_unit_test(node_with_a_stale_incarnation_takes_a_later_one_even_after_joining),
+        cmocka_unit_test(unreachable_seed_does_not_delay_the_start),
+        cmocka_unit_test(killed_node_is_immediately_down_on_all_nodes),
         cmocka_unit_test(a_silent_node_is_suspect_and_then_down),
-        cmocka_unit_test(a_node_that_others_reach_stays_suspect_and_is_unreachable_after_ten_seconds),
-        cmocka_unit_test(time_in_which_we_stood_still_does_not_count),
+        cmocka_unit_test(node_reachable_only_by_others_is_suspect_then_unreachable_after_ten_seconds),
+        cmocka_unit_test(local_pause_does_not_count_as_peer_silence),
         cmocka_unit_test(a_node_that_leaves_says_goodbye_and_may_come_back),
-        cmocka_unit_test(records_have_all_fields),
-        cmocka_unit_test(every_port_is_filled),
+        cmocka_unit_test(node_records_have_all_fields),
+        cmocka_unit_test(every_port_function_is_set),
         cmocka_unit_test(each_candidate_has_a_record),
-        cmocka_unit_test(a_silent_peer_is_a_candidate_that_is_not_connected),
-        cmocka_unit_test(a_placed_process_is_counted_where_it_is),
-        cmocka_unit_test(a_worker_is_chosen_as_from_no_worker_of_the_host),
-        cmocka_unit_test(epochs_and_copies_are_the_hosts),
-        cmocka_unit_test(the_hash_of_a_behavior_is_the_hosts_or_none),
-        cmocka_unit_test(a_link_that_drops_for_a_moment_causes_nothing),
+        cmocka_unit_test(silent_peer_is_listed_as_a_disconnected_candidate),
+        cmocka_unit_test(placed_process_is_counted_on_its_node),
+        cmocka_unit_test(spread_port_chooses_a_worker_without_affinity),
+        cmocka_unit_test(placement_ports_use_the_epochs_and_copies_of_the_host),
+        cmocka_unit_test(behavior_hash_comes_from_the_host_or_is_absent),
+        cmocka_unit_test(brief_link_drop_emits_no_event),
         cmocka_unit_test(a_host_whose_clock_is_behind_takes_a_later_incarnation),
-        cmocka_unit_test(the_hello_carries_this_nodes_attributes),
-        cmocka_unit_test(a_malformed_word_outside_of_the_session_ends_it),
-        cmocka_unit_test(events_of_sessions_nobody_knows_change_nothing),
-        cmocka_unit_test(after_the_stop_nothing_is_heard),
+        cmocka_unit_test(hello_carries_the_node_attributes),
+        cmocka_unit_test(malformed_urgent_message_ends_the_session),
+        cmocka_unit_test(events_for_unknown_sessions_are_ignored),
+        cmocka_unit_test(no_events_are_emitted_after_stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include "cluster/state.h"
 
-static void settings_are_checked_for_sense(void **state)
+static void invalid_settings_are_rejected(void **state)
 {
     const char *why;
     const char *bad_seed[] = {"nonsense"};
@@ -35,7 +35,7 @@ static void refused(const struct cluster_config *config, int err, const char *wh
     assert_int_equal(cluster_config_check(config, NULL), err);
 }
 
-static void what_is_left_out_takes_its_default(void **state)
+static void omitted_settings_use_their_defaults(void **state)
 {
     (void)state;
     struct cluster_config config = {.node_id = "a@h:1"};
@@ -73,7 +73,7 @@ static void a_node_id_has_a_name_a_host_and_a_port(void **state)
     assert_int_equal(cluster_config_check(&config, NULL), 0);
 }
 
-static void seeds_are_node_ids_and_at_most_256(void **state)
+static void seeds_must_be_at_most_256_valid_node_ids(void **state)
 {
     (void)state;
     const char *seeds[CLUSTER_SEEDS_MAX + 1];
@@ -112,7 +112,7 @@ static void attributes_are_a_table_of_at_most_4096_bytes(void **state)
     refused(&config, ERR_CONFIG, "attributes are larger than 4096 bytes");
 }
 
-static void times_must_follow_each_other(void **state)
+static void heartbeat_suspect_and_down_intervals_must_increase(void **state)
 {
     (void)state;
     struct cluster_config config = {.node_id = "a@h:1", .heartbeat_ms = 500, .suspect_ms = 400};
@@ -127,12 +127,12 @@ static void times_must_follow_each_other(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(settings_are_checked_for_sense),
-        cmocka_unit_test(what_is_left_out_takes_its_default),
+        cmocka_unit_test(invalid_settings_are_rejected),
+        cmocka_unit_test(omitted_settings_use_their_defaults),
         cmocka_unit_test(a_node_id_has_a_name_a_host_and_a_port),
-        cmocka_unit_test(seeds_are_node_ids_and_at_most_256),
+        cmocka_unit_test(seeds_must_be_at_most_256_valid_node_ids),
         cmocka_unit_test(attributes_are_a_table_of_at_most_4096_bytes),
-        cmocka_unit_test(times_must_follow_each_other),
+        cmocka_unit_test(heartbeat_suspect_and_down_intervals_must_increase),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

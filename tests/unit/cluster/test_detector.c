@@ -43,7 +43,7 @@ static void run(struct trace *t, uint64_t from, uint64_t to)
     }
 }
 
-static void silence_makes_a_suspect_and_then_a_loss(void **state)
+static void silent_peer_becomes_suspect_and_then_down(void **state)
 {
     struct trace t;
     (void)state;
@@ -64,7 +64,7 @@ static void signs_of_life_keep_a_peer_up(void **state)
     assert_string_equal(t.text, "");
 }
 
-static void a_suspect_that_is_heard_again_recovers(void **state)
+static void suspect_peer_recovers_when_heard_again(void **state)
 {
     struct trace t;
     (void)state;
@@ -75,7 +75,7 @@ static void a_suspect_that_is_heard_again_recovers(void **state)
     assert_string_equal(t.text, "2500 suspect;2500 probe;3000 probe;3300 recovered;");
 }
 
-static void a_closed_link_makes_a_suspect_at_once_that_is_up_again_when_it_is_back(void **state)
+static void closed_link_makes_the_peer_suspect_until_it_reconnects(void **state)
 {
     struct trace t;
     (void)state;
@@ -87,7 +87,7 @@ static void a_closed_link_makes_a_suspect_at_once_that_is_up_again_when_it_is_ba
     assert_string_equal(t.text, "1200 suspect;1200 probe;1500 recovered;");
 }
 
-static void a_refused_redial_is_a_loss_at_once(void **state)
+static void refused_reconnect_marks_the_peer_down_immediately(void **state)
 {
     struct trace t;
     (void)state;
@@ -114,7 +114,7 @@ static void a_peer_that_others_hear_is_unreachable_only_after_ten_seconds(void *
     assert_string_equal(t.text, "11000 unreachable;");
 }
 
-static void a_loss_needs_the_silence_of_others_too(void **state)
+static void peer_is_down_only_if_no_other_node_hears_it(void **state)
 {
     struct trace t;
     (void)state;
@@ -128,7 +128,7 @@ static void a_loss_needs_the_silence_of_others_too(void **state)
     assert_non_null(strstr(t.text, "5600 down;"));
 }
 
-static void our_own_standstill_proves_nothing(void **state)
+static void local_pause_does_not_count_as_peer_silence(void **state)
 {
     struct trace t;
     (void)state;
@@ -152,7 +152,7 @@ static void an_older_sign_of_life_changes_nothing(void **state)
     assert_int_equal(t.d.heard_ms, 1500);
 }
 
-static void times_without_sense_are_refused(void **state)
+static void inconsistent_timeouts_are_rejected(void **state)
 {
     const char *why;
     struct detector_settings s = settings;
@@ -170,16 +170,16 @@ static void times_without_sense_are_refused(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(silence_makes_a_suspect_and_then_a_loss),
+        cmocka_unit_test(silent_peer_becomes_suspect_and_then_down),
         cmocka_unit_test(signs_of_life_keep_a_peer_up),
-        cmocka_unit_test(a_suspect_that_is_heard_again_recovers),
-        cmocka_unit_test(a_closed_link_makes_a_suspect_at_once_that_is_up_again_when_it_is_back),
-        cmocka_unit_test(a_refused_redial_is_a_loss_at_once),
+        cmocka_unit_test(suspect_peer_recovers_when_heard_again),
+        cmocka_unit_test(closed_link_makes_the_peer_suspect_until_it_reconnects),
+        cmocka_unit_test(refused_reconnect_marks_the_peer_down_immediately),
         cmocka_unit_test(a_peer_that_others_hear_is_unreachable_only_after_ten_seconds),
-        cmocka_unit_test(a_loss_needs_the_silence_of_others_too),
-        cmocka_unit_test(our_own_standstill_proves_nothing),
+        cmocka_unit_test(peer_is_down_only_if_no_other_node_hears_it),
+        cmocka_unit_test(local_pause_does_not_count_as_peer_silence),
         cmocka_unit_test(an_older_sign_of_life_changes_nothing),
-        cmocka_unit_test(times_without_sense_are_refused),
+        cmocka_unit_test(inconsistent_timeouts_are_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -57,7 +57,7 @@ static int carry(struct pair *p, const struct msg *m, const char *name, struct e
     return envelope_decode(&p->at_b, buf->data, buf->len, NULL, out);
 }
 
-static void a_message_arrives_as_it_was(void **state)
+static void message_round_trips_unchanged(void **state)
 {
     struct pair p;
     struct envelope e;
@@ -81,7 +81,7 @@ static void a_message_arrives_as_it_was(void **state)
     end(&p);
 }
 
-static void a_message_keeps_the_block_in_which_it_came(void **state)
+static void decoded_message_reuses_its_receive_buffer(void **state)
 {
     struct pair p;
     struct envelope e;
@@ -107,7 +107,7 @@ static void a_message_keeps_the_block_in_which_it_came(void **state)
     end(&p);
 }
 
-static void identities_of_birth_and_of_third_nodes_arrive(void **state)
+static void pre_cluster_and_third_node_identities_are_preserved(void **state)
 {
     struct pair p;
     struct envelope e;
@@ -132,7 +132,7 @@ static void identities_of_birth_and_of_third_nodes_arrive(void **state)
     end(&p);
 }
 
-static void a_name_takes_the_place_of_the_receiver(void **state)
+static void destination_can_be_a_name(void **state)
 {
     struct pair p;
     struct envelope e;
@@ -149,7 +149,7 @@ static void a_name_takes_the_place_of_the_receiver(void **state)
     end(&p);
 }
 
-static void kinds_that_no_honest_peer_sends_are_refused(void **state)
+static void local_only_message_kinds_are_rejected(void **state)
 {
     static const enum msg_kind kinds[] = {MSG_TASK, MSG_NODE_LOST, (enum msg_kind)0, (enum msg_kind)200};
     struct pair p;
@@ -166,7 +166,7 @@ static void kinds_that_no_honest_peer_sends_are_refused(void **state)
     end(&p);
 }
 
-static void what_is_answered_or_remembered_has_a_sender(void **state)
+static void calls_links_and_monitors_require_a_sender(void **state)
 {
     static const enum msg_kind kinds[] = {MSG_CALL, MSG_REQUEST, MSG_GET_INFO,
                                           MSG_LINK, MSG_MONITOR, MSG_KILL};
@@ -187,7 +187,7 @@ static void what_is_answered_or_remembered_has_a_sender(void **state)
     end(&p);
 }
 
-static void every_cut_and_every_flipped_byte_is_taken_or_refused(void **state)
+static void truncated_or_corrupted_envelopes_are_decoded_safely(void **state)
 {
     struct pair p;
     struct envelope e;
@@ -229,13 +229,13 @@ static void the_key_depends_on_the_sender_only(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_message_arrives_as_it_was),
-        cmocka_unit_test(a_message_keeps_the_block_in_which_it_came),
-        cmocka_unit_test(identities_of_birth_and_of_third_nodes_arrive),
-        cmocka_unit_test(a_name_takes_the_place_of_the_receiver),
-        cmocka_unit_test(kinds_that_no_honest_peer_sends_are_refused),
-        cmocka_unit_test(what_is_answered_or_remembered_has_a_sender),
-        cmocka_unit_test(every_cut_and_every_flipped_byte_is_taken_or_refused),
+        cmocka_unit_test(message_round_trips_unchanged),
+        cmocka_unit_test(decoded_message_reuses_its_receive_buffer),
+        cmocka_unit_test(pre_cluster_and_third_node_identities_are_preserved),
+        cmocka_unit_test(destination_can_be_a_name),
+        cmocka_unit_test(local_only_message_kinds_are_rejected),
+        cmocka_unit_test(calls_links_and_monitors_require_a_sender),
+        cmocka_unit_test(truncated_or_corrupted_envelopes_are_decoded_safely),
         cmocka_unit_test(the_key_depends_on_the_sender_only),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,6 +1,6 @@
 #include "copies.h"
 
-static void of_two_copies_that_meet_the_newer_one_remains(void **state)
+static void newer_of_two_copies_survives_a_reconnect(void **state)
 {
     struct world w;
     (void)state;
@@ -17,7 +17,7 @@ static void of_two_copies_that_meet_the_newer_one_remains(void **state)
     world_fini(&w);
 }
 
-static void a_newer_supervisor_ends_what_an_older_one_placed_elsewhere(void **state)
+static void newer_supervisor_stops_remote_children_of_the_older_one(void **state)
 {
     struct world w;
     struct cluster_stats stats;
@@ -38,7 +38,7 @@ static void a_newer_supervisor_ends_what_an_older_one_placed_elsewhere(void **st
 }
 
 /* One whose name is taken, as it will hear, must not have ended anybody before. */
-static void a_root_makes_nothing_old_before_it_has_its_name(void **state)
+static void root_supersedes_nothing_until_it_holds_its_name(void **state)
 {
     struct world w;
     (void)state;
@@ -61,7 +61,7 @@ static void a_root_makes_nothing_old_before_it_has_its_name(void **state)
     world_fini(&w);
 }
 
-static void of_two_alike_the_one_on_the_lower_node_remains(void **state)
+static void lower_node_id_wins_between_equal_epochs(void **state)
 {
     struct world w;
     (void)state;
@@ -79,7 +79,7 @@ static void of_two_alike_the_one_on_the_lower_node_remains(void **state)
 }
 
 /* Two sides of a partition start a root of one name: whoever meets a child of the other has to know which root it is of. */
-static void many_placements_and_names_come_in_parts(void **state)
+static void many_placements_and_names_are_sent_in_batches(void **state)
 {
     struct world w;
     char path[32], epoch[16];
@@ -103,7 +103,7 @@ static void many_placements_and_names_come_in_parts(void **state)
 }
 
 /* Host 2 is asked by host 0 to start something because host 1 is down: host 2 has acted on that by then. */
-static void the_verdict_travels_before_its_consequences(void **state)
+static void node_down_notice_arrives_before_the_messages_it_causes(void **state)
 {
     struct world w;
     (void)state;
@@ -145,7 +145,7 @@ static void the_verdict_travels_before_its_consequences(void **state)
     world_fini(&w);
 }
 
-static void a_stale_verdict_does_not_end_the_session_of_a_node_that_came_back(void **state)
+static void stale_node_down_notice_does_not_end_a_new_session(void **state)
 {
     struct world w;
     (void)state;
@@ -169,13 +169,13 @@ static void a_stale_verdict_does_not_end_the_session_of_a_node_that_came_back(vo
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(of_two_copies_that_meet_the_newer_one_remains),
-        cmocka_unit_test(a_newer_supervisor_ends_what_an_older_one_placed_elsewhere),
-        cmocka_unit_test(a_root_makes_nothing_old_before_it_has_its_name),
-        cmocka_unit_test(of_two_alike_the_one_on_the_lower_node_remains),
-        cmocka_unit_test(many_placements_and_names_come_in_parts),
-        cmocka_unit_test(the_verdict_travels_before_its_consequences),
-        cmocka_unit_test(a_stale_verdict_does_not_end_the_session_of_a_node_that_came_back),
+        cmocka_unit_test(newer_of_two_copies_survives_a_reconnect),
+        cmocka_unit_test(newer_supervisor_stops_remote_children_of_the_older_one),
+        cmocka_unit_test(root_supersedes_nothing_until_it_holds_its_name),
+        cmocka_unit_test(lower_node_id_wins_between_equal_epochs),
+        cmocka_unit_test(many_placements_and_names_are_sent_in_batches),
+        cmocka_unit_test(node_down_notice_arrives_before_the_messages_it_causes),
+        cmocka_unit_test(stale_node_down_notice_does_not_end_a_new_session),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

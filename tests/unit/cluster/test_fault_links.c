@@ -48,7 +48,7 @@ static void the_next_call_is_answered(struct world *w)
     assert_true(faults_done(w, 0, 'A'));
 }
 
-static void a_call_without_memory_for_question_or_answer_fails(void **state)
+static void call_fails_if_request_or_reply_cannot_be_allocated(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, one_here_one_there, call_with_much, 200, the_next_call_is_answered});
@@ -107,13 +107,13 @@ static void an_exit(struct world *w)
     assert_int_equal(faults_count(w, 0, "A exit"), 1);
 }
 
-static void the_end_of_a_monitored_process_is_seen_once(void **state)
+static void monitored_process_exit_is_delivered_once(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, monitored, end_with_much, 200, a_down});
 }
 
-static void the_end_of_a_linked_process_is_seen_once(void **state)
+static void linked_process_exit_is_delivered_once(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, linked, end_with_much, 200, an_exit});
@@ -150,13 +150,13 @@ static void an_exit_if_connected(struct world *w)
     end_is_seen_if_connected(w, "A exit");
 }
 
-static void a_monitor_is_an_error_or_fires_once(void **state)
+static void monitor_either_fails_or_fires_once(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, one_here_one_there, monitor_b, 200, a_down_if_connected});
 }
 
-static void a_link_is_an_error_or_breaks_once(void **state)
+static void link_either_fails_or_breaks_once(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, one_here_one_there, link_b, 200, an_exit_if_connected});
@@ -165,11 +165,11 @@ static void a_link_is_an_error_or_breaks_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_call_without_memory_for_question_or_answer_fails),
-        cmocka_unit_test(the_end_of_a_monitored_process_is_seen_once),
-        cmocka_unit_test(the_end_of_a_linked_process_is_seen_once),
-        cmocka_unit_test(a_monitor_is_an_error_or_fires_once),
-        cmocka_unit_test(a_link_is_an_error_or_breaks_once),
+        cmocka_unit_test(call_fails_if_request_or_reply_cannot_be_allocated),
+        cmocka_unit_test(monitored_process_exit_is_delivered_once),
+        cmocka_unit_test(linked_process_exit_is_delivered_once),
+        cmocka_unit_test(monitor_either_fails_or_fires_once),
+        cmocka_unit_test(link_either_fails_or_breaks_once),
     };
     memset(much + 3, 'x', sizeof much - 3);
     return cmocka_run_group_tests(tests, NULL, NULL);

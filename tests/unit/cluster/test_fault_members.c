@@ -52,7 +52,7 @@ static void last_is_known_with_its_attributes(struct world *w)
     }
 }
 
-static void a_node_joins_although_memory_is_missing_once(void **state)
+static void node_joins_despite_an_allocation_failure(void **state)
 {
     (void)state;
     faults_each(&(struct faults){3, stop_last, start_last, 300, last_is_known_with_its_attributes});
@@ -87,7 +87,7 @@ static void lost_and_found(struct world *w)
     assert_true(losses(w, 1, 'a') >= 1);
 }
 
-static void nodes_lose_each_other_and_meet_again(void **state)
+static void nodes_reconnect_despite_an_allocation_failure(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, NULL, cut, 200, lost_and_found});
@@ -101,7 +101,7 @@ static void mute(struct world *w)
     mem_net_mute(&w->net, 0, 1, false);
 }
 
-static void a_suspect_is_asked_after_and_given_up_although_memory_is_missing_once(void **state)
+static void suspect_is_probed_and_declared_down_despite_an_allocation_failure(void **state)
 {
     (void)state;
     faults_each(&(struct faults){3, NULL, mute, 200, lost_and_found});
@@ -134,7 +134,7 @@ static void replaced(struct world *w)
     assert_true(losses(w, 1, 'c') >= 1);
 }
 
-static void a_node_that_dies_is_lost_and_its_next_life_is_met(void **state)
+static void dead_node_is_declared_down_and_rejoins_after_restart(void **state)
 {
     (void)state;
     faults_each(&(struct faults){3, NULL, kill_and_start, 200, replaced});
@@ -158,7 +158,7 @@ static void last_can_be_reached(struct world *w)
     assert_int_equal(faults_count(w, last, "C cast 7"), 1);
 }
 
-static void a_host_whose_clock_is_behind_is_met_under_a_later_incarnation(void **state)
+static void host_with_a_slow_clock_joins_with_a_later_incarnation(void **state)
 {
     (void)state;
     faults_each(&(struct faults){3, stop_last, start_with_an_old_clock, 300, last_can_be_reached});
@@ -167,11 +167,11 @@ static void a_host_whose_clock_is_behind_is_met_under_a_later_incarnation(void *
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_node_joins_although_memory_is_missing_once),
-        cmocka_unit_test(nodes_lose_each_other_and_meet_again),
-        cmocka_unit_test(a_suspect_is_asked_after_and_given_up_although_memory_is_missing_once),
-        cmocka_unit_test(a_node_that_dies_is_lost_and_its_next_life_is_met),
-        cmocka_unit_test(a_host_whose_clock_is_behind_is_met_under_a_later_incarnation),
+        cmocka_unit_test(node_joins_despite_an_allocation_failure),
+        cmocka_unit_test(nodes_reconnect_despite_an_allocation_failure),
+        cmocka_unit_test(suspect_is_probed_and_declared_down_despite_an_allocation_failure),
+        cmocka_unit_test(dead_node_is_declared_down_and_rejoins_after_restart),
+        cmocka_unit_test(host_with_a_slow_clock_joins_with_a_later_incarnation),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

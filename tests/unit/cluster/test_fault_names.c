@@ -35,7 +35,7 @@ static void a_has_it_or_b_can(struct world *w)
     assert_string_equal(faults_answer(w, 1, 'B'), done ? "failed name_taken" : "reply nil");
 }
 
-static void a_name_without_memory_is_nobodys(void **state)
+static void registration_that_runs_out_of_memory_leaves_the_name_free(void **state)
 {
     (void)state;
     faults_each(&(struct faults){3, two_processes, a_asks, 1500, a_has_it_or_b_can});
@@ -64,7 +64,7 @@ static void b_can_have_it(struct world *w)
     assert_true(agreed_owner(w, "n", 1, b));
 }
 
-static void a_name_given_back_is_free_everywhere(void **state)
+static void unregistered_name_is_freed_on_all_nodes(void **state)
 {
     (void)state;
     faults_each(&(struct faults){3, a_has_it, unregister, 600, b_can_have_it});
@@ -84,7 +84,7 @@ static void b_can_have_it_too(struct world *w)
     assert_string_equal(faults_answer(w, 1, 'B'), "reply nil");
 }
 
-static void the_name_of_one_that_ended_is_free_everywhere(void **state)
+static void name_of_an_exited_process_is_freed_on_all_nodes(void **state)
 {
     (void)state;
     faults_each(&(struct faults){3, a_has_it, kill_a, 600, b_can_have_it_too});
@@ -110,7 +110,7 @@ static void one_has_it_and_the_other_knows(struct world *w)
     assert_null(strstr(told + 1, "B info"));
 }
 
-static void of_two_owners_that_meet_one_remains_and_the_other_is_told(void **state)
+static void name_conflict_keeps_one_owner_and_notifies_the_loser(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, both_have_it, world_meet, 600, one_has_it_and_the_other_knows});
@@ -134,7 +134,7 @@ static void as_before(struct world *w)
     assert_true(agreed_owner(w, "m", 1, b));
 }
 
-static void nodes_that_parted_know_each_others_names_again(void **state)
+static void names_are_synchronized_after_a_reconnect(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, a_and_b_have_names, part_and_meet, 600, as_before});
@@ -143,11 +143,11 @@ static void nodes_that_parted_know_each_others_names_again(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_name_without_memory_is_nobodys),
-        cmocka_unit_test(a_name_given_back_is_free_everywhere),
-        cmocka_unit_test(the_name_of_one_that_ended_is_free_everywhere),
-        cmocka_unit_test(of_two_owners_that_meet_one_remains_and_the_other_is_told),
-        cmocka_unit_test(nodes_that_parted_know_each_others_names_again),
+        cmocka_unit_test(registration_that_runs_out_of_memory_leaves_the_name_free),
+        cmocka_unit_test(unregistered_name_is_freed_on_all_nodes),
+        cmocka_unit_test(name_of_an_exited_process_is_freed_on_all_nodes),
+        cmocka_unit_test(name_conflict_keeps_one_owner_and_notifies_the_loser),
+        cmocka_unit_test(names_are_synchronized_after_a_reconnect),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -56,7 +56,7 @@ static void one_copy(struct world *w)
     assert_int_equal(copies_at(w, 1), 1);
 }
 
-static void a_newer_copy_starts_after_the_older_one_or_not_at_all(void **state)
+static void newer_copy_never_starts_before_the_older_one_exits(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, an_older_copy_lives, ask_for_newer, 1500, one_copy});
@@ -80,7 +80,7 @@ static void only_a_lives(struct world *w)
     assert_int_equal(faults_count(w, 1, "B terminate superseded"), 1);
 }
 
-static void of_two_copies_that_meet_the_newer_one_remains(void **state)
+static void newer_of_two_copies_survives_a_reconnect(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, a_copy_on_each_side, world_meet, 600, only_a_lives});
@@ -154,7 +154,7 @@ static void noted_or_told(struct world *w)
     assert_true(next > number);
 }
 
-static void a_placement_without_memory_is_an_error(void **state)
+static void placement_fails_when_out_of_memory(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, one_here, note, 20, noted_or_told});
@@ -163,10 +163,10 @@ static void a_placement_without_memory_is_an_error(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_newer_copy_starts_after_the_older_one_or_not_at_all),
-        cmocka_unit_test(of_two_copies_that_meet_the_newer_one_remains),
+        cmocka_unit_test(newer_copy_never_starts_before_the_older_one_exits),
+        cmocka_unit_test(newer_of_two_copies_survives_a_reconnect),
         cmocka_unit_test(the_child_of_a_lost_supervisor_ends),
-        cmocka_unit_test(a_placement_without_memory_is_an_error),
+        cmocka_unit_test(placement_fails_when_out_of_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

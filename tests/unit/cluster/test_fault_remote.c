@@ -42,7 +42,7 @@ static void one_or_none(struct world *w)
     assert_int_equal(processes(w, 1), before + 1);
 }
 
-static void a_start_without_memory_leaves_no_process(void **state)
+static void start_that_runs_out_of_memory_leaves_no_process(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, one_asks, ask_for_one, 200, one_or_none});
@@ -66,7 +66,7 @@ static void none_started(struct world *w)
     assert_int_equal(processes(w, 1), 0);
 }
 
-static void a_start_nobody_waits_for_any_more_leaves_no_process(void **state)
+static void abandoned_start_leaves_no_process(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, one_asks_for_slow, ask_without_patience, 4000, none_started});
@@ -92,7 +92,7 @@ static void b_is_stopped_if_so_answered(struct world *w)
     assert_true(processes(w, 1) == !done || faults_parted(w));
 }
 
-static void a_stop_without_memory_is_told_or_done(void **state)
+static void stop_completes_or_reports_the_allocation_failure(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, one_here_one_there, stop_b, 200, b_is_stopped_if_so_answered});
@@ -108,7 +108,7 @@ static void b_is_dead(struct world *w)
     assert_true(processes(w, 1) == 0 || faults_parted(w));
 }
 
-static void a_kill_arrives_or_the_nodes_part(void **state)
+static void kill_is_delivered_or_the_session_ends(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, one_here_one_there, kill_b, 200, b_is_dead});
@@ -135,7 +135,7 @@ static void b_lives_and_can_be_asked(struct world *w)
     assert_true(is_told_of_b(w));
 }
 
-static void a_question_about_a_process_is_answered(void **state)
+static void process_info_request_always_gets_a_reply(void **state)
 {
     (void)state;
     faults_each(&(struct faults){2, one_here_one_there, ask_info, 200, b_lives_and_can_be_asked});
@@ -144,11 +144,11 @@ static void a_question_about_a_process_is_answered(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_start_without_memory_leaves_no_process),
-        cmocka_unit_test(a_start_nobody_waits_for_any_more_leaves_no_process),
-        cmocka_unit_test(a_stop_without_memory_is_told_or_done),
-        cmocka_unit_test(a_kill_arrives_or_the_nodes_part),
-        cmocka_unit_test(a_question_about_a_process_is_answered),
+        cmocka_unit_test(start_that_runs_out_of_memory_leaves_no_process),
+        cmocka_unit_test(abandoned_start_leaves_no_process),
+        cmocka_unit_test(stop_completes_or_reports_the_allocation_failure),
+        cmocka_unit_test(kill_is_delivered_or_the_session_ends),
+        cmocka_unit_test(process_info_request_always_gets_a_reply),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -28,7 +28,7 @@ static void a_control_frame_is_a_byte_and_a_term(void **state)
     end(&r);
 }
 
-static void a_frame_is_broadcast_to_all_but_one_or_dropped(void **state)
+static void broadcast_skips_one_peer_and_a_dropped_frame_is_not_sent(void **state)
 {
     (void)state;
     struct rig r;
@@ -47,7 +47,7 @@ static void a_frame_is_broadcast_to_all_but_one_or_dropped(void **state)
     end(&r);
 }
 
-static void a_frame_that_cannot_be_sent_says_why_and_leaves_nothing(void **state)
+static void failed_send_returns_the_error_without_leaks(void **state)
 {
     (void)state;
     struct rig r;
@@ -71,7 +71,7 @@ static void a_frame_that_cannot_be_sent_says_why_and_leaves_nothing(void **state
     end(&r);
 }
 
-static void a_text_is_neither_empty_nor_too_long_nor_something_else(void **state)
+static void string_field_rejects_empty_overlong_and_non_string_values(void **state)
 {
     (void)state;
     struct read r;
@@ -102,7 +102,7 @@ static void a_text_is_neither_empty_nor_too_long_nor_something_else(void **state
     assert_int_not_equal(frame_read_optional(&r, 4, &s, &len), 0);
 }
 
-static void an_array_has_exactly_as_many_elements(void **state)
+static void array_must_have_the_expected_length(void **state)
 {
     (void)state;
     struct read r;
@@ -118,10 +118,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_control_frame_is_a_byte_and_a_term),
-        cmocka_unit_test(a_frame_is_broadcast_to_all_but_one_or_dropped),
-        cmocka_unit_test(a_frame_that_cannot_be_sent_says_why_and_leaves_nothing),
-        cmocka_unit_test(a_text_is_neither_empty_nor_too_long_nor_something_else),
-        cmocka_unit_test(an_array_has_exactly_as_many_elements),
+        cmocka_unit_test(broadcast_skips_one_peer_and_a_dropped_frame_is_not_sent),
+        cmocka_unit_test(failed_send_returns_the_error_without_leaks),
+        cmocka_unit_test(string_field_rejects_empty_overlong_and_non_string_values),
+        cmocka_unit_test(array_must_have_the_expected_length),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

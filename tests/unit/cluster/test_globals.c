@@ -16,7 +16,7 @@ static void a_name_is_local_without_a_cluster(void **state)
     world_fini(&w);
 }
 
-static void a_name_is_free_before_its_owners_end_is_seen(void **state)
+static void name_is_freed_before_the_exit_of_its_owner_is_visible(void **state)
 {
     struct world w;
     uint64_t ref;
@@ -43,7 +43,7 @@ static void a_name_is_free_before_its_owners_end_is_seen(void **state)
     world_fini(&w);
 }
 
-static void a_lost_nodes_names_are_free(void **state)
+static void names_of_a_lost_node_are_freed(void **state)
 {
     struct world w;
     (void)state;
@@ -58,7 +58,7 @@ static void a_lost_nodes_names_are_free(void **state)
     world_fini(&w);
 }
 
-static void after_a_partition_one_owner_wins_everywhere_and_the_loser_is_told(void **state)
+static void after_a_partition_one_owner_wins_everywhere_and_the_loser_is_notified(void **state)
 {
     struct world w;
     (void)state;
@@ -78,7 +78,7 @@ static void after_a_partition_one_owner_wins_everywhere_and_the_loser_is_told(vo
     world_fini(&w);
 }
 
-static void the_higher_number_wins_over_the_lower_node(void **state)
+static void higher_sequence_number_takes_precedence_over_lower_node_id(void **state)
 {
     struct world w;
     (void)state;
@@ -158,7 +158,7 @@ static void unregister_frees_the_name_everywhere(void **state)
 
 /* Host 2 sees both while 0 and 1 do not see each other. */
 /* While the question is on its way to a node that does not answer, a stronger registration turns up with another one. */
-static void a_process_of_an_earlier_life_is_no_process(void **state)
+static void pid_of_an_earlier_incarnation_is_treated_as_dead(void **state)
 {
     static const char text[] = "<a@127.0.0.1:4000/7.1.1>";
     struct world w;
@@ -180,7 +180,7 @@ static void a_process_of_an_earlier_life_is_no_process(void **state)
     world_fini(&w);
 }
 
-static void a_roots_name_told_counts_as_its_epoch_heard_of(void **state)
+static void announced_root_name_raises_the_known_root_epoch(void **state)
 {
     static const char seventh[8] = {0, 0, 0, 0, 0, 0, 0, 7};
     struct world w;
@@ -211,7 +211,7 @@ static void when_register_returns_every_node_knows_the_name(void **state)
     world_fini(&w);
 }
 
-static void a_name_taken_elsewhere_says_by_whom(void **state)
+static void name_conflict_error_identifies_the_remote_owner(void **state)
 {
     struct world w;
     (void)state;
@@ -225,7 +225,7 @@ static void a_name_taken_elsewhere_says_by_whom(void **state)
     world_fini(&w);
 }
 
-static void a_node_that_missed_the_owners_end_does_not_keep_its_name_taken(void **state)
+static void node_that_missed_the_owner_exit_does_not_block_the_name(void **state)
 {
     struct world w;
     (void)state;
@@ -247,7 +247,7 @@ static void a_node_that_missed_the_owners_end_does_not_keep_its_name_taken(void 
     world_fini(&w);
 }
 
-static void a_name_of_a_lost_node_is_free_as_soon_as_all_have_lost_it(void **state)
+static void name_of_a_lost_node_is_free_once_all_nodes_declare_it_down(void **state)
 {
     struct world w;
     (void)state;
@@ -270,7 +270,7 @@ static void a_name_of_a_lost_node_is_free_as_soon_as_all_have_lost_it(void **sta
     world_fini(&w);
 }
 
-static void who_leaves_the_cluster_gets_no_name_by_that(void **state)
+static void leaving_the_cluster_fails_a_pending_registration(void **state)
 {
     struct world w;
     (void)state;
@@ -286,7 +286,7 @@ static void who_leaves_the_cluster_gets_no_name_by_that(void **state)
     world_fini(&w);
 }
 
-static void of_two_who_ask_at_once_the_lower_node_wins(void **state)
+static void lower_node_id_wins_simultaneous_registrations(void **state)
 {
     struct world w;
     (void)state;
@@ -303,7 +303,7 @@ static void of_two_who_ask_at_once_the_lower_node_wins(void **state)
     world_fini(&w);
 }
 
-static void a_node_that_does_not_answer_delays_a_registration_one_second(void **state)
+static void unresponsive_node_delays_a_registration_by_one_second(void **state)
 {
     struct world w;
     (void)state;
@@ -322,7 +322,7 @@ static void a_node_that_does_not_answer_delays_a_registration_one_second(void **
     world_fini(&w);
 }
 
-static void a_registration_that_lost_before_it_was_entered_says_so(void **state)
+static void registration_that_loses_before_it_is_recorded_fails(void **state)
 {
     struct world w;
     (void)state;
@@ -350,7 +350,7 @@ static void a_registration_that_lost_before_it_was_entered_says_so(void **state)
     world_fini(&w);
 }
 
-static void a_registration_that_lost_before_it_was_answered_says_so(void **state)
+static void registration_that_loses_before_its_reply_fails(void **state)
 {
     struct world w;
     (void)state;
@@ -376,7 +376,7 @@ static void a_registration_that_lost_before_it_was_answered_says_so(void **state
     world_fini(&w);
 }
 
-static void a_registration_outdone_by_one_who_has_ended_since_has_the_name(void **state)
+static void registration_succeeds_if_the_rival_owner_has_since_exited(void **state)
 {
     struct world w;
     (void)state;
@@ -433,7 +433,7 @@ static void a_name_has_1_to_255_bytes_and_belongs_to_a_process_of_this_node(void
     world_fini(&w);
 }
 
-static void the_same_process_may_ask_again(void **state)
+static void same_process_may_register_a_name_again(void **state)
 {
     (void)state;
     struct world w;
@@ -447,7 +447,7 @@ static void the_same_process_may_ask_again(void **state)
     world_fini(&w);
 }
 
-static void a_process_that_ends_while_it_asks_leaves_no_name(void **state)
+static void process_that_exits_during_registration_leaves_no_name(void **state)
 {
     (void)state;
     struct world w;
@@ -464,7 +464,7 @@ static void a_process_that_ends_while_it_asks_leaves_no_name(void **state)
     world_fini(&w);
 }
 
-static void an_asking_that_waits_is_due_in_a_second_and_forgotten_with_the_host(void **state)
+static void pending_registration_has_a_one_second_deadline_and_is_freed_with_the_host(void **state)
 {
     (void)state;
     struct world w;
@@ -517,7 +517,7 @@ static void malformed_frames_are_refused_and_change_nothing(void **state)
     world_fini(&w);
 }
 
-static void answers_to_nothing_are_passed_over(void **state)
+static void unsolicited_replies_are_ignored(void **state)
 {
     (void)state;
     struct world w;
@@ -571,31 +571,31 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_name_is_local_without_a_cluster),
-        cmocka_unit_test(a_name_is_free_before_its_owners_end_is_seen),
-        cmocka_unit_test(a_lost_nodes_names_are_free),
-        cmocka_unit_test(after_a_partition_one_owner_wins_everywhere_and_the_loser_is_told),
-        cmocka_unit_test(the_higher_number_wins_over_the_lower_node),
+        cmocka_unit_test(name_is_freed_before_the_exit_of_its_owner_is_visible),
+        cmocka_unit_test(names_of_a_lost_node_are_freed),
+        cmocka_unit_test(after_a_partition_one_owner_wins_everywhere_and_the_loser_is_notified),
+        cmocka_unit_test(higher_sequence_number_takes_precedence_over_lower_node_id),
         cmocka_unit_test(a_newer_placement_of_the_same_path_takes_the_name_over),
         cmocka_unit_test(a_second_root_of_a_name_does_not_take_it_over),
         cmocka_unit_test(unregister_frees_the_name_everywhere),
-        cmocka_unit_test(a_process_of_an_earlier_life_is_no_process),
-        cmocka_unit_test(a_roots_name_told_counts_as_its_epoch_heard_of),
+        cmocka_unit_test(pid_of_an_earlier_incarnation_is_treated_as_dead),
+        cmocka_unit_test(announced_root_name_raises_the_known_root_epoch),
         cmocka_unit_test(when_register_returns_every_node_knows_the_name),
-        cmocka_unit_test(a_name_taken_elsewhere_says_by_whom),
-        cmocka_unit_test(a_node_that_missed_the_owners_end_does_not_keep_its_name_taken),
-        cmocka_unit_test(a_name_of_a_lost_node_is_free_as_soon_as_all_have_lost_it),
-        cmocka_unit_test(who_leaves_the_cluster_gets_no_name_by_that),
-        cmocka_unit_test(of_two_who_ask_at_once_the_lower_node_wins),
-        cmocka_unit_test(a_node_that_does_not_answer_delays_a_registration_one_second),
-        cmocka_unit_test(a_registration_that_lost_before_it_was_entered_says_so),
-        cmocka_unit_test(a_registration_that_lost_before_it_was_answered_says_so),
-        cmocka_unit_test(a_registration_outdone_by_one_who_has_ended_since_has_the_name),
+        cmocka_unit_test(name_conflict_error_identifies_the_remote_owner),
+        cmocka_unit_test(node_that_missed_the_owner_exit_does_not_block_the_name),
+        cmocka_unit_test(name_of_a_lost_node_is_free_once_all_nodes_declare_it_down),
+        cmocka_unit_test(leaving_the_cluster_fails_a_pending_registration),
+        cmocka_unit_test(lower_node_id_wins_simultaneous_registrations),
+        cmocka_unit_test(unresponsive_node_delays_a_registration_by_one_second),
+        cmocka_unit_test(registration_that_loses_before_it_is_recorded_fails),
+        cmocka_unit_test(registration_that_loses_before_its_reply_fails),
+        cmocka_unit_test(registration_succeeds_if_the_rival_owner_has_since_exited),
         cmocka_unit_test(a_name_has_1_to_255_bytes_and_belongs_to_a_process_of_this_node),
-        cmocka_unit_test(the_same_process_may_ask_again),
-        cmocka_unit_test(a_process_that_ends_while_it_asks_leaves_no_name),
-        cmocka_unit_test(an_asking_that_waits_is_due_in_a_second_and_forgotten_with_the_host),
+        cmocka_unit_test(same_process_may_register_a_name_again),
+        cmocka_unit_test(process_that_exits_during_registration_leaves_no_name),
+        cmocka_unit_test(pending_registration_has_a_one_second_deadline_and_is_freed_with_the_host),
         cmocka_unit_test(malformed_frames_are_refused_and_change_nothing),
-        cmocka_unit_test(answers_to_nothing_are_passed_over),
+        cmocka_unit_test(unsolicited_replies_are_ignored),
         cmocka_unit_test(a_root_with_a_fencing_token_takes_the_name_from_an_older_root_only),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -67,7 +67,7 @@ static void a_session_that_ends_before_its_exchange_ends_silently(void **state)
     end(&s);
 }
 
-static void the_same_life_that_comes_back_is_healed_a_new_one_joins(void **state)
+static void same_incarnation_returns_as_healed_and_a_new_one_as_joined(void **state)
 {
     struct script s;
     (void)state;
@@ -104,7 +104,7 @@ static void a_newer_incarnation_ends_the_older_session_first(void **state)
     end(&s);
 }
 
-static void a_goodbye_is_not_redialled_but_for_seeds(void **state)
+static void only_seeds_are_redialled_after_a_goodbye(void **state)
 {
     struct script s;
     (void)state;
@@ -119,7 +119,7 @@ static void a_goodbye_is_not_redialled_but_for_seeds(void **state)
     end(&s);
 }
 
-static void an_older_life_is_stale_and_so_is_an_equal_but_different_one(void **state)
+static void older_or_conflicting_incarnation_is_stale(void **state)
 {
     struct script s;
     uint64_t known = 0;
@@ -139,7 +139,7 @@ static void an_older_life_is_stale_and_so_is_an_equal_but_different_one(void **s
     end(&s);
 }
 
-static void of_two_processes_with_one_node_id_the_one_that_lives_stays(void **state)
+static void live_node_keeps_its_id_against_a_duplicate(void **state)
 {
     struct script s;
     uint64_t known = 0;
@@ -156,7 +156,7 @@ static void of_two_processes_with_one_node_id_the_one_that_lives_stays(void **st
     end(&s);
 }
 
-static void a_suspect_is_asked_about_at_some_of_the_others(void **state)
+static void suspect_is_probed_through_other_peers(void **state)
 {
     struct script s;
     (void)state;
@@ -175,7 +175,7 @@ static void a_suspect_is_asked_about_at_some_of_the_others(void **state)
 }
 
 /* A node that went silent for everybody at once is not unreachable for this host alone, whatever the others heard before. */
-static void a_suspect_that_others_still_hear_is_apart_until_it_is_back(void **state)
+static void suspect_heard_only_by_others_is_unreachable_until_it_recovers(void **state)
 {
     struct script s;
     (void)state;
@@ -202,7 +202,7 @@ static void a_suspect_that_others_still_hear_is_apart_until_it_is_back(void **st
     end(&s);
 }
 
-static void a_probe_is_answered_with_the_age_of_what_was_heard(void **state)
+static void probe_reply_contains_the_time_since_last_contact(void **state)
 {
     struct script s;
     uint64_t age = 0;
@@ -216,7 +216,7 @@ static void a_probe_is_answered_with_the_age_of_what_was_heard(void **state)
     end(&s);
 }
 
-static void a_life_that_flaps_is_kept_out_for_a_while(void **state)
+static void flapping_incarnation_is_temporarily_refused(void **state)
 {
     struct script s;
     uint64_t known;
@@ -236,7 +236,7 @@ static void a_life_that_flaps_is_kept_out_for_a_while(void **state)
     end(&s);
 }
 
-static void a_verdict_of_another_node_counts_unless_we_hear_the_node_or_it_came_back_since(void **state)
+static void remote_down_notice_applies_unless_the_node_is_heard_or_has_rejoined(void **state)
 {
     struct script s;
     struct node_figures figures = {.processes = 3, .returns = 2};
@@ -255,7 +255,7 @@ static void a_verdict_of_another_node_counts_unless_we_hear_the_node_or_it_came_
     end(&s);
 }
 
-static void a_node_that_is_turned_away_has_status_refused(void **state)
+static void rejected_node_has_status_refused(void **state)
 {
     struct script s;
     (void)state;
@@ -287,7 +287,7 @@ static void lost_nodes_are_dialled_for_an_hour_and_then_forgotten(void **state)
     end(&s);
 }
 
-static void everybody_connected_gets_heartbeats_and_now_and_then_the_list(void **state)
+static void connected_peers_get_heartbeats_and_periodic_member_lists(void **state)
 {
     struct script s;
     (void)state;
@@ -309,7 +309,7 @@ static void everybody_connected_gets_heartbeats_and_now_and_then_the_list(void *
     end(&s);
 }
 
-static void start_is_settled_when_all_seeds_and_theirs_were_met_or_failed(void **state)
+static void startup_completes_after_trying_all_seeds_and_their_peers(void **state)
 {
     struct script s;
     (void)state;
@@ -333,7 +333,7 @@ static void start_is_settled_when_all_seeds_and_theirs_were_met_or_failed(void *
     end(&s);
 }
 
-static void a_seed_that_is_never_met_is_told_of_once_and_dialled_on(void **state)
+static void unreachable_seed_is_reported_once_and_retried(void **state)
 {
     struct script s;
     (void)state;
@@ -350,7 +350,7 @@ static void a_seed_that_is_never_met_is_told_of_once_and_dialled_on(void **state
     end(&s);
 }
 
-static void the_next_tick_is_due_for_whoever_is_first(void **state)
+static void next_tick_is_the_earliest_deadline(void **state)
 {
     (void)state;
     struct script s;
@@ -368,7 +368,7 @@ static void the_next_tick_is_due_for_whoever_is_first(void **state)
     end(&s);
 }
 
-static void a_tick_that_would_end_a_session_is_foreseen_and_nothing_changes(void **state)
+static void session_expiry_can_be_predicted_without_changing_state(void **state)
 {
     (void)state;
     struct script s;
@@ -392,7 +392,7 @@ static void a_tick_that_would_end_a_session_is_foreseen_and_nothing_changes(void
     end(&s);
 }
 
-static void nobody_known_is_settled_and_a_dialled_one_is_not(void **state)
+static void startup_is_incomplete_while_a_seed_is_being_dialled(void **state)
 {
     (void)state;
     struct script s;
@@ -428,24 +428,24 @@ int main(void)
         cmocka_unit_test(a_lost_node_that_is_known_to_be_alive_is_dialled_without_its_backoff),
         cmocka_unit_test(a_node_is_up_after_its_exchange_and_down_once),
         cmocka_unit_test(a_session_that_ends_before_its_exchange_ends_silently),
-        cmocka_unit_test(the_same_life_that_comes_back_is_healed_a_new_one_joins),
+        cmocka_unit_test(same_incarnation_returns_as_healed_and_a_new_one_as_joined),
         cmocka_unit_test(a_newer_incarnation_ends_the_older_session_first),
-        cmocka_unit_test(a_goodbye_is_not_redialled_but_for_seeds),
-        cmocka_unit_test(an_older_life_is_stale_and_so_is_an_equal_but_different_one),
-        cmocka_unit_test(of_two_processes_with_one_node_id_the_one_that_lives_stays),
-        cmocka_unit_test(a_suspect_is_asked_about_at_some_of_the_others),
-        cmocka_unit_test(a_suspect_that_others_still_hear_is_apart_until_it_is_back),
-        cmocka_unit_test(a_probe_is_answered_with_the_age_of_what_was_heard),
-        cmocka_unit_test(a_life_that_flaps_is_kept_out_for_a_while),
-        cmocka_unit_test(a_verdict_of_another_node_counts_unless_we_hear_the_node_or_it_came_back_since),
-        cmocka_unit_test(a_node_that_is_turned_away_has_status_refused),
+        cmocka_unit_test(only_seeds_are_redialled_after_a_goodbye),
+        cmocka_unit_test(older_or_conflicting_incarnation_is_stale),
+        cmocka_unit_test(live_node_keeps_its_id_against_a_duplicate),
+        cmocka_unit_test(suspect_is_probed_through_other_peers),
+        cmocka_unit_test(suspect_heard_only_by_others_is_unreachable_until_it_recovers),
+        cmocka_unit_test(probe_reply_contains_the_time_since_last_contact),
+        cmocka_unit_test(flapping_incarnation_is_temporarily_refused),
+        cmocka_unit_test(remote_down_notice_applies_unless_the_node_is_heard_or_has_rejoined),
+        cmocka_unit_test(rejected_node_has_status_refused),
         cmocka_unit_test(lost_nodes_are_dialled_for_an_hour_and_then_forgotten),
-        cmocka_unit_test(everybody_connected_gets_heartbeats_and_now_and_then_the_list),
-        cmocka_unit_test(a_seed_that_is_never_met_is_told_of_once_and_dialled_on),
-        cmocka_unit_test(start_is_settled_when_all_seeds_and_theirs_were_met_or_failed),
-        cmocka_unit_test(the_next_tick_is_due_for_whoever_is_first),
-        cmocka_unit_test(a_tick_that_would_end_a_session_is_foreseen_and_nothing_changes),
-        cmocka_unit_test(nobody_known_is_settled_and_a_dialled_one_is_not),
+        cmocka_unit_test(connected_peers_get_heartbeats_and_periodic_member_lists),
+        cmocka_unit_test(unreachable_seed_is_reported_once_and_retried),
+        cmocka_unit_test(startup_completes_after_trying_all_seeds_and_their_peers),
+        cmocka_unit_test(next_tick_is_the_earliest_deadline),
+        cmocka_unit_test(session_expiry_can_be_predicted_without_changing_state),
+        cmocka_unit_test(startup_is_incomplete_while_a_seed_is_being_dialled),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -22,7 +22,7 @@ static void fifty_hosts_form_a_mesh_and_settle(void **state)
     mem_free(w);
 }
 
-static void when_one_dies_everyone_hears_it_once(void **state)
+static void every_host_reports_a_dead_host_once(void **state)
 {
     struct world *w = alloc_must(sizeof *w);
     (void)state;
@@ -44,7 +44,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(fifty_hosts_form_a_mesh_and_settle),
-        cmocka_unit_test(when_one_dies_everyone_hears_it_once),
+        cmocka_unit_test(every_host_reports_a_dead_host_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

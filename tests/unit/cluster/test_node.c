@@ -3,7 +3,7 @@
 #include "base/err.h"
 #include "cluster/node.h"
 
-static void an_id_is_taken_apart(void **state)
+static void node_id_is_parsed_into_its_parts(void **state)
 {
     struct node *n;
     (void)state;
@@ -23,7 +23,7 @@ static void an_id_is_taken_apart(void **state)
     node_delete(NULL);
 }
 
-static void attributes_that_are_no_map_are_none(void **state)
+static void attributes_that_are_not_a_map_are_ignored(void **state)
 {
     struct node *n;
     (void)state;
@@ -37,7 +37,7 @@ static void attributes_that_are_no_map_are_none(void **state)
     node_delete(n);
 }
 
-static void a_lost_node_shows_no_figures(void **state)
+static void down_node_reports_zero_load(void **state)
 {
     struct node *n;
     struct buf buf;
@@ -63,9 +63,9 @@ static void a_lost_node_shows_no_figures(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_id_is_taken_apart),
-        cmocka_unit_test(attributes_that_are_no_map_are_none),
-        cmocka_unit_test(a_lost_node_shows_no_figures),
+        cmocka_unit_test(node_id_is_parsed_into_its_parts),
+        cmocka_unit_test(attributes_that_are_not_a_map_are_ignored),
+        cmocka_unit_test(down_node_reports_zero_load),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

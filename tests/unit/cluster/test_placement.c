@@ -88,7 +88,7 @@ static int may(struct copies *t, const char *path, const char *numbers)
     return placement_may(&t->p, &k);
 }
 
-static void epochs_compare_number_by_number(void **state)
+static void epochs_compare_lexicographically(void **state)
 {
     char a[64], b[64];
     (void)state;
@@ -98,7 +98,7 @@ static void epochs_compare_number_by_number(void **state)
     assert_int_equal(epoch_compare(x.epoch, 8, x.epoch, 16), 0);
 }
 
-static void a_newer_epoch_makes_the_path_and_all_below_it_old(void **state)
+static void newer_epoch_supersedes_the_path_and_its_descendants(void **state)
 {
     struct copies t;
     (void)state;
@@ -116,7 +116,7 @@ static void a_newer_epoch_makes_the_path_and_all_below_it_old(void **state)
     placement_fini(&t.p);
 }
 
-static void a_placement_older_than_what_lives_here_or_above_it_may_not_be(void **state)
+static void placement_older_than_a_live_copy_or_ancestor_is_refused(void **state)
 {
     struct copies t;
     (void)state;
@@ -132,7 +132,7 @@ static void a_placement_older_than_what_lives_here_or_above_it_may_not_be(void *
     placement_fini(&t.p);
 }
 
-static void an_orphan_is_older_than_anything_and_not_told_of(void **state)
+static void orphan_is_always_superseded_and_never_announced(void **state)
 {
     struct copies t;
     (void)state;
@@ -153,7 +153,7 @@ static void an_orphan_is_older_than_anything_and_not_told_of(void **state)
     placement_fini(&t.p);
 }
 
-static void guests_are_those_of_other_nodes_and_what_is_below_them(void **state)
+static void guests_are_children_of_remote_supervisors_and_their_descendants(void **state)
 {
     struct copies t;
     (void)state;
@@ -176,7 +176,7 @@ static void guests_are_those_of_other_nodes_and_what_is_below_them(void **state)
     placement_fini(&t.p);
 }
 
-static void the_dead_are_swept_out(void **state)
+static void dead_entries_are_removed(void **state)
 {
     struct copies t;
     char path[32];
@@ -215,7 +215,7 @@ static void malformed_keys_are_refused(void **state)
     assert_int_equal(placement_check_key(&k), ERR_FORMAT);
 }
 
-static void a_roots_next_number_is_above_all_heard_of(void **state)
+static void next_root_number_exceeds_every_known_one(void **state)
 {
     struct copies t;
     char epoch[64];
@@ -249,7 +249,7 @@ static void a_process_knows_its_placement(void **state)
     placement_fini(&t.p);
 }
 
-static void a_root_that_starts_later_is_newer_than_all_heard_of(void **state)
+static void later_root_gets_a_newer_epoch_than_all_known_roots(void **state)
 {
     struct world w;
     (void)state;
@@ -266,7 +266,7 @@ static void a_root_that_starts_later_is_newer_than_all_heard_of(void **state)
     world_fini(&w);
 }
 
-static void two_nodes_never_give_one_number_to_a_root(void **state)
+static void two_nodes_never_assign_the_same_root_number(void **state)
 {
     struct world w;
     (void)state;
@@ -303,7 +303,7 @@ static void a_process_knows_where_it_was_placed(void **state)
     world_fini(&w);
 }
 
-static void an_older_placement_may_not_be_and_a_newer_one_ends_it(void **state)
+static void older_placement_is_refused_and_newer_placement_stops_the_copy(void **state)
 {
     (void)state;
     struct world w;
@@ -354,7 +354,7 @@ static void many_old_copies_below_a_path_end_together(void **state)
     world_fini(&w);
 }
 
-static void malformed_keys_are_no_placements(void **state)
+static void placement_with_a_malformed_key_is_refused(void **state)
 {
     (void)state;
     struct world w;
@@ -370,7 +370,7 @@ static void malformed_keys_are_no_placements(void **state)
     world_fini(&w);
 }
 
-static void what_was_heard_of_a_root_counts_for_its_next_number(void **state)
+static void new_root_epoch_exceeds_every_known_one(void **state)
 {
     (void)state;
     struct world w;
@@ -389,22 +389,22 @@ static void what_was_heard_of_a_root_counts_for_its_next_number(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(epochs_compare_number_by_number),
-        cmocka_unit_test(a_newer_epoch_makes_the_path_and_all_below_it_old),
-        cmocka_unit_test(a_placement_older_than_what_lives_here_or_above_it_may_not_be),
-        cmocka_unit_test(an_orphan_is_older_than_anything_and_not_told_of),
-        cmocka_unit_test(guests_are_those_of_other_nodes_and_what_is_below_them),
-        cmocka_unit_test(the_dead_are_swept_out),
+        cmocka_unit_test(epochs_compare_lexicographically),
+        cmocka_unit_test(newer_epoch_supersedes_the_path_and_its_descendants),
+        cmocka_unit_test(placement_older_than_a_live_copy_or_ancestor_is_refused),
+        cmocka_unit_test(orphan_is_always_superseded_and_never_announced),
+        cmocka_unit_test(guests_are_children_of_remote_supervisors_and_their_descendants),
+        cmocka_unit_test(dead_entries_are_removed),
         cmocka_unit_test(malformed_keys_are_refused),
-        cmocka_unit_test(a_roots_next_number_is_above_all_heard_of),
+        cmocka_unit_test(next_root_number_exceeds_every_known_one),
         cmocka_unit_test(a_process_knows_its_placement),
-        cmocka_unit_test(a_root_that_starts_later_is_newer_than_all_heard_of),
-        cmocka_unit_test(two_nodes_never_give_one_number_to_a_root),
+        cmocka_unit_test(later_root_gets_a_newer_epoch_than_all_known_roots),
+        cmocka_unit_test(two_nodes_never_assign_the_same_root_number),
         cmocka_unit_test(a_process_knows_where_it_was_placed),
-        cmocka_unit_test(an_older_placement_may_not_be_and_a_newer_one_ends_it),
+        cmocka_unit_test(older_placement_is_refused_and_newer_placement_stops_the_copy),
         cmocka_unit_test(many_old_copies_below_a_path_end_together),
-        cmocka_unit_test(malformed_keys_are_no_placements),
-        cmocka_unit_test(what_was_heard_of_a_root_counts_for_its_next_number),
+        cmocka_unit_test(placement_with_a_malformed_key_is_refused),
+        cmocka_unit_test(new_root_epoch_exceeds_every_known_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,7 +2,7 @@
 #include "names.h"
 #include "cluster/registrations.h"
 
-static void a_freed_name_uncovers_the_registration_it_hid(void **state)
+static void freeing_a_name_reveals_the_shadowed_registration(void **state)
 {
     struct world w;
     (void)state;
@@ -28,7 +28,7 @@ static void a_freed_name_uncovers_the_registration_it_hid(void **state)
     world_fini(&w);
 }
 
-static void the_loss_of_a_names_node_uncovers_the_registration_it_hid(void **state)
+static void losing_the_owner_node_reveals_the_shadowed_registration(void **state)
 {
     struct world w;
     (void)state;
@@ -81,8 +81,7 @@ static struct pid remote(struct world *w, const char *id, uint32_t slot)
     return (struct pid){node, slot, 1};
 }
 
-static void
-of_rival_registrations_the_higher_number_wins_then_the_lower_node_then_the_lower_slot(void **state)
+static void rival_registrations_rank_by_number_then_node_then_slot(void **state)
 {
     (void)state;
     struct world w;
@@ -106,7 +105,7 @@ of_rival_registrations_the_higher_number_wins_then_the_lower_node_then_the_lower
     world_fini(&w);
 }
 
-static void of_one_path_the_newer_epoch_wins_whatever_the_numbers_say(void **state)
+static void newer_epoch_of_the_same_path_wins_regardless_of_number(void **state)
 {
     (void)state;
     struct world w;
@@ -127,7 +126,7 @@ static void of_one_path_the_newer_epoch_wins_whatever_the_numbers_say(void **sta
     world_fini(&w);
 }
 
-static void a_process_of_this_host_that_is_gone_does_not_win(void **state)
+static void dead_local_process_does_not_win_a_name(void **state)
 {
     (void)state;
     struct world w;
@@ -181,12 +180,11 @@ static void registrations_are_found_by_name_and_by_process(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_freed_name_uncovers_the_registration_it_hid),
-        cmocka_unit_test(the_loss_of_a_names_node_uncovers_the_registration_it_hid),
-        cmocka_unit_test(
-            of_rival_registrations_the_higher_number_wins_then_the_lower_node_then_the_lower_slot),
-        cmocka_unit_test(of_one_path_the_newer_epoch_wins_whatever_the_numbers_say),
-        cmocka_unit_test(a_process_of_this_host_that_is_gone_does_not_win),
+        cmocka_unit_test(freeing_a_name_reveals_the_shadowed_registration),
+        cmocka_unit_test(losing_the_owner_node_reveals_the_shadowed_registration),
+        cmocka_unit_test(rival_registrations_rank_by_number_then_node_then_slot),
+        cmocka_unit_test(newer_epoch_of_the_same_path_wins_regardless_of_number),
+        cmocka_unit_test(dead_local_process_does_not_win_a_name),
         cmocka_unit_test(registrations_are_found_by_name_and_by_process),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

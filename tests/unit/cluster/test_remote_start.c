@@ -57,7 +57,7 @@ static void a_start_on_a_lost_node_fails_with_noconnection(void **state)
 /* The node answered, and froze, or the link broke, before the answer came: nobody has its pid. */
 /* As the process that makes a supervisor out of a registered spec does it: the request is here already when the node it came
  * from is lost. */
-static void a_process_whose_supervisors_node_is_lost_already_does_not_start(void **state)
+static void process_does_not_start_if_its_supervisor_node_is_down(void **state)
 {
     struct world w;
     (void)state;
@@ -75,7 +75,7 @@ static void a_process_whose_supervisors_node_is_lost_already_does_not_start(void
     world_fini(&w);
 }
 
-static void an_unknown_node_is_no_connection(void **state)
+static void unknown_node_fails_with_noconnection(void **state)
 {
     struct world w;
     struct spawn s = {.what = SPAWN_BEHAVIOR, .name = {"thing", 5}};
@@ -97,8 +97,8 @@ int main(void)
         cmocka_unit_test(a_process_starts_on_another_node),
         cmocka_unit_test(a_refused_start_names_the_node),
         cmocka_unit_test(a_start_on_a_lost_node_fails_with_noconnection),
-        cmocka_unit_test(a_process_whose_supervisors_node_is_lost_already_does_not_start),
-        cmocka_unit_test(an_unknown_node_is_no_connection),
+        cmocka_unit_test(process_does_not_start_if_its_supervisor_node_is_down),
+        cmocka_unit_test(unknown_node_fails_with_noconnection),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

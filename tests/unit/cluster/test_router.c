@@ -13,7 +13,7 @@ static void a_call_to_another_node_is_answered(void **state)
     world_fini(&w);
 }
 
-static void a_process_born_before_the_cluster_is_found(void **state)
+static void process_spawned_before_joining_the_cluster_is_reachable(void **state)
 {
     struct world w;
     (void)state;
@@ -27,7 +27,7 @@ static void a_process_born_before_the_cluster_is_found(void **state)
     world_fini(&w);
 }
 
-static void a_call_to_a_process_that_is_gone_says_noproc(void **state)
+static void call_to_a_dead_process_fails_with_noproc(void **state)
 {
     struct world w;
     (void)state;
@@ -42,7 +42,7 @@ static void a_call_to_a_process_that_is_gone_says_noproc(void **state)
     world_fini(&w);
 }
 
-static void messages_and_signals_of_a_pair_keep_their_order(void **state)
+static void messages_and_signals_between_two_processes_stay_in_order(void **state)
 {
     struct world w;
     (void)state;
@@ -137,7 +137,7 @@ static void a_child_whose_supervisors_node_is_lost_ends_with_noconnection(void *
     world_fini(&w);
 }
 
-static void a_message_for_an_older_life_is_bounced(void **state)
+static void message_for_an_older_incarnation_is_bounced(void **state)
 {
     struct world w;
     const char *seeds[] = {"a@127.0.0.1:4000"};
@@ -165,7 +165,7 @@ static void a_message_for_an_older_life_is_bounced(void **state)
     world_fini(&w);
 }
 
-static void a_message_for_a_life_not_met_yet_cannot_be_sent(void **state)
+static void message_for_an_unknown_incarnation_cannot_be_sent(void **state)
 {
     struct world w;
     (void)state;
@@ -202,7 +202,7 @@ static void a_named_process_of_another_node_is_reached(void **state)
     world_fini(&w);
 }
 
-static void a_full_link_turns_casts_away_and_costs_the_session_when_a_signal_does_not_fit(void **state)
+static void full_link_rejects_casts_and_ends_the_session_if_a_signal_does_not_fit(void **state)
 {
     struct world w;
     (void)state;
@@ -245,7 +245,7 @@ static struct msg *great(enum msg_kind kind, const struct actor *from, struct pi
     return m;
 }
 
-static void what_may_not_be_refused_is_made_short_on_a_full_link(void **state)
+static void mandatory_message_is_shortened_on_a_full_link(void **state)
 {
     struct world w;
     (void)state;
@@ -278,7 +278,7 @@ static void what_may_not_be_refused_is_made_short_on_a_full_link(void **state)
     world_fini(&w);
 }
 
-static void a_name_that_cannot_be_told_ends_the_session(void **state)
+static void failure_to_send_a_name_update_ends_the_session(void **state)
 {
     struct world w;
     (void)state;
@@ -314,7 +314,7 @@ static void a_small_signal_has_room_on_a_full_link(void **state)
     world_fini(&w);
 }
 
-static void hostile_frames_end_the_session_and_nothing_else(void **state)
+static void hostile_frames_only_end_the_session(void **state)
 {
     static const uint8_t frames[][12] = {
         {0},                    /* no such frame */
@@ -365,21 +365,21 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_call_to_another_node_is_answered),
-        cmocka_unit_test(a_process_born_before_the_cluster_is_found),
-        cmocka_unit_test(a_call_to_a_process_that_is_gone_says_noproc),
-        cmocka_unit_test(messages_and_signals_of_a_pair_keep_their_order),
+        cmocka_unit_test(process_spawned_before_joining_the_cluster_is_reachable),
+        cmocka_unit_test(call_to_a_dead_process_fails_with_noproc),
+        cmocka_unit_test(messages_and_signals_between_two_processes_stay_in_order),
         cmocka_unit_test(a_link_breaks_across_nodes),
         cmocka_unit_test(a_monitor_fires_once_across_nodes),
         cmocka_unit_test(a_lost_node_ends_calls_links_and_monitors_with_noconnection),
         cmocka_unit_test(a_child_whose_supervisors_node_is_lost_ends_with_noconnection),
-        cmocka_unit_test(a_message_for_an_older_life_is_bounced),
-        cmocka_unit_test(a_message_for_a_life_not_met_yet_cannot_be_sent),
+        cmocka_unit_test(message_for_an_older_incarnation_is_bounced),
+        cmocka_unit_test(message_for_an_unknown_incarnation_cannot_be_sent),
         cmocka_unit_test(a_named_process_of_another_node_is_reached),
-        cmocka_unit_test(a_full_link_turns_casts_away_and_costs_the_session_when_a_signal_does_not_fit),
-        cmocka_unit_test(what_may_not_be_refused_is_made_short_on_a_full_link),
-        cmocka_unit_test(a_name_that_cannot_be_told_ends_the_session),
+        cmocka_unit_test(full_link_rejects_casts_and_ends_the_session_if_a_signal_does_not_fit),
+        cmocka_unit_test(mandatory_message_is_shortened_on_a_full_link),
+        cmocka_unit_test(failure_to_send_a_name_update_ends_the_session),
         cmocka_unit_test(a_small_signal_has_room_on_a_full_link),
-        cmocka_unit_test(hostile_frames_end_the_session_and_nothing_else),
+        cmocka_unit_test(hostile_frames_only_end_the_session),
         cmocka_unit_test(random_bytes_change_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,7 +1,7 @@
 #include "base/alloc.h"
 #include "notebook.h"
 
-static void a_route_is_found_by_every_number_of_its_host_and_by_node_id(void **state)
+static void route_is_found_by_node_id_and_by_every_host_number(void **state)
 {
     struct rig r;
     uint32_t found;
@@ -21,7 +21,7 @@ static void a_route_is_found_by_every_number_of_its_host_and_by_node_id(void **s
     end(&r);
 }
 
-static void the_older_lifes_end_does_not_close_the_newer_ones_route(void **state)
+static void end_of_an_older_incarnation_does_not_close_the_new_route(void **state)
 {
     struct rig r;
     uint32_t newer, found;
@@ -54,7 +54,7 @@ static void a_broadcast_reaches_every_route_but_one(void **state)
     end(&r);
 }
 
-static void each_route_that_did_not_take_a_broadcast_is_known_once(void **state)
+static void each_route_that_missed_a_broadcast_is_reported_once(void **state)
 {
     struct rig r;
     (void)state;
@@ -96,7 +96,7 @@ static int gather(struct rig *r, struct thread *t, uint64_t peer, const char *te
     return err;
 }
 
-static void the_first_message_of_a_round_goes_at_once_and_those_behind_it_together(void **state)
+static void first_message_is_sent_immediately_and_later_ones_are_batched(void **state)
 {
     static struct thread t = {.index = 1};
     struct rig r;
@@ -123,7 +123,7 @@ static void the_first_message_of_a_round_goes_at_once_and_those_behind_it_togeth
     end(&r);
 }
 
-static void what_a_thread_in_a_long_turn_has_sent_is_written_for_it(void **state)
+static void batch_of_a_thread_in_a_long_turn_is_flushed_by_the_timer(void **state)
 {
     static struct thread t = {.index = 1, .now_ns = 5000000};
     struct rig r;
@@ -145,7 +145,7 @@ static void what_a_thread_in_a_long_turn_has_sent_is_written_for_it(void **state
     end(&r);
 }
 
-static void a_thread_that_sends_to_many_nodes_gathers_for_some_of_them(void **state)
+static void thread_batches_messages_for_a_limited_number_of_nodes(void **state)
 {
     static struct thread t = {.index = 2};
     struct rig r;
@@ -163,14 +163,14 @@ static void a_thread_that_sends_to_many_nodes_gathers_for_some_of_them(void **st
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_route_is_found_by_every_number_of_its_host_and_by_node_id),
-        cmocka_unit_test(the_older_lifes_end_does_not_close_the_newer_ones_route),
+        cmocka_unit_test(route_is_found_by_node_id_and_by_every_host_number),
+        cmocka_unit_test(end_of_an_older_incarnation_does_not_close_the_new_route),
         cmocka_unit_test(a_broadcast_reaches_every_route_but_one),
-        cmocka_unit_test(each_route_that_did_not_take_a_broadcast_is_known_once),
+        cmocka_unit_test(each_route_that_missed_a_broadcast_is_reported_once),
         cmocka_unit_test(without_a_transport_nothing_is_sent),
-        cmocka_unit_test(the_first_message_of_a_round_goes_at_once_and_those_behind_it_together),
-        cmocka_unit_test(what_a_thread_in_a_long_turn_has_sent_is_written_for_it),
-        cmocka_unit_test(a_thread_that_sends_to_many_nodes_gathers_for_some_of_them),
+        cmocka_unit_test(first_message_is_sent_immediately_and_later_ones_are_batched),
+        cmocka_unit_test(batch_of_a_thread_in_a_long_turn_is_flushed_by_the_timer),
+        cmocka_unit_test(thread_batches_messages_for_a_limited_number_of_nodes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

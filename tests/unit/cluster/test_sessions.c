@@ -29,7 +29,7 @@ static void lose_and_meet_again(struct world *w)
     run_without_worker(w, 200);
 }
 
-static void a_node_that_is_back_waits_until_every_thread_has_seen_its_loss(void **state)
+static void returning_node_waits_until_every_thread_has_processed_its_loss(void **state)
 {
     struct world w;
     (void)state;
@@ -44,7 +44,7 @@ static void a_node_that_is_back_waits_until_every_thread_has_seen_its_loss(void 
     world_fini(&w);
 }
 
-static void what_comes_meanwhile_is_kept_in_order(void **state)
+static void messages_received_during_the_wait_are_queued_in_order(void **state)
 {
     struct world w;
     (void)state;
@@ -64,7 +64,7 @@ static void what_comes_meanwhile_is_kept_in_order(void **state)
     world_fini(&w);
 }
 
-static void a_thread_that_never_gets_to_it_is_not_waited_for_for_ever(void **state)
+static void wait_for_an_unresponsive_thread_is_bounded(void **state)
 {
     struct world w;
     (void)state;
@@ -79,9 +79,9 @@ static void a_thread_that_never_gets_to_it_is_not_waited_for_for_ever(void **sta
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_node_that_is_back_waits_until_every_thread_has_seen_its_loss),
-        cmocka_unit_test(what_comes_meanwhile_is_kept_in_order),
-        cmocka_unit_test(a_thread_that_never_gets_to_it_is_not_waited_for_for_ever),
+        cmocka_unit_test(returning_node_waits_until_every_thread_has_processed_its_loss),
+        cmocka_unit_test(messages_received_during_the_wait_are_queued_in_order),
+        cmocka_unit_test(wait_for_an_unresponsive_thread_is_bounded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

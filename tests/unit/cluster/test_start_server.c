@@ -35,7 +35,7 @@ static void a_cancelled_start_is_killed_and_answered(void **state)
     world_fini(&w);
 }
 
-static void a_start_whose_asker_gives_up_late_is_stopped(void **state)
+static void start_cancelled_after_completion_is_stopped(void **state)
 {
     struct world w;
     struct wish wish = {0};
@@ -54,7 +54,7 @@ static void a_start_whose_asker_gives_up_late_is_stopped(void **state)
     world_fini(&w);
 }
 
-static void a_start_that_lasts_too_long_is_ended_where_it_runs(void **state)
+static void start_that_times_out_is_ended_on_the_target_node(void **state)
 {
     struct world w;
     struct wish wish = {.timeout_ms = 1000};
@@ -71,7 +71,7 @@ static void a_start_that_lasts_too_long_is_ended_where_it_runs(void **state)
     world_fini(&w);
 }
 
-static void what_a_lost_node_had_asked_for_is_killed(void **state)
+static void starts_requested_by_a_lost_node_are_killed(void **state)
 {
     struct world w;
     struct wish wish = {0};
@@ -87,7 +87,7 @@ static void what_a_lost_node_had_asked_for_is_killed(void **state)
     world_fini(&w);
 }
 
-static void what_started_and_was_not_confirmed_is_stopped_with_the_session(void **state)
+static void unconfirmed_process_is_stopped_when_the_session_ends(void **state)
 {
     struct world w;
     struct wish wish = {0};
@@ -108,7 +108,7 @@ static void what_started_and_was_not_confirmed_is_stopped_with_the_session(void 
     world_fini(&w);
 }
 
-static void what_was_confirmed_outlives_the_session(void **state)
+static void confirmed_process_outlives_the_session(void **state)
 {
     struct world w;
     struct wish wish = {0};
@@ -126,7 +126,7 @@ static void what_was_confirmed_outlives_the_session(void **state)
     world_fini(&w);
 }
 
-static void answered_starts_are_forgotten_together(void **state)
+static void completed_starts_are_cleaned_up_in_a_batch(void **state)
 {
     struct world w;
     struct wish wish = {0};
@@ -149,7 +149,7 @@ static void answered_starts_are_forgotten_together(void **state)
     world_fini(&w);
 }
 
-static void a_process_with_a_worker_of_its_own_gets_it_on_the_other_node(void **state)
+static void remote_process_can_get_a_dedicated_worker(void **state)
 {
     struct world w;
     struct wish wish = {.own_worker = true};
@@ -192,7 +192,7 @@ static void a_newer_placement_waits_until_the_older_copy_is_gone(void **state)
     world_fini(&w);
 }
 
-static void a_draining_node_takes_no_children_and_its_peers_know_at_once(void **state)
+static void draining_node_accepts_no_children_and_notifies_its_peers_immediately(void **state)
 {
     (void)state;
     struct world w;
@@ -232,7 +232,7 @@ static void an_older_placement_is_refused(void **state)
     world_fini(&w);
 }
 
-static void on_ones_own_node_older_copies_end_first_too(void **state)
+static void local_start_also_waits_for_older_copies(void **state)
 {
     struct world w;
     struct wish first = {.path = "root/c", .epoch = {1, 1}, .depth = 2};
@@ -300,7 +300,7 @@ static void malformed_requests_are_refused_and_start_nothing(void **state)
     world_fini(&w);
 }
 
-static void a_held_start_that_is_cancelled_never_runs(void **state)
+static void cancelled_deferred_start_never_runs(void **state)
 {
     (void)state;
     struct world w;
@@ -324,7 +324,7 @@ static void a_held_start_that_is_cancelled_never_runs(void **state)
     world_fini(&w);
 }
 
-static void a_held_start_is_refused_when_a_still_newer_one_came_meanwhile(void **state)
+static void deferred_start_is_refused_if_a_newer_one_has_arrived(void **state)
 {
     (void)state;
     struct world w;
@@ -358,7 +358,7 @@ static void stubborn_terminate(struct thread *t, struct actor *a)
 static const struct actor_role stubborn_role = {
     .message = rig_message, .resume = slow_resume, .terminate = stubborn_terminate, .gone = rig_gone};
 
-static void what_does_not_end_in_time_is_killed(void **state)
+static void process_that_does_not_exit_in_time_is_killed(void **state)
 {
     (void)state;
     struct world w;
@@ -376,7 +376,7 @@ static void what_does_not_end_in_time_is_killed(void **state)
     world_fini(&w);
 }
 
-static void asked_twice_is_asked_once(void **state)
+static void duplicate_start_request_runs_once(void **state)
 {
     (void)state;
     struct world w;
@@ -411,23 +411,23 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_cancelled_start_is_killed_and_answered),
-        cmocka_unit_test(a_start_whose_asker_gives_up_late_is_stopped),
-        cmocka_unit_test(a_start_that_lasts_too_long_is_ended_where_it_runs),
-        cmocka_unit_test(what_a_lost_node_had_asked_for_is_killed),
-        cmocka_unit_test(what_started_and_was_not_confirmed_is_stopped_with_the_session),
-        cmocka_unit_test(what_was_confirmed_outlives_the_session),
-        cmocka_unit_test(answered_starts_are_forgotten_together),
-        cmocka_unit_test(a_process_with_a_worker_of_its_own_gets_it_on_the_other_node),
+        cmocka_unit_test(start_cancelled_after_completion_is_stopped),
+        cmocka_unit_test(start_that_times_out_is_ended_on_the_target_node),
+        cmocka_unit_test(starts_requested_by_a_lost_node_are_killed),
+        cmocka_unit_test(unconfirmed_process_is_stopped_when_the_session_ends),
+        cmocka_unit_test(confirmed_process_outlives_the_session),
+        cmocka_unit_test(completed_starts_are_cleaned_up_in_a_batch),
+        cmocka_unit_test(remote_process_can_get_a_dedicated_worker),
         cmocka_unit_test(a_newer_placement_waits_until_the_older_copy_is_gone),
-        cmocka_unit_test(a_draining_node_takes_no_children_and_its_peers_know_at_once),
+        cmocka_unit_test(draining_node_accepts_no_children_and_notifies_its_peers_immediately),
         cmocka_unit_test(an_older_placement_is_refused),
-        cmocka_unit_test(on_ones_own_node_older_copies_end_first_too),
+        cmocka_unit_test(local_start_also_waits_for_older_copies),
         cmocka_unit_test(a_different_behaviour_file_is_refused_only_when_strict),
         cmocka_unit_test(malformed_requests_are_refused_and_start_nothing),
-        cmocka_unit_test(a_held_start_that_is_cancelled_never_runs),
-        cmocka_unit_test(a_held_start_is_refused_when_a_still_newer_one_came_meanwhile),
-        cmocka_unit_test(what_does_not_end_in_time_is_killed),
-        cmocka_unit_test(asked_twice_is_asked_once),
+        cmocka_unit_test(cancelled_deferred_start_never_runs),
+        cmocka_unit_test(deferred_start_is_refused_if_a_newer_one_has_arrived),
+        cmocka_unit_test(process_that_does_not_exit_in_time_is_killed),
+        cmocka_unit_test(duplicate_start_request_runs_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

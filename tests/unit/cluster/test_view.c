@@ -1,6 +1,6 @@
 #include "world.h"
 
-static void without_a_cluster_there_is_this_host(void **state)
+static void view_contains_only_this_host_without_a_cluster(void **state)
 {
     struct world w;
     struct candidate node;
@@ -14,7 +14,7 @@ static void without_a_cluster_there_is_this_host(void **state)
     world_fini(&w);
 }
 
-static void what_was_placed_since_the_last_report_is_counted(void **state)
+static void placements_since_the_last_load_report_are_counted(void **state)
 {
     struct world w;
     struct candidate nodes[2];
@@ -36,7 +36,7 @@ static void what_was_placed_since_the_last_report_is_counted(void **state)
     world_fini(&w);
 }
 
-static void attributes_travel_with_the_node(void **state)
+static void candidates_include_node_attributes(void **state)
 {
     struct world w;
     struct buf buf;
@@ -68,7 +68,7 @@ static void attributes_travel_with_the_node(void **state)
     world_fini(&w);
 }
 
-static void a_node_that_is_down_stands_behind_the_others_until_it_is_back(void **state)
+static void down_node_is_listed_last_until_it_returns(void **state)
 {
     struct world w;
     struct candidate nodes[4];
@@ -96,10 +96,10 @@ static void a_node_that_is_down_stands_behind_the_others_until_it_is_back(void *
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(without_a_cluster_there_is_this_host),
-        cmocka_unit_test(what_was_placed_since_the_last_report_is_counted),
-        cmocka_unit_test(attributes_travel_with_the_node),
-        cmocka_unit_test(a_node_that_is_down_stands_behind_the_others_until_it_is_back),
+        cmocka_unit_test(view_contains_only_this_host_without_a_cluster),
+        cmocka_unit_test(placements_since_the_last_load_report_are_counted),
+        cmocka_unit_test(candidates_include_node_attributes),
+        cmocka_unit_test(down_node_is_listed_last_until_it_returns),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -23,7 +23,7 @@ static void refuses(struct hosted *f, const char *name, const char *more, int co
     assert_null(f->host->core.cluster.transport);
 }
 
-static void the_answer_is_the_node_id_with_the_port_that_was_free(void **state)
+static void start_returns_the_node_id_with_the_assigned_port(void **state)
 {
     struct hosted *f = *state;
     dz_reader value;
@@ -36,7 +36,7 @@ static void the_answer_is_the_node_id_with_the_port_that_was_free(void **state)
     assert_true(host_cluster_is_on(&f->host->core.cluster));
 }
 
-static void it_may_be_left_and_joined_again(void **state)
+static void host_can_leave_and_rejoin(void **state)
 {
     struct hosted *f = *state;
     for (int i = 0; i < 3; i++) {
@@ -47,7 +47,7 @@ static void it_may_be_left_and_joined_again(void **state)
     }
 }
 
-static void a_second_start_is_refused_and_names_what_the_host_is(void **state)
+static void second_start_is_refused_with_the_current_node_id(void **state)
 {
     struct hosted *f = *state;
     dz_reader value;
@@ -57,7 +57,7 @@ static void a_second_start_is_refused_and_names_what_the_host_is(void **state)
     assert_true(host_cluster_is_on(&f->host->core.cluster));
 }
 
-static void an_address_in_use_is_named_and_another_is_taken_after_it(void **state)
+static void address_in_use_is_reported_and_another_address_then_works(void **state)
 {
     struct hosted *f = *state, *other;
     void *second;
@@ -72,7 +72,7 @@ static void an_address_in_use_is_named_and_another_is_taken_after_it(void **stat
     hosted_free(other);
 }
 
-static void a_config_that_is_wrong_names_its_field(void **state)
+static void invalid_config_names_the_field(void **state)
 {
     struct hosted *f = *state;
     dz_reader value;
@@ -84,7 +84,7 @@ static void a_config_that_is_wrong_names_its_field(void **state)
     refuses(f, "a", "suspect_after_ms = 900, down_after_ms = 300", ERR_CONFIG, "suspect_after_ms");
 }
 
-static void off_loopback_a_secret_is_needed_and_a_long_one(void **state)
+static void non_loopback_address_requires_a_long_secret(void **state)
 {
     struct hosted *f = *state;
     refuses(f, "a", "listen = \"0.0.0.0:0\"", ERR_CONFIG, "secret");
@@ -106,7 +106,7 @@ static void refuses_locked_key(struct hosted *f, const struct certificates *c)
     refuses(f, "a", tls, ERR_CONFIG, "locked.key: it is encrypted");
 }
 
-static void certificates_that_cannot_be_used_are_told_with_their_file(void **state)
+static void unusable_certificates_are_reported_with_their_file(void **state)
 {
     struct hosted *f = *state;
     struct certificates c;
@@ -179,17 +179,17 @@ static void keep_apart(struct hosted *f, const char *mine, const char *others)
     hosted_free(other);
 }
 
-static void hosts_with_different_secrets_say_so_once_and_stay_apart(void **state)
+static void hosts_with_different_secrets_log_once_and_do_not_connect(void **state)
 {
     keep_apart(*state, "secret = \"one\"", "secret = \"another\"");
 }
 
-static void a_host_without_the_secret_stays_apart_too(void **state)
+static void host_without_the_secret_does_not_connect(void **state)
 {
     keep_apart(*state, "secret = \"one\"", "insecure = false");
 }
 
-static void certificates_of_different_authorities_keep_hosts_apart(void **state)
+static void hosts_with_different_cas_do_not_connect(void **state)
 {
     struct certificates one, other;
     char mine[300], others[300];
@@ -228,7 +228,7 @@ static bool is_starting(struct hosted *f)
     return host_cluster_is_on(&f->host->core.cluster);
 }
 
-static void a_start_that_is_broken_off_is_answered_and_all_who_leave_are_told(void **state)
+static void interrupted_start_fails_and_every_stop_request_completes(void **state)
 {
     struct hosted *f = *state;
     struct seen left = SEEN_INIT;
@@ -245,7 +245,7 @@ static void a_start_that_is_broken_off_is_answered_and_all_who_leave_are_told(vo
     close(fd);
 }
 
-static void a_seed_that_says_nothing_delays_the_answer_by_a_bounded_time(void **state)
+static void silent_seed_delays_the_start_by_a_bounded_time(void **state)
 {
     struct hosted *f = *state;
     char seeds[64], config[256];
@@ -258,14 +258,14 @@ static void a_seed_that_says_nothing_delays_the_answer_by_a_bounded_time(void **
     close(fd);
 }
 
-static void leaving_what_one_never_joined_is_done_at_once(void **state)
+static void leaving_without_having_joined_completes_immediately(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(leave(f), 0);
     assert_int_equal(f->host->core.cluster.state, CLUSTER_OFF);
 }
 
-static void two_hosts_meet_and_the_goodbye_is_heard(void **state)
+static void two_hosts_connect_and_the_goodbye_is_received(void **state)
 {
     struct hosted *f = *state, *other;
     void *second;
@@ -292,20 +292,20 @@ static void two_hosts_meet_and_the_goodbye_is_heard(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        HOSTED(the_answer_is_the_node_id_with_the_port_that_was_free),
-        HOSTED(it_may_be_left_and_joined_again),
-        HOSTED(a_second_start_is_refused_and_names_what_the_host_is),
-        HOSTED(an_address_in_use_is_named_and_another_is_taken_after_it),
-        HOSTED(a_config_that_is_wrong_names_its_field),
-        HOSTED(off_loopback_a_secret_is_needed_and_a_long_one),
-        HOSTED(certificates_that_cannot_be_used_are_told_with_their_file),
-        HOSTED(hosts_with_different_secrets_say_so_once_and_stay_apart),
-        HOSTED(a_host_without_the_secret_stays_apart_too),
-        HOSTED(certificates_of_different_authorities_keep_hosts_apart),
-        HOSTED(a_start_that_is_broken_off_is_answered_and_all_who_leave_are_told),
-        HOSTED(a_seed_that_says_nothing_delays_the_answer_by_a_bounded_time),
-        HOSTED(leaving_what_one_never_joined_is_done_at_once),
-        HOSTED(two_hosts_meet_and_the_goodbye_is_heard),
+        HOSTED(start_returns_the_node_id_with_the_assigned_port),
+        HOSTED(host_can_leave_and_rejoin),
+        HOSTED(second_start_is_refused_with_the_current_node_id),
+        HOSTED(address_in_use_is_reported_and_another_address_then_works),
+        HOSTED(invalid_config_names_the_field),
+        HOSTED(non_loopback_address_requires_a_long_secret),
+        HOSTED(unusable_certificates_are_reported_with_their_file),
+        HOSTED(hosts_with_different_secrets_log_once_and_do_not_connect),
+        HOSTED(host_without_the_secret_does_not_connect),
+        HOSTED(hosts_with_different_cas_do_not_connect),
+        HOSTED(interrupted_start_fails_and_every_stop_request_completes),
+        HOSTED(silent_seed_delays_the_start_by_a_bounded_time),
+        HOSTED(leaving_without_having_joined_completes_immediately),
+        HOSTED(two_hosts_connect_and_the_goodbye_is_received),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

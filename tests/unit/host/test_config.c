@@ -35,7 +35,7 @@ static int read_cluster(struct cluster_settings *s, struct field_error *error)
     return cluster_settings_read(s, buf.data, buf.len, "", error);
 }
 
-static void a_cluster_map_gives_every_setting_and_comes_back_the_same(void **state)
+static void cluster_settings_round_trip_through_a_map(void **state)
 {
     struct cluster_settings s, again;
     struct field_error error;
@@ -64,7 +64,7 @@ static void a_cluster_map_gives_every_setting_and_comes_back_the_same(void **sta
     cluster_settings_fini(&again);
 }
 
-static void an_unknown_key_names_the_nearest_known_one(void **state)
+static void unknown_key_suggests_the_closest_known_key(void **state)
 {
     struct cluster_settings s;
     struct field_error error;
@@ -76,7 +76,7 @@ static void an_unknown_key_names_the_nearest_known_one(void **state)
     cluster_settings_fini(&s);
 }
 
-static void a_malformed_seed_is_named_with_its_place(void **state)
+static void malformed_seed_is_reported_with_its_index(void **state)
 {
     struct cluster_settings s;
     struct field_error error;
@@ -123,7 +123,7 @@ static void only_addresses_of_this_machine_are_loopback(void **state)
         assert_false(config_is_loopback(elsewhere[i], strlen(elsewhere[i])));
 }
 
-static void a_secret_beside_certificates_is_refused(void **state)
+static void secret_and_certificates_are_mutually_exclusive(void **state)
 {
     struct cluster_settings s;
     struct field_error error;
@@ -141,7 +141,7 @@ static void a_secret_beside_certificates_is_refused(void **state)
     cluster_settings_fini(&s);
 }
 
-static void off_loopback_a_secret_of_32_bytes_is_needed(void **state)
+static void non_loopback_address_requires_a_32_byte_secret(void **state)
 {
     static const struct {
         const char *host, *listen, *secret;
@@ -166,7 +166,7 @@ static void off_loopback_a_secret_of_32_bytes_is_needed(void **state)
     }
 }
 
-static void times_that_contradict_each_other_are_refused(void **state)
+static void inconsistent_timeouts_are_rejected(void **state)
 {
     struct cluster_settings s;
     struct field_error error;
@@ -215,7 +215,7 @@ static void an_option_is_the_same_from_the_command_line_and_from_a_map(void **st
     assert_int_equal(s.workers, 3);
 }
 
-static void a_cluster_config_needs_nodes_with_ids_of_their_own(void **state)
+static void cluster_config_requires_unique_node_ids(void **state)
 {
     struct up_settings up;
     struct field_error error;
@@ -241,17 +241,16 @@ static void a_cluster_config_needs_nodes_with_ids_of_their_own(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_cluster_map_gives_every_setting_and_comes_back_the_same, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(an_unknown_key_names_the_nearest_known_one, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_malformed_seed_is_named_with_its_place, setup, teardown),
+        cmocka_unit_test_setup_teardown(cluster_settings_round_trip_through_a_map, setup, teardown),
+        cmocka_unit_test_setup_teardown(unknown_key_suggests_the_closest_known_key, setup, teardown),
+        cmocka_unit_test_setup_teardown(malformed_seed_is_reported_with_its_index, setup, teardown),
         cmocka_unit_test(only_addresses_of_this_machine_are_loopback),
-        cmocka_unit_test_setup_teardown(a_secret_beside_certificates_is_refused, setup, teardown),
-        cmocka_unit_test_setup_teardown(off_loopback_a_secret_of_32_bytes_is_needed, setup, teardown),
-        cmocka_unit_test_setup_teardown(times_that_contradict_each_other_are_refused, setup, teardown),
+        cmocka_unit_test_setup_teardown(secret_and_certificates_are_mutually_exclusive, setup, teardown),
+        cmocka_unit_test_setup_teardown(non_loopback_address_requires_a_32_byte_secret, setup, teardown),
+        cmocka_unit_test_setup_teardown(inconsistent_timeouts_are_rejected, setup, teardown),
         cmocka_unit_test_setup_teardown(an_option_is_the_same_from_the_command_line_and_from_a_map, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(a_cluster_config_needs_nodes_with_ids_of_their_own, setup, teardown),
+        cmocka_unit_test_setup_teardown(cluster_config_requires_unique_node_ids, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

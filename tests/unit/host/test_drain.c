@@ -61,7 +61,7 @@ static int part(void **state)
     return 0;
 }
 
-static void a_copy_elsewhere_starts_when_the_one_here_has_ended(void **state)
+static void replacement_starts_after_the_draining_copy_exits(void **state)
 {
     struct pair *p = *state;
     dz_process sup;
@@ -82,7 +82,7 @@ static void a_copy_elsewhere_starts_when_the_one_here_has_ended(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_copy_elsewhere_starts_when_the_one_here_has_ended, meet, part),
+        cmocka_unit_test_setup_teardown(replacement_starts_after_the_draining_copy_exits, meet, part),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

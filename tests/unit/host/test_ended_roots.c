@@ -33,7 +33,7 @@ static void expect(const struct ended_roots *t, const char *path, const char *te
     buf_fini(&buf);
 }
 
-static void a_root_is_listed_with_its_last_end_until_it_starts_again(void **state)
+static void root_is_listed_with_its_last_exit_until_it_restarts(void **state)
 {
     struct ended_roots t;
     (void)state;
@@ -49,7 +49,7 @@ static void a_root_is_listed_with_its_last_end_until_it_starts_again(void **stat
     ended_roots_fini(&t);
 }
 
-static void unnamed_roots_never_push_out_a_named_one(void **state)
+static void unnamed_roots_never_evict_a_named_root(void **state)
 {
     struct ended_roots t;
     char path[16];
@@ -69,8 +69,8 @@ static void unnamed_roots_never_push_out_a_named_one(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_root_is_listed_with_its_last_end_until_it_starts_again),
-        cmocka_unit_test(unnamed_roots_never_push_out_a_named_one),
+        cmocka_unit_test(root_is_listed_with_its_last_exit_until_it_restarts),
+        cmocka_unit_test(unnamed_roots_never_evict_a_named_root),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -47,7 +47,7 @@ static void an_event_keeps_its_fields_and_gets_its_number_and_time(void **state)
     expect_text(second, "type = \"b\"");
 }
 
-static void only_the_types_asked_for_are_handed_on(void **state)
+static void only_subscribed_event_types_are_delivered(void **state)
 {
     struct hosted *f = *state;
     listener(f, "{ types = { \"b\", \"c\" } }");
@@ -59,7 +59,7 @@ static void only_the_types_asked_for_are_handed_on(void **state)
     assert_int_equal(seen_count(&f->heard), 1);
 }
 
-static void what_is_no_event_is_lost_and_harms_nobody(void **state)
+static void malformed_event_is_dropped(void **state)
 {
     struct hosted *f = *state;
     listener(f, "{ types = nil }");
@@ -73,7 +73,7 @@ static void what_is_no_event_is_lost_and_harms_nobody(void **state)
     assert_int_equal(seen_count(&f->heard), 1);
 }
 
-static void a_second_subscription_takes_the_place_of_the_first(void **state)
+static void second_subscription_replaces_the_first(void **state)
 {
     struct hosted *f = *state;
     dz_process p = listener(f, "{ types = { \"a\" } }");
@@ -85,7 +85,7 @@ static void a_second_subscription_takes_the_place_of_the_first(void **state)
     assert_int_equal(seen_count(&f->heard), 1);
 }
 
-static void who_unsubscribed_or_ended_hears_nothing_more(void **state)
+static void no_events_are_delivered_after_unsubscribe_or_exit(void **state)
 {
     struct hosted *f = *state;
     dz_process leaves = listener(f, "{}"), ends = listener(f, "{}");
@@ -98,7 +98,7 @@ static void who_unsubscribed_or_ended_hears_nothing_more(void **state)
     assert_int_equal(seen_count(&f->heard), 2);
 }
 
-static void a_subscription_is_answered_and_a_wrong_one_refused(void **state)
+static void valid_subscription_is_acknowledged_and_invalid_one_rejected(void **state)
 {
     struct hosted *f = *state;
     char types[1024] = "{ types = {";
@@ -117,7 +117,7 @@ static void a_subscription_is_answered_and_a_wrong_one_refused(void **state)
     assert_int_equal(hosted_request(f, f->host->core.rt.events, REQ_CHILDREN, "nil", NULL), ERR_ARGUMENT);
 }
 
-static void a_subscriber_without_room_loses_the_event_alone(void **state)
+static void only_the_subscriber_with_a_full_mailbox_loses_the_event(void **state)
 {
     struct hosted *f = *state;
     ask_hub(f, hosted_deaf_ear(f), REQ_SUBSCRIBE, "{ types = { \"a\" } }");
@@ -128,7 +128,7 @@ static void a_subscriber_without_room_loses_the_event_alone(void **state)
     assert_int_equal(seen_count(&f->heard), 2);
 }
 
-static void the_hub_is_found_by_its_name_and_counted_by_nobody(void **state)
+static void hub_is_found_by_name_but_not_counted_as_a_process(void **state)
 {
     struct hosted *f = *state;
     assert_true(pid_eq(pid_from_process(dz_host_whereis(f->host, EVENTS_NAME)), f->host->core.rt.events));
@@ -142,7 +142,7 @@ static void on_event(void *ctx, const dz_reader *event)
     seen_value(ctx, &type);
 }
 
-static void what_was_told_before_the_end_is_handed_on(void **state)
+static void events_emitted_before_shutdown_are_delivered(void **state)
 {
     struct hosted *f = *state;
     struct seen seen = SEEN_INIT;
@@ -156,7 +156,7 @@ static void what_was_told_before_the_end_is_handed_on(void **state)
     expect_text(seen.all, "\"child_stopped\";\"supervisor_stopped\";");
 }
 
-static void events_of_other_nodes_come_to_those_who_want_the_clusters(void **state)
+static void remote_events_reach_cluster_wide_subscribers(void **state)
 {
     struct hosted *f = *state, *other;
     void *second;
@@ -188,15 +188,15 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         HOSTED(an_event_keeps_its_fields_and_gets_its_number_and_time),
-        HOSTED(only_the_types_asked_for_are_handed_on),
-        HOSTED(what_is_no_event_is_lost_and_harms_nobody),
-        HOSTED(a_second_subscription_takes_the_place_of_the_first),
-        HOSTED(who_unsubscribed_or_ended_hears_nothing_more),
-        HOSTED(a_subscription_is_answered_and_a_wrong_one_refused),
-        HOSTED(a_subscriber_without_room_loses_the_event_alone),
-        HOSTED(the_hub_is_found_by_its_name_and_counted_by_nobody),
-        HOSTED(what_was_told_before_the_end_is_handed_on),
-        HOSTED(events_of_other_nodes_come_to_those_who_want_the_clusters),
+        HOSTED(only_subscribed_event_types_are_delivered),
+        HOSTED(malformed_event_is_dropped),
+        HOSTED(second_subscription_replaces_the_first),
+        HOSTED(no_events_are_delivered_after_unsubscribe_or_exit),
+        HOSTED(valid_subscription_is_acknowledged_and_invalid_one_rejected),
+        HOSTED(only_the_subscriber_with_a_full_mailbox_loses_the_event),
+        HOSTED(hub_is_found_by_name_but_not_counted_as_a_process),
+        HOSTED(events_emitted_before_shutdown_are_delivered),
+        HOSTED(remote_events_reach_cluster_wide_subscribers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -31,7 +31,7 @@ static void expect(const struct history *h, uint64_t since_ms, const char *text)
     buf_fini(&buf);
 }
 
-static void events_are_told_from_a_time_on(void **state)
+static void events_can_be_listed_from_a_given_time(void **state)
 {
     (void)state;
     struct history h;
@@ -50,7 +50,7 @@ static void events_are_told_from_a_time_on(void **state)
     history_fini(&h);
 }
 
-static void many_events_of_children_push_out_the_oldest_of_these_only(void **state)
+static void child_events_evict_only_older_child_events(void **state)
 {
     (void)state;
     struct history h;
@@ -77,7 +77,7 @@ static void large_events_count_by_their_bytes(void **state)
     history_fini(&h);
 }
 
-static void restarts_and_moves_are_counted_for_a_day_however_many_there_are(void **state)
+static void any_number_of_restarts_and_moves_is_counted_for_a_day(void **state)
 {
     (void)state;
     struct history h;
@@ -104,10 +104,10 @@ static void restarts_and_moves_are_counted_for_a_day_however_many_there_are(void
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(events_are_told_from_a_time_on),
-        cmocka_unit_test(many_events_of_children_push_out_the_oldest_of_these_only),
+        cmocka_unit_test(events_can_be_listed_from_a_given_time),
+        cmocka_unit_test(child_events_evict_only_older_child_events),
         cmocka_unit_test(large_events_count_by_their_bytes),
-        cmocka_unit_test(restarts_and_moves_are_counted_for_a_day_however_many_there_are),
+        cmocka_unit_test(any_number_of_restarts_and_moves_is_counted_for_a_day),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

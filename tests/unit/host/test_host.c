@@ -35,7 +35,7 @@ static void each_thread_blocks_sigpipe_and_each_worker_has_a_lua_state(void **st
     }
 }
 
-static void the_systems_processes_are_there_once_the_host_runs_and_gone_when_it_has_ended(void **state)
+static void system_processes_exist_only_while_the_host_is_running(void **state)
 {
     struct hosted *f = *state;
     struct rt *rt = &f->host->core.rt;
@@ -54,7 +54,7 @@ static void the_systems_processes_are_there_once_the_host_runs_and_gone_when_it_
 }
 
 /* As if the guard had lost too many workers. */
-static void when_the_guard_gives_up_the_host_ends_with_seventy(void **state)
+static void host_exits_with_70_when_the_guard_gives_up(void **state)
 {
     struct hosted *f = *state;
     const struct guard_hooks *hooks = &f->host->core.sched.guard.hooks;
@@ -64,7 +64,7 @@ static void when_the_guard_gives_up_the_host_ends_with_seventy(void **state)
 }
 
 /* Which thread meets the failure is not determined; that all of it is taken back is. */
-static void want_of_memory_at_the_start_is_told_and_leaves_nothing(void **state)
+static void allocation_failure_at_startup_is_reported_without_leaks(void **state)
 {
     size_t before = fault_alloc_live();
     unsigned refused = 0;
@@ -91,9 +91,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         HOSTED(each_thread_blocks_sigpipe_and_each_worker_has_a_lua_state),
-        HOSTED(the_systems_processes_are_there_once_the_host_runs_and_gone_when_it_has_ended),
-        HOSTED(when_the_guard_gives_up_the_host_ends_with_seventy),
-        cmocka_unit_test(want_of_memory_at_the_start_is_told_and_leaves_nothing),
+        HOSTED(system_processes_exist_only_while_the_host_is_running),
+        HOSTED(host_exits_with_70_when_the_guard_gives_up),
+        cmocka_unit_test(allocation_failure_at_startup_is_reported_without_leaks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -78,7 +78,7 @@ static int open_at(void *transport, uint16_t *port)
     return open_err;
 }
 
-static void it_listens_on_a_free_port_until_it_is_closed(void **state)
+static void transport_listens_on_a_free_port_until_closed(void **state)
 {
     (void)state;
     struct transport_uv_config config = usual();
@@ -95,7 +95,7 @@ static void it_listens_on_a_free_port_until_it_is_closed(void **state)
     close_and_delete(transport);
 }
 
-static void what_was_never_opened_is_only_deleted(void **state)
+static void unopened_transport_can_be_deleted(void **state)
 {
     (void)state;
     struct transport_uv_config config = usual();
@@ -104,7 +104,7 @@ static void what_was_never_opened_is_only_deleted(void **state)
     over->delete (transport);
 }
 
-static void an_unusable_config_makes_none(void **state)
+static void invalid_config_creates_no_transport(void **state)
 {
     (void)state;
     struct transport_uv_config config = usual();
@@ -115,7 +115,7 @@ static void an_unusable_config_makes_none(void **state)
     assert_string_not_equal(why, "");
 }
 
-static void a_port_that_is_taken_and_an_id_that_is_none_are_refused(void **state)
+static void port_in_use_and_invalid_node_id_are_rejected(void **state)
 {
     (void)state;
     struct transport_uv_config config = usual();
@@ -134,11 +134,10 @@ static void a_port_that_is_taken_and_an_id_that_is_none_are_refused(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(it_listens_on_a_free_port_until_it_is_closed, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_was_never_opened_is_only_deleted, setup, teardown),
-        cmocka_unit_test_setup_teardown(an_unusable_config_makes_none, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_port_that_is_taken_and_an_id_that_is_none_are_refused, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(transport_listens_on_a_free_port_until_closed, setup, teardown),
+        cmocka_unit_test_setup_teardown(unopened_transport_can_be_deleted, setup, teardown),
+        cmocka_unit_test_setup_teardown(invalid_config_creates_no_transport, setup, teardown),
+        cmocka_unit_test_setup_teardown(port_in_use_and_invalid_node_id_are_rejected, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

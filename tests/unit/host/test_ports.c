@@ -11,7 +11,7 @@ static struct place_ports place_ports(struct hosted *f)
     return ports;
 }
 
-static void every_port_that_must_be_there_is_there(void **state)
+static void every_required_port_function_is_set(void **state)
 {
     struct hosted *f = *state;
     const struct ports *p = &f->host->core.rt.ports;
@@ -51,7 +51,7 @@ static struct msg *spawn_of(struct hosted *f, const char *name, const char *path
     return spawn_pack(&f->host->core.rt.nodes, &s);
 }
 
-static void a_spawn_finds_the_behaviour_in_c_or_else_is_luas(void **state)
+static void spawn_looks_for_a_c_behavior_before_a_lua_behavior(void **state)
 {
     struct hosted *f = *state;
     dz_reader value;
@@ -61,14 +61,14 @@ static void a_spawn_finds_the_behaviour_in_c_or_else_is_luas(void **state)
     assert_int_equal(dz_host_process_count(f->host), 1);
 }
 
-static void a_spawn_that_cannot_be_read_is_refused_and_leaves_no_slot(void **state)
+static void malformed_spawn_is_rejected_and_frees_its_slot(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(spawn(f, msg_new_copy(MSG_SPAWN, (const uint8_t *)"\xc1", 1), NULL), ERR_FORMAT);
     assert_int_equal(dz_host_process_count(f->host), 0);
 }
 
-static void an_older_placement_of_a_path_is_not_made(void **state)
+static void older_placement_of_a_path_is_refused(void **state)
 {
     static const char older[] = "\0\0\0\0\0\0\0\1\0\0\0\0\0\0\0\1";
     static const char newer[] = "\0\0\0\0\0\0\0\1\0\0\0\0\0\0\0\2";
@@ -84,7 +84,7 @@ static void on_event(void *ctx, const dz_reader *event)
     seen_value(ctx, event);
 }
 
-static void an_overflow_is_told_with_its_figures_at_most_once_a_second(void **state)
+static void mailbox_overflow_is_reported_at_most_once_per_second(void **state)
 {
     struct hosted *f = *state;
     struct seen seen = SEEN_INIT;
@@ -106,7 +106,7 @@ static void an_overflow_is_told_with_its_figures_at_most_once_a_second(void **st
     dz_host_unsubscribe(f->host, s);
 }
 
-static void a_message_no_thread_knows_is_logged_and_freed(void **state)
+static void unknown_thread_message_is_logged_and_freed(void **state)
 {
     struct hosted *f = *state;
     const struct ports *p = &f->host->core.rt.ports;
@@ -114,7 +114,7 @@ static void a_message_no_thread_knows_is_logged_and_freed(void **state)
     expect_text(hosted_log(f), "a message to an unknown thread");
 }
 
-static void alone_this_node_is_the_only_candidate(void **state)
+static void standalone_node_is_the_only_candidate(void **state)
 {
     struct hosted *f = *state;
     struct place_ports place = place_ports(f);
@@ -147,7 +147,7 @@ static void children_are_spread_over_the_workers(void **state)
     assert_int_equal(seen, 6);
 }
 
-static void a_behaviour_file_has_a_hash_and_one_in_c_has_none(void **state)
+static void behavior_file_has_a_hash_and_c_behavior_has_none(void **state)
 {
     struct hosted *f = *state;
     struct place_ports place = place_ports(f);
@@ -161,7 +161,7 @@ static void a_behaviour_file_has_a_hash_and_one_in_c_has_none(void **state)
     assert_false(place.behavior_hash(place.ctx, "missing", 7, hash));
 }
 
-static void placements_go_to_the_cluster_even_without_one(void **state)
+static void placements_are_tracked_even_without_a_cluster(void **state)
 {
     static const char epoch[] = "\0\0\0\0\0\0\0\5";
     struct hosted *f = *state;
@@ -175,16 +175,16 @@ static void placements_go_to_the_cluster_even_without_one(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        HOSTED(every_port_that_must_be_there_is_there),
-        HOSTED(a_spawn_finds_the_behaviour_in_c_or_else_is_luas),
-        HOSTED(a_spawn_that_cannot_be_read_is_refused_and_leaves_no_slot),
-        HOSTED(an_older_placement_of_a_path_is_not_made),
-        HOSTED(an_overflow_is_told_with_its_figures_at_most_once_a_second),
-        HOSTED(a_message_no_thread_knows_is_logged_and_freed),
-        HOSTED(alone_this_node_is_the_only_candidate),
+        HOSTED(every_required_port_function_is_set),
+        HOSTED(spawn_looks_for_a_c_behavior_before_a_lua_behavior),
+        HOSTED(malformed_spawn_is_rejected_and_frees_its_slot),
+        HOSTED(older_placement_of_a_path_is_refused),
+        HOSTED(mailbox_overflow_is_reported_at_most_once_per_second),
+        HOSTED(unknown_thread_message_is_logged_and_freed),
+        HOSTED(standalone_node_is_the_only_candidate),
         HOSTED(children_are_spread_over_the_workers),
-        HOSTED_NEW(a_behaviour_file_has_a_hash_and_one_in_c_has_none),
-        HOSTED(placements_go_to_the_cluster_even_without_one),
+        HOSTED_NEW(behavior_file_has_a_hash_and_c_behavior_has_none),
+        HOSTED(placements_are_tracked_even_without_a_cluster),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

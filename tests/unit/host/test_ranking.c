@@ -31,7 +31,7 @@ static void the_fullest_mailbox_comes_first_and_is_described(void **state)
     assert_int_equal(ask_threads(f, "mailbox", "mailbox = 0") > 0, 1);
 }
 
-static void each_behaviour_is_told_with_all_that_its_processes_have(void **state)
+static void each_behavior_is_reported_with_totals_for_its_processes(void **state)
 {
     struct hosted *f = *state;
     dz_reader value, ear, number;
@@ -55,7 +55,7 @@ static void each_behaviour_is_told_with_all_that_its_processes_have(void **state
     assert_int_equal(found, 3);
 }
 
-static void questions_that_make_no_sense_are_refused(void **state)
+static void invalid_requests_are_rejected(void **state)
 {
     static const char *const bad[] = {"nil", "{ thread = 1 }", "{ thread = 999, limit = 1 }",
                                       "{ thread = -1, limit = 1 }", "{ thread = 1, limit = 100000 }"};
@@ -65,7 +65,7 @@ static void questions_that_make_no_sense_are_refused(void **state)
                          ERR_ARGUMENT);
 }
 
-static void who_runs_at_this_moment_is_a_list(void **state)
+static void running_processes_are_returned_as_a_list(void **state)
 {
     struct hosted *f = *state;
     dz_reader value;
@@ -78,9 +78,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         HOSTED(the_fullest_mailbox_comes_first_and_is_described),
-        HOSTED(each_behaviour_is_told_with_all_that_its_processes_have),
-        HOSTED(questions_that_make_no_sense_are_refused),
-        HOSTED(who_runs_at_this_moment_is_a_list),
+        HOSTED(each_behavior_is_reported_with_totals_for_its_processes),
+        HOSTED(invalid_requests_are_rejected),
+        HOSTED(running_processes_are_returned_as_a_list),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

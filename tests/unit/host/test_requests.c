@@ -64,7 +64,7 @@ static void heard(const char *text)
     assert_string_equal(mark.seen.all, text);
 }
 
-static void the_answer_to_a_question_comes_once(void **state)
+static void reply_is_delivered_once(void **state)
 {
     struct hosted *f = *state;
     struct requests *d = requests_of(f);
@@ -76,7 +76,7 @@ static void the_answer_to_a_question_comes_once(void **state)
     assert_false(requests_cancel(d, ref));
 }
 
-static void an_answer_without_a_value_is_nil(void **state)
+static void reply_without_a_value_is_nil(void **state)
 {
     struct hosted *f = *state;
     struct requests *d = requests_of(f);
@@ -86,7 +86,7 @@ static void an_answer_without_a_value_is_nil(void **state)
     heard("ok nil;");
 }
 
-static void a_failed_answer_is_the_error_its_table_names(void **state)
+static void error_reply_maps_to_the_code_in_its_table(void **state)
 {
     struct hosted *f = *state;
     struct requests *d = requests_of(f);
@@ -100,7 +100,7 @@ static void a_failed_answer_is_the_error_its_table_names(void **state)
     buf_fini(&odd);
 }
 
-static void a_deadline_ends_the_question_and_the_late_answer_is_dropped(void **state)
+static void request_times_out_and_the_late_reply_is_dropped(void **state)
 {
     struct hosted *f = *state;
     struct requests *d = requests_of(f);
@@ -116,7 +116,7 @@ static void a_deadline_ends_the_question_and_the_late_answer_is_dropped(void **s
     heard("timeout \"timeout\";ok 1;");
 }
 
-static void deadlines_pass_in_their_own_order(void **state)
+static void requests_expire_in_deadline_order(void **state)
 {
     static const uint64_t times[] = {9000, 3000, 6000};
     struct hosted *f = *state;
@@ -135,7 +135,7 @@ static void deadlines_pass_in_their_own_order(void **state)
     heard("timeout \"timeout\";timeout \"timeout\";ok 0;");
 }
 
-static void a_lost_node_ends_the_questions_to_its_processes_and_no_others(void **state)
+static void node_loss_fails_only_the_requests_to_that_node(void **state)
 {
     struct hosted *f = *state;
     struct requests *d = requests_of(f);
@@ -157,7 +157,7 @@ static void a_lost_node_ends_the_questions_to_its_processes_and_no_others(void *
     heard("noconnection \"noconnection\";noconnection \"noconnection\";ok 1;");
 }
 
-static void a_forgotten_question_was_never_asked(void **state)
+static void cancelled_request_gets_no_callback(void **state)
 {
     struct hosted *f = *state;
     struct requests *d = requests_of(f);
@@ -173,7 +173,7 @@ static void a_forgotten_question_was_never_asked(void **state)
     heard("ok 1;");
 }
 
-static void a_message_that_cannot_be_sent_stays_the_callers(void **state)
+static void caller_keeps_ownership_of_an_unsent_message(void **state)
 {
     struct hosted *f = *state;
     struct requests *d = requests_of(f);
@@ -198,7 +198,7 @@ static void a_request_without_a_term_carries_nil(void **state)
     heard("ok \"stopped\";");
 }
 
-static void a_watch_tells_the_end_once_and_is_dropped_then(void **state)
+static void watch_fires_once_and_is_then_released(void **state)
 {
     struct hosted *f = *state;
     struct requests *d = requests_of(f);
@@ -214,7 +214,7 @@ static void a_watch_tells_the_end_once_and_is_dropped_then(void **state)
     heard("\"enough\";dropped;\"noproc\";dropped;");
 }
 
-static void a_watch_taken_back_tells_nothing_but_is_dropped(void **state)
+static void cancelled_watch_is_released_without_firing(void **state)
 {
     struct hosted *f = *state;
     struct requests *d = requests_of(f);
@@ -229,7 +229,7 @@ static void a_watch_taken_back_tells_nothing_but_is_dropped(void **state)
     assert_int_equal(mark.dropped, 1);
 }
 
-static void before_the_start_all_is_refused_and_nobody_called(void **state)
+static void requests_before_start_fail_without_a_callback(void **state)
 {
     struct hosted *f = *state;
     struct requests *d = requests_of(f);
@@ -242,7 +242,7 @@ static void before_the_start_all_is_refused_and_nobody_called(void **state)
     assert_int_equal(seen_count(&mark.seen), 0);
 }
 
-static void what_is_open_when_the_host_ends_is_answered_closed_once_each(void **state)
+static void pending_requests_fail_once_with_closed_at_shutdown(void **state)
 {
     struct hosted *f = *state;
     struct requests *d = requests_of(f);
@@ -264,19 +264,19 @@ static void what_is_open_when_the_host_ends_is_answered_closed_once_each(void **
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        HOSTED(the_answer_to_a_question_comes_once),
-        HOSTED(an_answer_without_a_value_is_nil),
-        HOSTED(a_failed_answer_is_the_error_its_table_names),
-        HOSTED(a_deadline_ends_the_question_and_the_late_answer_is_dropped),
-        HOSTED(deadlines_pass_in_their_own_order),
-        HOSTED(a_lost_node_ends_the_questions_to_its_processes_and_no_others),
-        HOSTED(a_forgotten_question_was_never_asked),
-        HOSTED(a_message_that_cannot_be_sent_stays_the_callers),
+        HOSTED(reply_is_delivered_once),
+        HOSTED(reply_without_a_value_is_nil),
+        HOSTED(error_reply_maps_to_the_code_in_its_table),
+        HOSTED(request_times_out_and_the_late_reply_is_dropped),
+        HOSTED(requests_expire_in_deadline_order),
+        HOSTED(node_loss_fails_only_the_requests_to_that_node),
+        HOSTED(cancelled_request_gets_no_callback),
+        HOSTED(caller_keeps_ownership_of_an_unsent_message),
         HOSTED(a_request_without_a_term_carries_nil),
-        HOSTED(a_watch_tells_the_end_once_and_is_dropped_then),
-        HOSTED(a_watch_taken_back_tells_nothing_but_is_dropped),
-        HOSTED_NEW(before_the_start_all_is_refused_and_nobody_called),
-        HOSTED(what_is_open_when_the_host_ends_is_answered_closed_once_each),
+        HOSTED(watch_fires_once_and_is_then_released),
+        HOSTED(cancelled_watch_is_released_without_firing),
+        HOSTED_NEW(requests_before_start_fail_without_a_callback),
+        HOSTED(pending_requests_fail_once_with_closed_at_shutdown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -21,7 +21,7 @@ static void a_script_that_returns_ends_the_host_with_zero(void **state)
     assert_string_equal(captured.err, "");
 }
 
-static void an_error_is_told_with_its_traceback_and_is_exit_code_one(void **state)
+static void error_is_reported_with_a_traceback_and_exit_code_one(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(run(f, "local function inner() error('boom') end\ninner()"), 1);
@@ -31,14 +31,14 @@ static void an_error_is_told_with_its_traceback_and_is_exit_code_one(void **stat
     assert_null(strstr(hosted_log(f), "crashed")); /* it is told once */
 }
 
-static void a_file_that_is_missing_or_does_not_compile_is_an_error_too(void **state)
+static void missing_file_or_syntax_error_is_reported(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(run(f, "this is no Lua"), 1);
     expect_text(hosted_log(f), "main.lua:1:");
 }
 
-static void a_path_to_nowhere_is_named(void **state)
+static void nonexistent_path_is_named_in_the_error(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(dz_host_run_script(f->host, "/nowhere/main.lua", 0, NULL), 0);
@@ -49,14 +49,14 @@ static void a_path_to_nowhere_is_named(void **state)
     expect_text(hosted_log(f), "/nowhere/main.lua");
 }
 
-static void any_other_reason_of_its_end_is_told(void **state)
+static void other_exit_reasons_are_reported(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(run(f, "require('dozor').exit({ 1, 'two' })"), 1);
     expect_text(hosted_log(f), "the script ended with {1, \"two\"}");
 }
 
-static void an_end_as_in_order_is_none(void **state)
+static void exit_with_shutdown_is_not_an_error(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(run(f, "require('dozor').exit('shutdown')"), 0);
@@ -77,7 +77,7 @@ static void arguments_reach_the_script(void **state)
     assert_string_equal(f->heard.all, "{\"one\", \"\", \"3 words\", 3};");
 }
 
-static void there_is_one_script_a_host(void **state)
+static void host_runs_only_one_script(void **state)
 {
     struct hosted *f = *state;
     const char *path = files_write(&f->files, "a.lua", "");
@@ -98,14 +98,14 @@ static void modules_are_found_beside_the_script(void **state)
     assert_int_equal(dz_host_run(f->host), 7);
 }
 
-static void a_script_given_and_never_run_is_freed(void **state)
+static void script_that_never_ran_is_freed(void **state)
 {
     struct hosted *f = *state;
     hosted_run_script(f, "error('never')");
 }
 
 /* The script has returned when `ear` hears; the host goes on until the process it left has ended. */
-static void a_process_that_is_left_keeps_the_host_up(void **state)
+static void remaining_process_keeps_the_host_running(void **state)
 {
     struct hosted *f = *state;
     struct pid pid;
@@ -120,7 +120,7 @@ static void a_process_that_is_left_keeps_the_host_up(void **state)
     assert_int_equal(dz_host_wait(f->host), 0);
 }
 
-static void the_first_reason_of_the_script_is_kept_and_nobody_elses(void **state)
+static void only_the_first_exit_reason_of_the_script_is_recorded(void **state)
 {
     struct hosted *f = *state;
     struct host *host = &f->host->core;
@@ -139,17 +139,17 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         HOSTED_NEW(a_script_that_returns_ends_the_host_with_zero),
-        HOSTED_NEW(an_error_is_told_with_its_traceback_and_is_exit_code_one),
-        HOSTED_NEW(a_file_that_is_missing_or_does_not_compile_is_an_error_too),
-        HOSTED_NEW(a_path_to_nowhere_is_named),
-        HOSTED_NEW(any_other_reason_of_its_end_is_told),
-        HOSTED_NEW(an_end_as_in_order_is_none),
+        HOSTED_NEW(error_is_reported_with_a_traceback_and_exit_code_one),
+        HOSTED_NEW(missing_file_or_syntax_error_is_reported),
+        HOSTED_NEW(nonexistent_path_is_named_in_the_error),
+        HOSTED_NEW(other_exit_reasons_are_reported),
+        HOSTED_NEW(exit_with_shutdown_is_not_an_error),
         HOSTED_NEW(arguments_reach_the_script),
-        HOSTED_NEW(there_is_one_script_a_host),
+        HOSTED_NEW(host_runs_only_one_script),
         HOSTED_NEW(modules_are_found_beside_the_script),
-        HOSTED_NEW(a_script_given_and_never_run_is_freed),
-        HOSTED_NEW(a_process_that_is_left_keeps_the_host_up),
-        HOSTED_NEW(the_first_reason_of_the_script_is_kept_and_nobody_elses),
+        HOSTED_NEW(script_that_never_ran_is_freed),
+        HOSTED_NEW(remaining_process_keeps_the_host_running),
+        HOSTED_NEW(only_the_first_exit_reason_of_the_script_is_recorded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

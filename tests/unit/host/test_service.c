@@ -13,7 +13,7 @@ static void expect(struct hosted *f, uint16_t code, const char *text, const char
     assert_string_equal(hosted_text(f, &value, NULL), answer);
 }
 
-static void without_a_cluster_there_is_this_node_and_no_other(void **state)
+static void only_this_node_is_listed_without_a_cluster(void **state)
 {
     struct hosted *f = *state;
     dz_reader value;
@@ -57,7 +57,7 @@ static int register_global(struct hosted *f, const char *name, dz_process owner,
                        value);
 }
 
-static void cluster_wide_names_are_given_listed_and_taken_back(void **state)
+static void global_names_can_be_registered_listed_and_unregistered(void **state)
 {
     struct hosted *f = *state;
     dz_process one, two;
@@ -75,7 +75,7 @@ static void cluster_wide_names_are_given_listed_and_taken_back(void **state)
     assert_int_equal(register_global(f, "n", two, NULL), 0);
 }
 
-static void a_name_that_is_none_is_refused(void **state)
+static void invalid_name_is_rejected(void **state)
 {
     struct hosted *f = *state;
     char name[NAME_BYTES_MAX + 2];
@@ -91,7 +91,7 @@ static void a_name_that_is_none_is_refused(void **state)
     assert_int_equal(request(f, REQ_GLOBAL_REGISTER, "nil", NULL), ERR_ARGUMENT);
 }
 
-static void supervisors_are_listed_while_they_live(void **state)
+static void supervisors_are_listed_while_alive(void **state)
 {
     struct hosted *f = *state;
     dz_process a, b;
@@ -107,7 +107,7 @@ static void supervisors_are_listed_while_they_live(void **state)
     assert_true(dz_reader_array(&value, &count) && count == 1);
 }
 
-static void figures_tell_of_workers_and_links(void **state)
+static void statistics_cover_workers_and_links(void **state)
 {
     struct hosted *f = *state;
     dz_reader value, workers;
@@ -125,14 +125,14 @@ static void figures_tell_of_workers_and_links(void **state)
     assert_int_equal(count, 2);
 }
 
-static void a_request_it_does_not_know_is_refused(void **state)
+static void unknown_request_is_rejected(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(request(f, REQ_CHILDREN, "nil", NULL), ERR_ARGUMENT);
     assert_int_equal(request(f, 60000, "nil", NULL), ERR_ARGUMENT);
 }
 
-static void calls_and_stops_are_not_for_it_and_do_not_end_it(void **state)
+static void service_rejects_calls_and_stops_and_keeps_running(void **state)
 {
     struct hosted *f = *state;
     dz_process system = process_of(f->host, f->host->core.rt.system);
@@ -151,7 +151,7 @@ static void shutdown_takes_an_exit_code_of_eight_bits(void **state)
     assert_int_equal(dz_host_wait(f->host), 3);
 }
 
-static void a_shutdown_that_says_no_number_is_code_zero(void **state)
+static void shutdown_without_a_number_exits_with_zero(void **state)
 {
     struct hosted *f = *state;
     expect(f, REQ_SHUTDOWN, "\"now\"", "nil");
@@ -161,16 +161,16 @@ static void a_shutdown_that_says_no_number_is_code_zero(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        HOSTED(without_a_cluster_there_is_this_node_and_no_other),
+        HOSTED(only_this_node_is_listed_without_a_cluster),
         HOSTED(the_cluster_is_started_and_stopped_by_request),
-        HOSTED(cluster_wide_names_are_given_listed_and_taken_back),
-        HOSTED(a_name_that_is_none_is_refused),
-        HOSTED(supervisors_are_listed_while_they_live),
-        HOSTED(figures_tell_of_workers_and_links),
-        HOSTED(a_request_it_does_not_know_is_refused),
-        HOSTED(calls_and_stops_are_not_for_it_and_do_not_end_it),
+        HOSTED(global_names_can_be_registered_listed_and_unregistered),
+        HOSTED(invalid_name_is_rejected),
+        HOSTED(supervisors_are_listed_while_alive),
+        HOSTED(statistics_cover_workers_and_links),
+        HOSTED(unknown_request_is_rejected),
+        HOSTED(service_rejects_calls_and_stops_and_keeps_running),
         HOSTED(shutdown_takes_an_exit_code_of_eight_bits),
-        HOSTED(a_shutdown_that_says_no_number_is_code_zero),
+        HOSTED(shutdown_without_a_number_exits_with_zero),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -127,7 +127,7 @@ static void a_step_that_hangs_leaves_time_for_the_later_ones(void **state)
     expect_text(hosted_log(f), "exceeded its share of shutdown_timeout_ms");
 }
 
-static void hooks_then_supervisors_in_reverse_then_the_rest(void **state)
+static void shutdown_runs_hooks_then_stops_supervisors_in_reverse_then_other_processes(void **state)
 {
     struct hosted *f = *state;
     start_witness(f, "alone");
@@ -142,7 +142,7 @@ static void hooks_then_supervisors_in_reverse_then_the_rest(void **state)
     assert_int_equal(dz_host_process_count(f->host), 0);
 }
 
-static void a_hook_whose_process_has_gone_does_not_hold_up_the_others(void **state)
+static void hook_of_a_dead_process_does_not_delay_the_others(void **state)
 {
     struct hosted *f = *state;
     dz_process gone = start_witness(f, "gone");
@@ -166,7 +166,7 @@ static void a_hook_that_does_not_end_in_time_is_killed(void **state)
     expect_text(hosted_log(f), "a shutdown hook took too long and was killed");
 }
 
-static void a_hook_that_cannot_be_watched_leaves_its_limit_to_nobody(void **state)
+static void hook_that_cannot_be_monitored_leaves_no_stale_timeout(void **state)
 {
     struct hosted *f = *state;
     for (int i = 0; i < 2; i++)
@@ -207,7 +207,7 @@ static void a_process_that_does_not_end_in_time_is_killed(void **state)
     assert_int_equal(dz_host_process_count(f->host), 0);
 }
 
-static void the_first_exit_code_counts(void **state)
+static void first_exit_code_wins(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(add_hook(f, start_witness(f, "deaf"), SHUTDOWN_HOOKS), 0);
@@ -220,7 +220,7 @@ static void the_first_exit_code_counts(void **state)
     assert_string_equal(f->heard.all, "hook deaf;");
 }
 
-static void what_is_spawned_while_all_are_stopped_ends_too(void **state)
+static void process_spawned_during_shutdown_is_also_stopped(void **state)
 {
     struct hosted *f = *state;
     hosted_run_script(
@@ -242,7 +242,7 @@ static bool script_is_done(struct host_shutdown *s)
     return done;
 }
 
-static void a_cluster_keeps_the_host_up_and_is_left_before_the_end(void **state)
+static void cluster_keeps_the_host_running_and_is_left_at_shutdown(void **state)
 {
     struct hosted *f = *state;
     dz_reader value;
@@ -256,7 +256,7 @@ static void a_cluster_keeps_the_host_up_and_is_left_before_the_end(void **state)
     assert_int_equal(f->host->core.cluster.state, CLUSTER_OFF);
 }
 
-static void there_is_a_limit_to_hooks(void **state)
+static void number_of_hooks_is_limited(void **state)
 {
     struct host_shutdown shutdown = {.keep = false};
     (void)state;
@@ -276,15 +276,15 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(internal_hooks_run_before_and_after_the_supervisors),
         TEST(a_step_that_hangs_leaves_time_for_the_later_ones),
-        TEST(hooks_then_supervisors_in_reverse_then_the_rest),
-        TEST(a_hook_whose_process_has_gone_does_not_hold_up_the_others),
+        TEST(shutdown_runs_hooks_then_stops_supervisors_in_reverse_then_other_processes),
+        TEST(hook_of_a_dead_process_does_not_delay_the_others),
         TEST(a_hook_that_does_not_end_in_time_is_killed),
-        TEST(a_hook_that_cannot_be_watched_leaves_its_limit_to_nobody),
+        TEST(hook_that_cannot_be_monitored_leaves_no_stale_timeout),
         TEST(a_process_that_does_not_end_in_time_is_killed),
-        TEST(the_first_exit_code_counts),
-        TEST(what_is_spawned_while_all_are_stopped_ends_too),
-        TEST(a_cluster_keeps_the_host_up_and_is_left_before_the_end),
-        cmocka_unit_test(there_is_a_limit_to_hooks),
+        TEST(first_exit_code_wins),
+        TEST(process_spawned_during_shutdown_is_also_stopped),
+        TEST(cluster_keeps_the_host_running_and_is_left_at_shutdown),
+        cmocka_unit_test(number_of_hooks_is_limited),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

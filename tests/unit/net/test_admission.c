@@ -14,7 +14,7 @@ static struct fake *stranger(struct net *n)
 }
 
 /* Two places, taken by silent strangers: the longest silent one goes for each newcomer. */
-static void of_too_many_strangers_the_one_silent_for_longest_gives_way(void **state)
+static void longest_silent_unauthenticated_connection_is_evicted_first(void **state)
 {
     (void)state;
     struct net n;
@@ -59,7 +59,7 @@ static void peer_among_strangers(const char *secret)
     net_close(&n);
 }
 
-static void one_that_has_spoken_stays_while_silent_ones_give_way(void **state)
+static void connection_that_sent_data_outlasts_silent_connections(void **state)
 {
     (void)state;
     peer_among_strangers(NULL);
@@ -67,7 +67,7 @@ static void one_that_has_spoken_stays_while_silent_ones_give_way(void **state)
 }
 
 /* Strangers that begin a handshake and then say no more. */
-static void a_handshake_that_takes_too_long_gives_way_only_to_newcomers(void **state)
+static void slow_handshake_is_evicted_only_for_new_connections(void **state)
 {
     (void)state;
     struct net n;
@@ -99,7 +99,7 @@ static struct fake *dawdler(struct net *n, const char *address, const struct buf
 }
 
 /* A recorded handshake can be sent again by anybody, but not from everywhere. */
-static void a_host_that_takes_most_places_gives_way_to_others(void **state)
+static void host_with_the_most_connections_is_evicted_first(void **state)
 {
     (void)state;
     struct net n;
@@ -131,10 +131,10 @@ static void a_host_that_takes_most_places_gives_way_to_others(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(of_too_many_strangers_the_one_silent_for_longest_gives_way),
-        cmocka_unit_test(one_that_has_spoken_stays_while_silent_ones_give_way),
-        cmocka_unit_test(a_handshake_that_takes_too_long_gives_way_only_to_newcomers),
-        cmocka_unit_test(a_host_that_takes_most_places_gives_way_to_others),
+        cmocka_unit_test(longest_silent_unauthenticated_connection_is_evicted_first),
+        cmocka_unit_test(connection_that_sent_data_outlasts_silent_connections),
+        cmocka_unit_test(slow_handshake_is_evicted_only_for_new_connections),
+        cmocka_unit_test(host_with_the_most_connections_is_evicted_first),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

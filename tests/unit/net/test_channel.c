@@ -99,7 +99,7 @@ static void frames_pass(const char *secret, size_t step)
     ends_close(&e);
 }
 
-static void frames_pass_in_any_portions(void **state)
+static void frames_pass_with_any_fragmentation(void **state)
 {
     (void)state;
     for (size_t step = 1; step < 100000; step *= 10) {
@@ -139,7 +139,7 @@ static void different_secrets_are_noticed_on_both_sides(void **state)
     ends_close(&e);
 }
 
-static void an_acceptor_keeps_only_a_first_record_before_it_judges(void **state)
+static void acceptor_buffers_at_most_one_record_before_validating_it(void **state)
 {
     (void)state;
     struct ends e;
@@ -164,7 +164,7 @@ static void an_acceptor_keeps_only_a_first_record_before_it_judges(void **state)
     ends_close(&e);
 }
 
-static void bytes_of_another_protocol_are_refused_at_the_first_one(void **state)
+static void foreign_protocol_is_rejected_at_the_first_byte(void **state)
 {
     (void)state;
     struct ends e;
@@ -182,11 +182,11 @@ static void bytes_of_another_protocol_are_refused_at_the_first_one(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(frames_pass_in_any_portions),
+        cmocka_unit_test(frames_pass_with_any_fragmentation),
         cmocka_unit_test(a_secret_on_one_side_only_is_noticed_on_both),
         cmocka_unit_test(different_secrets_are_noticed_on_both_sides),
-        cmocka_unit_test(an_acceptor_keeps_only_a_first_record_before_it_judges),
-        cmocka_unit_test(bytes_of_another_protocol_are_refused_at_the_first_one),
+        cmocka_unit_test(acceptor_buffers_at_most_one_record_before_validating_it),
+        cmocka_unit_test(foreign_protocol_is_rejected_at_the_first_byte),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

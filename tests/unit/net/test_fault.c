@@ -106,7 +106,7 @@ static int exchange(void)
     return failures;
 }
 
-static void a_session_without_memory_says_so_and_loses_doubles_and_reorders_nothing(void **state)
+static void session_reports_allocation_failure_without_loss_duplication_or_reordering(void **state)
 {
     (void)state;
     each_failure_in_turn(exchange);
@@ -142,7 +142,7 @@ static int reassemble(void)
     return failures;
 }
 
-static void parts_without_memory_can_come_again(void **state)
+static void fragment_can_be_retried_after_an_allocation_failure(void **state)
 {
     (void)state;
     each_failure_in_turn(reassemble);
@@ -175,7 +175,7 @@ static int greet(void)
     return failures;
 }
 
-static void a_hello_without_memory_leaves_no_half_of_itself_in_the_buffer(void **state)
+static void allocation_failure_leaves_no_partial_hello_in_the_buffer(void **state)
 {
     (void)state;
     each_failure_in_turn(greet);
@@ -184,9 +184,9 @@ static void a_hello_without_memory_leaves_no_half_of_itself_in_the_buffer(void *
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_session_without_memory_says_so_and_loses_doubles_and_reorders_nothing),
-        cmocka_unit_test(parts_without_memory_can_come_again),
-        cmocka_unit_test(a_hello_without_memory_leaves_no_half_of_itself_in_the_buffer),
+        cmocka_unit_test(session_reports_allocation_failure_without_loss_duplication_or_reordering),
+        cmocka_unit_test(fragment_can_be_retried_after_an_allocation_failure),
+        cmocka_unit_test(allocation_failure_leaves_no_partial_hello_in_the_buffer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -39,7 +39,7 @@ static void round_trip(const struct frame *f)
     buf_fini(&b);
 }
 
-static void every_frame_comes_back_as_it_was(void **state)
+static void every_frame_round_trips(void **state)
 {
     (void)state;
     const uint8_t data[] = "some bytes";
@@ -97,7 +97,7 @@ static void the_largest_payload_passes_and_one_byte_more_does_not(void **state)
     mem_free(data);
 }
 
-static void malformed_heads_are_refused(void **state)
+static void malformed_headers_are_rejected(void **state)
 {
     (void)state;
     static const uint8_t bad[][5] = {
@@ -115,7 +115,7 @@ static void malformed_heads_are_refused(void **state)
         assert_int_equal(frame_decode(bad[i], 5, &got, &used), ERR_FORMAT);
 }
 
-static void a_part_carries_bytes_and_no_more_than_its_message_has(void **state)
+static void fragment_is_non_empty_and_no_longer_than_its_message(void **state)
 {
     (void)state;
     struct frame f = {.type = FRAME_DATA, .total = 2, .data = (const uint8_t *)"xyz"}, got;
@@ -128,7 +128,7 @@ static void a_part_carries_bytes_and_no_more_than_its_message_has(void **state)
     }
 }
 
-static void random_bytes_never_give_more_than_they_hold(void **state)
+static void random_input_never_yields_more_bytes_than_it_contains(void **state)
 {
     (void)state;
     uint64_t seed = 88172645463325252u;
@@ -152,12 +152,12 @@ static void random_bytes_never_give_more_than_they_hold(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_frame_comes_back_as_it_was),
+        cmocka_unit_test(every_frame_round_trips),
         cmocka_unit_test(the_bytes_are_big_endian_and_length_prefixed),
         cmocka_unit_test(the_largest_payload_passes_and_one_byte_more_does_not),
-        cmocka_unit_test(malformed_heads_are_refused),
-        cmocka_unit_test(a_part_carries_bytes_and_no_more_than_its_message_has),
-        cmocka_unit_test(random_bytes_never_give_more_than_they_hold),
+        cmocka_unit_test(malformed_headers_are_rejected),
+        cmocka_unit_test(fragment_is_non_empty_and_no_longer_than_its_message),
+        cmocka_unit_test(random_input_never_yields_more_bytes_than_it_contains),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

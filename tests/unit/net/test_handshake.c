@@ -1,7 +1,7 @@
 /* test_handshake.c - a connection from its first byte until its session is agreed, or refused. */
 #include "hubs.h"
 
-static void plain_text_off_loopback_needs_to_be_asked_for(void **state)
+static void plain_text_on_a_non_loopback_address_must_be_enabled_explicitly(void **state)
 {
     (void)state;
     struct net n;
@@ -29,7 +29,7 @@ static void plain_text_off_loopback_needs_to_be_asked_for(void **state)
     net_close(&n);
 }
 
-static void both_ends_agree_on_a_session_and_are_told_once(void **state)
+static void both_ends_agree_on_a_session_and_are_notified_once(void **state)
 {
     (void)state;
     struct net n;
@@ -46,7 +46,7 @@ static void both_ends_agree_on_a_session_and_are_told_once(void **state)
     net_close(&n);
 }
 
-static void garbage_in_place_of_a_hello_closes_that_connection_and_is_told_once(void **state)
+static void invalid_hello_closes_the_connection_and_is_reported_once(void **state)
 {
     (void)state;
     struct net n;
@@ -68,7 +68,7 @@ static void garbage_in_place_of_a_hello_closes_that_connection_and_is_told_once(
     net_close(&n);
 }
 
-static void who_only_looks_whether_the_port_is_open_is_no_failure(void **state)
+static void port_probe_is_not_reported_as_a_failure(void **state)
 {
     (void)state;
     struct net n;
@@ -108,7 +108,7 @@ static enum refusal verdict(void *ctx, const struct peer_info *info, uint64_t *k
     return s->number == 1 ? REFUSAL_DENIED : REFUSAL_NONE;
 }
 
-static void one_who_is_not_admitted_is_told_so(void **state)
+static void rejected_peer_is_notified(void **state)
 {
     (void)state;
     struct net n;
@@ -123,7 +123,7 @@ static void one_who_is_not_admitted_is_told_so(void **state)
     net_close(&n);
 }
 
-static void one_who_stops_or_was_never_named_refuses(void **state)
+static void stopping_or_unnamed_node_refuses_connections(void **state)
 {
     (void)state;
     struct net n;
@@ -137,7 +137,7 @@ static void one_who_stops_or_was_never_named_refuses(void **state)
     net_close(&n);
 }
 
-static void an_id_that_is_somebody_elses_or_our_own_is_refused(void **state)
+static void unexpected_or_own_node_id_is_refused(void **state)
 {
     (void)state;
     struct net n;
@@ -164,7 +164,7 @@ static void an_id_that_is_somebody_elses_or_our_own_is_refused(void **state)
     net_close(&n);
 }
 
-static void a_dial_that_fails_is_told_when_its_reason_changes(void **state)
+static void dial_failure_is_reported_when_its_reason_changes(void **state)
 {
     (void)state;
     struct net n;
@@ -205,15 +205,15 @@ static void different_secrets_fail_on_both_sides(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(plain_text_off_loopback_needs_to_be_asked_for),
-        cmocka_unit_test(both_ends_agree_on_a_session_and_are_told_once),
-        cmocka_unit_test(garbage_in_place_of_a_hello_closes_that_connection_and_is_told_once),
-        cmocka_unit_test(who_only_looks_whether_the_port_is_open_is_no_failure),
+        cmocka_unit_test(plain_text_on_a_non_loopback_address_must_be_enabled_explicitly),
+        cmocka_unit_test(both_ends_agree_on_a_session_and_are_notified_once),
+        cmocka_unit_test(invalid_hello_closes_the_connection_and_is_reported_once),
+        cmocka_unit_test(port_probe_is_not_reported_as_a_failure),
         cmocka_unit_test(an_unfinished_handshake_times_out),
-        cmocka_unit_test(one_who_is_not_admitted_is_told_so),
-        cmocka_unit_test(one_who_stops_or_was_never_named_refuses),
-        cmocka_unit_test(an_id_that_is_somebody_elses_or_our_own_is_refused),
-        cmocka_unit_test(a_dial_that_fails_is_told_when_its_reason_changes),
+        cmocka_unit_test(rejected_peer_is_notified),
+        cmocka_unit_test(stopping_or_unnamed_node_refuses_connections),
+        cmocka_unit_test(unexpected_or_own_node_id_is_refused),
+        cmocka_unit_test(dial_failure_is_reported_when_its_reason_changes),
         cmocka_unit_test(different_secrets_fail_on_both_sides),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

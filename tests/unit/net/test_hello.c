@@ -41,7 +41,7 @@ static void encode_body(const struct hello *h, struct buf *b)
     buf_consume(b, b->len - frame.len);
 }
 
-static void a_hello_comes_back_as_it_was(void **state)
+static void hello_round_trips(void **state)
 {
     (void)state;
     struct hello h = hello_of("a@host:1", "b@[::1]:2"), got;
@@ -129,7 +129,7 @@ static void a_node_id_is_a_name_a_host_and_a_port(void **state)
     assert_int_equal(port, 0);
 }
 
-static void a_hello_is_for_its_receiver_and_from_somebody_else(void **state)
+static void hello_must_be_addressed_to_this_node_by_another_node(void **state)
 {
     (void)state;
     struct node_identity self = {.id = "b@host:2", .incarnation = 1, .birth = 77};
@@ -146,7 +146,7 @@ static void a_hello_is_for_its_receiver_and_from_somebody_else(void **state)
     assert_int_equal(hello_check_receiver(&h, &self), REFUSAL_SELF);
 }
 
-static void only_the_known_life_or_a_newer_one_comes_in(void **state)
+static void only_the_known_or_a_newer_incarnation_is_admitted(void **state)
 {
     (void)state;
     struct hello h = hello_of("a@host:1", "b@host:2"); /* incarnation 5, birth 6 */
@@ -157,7 +157,7 @@ static void only_the_known_life_or_a_newer_one_comes_in(void **state)
     assert_int_equal(hello_check_life(&h, 6, 6), REFUSAL_STALE);
 }
 
-static void of_two_connections_that_cross_both_ends_keep_the_same_one(void **state)
+static void both_ends_keep_the_same_of_two_simultaneous_connections(void **state)
 {
     (void)state;
     /* Both have sent their hello: the lower refuses, the higher accepts. */
@@ -173,7 +173,7 @@ static void of_two_connections_that_cross_both_ends_keep_the_same_one(void **sta
     assert_false(crossing_accepts(&taken, 0));
 }
 
-static void a_peer_that_dials_anew_has_lost_what_it_had(void **state)
+static void new_dial_from_a_peer_replaces_the_connection_it_lost(void **state)
 {
     (void)state;
     struct crossing none = {0};
@@ -193,14 +193,14 @@ static void a_peer_that_dials_anew_has_lost_what_it_had(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_hello_comes_back_as_it_was),
+        cmocka_unit_test(hello_round_trips),
         cmocka_unit_test(a_truncated_longer_or_foreign_hello_is_refused),
         cmocka_unit_test(attributes_and_known_peers_are_bounded),
         cmocka_unit_test(a_node_id_is_a_name_a_host_and_a_port),
-        cmocka_unit_test(a_hello_is_for_its_receiver_and_from_somebody_else),
-        cmocka_unit_test(only_the_known_life_or_a_newer_one_comes_in),
-        cmocka_unit_test(of_two_connections_that_cross_both_ends_keep_the_same_one),
-        cmocka_unit_test(a_peer_that_dials_anew_has_lost_what_it_had),
+        cmocka_unit_test(hello_must_be_addressed_to_this_node_by_another_node),
+        cmocka_unit_test(only_the_known_or_a_newer_incarnation_is_admitted),
+        cmocka_unit_test(both_ends_keep_the_same_of_two_simultaneous_connections),
+        cmocka_unit_test(new_dial_from_a_peer_replaces_the_connection_it_lost),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

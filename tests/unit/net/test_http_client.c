@@ -52,7 +52,7 @@ static void close_fixture(struct fixture *f)
     close(f->listener);
 }
 
-static void a_transfer_has_a_result_once_it_has_finished(void **state)
+static void finished_transfer_has_a_result(void **state)
 {
     (void)state;
     static const char response[] = "HTTP/1.1 418 Teapot\r\nContent-Length: 2\r\n\r\nhi";
@@ -81,7 +81,7 @@ static void deleting_a_running_transfer_closes_its_connection_without_a_callback
     close_fixture(&f);
 }
 
-static void only_addresses_of_the_internet_are_public(void **state)
+static void only_internet_addresses_are_public(void **state)
 {
     (void)state;
     static const char *const public[] = {"1.1.1.1",         "172.32.0.1",   "100.128.0.1",
@@ -118,9 +118,9 @@ static void only_addresses_of_the_internet_are_public(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_transfer_has_a_result_once_it_has_finished),
+        cmocka_unit_test(finished_transfer_has_a_result),
         cmocka_unit_test(deleting_a_running_transfer_closes_its_connection_without_a_callback),
-        cmocka_unit_test(only_addresses_of_the_internet_are_public),
+        cmocka_unit_test(only_internet_addresses_are_public),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -123,7 +123,7 @@ static void any_allocation_may_fail(void **state)
     }
 }
 
-static void dialling_at_any_distance_leaves_one_connection(void **state)
+static void simultaneous_dials_with_any_offset_leave_one_connection(void **state)
 {
     (void)state;
     for (unsigned distance = 0; distance < 24; distance++)
@@ -152,7 +152,7 @@ static uint64_t known_incarnation(struct side *s, const char *id)
     return l->peer.incarnation;
 }
 
-static void a_later_incarnation_taken_at_any_step_of_a_handshake_is_the_one_that_counts(void **state)
+static void later_incarnation_wins_at_any_step_of_a_handshake(void **state)
 {
     (void)state;
     for (unsigned distance = 0; distance < 40; distance++)
@@ -202,7 +202,7 @@ static void the_redial_is_immediate_then_backs_off_with_jitter(void **state)
     net_close(&n);
 }
 
-static void the_table_of_peers_is_bounded_and_reuses_what_is_unused(void **state)
+static void peer_table_is_bounded_and_reuses_free_entries(void **state)
 {
     (void)state;
     struct net n;
@@ -236,10 +236,10 @@ int main(void)
         cmocka_unit_test(a_cut_that_one_end_never_notices_loses_nothing),
         cmocka_unit_test(a_cut_at_any_step_over_tls_loses_nothing),
         cmocka_unit_test(any_allocation_may_fail),
-        cmocka_unit_test(dialling_at_any_distance_leaves_one_connection),
-        cmocka_unit_test(a_later_incarnation_taken_at_any_step_of_a_handshake_is_the_one_that_counts),
+        cmocka_unit_test(simultaneous_dials_with_any_offset_leave_one_connection),
+        cmocka_unit_test(later_incarnation_wins_at_any_step_of_a_handshake),
         cmocka_unit_test(the_redial_is_immediate_then_backs_off_with_jitter),
-        cmocka_unit_test(the_table_of_peers_is_bounded_and_reuses_what_is_unused),
+        cmocka_unit_test(peer_table_is_bounded_and_reuses_free_entries),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -90,7 +90,7 @@ static void messages_wait_for_a_connection_and_are_then_written_at_once(void **s
     close_both(&l, &s);
 }
 
-static void messages_with_more_behind_them_are_written_together(void **state)
+static void consecutive_messages_are_written_together(void **state)
 {
     static const uint8_t data[40000];
     (void)state;
@@ -114,7 +114,7 @@ static void messages_with_more_behind_them_are_written_together(void **state)
     close_both(&l, &s);
 }
 
-static void what_the_socket_does_not_take_is_left_to_the_loop(void **state)
+static void unwritten_bytes_are_left_to_the_event_loop(void **state)
 {
     (void)state;
     struct link l;
@@ -174,7 +174,7 @@ static void urgent_frames_are_bounded(void **state)
     close_both(&l, &s);
 }
 
-static void a_goodbye_is_written_behind_everything_and_silences_senders(void **state)
+static void goodbye_is_written_last_and_rejects_further_sends(void **state)
 {
     (void)state;
     struct link l;
@@ -195,7 +195,7 @@ static void a_goodbye_is_written_behind_everything_and_silences_senders(void **s
     close_both(&l, &s);
 }
 
-static void a_failed_write_asks_for_attention_and_loses_nothing(void **state)
+static void failed_write_notifies_the_loop_and_loses_nothing(void **state)
 {
     (void)state;
     struct link l;
@@ -224,7 +224,7 @@ static void a_failed_write_asks_for_attention_and_loses_nothing(void **state)
 }
 
 /* Nobody's thread is kept by what others have queued, however fast the peer reads. */
-static void a_turn_writes_so_much_and_leaves_the_rest_to_the_loop(void **state)
+static void each_turn_writes_a_bounded_amount_and_leaves_the_rest_to_the_loop(void **state)
 {
     static const uint8_t data[4 * LINK_TURN];
     (void)state;
@@ -243,7 +243,7 @@ static void a_turn_writes_so_much_and_leaves_the_rest_to_the_loop(void **state)
     close_both(&l, &s);
 }
 
-static void an_acknowledgement_rides_on_a_frame_or_goes_alone(void **state)
+static void acknowledgement_is_piggybacked_or_sent_alone(void **state)
 {
     (void)state;
     struct link l;
@@ -270,7 +270,7 @@ static void an_acknowledgement_rides_on_a_frame_or_goes_alone(void **state)
     close_both(&l, &s);
 }
 
-static void a_number_outlives_no_session(void **state)
+static void link_number_is_invalid_after_its_session_ends(void **state)
 {
     (void)state;
     struct link l;
@@ -290,15 +290,15 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(messages_wait_for_a_connection_and_are_then_written_at_once),
-        cmocka_unit_test(messages_with_more_behind_them_are_written_together),
-        cmocka_unit_test(what_the_socket_does_not_take_is_left_to_the_loop),
+        cmocka_unit_test(consecutive_messages_are_written_together),
+        cmocka_unit_test(unwritten_bytes_are_left_to_the_event_loop),
         cmocka_unit_test(urgent_messages_overtake_and_need_a_connection),
         cmocka_unit_test(urgent_frames_are_bounded),
-        cmocka_unit_test(a_goodbye_is_written_behind_everything_and_silences_senders),
-        cmocka_unit_test(a_failed_write_asks_for_attention_and_loses_nothing),
-        cmocka_unit_test(a_turn_writes_so_much_and_leaves_the_rest_to_the_loop),
-        cmocka_unit_test(an_acknowledgement_rides_on_a_frame_or_goes_alone),
-        cmocka_unit_test(a_number_outlives_no_session),
+        cmocka_unit_test(goodbye_is_written_last_and_rejects_further_sends),
+        cmocka_unit_test(failed_write_notifies_the_loop_and_loses_nothing),
+        cmocka_unit_test(each_turn_writes_a_bounded_amount_and_leaves_the_rest_to_the_loop),
+        cmocka_unit_test(acknowledgement_is_piggybacked_or_sent_alone),
+        cmocka_unit_test(link_number_is_invalid_after_its_session_ends),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -16,7 +16,7 @@ static void on_answer(void *ctx)
     sem_post(ctx);
 }
 
-static void an_answer_has_the_addresses_or_a_reason(void **state)
+static void lookup_returns_addresses_or_an_error(void **state)
 {
     (void)state;
     struct lookup *l;
@@ -51,7 +51,7 @@ static void on_late_answer(void *ctx)
 }
 
 /* The thread may be anywhere when the lookup is deleted: before the question, within it, or through. */
-static void one_that_is_given_up_tells_nobody(void **state)
+static void cancelled_lookup_gets_no_callback(void **state)
 {
     static struct caller callers[200];
     (void)state;
@@ -70,8 +70,8 @@ static void one_that_is_given_up_tells_nobody(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_answer_has_the_addresses_or_a_reason),
-        cmocka_unit_test(one_that_is_given_up_tells_nobody),
+        cmocka_unit_test(lookup_returns_addresses_or_an_error),
+        cmocka_unit_test(cancelled_lookup_gets_no_callback),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -44,7 +44,7 @@ static void a_path_that_heals_is_used_again_within_a_second(void **state)
     }
 }
 
-static void a_silent_connection_that_is_heard_again_stays(void **state)
+static void silent_connection_is_kept_when_it_recovers(void **state)
 {
     (void)state;
     struct net n;
@@ -86,7 +86,7 @@ static void a_slow_node_on_a_good_path_is_not_dialled_again(void **state)
 }
 
 /* The node was only slow when it became a suspect; nobody says again that it is one. */
-static void a_path_that_breaks_under_a_slow_node_is_found_when_it_heals(void **state)
+static void broken_path_to_a_slow_node_is_redialled_until_it_heals(void **state)
 {
     (void)state;
     struct net n;
@@ -111,7 +111,7 @@ static void a_path_that_breaks_under_a_slow_node_is_found_when_it_heals(void **s
 }
 
 /* Whether it is worth dialling beside the old connection is asked again in a while; its end is no time to wait. */
-static void the_end_of_a_slow_nodes_connection_is_followed_by_a_dial_at_once(void **state)
+static void closed_connection_to_a_slow_node_is_redialled_immediately(void **state)
 {
     (void)state;
     struct net n;
@@ -131,7 +131,7 @@ static void the_end_of_a_slow_nodes_connection_is_followed_by_a_dial_at_once(voi
     net_close(&n);
 }
 
-static void malformed_frames_close_the_connection_and_in_the_end_the_session(void **state)
+static void malformed_frames_close_the_connection_and_eventually_the_session(void **state)
 {
     (void)state;
     struct net n;
@@ -188,7 +188,7 @@ static void messages_of_any_size_arrive_in_their_order(void **state)
     net_close(&n);
 }
 
-static void an_urgent_message_reaches_its_event(void **state)
+static void urgent_message_triggers_its_event(void **state)
 {
     (void)state;
     struct net n;
@@ -203,7 +203,7 @@ static void an_urgent_message_reaches_its_event(void **state)
     net_close(&n);
 }
 
-static void an_acknowledgement_of_what_was_never_sent_is_a_violation(void **state)
+static void acknowledging_unsent_data_is_a_protocol_violation(void **state)
 {
     (void)state;
     struct net n;
@@ -222,7 +222,7 @@ static void an_acknowledgement_of_what_was_never_sent_is_a_violation(void **stat
     net_close(&n);
 }
 
-static void frames_of_the_handshake_are_not_expected_any_more(void **state)
+static void handshake_frames_are_rejected_after_the_handshake(void **state)
 {
     (void)state;
     struct net n;
@@ -257,7 +257,7 @@ static void a_goodbye_ends_the_session_and_nothing_is_redialled(void **state)
     net_close(&n);
 }
 
-static void a_lost_connection_is_dialled_again_and_its_session_goes_on(void **state)
+static void lost_connection_is_redialled_and_its_session_resumes(void **state)
 {
     (void)state;
     struct net n;
@@ -276,18 +276,18 @@ static void a_lost_connection_is_dialled_again_and_its_session_goes_on(void **st
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(malformed_frames_close_the_connection_and_in_the_end_the_session),
+        cmocka_unit_test(malformed_frames_close_the_connection_and_eventually_the_session),
         cmocka_unit_test(messages_of_any_size_arrive_in_their_order),
-        cmocka_unit_test(an_urgent_message_reaches_its_event),
-        cmocka_unit_test(an_acknowledgement_of_what_was_never_sent_is_a_violation),
-        cmocka_unit_test(frames_of_the_handshake_are_not_expected_any_more),
+        cmocka_unit_test(urgent_message_triggers_its_event),
+        cmocka_unit_test(acknowledging_unsent_data_is_a_protocol_violation),
+        cmocka_unit_test(handshake_frames_are_rejected_after_the_handshake),
         cmocka_unit_test(a_goodbye_ends_the_session_and_nothing_is_redialled),
-        cmocka_unit_test(a_lost_connection_is_dialled_again_and_its_session_goes_on),
+        cmocka_unit_test(lost_connection_is_redialled_and_its_session_resumes),
         cmocka_unit_test(a_path_that_heals_is_used_again_within_a_second),
-        cmocka_unit_test(a_silent_connection_that_is_heard_again_stays),
+        cmocka_unit_test(silent_connection_is_kept_when_it_recovers),
         cmocka_unit_test(a_slow_node_on_a_good_path_is_not_dialled_again),
-        cmocka_unit_test(a_path_that_breaks_under_a_slow_node_is_found_when_it_heals),
-        cmocka_unit_test(the_end_of_a_slow_nodes_connection_is_followed_by_a_dial_at_once),
+        cmocka_unit_test(broken_path_to_a_slow_node_is_redialled_until_it_heals),
+        cmocka_unit_test(closed_connection_to_a_slow_node_is_redialled_immediately),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -22,7 +22,7 @@ static int add(struct reassembly *r, struct frame f, const uint8_t **data, size_
     return reassembly_add(r, &f, data, len);
 }
 
-static void parts_in_several_lanes_become_messages(void **state)
+static void fragments_in_several_lanes_are_reassembled(void **state)
 {
     (void)state;
     struct reassembly r;
@@ -45,7 +45,7 @@ static void parts_in_several_lanes_become_messages(void **state)
     reassembly_fini(&r);
 }
 
-static void parts_that_do_not_fit_are_refused(void **state)
+static void inconsistent_fragments_are_rejected(void **state)
 {
     (void)state;
     struct reassembly r;
@@ -80,7 +80,7 @@ static void the_bytes_held_in_all_lanes_are_bounded(void **state)
     reassembly_fini(&r);
 }
 
-static void an_announced_length_takes_no_memory(void **state)
+static void announced_length_allocates_no_memory(void **state)
 {
     (void)state;
     struct reassembly r;
@@ -95,7 +95,7 @@ static void an_announced_length_takes_no_memory(void **state)
 }
 
 /* Room for all of it once a sixteenth has come, so that megabytes are not moved again and again. */
-static void a_message_under_way_gets_its_room_at_once_and_no_more(void **state)
+static void large_message_gets_one_exactly_sized_buffer(void **state)
 {
     (void)state;
     struct reassembly r;
@@ -112,7 +112,7 @@ static void a_message_under_way_gets_its_room_at_once_and_no_more(void **state)
     reassembly_fini(&r);
 }
 
-static void a_whole_message_may_be_taken_with_its_block(void **state)
+static void complete_message_can_be_detached_with_its_buffer(void **state)
 {
     (void)state;
     struct reassembly r;
@@ -133,12 +133,12 @@ static void a_whole_message_may_be_taken_with_its_block(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(parts_in_several_lanes_become_messages),
-        cmocka_unit_test(parts_that_do_not_fit_are_refused),
+        cmocka_unit_test(fragments_in_several_lanes_are_reassembled),
+        cmocka_unit_test(inconsistent_fragments_are_rejected),
         cmocka_unit_test(the_bytes_held_in_all_lanes_are_bounded),
-        cmocka_unit_test(an_announced_length_takes_no_memory),
-        cmocka_unit_test(a_message_under_way_gets_its_room_at_once_and_no_more),
-        cmocka_unit_test(a_whole_message_may_be_taken_with_its_block),
+        cmocka_unit_test(announced_length_allocates_no_memory),
+        cmocka_unit_test(large_message_gets_one_exactly_sized_buffer),
+        cmocka_unit_test(complete_message_can_be_detached_with_its_buffer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -79,7 +79,7 @@ static void messages_arrive_once_in_order_and_are_freed_when_acknowledged(void *
 }
 
 /* The connection breaks after every possible number of frames; of the last ones some arrived and some did not. */
-static void a_resume_at_any_point_loses_doubles_and_reorders_nothing(void **state)
+static void resume_at_any_point_causes_no_loss_duplication_or_reordering(void **state)
 {
     (void)state;
     for (unsigned arrived = 0; arrived <= 14; arrived++)
@@ -109,7 +109,7 @@ static void a_resume_at_any_point_loses_doubles_and_reorders_nothing(void **stat
         }
 }
 
-static void what_arrives_twice_is_dropped_and_a_gap_is_an_error(void **state)
+static void duplicates_are_dropped_and_a_gap_is_an_error(void **state)
 {
     (void)state;
     struct session a, b;
@@ -135,7 +135,7 @@ static void what_arrives_twice_is_dropped_and_a_gap_is_an_error(void **state)
     session_fini(&b);
 }
 
-static void only_what_is_still_kept_can_be_resumed(void **state)
+static void session_resumes_only_from_retained_messages(void **state)
 {
     (void)state;
     struct session a;
@@ -229,7 +229,7 @@ static void a_small_message_is_not_stuck_behind_a_big_one(void **state)
     session_fini(&b);
 }
 
-static void a_late_acknowledgement_of_the_old_connection_moves_a_resumed_one_on(void **state)
+static void late_acknowledgement_advances_a_resumed_session(void **state)
 {
     (void)state;
     struct session a, b;
@@ -270,13 +270,13 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_wrong_byte_count_breaks_an_invariant),
         cmocka_unit_test(messages_arrive_once_in_order_and_are_freed_when_acknowledged),
-        cmocka_unit_test(a_resume_at_any_point_loses_doubles_and_reorders_nothing),
-        cmocka_unit_test(what_arrives_twice_is_dropped_and_a_gap_is_an_error),
-        cmocka_unit_test(only_what_is_still_kept_can_be_resumed),
+        cmocka_unit_test(resume_at_any_point_causes_no_loss_duplication_or_reordering),
+        cmocka_unit_test(duplicates_are_dropped_and_a_gap_is_an_error),
+        cmocka_unit_test(session_resumes_only_from_retained_messages),
         cmocka_unit_test(a_full_session_refuses_until_half_of_it_is_free),
         cmocka_unit_test(a_message_larger_than_the_bound_passes_alone),
         cmocka_unit_test(a_small_message_is_not_stuck_behind_a_big_one),
-        cmocka_unit_test(a_late_acknowledgement_of_the_old_connection_moves_a_resumed_one_on),
+        cmocka_unit_test(late_acknowledgement_advances_a_resumed_session),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -119,7 +119,7 @@ static void say(struct pair *p, int from, size_t len)
     free(data);
 }
 
-static void one_secret_on_both_ends_makes_a_connection(void **state)
+static void matching_secrets_connect(void **state)
 {
     (void)state;
     struct tls_context *c;
@@ -135,7 +135,7 @@ static void one_secret_on_both_ends_makes_a_connection(void **state)
 }
 
 /* The clock of a machine may also be set right long after the node's start, from 1970 or back. */
-static void a_secret_does_not_age(void **state)
+static void secret_does_not_expire(void **state)
 {
     static const time_t jumps[] = {306, 100000, 40L * 365 * 86400, -306, -40L * 365 * 86400};
     (void)state;
@@ -175,7 +175,7 @@ static void different_secrets_fail_on_both_ends(void **state)
     tls_context_delete(b);
 }
 
-static void certificates_of_one_ca_make_a_connection(void **state)
+static void certificates_from_the_same_ca_connect(void **state)
 {
     (void)state;
     struct certificates files;
@@ -278,7 +278,7 @@ static void renewed_certificates_are_used_for_new_connections(void **state)
     certificates_remove(&files);
 }
 
-static void a_certificate_that_names_nodes_is_good_for_those_only(void **state)
+static void certificate_that_names_nodes_is_valid_only_for_those_nodes(void **state)
 {
     static const struct {
         const char *names;
@@ -313,7 +313,7 @@ static void a_certificate_that_names_nodes_is_good_for_those_only(void **state)
     certificates_remove(&files);
 }
 
-static void a_certificate_proves_nothing_where_a_secret_is_asked_for(void **state)
+static void certificate_is_not_accepted_in_place_of_a_secret(void **state)
 {
     (void)state;
     struct certificates files;
@@ -333,7 +333,7 @@ static void a_certificate_proves_nothing_where_a_secret_is_asked_for(void **stat
     certificates_remove(&files);
 }
 
-static void changed_bytes_are_an_error_and_no_data(void **state)
+static void tampered_bytes_are_an_error_and_yield_no_data(void **state)
 {
     (void)state;
     struct tls_context *c;
@@ -381,15 +381,15 @@ static void a_first_record_is_a_client_hello_of_bounded_length(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(one_secret_on_both_ends_makes_a_connection),
-        cmocka_unit_test(a_secret_does_not_age),
+        cmocka_unit_test(matching_secrets_connect),
+        cmocka_unit_test(secret_does_not_expire),
         cmocka_unit_test(different_secrets_fail_on_both_ends),
-        cmocka_unit_test(certificates_of_one_ca_make_a_connection),
+        cmocka_unit_test(certificates_from_the_same_ca_connect),
         cmocka_unit_test(a_certificate_of_another_ca_is_refused),
         cmocka_unit_test(renewed_certificates_are_used_for_new_connections),
-        cmocka_unit_test(a_certificate_that_names_nodes_is_good_for_those_only),
-        cmocka_unit_test(a_certificate_proves_nothing_where_a_secret_is_asked_for),
-        cmocka_unit_test(changed_bytes_are_an_error_and_no_data),
+        cmocka_unit_test(certificate_that_names_nodes_is_valid_only_for_those_nodes),
+        cmocka_unit_test(certificate_is_not_accepted_in_place_of_a_secret),
+        cmocka_unit_test(tampered_bytes_are_an_error_and_yield_no_data),
         cmocka_unit_test(a_first_record_is_a_client_hello_of_bounded_length),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

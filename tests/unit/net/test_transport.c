@@ -3,7 +3,7 @@
 #include <string.h>
 #include "net/transport.h"
 
-static void every_refusal_has_a_name_of_its_own(void **state)
+static void every_refusal_has_a_unique_name(void **state)
 {
     (void)state;
     static const enum refusal all[] = {
@@ -22,7 +22,7 @@ static void every_refusal_has_a_name_of_its_own(void **state)
     assert_string_equal(refusal_name((enum refusal)99), "unknown");
 }
 
-static void every_end_of_a_connection_has_a_name_of_its_own(void **state)
+static void every_close_reason_has_a_unique_name(void **state)
 {
     (void)state;
     const char *names[PEER_REPLACED + 1];
@@ -39,8 +39,8 @@ static void every_end_of_a_connection_has_a_name_of_its_own(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_refusal_has_a_name_of_its_own),
-        cmocka_unit_test(every_end_of_a_connection_has_a_name_of_its_own),
+        cmocka_unit_test(every_refusal_has_a_unique_name),
+        cmocka_unit_test(every_close_reason_has_a_unique_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -49,7 +49,7 @@ static void two_nodes_connect_and_exchange_over_tls(void **state)
     exchange(SECRET);
 }
 
-static void certificates_take_the_place_of_a_secret_and_names_are_resolved(void **state)
+static void certificates_replace_a_secret_and_host_names_are_resolved(void **state)
 {
     (void)state;
     struct world w;
@@ -115,14 +115,14 @@ static void refused_until_renewed(long valid_secs, const char *names, const char
     world_close(&w);
 }
 
-static void a_certificate_that_is_not_good_is_refused_with_the_reason(void **state)
+static void invalid_certificate_is_refused_with_the_reason(void **state)
 {
     (void)state;
     refused_until_renewed(CERTIFICATES_YEAR, "URI:dozor:b", "not for a@127.0.0.1:");
     refused_until_renewed(-3600, NULL, "expired");
 }
 
-static void closing_waits_for_no_name_server(void **state)
+static void close_does_not_wait_for_dns(void **state)
 {
     (void)state;
     struct world w;
@@ -227,7 +227,7 @@ static void cut_and_resume(const char *secret, bool both_dial)
     world_close(&w);
 }
 
-static void a_cut_connection_is_resumed_with_nothing_lost_doubled_or_reordered(void **state)
+static void cut_connection_resumes_without_loss_duplication_or_reordering(void **state)
 {
     (void)state;
     cut_and_resume(NULL, false);
@@ -258,7 +258,7 @@ static void the_redial_of_a_dead_node_is_refused_and_reported(void **state)
     world_close(&w);
 }
 
-static void a_seed_that_is_not_up_yet_is_dialled_until_it_is(void **state)
+static void seed_is_redialled_until_it_is_up(void **state)
 {
     (void)state;
     struct world w;
@@ -368,7 +368,7 @@ static void half_open_connections_time_out_and_are_limited(void **state)
     world_close(&w);
 }
 
-static void a_node_without_memory_for_one_connection_accepts_the_next(void **state)
+static void allocation_failure_for_one_connection_does_not_block_the_next(void **state)
 {
     (void)state;
     struct world w;
@@ -388,7 +388,7 @@ static void a_node_without_memory_for_one_connection_accepts_the_next(void **sta
 }
 
 /* As a process at its limit sees it: connections wait until a descriptor is free. */
-static void a_node_without_descriptors_says_so_and_accepts_later(void **state)
+static void descriptor_exhaustion_is_reported_and_accepting_resumes(void **state)
 {
     (void)state;
     struct world w;
@@ -534,7 +534,7 @@ static void node_stopped(void *ctx)
     ((struct node *)ctx)->stopped = true;
 }
 
-static void stop_says_goodbye_to_all_and_refuses_who_comes(void **state)
+static void stop_sends_goodbye_to_all_peers_and_refuses_new_ones(void **state)
 {
     (void)state;
     struct world w;
@@ -580,7 +580,7 @@ static void a_session_that_one_side_ended_is_reset_on_the_other(void **state)
     world_close(&w);
 }
 
-static void a_newer_incarnation_replaces_the_older_and_never_the_other_way(void **state)
+static void only_a_newer_incarnation_replaces_the_current_one(void **state)
 {
     (void)state;
     struct world w;
@@ -615,7 +615,7 @@ static void a_newer_incarnation_replaces_the_older_and_never_the_other_way(void 
     world_close(&w);
 }
 
-static void a_link_to_oneself_or_to_somebody_else_is_refused(void **state)
+static void link_to_self_or_to_an_unexpected_node_is_refused(void **state)
 {
     (void)state;
     struct world w;
@@ -716,7 +716,7 @@ static void *send_many(void *arg)
     return NULL;
 }
 
-static void threads_send_at_once_and_each_keeps_its_order(void **state)
+static void concurrent_senders_each_keep_their_order(void **state)
 {
     (void)state;
     struct world w;
@@ -746,7 +746,7 @@ static void threads_send_at_once_and_each_keeps_its_order(void **state)
     world_close(&w);
 }
 
-static void drain_delivers_what_has_arrived(void **state)
+static void drain_delivers_received_messages(void **state)
 {
     (void)state;
     struct world w;
@@ -772,30 +772,30 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(two_nodes_connect_and_exchange_in_plain_text),
         cmocka_unit_test(two_nodes_connect_and_exchange_over_tls),
-        cmocka_unit_test(certificates_take_the_place_of_a_secret_and_names_are_resolved),
-        cmocka_unit_test(a_certificate_that_is_not_good_is_refused_with_the_reason),
-        cmocka_unit_test(closing_waits_for_no_name_server),
+        cmocka_unit_test(certificates_replace_a_secret_and_host_names_are_resolved),
+        cmocka_unit_test(invalid_certificate_is_refused_with_the_reason),
+        cmocka_unit_test(close_does_not_wait_for_dns),
         cmocka_unit_test(simultaneous_dialling_leaves_one_link_and_no_event),
         cmocka_unit_test(three_nodes_form_a_mesh),
-        cmocka_unit_test(a_cut_connection_is_resumed_with_nothing_lost_doubled_or_reordered),
+        cmocka_unit_test(cut_connection_resumes_without_loss_duplication_or_reordering),
         cmocka_unit_test(the_redial_of_a_dead_node_is_refused_and_reported),
-        cmocka_unit_test(a_seed_that_is_not_up_yet_is_dialled_until_it_is),
+        cmocka_unit_test(seed_is_redialled_until_it_is_up),
         cmocka_unit_test(garbage_closes_its_connection_and_changes_nothing_else),
         cmocka_unit_test(half_open_connections_time_out_and_are_limited),
-        cmocka_unit_test(a_node_without_memory_for_one_connection_accepts_the_next),
-        cmocka_unit_test(a_node_without_descriptors_says_so_and_accepts_later),
+        cmocka_unit_test(allocation_failure_for_one_connection_does_not_block_the_next),
+        cmocka_unit_test(descriptor_exhaustion_is_reported_and_accepting_resumes),
         cmocka_unit_test(a_wrong_secret_is_reported_once_on_both_sides),
         cmocka_unit_test(a_taken_port_is_address_in_use),
         cmocka_unit_test(a_transport_that_was_never_opened_closes_like_any_other),
         cmocka_unit_test(a_goodbye_comes_after_everything_sent_before_it),
-        cmocka_unit_test(stop_says_goodbye_to_all_and_refuses_who_comes),
+        cmocka_unit_test(stop_sends_goodbye_to_all_peers_and_refuses_new_ones),
         cmocka_unit_test(a_session_that_one_side_ended_is_reset_on_the_other),
-        cmocka_unit_test(a_newer_incarnation_replaces_the_older_and_never_the_other_way),
-        cmocka_unit_test(a_link_to_oneself_or_to_somebody_else_is_refused),
+        cmocka_unit_test(only_a_newer_incarnation_replaces_the_current_one),
+        cmocka_unit_test(link_to_self_or_to_an_unexpected_node_is_refused),
         cmocka_unit_test(a_full_session_refuses_until_there_is_room_again),
         cmocka_unit_test(the_largest_message_passes_and_a_small_one_overtakes_it),
-        cmocka_unit_test(threads_send_at_once_and_each_keeps_its_order),
-        cmocka_unit_test(drain_delivers_what_has_arrived),
+        cmocka_unit_test(concurrent_senders_each_keep_their_order),
+        cmocka_unit_test(drain_delivers_received_messages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

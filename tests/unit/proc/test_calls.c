@@ -21,7 +21,7 @@ static void take(struct calls *c, struct pid from, uint64_t ref)
     assert_null(calls_remove(c, from, ref));
 }
 
-static void each_is_found_whatever_the_order_of_the_answers(void **state)
+static void pending_calls_are_found_in_any_reply_order(void **state)
 {
     (void)state;
     for (uint32_t n = 1; n <= MANY; n = n < 20 ? n + 1 : n * 7) {
@@ -40,7 +40,7 @@ static void each_is_found_whatever_the_order_of_the_answers(void **state)
     }
 }
 
-static void askers_may_use_the_same_number(void **state)
+static void different_callers_may_use_the_same_ref(void **state)
 {
     (void)state;
     struct calls c = {.last = NULL};
@@ -55,7 +55,7 @@ static void askers_may_use_the_same_number(void **state)
     assert_int_equal(c.count, 0);
 }
 
-static void all_can_be_looked_at_and_taken_at_once(void **state)
+static void pending_calls_can_be_iterated_and_removed_together(void **state)
 {
     (void)state;
     for (uint64_t n = 1; n <= 1000; n *= 10) {
@@ -82,7 +82,7 @@ static void all_can_be_looked_at_and_taken_at_once(void **state)
     }
 }
 
-static void they_are_taken_in_the_order_in_which_they_came(void **state)
+static void pending_calls_are_removed_in_arrival_order(void **state)
 {
     (void)state;
     struct calls c = {.last = NULL};
@@ -103,10 +103,10 @@ static void they_are_taken_in_the_order_in_which_they_came(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_is_found_whatever_the_order_of_the_answers),
-        cmocka_unit_test(they_are_taken_in_the_order_in_which_they_came),
-        cmocka_unit_test(askers_may_use_the_same_number),
-        cmocka_unit_test(all_can_be_looked_at_and_taken_at_once),
+        cmocka_unit_test(pending_calls_are_found_in_any_reply_order),
+        cmocka_unit_test(pending_calls_are_removed_in_arrival_order),
+        cmocka_unit_test(different_callers_may_use_the_same_ref),
+        cmocka_unit_test(pending_calls_can_be_iterated_and_removed_together),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

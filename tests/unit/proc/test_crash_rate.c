@@ -4,7 +4,7 @@
 #include <string.h>
 #include "proc/crash_rate.h"
 
-static void ten_in_a_second_are_told_and_the_first_left_out_says_when_it_is_over(void **state)
+static void ten_crashes_per_second_are_reported_and_the_rest_counted(void **state)
 {
     struct crash_rate r = {0};
     uint64_t over, now = 5300000000ull;
@@ -22,7 +22,7 @@ static void ten_in_a_second_are_told_and_the_first_left_out_says_when_it_is_over
     assert_int_equal(r.left_out, 2);
 }
 
-static void what_was_left_out_is_told_once(void **state)
+static void suppressed_count_is_reported_once(void **state)
 {
     struct crash_rate r = {.left_out = 7};
     struct log log;
@@ -48,8 +48,8 @@ static void what_was_left_out_is_told_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(ten_in_a_second_are_told_and_the_first_left_out_says_when_it_is_over),
-        cmocka_unit_test(what_was_left_out_is_told_once),
+        cmocka_unit_test(ten_crashes_per_second_are_reported_and_the_rest_counted),
+        cmocka_unit_test(suppressed_count_is_reported_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

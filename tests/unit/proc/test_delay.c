@@ -2,7 +2,7 @@
 #include "rig.h"
 #include "proc/delay.h"
 
-static void a_notice_comes_when_its_time_is_over(void **state)
+static void notice_is_delivered_after_its_delay(void **state)
 {
     (void)state;
     struct rig rig;
@@ -22,7 +22,7 @@ static void a_notice_comes_when_its_time_is_over(void **state)
     rig_fini(&rig);
 }
 
-static void a_kill_finds_who_has_not_ended_by_then(void **state)
+static void delayed_kill_ends_a_process_that_is_still_alive(void **state)
 {
     (void)state;
     struct rig rig;
@@ -40,8 +40,8 @@ static void a_kill_finds_who_has_not_ended_by_then(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_notice_comes_when_its_time_is_over),
-        cmocka_unit_test(a_kill_finds_who_has_not_ended_by_then),
+        cmocka_unit_test(notice_is_delivered_after_its_delay),
+        cmocka_unit_test(delayed_kill_ends_a_process_that_is_still_alive),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -36,7 +36,7 @@ static void stop(struct rig *rig, const struct actor *a)
     rig_turn(rig);
 }
 
-static void the_parent_has_ended_when_its_dependent_has(void **state)
+static void parent_exit_completes_after_its_dependent_exits(void **state)
 {
     (void)state;
     struct pair s;
@@ -50,7 +50,7 @@ static void the_parent_has_ended_when_its_dependent_has(void **state)
     rig_fini(&s.rig);
 }
 
-static void a_dependent_that_ends_by_itself_is_forgotten(void **state)
+static void dependent_that_exits_on_its_own_is_removed(void **state)
 {
     (void)state;
     struct pair s;
@@ -63,7 +63,7 @@ static void a_dependent_that_ends_by_itself_is_forgotten(void **state)
     rig_fini(&s.rig);
 }
 
-static void who_kills_the_parent_meanwhile_kills_the_dependent(void **state)
+static void killing_an_exiting_parent_kills_the_dependent(void **state)
 {
     (void)state;
     struct pair s;
@@ -74,7 +74,7 @@ static void who_kills_the_parent_meanwhile_kills_the_dependent(void **state)
     rig_fini(&s.rig);
 }
 
-static void one_handed_to_somebody_who_is_gone_ends(void **state)
+static void dependent_given_to_a_dead_process_is_ended(void **state)
 {
     (void)state;
     struct pair s;
@@ -95,7 +95,7 @@ static void one_handed_to_somebody_who_is_gone_ends(void **state)
     rig_fini(&s.rig);
 }
 
-static void where_nobody_waits_for_it_any_more_the_parent_ends_at_once(void **state)
+static void parent_that_drops_its_dependents_exits_immediately(void **state)
 {
     (void)state;
     struct pair s;
@@ -112,11 +112,11 @@ static void where_nobody_waits_for_it_any_more_the_parent_ends_at_once(void **st
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_parent_has_ended_when_its_dependent_has),
-        cmocka_unit_test(a_dependent_that_ends_by_itself_is_forgotten),
-        cmocka_unit_test(who_kills_the_parent_meanwhile_kills_the_dependent),
-        cmocka_unit_test(one_handed_to_somebody_who_is_gone_ends),
-        cmocka_unit_test(where_nobody_waits_for_it_any_more_the_parent_ends_at_once),
+        cmocka_unit_test(parent_exit_completes_after_its_dependent_exits),
+        cmocka_unit_test(dependent_that_exits_on_its_own_is_removed),
+        cmocka_unit_test(killing_an_exiting_parent_kills_the_dependent),
+        cmocka_unit_test(dependent_given_to_a_dead_process_is_ended),
+        cmocka_unit_test(parent_that_drops_its_dependents_exits_immediately),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,7 +1,7 @@
 /* test_ending.c - how a process ends, who hears of it, and what is said of one that has ended. */
 #include "rig.h"
 
-static void the_first_reason_stands(void **state)
+static void first_exit_reason_wins(void **state)
 {
     (void)state;
     struct rig rig;
@@ -26,7 +26,7 @@ static void down_checks_the_name(struct thread *t, struct actor *a, struct msg *
     rig_message(t, a, m);
 }
 
-static void a_name_is_free_before_anyone_sees_the_end(void **state)
+static void name_is_freed_before_the_exit_is_visible(void **state)
 {
     (void)state;
     struct rig rig;
@@ -61,7 +61,7 @@ static void await(struct rig *rig, struct actor *a, uint64_t ref)
     process_end_turn(&rig->threads[1], &a->proc);
 }
 
-static void everyone_who_asked_gets_the_answer_of_its_kind(void **state)
+static void each_pending_request_gets_the_reply_for_its_kind(void **state)
 {
     (void)state;
     static const enum msg_kind kinds[] = {MSG_CALL, MSG_REQUEST, MSG_SPAWN, MSG_STOP};
@@ -79,7 +79,7 @@ static void everyone_who_asked_gets_the_answer_of_its_kind(void **state)
     }
 }
 
-static void a_failed_answer_carries_the_reason(void **state)
+static void error_reply_carries_the_exit_reason(void **state)
 {
     (void)state;
     struct rig rig;
@@ -102,7 +102,7 @@ static void a_failed_answer_carries_the_reason(void **state)
     rig_fini(&rig);
 }
 
-static void who_is_told_of_the_dead_depends_on_what_was_sent(void **state)
+static void bounce_from_a_dead_process_depends_on_the_message_kind(void **state)
 {
     (void)state;
     struct rig rig;
@@ -139,7 +139,7 @@ static void note_how(struct thread *t, struct actor *a)
 
 static const struct actor_role how_role = {.message = rig_message, .gone = note_how};
 
-static void a_superseded_end_and_one_before_anything_was_saved_are_told_from_a_crash(void **state)
+static void exit_cause_distinguishes_superseded_and_unsaved_exits_from_crashes(void **state)
 {
     (void)state;
     struct rig rig;
@@ -218,7 +218,7 @@ static uint32_t three_threads(const void *sched)
     return RIG_THREADS;
 }
 
-static void addressed_messages_in_the_mailbox_go_back_and_others_are_dropped(void **state)
+static void addressed_messages_in_the_mailbox_are_returned_and_others_dropped(void **state)
 {
     (void)state;
     struct rig rig;
@@ -233,7 +233,7 @@ static void addressed_messages_in_the_mailbox_go_back_and_others_are_dropped(voi
     rig_fini(&rig);
 }
 
-static void a_marker_comes_back_after_a_message_that_was_still_in_the_inbox(void **state)
+static void marker_is_returned_after_a_message_still_in_the_inbox(void **state)
 {
     (void)state;
     struct rig rig;
@@ -253,14 +253,14 @@ static void a_marker_comes_back_after_a_message_that_was_still_in_the_inbox(void
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(addressed_messages_in_the_mailbox_go_back_and_others_are_dropped),
-        cmocka_unit_test(a_marker_comes_back_after_a_message_that_was_still_in_the_inbox),
-        cmocka_unit_test(the_first_reason_stands),
-        cmocka_unit_test(a_name_is_free_before_anyone_sees_the_end),
-        cmocka_unit_test(everyone_who_asked_gets_the_answer_of_its_kind),
-        cmocka_unit_test(a_failed_answer_carries_the_reason),
-        cmocka_unit_test(who_is_told_of_the_dead_depends_on_what_was_sent),
-        cmocka_unit_test(a_superseded_end_and_one_before_anything_was_saved_are_told_from_a_crash),
+        cmocka_unit_test(addressed_messages_in_the_mailbox_are_returned_and_others_dropped),
+        cmocka_unit_test(marker_is_returned_after_a_message_still_in_the_inbox),
+        cmocka_unit_test(first_exit_reason_wins),
+        cmocka_unit_test(name_is_freed_before_the_exit_is_visible),
+        cmocka_unit_test(each_pending_request_gets_the_reply_for_its_kind),
+        cmocka_unit_test(error_reply_carries_the_exit_reason),
+        cmocka_unit_test(bounce_from_a_dead_process_depends_on_the_message_kind),
+        cmocka_unit_test(exit_cause_distinguishes_superseded_and_unsaved_exits_from_crashes),
         cmocka_unit_test(a_process_that_is_ending_is_shown_as_stopping),
         cmocka_unit_test(a_refused_start_frees_its_slot_and_answers),
     };

@@ -145,30 +145,30 @@ static int post(struct scene *s)
         each_allocation_fails(play, spare);                                                                  \
     }
 
-TEST(a_monitor_without_memory_is_an_error, monitor, false)
-TEST(a_monitor_of_another_nodes_process_without_memory_is_an_error, monitor_remote, false)
-TEST(a_link_without_memory_is_an_error, link_to, false)
-TEST(many_links_without_memory_are_an_error, link_many, true)
-TEST(a_name_without_memory_is_not_registered, name, false)
-TEST(a_message_without_memory_is_not_sent, send, false)
-TEST(a_spawn_without_memory_is_not_asked_for, spawn, false)
-TEST(an_identity_without_memory_is_not_met, meet, false)
-TEST(a_big_value_without_memory_is_not_encoded, encode, false)
-TEST(a_task_without_memory_is_not_posted, post, false)
+TEST(monitor_fails_when_out_of_memory, monitor, false)
+TEST(remote_monitor_fails_when_out_of_memory, monitor_remote, false)
+TEST(link_fails_when_out_of_memory, link_to, false)
+TEST(growing_the_link_table_fails_when_out_of_memory, link_many, true)
+TEST(registration_fails_when_out_of_memory, name, false)
+TEST(send_fails_when_out_of_memory, send, false)
+TEST(spawn_fails_when_out_of_memory, spawn, false)
+TEST(adding_a_host_identity_fails_when_out_of_memory, meet, false)
+TEST(encoding_a_large_value_fails_when_out_of_memory, encode, false)
+TEST(posting_a_task_fails_when_out_of_memory, post, false)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_monitor_without_memory_is_an_error),
-        cmocka_unit_test(a_monitor_of_another_nodes_process_without_memory_is_an_error),
-        cmocka_unit_test(a_link_without_memory_is_an_error),
-        cmocka_unit_test(many_links_without_memory_are_an_error),
-        cmocka_unit_test(a_name_without_memory_is_not_registered),
-        cmocka_unit_test(a_message_without_memory_is_not_sent),
-        cmocka_unit_test(a_spawn_without_memory_is_not_asked_for),
-        cmocka_unit_test(an_identity_without_memory_is_not_met),
-        cmocka_unit_test(a_big_value_without_memory_is_not_encoded),
-        cmocka_unit_test(a_task_without_memory_is_not_posted),
+        cmocka_unit_test(monitor_fails_when_out_of_memory),
+        cmocka_unit_test(remote_monitor_fails_when_out_of_memory),
+        cmocka_unit_test(link_fails_when_out_of_memory),
+        cmocka_unit_test(growing_the_link_table_fails_when_out_of_memory),
+        cmocka_unit_test(registration_fails_when_out_of_memory),
+        cmocka_unit_test(send_fails_when_out_of_memory),
+        cmocka_unit_test(spawn_fails_when_out_of_memory),
+        cmocka_unit_test(adding_a_host_identity_fails_when_out_of_memory),
+        cmocka_unit_test(encoding_a_large_value_fails_when_out_of_memory),
+        cmocka_unit_test(posting_a_task_fails_when_out_of_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

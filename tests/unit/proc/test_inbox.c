@@ -3,7 +3,7 @@
 
 #include "rig.h"
 
-static void a_message_finds_its_process_or_is_answered_for_it(void **state)
+static void message_is_delivered_or_bounced(void **state)
 {
     (void)state;
     struct rig rig;
@@ -23,7 +23,7 @@ static void a_message_finds_its_process_or_is_answered_for_it(void **state)
     rig_fini(&rig);
 }
 
-static void a_start_that_is_given_up_frees_its_slot(void **state)
+static void abandoned_start_frees_its_slot(void **state)
 {
     (void)state;
     struct rig rig;
@@ -38,7 +38,7 @@ static void a_start_that_is_given_up_frees_its_slot(void **state)
     rig_fini(&rig);
 }
 
-static void a_message_before_the_start_takes_no_room_for_life(void **state)
+static void message_before_the_start_does_not_leak_mailbox_capacity(void **state)
 {
     (void)state;
     struct rig rig;
@@ -75,9 +75,9 @@ static void a_task_runs_on_the_thread_it_was_posted_to(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_message_finds_its_process_or_is_answered_for_it),
-        cmocka_unit_test(a_start_that_is_given_up_frees_its_slot),
-        cmocka_unit_test(a_message_before_the_start_takes_no_room_for_life),
+        cmocka_unit_test(message_is_delivered_or_bounced),
+        cmocka_unit_test(abandoned_start_frees_its_slot),
+        cmocka_unit_test(message_before_the_start_does_not_leak_mailbox_capacity),
         cmocka_unit_test(a_task_runs_on_the_thread_it_was_posted_to),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

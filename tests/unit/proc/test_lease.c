@@ -25,7 +25,7 @@ static struct actor *paused_actor(struct rig *rig)
     return a;
 }
 
-static void the_lease_is_valid_until_its_deadline_and_concerns_only_guarded_processes(void **state)
+static void lease_is_valid_until_its_deadline_and_affects_only_guarded_processes(void **state)
 {
     (void)state;
     struct rig rig;
@@ -72,7 +72,7 @@ static void a_paused_process_stops_without_handling_its_messages(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_lease_is_valid_until_its_deadline_and_concerns_only_guarded_processes),
+        cmocka_unit_test(lease_is_valid_until_its_deadline_and_affects_only_guarded_processes),
         cmocka_unit_test(a_renewal_resumes_paused_processes_unless_it_comes_too_late),
         cmocka_unit_test(a_paused_process_stops_without_handling_its_messages),
     };

@@ -35,7 +35,7 @@ static void end(struct rig *rig, struct actor *a, uint32_t thread, const char *w
     rig_leave(rig, thread, a);
 }
 
-static void an_abnormal_end_takes_linked_processes_along(void **state)
+static void abnormal_exit_ends_linked_processes(void **state)
 {
     (void)state;
     struct rig rig;
@@ -63,7 +63,7 @@ static void a_normal_end_only_unlinks(void **state)
     rig_fini(&rig);
 }
 
-static void one_that_traps_hears_of_it_normal_or_not(void **state)
+static void trapping_process_receives_normal_and_abnormal_exits(void **state)
 {
     (void)state;
     struct rig rig;
@@ -93,7 +93,7 @@ static void linking_twice_makes_one_link(void **state)
     rig_fini(&rig);
 }
 
-static void an_unlinked_process_goes_on(void **state)
+static void unlinked_process_keeps_running(void **state)
 {
     (void)state;
     struct rig rig;
@@ -111,7 +111,7 @@ static void an_unlinked_process_goes_on(void **state)
     rig_fini(&rig);
 }
 
-static void an_exit_on_its_way_loses_against_unlink(void **state)
+static void unlink_discards_an_exit_in_transit(void **state)
 {
     (void)state;
     struct rig rig;
@@ -130,7 +130,7 @@ static void an_exit_on_its_way_loses_against_unlink(void **state)
     rig_fini(&rig);
 }
 
-static void a_link_to_one_who_is_gone_breaks_with_noproc(void **state)
+static void link_to_a_dead_process_breaks_with_noproc(void **state)
 {
     (void)state;
     struct rig rig;
@@ -160,7 +160,7 @@ static void a_monitor_fires_exactly_once(void **state)
     rig_fini(&rig);
 }
 
-static void every_monitor_fires_on_its_own(void **state)
+static void each_monitor_fires_independently(void **state)
 {
     (void)state;
     struct rig rig;
@@ -175,7 +175,7 @@ static void every_monitor_fires_on_its_own(void **state)
     rig_fini(&rig);
 }
 
-static void a_monitor_of_one_who_is_gone_fires_at_once(void **state)
+static void monitor_of_a_dead_process_fires_immediately(void **state)
 {
     (void)state;
     struct rig rig;
@@ -187,7 +187,7 @@ static void a_monitor_of_one_who_is_gone_fires_at_once(void **state)
     rig_fini(&rig);
 }
 
-static void demonitor_silences_also_what_waits_already(void **state)
+static void demonitor_discards_a_queued_notification(void **state)
 {
     (void)state;
     struct rig rig;
@@ -239,7 +239,7 @@ static void many_links_are_found_and_dropped_in_any_order(void **state)
     rig_fini(&rig);
 }
 
-static void links_with_processes_of_different_nodes_are_told_apart(void **state)
+static void links_to_processes_on_different_nodes_are_distinguished(void **state)
 {
     (void)state;
     struct rig rig;
@@ -259,7 +259,7 @@ static void links_with_processes_of_different_nodes_are_told_apart(void **state)
     rig_fini(&rig);
 }
 
-static void the_supervisor_hears_how_its_child_ended(void **state)
+static void supervisor_receives_the_exit_reason_of_its_child(void **state)
 {
     (void)state;
     struct rig rig;
@@ -318,21 +318,21 @@ static void a_link_with_an_unreachable_node_ends_at_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_abnormal_end_takes_linked_processes_along),
+        cmocka_unit_test(abnormal_exit_ends_linked_processes),
         cmocka_unit_test(a_normal_end_only_unlinks),
-        cmocka_unit_test(one_that_traps_hears_of_it_normal_or_not),
+        cmocka_unit_test(trapping_process_receives_normal_and_abnormal_exits),
         cmocka_unit_test(linking_twice_makes_one_link),
-        cmocka_unit_test(an_unlinked_process_goes_on),
-        cmocka_unit_test(an_exit_on_its_way_loses_against_unlink),
-        cmocka_unit_test(a_link_to_one_who_is_gone_breaks_with_noproc),
+        cmocka_unit_test(unlinked_process_keeps_running),
+        cmocka_unit_test(unlink_discards_an_exit_in_transit),
+        cmocka_unit_test(link_to_a_dead_process_breaks_with_noproc),
         cmocka_unit_test(a_monitor_fires_exactly_once),
-        cmocka_unit_test(every_monitor_fires_on_its_own),
-        cmocka_unit_test(a_monitor_of_one_who_is_gone_fires_at_once),
-        cmocka_unit_test(demonitor_silences_also_what_waits_already),
+        cmocka_unit_test(each_monitor_fires_independently),
+        cmocka_unit_test(monitor_of_a_dead_process_fires_immediately),
+        cmocka_unit_test(demonitor_discards_a_queued_notification),
         cmocka_unit_test(a_watcher_that_ends_leaves_no_record),
         cmocka_unit_test(many_links_are_found_and_dropped_in_any_order),
-        cmocka_unit_test(links_with_processes_of_different_nodes_are_told_apart),
-        cmocka_unit_test(the_supervisor_hears_how_its_child_ended),
+        cmocka_unit_test(links_to_processes_on_different_nodes_are_distinguished),
+        cmocka_unit_test(supervisor_receives_the_exit_reason_of_its_child),
         cmocka_unit_test(the_loss_of_a_node_ends_every_link_with_it),
         cmocka_unit_test(a_link_with_an_unreachable_node_ends_at_once),
     };

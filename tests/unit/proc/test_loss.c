@@ -3,7 +3,7 @@
 
 #include "rig.h"
 
-static void whose_supervisor_is_lost_with_its_node_ends_for_that_reason(void **state)
+static void child_exits_when_its_supervisor_node_is_lost(void **state)
 {
     (void)state;
     for (int given_up = 0; given_up < 2; given_up++) {
@@ -23,7 +23,7 @@ static void whose_supervisor_is_lost_with_its_node_ends_for_that_reason(void **s
     }
 }
 
-static void only_waits_for_answers_from_there_end(void **state)
+static void node_loss_ends_only_waits_for_replies_from_that_node(void **state)
 {
     (void)state;
     struct rig rig;
@@ -69,8 +69,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_end_of_a_lease_fails_only_calls_by_address),
-        cmocka_unit_test(whose_supervisor_is_lost_with_its_node_ends_for_that_reason),
-        cmocka_unit_test(only_waits_for_answers_from_there_end),
+        cmocka_unit_test(child_exits_when_its_supervisor_node_is_lost),
+        cmocka_unit_test(node_loss_ends_only_waits_for_replies_from_that_node),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

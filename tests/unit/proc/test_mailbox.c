@@ -30,7 +30,7 @@ static void expect(struct mailbox *box, const uint64_t *refs, int count)
     assert_null(box->tail);
 }
 
-static void messages_leave_in_the_order_they_came(void **state)
+static void messages_are_taken_in_fifo_order(void **state)
 {
     (void)state;
     struct mailbox box;
@@ -76,7 +76,7 @@ static void the_only_message_can_be_taken_out(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(messages_leave_in_the_order_they_came),
+        cmocka_unit_test(messages_are_taken_in_fifo_order),
         cmocka_unit_test(any_message_can_be_taken_out),
         cmocka_unit_test(the_only_message_can_be_taken_out),
     };

@@ -7,7 +7,7 @@
 
 static const uint8_t bytes[] = {1, 2, 3, 4, 5};
 
-static void a_new_message_has_its_payload_behind_it(void **state)
+static void payload_follows_the_message_header(void **state)
 {
     (void)state;
     struct msg *m = msg_new(MSG_CAST, 10);
@@ -37,7 +37,7 @@ static void a_copy_holds_the_same_bytes(void **state)
     msg_free(m);
 }
 
-static void a_message_takes_over_the_block_it_lies_in(void **state)
+static void message_takes_ownership_of_its_buffer(void **state)
 {
     (void)state;
     struct buf block;
@@ -107,9 +107,9 @@ static void a_blob_can_hold_a_string_as_a_term(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_new_message_has_its_payload_behind_it),
+        cmocka_unit_test(payload_follows_the_message_header),
         cmocka_unit_test(a_copy_holds_the_same_bytes),
-        cmocka_unit_test(a_message_takes_over_the_block_it_lies_in),
+        cmocka_unit_test(message_takes_ownership_of_its_buffer),
         cmocka_unit_test(a_message_too_long_for_its_header_is_refused),
         cmocka_unit_test(messages_share_a_blob_and_the_last_one_frees_it),
         cmocka_unit_test(a_signal_without_a_reason_has_no_payload),

@@ -56,7 +56,7 @@ static void a_name_finds_its_process(void **state)
     fini(&f);
 }
 
-static void a_taken_name_says_who_has_it(void **state)
+static void name_conflict_identifies_the_owner(void **state)
 {
     (void)state;
     struct fixture f;
@@ -71,7 +71,7 @@ static void a_taken_name_says_who_has_it(void **state)
     fini(&f);
 }
 
-static void the_dead_get_no_name(void **state)
+static void dead_process_cannot_be_registered(void **state)
 {
     (void)state;
     struct fixture f;
@@ -102,7 +102,7 @@ static void a_process_and_its_names_end_in_one_step(void **state)
     fini(&f);
 }
 
-static void of_several_names_the_first_one_is_shown(void **state)
+static void first_of_several_names_is_shown(void **state)
 {
     (void)state;
     struct fixture f;
@@ -167,10 +167,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_name_finds_its_process),
-        cmocka_unit_test(a_taken_name_says_who_has_it),
-        cmocka_unit_test(the_dead_get_no_name),
+        cmocka_unit_test(name_conflict_identifies_the_owner),
+        cmocka_unit_test(dead_process_cannot_be_registered),
         cmocka_unit_test(a_process_and_its_names_end_in_one_step),
-        cmocka_unit_test(of_several_names_the_first_one_is_shown),
+        cmocka_unit_test(first_of_several_names_is_shown),
         cmocka_unit_test(a_stale_pid_has_no_name),
         cmocka_unit_test(each_name_is_visited),
     };

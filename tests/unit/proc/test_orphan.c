@@ -10,7 +10,7 @@ static void sleep_in_terminate(struct thread *t, struct actor *a)
     actor_sleep(t, a, TIME_FOREVER);
 }
 
-static void an_orphan_whose_terminate_does_not_return_is_killed_in_the_end(void **state)
+static void orphan_stuck_in_terminate_is_eventually_killed(void **state)
 {
     (void)state;
     struct rig rig;
@@ -37,7 +37,7 @@ static void an_orphan_whose_terminate_does_not_return_is_killed_in_the_end(void 
     rig_fini(&rig);
 }
 
-static void an_orphan_has_the_time_its_supervisor_would_have_given_it(void **state)
+static void orphan_gets_its_configured_shutdown_timeout(void **state)
 {
     (void)state;
     struct rig rig;
@@ -87,7 +87,7 @@ static struct msg *adoption(struct rig *rig, const struct actor *a, uint64_t shu
 }
 
 /* One was spawned for its supervisor, the others were made by a start function and adopted. */
-static void who_loses_its_supervisor_s_node_has_its_own_shutdown_time(void **state)
+static void shutdown_timeout_applies_when_the_supervisor_node_is_lost(void **state)
 {
     (void)state;
     struct rig rig;
@@ -130,7 +130,7 @@ static void orphan(struct rig *rig, const struct actor *a)
     rig_turn(rig);
 }
 
-static void one_that_ends_in_time_is_not_killed(void **state)
+static void orphan_that_exits_in_time_is_not_killed(void **state)
 {
     (void)state;
     struct rig rig;
@@ -143,7 +143,7 @@ static void one_that_ends_in_time_is_not_killed(void **state)
     rig_fini(&rig);
 }
 
-static void told_twice_it_has_its_first_time_and_reason(void **state)
+static void orphaning_twice_keeps_the_first_deadline_and_reason(void **state)
 {
     (void)state;
     struct rig rig;
@@ -160,7 +160,7 @@ static void told_twice_it_has_its_first_time_and_reason(void **state)
     rig_fini(&rig);
 }
 
-static void one_that_was_killed_meanwhile_harms_nobody(void **state)
+static void deadline_of_an_already_killed_orphan_is_harmless(void **state)
 {
     (void)state;
     struct rig rig;
@@ -178,7 +178,7 @@ static void one_that_was_killed_meanwhile_harms_nobody(void **state)
     rig_fini(&rig);
 }
 
-static void one_that_has_not_started_ends_at_once(void **state)
+static void orphan_that_has_not_started_exits_immediately(void **state)
 {
     (void)state;
     struct rig rig;
@@ -193,13 +193,13 @@ static void one_that_has_not_started_ends_at_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_orphan_whose_terminate_does_not_return_is_killed_in_the_end),
-        cmocka_unit_test(an_orphan_has_the_time_its_supervisor_would_have_given_it),
-        cmocka_unit_test(who_loses_its_supervisor_s_node_has_its_own_shutdown_time),
-        cmocka_unit_test(one_that_ends_in_time_is_not_killed),
-        cmocka_unit_test(told_twice_it_has_its_first_time_and_reason),
-        cmocka_unit_test(one_that_was_killed_meanwhile_harms_nobody),
-        cmocka_unit_test(one_that_has_not_started_ends_at_once),
+        cmocka_unit_test(orphan_stuck_in_terminate_is_eventually_killed),
+        cmocka_unit_test(orphan_gets_its_configured_shutdown_timeout),
+        cmocka_unit_test(shutdown_timeout_applies_when_the_supervisor_node_is_lost),
+        cmocka_unit_test(orphan_that_exits_in_time_is_not_killed),
+        cmocka_unit_test(orphaning_twice_keeps_the_first_deadline_and_reason),
+        cmocka_unit_test(deadline_of_an_already_killed_orphan_is_harmless),
+        cmocka_unit_test(orphan_that_has_not_started_exits_immediately),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

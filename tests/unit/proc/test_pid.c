@@ -35,7 +35,7 @@ static struct pid parse(struct nodes *n, const char *text)
     return pid;
 }
 
-static void a_host_is_born_with_an_identity(void **state)
+static void new_host_has_an_identity(void **state)
 {
     (void)state;
     struct nodes n;
@@ -46,7 +46,7 @@ static void a_host_is_born_with_an_identity(void **state)
     nodes_fini(&n);
 }
 
-static void each_life_of_a_node_is_a_host_of_its_own(void **state)
+static void each_incarnation_of_a_node_is_a_separate_host(void **state)
 {
     (void)state;
     struct nodes n;
@@ -62,7 +62,7 @@ static void each_life_of_a_node_is_a_host_of_its_own(void **state)
     nodes_fini(&n);
 }
 
-static void a_thousand_hosts_keep_their_places(void **state)
+static void a_thousand_hosts_keep_their_indexes(void **state)
 {
     (void)state;
     struct nodes n;
@@ -77,7 +77,7 @@ static void a_thousand_hosts_keep_their_places(void **state)
     nodes_fini(&n);
 }
 
-static void a_pid_has_a_fixed_form_and_comes_back_from_it(void **state)
+static void pid_round_trips_through_its_string_form(void **state)
 {
     (void)state;
     struct nodes n;
@@ -94,7 +94,7 @@ static void a_pid_has_a_fixed_form_and_comes_back_from_it(void **state)
     nodes_fini(&n);
 }
 
-static void a_ref_has_a_fixed_form_and_comes_back_from_it(void **state)
+static void ref_round_trips_through_its_string_form(void **state)
 {
     (void)state;
     struct nodes n;
@@ -127,7 +127,7 @@ static void the_longest_identity_fits_every_form(void **state)
     nodes_fini(&n);
 }
 
-static void anything_but_the_fixed_form_is_refused(void **state)
+static void non_canonical_strings_are_rejected(void **state)
 {
     (void)state;
     static const char *const bad[] = {
@@ -164,7 +164,7 @@ static void anything_but_the_fixed_form_is_refused(void **state)
     nodes_fini(&n);
 }
 
-static void a_pid_of_a_host_that_was_not_met_changes_nothing(void **state)
+static void pid_of_an_unknown_host_adds_no_record(void **state)
 {
     (void)state;
     struct nodes n;
@@ -202,7 +202,7 @@ static void pids_made_before_the_host_had_a_node_id_stay_valid(void **state)
     nodes_fini(&n);
 }
 
-static void pids_lead_to_their_host_whatever_it_was_called(void **state)
+static void pids_resolve_to_their_host_under_any_of_its_names(void **state)
 {
     (void)state;
     struct nodes n;
@@ -225,7 +225,7 @@ static void pids_lead_to_their_host_whatever_it_was_called(void **state)
     nodes_fini(&n);
 }
 
-static void a_host_tells_what_it_was_called_before(void **state)
+static void host_announces_its_previous_identities(void **state)
 {
     (void)state;
     struct nodes n;
@@ -246,7 +246,7 @@ static void a_host_tells_what_it_was_called_before(void **state)
     nodes_fini(&n);
 }
 
-static void the_records_of_a_host_that_is_gone_are_freed_in_the_end(void **state)
+static void records_of_a_departed_host_are_eventually_freed(void **state)
 {
     (void)state;
     struct nodes n;
@@ -272,7 +272,7 @@ static void the_records_of_a_host_that_is_gone_are_freed_in_the_end(void **state
     nodes_fini(&n);
 }
 
-static void there_is_room_for_a_new_host_as_long_as_old_ones_go(void **state)
+static void new_hosts_reuse_the_slots_of_departed_hosts(void **state)
 {
     (void)state;
     struct nodes n;
@@ -283,7 +283,7 @@ static void there_is_room_for_a_new_host_as_long_as_old_ones_go(void **state)
     nodes_fini(&n);
 }
 
-static void more_hosts_than_there_is_room_for_are_refused(void **state)
+static void hosts_beyond_the_table_capacity_are_refused(void **state)
 {
     (void)state;
     struct nodes n;
@@ -296,7 +296,7 @@ static void more_hosts_than_there_is_room_for_are_refused(void **state)
     nodes_fini(&n);
 }
 
-static void pids_travel_in_terms_and_none_is_nil(void **state)
+static void pids_round_trip_in_terms_and_no_pid_encodes_as_nil(void **state)
 {
     (void)state;
     struct nodes n;
@@ -323,7 +323,7 @@ static void pids_travel_in_terms_and_none_is_nil(void **state)
     nodes_fini(&n);
 }
 
-static void node_ids_are_checked_with_a_reason(void **state)
+static void invalid_node_ids_are_rejected_with_a_reason(void **state)
 {
     (void)state;
     size_t name_len, host_len;
@@ -348,22 +348,22 @@ static void node_ids_are_checked_with_a_reason(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_host_is_born_with_an_identity),
-        cmocka_unit_test(each_life_of_a_node_is_a_host_of_its_own),
-        cmocka_unit_test(a_thousand_hosts_keep_their_places),
-        cmocka_unit_test(a_pid_has_a_fixed_form_and_comes_back_from_it),
-        cmocka_unit_test(a_ref_has_a_fixed_form_and_comes_back_from_it),
+        cmocka_unit_test(new_host_has_an_identity),
+        cmocka_unit_test(each_incarnation_of_a_node_is_a_separate_host),
+        cmocka_unit_test(a_thousand_hosts_keep_their_indexes),
+        cmocka_unit_test(pid_round_trips_through_its_string_form),
+        cmocka_unit_test(ref_round_trips_through_its_string_form),
         cmocka_unit_test(the_longest_identity_fits_every_form),
-        cmocka_unit_test(anything_but_the_fixed_form_is_refused),
-        cmocka_unit_test(a_pid_of_a_host_that_was_not_met_changes_nothing),
+        cmocka_unit_test(non_canonical_strings_are_rejected),
+        cmocka_unit_test(pid_of_an_unknown_host_adds_no_record),
         cmocka_unit_test(pids_made_before_the_host_had_a_node_id_stay_valid),
-        cmocka_unit_test(pids_lead_to_their_host_whatever_it_was_called),
-        cmocka_unit_test(a_host_tells_what_it_was_called_before),
-        cmocka_unit_test(the_records_of_a_host_that_is_gone_are_freed_in_the_end),
-        cmocka_unit_test(there_is_room_for_a_new_host_as_long_as_old_ones_go),
-        cmocka_unit_test(more_hosts_than_there_is_room_for_are_refused),
-        cmocka_unit_test(pids_travel_in_terms_and_none_is_nil),
-        cmocka_unit_test(node_ids_are_checked_with_a_reason),
+        cmocka_unit_test(pids_resolve_to_their_host_under_any_of_its_names),
+        cmocka_unit_test(host_announces_its_previous_identities),
+        cmocka_unit_test(records_of_a_departed_host_are_eventually_freed),
+        cmocka_unit_test(new_hosts_reuse_the_slots_of_departed_hosts),
+        cmocka_unit_test(hosts_beyond_the_table_capacity_are_refused),
+        cmocka_unit_test(pids_round_trip_in_terms_and_no_pid_encodes_as_nil),
+        cmocka_unit_test(invalid_node_ids_are_rejected_with_a_reason),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -31,7 +31,7 @@ static void messages_are_handled_in_the_order_of_their_arrival(void **state)
     rig_fini(&rig);
 }
 
-static void a_process_goes_from_ready_over_running_to_idle(void **state)
+static void process_moves_from_ready_to_running_to_idle(void **state)
 {
     (void)state;
     struct rig rig;
@@ -50,7 +50,7 @@ static void a_process_goes_from_ready_over_running_to_idle(void **state)
     rig_fini(&rig);
 }
 
-static void a_long_mailbox_lets_the_neighbours_run(void **state)
+static void long_mailbox_does_not_starve_other_processes(void **state)
 {
     (void)state;
     struct rig rig;
@@ -67,7 +67,7 @@ static void a_long_mailbox_lets_the_neighbours_run(void **state)
 
 /* --- ending --- */
 
-static void a_stop_takes_its_place_among_the_messages(void **state)
+static void stop_is_queued_in_order_with_messages(void **state)
 {
     (void)state;
     struct rig rig;
@@ -92,7 +92,7 @@ static void ask(struct rig *rig, struct actor *a, uint32_t thread, enum msg_kind
     rig_leave(rig, thread, a);
 }
 
-static void whoever_asked_for_the_stop_hears_when_it_is_done(void **state)
+static void stop_requester_is_notified_after_the_exit(void **state)
 {
     (void)state;
     struct rig rig;
@@ -116,7 +116,7 @@ static void stop_within(struct rig *rig, struct actor *a, struct pid from, uint6
     rig_turn(rig);
 }
 
-static void a_handler_that_waits_is_broken_off_when_half_the_time_to_stop_is_over(void **state)
+static void waiting_handler_is_interrupted_after_half_the_stop_timeout(void **state)
 {
     (void)state;
     struct rig rig;
@@ -133,7 +133,7 @@ static void a_handler_that_waits_is_broken_off_when_half_the_time_to_stop_is_ove
     rig_fini(&rig);
 }
 
-static void a_handler_that_waits_finishes_before_the_stop_is_taken(void **state)
+static void waiting_handler_finishes_before_the_stop_is_handled(void **state)
 {
     (void)state;
     struct rig rig;
@@ -149,7 +149,7 @@ static void a_handler_that_waits_finishes_before_the_stop_is_taken(void **state)
     rig_fini(&rig);
 }
 
-static void who_waits_for_the_one_that_stops_it_does_not_wait_for_long(void **state)
+static void handler_waiting_on_its_stopper_is_interrupted_early(void **state)
 {
     (void)state;
     struct rig rig;
@@ -195,7 +195,7 @@ static void a_kill_ends_a_terminate_that_waits(void **state)
     rig_fini(&rig);
 }
 
-static void an_ended_supervisor_takes_a_child_along_even_if_it_traps(void **state)
+static void supervisor_exit_ends_a_child_that_traps_exits(void **state)
 {
     (void)state;
     struct rig rig;
@@ -210,7 +210,7 @@ static void an_ended_supervisor_takes_a_child_along_even_if_it_traps(void **stat
 }
 
 /* What a start function made is known to its supervisor by the answer alone. */
-static void a_child_whose_supervisor_is_gone_before_the_answer_ends(void **state)
+static void child_exits_if_its_supervisor_dies_before_the_start_reply(void **state)
 {
     (void)state;
     struct rig rig;
@@ -234,7 +234,7 @@ static void a_child_whose_supervisor_is_gone_before_the_answer_ends(void **state
     rig_fini(&rig);
 }
 
-static void everybody_owed_an_answer_hears_of_the_end(void **state)
+static void all_pending_callers_are_notified_of_the_exit(void **state)
 {
     (void)state;
     struct rig rig;
@@ -250,7 +250,7 @@ static void everybody_owed_an_answer_hears_of_the_end(void **state)
     rig_fini(&rig);
 }
 
-static void one_who_wants_the_answer_no_more_is_owed_nothing(void **state)
+static void caller_exit_removes_its_pending_call(void **state)
 {
     (void)state;
     struct rig rig;
@@ -263,7 +263,7 @@ static void one_who_wants_the_answer_no_more_is_owed_nothing(void **state)
     rig_fini(&rig);
 }
 
-static void questions_are_owed_until_taken_back_one_by_one(void **state)
+static void calls_stay_pending_until_individually_cancelled(void **state)
 {
     (void)state;
     struct rig rig;
@@ -295,7 +295,7 @@ static struct actor *plain(struct rig *rig, char name, unsigned flags)
     return a;
 }
 
-static void a_plain_process_is_stopped_in_turn_or_where_it_waits(void **state)
+static void plain_process_is_stopped_in_order_or_while_waiting(void **state)
 {
     (void)state;
     struct rig rig;
@@ -332,7 +332,7 @@ static void a_plain_process_that_traps_gets_its_supervisors_stop_as_a_message(vo
     rig_fini(&rig);
 }
 
-static void one_who_adopts_a_process_is_its_supervisor_and_hears_of_its_end_once(void **state)
+static void adopting_supervisor_is_notified_of_the_exit_once(void **state)
 {
     (void)state;
     struct rig rig;
@@ -359,7 +359,7 @@ static void one_who_adopts_a_process_is_its_supervisor_and_hears_of_its_end_once
     rig_fini(&rig);
 }
 
-static void who_has_no_operations_refuses_requests_however_busy(void **state)
+static void process_without_request_support_rejects_requests_even_when_busy(void **state)
 {
     (void)state;
     struct rig rig;
@@ -377,7 +377,7 @@ static void who_has_no_operations_refuses_requests_however_busy(void **state)
 
 /* --- info and the lost node --- */
 
-static void info_shows_what_the_process_does(void **state)
+static void info_shows_the_process_status(void **state)
 {
     (void)state;
     struct rig rig;
@@ -427,25 +427,25 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(messages_are_handled_in_the_order_of_their_arrival),
-        cmocka_unit_test(a_process_goes_from_ready_over_running_to_idle),
-        cmocka_unit_test(a_long_mailbox_lets_the_neighbours_run),
-        cmocka_unit_test(a_stop_takes_its_place_among_the_messages),
-        cmocka_unit_test(whoever_asked_for_the_stop_hears_when_it_is_done),
-        cmocka_unit_test(a_handler_that_waits_is_broken_off_when_half_the_time_to_stop_is_over),
-        cmocka_unit_test(a_handler_that_waits_finishes_before_the_stop_is_taken),
-        cmocka_unit_test(who_waits_for_the_one_that_stops_it_does_not_wait_for_long),
+        cmocka_unit_test(process_moves_from_ready_to_running_to_idle),
+        cmocka_unit_test(long_mailbox_does_not_starve_other_processes),
+        cmocka_unit_test(stop_is_queued_in_order_with_messages),
+        cmocka_unit_test(stop_requester_is_notified_after_the_exit),
+        cmocka_unit_test(waiting_handler_is_interrupted_after_half_the_stop_timeout),
+        cmocka_unit_test(waiting_handler_finishes_before_the_stop_is_handled),
+        cmocka_unit_test(handler_waiting_on_its_stopper_is_interrupted_early),
         cmocka_unit_test(a_kill_skips_terminate),
         cmocka_unit_test(a_kill_ends_a_terminate_that_waits),
-        cmocka_unit_test(an_ended_supervisor_takes_a_child_along_even_if_it_traps),
-        cmocka_unit_test(a_child_whose_supervisor_is_gone_before_the_answer_ends),
-        cmocka_unit_test(everybody_owed_an_answer_hears_of_the_end),
-        cmocka_unit_test(one_who_wants_the_answer_no_more_is_owed_nothing),
-        cmocka_unit_test(questions_are_owed_until_taken_back_one_by_one),
-        cmocka_unit_test(a_plain_process_is_stopped_in_turn_or_where_it_waits),
+        cmocka_unit_test(supervisor_exit_ends_a_child_that_traps_exits),
+        cmocka_unit_test(child_exits_if_its_supervisor_dies_before_the_start_reply),
+        cmocka_unit_test(all_pending_callers_are_notified_of_the_exit),
+        cmocka_unit_test(caller_exit_removes_its_pending_call),
+        cmocka_unit_test(calls_stay_pending_until_individually_cancelled),
+        cmocka_unit_test(plain_process_is_stopped_in_order_or_while_waiting),
         cmocka_unit_test(a_plain_process_that_traps_gets_its_supervisors_stop_as_a_message),
-        cmocka_unit_test(who_has_no_operations_refuses_requests_however_busy),
-        cmocka_unit_test(one_who_adopts_a_process_is_its_supervisor_and_hears_of_its_end_once),
-        cmocka_unit_test(info_shows_what_the_process_does),
+        cmocka_unit_test(process_without_request_support_rejects_requests_even_when_busy),
+        cmocka_unit_test(adopting_supervisor_is_notified_of_the_exit_once),
+        cmocka_unit_test(info_shows_the_process_status),
         cmocka_unit_test(a_call_to_a_lost_node_ends_with_noconnection),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

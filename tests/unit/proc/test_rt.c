@@ -27,7 +27,7 @@ static void a_copying_task(struct thread *t, void *arg)
     rig_note(rig, "%s on %u", (const char *)arg + sizeof rig, t->index);
 }
 
-static void a_task_may_have_its_argument_with_it(void **state)
+static void task_can_carry_an_inline_argument(void **state)
 {
     (void)state;
     struct rig rig, *at = &rig;
@@ -47,7 +47,7 @@ static void a_task_may_have_its_argument_with_it(void **state)
     rig_fini(&rig);
 }
 
-static void refs_are_never_given_twice(void **state)
+static void refs_are_unique(void **state)
 {
     (void)state;
     struct rig rig;
@@ -61,7 +61,7 @@ static void refs_are_never_given_twice(void **state)
     rig_fini(&rig);
 }
 
-static void every_common_reason_is_there(void **state)
+static void all_common_exit_reasons_are_preallocated(void **state)
 {
     (void)state;
     struct rig rig;
@@ -77,7 +77,7 @@ static void every_common_reason_is_there(void **state)
     rig_fini(&rig);
 }
 
-static void two_hosts_are_born_with_different_numbers(void **state)
+static void two_hosts_get_different_birth_numbers(void **state)
 {
     (void)state;
     struct env env;
@@ -96,10 +96,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_task_runs_on_the_thread_it_was_posted_to),
-        cmocka_unit_test(a_task_may_have_its_argument_with_it),
-        cmocka_unit_test(refs_are_never_given_twice),
-        cmocka_unit_test(every_common_reason_is_there),
-        cmocka_unit_test(two_hosts_are_born_with_different_numbers),
+        cmocka_unit_test(task_can_carry_an_inline_argument),
+        cmocka_unit_test(refs_are_unique),
+        cmocka_unit_test(all_common_exit_reasons_are_preallocated),
+        cmocka_unit_test(two_hosts_get_different_birth_numbers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,7 +2,7 @@
 
 #include "rig.h"
 
-static void on_the_same_thread_a_message_is_there_when_send_returns(void **state)
+static void same_thread_send_delivers_before_returning(void **state)
 {
     (void)state;
     struct rig rig;
@@ -14,7 +14,7 @@ static void on_the_same_thread_a_message_is_there_when_send_returns(void **state
     rig_fini(&rig);
 }
 
-static void from_another_thread_it_takes_the_way_through_the_inbox(void **state)
+static void cross_thread_send_goes_through_the_inbox(void **state)
 {
     (void)state;
     struct rig rig;
@@ -29,7 +29,7 @@ static void from_another_thread_it_takes_the_way_through_the_inbox(void **state)
     rig_fini(&rig);
 }
 
-static void a_full_mailbox_refuses_casts_but_takes_signals(void **state)
+static void full_mailbox_rejects_casts_but_accepts_signals(void **state)
 {
     (void)state;
     struct rig rig;
@@ -51,7 +51,7 @@ static void a_full_mailbox_refuses_casts_but_takes_signals(void **state)
     rig_fini(&rig);
 }
 
-static void a_mailbox_that_was_read_takes_messages_again(void **state)
+static void drained_mailbox_accepts_messages_again(void **state)
 {
     (void)state;
     struct rig rig;
@@ -66,7 +66,7 @@ static void a_mailbox_that_was_read_takes_messages_again(void **state)
     rig_fini(&rig);
 }
 
-static void questions_to_the_dead_are_answered_and_the_rest_vanishes(void **state)
+static void requests_to_a_dead_process_fail_and_other_messages_are_dropped(void **state)
 {
     (void)state;
     struct rig rig;
@@ -88,7 +88,7 @@ static void questions_to_the_dead_are_answered_and_the_rest_vanishes(void **stat
     rig_fini(&rig);
 }
 
-static void a_message_that_meets_the_end_on_its_way_is_bounced(void **state)
+static void message_in_transit_to_an_exiting_process_is_bounced(void **state)
 {
     (void)state;
     struct rig rig;
@@ -105,7 +105,7 @@ static void a_message_that_meets_the_end_on_its_way_is_bounced(void **state)
     rig_fini(&rig);
 }
 
-static void no_made_up_pid_hurts(void **state)
+static void sending_to_random_pids_is_harmless(void **state)
 {
     (void)state;
     struct rig rig;
@@ -122,7 +122,7 @@ static void no_made_up_pid_hurts(void **state)
     rig_fini(&rig);
 }
 
-static void what_cannot_reach_its_node_fails_or_is_answered(void **state)
+static void message_to_an_unreachable_node_fails_or_is_bounced(void **state)
 {
     (void)state;
     struct rig rig;
@@ -168,7 +168,7 @@ static void errors_carry_code_and_message(void **state)
     msg_free(m);
 }
 
-static void answers_to_nobody_go_nowhere(void **state)
+static void reply_without_a_recipient_is_dropped(void **state)
 {
     (void)state;
     struct rig rig;
@@ -213,16 +213,16 @@ static void a_reply_without_a_value_is_sent_as_nil(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(on_the_same_thread_a_message_is_there_when_send_returns),
-        cmocka_unit_test(from_another_thread_it_takes_the_way_through_the_inbox),
-        cmocka_unit_test(a_full_mailbox_refuses_casts_but_takes_signals),
-        cmocka_unit_test(a_mailbox_that_was_read_takes_messages_again),
-        cmocka_unit_test(questions_to_the_dead_are_answered_and_the_rest_vanishes),
-        cmocka_unit_test(a_message_that_meets_the_end_on_its_way_is_bounced),
-        cmocka_unit_test(no_made_up_pid_hurts),
-        cmocka_unit_test(what_cannot_reach_its_node_fails_or_is_answered),
+        cmocka_unit_test(same_thread_send_delivers_before_returning),
+        cmocka_unit_test(cross_thread_send_goes_through_the_inbox),
+        cmocka_unit_test(full_mailbox_rejects_casts_but_accepts_signals),
+        cmocka_unit_test(drained_mailbox_accepts_messages_again),
+        cmocka_unit_test(requests_to_a_dead_process_fail_and_other_messages_are_dropped),
+        cmocka_unit_test(message_in_transit_to_an_exiting_process_is_bounced),
+        cmocka_unit_test(sending_to_random_pids_is_harmless),
+        cmocka_unit_test(message_to_an_unreachable_node_fails_or_is_bounced),
         cmocka_unit_test(errors_carry_code_and_message),
-        cmocka_unit_test(answers_to_nobody_go_nowhere),
+        cmocka_unit_test(reply_without_a_recipient_is_dropped),
         cmocka_unit_test(a_reply_without_a_value_is_sent_as_nil),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

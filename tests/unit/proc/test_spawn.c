@@ -65,7 +65,7 @@ static void assert_is_sample(struct rig *rig, const struct msg *m)
     assert_int_equal(out.hash.len, 3);
 }
 
-static void what_is_packed_comes_out_again(void **state)
+static void spawn_request_round_trips(void **state)
 {
     (void)state;
     struct rig rig;
@@ -81,7 +81,7 @@ static void what_is_packed_comes_out_again(void **state)
 }
 
 /* The fields' bytes are the message's: what they were copied from may go. */
-static void what_is_held_for_this_host_comes_out_again(void **state)
+static void host_local_spawn_fields_round_trip(void **state)
 {
     (void)state;
     struct rig rig;
@@ -99,7 +99,7 @@ static void what_is_held_for_this_host_comes_out_again(void **state)
     rig_fini(&rig);
 }
 
-static void what_is_absent_stays_absent(void **state)
+static void absent_fields_stay_absent(void **state)
 {
     (void)state;
     struct rig rig;
@@ -184,7 +184,7 @@ static struct pid start(struct rig *rig, struct actor *a, const struct spawn *s)
     return pid;
 }
 
-static void a_process_that_another_thread_starts_is_there_for_its_neighbours(void **state)
+static void process_spawned_from_another_thread_is_visible_on_its_target_thread(void **state)
 {
     (void)state;
     struct rig rig;
@@ -284,7 +284,7 @@ static void wait_in_init(struct thread *t, struct actor *a)
     actor_sleep(t, a, 1000 * RIG_MS);
 }
 
-static void killing_the_reserved_pid_breaks_the_start_off(void **state)
+static void killing_the_reserved_pid_aborts_the_start(void **state)
 {
     (void)state;
     struct rig rig;
@@ -301,7 +301,7 @@ static void killing_the_reserved_pid_breaks_the_start_off(void **state)
     rig_fini(&rig);
 }
 
-static void one_who_does_not_wait_any_more_ends_the_late_process(void **state)
+static void process_that_starts_after_the_caller_gave_up_is_ended(void **state)
 {
     (void)state;
     struct rig rig;
@@ -317,7 +317,7 @@ static void one_who_does_not_wait_any_more_ends_the_late_process(void **state)
     rig_fini(&rig);
 }
 
-static void a_process_is_born_with_its_link_monitor_and_supervisor(void **state)
+static void process_starts_with_its_link_monitor_and_supervisor(void **state)
 {
     (void)state;
     struct rig rig;
@@ -338,7 +338,7 @@ static void a_process_is_born_with_its_link_monitor_and_supervisor(void **state)
     rig_fini(&rig);
 }
 
-static void a_taken_name_fails_the_start_and_stays_where_it_is(void **state)
+static void duplicate_name_fails_the_start_and_keeps_its_owner(void **state)
 {
     (void)state;
     struct rig rig;
@@ -371,20 +371,20 @@ static void a_helper_is_neither_counted_nor_listed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(what_is_packed_comes_out_again),
-        cmocka_unit_test(what_is_held_for_this_host_comes_out_again),
-        cmocka_unit_test(what_is_absent_stays_absent),
+        cmocka_unit_test(spawn_request_round_trips),
+        cmocka_unit_test(host_local_spawn_fields_round_trip),
+        cmocka_unit_test(absent_fields_stay_absent),
         cmocka_unit_test(hostile_bytes_are_refused_or_harmless),
         cmocka_unit_test(random_bytes_are_refused),
-        cmocka_unit_test(a_process_that_another_thread_starts_is_there_for_its_neighbours),
+        cmocka_unit_test(process_spawned_from_another_thread_is_visible_on_its_target_thread),
         cmocka_unit_test(a_spawn_is_answered_with_the_pid_once_init_returned),
         cmocka_unit_test(messages_to_a_reserved_pid_wait_for_the_process),
         cmocka_unit_test(a_refused_spawn_leaves_nothing),
         cmocka_unit_test(a_failed_init_is_answered_and_terminate_does_not_run),
-        cmocka_unit_test(killing_the_reserved_pid_breaks_the_start_off),
-        cmocka_unit_test(one_who_does_not_wait_any_more_ends_the_late_process),
-        cmocka_unit_test(a_process_is_born_with_its_link_monitor_and_supervisor),
-        cmocka_unit_test(a_taken_name_fails_the_start_and_stays_where_it_is),
+        cmocka_unit_test(killing_the_reserved_pid_aborts_the_start),
+        cmocka_unit_test(process_that_starts_after_the_caller_gave_up_is_ended),
+        cmocka_unit_test(process_starts_with_its_link_monitor_and_supervisor),
+        cmocka_unit_test(duplicate_name_fails_the_start_and_keeps_its_owner),
         cmocka_unit_test(a_helper_is_neither_counted_nor_listed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -46,7 +46,7 @@ static void hire(struct rig *rig, struct clerk *c)
                      0);
 }
 
-static void a_system_handles_messages_in_their_order(void **state)
+static void system_process_handles_messages_in_order(void **state)
 {
     (void)state;
     struct rig rig;
@@ -62,7 +62,7 @@ static void a_system_handles_messages_in_their_order(void **state)
     rig_fini(&rig);
 }
 
-static void a_system_answers_and_waits_for_its_next_turn(void **state)
+static void system_process_replies_and_waits_for_its_next_turn(void **state)
 {
     (void)state;
     struct rig rig;
@@ -78,7 +78,7 @@ static void a_system_answers_and_waits_for_its_next_turn(void **state)
     rig_fini(&rig);
 }
 
-static void a_system_that_finishes_tells_everybody(void **state)
+static void system_process_exit_notifies_all_watchers(void **state)
 {
     (void)state;
     struct rig rig;
@@ -101,7 +101,7 @@ static void a_system_that_finishes_tells_everybody(void **state)
     rig_fini(&rig);
 }
 
-static void a_killed_system_ends_without_being_asked(void **state)
+static void killed_system_process_exits_without_handling_the_signal(void **state)
 {
     (void)state;
     struct rig rig;
@@ -117,7 +117,7 @@ static void a_killed_system_ends_without_being_asked(void **state)
     rig_fini(&rig);
 }
 
-static void a_spawned_system_answers_the_spawn_when_it_has_started(void **state)
+static void system_process_replies_to_the_spawn_after_starting(void **state)
 {
     (void)state;
     struct rig rig;
@@ -143,7 +143,7 @@ static void a_spawned_system_answers_the_spawn_when_it_has_started(void **state)
 
 /* --- lost nodes --- */
 
-static void a_system_hears_of_a_lost_node_and_of_its_links_there(void **state)
+static void system_process_is_notified_of_a_lost_node_and_its_links(void **state)
 {
     (void)state;
     struct rig rig;
@@ -161,7 +161,7 @@ static void a_system_hears_of_a_lost_node_and_of_its_links_there(void **state)
     rig_fini(&rig);
 }
 
-static void a_system_may_give_up_other_links_while_it_hears_of_lost_ones(void **state)
+static void system_process_may_unlink_while_handling_lost_links(void **state)
 {
     (void)state;
     struct rig rig;
@@ -183,7 +183,7 @@ static void a_system_may_give_up_other_links_while_it_hears_of_lost_ones(void **
     rig_fini(&rig);
 }
 
-static void a_notice_to_all_reaches_every_system(void **state)
+static void broadcast_notice_reaches_every_system_process(void **state)
 {
     (void)state;
     struct rig rig;
@@ -200,14 +200,14 @@ static void a_notice_to_all_reaches_every_system(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_system_handles_messages_in_their_order),
-        cmocka_unit_test(a_system_answers_and_waits_for_its_next_turn),
-        cmocka_unit_test(a_system_that_finishes_tells_everybody),
-        cmocka_unit_test(a_killed_system_ends_without_being_asked),
-        cmocka_unit_test(a_spawned_system_answers_the_spawn_when_it_has_started),
-        cmocka_unit_test(a_system_hears_of_a_lost_node_and_of_its_links_there),
-        cmocka_unit_test(a_system_may_give_up_other_links_while_it_hears_of_lost_ones),
-        cmocka_unit_test(a_notice_to_all_reaches_every_system),
+        cmocka_unit_test(system_process_handles_messages_in_order),
+        cmocka_unit_test(system_process_replies_and_waits_for_its_next_turn),
+        cmocka_unit_test(system_process_exit_notifies_all_watchers),
+        cmocka_unit_test(killed_system_process_exits_without_handling_the_signal),
+        cmocka_unit_test(system_process_replies_to_the_spawn_after_starting),
+        cmocka_unit_test(system_process_is_notified_of_a_lost_node_and_its_links),
+        cmocka_unit_test(system_process_may_unlink_while_handling_lost_links),
+        cmocka_unit_test(broadcast_notice_reaches_every_system_process),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

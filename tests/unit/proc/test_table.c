@@ -12,7 +12,7 @@ static struct slot *reserve(struct table *t, struct pid *pid)
     return s;
 }
 
-static void a_reserved_pid_is_good_at_once_and_dead_after_release(void **state)
+static void reserved_pid_is_valid_until_released(void **state)
 {
     (void)state;
     struct table t;
@@ -30,7 +30,7 @@ static void a_reserved_pid_is_good_at_once_and_dead_after_release(void **state)
     table_fini(&t);
 }
 
-static void a_slot_comes_back_with_another_generation(void **state)
+static void reused_slot_has_a_new_generation(void **state)
 {
     (void)state;
     struct table t;
@@ -50,7 +50,7 @@ static void a_slot_comes_back_with_another_generation(void **state)
     table_fini(&t);
 }
 
-static void slot_zero_and_unknown_slots_are_nobodys(void **state)
+static void slot_zero_and_unknown_slots_have_no_process(void **state)
 {
     (void)state;
     struct table t;
@@ -64,7 +64,7 @@ static void slot_zero_and_unknown_slots_are_nobodys(void **state)
     table_fini(&t);
 }
 
-static void a_made_up_pid_of_a_free_slot_finds_nobody(void **state)
+static void forged_pid_of_a_free_slot_finds_no_process(void **state)
 {
     (void)state;
     struct table t;
@@ -79,7 +79,7 @@ static void a_made_up_pid_of_a_free_slot_finds_nobody(void **state)
     table_fini(&t);
 }
 
-static void the_table_grows_and_every_pid_is_its_own(void **state)
+static void pids_stay_unique_as_the_table_grows(void **state)
 {
     (void)state;
     struct table t;
@@ -98,7 +98,7 @@ static void the_table_grows_and_every_pid_is_its_own(void **state)
     table_fini(&t);
 }
 
-static void walking_gives_the_living_and_visible_in_slot_order(void **state)
+static void iteration_returns_live_visible_processes_in_slot_order(void **state)
 {
     (void)state;
     struct table t;
@@ -120,7 +120,7 @@ static void walking_gives_the_living_and_visible_in_slot_order(void **state)
     table_fini(&t);
 }
 
-static void room_is_bounded_by_messages_and_by_bytes(void **state)
+static void mailbox_is_bounded_by_message_count_and_bytes(void **state)
 {
     (void)state;
     struct table t;
@@ -160,7 +160,7 @@ static void limits_of_zero_are_the_defaults(void **state)
     table_fini(&t);
 }
 
-static void a_message_to_who_has_ended_takes_no_room_of_the_next_one(void **state)
+static void message_to_a_dead_process_is_not_charged_to_its_successor(void **state)
 {
     (void)state;
     struct table t;
@@ -179,7 +179,7 @@ static void a_message_to_who_has_ended_takes_no_room_of_the_next_one(void **stat
     table_fini(&t);
 }
 
-static void who_adopts_one_that_has_ended_gets_no_other_child(void **state)
+static void adopting_a_dead_process_does_not_affect_its_successor(void **state)
 {
     (void)state;
     struct table t;
@@ -219,7 +219,7 @@ static void *churn(void *arg)
     return NULL;
 }
 
-static void threads_reserve_and_release_side_by_side(void **state)
+static void threads_reserve_and_release_concurrently(void **state)
 {
     (void)state;
     struct table t;
@@ -237,7 +237,7 @@ static void threads_reserve_and_release_side_by_side(void **state)
     table_fini(&t);
 }
 
-static void one_finds_the_child_that_leads_to_a_process(void **state)
+static void branch_returns_the_child_that_is_an_ancestor_of_a_process(void **state)
 {
     (void)state;
     struct table t;
@@ -262,18 +262,18 @@ static void one_finds_the_child_that_leads_to_a_process(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_reserved_pid_is_good_at_once_and_dead_after_release),
-        cmocka_unit_test(a_slot_comes_back_with_another_generation),
-        cmocka_unit_test(slot_zero_and_unknown_slots_are_nobodys),
-        cmocka_unit_test(a_made_up_pid_of_a_free_slot_finds_nobody),
-        cmocka_unit_test(the_table_grows_and_every_pid_is_its_own),
-        cmocka_unit_test(walking_gives_the_living_and_visible_in_slot_order),
-        cmocka_unit_test(room_is_bounded_by_messages_and_by_bytes),
-        cmocka_unit_test(a_message_to_who_has_ended_takes_no_room_of_the_next_one),
+        cmocka_unit_test(reserved_pid_is_valid_until_released),
+        cmocka_unit_test(reused_slot_has_a_new_generation),
+        cmocka_unit_test(slot_zero_and_unknown_slots_have_no_process),
+        cmocka_unit_test(forged_pid_of_a_free_slot_finds_no_process),
+        cmocka_unit_test(pids_stay_unique_as_the_table_grows),
+        cmocka_unit_test(iteration_returns_live_visible_processes_in_slot_order),
+        cmocka_unit_test(mailbox_is_bounded_by_message_count_and_bytes),
+        cmocka_unit_test(message_to_a_dead_process_is_not_charged_to_its_successor),
         cmocka_unit_test(limits_of_zero_are_the_defaults),
-        cmocka_unit_test(one_finds_the_child_that_leads_to_a_process),
-        cmocka_unit_test(who_adopts_one_that_has_ended_gets_no_other_child),
-        cmocka_unit_test(threads_reserve_and_release_side_by_side),
+        cmocka_unit_test(branch_returns_the_child_that_is_an_ancestor_of_a_process),
+        cmocka_unit_test(adopting_a_dead_process_does_not_affect_its_successor),
+        cmocka_unit_test(threads_reserve_and_release_concurrently),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

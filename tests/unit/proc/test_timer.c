@@ -30,7 +30,7 @@ static void make(struct rig *rig, struct alarm *a, char name)
     assert_false(is_started(&a->timer));
 }
 
-static void timers_fire_when_due_in_the_order_of_their_times(void **state)
+static void timers_fire_in_deadline_order(void **state)
 {
     (void)state;
     struct rig rig;
@@ -52,7 +52,7 @@ static void timers_fire_when_due_in_the_order_of_their_times(void **state)
     rig_fini(&rig);
 }
 
-static void a_started_timer_moves_and_a_stopped_one_is_silent(void **state)
+static void restarted_timer_is_rescheduled_and_stopped_timer_does_not_fire(void **state)
 {
     (void)state;
     struct rig rig;
@@ -95,7 +95,7 @@ static void a_timer_may_start_itself_again(void **state)
     rig_fini(&rig);
 }
 
-static void a_lazy_timer_counts_from_the_threads_next_look(void **state)
+static void lazy_timer_counts_from_the_next_clock_reading(void **state)
 {
     (void)state;
     struct rig rig;
@@ -145,10 +145,10 @@ static void a_lazy_timer_can_be_stopped_before_and_after_it_is_armed(void **stat
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(timers_fire_when_due_in_the_order_of_their_times),
-        cmocka_unit_test(a_started_timer_moves_and_a_stopped_one_is_silent),
+        cmocka_unit_test(timers_fire_in_deadline_order),
+        cmocka_unit_test(restarted_timer_is_rescheduled_and_stopped_timer_does_not_fire),
         cmocka_unit_test(a_timer_may_start_itself_again),
-        cmocka_unit_test(a_lazy_timer_counts_from_the_threads_next_look),
+        cmocka_unit_test(lazy_timer_counts_from_the_next_clock_reading),
         cmocka_unit_test(a_lazy_timer_can_be_stopped_before_and_after_it_is_armed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -15,7 +15,7 @@ static void a_call_ends_with_its_reply(void **state)
     rig_fini(&rig);
 }
 
-static void a_call_ends_when_its_time_is_up_and_the_late_reply_is_dropped(void **state)
+static void call_times_out_and_the_late_reply_is_dropped(void **state)
 {
     (void)state;
     struct rig rig;
@@ -36,7 +36,7 @@ static void a_call_ends_when_its_time_is_up_and_the_late_reply_is_dropped(void *
     rig_fini(&rig);
 }
 
-static void a_process_started_too_late_for_who_asked_is_stopped(void **state)
+static void process_that_starts_after_the_spawn_timeout_is_stopped(void **state)
 {
     (void)state;
     struct rig rig;
@@ -53,7 +53,7 @@ static void a_process_started_too_late_for_who_asked_is_stopped(void **state)
     rig_fini(&rig);
 }
 
-static void a_reply_to_another_question_wakes_nobody(void **state)
+static void reply_with_another_ref_does_not_wake_the_process(void **state)
 {
     (void)state;
     struct rig rig;
@@ -67,7 +67,7 @@ static void a_reply_to_another_question_wakes_nobody(void **state)
     rig_fini(&rig);
 }
 
-static void two_replies_in_one_moment_count_once(void **state)
+static void only_the_first_of_two_simultaneous_replies_is_used(void **state)
 {
     (void)state;
     struct rig rig;
@@ -83,7 +83,7 @@ static void two_replies_in_one_moment_count_once(void **state)
     rig_fini(&rig);
 }
 
-static void messages_wait_while_their_process_does(void **state)
+static void messages_stay_queued_while_the_process_waits(void **state)
 {
     (void)state;
     struct rig rig;
@@ -119,7 +119,7 @@ static void a_behaviour_in_receive_is_woken_by_sends_but_not_by_casts(void **sta
     rig_fini(&rig);
 }
 
-static void the_kind_itself_may_end_a_wait(void **state)
+static void process_wake_ends_an_event_wait_once(void **state)
 {
     (void)state;
     struct rig rig;
@@ -158,13 +158,13 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_call_ends_with_its_reply),
-        cmocka_unit_test(a_call_ends_when_its_time_is_up_and_the_late_reply_is_dropped),
-        cmocka_unit_test(a_process_started_too_late_for_who_asked_is_stopped),
-        cmocka_unit_test(a_reply_to_another_question_wakes_nobody),
-        cmocka_unit_test(two_replies_in_one_moment_count_once),
-        cmocka_unit_test(messages_wait_while_their_process_does),
+        cmocka_unit_test(call_times_out_and_the_late_reply_is_dropped),
+        cmocka_unit_test(process_that_starts_after_the_spawn_timeout_is_stopped),
+        cmocka_unit_test(reply_with_another_ref_does_not_wake_the_process),
+        cmocka_unit_test(only_the_first_of_two_simultaneous_replies_is_used),
+        cmocka_unit_test(messages_stay_queued_while_the_process_waits),
         cmocka_unit_test(a_behaviour_in_receive_is_woken_by_sends_but_not_by_casts),
-        cmocka_unit_test(the_kind_itself_may_end_a_wait),
+        cmocka_unit_test(process_wake_ends_an_event_wait_once),
         cmocka_unit_test(a_wait_that_ended_within_the_turn_never_parks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -55,7 +55,7 @@ static void told_fini(struct told *t)
     rig_fini(&t->rig);
 }
 
-static void a_long_turn_is_an_event_and_a_line(void **state)
+static void long_turn_emits_an_event_and_a_log_line(void **state)
 {
     (void)state;
     struct told t;
@@ -75,7 +75,7 @@ static void a_long_turn_is_an_event_and_a_line(void **state)
     told_fini(&t);
 }
 
-static void what_is_not_known_is_left_empty(void **state)
+static void unknown_fields_are_left_empty(void **state)
 {
     (void)state;
     struct told t;
@@ -90,7 +90,7 @@ static void what_is_not_known_is_left_empty(void **state)
     told_fini(&t);
 }
 
-static void a_lost_worker_says_why_and_how_many_it_took_along(void **state)
+static void worker_loss_reports_the_reason_and_process_count(void **state)
 {
     (void)state;
     struct told t;
@@ -108,7 +108,7 @@ static void a_lost_worker_says_why_and_how_many_it_took_along(void **state)
     told_fini(&t);
 }
 
-static void an_ended_process_is_a_line_and_no_event(void **state)
+static void terminated_process_is_logged_without_an_event(void **state)
 {
     (void)state;
     struct told t;
@@ -122,7 +122,7 @@ static void an_ended_process_is_a_line_and_no_event(void **state)
     told_fini(&t);
 }
 
-static void without_an_event_hub_the_line_remains(void **state)
+static void alarm_is_logged_without_an_event_hub(void **state)
 {
     (void)state;
     struct told t;
@@ -138,11 +138,11 @@ static void without_an_event_hub_the_line_remains(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_long_turn_is_an_event_and_a_line),
-        cmocka_unit_test(what_is_not_known_is_left_empty),
-        cmocka_unit_test(a_lost_worker_says_why_and_how_many_it_took_along),
-        cmocka_unit_test(an_ended_process_is_a_line_and_no_event),
-        cmocka_unit_test(without_an_event_hub_the_line_remains),
+        cmocka_unit_test(long_turn_emits_an_event_and_a_log_line),
+        cmocka_unit_test(unknown_fields_are_left_empty),
+        cmocka_unit_test(worker_loss_reports_the_reason_and_process_count),
+        cmocka_unit_test(terminated_process_is_logged_without_an_event),
+        cmocka_unit_test(alarm_is_logged_without_an_event_hub),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

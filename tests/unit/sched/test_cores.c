@@ -46,7 +46,7 @@ static int drop(void **state)
     return system(command);
 }
 
-static void the_least_of_all_groups_above_counts(void **state)
+static void smallest_limit_of_all_ancestor_cgroups_applies(void **state)
 {
     const struct tree *t = *state;
     put(t, "groups", "0::/a/b\n");
@@ -58,7 +58,7 @@ static void the_least_of_all_groups_above_counts(void **state)
     assert_int_equal(cores_of_groups(t->groups, t->root), 1);
 }
 
-static void a_path_of_the_host_leads_to_the_containers_root(void **state)
+static void host_cgroup_path_falls_back_to_the_container_root(void **state)
 {
     const struct tree *t = *state;
     put(t, "groups", "12:cpu,cpuacct:/docker/0123\n3:cpuset:/x\n0::/\n");
@@ -69,7 +69,7 @@ static void a_path_of_the_host_leads_to_the_containers_root(void **state)
     assert_int_equal(cores_of_groups(t->groups, t->root), UINT32_MAX);
 }
 
-static void what_cannot_be_read_limits_nothing(void **state)
+static void unreadable_cgroup_imposes_no_limit(void **state)
 {
     const struct tree *t = *state;
     assert_int_equal(cores_of_groups("/nowhere", t->root), UINT32_MAX);
@@ -84,9 +84,9 @@ static void what_cannot_be_read_limits_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(the_least_of_all_groups_above_counts),
-        TEST(a_path_of_the_host_leads_to_the_containers_root),
-        TEST(what_cannot_be_read_limits_nothing),
+        TEST(smallest_limit_of_all_ancestor_cgroups_applies),
+        TEST(host_cgroup_path_falls_back_to_the_container_root),
+        TEST(unreadable_cgroup_imposes_no_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

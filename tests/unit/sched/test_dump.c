@@ -3,7 +3,7 @@
 
 #include "sched/dump.h"
 
-static void each_thread_has_a_line_and_a_turn_under_way_its_process(void **state)
+static void dump_lists_each_thread_and_its_running_process(void **state)
 {
     (void)state;
     struct scene *s = scene_new(LIMIT_MS);
@@ -25,7 +25,7 @@ static void each_thread_has_a_line_and_a_turn_under_way_its_process(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_thread_has_a_line_and_a_turn_under_way_its_process),
+        cmocka_unit_test(dump_lists_each_thread_and_its_running_process),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

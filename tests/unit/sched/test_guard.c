@@ -1,7 +1,7 @@
 /* A worker that does not come back: found, interrupted, given up. */
 #include "scene.h"
 
-static void a_thread_inside_the_core_is_waited_for(void **state)
+static void guard_waits_for_a_thread_inside_the_core(void **state)
 {
     (void)state;
     struct scene *s = scene_new(LIMIT_MS);
@@ -18,7 +18,7 @@ static void a_thread_inside_the_core_is_waited_for(void **state)
     scene_delete(s);
 }
 
-static void a_thread_that_takes_no_signal_is_lost_as_well(void **state)
+static void thread_that_ignores_signals_is_also_abandoned(void **state)
 {
     (void)state;
     struct scene *s = scene_new(LIMIT_MS);
@@ -29,7 +29,7 @@ static void a_thread_that_takes_no_signal_is_lost_as_well(void **state)
     scene_delete(s);
 }
 
-static void an_exhausted_worker_is_given_up_at_once(void **state)
+static void exhausted_worker_is_abandoned_immediately(void **state)
 {
     (void)state;
     struct scene *s = scene_new(LIMIT_MS);
@@ -55,7 +55,7 @@ static void hold_until_it_sleeps(struct thread *t, void *arg)
         sched_yield();
 }
 
-static void an_exhausted_worker_that_sleeps_already_is_given_up_as_well(void **state)
+static void sleeping_exhausted_worker_is_also_abandoned(void **state)
 {
     (void)state;
     struct scene *s = scene_new(LIMIT_MS);
@@ -72,7 +72,7 @@ static void scene_kill(struct scene *s, struct pid pid)
     proc_send_signal(&s->world.foreign, MSG_KILL, PID_NONE, pid, 0, s->world.rt.reasons[REASON_KILLED]);
 }
 
-static void a_kill_takes_effect_on_a_turn_without_any_limit(void **state)
+static void kill_interrupts_a_turn_that_has_no_time_limit(void **state)
 {
     (void)state;
     struct scene *s = scene_new(0);
@@ -87,7 +87,7 @@ static void a_kill_takes_effect_on_a_turn_without_any_limit(void **state)
     scene_delete(s);
 }
 
-static void a_kill_of_one_who_waits_for_its_turn_leaves_the_present_turn_alone(void **state)
+static void killing_a_queued_process_does_not_interrupt_the_current_turn(void **state)
 {
     (void)state;
     struct scene *s = scene_new(0);
@@ -100,7 +100,7 @@ static void a_kill_of_one_who_waits_for_its_turn_leaves_the_present_turn_alone(v
     scene_delete(s);
 }
 
-static void a_worker_that_gets_stuck_while_all_stop_is_not_waited_for(void **state)
+static void shutdown_does_not_wait_for_a_stuck_worker(void **state)
 {
     (void)state;
     struct scene *s = scene_new(LIMIT_MS);
@@ -113,7 +113,7 @@ static void a_worker_that_gets_stuck_while_all_stop_is_not_waited_for(void **sta
     mem_free(s);
 }
 
-static void one_who_owns_a_worker_may_block(void **state)
+static void process_with_a_dedicated_worker_may_block(void **state)
 {
     (void)state;
     struct scene *s = scene_new(LIMIT_MS);
@@ -130,14 +130,14 @@ static void one_who_owns_a_worker_may_block(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_thread_inside_the_core_is_waited_for),
-        cmocka_unit_test(a_thread_that_takes_no_signal_is_lost_as_well),
-        cmocka_unit_test(an_exhausted_worker_is_given_up_at_once),
-        cmocka_unit_test(an_exhausted_worker_that_sleeps_already_is_given_up_as_well),
-        cmocka_unit_test(a_kill_takes_effect_on_a_turn_without_any_limit),
-        cmocka_unit_test(a_kill_of_one_who_waits_for_its_turn_leaves_the_present_turn_alone),
-        cmocka_unit_test(a_worker_that_gets_stuck_while_all_stop_is_not_waited_for),
-        cmocka_unit_test(one_who_owns_a_worker_may_block),
+        cmocka_unit_test(guard_waits_for_a_thread_inside_the_core),
+        cmocka_unit_test(thread_that_ignores_signals_is_also_abandoned),
+        cmocka_unit_test(exhausted_worker_is_abandoned_immediately),
+        cmocka_unit_test(sleeping_exhausted_worker_is_also_abandoned),
+        cmocka_unit_test(kill_interrupts_a_turn_that_has_no_time_limit),
+        cmocka_unit_test(killing_a_queued_process_does_not_interrupt_the_current_turn),
+        cmocka_unit_test(shutdown_does_not_wait_for_a_stuck_worker),
+        cmocka_unit_test(process_with_a_dedicated_worker_may_block),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,7 +2,7 @@
  * its place. */
 #include "scene.h"
 
-static void a_stuck_workers_processes_end_and_a_fresh_worker_goes_on_with_its_inbox(void **state)
+static void stuck_worker_loses_its_processes_and_a_new_worker_takes_its_inbox(void **state)
 {
     (void)state;
     struct scene *s = scene_new(LIMIT_MS);
@@ -21,7 +21,7 @@ static void a_stuck_workers_processes_end_and_a_fresh_worker_goes_on_with_its_in
     scene_delete(s);
 }
 
-static void a_supervisor_hears_of_all_its_children_at_once(void **state)
+static void supervisor_gets_one_notice_for_all_lost_children(void **state)
 {
     (void)state;
     struct scene *s = scene_new(LIMIT_MS);
@@ -33,7 +33,7 @@ static void a_supervisor_hears_of_all_its_children_at_once(void **state)
     scene_delete(s);
 }
 
-static void a_worker_lost_while_nobody_supervised_is_replaced_all_the_same(void **state)
+static void lost_worker_without_supervised_processes_is_replaced(void **state)
 {
     (void)state;
     struct scene *s = scene_new(LIMIT_MS);
@@ -53,9 +53,9 @@ static void a_worker_lost_while_nobody_supervised_is_replaced_all_the_same(void 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_stuck_workers_processes_end_and_a_fresh_worker_goes_on_with_its_inbox),
-        cmocka_unit_test(a_supervisor_hears_of_all_its_children_at_once),
-        cmocka_unit_test(a_worker_lost_while_nobody_supervised_is_replaced_all_the_same),
+        cmocka_unit_test(stuck_worker_loses_its_processes_and_a_new_worker_takes_its_inbox),
+        cmocka_unit_test(supervisor_gets_one_notice_for_all_lost_children),
+        cmocka_unit_test(lost_worker_without_supervised_processes_is_replaced),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -90,7 +90,7 @@ static void play(struct stepped *s)
     world_stop(&s->world);
 }
 
-static void stepping_by_hand_repeats_exactly(void **state)
+static void manual_stepping_is_deterministic(void **state)
 {
     (void)state;
     struct stepped first = {.now_ns = 1000 * MS}, second = {.now_ns = 1000 * MS};
@@ -101,7 +101,7 @@ static void stepping_by_hand_repeats_exactly(void **state)
     assert_non_null(strchr(first.trace, '!'));
 }
 
-static void each_stretch_of_turns_has_a_number_of_its_own(void **state)
+static void each_batch_of_turns_has_a_unique_number(void **state)
 {
     (void)state;
     struct stepped s = {.now_ns = 1000 * MS};
@@ -119,7 +119,7 @@ static void each_stretch_of_turns_has_a_number_of_its_own(void **state)
     world_stop(&s.world);
 }
 
-static void a_stretch_yields_to_the_inbox_and_to_timers(void **state)
+static void batch_of_turns_yields_to_the_inbox_and_to_timers(void **state)
 {
     (void)state;
     struct stepped s = {.now_ns = 1000 * MS};
@@ -155,7 +155,7 @@ static void deliver_slowly(struct thread *t, struct proc *p, struct msg *m)
     actor_of(p)->n++;
 }
 
-static void a_round_of_the_system_thread_ends_though_slow_messages_are_left(void **state)
+static void system_thread_round_ends_with_slow_messages_still_queued(void **state)
 {
     (void)state;
     struct stepped s = {.now_ns = 1000 * MS};
@@ -175,7 +175,7 @@ static void a_round_of_the_system_thread_ends_though_slow_messages_are_left(void
     world_stop(&s.world);
 }
 
-static void the_next_process_is_given_by_kind(void **state)
+static void next_process_can_be_selected_by_kind(void **state)
 {
     (void)state;
     struct stepped s = {.now_ns = 1000 * MS};
@@ -195,7 +195,7 @@ static void the_next_process_is_given_by_kind(void **state)
     world_stop(&s.world);
 }
 
-static void the_owner_walks_what_is_left_alive(void **state)
+static void remaining_processes_can_be_iterated_after_stop(void **state)
 {
     (void)state;
     struct world world = {0};
@@ -216,12 +216,12 @@ static void the_owner_walks_what_is_left_alive(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(stepping_by_hand_repeats_exactly),
-        cmocka_unit_test(each_stretch_of_turns_has_a_number_of_its_own),
-        cmocka_unit_test(a_stretch_yields_to_the_inbox_and_to_timers),
-        cmocka_unit_test(a_round_of_the_system_thread_ends_though_slow_messages_are_left),
-        cmocka_unit_test(the_next_process_is_given_by_kind),
-        cmocka_unit_test(the_owner_walks_what_is_left_alive),
+        cmocka_unit_test(manual_stepping_is_deterministic),
+        cmocka_unit_test(each_batch_of_turns_has_a_unique_number),
+        cmocka_unit_test(batch_of_turns_yields_to_the_inbox_and_to_timers),
+        cmocka_unit_test(system_thread_round_ends_with_slow_messages_still_queued),
+        cmocka_unit_test(next_process_can_be_selected_by_kind),
+        cmocka_unit_test(remaining_processes_can_be_iterated_after_stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -94,13 +94,13 @@ static void two_processes_of_two_threads_play_ping_pong(void **state)
     run_ring(2, 2, 5000);
 }
 
-static void a_message_goes_round_over_many_threads(void **state)
+static void message_travels_around_a_ring_of_threads(void **state)
 {
     (void)state;
     run_ring(7, 3, 2000);
 }
 
-static void a_round_ends_though_two_processes_never_rest(void **state)
+static void round_ends_even_if_two_processes_stay_runnable(void **state)
 {
     (void)state;
     struct ring_world rw = {.ring.count = 2};
@@ -179,7 +179,7 @@ static void stopping_leaves_no_message_and_no_process_behind(void **state)
     world_fini(world);
 }
 
-static void a_scheduler_that_never_started_goes_quietly(void **state)
+static void scheduler_that_never_started_can_be_destroyed(void **state)
 {
     (void)state;
     struct world world = {0};
@@ -199,7 +199,7 @@ static void announce_thread(struct thread *t, void *arg)
     atomic_store(&world->done, t->index);
 }
 
-static void a_worker_added_later_runs_and_is_nobody_elses(void **state)
+static void worker_added_later_runs_and_is_excluded_from_placement(void **state)
 {
     (void)state;
     struct world world = {0};
@@ -246,7 +246,7 @@ static void a_child_starts_beside_its_parent_unless_that_worker_is_clearly_busie
     world_fini(&world);
 }
 
-static void others_children_are_spread_over_the_least_loaded(void **state)
+static void other_children_go_to_the_least_loaded_workers(void **state)
 {
     (void)state;
     struct world world = {0};
@@ -295,7 +295,7 @@ static int fail_once(void *ctx, struct worker *w)
     return 0;
 }
 
-static void a_worker_that_could_not_start_is_tried_again_by_the_next_who_wants_one(void **state)
+static void failed_worker_start_is_retried_on_the_next_request(void **state)
 {
     (void)state;
     struct world world = {.hooks.thread_start = fail_once};
@@ -312,15 +312,15 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(two_processes_of_one_thread_play_ping_pong),
         cmocka_unit_test(two_processes_of_two_threads_play_ping_pong),
-        cmocka_unit_test(a_message_goes_round_over_many_threads),
-        cmocka_unit_test(a_round_ends_though_two_processes_never_rest),
+        cmocka_unit_test(message_travels_around_a_ring_of_threads),
+        cmocka_unit_test(round_ends_even_if_two_processes_stay_runnable),
         cmocka_unit_test(foreign_threads_send_and_nothing_is_lost),
         cmocka_unit_test(stopping_leaves_no_message_and_no_process_behind),
-        cmocka_unit_test(a_scheduler_that_never_started_goes_quietly),
-        cmocka_unit_test(a_worker_added_later_runs_and_is_nobody_elses),
-        cmocka_unit_test(a_worker_that_could_not_start_is_tried_again_by_the_next_who_wants_one),
+        cmocka_unit_test(scheduler_that_never_started_can_be_destroyed),
+        cmocka_unit_test(worker_added_later_runs_and_is_excluded_from_placement),
+        cmocka_unit_test(failed_worker_start_is_retried_on_the_next_request),
         cmocka_unit_test(a_child_starts_beside_its_parent_unless_that_worker_is_clearly_busier),
-        cmocka_unit_test(others_children_are_spread_over_the_least_loaded),
+        cmocka_unit_test(other_children_go_to_the_least_loaded_workers),
         cmocka_unit_test(a_worker_in_a_long_turn_counts_as_loaded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -11,7 +11,7 @@
 
 #define ROUNDS 50
 
-static void inside_is_what_it_was_before(void **state)
+static void nested_enter_and_leave_restore_the_previous_state(void **state)
 {
     (void)state;
     struct section s = {0};
@@ -45,7 +45,7 @@ static void *come_and_go(void *arg)
     return NULL;
 }
 
-static void once_closed_and_empty_nobody_gets_in(void **state)
+static void no_thread_enters_a_closed_and_empty_section(void **state)
 {
     (void)state;
     static struct visitor visitors[ROUNDS]; /* their threads stand still in there for ever */
@@ -72,8 +72,8 @@ static void once_closed_and_empty_nobody_gets_in(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(inside_is_what_it_was_before),
-        cmocka_unit_test(once_closed_and_empty_nobody_gets_in),
+        cmocka_unit_test(nested_enter_and_leave_restore_the_previous_state),
+        cmocka_unit_test(no_thread_enters_a_closed_and_empty_section),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,7 +4,7 @@
 
 #define LIMIT 20000u
 
-static void without_a_limit_nobody_spins(void **state)
+static void zero_limit_disables_spinning(void **state)
 {
     (void)state;
     struct spin s;
@@ -15,7 +15,7 @@ static void without_a_limit_nobody_spins(void **state)
     }
 }
 
-static void short_waits_keep_the_spinning_up(void **state)
+static void short_waits_keep_spinning_enabled(void **state)
 {
     (void)state;
     struct spin s;
@@ -26,7 +26,7 @@ static void short_waits_keep_the_spinning_up(void **state)
     }
 }
 
-static void a_few_long_waits_end_it(void **state)
+static void a_few_long_waits_disable_spinning(void **state)
 {
     (void)state;
     struct spin s;
@@ -52,7 +52,7 @@ static void one_short_wait_is_enough_to_spin_again(void **state)
     assert_int_equal(spin_limit_ns(&s), LIMIT);
 }
 
-static void an_idle_thread_tries_seldom_and_once(void **state)
+static void idle_thread_rarely_retries_spinning(void **state)
 {
     (void)state;
     struct spin s;
@@ -68,7 +68,7 @@ static void an_idle_thread_tries_seldom_and_once(void **state)
 
 /* Each answer of the other one, who sleeps, takes 35 us; once we spin through that it finds us awake and
  * spins, too. */
-static void a_try_that_helps_goes_on(void **state)
+static void successful_retry_keeps_spinning_enabled(void **state)
 {
     (void)state;
     struct spin s;
@@ -90,12 +90,12 @@ static void a_try_that_helps_goes_on(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(without_a_limit_nobody_spins),
-        cmocka_unit_test(short_waits_keep_the_spinning_up),
-        cmocka_unit_test(a_few_long_waits_end_it),
+        cmocka_unit_test(zero_limit_disables_spinning),
+        cmocka_unit_test(short_waits_keep_spinning_enabled),
+        cmocka_unit_test(a_few_long_waits_disable_spinning),
         cmocka_unit_test(one_short_wait_is_enough_to_spin_again),
-        cmocka_unit_test(an_idle_thread_tries_seldom_and_once),
-        cmocka_unit_test(a_try_that_helps_goes_on),
+        cmocka_unit_test(idle_thread_rarely_retries_spinning),
+        cmocka_unit_test(successful_retry_keeps_spinning_enabled),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

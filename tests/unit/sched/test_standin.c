@@ -92,7 +92,7 @@ static bool ring_until(struct line *line, _Atomic int64_t *count, int64_t more)
     return true;
 }
 
-static void a_worker_that_waits_for_the_system_thread_serves_its_loop(void **state)
+static void worker_waiting_for_the_system_thread_runs_its_loop(void **state)
 {
     (void)state;
     struct line line = {.world.setup = setup_line};
@@ -101,7 +101,7 @@ static void a_worker_that_waits_for_the_system_thread_serves_its_loop(void **sta
     world_stop(&line.world);
 }
 
-static void the_system_thread_is_back_while_the_worker_is_in_a_long_turn(void **state)
+static void system_thread_resumes_while_the_worker_is_in_a_long_turn(void **state)
 {
     (void)state;
     struct line line = {.world.setup = setup_line};
@@ -122,7 +122,7 @@ static void the_system_thread_is_back_while_the_worker_is_in_a_long_turn(void **
     world_stop(&line.world);
 }
 
-static void a_worker_with_turns_of_its_own_leaves_the_loop_to_the_system_thread(void **state)
+static void busy_worker_leaves_the_loop_to_the_system_thread(void **state)
 {
     (void)state;
     struct line line = {.world.setup = setup_line};
@@ -142,7 +142,7 @@ static void a_worker_with_turns_of_its_own_leaves_the_loop_to_the_system_thread(
     world_stop(&line.world);
 }
 
-static void a_quiet_loop_goes_back_to_the_system_thread(void **state)
+static void idle_loop_returns_to_the_system_thread(void **state)
 {
     (void)state;
     struct line line = {.world.setup = setup_line};
@@ -161,7 +161,7 @@ static void a_quiet_loop_goes_back_to_the_system_thread(void **state)
     world_stop(&line.world);
 }
 
-static void a_worker_that_fell_asleep_before_it_got_the_loop_serves_it(void **state)
+static void sleeping_worker_serves_a_loop_handed_to_it(void **state)
 {
     (void)state;
     struct line line = {.world.setup = setup_line, .quiet = true};
@@ -189,7 +189,7 @@ static bool tidy(void *ctx, struct worker *w)
     return line->tidying;
 }
 
-static void what_can_wait_does_so_for_what_comes_on_the_system_threads_loop(void **state)
+static void idle_work_yields_to_events_on_the_system_loop(void **state)
 {
     (void)state;
     struct line line = {.world = {.setup = setup_line, .hooks.idle = tidy}};
@@ -201,12 +201,12 @@ static void what_can_wait_does_so_for_what_comes_on_the_system_threads_loop(void
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_worker_that_waits_for_the_system_thread_serves_its_loop),
-        cmocka_unit_test(the_system_thread_is_back_while_the_worker_is_in_a_long_turn),
-        cmocka_unit_test(a_worker_with_turns_of_its_own_leaves_the_loop_to_the_system_thread),
-        cmocka_unit_test(what_can_wait_does_so_for_what_comes_on_the_system_threads_loop),
-        cmocka_unit_test(a_worker_that_fell_asleep_before_it_got_the_loop_serves_it),
-        cmocka_unit_test(a_quiet_loop_goes_back_to_the_system_thread),
+        cmocka_unit_test(worker_waiting_for_the_system_thread_runs_its_loop),
+        cmocka_unit_test(system_thread_resumes_while_the_worker_is_in_a_long_turn),
+        cmocka_unit_test(busy_worker_leaves_the_loop_to_the_system_thread),
+        cmocka_unit_test(idle_work_yields_to_events_on_the_system_loop),
+        cmocka_unit_test(sleeping_worker_serves_a_loop_handed_to_it),
+        cmocka_unit_test(idle_loop_returns_to_the_system_thread),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -97,7 +97,7 @@ static void one_turn(struct world *world, struct busy *busy)
     assert_true(world_reaches(&world->count, 1));
 }
 
-static void a_turn_that_goes_on_holds_up_nobody_it_writes_to(void **state)
+static void long_turn_does_not_delay_the_system_processes_it_sends_to(void **state)
 {
     (void)state;
     struct world world = {0};
@@ -114,7 +114,7 @@ static void a_turn_that_goes_on_holds_up_nobody_it_writes_to(void **state)
     world_stop(&world);
 }
 
-static void who_writes_to_an_idle_one_serves_it_when_the_turn_is_over(void **state)
+static void sender_runs_an_idle_system_process_after_its_turn(void **state)
 {
     (void)state;
     struct world world = {0};
@@ -133,7 +133,7 @@ static void who_writes_to_an_idle_one_serves_it_when_the_turn_is_over(void **sta
     world_stop(&world);
 }
 
-static void a_foreign_thread_wakes_a_native_of_a_sleeping_host(void **state)
+static void foreign_thread_wakes_a_system_process_on_a_sleeping_host(void **state)
 {
     (void)state;
     struct world world = {0};
@@ -151,9 +151,9 @@ static void a_foreign_thread_wakes_a_native_of_a_sleeping_host(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_turn_that_goes_on_holds_up_nobody_it_writes_to),
-        cmocka_unit_test(who_writes_to_an_idle_one_serves_it_when_the_turn_is_over),
-        cmocka_unit_test(a_foreign_thread_wakes_a_native_of_a_sleeping_host),
+        cmocka_unit_test(long_turn_does_not_delay_the_system_processes_it_sends_to),
+        cmocka_unit_test(sender_runs_an_idle_system_process_after_its_turn),
+        cmocka_unit_test(foreign_thread_wakes_a_system_process_on_a_sleeping_host),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -62,7 +62,7 @@ static void expect(struct dog *d, const char *trace)
     d->trace[0] = '\0';
 }
 
-static void a_turn_is_reported_then_ended_then_its_worker_is_lost(void **state)
+static void long_turn_is_reported_then_ended_then_its_worker_abandoned(void **state)
 {
     (void)state;
     struct dog d;
@@ -81,7 +81,7 @@ static void the_default_limit_reports_after_a_second(void **state)
     expect(&d, "report 1000;tell 1250;end 10000;lose 11010;");
 }
 
-static void one_that_does_not_compute_is_left_alone_until_the_limit(void **state)
+static void blocked_turn_is_not_interrupted_before_the_limit(void **state)
 {
     (void)state;
     struct dog d;
@@ -93,7 +93,7 @@ static void one_that_does_not_compute_is_left_alone_until_the_limit(void **state
     expect(&d, "end 10000;lose 11010;");
 }
 
-static void one_that_may_block_is_as_old_as_what_it_computes(void **state)
+static void turn_that_may_block_is_charged_only_cpu_time(void **state)
 {
     (void)state;
     struct dog d;
@@ -107,7 +107,7 @@ static void one_that_may_block_is_as_old_as_what_it_computes(void **state)
     expect(&d, "report 100800;tell 100900;end 101600;");
 }
 
-static void a_killed_one_has_no_time_left(void **state)
+static void killed_process_is_interrupted_immediately(void **state)
 {
     (void)state;
     struct dog d;
@@ -150,7 +150,7 @@ static void a_turn_that_ends_in_time_is_forgotten(void **state)
     expect(&d, "report 1800;");
 }
 
-static void many_short_turns_are_never_long(void **state)
+static void short_turns_do_not_add_up_to_a_long_turn(void **state)
 {
     (void)state;
     struct dog d;
@@ -164,7 +164,7 @@ static void many_short_turns_are_never_long(void **state)
     expect(&d, "");
 }
 
-static void time_in_which_nobody_looked_counts_little(void **state)
+static void gap_between_watchdog_checks_is_capped(void **state)
 {
     (void)state;
     struct dog d;
@@ -175,7 +175,7 @@ static void time_in_which_nobody_looked_counts_little(void **state)
     assert_int_equal(d.watch.age_ns, 4 * d.limits.every_ns);
 }
 
-static void a_deaf_thread_is_given_three_seconds(void **state)
+static void thread_that_ignores_signals_gets_three_seconds(void **state)
 {
     (void)state;
     struct dog d;
@@ -185,7 +185,7 @@ static void a_deaf_thread_is_given_three_seconds(void **state)
     expect(&d, "report 400;tell 800;end 900;lose 3900;");
 }
 
-static void without_a_limit_nothing_ever_comes(void **state)
+static void watchdog_does_nothing_without_a_limit(void **state)
 {
     (void)state;
     struct dog d;
@@ -198,17 +198,17 @@ static void without_a_limit_nothing_ever_comes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_turn_is_reported_then_ended_then_its_worker_is_lost),
+        cmocka_unit_test(long_turn_is_reported_then_ended_then_its_worker_abandoned),
         cmocka_unit_test(the_default_limit_reports_after_a_second),
-        cmocka_unit_test(one_that_does_not_compute_is_left_alone_until_the_limit),
-        cmocka_unit_test(one_that_may_block_is_as_old_as_what_it_computes),
-        cmocka_unit_test(a_killed_one_has_no_time_left),
+        cmocka_unit_test(blocked_turn_is_not_interrupted_before_the_limit),
+        cmocka_unit_test(turn_that_may_block_is_charged_only_cpu_time),
+        cmocka_unit_test(killed_process_is_interrupted_immediately),
         cmocka_unit_test(interruptions_are_a_tenth_of_a_second_apart),
         cmocka_unit_test(a_turn_that_ends_in_time_is_forgotten),
-        cmocka_unit_test(many_short_turns_are_never_long),
-        cmocka_unit_test(time_in_which_nobody_looked_counts_little),
-        cmocka_unit_test(a_deaf_thread_is_given_three_seconds),
-        cmocka_unit_test(without_a_limit_nothing_ever_comes),
+        cmocka_unit_test(short_turns_do_not_add_up_to_a_long_turn),
+        cmocka_unit_test(gap_between_watchdog_checks_is_capped),
+        cmocka_unit_test(thread_that_ignores_signals_gets_three_seconds),
+        cmocka_unit_test(watchdog_does_nothing_without_a_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

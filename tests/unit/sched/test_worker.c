@@ -51,7 +51,7 @@ static void setup_sleepers(struct world *world, struct worker *w)
         actor_new(&w->thread, &sleeper_role, 's', world);
 }
 
-static void timers_fire_on_threads_that_sleep_and_never_early(void **state)
+static void timers_fire_on_sleeping_threads_and_never_early(void **state)
 {
     (void)state;
     struct world world = {.setup = setup_sleepers};
@@ -68,7 +68,7 @@ static bool idle_three_times(void *ctx, struct worker *w)
     return atomic_fetch_add(&world->count, 1) % 4 != 3;
 }
 
-static void an_idle_worker_may_work_before_it_sleeps_and_then_sleeps(void **state)
+static void worker_runs_idle_work_before_sleeping(void **state)
 {
     (void)state;
     struct world world = {.hooks.idle = idle_three_times, .setup = setup_sleepers};
@@ -125,13 +125,13 @@ static void run_ticker(bool busy)
     world_stop(&ticker.world);
 }
 
-static void what_others_have_on_the_loop_runs_while_the_worker_sleeps(void **state)
+static void external_loop_handles_run_while_the_worker_is_idle(void **state)
 {
     (void)state;
     run_ticker(false);
 }
 
-static void what_others_have_on_the_loop_runs_while_the_worker_is_busy(void **state)
+static void external_loop_handles_run_while_the_worker_is_busy(void **state)
 {
     (void)state;
     run_ticker(true);
@@ -171,7 +171,7 @@ static void setup_sender(struct world *world, struct worker *w)
     uv_prepare_start(&sender->prepare, send_before_sleep);
 }
 
-static void what_a_callback_of_the_loop_sends_goes_out_before_the_worker_sleeps(void **state)
+static void messages_from_loop_callbacks_are_sent_before_the_worker_sleeps(void **state)
 {
     (void)state;
     struct sender sender = {.world.setup = setup_sender};
@@ -198,7 +198,7 @@ static void a_thread_that_cannot_start_stops_the_others(void **state)
     }
 }
 
-static void a_worker_that_never_ran_goes_with_what_waits_in_its_inbox(void **state)
+static void worker_that_never_ran_frees_its_queued_messages(void **state)
 {
     (void)state;
     struct world world = {0};
@@ -218,7 +218,7 @@ static void a_worker_that_never_ran_goes_with_what_waits_in_its_inbox(void **sta
     world_fini(&world);
 }
 
-static void an_inbox_that_is_given_is_gone_on_with(void **state)
+static void new_worker_continues_with_an_existing_inbox(void **state)
 {
     (void)state;
     struct world world = {0};
@@ -240,7 +240,7 @@ static void an_inbox_that_is_given_is_gone_on_with(void **state)
     world_fini(&world);
 }
 
-static void without_threads_the_owner_starts_and_joins_by_hand(void **state)
+static void threadless_worker_is_started_and_joined_manually(void **state)
 {
     (void)state;
     struct world world = {0};
@@ -259,7 +259,7 @@ static void without_threads_the_owner_starts_and_joins_by_hand(void **state)
     world_fini(&world);
 }
 
-static void a_start_that_fails_is_told_and_not_stopped(void **state)
+static void failed_start_is_reported_without_calling_the_stop_hook(void **state)
 {
     (void)state;
     for (int threads = 0; threads < 2; threads++) {
@@ -288,7 +288,7 @@ static void count_task(struct thread *t, void *arg)
     atomic_fetch_add(&k->world.count, 1);
 }
 
-static void a_sleeping_thread_wakes_for_each_thing_it_is_given(void **state)
+static void sleeping_thread_wakes_for_every_posted_item(void **state)
 {
     (void)state;
     struct woken k = {.world.setup = NULL};
@@ -307,17 +307,17 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_first_trim_happens_before_any_thread_exists),
-        cmocka_unit_test(timers_fire_on_threads_that_sleep_and_never_early),
-        cmocka_unit_test(an_idle_worker_may_work_before_it_sleeps_and_then_sleeps),
-        cmocka_unit_test(what_others_have_on_the_loop_runs_while_the_worker_sleeps),
-        cmocka_unit_test(what_others_have_on_the_loop_runs_while_the_worker_is_busy),
-        cmocka_unit_test(what_a_callback_of_the_loop_sends_goes_out_before_the_worker_sleeps),
+        cmocka_unit_test(timers_fire_on_sleeping_threads_and_never_early),
+        cmocka_unit_test(worker_runs_idle_work_before_sleeping),
+        cmocka_unit_test(external_loop_handles_run_while_the_worker_is_idle),
+        cmocka_unit_test(external_loop_handles_run_while_the_worker_is_busy),
+        cmocka_unit_test(messages_from_loop_callbacks_are_sent_before_the_worker_sleeps),
         cmocka_unit_test(a_thread_that_cannot_start_stops_the_others),
-        cmocka_unit_test(a_worker_that_never_ran_goes_with_what_waits_in_its_inbox),
-        cmocka_unit_test(an_inbox_that_is_given_is_gone_on_with),
-        cmocka_unit_test(without_threads_the_owner_starts_and_joins_by_hand),
-        cmocka_unit_test(a_start_that_fails_is_told_and_not_stopped),
-        cmocka_unit_test(a_sleeping_thread_wakes_for_each_thing_it_is_given),
+        cmocka_unit_test(worker_that_never_ran_frees_its_queued_messages),
+        cmocka_unit_test(new_worker_continues_with_an_existing_inbox),
+        cmocka_unit_test(threadless_worker_is_started_and_joined_manually),
+        cmocka_unit_test(failed_start_is_reported_without_calling_the_stop_hook),
+        cmocka_unit_test(sleeping_thread_wakes_for_every_posted_item),
     };
     trims_before_main = atomic_load(&trims);
     return cmocka_run_group_tests(tests, NULL, NULL);

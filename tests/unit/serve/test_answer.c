@@ -5,7 +5,7 @@
 
 #define READ(value, out) answer_read((const uint8_t *)value, sizeof value - 1, out)
 
-static void the_mark_is_the_boolean_key_wherever_it_stands(void **state)
+static void response_marker_is_found_at_any_key_position(void **state)
 {
     (void)state;
     struct answer a;
@@ -34,7 +34,7 @@ static void data_with_an_http_status_resembles_a_response(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_mark_is_the_boolean_key_wherever_it_stands),
+        cmocka_unit_test(response_marker_is_found_at_any_key_position),
         cmocka_unit_test(data_with_an_http_status_resembles_a_response),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

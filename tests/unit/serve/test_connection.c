@@ -1,7 +1,7 @@
 /* test_connection.c - one connection: its messages, its answers, its end. tests/spec/tcp_server_spec.lua has the rest. */
 #include "server.h"
 
-static void questions_beyond_the_limit_wait_and_all_are_answered_in_order(void **state)
+static void requests_beyond_the_limit_wait_and_all_are_answered_in_order(void **state)
 {
     (void)state;
     struct world world = {0};
@@ -19,7 +19,7 @@ static void questions_beyond_the_limit_wait_and_all_are_answered_in_order(void *
     world_stop(&world);
 }
 
-static void a_client_that_has_closed_its_side_gets_its_answers_and_then_the_end(void **state)
+static void half_closed_client_gets_its_replies_before_the_close(void **state)
 {
     (void)state;
     struct world world = {0};
@@ -61,8 +61,8 @@ static void a_message_that_is_too_long_ends_its_connection_only(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(questions_beyond_the_limit_wait_and_all_are_answered_in_order),
-        cmocka_unit_test(a_client_that_has_closed_its_side_gets_its_answers_and_then_the_end),
+        cmocka_unit_test(requests_beyond_the_limit_wait_and_all_are_answered_in_order),
+        cmocka_unit_test(half_closed_client_gets_its_replies_before_the_close),
         cmocka_unit_test(a_message_that_is_too_long_ends_its_connection_only),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -18,7 +18,7 @@ static struct serve_options *options_new(void)
     return test_options_new(&options);
 }
 
-static void a_request_is_the_same_wherever_it_was_cut(void **state)
+static void request_parses_the_same_with_any_fragmentation(void **state)
 {
     (void)state;
     struct serve_options *o = options_new();
@@ -51,7 +51,7 @@ static void a_request_is_the_same_wherever_it_was_cut(void **state)
     serve_options_unref(o);
 }
 
-static void changed_requests_do_no_harm(void **state)
+static void mutated_requests_are_parsed_safely(void **state)
 {
     (void)state;
     struct serve_options *o = options_new();
@@ -86,8 +86,8 @@ static void changed_requests_do_no_harm(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_request_is_the_same_wherever_it_was_cut),
-        cmocka_unit_test(changed_requests_do_no_harm),
+        cmocka_unit_test(request_parses_the_same_with_any_fragmentation),
+        cmocka_unit_test(mutated_requests_are_parsed_safely),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -27,7 +27,7 @@ static void connections_end_with_their_listener(void **state)
     world_stop(&world);
 }
 
-static void those_beyond_the_limit_wait_until_one_has_ended(void **state)
+static void connections_beyond_the_limit_wait_for_a_free_slot(void **state)
 {
     (void)state;
     struct world world = {0};
@@ -70,7 +70,7 @@ static bool is_listening(int port)
     return taken;
 }
 
-static void a_listener_that_ends_late_leaves_the_next_one_alone(void **state)
+static void late_listener_exit_does_not_affect_its_successor(void **state)
 {
     (void)state;
     struct world world = {0};
@@ -115,8 +115,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(connections_end_with_their_listener),
-        cmocka_unit_test(those_beyond_the_limit_wait_until_one_has_ended),
-        cmocka_unit_test(a_listener_that_ends_late_leaves_the_next_one_alone),
+        cmocka_unit_test(connections_beyond_the_limit_wait_for_a_free_slot),
+        cmocka_unit_test(late_listener_exit_does_not_affect_its_successor),
         cmocka_unit_test(a_host_stops_with_connections_open),
     };
     signal(SIGPIPE, SIG_IGN); /* as in a host */

@@ -21,7 +21,7 @@ static void options_are_read_and_shared(void **state)
     serve_options_unref(NULL);
 }
 
-static void what_is_missing_or_out_of_range_is_refused(void **state)
+static void missing_or_out_of_range_options_are_rejected(void **state)
 {
     (void)state;
     struct test_options wrong[] = {usual_options, usual_options, usual_options, usual_options};
@@ -39,7 +39,7 @@ static void what_is_missing_or_out_of_range_is_refused(void **state)
     }
 }
 
-static void a_beginning_of_the_arguments_does_no_harm(void **state)
+static void truncated_arguments_are_parsed_safely(void **state)
 {
     (void)state;
     struct buf args;
@@ -58,8 +58,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(options_are_read_and_shared),
-        cmocka_unit_test(what_is_missing_or_out_of_range_is_refused),
-        cmocka_unit_test(a_beginning_of_the_arguments_does_no_harm),
+        cmocka_unit_test(missing_or_out_of_range_options_are_rejected),
+        cmocka_unit_test(truncated_arguments_are_parsed_safely),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -29,7 +29,7 @@ static size_t next(struct stream *f, const struct serve_options *o, const char *
     return found ? frame.used : 0;
 }
 
-static void lines_are_found_however_they_come(void **state)
+static void lines_are_found_with_any_fragmentation(void **state)
 {
     (void)state;
     struct serve_options *o = test_options_new(&usual_options);
@@ -49,7 +49,7 @@ static void lines_are_found_however_they_come(void **state)
     serve_options_unref(o);
 }
 
-static void a_message_that_is_too_long_is_the_last_one(void **state)
+static void overlong_message_ends_the_stream(void **state)
 {
     (void)state;
     struct test_options options = usual_options;
@@ -71,7 +71,7 @@ static void a_message_that_is_too_long_is_the_last_one(void **state)
     serve_options_unref(o);
 }
 
-static void bad_json_is_answered_and_the_connection_goes_on(void **state)
+static void invalid_json_gets_an_error_and_the_connection_stays_open(void **state)
 {
     (void)state;
     struct test_options options = usual_options;
@@ -97,7 +97,7 @@ static void bad_json_is_answered_and_the_connection_goes_on(void **state)
     serve_options_unref(o);
 }
 
-static void nothing_is_no_answer_and_a_crash_is_the_last_one(void **state)
+static void nil_sends_no_reply_and_a_crash_ends_the_stream(void **state)
 {
     (void)state;
     struct serve_options *o = test_options_new(&usual_options);
@@ -123,10 +123,10 @@ static void nothing_is_no_answer_and_a_crash_is_the_last_one(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(lines_are_found_however_they_come),
-        cmocka_unit_test(a_message_that_is_too_long_is_the_last_one),
-        cmocka_unit_test(bad_json_is_answered_and_the_connection_goes_on),
-        cmocka_unit_test(nothing_is_no_answer_and_a_crash_is_the_last_one),
+        cmocka_unit_test(lines_are_found_with_any_fragmentation),
+        cmocka_unit_test(overlong_message_ends_the_stream),
+        cmocka_unit_test(invalid_json_gets_an_error_and_the_connection_stays_open),
+        cmocka_unit_test(nil_sends_no_reply_and_a_crash_ends_the_stream),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -7,7 +7,7 @@
 
 static const char key[] = "dGhlIHNhbXBsZSBub25jZQ==";
 
-static void the_answer_to_a_key_is_that_of_the_standard(void **state)
+static void accept_key_matches_the_rfc_example(void **state)
 {
     (void)state;
     struct websocket *w = websocket_new(key, sizeof key - 1);
@@ -15,7 +15,7 @@ static void the_answer_to_a_key_is_that_of_the_standard(void **state)
     websocket_free(w);
 }
 
-static void a_message_is_the_same_wherever_it_was_cut(void **state)
+static void message_parses_the_same_with_any_fragmentation(void **state)
 {
     (void)state;
     /* "ab", a ping between, "c"; the mask is 1 2 3 4. */
@@ -61,7 +61,7 @@ static int push(struct websocket *w, const uint8_t *value, size_t len, struct bu
     return websocket_push(w, &a, false, out, &(struct written){0});
 }
 
-static void answers_are_frames_with_the_shortest_length_and_none_follows_the_close(void **state)
+static void frames_use_the_shortest_length_and_none_follows_the_close(void **state)
 {
     (void)state;
     static const size_t lengths[] = {125, 126, 65535, 65536}, heads[] = {2, 4, 4, 10};
@@ -117,7 +117,7 @@ static void a_close_is_answered_with_its_code_unless_it_is_malformed(void **stat
     serve_options_unref(o);
 }
 
-static void a_ping_does_not_count_in_the_size_of_the_message_around_it(void **state)
+static void ping_does_not_count_toward_the_size_of_a_fragmented_message(void **state)
 {
     (void)state;
     static const uint8_t fragment[] = {0x01, 0x81, 0, 0, 0, 0, 'a'}, ping[] = {0x89, 0x81, 0, 0, 0, 0, 'p'};
@@ -136,11 +136,11 @@ static void a_ping_does_not_count_in_the_size_of_the_message_around_it(void **st
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_answer_to_a_key_is_that_of_the_standard),
-        cmocka_unit_test(a_message_is_the_same_wherever_it_was_cut),
-        cmocka_unit_test(answers_are_frames_with_the_shortest_length_and_none_follows_the_close),
+        cmocka_unit_test(accept_key_matches_the_rfc_example),
+        cmocka_unit_test(message_parses_the_same_with_any_fragmentation),
+        cmocka_unit_test(frames_use_the_shortest_length_and_none_follows_the_close),
         cmocka_unit_test(a_close_is_answered_with_its_code_unless_it_is_malformed),
-        cmocka_unit_test(a_ping_does_not_count_in_the_size_of_the_message_around_it),
+        cmocka_unit_test(ping_does_not_count_toward_the_size_of_a_fragmented_message),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -8,7 +8,7 @@ static bool append(struct sim_disk *d, struct sim_rand *rand, const char *text)
     return sim_disk_write(d, rand, false, d->bytes.len, text, strlen(text));
 }
 
-static void a_power_cut_leaves_a_beginning_that_has_all_that_was_flushed(void **state)
+static void power_cut_keeps_a_prefix_with_all_flushed_bytes(void **state)
 {
     (void)state;
     struct sim_rand rand = {.state = 1};
@@ -31,7 +31,7 @@ static void a_power_cut_leaves_a_beginning_that_has_all_that_was_flushed(void **
     assert_true(lost > 5 && torn > 50 && lost + torn < 195);
 }
 
-static void what_is_written_before_the_end_cuts_off_the_rest(void **state)
+static void write_before_the_end_truncates_the_file(void **state)
 {
     (void)state;
     struct sim_rand rand = {.state = 1};
@@ -45,7 +45,7 @@ static void what_is_written_before_the_end_cuts_off_the_rest(void **state)
     sim_disk_fini(&d);
 }
 
-static void while_it_is_broken_no_write_says_that_it_worked_and_some_have(void **state)
+static void broken_disk_fails_every_write_but_may_store_some(void **state)
 {
     (void)state;
     struct sim_rand rand = {.state = 1};
@@ -61,9 +61,9 @@ static void while_it_is_broken_no_write_says_that_it_worked_and_some_have(void *
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_power_cut_leaves_a_beginning_that_has_all_that_was_flushed),
-        cmocka_unit_test(what_is_written_before_the_end_cuts_off_the_rest),
-        cmocka_unit_test(while_it_is_broken_no_write_says_that_it_worked_and_some_have),
+        cmocka_unit_test(power_cut_keeps_a_prefix_with_all_flushed_bytes),
+        cmocka_unit_test(write_before_the_end_truncates_the_file),
+        cmocka_unit_test(broken_disk_fails_every_write_but_may_store_some),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -58,7 +58,7 @@ static void post(struct host *h)
     thread_fini(&outside);
 }
 
-static void a_seed_decides_clock_wall_clock_and_chance(void **state)
+static void seed_determines_clocks_and_random_numbers(void **state)
 {
     struct host a, b, other;
     (void)state;
@@ -79,7 +79,7 @@ static void a_seed_decides_clock_wall_clock_and_chance(void **state)
     host_fini(&other);
 }
 
-static void what_is_logged_is_in_the_trace_until_the_host_is_dead(void **state)
+static void log_lines_are_traced_until_the_host_dies(void **state)
 {
     struct host h;
     struct log_field field = {.name = "name", .value = "value"};
@@ -94,7 +94,7 @@ static void what_is_logged_is_in_the_trace_until_the_host_is_dead(void **state)
     host_fini(&h);
 }
 
-static void a_thread_that_waits_for_nothing_has_no_next_turn(void **state)
+static void idle_thread_has_no_next_turn(void **state)
 {
     struct host h;
     (void)state;
@@ -104,7 +104,7 @@ static void a_thread_that_waits_for_nothing_has_no_next_turn(void **state)
     host_fini(&h);
 }
 
-static void what_comes_is_taken_as_soon_as_the_thread_is_neither_busy_nor_frozen(void **state)
+static void message_is_handled_once_the_thread_is_neither_busy_nor_frozen(void **state)
 {
     struct host h;
     (void)state;
@@ -124,7 +124,7 @@ static void what_comes_is_taken_as_soon_as_the_thread_is_neither_busy_nor_frozen
     host_fini(&h);
 }
 
-static void beyond_the_limit_it_does_not_matter_when(void **state)
+static void next_turn_time_is_exact_only_within_the_limit(void **state)
 {
     struct host h;
     (void)state;
@@ -136,7 +136,7 @@ static void beyond_the_limit_it_does_not_matter_when(void **state)
     host_fini(&h);
 }
 
-static void an_exact_clock_shows_whole_milliseconds_and_stands_still_while_somebody_works(void **state)
+static void exact_clock_ticks_in_milliseconds_and_pauses_during_work(void **state)
 {
     struct host h;
     (void)state;
@@ -158,7 +158,7 @@ static void an_exact_clock_shows_whole_milliseconds_and_stands_still_while_someb
     host_fini(&h);
 }
 
-static void who_works_until_a_time_comes_gets_there_by_an_exact_clock_too(void **state)
+static void busy_wait_terminates_under_an_exact_clock(void **state)
 {
     struct host h;
     (void)state;
@@ -177,13 +177,13 @@ static void who_works_until_a_time_comes_gets_there_by_an_exact_clock_too(void *
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_seed_decides_clock_wall_clock_and_chance),
-        cmocka_unit_test(what_is_logged_is_in_the_trace_until_the_host_is_dead),
-        cmocka_unit_test(a_thread_that_waits_for_nothing_has_no_next_turn),
-        cmocka_unit_test(what_comes_is_taken_as_soon_as_the_thread_is_neither_busy_nor_frozen),
-        cmocka_unit_test(beyond_the_limit_it_does_not_matter_when),
-        cmocka_unit_test(an_exact_clock_shows_whole_milliseconds_and_stands_still_while_somebody_works),
-        cmocka_unit_test(who_works_until_a_time_comes_gets_there_by_an_exact_clock_too),
+        cmocka_unit_test(seed_determines_clocks_and_random_numbers),
+        cmocka_unit_test(log_lines_are_traced_until_the_host_dies),
+        cmocka_unit_test(idle_thread_has_no_next_turn),
+        cmocka_unit_test(message_is_handled_once_the_thread_is_neither_busy_nor_frozen),
+        cmocka_unit_test(next_turn_time_is_exact_only_within_the_limit),
+        cmocka_unit_test(exact_clock_ticks_in_milliseconds_and_pauses_during_work),
+        cmocka_unit_test(busy_wait_terminates_under_an_exact_clock),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -130,7 +130,7 @@ static void every_kind_has_a_name(void **state)
     assert_null(sim_fault_name(SIM_FAULTS));
 }
 
-static void without_kinds_nothing_ever_happens(void **state)
+static void no_faults_occur_if_no_kinds_are_enabled(void **state)
 {
     (void)state;
     struct scene s;
@@ -140,7 +140,7 @@ static void without_kinds_nothing_ever_happens(void **state)
     scene_fini(&s);
 }
 
-static void each_kind_does_what_it_says_and_nothing_else(void **state)
+static void each_fault_kind_has_only_its_own_effect(void **state)
 {
     (void)state;
     struct scene s;
@@ -208,7 +208,7 @@ static void hosts_are_stopped_one_at_a_time(void **state)
     scene_fini(&s);
 }
 
-static void ways_that_are_blocked_open_again_when_their_time_is_over(void **state)
+static void blocked_paths_reopen_after_their_duration(void **state)
 {
     (void)state;
     static const enum sim_fault kinds[] = {SIM_STALL, SIM_PARTITION, SIM_TANGLE};
@@ -228,7 +228,7 @@ static void ways_that_are_blocked_open_again_when_their_time_is_over(void **stat
     }
 }
 
-static void the_same_seed_brings_the_same_troubles(void **state)
+static void same_seed_produces_the_same_faults(void **state)
 {
     (void)state;
     uint64_t hashes[3];
@@ -248,12 +248,12 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_kind_has_a_name),
-        cmocka_unit_test(without_kinds_nothing_ever_happens),
-        cmocka_unit_test(each_kind_does_what_it_says_and_nothing_else),
+        cmocka_unit_test(no_faults_occur_if_no_kinds_are_enabled),
+        cmocka_unit_test(each_fault_kind_has_only_its_own_effect),
         cmocka_unit_test(power_is_cut_for_one_host_or_for_all),
         cmocka_unit_test(hosts_are_stopped_one_at_a_time),
-        cmocka_unit_test(ways_that_are_blocked_open_again_when_their_time_is_over),
-        cmocka_unit_test(the_same_seed_brings_the_same_troubles),
+        cmocka_unit_test(blocked_paths_reopen_after_their_duration),
+        cmocka_unit_test(same_seed_produces_the_same_faults),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -162,7 +162,7 @@ static void connect_hosts(struct net *n)
     assert_int_equal(n->hosts[1].ups, 1);
 }
 
-static void two_hosts_meet_and_talk(void **state)
+static void two_hosts_connect_and_exchange_messages(void **state)
 {
     (void)state;
     struct net n;
@@ -177,7 +177,7 @@ static void two_hosts_meet_and_talk(void **state)
     net_close(&n);
 }
 
-static void a_cut_connection_breaks_on_both_sides_and_the_session_goes_on(void **state)
+static void cut_connection_breaks_on_both_sides_and_the_session_resumes(void **state)
 {
     (void)state;
     struct net n;
@@ -193,7 +193,7 @@ static void a_cut_connection_breaks_on_both_sides_and_the_session_goes_on(void *
     net_close(&n);
 }
 
-static void what_is_sent_over_a_blocked_way_waits(void **state)
+static void data_on_a_blocked_path_is_delayed(void **state)
 {
     (void)state;
     struct net n;
@@ -211,7 +211,7 @@ static void what_is_sent_over_a_blocked_way_waits(void **state)
     net_close(&n);
 }
 
-static void a_slow_way_takes_its_time(void **state)
+static void slow_path_adds_latency(void **state)
 {
     (void)state;
     struct net n;
@@ -226,7 +226,7 @@ static void a_slow_way_takes_its_time(void **state)
     net_close(&n);
 }
 
-static void where_nobody_listens_the_dial_is_refused(void **state)
+static void dial_is_refused_without_a_listener(void **state)
 {
     (void)state;
     struct net n;
@@ -242,7 +242,7 @@ static void where_nobody_listens_the_dial_is_refused(void **state)
     net_close(&n);
 }
 
-static void a_station_that_is_gone_ends_its_connections(void **state)
+static void removing_a_station_closes_its_connections(void **state)
 {
     (void)state;
     struct net n;
@@ -256,7 +256,7 @@ static void a_station_that_is_gone_ends_its_connections(void **state)
     net_close(&n);
 }
 
-static void an_address_is_listened_at_once_and_a_close_is_told(void **state)
+static void address_has_one_listener_and_close_is_reported(void **state)
 {
     (void)state;
     struct net n;
@@ -275,7 +275,7 @@ static void an_address_is_listened_at_once_and_a_close_is_told(void **state)
     net_close(&n);
 }
 
-static void the_same_seed_is_the_same_run(void **state)
+static void same_seed_produces_the_same_run(void **state)
 {
     (void)state;
     uint64_t carried[2];
@@ -296,14 +296,14 @@ static void the_same_seed_is_the_same_run(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(two_hosts_meet_and_talk),
-        cmocka_unit_test(a_cut_connection_breaks_on_both_sides_and_the_session_goes_on),
-        cmocka_unit_test(what_is_sent_over_a_blocked_way_waits),
-        cmocka_unit_test(a_slow_way_takes_its_time),
-        cmocka_unit_test(where_nobody_listens_the_dial_is_refused),
-        cmocka_unit_test(a_station_that_is_gone_ends_its_connections),
-        cmocka_unit_test(an_address_is_listened_at_once_and_a_close_is_told),
-        cmocka_unit_test(the_same_seed_is_the_same_run),
+        cmocka_unit_test(two_hosts_connect_and_exchange_messages),
+        cmocka_unit_test(cut_connection_breaks_on_both_sides_and_the_session_resumes),
+        cmocka_unit_test(data_on_a_blocked_path_is_delayed),
+        cmocka_unit_test(slow_path_adds_latency),
+        cmocka_unit_test(dial_is_refused_without_a_listener),
+        cmocka_unit_test(removing_a_station_closes_its_connections),
+        cmocka_unit_test(address_has_one_listener_and_close_is_reported),
+        cmocka_unit_test(same_seed_produces_the_same_run),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

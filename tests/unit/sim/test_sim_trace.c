@@ -41,7 +41,7 @@ static void a_step_is_counted_and_hashed_without_a_line(void **state)
     assert_true(a.hash != b.hash);
 }
 
-static void a_line_of_any_length_is_noted(void **state)
+static void line_of_any_length_is_recorded(void **state)
 {
     (void)state;
     uint64_t now = 5;
@@ -54,7 +54,7 @@ static void a_line_of_any_length_is_noted(void **state)
     assert_int_equal(t.lines, 1);
 }
 
-static void a_silent_trace_makes_no_notes_unless_they_are_printed(void **state)
+static void silent_trace_records_notes_only_if_they_are_printed(void **state)
 {
     (void)state;
     uint64_t now = 5;
@@ -75,8 +75,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(runs_that_differ_in_anything_have_different_hashes),
         cmocka_unit_test(a_step_is_counted_and_hashed_without_a_line),
-        cmocka_unit_test(a_line_of_any_length_is_noted),
-        cmocka_unit_test(a_silent_trace_makes_no_notes_unless_they_are_printed),
+        cmocka_unit_test(line_of_any_length_is_recorded),
+        cmocka_unit_test(silent_trace_records_notes_only_if_they_are_printed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,7 +2,7 @@
 #include "spec_text.h"
 #include "sup/args.h"
 
-static void args_of_the_template_come_first(void **state)
+static void template_args_come_first(void **state)
 {
     (void)state;
     struct buf base = literal("{ 1 }"), more = literal("{ 2 = \"b\" }"), none = literal("{}"),
@@ -27,7 +27,7 @@ static void args_of_the_template_come_first(void **state)
     buf_fini(&out);
 }
 
-static void joined_args_have_a_limit_together(void **state)
+static void size_limit_applies_to_the_combined_args(void **state)
 {
     (void)state;
     struct buf many = literal("{ 600 = 1 }"), out;
@@ -45,8 +45,8 @@ static void joined_args_have_a_limit_together(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(args_of_the_template_come_first),
-        cmocka_unit_test(joined_args_have_a_limit_together),
+        cmocka_unit_test(template_args_come_first),
+        cmocka_unit_test(size_limit_applies_to_the_combined_args),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

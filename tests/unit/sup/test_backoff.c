@@ -14,7 +14,7 @@ static void delays_grow_by_the_factor_up_to_the_limit(void **state)
     assert_int_equal(backoff_delay(&b, UINT32_MAX, 0), 1000);
 }
 
-static void jitter_stays_within_its_part_and_below_the_limit(void **state)
+static void jitter_stays_within_its_fraction_and_below_the_limit(void **state)
 {
     (void)state;
     struct backoff b = {1000, 1000, 2, 0.1, 5000};
@@ -25,7 +25,7 @@ static void jitter_stays_within_its_part_and_below_the_limit(void **state)
     assert_int_equal(backoff_delay(&b, 0, UINT64_C(1) << 63), 1000);
 }
 
-static void an_infinite_limit_is_a_year(void **state)
+static void infinite_limit_is_capped_at_one_year(void **state)
 {
     (void)state;
     struct backoff b = {1, TIME_INFINITY, 1e6, 0, 5000};
@@ -34,7 +34,7 @@ static void an_infinite_limit_is_a_year(void **state)
     assert_int_equal(backoff_delay(&b, UINT32_MAX, 0), 1);
 }
 
-static void a_healthy_run_starts_the_row_anew(void **state)
+static void healthy_run_resets_the_backoff(void **state)
 {
     (void)state;
     struct backoff b = {100, 1000, 2, 0, 5000};
@@ -48,9 +48,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(delays_grow_by_the_factor_up_to_the_limit),
-        cmocka_unit_test(jitter_stays_within_its_part_and_below_the_limit),
-        cmocka_unit_test(an_infinite_limit_is_a_year),
-        cmocka_unit_test(a_healthy_run_starts_the_row_anew),
+        cmocka_unit_test(jitter_stays_within_its_fraction_and_below_the_limit),
+        cmocka_unit_test(infinite_limit_is_capped_at_one_year),
+        cmocka_unit_test(healthy_run_resets_the_backoff),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,7 +1,7 @@
 /* sup_check finds a damaged machine. world.h runs it after every step of all other tests. */
 #include "world.h"
 
-static void a_wrong_counter_is_found(void **state)
+static void wrong_counter_is_detected(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -11,7 +11,7 @@ static void a_wrong_counter_is_found(void **state)
     world_delete(w);
 }
 
-static void a_delayed_restart_without_a_timer_is_found(void **state)
+static void delayed_restart_without_a_timer_is_detected(void **state)
 {
     (void)state;
     struct world *w = world_started("{ children = { " ON("a", ", backoff = { initial_ms = 50 }") " } }");
@@ -21,7 +21,7 @@ static void a_delayed_restart_without_a_timer_is_found(void **state)
     world_delete(w);
 }
 
-static void many_children_are_visited_once_in_many_steps(void **state)
+static void check_of_many_children_is_spread_over_several_steps(void **state)
 {
     (void)state;
     struct world *w =
@@ -39,9 +39,9 @@ static void many_children_are_visited_once_in_many_steps(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_wrong_counter_is_found),
-        cmocka_unit_test(a_delayed_restart_without_a_timer_is_found),
-        cmocka_unit_test(many_children_are_visited_once_in_many_steps),
+        cmocka_unit_test(wrong_counter_is_detected),
+        cmocka_unit_test(delayed_restart_without_a_timer_is_detected),
+        cmocka_unit_test(check_of_many_children_is_spread_over_several_steps),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

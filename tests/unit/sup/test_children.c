@@ -2,7 +2,7 @@
 #include "world.h"
 #include "sup/children.h"
 
-static void dynamic_children_append_and_keep_their_place(void **state)
+static void dynamic_children_are_appended_and_keep_their_position(void **state)
 {
     (void)state;
     struct world *w =
@@ -18,7 +18,7 @@ static void dynamic_children_append_and_keep_their_place(void **state)
     world_delete(w);
 }
 
-static void epochs_of_one_id_only_grow(void **state)
+static void epochs_of_a_child_id_only_increase(void **state)
 {
     (void)state;
     struct world *w = world_started("{ children = { { id = \"a\", behavior = \"w\" } } }");
@@ -57,7 +57,7 @@ static void children_are_found_by_id_by_pid_and_in_order(void **state)
     world_delete(w);
 }
 
-static void pids_of_different_nodes_are_told_apart(void **state)
+static void pids_of_different_nodes_are_distinguished(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -109,7 +109,7 @@ static void a_process_is_counted_on_its_node_until_it_is_gone(void **state)
     world_delete(w);
 }
 
-static void a_record_that_is_removed_is_found_no_more_and_freed_at_the_next_event(void **state)
+static void removed_record_is_unlisted_and_freed_at_the_next_event(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -122,7 +122,7 @@ static void a_record_that_is_removed_is_found_no_more_and_freed_at_the_next_even
     world_delete(w);
 }
 
-static void any_order_is_sorted_by_when_they_were_added(void **state)
+static void children_are_sorted_by_insertion_order(void **state)
 {
     (void)state;
     struct world *w = world_started("{}");
@@ -174,7 +174,7 @@ static void significant_children_are_counted_while_they_are_active(void **state)
     world_delete(w);
 }
 
-static void who_does_not_end_in_time_is_killed_once(void **state)
+static void child_that_does_not_stop_in_time_is_killed_once(void **state)
 {
     (void)state;
     struct world *w =
@@ -196,14 +196,14 @@ static void who_does_not_end_in_time_is_killed_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(who_does_not_end_in_time_is_killed_once),
-        cmocka_unit_test(dynamic_children_append_and_keep_their_place),
-        cmocka_unit_test(epochs_of_one_id_only_grow),
+        cmocka_unit_test(child_that_does_not_stop_in_time_is_killed_once),
+        cmocka_unit_test(dynamic_children_are_appended_and_keep_their_position),
+        cmocka_unit_test(epochs_of_a_child_id_only_increase),
         cmocka_unit_test(children_are_found_by_id_by_pid_and_in_order),
-        cmocka_unit_test(pids_of_different_nodes_are_told_apart),
+        cmocka_unit_test(pids_of_different_nodes_are_distinguished),
         cmocka_unit_test(a_process_is_counted_on_its_node_until_it_is_gone),
-        cmocka_unit_test(a_record_that_is_removed_is_found_no_more_and_freed_at_the_next_event),
-        cmocka_unit_test(any_order_is_sorted_by_when_they_were_added),
+        cmocka_unit_test(removed_record_is_unlisted_and_freed_at_the_next_event),
+        cmocka_unit_test(children_are_sorted_by_insertion_order),
         cmocka_unit_test(significant_children_are_counted_while_they_are_active),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -13,7 +13,7 @@ static const char rich[] =
     "{ id = \"b\", supervisor = { strategy = \"simple_one_for_one\", child_template = { behavior = \"w\" } } "
     "} } }";
 
-static void a_spec_without_memory_is_an_error_and_leaves_nothing(void **state)
+static void spec_parsing_fails_without_leaks_when_out_of_memory(void **state)
 {
     (void)state;
     struct buf term = literal(rich);
@@ -42,7 +42,7 @@ static void a_spec_without_memory_is_an_error_and_leaves_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_spec_without_memory_is_an_error_and_leaves_nothing),
+        cmocka_unit_test(spec_parsing_fails_without_leaks_when_out_of_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,7 +3,7 @@
 
 #include "sup/intensity.h"
 
-static void the_boundary_belongs_to_the_window(void **state)
+static void window_includes_its_boundary(void **state)
 {
     (void)state;
     struct intensity in;
@@ -23,7 +23,7 @@ static void the_boundary_belongs_to_the_window(void **state)
     intensity_fini(&in);
 }
 
-static void zero_allows_no_restart_and_unlimited_any(void **state)
+static void zero_allows_no_restarts_and_unlimited_allows_all(void **state)
 {
     (void)state;
     struct intensity in;
@@ -38,7 +38,7 @@ static void zero_allows_no_restart_and_unlimited_any(void **state)
     intensity_fini(&in);
 }
 
-static void an_infinite_window_never_forgets(void **state)
+static void restarts_never_expire_from_an_infinite_window(void **state)
 {
     (void)state;
     struct intensity in;
@@ -49,7 +49,7 @@ static void an_infinite_window_never_forgets(void **state)
 }
 
 /* Against the definition: allowed if at most max of all allowed restarts lie in [now - within, now]. */
-static void it_agrees_with_the_definition(void **state)
+static void intensity_matches_the_reference_model(void **state)
 {
     (void)state;
     struct intensity in;
@@ -74,10 +74,10 @@ static void it_agrees_with_the_definition(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_boundary_belongs_to_the_window),
-        cmocka_unit_test(zero_allows_no_restart_and_unlimited_any),
-        cmocka_unit_test(an_infinite_window_never_forgets),
-        cmocka_unit_test(it_agrees_with_the_definition),
+        cmocka_unit_test(window_includes_its_boundary),
+        cmocka_unit_test(zero_allows_no_restarts_and_unlimited_allows_all),
+        cmocka_unit_test(restarts_never_expire_from_an_infinite_window),
+        cmocka_unit_test(intensity_matches_the_reference_model),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,7 +1,7 @@
 /* Lost nodes, children without a node, lost workers. */
 #include "world.h"
 
-static void round_robin_places_and_a_lost_node_moves_its_children(void **state)
+static void children_placed_by_round_robin_move_when_their_node_is_lost(void **state)
 {
     (void)state;
     struct world *w = world_cluster(
@@ -30,7 +30,7 @@ static void temporary_children_of_a_lost_node_are_dropped(void **state)
     world_delete(w);
 }
 
-static void a_significant_child_dropped_with_its_node_is_an_end(void **state)
+static void losing_a_temporary_significant_child_triggers_auto_shutdown(void **state)
 {
     (void)state;
     struct world *w = world_cluster("{ auto_shutdown = \"any_significant\", children = { " ON(
@@ -43,7 +43,7 @@ static void a_significant_child_dropped_with_its_node_is_an_end(void **state)
 }
 
 /* As when two nodes are killed in one moment: the second one is still thought to be up. */
-static void a_child_sent_to_a_node_that_is_lost_too_goes_to_the_next_one(void **state)
+static void child_moves_again_if_its_new_node_is_also_lost(void **state)
 {
     (void)state;
     struct world *w =
@@ -58,7 +58,7 @@ static void a_child_sent_to_a_node_that_is_lost_too_goes_to_the_next_one(void **
     world_delete(w);
 }
 
-static void nodes_that_refuse_again_and_again_leave_a_child_pending(void **state)
+static void repeated_refusals_leave_a_child_pending(void **state)
 {
     (void)state;
     struct world *w =
@@ -145,7 +145,7 @@ static void replacements_start_concurrently_but_64_per_node(void **state)
     world_delete(w);
 }
 
-static void held_replacements_of_a_node_that_is_lost_too_select_again(void **state)
+static void queued_replacements_select_again_if_their_node_is_also_lost(void **state)
 {
     (void)state;
     struct world *w = world_new("{ strategy = \"simple_one_for_one\", node_selector = { node = \"b@h:2\" }, "
@@ -173,7 +173,7 @@ static void held_replacements_of_a_node_that_is_lost_too_select_again(void **sta
     world_delete(w);
 }
 
-static void a_stop_on_a_lost_node_is_done(void **state)
+static void node_loss_completes_a_pending_stop(void **state)
 {
     (void)state;
     struct world *w = world_cluster("{ children = { " ON("a", "") ", " AT("b", "b@h:2", "") " } }", 2);
@@ -185,7 +185,7 @@ static void a_stop_on_a_lost_node_is_done(void **state)
     world_delete(w);
 }
 
-static void a_node_lost_during_shutdown_lets_it_go_on(void **state)
+static void shutdown_continues_after_a_node_loss(void **state)
 {
     (void)state;
     struct world *w = world_cluster(
@@ -201,7 +201,7 @@ static void a_node_lost_during_shutdown_lets_it_go_on(void **state)
     world_delete(w);
 }
 
-static void a_node_lost_during_a_round_belongs_to_the_round(void **state)
+static void node_loss_during_a_group_restart_joins_that_restart(void **state)
 {
     (void)state;
     struct world *w = world_cluster("{ strategy = \"one_for_all\", children = { " ON("a", "") ", " AT(
@@ -232,7 +232,7 @@ static void lose_worker(struct world *w, const char *running, const char *const 
     buf_fini(&reason);
 }
 
-static void a_lost_worker_counts_only_against_the_one_that_ran(void **state)
+static void worker_loss_counts_only_against_the_running_child(void **state)
 {
     (void)state;
     static const char *const ids[] = {"a", "b", "x"};
@@ -247,7 +247,7 @@ static void a_lost_worker_counts_only_against_the_one_that_ran(void **state)
     world_delete(w);
 }
 
-static void each_worker_lost_is_one_crash_in_the_intensity(void **state)
+static void each_worker_loss_counts_as_one_crash(void **state)
 {
     (void)state;
     static const char *const ids[] = {"a", "b"};
@@ -264,7 +264,7 @@ static void each_worker_lost_is_one_crash_in_the_intensity(void **state)
     world_delete(w);
 }
 
-static void a_lost_worker_runs_one_round(void **state)
+static void worker_loss_causes_one_group_restart(void **state)
 {
     (void)state;
     static const char *const ids[] = {"b", "c"};
@@ -280,22 +280,22 @@ static void a_lost_worker_runs_one_round(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(round_robin_places_and_a_lost_node_moves_its_children),
+        cmocka_unit_test(children_placed_by_round_robin_move_when_their_node_is_lost),
         cmocka_unit_test(temporary_children_of_a_lost_node_are_dropped),
-        cmocka_unit_test(a_significant_child_dropped_with_its_node_is_an_end),
-        cmocka_unit_test(a_child_sent_to_a_node_that_is_lost_too_goes_to_the_next_one),
-        cmocka_unit_test(nodes_that_refuse_again_and_again_leave_a_child_pending),
+        cmocka_unit_test(losing_a_temporary_significant_child_triggers_auto_shutdown),
+        cmocka_unit_test(child_moves_again_if_its_new_node_is_also_lost),
+        cmocka_unit_test(repeated_refusals_leave_a_child_pending),
         cmocka_unit_test(a_pinned_child_waits_for_its_node_and_returns_to_it),
         cmocka_unit_test(one_for_all_runs_once_for_a_lost_node),
         cmocka_unit_test(rest_for_one_runs_from_the_first_lost_child),
         cmocka_unit_test(replacements_start_concurrently_but_64_per_node),
-        cmocka_unit_test(held_replacements_of_a_node_that_is_lost_too_select_again),
-        cmocka_unit_test(a_stop_on_a_lost_node_is_done),
-        cmocka_unit_test(a_node_lost_during_shutdown_lets_it_go_on),
-        cmocka_unit_test(a_node_lost_during_a_round_belongs_to_the_round),
-        cmocka_unit_test(a_lost_worker_counts_only_against_the_one_that_ran),
-        cmocka_unit_test(each_worker_lost_is_one_crash_in_the_intensity),
-        cmocka_unit_test(a_lost_worker_runs_one_round),
+        cmocka_unit_test(queued_replacements_select_again_if_their_node_is_also_lost),
+        cmocka_unit_test(node_loss_completes_a_pending_stop),
+        cmocka_unit_test(shutdown_continues_after_a_node_loss),
+        cmocka_unit_test(node_loss_during_a_group_restart_joins_that_restart),
+        cmocka_unit_test(worker_loss_counts_only_against_the_running_child),
+        cmocka_unit_test(each_worker_loss_counts_as_one_crash),
+        cmocka_unit_test(worker_loss_causes_one_group_restart),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

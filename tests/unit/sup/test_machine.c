@@ -38,7 +38,7 @@ static void every_status_has_its_name(void **state)
         assert_string_equal(child_status_name((enum sup_status)i), names[i]);
 }
 
-static void a_child_shows_what_it_is_and_was(void **state)
+static void child_info_shows_its_current_state_and_history(void **state)
 {
     (void)state;
     struct world *w = world_started(
@@ -128,7 +128,7 @@ static void nodes_are_listed_while_a_child_runs_there(void **state)
     world_delete(w);
 }
 
-static void it_runs_once_ready_and_until_it_stops(void **state)
+static void supervisor_is_ready_between_startup_and_stop(void **state)
 {
     (void)state;
     struct world *w = world_new(WORLD_THREE);
@@ -158,11 +158,11 @@ int main(void)
         cmocka_unit_test(children_start_in_list_order_and_stop_in_reverse),
         cmocka_unit_test(a_failed_first_start_stops_those_already_started),
         cmocka_unit_test(every_status_has_its_name),
-        cmocka_unit_test(a_child_shows_what_it_is_and_was),
+        cmocka_unit_test(child_info_shows_its_current_state_and_history),
         cmocka_unit_test(a_child_that_never_started_has_no_epoch_and_no_time),
         cmocka_unit_test(counts_follow_the_children),
         cmocka_unit_test(nodes_are_listed_while_a_child_runs_there),
-        cmocka_unit_test(it_runs_once_ready_and_until_it_stops),
+        cmocka_unit_test(supervisor_is_ready_between_startup_and_stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

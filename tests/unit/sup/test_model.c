@@ -294,28 +294,28 @@ static void play_strategy(const char *strategy, const char *intensity)
         play(spec, seed, false);
 }
 
-static void one_for_one_keeps_its_promises(void **state)
+static void one_for_one_satisfies_the_model_invariants(void **state)
 {
     (void)state;
     play_strategy("one_for_one", "{ max_restarts = inf }");
     play_strategy("one_for_one", "{ max_restarts = 5, within_ms = 1000 }");
 }
 
-static void one_for_all_keeps_its_promises(void **state)
+static void one_for_all_satisfies_the_model_invariants(void **state)
 {
     (void)state;
     play_strategy("one_for_all", "{ max_restarts = inf }");
     play_strategy("one_for_all", "{ max_restarts = 5, within_ms = 1000 }");
 }
 
-static void rest_for_one_keeps_its_promises(void **state)
+static void rest_for_one_satisfies_the_model_invariants(void **state)
 {
     (void)state;
     play_strategy("rest_for_one", "{ max_restarts = inf }");
     play_strategy("rest_for_one", "{ max_restarts = 5, within_ms = 1000 }");
 }
 
-static void simple_one_for_one_keeps_its_promises(void **state)
+static void simple_one_for_one_satisfies_the_model_invariants(void **state)
 {
     (void)state;
     for (uint64_t seed = 1; seed <= 60; seed++)
@@ -325,7 +325,7 @@ static void simple_one_for_one_keeps_its_promises(void **state)
              seed, true);
 }
 
-static void auto_shutdown_keeps_its_promises(void **state)
+static void auto_shutdown_satisfies_the_model_invariants(void **state)
 {
     (void)state;
     for (uint64_t seed = 1; seed <= 60; seed++)
@@ -367,11 +367,11 @@ static void the_supervisor_ends_exactly_when_the_window_is_exceeded(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(one_for_one_keeps_its_promises),
-        cmocka_unit_test(one_for_all_keeps_its_promises),
-        cmocka_unit_test(rest_for_one_keeps_its_promises),
-        cmocka_unit_test(simple_one_for_one_keeps_its_promises),
-        cmocka_unit_test(auto_shutdown_keeps_its_promises),
+        cmocka_unit_test(one_for_one_satisfies_the_model_invariants),
+        cmocka_unit_test(one_for_all_satisfies_the_model_invariants),
+        cmocka_unit_test(rest_for_one_satisfies_the_model_invariants),
+        cmocka_unit_test(simple_one_for_one_satisfies_the_model_invariants),
+        cmocka_unit_test(auto_shutdown_satisfies_the_model_invariants),
         cmocka_unit_test(the_supervisor_ends_exactly_when_the_window_is_exceeded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -2,7 +2,7 @@
  * for. */
 #include "world.h"
 
-static void a_crashed_child_restarts_where_it_ran_or_selects_when_refused(void **state)
+static void crashed_child_restarts_on_its_node_or_selects_another_if_refused(void **state)
 {
     (void)state;
     struct world *w = world_cluster(
@@ -17,7 +17,7 @@ static void a_crashed_child_restarts_where_it_ran_or_selects_when_refused(void *
     world_delete(w);
 }
 
-static void a_child_without_any_node_is_pending_and_tried_with_backoff(void **state)
+static void child_without_a_node_is_pending_and_retried_with_backoff(void **state)
 {
     (void)state;
     struct world *w = world_cluster(
@@ -35,7 +35,7 @@ static void a_child_without_any_node_is_pending_and_tried_with_backoff(void **st
     world_delete(w);
 }
 
-static void no_node_at_first_start_is_raised(void **state)
+static void first_start_fails_if_no_node_is_available(void **state)
 {
     (void)state;
     struct world *w = world_cluster("{}", 1);
@@ -46,7 +46,7 @@ static void no_node_at_first_start_is_raised(void **state)
     world_delete(w);
 }
 
-static void a_first_start_goes_on_when_a_node_says_that_it_is_draining(void **state)
+static void first_start_skips_a_draining_node(void **state)
 {
     (void)state;
     struct world *w = world_cluster("{ node_selector = \"round_robin\" }", 2);
@@ -61,7 +61,7 @@ static void a_first_start_goes_on_when_a_node_says_that_it_is_draining(void **st
     world_delete(w);
 }
 
-static void a_function_pinned_to_another_node_is_an_invalid_spec_that_names_it(void **state)
+static void function_child_pinned_to_another_node_is_an_invalid_spec(void **state)
 {
     (void)state;
     struct world *w = world_cluster("{}", 2);
@@ -80,7 +80,7 @@ static void a_function_pinned_to_another_node_is_an_invalid_spec_that_names_it(v
     world_delete(w);
 }
 
-static void a_function_selector_is_asked_and_its_answer_checked(void **state)
+static void selector_function_is_called_and_its_result_validated(void **state)
 {
     (void)state;
     struct world *w = world_cluster("{}", 2);
@@ -102,7 +102,7 @@ static void a_function_selector_is_asked_and_its_answer_checked(void **state)
     world_delete(w);
 }
 
-static void an_answer_to_nothing_changes_nothing(void **state)
+static void unsolicited_reply_is_ignored(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -118,7 +118,7 @@ static void an_answer_to_nothing_changes_nothing(void **state)
     world_delete(w);
 }
 
-static void answers_of_the_wrong_kind_are_not_taken_for_a_start(void **state)
+static void reply_of_the_wrong_kind_does_not_complete_a_start(void **state)
 {
     (void)state;
     struct world *w = world_started("{}");
@@ -147,7 +147,7 @@ static struct world *many_on_b(uint32_t count)
     return w;
 }
 
-static void sixty_four_start_on_one_node_at_a_time(void **state)
+static void at_most_64_children_start_concurrently_per_node(void **state)
 {
     (void)state;
     struct world *w = many_on_b(100);
@@ -166,7 +166,7 @@ static void sixty_four_start_on_one_node_at_a_time(void **state)
     world_delete(w);
 }
 
-static void those_that_wait_for_their_turn_are_broken_off_without_a_cancel(void **state)
+static void queued_starts_are_aborted_without_a_cancel_message(void **state)
 {
     (void)state;
     struct world *w = many_on_b(100);
@@ -184,7 +184,7 @@ static void those_that_wait_for_their_turn_are_broken_off_without_a_cancel(void 
     world_delete(w);
 }
 
-static void a_selector_function_that_gives_nil_or_raises_is_no_node_with_a_cause(void **state)
+static void selector_that_returns_nil_or_raises_gives_no_node_with_a_cause(void **state)
 {
     (void)state;
     struct world *w = world_started("{ node_selector = function }");
@@ -202,7 +202,7 @@ static void a_selector_function_that_gives_nil_or_raises_is_no_node_with_a_cause
     world_delete(w);
 }
 
-static void a_start_that_takes_too_long_fails_when_its_late_process_is_gone(void **state)
+static void timed_out_start_fails_after_its_late_process_exits(void **state)
 {
     (void)state;
     struct world *w = world_started("{}");
@@ -221,7 +221,7 @@ static void a_start_that_takes_too_long_fails_when_its_late_process_is_gone(void
     world_delete(w);
 }
 
-static void a_late_process_may_be_given_up_by_who_asked_for_it(void **state)
+static void terminate_child_cancels_a_start_that_is_stopping_its_late_process(void **state)
 {
     (void)state;
     struct world *w = world_started("{}");
@@ -237,7 +237,7 @@ static void a_late_process_may_be_given_up_by_who_asked_for_it(void **state)
     world_delete(w);
 }
 
-static void a_selector_function_has_a_second(void **state)
+static void selector_function_times_out_after_one_second(void **state)
 {
     (void)state;
     struct world *w = world_started("{ node_selector = function }");
@@ -251,7 +251,7 @@ static void a_selector_function_has_a_second(void **state)
 
 #define STRICT "{ restart_intensity = { max_restarts = 0 }, children = { " ON("a", "") " } }"
 
-static void a_failover_passes_over_nodes_without_the_behaviour_and_counts_nothing(void **state)
+static void failover_skips_nodes_without_the_behavior_and_counts_no_restart(void **state)
 {
     (void)state;
     struct world *w = world_new(STRICT);
@@ -301,21 +301,21 @@ static void a_child_whose_record_is_too_new_tries_each_node_then_waits(void **st
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_start_that_takes_too_long_fails_when_its_late_process_is_gone),
-        cmocka_unit_test(a_late_process_may_be_given_up_by_who_asked_for_it),
-        cmocka_unit_test(a_selector_function_has_a_second),
-        cmocka_unit_test(a_crashed_child_restarts_where_it_ran_or_selects_when_refused),
-        cmocka_unit_test(a_child_without_any_node_is_pending_and_tried_with_backoff),
-        cmocka_unit_test(no_node_at_first_start_is_raised),
-        cmocka_unit_test(a_first_start_goes_on_when_a_node_says_that_it_is_draining),
-        cmocka_unit_test(a_function_pinned_to_another_node_is_an_invalid_spec_that_names_it),
-        cmocka_unit_test(a_function_selector_is_asked_and_its_answer_checked),
-        cmocka_unit_test(an_answer_to_nothing_changes_nothing),
-        cmocka_unit_test(answers_of_the_wrong_kind_are_not_taken_for_a_start),
-        cmocka_unit_test(sixty_four_start_on_one_node_at_a_time),
-        cmocka_unit_test(those_that_wait_for_their_turn_are_broken_off_without_a_cancel),
-        cmocka_unit_test(a_selector_function_that_gives_nil_or_raises_is_no_node_with_a_cause),
-        cmocka_unit_test(a_failover_passes_over_nodes_without_the_behaviour_and_counts_nothing),
+        cmocka_unit_test(timed_out_start_fails_after_its_late_process_exits),
+        cmocka_unit_test(terminate_child_cancels_a_start_that_is_stopping_its_late_process),
+        cmocka_unit_test(selector_function_times_out_after_one_second),
+        cmocka_unit_test(crashed_child_restarts_on_its_node_or_selects_another_if_refused),
+        cmocka_unit_test(child_without_a_node_is_pending_and_retried_with_backoff),
+        cmocka_unit_test(first_start_fails_if_no_node_is_available),
+        cmocka_unit_test(first_start_skips_a_draining_node),
+        cmocka_unit_test(function_child_pinned_to_another_node_is_an_invalid_spec),
+        cmocka_unit_test(selector_function_is_called_and_its_result_validated),
+        cmocka_unit_test(unsolicited_reply_is_ignored),
+        cmocka_unit_test(reply_of_the_wrong_kind_does_not_complete_a_start),
+        cmocka_unit_test(at_most_64_children_start_concurrently_per_node),
+        cmocka_unit_test(queued_starts_are_aborted_without_a_cancel_message),
+        cmocka_unit_test(selector_that_returns_nil_or_raises_gives_no_node_with_a_cause),
+        cmocka_unit_test(failover_skips_nodes_without_the_behavior_and_counts_no_restart),
         cmocka_unit_test(a_first_start_that_every_node_declines_raises_the_first_error),
         cmocka_unit_test(a_child_whose_record_is_too_new_tries_each_node_then_waits),
     };

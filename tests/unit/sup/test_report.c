@@ -2,7 +2,7 @@
 #include "world.h"
 #include "sup/report.h"
 
-static void a_failed_first_start_tells_supervisor_child_and_cause(void **state)
+static void failed_first_start_reports_supervisor_child_and_cause(void **state)
 {
     (void)state;
     struct world *w = world_new("{ name = \"s\", children = { { id = \"a\", behavior = \"w\" } } }");
@@ -81,7 +81,7 @@ static void start_error(int code, const char *detail, char *text, size_t cap)
     world_delete(w);
 }
 
-static void a_start_the_childs_code_did_not_answer_keeps_its_own_code_and_fields(void **state)
+static void start_error_from_outside_the_child_keeps_its_code_and_fields(void **state)
 {
     (void)state;
     char text[1024];
@@ -111,7 +111,7 @@ static void any_other_failure_is_child_start_failed_with_its_cause(void **state)
     assert_int_equal(report_broken_off()->code, ERR_SHUTDOWN);
 }
 
-static void many_actions_come_in_the_order_they_were_made_and_their_memory_is_given_back(void **state)
+static void actions_are_returned_in_order_and_their_memory_is_released(void **state)
 {
     (void)state;
     struct world *w =
@@ -157,7 +157,7 @@ static void a_deadline_is_announced_when_it_changes_and_after_each_tick(void **s
     world_delete(w);
 }
 
-static void a_supervisor_found_out_by_its_start_function_is_given_time_to_stop(void **state)
+static void supervisor_returned_by_a_start_function_gets_unlimited_time_to_stop(void **state)
 {
     (void)state;
     struct world *w = world_started("{}");
@@ -179,14 +179,14 @@ static void a_supervisor_found_out_by_its_start_function_is_given_time_to_stop(v
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_failed_first_start_tells_supervisor_child_and_cause),
+        cmocka_unit_test(failed_first_start_reports_supervisor_child_and_cause),
         cmocka_unit_test(an_error_names_the_supervisor_and_the_child),
-        cmocka_unit_test(a_start_the_childs_code_did_not_answer_keeps_its_own_code_and_fields),
+        cmocka_unit_test(start_error_from_outside_the_child_keeps_its_code_and_fields),
         cmocka_unit_test(any_other_failure_is_child_start_failed_with_its_cause),
-        cmocka_unit_test(many_actions_come_in_the_order_they_were_made_and_their_memory_is_given_back),
+        cmocka_unit_test(actions_are_returned_in_order_and_their_memory_is_released),
         cmocka_unit_test(scratch_memory_stays_until_every_action_is_taken),
         cmocka_unit_test(a_deadline_is_announced_when_it_changes_and_after_each_tick),
-        cmocka_unit_test(a_supervisor_found_out_by_its_start_function_is_given_time_to_stop),
+        cmocka_unit_test(supervisor_returned_by_a_start_function_gets_unlimited_time_to_stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -16,7 +16,7 @@ static void bad_requests_are_answered_with_their_code(void **state)
     world_delete(w);
 }
 
-static void a_failed_start_child_leaves_no_record(void **state)
+static void failed_start_child_request_leaves_no_record(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -33,7 +33,7 @@ static void a_failed_start_child_leaves_no_record(void **state)
     world_delete(w);
 }
 
-static void functions_are_released_with_the_record_that_named_them_or_at_once_without_one(void **state)
+static void functions_are_released_with_their_record_or_immediately_if_rejected(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -69,7 +69,7 @@ static void restart_child_stops_selects_and_starts_without_counting(void **state
     world_delete(w);
 }
 
-static void requests_and_exits_wait_their_turn_and_queries_do_not(void **state)
+static void requests_and_exits_are_queued_but_queries_are_not(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -87,7 +87,7 @@ static void requests_and_exits_wait_their_turn_and_queries_do_not(void **state)
     world_delete(w);
 }
 
-static void a_malformed_start_child_is_refused_in_its_turn(void **state)
+static void malformed_start_child_is_rejected_in_queue_order(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -101,7 +101,7 @@ static void a_malformed_start_child_is_refused_in_its_turn(void **state)
     world_delete(w);
 }
 
-static void terminate_child_overtakes_only_for_the_starting_child(void **state)
+static void terminate_child_skips_the_queue_only_for_the_starting_child(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -119,7 +119,7 @@ static void terminate_child_overtakes_only_for_the_starting_child(void **state)
     world_delete(w);
 }
 
-static void terminate_child_of_a_restarting_child_ends_it_for_good(void **state)
+static void terminate_child_of_a_restarting_child_is_permanent(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -167,7 +167,7 @@ static void simple_children_get_ids_and_stop_all_at_once(void **state)
     world_delete(w);
 }
 
-static void args_of_a_simple_child_are_a_list(void **state)
+static void args_of_a_simple_child_must_be_a_list(void **state)
 {
     (void)state;
     struct world *w = world_started(
@@ -214,7 +214,7 @@ static void a_stopped_child_is_restarted_or_terminated_without_a_stop(void **sta
     world_delete(w);
 }
 
-static void a_child_that_was_stopped_stays_so_while_its_siblings_restart(void **state)
+static void stopped_child_stays_stopped_while_its_siblings_restart(void **state)
 {
     (void)state;
     struct world *w =
@@ -257,7 +257,7 @@ static void a_child_that_waits_for_its_restart_can_be_stopped(void **state)
     world_delete(w);
 }
 
-static void a_child_moves_to_the_node_that_is_named_and_stays_there(void **state)
+static void child_moves_to_the_named_node_and_stays_there(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -274,7 +274,7 @@ static void a_child_moves_to_the_node_that_is_named_and_stays_there(void **state
     world_delete(w);
 }
 
-static void a_second_terminate_of_a_child_that_is_stopping_waits_its_turn(void **state)
+static void second_terminate_of_a_stopping_child_is_queued(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -300,7 +300,7 @@ static void a_restart_without_a_node_leaves_the_child_running(void **state)
     world_delete(w);
 }
 
-static void ensure_child_starts_what_is_not_there_and_tells_who_is(void **state)
+static void ensure_child_starts_a_missing_child_or_returns_the_existing_one(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -320,7 +320,7 @@ static void ensure_child_starts_what_is_not_there_and_tells_who_is(void **state)
     world_delete(w);
 }
 
-static void a_child_of_the_template_may_have_an_id_of_its_own(void **state)
+static void template_child_may_have_an_explicit_id(void **state)
 {
     (void)state;
     struct world *w =
@@ -336,24 +336,24 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(bad_requests_are_answered_with_their_code),
-        cmocka_unit_test(a_failed_start_child_leaves_no_record),
-        cmocka_unit_test(functions_are_released_with_the_record_that_named_them_or_at_once_without_one),
+        cmocka_unit_test(failed_start_child_request_leaves_no_record),
+        cmocka_unit_test(functions_are_released_with_their_record_or_immediately_if_rejected),
         cmocka_unit_test(restart_child_stops_selects_and_starts_without_counting),
-        cmocka_unit_test(requests_and_exits_wait_their_turn_and_queries_do_not),
-        cmocka_unit_test(a_malformed_start_child_is_refused_in_its_turn),
-        cmocka_unit_test(terminate_child_overtakes_only_for_the_starting_child),
-        cmocka_unit_test(terminate_child_of_a_restarting_child_ends_it_for_good),
+        cmocka_unit_test(requests_and_exits_are_queued_but_queries_are_not),
+        cmocka_unit_test(malformed_start_child_is_rejected_in_queue_order),
+        cmocka_unit_test(terminate_child_skips_the_queue_only_for_the_starting_child),
+        cmocka_unit_test(terminate_child_of_a_restarting_child_is_permanent),
         cmocka_unit_test(simple_children_get_ids_and_stop_all_at_once),
-        cmocka_unit_test(args_of_a_simple_child_are_a_list),
+        cmocka_unit_test(args_of_a_simple_child_must_be_a_list),
         cmocka_unit_test(an_id_that_failed_to_start_or_was_terminated_may_be_used_again),
         cmocka_unit_test(a_stopped_child_is_restarted_or_terminated_without_a_stop),
-        cmocka_unit_test(a_child_that_was_stopped_stays_so_while_its_siblings_restart),
+        cmocka_unit_test(stopped_child_stays_stopped_while_its_siblings_restart),
         cmocka_unit_test(a_child_that_waits_for_its_restart_can_be_stopped),
-        cmocka_unit_test(a_child_moves_to_the_node_that_is_named_and_stays_there),
-        cmocka_unit_test(a_second_terminate_of_a_child_that_is_stopping_waits_its_turn),
+        cmocka_unit_test(child_moves_to_the_named_node_and_stays_there),
+        cmocka_unit_test(second_terminate_of_a_stopping_child_is_queued),
         cmocka_unit_test(a_restart_without_a_node_leaves_the_child_running),
-        cmocka_unit_test(ensure_child_starts_what_is_not_there_and_tells_who_is),
-        cmocka_unit_test(a_child_of_the_template_may_have_an_id_of_its_own),
+        cmocka_unit_test(ensure_child_starts_a_missing_child_or_returns_the_existing_one),
+        cmocka_unit_test(template_child_may_have_an_explicit_id),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -41,7 +41,7 @@ static void rest_for_one_leaves_earlier_children_alone(void **state)
     world_delete(w);
 }
 
-static void restart_types_decide_who_comes_back(void **state)
+static void restart_type_decides_whether_a_child_restarts(void **state)
 {
     (void)state;
     struct world *w = world_started("{ children = { " CHILD("t", ", restart = \"transient\"") ", " CHILD(
@@ -63,7 +63,7 @@ static void restart_types_decide_who_comes_back(void **state)
     world_delete(w);
 }
 
-static void a_round_removes_temporary_siblings_and_revives_stopped_ones(void **state)
+static void group_restart_removes_temporary_siblings_and_starts_stopped_ones(void **state)
 {
     (void)state;
     struct world *w = world_started("{ strategy = \"one_for_all\", children = { " CHILD("a", "") ", " CHILD(
@@ -78,7 +78,7 @@ static void a_round_removes_temporary_siblings_and_revives_stopped_ones(void **s
     world_delete(w);
 }
 
-static void a_temporary_crash_never_starts_a_round(void **state)
+static void temporary_child_crash_never_triggers_a_group_restart(void **state)
 {
     (void)state;
     struct world *w = world_started("{ strategy = \"one_for_all\", children = { " CHILD("a", "") ", " CHILD(
@@ -88,7 +88,7 @@ static void a_temporary_crash_never_starts_a_round(void **state)
     world_delete(w);
 }
 
-static void two_crashes_in_one_moment_make_one_round(void **state)
+static void two_simultaneous_crashes_cause_one_group_restart(void **state)
 {
     (void)state;
     struct world *w = world_started(THREE("one_for_all"));
@@ -112,7 +112,7 @@ static void two_crashes_in_one_moment_make_one_round(void **state)
     world_delete(w);
 }
 
-static void a_child_that_crashes_behind_a_round_starts_the_next_one(void **state)
+static void crash_of_an_already_restarted_child_triggers_another_group_restart(void **state)
 {
     (void)state;
     struct world *w = world_started(THREE("one_for_all"));
@@ -148,7 +148,7 @@ static void a_failed_restart_counts_and_is_tried_again(void **state)
     world_delete(w);
 }
 
-static void a_failed_round_of_one_for_all_starts_over(void **state)
+static void failed_one_for_all_restart_starts_over(void **state)
 {
     (void)state;
     struct world *w = world_started(THREE("one_for_all"));
@@ -161,7 +161,7 @@ static void a_failed_round_of_one_for_all_starts_over(void **state)
     world_delete(w);
 }
 
-static void a_failed_round_of_rest_for_one_goes_on_from_the_failed_child(void **state)
+static void failed_rest_for_one_restart_resumes_from_the_failed_child(void **state)
 {
     (void)state;
     struct world *w = world_started(THREE("rest_for_one"));
@@ -177,7 +177,7 @@ static void a_failed_round_of_rest_for_one_goes_on_from_the_failed_child(void **
         "b", ", backoff = { initial_ms = 100, jitter = 0, reset_after_ms = 1000 }") ", " CHILD("c",          \
                                                                                                "") " } }"
 
-static void terminate_child_of_the_blocking_child_lets_the_round_go_on(void **state)
+static void terminating_the_blocking_child_resumes_the_group_restart(void **state)
 {
     (void)state;
     struct world *w = world_started(SLOW_B("rest_for_one"));
@@ -191,7 +191,7 @@ static void terminate_child_of_the_blocking_child_lets_the_round_go_on(void **st
     world_delete(w);
 }
 
-static void a_manual_restart_of_the_blocking_child_lets_the_round_go_on(void **state)
+static void restarting_the_blocking_child_resumes_the_group_restart(void **state)
 {
     (void)state;
     struct world *w = world_started(SLOW_B("one_for_all"));
@@ -226,7 +226,7 @@ static void backoff_delays_grow_and_reset_after_a_healthy_run(void **state)
     world_delete(w);
 }
 
-static void a_delayed_restart_dies_with_the_supervisor(void **state)
+static void delayed_restart_is_cancelled_when_the_supervisor_stops(void **state)
 {
     (void)state;
     struct world *w = world_started(SLOW_B("one_for_one"));
@@ -240,7 +240,7 @@ static void a_delayed_restart_dies_with_the_supervisor(void **state)
     world_delete(w);
 }
 
-static void a_delayed_retry_that_would_be_too_many_is_not_waited_for(void **state)
+static void retry_that_would_exceed_the_limit_fails_without_a_delay(void **state)
 {
     (void)state;
     struct world *w = world_started("{ restart_intensity = { max_restarts = 1 }, children = { " CHILD(
@@ -275,7 +275,7 @@ static void the_window_is_inclusive_at_its_boundary(void **state)
     world_delete(w);
 }
 
-static void max_restarts_zero_ends_with_the_first_restart_and_says_why(void **state)
+static void zero_max_restarts_exits_on_the_first_crash_with_a_reason(void **state)
 {
     (void)state;
     struct world *w = world_started(
@@ -327,7 +327,7 @@ static void all_significant_children_must_end_first(void **state)
     world_delete(w);
 }
 
-static void an_end_that_waits_its_turn_does_not_shut_down_before_it(void **state)
+static void queued_exit_does_not_trigger_auto_shutdown_early(void **state)
 {
     (void)state;
     struct world *w = world_started(AUTO("all_significant"));
@@ -346,7 +346,7 @@ static void an_end_that_waits_its_turn_does_not_shut_down_before_it(void **state
     world_delete(w);
 }
 
-static void terminate_child_of_a_significant_child_shuts_nothing_down(void **state)
+static void terminating_a_significant_child_does_not_trigger_auto_shutdown(void **state)
 {
     (void)state;
     struct world *w = world_started(AUTO("any_significant"));
@@ -358,7 +358,7 @@ static void terminate_child_of_a_significant_child_shuts_nothing_down(void **sta
     world_delete(w);
 }
 
-static void a_significant_sibling_stopped_by_a_round_shuts_nothing_down(void **state)
+static void group_restart_of_a_significant_child_does_not_trigger_auto_shutdown(void **state)
 {
     (void)state;
     struct world *w = world_started(
@@ -381,8 +381,7 @@ static void supersede(struct world *w, const char *id)
 
 #define PATIENT ", backoff = { initial_ms = 50, jitter = 0 }"
 
-static void
-a_superseded_child_counts_nowhere_and_is_asked_for_where_it_was_until_nothing_newer_is_there(void **state)
+static void superseded_child_is_retried_on_its_node_without_counting_a_restart(void **state)
 {
     (void)state;
     struct world *w = world_cluster(
@@ -403,7 +402,7 @@ a_superseded_child_counts_nowhere_and_is_asked_for_where_it_was_until_nothing_ne
     world_delete(w);
 }
 
-static void where_a_superseded_child_was_may_be_gone_another_node_takes_it_then(void **state)
+static void superseded_child_moves_if_its_node_refuses_it(void **state)
 {
     (void)state;
     struct world *w = world_cluster(
@@ -416,7 +415,7 @@ static void where_a_superseded_child_was_may_be_gone_another_node_takes_it_then(
     world_delete(w);
 }
 
-static void a_superseded_child_that_is_temporary_is_gone(void **state)
+static void superseded_temporary_child_is_removed(void **state)
 {
     (void)state;
     struct world *w = world_started("{ children = { " CHILD("a", ", restart = \"temporary\"") " } }");
@@ -426,7 +425,7 @@ static void a_superseded_child_that_is_temporary_is_gone(void **state)
     world_delete(w);
 }
 
-static void a_superseded_child_that_waits_goes_with_its_supervisor(void **state)
+static void pending_superseded_child_is_removed_with_its_supervisor(void **state)
 {
     (void)state;
     struct world *w = world_started("{ children = { " CHILD("a", PATIENT) " } }");
@@ -461,7 +460,7 @@ static uint64_t pause_of(struct world *w, const char *id)
 #define LIMITED(limit)                                                                                       \
     "{ restart_intensity = { " limit " }, children = { " CHILD("a", "") ", " CHILD("b", "") " } }"
 
-static void a_child_over_its_own_limit_pauses_alone_for_growing_times(void **state)
+static void child_over_its_own_limit_pauses_alone_with_growing_delays(void **state)
 {
     (void)state;
     static const uint64_t expected_ms[] = {0, 0, 0, 1000, 2000, 4000, 8000, 16000, 32000, 60000, 60000};
@@ -475,7 +474,7 @@ static void a_child_over_its_own_limit_pauses_alone_for_growing_times(void **sta
     world_delete(w);
 }
 
-static void the_pauses_start_over_after_a_minute_without_a_counted_crash(void **state)
+static void pause_delay_resets_after_a_minute_without_a_counted_crash(void **state)
 {
     (void)state;
     struct world *w = world_started(LIMITED("per_child = true, max_restarts = 0"));
@@ -493,7 +492,7 @@ static void the_pauses_start_over_after_a_minute_without_a_counted_crash(void **
     world_delete(w);
 }
 
-static void failed_restarts_count_against_the_childs_own_limit(void **state)
+static void failed_restarts_count_against_the_per_child_limit(void **state)
 {
     (void)state;
     struct world *w = world_started(LIMITED("per_child = true, max_restarts = 2"));
@@ -516,7 +515,7 @@ static void restart_child_ends_a_pause_and_resets_the_limit(void **state)
     world_delete(w);
 }
 
-static void a_stuck_worker_counts_against_the_own_limit_of_the_child_that_ran(void **state)
+static void stuck_worker_counts_against_the_limit_of_the_running_child(void **state)
 {
     (void)state;
     struct world *w = world_started(LIMITED("per_child = true, max_restarts = 0"));
@@ -544,7 +543,7 @@ static void a_durable_child_has_its_own_limit_by_default(void **state)
     world_delete(w);
 }
 
-static void a_durable_child_shares_the_limit_if_the_spec_or_the_strategy_says_so(void **state)
+static void durable_child_shares_the_limit_if_the_spec_or_strategy_requires_it(void **state)
 {
     (void)state;
     static const char *const specs[] = {
@@ -570,7 +569,7 @@ static void a_fenced_child_is_restarted_and_never_counted(void **state)
     world_delete(w);
 }
 
-static void stop_in_the_middle_of_a_round_takes_it_over(void **state)
+static void stop_interrupts_a_group_restart(void **state)
 {
     (void)state;
     struct world *w = world_started(THREE("one_for_all"));
@@ -595,7 +594,7 @@ static void stop_in_the_middle_of_a_round_takes_it_over(void **state)
     world_delete(w);
 }
 
-static void one_crash_among_many_children_asks_for_one_start(void **state)
+static void one_crash_among_many_children_causes_one_start(void **state)
 {
     (void)state;
     struct world *w =
@@ -610,7 +609,7 @@ static void one_crash_among_many_children_asks_for_one_start(void **state)
     world_delete(w);
 }
 
-static void simple_one_for_one_forgets_who_ended_normally(void **state)
+static void simple_one_for_one_removes_children_that_exit_normally(void **state)
 {
     (void)state;
     struct world *w = world_started("{ strategy = \"simple_one_for_one\", child_template = { behavior = "
@@ -630,7 +629,7 @@ static void simple_one_for_one_forgets_who_ended_normally(void **state)
 }
 
 /* As in OTP, where a child has no pid while a round that was interrupted has not reached it. */
-static void a_child_that_a_round_has_not_reached_does_not_keep_the_supervisor(void **state)
+static void child_awaiting_a_group_restart_does_not_prevent_auto_shutdown(void **state)
 {
     (void)state;
     struct world *w =
@@ -650,7 +649,7 @@ static void a_child_that_a_round_has_not_reached_does_not_keep_the_supervisor(vo
 }
 
 /* The retry that a round of another child has overtaken stays in its place of the queue, and finds the child failed again. */
-static void a_retry_keeps_its_place_although_a_round_came_before_it(void **state)
+static void retry_keeps_its_queue_position_after_a_group_restart(void **state)
 {
     (void)state;
     struct world *w = world_started(
@@ -677,44 +676,43 @@ int main(void)
         cmocka_unit_test(one_for_one_restarts_only_the_dead_child),
         cmocka_unit_test(one_for_all_stops_in_reverse_and_starts_in_order),
         cmocka_unit_test(rest_for_one_leaves_earlier_children_alone),
-        cmocka_unit_test(restart_types_decide_who_comes_back),
-        cmocka_unit_test(a_round_removes_temporary_siblings_and_revives_stopped_ones),
-        cmocka_unit_test(a_temporary_crash_never_starts_a_round),
-        cmocka_unit_test(two_crashes_in_one_moment_make_one_round),
-        cmocka_unit_test(a_child_that_crashes_behind_a_round_starts_the_next_one),
+        cmocka_unit_test(restart_type_decides_whether_a_child_restarts),
+        cmocka_unit_test(group_restart_removes_temporary_siblings_and_starts_stopped_ones),
+        cmocka_unit_test(temporary_child_crash_never_triggers_a_group_restart),
+        cmocka_unit_test(two_simultaneous_crashes_cause_one_group_restart),
+        cmocka_unit_test(crash_of_an_already_restarted_child_triggers_another_group_restart),
         cmocka_unit_test(a_failed_restart_counts_and_is_tried_again),
-        cmocka_unit_test(a_failed_round_of_one_for_all_starts_over),
-        cmocka_unit_test(a_failed_round_of_rest_for_one_goes_on_from_the_failed_child),
-        cmocka_unit_test(terminate_child_of_the_blocking_child_lets_the_round_go_on),
-        cmocka_unit_test(a_manual_restart_of_the_blocking_child_lets_the_round_go_on),
+        cmocka_unit_test(failed_one_for_all_restart_starts_over),
+        cmocka_unit_test(failed_rest_for_one_restart_resumes_from_the_failed_child),
+        cmocka_unit_test(terminating_the_blocking_child_resumes_the_group_restart),
+        cmocka_unit_test(restarting_the_blocking_child_resumes_the_group_restart),
         cmocka_unit_test(backoff_delays_grow_and_reset_after_a_healthy_run),
-        cmocka_unit_test(a_delayed_restart_dies_with_the_supervisor),
-        cmocka_unit_test(a_delayed_retry_that_would_be_too_many_is_not_waited_for),
+        cmocka_unit_test(delayed_restart_is_cancelled_when_the_supervisor_stops),
+        cmocka_unit_test(retry_that_would_exceed_the_limit_fails_without_a_delay),
         cmocka_unit_test(the_window_is_inclusive_at_its_boundary),
-        cmocka_unit_test(max_restarts_zero_ends_with_the_first_restart_and_says_why),
+        cmocka_unit_test(zero_max_restarts_exits_on_the_first_crash_with_a_reason),
         cmocka_unit_test(any_significant_child_that_ends_shuts_the_supervisor_down),
         cmocka_unit_test(all_significant_children_must_end_first),
-        cmocka_unit_test(an_end_that_waits_its_turn_does_not_shut_down_before_it),
-        cmocka_unit_test(a_child_that_a_round_has_not_reached_does_not_keep_the_supervisor),
-        cmocka_unit_test(a_retry_keeps_its_place_although_a_round_came_before_it),
-        cmocka_unit_test(terminate_child_of_a_significant_child_shuts_nothing_down),
-        cmocka_unit_test(a_significant_sibling_stopped_by_a_round_shuts_nothing_down),
-        cmocka_unit_test(
-            a_superseded_child_counts_nowhere_and_is_asked_for_where_it_was_until_nothing_newer_is_there),
-        cmocka_unit_test(where_a_superseded_child_was_may_be_gone_another_node_takes_it_then),
-        cmocka_unit_test(a_superseded_child_that_is_temporary_is_gone),
-        cmocka_unit_test(a_superseded_child_that_waits_goes_with_its_supervisor),
-        cmocka_unit_test(a_child_over_its_own_limit_pauses_alone_for_growing_times),
-        cmocka_unit_test(the_pauses_start_over_after_a_minute_without_a_counted_crash),
-        cmocka_unit_test(failed_restarts_count_against_the_childs_own_limit),
+        cmocka_unit_test(queued_exit_does_not_trigger_auto_shutdown_early),
+        cmocka_unit_test(child_awaiting_a_group_restart_does_not_prevent_auto_shutdown),
+        cmocka_unit_test(retry_keeps_its_queue_position_after_a_group_restart),
+        cmocka_unit_test(terminating_a_significant_child_does_not_trigger_auto_shutdown),
+        cmocka_unit_test(group_restart_of_a_significant_child_does_not_trigger_auto_shutdown),
+        cmocka_unit_test(superseded_child_is_retried_on_its_node_without_counting_a_restart),
+        cmocka_unit_test(superseded_child_moves_if_its_node_refuses_it),
+        cmocka_unit_test(superseded_temporary_child_is_removed),
+        cmocka_unit_test(pending_superseded_child_is_removed_with_its_supervisor),
+        cmocka_unit_test(child_over_its_own_limit_pauses_alone_with_growing_delays),
+        cmocka_unit_test(pause_delay_resets_after_a_minute_without_a_counted_crash),
+        cmocka_unit_test(failed_restarts_count_against_the_per_child_limit),
         cmocka_unit_test(restart_child_ends_a_pause_and_resets_the_limit),
-        cmocka_unit_test(a_stuck_worker_counts_against_the_own_limit_of_the_child_that_ran),
+        cmocka_unit_test(stuck_worker_counts_against_the_limit_of_the_running_child),
         cmocka_unit_test(a_durable_child_has_its_own_limit_by_default),
-        cmocka_unit_test(a_durable_child_shares_the_limit_if_the_spec_or_the_strategy_says_so),
+        cmocka_unit_test(durable_child_shares_the_limit_if_the_spec_or_strategy_requires_it),
         cmocka_unit_test(a_fenced_child_is_restarted_and_never_counted),
-        cmocka_unit_test(stop_in_the_middle_of_a_round_takes_it_over),
-        cmocka_unit_test(one_crash_among_many_children_asks_for_one_start),
-        cmocka_unit_test(simple_one_for_one_forgets_who_ended_normally),
+        cmocka_unit_test(stop_interrupts_a_group_restart),
+        cmocka_unit_test(one_crash_among_many_children_causes_one_start),
+        cmocka_unit_test(simple_one_for_one_removes_children_that_exit_normally),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

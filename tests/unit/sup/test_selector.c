@@ -32,7 +32,7 @@ static int choose(struct fixture *f, enum selector_kind kind, const char *name, 
     return err == OK ? (int)at : err == ERR_NONODE ? -1 : -2;
 }
 
-static void local_first_leaves_home_only_when_it_must(void **state)
+static void local_first_uses_another_node_only_when_necessary(void **state)
 {
     (void)state;
     struct fixture f = three();
@@ -47,7 +47,7 @@ static void local_first_leaves_home_only_when_it_must(void **state)
     assert_int_equal(choose(&f, SELECT_LOCAL_FIRST, "", 0, &why), 2);
 }
 
-static void least_loaded_counts_what_was_placed_since_and_ties_by_order(void **state)
+static void least_loaded_counts_recent_placements_and_breaks_ties_by_order(void **state)
 {
     (void)state;
     struct fixture f = three();
@@ -60,7 +60,7 @@ static void least_loaded_counts_what_was_placed_since_and_ties_by_order(void **s
     assert_int_equal(choose(&f, SELECT_LEAST_LOADED, "", 0, &why), 0);
 }
 
-static void round_robin_goes_round_what_fits(void **state)
+static void round_robin_cycles_through_eligible_nodes(void **state)
 {
     (void)state;
     struct fixture f = three();
@@ -73,7 +73,7 @@ static void round_robin_goes_round_what_fits(void **state)
     assert_int_equal(choose(&f, SELECT_ROUND_ROBIN, "", 0, &why), 2);
 }
 
-static void random_reaches_every_fitting_node_and_no_other(void **state)
+static void random_selects_every_eligible_node_and_no_other(void **state)
 {
     (void)state;
     struct fixture f = three();
@@ -85,7 +85,7 @@ static void random_reaches_every_fitting_node_and_no_other(void **state)
     assert_int_equal(choose(&f, SELECT_RANDOM, "", 7, &why), -1);
 }
 
-static void a_named_node_is_taken_or_the_cause_told(void **state)
+static void named_node_is_selected_or_the_cause_is_reported(void **state)
 {
     (void)state;
     struct fixture f = three();
@@ -104,7 +104,7 @@ static void a_named_node_is_taken_or_the_cause_told(void **state)
     assert_string_equal(why, "the node is down");
 }
 
-static void specs_with_functions_stay_at_home(void **state)
+static void specs_with_functions_stay_on_the_local_node(void **state)
 {
     (void)state;
     struct fixture f = three();
@@ -115,7 +115,7 @@ static void specs_with_functions_stay_at_home(void **state)
     assert_string_equal(why, "the spec contains functions, so it runs only on the node that created it");
 }
 
-static void functions_are_asked_and_their_answers_checked(void **state)
+static void selector_functions_are_called_and_their_results_validated(void **state)
 {
     (void)state;
     struct fixture f = three();
@@ -132,7 +132,7 @@ static void functions_are_asked_and_their_answers_checked(void **state)
     assert_string_equal(why, "the selector returned nil");
 }
 
-static void each_node_says_why_it_takes_no_child(void **state)
+static void each_ineligible_node_has_a_reason(void **state)
 {
     (void)state;
     struct fixture f = three();
@@ -151,14 +151,14 @@ static void each_node_says_why_it_takes_no_child(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(local_first_leaves_home_only_when_it_must),
-        cmocka_unit_test(least_loaded_counts_what_was_placed_since_and_ties_by_order),
-        cmocka_unit_test(round_robin_goes_round_what_fits),
-        cmocka_unit_test(random_reaches_every_fitting_node_and_no_other),
-        cmocka_unit_test(a_named_node_is_taken_or_the_cause_told),
-        cmocka_unit_test(specs_with_functions_stay_at_home),
-        cmocka_unit_test(functions_are_asked_and_their_answers_checked),
-        cmocka_unit_test(each_node_says_why_it_takes_no_child),
+        cmocka_unit_test(local_first_uses_another_node_only_when_necessary),
+        cmocka_unit_test(least_loaded_counts_recent_placements_and_breaks_ties_by_order),
+        cmocka_unit_test(round_robin_cycles_through_eligible_nodes),
+        cmocka_unit_test(random_selects_every_eligible_node_and_no_other),
+        cmocka_unit_test(named_node_is_selected_or_the_cause_is_reported),
+        cmocka_unit_test(specs_with_functions_stay_on_the_local_node),
+        cmocka_unit_test(selector_functions_are_called_and_their_results_validated),
+        cmocka_unit_test(each_ineligible_node_has_a_reason),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

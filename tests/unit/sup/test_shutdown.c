@@ -2,7 +2,7 @@
  * restarts, a kill. */
 #include "world.h"
 
-static void shutdown_timeouts_are_told_to_whoever_stops(void **state)
+static void stop_actions_carry_the_shutdown_timeout(void **state)
 {
     (void)state;
     struct world *w = world_started(
@@ -14,7 +14,7 @@ static void shutdown_timeouts_are_told_to_whoever_stops(void **state)
     world_delete(w);
 }
 
-static void stop_breaks_off_a_start_and_refuses_what_waits(void **state)
+static void stop_aborts_a_start_and_rejects_queued_requests(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -32,7 +32,7 @@ static void stop_breaks_off_a_start_and_refuses_what_waits(void **state)
     world_delete(w);
 }
 
-static void a_start_that_was_broken_off_too_late_is_stopped(void **state)
+static void process_whose_start_was_cancelled_too_late_is_stopped(void **state)
 {
     (void)state;
     struct world *w = world_started("{}");
@@ -62,7 +62,7 @@ static void stop_while_booting_fails_the_start(void **state)
     world_delete(w);
 }
 
-static void stop_waits_for_the_child_that_is_stopping_already(void **state)
+static void stop_waits_for_a_child_that_is_already_stopping(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -78,7 +78,7 @@ static void stop_waits_for_the_child_that_is_stopping_already(void **state)
     world_delete(w);
 }
 
-static void a_killed_supervisor_waits_for_nobody(void **state)
+static void killed_supervisor_does_not_wait_for_its_children(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -96,7 +96,7 @@ static void a_killed_supervisor_waits_for_nobody(void **state)
     world_delete(w);
 }
 
-static void everyone_who_asked_for_the_stop_is_answered_when_it_is_done(void **state)
+static void every_stop_request_is_answered_on_completion(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -111,7 +111,7 @@ static void everyone_who_asked_for_the_stop_is_answered_when_it_is_done(void **s
     world_delete(w);
 }
 
-static void the_first_reason_stays(void **state)
+static void first_stop_reason_wins(void **state)
 {
     (void)state;
     struct world *w = world_started("{ children = { { id = \"a\", behavior = \"w\" } } }");
@@ -128,7 +128,7 @@ static void the_first_reason_stays(void **state)
     world_delete(w);
 }
 
-static void a_signal_stops_it_in_order_with_nobody_waiting(void **state)
+static void exit_signal_stops_the_supervisor_gracefully_without_a_reply(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -145,7 +145,7 @@ static void a_signal_stops_it_in_order_with_nobody_waiting(void **state)
     world_delete(w);
 }
 
-static void one_that_is_superseded_tells_its_children_so(void **state)
+static void superseded_supervisor_stops_its_children_as_superseded(void **state)
 {
     (void)state;
     struct world *w = world_started("{ children = { { id = \"a\", behavior = \"w\" } } }");
@@ -162,7 +162,7 @@ static void one_that_is_superseded_tells_its_children_so(void **state)
     world_delete(w);
 }
 
-static void too_many_restarts_stop_the_rest_and_say_so(void **state)
+static void too_many_restarts_stop_the_other_children_and_report_the_reason(void **state)
 {
     (void)state;
     struct world *w =
@@ -190,7 +190,7 @@ static void too_many_restarts_stop_the_rest_and_say_so(void **state)
     world_delete(w);
 }
 
-static void a_kill_takes_over_a_stop_that_is_under_way(void **state)
+static void kill_overrides_a_stop_in_progress(void **state)
 {
     (void)state;
     struct world *w = world_started(WORLD_THREE);
@@ -211,7 +211,7 @@ static void a_kill_takes_over_a_stop_that_is_under_way(void **state)
     world_delete(w);
 }
 
-static void an_empty_supervisor_stops_at_once_and_refuses_what_comes_later(void **state)
+static void empty_supervisor_stops_immediately_and_rejects_later_requests(void **state)
 {
     (void)state;
     struct world *w = world_started("{}");
@@ -228,19 +228,19 @@ static void an_empty_supervisor_stops_at_once_and_refuses_what_comes_later(void 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(shutdown_timeouts_are_told_to_whoever_stops),
-        cmocka_unit_test(stop_breaks_off_a_start_and_refuses_what_waits),
-        cmocka_unit_test(a_start_that_was_broken_off_too_late_is_stopped),
+        cmocka_unit_test(stop_actions_carry_the_shutdown_timeout),
+        cmocka_unit_test(stop_aborts_a_start_and_rejects_queued_requests),
+        cmocka_unit_test(process_whose_start_was_cancelled_too_late_is_stopped),
         cmocka_unit_test(stop_while_booting_fails_the_start),
-        cmocka_unit_test(stop_waits_for_the_child_that_is_stopping_already),
-        cmocka_unit_test(a_killed_supervisor_waits_for_nobody),
-        cmocka_unit_test(everyone_who_asked_for_the_stop_is_answered_when_it_is_done),
-        cmocka_unit_test(the_first_reason_stays),
-        cmocka_unit_test(a_signal_stops_it_in_order_with_nobody_waiting),
-        cmocka_unit_test(one_that_is_superseded_tells_its_children_so),
-        cmocka_unit_test(too_many_restarts_stop_the_rest_and_say_so),
-        cmocka_unit_test(a_kill_takes_over_a_stop_that_is_under_way),
-        cmocka_unit_test(an_empty_supervisor_stops_at_once_and_refuses_what_comes_later),
+        cmocka_unit_test(stop_waits_for_a_child_that_is_already_stopping),
+        cmocka_unit_test(killed_supervisor_does_not_wait_for_its_children),
+        cmocka_unit_test(every_stop_request_is_answered_on_completion),
+        cmocka_unit_test(first_stop_reason_wins),
+        cmocka_unit_test(exit_signal_stops_the_supervisor_gracefully_without_a_reply),
+        cmocka_unit_test(superseded_supervisor_stops_its_children_as_superseded),
+        cmocka_unit_test(too_many_restarts_stop_the_other_children_and_report_the_reason),
+        cmocka_unit_test(kill_overrides_a_stop_in_progress),
+        cmocka_unit_test(empty_supervisor_stops_immediately_and_rejects_later_requests),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

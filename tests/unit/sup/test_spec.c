@@ -20,7 +20,7 @@ static void an_empty_spec_has_every_default(void **state)
     sup_spec_delete(s);
 }
 
-static void every_field_is_taken(void **state)
+static void every_field_is_parsed(void **state)
 {
     (void)state;
     struct sup_spec *s = read_spec(
@@ -60,7 +60,7 @@ static void every_field_is_taken(void **state)
     sup_spec_delete(s);
 }
 
-static void where_the_first_function_stands_is_remembered(void **state)
+static void path_of_the_first_function_is_recorded(void **state)
 {
     (void)state;
     struct sup_spec *s =
@@ -93,7 +93,7 @@ static void nested_specs_are_checked_before_anything_starts(void **state)
                  "(child \"x\"): expected \"permanent\", \"transient\" or \"temporary\", got \"permanant\"");
 }
 
-static void wrong_values_say_what_would_be_valid(void **state)
+static void errors_for_invalid_values_describe_the_valid_ones(void **state)
 {
     (void)state;
     expect_error("{ strategy = 1 }", ERR_SPEC, "strategy", "or \"simple_one_for_one\", got 1");
@@ -153,7 +153,7 @@ static void add_message(void *ctx, const struct field_error *problem)
     snprintf(all + len, 1024 - len, "%s: %s\n", err_name(problem->code), problem->message);
 }
 
-static void a_check_tells_of_every_problem_once(void **state)
+static void check_reports_each_problem_once(void **state)
 {
     (void)state;
     char all[1024] = "";
@@ -185,7 +185,7 @@ static void a_check_tells_of_every_problem_once(void **state)
     assert_int_equal(sup_spec_check((const uint8_t *)"\x80", 1, add_message, all), OK);
 }
 
-static void the_codes_of_misuse_are_their_own(void **state)
+static void structural_mistakes_have_specific_error_codes(void **state)
 {
     (void)state;
     expect_error("{ children = { { id = \"a\", behavior = \"w\" }, { id = \"a\", behavior = \"w\" } } }",
@@ -203,7 +203,7 @@ static void the_codes_of_misuse_are_their_own(void **state)
     sup_spec_delete(s);
 }
 
-static void errors_travel_as_tables(void **state)
+static void errors_are_encoded_as_tables(void **state)
 {
     (void)state;
     struct field_error error = {ERR_SPEC, "children[1].restart", "a", "no"};
@@ -250,7 +250,7 @@ static void a_child_has_every_default(void **state)
     sup_spec_delete(s);
 }
 
-static void a_child_gives_back_the_bytes_it_was_read_from(void **state)
+static void child_keeps_its_original_encoded_spec(void **state)
 {
     (void)state;
     struct buf child = literal("{ id = \"a\", behavior = \"w\", args = { 5 } }");
@@ -307,7 +307,7 @@ static struct child_spec *child(const char *text)
     return c;
 }
 
-static void a_child_is_exactly_one_of_three_things(void **state)
+static void child_must_have_exactly_one_of_behavior_start_and_supervisor(void **state)
 {
     (void)state;
     struct child_spec *c = child("{ id = \"a\", behavior = table }");
@@ -333,7 +333,7 @@ static void a_child_is_exactly_one_of_three_things(void **state)
     child_spec_delete(c);
 }
 
-static void what_a_child_cannot_be_is_refused(void **state)
+static void invalid_child_specs_are_rejected(void **state)
 {
     (void)state;
     refused("{ id = \"a\" }", "", "one of behavior, supervisor or start is required");
@@ -363,7 +363,7 @@ static void what_a_child_cannot_be_is_refused(void **state)
     refused("\"a\"", "", "expected a table");
 }
 
-static void a_significant_child_needs_a_supervisor_that_heeds_it(void **state)
+static void significant_child_requires_auto_shutdown(void **state)
 {
     (void)state;
     struct child_spec *c = NULL;
@@ -404,7 +404,7 @@ static void times_and_limits_are_taken_as_given(void **state)
     child_spec_delete(NULL);
 }
 
-static void only_a_named_behaviour_has_a_worker_of_its_own(void **state)
+static void only_a_named_behavior_can_have_a_dedicated_worker(void **state)
 {
     (void)state;
     struct child_spec *c = child("{ id = \"a\", behavior = \"w\", own_worker = true }");
@@ -477,7 +477,7 @@ static void every_selector_has_its_kind(void **state)
     sup_spec_delete(s);
 }
 
-static void what_is_no_selector_says_what_would_be_one(void **state)
+static void invalid_selector_error_lists_the_valid_forms(void **state)
 {
     (void)state;
     expect_error("{ node_selector = {} }", ERR_SPEC, "node_selector", "{ node = id }");
@@ -491,7 +491,7 @@ static void what_is_no_selector_says_what_would_be_one(void **state)
                  "1 to 255 bytes");
 }
 
-static void backoff_has_defaults_and_a_first_delay_may_be_longer_than_their_limit(void **state)
+static void backoff_has_defaults_and_the_initial_delay_may_exceed_the_default_limit(void **state)
 {
     (void)state;
     struct sup_spec *s = with_child("backoff = { initial_ms = 10 }");
@@ -511,7 +511,7 @@ static void backoff_has_defaults_and_a_first_delay_may_be_longer_than_their_limi
     sup_spec_delete(s);
 }
 
-static void backoff_that_makes_no_sense_is_refused(void **state)
+static void invalid_backoff_is_rejected(void **state)
 {
     (void)state;
     child_error("backoff = 5", "backoff", "expected a table");
@@ -537,7 +537,7 @@ static void args_are(const char *args, const char *expected)
     sup_spec_delete(s);
 }
 
-static void args_go_up_to_the_largest_integer_key(void **state)
+static void args_extend_to_the_largest_integer_key(void **state)
 {
     (void)state;
     args_are("{}", "{}");
@@ -553,27 +553,27 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_empty_spec_has_every_default),
-        cmocka_unit_test(every_field_is_taken),
-        cmocka_unit_test(where_the_first_function_stands_is_remembered),
+        cmocka_unit_test(every_field_is_parsed),
+        cmocka_unit_test(path_of_the_first_function_is_recorded),
         cmocka_unit_test(nested_specs_are_checked_before_anything_starts),
-        cmocka_unit_test(wrong_values_say_what_would_be_valid),
-        cmocka_unit_test(a_check_tells_of_every_problem_once),
-        cmocka_unit_test(the_codes_of_misuse_are_their_own),
-        cmocka_unit_test(errors_travel_as_tables),
+        cmocka_unit_test(errors_for_invalid_values_describe_the_valid_ones),
+        cmocka_unit_test(check_reports_each_problem_once),
+        cmocka_unit_test(structural_mistakes_have_specific_error_codes),
+        cmocka_unit_test(errors_are_encoded_as_tables),
         cmocka_unit_test(a_child_has_every_default),
-        cmocka_unit_test(a_child_gives_back_the_bytes_it_was_read_from),
+        cmocka_unit_test(child_keeps_its_original_encoded_spec),
         cmocka_unit_test(significant_children_default_to_temporary),
-        cmocka_unit_test(a_child_is_exactly_one_of_three_things),
-        cmocka_unit_test(what_a_child_cannot_be_is_refused),
-        cmocka_unit_test(a_significant_child_needs_a_supervisor_that_heeds_it),
+        cmocka_unit_test(child_must_have_exactly_one_of_behavior_start_and_supervisor),
+        cmocka_unit_test(invalid_child_specs_are_rejected),
+        cmocka_unit_test(significant_child_requires_auto_shutdown),
         cmocka_unit_test(times_and_limits_are_taken_as_given),
-        cmocka_unit_test(only_a_named_behaviour_has_a_worker_of_its_own),
+        cmocka_unit_test(only_a_named_behavior_can_have_a_dedicated_worker),
         cmocka_unit_test(an_error_names_the_innermost_child),
         cmocka_unit_test(every_selector_has_its_kind),
-        cmocka_unit_test(what_is_no_selector_says_what_would_be_one),
-        cmocka_unit_test(backoff_has_defaults_and_a_first_delay_may_be_longer_than_their_limit),
-        cmocka_unit_test(backoff_that_makes_no_sense_is_refused),
-        cmocka_unit_test(args_go_up_to_the_largest_integer_key),
+        cmocka_unit_test(invalid_selector_error_lists_the_valid_forms),
+        cmocka_unit_test(backoff_has_defaults_and_the_initial_delay_may_exceed_the_default_limit),
+        cmocka_unit_test(invalid_backoff_is_rejected),
+        cmocka_unit_test(args_extend_to_the_largest_integer_key),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -24,7 +24,7 @@ static void a_reason_is_a_term_and_never_missing(void **state)
     assert_null(b.data);
 }
 
-static void what_waits_keeps_its_order(void **state)
+static void queued_items_keep_their_order(void **state)
 {
     (void)state;
     struct sup s = {.phase = PHASE_READY};
@@ -40,7 +40,7 @@ static void what_waits_keeps_its_order(void **state)
     assert_true(list_empty(&s.queue));
 }
 
-static void an_operation_begins_empty(void **state)
+static void new_operation_starts_with_cleared_state(void **state)
 {
     (void)state;
     struct sup s = {.phase = PHASE_READY};
@@ -59,8 +59,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_reason_is_a_term_and_never_missing),
-        cmocka_unit_test(what_waits_keeps_its_order),
-        cmocka_unit_test(an_operation_begins_empty),
+        cmocka_unit_test(queued_items_keep_their_order),
+        cmocka_unit_test(new_operation_starts_with_cleared_state),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -11,7 +11,7 @@ static bool restarts(enum restart type, const char *reason)
     return again;
 }
 
-static void permanent_always_transient_on_abnormal_temporary_never(void **state)
+static void permanent_always_restarts_transient_on_failure_and_temporary_never(void **state)
 {
     (void)state;
     static const char *const normal[] = {"\"normal\"", "\"shutdown\"", "{ code = \"shutdown\", x = 1 }"};
@@ -50,7 +50,7 @@ static void each_strategy_has_its_scope_and_name(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(permanent_always_transient_on_abnormal_temporary_never),
+        cmocka_unit_test(permanent_always_restarts_transient_on_failure_and_temporary_never),
         cmocka_unit_test(malformed_reasons_are_abnormal),
         cmocka_unit_test(each_strategy_has_its_scope_and_name),
     };

@@ -10,7 +10,7 @@ static void move(struct world *w, uint64_t who, const char *node)
     world_run(w);
 }
 
-static void a_named_node_that_does_not_fit_leaves_the_child_running(void **state)
+static void ineligible_target_node_leaves_the_child_running(void **state)
 {
     (void)state;
     struct world *w = world_cluster(ONE(""), 3);
@@ -45,7 +45,7 @@ static void functions_and_saved_state_pin_a_child_to_its_node(void **state)
     }
 }
 
-static void a_node_that_lacks_the_behaviour_or_does_not_answer_is_passed_over(void **state)
+static void node_that_lacks_the_behavior_or_does_not_reply_is_skipped(void **state)
 {
     (void)state;
     struct world *w = world_cluster(ONE(""), 4);
@@ -59,7 +59,7 @@ static void a_node_that_lacks_the_behaviour_or_does_not_answer_is_passed_over(vo
     world_delete(w);
 }
 
-static void a_selector_function_is_asked_once_while_the_child_runs(void **state)
+static void selector_function_is_called_once_while_the_child_is_running(void **state)
 {
     (void)state;
     struct world *w = world_new(ONE(", node_selector = function"));
@@ -81,7 +81,7 @@ static void a_selector_function_is_asked_once_while_the_child_runs(void **state)
     world_delete(w);
 }
 
-static void a_crash_during_the_search_leads_to_one_start(void **state)
+static void crash_during_node_selection_causes_one_start(void **state)
 {
     (void)state;
     for (int fits = 0; fits < 2; fits++) {
@@ -135,11 +135,11 @@ static void a_dry_run_changes_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_named_node_that_does_not_fit_leaves_the_child_running),
+        cmocka_unit_test(ineligible_target_node_leaves_the_child_running),
         cmocka_unit_test(functions_and_saved_state_pin_a_child_to_its_node),
-        cmocka_unit_test(a_node_that_lacks_the_behaviour_or_does_not_answer_is_passed_over),
-        cmocka_unit_test(a_selector_function_is_asked_once_while_the_child_runs),
-        cmocka_unit_test(a_crash_during_the_search_leads_to_one_start),
+        cmocka_unit_test(node_that_lacks_the_behavior_or_does_not_reply_is_skipped),
+        cmocka_unit_test(selector_function_is_called_once_while_the_child_is_running),
+        cmocka_unit_test(crash_during_node_selection_causes_one_start),
         cmocka_unit_test(a_node_that_is_lost_during_the_stop_is_replaced),
         cmocka_unit_test(a_child_whose_only_node_is_lost_during_the_stop_is_pending),
         cmocka_unit_test(a_dry_run_changes_nothing),

@@ -29,7 +29,7 @@ static struct world *two_rooms(const char *spec)
     return w;
 }
 
-static void static_children_start_on_request_on_this_node_even_if_it_drains(void **state)
+static void static_children_start_on_request_even_on_a_draining_node(void **state)
 {
     (void)state;
     struct world *w = part(ROLE_UNITS, "{ name = \"jobs\", children = { " AT("a", "b@h:2", "") " } }");
@@ -45,7 +45,7 @@ static void static_children_start_on_request_on_this_node_even_if_it_drains(void
     world_delete(w);
 }
 
-static void a_thousand_starts_are_under_way_at_once(void **state)
+static void a_thousand_starts_run_concurrently(void **state)
 {
     (void)state;
     struct world *w = part(ROLE_UNITS, ROOMS(""));
@@ -92,7 +92,7 @@ static void a_failed_or_cancelled_first_start_leaves_no_record_and_no_report(voi
     world_delete(w);
 }
 
-static void four_reasons_end_even_a_permanent_child(void **state)
+static void idle_fenced_superseded_and_saved_by_newer_end_even_a_permanent_child(void **state)
 {
     (void)state;
     static const char *const reasons[] = {"\"idle\"", "\"fenced\"", "\"superseded\"",
@@ -125,7 +125,7 @@ static void pauses_and_failed_attempts_are_reported(void **state)
     world_delete(w);
 }
 
-static void restart_child_is_reported_and_a_failure_of_it_ends_the_unit(void **state)
+static void restart_child_is_reported_and_its_failure_ends_the_unit(void **state)
 {
     (void)state;
     struct world *w = two_rooms(ROOMS(""));
@@ -138,7 +138,7 @@ static void restart_child_is_reported_and_a_failure_of_it_ends_the_unit(void **s
     world_delete(w);
 }
 
-static void a_part_with_a_shared_limit_ends_its_children_and_lives_on(void **state)
+static void part_over_a_shared_limit_ends_its_children_and_keeps_running(void **state)
 {
     (void)state;
     struct world *w = two_rooms(ROOMS(", restart_intensity = { max_restarts = 1, per_child = false }"));
@@ -169,7 +169,7 @@ static void stopping_a_part_answers_every_request_and_stops_all_children_at_once
     world_delete(w);
 }
 
-static void a_tree_is_started_again_after_pauses_with_epochs_below_the_next_token(void **state)
+static void tree_restarts_after_a_pause_with_an_epoch_below_the_next_token(void **state)
 {
     (void)state;
     struct world *w = part(ROLE_TREE_PART, "{ name = \"t\", strategy = \"one_for_all\", children = {} }");
@@ -186,7 +186,7 @@ static void a_tree_is_started_again_after_pauses_with_epochs_below_the_next_toke
 }
 
 /* Any mix of requests, ends and answers: each request gets one reply, and no child has two processes. */
-static void random_histories_answer_every_request_once(void **state)
+static void every_request_is_answered_once_in_random_histories(void **state)
 {
     (void)state;
     static const char *const specs[] = {ROOMS(""), ROOMS(", restart_intensity = { per_child = false }")};
@@ -225,17 +225,17 @@ static void random_histories_answer_every_request_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(static_children_start_on_request_on_this_node_even_if_it_drains),
-        cmocka_unit_test(a_thousand_starts_are_under_way_at_once),
+        cmocka_unit_test(static_children_start_on_request_even_on_a_draining_node),
+        cmocka_unit_test(a_thousand_starts_run_concurrently),
         cmocka_unit_test(a_slow_stop_delays_only_the_requests_for_that_child),
         cmocka_unit_test(a_failed_or_cancelled_first_start_leaves_no_record_and_no_report),
-        cmocka_unit_test(four_reasons_end_even_a_permanent_child),
+        cmocka_unit_test(idle_fenced_superseded_and_saved_by_newer_end_even_a_permanent_child),
         cmocka_unit_test(pauses_and_failed_attempts_are_reported),
-        cmocka_unit_test(restart_child_is_reported_and_a_failure_of_it_ends_the_unit),
-        cmocka_unit_test(a_part_with_a_shared_limit_ends_its_children_and_lives_on),
+        cmocka_unit_test(restart_child_is_reported_and_its_failure_ends_the_unit),
+        cmocka_unit_test(part_over_a_shared_limit_ends_its_children_and_keeps_running),
         cmocka_unit_test(stopping_a_part_answers_every_request_and_stops_all_children_at_once),
-        cmocka_unit_test(a_tree_is_started_again_after_pauses_with_epochs_below_the_next_token),
-        cmocka_unit_test(random_histories_answer_every_request_once),
+        cmocka_unit_test(tree_restarts_after_a_pause_with_an_epoch_below_the_next_token),
+        cmocka_unit_test(every_request_is_answered_once_in_random_histories),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -6,7 +6,7 @@
     " }"
 #define TWO_NODES "nodes = { \"z@h:2\", \"" REMOTE_NODE "\" }"
 
-static void round_robin_goes_through_the_listed_nodes_by_id(void **state)
+static void round_robin_cycles_through_the_listed_nodes_by_id(void **state)
 {
     (void)state;
     struct tree w;
@@ -48,7 +48,7 @@ static void an_unknown_child_and_an_empty_list_are_errors(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(round_robin_goes_through_the_listed_nodes_by_id),
+        cmocka_unit_test(round_robin_cycles_through_the_listed_nodes_by_id),
         cmocka_unit_test(a_function_sees_only_the_listed_nodes_and_must_choose_one_of_them),
         cmocka_unit_test(an_unknown_child_and_an_empty_list_are_errors),
     };

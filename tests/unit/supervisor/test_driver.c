@@ -6,7 +6,7 @@
     "\", children = { { id = \"a\", behavior = \"ok\" }, { id = \"b\", behavior = \"ok\" }, "                \
     "{ id = \"c\", behavior = \"ok\" } } }"
 
-static void children_start_in_order_and_then_the_pid_is_given(void **state)
+static void children_start_in_order_before_the_pid_is_returned(void **state)
 {
     (void)state;
     struct tree w;
@@ -21,7 +21,7 @@ static void children_start_in_order_and_then_the_pid_is_given(void **state)
     tree_fini(&w);
 }
 
-static void a_failed_start_stops_what_was_started_in_reverse(void **state)
+static void failed_start_stops_the_started_children_in_reverse(void **state)
 {
     (void)state;
     struct tree w;
@@ -53,7 +53,7 @@ static void a_bad_spec_is_refused(void **state)
     tree_fini(&w);
 }
 
-static void a_crashed_child_starts_again_on_its_thread(void **state)
+static void crashed_child_restarts_on_the_same_thread(void **state)
 {
     (void)state;
     struct tree w;
@@ -102,7 +102,7 @@ static void too_many_crashes_end_the_supervisor(void **state)
 }
 
 /* The answer stands in the queue behind the notice that the time is over. */
-static void stop_during_the_start_breaks_it_off(void **state)
+static void stop_during_startup_aborts_the_start(void **state)
 {
     (void)state;
     struct tree w;
@@ -136,13 +136,13 @@ static void supervisors_are_listed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(children_start_in_order_and_then_the_pid_is_given),
-        cmocka_unit_test(a_failed_start_stops_what_was_started_in_reverse),
+        cmocka_unit_test(children_start_in_order_before_the_pid_is_returned),
+        cmocka_unit_test(failed_start_stops_the_started_children_in_reverse),
         cmocka_unit_test(a_bad_spec_is_refused),
-        cmocka_unit_test(a_crashed_child_starts_again_on_its_thread),
+        cmocka_unit_test(crashed_child_restarts_on_the_same_thread),
         cmocka_unit_test(one_for_all_stops_the_others_first),
         cmocka_unit_test(too_many_crashes_end_the_supervisor),
-        cmocka_unit_test(stop_during_the_start_breaks_it_off),
+        cmocka_unit_test(stop_during_startup_aborts_the_start),
         cmocka_unit_test(supervisors_are_listed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

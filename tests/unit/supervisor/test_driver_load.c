@@ -258,7 +258,7 @@ static void live_and_die(uint64_t seed)
     tree_fini(&w);
 }
 
-static void whatever_happens_all_is_answered_and_nothing_is_left(void **state)
+static void random_operations_are_all_answered_without_leaks(void **state)
 {
     uint64_t *seed = *state;
     for (*seed = 1; *seed <= SEEDS; (*seed)++)
@@ -272,7 +272,7 @@ int main(void)
         cmocka_unit_test(starting_and_stopping_many_children_is_linear),
         cmocka_unit_test(many_dynamic_children_stop_at_once),
         cmocka_unit_test(a_child_may_crash_a_thousand_times),
-        cmocka_unit_test_prestate(whatever_happens_all_is_answered_and_nothing_is_left, &seed),
+        cmocka_unit_test_prestate(random_operations_are_all_answered_without_leaks, &seed),
     };
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
     if (failed)

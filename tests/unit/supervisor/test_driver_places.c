@@ -51,7 +51,7 @@ static void an_inner_supervisor_stops_with_its_parent(void **state)
     tree_fini(&w);
 }
 
-static void an_inner_supervisor_that_gives_up_is_started_afresh(void **state)
+static void inner_supervisor_that_gives_up_is_restarted(void **state)
 {
     (void)state;
     struct tree w;
@@ -68,7 +68,7 @@ static void an_inner_supervisor_that_gives_up_is_started_afresh(void **state)
 }
 
 /* What it had started is gone before the outer one answers. */
-static void breaking_off_an_inner_supervisor_stops_what_it_started(void **state)
+static void aborting_an_inner_supervisor_stops_its_started_children(void **state)
 {
     (void)state;
     struct tree w;
@@ -85,7 +85,7 @@ static void breaking_off_an_inner_supervisor_stops_what_it_started(void **state)
     tree_fini(&w);
 }
 
-static void an_inner_start_that_fails_is_the_cause(void **state)
+static void inner_start_failure_is_reported_as_the_cause(void **state)
 {
     (void)state;
     struct tree w;
@@ -127,7 +127,7 @@ static void a_child_starts_on_another_node(void **state)
     tree_fini(&w);
 }
 
-static void a_lost_nodes_children_move_after_the_loss_was_told(void **state)
+static void children_of_a_lost_node_move_after_the_loss_is_reported(void **state)
 {
     (void)state;
     struct tree w;
@@ -173,7 +173,7 @@ static void a_pinned_child_waits_for_its_node(void **state)
 /* It came back under the same name in a new life: its process is not one of the node the child was placed on.
  */
 /* Nothing that it would do about the loss is done any more. */
-static void the_loss_of_its_parents_node_ends_it(void **state)
+static void supervisor_exits_when_its_parent_node_is_lost(void **state)
 {
     (void)state;
     struct tree w;
@@ -222,7 +222,7 @@ static void supersede(struct tree *w)
     tree_expect(w, "end a superseded;gone a;+child_pending a superseded;");
 }
 
-static void a_superseded_child_counts_nowhere(void **state)
+static void superseded_child_does_not_count_as_a_restart(void **state)
 {
     (void)state;
     struct tree w;
@@ -235,7 +235,7 @@ static void a_superseded_child_counts_nowhere(void **state)
     tree_fini(&w);
 }
 
-static void a_child_that_is_superseded_again_soon_waits_longer(void **state)
+static void repeatedly_superseded_child_waits_longer(void **state)
 {
     (void)state;
     struct tree w;
@@ -276,7 +276,7 @@ static void refuse_as_superseded(struct tree *w, struct tree_remote *f)
 }
 
 /* That the newer copy still lives is no news to one who gave way to it before; to others it says that they are not the newest. */
-static void who_gave_way_to_a_newer_copy_asks_for_its_end(void **state)
+static void superseded_remote_child_is_retried_until_the_newer_copy_ends(void **state)
 {
     (void)state;
     struct tree w;
@@ -312,7 +312,7 @@ static void who_gave_way_to_a_newer_copy_asks_for_its_end(void **state)
 }
 
 /* One restart is allowed, and used by the inner one's end. */
-static void an_inner_supervisor_superseded_while_it_starts_counts_nowhere(void **state)
+static void inner_supervisor_superseded_during_startup_does_not_count_as_a_restart(void **state)
 {
     (void)state;
     struct tree w;
@@ -340,7 +340,7 @@ static void an_inner_supervisor_superseded_while_it_starts_counts_nowhere(void *
 
 #define NAMED "{ name = \"top\", children = { { id = \"a\", behavior = \"ok\" } } }"
 
-static void the_name_is_asked_for_before_children_start(void **state)
+static void global_name_is_registered_before_children_start(void **state)
 {
     (void)state;
     struct tree w;
@@ -356,7 +356,7 @@ static void the_name_is_asked_for_before_children_start(void **state)
     tree_fini(&w);
 }
 
-static void a_taken_name_refuses_the_start(void **state)
+static void duplicate_name_fails_the_start(void **state)
 {
     (void)state;
     struct tree w;
@@ -367,7 +367,7 @@ static void a_taken_name_refuses_the_start(void **state)
     tree_fini(&w);
 }
 
-static void stop_while_the_name_is_asked_for_ends_it(void **state)
+static void stop_during_name_registration_ends_the_supervisor(void **state)
 {
     (void)state;
     struct tree w;
@@ -380,7 +380,7 @@ static void stop_while_the_name_is_asked_for_ends_it(void **state)
     tree_fini(&w);
 }
 
-static void the_loser_of_a_name_stops_as_superseded(void **state)
+static void loser_of_a_name_conflict_stops_as_superseded(void **state)
 {
     (void)state;
     struct tree w;
@@ -396,7 +396,7 @@ static void the_loser_of_a_name_stops_as_superseded(void **state)
     tree_fini(&w);
 }
 
-static void a_taken_local_name_refuses_an_inner_supervisor(void **state)
+static void duplicate_local_name_fails_an_inner_supervisor(void **state)
 {
     (void)state;
     struct tree w;
@@ -417,24 +417,24 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_killed_supervisor_does_not_wait_for_a_selector),
         cmocka_unit_test(an_inner_supervisor_stops_with_its_parent),
-        cmocka_unit_test(an_inner_supervisor_that_gives_up_is_started_afresh),
-        cmocka_unit_test(breaking_off_an_inner_supervisor_stops_what_it_started),
-        cmocka_unit_test(an_inner_start_that_fails_is_the_cause),
+        cmocka_unit_test(inner_supervisor_that_gives_up_is_restarted),
+        cmocka_unit_test(aborting_an_inner_supervisor_stops_its_started_children),
+        cmocka_unit_test(inner_start_failure_is_reported_as_the_cause),
         cmocka_unit_test(a_child_starts_on_another_node),
-        cmocka_unit_test(a_lost_nodes_children_move_after_the_loss_was_told),
+        cmocka_unit_test(children_of_a_lost_node_move_after_the_loss_is_reported),
         cmocka_unit_test(a_pinned_child_waits_for_its_node),
-        cmocka_unit_test(the_loss_of_its_parents_node_ends_it),
+        cmocka_unit_test(supervisor_exits_when_its_parent_node_is_lost),
         cmocka_unit_test(without_a_cluster_there_is_only_this_node),
         cmocka_unit_test(a_superseded_supervisor_does_not_start),
-        cmocka_unit_test(a_superseded_child_counts_nowhere),
-        cmocka_unit_test(a_child_that_is_superseded_again_soon_waits_longer),
-        cmocka_unit_test(who_gave_way_to_a_newer_copy_asks_for_its_end),
-        cmocka_unit_test(an_inner_supervisor_superseded_while_it_starts_counts_nowhere),
-        cmocka_unit_test(the_name_is_asked_for_before_children_start),
-        cmocka_unit_test(a_taken_name_refuses_the_start),
-        cmocka_unit_test(stop_while_the_name_is_asked_for_ends_it),
-        cmocka_unit_test(the_loser_of_a_name_stops_as_superseded),
-        cmocka_unit_test(a_taken_local_name_refuses_an_inner_supervisor),
+        cmocka_unit_test(superseded_child_does_not_count_as_a_restart),
+        cmocka_unit_test(repeatedly_superseded_child_waits_longer),
+        cmocka_unit_test(superseded_remote_child_is_retried_until_the_newer_copy_ends),
+        cmocka_unit_test(inner_supervisor_superseded_during_startup_does_not_count_as_a_restart),
+        cmocka_unit_test(global_name_is_registered_before_children_start),
+        cmocka_unit_test(duplicate_name_fails_the_start),
+        cmocka_unit_test(stop_during_name_registration_ends_the_supervisor),
+        cmocka_unit_test(loser_of_a_name_conflict_stops_as_superseded),
+        cmocka_unit_test(duplicate_local_name_fails_an_inner_supervisor),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

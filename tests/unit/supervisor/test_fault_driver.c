@@ -115,13 +115,13 @@ static void all_or_nothing(struct tree *w, bool refused)
         three_live(w);
 }
 
-static void a_supervisor_without_memory_is_not_started_at_all(void **state)
+static void supervisor_start_is_all_or_nothing_when_out_of_memory(void **state)
 {
     (void)state;
     each_allocation_fails(&(struct scenario){ONE_FOR_ONE, .from_start = true, .check = all_or_nothing});
 }
 
-static void a_supervisor_inside_another_without_memory_takes_that_one_with_it(void **state)
+static void nested_supervisor_start_is_all_or_nothing_when_out_of_memory(void **state)
 {
     (void)state;
     each_allocation_fails(&(struct scenario){NESTED, .from_start = true, .check = all_or_nothing});
@@ -152,21 +152,21 @@ static void all_back(struct tree *w, bool refused)
     three_live(w);
 }
 
-static void a_crashed_child_comes_back_although_memory_is_missing_once(void **state)
+static void crashed_child_restarts_despite_an_allocation_failure(void **state)
 {
     (void)state;
     each_allocation_fails(
         &(struct scenario){ONE_FOR_ONE, .trigger = crash_b, .check = back_with_first_untouched});
 }
 
-static void a_round_of_rest_for_one_ends_with_all_up_although_memory_is_missing_once(void **state)
+static void rest_for_one_restart_completes_despite_an_allocation_failure(void **state)
 {
     (void)state;
     each_allocation_fails(
         &(struct scenario){REST_FOR_ONE, .trigger = crash_b, .check = back_with_first_untouched});
 }
 
-static void a_round_of_one_for_all_ends_with_all_up_although_memory_is_missing_once(void **state)
+static void one_for_all_restart_completes_despite_an_allocation_failure(void **state)
 {
     (void)state;
     each_allocation_fails(&(struct scenario){ONE_FOR_ALL, .trigger = crash_b, .check = all_back});
@@ -187,7 +187,7 @@ static void d_as_answered(struct tree *w, bool refused)
     assert_int_equal(lives(w, "d"), false);
 }
 
-static void a_child_without_memory_is_not_added(void **state)
+static void child_is_not_added_when_out_of_memory(void **state)
 {
     (void)state;
     each_allocation_fails(&(struct scenario){ONE_FOR_ONE, .trigger = ask_for_d, .check = d_as_answered});
@@ -204,7 +204,7 @@ static void copy_as_answered(struct tree *w, bool refused)
     assert_true(tree_is_supervisor(w, w->sup));
 }
 
-static void a_copy_of_the_template_without_memory_is_not_added(void **state)
+static void template_child_is_not_added_when_out_of_memory(void **state)
 {
     (void)state;
     each_allocation_fails(&(struct scenario){SIMPLE, .trigger = ask_for_copy, .check = copy_as_answered});
@@ -221,7 +221,7 @@ static void b_as_answered(struct tree *w, bool refused)
     assert_true(lives(w, "a") && lives(w, "c"));
 }
 
-static void a_child_is_terminated_or_left_alone(void **state)
+static void terminate_child_is_all_or_nothing_when_out_of_memory(void **state)
 {
     (void)state;
     each_allocation_fails(&(struct scenario){ONE_FOR_ONE, .trigger = ask_without_b, .check = b_as_answered});
@@ -242,7 +242,7 @@ static void b_again(struct tree *w, bool refused)
     three_live(w);
 }
 
-static void a_child_that_cannot_be_restarted_for_want_of_memory_can_be_later(void **state)
+static void restart_that_fails_for_lack_of_memory_can_be_retried(void **state)
 {
     (void)state;
     each_allocation_fails(&(struct scenario){ONE_FOR_ONE, .trigger = ask_for_b_again, .check = b_again});
@@ -261,7 +261,7 @@ static void nobody_lives(struct tree *w, bool refused)
     assert_false(tree_is_supervisor(w, w->sup));
 }
 
-static void a_stop_needs_no_memory_to_be_complete(void **state)
+static void stop_completes_despite_allocation_failures(void **state)
 {
     (void)state;
     each_allocation_fails(&(struct scenario){NESTED, .trigger = ask_for_stop, .check = nobody_lives});
@@ -279,7 +279,7 @@ static void nothing_has_changed(struct tree *w, bool refused)
     three_live(w);
 }
 
-static void a_question_without_memory_for_its_answer_is_refused(void **state)
+static void query_fails_if_its_reply_cannot_be_allocated(void **state)
 {
     (void)state;
     each_allocation_fails(&(struct scenario){ONE_FOR_ONE, .trigger = ask_all, .check = nothing_has_changed});
@@ -288,17 +288,17 @@ static void a_question_without_memory_for_its_answer_is_refused(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_supervisor_without_memory_is_not_started_at_all),
-        cmocka_unit_test(a_supervisor_inside_another_without_memory_takes_that_one_with_it),
-        cmocka_unit_test(a_crashed_child_comes_back_although_memory_is_missing_once),
-        cmocka_unit_test(a_round_of_rest_for_one_ends_with_all_up_although_memory_is_missing_once),
-        cmocka_unit_test(a_round_of_one_for_all_ends_with_all_up_although_memory_is_missing_once),
-        cmocka_unit_test(a_child_without_memory_is_not_added),
-        cmocka_unit_test(a_copy_of_the_template_without_memory_is_not_added),
-        cmocka_unit_test(a_child_is_terminated_or_left_alone),
-        cmocka_unit_test(a_child_that_cannot_be_restarted_for_want_of_memory_can_be_later),
-        cmocka_unit_test(a_stop_needs_no_memory_to_be_complete),
-        cmocka_unit_test(a_question_without_memory_for_its_answer_is_refused),
+        cmocka_unit_test(supervisor_start_is_all_or_nothing_when_out_of_memory),
+        cmocka_unit_test(nested_supervisor_start_is_all_or_nothing_when_out_of_memory),
+        cmocka_unit_test(crashed_child_restarts_despite_an_allocation_failure),
+        cmocka_unit_test(rest_for_one_restart_completes_despite_an_allocation_failure),
+        cmocka_unit_test(one_for_all_restart_completes_despite_an_allocation_failure),
+        cmocka_unit_test(child_is_not_added_when_out_of_memory),
+        cmocka_unit_test(template_child_is_not_added_when_out_of_memory),
+        cmocka_unit_test(terminate_child_is_all_or_nothing_when_out_of_memory),
+        cmocka_unit_test(restart_that_fails_for_lack_of_memory_can_be_retried),
+        cmocka_unit_test(stop_completes_despite_allocation_failures),
+        cmocka_unit_test(query_fails_if_its_reply_cannot_be_allocated),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -38,7 +38,7 @@ static void queries_are_answered_while_an_init_is_slow(void **state)
     tree_fini(&w);
 }
 
-static void events_have_the_fields_that_are_promised(void **state)
+static void events_have_the_documented_fields(void **state)
 {
     (void)state;
     struct tree w;
@@ -79,7 +79,7 @@ static void a_spec_is_shown_without_its_functions(void **state)
     tree_fini(&w);
 }
 
-static void events_of_a_lost_node_have_the_fields_that_are_promised(void **state)
+static void node_loss_events_have_the_documented_fields(void **state)
 {
     (void)state;
     struct tree w;
@@ -102,7 +102,7 @@ static void events_of_a_lost_node_have_the_fields_that_are_promised(void **state
     tree_fini(&w);
 }
 
-static void questions_that_make_no_sense_are_answered_all_the_same(void **state)
+static void invalid_queries_still_get_a_reply(void **state)
 {
     (void)state;
     struct tree w;
@@ -148,7 +148,7 @@ static void without_an_event_hub_nothing_is_sent(void **state)
     tree_fini(&w);
 }
 
-static void one_that_stops_is_no_running_supervisor_but_answers(void **state)
+static void stopping_supervisor_is_not_reported_as_running_but_answers_queries(void **state)
 {
     (void)state;
     struct tree w;
@@ -184,7 +184,7 @@ static void up(struct tree *w, struct log *log, const char *spec)
     tree_up(w, spec);
 }
 
-static void a_failed_restart_and_giving_up(void **state)
+static void failed_restarts_and_giving_up_are_logged(void **state)
 {
     (void)state;
     struct tree w;
@@ -208,7 +208,7 @@ static void a_failed_restart_and_giving_up(void **state)
     tree_fini(&w);
 }
 
-static void failures_by_the_hundred_are_counted(void **state)
+static void repeated_restart_failure_logs_are_rate_limited(void **state)
 {
     (void)state;
     struct tree w;
@@ -232,7 +232,7 @@ static void failures_by_the_hundred_are_counted(void **state)
     tree_fini(&w);
 }
 
-static void a_child_that_does_not_end_in_time(void **state)
+static void child_killed_after_its_shutdown_timeout_is_logged(void **state)
 {
     (void)state;
     struct tree w;
@@ -246,7 +246,7 @@ static void a_child_that_does_not_end_in_time(void **state)
     tree_fini(&w);
 }
 
-static void a_child_without_a_node(void **state)
+static void pending_child_is_logged_with_the_cause_for_each_node(void **state)
 {
     (void)state;
     struct tree w;
@@ -269,17 +269,17 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(queries_are_answered_while_an_init_is_slow),
-        cmocka_unit_test(events_have_the_fields_that_are_promised),
+        cmocka_unit_test(events_have_the_documented_fields),
         cmocka_unit_test(a_spec_is_shown_without_its_functions),
-        cmocka_unit_test(events_of_a_lost_node_have_the_fields_that_are_promised),
-        cmocka_unit_test(questions_that_make_no_sense_are_answered_all_the_same),
+        cmocka_unit_test(node_loss_events_have_the_documented_fields),
+        cmocka_unit_test(invalid_queries_still_get_a_reply),
         cmocka_unit_test(children_on_two_nodes_are_counted_by_node),
         cmocka_unit_test(without_an_event_hub_nothing_is_sent),
-        cmocka_unit_test(one_that_stops_is_no_running_supervisor_but_answers),
-        cmocka_unit_test(a_failed_restart_and_giving_up),
-        cmocka_unit_test(failures_by_the_hundred_are_counted),
-        cmocka_unit_test(a_child_that_does_not_end_in_time),
-        cmocka_unit_test(a_child_without_a_node),
+        cmocka_unit_test(stopping_supervisor_is_not_reported_as_running_but_answers_queries),
+        cmocka_unit_test(failed_restarts_and_giving_up_are_logged),
+        cmocka_unit_test(repeated_restart_failure_logs_are_rate_limited),
+        cmocka_unit_test(child_killed_after_its_shutdown_timeout_is_logged),
+        cmocka_unit_test(pending_child_is_logged_with_the_cause_for_each_node),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

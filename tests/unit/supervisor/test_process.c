@@ -7,7 +7,7 @@
     "\", children = { { id = \"a\", behavior = \"ok\" }, { id = \"b\", behavior = \"ok\" }, "                \
     "{ id = \"c\", behavior = \"ok\" } } }"
 
-static void a_killed_supervisor_takes_its_subtree_along_and_answers_everybody(void **state)
+static void killed_supervisor_ends_its_subtree_and_answers_all_requests(void **state)
 {
     (void)state;
     struct tree w;
@@ -31,7 +31,7 @@ static void a_killed_supervisor_takes_its_subtree_along_and_answers_everybody(vo
     tree_fini(&w);
 }
 
-static void the_exit_of_a_linked_process_stops_it_in_order(void **state)
+static void exit_of_a_linked_process_stops_the_supervisor_gracefully(void **state)
 {
     (void)state;
     struct tree w;
@@ -50,7 +50,7 @@ static void the_exit_of_a_linked_process_stops_it_in_order(void **state)
     tree_fini(&w);
 }
 
-static void its_parents_end_ends_it_at_once(void **state)
+static void parent_exit_ends_the_supervisor_immediately(void **state)
 {
     (void)state;
     struct tree w;
@@ -89,7 +89,7 @@ static void children_are_added_restarted_and_terminated(void **state)
     tree_fini(&w);
 }
 
-static void terminate_child_overtakes_the_start_of_that_child(void **state)
+static void terminate_child_interrupts_the_start_of_that_child(void **state)
 {
     (void)state;
     struct tree w;
@@ -103,7 +103,7 @@ static void terminate_child_overtakes_the_start_of_that_child(void **state)
     tree_fini(&w);
 }
 
-static void a_call_is_not_for_a_supervisor(void **state)
+static void supervisor_rejects_ordinary_calls(void **state)
 {
     (void)state;
     struct tree w;
@@ -129,7 +129,7 @@ static void a_normal_exit_of_a_linked_process_only_unlinks(void **state)
     tree_fini(&w);
 }
 
-static void arguments_of_the_wrong_kind_are_answered_bad_argument(void **state)
+static void arguments_of_the_wrong_type_return_bad_argument(void **state)
 {
     (void)state;
     struct tree w;
@@ -142,7 +142,7 @@ static void arguments_of_the_wrong_kind_are_answered_bad_argument(void **state)
     tree_fini(&w);
 }
 
-static void stops_that_come_together_are_all_answered(void **state)
+static void concurrent_stops_are_all_answered(void **state)
 {
     (void)state;
     struct tree w;
@@ -162,15 +162,15 @@ static void stops_that_come_together_are_all_answered(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_killed_supervisor_takes_its_subtree_along_and_answers_everybody),
-        cmocka_unit_test(the_exit_of_a_linked_process_stops_it_in_order),
-        cmocka_unit_test(its_parents_end_ends_it_at_once),
+        cmocka_unit_test(killed_supervisor_ends_its_subtree_and_answers_all_requests),
+        cmocka_unit_test(exit_of_a_linked_process_stops_the_supervisor_gracefully),
+        cmocka_unit_test(parent_exit_ends_the_supervisor_immediately),
         cmocka_unit_test(children_are_added_restarted_and_terminated),
-        cmocka_unit_test(terminate_child_overtakes_the_start_of_that_child),
-        cmocka_unit_test(a_call_is_not_for_a_supervisor),
+        cmocka_unit_test(terminate_child_interrupts_the_start_of_that_child),
+        cmocka_unit_test(supervisor_rejects_ordinary_calls),
         cmocka_unit_test(a_normal_exit_of_a_linked_process_only_unlinks),
-        cmocka_unit_test(arguments_of_the_wrong_kind_are_answered_bad_argument),
-        cmocka_unit_test(stops_that_come_together_are_all_answered),
+        cmocka_unit_test(arguments_of_the_wrong_type_return_bad_argument),
+        cmocka_unit_test(concurrent_stops_are_all_answered),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

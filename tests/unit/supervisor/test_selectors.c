@@ -23,7 +23,7 @@ static void a_registered_function_is_found_by_name(void **state)
     selectors_fini(&s);
 }
 
-static void a_name_belongs_to_its_first_function(void **state)
+static void first_function_registered_under_a_name_wins(void **state)
 {
     (void)state;
     struct selectors s;
@@ -41,7 +41,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_registered_function_is_found_by_name),
-        cmocka_unit_test(a_name_belongs_to_its_first_function),
+        cmocka_unit_test(first_function_registered_under_a_name_wins),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -6,7 +6,7 @@
 #define ON_REMOTE "node_selector = { node = \"" REMOTE_NODE "\" }"
 #define CHOSEN    "{ children = {}, node_selector = function }"
 
-static void a_missing_behaviour_is_named(void **state)
+static void missing_behavior_is_named_in_the_error(void **state)
 {
     (void)state;
     struct tree w;
@@ -16,7 +16,7 @@ static void a_missing_behaviour_is_named(void **state)
     tree_fini(&w);
 }
 
-static void a_start_towards_a_lost_node_fails(void **state)
+static void start_on_a_lost_node_fails(void **state)
 {
     (void)state;
     struct tree w;
@@ -33,7 +33,7 @@ static void a_start_towards_a_lost_node_fails(void **state)
     tree_fini(&w);
 }
 
-static void a_node_that_refuses_a_restart_is_left(void **state)
+static void node_that_refuses_a_restart_is_excluded(void **state)
 {
     (void)state;
     struct tree w;
@@ -106,7 +106,7 @@ static void a_start_that_completes_too_late_is_stopped(void **state)
     tree_fini(&w);
 }
 
-static void what_a_start_function_returns_is_the_child(void **state)
+static void process_returned_by_a_start_function_becomes_the_child(void **state)
 {
     (void)state;
     struct tree w;
@@ -134,7 +134,7 @@ static void a_start_function_that_takes_too_long_is_ended(void **state)
     tree_fini(&w);
 }
 
-static void a_late_answer_from_afar_is_stopped_there(void **state)
+static void remote_process_that_starts_too_late_is_stopped(void **state)
 {
     (void)state;
     struct tree w;
@@ -152,7 +152,7 @@ static void a_late_answer_from_afar_is_stopped_there(void **state)
     tree_fini(&w);
 }
 
-static void an_answer_from_another_life_of_the_node_is_not_taken(void **state)
+static void reply_from_another_incarnation_of_the_node_is_ignored(void **state)
 {
     (void)state;
     struct tree w;
@@ -171,7 +171,7 @@ static void an_answer_from_another_life_of_the_node_is_not_taken(void **state)
     tree_fini(&w);
 }
 
-static void a_start_nobody_waits_for_any_more_ends_with_the_supervisor(void **state)
+static void abandoned_start_ends_with_the_supervisor(void **state)
 {
     (void)state;
     struct tree w;
@@ -185,7 +185,7 @@ static void a_start_nobody_waits_for_any_more_ends_with_the_supervisor(void **st
     tree_fini(&w);
 }
 
-static void an_answer_to_nothing_is_passed_over(void **state)
+static void unsolicited_reply_is_ignored(void **state)
 {
     (void)state;
     struct tree w;
@@ -199,7 +199,7 @@ static void an_answer_to_nothing_is_passed_over(void **state)
     tree_fini(&w);
 }
 
-static void a_failed_start_passes_on_the_childs_own_reason(void **state)
+static void failed_start_reports_the_reason_from_the_child(void **state)
 {
     (void)state;
     struct tree w;
@@ -240,7 +240,7 @@ static void up_with_a_dependent(struct tree *w)
                "{ id = \"z\", behavior = \"ok\" } } }");
 }
 
-static void what_was_spawned_besides_the_child_stops_before_the_next_one(void **state)
+static void extra_process_of_a_start_function_stops_before_the_next_child(void **state)
 {
     (void)state;
     struct tree w;
@@ -254,7 +254,7 @@ static void what_was_spawned_besides_the_child_stops_before_the_next_one(void **
     tree_fini(&w);
 }
 
-static void it_ends_with_the_child_that_crashes(void **state)
+static void extra_process_ends_when_the_child_crashes(void **state)
 {
     (void)state;
     struct tree w;
@@ -267,7 +267,7 @@ static void it_ends_with_the_child_that_crashes(void **state)
     tree_fini(&w);
 }
 
-static void the_child_ends_when_a_supervisor_among_it_gives_up(void **state)
+static void child_ends_when_an_extra_supervisor_gives_up(void **state)
 {
     (void)state;
     struct tree w;
@@ -280,7 +280,7 @@ static void the_child_ends_when_a_supervisor_among_it_gives_up(void **state)
     tree_fini(&w);
 }
 
-static void a_killed_supervisor_takes_it_along(void **state)
+static void killed_supervisor_ends_the_extra_processes(void **state)
 {
     (void)state;
     struct tree w;
@@ -305,7 +305,7 @@ static void begin_to_fail(struct tree *w)
     tree_expect(w, "function [];end made shutdown;");
 }
 
-static void a_start_has_failed_when_what_it_spawned_is_gone(void **state)
+static void failed_start_is_reported_after_its_spawned_processes_exit(void **state)
 {
     (void)state;
     struct tree w;
@@ -317,7 +317,7 @@ static void a_start_has_failed_when_what_it_spawned_is_gone(void **state)
     tree_fini(&w);
 }
 
-static void a_stop_waits_for_that(void **state)
+static void stop_waits_for_the_processes_of_a_failed_start(void **state)
 {
     (void)state;
     struct tree w;
@@ -329,7 +329,7 @@ static void a_stop_waits_for_that(void **state)
     tree_fini(&w);
 }
 
-static void what_is_somebody_s_already_is_no_child(void **state)
+static void already_supervised_process_cannot_become_a_child(void **state)
 {
     (void)state;
     struct tree w;
@@ -373,7 +373,7 @@ static void lose_both(struct tree *w)
     }
 }
 
-static void two_start_functions_may_return_one_dead_process(void **state)
+static void two_start_functions_may_return_the_same_dead_process(void **state)
 {
     (void)state;
     struct tree w;
@@ -413,7 +413,7 @@ static void a_selector_function_gets_the_nodes_and_decides(void **state)
     tree_fini(&w);
 }
 
-static void a_selector_that_raises_or_answers_nil_leaves_no_node(void **state)
+static void selector_that_raises_or_returns_nil_selects_no_node(void **state)
 {
     (void)state;
     struct tree w;
@@ -436,7 +436,7 @@ static void a_selector_that_raises_or_answers_nil_leaves_no_node(void **state)
     tree_fini(&w);
 }
 
-static void a_selector_has_one_second(void **state)
+static void selector_times_out_after_one_second(void **state)
 {
     (void)state;
     struct tree w;
@@ -490,7 +490,7 @@ static void a_selector_is_found_by_its_name(void **state)
     tree_fini(&w);
 }
 
-static void a_selector_nobody_registered_says_so(void **state)
+static void unregistered_selector_is_reported(void **state)
 {
     (void)state;
     struct tree w;
@@ -504,7 +504,7 @@ static void a_selector_nobody_registered_says_so(void **state)
     tree_fini(&w);
 }
 
-static void more_nodes_than_fit_the_stack_are_all_seen(void **state)
+static void selector_sees_more_nodes_than_fit_the_stack_buffer(void **state)
 {
     (void)state;
     struct tree w;
@@ -516,7 +516,7 @@ static void more_nodes_than_fit_the_stack_are_all_seen(void **state)
     tree_fini(&w);
 }
 
-static void an_answer_that_names_no_node_that_fits_is_no_available_node(void **state)
+static void ineligible_selector_result_gives_no_available_node(void **state)
 {
     (void)state;
     struct tree w;
@@ -533,7 +533,7 @@ static void an_answer_that_names_no_node_that_fits_is_no_available_node(void **s
     tree_fini(&w);
 }
 
-static void a_supervisor_that_is_killed_while_it_asks_answers_the_one_who_waits(void **state)
+static void supervisor_killed_during_selection_answers_the_waiting_caller(void **state)
 {
     (void)state;
     struct tree w;
@@ -553,36 +553,36 @@ static void a_supervisor_that_is_killed_while_it_asks_answers_the_one_who_waits(
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_missing_behaviour_is_named),
-        cmocka_unit_test(a_start_towards_a_lost_node_fails),
-        cmocka_unit_test(a_node_that_refuses_a_restart_is_left),
+        cmocka_unit_test(missing_behavior_is_named_in_the_error),
+        cmocka_unit_test(start_on_a_lost_node_fails),
+        cmocka_unit_test(node_that_refuses_a_restart_is_excluded),
         cmocka_unit_test(an_id_is_one_component_of_a_path),
         cmocka_unit_test(a_start_that_takes_too_long_is_cancelled),
         cmocka_unit_test(a_start_that_completes_too_late_is_stopped),
-        cmocka_unit_test(what_a_start_function_returns_is_the_child),
-        cmocka_unit_test(what_was_spawned_besides_the_child_stops_before_the_next_one),
-        cmocka_unit_test(it_ends_with_the_child_that_crashes),
-        cmocka_unit_test(the_child_ends_when_a_supervisor_among_it_gives_up),
-        cmocka_unit_test(a_killed_supervisor_takes_it_along),
-        cmocka_unit_test(a_start_has_failed_when_what_it_spawned_is_gone),
-        cmocka_unit_test(a_stop_waits_for_that),
-        cmocka_unit_test(what_is_somebody_s_already_is_no_child),
-        cmocka_unit_test(two_start_functions_may_return_one_dead_process),
+        cmocka_unit_test(process_returned_by_a_start_function_becomes_the_child),
+        cmocka_unit_test(extra_process_of_a_start_function_stops_before_the_next_child),
+        cmocka_unit_test(extra_process_ends_when_the_child_crashes),
+        cmocka_unit_test(child_ends_when_an_extra_supervisor_gives_up),
+        cmocka_unit_test(killed_supervisor_ends_the_extra_processes),
+        cmocka_unit_test(failed_start_is_reported_after_its_spawned_processes_exit),
+        cmocka_unit_test(stop_waits_for_the_processes_of_a_failed_start),
+        cmocka_unit_test(already_supervised_process_cannot_become_a_child),
+        cmocka_unit_test(two_start_functions_may_return_the_same_dead_process),
         cmocka_unit_test(a_start_function_that_takes_too_long_is_ended),
-        cmocka_unit_test(a_late_answer_from_afar_is_stopped_there),
-        cmocka_unit_test(an_answer_from_another_life_of_the_node_is_not_taken),
-        cmocka_unit_test(a_start_nobody_waits_for_any_more_ends_with_the_supervisor),
-        cmocka_unit_test(an_answer_to_nothing_is_passed_over),
-        cmocka_unit_test(a_failed_start_passes_on_the_childs_own_reason),
+        cmocka_unit_test(remote_process_that_starts_too_late_is_stopped),
+        cmocka_unit_test(reply_from_another_incarnation_of_the_node_is_ignored),
+        cmocka_unit_test(abandoned_start_ends_with_the_supervisor),
+        cmocka_unit_test(unsolicited_reply_is_ignored),
+        cmocka_unit_test(failed_start_reports_the_reason_from_the_child),
         cmocka_unit_test(a_selector_function_gets_the_nodes_and_decides),
-        cmocka_unit_test(a_selector_that_raises_or_answers_nil_leaves_no_node),
-        cmocka_unit_test(a_selector_has_one_second),
+        cmocka_unit_test(selector_that_raises_or_returns_nil_selects_no_node),
+        cmocka_unit_test(selector_times_out_after_one_second),
         cmocka_unit_test(a_selector_on_a_busy_worker_is_not_waited_for),
         cmocka_unit_test(a_selector_is_found_by_its_name),
-        cmocka_unit_test(a_selector_nobody_registered_says_so),
-        cmocka_unit_test(more_nodes_than_fit_the_stack_are_all_seen),
-        cmocka_unit_test(an_answer_that_names_no_node_that_fits_is_no_available_node),
-        cmocka_unit_test(a_supervisor_that_is_killed_while_it_asks_answers_the_one_who_waits),
+        cmocka_unit_test(unregistered_selector_is_reported),
+        cmocka_unit_test(selector_sees_more_nodes_than_fit_the_stack_buffer),
+        cmocka_unit_test(ineligible_selector_result_gives_no_available_node),
+        cmocka_unit_test(supervisor_killed_during_selection_answers_the_waiting_caller),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

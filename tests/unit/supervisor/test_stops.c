@@ -26,7 +26,7 @@ static struct tree_remote *stop_twins(struct tree *w)
     return f;
 }
 
-static void stop_goes_backwards_and_kills_who_takes_too_long(void **state)
+static void stop_runs_in_reverse_order_and_kills_slow_children(void **state)
 {
     (void)state;
     struct tree w;
@@ -84,7 +84,7 @@ static void a_stop_on_a_lost_node_is_not_waited_for(void **state)
     tree_fini(&w);
 }
 
-static void stops_on_two_nodes_are_told_apart(void **state)
+static void stops_on_two_nodes_are_tracked_separately(void **state)
 {
     (void)state;
     struct tree w;
@@ -97,7 +97,7 @@ static void stops_on_two_nodes_are_told_apart(void **state)
     tree_fini(&w);
 }
 
-static void the_end_of_one_twin_leaves_the_other(void **state)
+static void children_with_the_same_slot_on_two_nodes_stop_independently(void **state)
 {
     (void)state;
     struct tree w;
@@ -111,7 +111,7 @@ static void the_end_of_one_twin_leaves_the_other(void **state)
     tree_fini(&w);
 }
 
-static void a_killed_supervisor_tells_other_nodes(void **state)
+static void killed_supervisor_notifies_other_nodes(void **state)
 {
     (void)state;
     struct tree w;
@@ -138,7 +138,7 @@ static void brutal_kill_runs_no_terminate(void **state)
     tree_fini(&w);
 }
 
-static void infinity_waits_for_as_long_as_it_takes(void **state)
+static void infinite_shutdown_timeout_never_kills(void **state)
 {
     (void)state;
     struct tree w;
@@ -155,7 +155,7 @@ static void infinity_waits_for_as_long_as_it_takes(void **state)
     tree_fini(&w);
 }
 
-static void the_kill_comes_when_the_time_is_over_and_not_before(void **state)
+static void kill_is_sent_exactly_at_the_shutdown_timeout(void **state)
 {
     (void)state;
     struct tree w;
@@ -177,15 +177,15 @@ static void the_kill_comes_when_the_time_is_over_and_not_before(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(stop_goes_backwards_and_kills_who_takes_too_long),
+        cmocka_unit_test(stop_runs_in_reverse_order_and_kills_slow_children),
         cmocka_unit_test(simple_one_for_one_stops_all_at_once),
         cmocka_unit_test(a_stop_on_a_lost_node_is_not_waited_for),
-        cmocka_unit_test(stops_on_two_nodes_are_told_apart),
-        cmocka_unit_test(the_end_of_one_twin_leaves_the_other),
-        cmocka_unit_test(a_killed_supervisor_tells_other_nodes),
+        cmocka_unit_test(stops_on_two_nodes_are_tracked_separately),
+        cmocka_unit_test(children_with_the_same_slot_on_two_nodes_stop_independently),
+        cmocka_unit_test(killed_supervisor_notifies_other_nodes),
         cmocka_unit_test(brutal_kill_runs_no_terminate),
-        cmocka_unit_test(infinity_waits_for_as_long_as_it_takes),
-        cmocka_unit_test(the_kill_comes_when_the_time_is_over_and_not_before),
+        cmocka_unit_test(infinite_shutdown_timeout_never_kills),
+        cmocka_unit_test(kill_is_sent_exactly_at_the_shutdown_timeout),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

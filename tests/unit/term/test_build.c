@@ -69,7 +69,7 @@ static void integers_take_their_shortest_form(void **state)
     buf_fini(&f.buf);
 }
 
-static void numbers_are_integers_only_where_nothing_is_lost(void **state)
+static void numbers_are_encoded_as_integers_only_if_lossless(void **state)
 {
     (void)state;
     struct fixture f;
@@ -94,7 +94,7 @@ static void numbers_are_integers_only_where_nothing_is_lost(void **state)
     buf_fini(&f.buf);
 }
 
-static void heads_grow_with_what_they_announce(void **state)
+static void header_size_grows_with_the_length(void **state)
 {
     (void)state;
     struct fixture f;
@@ -174,7 +174,7 @@ static void map_entries_have_helpers(void **state)
     buf_fini(&f.buf);
 }
 
-static void the_first_error_sticks(void **state)
+static void first_error_persists(void **state)
 {
     (void)state;
     struct fixture f;
@@ -214,11 +214,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(integers_take_their_shortest_form),
-        cmocka_unit_test(numbers_are_integers_only_where_nothing_is_lost),
-        cmocka_unit_test(heads_grow_with_what_they_announce),
+        cmocka_unit_test(numbers_are_encoded_as_integers_only_if_lossless),
+        cmocka_unit_test(header_size_grows_with_the_length),
         cmocka_unit_test(ext_values_carry_type_and_bytes),
         cmocka_unit_test(map_entries_have_helpers),
-        cmocka_unit_test(the_first_error_sticks),
+        cmocka_unit_test(first_error_persists),
         cmocka_unit_test(a_value_fits_a_buffer_of_exactly_its_size),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

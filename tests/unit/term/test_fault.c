@@ -35,7 +35,7 @@ static int build(struct buf *buf)
     return build_done(&b);
 }
 
-static void a_nested_value_without_memory_is_an_error_that_sticks(void **state)
+static void allocation_failure_in_a_nested_value_persists(void **state)
 {
     (void)state;
     size_t live = fault_alloc_live(), n = 1;
@@ -65,7 +65,7 @@ static unsigned read_all(struct read *r)
     return values;
 }
 
-static void reading_and_checking_take_no_memory(void **state)
+static void reading_and_checking_allocate_nothing(void **state)
 {
     (void)state;
     struct buf buf;
@@ -86,8 +86,8 @@ static void reading_and_checking_take_no_memory(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_nested_value_without_memory_is_an_error_that_sticks),
-        cmocka_unit_test(reading_and_checking_take_no_memory),
+        cmocka_unit_test(allocation_failure_in_a_nested_value_persists),
+        cmocka_unit_test(reading_and_checking_allocate_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -109,7 +109,7 @@ static void a_registered_name_does_not_begin_like_a_pid(void **state)
     mem_free(r.name);
 }
 
-static void a_word_is_one_of_those_listed(void **state)
+static void enum_value_must_be_one_of_those_listed(void **state)
 {
     (void)state;
     assert_int_equal(taken("{ word = \"blue\" }").word, 2);
@@ -117,7 +117,7 @@ static void a_word_is_one_of_those_listed(void **state)
     refused("{ word = 1 }", "f.word: expected \"red\", \"green\" or \"blue\", got 1");
 }
 
-static void numbers_and_counts_have_bounds_and_booleans_are_two(void **state)
+static void numbers_counts_and_booleans_are_validated(void **state)
 {
     (void)state;
     assert_true(taken("{ number = 0.5 }").number == 0.5);
@@ -129,7 +129,7 @@ static void numbers_and_counts_have_bounds_and_booleans_are_two(void **state)
     refused("{ flag = 1 }", "f.flag: expected true or false, got 1");
 }
 
-static void a_table_tells_which_fields_were_given(void **state)
+static void parser_reports_which_fields_were_given(void **state)
 {
     (void)state;
     struct record record;
@@ -141,7 +141,7 @@ static void a_table_tells_which_fields_were_given(void **state)
     assert_int_equal(given, 0);
 }
 
-static void what_is_no_table_of_known_fields_is_refused(void **state)
+static void non_table_or_unknown_field_is_rejected(void **state)
 {
     (void)state;
     refused("{ flag = true, flag = false }", "f.flag: duplicate key");
@@ -174,7 +174,7 @@ static void a_list_is_an_array_or_a_table_without_entries(void **state)
     }
 }
 
-static void a_path_too_long_is_cut_and_restored(void **state)
+static void overlong_path_is_truncated_and_restored(void **state)
 {
     (void)state;
     struct field_error error;
@@ -203,12 +203,12 @@ int main(void)
         cmocka_unit_test(a_time_is_rounded_up_or_infinite),
         cmocka_unit_test(a_name_has_1_to_255_bytes),
         cmocka_unit_test(a_registered_name_does_not_begin_like_a_pid),
-        cmocka_unit_test(a_word_is_one_of_those_listed),
-        cmocka_unit_test(numbers_and_counts_have_bounds_and_booleans_are_two),
-        cmocka_unit_test(a_table_tells_which_fields_were_given),
-        cmocka_unit_test(what_is_no_table_of_known_fields_is_refused),
+        cmocka_unit_test(enum_value_must_be_one_of_those_listed),
+        cmocka_unit_test(numbers_counts_and_booleans_are_validated),
+        cmocka_unit_test(parser_reports_which_fields_were_given),
+        cmocka_unit_test(non_table_or_unknown_field_is_rejected),
         cmocka_unit_test(a_list_is_an_array_or_a_table_without_entries),
-        cmocka_unit_test(a_path_too_long_is_cut_and_restored),
+        cmocka_unit_test(overlong_path_is_truncated_and_restored),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

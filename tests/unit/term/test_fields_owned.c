@@ -92,7 +92,7 @@ static void every_kind_of_field_is_read_and_owned_by_its_target(void **state)
     assert_memory_equal(target.term.data, "\x92\x01" TERM_EMPTY_LIST, 5);
 }
 
-static void fields_that_are_not_given_stay_as_they_were(void **state)
+static void omitted_fields_are_unchanged(void **state)
 {
     (void)state;
     target.count = 5;
@@ -101,7 +101,7 @@ static void fields_that_are_not_given_stay_as_they_were(void **state)
     assert_null(target.text);
 }
 
-static void a_field_read_again_takes_the_place_of_what_was_there(void **state)
+static void repeated_field_replaces_the_earlier_value(void **state)
 {
     (void)state;
     assert_int_equal(read_text("{ text = \"a\", texts = { \"x\", \"y\" }, anything = 1 }"), 0);
@@ -111,7 +111,7 @@ static void a_field_read_again_takes_the_place_of_what_was_there(void **state)
     assert_int_equal(target.term.data[0], 2);
 }
 
-static void an_unknown_key_is_named_with_the_nearest_known_one(void **state)
+static void unknown_key_suggests_the_closest_known_key(void **state)
 {
     (void)state;
     refuses("{ txet = \"a\" }", "settings", "unknown key 'txet'; did you mean 'text'?");
@@ -120,7 +120,7 @@ static void an_unknown_key_is_named_with_the_nearest_known_one(void **state)
             "unknown key 'completely_else'; the valid keys are text, flag, count, texts, anything");
 }
 
-static void a_value_of_another_type_is_shown_with_its_field(void **state)
+static void type_error_names_the_value_and_the_field(void **state)
 {
     (void)state;
     refuses("{ text = 7 }", "settings.text", "expected a non-empty string, got 7");
@@ -131,7 +131,7 @@ static void a_value_of_another_type_is_shown_with_its_field(void **state)
     refuses("{ 1, 2 }", "settings", "expected a table with named fields, got {1, 2}");
 }
 
-static void a_number_is_within_its_bounds_both_included(void **state)
+static void number_bounds_are_inclusive(void **state)
 {
     (void)state;
     assert_int_equal(read_text("{ count = 2 }"), 0);
@@ -143,7 +143,7 @@ static void a_number_is_within_its_bounds_both_included(void **state)
     assert_int_equal(target.count, 2);
 }
 
-static void a_text_with_a_zero_byte_is_refused_for_it_would_be_cut(void **state)
+static void string_with_a_zero_byte_is_rejected(void **state)
 {
     static const uint8_t text[] = "\x81\xa4text\xa3"
                                   "a\0b";
@@ -186,7 +186,7 @@ static void malformed_bytes_are_an_error_and_never_read_past_their_end(void **st
     }
 }
 
-static void a_path_too_long_for_its_room_is_cut_and_taken_back_whole(void **state)
+static void overlong_path_is_truncated_and_fully_restored(void **state)
 {
     struct fields x;
     char key[200];
@@ -205,7 +205,7 @@ static void a_path_too_long_for_its_room_is_cut_and_taken_back_whole(void **stat
     assert_string_equal(error.message, "a: b");
 }
 
-static void want_of_memory_is_an_error_at_every_place_and_leaves_nothing(void **state)
+static void every_allocation_failure_is_reported_without_leaks(void **state)
 {
     static const char all[] = "{ text = \"a\", texts = { \"x\", \"y\" }, anything = { 1 } }";
     struct buf term = literal(all);
@@ -223,7 +223,7 @@ static void want_of_memory_is_an_error_at_every_place_and_leaves_nothing(void **
     buf_fini(&term);
 }
 
-static void the_nearest_word_is_one_that_is_really_near(void **state)
+static void only_a_close_match_is_suggested(void **state)
 {
     static const char *const names[] = {"workers", "work", "spin_us"};
     char word[64];
@@ -242,17 +242,17 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(every_kind_of_field_is_read_and_owned_by_its_target),
-        TEST(fields_that_are_not_given_stay_as_they_were),
-        TEST(a_field_read_again_takes_the_place_of_what_was_there),
-        TEST(an_unknown_key_is_named_with_the_nearest_known_one),
-        TEST(a_value_of_another_type_is_shown_with_its_field),
-        TEST(a_number_is_within_its_bounds_both_included),
-        TEST(a_text_with_a_zero_byte_is_refused_for_it_would_be_cut),
+        TEST(omitted_fields_are_unchanged),
+        TEST(repeated_field_replaces_the_earlier_value),
+        TEST(unknown_key_suggests_the_closest_known_key),
+        TEST(type_error_names_the_value_and_the_field),
+        TEST(number_bounds_are_inclusive),
+        TEST(string_with_a_zero_byte_is_rejected),
         TEST(a_list_longer_than_the_limit_is_refused_before_it_is_read),
         TEST(malformed_bytes_are_an_error_and_never_read_past_their_end),
-        TEST(a_path_too_long_for_its_room_is_cut_and_taken_back_whole),
-        TEST(want_of_memory_is_an_error_at_every_place_and_leaves_nothing),
-        TEST(the_nearest_word_is_one_that_is_really_near),
+        TEST(overlong_path_is_truncated_and_fully_restored),
+        TEST(every_allocation_failure_is_reported_without_leaks),
+        TEST(only_a_close_match_is_suggested),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

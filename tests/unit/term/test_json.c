@@ -35,7 +35,7 @@ static void check_round(const char *text, const char *expected)
     buf_fini(&out);
 }
 
-static void values_come_back_as_they_were(void **state)
+static void values_round_trip(void **state)
 {
     (void)state;
     static const char *const same[] = {
@@ -64,7 +64,7 @@ static void values_come_back_as_they_were(void **state)
     check_round("\"\\u00e4\\ud83d\\ude00\\ud83d\\/\"", "\"\xc3\xa4\xf0\x9f\x98\x80\xef\xbf\xbd/\"");
 }
 
-static void what_is_no_json_is_refused_where_it_goes_wrong(void **state)
+static void invalid_json_is_rejected_with_its_position(void **state)
 {
     (void)state;
     static const struct {
@@ -96,7 +96,7 @@ static void nesting_has_a_limit(void **state)
 }
 
 /* Nothing behind the text is read: the bytes lie at the end of a block that is as long as they are. */
-static void changed_and_cut_texts_do_no_harm(void **state)
+static void mutated_and_truncated_input_is_parsed_safely(void **state)
 {
     (void)state;
     static const char text[] = "{\"list\":[1,-2.5e3,null,true],\"s\":\"a\\u00e4\\n\",\"o\":{\"x\":[]}}";
@@ -119,10 +119,10 @@ static void changed_and_cut_texts_do_no_harm(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(values_come_back_as_they_were),
-        cmocka_unit_test(what_is_no_json_is_refused_where_it_goes_wrong),
+        cmocka_unit_test(values_round_trip),
+        cmocka_unit_test(invalid_json_is_rejected_with_its_position),
         cmocka_unit_test(nesting_has_a_limit),
-        cmocka_unit_test(changed_and_cut_texts_do_no_harm),
+        cmocka_unit_test(mutated_and_truncated_input_is_parsed_safely),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

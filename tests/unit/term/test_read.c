@@ -13,7 +13,7 @@ static void read_back(struct buf *buf, struct value *v)
     buf_clear(buf);
 }
 
-static void integers_come_back(void **state)
+static void integers_round_trip(void **state)
 {
     (void)state;
     struct buf buf;
@@ -39,7 +39,7 @@ static void integers_come_back(void **state)
     buf_fini(&buf);
 }
 
-static void random_numbers_come_back_bit_by_bit(void **state)
+static void random_numbers_round_trip_exactly(void **state)
 {
     (void)state;
     struct buf buf;
@@ -122,7 +122,7 @@ static void strings_and_names_point_into_the_bytes(void **state)
     buf_fini(&buf);
 }
 
-static void a_walk_by_next_and_a_skip_end_at_the_same_place(void **state)
+static void next_and_skip_end_at_the_same_position(void **state)
 {
     (void)state;
     struct buf buf;
@@ -148,7 +148,7 @@ static void a_walk_by_next_and_a_skip_end_at_the_same_place(void **state)
     buf_fini(&buf);
 }
 
-static void every_cut_is_malformed_and_moves_nothing(void **state)
+static void truncated_input_is_malformed_and_does_not_advance_the_reader(void **state)
 {
     (void)state;
     struct buf buf;
@@ -201,7 +201,7 @@ static void garbage_is_never_read_beyond_its_end(void **state)
     }
 }
 
-static void counts_that_cannot_be_are_refused_at_the_head(void **state)
+static void impossible_counts_are_rejected_in_the_header(void **state)
 {
     (void)state;
     static const struct {
@@ -227,7 +227,7 @@ static void counts_that_cannot_be_are_refused_at_the_head(void **state)
     }
 }
 
-static void what_the_byte_form_does_not_have_is_malformed(void **state)
+static void unsupported_encodings_are_malformed(void **state)
 {
     (void)state;
     static const struct {
@@ -257,7 +257,7 @@ static void what_the_byte_form_does_not_have_is_malformed(void **state)
     }
 }
 
-static void skip_goes_as_deep_as_the_limit(void **state)
+static void skip_handles_nesting_up_to_the_limit(void **state)
 {
     (void)state;
     uint8_t bytes[TERM_MAX_DEPTH + 2];
@@ -274,7 +274,7 @@ static void skip_goes_as_deep_as_the_limit(void **state)
     assert_ptr_equal(r.at, bytes);
 }
 
-static void typed_reads_leave_other_types_alone(void **state)
+static void typed_read_does_not_consume_another_type(void **state)
 {
     (void)state;
     struct read r;
@@ -368,7 +368,7 @@ static void signs_decide_between_int_and_uint(void **state)
     buf_fini(&buf);
 }
 
-static void find_passes_over_other_keys_and_nested_values(void **state)
+static void find_skips_other_keys_and_nested_values(void **state)
 {
     (void)state;
     struct buf buf;
@@ -407,20 +407,20 @@ static void find_passes_over_other_keys_and_nested_values(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(integers_come_back),
-        cmocka_unit_test(random_numbers_come_back_bit_by_bit),
+        cmocka_unit_test(integers_round_trip),
+        cmocka_unit_test(random_numbers_round_trip_exactly),
         cmocka_unit_test(special_numbers_keep_their_kind),
         cmocka_unit_test(strings_and_names_point_into_the_bytes),
-        cmocka_unit_test(a_walk_by_next_and_a_skip_end_at_the_same_place),
-        cmocka_unit_test(every_cut_is_malformed_and_moves_nothing),
+        cmocka_unit_test(next_and_skip_end_at_the_same_position),
+        cmocka_unit_test(truncated_input_is_malformed_and_does_not_advance_the_reader),
         cmocka_unit_test(garbage_is_never_read_beyond_its_end),
-        cmocka_unit_test(counts_that_cannot_be_are_refused_at_the_head),
-        cmocka_unit_test(what_the_byte_form_does_not_have_is_malformed),
-        cmocka_unit_test(skip_goes_as_deep_as_the_limit),
-        cmocka_unit_test(typed_reads_leave_other_types_alone),
+        cmocka_unit_test(impossible_counts_are_rejected_in_the_header),
+        cmocka_unit_test(unsupported_encodings_are_malformed),
+        cmocka_unit_test(skip_handles_nesting_up_to_the_limit),
+        cmocka_unit_test(typed_read_does_not_consume_another_type),
         cmocka_unit_test(whole_floats_read_as_integers_within_range),
         cmocka_unit_test(signs_decide_between_int_and_uint),
-        cmocka_unit_test(find_passes_over_other_keys_and_nested_values),
+        cmocka_unit_test(find_skips_other_keys_and_nested_values),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

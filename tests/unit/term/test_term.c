@@ -46,7 +46,7 @@ static void exactly_one_value_passes(void **state)
     assert_int_equal(CHECK("\x92\xc0"), ERR_FORMAT);
 }
 
-static void nil_and_nan_are_no_keys(void **state)
+static void nil_and_nan_are_invalid_keys(void **state)
 {
     (void)state;
     assert_int_equal(CHECK("\x81\x01\xc0"), 0);
@@ -60,7 +60,7 @@ static void nil_and_nan_are_no_keys(void **state)
     assert_int_equal(CHECK("\x82\x01\x91\x05\xc0\x01"), ERR_FORMAT);
 }
 
-static void what_need_not_be_looked_at_closely_has_its_bytes(void **state)
+static void fixed_size_values_are_checked_for_length(void **state)
 {
     (void)state;
     static const uint8_t tags[] = {0x00, 0xff, 0xa0, 0xbf, 0xcc, 0xcd, 0xce, 0xcf, 0xd0, 0xd1, 0xd2, 0xd3};
@@ -75,7 +75,7 @@ static void what_need_not_be_looked_at_closely_has_its_bytes(void **state)
     }
 }
 
-static void depth_ends_at_the_limit(void **state)
+static void depth_is_limited(void **state)
 {
     (void)state;
     uint8_t bytes[2 * TERM_MAX_DEPTH + 4];
@@ -96,7 +96,7 @@ static void depth_ends_at_the_limit(void **state)
     assert_int_equal(term_check(bytes, sizeof bytes, 0), ERR_TOODEEP);
 }
 
-static void size_ends_at_the_limit(void **state)
+static void size_is_limited(void **state)
 {
     (void)state;
     size_t len = TERM_MAX_BYTES;
@@ -111,7 +111,7 @@ static void size_ends_at_the_limit(void **state)
     free(bytes);
 }
 
-static void every_cut_of_a_value_is_refused(void **state)
+static void every_truncated_value_is_rejected(void **state)
 {
     (void)state;
     struct buf buf;
@@ -129,7 +129,7 @@ static void every_cut_of_a_value_is_refused(void **state)
 }
 
 /* Bytes near a good value find more than bytes from nowhere. */
-static void mangled_values_are_never_read_outside(void **state)
+static void corrupted_values_are_never_read_out_of_bounds(void **state)
 {
     (void)state;
     struct buf buf;
@@ -176,7 +176,7 @@ static bool is_ref(const char *s)
     return yes;
 }
 
-static void well_formed_pids_are_pids(void **state)
+static void well_formed_pids_are_accepted(void **state)
 {
     (void)state;
     assert_true(is_pid(PID));
@@ -187,7 +187,7 @@ static void well_formed_pids_are_pids(void **state)
     assert_false(is_ref(PID));
 }
 
-static void anything_else_is_no_pid(void **state)
+static void malformed_pids_are_rejected(void **state)
 {
     (void)state;
     static const char *const bad[] = {
@@ -237,7 +237,7 @@ static void anything_else_is_no_pid(void **state)
             fail_msg("taken for a pid: %s", bad[i]);
 }
 
-static void refs_have_one_number_more(void **state)
+static void refs_have_one_more_number_than_pids(void **state)
 {
     (void)state;
     static const char *const bad[] = {
@@ -281,7 +281,7 @@ static void names_and_hosts_have_their_limits(void **state)
     assert_false(term_is_pid("<a@h\0:1/1.2.3>", 14));
 }
 
-static void every_cut_of_a_name_is_refused(void **state)
+static void every_truncated_name_is_rejected(void **state)
 {
     (void)state;
     for (size_t len = 0; len < strlen(PID); len++) {
@@ -297,7 +297,7 @@ static void every_cut_of_a_name_is_refused(void **state)
     }
 }
 
-static void pids_in_values_must_have_the_form(void **state)
+static void pids_inside_values_must_be_well_formed(void **state)
 {
     (void)state;
     assert_int_equal(CHECK("\xc7\x0d\x01<a@h:1/1.2.3>"), 0);
@@ -390,7 +390,7 @@ static void malformed_bytes_print_as_such(void **state)
     assert_string_equal(out, "{1, <malformed>");
 }
 
-static void every_cap_is_kept(void **state)
+static void printing_respects_every_buffer_size(void **state)
 {
     (void)state;
     struct buf buf;
@@ -417,7 +417,7 @@ static void every_cap_is_kept(void **state)
     buf_fini(&buf);
 }
 
-static void a_cut_leaves_no_half_character(void **state)
+static void truncation_never_splits_a_character(void **state)
 {
     (void)state;
     struct writer w;
@@ -475,7 +475,7 @@ static const char *error_text(struct writer *w)
     return w->text;
 }
 
-static void an_error_is_told_down_to_its_first_cause(void **state)
+static void error_is_printed_down_to_its_root_cause(void **state)
 {
     (void)state;
     struct writer w;
@@ -540,7 +540,7 @@ static void a_traceback_begins_where_the_first_cause_was_raised(void **state)
     buf_fini(&w.buf);
 }
 
-static void an_error_may_come_from_a_shutdown(void **state)
+static void errors_caused_by_shutdown_are_recognized(void **state)
 {
     (void)state;
     static const struct {
@@ -560,7 +560,7 @@ static void an_error_may_come_from_a_shutdown(void **state)
                          cases[i].is);
 }
 
-static void reasons_keep_their_cap(void **state)
+static void reason_text_respects_the_buffer_size(void **state)
 {
     (void)state;
     struct writer w;
@@ -581,28 +581,28 @@ int main(void)
         cmocka_unit_test(every_type_passes_the_check),
         cmocka_unit_test(functions_pass_only_where_they_are_allowed),
         cmocka_unit_test(exactly_one_value_passes),
-        cmocka_unit_test(nil_and_nan_are_no_keys),
-        cmocka_unit_test(what_need_not_be_looked_at_closely_has_its_bytes),
-        cmocka_unit_test(depth_ends_at_the_limit),
-        cmocka_unit_test(size_ends_at_the_limit),
-        cmocka_unit_test(every_cut_of_a_value_is_refused),
-        cmocka_unit_test(mangled_values_are_never_read_outside),
-        cmocka_unit_test(well_formed_pids_are_pids),
-        cmocka_unit_test(anything_else_is_no_pid),
-        cmocka_unit_test(refs_have_one_number_more),
+        cmocka_unit_test(nil_and_nan_are_invalid_keys),
+        cmocka_unit_test(fixed_size_values_are_checked_for_length),
+        cmocka_unit_test(depth_is_limited),
+        cmocka_unit_test(size_is_limited),
+        cmocka_unit_test(every_truncated_value_is_rejected),
+        cmocka_unit_test(corrupted_values_are_never_read_out_of_bounds),
+        cmocka_unit_test(well_formed_pids_are_accepted),
+        cmocka_unit_test(malformed_pids_are_rejected),
+        cmocka_unit_test(refs_have_one_more_number_than_pids),
         cmocka_unit_test(names_and_hosts_have_their_limits),
-        cmocka_unit_test(every_cut_of_a_name_is_refused),
-        cmocka_unit_test(pids_in_values_must_have_the_form),
+        cmocka_unit_test(every_truncated_name_is_rejected),
+        cmocka_unit_test(pids_inside_values_must_be_well_formed),
         cmocka_unit_test(scalars_print_as_lua_writes_them),
         cmocka_unit_test(tables_print_as_lua_writes_them),
         cmocka_unit_test(malformed_bytes_print_as_such),
-        cmocka_unit_test(every_cap_is_kept),
-        cmocka_unit_test(a_cut_leaves_no_half_character),
+        cmocka_unit_test(printing_respects_every_buffer_size),
+        cmocka_unit_test(truncation_never_splits_a_character),
         cmocka_unit_test(reasons_are_short),
         cmocka_unit_test(a_traceback_begins_where_the_first_cause_was_raised),
-        cmocka_unit_test(an_error_is_told_down_to_its_first_cause),
-        cmocka_unit_test(an_error_may_come_from_a_shutdown),
-        cmocka_unit_test(reasons_keep_their_cap),
+        cmocka_unit_test(error_is_printed_down_to_its_root_cause),
+        cmocka_unit_test(errors_caused_by_shutdown_are_recognized),
+        cmocka_unit_test(reason_text_respects_the_buffer_size),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

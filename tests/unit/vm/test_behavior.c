@@ -65,7 +65,7 @@ static void files_and_directories_of_the_path_are_found_by_name(void **state)
     place_fini(&p);
 }
 
-static void a_name_nobody_has_is_told_with_the_places(void **state)
+static void unknown_name_is_reported_with_the_searched_paths(void **state)
 {
     (void)state;
     struct place p;
@@ -80,14 +80,14 @@ static void a_name_nobody_has_is_told_with_the_places(void **state)
     place_fini(&p);
 }
 
-static void built_in_behaviours_are_there(void **state)
+static void built_in_behaviors_are_available(void **state)
 {
     (void)state;
     machine_test("for _, name in ipairs { 'counter', 'worker' } do\n"
                  "  eq(dozor.alive(dozor.spawn(name)), true) end\n");
 }
 
-static void what_does_not_load_says_why(void **state)
+static void load_failure_reports_the_reason(void **state)
 {
     (void)state;
     struct place p;
@@ -118,7 +118,7 @@ static void what_does_not_load_says_why(void **state)
     place_fini(&p);
 }
 
-static void registering_twice_with_something_else_is_refused(void **state)
+static void registering_a_name_with_a_different_value_is_rejected(void **state)
 {
     (void)state;
     machine_test("local b = { init = function() return 1 end, handle_call = function(_, s) return s end }\n"
@@ -133,7 +133,7 @@ static void registering_twice_with_something_else_is_refused(void **state)
                  "dozor.spawn('closure') dozor.spawn('closure') eq(up, 2)\n");
 }
 
-static void a_modules_table_counts_as_its_file(void **state)
+static void module_table_is_identified_with_its_file(void **state)
 {
     (void)state;
     struct place p;
@@ -156,7 +156,7 @@ static void a_modules_table_counts_as_its_file(void **state)
     place_fini(&p);
 }
 
-static void a_table_is_spawned_on_its_own_worker_from_anywhere(void **state)
+static void table_behavior_always_spawns_on_the_worker_that_owns_it(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -239,7 +239,7 @@ static void the_script_runs_as_main(void **state)
 }
 
 #define TEST(name) cmocka_unit_test(name)
-static void a_changed_file_is_loaded_when_that_is_asked_for(void **state)
+static void changed_file_is_reloaded_on_request(void **state)
 {
     (void)state;
     struct place p;
@@ -264,7 +264,7 @@ static void a_changed_file_is_loaded_when_that_is_asked_for(void **state)
     place_fini(&p);
 }
 
-static void only_a_file_is_replaced_by_new_code(void **state)
+static void only_file_behaviors_can_be_reloaded(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -278,16 +278,16 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(files_and_directories_of_the_path_are_found_by_name),
-        TEST(a_name_nobody_has_is_told_with_the_places),
-        TEST(built_in_behaviours_are_there),
-        TEST(what_does_not_load_says_why),
-        TEST(registering_twice_with_something_else_is_refused),
-        TEST(a_modules_table_counts_as_its_file),
-        TEST(a_table_is_spawned_on_its_own_worker_from_anywhere),
+        TEST(unknown_name_is_reported_with_the_searched_paths),
+        TEST(built_in_behaviors_are_available),
+        TEST(load_failure_reports_the_reason),
+        TEST(registering_a_name_with_a_different_value_is_rejected),
+        TEST(module_table_is_identified_with_its_file),
+        TEST(table_behavior_always_spawns_on_the_worker_that_owns_it),
         TEST(interpreted_behaviours_load),
         TEST(require_may_wait_and_loads_once),
-        TEST(a_changed_file_is_loaded_when_that_is_asked_for),
-        TEST(only_a_file_is_replaced_by_new_code),
+        TEST(changed_file_is_reloaded_on_request),
+        TEST(only_file_behaviors_can_be_reloaded),
         TEST(the_script_runs_as_main),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

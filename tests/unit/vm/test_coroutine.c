@@ -24,7 +24,7 @@ static void idle_processes_own_no_coroutine(void **state)
     machine_delete(m);
 }
 
-static void a_waiting_process_has_its_own_and_64_stay_when_they_are_done(void **state)
+static void waiting_process_owns_a_coroutine_and_64_are_pooled_afterwards(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -38,7 +38,7 @@ static void a_waiting_process_has_its_own_and_64_stay_when_they_are_done(void **
     machine_delete(m);
 }
 
-static void one_that_raised_or_was_left_in_a_wait_is_never_used_again(void **state)
+static void failed_or_suspended_coroutine_is_never_reused(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -51,7 +51,7 @@ static void one_that_raised_or_was_left_in_a_wait_is_never_used_again(void **sta
     machine_delete(m);
 }
 
-static void what_is_put_back_is_taken_next_and_holds_nothing(void **state)
+static void returned_coroutine_is_cleared_and_reused_first(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -80,9 +80,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(idle_processes_own_no_coroutine),
-        cmocka_unit_test(a_waiting_process_has_its_own_and_64_stay_when_they_are_done),
-        cmocka_unit_test(one_that_raised_or_was_left_in_a_wait_is_never_used_again),
-        cmocka_unit_test(what_is_put_back_is_taken_next_and_holds_nothing),
+        cmocka_unit_test(waiting_process_owns_a_coroutine_and_64_are_pooled_afterwards),
+        cmocka_unit_test(failed_or_suspended_coroutine_is_never_reused),
+        cmocka_unit_test(returned_coroutine_is_cleared_and_reused_first),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -53,7 +53,7 @@ static void is_malformed(struct machine *m, const char *bytes, size_t len)
 }
 #define MALFORMED(m, bytes) is_malformed(m, bytes, sizeof(bytes) - 1)
 
-static void every_head_is_read(void **state)
+static void every_header_type_is_decoded(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -102,7 +102,7 @@ static void every_head_is_read(void **state)
     machine_delete(m);
 }
 
-static void bytes_that_are_no_value_are_refused(void **state)
+static void malformed_bytes_are_rejected(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -126,7 +126,7 @@ static void bytes_that_are_no_value_are_refused(void **state)
     machine_delete(m);
 }
 
-static void functions_are_their_values_where_they_are_allowed_and_else_nil(void **state)
+static void functions_decode_where_allowed_and_are_nil_elsewhere(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -163,7 +163,7 @@ static void arguments_are_pushed_one_by_one(void **state)
     machine_delete(m);
 }
 
-static void only_what_needs_no_memory_is_pushed_as_fixed(void **state)
+static void fast_path_decodes_only_values_that_need_no_allocation(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -194,7 +194,7 @@ static size_t length_of(const char *data)
     return *data == '\xcd' ? 3 : *data == '\xce' ? 5 : 1;
 }
 
-static void what_is_pushed_in_place_is_what_the_api_pushes(void **state)
+static void fast_path_pushes_the_same_values_as_the_lua_api(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -212,7 +212,7 @@ static void what_is_pushed_in_place_is_what_the_api_pushes(void **state)
     machine_delete(m);
 }
 
-static void a_string_that_comes_often_is_fixed(void **state)
+static void frequent_string_is_cached_for_the_fast_path(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -231,7 +231,7 @@ static void a_string_that_comes_often_is_fixed(void **state)
     machine_delete(m);
 }
 
-static void maps_arrive_as_they_were(void **state)
+static void maps_round_trip(void **state)
 {
     (void)state;
     machine_test(
@@ -270,7 +270,7 @@ static bool is_known(struct vm *vm, const char *text, size_t len, uint32_t times
     return known;
 }
 
-static void a_string_is_known_by_all_of_its_bytes(void **state)
+static void string_cache_compares_all_bytes(void **state)
 {
     (void)state;
     static const char text[] = "abcdefghijklmnopqrstuvwxyz01234";
@@ -289,7 +289,7 @@ static void a_string_is_known_by_all_of_its_bytes(void **state)
 }
 
 /* One that takes its place lets it go; what is known survives collections. */
-static void a_known_string_is_pinned_until_another_takes_its_place(void **state)
+static void cached_string_is_pinned_until_evicted(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -312,16 +312,16 @@ static void a_known_string_is_pinned_until_another_takes_its_place(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_head_is_read),
-        cmocka_unit_test(bytes_that_are_no_value_are_refused),
-        cmocka_unit_test(functions_are_their_values_where_they_are_allowed_and_else_nil),
+        cmocka_unit_test(every_header_type_is_decoded),
+        cmocka_unit_test(malformed_bytes_are_rejected),
+        cmocka_unit_test(functions_decode_where_allowed_and_are_nil_elsewhere),
         cmocka_unit_test(arguments_are_pushed_one_by_one),
-        cmocka_unit_test(only_what_needs_no_memory_is_pushed_as_fixed),
-        cmocka_unit_test(what_is_pushed_in_place_is_what_the_api_pushes),
-        cmocka_unit_test(a_string_that_comes_often_is_fixed),
-        cmocka_unit_test(a_string_is_known_by_all_of_its_bytes),
-        cmocka_unit_test(a_known_string_is_pinned_until_another_takes_its_place),
-        cmocka_unit_test(maps_arrive_as_they_were),
+        cmocka_unit_test(fast_path_decodes_only_values_that_need_no_allocation),
+        cmocka_unit_test(fast_path_pushes_the_same_values_as_the_lua_api),
+        cmocka_unit_test(frequent_string_is_cached_for_the_fast_path),
+        cmocka_unit_test(string_cache_compares_all_bytes),
+        cmocka_unit_test(cached_string_is_pinned_until_evicted),
+        cmocka_unit_test(maps_round_trip),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -6,7 +6,7 @@
 /* echo(v): through a mailbox and back. */
 #define ECHO_LUA "local function echo(v) dozor.send(dozor.self(), v) return (dozor.receive(0)) end\n"
 
-static void scalars_survive(void **state)
+static void scalars_round_trip(void **state)
 {
     (void)state;
     machine_test(ECHO_LUA
@@ -34,7 +34,7 @@ static void boxed_integers_stay_boxed(void **state)
                           "assert(tostring(echo(5LL)) == '5LL' and tostring(echo(5ULL)) == '5ULL')\n");
 }
 
-static void tables_arrive_with_the_keys_they_had(void **state)
+static void table_keys_are_preserved(void **state)
 {
     (void)state;
     machine_test(
@@ -54,7 +54,7 @@ static void tables_arrive_with_the_keys_they_had(void **state)
         "local reversed = {} for i = 20, 1, -1 do reversed[i] = i end eq(echo(reversed), reversed)\n");
 }
 
-static void a_table_met_twice_is_copied_twice(void **state)
+static void table_referenced_twice_is_copied_twice(void **state)
 {
     (void)state;
     machine_test(ECHO_LUA
@@ -69,7 +69,7 @@ static void metatables_are_not_sent(void **state)
         "local back = echo(setmetatable({ 1 }, { __index = { x = 2 } })) eq(back.x, nil) eq(back, { 1 })");
 }
 
-static void what_cannot_be_sent_is_named_with_its_path(void **state)
+static void unsendable_value_is_reported_with_its_path(void **state)
 {
     (void)state;
     machine_test(
@@ -112,7 +112,7 @@ static void the_limits_are_64_levels_and_16_mib(void **state)
                  "assert(e.path:find('^message.a%[2%]'), e.path)\n");
 }
 
-static void pids_and_refs_are_strings_that_survive(void **state)
+static void pids_and_refs_round_trip_as_strings(void **state)
 {
     (void)state;
     machine_test(ECHO_LUA
@@ -127,7 +127,7 @@ static void pids_and_refs_are_strings_that_survive(void **state)
                  "end\n");
 }
 
-static void pids_inside_become_ext(void **state)
+static void nested_pids_are_encoded_as_ext_values(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -147,7 +147,7 @@ static void pids_inside_become_ext(void **state)
 }
 
 /* Where anything can be told, what cannot be sent is its text; that may be code of users. */
-static void a_table_that_changes_while_it_is_told_does_no_harm(void **state)
+static void table_modified_during_lossy_encoding_is_safe(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -175,16 +175,16 @@ static void a_table_that_changes_while_it_is_told_does_no_harm(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(scalars_survive),
+        cmocka_unit_test(scalars_round_trip),
         cmocka_unit_test(boxed_integers_stay_boxed),
-        cmocka_unit_test(tables_arrive_with_the_keys_they_had),
-        cmocka_unit_test(a_table_met_twice_is_copied_twice),
+        cmocka_unit_test(table_keys_are_preserved),
+        cmocka_unit_test(table_referenced_twice_is_copied_twice),
         cmocka_unit_test(metatables_are_not_sent),
-        cmocka_unit_test(what_cannot_be_sent_is_named_with_its_path),
+        cmocka_unit_test(unsendable_value_is_reported_with_its_path),
         cmocka_unit_test(the_limits_are_64_levels_and_16_mib),
-        cmocka_unit_test(pids_and_refs_are_strings_that_survive),
-        cmocka_unit_test(pids_inside_become_ext),
-        cmocka_unit_test(a_table_that_changes_while_it_is_told_does_no_harm),
+        cmocka_unit_test(pids_and_refs_round_trip_as_strings),
+        cmocka_unit_test(nested_pids_are_encoded_as_ext_values),
+        cmocka_unit_test(table_modified_during_lossy_encoding_is_safe),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

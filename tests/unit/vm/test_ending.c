@@ -107,7 +107,7 @@ static void hooks_run_in_the_order_they_were_given(void **state)
     machine_delete(m);
 }
 
-static void a_hook_of_a_process_left_behind_runs_when_the_state_goes(void **state)
+static void hook_of_a_remaining_process_runs_when_the_lua_state_closes(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -118,7 +118,7 @@ static void a_hook_of_a_process_left_behind_runs_when_the_state_goes(void **stat
     assert_int_equal(ran, 1);
 }
 
-static void terminate_may_wait_and_a_kill_ends_it_there(void **state)
+static void terminate_may_wait_and_can_be_killed_while_waiting(void **state)
 {
     (void)state;
     machine_test("local me = dozor.self()\n"
@@ -135,7 +135,7 @@ static void terminate_may_wait_and_a_kill_ends_it_there(void **state)
                  "eq(dozor.receive(0).type, 'down') eq((dozor.receive(100)), nil)\n");
 }
 
-static void what_is_raised_becomes_a_reason(void **state)
+static void raised_value_becomes_the_exit_reason(void **state)
 {
     (void)state;
     machine_test(
@@ -181,7 +181,7 @@ static void an_error_too_large_for_a_reason_is_shortened(void **state)
                  "assert(r.traceback:find('stack traceback'))\n");
 }
 
-static void an_error_in_terminate_or_an_exit_there_keeps_the_first_reason(void **state)
+static void error_or_exit_in_terminate_keeps_the_first_reason(void **state)
 {
     (void)state;
     machine_test("local function ends(b, stop)\n"
@@ -207,11 +207,11 @@ int main(void)
         cmocka_unit_test(a_crash_reaches_the_caller_and_runs_terminate),
         cmocka_unit_test(a_raised_table_keeps_its_fields),
         cmocka_unit_test(hooks_run_in_the_order_they_were_given),
-        cmocka_unit_test(a_hook_of_a_process_left_behind_runs_when_the_state_goes),
-        cmocka_unit_test(terminate_may_wait_and_a_kill_ends_it_there),
-        cmocka_unit_test(what_is_raised_becomes_a_reason),
+        cmocka_unit_test(hook_of_a_remaining_process_runs_when_the_lua_state_closes),
+        cmocka_unit_test(terminate_may_wait_and_can_be_killed_while_waiting),
+        cmocka_unit_test(raised_value_becomes_the_exit_reason),
         cmocka_unit_test(an_error_too_large_for_a_reason_is_shortened),
-        cmocka_unit_test(an_error_in_terminate_or_an_exit_there_keeps_the_first_reason),
+        cmocka_unit_test(error_or_exit_in_terminate_keeps_the_first_reason),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -63,7 +63,7 @@ static void an_error_has_a_code_a_message_and_the_callers_line(void **state)
     machine_delete(m);
 }
 
-static void what_was_got_is_shown_as_a_reader_would_write_it(void **state)
+static void offending_value_is_shown_in_lua_syntax(void **state)
 {
     (void)state;
     struct machine *m = booming();
@@ -103,7 +103,7 @@ static void an_error_raised_outside_of_any_script_has_no_line(void **state)
     machine_delete(m);
 }
 
-static void an_error_of_another_process_gets_this_callers_line_and_whom_it_asked(void **state)
+static void error_from_another_process_gains_the_call_site_and_the_target(void **state)
 {
     (void)state;
     machine_test(
@@ -116,7 +116,7 @@ static void an_error_of_another_process_gets_this_callers_line_and_whom_it_asked
         "assert(tostring(e):find('^body:3: call_failed: '), tostring(e))\n");
 }
 
-static void an_error_that_is_no_table_is_raised_as_it_is(void **state)
+static void non_table_error_is_raised_unchanged(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -148,10 +148,10 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(bad_arguments_are_named_at_the_callers_line),
         cmocka_unit_test(an_error_has_a_code_a_message_and_the_callers_line),
-        cmocka_unit_test(what_was_got_is_shown_as_a_reader_would_write_it),
+        cmocka_unit_test(offending_value_is_shown_in_lua_syntax),
         cmocka_unit_test(an_error_raised_outside_of_any_script_has_no_line),
-        cmocka_unit_test(an_error_of_another_process_gets_this_callers_line_and_whom_it_asked),
-        cmocka_unit_test(an_error_that_is_no_table_is_raised_as_it_is),
+        cmocka_unit_test(error_from_another_process_gains_the_call_site_and_the_target),
+        cmocka_unit_test(non_table_error_is_raised_unchanged),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

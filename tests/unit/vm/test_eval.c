@@ -65,7 +65,7 @@ static void plain_values_become_terms(void **state)
     gives("return {}", "{}");
 }
 
-static void a_behaviour_is_told_by_its_callbacks_and_shown_as_what_is_wrong_with_it(void **state)
+static void behavior_is_recognized_by_its_callbacks_and_its_problems_are_listed(void **state)
 {
     (void)state;
     struct result r = eval("return { init = function() end, version = 1, [1] = 'ignored' }");
@@ -81,7 +81,7 @@ static void a_behaviour_is_told_by_its_callbacks_and_shown_as_what_is_wrong_with
     assert_string_equal(r.value, "nil");
 }
 
-static void text_is_an_expression_or_a_chunk_and_its_value_is_data(void **state)
+static void source_may_be_an_expression_or_a_chunk_that_returns_data(void **state)
 {
     static const struct {
         const char *code, *value;
@@ -123,7 +123,7 @@ static void functions_are_references_in_specs_and_refused_in_configs(void **stat
             "value.nodes[1].start: a function cannot be sent");
 }
 
-static void what_cannot_be_a_term_is_named_with_its_path(void **state)
+static void unencodable_value_is_reported_with_its_path(void **state)
 {
     (void)state;
     refuses("return { a = { b = { 1, io.stdout } } }", ERR_MESSAGE, "value.a.b[2]: userdata cannot be sent");
@@ -132,7 +132,7 @@ static void what_cannot_be_a_term_is_named_with_its_path(void **state)
     refuses("local t = {} t[1] = t return t", ERR_MESSAGE, "value[1]: a table that contains itself");
 }
 
-static void a_script_that_fails_says_where(void **state)
+static void failing_script_reports_the_location(void **state)
 {
     (void)state;
     refuses("return {", ERR_SCRIPT, ":1: ");
@@ -145,7 +145,7 @@ static void a_script_that_fails_says_where(void **state)
     refuses("error({ a = 1 }) return 1", ERR_SCRIPT, "{ a = 1 }");
 }
 
-static void a_file_that_is_not_there_cannot_be_read(void **state)
+static void missing_file_is_an_error(void **state)
 {
     (void)state;
     enum eval_kind kind;
@@ -159,7 +159,7 @@ static void a_file_that_is_not_there_cannot_be_read(void **state)
     buf_fini(&message);
 }
 
-static void of_dozor_a_file_can_call_what_needs_no_host(void **state)
+static void file_can_call_only_host_independent_dozor_functions(void **state)
 {
     (void)state;
     struct result r = eval("local d = require 'dozor' local f = d.log.info f 'told to nobody'\n"
@@ -178,7 +178,7 @@ static void a_script_is_compiled_and_not_run(void **state)
     assert_int_equal(eval("").kind, EVAL_SCRIPT);
 }
 
-static void specs_that_start_each_other_are_told(void **state)
+static void cycle_between_specs_is_reported(void **state)
 {
     (void)state;
     refuses("local d = require 'dozor' local spec = { children = { { id = 'a', supervisor = 's' } } }\n"
@@ -222,15 +222,15 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(plain_values_become_terms),
-        cmocka_unit_test(a_behaviour_is_told_by_its_callbacks_and_shown_as_what_is_wrong_with_it),
-        cmocka_unit_test(text_is_an_expression_or_a_chunk_and_its_value_is_data),
+        cmocka_unit_test(behavior_is_recognized_by_its_callbacks_and_its_problems_are_listed),
+        cmocka_unit_test(source_may_be_an_expression_or_a_chunk_that_returns_data),
         cmocka_unit_test(functions_are_references_in_specs_and_refused_in_configs),
-        cmocka_unit_test(what_cannot_be_a_term_is_named_with_its_path),
-        cmocka_unit_test(a_script_that_fails_says_where),
-        cmocka_unit_test(a_file_that_is_not_there_cannot_be_read),
-        cmocka_unit_test(of_dozor_a_file_can_call_what_needs_no_host),
+        cmocka_unit_test(unencodable_value_is_reported_with_its_path),
+        cmocka_unit_test(failing_script_reports_the_location),
+        cmocka_unit_test(missing_file_is_an_error),
+        cmocka_unit_test(file_can_call_only_host_independent_dozor_functions),
         cmocka_unit_test(a_script_is_compiled_and_not_run),
-        cmocka_unit_test(specs_that_start_each_other_are_told),
+        cmocka_unit_test(cycle_between_specs_is_reported),
         cmocka_unit_test(a_value_too_large_for_a_term_is_refused),
         cmocka_unit_test(modules_beside_the_file_are_found),
     };

@@ -60,7 +60,7 @@ static void under_failures(const char *body)
     "}\n"                                                                                                    \
     "for i = 1, 200 do v.list[i] = { i, tostring(i), i / 3 } end\n"
 
-static void a_value_without_memory_is_not_sent(void **state)
+static void send_fails_when_out_of_memory(void **state)
 {
     (void)state;
     under_failures(NESTED "each_allocation(function()\n"
@@ -69,7 +69,7 @@ static void a_value_without_memory_is_not_sent(void **state)
                           "end)\n");
 }
 
-static void a_question_without_memory_is_not_asked(void **state)
+static void call_fails_when_out_of_memory(void **state)
 {
     (void)state;
     under_failures(NESTED "local server = dozor.spawn(function()\n"
@@ -85,7 +85,7 @@ static void a_question_without_memory_is_not_asked(void **state)
                           "dozor.send(server, 'stop') dozor.sleep(10)\n");
 }
 
-static void a_process_without_memory_is_not_spawned(void **state)
+static void spawn_fails_when_out_of_memory(void **state)
 {
     (void)state;
     under_failures("each_allocation(function()\n"
@@ -94,7 +94,7 @@ static void a_process_without_memory_is_not_spawned(void **state)
                    "dozor.sleep(10)\n");
 }
 
-static void a_monitor_or_a_link_without_memory_is_not_made(void **state)
+static void monitor_and_link_fail_when_out_of_memory(void **state)
 {
     (void)state;
     /* Where the other side has no memory for its record, the monitor ends as if that process could not be reached. */
@@ -111,7 +111,7 @@ static void a_monitor_or_a_link_without_memory_is_not_made(void **state)
                    "dozor.send(p, 'end') dozor.sleep(10)\n");
 }
 
-static void a_timer_without_memory_is_not_started(void **state)
+static void timer_start_fails_when_out_of_memory(void **state)
 {
     (void)state;
     under_failures("each_allocation(function()\n"
@@ -122,11 +122,11 @@ static void a_timer_without_memory_is_not_started(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_value_without_memory_is_not_sent),
-        cmocka_unit_test(a_question_without_memory_is_not_asked),
-        cmocka_unit_test(a_process_without_memory_is_not_spawned),
-        cmocka_unit_test(a_monitor_or_a_link_without_memory_is_not_made),
-        cmocka_unit_test(a_timer_without_memory_is_not_started),
+        cmocka_unit_test(send_fails_when_out_of_memory),
+        cmocka_unit_test(call_fails_when_out_of_memory),
+        cmocka_unit_test(spawn_fails_when_out_of_memory),
+        cmocka_unit_test(monitor_and_link_fail_when_out_of_memory),
+        cmocka_unit_test(timer_start_fails_when_out_of_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

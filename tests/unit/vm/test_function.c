@@ -27,7 +27,7 @@ static void a_value_keeps_its_reference_and_other_states_refuse_it(void **state)
     machine_delete(m);
 }
 
-static void fresh_closures_and_behaviour_tables_go_with_their_processes(void **state)
+static void closures_and_behavior_tables_are_released_with_their_processes(void **state)
 {
     (void)state;
     machine_test(
@@ -48,7 +48,7 @@ static void fresh_closures_and_behaviour_tables_go_with_their_processes(void **s
                                                                                    resize take some 100 KiB */
 }
 
-static void a_start_keeps_its_function_until_the_process_has_it(void **state)
+static void start_retains_its_function_until_the_process_takes_it(void **state)
 {
     (void)state;
     machine_test("local got = {}\n"
@@ -67,7 +67,7 @@ static void a_start_keeps_its_function_until_the_process_has_it(void **state)
                  "eq(dozor.call(got.p, 5), 5)");
 }
 
-static void what_a_spec_names_lives_as_long_as_its_owner(void **state)
+static void functions_in_a_spec_live_as_long_as_their_owner(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -95,7 +95,7 @@ static void what_a_spec_names_lives_as_long_as_its_owner(void **state)
     machine_delete(m);
 }
 
-static void a_reference_with_another_length_generation_or_number_is_nobodys(void **state)
+static void reference_with_a_wrong_length_generation_or_number_is_invalid(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -115,7 +115,7 @@ static void a_reference_with_another_length_generation_or_number_is_nobodys(void
     machine_delete(m);
 }
 
-static void a_slot_used_again_lets_go_of_what_its_former_owner_named(void **state)
+static void reused_slot_releases_the_functions_of_its_former_owner(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -138,7 +138,7 @@ static void a_slot_used_again_lets_go_of_what_its_former_owner_named(void **stat
     machine_delete(m);
 }
 
-static void nothing_named_or_nobody_to_keep_it_for_keeps_nothing(void **state)
+static void nothing_is_retained_without_functions_or_without_an_owner(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -155,7 +155,7 @@ static void nothing_named_or_nobody_to_keep_it_for_keeps_nothing(void **state)
     machine_delete(m);
 }
 
-static void what_was_named_twice_is_kept_until_it_was_released_twice(void **state)
+static void function_retained_twice_must_be_released_twice(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -185,13 +185,13 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_value_keeps_its_reference_and_other_states_refuse_it),
-        cmocka_unit_test(fresh_closures_and_behaviour_tables_go_with_their_processes),
-        cmocka_unit_test(a_start_keeps_its_function_until_the_process_has_it),
-        cmocka_unit_test(what_a_spec_names_lives_as_long_as_its_owner),
-        cmocka_unit_test(a_reference_with_another_length_generation_or_number_is_nobodys),
-        cmocka_unit_test(a_slot_used_again_lets_go_of_what_its_former_owner_named),
-        cmocka_unit_test(nothing_named_or_nobody_to_keep_it_for_keeps_nothing),
-        cmocka_unit_test(what_was_named_twice_is_kept_until_it_was_released_twice),
+        cmocka_unit_test(closures_and_behavior_tables_are_released_with_their_processes),
+        cmocka_unit_test(start_retains_its_function_until_the_process_takes_it),
+        cmocka_unit_test(functions_in_a_spec_live_as_long_as_their_owner),
+        cmocka_unit_test(reference_with_a_wrong_length_generation_or_number_is_invalid),
+        cmocka_unit_test(reused_slot_releases_the_functions_of_its_former_owner),
+        cmocka_unit_test(nothing_is_retained_without_functions_or_without_an_owner),
+        cmocka_unit_test(function_retained_twice_must_be_released_twice),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

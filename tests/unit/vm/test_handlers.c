@@ -16,7 +16,7 @@ static struct handlers *bound(struct machine *m, const char *expression, const c
     return h;
 }
 
-static void only_the_callbacks_that_are_there_are_kept(void **state)
+static void only_defined_callbacks_are_stored(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -32,7 +32,7 @@ static void only_the_callbacks_that_are_there_are_kept(void **state)
     machine_delete(m);
 }
 
-static void the_interpreted_twin_is_shown_with_the_plain_name(void **state)
+static void interpreted_variant_is_shown_under_the_plain_name(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -41,7 +41,7 @@ static void the_interpreted_twin_is_shown_with_the_plain_name(void **state)
     machine_delete(m);
 }
 
-static void those_of_a_table_stay_while_a_process_runs_them(void **state)
+static void table_handlers_live_while_a_process_uses_them(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -67,7 +67,7 @@ static void those_of_a_table_stay_while_a_process_runs_them(void **state)
     machine_delete(m);
 }
 
-static void those_of_a_name_stay_as_long_as_the_state(void **state)
+static void named_handlers_live_as_long_as_the_lua_state(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -93,10 +93,10 @@ static void a_table_spawned_again_is_not_bound_again(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_the_callbacks_that_are_there_are_kept),
-        cmocka_unit_test(the_interpreted_twin_is_shown_with_the_plain_name),
-        cmocka_unit_test(those_of_a_table_stay_while_a_process_runs_them),
-        cmocka_unit_test(those_of_a_name_stay_as_long_as_the_state),
+        cmocka_unit_test(only_defined_callbacks_are_stored),
+        cmocka_unit_test(interpreted_variant_is_shown_under_the_plain_name),
+        cmocka_unit_test(table_handlers_live_while_a_process_uses_them),
+        cmocka_unit_test(named_handlers_live_as_long_as_the_lua_state),
         cmocka_unit_test(a_table_spawned_again_is_not_bound_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

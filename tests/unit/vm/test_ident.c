@@ -2,7 +2,7 @@
 #include "machine.h"
 #include "vm/state.h"
 
-static void a_text_is_a_pid_or_a_ref_by_its_bytes_alone(void **state)
+static void pid_and_ref_strings_are_recognized_by_their_bytes(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -43,7 +43,7 @@ static void a_text_is_a_pid_or_a_ref_by_its_bytes_alone(void **state)
     machine_delete(m);
 }
 
-static void texts_too_long_for_the_cache_mean_the_same(void **state)
+static void strings_too_long_for_the_cache_resolve_identically(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -73,7 +73,7 @@ static void texts_too_long_for_the_cache_mean_the_same(void **state)
     machine_delete(m);
 }
 
-static void a_pid_is_pushed_as_its_text_and_nobody_as_nil(void **state)
+static void pid_is_pushed_as_a_string_and_no_pid_as_nil(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -94,7 +94,7 @@ static void a_pid_is_pushed_as_its_text_and_nobody_as_nil(void **state)
     machine_delete(m);
 }
 
-static void a_dest_that_was_learnt_is_known_until_its_place_is_taken(void **state)
+static void destination_stays_cached_until_evicted(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -120,7 +120,7 @@ static void a_dest_that_was_learnt_is_known_until_its_place_is_taken(void **stat
     machine_delete(m);
 }
 
-static void text_that_names_a_host_nobody_met_is_text_until_it_is_met(void **state)
+static void pid_of_an_unknown_host_stays_a_string_until_the_host_is_known(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -143,7 +143,7 @@ static void text_that_names_a_host_nobody_met_is_text_until_it_is_met(void **sta
     machine_delete(m);
 }
 
-static void messages_find_whom_they_are_for_whatever_the_caches_hold(void **state)
+static void messages_reach_their_recipient_regardless_of_cache_contents(void **state)
 {
     (void)state;
     machine_test(
@@ -174,7 +174,7 @@ static void a_time_is_a_number_infinity_or_absent(void **state)
                  "fails('bad_argument', dozor.sleep, 0/0)\n");
 }
 
-static void a_name_of_255_bytes_is_a_dest_and_a_longer_one_is_not(void **state)
+static void destination_name_is_limited_to_255_bytes(void **state)
 {
     (void)state;
     machine_test("local longest = ('n'):rep(255)\n"
@@ -186,14 +186,14 @@ static void a_name_of_255_bytes_is_a_dest_and_a_longer_one_is_not(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_text_is_a_pid_or_a_ref_by_its_bytes_alone),
-        cmocka_unit_test(texts_too_long_for_the_cache_mean_the_same),
-        cmocka_unit_test(a_pid_is_pushed_as_its_text_and_nobody_as_nil),
-        cmocka_unit_test(a_dest_that_was_learnt_is_known_until_its_place_is_taken),
-        cmocka_unit_test(text_that_names_a_host_nobody_met_is_text_until_it_is_met),
-        cmocka_unit_test(messages_find_whom_they_are_for_whatever_the_caches_hold),
+        cmocka_unit_test(pid_and_ref_strings_are_recognized_by_their_bytes),
+        cmocka_unit_test(strings_too_long_for_the_cache_resolve_identically),
+        cmocka_unit_test(pid_is_pushed_as_a_string_and_no_pid_as_nil),
+        cmocka_unit_test(destination_stays_cached_until_evicted),
+        cmocka_unit_test(pid_of_an_unknown_host_stays_a_string_until_the_host_is_known),
+        cmocka_unit_test(messages_reach_their_recipient_regardless_of_cache_contents),
         cmocka_unit_test(a_time_is_a_number_infinity_or_absent),
-        cmocka_unit_test(a_name_of_255_bytes_is_a_dest_and_a_longer_one_is_not),
+        cmocka_unit_test(destination_name_is_limited_to_255_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -34,7 +34,7 @@ static struct machine *interruptible(void)
     return m;
 }
 
-static void a_turn_that_is_to_end_ends_with_runaway_whatever_it_catches(void **state)
+static void runaway_interrupt_cannot_be_caught(void **state)
 {
     (void)state;
     struct machine *m = interruptible();
@@ -56,7 +56,7 @@ static void a_turn_that_is_to_end_ends_with_runaway_whatever_it_catches(void **s
     machine_delete(m);
 }
 
-static void a_turn_that_is_to_report_says_where_it_is_and_goes_on(void **state)
+static void report_interrupt_logs_the_location_and_the_turn_continues(void **state)
 {
     (void)state;
     struct machine *m = interruptible();
@@ -78,7 +78,7 @@ static void an_interruption_meant_for_another_turn_does_nothing(void **state)
     machine_delete(m);
 }
 
-static void a_hook_of_the_users_is_there_again_after_ours(void **state)
+static void user_debug_hook_is_restored_after_an_interrupt(void **state)
 {
     (void)state;
     struct machine *m = interruptible();
@@ -106,7 +106,7 @@ static void an_armed_hook_without_a_reason_is_disarmed(void **state)
 }
 
 /* Lua's errors leave a function of the core by another way than return does. */
-static void whoever_leaves_the_core_is_outside(void **state)
+static void leaving_the_core_marks_the_thread_as_outside(void **state)
 {
     (void)state;
     struct machine *m = interruptible();
@@ -163,7 +163,7 @@ static void exceed(void *ctx, enum log_level level, const char *text, const stru
     interrupt_arm(vm);
 }
 
-static void memory_that_one_turn_had_no_time_for_is_looked_at_in_the_next(void **state)
+static void deferred_memory_check_runs_in_the_next_turn(void **state)
 {
     (void)state;
     struct machine *m = interruptible();
@@ -192,14 +192,14 @@ static void a_state_knows_its_thread_and_signal(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_turn_that_is_to_end_ends_with_runaway_whatever_it_catches),
-        cmocka_unit_test(a_turn_that_is_to_report_says_where_it_is_and_goes_on),
+        cmocka_unit_test(runaway_interrupt_cannot_be_caught),
+        cmocka_unit_test(report_interrupt_logs_the_location_and_the_turn_continues),
         cmocka_unit_test(an_interruption_meant_for_another_turn_does_nothing),
-        cmocka_unit_test(a_hook_of_the_users_is_there_again_after_ours),
-        cmocka_unit_test(whoever_leaves_the_core_is_outside),
+        cmocka_unit_test(user_debug_hook_is_restored_after_an_interrupt),
+        cmocka_unit_test(leaving_the_core_marks_the_thread_as_outside),
         cmocka_unit_test(an_armed_hook_without_a_reason_is_disarmed),
         cmocka_unit_test(between_two_messages_a_worker_is_inside_the_core),
-        cmocka_unit_test(memory_that_one_turn_had_no_time_for_is_looked_at_in_the_next),
+        cmocka_unit_test(deferred_memory_check_runs_in_the_next_turn),
         cmocka_unit_test(a_state_knows_its_thread_and_signal),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -3,7 +3,7 @@
 #include "machine.h"
 #include "vm/state.h"
 
-static void a_built_in_behaviour_is_found_with_its_source(void **state)
+static void built_in_behavior_is_found_with_its_source(void **state)
 {
     (void)state;
     machine_test("local kind, source, path = core.behavior_find('counter')\n"
@@ -38,7 +38,7 @@ static void a_table_belongs_to_the_state_that_registered_it(void **state)
         "assert(found.mine and found.counter)\n");
 }
 
-static void the_table_of_another_state_is_not_ours(void **state)
+static void table_from_another_lua_state_is_not_recognized(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -80,7 +80,7 @@ static int load_native(void *ctx, const char *path, const char **why)
     return ERR_IO;
 }
 
-static void native_behaviours_take_their_names(void **state)
+static void native_behaviors_reserve_their_names(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -92,7 +92,7 @@ static void native_behaviours_take_their_names(void **state)
     machine_delete(m);
 }
 
-static void an_extension_loads_or_says_why_not(void **state)
+static void extension_loads_or_reports_the_reason(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -108,13 +108,13 @@ static void an_extension_loads_or_says_why_not(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_built_in_behaviour_is_found_with_its_source),
+        cmocka_unit_test(built_in_behavior_is_found_with_its_source),
         cmocka_unit_test(names_and_paths_are_strings),
         cmocka_unit_test(a_table_belongs_to_the_state_that_registered_it),
-        cmocka_unit_test(the_table_of_another_state_is_not_ours),
+        cmocka_unit_test(table_from_another_lua_state_is_not_recognized),
         cmocka_unit_test(bound_callbacks_are_known_by_their_name),
-        cmocka_unit_test(native_behaviours_take_their_names),
-        cmocka_unit_test(an_extension_loads_or_says_why_not),
+        cmocka_unit_test(native_behaviors_reserve_their_names),
+        cmocka_unit_test(extension_loads_or_reports_the_reason),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

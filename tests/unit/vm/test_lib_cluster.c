@@ -25,7 +25,7 @@ static void a_host_without_a_cluster_is_local(void **state)
                  "assert(not pcall(core.global_whereis))\n");
 }
 
-static void a_cluster_wide_name_is_asked_of_the_port(void **state)
+static void global_name_lookup_uses_the_cluster_port(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -83,7 +83,7 @@ static void a_process_of_another_worker_is_marked_there(void **state)
     machine_delete(m);
 }
 
-static void what_does_not_live_here_is_not_marked(void **state)
+static void dead_or_remote_process_is_not_marked(void **state)
 {
     (void)state;
     machine_test("core.mark_global('no pid') core.mark_global(5) core.mark_global()\n"
@@ -96,10 +96,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_host_without_a_cluster_is_local),
-        cmocka_unit_test(a_cluster_wide_name_is_asked_of_the_port),
+        cmocka_unit_test(global_name_lookup_uses_the_cluster_port),
         cmocka_unit_test(a_process_is_marked_on_its_own_thread),
         cmocka_unit_test(a_process_of_another_worker_is_marked_there),
-        cmocka_unit_test(what_does_not_live_here_is_not_marked),
+        cmocka_unit_test(dead_or_remote_process_is_not_marked),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,7 +1,7 @@
 /* test_lib_durable.c - values as bytes, the path of a process that starts, and messages that are kept for a while. */
 #include "machine.h"
 
-static void bytes_become_the_same_value_again(void **state)
+static void values_round_trip_through_bytes(void **state)
 {
     (void)state;
     machine_test("local value = { 1, 'two', { three = core.self() } }\n"
@@ -11,14 +11,14 @@ static void bytes_become_the_same_value_again(void **state)
                  "fails('bad_format', core.unpack, core.pack(1) .. core.pack(2))");
 }
 
-static void who_has_no_supervisor_has_no_path(void **state)
+static void unsupervised_process_has_no_path(void **state)
 {
     (void)state;
     machine_test("eq(core.start_path(), nil)\n"
                  "dozor.spawn({ init = function() eq(core.start_path(), nil) return {} end })");
 }
 
-static void kept_messages_leave_before_a_wait_or_when_they_are_let_go(void **state)
+static void held_messages_are_sent_before_a_wait_or_on_release(void **state)
 {
     (void)state;
     machine_test("local me = core.self()\n"
@@ -34,7 +34,7 @@ static void kept_messages_leave_before_a_wait_or_when_they_are_let_go(void **sta
                  "dozor.send(me, 4) eq(core.own_info().mailbox, 1)");
 }
 
-static void kept_timers_run_when_they_are_let_go_and_can_be_cancelled(void **state)
+static void held_timers_start_on_release_and_can_be_cancelled(void **state)
 {
     (void)state;
     machine_test("local me = core.self()\n"
@@ -54,7 +54,7 @@ static void kept_timers_run_when_they_are_let_go_and_can_be_cancelled(void **sta
                  "core.let_go()");
 }
 
-static void kept_messages_end_with_their_process(void **state)
+static void held_messages_are_dropped_with_their_process(void **state)
 {
     (void)state;
     machine_test("local me = core.self()\n"
@@ -70,11 +70,11 @@ static void kept_messages_end_with_their_process(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(bytes_become_the_same_value_again),
-        cmocka_unit_test(who_has_no_supervisor_has_no_path),
-        cmocka_unit_test(kept_messages_leave_before_a_wait_or_when_they_are_let_go),
-        cmocka_unit_test(kept_timers_run_when_they_are_let_go_and_can_be_cancelled),
-        cmocka_unit_test(kept_messages_end_with_their_process),
+        cmocka_unit_test(values_round_trip_through_bytes),
+        cmocka_unit_test(unsupervised_process_has_no_path),
+        cmocka_unit_test(held_messages_are_sent_before_a_wait_or_on_release),
+        cmocka_unit_test(held_timers_start_on_release_and_can_be_cancelled),
+        cmocka_unit_test(held_messages_are_dropped_with_their_process),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

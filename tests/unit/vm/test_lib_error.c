@@ -1,7 +1,7 @@
 /* test_lib_error.c - errors made by Lua code as the core makes them. */
 #include "machine.h"
 
-static void an_error_has_code_message_fields_and_where_it_was_made(void **state)
+static void error_has_code_message_fields_and_source_location(void **state)
 {
     (void)state;
     machine_test(
@@ -12,14 +12,14 @@ static void an_error_has_code_message_fields_and_where_it_was_made(void **state)
         "eq('<' .. e .. '>', '<' .. tostring(e) .. '>')\n");
 }
 
-static void fields_may_replace_what_the_core_wrote(void **state)
+static void fields_may_override_the_defaults(void **state)
 {
     (void)state;
     machine_test("local e = core.make_error('timeout', 'late', { message = 'later', where = 'there:1' })\n"
                  "eq(e.message, 'later') eq(tostring(e), 'there:1: timeout: later')\n");
 }
 
-static void a_code_the_core_does_not_know_is_a_bad_argument(void **state)
+static void unknown_error_code_is_a_bad_argument(void **state)
 {
     (void)state;
     machine_test("eq(core.make_error('no_such_code', 'text').code, 'bad_argument')\n"
@@ -38,9 +38,9 @@ static void code_and_message_are_strings(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_error_has_code_message_fields_and_where_it_was_made),
-        cmocka_unit_test(fields_may_replace_what_the_core_wrote),
-        cmocka_unit_test(a_code_the_core_does_not_know_is_a_bad_argument),
+        cmocka_unit_test(error_has_code_message_fields_and_source_location),
+        cmocka_unit_test(fields_may_override_the_defaults),
+        cmocka_unit_test(unknown_error_code_is_a_bad_argument),
         cmocka_unit_test(code_and_message_are_strings),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

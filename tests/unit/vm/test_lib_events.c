@@ -1,7 +1,7 @@
 /* test_lib_events.c - the pids of the core's own processes, and processes that nobody sees. */
 #include "machine.h"
 
-static void the_pids_of_the_cores_own_processes_are_told(void **state)
+static void system_and_event_hub_pids_are_exposed(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -14,7 +14,7 @@ static void the_pids_of_the_cores_own_processes_are_told(void **state)
     machine_delete(m);
 }
 
-static void a_hidden_process_runs_here_and_is_not_listed(void **state)
+static void hidden_process_runs_locally_and_is_not_listed(void **state)
 {
     (void)state;
     machine_test("local upvalue = 0\n"
@@ -30,7 +30,7 @@ static void a_hidden_process_runs_here_and_is_not_listed(void **state)
                  "dozor.kill(pid) dozor.stop(other)\n");
 }
 
-static void what_cannot_be_a_process_is_refused(void **state)
+static void invalid_process_body_is_rejected(void **state)
 {
     (void)state;
     machine_test(
@@ -43,7 +43,7 @@ static void what_cannot_be_a_process_is_refused(void **state)
         "eq(e.call, 'spawn')\n");
 }
 
-static void its_function_is_kept_until_the_process_has_it(void **state)
+static void function_is_retained_until_the_process_takes_it(void **state)
 {
     (void)state;
     machine_test("local me = dozor.self()\n"
@@ -57,10 +57,10 @@ static void its_function_is_kept_until_the_process_has_it(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_pids_of_the_cores_own_processes_are_told),
-        cmocka_unit_test(a_hidden_process_runs_here_and_is_not_listed),
-        cmocka_unit_test(what_cannot_be_a_process_is_refused),
-        cmocka_unit_test(its_function_is_kept_until_the_process_has_it),
+        cmocka_unit_test(system_and_event_hub_pids_are_exposed),
+        cmocka_unit_test(hidden_process_runs_locally_and_is_not_listed),
+        cmocka_unit_test(invalid_process_body_is_rejected),
+        cmocka_unit_test(function_is_retained_until_the_process_takes_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

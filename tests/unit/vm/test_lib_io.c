@@ -51,7 +51,7 @@ static void a_state_closes_while_its_processes_wait(void **state)
     machine_delete(m);
 }
 
-static void at_end_runs_when_the_process_is_killed(void **state)
+static void at_end_hook_runs_when_the_process_is_killed(void **state)
 {
     (void)state;
     machine_test("local ended\n"
@@ -69,7 +69,7 @@ int main(void)
         cmocka_unit_test(a_process_is_woken_when_its_descriptor_is_ready),
         cmocka_unit_test(a_lookup_wakes_its_process),
         cmocka_unit_test(a_state_closes_while_its_processes_wait),
-        cmocka_unit_test(at_end_runs_when_the_process_is_killed),
+        cmocka_unit_test(at_end_hook_runs_when_the_process_is_killed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

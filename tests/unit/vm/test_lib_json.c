@@ -1,7 +1,7 @@
 /* test_lib_json.c - JSON text and values: what goes out comes back. */
 #include "machine.h"
 
-static void numbers_come_back_as_they_were(void **state)
+static void numbers_round_trip(void **state)
 {
     (void)state;
     machine_test(
@@ -23,7 +23,7 @@ static void numbers_come_back_as_they_were(void **state)
         "'[null,null,\"5\",\"18446744073709551615\"]')\n");
 }
 
-static void strings_come_back_whatever_is_in_them(void **state)
+static void strings_with_any_content_round_trip(void **state)
 {
     (void)state;
     machine_test(
@@ -35,7 +35,7 @@ static void strings_come_back_whatever_is_in_them(void **state)
         "eq(json.decode '\"\\\\ud800x\"', '\\239\\191\\189x')\n");
 }
 
-static void null_and_empty_lists_come_back_also_through_messages(void **state)
+static void null_and_empty_lists_round_trip_through_messages(void **state)
 {
     (void)state;
     machine_test(
@@ -64,7 +64,7 @@ static void tables_become_lists_or_objects(void **state)
         "eq(json.decode ' { \"a\" : [ 1 , { \"b\" : true } ] } ', { a = { 1, { b = true } } })\n");
 }
 
-static void what_has_no_json_form_is_named(void **state)
+static void unencodable_value_is_named_in_the_error(void **state)
 {
     (void)state;
     machine_test(
@@ -79,7 +79,7 @@ static void what_has_no_json_form_is_named(void **state)
         "bad({ long, long, 1 }, 'value[2]: larger than 64 MiB')\n");
 }
 
-static void what_is_no_json_is_told_with_its_place(void **state)
+static void invalid_json_is_reported_with_its_position(void **state)
 {
     (void)state;
     machine_test(
@@ -99,12 +99,12 @@ static void what_is_no_json_is_told_with_its_place(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(numbers_come_back_as_they_were),
-        cmocka_unit_test(strings_come_back_whatever_is_in_them),
-        cmocka_unit_test(null_and_empty_lists_come_back_also_through_messages),
+        cmocka_unit_test(numbers_round_trip),
+        cmocka_unit_test(strings_with_any_content_round_trip),
+        cmocka_unit_test(null_and_empty_lists_round_trip_through_messages),
         cmocka_unit_test(tables_become_lists_or_objects),
-        cmocka_unit_test(what_has_no_json_form_is_named),
-        cmocka_unit_test(what_is_no_json_is_told_with_its_place),
+        cmocka_unit_test(unencodable_value_is_named_in_the_error),
+        cmocka_unit_test(invalid_json_is_reported_with_its_position),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -21,7 +21,7 @@ static void links_break_both_ways_and_can_be_trapped(void **state)
         "dozor.trap_exit(false)\n");
 }
 
-static void monitors_fire_once_or_are_silenced(void **state)
+static void monitors_fire_once_unless_removed(void **state)
 {
     (void)state;
     machine_test("local pid, ref = dozor.spawn(function() dozor.receive() end, nil, { monitor = true })\n"
@@ -37,7 +37,7 @@ static void monitors_fire_once_or_are_silenced(void **state)
                  "eq(dozor.demonitor(r4), false)\n");
 }
 
-static void what_is_no_pid_is_refused_at_the_callers_line(void **state)
+static void invalid_pid_is_rejected_at_the_call_site(void **state)
 {
     (void)state;
     machine_test("for _, f in ipairs { dozor.link, dozor.unlink } do\n"
@@ -58,7 +58,7 @@ static void what_is_no_pid_is_refused_at_the_callers_line(void **state)
                  "wrong('dest', 'a pid or a registered name', '\"\"', function() dozor.monitor('') end)\n");
 }
 
-static void unlink_also_takes_back_an_exit_that_waits_in_the_mailbox(void **state)
+static void unlink_discards_a_queued_exit_message(void **state)
 {
     (void)state;
     machine_test(
@@ -87,7 +87,7 @@ static void unlink_while_receive_looks_for_a_match_loses_no_message(void **state
         "eq(dozor.receive(0, match), 2) eq(dozor.receive(0), 1) eq((dozor.receive(0)), nil)\n");
 }
 
-static void demonitor_takes_back_a_notice_that_waits(void **state)
+static void demonitor_discards_a_queued_notification(void **state)
 {
     (void)state;
     machine_test("local pid, ref = dozor.spawn(function() dozor.receive() end, nil, { monitor = true })\n"
@@ -98,7 +98,7 @@ static void demonitor_takes_back_a_notice_that_waits(void **state)
                  "eq(dozor.demonitor(other), false)\n");
 }
 
-static void a_link_to_nobody_is_an_exit_with_noproc(void **state)
+static void link_to_a_dead_process_exits_with_noproc(void **state)
 {
     (void)state;
     machine_test("local gone = dozor.spawn(function() end) dozor.sleep(1)\n"
@@ -119,7 +119,7 @@ static void a_normal_end_only_unlinks(void **state)
                  "eq(dozor.info(dozor.self()).links, {})\n");
 }
 
-static void kill_ends_without_terminate_and_a_second_one_changes_nothing(void **state)
+static void kill_skips_terminate_and_is_idempotent(void **state)
 {
     (void)state;
     machine_test("local ran = false\n"
@@ -142,7 +142,7 @@ static void a_monitor_by_name_follows_the_process_not_the_name(void **state)
                  "eq(dozor.receive(0), { type = 'down', ref = ref, pid = pid, reason = 'killed' })\n");
 }
 
-static void outside_of_a_process_there_is_nobody_to_bind(void **state)
+static void link_and_monitor_fail_outside_a_process(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -160,16 +160,16 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(links_break_both_ways_and_can_be_trapped),
-        cmocka_unit_test(monitors_fire_once_or_are_silenced),
-        cmocka_unit_test(what_is_no_pid_is_refused_at_the_callers_line),
-        cmocka_unit_test(unlink_also_takes_back_an_exit_that_waits_in_the_mailbox),
+        cmocka_unit_test(monitors_fire_once_unless_removed),
+        cmocka_unit_test(invalid_pid_is_rejected_at_the_call_site),
+        cmocka_unit_test(unlink_discards_a_queued_exit_message),
         cmocka_unit_test(unlink_while_receive_looks_for_a_match_loses_no_message),
-        cmocka_unit_test(demonitor_takes_back_a_notice_that_waits),
-        cmocka_unit_test(a_link_to_nobody_is_an_exit_with_noproc),
+        cmocka_unit_test(demonitor_discards_a_queued_notification),
+        cmocka_unit_test(link_to_a_dead_process_exits_with_noproc),
         cmocka_unit_test(a_normal_end_only_unlinks),
-        cmocka_unit_test(kill_ends_without_terminate_and_a_second_one_changes_nothing),
+        cmocka_unit_test(kill_skips_terminate_and_is_idempotent),
         cmocka_unit_test(a_monitor_by_name_follows_the_process_not_the_name),
-        cmocka_unit_test(outside_of_a_process_there_is_nobody_to_bind),
+        cmocka_unit_test(link_and_monitor_fail_outside_a_process),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -27,7 +27,7 @@ static void lines_below_the_hosts_level_are_not_written(void **state)
     machine_delete(m);
 }
 
-static void tables_are_shown_whatever_is_in_them(void **state)
+static void tables_with_any_content_can_be_logged(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -67,7 +67,7 @@ static void only_the_first_32_fields_are_written(void **state)
     machine_delete(m);
 }
 
-static void what_is_no_line_is_refused(void **state)
+static void invalid_log_arguments_are_rejected(void **state)
 {
     (void)state;
     machine_test("assert(not pcall(core.log)) assert(not pcall(core.log, 'info', 'x')) assert(not "
@@ -77,7 +77,7 @@ static void what_is_no_line_is_refused(void **state)
                  "eq(core.log(3, 'x', { 'a' }), true)\n");
 }
 
-static void cjson_is_the_one_linked_in(void **state)
+static void cjson_module_is_built_in(void **state)
 {
     (void)state;
     machine_test("local cjson = require 'cjson'\n"
@@ -90,10 +90,10 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(lines_have_their_level_their_text_and_their_fields),
         cmocka_unit_test(lines_below_the_hosts_level_are_not_written),
-        cmocka_unit_test(tables_are_shown_whatever_is_in_them),
+        cmocka_unit_test(tables_with_any_content_can_be_logged),
         cmocka_unit_test(only_the_first_32_fields_are_written),
-        cmocka_unit_test(what_is_no_line_is_refused),
-        cmocka_unit_test(cjson_is_the_one_linked_in),
+        cmocka_unit_test(invalid_log_arguments_are_rejected),
+        cmocka_unit_test(cjson_module_is_built_in),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

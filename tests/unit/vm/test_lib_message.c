@@ -121,7 +121,7 @@ static void without_a_cluster_other_nodes_are_not_connected(void **state)
                  "fails('noproc', dozor.call, { name = 'x', node = dozor.node() }, 1)\n");
 }
 
-static void a_dest_that_is_none_is_refused_at_the_callers_line(void **state)
+static void invalid_destination_is_rejected_at_the_call_site(void **state)
 {
     (void)state;
     machine_test("local dest = 'a pid, a registered name or { name =, node = }'\n"
@@ -141,7 +141,7 @@ static void a_dest_that_is_none_is_refused_at_the_callers_line(void **state)
                  "fails('bad_argument', dozor.call, 'x', 1, 0/0)\n");
 }
 
-static void a_call_to_nobody_says_whom_it_looked_for(void **state)
+static void call_to_a_missing_process_names_the_destination(void **state)
 {
     (void)state;
     machine_test("local e = fails('noproc', dozor.call, 'nobody', 1)\n"
@@ -155,7 +155,7 @@ static void a_call_to_nobody_says_whom_it_looked_for(void **state)
                  "eq(e.timeout_ms, 10)\n");
 }
 
-static void what_cannot_be_sent_reaches_nobody(void **state)
+static void unsendable_value_is_not_delivered(void **state)
 {
     (void)state;
     machine_test(SERVER "local pid = dozor.spawn(server)\n"
@@ -165,7 +165,7 @@ static void what_cannot_be_sent_reaches_nobody(void **state)
                         "eq(dozor.info(pid).handled, 0)\n");
 }
 
-static void a_reply_goes_to_the_question_it_belongs_to_once(void **state)
+static void reply_is_delivered_once_to_the_matching_call(void **state)
 {
     (void)state;
     machine_test(
@@ -184,7 +184,7 @@ static void a_reply_goes_to_the_question_it_belongs_to_once(void **state)
         "eq(fails('bad_message', dozor.reply, froms[1], print).path, 'reply')\n");
 }
 
-static void a_lua_process_takes_no_requests(void **state)
+static void lua_process_rejects_internal_requests(void **state)
 {
     (void)state;
     machine_test(SERVER
@@ -197,7 +197,7 @@ static void a_lua_process_takes_no_requests(void **state)
                  "eq(dozor.call(pid, 'get'), 0)\n");
 }
 
-static void an_unknown_name_is_answered_false_without_waiting(void **state)
+static void unknown_name_returns_false_without_waiting(void **state)
 {
     (void)state;
     machine_test("eq(core.ask('stop', 'nobody'), false) eq(core.ask('info', { name = 'nobody', node = "
@@ -216,7 +216,7 @@ static void a_full_mailbox_drops_casts_and_refuses_calls(void **state)
                  "dozor.sleep(1) eq(dozor.call(pid, 1), 10)\n");
 }
 
-static void a_name_on_another_node_is_sent_to_by_name(void **state)
+static void message_to_a_remote_name_is_sent_by_name(void **state)
 {
     (void)state;
     struct wire w;
@@ -254,7 +254,7 @@ static void a_sender_waits_while_the_link_is_full(void **state)
     machine_delete(m);
 }
 
-static void where_one_cannot_wait_a_full_link_is_told(void **state)
+static void full_link_is_an_error_where_waiting_is_impossible(void **state)
 {
     (void)state;
     struct wire w;
@@ -268,7 +268,7 @@ static void where_one_cannot_wait_a_full_link_is_told(void **state)
     machine_delete(m);
 }
 
-static void a_sender_that_is_killed_while_it_waits_for_the_link_leaves_nothing(void **state)
+static void sender_killed_while_waiting_for_a_link_leaks_nothing(void **state)
 {
     (void)state;
     struct wire w;
@@ -308,17 +308,17 @@ int main(void)
         cmocka_unit_test(a_plain_process_gets_calls_as_messages),
         cmocka_unit_test(calls_time_out_and_late_replies_are_dropped),
         cmocka_unit_test(without_a_cluster_other_nodes_are_not_connected),
-        cmocka_unit_test(a_dest_that_is_none_is_refused_at_the_callers_line),
-        cmocka_unit_test(a_call_to_nobody_says_whom_it_looked_for),
-        cmocka_unit_test(what_cannot_be_sent_reaches_nobody),
-        cmocka_unit_test(a_reply_goes_to_the_question_it_belongs_to_once),
-        cmocka_unit_test(a_lua_process_takes_no_requests),
-        cmocka_unit_test(an_unknown_name_is_answered_false_without_waiting),
+        cmocka_unit_test(invalid_destination_is_rejected_at_the_call_site),
+        cmocka_unit_test(call_to_a_missing_process_names_the_destination),
+        cmocka_unit_test(unsendable_value_is_not_delivered),
+        cmocka_unit_test(reply_is_delivered_once_to_the_matching_call),
+        cmocka_unit_test(lua_process_rejects_internal_requests),
+        cmocka_unit_test(unknown_name_returns_false_without_waiting),
         cmocka_unit_test(a_full_mailbox_drops_casts_and_refuses_calls),
-        cmocka_unit_test(a_name_on_another_node_is_sent_to_by_name),
+        cmocka_unit_test(message_to_a_remote_name_is_sent_by_name),
         cmocka_unit_test(a_sender_waits_while_the_link_is_full),
-        cmocka_unit_test(where_one_cannot_wait_a_full_link_is_told),
-        cmocka_unit_test(a_sender_that_is_killed_while_it_waits_for_the_link_leaves_nothing),
+        cmocka_unit_test(full_link_is_an_error_where_waiting_is_impossible),
+        cmocka_unit_test(sender_killed_while_waiting_for_a_link_leaks_nothing),
         cmocka_unit_test(a_call_by_name_that_cannot_be_sent_names_the_node),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

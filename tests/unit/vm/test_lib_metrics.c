@@ -14,7 +14,7 @@ static void a_series_is_read_back_with_its_cells(void **state)
     machine_delete(m);
 }
 
-static void the_time_left_of_a_lease_is_never_negative(void **state)
+static void remaining_lease_time_is_never_negative(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -28,7 +28,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_series_is_read_back_with_its_cells),
-        cmocka_unit_test(the_time_left_of_a_lease_is_never_negative),
+        cmocka_unit_test(remaining_lease_time_is_never_negative),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

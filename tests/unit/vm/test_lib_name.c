@@ -38,7 +38,7 @@ static void a_name_has_1_to_255_bytes_and_does_not_begin_like_a_pid(void **state
         "dozor.register('a\\0b') eq(dozor.whereis('a\\0b'), dozor.self()) eq(dozor.whereis('a'), nil)\n");
 }
 
-static void only_a_living_process_of_this_node_gets_a_name(void **state)
+static void only_a_live_local_process_can_be_registered(void **state)
 {
     (void)state;
     machine_test(
@@ -52,7 +52,7 @@ static void only_a_living_process_of_this_node_gets_a_name(void **state)
         "eq(dozor.whereis('x'), nil) eq(dozor.registered(), {})\n");
 }
 
-static void a_process_may_have_names_as_long_as_it_lives(void **state)
+static void names_stay_registered_while_the_process_is_alive(void **state)
 {
     (void)state;
     machine_test("local pid = dozor.spawn(function() dozor.receive() end)\n"
@@ -62,7 +62,7 @@ static void a_process_may_have_names_as_long_as_it_lives(void **state)
                  "eq(dozor.registered(), {}) eq(dozor.whereis('n50'), nil)\n");
 }
 
-static void names_of_the_core_are_not_listed(void **state)
+static void internal_names_are_not_listed(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -74,7 +74,7 @@ static void names_of_the_core_are_not_listed(void **state)
     machine_delete(m);
 }
 
-static void check_name_names_the_option_it_was_given(void **state)
+static void name_validation_error_mentions_the_given_option(void **state)
 {
     (void)state;
     machine_test(
@@ -89,10 +89,10 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(names_are_unique_and_freed_at_the_end),
         cmocka_unit_test(a_name_has_1_to_255_bytes_and_does_not_begin_like_a_pid),
-        cmocka_unit_test(only_a_living_process_of_this_node_gets_a_name),
-        cmocka_unit_test(a_process_may_have_names_as_long_as_it_lives),
-        cmocka_unit_test(names_of_the_core_are_not_listed),
-        cmocka_unit_test(check_name_names_the_option_it_was_given),
+        cmocka_unit_test(only_a_live_local_process_can_be_registered),
+        cmocka_unit_test(names_stay_registered_while_the_process_is_alive),
+        cmocka_unit_test(internal_names_are_not_listed),
+        cmocka_unit_test(name_validation_error_mentions_the_given_option),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

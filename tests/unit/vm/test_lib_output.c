@@ -44,7 +44,7 @@ static void lines_are_written_as_lua_writes_them(void **state)
 }
 
 /* Only the printing process waits, and a line that is half written is not torn. */
-static void a_reader_that_pauses_holds_up_who_prints(void **state)
+static void stalled_reader_blocks_the_printing_process(void **state)
 {
     (void)state;
     struct reader r;
@@ -62,7 +62,7 @@ static void a_reader_that_pauses_holds_up_who_prints(void **state)
     assert_int_equal(strspn(text, "a"), len);
 }
 
-static void without_a_host_the_loss_of_the_reader_is_no_error(void **state)
+static void closed_reader_is_not_an_error_without_a_host(void **state)
 {
     (void)state;
     struct reader r;
@@ -79,8 +79,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(lines_are_written_as_lua_writes_them),
-        cmocka_unit_test(a_reader_that_pauses_holds_up_who_prints),
-        cmocka_unit_test(without_a_host_the_loss_of_the_reader_is_no_error),
+        cmocka_unit_test(stalled_reader_blocks_the_printing_process),
+        cmocka_unit_test(closed_reader_is_not_an_error_without_a_host),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

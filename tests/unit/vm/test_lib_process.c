@@ -29,7 +29,7 @@ static void exit_cannot_be_caught(void **state)
         "eq(dozor.receive(0).reason, 'bye')\n");
 }
 
-static void stop_runs_terminate_and_returns_when_it_is_gone(void **state)
+static void stop_runs_terminate_and_returns_after_the_exit(void **state)
 {
     (void)state;
     machine_test(SERVER
@@ -47,7 +47,7 @@ static void stop_runs_terminate_and_returns_when_it_is_gone(void **state)
                  "dozor.stop('nobody')\n");
 }
 
-static void a_process_parked_in_a_wait_is_stopped_there(void **state)
+static void waiting_process_can_be_stopped(void **state)
 {
     (void)state;
     machine_test(
@@ -67,7 +67,7 @@ static void a_process_parked_in_a_wait_is_stopped_there(void **state)
         "eq(dozor.alive(pid), false) assert(dozor.now() < 9000)\n");
 }
 
-static void info_tells_what_is_known(void **state)
+static void info_returns_the_process_details(void **state)
 {
     (void)state;
     machine_test(SERVER "local pid = dozor.spawn(server, nil, { name = 'x', link = true })\n"
@@ -80,7 +80,7 @@ static void info_tells_what_is_known(void **state)
                         "pid end assert(found)\n");
 }
 
-static void many_processes_come_and_go(void **state)
+static void many_processes_can_be_spawned_and_ended(void **state)
 {
     (void)state;
     machine_test(SERVER "for round = 1, 3 do\n"
@@ -91,7 +91,7 @@ static void many_processes_come_and_go(void **state)
                         "end\n");
 }
 
-static void a_process_may_have_a_worker_of_its_own(void **state)
+static void process_may_have_a_dedicated_worker(void **state)
 {
     (void)state;
     machine_test(
@@ -101,7 +101,7 @@ static void a_process_may_have_a_worker_of_its_own(void **state)
         "eq(dozor.receive(10), { type = 'down', ref = ref, pid = pid, reason = 'normal' })\n");
 }
 
-static void options_that_are_wrong_are_named_at_the_callers_line(void **state)
+static void invalid_options_are_reported_at_the_call_site(void **state)
 {
     (void)state;
     machine_test(
@@ -126,7 +126,7 @@ static void options_that_are_wrong_are_named_at_the_callers_line(void **state)
         "eq(dozor.registered(), {})\n");
 }
 
-static void arguments_go_up_to_the_largest_integer_key(void **state)
+static void arguments_extend_to_the_largest_integer_key(void **state)
 {
     (void)state;
     machine_test("local function count(args) local n dozor.spawn({ init = function(...) n = select('#', ...) "
@@ -151,7 +151,7 @@ static void a_link_and_a_monitor_see_an_end_inside_init(void **state)
                  "eq((dozor.receive(200)), nil) eq(dozor.info(dozor.self()).links, before)\n");
 }
 
-static void what_is_asked_without_a_message_knows_the_dead_and_the_far(void **state)
+static void local_lookups_handle_dead_and_remote_processes(void **state)
 {
     (void)state;
     machine_test(
@@ -166,7 +166,7 @@ static void what_is_asked_without_a_message_knows_the_dead_and_the_far(void **st
         "dozor.kill(pid) eq(dozor.alive(pid), false) eq(dozor.alive('n'), false) eq(dozor.info(pid), nil)\n");
 }
 
-static void info_of_oneself_is_that_of_others(void **state)
+static void info_about_self_matches_info_about_others(void **state)
 {
     (void)state;
     machine_test("local me = dozor.self()\n"
@@ -178,7 +178,7 @@ static void info_of_oneself_is_that_of_others(void **state)
                  "own.started_at)\n");
 }
 
-static void an_exit_reason_that_cannot_be_sent_is_refused_and_the_process_lives(void **state)
+static void unsendable_exit_reason_is_rejected_and_the_process_survives(void **state)
 {
     (void)state;
     machine_test("eq(fails('bad_message', dozor.exit, { f = print }).path, 'reason.f')\n"
@@ -198,7 +198,7 @@ static void stopping_oneself_is_an_exit(void **state)
                  "dozor.stop() end)\n");
 }
 
-static void a_table_behaviour_has_no_worker_of_its_own(void **state)
+static void table_behavior_cannot_have_a_dedicated_worker(void **state)
 {
     (void)state;
     machine_test("dozor.behaviors.register('mine', { init = function() end })\n"
@@ -209,7 +209,7 @@ static void a_table_behaviour_has_no_worker_of_its_own(void **state)
                  "dozor.kill(dozor.spawn('counter', nil, { own_worker = true }))\n");
 }
 
-static void a_host_without_threads_of_its_own_to_add_refuses_own_worker(void **state)
+static void own_worker_is_rejected_if_the_host_cannot_add_threads(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -252,7 +252,7 @@ static int spawn_remote(void *ctx, struct thread *t, const char *node, size_t le
     return 0;
 }
 
-static void a_spawn_on_another_node_answers_with_its_pid(void **state)
+static void remote_spawn_returns_the_pid(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -281,21 +281,21 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(exit_cannot_be_caught),
-        cmocka_unit_test(stop_runs_terminate_and_returns_when_it_is_gone),
-        cmocka_unit_test(a_process_parked_in_a_wait_is_stopped_there),
-        cmocka_unit_test(info_tells_what_is_known),
-        cmocka_unit_test(many_processes_come_and_go),
-        cmocka_unit_test(a_process_may_have_a_worker_of_its_own),
-        cmocka_unit_test(options_that_are_wrong_are_named_at_the_callers_line),
-        cmocka_unit_test(arguments_go_up_to_the_largest_integer_key),
+        cmocka_unit_test(stop_runs_terminate_and_returns_after_the_exit),
+        cmocka_unit_test(waiting_process_can_be_stopped),
+        cmocka_unit_test(info_returns_the_process_details),
+        cmocka_unit_test(many_processes_can_be_spawned_and_ended),
+        cmocka_unit_test(process_may_have_a_dedicated_worker),
+        cmocka_unit_test(invalid_options_are_reported_at_the_call_site),
+        cmocka_unit_test(arguments_extend_to_the_largest_integer_key),
         cmocka_unit_test(a_link_and_a_monitor_see_an_end_inside_init),
-        cmocka_unit_test(what_is_asked_without_a_message_knows_the_dead_and_the_far),
-        cmocka_unit_test(info_of_oneself_is_that_of_others),
-        cmocka_unit_test(an_exit_reason_that_cannot_be_sent_is_refused_and_the_process_lives),
+        cmocka_unit_test(local_lookups_handle_dead_and_remote_processes),
+        cmocka_unit_test(info_about_self_matches_info_about_others),
+        cmocka_unit_test(unsendable_exit_reason_is_rejected_and_the_process_survives),
         cmocka_unit_test(stopping_oneself_is_an_exit),
-        cmocka_unit_test(a_table_behaviour_has_no_worker_of_its_own),
-        cmocka_unit_test(a_host_without_threads_of_its_own_to_add_refuses_own_worker),
-        cmocka_unit_test(a_spawn_on_another_node_answers_with_its_pid),
+        cmocka_unit_test(table_behavior_cannot_have_a_dedicated_worker),
+        cmocka_unit_test(own_worker_is_rejected_if_the_host_cannot_add_threads),
+        cmocka_unit_test(remote_spawn_returns_the_pid),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -47,7 +47,7 @@ static void run(const char *body)
     machine_delete(m);
 }
 
-static void modules_are_found_once_and_our_own_come_first(void **state)
+static void modules_load_once_and_built_in_modules_take_precedence(void **state)
 {
     (void)state;
     run("eq(require 'module', 'module') eq(require 'module', 'module') assert(require('dozor.log').warn)\n"
@@ -55,7 +55,7 @@ static void modules_are_found_once_and_our_own_come_first(void **state)
         "why)\n");
 }
 
-static void arguments_arrive_with_nils_and_results_come_back(void **state)
+static void arguments_with_nils_and_results_are_passed_through(void **state)
 {
     (void)state;
     run("local fn = require 'fn'\n"
@@ -74,7 +74,7 @@ static void an_error_is_raised_with_its_code_and_text(void **state)
         "ok, e = pcall(fn, -1, 'x') assert(not ok and tostring(e):find('{-1, \"x\"}', 1, true), e)\n");
 }
 
-static void without_a_program_there_is_none(void **state)
+static void program_is_absent_without_an_embedder(void **state)
 {
     (void)state;
     machine_test("assert(not pcall(require, 'module'))");
@@ -83,10 +83,10 @@ static void without_a_program_there_is_none(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(modules_are_found_once_and_our_own_come_first),
-        cmocka_unit_test(arguments_arrive_with_nils_and_results_come_back),
+        cmocka_unit_test(modules_load_once_and_built_in_modules_take_precedence),
+        cmocka_unit_test(arguments_with_nils_and_results_are_passed_through),
         cmocka_unit_test(an_error_is_raised_with_its_code_and_text),
-        cmocka_unit_test(without_a_program_there_is_none),
+        cmocka_unit_test(program_is_absent_without_an_embedder),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

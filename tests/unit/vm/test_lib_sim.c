@@ -54,7 +54,7 @@ static bool told_write(void *ctx, enum vm_file file, size_t at, const void *data
     return at == 7;
 }
 
-static void without_a_simulator_all_answer_nil(void **state)
+static void all_functions_return_nil_without_a_simulator(void **state)
 {
     (void)state;
     machine_test("for _, name in ipairs { 'sim_phase', 'sim_seed' } do eq(select('#', core[name]()), 0) end\n"
@@ -86,7 +86,7 @@ static void simulated(struct told *t, uint64_t seed, const char *body)
     machine_delete(m);
 }
 
-static void the_seed_and_the_phase_are_the_runs(void **state)
+static void seed_and_phase_come_from_the_run(void **state)
 {
     (void)state;
     struct told t = {.phase = "storm"};
@@ -96,7 +96,7 @@ static void the_seed_and_the_phase_are_the_runs(void **state)
     assert_string_equal(t.journal, "");
 }
 
-static void checks_are_numbered_and_told_of_by_number(void **state)
+static void checks_are_reported_by_number(void **state)
 {
     (void)state;
     struct told t = {.phase = "settled"};
@@ -106,7 +106,7 @@ static void checks_are_numbered_and_told_of_by_number(void **state)
     assert_string_equal(t.journal, "check 0 a;check 1 b;held 0 ;held 0 ;failed 1 b is gone;");
 }
 
-static void a_note_comes_through_as_it_is(void **state)
+static void note_is_passed_through_unchanged(void **state)
 {
     (void)state;
     struct told t = {.phase = "calm"};
@@ -114,7 +114,7 @@ static void a_note_comes_through_as_it_is(void **state)
     assert_string_equal(t.journal, "note 0 ;note 0 twelve %d;");
 }
 
-static void files_are_read_and_written_at_a_place(void **state)
+static void files_are_read_and_written_at_an_offset(void **state)
 {
     (void)state;
     struct told t = {.phase = "storm"};
@@ -125,7 +125,7 @@ static void files_are_read_and_written_at_a_place(void **state)
     assert_string_equal(t.journal, "read 0 ;read 4 ;write 0 x;flush 4 y;");
 }
 
-static void what_is_no_text_or_number_is_not_told(void **state)
+static void arguments_of_the_wrong_type_are_not_forwarded(void **state)
 {
     (void)state;
     struct told t = {.phase = "calm"};
@@ -139,12 +139,12 @@ static void what_is_no_text_or_number_is_not_told(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(without_a_simulator_all_answer_nil),
-        cmocka_unit_test(the_seed_and_the_phase_are_the_runs),
-        cmocka_unit_test(checks_are_numbered_and_told_of_by_number),
-        cmocka_unit_test(a_note_comes_through_as_it_is),
-        cmocka_unit_test(files_are_read_and_written_at_a_place),
-        cmocka_unit_test(what_is_no_text_or_number_is_not_told),
+        cmocka_unit_test(all_functions_return_nil_without_a_simulator),
+        cmocka_unit_test(seed_and_phase_come_from_the_run),
+        cmocka_unit_test(checks_are_reported_by_number),
+        cmocka_unit_test(note_is_passed_through_unchanged),
+        cmocka_unit_test(files_are_read_and_written_at_an_offset),
+        cmocka_unit_test(arguments_of_the_wrong_type_are_not_forwarded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

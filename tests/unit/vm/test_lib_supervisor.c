@@ -34,7 +34,7 @@ static void a_behaviour_table_travels_as_a_reference(void **state)
     machine_delete(m);
 }
 
-static void a_reference_is_not_called_and_only_tables_have_one(void **state)
+static void only_tables_get_a_reference_and_it_is_not_callable(void **state)
 {
     (void)state;
     machine_test("local e = fails('bad_argument', core.behavior_reference({})) eq(e.message, 'a behaviour "
@@ -43,7 +43,7 @@ static void a_reference_is_not_called_and_only_tables_have_one(void **state)
                  "fails('bad_message', dozor.send, dozor.self(), core.behavior_reference({}))\n");
 }
 
-static void a_selectors_name_is_taken_once(void **state)
+static void selector_name_can_be_registered_only_once(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -73,14 +73,14 @@ static void a_selectors_name_is_taken_once(void **state)
     selectors_fini(&selectors);
 }
 
-static void without_a_place_for_them_selectors_are_taken_all_the_same(void **state)
+static void selector_registration_succeeds_without_a_registry(void **state)
 {
     (void)state;
     machine_test(
         "eq(core.register_selector('any', print), true) eq(core.register_selector('any', type), true)\n");
 }
 
-static void a_spec_that_cannot_be_sent_is_refused_before_anything_starts(void **state)
+static void unsendable_spec_is_rejected_before_anything_starts(void **state)
 {
     (void)state;
     machine_test(
@@ -96,10 +96,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_behaviour_table_travels_as_a_reference),
-        cmocka_unit_test(a_reference_is_not_called_and_only_tables_have_one),
-        cmocka_unit_test(a_selectors_name_is_taken_once),
-        cmocka_unit_test(without_a_place_for_them_selectors_are_taken_all_the_same),
-        cmocka_unit_test(a_spec_that_cannot_be_sent_is_refused_before_anything_starts),
+        cmocka_unit_test(only_tables_get_a_reference_and_it_is_not_callable),
+        cmocka_unit_test(selector_name_can_be_registered_only_once),
+        cmocka_unit_test(selector_registration_succeeds_without_a_registry),
+        cmocka_unit_test(unsendable_spec_is_rejected_before_anything_starts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

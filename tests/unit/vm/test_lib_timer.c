@@ -17,14 +17,14 @@ static void timers_fire_once_and_can_be_cancelled(void **state)
                  "dozor.send_after(1e6, me, 'left over')\n");
 }
 
-static void the_clocks_are_the_hosts(void **state)
+static void clocks_come_from_the_host(void **state)
 {
     (void)state;
     machine_test("local t = dozor.now() dozor.sleep(7) eq(dozor.now() - t, 7)\n"
                  "eq(core.wall_ms() - core.now(), 1700000000000)\n");
 }
 
-static void what_send_after_cannot_do_is_refused_at_once(void **state)
+static void invalid_send_after_arguments_are_rejected_immediately(void **state)
 {
     (void)state;
     machine_test(
@@ -53,7 +53,7 @@ static void a_name_is_looked_up_when_the_timer_fires(void **state)
         "dozor.send_after(10, 'late', 'b') dozor.unregister('late') eq((dozor.receive(100)), nil)\n");
 }
 
-static void a_timer_outlives_its_process_and_fires_from_it(void **state)
+static void timer_fires_after_its_process_has_exited(void **state)
 {
     (void)state;
     machine_test("local me = dozor.self()\n"
@@ -62,7 +62,7 @@ static void a_timer_outlives_its_process_and_fires_from_it(void **state)
                  "eq(dozor.receive(100), 'from the dead')\n");
 }
 
-static void a_full_mailbox_drops_what_a_timer_sends(void **state)
+static void full_mailbox_drops_a_timer_message(void **state)
 {
     (void)state;
     machine_test("local got = 0\n"
@@ -102,7 +102,7 @@ static struct pid everybody(void *ctx, const char *name, size_t len)
     return *pid;
 }
 
-static void a_timer_for_a_name_on_another_node_goes_over_the_wire(void **state)
+static void timer_for_a_remote_name_sends_over_the_network(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -121,7 +121,7 @@ static void a_timer_for_a_name_on_another_node_goes_over_the_wire(void **state)
     machine_delete(m);
 }
 
-static void a_name_nobody_has_here_may_be_one_of_the_cluster(void **state)
+static void timer_falls_back_to_a_global_name(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -134,7 +134,7 @@ static void a_name_nobody_has_here_may_be_one_of_the_cluster(void **state)
     machine_delete(m);
 }
 
-static void timers_that_are_pending_go_with_their_state(void **state)
+static void pending_timers_are_freed_with_their_lua_state(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -147,14 +147,14 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(timers_fire_once_and_can_be_cancelled),
-        cmocka_unit_test(the_clocks_are_the_hosts),
-        cmocka_unit_test(what_send_after_cannot_do_is_refused_at_once),
+        cmocka_unit_test(clocks_come_from_the_host),
+        cmocka_unit_test(invalid_send_after_arguments_are_rejected_immediately),
         cmocka_unit_test(a_name_is_looked_up_when_the_timer_fires),
-        cmocka_unit_test(a_timer_outlives_its_process_and_fires_from_it),
-        cmocka_unit_test(a_full_mailbox_drops_what_a_timer_sends),
-        cmocka_unit_test(a_timer_for_a_name_on_another_node_goes_over_the_wire),
-        cmocka_unit_test(a_name_nobody_has_here_may_be_one_of_the_cluster),
-        cmocka_unit_test(timers_that_are_pending_go_with_their_state),
+        cmocka_unit_test(timer_fires_after_its_process_has_exited),
+        cmocka_unit_test(full_mailbox_drops_a_timer_message),
+        cmocka_unit_test(timer_for_a_remote_name_sends_over_the_network),
+        cmocka_unit_test(timer_falls_back_to_a_global_name),
+        cmocka_unit_test(pending_timers_are_freed_with_their_lua_state),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -12,7 +12,7 @@ static void turn_loop(struct machine *m)
     machine_settle(m);
 }
 
-static void it_is_one_module_without_what_would_take_the_loop_away(void **state)
+static void luv_is_one_module_without_loop_control_functions(void **state)
 {
     (void)state;
     machine_test("local uv = dozor.uv\n"
@@ -24,7 +24,7 @@ static void it_is_one_module_without_what_would_take_the_loop_away(void **state)
                  "local ok, err = uv.fs_stat('/nowhere at all') eq(ok, nil) assert(err:find('ENOENT'))\n");
 }
 
-static void a_simulated_host_has_none(void **state)
+static void simulated_host_has_no_luv(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -55,7 +55,7 @@ static void a_callback_runs_as_the_process_that_passed_it_and_may_not_wait(void 
     machine_delete(m);
 }
 
-static void an_error_in_a_callback_ends_its_process_and_nobody_else(void **state)
+static void callback_error_ends_only_its_own_process(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -78,7 +78,7 @@ static void an_error_in_a_callback_ends_its_process_and_nobody_else(void **state
     machine_delete(m);
 }
 
-static void handles_close_with_the_process_that_made_them(void **state)
+static void handles_close_with_the_process_that_created_them(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -134,7 +134,7 @@ static void await_is_ended_by_a_callback(void **state)
     machine_delete(m);
 }
 
-static void luvs_own_complaints_come_through(void **state)
+static void luv_errors_are_passed_through(void **state)
 {
     (void)state;
     machine_test("local uv = dozor.uv\n"
@@ -143,7 +143,7 @@ static void luvs_own_complaints_come_through(void **state)
                  "assert(not pcall(timer.start, timer, 'x')) timer:close()\n");
 }
 
-static void opening_and_closing_a_state_that_used_it_leaves_nothing(void **state)
+static void closing_a_lua_state_that_used_luv_leaks_nothing(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -221,7 +221,7 @@ static void callbacks_nest_and_each_sees_its_own_process(void **state)
     machine_delete(m);
 }
 
-static void only_a_living_process_of_this_state_is_entered(void **state)
+static void only_a_live_process_of_this_lua_state_can_be_entered(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -263,19 +263,19 @@ static void a_process_that_is_exiting_inside_its_callback_is_not_reported(void *
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(it_is_one_module_without_what_would_take_the_loop_away),
-        cmocka_unit_test(a_simulated_host_has_none),
+        cmocka_unit_test(luv_is_one_module_without_loop_control_functions),
+        cmocka_unit_test(simulated_host_has_no_luv),
         cmocka_unit_test(a_callback_runs_as_the_process_that_passed_it_and_may_not_wait),
-        cmocka_unit_test(an_error_in_a_callback_ends_its_process_and_nobody_else),
-        cmocka_unit_test(handles_close_with_the_process_that_made_them),
+        cmocka_unit_test(callback_error_ends_only_its_own_process),
+        cmocka_unit_test(handles_close_with_the_process_that_created_them),
         cmocka_unit_test(a_callback_of_a_process_that_ended_is_not_run),
         cmocka_unit_test(await_is_ended_by_a_callback),
-        cmocka_unit_test(luvs_own_complaints_come_through),
-        cmocka_unit_test(opening_and_closing_a_state_that_used_it_leaves_nothing),
+        cmocka_unit_test(luv_errors_are_passed_through),
+        cmocka_unit_test(closing_a_lua_state_that_used_luv_leaks_nothing),
         cmocka_unit_test(a_callback_runs_as_its_process_and_may_not_wait),
         cmocka_unit_test(a_callback_that_fails_ends_its_process),
         cmocka_unit_test(callbacks_nest_and_each_sees_its_own_process),
-        cmocka_unit_test(only_a_living_process_of_this_state_is_entered),
+        cmocka_unit_test(only_a_live_process_of_this_lua_state_can_be_entered),
         cmocka_unit_test(a_process_that_is_exiting_inside_its_callback_is_not_reported),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

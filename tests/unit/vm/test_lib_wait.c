@@ -59,7 +59,7 @@ static void await_suspends_until_done(void **state)
                  "eq(dozor.await(function(done) done(2) end), 2)\n");
 }
 
-static void what_is_no_time_is_refused_at_the_callers_line(void **state)
+static void invalid_timeout_is_rejected_at_the_call_site(void **state)
 {
     (void)state;
     machine_test("local time = 'milliseconds (a number >= 0) or \"infinity\"'\n"
@@ -90,7 +90,7 @@ static void a_wait_that_is_refused_names_the_call(void **state)
         "end\n");
 }
 
-static void a_coroutine_resumed_where_one_cannot_wait_is_told_so_inside(void **state)
+static void coroutine_resumed_where_waiting_is_impossible_gets_the_error(void **state)
 {
     (void)state;
     machine_test(
@@ -104,7 +104,7 @@ static void a_coroutine_resumed_where_one_cannot_wait_is_told_so_inside(void **s
         "eq(inner[1], false) eq(inner[2].code, 'cannot_wait') eq(inner[3][2].code, 'cannot_wait')\n");
 }
 
-static void notices_and_questions_are_seen_as_tables(void **state)
+static void notifications_and_calls_are_received_as_tables(void **state)
 {
     (void)state;
     machine_test(
@@ -133,7 +133,7 @@ static void a_match_that_raises_leaves_the_message(void **state)
                  "eq((dozor.receive(0)), nil)\n");
 }
 
-static void a_receive_of_its_own_inside_match_may_take_what_was_looked_at(void **state)
+static void nested_receive_inside_match_may_take_the_examined_message(void **state)
 {
     (void)state;
     machine_test("local me = dozor.self()\n"
@@ -144,7 +144,7 @@ static void a_receive_of_its_own_inside_match_may_take_what_was_looked_at(void *
                  "eq(dozor.receive(0), 2) eq((dozor.receive(0)), nil)\n");
 }
 
-static void a_fixed_answer_and_a_large_one_arrive_alike(void **state)
+static void small_and_large_replies_arrive_unchanged(void **state)
 {
     (void)state;
     machine_test("local pid = dozor.spawn { init = function() end, handle_call = function(m) dozor.sleep(1) "
@@ -159,7 +159,7 @@ static void a_fixed_answer_and_a_large_one_arrive_alike(void **state)
                  "dozor.send_after(1, me, nil) eq({ dozor.receive(10) }, {})\n");
 }
 
-static void time_runs_out_once_and_what_came_in_time_is_kept(void **state)
+static void timeout_fires_once_and_timely_messages_are_kept(void **state)
 {
     (void)state;
     machine_test("local me = dozor.self()\n"
@@ -170,7 +170,7 @@ static void time_runs_out_once_and_what_came_in_time_is_kept(void **state)
                  "fails('timeout', dozor.await, function() end, 0)\n");
 }
 
-static void a_result_without_a_question_is_nothing(void **state)
+static void wait_primitives_return_nothing_when_no_wait_is_pending(void **state)
 {
     (void)state;
     machine_test("eq({ core.result() }, {}) eq({ core.received() }, {}) eq(core.take_seen(), false)\n"
@@ -179,7 +179,7 @@ static void a_result_without_a_question_is_nothing(void **state)
                  "core.await_wake('<b@127.0.0.1:4000/5.1.1>', 1)\n");
 }
 
-static void an_event_wakes_only_the_one_who_waits_for_it(void **state)
+static void event_wakes_only_its_waiter(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -201,7 +201,7 @@ static void an_event_wakes_only_the_one_who_waits_for_it(void **state)
     machine_delete(m);
 }
 
-static void outside_of_a_process_nobody_waits(void **state)
+static void waiting_fails_outside_a_process(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -228,17 +228,17 @@ int main(void)
         cmocka_unit_test(a_behaviours_receive_never_takes_calls_or_casts),
         cmocka_unit_test(waiting_is_refused_where_lua_cannot_wait),
         cmocka_unit_test(await_suspends_until_done),
-        cmocka_unit_test(what_is_no_time_is_refused_at_the_callers_line),
+        cmocka_unit_test(invalid_timeout_is_rejected_at_the_call_site),
         cmocka_unit_test(a_wait_that_is_refused_names_the_call),
-        cmocka_unit_test(a_coroutine_resumed_where_one_cannot_wait_is_told_so_inside),
-        cmocka_unit_test(notices_and_questions_are_seen_as_tables),
+        cmocka_unit_test(coroutine_resumed_where_waiting_is_impossible_gets_the_error),
+        cmocka_unit_test(notifications_and_calls_are_received_as_tables),
         cmocka_unit_test(a_match_that_raises_leaves_the_message),
-        cmocka_unit_test(a_receive_of_its_own_inside_match_may_take_what_was_looked_at),
-        cmocka_unit_test(a_fixed_answer_and_a_large_one_arrive_alike),
-        cmocka_unit_test(time_runs_out_once_and_what_came_in_time_is_kept),
-        cmocka_unit_test(a_result_without_a_question_is_nothing),
-        cmocka_unit_test(an_event_wakes_only_the_one_who_waits_for_it),
-        cmocka_unit_test(outside_of_a_process_nobody_waits),
+        cmocka_unit_test(nested_receive_inside_match_may_take_the_examined_message),
+        cmocka_unit_test(small_and_large_replies_arrive_unchanged),
+        cmocka_unit_test(timeout_fires_once_and_timely_messages_are_kept),
+        cmocka_unit_test(wait_primitives_return_nothing_when_no_wait_is_pending),
+        cmocka_unit_test(event_wakes_only_its_waiter),
+        cmocka_unit_test(waiting_fails_outside_a_process),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -22,7 +22,7 @@ static void start(struct machine *m, const char *code)
     "i "                                                                                                     \
     "}) end "
 
-static void what_it_has_spawned_ends_when_it_raises(void **state)
+static void spawned_processes_end_when_the_start_function_raises(void **state)
 {
     struct machine *m = machine_new();
     (void)state;
@@ -31,7 +31,7 @@ static void what_it_has_spawned_ends_when_it_raises(void **state)
     machine_delete(m);
 }
 
-static void what_it_has_spawned_lives_on_when_it_returns(void **state)
+static void spawned_processes_survive_when_the_start_function_returns(void **state)
 {
     struct machine *m = machine_new();
     (void)state;
@@ -43,8 +43,8 @@ static void what_it_has_spawned_lives_on_when_it_returns(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(what_it_has_spawned_ends_when_it_raises),
-        cmocka_unit_test(what_it_has_spawned_lives_on_when_it_returns),
+        cmocka_unit_test(spawned_processes_end_when_the_start_function_raises),
+        cmocka_unit_test(spawned_processes_survive_when_the_start_function_returns),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -32,7 +32,7 @@ static void expect_blame(const struct memory *m, struct pid current, struct pid 
     assert_int_equal(memory_choose_victim(m, current, lives, dead).slot, slot);
 }
 
-static void the_hard_limit_is_a_quarter_above_but_at_least_64_megabytes(void **state)
+static void hard_limit_is_a_quarter_higher_but_at_least_64_megabytes(void **state)
 {
     (void)state;
     struct memory m;
@@ -47,7 +47,7 @@ static void the_hard_limit_is_a_quarter_above_but_at_least_64_megabytes(void **s
     assert_int_equal(m.hard, 1250 * MB);
 }
 
-static void the_turn_that_took_the_excess_is_to_blame(void **state)
+static void turn_that_allocated_the_excess_is_blamed(void **state)
 {
     (void)state;
     struct memory m;
@@ -59,7 +59,7 @@ static void the_turn_that_took_the_excess_is_to_blame(void **state)
     expect_blame(&m, process(2), NULL, 2);
 }
 
-static void one_who_took_much_over_many_turns_is_found(void **state)
+static void process_that_allocates_over_many_turns_is_found(void **state)
 {
     (void)state;
     struct memory m;
@@ -78,7 +78,7 @@ static void one_who_took_much_over_many_turns_is_found(void **state)
     expect_blame(&m, PID_NONE, &dead, 3);
 }
 
-static void small_turns_are_not_remembered_and_the_largest_keep_their_places(void **state)
+static void small_allocations_do_not_evict_the_largest_allocators(void **state)
 {
     (void)state;
     struct memory m;
@@ -93,7 +93,7 @@ static void small_turns_are_not_remembered_and_the_largest_keep_their_places(voi
         assert_int_not_equal(m.eaters[i].pid.slot, 98);
 }
 
-static void with_nobody_known_nobody_is_blamed(void **state)
+static void no_process_is_blamed_without_allocation_records(void **state)
 {
     (void)state;
     struct memory m;
@@ -107,11 +107,11 @@ static void with_nobody_known_nobody_is_blamed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_hard_limit_is_a_quarter_above_but_at_least_64_megabytes),
-        cmocka_unit_test(the_turn_that_took_the_excess_is_to_blame),
-        cmocka_unit_test(one_who_took_much_over_many_turns_is_found),
-        cmocka_unit_test(small_turns_are_not_remembered_and_the_largest_keep_their_places),
-        cmocka_unit_test(with_nobody_known_nobody_is_blamed),
+        cmocka_unit_test(hard_limit_is_a_quarter_higher_but_at_least_64_megabytes),
+        cmocka_unit_test(turn_that_allocated_the_excess_is_blamed),
+        cmocka_unit_test(process_that_allocates_over_many_turns_is_found),
+        cmocka_unit_test(small_allocations_do_not_evict_the_largest_allocators),
+        cmocka_unit_test(no_process_is_blamed_without_allocation_records),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

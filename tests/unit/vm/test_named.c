@@ -6,7 +6,7 @@ static struct named there(const char *name, const char *node)
     return (struct named){name, node, strlen(name), strlen(node)};
 }
 
-static void a_copy_outlives_the_texts_it_was_made_of(void **state)
+static void copy_outlives_its_source_strings(void **state)
 {
     char name[] = "till", node[] = "b@127.0.0.1:4000", room[64];
     (void)state;
@@ -18,7 +18,7 @@ static void a_copy_outlives_the_texts_it_was_made_of(void **state)
     assert_memory_equal(copy.node, "b@127.0.0.1:4000", copy.node_len);
 }
 
-static void a_name_on_this_node_is_here(void **state)
+static void name_on_this_node_is_local(void **state)
 {
     struct machine *m = machine_new();
     struct named here = there("till", nodes_self_id(&m->rt.nodes)), away = there("till", "b@127.0.0.1:4000");
@@ -29,7 +29,7 @@ static void a_name_on_this_node_is_here(void **state)
     machine_delete(m);
 }
 
-static void without_a_cluster_nobody_takes_the_message(void **state)
+static void remote_name_is_unreachable_without_a_cluster(void **state)
 {
     struct machine *m = machine_new();
     struct named away = there("till", "b@127.0.0.1:4000");
@@ -44,9 +44,9 @@ static void without_a_cluster_nobody_takes_the_message(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_copy_outlives_the_texts_it_was_made_of),
-        cmocka_unit_test(a_name_on_this_node_is_here),
-        cmocka_unit_test(without_a_cluster_nobody_takes_the_message),
+        cmocka_unit_test(copy_outlives_its_source_strings),
+        cmocka_unit_test(name_on_this_node_is_local),
+        cmocka_unit_test(remote_name_is_unreachable_without_a_cluster),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,7 +3,7 @@
 #include "vm/embed.h"
 #include "vm/open.h"
 
-static void every_primitive_the_library_calls_is_there(void **state)
+static void every_primitive_that_the_library_calls_exists(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -57,7 +57,7 @@ static void a_fresh_table_has_functions_and_three_tokens(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_primitive_the_library_calls_is_there),
+        cmocka_unit_test(every_primitive_that_the_library_calls_exists),
         cmocka_unit_test(a_fresh_table_has_functions_and_three_tokens),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -111,7 +111,7 @@ static void run_script(struct rig *r)
         fail_msg("%s", lua_tostring(r->L, -1));
 }
 
-static void a_state_lives_and_ends_on_packed_blocks(void **state)
+static void lua_state_runs_and_closes_on_packed_blocks(void **state)
 {
     (void)state;
     struct rig r;
@@ -144,7 +144,7 @@ static void nothing_is_packed_where_addresses_need_48_bits(void **state)
 
 /* --- the arena --- */
 
-static void an_arena_begins_where_the_last_one_did(void **state)
+static void reopened_arena_reuses_the_previous_address(void **state)
 {
     (void)state;
     struct arena a, b;
@@ -175,7 +175,7 @@ static void blocks_keep_their_bytes_and_are_used_again(void **state)
     arena_close(&a);
 }
 
-static void one_that_is_full_gives_nothing(void **state)
+static void full_arena_returns_null(void **state)
 {
     (void)state;
     struct arena a;
@@ -191,11 +191,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(blocks_keep_their_bytes_when_they_grow_and_shrink),
-        cmocka_unit_test(a_state_lives_and_ends_on_packed_blocks),
+        cmocka_unit_test(lua_state_runs_and_closes_on_packed_blocks),
         cmocka_unit_test(under_a_simulator_nothing_is_packed),
-        cmocka_unit_test(an_arena_begins_where_the_last_one_did),
+        cmocka_unit_test(reopened_arena_reuses_the_previous_address),
         cmocka_unit_test(blocks_keep_their_bytes_and_are_used_again),
-        cmocka_unit_test(one_that_is_full_gives_nothing),
+        cmocka_unit_test(full_arena_returns_null),
         cmocka_unit_test(nothing_is_packed_where_addresses_need_48_bits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

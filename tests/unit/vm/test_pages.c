@@ -59,7 +59,7 @@ static void check_collected(lua_State *L, bool collected)
     lua_pop(L, 1);
 }
 
-static void a_number_given_back_drops_its_value_and_comes_again(void **state)
+static void released_number_drops_its_value_and_is_reused(void **state)
 {
     (void)state;
     lua_State *L = luaL_newstate();
@@ -81,7 +81,7 @@ static void a_number_given_back_drops_its_value_and_comes_again(void **state)
     pages_fini(&p);
 }
 
-static void the_registry_stays_small_however_many_there_are(void **state)
+static void registry_stays_small_with_many_values(void **state)
 {
     (void)state;
     lua_State *L = luaL_newstate();
@@ -101,7 +101,7 @@ static int take_one(lua_State *L)
 }
 
 /* Every allocation of ours fails once, until one try needs no more of them. */
-static void a_number_that_finds_no_memory_can_be_taken_later(void **state)
+static void number_allocation_can_be_retried_after_running_out_of_memory(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -126,9 +126,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_value_is_found_by_its_number_on_every_page),
-        cmocka_unit_test(a_number_given_back_drops_its_value_and_comes_again),
-        cmocka_unit_test(the_registry_stays_small_however_many_there_are),
-        cmocka_unit_test(a_number_that_finds_no_memory_can_be_taken_later),
+        cmocka_unit_test(released_number_drops_its_value_and_is_reused),
+        cmocka_unit_test(registry_stays_small_with_many_values),
+        cmocka_unit_test(number_allocation_can_be_retried_after_running_out_of_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -37,7 +37,7 @@ static struct pid start(struct machine *m, const char *what, uint64_t inner)
     return names_whereis(&m->rt.names, "h", 1);
 }
 
-static void a_replacement_finds_free_what_the_dead_one_held(void **state)
+static void resources_of_a_dead_process_are_freed_before_its_replacement_starts(void **state)
 {
     (void)state;
     static const char *const kinds[] = {"userdata", "cdata"};
@@ -53,7 +53,7 @@ static void a_replacement_finds_free_what_the_dead_one_held(void **state)
     }
 }
 
-static void replacements_that_wait_together_share_the_collections(void **state)
+static void concurrent_replacements_share_garbage_collections(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -70,7 +70,7 @@ static void replacements_that_wait_together_share_the_collections(void **state)
     machine_delete(m);
 }
 
-static void where_nothing_is_held_nobody_waits(void **state)
+static void replacement_does_not_wait_if_no_resources_are_held(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -93,9 +93,9 @@ static void where_nothing_is_held_nobody_waits(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_replacement_finds_free_what_the_dead_one_held),
-        cmocka_unit_test(replacements_that_wait_together_share_the_collections),
-        cmocka_unit_test(where_nothing_is_held_nobody_waits),
+        cmocka_unit_test(resources_of_a_dead_process_are_freed_before_its_replacement_starts),
+        cmocka_unit_test(concurrent_replacements_share_garbage_collections),
+        cmocka_unit_test(replacement_does_not_wait_if_no_resources_are_held),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -33,7 +33,7 @@ static void crashes_of_one_behaviour_are_reported_ten_times_a_second(void **stat
     machine_delete(m);
 }
 
-static void what_was_left_out_is_told_when_the_state_ends_at_the_latest(void **state)
+static void suppressed_count_is_reported_when_the_lua_state_closes_at_the_latest(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -48,7 +48,7 @@ static void what_was_left_out_is_told_when_the_state_ends_at_the_latest(void **s
     free(m);
 }
 
-static void the_script_is_the_hosts_to_tell_of(void **state)
+static void script_crash_is_left_to_the_host_to_report(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -59,7 +59,7 @@ static void the_script_is_the_hosts_to_tell_of(void **state)
     machine_delete(m);
 }
 
-static void the_line_says_in_what_callback_it_was(void **state)
+static void crash_report_names_the_callback(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -80,7 +80,7 @@ static void the_line_says_in_what_callback_it_was(void **state)
     machine_delete(m);
 }
 
-static void what_refuses_its_start_or_ends_by_itself_is_no_crash(void **state)
+static void refused_start_or_voluntary_exit_is_not_a_crash(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -92,7 +92,7 @@ static void what_refuses_its_start_or_ends_by_itself_is_no_crash(void **state)
     machine_delete(m);
 }
 
-static void each_behaviour_has_its_own_ten_and_new_ones_the_next_second(void **state)
+static void report_limit_is_per_behavior_and_resets_each_second(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -114,7 +114,7 @@ static void each_behaviour_has_its_own_ten_and_new_ones_the_next_second(void **s
     machine_delete(m);
 }
 
-static void a_message_too_long_for_the_line_is_cut(void **state)
+static void overlong_message_is_truncated(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -125,7 +125,7 @@ static void a_message_too_long_for_the_line_is_cut(void **state)
     machine_delete(m);
 }
 
-static void a_state_that_gives_way_to_a_count_is_told_once(void **state)
+static void accidental_extra_return_value_is_reported_once(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -147,13 +147,13 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_crash_is_logged_with_its_message),
         cmocka_unit_test(crashes_of_one_behaviour_are_reported_ten_times_a_second),
-        cmocka_unit_test(what_was_left_out_is_told_when_the_state_ends_at_the_latest),
-        cmocka_unit_test(the_script_is_the_hosts_to_tell_of),
-        cmocka_unit_test(the_line_says_in_what_callback_it_was),
-        cmocka_unit_test(what_refuses_its_start_or_ends_by_itself_is_no_crash),
-        cmocka_unit_test(each_behaviour_has_its_own_ten_and_new_ones_the_next_second),
-        cmocka_unit_test(a_state_that_gives_way_to_a_count_is_told_once),
-        cmocka_unit_test(a_message_too_long_for_the_line_is_cut),
+        cmocka_unit_test(suppressed_count_is_reported_when_the_lua_state_closes_at_the_latest),
+        cmocka_unit_test(script_crash_is_left_to_the_host_to_report),
+        cmocka_unit_test(crash_report_names_the_callback),
+        cmocka_unit_test(refused_start_or_voluntary_exit_is_not_a_crash),
+        cmocka_unit_test(report_limit_is_per_behavior_and_resets_each_second),
+        cmocka_unit_test(accidental_extra_return_value_is_reported_once),
+        cmocka_unit_test(overlong_message_is_truncated),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,7 +3,7 @@
 #include "vm/stack.h"
 #include "vm/state.h"
 
-static void what_is_no_string_is_none(void **state)
+static void non_string_value_is_not_read_as_a_string(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -19,7 +19,7 @@ static void what_is_no_string_is_none(void **state)
     machine_delete(m);
 }
 
-static void a_reference_beyond_the_array_is_left_to_the_api(void **state)
+static void reference_beyond_the_array_falls_back_to_the_lua_api(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -32,8 +32,8 @@ static void a_reference_beyond_the_array_is_left_to_the_api(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(what_is_no_string_is_none),
-        cmocka_unit_test(a_reference_beyond_the_array_is_left_to_the_api),
+        cmocka_unit_test(non_string_value_is_not_read_as_a_string),
+        cmocka_unit_test(reference_beyond_the_array_falls_back_to_the_lua_api),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

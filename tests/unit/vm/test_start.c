@@ -31,7 +31,7 @@ static void an_init_may_wait(void **state)
         "eq(dozor.call(other, 1), 1)\n");
 }
 
-static void a_name_is_there_before_init_runs_and_a_taken_one_refuses_the_start(void **state)
+static void name_is_registered_before_init_and_a_duplicate_fails_the_start(void **state)
 {
     (void)state;
     machine_test("local seen\n"
@@ -46,7 +46,7 @@ static void a_name_is_there_before_init_runs_and_a_taken_one_refuses_the_start(v
                  "eq(ran, false)\n");
 }
 
-static void an_init_that_raises_a_table_passes_it_on(void **state)
+static void table_raised_by_init_is_passed_to_the_spawner(void **state)
 {
     (void)state;
     machine_test(
@@ -60,7 +60,7 @@ static void an_init_that_raises_a_table_passes_it_on(void **state)
         "eq(e.reason, 'killed')\n");
 }
 
-static void a_plain_process_has_started_when_it_can_run(void **state)
+static void plain_process_counts_as_started_once_runnable(void **state)
 {
     (void)state;
     machine_test(
@@ -69,7 +69,7 @@ static void a_plain_process_has_started_when_it_can_run(void **state)
         "dozor.sleep(1) eq(order, { 'ran' }) eq(dozor.alive(pid), false)\n");
 }
 
-static void states_are_kept_apart_and_their_places_are_used_again(void **state)
+static void process_states_are_isolated_and_their_slots_reused(void **state)
 {
     (void)state;
     machine_test(
@@ -113,7 +113,7 @@ static struct pid spawn(struct machine *m, struct spawn *s)
     return pid;
 }
 
-static void a_function_nobody_keeps_any_more_is_not_run(void **state)
+static void released_function_is_not_run(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -135,7 +135,7 @@ static void a_function_nobody_keeps_any_more_is_not_run(void **state)
     machine_delete(m);
 }
 
-static void a_worker_without_a_lua_state_refuses(void **state)
+static void worker_without_a_lua_state_refuses_spawns(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -148,7 +148,7 @@ static void a_worker_without_a_lua_state_refuses(void **state)
     machine_delete(m);
 }
 
-static void a_start_functions_value_is_the_answer(void **state)
+static void start_function_runs_once_and_its_process_exits(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -171,15 +171,15 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(init_may_refuse_and_time_out),
         cmocka_unit_test(an_init_may_wait),
-        cmocka_unit_test(a_name_is_there_before_init_runs_and_a_taken_one_refuses_the_start),
-        cmocka_unit_test(an_init_that_raises_a_table_passes_it_on),
-        cmocka_unit_test(a_plain_process_has_started_when_it_can_run),
-        cmocka_unit_test(states_are_kept_apart_and_their_places_are_used_again),
+        cmocka_unit_test(name_is_registered_before_init_and_a_duplicate_fails_the_start),
+        cmocka_unit_test(table_raised_by_init_is_passed_to_the_spawner),
+        cmocka_unit_test(plain_process_counts_as_started_once_runnable),
+        cmocka_unit_test(process_states_are_isolated_and_their_slots_reused),
         cmocka_unit_test(a_table_without_init_or_with_a_misspelled_callback_does_not_start),
         cmocka_unit_test(start_args_and_start_other_are_only_for_first_turns),
-        cmocka_unit_test(a_function_nobody_keeps_any_more_is_not_run),
-        cmocka_unit_test(a_worker_without_a_lua_state_refuses),
-        cmocka_unit_test(a_start_functions_value_is_the_answer),
+        cmocka_unit_test(released_function_is_not_run),
+        cmocka_unit_test(worker_without_a_lua_state_refuses_spawns),
+        cmocka_unit_test(start_function_runs_once_and_its_process_exits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

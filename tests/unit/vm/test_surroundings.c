@@ -9,7 +9,7 @@
 #define PR_SET_MDWE 65
 #endif
 
-static void where_memory_may_become_executable_the_compiler_is_on(void **state)
+static void jit_is_on_where_executable_memory_is_allowed(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -20,7 +20,7 @@ static void where_memory_may_become_executable_the_compiler_is_on(void **state)
 }
 
 /* In a process of its own: there is no way back. */
-static void where_it_may_not_lua_is_interpreted(void **state)
+static void lua_is_interpreted_where_executable_memory_is_denied(void **state)
 {
     (void)state;
     int status = 0;
@@ -40,8 +40,8 @@ static void where_it_may_not_lua_is_interpreted(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(where_memory_may_become_executable_the_compiler_is_on),
-        cmocka_unit_test(where_it_may_not_lua_is_interpreted),
+        cmocka_unit_test(jit_is_on_where_executable_memory_is_allowed),
+        cmocka_unit_test(lua_is_interpreted_where_executable_memory_is_denied),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

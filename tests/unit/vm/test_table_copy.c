@@ -7,7 +7,7 @@
     "local function echo(value) return dozor.call(server, value) end\n"                                      \
     "local function often(make, check) for i = 1, 40 do check(echo(make(i)), i) end end\n"
 
-static void tables_arrive_as_they_were(void **state)
+static void tables_arrive_unchanged(void **state)
 {
     (void)state;
     machine_test(ECHO_SERVER
@@ -21,7 +21,7 @@ static void tables_arrive_as_they_were(void **state)
                  "  function(got, i) eq(got, { ['a b'] = i, ['\\0\"\\n\\255'] = 'q', ['end'] = 1 }) end)\n");
 }
 
-static void a_copy_is_the_receivers_own(void **state)
+static void receiver_gets_an_independent_copy(void **state)
 {
     (void)state;
     machine_test(
@@ -38,7 +38,7 @@ static void a_copy_is_the_receivers_own(void **state)
         "end\n");
 }
 
-static void a_place_may_hold_another_scalar_or_nothing_the_next_time(void **state)
+static void field_may_change_type_or_disappear_between_messages(void **state)
 {
     (void)state;
     machine_test(ECHO_SERVER
@@ -52,7 +52,7 @@ static void a_place_may_hold_another_scalar_or_nothing_the_next_time(void **stat
                  "for i = 30, 1, -1 do list[i] = nil eq(echo(list), list) end\n");
 }
 
-static void what_cannot_be_sent_is_refused_where_a_scalar_was_before(void **state)
+static void unsendable_value_is_rejected_where_a_scalar_was_before(void **state)
 {
     (void)state;
     machine_test(
@@ -66,7 +66,7 @@ static void what_cannot_be_sent_is_refused_where_a_scalar_was_before(void **stat
         "eq(echo { v = 1, deep = { w = 2 } }, { v = 1, deep = { w = 2 } })\n");
 }
 
-static void metatables_stay_behind_and_are_not_asked(void **state)
+static void metatables_are_neither_copied_nor_consulted(void **state)
 {
     (void)state;
     machine_test(
@@ -78,7 +78,7 @@ static void metatables_stay_behind_and_are_not_asked(void **state)
         "end\n");
 }
 
-static void many_looks_fight_for_few_places(void **state)
+static void tables_copy_correctly_when_shapes_overflow_the_cache(void **state)
 {
     (void)state;
     machine_test(ECHO_SERVER
@@ -93,12 +93,12 @@ static void many_looks_fight_for_few_places(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(tables_arrive_as_they_were),
-        cmocka_unit_test(a_copy_is_the_receivers_own),
-        cmocka_unit_test(a_place_may_hold_another_scalar_or_nothing_the_next_time),
-        cmocka_unit_test(what_cannot_be_sent_is_refused_where_a_scalar_was_before),
-        cmocka_unit_test(metatables_stay_behind_and_are_not_asked),
-        cmocka_unit_test(many_looks_fight_for_few_places),
+        cmocka_unit_test(tables_arrive_unchanged),
+        cmocka_unit_test(receiver_gets_an_independent_copy),
+        cmocka_unit_test(field_may_change_type_or_disappear_between_messages),
+        cmocka_unit_test(unsendable_value_is_rejected_where_a_scalar_was_before),
+        cmocka_unit_test(metatables_are_neither_copied_nor_consulted),
+        cmocka_unit_test(tables_copy_correctly_when_shapes_overflow_the_cache),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,7 +2,7 @@
 #include "machine.h"
 #include "vm/state.h"
 
-static void it_reads_as_if_dozors_functions_were_built_in(void **state)
+static void dozor_functions_appear_as_built_ins(void **state)
 {
     (void)state;
     machine_test("package.preload.inner = function()\n"
@@ -18,7 +18,7 @@ static void it_reads_as_if_dozors_functions_were_built_in(void **state)
                  "eq(text:sub(1, #expected), expected)\n");
 }
 
-static void a_deep_one_keeps_both_ends(void **state)
+static void deep_traceback_keeps_both_ends(void **state)
 {
     (void)state;
     machine_test(
@@ -53,8 +53,8 @@ static void debug_traceback_keeps_its_other_uses(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(it_reads_as_if_dozors_functions_were_built_in),
-        cmocka_unit_test(a_deep_one_keeps_both_ends),
+        cmocka_unit_test(dozor_functions_appear_as_built_ins),
+        cmocka_unit_test(deep_traceback_keeps_both_ends),
         cmocka_unit_test(a_crash_names_the_line_that_failed),
         cmocka_unit_test(debug_traceback_keeps_its_other_uses),
     };

@@ -3,7 +3,7 @@
 #include "machine.h"
 #include "vm/state.h"
 
-static void a_call_that_is_not_taken_leaves_the_server_alive(void **state)
+static void unhandled_call_leaves_the_server_alive(void **state)
 {
     (void)state;
     machine_test(SERVER "local pid = dozor.spawn(server)\n"
@@ -28,7 +28,7 @@ static void a_wait_in_a_handler_leaves_messages_queued(void **state)
                  "eq(order, { 'in 1', 'out 1', 'in 2', 'out 2', 'in 3', 'out 3' })\n");
 }
 
-static void processes_left_behind_go_with_the_state(void **state)
+static void remaining_processes_are_freed_with_the_lua_state(void **state)
 {
     (void)state;
     machine_test(
@@ -38,7 +38,7 @@ static void processes_left_behind_go_with_the_state(void **state)
         "dozor.send_after(1e9, pid, 'never')\n");
 }
 
-static void each_message_has_its_handler_and_a_missing_one_drops_it(void **state)
+static void each_message_goes_to_its_handler_or_is_dropped(void **state)
 {
     (void)state;
     machine_test("local got = {}\n"
@@ -53,7 +53,7 @@ static void each_message_has_its_handler_and_a_missing_one_drops_it(void **state
                  "eq(dozor.alive(deaf), true) eq(dozor.info(deaf).handled, 3)\n");
 }
 
-static void what_is_dropped_for_lack_of_a_handler_is_told_once(void **state)
+static void missing_handler_is_reported_once(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -95,7 +95,7 @@ static void the_third_parameter_is_the_caller(void **state)
         "eq(ask(function(m) return m end), 1)\n");
 }
 
-static void a_reply_as_large_as_it_likes_arrives(void **state)
+static void large_reply_arrives(void **state)
 {
     (void)state;
     machine_test(
@@ -128,7 +128,7 @@ static void noreply_leaves_the_call_open_and_may_change_the_state(void **state)
                  "eq(fails('call_failed', dozor.call, pid, 'until it ends').reason, 'killed')\n");
 }
 
-static void a_process_with_much_to_do_lets_others_run(void **state)
+static void busy_process_lets_others_run(void **state)
 {
     (void)state;
     machine_test(
@@ -141,7 +141,7 @@ static void a_process_with_much_to_do_lets_others_run(void **state)
         "eq(done, 500) assert(at < 500, at)\n");
 }
 
-static void a_stop_is_taken_in_its_place_among_the_messages(void **state)
+static void stop_is_queued_in_order_with_messages(void **state)
 {
     (void)state;
     machine_test("local seen = {}\n"
@@ -151,7 +151,7 @@ static void a_stop_is_taken_in_its_place_among_the_messages(void **state)
                  "dozor.stop(pid, 'enough') eq(seen, { 1, 2, 3 })\n");
 }
 
-static void a_described_process_names_its_behaviour(void **state)
+static void process_description_names_its_behavior(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -165,7 +165,7 @@ static void a_described_process_names_its_behaviour(void **state)
 
 /* --- turns inside turns: questions to idle neighbours --- */
 
-static void a_chain_of_questions_is_answered_however_long(void **state)
+static void long_chain_of_calls_completes(void **state)
 {
     (void)state;
     machine_test(
@@ -194,7 +194,7 @@ static void a_handler_that_waits_makes_its_caller_wait_like_any_other(void **sta
         "eq(dozor.call(plain, { ms = 1, text = 'd' }), 'd') eq(dozor.receive(100), nil)\n");
 }
 
-static void an_answer_may_come_from_elsewhere_or_later(void **state)
+static void reply_may_be_deferred_or_sent_by_another_process(void **state)
 {
     (void)state;
     machine_test(
@@ -207,7 +207,7 @@ static void an_answer_may_come_from_elsewhere_or_later(void **state)
         "eq(dozor.call(pid, 'later'), { 1, 2 }) eq(dozor.receive(10), nil)\n");
 }
 
-static void a_handler_that_raises_ends_its_process_and_tells_the_caller(void **state)
+static void handler_error_ends_the_process_and_fails_the_call(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -225,7 +225,7 @@ static void a_handler_that_raises_ends_its_process_and_tells_the_caller(void **s
     machine_delete(m);
 }
 
-static void a_handler_may_kill_or_stop_the_one_who_asks(void **state)
+static void handler_may_kill_or_stop_its_caller(void **state)
 {
     (void)state;
     machine_test(
@@ -242,7 +242,7 @@ static void a_handler_may_kill_or_stop_the_one_who_asks(void **state)
         "end eq(dozor.receive(10), nil)\n");
 }
 
-static void who_asks_without_end_lets_others_run(void **state)
+static void process_that_calls_in_a_loop_lets_others_run(void **state)
 {
     (void)state;
     machine_test("local pid = dozor.spawn { init = function() end, handle_call = function(m) return m end }\n"
@@ -256,24 +256,24 @@ static void who_asks_without_end_lets_others_run(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_call_that_is_not_taken_leaves_the_server_alive),
+        cmocka_unit_test(unhandled_call_leaves_the_server_alive),
         cmocka_unit_test(a_wait_in_a_handler_leaves_messages_queued),
-        cmocka_unit_test(processes_left_behind_go_with_the_state),
-        cmocka_unit_test(each_message_has_its_handler_and_a_missing_one_drops_it),
-        cmocka_unit_test(what_is_dropped_for_lack_of_a_handler_is_told_once),
+        cmocka_unit_test(remaining_processes_are_freed_with_the_lua_state),
+        cmocka_unit_test(each_message_goes_to_its_handler_or_is_dropped),
+        cmocka_unit_test(missing_handler_is_reported_once),
         cmocka_unit_test(a_callback_that_returns_no_state_keeps_it),
         cmocka_unit_test(the_third_parameter_is_the_caller),
-        cmocka_unit_test(a_reply_as_large_as_it_likes_arrives),
+        cmocka_unit_test(large_reply_arrives),
         cmocka_unit_test(noreply_leaves_the_call_open_and_may_change_the_state),
-        cmocka_unit_test(a_process_with_much_to_do_lets_others_run),
-        cmocka_unit_test(a_stop_is_taken_in_its_place_among_the_messages),
-        cmocka_unit_test(a_described_process_names_its_behaviour),
-        cmocka_unit_test(a_chain_of_questions_is_answered_however_long),
+        cmocka_unit_test(busy_process_lets_others_run),
+        cmocka_unit_test(stop_is_queued_in_order_with_messages),
+        cmocka_unit_test(process_description_names_its_behavior),
+        cmocka_unit_test(long_chain_of_calls_completes),
         cmocka_unit_test(a_handler_that_waits_makes_its_caller_wait_like_any_other),
-        cmocka_unit_test(an_answer_may_come_from_elsewhere_or_later),
-        cmocka_unit_test(a_handler_that_raises_ends_its_process_and_tells_the_caller),
-        cmocka_unit_test(a_handler_may_kill_or_stop_the_one_who_asks),
-        cmocka_unit_test(who_asks_without_end_lets_others_run),
+        cmocka_unit_test(reply_may_be_deferred_or_sent_by_another_process),
+        cmocka_unit_test(handler_error_ends_the_process_and_fails_the_call),
+        cmocka_unit_test(handler_may_kill_or_stop_its_caller),
+        cmocka_unit_test(process_that_calls_in_a_loop_lets_others_run),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -118,7 +118,7 @@ static void end(struct machine *m)
     machine_delete(m);
 }
 
-static void a_process_stands_still_until_its_answer_has_found_room(void **state)
+static void process_blocks_until_its_reply_fits_the_link(void **state)
 {
     struct wire w;
     struct machine *m = remote_machine(&w);
@@ -138,7 +138,7 @@ static void a_process_stands_still_until_its_answer_has_found_room(void **state)
     end(m);
 }
 
-static void an_explicit_reply_waits_as_well(void **state)
+static void explicit_reply_also_waits_for_the_link(void **state)
 {
     struct wire w;
     struct machine *m = remote_machine(&w);
@@ -154,7 +154,7 @@ static void an_explicit_reply_waits_as_well(void **state)
     end(m);
 }
 
-static void a_caller_hears_when_the_process_ends_before_its_answer_went_out(void **state)
+static void caller_is_notified_if_the_process_exits_before_its_reply_is_sent(void **state)
 {
     struct wire w;
     struct machine *m = remote_machine(&w);
@@ -169,7 +169,7 @@ static void a_caller_hears_when_the_process_ends_before_its_answer_went_out(void
     end(m);
 }
 
-static void an_answer_nobody_waits_for_any_more_is_dropped(void **state)
+static void reply_for_a_departed_caller_is_dropped(void **state)
 {
     struct wire w;
     struct machine *m = remote_machine(&w);
@@ -186,7 +186,7 @@ static void an_answer_nobody_waits_for_any_more_is_dropped(void **state)
     end(m);
 }
 
-static void where_one_cannot_wait_the_reply_is_sent_without_patience(void **state)
+static void reply_is_sent_immediately_where_waiting_is_impossible(void **state)
 {
     struct wire w;
     struct machine *m = remote_machine(&w);
@@ -209,7 +209,7 @@ static int take_named(void *ctx, struct thread *from, const char *node, size_t n
     return take(ctx, from, msg);
 }
 
-static void a_call_waits_for_room_and_then_for_its_answer(void **state)
+static void call_waits_for_link_capacity_and_then_for_its_reply(void **state)
 {
     struct wire w;
     struct machine *m = remote_machine(&w);
@@ -226,7 +226,7 @@ static void a_call_waits_for_room_and_then_for_its_answer(void **state)
     end(m);
 }
 
-static void a_call_that_finds_no_room_in_time_times_out(void **state)
+static void call_times_out_on_a_full_link(void **state)
 {
     struct wire w;
     struct machine *m = remote_machine(&w);
@@ -239,7 +239,7 @@ static void a_call_that_finds_no_room_in_time_times_out(void **state)
     end(m);
 }
 
-static void a_call_whose_node_is_lost_meanwhile_says_so(void **state)
+static void call_waiting_for_a_link_fails_when_the_node_is_lost(void **state)
 {
     struct wire w;
     struct machine *m = remote_machine(&w);
@@ -251,7 +251,7 @@ static void a_call_whose_node_is_lost_meanwhile_says_so(void **state)
     end(m);
 }
 
-static void a_process_that_waits_for_room_can_be_killed(void **state)
+static void process_waiting_for_a_link_can_be_killed(void **state)
 {
     struct wire w;
     struct machine *m = remote_machine(&w);
@@ -266,7 +266,7 @@ static void a_process_that_waits_for_room_can_be_killed(void **state)
 #define PEER "<" CALLER "/1.9.1>"
 
 /* Where a sender stands still nothing is lost; where it cannot it is told. */
-static void one_that_cannot_wait_is_told_that_the_link_is_full(void **state)
+static void full_link_is_an_error_where_waiting_is_impossible(void **state)
 {
     struct wire w;
     struct machine *m = remote_machine(&w);
@@ -290,7 +290,7 @@ static void one_that_cannot_wait_is_told_that_the_link_is_full(void **state)
     end(m);
 }
 
-static void what_is_sent_after_a_while_goes_when_there_is_room(void **state)
+static void timer_message_is_sent_when_the_link_has_capacity(void **state)
 {
     struct wire w;
     struct machine *m = remote_machine(&w);
@@ -312,17 +312,17 @@ static void what_is_sent_after_a_while_goes_when_there_is_room(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_process_stands_still_until_its_answer_has_found_room),
-        cmocka_unit_test(an_explicit_reply_waits_as_well),
-        cmocka_unit_test(a_caller_hears_when_the_process_ends_before_its_answer_went_out),
-        cmocka_unit_test(an_answer_nobody_waits_for_any_more_is_dropped),
-        cmocka_unit_test(where_one_cannot_wait_the_reply_is_sent_without_patience),
-        cmocka_unit_test(a_call_waits_for_room_and_then_for_its_answer),
-        cmocka_unit_test(a_call_that_finds_no_room_in_time_times_out),
-        cmocka_unit_test(a_call_whose_node_is_lost_meanwhile_says_so),
-        cmocka_unit_test(a_process_that_waits_for_room_can_be_killed),
-        cmocka_unit_test(one_that_cannot_wait_is_told_that_the_link_is_full),
-        cmocka_unit_test(what_is_sent_after_a_while_goes_when_there_is_room),
+        cmocka_unit_test(process_blocks_until_its_reply_fits_the_link),
+        cmocka_unit_test(explicit_reply_also_waits_for_the_link),
+        cmocka_unit_test(caller_is_notified_if_the_process_exits_before_its_reply_is_sent),
+        cmocka_unit_test(reply_for_a_departed_caller_is_dropped),
+        cmocka_unit_test(reply_is_sent_immediately_where_waiting_is_impossible),
+        cmocka_unit_test(call_waits_for_link_capacity_and_then_for_its_reply),
+        cmocka_unit_test(call_times_out_on_a_full_link),
+        cmocka_unit_test(call_waiting_for_a_link_fails_when_the_node_is_lost),
+        cmocka_unit_test(process_waiting_for_a_link_can_be_killed),
+        cmocka_unit_test(full_link_is_an_error_where_waiting_is_impossible),
+        cmocka_unit_test(timer_message_is_sent_when_the_link_has_capacity),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -6,7 +6,7 @@
 #include "vm/embed.h"
 #include "vm/state.h"
 
-static void an_idle_state_gives_its_garbage_back(void **state)
+static void idle_lua_state_collects_its_garbage(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -40,7 +40,7 @@ static void each_worker_has_its_own_state_and_the_system_thread_none(void **stat
     machine_delete(m);
 }
 
-static void a_state_that_goes_ends_its_processes_without_terminate(void **state)
+static void closing_a_lua_state_ends_its_processes_without_terminate(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -55,7 +55,7 @@ static void a_state_that_goes_ends_its_processes_without_terminate(void **state)
     machine_delete(m);
 }
 
-static void the_scripts_message_has_its_path_and_arguments(void **state)
+static void main_message_contains_the_script_path_and_arguments(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -102,7 +102,7 @@ static void script_dir(struct vm_shared *shared)
     shared->script_dir = "/some/dir";
 }
 
-static void under_the_simulator_nothing_comes_from_outside(void **state)
+static void simulated_lua_state_has_no_external_inputs(void **state)
 {
     (void)state;
     struct machine *m = machine_with(simulate);
@@ -117,7 +117,7 @@ static void under_the_simulator_nothing_comes_from_outside(void **state)
     machine_delete(m);
 }
 
-static void modules_are_looked_for_beside_the_script_first(void **state)
+static void modules_beside_the_script_take_precedence(void **state)
 {
     (void)state;
     struct machine *m = machine_with(script_dir);
@@ -126,7 +126,7 @@ static void modules_are_looked_for_beside_the_script_first(void **state)
 }
 
 /* The searcher would take the sources if it were not so, and nobody would notice but the clock. */
-static void every_embedded_module_is_there_compiled_and_loads(void **state)
+static void every_embedded_module_is_precompiled_and_loads(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -149,7 +149,7 @@ static void every_embedded_module_is_there_compiled_and_loads(void **state)
     machine_delete(m);
 }
 
-static void the_embedded_modules_come_first_and_others_are_told_to_be_missing(void **state)
+static void embedded_modules_take_precedence_and_missing_ones_are_reported(void **state)
 {
     (void)state;
     machine_test("eq(require 'dozor', dozor) eq(require('dozor.process').spawn, dozor.spawn)\n"
@@ -157,7 +157,7 @@ static void the_embedded_modules_come_first_and_others_are_told_to_be_missing(vo
                  "assert(e:find(\"no module 'dozor.nothing' inside dozor\"), e)\n");
 }
 
-static void a_state_made_anew_on_a_worker_works_like_the_first(void **state)
+static void recreated_lua_state_works_like_the_first(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -174,15 +174,15 @@ static void a_state_made_anew_on_a_worker_works_like_the_first(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_idle_state_gives_its_garbage_back),
+        cmocka_unit_test(idle_lua_state_collects_its_garbage),
         cmocka_unit_test(each_worker_has_its_own_state_and_the_system_thread_none),
-        cmocka_unit_test(a_state_that_goes_ends_its_processes_without_terminate),
-        cmocka_unit_test(the_scripts_message_has_its_path_and_arguments),
-        cmocka_unit_test(under_the_simulator_nothing_comes_from_outside),
-        cmocka_unit_test(modules_are_looked_for_beside_the_script_first),
-        cmocka_unit_test(every_embedded_module_is_there_compiled_and_loads),
-        cmocka_unit_test(the_embedded_modules_come_first_and_others_are_told_to_be_missing),
-        cmocka_unit_test(a_state_made_anew_on_a_worker_works_like_the_first),
+        cmocka_unit_test(closing_a_lua_state_ends_its_processes_without_terminate),
+        cmocka_unit_test(main_message_contains_the_script_path_and_arguments),
+        cmocka_unit_test(simulated_lua_state_has_no_external_inputs),
+        cmocka_unit_test(modules_beside_the_script_take_precedence),
+        cmocka_unit_test(every_embedded_module_is_precompiled_and_loads),
+        cmocka_unit_test(embedded_modules_take_precedence_and_missing_ones_are_reported),
+        cmocka_unit_test(recreated_lua_state_works_like_the_first),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,7 +2,7 @@
 #include "machine.h"
 #include "vm/state.h"
 
-static void a_sender_hands_over_after_a_thousand_messages(void **state)
+static void sender_yields_after_a_thousand_messages(void **state)
 {
     (void)state;
     machine_test(
@@ -14,7 +14,7 @@ static void a_sender_hands_over_after_a_thousand_messages(void **state)
         "dozor.sleep(50) eq(seen, 5000) assert(other < 5000, other)\n");
 }
 
-static void waits_pass_through_the_processs_own_coroutines(void **state)
+static void waits_work_inside_user_coroutines(void **state)
 {
     (void)state;
     machine_test(SERVER
@@ -35,7 +35,7 @@ static void waits_pass_through_the_processs_own_coroutines(void **state)
 
 /* --- a process that yields by itself --- */
 
-static void a_process_nobody_could_resume_ends_with_an_error_that_says_where(void **state)
+static void unresumable_process_ends_with_an_error_that_gives_the_location(void **state)
 {
     (void)state;
     machine_test("local function ends_at_yield(what)\n"
@@ -56,7 +56,7 @@ static void a_process_nobody_could_resume_ends_with_an_error_that_says_where(voi
                  "fails('init_failed', dozor.spawn, { init = yields })\n");
 }
 
-static void a_yield_in_terminate_is_reported_and_the_end_goes_on(void **state)
+static void yield_in_terminate_is_reported_and_the_exit_continues(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -112,7 +112,7 @@ static int resume_by_hand(lua_State *L)
     return 1;
 }
 
-static void a_wait_that_a_c_library_swallows_harms_nobody(void **state)
+static void wait_swallowed_by_a_c_library_is_harmless(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -125,7 +125,7 @@ static void a_wait_that_a_c_library_swallows_harms_nobody(void **state)
     machine_delete(m);
 }
 
-static void the_loop_of_turns_is_not_for_scripts(void **state)
+static void scripts_cannot_call_the_turn_loop(void **state)
 {
     (void)state;
     machine_test("eq(core.next, nil)\n"
@@ -136,13 +136,13 @@ static void the_loop_of_turns_is_not_for_scripts(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_sender_hands_over_after_a_thousand_messages),
-        cmocka_unit_test(waits_pass_through_the_processs_own_coroutines),
-        cmocka_unit_test(a_process_nobody_could_resume_ends_with_an_error_that_says_where),
-        cmocka_unit_test(a_yield_in_terminate_is_reported_and_the_end_goes_on),
+        cmocka_unit_test(sender_yields_after_a_thousand_messages),
+        cmocka_unit_test(waits_work_inside_user_coroutines),
+        cmocka_unit_test(unresumable_process_ends_with_an_error_that_gives_the_location),
+        cmocka_unit_test(yield_in_terminate_is_reported_and_the_exit_continues),
         cmocka_unit_test(a_callback_resumes_the_process_that_asked_for_its_coroutine),
-        cmocka_unit_test(a_wait_that_a_c_library_swallows_harms_nobody),
-        cmocka_unit_test(the_loop_of_turns_is_not_for_scripts),
+        cmocka_unit_test(wait_swallowed_by_a_c_library_is_harmless),
+        cmocka_unit_test(scripts_cannot_call_the_turn_loop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

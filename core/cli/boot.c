@@ -50,17 +50,20 @@ int boot_write(struct buf *out, const struct up_settings *up, size_t node)
     struct build b;
     struct buf cluster;
     bool starts = node == 0 && up->supervisors.data;
+    bool has_url = strstr(up->host.store, "://") != NULL;
     buf_init(&cluster);
     int err = write_cluster(&cluster, up, node);
     if (!err) {
         build_init(&b, out);
-        build_map(&b, 2 + starts + (up->ensure.data != NULL));
+        build_map(&b, 2 + starts + (up->ensure.data != NULL) + has_url);
         build_kraw(&b, "cluster", cluster.data, cluster.len);
         write_nodes(&b, up);
         if (starts)
             build_kraw(&b, "supervisors", up->supervisors.data, up->supervisors.len);
         if (up->ensure.data)
             build_kraw(&b, "ensure", up->ensure.data, up->ensure.len);
+        if (has_url)
+            build_kstring(&b, "store", up->host.store);
         err = build_done(&b);
     }
     buf_fini(&cluster);
@@ -92,6 +95,7 @@ static bool part(const struct boot *boot, const char *key, const uint8_t **data,
 
 static int check(struct boot *boot)
 {
+    struct read store;
     int err = term_check(boot->bytes.data, boot->bytes.len, 0);
     if (err)
         return err;
@@ -99,6 +103,8 @@ static int check(struct boot *boot)
                  part(boot, "nodes", &boot->nodes, &boot->nodes_len);
     part(boot, "supervisors", &boot->supervisors, &boot->supervisors_len);
     part(boot, "ensure", &boot->ensure, &boot->ensure_len);
+    if (read_find(boot->bytes.data, boot->bytes.len, "store", &store))
+        whole = whole && read_string(&store, &boot->store, &boot->store_len) == OK;
     return whole ? OK : ERR_FORMAT;
 }
 

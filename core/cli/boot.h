@@ -4,7 +4,8 @@
  * Threads: the main thread.
  * Fails:   ERR_FORMAT, ERR_IO, ERR_NOMEM.
  * Form: one map { cluster = config map, nodes = list of ids, supervisors = list of specs,
- *                 ensure = list of specs and names }. */
+ *                 ensure = list of specs and names, store = URL of a database }.
+ * The URL is in this message because it may contain a password, and all users can read a command line. */
 #ifndef CLI_BOOT_H
 #define CLI_BOOT_H
 
@@ -25,6 +26,8 @@ struct boot {
     size_t supervisors_len;
     const uint8_t *ensure;
     size_t ensure_len;
+    const char *store; /* NULL: the command line names the store */
+    size_t store_len;
 };
 
 /* Reads the descriptor to end of file and closes it. `boot` stays valid until boot_fini. */

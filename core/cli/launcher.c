@@ -1,6 +1,7 @@
 #include "cli/launcher.h"
 
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -37,6 +38,8 @@ int launcher_run(const char *program, const char *path, const struct cli_host *h
     buf_init(&plan);
     int code = cli_read_config(path, "", &up, &config);
     if (!code) {
+        if (*host->settings.store) /* the command line takes precedence */
+            memcpy(up.host.store, host->settings.store, sizeof up.host.store);
         if (isatty(STDERR_FILENO)) /* the nodes write to pipes, but a person reads their log */
             setenv("CLICOLOR_FORCE", "1", 0);
         build_init(&b, &plan);

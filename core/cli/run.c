@@ -446,6 +446,9 @@ static int follow_launcher(struct run *run)
     fcntl(run->boot_fd + 1, F_SETFD, FD_CLOEXEC);
     if (boot_read(&run->boot, run->boot_fd))
         return cli_fail(EXIT_FAILED, "the launcher's message cannot be read");
+    if (run->boot.store)
+        snprintf(run->host_options.settings.store, STORE_MAX, "%.*s", (int)run->boot.store_len,
+                 run->boot.store);
     run->joins = true;
     return 0;
 }

@@ -142,6 +142,31 @@ LUA
   [ -s "$work/slept" ] || fail "the child's terminate did not run"
 }
 
-run_tests the_first_node_gives_output_arguments_and_the_exit_code an_error_in_the_first_script_ends_all_with_1 \
+the_url_of_the_store_is_on_no_command_line_of_a_node() {
+  local port
+  port="$(free_port 3)"
+  write main.lua <<'LUA'
+print("command line:", (io.open("/proc/self/cmdline"):read("*a"):gsub("%z", " ")))
+LUA
+  write up.lua <<LUA
+return {
+  host = { store = "postgresql://app:s3cret@127.0.0.1:$((port + 1))/shop" },
+  nodes = { { id = "a@127.0.0.1:$port", script = "main.lua" } },
+}
+LUA
+  uses() { # PORT OPTION...
+    start up "$dozor" up "${@:2}" "$work/up.lua"
+    wait_until 20 says up "port $1 failed" || fail "the node does not use the URL"
+    wait_until 20 says up "command line:" || fail "the script did not run"
+    kill "$started"
+    wait "$started" || true
+    if says up s3cret; then fail "the password is visible"; fi
+  }
+  uses "$((port + 1))"
+  uses "$((port + 2))" --store "postgresql://app:s3cret@127.0.0.1:$((port + 2))/shop"
+}
+
+run_tests the_url_of_the_store_is_on_no_command_line_of_a_node \
+  the_first_node_gives_output_arguments_and_the_exit_code an_error_in_the_first_script_ends_all_with_1 \
   a_node_that_leaves_does_not_log_its_peers_as_lost \
   a_node_that_dies_is_reported_and_started_again ctrl_c_stops_all_in_order every_node_stops_in_order_when_the_launcher_is_killed

@@ -11,10 +11,11 @@ local function beside(config_path, path)
 end
 
 --- All nodes use one store, so that a process finds its state wherever it starts. For a folder, that is a
---- shared file named after the config.
+--- shared file named after the config. A database's URL is not an option: it is in the boot message.
 local function store_of(config_path, typed, configured)
   local where = typed or configured or "dozor-state"
-  if where == "memory" or where:find("://", 1, true) then return where end
+  if where:find("://", 1, true) then return nil end
+  if where == "memory" then return where end
   local name = config_path:match "[^/]*$":gsub("(.)%.lua$", "%1")
   return ("shared:%s/%s"):format(typed or beside(config_path, where), name)
 end

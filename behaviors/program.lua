@@ -154,7 +154,6 @@ end
 
 local function environment_of(changes)
   local all, list = dozor.uv.os_environ(), {}
-  all.DOZOR_DASHBOARD_KEY = nil -- an embedded host leaves it in the environment of its program
   for name, value in pairs(changes or {}) do
     all[name] = value or nil
   end

@@ -214,7 +214,7 @@ static int make_host(struct run *run, const char *script)
     /* The program itself, even after it was replaced on the disk. */
     snprintf(settings->agent, sizeof settings->agent, "/proc/self/exe");
     int err = host_new_with(&run->host, settings, NULL);
-    unsetenv(HOST_KEY_VARIABLE); /* the host has its copy; programs that it starts must not inherit the key */
+    unsetenv(HOST_KEY_VARIABLE); /* also if this node has no dashboard */
     if (err)
         return cli_fail(EXIT_FAILED, "cannot create the host: %s", dz_error_text(err));
     run->host->core.shutdown.keep = run->keep;

@@ -514,6 +514,8 @@ int host_init(struct host *host, const struct host_setup *setup)
     ASSERT(!err);
     const char *key = *host->settings.dashboard ? getenv(HOST_KEY_VARIABLE) : NULL;
     host->dashboard_key = key && *key ? mem_strndup(key, strlen(key)) : NULL;
+    if (key)
+        unsetenv(HOST_KEY_VARIABLE); /* programs that the host starts must not inherit it */
     err = init_log(host, setup);
     err = err ? err : init_runtime(host);
     if (err)

@@ -25,7 +25,7 @@
 #include "supervisor/driver.h"
 #include "vm/vm.h"
 
-#define HOST_KEY_VARIABLE "DOZOR_DASHBOARD_KEY" /* read by host_init */
+#define HOST_KEY_VARIABLE "DOZOR_DASHBOARD_KEY" /* a host with a dashboard reads and removes it */
 
 enum host_phase { HOST_NEW, HOST_STARTING, HOST_RUNNING, HOST_FINISHED, HOST_JOINING, HOST_JOINED };
 

@@ -132,7 +132,9 @@ typedef struct dz_host_options {
      * NULL): it is searched on the PATH. */
     const char *agent;
     /* The addresses, such as "127.0.0.1:9464", that serve /metrics, /healthz and /readyz, and the dashboard.
-     * Port 0 picks a free port, which is logged. Default (also for NULL): not served. */
+     * Port 0 picks a free port, which is logged. Default (also for NULL): not served.
+     * With a dashboard, dz_host_new takes its key from the environment variable DOZOR_DASHBOARD_KEY and
+     * removes that variable, so no other thread may use the environment during the call. */
     const char *metrics;
     const char *dashboard;
     /* The time limit of a graceful shutdown, from 1 ms to a day. A step that exceeds its share of the time is

@@ -1,6 +1,7 @@
 /* test_host.c - one host from its options to its end: what is refused, in which order it lives, what is left. */
 #include "hosted.h"
 
+#include <stdlib.h>
 #include <sys/wait.h>
 #include "fault_alloc.h"
 
@@ -342,10 +343,24 @@ static void in_memory_script_has_a_name_and_arguments(void **state)
     dz_host_free(host);
 }
 
+static void host_with_a_dashboard_removes_its_key_from_the_environment(void **state)
+{
+    dz_host_options o;
+    (void)state;
+    dz_host_options_init(&o);
+    setenv("DOZOR_DASHBOARD_KEY", "secret", 1);
+    assert_int_equal(make(&o), 0);
+    assert_non_null(getenv("DOZOR_DASHBOARD_KEY"));
+    o.dashboard = "127.0.0.1:0";
+    assert_int_equal(make(&o), 0);
+    assert_null(getenv("DOZOR_DASHBOARD_KEY"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(null_options_select_the_defaults),
+        cmocka_unit_test(host_with_a_dashboard_removes_its_key_from_the_environment),
         cmocka_unit_test(out_of_range_or_misspelled_options_are_rejected),
         cmocka_unit_test(older_options_struct_is_accepted_and_invalid_sizes_are_rejected),
         cmocka_unit_test(option_defaults_are_written_only_up_to_the_callers_struct_size),

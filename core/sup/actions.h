@@ -17,20 +17,21 @@ struct sup_started {
     uint32_t worker; /* the worker that runs the process; SUP_ANY_WORKER if unknown */
     /* A start function may return a supervisor's pid. Ignored if the spec determines the kind of child. */
     bool is_supervisor;
-    /* The process runs on a new incarnation of a lost node, so the state machine stops it. */
+    /* True if the process started on a node that was lost and has since rejoined. The state machine does not
+     * expect a process there, and stops it. */
     bool elsewhere;
 };
 struct sup_failure {
     int code;
-    /* One term, or NULL: the cause. If sup_code_was_not_asked(code), an error table whose fields are
-     * preserved. */
+    /* The cause of the failure as one encoded term, or NULL. If sup_code_was_not_asked(code) is true, the
+     * term is an error table, and its fields are preserved. */
     const uint8_t *detail;
     size_t detail_len;
     bool refused;    /* the node is lost, draining or not connected; another node may be tried */
     bool draining;   /* the node itself reported that it is draining, so nothing was started there */
     bool declined;   /* the node lacks the child's code or record; another node may have them */
     bool superseded; /* a newer copy of the child is running; the child becomes pending */
-    bool own;        /* detected by the state machine; the error is raised directly, not wrapped as a cause */
+    bool own;        /* the state machine detected this failure itself, so the error is raised unwrapped */
 };
 /* True if the error code means that the start failed before the child's own code ran. */
 static inline bool sup_code_was_not_asked(int code)
@@ -40,10 +41,10 @@ static inline bool sup_code_was_not_asked(int code)
 }
 /* Flags that describe how a child exited. */
 enum sup_how {
-    SUP_EXITED = 0,     /* it exited on its own, or in response to a STOP */
-    SUP_SUPERSEDED = 1, /* a newer copy replaced it, or it requested a pause; it becomes pending */
-    SUP_BY_MESSAGE = 2, /* it raised an error while it handled a call, or a message sent to its address */
-    SUP_DURABLE = 4,    /* it keeps a record in the store */
+    SUP_EXITED = 0,     /* the child exited on its own, or in response to a STOP */
+    SUP_SUPERSEDED = 1, /* the child was replaced by a newer copy, or requested a pause; it becomes pending */
+    SUP_BY_MESSAGE = 2, /* the child raised an error while handling a call or a message sent to its address */
+    SUP_DURABLE = 4,    /* the child has a record in the store */
 };
 
 enum sup_status {
@@ -69,37 +70,39 @@ enum sup_action_type {
     SUP_READY, /* the static children are running; send the supervisor's pid to its starter */
     SUP_REPLY,
     SUP_EVENT,
-    SUP_RELEASE, /* a child's record was removed: Lua states may release its start_child functions */
-    SUP_UNIT,    /* a status report for the keeper of a part (see units.h) */
+    SUP_RELEASE, /* a child was removed, so Lua states may release the functions passed to its start_child */
+    SUP_UNIT,    /* report the status of a failover unit to the node's keeper process (see units.h) */
     SUP_TROUBLE, /* a problem to be logged */
-    SUP_EXIT,    /* the supervisor exits; only REPLY actions follow */
+    SUP_EXIT,    /* the supervisor is exiting; only REPLY actions follow */
 };
 
 enum sup_event_type {
     EVENT_SUPERVISOR_STARTED,
-    EVENT_SUPERVISOR_STOPPED,    /* reason */
-    EVENT_CHILD_STARTED,         /* child_id, node, pid, epoch */
-    EVENT_CHILD_STOPPED,         /* child_id, reason */
-    EVENT_CHILD_RESTARTED,       /* child_id, node, attempt, reason; pid and epoch too */
-    EVENT_CHILD_MIGRATED,        /* child_id, from_node, node (to_node); pid and epoch too */
-    EVENT_CHILD_PENDING,         /* child_id, reason (the cause) */
-    EVENT_NODE_FAILURE_DETECTED, /* node, affected, affected_count */
+    EVENT_SUPERVISOR_STOPPED,    /* sets reason */
+    EVENT_CHILD_STARTED,         /* sets child_id, node, pid, epoch */
+    EVENT_CHILD_STOPPED,         /* sets child_id, reason */
+    EVENT_CHILD_RESTARTED,       /* sets child_id, node, attempt, reason, pid, epoch */
+    EVENT_CHILD_MIGRATED,        /* sets child_id, from_node, node (the destination), pid, epoch */
+    EVENT_CHILD_PENDING,         /* sets child_id, reason (why the child cannot start) */
+    EVENT_NODE_FAILURE_DETECTED, /* sets node, affected, affected_count */
 };
 
 struct sup_event {
     enum sup_event_type type;
     const char *child_id;
-    const char *reason; /* readable text */
-    /* CHILD_PENDING: lists each node and why it cannot run the child; NULL if unknown */
+    const char *reason; /* a human-readable string */
+    /* For CHILD_PENDING: a string that explains why each node cannot run the child, or NULL if unknown. */
     const char *nodes;
     struct pid pid;
     struct pid ended; /* the process that was replaced, or has stopped */
     uint32_t node;
     uint32_t from_node;
-    const char *from_id; /* CHILD_MIGRATED in a part: replaces from_node, and `reason` is reported too */
+    /* The id of the node that the child moved from. Set only for CHILD_MIGRATED events of a shared
+     * supervisor. If set, it is reported instead of `from_node`, and the event also includes `reason`. */
+    const char *from_id;
     uint32_t attempt;
     uint64_t epoch;
-    uint64_t root_epoch;         /* as in sup_start */
+    uint64_t root_epoch;         /* see sup_start.root_epoch */
     const char *const *affected; /* child ids in start order */
     size_t affected_count;
 };
@@ -113,25 +116,26 @@ struct sup_select {
 struct sup_start {
     uint64_t token;
     const char *child_id;
-    const struct child_spec *spec; /* the template under simple_one_for_one */
+    const struct child_spec *spec; /* under simple_one_for_one, this is the child template */
     const uint8_t *args;           /* the complete argument list, as one array term */
     size_t args_len;
     uint32_t node;
     uint32_t worker;     /* the child's previous worker on that node, or SUP_ANY_WORKER */
-    uint64_t timeout_ms; /* limit for the child's init; TIME_INFINITY: no limit */
-    uint64_t epoch;      /* the last component of the child's epoch, appended to the supervisor's epoch */
-    uint64_t root_epoch; /* replaces the supervisor's epoch for a unit with a fencing token; otherwise 0 */
-    uint32_t attempt;    /* 0 for the child's first process */
-    bool fresh;          /* requested by restart_child: a changed behaviour file is reloaded */
-    bool superseded;     /* a newer copy replaced the previous process and may still be running */
+    uint64_t timeout_ms; /* time limit for the child's init, or TIME_INFINITY for no limit */
+    uint64_t epoch;      /* appended to the supervisor's epoch to form the child's epoch */
+    /* For a child that has a fencing token, this value replaces the supervisor's epoch. Otherwise it is 0. */
+    uint64_t root_epoch;
+    uint32_t attempt; /* 0 for the child's first process */
+    bool fresh;       /* restart_child requested this start, so a changed behaviour file is reloaded */
+    bool superseded;  /* a newer copy replaced the previous process and may still be running */
 };
 
 struct sup_stop_action {
     struct pid pid;
     const char *child_id;
-    const uint8_t *reason; /* one term; NULL: "shutdown" */
+    const uint8_t *reason; /* one encoded term; NULL means "shutdown" */
     size_t reason_len;
-    uint64_t timeout_ms; /* time until KILL; TIME_INFINITY: never; 0 if `brutal` is set */
+    uint64_t timeout_ms; /* delay before the KILL (TIME_INFINITY for never); 0 if `brutal` is set */
     bool brutal;         /* kill at once */
 };
 
@@ -142,11 +146,13 @@ struct sup_cancel {
 
 struct sup_reply {
     uint64_t requester;
-    int code;     /* 0, or the error's code */
-    bool has_pid; /* set for start_child, restart_child, and duplicate_child (the running child) */
+    int code; /* 0, or the error's code */
+    /* True in replies to start_child and restart_child. Also true for a duplicate_child error if the existing
+     * child is running. */
+    bool has_pid;
     struct pid pid;
-    const char *child_id; /* start_child, restart_child: the given or generated id */
-    const uint8_t *error; /* code != 0: the complete error table as one term */
+    const char *child_id; /* for start_child and restart_child: the supplied or generated id */
+    const uint8_t *error; /* if `code` is not 0, the complete error table as one encoded term */
     size_t error_len;
 };
 
@@ -156,9 +162,9 @@ struct sup_release {
 };
 
 enum sup_unit_status {
-    UNIT_RUNNING,    /* the unit has been restarted: pid, worker */
-    UNIT_RESTARTING, /* its restart is delayed, or an attempt failed: reason, retry_in_ms */
-    UNIT_ENDED,      /* its record was removed: reason */
+    UNIT_RUNNING,    /* the unit has been restarted; sets pid, worker */
+    UNIT_RESTARTING, /* the restart is delayed, or an attempt failed; sets reason, retry_in_ms */
+    UNIT_ENDED,      /* the supervisor has removed the unit; sets reason */
 };
 struct sup_unit {
     enum sup_unit_status status;
@@ -170,27 +176,27 @@ struct sup_unit {
     uint64_t retry_in_ms;
 };
 
-/* Problems that are logged because no reply reports them. */
+/* Problems that are logged because there is no caller to report them to. */
 enum sup_trouble_type {
     TROUBLE_RESTART_FAILED,
     TROUBLE_PAUSES,   /* the child has exceeded its own restart limit */
-    TROUBLE_GIVES_UP, /* more restarts than the intensity allows */
+    TROUBLE_GIVES_UP, /* the supervisor has exceeded its restart intensity */
 };
 struct sup_trouble {
     enum sup_trouble_type type;
     const char *child_id;
-    const uint8_t *reason; /* one term: why the start failed, or the last exit reason */
+    const uint8_t *reason; /* why the start failed, or the last exit reason, as one encoded term */
     size_t len;
-    uint32_t restarts_left; /* before the supervisor gives up; INTENSITY_UNLIMITED: no limit */
-    uint64_t pause_ms;      /* TROUBLE_PAUSES */
+    uint32_t restarts_left; /* restarts remaining before the supervisor gives up, or INTENSITY_UNLIMITED */
+    uint64_t pause_ms;      /* for TROUBLE_PAUSES: the length of the pause */
 };
 
 struct sup_exit {
     bool gave_up;
     const uint8_t *reason; /* one term */
     size_t len;
-    bool start_failed; /* READY was never reached; `error` is what start raises */
-    int code;          /* of that error */
+    bool start_failed; /* the supervisor failed during startup; supervisor.start raises `error` */
+    int code;          /* the code of `error` */
     const uint8_t *error;
     size_t error_len;
 };
@@ -201,8 +207,8 @@ struct sup_action {
         struct sup_select ask;
         struct sup_start start;
         struct sup_cancel cancel;
-        struct sup_stop_action stop; /* STOP, KILL */
-        uint64_t deadline_ms;        /* TIMER; TIME_INFINITY: none needed */
+        struct sup_stop_action stop; /* for STOP and KILL */
+        uint64_t deadline_ms;        /* for TIMER; TIME_INFINITY if no timer is needed */
         struct sup_reply reply;
         struct sup_event event;
         struct sup_release release;

@@ -1,4 +1,5 @@
-/* args.h - argument lists. A list extends to its largest integer key, and holes are filled with nil.
+/* args.h - reads and joins argument lists. The length of a list is its largest integer key, and holes are
+ * filled with nil.
  * Fails:   ERR_SPEC if a value is not a list or is too long (the error says which), ERR_NOMEM. */
 #ifndef SUP_ARGS_H
 #define SUP_ARGS_H
@@ -9,7 +10,7 @@
 /* The maximum length of an argument list. */
 #define SPEC_MAX_ARGS 1000u
 
-/* Appends to `out` one array: the elements of the list `base`, then those of `more`. */
+/* Concatenates the lists `base` and `more`, and appends the result to `out` as one array. */
 int args_join(struct buf *out, const uint8_t *base, size_t base_len, const uint8_t *more, size_t more_len,
               struct field_error *error);
 /* Reads the list at `r` into one array term, which the caller owns. */

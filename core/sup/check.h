@@ -5,9 +5,9 @@
 
 #include "sup/state.h"
 
-/* Returns the first violated invariant, or NULL. Call it only after all actions have been taken. A call costs
- * amortized O(1), because it visits CHECK_CHILDREN_PER_STEP children on average at most. A supervisor with no
- * more children than that is checked completely on every call. */
+/* Returns the first violated invariant, or NULL. Call this only when the action queue is empty. The amortized
+ * cost is O(1), because on average a call checks at most CHECK_CHILDREN_PER_STEP children. If the supervisor
+ * has no more children than that, every call checks all of them. */
 #define CHECK_CHILDREN_PER_STEP 32u
 const char *sup_check(struct sup *s);
 

@@ -1,16 +1,20 @@
 /* children.h - the records of a supervisor's children, and the indexes for looking them up.
- * Owns:    each record, from children_add until it is removed and all queued actions have been taken.
- * Fails:   children_add returns NULL when out of memory; the small token and node indexes abort instead. */
+ * Owns:    each child record, from children_add until the record has been removed and the action queue is
+ *          empty.
+ * Fails:   children_add returns NULL when out of memory. Running out of memory for the small token and node
+ *          indexes aborts the program. */
 #ifndef SUP_CHILDREN_H
 #define SUP_CHILDREN_H
 
 #include "sup/state.h"
 
-/* Adds a record to the start order and to by_id. Returns NULL when out of memory. */
+/* Creates a child record, appends it to the start order and indexes it by id. Returns NULL when out of
+ * memory. */
 struct sup_child *children_add(struct sup *s, const char *id, const struct child_spec *spec);
 /* Removes the record. The child must have no process and no start in progress. */
 void children_remove(struct sup *s, struct sup_child *c);
-/* In a part, moves the requests that were waiting for this child back to the supervisor's queue. */
+/* Moves the requests that were waiting for this child back to the supervisor's queue. Only shared supervisors
+ * have such requests (see units.h). */
 void children_requeue(struct sup *s, struct sup_child *c);
 /* Resets the child's own restart limit. */
 void children_forget_limit(struct sup_child *c);
@@ -37,12 +41,13 @@ static inline struct pid child_pid(const struct sup_child *c)
 {
     return child_has_process(c) ? c->by_pid.pid : PID_NONE;
 }
-/* The time of the child's last start, in ms since 1970; 0 if it has never started. */
+/* Returns the time of the child's last start in ms since 1970, or 0 if the child has never started. */
 static inline uint64_t child_started_at(const struct sup *s, const struct sup_child *c)
 {
     return c->ever_started ? s->born_wall_ms + (c->started_ms - s->born_ms) : 0;
 }
-/* The monotonic time of the child's delayed restart or next placement attempt; 0 if none is scheduled. */
+/* Returns the monotonic time of the child's delayed restart or next placement attempt, or 0 if none is
+ * scheduled. */
 static inline uint64_t child_retry_ms(const struct sup_child *c)
 {
     bool waits = c->phase == IS_DELAYED || c->phase == IS_UNPLACED;
@@ -69,21 +74,23 @@ void children_attach(struct sup *s, struct sup_child *c, const struct sup_starte
 /* Records that the child's process has exited, and saves the reason. `next` is IS_ENDED or IS_IDLE. */
 void children_detach(struct sup *s, struct sup_child *c, enum child_phase next, const uint8_t *reason,
                      size_t len);
-/* Cancels the scheduled work of a child without a process: exit handling, timer and next start attempt. */
+/* Cancels all scheduled work for a child that has no process: the handling of its exit, its timer and its
+ * next start attempt. */
 void children_forget_plans(struct sup *s, struct sup_child *c);
-struct sup_node *children_node(struct sup *s, uint32_t node); /* created if missing */
+struct sup_node *children_node(struct sup *s, uint32_t node); /* creates the entry if it is missing */
 void children_release_node(struct sup *s, struct sup_node *n);
-/* Sorts a list linked through `group` by start order. */
+/* Sorts a list of children into start order. The list must be linked through the `group` field. */
 void children_sort(struct list *group);
 
 /* Sends the child's process a STOP, and starts its shutdown_timeout. */
 void children_stop(struct sup *s, struct sup_child *c);
-/* Like children_stop, for an operation that resumes when the process has exited. Returns false if the child
- * has no process. */
+/* Like children_stop, but the current operation is suspended until the process has exited. Returns false if
+ * the child has no process. */
 bool children_stop_for_op(struct sup *s, struct sup_child *c);
 /* Kills a process that has not exited within its shutdown_timeout. */
 void children_kill(struct sup *s, struct sup_child *c);
-/* Completes terminate_child (removes the record) or stop_child (holds it), and replies to the requester. */
+/* Completes a terminate_child or stop_child request, and replies to the requester. terminate_child removes
+ * the child's record, whereas stop_child keeps it. */
 void children_end_terminate(struct sup *s, struct sup_child *c);
 
 #endif

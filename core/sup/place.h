@@ -12,25 +12,28 @@ enum place_how {
     PLACE_ELSEWHERE, /* selects among the nodes that have not declined the child yet */
 };
 void place_launch(struct sup *s, struct sup_child *c, enum place_how how);
-/* Aborts a start. Returns false if the abort is complete, true if a START is still awaiting its result. */
+/* Aborts a start. Returns true if the result of a START action is still outstanding, or false if the abort is
+ * complete. */
 bool place_break_off(struct sup *s, struct sup_child *c);
 /* Like place_break_off, but does not wait for the result. */
 void place_abandon(struct sup *s, struct sup_child *c);
-/* Selects another node for each child that is throttled on the lost node `n`. */
+/* Selects another node for each child that was waiting to start on the lost node `n`. */
 void place_release_throttled(struct sup *s, struct sup_node *n);
 
-/* The nodes as this child's selector sees them. Valid until the next event. */
+/* Returns the candidate nodes and constraints for this child's selector. The result is valid until the next
+ * event. */
 struct selector_query place_query(const struct sup *s, const struct sup_child *c,
                                   const struct declines *declines);
-/* selector_check_answer for the node whose id has this hash. */
+/* Like selector_check_answer, but identifies the node by the hash of its id. */
 int place_check_node(const struct selector_query *q, uint64_t hash, size_t *at, const char **cause);
-/* Builds the failure for a selection that found no node. The cause is `term`, or `text` if `term` is NULL.
- * The result has the lifetime of an action. */
+/* Builds the failure to report when no node could be selected. The cause is `term`, or `text` if `term` is
+ * NULL. The result is valid until the action queue is empty. */
 const struct sup_failure *place_no_node(struct sup *s, const struct sup_child *c,
                                         const struct selector_query *q, int code, const char *text,
                                         const uint8_t *term, size_t len);
 
-/* Each function below returns the result of the start, if the call decides it. */
+/* Each function below returns the outcome of the start. If the outcome is not known yet, the result's `child`
+ * is NULL. */
 
 /* Chooses a node for the child that has waited longest. */
 struct start_result place_select(struct sup *s);
@@ -42,7 +45,7 @@ struct start_result place_failed(struct sup *s, uint64_t token, const struct sup
 struct start_result place_overdue(struct sup *s, struct sup_child *c);
 /* Handles the loss of the node on which the child was starting. */
 struct start_result place_lost(struct sup *s, struct sup_child *c);
-/* Handles the exit of the unwanted process of a start that completed too late. */
+/* Handles the exit of a process that was stopped because it started too late. */
 struct start_result place_late_gone(struct sup *s, struct sup_child *c);
 
 #endif

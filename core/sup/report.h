@@ -1,5 +1,5 @@
 /* report.h - builds the output of the state machine: actions, events, replies and error tables.
- * Owns:    the actions not yet taken, and the memory that actions point to. */
+ * Owns:    the queued actions, and the memory that actions point to. */
 #ifndef SUP_REPORT_H
 #define SUP_REPORT_H
 
@@ -7,27 +7,29 @@
 
 struct sup_action *report_action(struct sup *s, enum sup_action_type type);
 bool report_has_action(const struct sup *s);
-/* Returns the next queued action, or NULL. On NULL, the memory that actions pointed to has been freed. */
+/* Returns the next queued action, or NULL. When it returns NULL, the memory that earlier actions pointed to
+ * has been freed. */
 const struct sup_action *report_next_action(struct sup *s);
 void report_free_actions(struct sup *s);
-/* Takes ownership of `memory`, and frees it when every action has been taken. */
+/* Takes ownership of `memory`, and frees it when the action queue is empty. */
 void *report_own(struct sup *s, void *memory);
 const char *report_copy_text(struct sup *s, const char *text); /* returns a copy */
 const uint8_t *report_keep_copy(struct sup *s, const struct sup_blob *b);
 void report_supervisor(struct sup *s, enum sup_event_type type);
-/* Reports that a child has started. Call it before children_attach. */
+/* Reports that a child has started. Call this before children_attach. */
 void report_child_started(struct sup *s, struct sup_child *c, const struct sup_started *started);
 /* Reports that the child remains stopped after its last exit. Each exit is reported only once. */
 void report_child_stopped(struct sup *s, struct sup_child *c);
 void report_pending(struct sup *s, struct sup_child *c, const struct sup_failure *failure);
 struct sup_trouble *report_trouble(struct sup *s, enum sup_trouble_type type, const struct sup_child *c,
                                    const struct sup_blob *reason);
-/* Reports a unit's status to the keeper of a part. `reason` is NULL for UNIT_RUNNING. */
+/* Reports the status of a failover unit to the node's keeper process (see units.h). `reason` is NULL for
+ * UNIT_RUNNING. */
 struct sup_unit *report_unit(struct sup *s, const struct sup_child *c, enum sup_unit_status status,
                              const struct sup_blob *reason);
 /* `children` is a list of `count` children, linked through `group`. */
 void report_node_failure(struct sup *s, uint32_t node, const struct list *children, uint32_t count);
-/* The bytes remain valid as long as the action does. */
+/* The bytes of `functions` are not copied, so they must remain valid as long as the action does. */
 void report_release(struct sup *s, const struct sup_blob *functions);
 void report_ok(struct sup *s, uint64_t requester);
 void report_pid(struct sup *s, uint64_t requester, struct sup_child *c);

@@ -1,5 +1,5 @@
 /* requests.h - handles queued start_child, terminate_child, stop_child and restart_child requests.
- * Owns:    the operations for these requests; each ends with exactly one reply. */
+ * Owns:    the operations that serve these requests. Each operation ends with exactly one reply. */
 #ifndef SUP_REQUESTS_H
 #define SUP_REQUESTS_H
 
@@ -7,14 +7,15 @@
 
 /* True if `id` has 1 to FIELD_MAX_NAME bytes, none of them zero. */
 bool requests_is_id(const char *id, size_t len);
-/* Adds the record for a child spec, or for an argument list and an id (generated if NULL). On failure,
- * replies to the requester with the error and returns NULL. */
+/* Adds a child record. `term` is a child spec or an argument list. For an argument list, `id` is the child's
+ * id; if `id` is NULL, an id is generated. On failure, replies to the requester with the error and returns
+ * NULL. */
 struct sup_child *requests_add(struct sup *s, uint64_t requester, const char *id, const uint8_t *term,
                                size_t len);
-/* Finds the functions and behaviour tables in the term. Their Lua states keep them for this supervisor
- * until SUP_RELEASE. The caller frees the result. */
+/* Finds the functions and behaviour tables in the term. The Lua states that own these values keep them alive
+ * until the supervisor emits SUP_RELEASE. The caller frees the result. */
 struct sup_blob requests_functions_in(const uint8_t *term, size_t len);
-/* Starts, on request, a child that has no process. */
+/* Starts a child that has no process, in response to an explicit request. */
 void requests_start_again(struct sup *s, struct sup_child *c);
 void requests_handle_start(struct sup *s, struct sup_entry *e);
 void requests_handle_terminate(struct sup *s, struct sup_entry *e);

@@ -1,6 +1,6 @@
-/* shutdown.h - all the ways in which the supervisor itself exits: stop, an exit signal, a failed start, too
- * many restarts, auto-shutdown, and being killed.
- * Owns:    the operation SHUTDOWN, the exit reason, and the stop requests that await a reply. */
+/* shutdown.h - handles every way in which the supervisor itself can exit: a stop request, an exit signal, a
+ * failed start, too many restarts, auto-shutdown, and being killed.
+ * Owns:    the SHUTDOWN operation, the exit reason, and the stop requests that await a reply. */
 #ifndef SUP_SHUTDOWN_H
 #define SUP_SHUTDOWN_H
 

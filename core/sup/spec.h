@@ -1,8 +1,8 @@
 /* spec.h - a supervisor's specification, validated and with every default filled in.
  * Owns:    a sup_spec owns everything it points to, including nested specs; sup_spec_delete frees it.
  * Threads: any; a spec never changes after it has been read.
- * Fails:   ERR_SPEC, ERR_DUPLICATECHILD, ERR_SIMPLE, ERR_NOTEMPLATE, ERR_NOMEM; `error` then gives the
- *          location and the cause, and nothing stays allocated. The input must have passed
+ * Fails:   ERR_SPEC, ERR_DUPLICATECHILD, ERR_SIMPLE, ERR_NOTEMPLATE, ERR_NOMEM; on failure, `error` gives the
+ *          location and the cause, and no memory remains allocated. The input must have passed
  *          term_check(TERM_ALLOW_FUNCTIONS). */
 #ifndef SUP_SPEC_H
 #define SUP_SPEC_H
@@ -24,15 +24,16 @@ enum auto_shutdown {
     AUTO_ALL_SIGNIFICANT,
 };
 
-/* The role for which a spec is read. A *part* runs one node's units of a shared supervisor: see units.h. */
+/* The role of the supervisor that a spec describes. A *part* is one node's share of a cluster-wide (shared)
+ * supervisor, and a *unit* is a child or tree that fails over as a whole. See units.h. */
 enum sup_role {
-    ROLE_PLAIN,     /* supervisor.start */
-    ROLE_UNITS,     /* a part in which each child is a unit */
-    ROLE_TREE_PART, /* a part whose only child is the spec itself, as a supervisor */
-    ROLE_TREE, /* the child of a ROLE_TREE_PART: a plain supervisor that accepts supervisor.ensure fields */
+    ROLE_PLAIN,     /* an ordinary supervisor, started by supervisor.start */
+    ROLE_UNITS,     /* a part whose children fail over individually */
+    ROLE_TREE_PART, /* a part with a single child: the supervisor that the spec describes */
+    ROLE_TREE,      /* the child of a ROLE_TREE_PART; like ROLE_PLAIN, but accepts supervisor.ensure fields */
 };
 
-/* restart_intensity.per_child */
+/* The values of the spec field restart_intensity.per_child. */
 enum per_child {
     PER_CHILD_IF_DURABLE,
     PER_CHILD_ALWAYS,
@@ -40,9 +41,9 @@ enum per_child {
 };
 
 enum child_kind {
-    CHILD_BEHAVIOR,   /* `what`, or `function` (a table of one Lua state) when `what` is NULL */
-    CHILD_SUPERVISOR, /* `supervisor` (inline), or `what` (a registered spec) when that is NULL */
-    CHILD_FUNCTION,   /* `function` returns the pid */
+    CHILD_BEHAVIOR,   /* `what` names the behaviour; if `what` is NULL, `function` is the behaviour table */
+    CHILD_SUPERVISOR, /* `supervisor` is an inline spec; if that is NULL, `what` names a registered spec */
+    CHILD_FUNCTION,   /* `function` starts the child and returns its pid */
 };
 
 /* Flags for the fields that a child's spec sets explicitly. */
@@ -68,24 +69,24 @@ struct child_spec {
     struct sup_spec *supervisor;
     const uint8_t *args; /* one array term, holes filled with nil */
     size_t args_len;
-    uint8_t *given_args; /* owns `args`; NULL when none were given */
+    uint8_t *given_args; /* the allocation that `args` points to; NULL if the spec has no args */
     char *name;          /* local registered name or NULL */
     char *global_name;   /* cluster-wide name or NULL */
     enum restart restart;
-    struct dz_selector selector; /* used with GIVEN_SELECTOR; otherwise the supervisor's applies */
+    struct dz_selector selector; /* valid if GIVEN_SELECTOR is set; overrides the supervisor's selector */
     bool brutal_kill;
-    uint64_t shutdown_ms; /* 0 when brutal_kill */
+    uint64_t shutdown_ms; /* 0 if brutal_kill is set */
     uint64_t start_local_ms;
     uint64_t start_remote_ms;
-    uint64_t mailbox_messages; /* 0: the default */
-    uint64_t mailbox_bytes;    /* 0: the default */
+    uint64_t mailbox_messages; /* 0 selects the default */
+    uint64_t mailbox_bytes;    /* 0 selects the default */
     bool significant;
-    bool own_worker; /* each of its processes runs on a worker of its own */
-    /* The path of the first function or behaviour table in the spec, including nested specs. Such a value
-     * restricts the child to its host. NULL if any node may run the child. */
+    bool own_worker; /* the child's process runs on a dedicated worker */
+    /* The field path of the first function or behaviour table in the spec, including nested specs. A child
+     * whose spec contains such a value can run only on the local host. NULL if any node may run the child. */
     char *function_at;
     struct backoff backoff;
-    const uint8_t *source; /* the encoded spec: inside the supervisor's source, or after this struct */
+    const uint8_t *source; /* the encoded spec, stored in the supervisor's `source` or after this struct */
     size_t source_len;
 };
 
@@ -95,7 +96,7 @@ struct sup_spec {
     struct dz_selector selector;
     struct child_spec *children;
     size_t child_count;
-    struct smap by_id;                 /* the static children; in a part only */
+    struct smap by_id;                 /* index of the static children; used only by shared supervisors */
     struct child_spec *child_template; /* simple_one_for_one only */
     uint32_t max_restarts;             /* INTENSITY_UNLIMITED for "infinity" */
     uint64_t within_ms;
@@ -106,7 +107,8 @@ struct sup_spec {
     char *function_at; /* as in child_spec, but selector functions are included */
     uint8_t *source;
     size_t source_len;
-    /* The offset of `node_selector` in `source`, or 0 if absent. Avoids a search past all the children. */
+    /* The offset of `node_selector` in `source`, or 0 if absent. Storing the offset avoids scanning all the
+     * child specs to find the selector. */
     size_t selector_at;
 };
 
@@ -118,13 +120,13 @@ static inline bool sup_spec_is_part(const struct sup_spec *spec)
 {
     return spec->role == ROLE_UNITS || spec->role == ROLE_TREE_PART;
 }
-/* The selector that places this child. */
+/* Returns the selector that chooses this child's node. */
 static inline const struct dz_selector *sup_spec_selector(const struct sup_spec *spec,
                                                           const struct child_spec *child)
 {
     return child->given & GIVEN_SELECTOR ? &child->selector : &spec->selector;
 }
-/* Reports every error in a spec through `tell`. Returns the code of the first error. */
+/* Reports every error in a spec through the `tell` callback. Returns the code of the first error. */
 int sup_spec_check(const uint8_t *data, size_t len, field_report tell, void *ctx);
 /* Like sup_spec_check, for ROLE_UNITS or ROLE_TREE. */
 int sup_spec_check_as(enum sup_role role, const uint8_t *data, size_t len, field_report tell, void *ctx);
@@ -135,7 +137,7 @@ int child_spec_read(struct child_spec **out, const struct sup_spec *parent, cons
                     struct field_error *error);
 void child_spec_delete(struct child_spec *spec);
 
-/* Appends the error as the table Lua raises: code, message, field, child_id. */
+/* Appends the error to `out` as the table that is raised in Lua: { code, message, field, child_id }. */
 int spec_error_encode(const struct field_error *error, struct buf *out);
 
 #endif

@@ -1,11 +1,12 @@
 /* state.h - the data of a supervisor's state machine, shared by its modules: machine, units, requests,
- * target, loss, restart, shutdown, place, children, report. Each module uses only those listed after it.
+ * target, loss, restart, shutdown, place, children, report. Each module depends only on the modules that
+ * follow it in this list.
  * Owns:    see each struct.
  * Threads: one at a time.
  *
  * One operation is in progress at a time (`op`); all other work waits in `queue`, in order of arrival. A
- * function that completes the operation only marks it as ended (sup_op_end); the state machine then takes the
- * next entry from the queue. */
+ * function that completes the operation just calls sup_op_end. The state machine itself then takes the next
+ * entry from the queue. */
 #ifndef SUP_STATE_H
 #define SUP_STATE_H
 
@@ -23,21 +24,21 @@ struct sup_blob {
 
 /* The phase of a child. children.c has the table of allowed transitions. */
 enum child_phase {
-    IS_IDLE,      /* no process, and nothing is scheduled */
-    IS_HELD,      /* stopped by stop_child: only restart_child starts it again */
+    IS_IDLE,      /* the child has no process, and nothing is scheduled */
+    IS_HELD,      /* stopped by stop_child; only restart_child starts the child again */
     IS_IN_GROUP,  /* stopped by a group restart, which has not started it again yet */
-    IS_ENDED,     /* its process has exited; the exit is queued for handling */
-    IS_DELAYED,   /* its restart has been counted and is waiting for its delay to expire */
-    IS_RETRYING,  /* another attempt to start it is in the queue */
-    IS_UNPLACED,  /* no node can run it; placement will be retried */
+    IS_ENDED,     /* the child's process has exited, and the exit is queued for handling */
+    IS_DELAYED,   /* the restart has been counted, and the child is waiting for the restart delay to expire */
+    IS_RETRYING,  /* another attempt to start the child is queued */
+    IS_UNPLACED,  /* no node can run the child; placement will be retried */
     IS_SELECTING, /* queued for node selection */
     IS_ASKING,    /* waiting for the selector function */
-    IS_THROTTLED, /* its node has SUP_STARTS_PER_NODE starts in progress */
+    IS_THROTTLED, /* waiting, because the chosen node already has SUP_STARTS_PER_NODE starts in progress */
     IS_STARTING,  /* a START is outstanding */
     IS_CANCELLED, /* a START is outstanding, and a CANCEL has been sent */
     IS_RUNNING,
     IS_STOPPING, /* a STOP is outstanding */
-    IS_UNWANTED, /* its process started after the CANCEL, and is being stopped without events */
+    IS_UNWANTED, /* a process started despite the CANCEL and is being stopped; no events are emitted */
 };
 
 /* Why a child's process is being stopped, or its start aborted. */
@@ -45,7 +46,7 @@ enum stop_reason {
     STOP_OWN,        /* the supervisor's own decision: a group restart, restart_child, or shutdown */
     STOP_AND_REMOVE, /* terminate_child */
     STOP_AND_HOLD,   /* stop_child */
-    STOP_GIVEN_UP,   /* a part has exceeded its intensity; `failure` has the reason for the keeper */
+    STOP_GIVEN_UP,   /* a shared supervisor exceeded its restart intensity; the reason is in `failure` */
 };
 
 /* The nodes that cannot run a child, and the reason that the first of them gave. */
@@ -55,36 +56,38 @@ struct declines {
     struct sup_blob detail;
 };
 
-/* The request that a part is serving for a child. */
+/* The request that a shared supervisor is currently serving for a child. */
 enum child_job {
     JOB_NONE,
     JOB_START_CHILD,
     JOB_RESTART_CHILD,
 };
 
-/* A child's own restart limit (per_child). The limit's clock does not advance while the child is paused. */
+/* A child's own restart limit (see per_child). Time that the child spends paused does not count towards the
+ * limit's time window. */
 struct child_limit {
     struct intensity intensity;
     uint64_t paused_ms;     /* the total length of the child's pauses */
-    uint64_t last_crash_ms; /* the time of the last counted crash, on the limit's clock */
+    uint64_t last_crash_ms; /* the time of the last counted crash, with paused time subtracted */
     uint32_t pause_step;
 };
 
-/* The additional state that a part stores for each child. */
+/* The additional state that a shared supervisor stores for each child (see units.h). */
 struct child_unit {
     enum child_job job;
-    uint64_t requester;  /* of the job */
-    struct list waiting; /* sup_entry: requests for this child that came while it was busy */
+    uint64_t requester;  /* the sender of the current request */
+    struct list waiting; /* requests (sup_entry) that arrived while this child was busy */
     uint64_t root_epoch; /* derived from the child's fencing token; 0 if it has no token */
-    char *from_node;     /* until the first start: the node that the child moved from, or NULL */
-    char *cause;         /* why the child moved */
+    char *from_node; /* the node that the child moved from, or NULL; cleared when the child first starts */
+    char *cause;     /* why the child moved */
 };
 
 /* Where a process runs. */
 struct child_place {
     uint32_t node;
-    uint32_t worker;    /* SUP_ANY_WORKER: not known, or any */
-    uint64_t node_hash; /* the hash of the node's id, which outlives the node's index */
+    uint32_t worker; /* SUP_ANY_WORKER if the worker is unknown or does not matter */
+    /* The hash of the node's id; unlike the index, it stays valid after the node is lost. */
+    uint64_t node_hash;
     bool local;
 };
 
@@ -99,21 +102,21 @@ struct sup_entry;
 struct sup_child;
 
 struct start_result {
-    struct sup_child *child; /* NULL: nothing is decided yet */
+    struct sup_child *child; /* NULL if the outcome is not known yet */
     enum sup_outcome outcome;
     const struct sup_failure *failure; /* for FAILED and NO_NODE; valid until the next event */
 };
 
 struct sup_child {
-    struct list order;      /* sup.children, then sup.removed */
-    struct list group;      /* children of its node, of a loss entry, or sup.unplaced */
-    struct list todo;       /* op.todo, sup.selecting, or sup_node.throttled */
-    struct pid_node by_pid; /* sup.by_pid, while it has a process */
-    struct heap_node timer; /* sup.timers: the deadline of the current phase */
-    uint64_t seq;           /* its position in the start order */
+    struct list order;      /* linked into sup.children, or into sup.removed after removal */
+    struct list group;      /* linked into sup_node.children, sup_entry.lost or sup.unplaced */
+    struct list todo;       /* linked into op.todo, sup.selecting or sup_node.throttled */
+    struct pid_node by_pid; /* in sup.by_pid while the child has a process */
+    struct heap_node timer; /* in sup.timers; the deadline of the current phase */
+    uint64_t seq;           /* the child's position in the start order */
     char *id;
     const struct child_spec *spec;
-    struct child_spec *own_spec; /* of a child added by start_child */
+    struct child_spec *own_spec; /* the spec, if the child was added by start_child */
     struct sup_blob args;        /* if empty, the spec's args are used */
     enum child_phase phase;
     enum sup_status status; /* as shown to users */
@@ -121,34 +124,36 @@ struct sup_child {
     uint64_t stop_requester;   /* gets a reply when the stop completes; unused for STOP_OWN */
     struct sup_blob stop_with; /* the reason given to terminate_child; if empty, "shutdown" */
     bool is_supervisor;
-    bool durable;              /* its last process was durable */
-    struct child_limit *limit; /* NULL before the first crash that counts against it */
-    struct child_unit *unit;   /* NULL except in a part; allocated directly after this struct */
+    bool durable;              /* the child's last process was durable */
+    struct child_limit *limit; /* NULL until the first crash that counts towards the child's own limit */
+    struct child_unit *unit;   /* set only in a shared supervisor; allocated directly after this struct */
 
-    struct pid pid;           /* its current or last process; an unwanted process is only in by_pid */
-    struct child_place at;    /* where its current process runs, or its last process ran */
-    struct sup_entry *queued; /* the queue entry for its exit */
+    struct pid pid;           /* the current or last process; an IS_UNWANTED process appears only in by_pid */
+    struct child_place at;    /* where the child is running, or where it last ran */
+    struct sup_entry *queued; /* the queue entry for the child's exit */
 
     uint64_t token;     /* identifies the start in progress */
-    struct pid starter; /* gets the CANCEL of that start */
+    struct pid starter; /* the process to notify if the start in progress is cancelled */
     struct child_place target;
-    const struct sup_failure *late; /* the failure of a start whose process is still exiting, or NULL */
+    const struct sup_failure *late; /* a start failure to report once the late process has exited, or NULL */
     uint32_t excluded;              /* a node that must not be selected */
-    uint32_t refusals;              /* how many nodes have refused it since place_launch */
+    uint32_t refusals;              /* number of times that a node has refused the child since place_launch */
 
     struct declines declines;
     uint64_t pinned_to; /* as in selector_query */
 
-    bool too_old;    /* its last process found a record of a newer version; that node counts as declined */
-    bool end_told;   /* an event has reported the outcome of the last exit */
-    bool lost;       /* the last exit was caused by the loss of its node */
-    bool superseded; /* a newer copy runs elsewhere; the start is retried on the child's old node */
+    /* The child's saved state is too new for the code on its last node, so that node is avoided. */
+    bool too_old;
+    bool end_told;   /* the outcome of the last exit has already been reported in an event */
+    bool lost;       /* the last exit was caused by the loss of the child's node */
+    bool superseded; /* a newer copy is running elsewhere; the start is retried on the child's old node */
     uint32_t backoff_step;
-    uint32_t unplaced_step;   /* backoff step while pending; 0: child_pending not reported yet */
-    uint32_t superseded_step; /* backoff step of a superseded or too_old child; survives short runs */
+    uint32_t unplaced_step; /* backoff step while pending; 0 until child_pending has been reported */
+    /* Backoff step while `superseded` or `too_old` is set; not reset by a short run. */
+    uint32_t superseded_step;
     uint32_t restart_count;
     uint64_t started_ms;
-    uint64_t down_ms; /* the beginning of its last outage */
+    uint64_t down_ms; /* when the child last went down */
     bool ever_started;
     uint64_t epoch;
     struct sup_blob functions; /* the functions passed to start_child, as in sup_release */
@@ -159,10 +164,10 @@ struct sup_child {
 /* The supervisor's children and starts on one node. */
 struct sup_node {
     uint32_t node;
-    uint32_t count; /* children with a process there */
+    uint32_t count; /* number of children that have a process on this node */
     uint32_t starting;
-    struct list children;  /* sup_child.group */
-    struct list throttled; /* sup_child.todo */
+    struct list children;  /* linked through sup_child.group */
+    struct list throttled; /* linked through sup_child.todo */
 };
 
 enum sup_entry_type {
@@ -175,7 +180,7 @@ enum sup_entry_type {
     ENTRY_NODE_LOSS,
     ENTRY_WORKER_LOSS,
     ENTRY_NODE_UP,
-    ENTRY_GIVE_UP, /* a part stops all its children */
+    ENTRY_GIVE_UP, /* a shared supervisor has exceeded its restart intensity and stops all local children */
     ENTRY_STOP,    /* a stop request that waits for the supervisor to exit */
 };
 
@@ -183,15 +188,15 @@ struct sup_entry {
     struct list node;
     enum sup_entry_type type;
     uint64_t requester;
-    char *id; /* TERMINATE_CHILD, RESTART_CHILD, RETRY */
-    /* START_CHILD: a spec or an argument list, parsed when the entry is handled, as in OTP.
-     * TERMINATE_CHILD, GIVE_UP: the reason. */
+    char *id; /* the child's id, for TERMINATE_CHILD, RESTART_CHILD and RETRY */
+    /* For START_CHILD, this is a spec or an argument list. As in OTP, it is parsed only when the entry is
+     * handled. For TERMINATE_CHILD and GIVE_UP, this is the exit reason. */
     struct sup_blob term;
     struct sup_child *child; /* EXIT: the child; WORKER_LOSS: the child that was executing, or NULL */
     unsigned how;            /* EXIT: enum sup_how */
-    struct list lost;        /* losses: sup_child.group */
+    struct list lost;        /* NODE_LOSS, WORKER_LOSS: the affected children, linked through `group` */
     uint64_t to;             /* RESTART_CHILD: as in sup_target */
-    bool dry_run;            /* RESTART_CHILD: only checks that there is a node */
+    bool dry_run;            /* RESTART_CHILD: only check whether a node is available */
 };
 
 enum sup_op_kind {
@@ -205,12 +210,12 @@ enum sup_op_kind {
     OP_SHUTDOWN,
 };
 
-/* restart_child's search for a node (target.c). */
+/* The state of the search for a node during restart_child (see target.c). */
 struct sup_target {
-    uint64_t to;    /* the hash of the node that the requester named; 0: the selector decides */
+    uint64_t to;    /* the hash of the requested node's id, or 0 to let the selector choose */
     uint64_t found; /* the hash of the chosen node */
     uint32_t node;  /* the node that is being probed */
-    uint64_t token; /* identifies the outstanding ASK or PROBE; 0: none */
+    uint64_t token; /* identifies the outstanding ASK or PROBE; 0 if there is none */
     bool probing;
     bool dry_run;
     uint64_t round_robin; /* the round-robin counter before the search */
@@ -219,16 +224,16 @@ struct sup_target {
 struct sup_op {
     enum sup_op_kind kind;
     uint64_t requester;
-    struct sup_child *child;   /* the request's child; RESTART_GROUP: the crashed one */
+    struct sup_child *child;   /* the target of the request; for RESTART_GROUP, the child that crashed */
     struct sup_child *waiting; /* the child whose STOP is outstanding */
     struct sup_child *cursor;  /* RESTART_GROUP: the next child to stop (in reverse order) or start */
-    struct sup_child *last;    /* RESTART_GROUP: the last child to stop; NULL: stop all */
+    struct sup_child *last;    /* RESTART_GROUP: the last child to stop, or NULL to stop all */
     bool starting;             /* RESTART_GROUP: stopping is complete, and starting has begun */
     uint64_t delay_ms;         /* RESTART_GROUP: the delay between stopping and starting */
     struct sup_target target;  /* RESTART_CHILD */
-    bool resume;               /* afterwards, resume the group restart that this child blocked */
+    bool resume;               /* when done, resume the group restart that this child was blocking */
     bool was_active;           /* RESTART_CHILD: the child was not stopped before the request */
-    struct list todo;          /* RESTART */
+    struct list todo;          /* RESTART: the children to start */
     uint32_t under_way;        /* RESTART: the number of starts in progress */
     bool serial;               /* RESTART: start the children one at a time */
     size_t boot_index;
@@ -249,7 +254,7 @@ struct sup {
     uint64_t random;
 
     struct list children; /* in start order */
-    struct list removed;  /* freed after all actions are taken, since actions may point to them */
+    struct list removed;  /* removed children; kept while queued actions may still point to them */
     struct list unplaced;
     struct list selecting;
     struct smap by_id;
@@ -262,13 +267,13 @@ struct sup {
     struct list queue;
     bool node_up_queued;
     struct sup_op op;
-    struct heap_node target_timer; /* in `timers`: the deadline of op.target.token */
+    struct heap_node target_timer; /* in `timers`; the deadline of the outstanding ASK or PROBE */
     struct declines target_declines;
 
     uint64_t next_seq;
     _Atomic uint64_t *tokens; /* the next token */
     _Atomic uint64_t own_tokens;
-    uint64_t next_generated; /* simple_one_for_one */
+    uint64_t next_generated; /* the counter for generated child ids (simple_one_for_one) */
     uint64_t epoch_floor;    /* an upper bound on the epochs of removed children */
     uint64_t round_robin;
     uint32_t child_count;
@@ -281,7 +286,7 @@ struct sup {
 
     bool gave_up; /* the supervisor is exiting because of too many restarts */
     struct sup_blob exit_reason;
-    int start_error_code; /* while booting: the error that start raises */
+    int start_error_code; /* the code of the error that supervisor.start raises if startup fails */
     struct sup_blob start_error;
 
     struct sup_nodes *candidates;

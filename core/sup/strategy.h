@@ -34,10 +34,11 @@ enum strategy_scope strategy_scope_of(enum strategy strategy);
  * including malformed bytes. */
 bool strategy_reason_is_normal(const uint8_t *reason, size_t len);
 
-/* True for a table whose code is `saved_by_newer`: the child's record is too new for this node's code. */
+/* True for a table whose code is `saved_by_newer`: the child's saved state was written by newer code than
+ * this node is running. */
 bool strategy_reason_is_too_old(const uint8_t *reason, size_t len);
 
-/* True if a child that exited on its own with this reason is restarted. */
+/* True if a child must be restarted after exiting on its own with this reason. */
 bool strategy_restarts(enum restart restart, const uint8_t *reason, size_t len);
 
 const char *strategy_name(enum strategy strategy);

@@ -1,16 +1,16 @@
 /* target.h - finds the node for restart_child before the child is stopped.
- * Owns:    op.target, its timer, and the set of nodes that have declined.
+ * Owns:    op.target, its timer, and the set of nodes that have declined the child.
  *
- * target_begin [-> ASK -> target_selected] [-> PROBE -> target_probed].
- * A running child moves only to a node that confirms that it has the behaviour. Otherwise the selector
- * chooses again, excluding that node. */
+ * target_begin [-> ASK -> target_selected] [-> PROBE -> target_probed]. A running child is moved only after
+ * the new node has confirmed that it has the child's behaviour. If the node lacks the behaviour, the selector
+ * chooses again from the remaining nodes. */
 #ifndef SUP_TARGET_H
 #define SUP_TARGET_H
 
 #include "sup/state.h"
 
-/* Each function returns OUTCOME_UP when op.target.found is set, OUTCOME_NO_NODE when there is no node, or a
- * result whose `child` is NULL while an ASK or PROBE is outstanding. */
+/* Each function returns OUTCOME_UP if a node was found (see op.target.found), or OUTCOME_NO_NODE if no node
+ * is available. While an ASK or PROBE is outstanding, the result's `child` is NULL. */
 struct start_result target_begin(struct sup *s);
 struct start_result target_selected(struct sup *s, const char *node_id, const uint8_t *failure,
                                     size_t failure_len);

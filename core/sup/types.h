@@ -14,20 +14,20 @@
 /* Represents "infinity" in every time value. */
 #define TIME_INFINITY UINT64_MAX
 
-/* The maximum number of concurrent starts on one node when many children are placed again at once. */
+/* The maximum number of concurrent starts on one node when many children are being relocated at once. */
 #define SUP_STARTS_PER_NODE 64u
-/* The number of consecutive refusals after which a child waits for a node. */
+/* After nodes have refused a child this many times in a row, the child becomes pending. */
 #define SUP_REFUSALS_MAX 8u
 /* The initial and maximum delay between placement attempts for a pending child whose spec has no backoff. */
 #define SUP_PENDING_INITIAL_MS 1000u
 #define SUP_PENDING_MAX_MS     30000u
-/* The pauses of a child that exceeds its own restart limit: the initial pause, the maximum pause, and the
- * time without a counted crash after which the pause is reset to the initial one. */
+/* A child that exceeds its own restart limit is paused. These constants are the initial pause, the maximum
+ * pause, and the crash-free time after which the pause is reset to its initial length. */
 #define SUP_PAUSE_INITIAL_MS 1000u
 #define SUP_PAUSE_MAX_MS     60000u
 #define SUP_PAUSE_RESET_MS   60000u
-/* The root epoch of a unit is its fencing token times SUP_TOKEN_STEP. The values between two tokens count the
- * restarts of a tree, so that no restart reaches the epoch of the next token. */
+/* The root epoch of a failover unit (see units.h) is its fencing token times SUP_TOKEN_STEP. Restarts of a
+ * supervision tree use the values in between, so a restart never reaches the epoch of the next token. */
 #define SUP_TOKEN_STEP UINT64_C(65536)
 #define SUP_TOKEN_MAX  (INT64_MAX / SUP_TOKEN_STEP)
 /* How long a selector function may take. */
@@ -35,11 +35,11 @@
 #define SUP_ASK_OVERDUE "the selector did not answer within 1 s"
 /* How long a node may take to report whether it has a behaviour. */
 #define SUP_PROBE_MS 5000u
-/* The maximum nesting depth of supervisors. Specs that are functions could refer to each other endlessly, and
- * the resulting nested errors must fit into one term. */
+/* The maximum nesting depth of supervisors. A limit is needed because specs defined by functions could nest
+ * endlessly, and because the resulting nested errors must fit into one term. */
 #define SUP_LEVELS_MAX 60u
 
-/* A function or table of one Lua state, as EXT_FUNCTION carries it. */
+/* A reference to a function or table in a particular Lua state. This is the payload of EXT_FUNCTION. */
 struct sup_function {
     uint32_t worker;
     uint32_t generation;

@@ -1,19 +1,19 @@
 /* choice.h - handles REQ_SELECT_NODE, which returns the node that a child's selector chooses from a given
- * list. Nothing is started.
- * Owns:    the requests that wait for a selector function.
+ * list. No process is started.
+ * Owns:    the requests that are waiting for a selector function.
  * Threads: the system thread.
  *
- * The request is
- * { id = child id, with = its child spec or absent, nodes = { node ids }, origin = node id or absent }.
- * Every listed node is eligible, even a draining one. "local_first" chooses `origin` if that node is listed,
- * and otherwise behaves like "hash". */
+ * The request is a table with the fields `id` (the child id), `with` (the child spec; optional), `nodes` (a
+ * list of node ids) and `origin` (a node id; optional). Every listed node is eligible, even a draining one.
+ * "local_first" chooses `origin` if that node is listed, and otherwise behaves like "hash". */
 #ifndef SUP_CHOICE_H
 #define SUP_CHOICE_H
 
 #include "supervisor/supervisor.h"
 
 void choice_request(struct thread *t, struct supervisor *s, const struct msg *request);
-/* Handles the REPLY of a selector function. Returns false if it belongs to no REQ_SELECT_NODE request. */
+/* Handles the REPLY of a selector function. Returns false if the reply does not belong to a REQ_SELECT_NODE
+ * request. */
 bool choice_answered(struct thread *t, struct supervisor *s, const struct msg *reply);
 /* Handles the timeout of the selector function with this token. */
 void choice_overdue(struct thread *t, struct supervisor *s, uint64_t token);

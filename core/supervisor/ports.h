@@ -14,12 +14,13 @@
 
 struct place_ports {
     void *ctx;
-    /* Writes up to `cap` nodes, the local node first, then peers by id. Returns the total number. */
+    /* Writes up to `cap` nodes, starting with the local node and followed by the other nodes sorted by id.
+     * Returns the total number. */
     size_t (*candidates)(void *ctx, struct candidate *out, size_t cap);
     /* Writes the node record that a selector function receives. If the node is unknown, writes nothing and
      * returns false. */
     bool (*node_record)(void *ctx, struct build *b, const char *id);
-    /* Counts one more process as placed on that node. */
+    /* Increments the count of processes placed on the node. */
     void (*count_placed)(void *ctx, uint32_t node);
     /* Chooses a local worker for a child that has not run before, spreading children across workers. */
     uint32_t (*spread)(void *ctx);
@@ -29,15 +30,15 @@ struct place_ports {
      * copy is known. */
     int (*placed)(void *ctx, const char *path, size_t path_len, const char *epoch, size_t epoch_len,
                   struct pid pid);
-    /* True if older copies are running on this node. A local start must then go through
-     * rt->ports.spawn_remote with this node's own id. */
+    /* True if older copies of the child are still running on this node. In that case, even a local start must
+     * go through rt->ports.spawn_remote (with this node's own id), which waits for those copies to exit. */
     bool (*place_waits)(void *ctx, const char *path, size_t path_len, const char *epoch, size_t epoch_len);
     /* Called when a root supervisor has given up and exited, so driver_gave_up may now be true. May be
      * NULL. */
     void (*root_gave_up)(void *root_ctx, struct thread *t);
     void *root_ctx;
-    /* Gets the SHA-256 of the named behaviour's file on this node. Returns false if the behaviour is not a
-     * file. May be NULL. */
+    /* Gets the SHA-256 of the named behaviour's file on this node. Returns false if the behaviour was not
+     * loaded from a file. May be NULL. */
     bool (*behavior_hash)(void *ctx, const char *name, size_t len, uint8_t hash[32]);
 };
 
@@ -48,7 +49,7 @@ struct driver {
     struct sup_nodes nodes;
     struct candidate *candidates; /* the result of nodes.get; system thread only */
     size_t candidate_cap;
-    _Atomic uint64_t next_id; /* numbers the supervisors that have no name */
+    _Atomic uint64_t next_id; /* the counter for the ids of unnamed supervisors */
     _Atomic bool gave_up;     /* true if the last root supervisor to exit gave up, false if it was stopped */
 };
 

@@ -10,7 +10,7 @@
 void supervisor_begin(struct thread *t, struct supervisor *s);
 /* The caller still owns the message. */
 void supervisor_on_message(struct thread *t, struct supervisor *s, const struct msg *m);
-/* Terminates the supervisor without a graceful stop of its children: all its descendants exit immediately,
+/* Terminates the supervisor without stopping its children gracefully. All its descendants exit immediately
  * with the same reason. */
 void supervisor_abandon(struct thread *t, struct supervisor *s, struct blob *reason);
 /* Replies to the requests that are still pending when the supervisor has exited. */

@@ -1,6 +1,6 @@
 /* selectors.h - selector functions registered by name.
- * Owns:    the names; a function belongs to the Lua state (or to the embedder) that registered it.
- * Threads: any; one lock.
+ * Owns:    the names. Each function belongs to the Lua state (or to the embedder) that registered it.
+ * Threads: any; the table is protected by a lock.
  * Fails:   ERR_EXIST when the name is taken by another function, ERR_NOMEM. */
 #ifndef SUP_SELECTORS_H
 #define SUP_SELECTORS_H

@@ -6,28 +6,28 @@
 #include "supervisor/supervisor.h"
 
 void starts_start(struct thread *t, struct supervisor *s, const struct sup_start *start);
-/* Asks a node whether it has the behaviour. Nothing is started. */
+/* Asks a node whether it has the behaviour. No process is started. */
 void starts_probe(struct thread *t, struct supervisor *s, const struct sup_start *probe);
-/* Performs an ASK. The selector function runs in a process of its own. */
+/* Performs an ASK action. The selector function runs in a process of its own. */
 void starts_ask(struct thread *t, struct supervisor *s, const struct sup_select *select);
 /* Runs a selector function on the eligible nodes. The result arrives as a REPLY whose ref is `token`. Returns
  * the pid of the function's process, or PID_NONE. */
 struct pid starts_run_selector(struct thread *t, struct supervisor *s, const struct dz_selector *selector,
                                const struct selector_query *query, uint64_t token);
-/* Reads the REPLY of a selector function. On true, `text` is a node id; on false, it explains why no node was
- * chosen. */
+/* Reads the REPLY of a selector function. Returns true if `text` contains the chosen node id. Returns false
+ * if `text` explains why no node was chosen. */
 #define STARTS_SELECTION_MAX (NODE_ID_MAX + 256)
 bool starts_read_selection(const struct msg *m, char text[STARTS_SELECTION_MAX]);
 void starts_cancel(struct thread *t, struct supervisor *s, const struct sup_cancel *cancel);
-/* Handles the reply to a SPAWN. Replies that are no longer awaited are ignored. */
+/* Handles the reply to a SPAWN. A reply is ignored if the supervisor is no longer waiting for it. */
 void starts_answered(struct thread *t, struct supervisor *s, const struct msg *m);
-/* Saves the exit message of a process that is not yet a child, until the starts in progress have been
- * answered. */
+/* Saves the exit message of a process that is not yet known to be a child. The message is kept until every
+ * start in progress has received its reply. */
 void starts_keep_early(struct supervisor *s, const struct msg *end);
 void starts_forget_early(struct supervisor *s);
 /* Signals all children to exit, including those that are starting. The supervisor does not wait for them. */
 void starts_abandon(struct thread *t, struct supervisor *s, struct blob *reason);
-/* Appends one id as a component of a path. */
+/* Escapes an id and appends it to `path` as one component. */
 int starts_escape(struct buf *path, const char *id, size_t len);
 
 #endif

@@ -1,5 +1,5 @@
 /* supervisor.h - the state of one supervisor's process, shared by its modules: process, choice, info, starts.
- * Each module uses only those listed after it.
+ * Each module depends only on the modules that follow it in this list.
  * Owns:    the state machine, and the requests that await its reply.
  * Threads: the system thread. */
 #ifndef SUP_SUPERVISOR_H
@@ -12,16 +12,17 @@
 #include "supervisor/ports.h"
 #include "term/read.h"
 
-/* A request to which the state machine replies later. The state machine identifies it by the address of this
- * struct (`requester`). `ref` is 0 once the reply has been sent. */
+/* A request to which the state machine replies later. The state machine identifies the request by the address
+ * of this struct, which it receives as `requester`. `ref` is 0 once the reply has been sent. */
 struct pending_request {
-    struct list open; /* supervisor.requests */
+    struct list open; /* linked into supervisor.requests */
     struct pid from;
     uint64_t ref;
     uint16_t code;
 };
 
-/* NAMING: the cluster-wide name is being registered, and the state machine has not started yet. */
+/* In the NAMING phase, the cluster-wide name is being registered, and the state machine has not started
+ * yet. */
 enum supervisor_phase { SUPERVISOR_NAMING, SUPERVISOR_RUNNING, SUPERVISOR_ENDED };
 
 struct supervisor {
@@ -30,22 +31,22 @@ struct supervisor {
     struct sup *sup;
     enum supervisor_phase phase;
     struct pid starter; /* the process that sent this supervisor's SPAWN */
-    struct pid keeper;  /* the keeper if this is a part; otherwise PID_NONE */
-    /* True if the supervisor is a unit, or descends from one on this node. Its local children are then
-     * guarded too (proc/lease.h). */
+    struct pid keeper;  /* for a shared supervisor, the node's keeper process (sup/units.h); else PID_NONE */
+    /* True if the supervisor is a failover unit (sup/units.h), or a local descendant of one. The local
+     * children of such a supervisor are paused while the node's lease is invalid (proc/lease.h). */
     bool guarded;
     bool ready;
-    bool gave_up;      /* it exceeded its restart intensity */
-    bool root;         /* it had no supervisor when it exited */
-    uint64_t name_ref; /* the ref of the request for the cluster-wide name */
+    bool gave_up;      /* the supervisor exceeded its restart intensity */
+    bool root;         /* the supervisor had no parent supervisor when it exited */
+    uint64_t name_ref; /* the ref of the request that registers the cluster-wide name */
     char *id;          /* the name, or sup_<n>@<node id> */
     struct buf path;
     struct buf epoch;
-    struct mailbox early; /* exits that arrived before the reply to their start (starts.c) */
+    struct mailbox early; /* exit messages that arrived before the process's start reply (starts.c) */
     struct list requests; /* struct pending_request */
-    struct map choices;   /* token -> REQ_SELECT_NODE that waits for a selector function (choice.c) */
+    struct map choices;   /* REQ_SELECT_NODE requests waiting for a selector function, by token */
     uint64_t tick_ms;     /* when the state machine needs its next sup_tick */
-    uint64_t armed_ms;    /* when the next REQ_TICK arrives */
+    uint64_t armed_ms;    /* when the next REQ_TICK is scheduled to arrive */
     struct crash_rate failed_restarts; /* rate-limits the log lines for failed restarts and pauses */
 };
 

@@ -1,4 +1,5 @@
-/* config.h - what a host gives its cluster: callbacks once, and settings for each start. */
+/* config.h - the callbacks that a host passes to cluster_new, and the settings that it passes to
+ * cluster_start. */
 #ifndef CLUSTER_CONFIG_H
 #define CLUSTER_CONFIG_H
 
@@ -12,35 +13,40 @@
 #define CLUSTER_SUSPECT_MS        1500u
 #define CLUSTER_DOWN_MS           3000u
 #define CLUSTER_FIRST_EXCHANGE_MS 2000u
-/* A node that other nodes can reach, but this node cannot, counts as lost after this time. */
+/* If this node cannot reach a node for this long, that node is treated as lost, even if other nodes can still
+ * reach it. */
 #define CLUSTER_UNREACHABLE_MS 10000u
 #define CLUSTER_SEEDS_MAX      256u
 
-/* Functions of the host, called on the system thread unless they say otherwise. */
+/* Callbacks provided by the host. They are called on the system thread unless noted otherwise. */
 struct cluster_callbacks {
     void *ctx;
-    /* The current number of threads; their indexes are 0 .. n-1. */
+    /* Returns the current number of threads, n. Thread indexes are 0 .. n-1. */
     uint32_t (*thread_count)(void *ctx);
-    /* The SHA-256 of this node's behaviour file of that name; false: there is no such file. May be NULL. */
+    /* Gets the SHA-256 of the named behaviour's file on this node. Returns false if there is no such file.
+     * May be NULL. */
     bool (*behavior_hash)(void *ctx, const char *name, size_t len, uint8_t hash[32]);
-    /* False if this node has no behaviour of that name. If NULL, every behaviour is assumed to exist. */
+    /* Returns false if this node does not have the named behaviour. If this callback is NULL, every behaviour
+     * is assumed to exist. */
     bool (*has_behavior)(void *ctx, const char *name, size_t len);
-    /* Creates a dedicated thread for one process of that behaviour, and returns its index or an error.
-     * `own_thread` is then called with the pid of the process, or with PID_NONE if the thread is not needed.
-     * Any thread. If NULL, such a start fails with ERR_SIMULATION. */
+    /* Creates a dedicated thread for one process of the named behaviour, and returns the thread's index or an
+     * error. `own_thread` is then called with the pid of the process, or with PID_NONE if the thread is not
+     * needed. Any thread. If this callback is NULL, a start that needs a dedicated thread fails with
+     * ERR_SIMULATION. */
     int (*add_thread)(void *ctx, const char *name, size_t len, bool hidden);
     void (*own_thread)(void *ctx, uint32_t thread, struct pid pid);
-    /* Called when a node starts to accept processes, or is lost; `node` is its number (proc/pid.h). All
-     * processes have already been notified. Either may be NULL. They must not start or stop the cluster. */
+    /* node_up is called when a node starts accepting processes, and node_down when a node is lost. `node` is
+     * the node's number (proc/pid.h). Both callbacks run after all processes have been notified. Either
+     * callback may be NULL, and neither may start or stop the cluster. */
     void (*node_up)(void *ctx, uint32_t node, const char *id, const char *reason);
     void (*node_down)(void *ctx, uint32_t node, const char *id, const char *reason);
 };
 
-/* Copied by cluster_start. A field that is 0 takes its default. */
+/* Copied by cluster_start. Fields set to 0 use their default values. */
 struct cluster_config {
     const char *node_id;
-    uint64_t incarnation;     /* as given to the transport */
-    const char *const *seeds; /* node ids; this node's own is ignored */
+    uint64_t incarnation;     /* the value that was passed to the transport */
+    const char *const *seeds; /* node ids; this node's own id is ignored */
     size_t seed_count;
     uint32_t heartbeat_ms;
     uint32_t suspect_ms;
@@ -51,11 +57,11 @@ struct cluster_config {
     bool strict_versions;
 };
 
-/* ERR_NODEID: node_id or a seed is invalid. ERR_CONFIG: the intervals are inconsistent, or the attributes are
- * not a map or are too large. *why receives a static, human-readable message; `why` may be NULL. Any
- * thread. */
+/* Validates a configuration. Returns ERR_NODEID if node_id or a seed is invalid. Returns ERR_CONFIG if the
+ * intervals are inconsistent, or if the attributes are too large or are not a map. *why receives a static,
+ * human-readable message; `why` may be NULL. Any thread. */
 int cluster_config_check(const struct cluster_config *config, const char **why);
-/* The failure detector's intervals, with the defaults filled in. */
+/* Returns the failure detector's intervals, with the defaults filled in. */
 struct detector_settings cluster_settings_of(const struct cluster_config *config);
 
 #endif

@@ -1,10 +1,11 @@
-/* detector.h - the failure detector: decides whether one node is alive, from the signs of life that this host
- * and other nodes receive.
- * Threads: one at a time; pure: all times are arguments, in ms of the host's monotonic clock.
+/* detector.h - the failure detector. It decides whether a node is alive, based on when this host and other
+ * nodes last heard from that node.
+ * Threads: one at a time. The detector reads no clock: all times are passed as arguments, in ms on the host's
+ *          monotonic clock.
  *
  *     up --silent for suspect_ms, or the link closed--> suspect --a sign of life on an open link--> up
- *     suspect --no node hears it for down_ms--> DOWN
- *     suspect --only others hear it for unreachable_ms--> UNREACHABLE
+ *     suspect --no node has heard from it for down_ms--> DOWN
+ *     suspect --only other nodes have heard from it for unreachable_ms--> UNREACHABLE
  *     any --a redial was refused--> DOWN
  *
  * membership.h decides how to act on a verdict. */
@@ -25,26 +26,26 @@ enum detector_verdict {
     DETECTOR_NOTHING,
     DETECTOR_SUSPECT,     /* the node has become suspect */
     DETECTOR_RECOVERED,   /* the node is no longer suspect */
-    DETECTOR_PROBE,       /* other nodes must be asked about the node now */
-    DETECTOR_DOWN,        /* no node hears it; repeated until the session ends */
-    DETECTOR_REFUSED,     /* down, because its address refuses connections */
-    DETECTOR_UNREACHABLE, /* for too long, only other nodes have heard from the node */
+    DETECTOR_PROBE,       /* ask other nodes now whether they have heard from the node */
+    DETECTOR_DOWN,        /* no node has heard from the node; this verdict repeats until the session ends */
+    DETECTOR_REFUSED,     /* the node is down, because its address refuses connections */
+    DETECTOR_UNREACHABLE, /* other nodes hear from the node, but this host has not for unreachable_ms */
 };
 
 struct detector {
-    uint64_t told_ms;    /* the latest sign of life */
+    uint64_t told_ms;    /* when this host last heard from the node */
     uint64_t heard_ms;   /* told_ms, plus the time for which this host was stalled */
-    uint64_t reached_ms; /* the latest sign of life that another node has reported; 0: none */
-    uint64_t probe_ms;   /* when other nodes are asked again */
+    uint64_t reached_ms; /* when another node last heard from the node; 0 if none has reported */
+    uint64_t probe_ms;   /* when to ask other nodes about the node again */
     bool suspect;
-    bool closed; /* the session has no connection now */
+    bool closed; /* the session currently has no connection */
     bool refused;
 };
 
-/* ERR_CONFIG if the intervals are inconsistent; *why receives a static message. */
+/* Returns ERR_CONFIG if the intervals are inconsistent; *why receives a static message. */
 int detector_check(const struct detector_settings *s, const char **why);
 
-/* A new session; its handshake was the first sign of life. */
+/* Resets the detector for a new session. The handshake counts as the first sign of life. */
 void detector_start(struct detector *d, uint64_t now_ms);
 /* Records that bytes arrived from the node at `at_ms`. */
 void detector_heard(struct detector *d, uint64_t at_ms);
@@ -52,15 +53,16 @@ void detector_closed(struct detector *d, bool refused);
 void detector_resumed(struct detector *d, uint64_t now_ms);
 /* Records that another node last heard from the node at `at_ms`. */
 void detector_reached(struct detector *d, uint64_t at_ms);
-/* True if other nodes heard from the node while this host did not: only the link between this host and the
- * node is broken. */
+/* True if other nodes heard from the node while this host did not, which means that only the link between
+ * this host and the node is broken. */
 bool detector_is_unreachable(const struct detector *d, const struct detector_settings *s);
-/* This host itself did not run for `stall_ms`, which does not count as silence. */
+/* Records that this host itself was stalled for `stall_ms`. That time is not counted as silence from the
+ * node. */
 void detector_stalled(struct detector *d, uint64_t stall_ms, uint64_t now_ms);
 
 /* Returns the next verdict. Call repeatedly until the verdict is NOTHING or ends the session. */
 enum detector_verdict detector_tick(struct detector *d, const struct detector_settings *s, uint64_t now_ms);
-/* When detector_tick is due. */
+/* Returns the time at which detector_tick must next be called. */
 uint64_t detector_next(const struct detector *d, const struct detector_settings *s);
 
 #endif

@@ -1,6 +1,7 @@
 /* exchange.h - the messages in which nodes exchange information about themselves and about other nodes.
  * Threads: the system thread.
- * Fails:   receiving: ERR_FORMAT, ERR_NOMEM; the caller ends the session. Sending: only the first exchange can fail.
+ * Fails:   receiving can fail with ERR_FORMAT or ERR_NOMEM, and the caller must then end the session. Of the
+ *          sending functions, only exchange_send can fail.
  *
  *     EXCHANGE  [last, figures, nodes, [name registration ...], [[path, epoch] ...]]
  *     VERDICT   [node id, incarnation, returns]
@@ -9,7 +10,8 @@
  *     PROBE     [node id, incarnation]: asks when that node was last heard from
  *     REACHED   [node id, incarnation, age ms]: the reply to a PROBE
  *
- * The first exchange has several parts of limited size. `last` is true in the last one. */
+ * At the start of a session, each node sends its state in a series of EXCHANGE messages of limited size. This
+ * is called the *first exchange*. `last` is true in the final message. */
 #ifndef CLUSTER_EXCHANGE_H
 #define CLUSTER_EXCHANGE_H
 
@@ -26,19 +28,20 @@ struct exchange {
 };
 
 /* Records the current and former names of the node's host; `former` was written by nodes_build_former. The
- * pids of older processes contain the former names. */
+ * former names are needed because they still appear in the pids of older processes. */
 int exchange_learn_names(const struct exchange *x, struct node *n, const struct buf *former);
 
-/* Sends and receives the first exchange of a session. */
+/* These functions send and receive the initial state exchange of a session. */
 int exchange_send(const struct exchange *x, uint64_t peer);
 int exchange_receive(const struct exchange *x, uint64_t peer, const uint8_t *data, size_t len);
 
-/* Notifies all nodes that this incarnation of a node is down. `returns` is the number of times that it had
- * rejoined after being lost. */
+/* Notifies all nodes that this incarnation of a node is down. `returns` is the number of times that the node
+ * had rejoined after being lost. */
 void exchange_send_verdict(const struct exchange *x, const char *id, uint64_t incarnation, uint64_t returns);
 int exchange_receive_verdict(const struct exchange *x, const uint8_t *data, size_t len);
 
-/* Urgent messages: this host's statistics, the list of nodes, and a probe about a suspect node. */
+/* These functions send and receive the urgent messages: this host's statistics, the list of nodes, and a
+ * probe about a suspect node. */
 void exchange_heartbeat(const struct exchange *x, uint64_t peer);
 void exchange_gossip(const struct exchange *x, uint64_t peer);
 void exchange_probe(const struct exchange *x, uint64_t peer, const struct node *about);

@@ -6,11 +6,12 @@
  *
  *     register -> ASK to every connected node -> ANSWERs -> entry here, SET to them -> SEEN from all -> reply
  *
- * After the reply every connected node knows the name. Both waits together take GLOBALS_REGISTER_MS at most. Of two
- * nodes that ask at once, the one with the lower id wins. A new registration has a higher number than all known ones.
+ * By the time the reply is sent, every connected node knows the name. The waits for ANSWER and SEEN together
+ * take at most GLOBALS_REGISTER_MS. If two nodes request the same name simultaneously, the node with the
+ * lower id wins. Each new registration gets a number higher than that of any known registration.
  *
- * Every node keeps every registration until the owner's node frees it (FREE) or is lost. When a node's own
- * registration loses a conflict, that node frees it. */
+ * Every node keeps each registration until the owner's node releases it with a FREE frame, or until that node
+ * is lost. When a registration loses a conflict, the owner's node releases the registration. */
 #ifndef CLUSTER_GLOBALS_H
 #define CLUSTER_GLOBALS_H
 
@@ -24,9 +25,9 @@ struct globals {
     struct rt *rt;
     struct thread *system;
     struct routes *routes;
-    struct placement *placement; /* learns the placements in registrations */
-    /* Protects `registrations`. SET and FREE are sent under this lock, so they are in the order of the
-     * changes. */
+    struct placement *placement; /* is informed of the placements that registrations contain */
+    /* Protects `registrations`. SET and FREE are sent under this lock, so that other nodes receive them in
+     * the order in which the table changed. */
     pthread_mutex_t lock;
     struct registrations registrations;
     _Atomic uint32_t count; /* number of names in the table */
@@ -37,41 +38,44 @@ struct globals {
 
 void globals_init(struct globals *g, struct rt *rt, struct thread *system, struct routes *routes,
                   struct placement *placement);
-/* Registration requests in progress get no reply. */
+/* Registration requests that are still in progress are dropped without a reply. */
 void globals_fini(struct globals *g);
 
 struct pid globals_whereis(struct globals *g, const char *name, size_t len);
-/* Call when a local process exits: frees its names on this node, and notifies the other nodes. */
+/* Call when a local process exits. Releases the process's names, and notifies the other nodes. */
 void globals_end(struct globals *g, struct pid pid);
-/* Call when a signal reports the exit of a process on another node. Frees the names of that process before
- * the signal is delivered. */
+/* Call when a signal reports the exit of a process on another node. Releases that process's names before the
+ * signal is delivered. */
 void globals_forget(struct globals *g, struct pid pid);
 
-/* Replies to the call (from, ref); see cluster_global_register. */
+/* Registers a name and replies to the call identified by `from` and `ref`. See cluster_global_register. */
 void globals_register(struct globals *g, const char *name, size_t len, struct pid pid, struct pid from,
                       uint64_t ref);
 bool globals_unregister(struct globals *g, const char *name, size_t len);
 void globals_build(struct globals *g, struct build *b);
 
-/* Processes a GLOBAL_ frame without its first byte; the term has already been validated. ERR_FORMAT.
- * ERR_NOMEM: a registration could not be stored on this node. */
+/* Processes a GLOBAL_ frame. `data` starts after the frame byte, and the term has already been validated.
+ * Returns ERR_FORMAT for a malformed frame, or ERR_NOMEM if a registration could not be stored. */
 int globals_receive(struct globals *g, enum frame_kind kind, uint64_t peer, const uint8_t *data, size_t len);
 
-/* Locks the table: it does not change, and no change is sent, until globals_release. */
+/* Locks the table. Until globals_release is called, the table does not change and no updates are sent. */
 void globals_hold(struct globals *g);
 void globals_release(struct globals *g);
-/* Appends up to `max` registrations of this host's processes, each one term for globals_merge: [name, pid, number, path,
- * epoch]. Returns how many. *it is 0 in the first call. Precondition: globals_hold. */
+/* Appends up to `max` registrations of local processes, and returns the number appended. Each registration is
+ * one term, [name, pid, number, path, epoch], which globals_merge can read. Set *it to 0 before the first
+ * call. The table must be locked with globals_hold. */
 uint32_t globals_export(struct globals *g, uint32_t *it, uint32_t max, struct build *b);
-/* Reads one such term of another node. ERR_FORMAT, ERR_NOMEM. */
+/* Merges one registration that another node wrote with globals_export. Errors: ERR_FORMAT, ERR_NOMEM. */
 int globals_merge(struct globals *g, struct read *r);
 
-/* Call when a node is lost: frees the names of its processes, and stops waiting for its replies. */
+/* Call when a node is lost. Releases the names of that node's processes, and stops waiting for replies from
+ * the node. */
 void globals_node_lost(struct globals *g, uint32_t index, uint64_t peer);
-/* Call when this node leaves the cluster: registration requests that are waiting for replies fail. */
+/* Call when this node leaves the cluster. Fails all registration requests that are still waiting for
+ * replies. */
 void globals_leave(struct globals *g);
 void globals_tick(struct globals *g, uint64_t now_ms);
-/* When globals_tick is due; TIME_FOREVER if nothing is pending. */
+/* Returns the time at which globals_tick must next be called, or TIME_FOREVER if nothing is pending. */
 uint64_t globals_next(const struct globals *g);
 
 #endif

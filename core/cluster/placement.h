@@ -1,16 +1,19 @@
-/* placement.h - the copies of supervised processes on this node, and which of two copies is newer.
- * Owns:    a tree of paths; at each path the copies that run on this node, with their epochs.
+/* placement.h - tracks the running instances (*copies*) of supervised children on this node, and decides
+ * which of two copies is newer.
+ * Owns:    a tree of paths. Each path lists the copies that are running on this node, with their epochs.
  * Threads: any. `alive` and `lost` are called with the table's lock held; `supersede` is called without it.
  *
- * A path is "root/child/child". An epoch has one 8-byte big-endian number per path segment. Epochs are
- * compared number by number over their common length, so a copy can be compared with the placement of its
- * supervisor. A newer epoch of a path supersedes every older copy of that path and below it.
+ * A path has the form "root/child/child". An epoch has one 8-byte big-endian number per path segment. Epochs
+ * are compared number by number, up to the length of the shorter epoch, so a child's epoch can be compared
+ * with its supervisor's. A copy with a newer epoch supersedes all older copies at the same path and at the
+ * paths below it.
  *
- * A part (sup/units.h) has no copy of its own. The first number of each unit comes from its fencing token, so a
- * unit supersedes only older copies of itself.
+ * A shared supervisor (sup/units.h) has no entry of its own in the table. The first epoch number of each of
+ * its failover units is derived from the unit's fencing token, so a unit supersedes only older copies of
+ * itself.
  *
- * An *orphan* is a copy whose supervisor was lost with its node; it is about to exit. It counts as older than
- * any other copy, because the restarted supervisor may not know its epoch. */
+ * An *orphan* is a copy whose supervisor was lost with its node. An orphan is about to exit. Every orphan is
+ * treated as older than any other copy, because the restarted supervisor may not know the orphan's epoch. */
 #ifndef CLUSTER_PLACEMENT_H
 #define CLUSTER_PLACEMENT_H
 
@@ -22,15 +25,15 @@
 
 #define PLACEMENT_PATH_MAX  4096u
 #define PLACEMENT_DEPTH_MAX 64u
-/* Dead copies are removed whenever the table has doubled in size, starting at this size. */
+/* Dead copies are removed when the table reaches this size, and after that whenever it has doubled. */
 #define PLACEMENT_SWEEP_MIN 1024u
 
 /* Callbacks provided by the owner. */
 struct placement_ports {
     void *ctx;
-    /* Whether a process of this host is alive. */
+    /* True if the local process is alive. */
     bool (*alive)(void *ctx, struct pid pid);
-    /* True when there is no session with that host. */
+    /* True if there is no session with the given node. */
     bool (*lost)(void *ctx, uint32_t node);
     /* Stops the process, because a newer copy exists. */
     void (*supersede)(void *ctx, struct pid pid);
@@ -55,50 +58,55 @@ struct place_key {
 void placement_init(struct placement *p, const struct placement_ports *ports);
 void placement_fini(struct placement *p);
 
-/* 0: path and epoch are well-formed. ERR_FORMAT. */
+/* Returns 0 if the path and epoch are well-formed, and ERR_FORMAT otherwise. */
 int placement_check_key(const struct place_key *key);
-/* Returns a negative value, 0 or a positive value. Only the common length of the two epochs is compared. */
+/* Returns a negative value if `a` is older than `b`, 0 if they are equal, or a positive value if `a` is
+ * newer. The epochs are compared only up to the length of the shorter one. */
 int epoch_compare(const char *a, size_t a_len, const char *b, size_t b_len);
 
-/* ERR_SUPERSEDED: a newer copy of the path, or of one of its ancestors, runs on this node. */
+/* Checks whether a copy may start. Returns ERR_SUPERSEDED if a newer copy of the same child, or of one of its
+ * ancestors, is running on this node. */
 int placement_may(struct placement *p, const struct place_key *key);
-/* Stops every live copy at or below the path that is older than the key; *older receives their number. With
- * `lose_ties`, a copy of this path with an equal epoch is stopped too. The key is remembered. ERR_NOMEM: some
- * copies may not have been stopped. */
+/* Stops every running copy at or below the key's path that is older than the key. *older receives the number
+ * of such copies. If `lose_ties` is true, a copy with the same path and an equal epoch is stopped too. The
+ * key is recorded in the table. On ERR_NOMEM, some copies may not have been stopped. */
 int placement_supersede(struct placement *p, const struct place_key *key, bool lose_ties, uint32_t *older);
-/* Ends every copy at or below the path whose first number is below `root_epoch`, and writes their pids to the
- * empty buffer `pids`. ERR_FORMAT for a malformed path, ERR_NOMEM. */
+/* Stops every copy at or below the path whose first epoch number is less than `root_epoch`. Writes the pids
+ * of those copies to `pids`, which must be empty. Errors: ERR_FORMAT (malformed path), ERR_NOMEM. */
 int placement_supersede_root(struct placement *p, const char *path, size_t len, uint64_t root_epoch,
                              struct buf *pids);
-/* True while older copies still live. */
+/* True if copies older than the key are still running. */
 bool placement_waits(struct placement *p, const struct place_key *key);
-/* Records a copy that now runs on this node; its supervisor runs on node `by` (0: this node). Adding it again
- * is not an error. ERR_NOMEM. */
+/* Records a copy that is now running on this node. `by` is the node of its supervisor, or 0 for this node.
+ * Adding the same copy twice is not an error. Errors: ERR_NOMEM. */
 int placement_add(struct placement *p, const struct place_key *key, struct pid pid, uint32_t by);
-/* Like placement_add, for a process that this node started itself. A named root supersedes nothing until
- * placement_confirm, which is called once the root has registered its name. ERR_FORMAT, ERR_SUPERSEDED,
- * ERR_NOMEM. */
+/* Like placement_add, for a process that this node started itself. A named root supervisor does not supersede
+ * other copies until it has registered its name and placement_confirm has been called. Errors: ERR_FORMAT,
+ * ERR_SUPERSEDED, ERR_NOMEM. */
 int placement_note(struct placement *p, const struct place_key *key, struct pid pid);
 void placement_confirm(struct placement *p, struct pid pid);
-/* True for a root that was given its epoch by placement_add. Only a part does that, from a fencing token. */
+/* True if the process is a root whose epoch is derived from a fencing token. Only shared supervisors start
+ * such roots, and they are recorded by placement_add. */
 bool placement_has_token(struct placement *p, struct pid pid);
-/* The placement of a process; *key points into `text`. False: it has none. */
+/* placement_of gets the path and epoch of a process, and returns false if the process has none. The strings
+ * in *key point into `text`. */
 struct place_text {
     char path[PLACEMENT_PATH_MAX];
     char epoch[PLACEMENT_DEPTH_MAX * 8];
 };
 bool placement_of(struct placement *p, struct pid pid, struct place_key *key, struct place_text *text);
-/* Records a placement on another node, so that placement_next_root returns a higher number. ERR_NOMEM. */
+/* Records a placement on another node, so that placement_next_root returns a higher number. Errors:
+ * ERR_NOMEM. */
 int placement_heard(struct placement *p, const struct place_key *key);
-/* Returns the first number of a new epoch for a root: the smallest number above all known ones that equals
- * `node` modulo PLACEMENT_NODES. Each node has its own remainder, so disconnected nodes do not choose the
- * same number. Returns 0 if out of memory. */
+/* Returns the first number of a new epoch for a root supervisor. The result is the smallest number that
+ * exceeds all known ones and is congruent to `node` modulo PLACEMENT_NODES. Each node has a different
+ * remainder, so disconnected nodes do not choose the same number. Returns 0 if out of memory. */
 #define PLACEMENT_NODES 65536u
 uint64_t placement_next_root(struct placement *p, const char *path, size_t len, uint32_t node);
 /* Calls `visit` for every live copy that is not an orphan. `visit` must not use the table. */
 void placement_each(struct placement *p, void (*visit)(void *ctx, const struct place_key *key), void *ctx);
-/* Lists all live copies whose supervisor, or any supervisor above it, runs on another node. Returns their
- * number; the caller frees *pids. */
+/* Lists all live copies whose supervisor, or any supervisor above it, runs on another node. Returns the
+ * number of copies. The caller must free *pids. */
 uint32_t placement_of_others(struct placement *p, struct pid **pids);
 
 #endif

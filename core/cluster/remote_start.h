@@ -1,11 +1,12 @@
 /* remote_start.h - asks other nodes to start processes.
- * Owns:    the start requests that have no reply yet.
+ * Owns:    the start requests that are awaiting a reply.
  * Threads: any thread may call remote_start_ask, remote_start_cancel and remote_start_receive_reply; all
  *          other functions run on the system thread.
- * Fails:   a start always gets a reply: from the new process, from the other node, or from this node if the
- *          other node is lost or misses the deadline. Error tables of other nodes get a field `node`.
+ * Fails:   a start request always gets a reply, normally from the new process or from the remote node. If the
+ *          remote node is lost or misses the deadline, this node generates the reply. A `node` field is added
+ *          to error tables received from other nodes.
  *
- *     ask -> SPAWN frame -> start_server.h there -> REPLY to the process that asked -> CONFIRMED
+ *     ask -> SPAWN frame -> remote start_server.h -> REPLY to the requesting process -> CONFIRMED
  *     KILL or ANSWERED to the cancel pid -> CANCEL frame -> the start is killed, or its process is stopped
  *
  * Each start has its own ref. The lower half of the ref is the request number, which also appears in CANCEL
@@ -18,13 +19,15 @@
 #include "cluster/frames.h"
 #include "proc/spawn.h"
 
-/* The slot of a cancel pid, which no process has. Its gen is the number of the request. */
+/* A *cancel pid* is a pseudo-pid that receives the messages that cancel a start. It has this slot number,
+ * which no process uses, and its generation is the request number. */
 #define CANCEL_SLOT UINT32_MAX
-/* This bit is set in the ref of every start; other refs never reach this value. */
+/* This bit is set in the ref of every start request, and in no other ref. */
 #define START_REF (UINT64_C(1) << 63)
 /* A CANCEL frame contains MSG_KILL, MSG_ANSWERED or this value, which confirms that the reply has arrived. */
 #define START_CONFIRMED 0u
-/* The remote node enforces the deadline; this node waits this much longer before it gives up. */
+/* The remote node enforces a start's deadline. The requesting node waits this much longer before giving
+ * up. */
 #define START_GRACE_MS 1000u
 
 struct remote_starts {
@@ -32,34 +35,36 @@ struct remote_starts {
     struct thread *system;
     struct routes *routes;
     pthread_mutex_t lock; /* protects `asked` */
-    struct map asked;     /* number of the request -> struct ask */
+    struct map asked;     /* request number -> struct ask */
     _Atomic uint32_t next_request;
 };
 
 void remote_starts_init(struct remote_starts *r, struct rt *rt, struct thread *system, struct routes *routes);
-/* Starts in progress get no reply. */
+/* Start requests that are still in progress are dropped without a reply. */
 void remote_starts_fini(struct remote_starts *r);
 
-/* ERR_NOCONNECTION, ERR_NOMEM, ERR_OVERLOADED: the caller still owns the message. */
+/* Sends a start request to a node. Errors: ERR_NOCONNECTION, ERR_NOMEM, ERR_OVERLOADED. On error, the caller
+ * still owns the message. */
 int remote_start_ask(struct remote_starts *r, struct thread *from, uint32_t node, struct msg **take,
                      struct pid *cancel);
 /* Handles a message sent to a cancel pid, and takes ownership of the message. */
 void remote_start_cancel(struct remote_starts *r, struct msg *msg);
-/* Handles a REPLY from another node. A reply to a start is given the ref and the sender that the requesting
- * process expects. Takes ownership of the message and returns it, or returns NULL if no process is waiting
- * for it any more. */
+/* Handles a REPLY from another node. If the message replies to a start request, its ref and sender are
+ * rewritten to the values that the requesting process expects. Takes ownership of the message and returns it,
+ * or returns NULL if no process is waiting for it any more. */
 struct msg *remote_start_receive_reply(struct remote_starts *r, struct msg *msg);
 
 void remote_starts_node_lost(struct remote_starts *r, uint32_t node);
-/* How many starts wait for a node without a session. The simulator checks that there are none. */
+/* Returns the number of start requests that are waiting for a node that has no session. The simulator checks
+ * that there are none. */
 uint32_t remote_starts_stranded(struct remote_starts *r);
 void remote_starts_tick(struct remote_starts *r, uint64_t now_ms);
 
-/* Replies to a start with { code, message, node }. If `message` is NULL, the default message for the code is
- * used. */
+/* Replies to a start request with the error { code, message, node }. If `message` is NULL, the default
+ * message for the code is used. */
 void remote_start_fail(struct thread *t, struct pid by, struct pid to, uint64_t ref, int err,
                        const char *message, const char *node_id);
-/* TIME_FOREVER for a start without a limit. */
+/* Returns the deadline of a start, or TIME_FOREVER if the start has no time limit. */
 static inline uint64_t start_deadline(uint64_t now_ms, uint64_t timeout_ms, uint64_t grace_ms)
 {
     return timeout_ms >= TIME_FOREVER / 4 ? TIME_FOREVER : now_ms + timeout_ms + grace_ms;

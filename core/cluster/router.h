@@ -1,7 +1,7 @@
-/* router.h - sends messages to processes of other nodes, and delivers incoming messages.
+/* router.h - sends messages to processes on other nodes, and delivers incoming messages.
  * Threads: router_receive runs on the system thread; any thread may call the other functions.
- * Fails:   sending: as documented for struct ports (proc/rt.h). Receiving: ERR_FORMAT; the caller ends the
- *          session. */
+ * Fails:   send errors are documented in struct ports (proc/rt.h). Receiving can fail with ERR_FORMAT, and
+ *          the caller must then end the session. */
 #ifndef CLUSTER_ROUTER_H
 #define CLUSTER_ROUTER_H
 
@@ -16,7 +16,7 @@ struct router {
     struct remote_starts *asked;
     struct start_server *served;
     _Atomic uint64_t received;
-    /* Messages for a previous incarnation of this host, or for unregistered names. */
+    /* Counts messages addressed to a previous incarnation of this host, or to unregistered names. */
     _Atomic uint64_t bounced;
 };
 
@@ -25,7 +25,8 @@ int router_send_named(struct router *r, struct thread *from, const char *node_id
                       const char *name, size_t name_len, struct msg **take);
 int router_start(struct router *r, struct thread *from, const char *node_id, size_t node_len,
                  struct msg **take, struct pid *cancel);
-/* A CLUSTER_MESSAGE frame without its first byte; `block` as in transport_events. */
+/* Delivers a CLUSTER_MESSAGE frame. `data` starts after the frame byte. See transport_events.message for
+ * `block`. */
 int router_receive(struct router *r, const struct envelope_ends *ends, const uint8_t *data, size_t len,
                    struct buf *block);
 

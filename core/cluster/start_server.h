@@ -1,13 +1,13 @@
-/* start_server.h - starts processes for other nodes.
- * Owns:    every request for a while, so that it can be cancelled late; requests that wait until older copies of their
- *          path have ended.
+/* start_server.h - starts processes on behalf of other nodes.
+ * Owns:    recent start requests, which are kept so that they can still be cancelled, and the requests that
+ *          are waiting for older copies of the same child to exit.
  * Threads: any thread may call start_local, start_note_reply and start_stop; all other functions run on the
  *          system thread.
  * Fails:   every request gets a reply.
  *
  *     SPAWN -> same behaviour? newer than the local copies? -> stop older copies, wait for their exit
- *           -> SPAWN to a thread -> REPLY to the process that asked -> CONFIRMED
- *     the session is lost before CONFIRMED: the process is stopped, because the caller got noconnection */
+ *           -> SPAWN to a thread -> REPLY to the requesting process -> CONFIRMED
+ *     session lost before CONFIRMED -> the process is stopped, because the caller received noconnection */
 #ifndef CLUSTER_START_SERVER_H
 #define CLUSTER_START_SERVER_H
 
@@ -17,17 +17,19 @@
 #include "cluster/placement.h"
 #include "cluster/remote_start.h"
 
-/* How long a started process can be cancelled, and how many requests are kept. */
+/* How long a completed start can still be cancelled, and the maximum number of requests that are kept. */
 #define START_KEEP_MS  60000u
 #define START_KEEP_MAX 65536u
-/* A superseded or late process is killed if it has not exited within this time. */
+/* A process that is stopped because it was superseded or started too late is killed if it has not exited
+ * within this time. */
 #define START_STOP_MS 5000u
-/* How often waiting requests check whether the older copies have ended. */
+/* How often waiting requests check whether the older copies have exited. */
 #define START_POLL_MS 2u
 
 struct start_server_ports {
     void *ctx;
-    /* Whether this node accepts the process now; a draining one refuses some. */
+    /* True if this node currently accepts the process. A draining node refuses most supervisors and
+     * supervised children (see cluster_set_draining). */
     bool (*takes)(void *ctx, const struct spawn *s);
     /* Called when the time returned by start_server_next moves earlier. Any thread. */
     void (*wake)(void *ctx, struct thread *from);
@@ -43,10 +45,10 @@ struct start_server {
     struct smap told_hashes; /* "name@node" of behaviours whose version mismatch was logged */
     _Atomic uint64_t late;   /* processes stopped because their start had been abandoned */
     pthread_mutex_t lock;    /* protects all fields below */
-    struct map served;       /* asking node and request -> struct served */
+    struct map served;       /* (requesting node, request number) -> struct served */
     struct list all;         /* all requests, in order of arrival */
-    struct list held;        /* starts that wait for older copies to end */
-    uint64_t due_ms;         /* no deadline is earlier */
+    struct list held;        /* starts that are waiting for older copies to exit */
+    uint64_t due_ms;         /* a lower bound on the deadlines of all requests */
 };
 
 void start_server_init(struct start_server *s, struct rt *rt, struct thread *system,
@@ -54,18 +56,19 @@ void start_server_init(struct start_server *s, struct rt *rt, struct thread *sys
                        const struct start_server_ports *ports);
 void start_server_fini(struct start_server *s);
 
-/* Handles a SPAWN that this host sends to itself; older copies of its path are stopped first. After an error
+/* Handles a SPAWN that this host sends to itself. Older copies of the same child are stopped first. On error,
  * the caller still owns the message. */
 int start_local(struct start_server *s, struct thread *from, struct msg **take, struct pid *cancel);
 /* Call when a REPLY is sent to another node; it may be the reply to one of that node's start requests. */
 void start_note_reply(struct start_server *s, const struct msg *msg);
 
-/* Frames of another node without their first byte. ERR_FORMAT, ERR_NOMEM. */
+/* These functions handle frames from another node. `data` starts after the frame byte. Errors: ERR_FORMAT,
+ * ERR_NOMEM. */
 int start_receive_spawn(struct start_server *s, const struct envelope_ends *ends, const uint8_t *data,
                         size_t len);
 int start_receive_cancel(struct start_server *s, uint32_t node, const uint8_t *data, size_t len);
 
-/* Stops a process of this host, and kills it after START_STOP_MS. */
+/* Asks a local process to stop, and kills it if it has not exited after START_STOP_MS. */
 void start_stop(struct rt *rt, struct pid pid, enum reason reason);
 void start_server_node_lost(struct start_server *s, uint32_t node);
 void start_server_tick(struct start_server *s, uint64_t now_ms);

@@ -1,12 +1,12 @@
-/* state.h - the parts of a cluster. Only cluster.c and tests know them all.
- * Threads: each part's header gives its rules. All other fields belong to the system thread.
+/* state.h - the components of the cluster layer. Only cluster.c and the tests use all of them.
+ * Threads: see each component's header for its rules. All other fields belong to the system thread.
  *
- *     membership.h     which nodes there are, and which are up; node.h is one record, detector.h judges one node
+ *     membership.h     which nodes exist and which are up; see also node.h and detector.h
  *     sessions.h       when a session with a node opens, and how its loss is announced
  *     exchange.h       the information that nodes exchange about themselves and about other nodes
  *     routes.h         the sessions, as seen by sending threads
  *     router.h         messages between processes; envelope.h defines their wire format
- *     remote_start.h   processes that other nodes start for this one; start_server.h the serving side
+ *     remote_start.h   requests to start processes on other nodes; start_server.h serves such requests
  *     globals.h        cluster-wide names; registrations.h decides which process owns a name
  *     placement.h      which copy of a supervised process is the newer one
  *     view.h           the nodes as supervisors and scripts see them */
@@ -34,13 +34,13 @@ struct cluster {
     struct sessions sessions;
     struct exchange exchange;
     _Atomic int status;
-    /* While started: */
+    /* The following fields are valid only while the cluster is started. */
     struct membership membership;
     struct transport *transport;
     uint64_t incarnation;
-    uint64_t settle_ms; /* `done` is called at this time at the latest */
+    uint64_t settle_ms; /* the deadline for calling `done` */
     uint64_t tick_ms;   /* the time that the timer is set for */
-    bool look;          /* the next tick is due at once */
+    bool look;          /* the next tick must run immediately */
     bool performing;    /* inside cluster_perform */
     void (*done)(void *ctx);
     void *done_ctx;
@@ -49,7 +49,8 @@ struct cluster {
     struct timer timer;
     _Atomic uint64_t malformed; /* see struct cluster_stats */
     _Atomic uint64_t superseded;
-    bool joined; /* this node has connected to another since its start, or is the cluster's first node */
+    /* This node has connected to another node since it started, or is the cluster's first node. */
+    bool joined;
 };
 
 static inline uint64_t cluster_now(const struct cluster *c)

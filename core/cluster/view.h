@@ -1,4 +1,5 @@
-/* view.h - the nodes as supervisors, selector functions and scripts see them: this host first, then the others by id.
+/* view.h - the nodes as supervisors, selector functions and scripts see them. This host is listed first,
+ * followed by the other nodes sorted by id.
  * Owns:    this host's attributes. Information about other nodes is read from their records on demand.
  * Threads: the system thread; any thread may call view_set_draining and view_is_draining. */
 #ifndef CLUSTER_VIEW_H
@@ -13,7 +14,7 @@ struct view {
     struct rt *rt;
     const struct membership *membership;
     uint64_t started_ms;  /* this host's uptime is measured from this time */
-    uint64_t incarnation; /* of this host; 0: it is in no cluster */
+    uint64_t incarnation; /* this host's incarnation, or 0 if it is not in a cluster */
     uint8_t *attributes;
     size_t attributes_len;
     atomic_bool draining;
@@ -22,25 +23,29 @@ struct view {
 
 void view_init(struct view *v, struct rt *rt, const struct membership *m);
 void view_fini(struct view *v);
-/* Sets this host's own record. The attributes are copied. After ERR_NOMEM it has no attributes. */
+/* Sets this host's own record. The attributes are copied. On ERR_NOMEM, the record is left without
+ * attributes. */
 int view_set_self(struct view *v, const uint8_t *attributes, size_t len, uint64_t incarnation);
 /* A draining host accepts no new children. */
 void view_set_draining(struct view *v, bool draining);
 bool view_is_draining(const struct view *v);
-/* This host's statistics for its next heartbeat. */
+/* Returns this host's statistics for its next heartbeat. */
 struct node_figures view_own_figures(const struct view *v);
 
 /* Lists this host, then the nodes that are up or suspect, then the lost nodes. Writes at most `cap` entries
- * and returns the total number. The ids are valid during the current turn of the thread. */
+ * and returns the total number. The id strings are valid only until the calling process returns control to
+ * the scheduler. */
 size_t view_candidates(const struct view *v, struct candidate *out, size_t cap);
-/* Counts one more process as placed on that node. */
+/* Increments the count of processes placed on the node. */
 void view_count_placed(const struct view *v, uint32_t node);
 
-/* Records, as cluster.nodes() gives them. `refused`: connections that this host has turned away. */
+/* Builds this host's record in the format of cluster.nodes(). `refused` is the number of connections that
+ * this host has refused. */
 void view_build_self(const struct view *v, struct build *b, uint64_t refused);
 /* Builds the list of this host and all nodes that are up or suspect. */
 void view_build(const struct view *v, struct build *b, uint64_t refused);
-/* Builds the record of one node in that list. For any other id, writes nothing and returns false. */
+/* Builds the record of this host, or of a node that is up or suspect. For any other id, writes nothing and
+ * returns false. */
 bool view_build_node(const struct view *v, struct build *b, const char *id);
 
 #endif

@@ -16,15 +16,15 @@ struct transport_uv_config {
     const struct env *env;
     const struct log *log;
     const struct transport_events *events;
-    void *ctx;               /* given to every event */
+    void *ctx;               /* passed to every event handler */
     const char *listen_host; /* a numeric address or a name */
-    uint16_t listen_port;    /* 0: any free port */
-    const char *secret;      /* NULL: none. With a secret every connection uses TLS 1.3, also on loopback */
+    uint16_t listen_port;    /* 0 selects any free port */
+    const char *secret;      /* may be NULL; if set, every connection uses TLS 1.3, even on loopback */
     size_t secret_len;
-    const char *tls_cert; /* files, all three or none; they replace the secret */
+    const char *tls_cert; /* file paths; set all three or none. Certificates are used instead of the secret */
     const char *tls_key;
     const char *tls_ca;
-    bool insecure; /* allows plain text to other machines */
+    bool insecure; /* allows unencrypted connections to other machines */
     uint64_t birth;
     /* In each of the following fields, 0 selects the default shown. */
     uint32_t redial_base_ms;       /* 1,000 */
@@ -33,7 +33,7 @@ struct transport_uv_config {
     uint32_t max_handshakes;       /* 64 */
     uint32_t max_peers;            /* 1,024 */
     size_t session_limit;          /* NET_SESSION_LIMIT */
-    char *why; /* receives the error message until the transport is open; NULL: the message is logged */
+    char *why; /* receives error messages until the transport is open; if NULL, they are logged instead */
     size_t why_size;
 };
 

@@ -1,8 +1,8 @@
 /* http_client.h - outbound HTTP and HTTPS requests, using libcurl's multi interface on a dedicated thread.
  * Loading libcurl, TLS handshakes and decompression take milliseconds each, so none of them runs on a worker.
  * Owns:    the thread, its connections, and a copy of every request until http_transfer_delete.
- * Threads: one thread calls the functions. `finished` runs on the client's thread, once at most, and never after
- *          http_transfer_delete.
+ * Threads: all functions must be called from the same thread. `finished` runs on the client's own thread, at
+ *          most once, and never after http_transfer_delete.
  * Fails:   ERR_NOMEM; ERR_IO when no file descriptor or thread is available. A failed request reports the
  *          reason in its result. */
 #ifndef NET_HTTP_CLIENT_H
@@ -16,17 +16,18 @@
 struct http_client;
 struct http_transfer;
 
-/* One request. Redirects are not followed, and there is no timeout: the caller deletes a transfer that is late. */
+/* One request. Redirects are not followed, and there is no timeout: to cancel a slow request, the caller
+ * deletes its transfer. */
 struct http_outbound {
     const char *url;
     const char *method;
-    const char *headers; /* header lines as libcurl takes them, each ended by "\n" */
-    const char *body;    /* NULL: none */
+    const char *headers; /* header lines in libcurl's format, each terminated by "\n" */
+    const char *body;    /* NULL if there is no body */
     size_t body_len;
-    const char *ca_file; /* NULL: the system's certificates */
+    const char *ca_file; /* if NULL, the system's CA certificates are used */
     const char *cert_file;
     const char *key_file;
-    size_t max_body_bytes; /* of the response, after decompression */
+    size_t max_body_bytes; /* maximum size of the response body after decompression */
     bool public_only;
 };
 
@@ -43,16 +44,18 @@ int http_client_new(struct http_client **out);
 /* Closes all connections and joins the thread. Precondition: all transfers have been deleted. */
 void http_client_delete(struct http_client *c);
 
-/* Copies the request. `finished` must not block or call a function of this header. */
+/* Copies the request. `finished` must not block or call any function declared in this header. */
 int http_transfer_new(struct http_transfer **out, struct http_client *c, const struct http_outbound *request,
                       void (*finished)(void *ctx), void *ctx);
 /* Cancels a transfer that is still running, and closes its connection. Does not wait. */
 void http_transfer_delete(struct http_transfer *t);
-/* Valid until http_transfer_delete; NULL while the transfer is running. */
+/* Returns the result, or NULL while the transfer is running. The result is valid until
+ * http_transfer_delete. */
 const struct http_result *http_transfer_result(struct http_transfer *t);
 
-/* False for the IPv4 and IPv6 addresses that are not reachable from the internet: loopback, private, link-local,
- * multicast and the other special-purpose ranges of RFC 6890. Also false for a string that is not an address. */
+/* False for the IPv4 and IPv6 addresses that are not reachable from the internet: loopback, private,
+ * link-local, multicast and the other special-purpose ranges of RFC 6890. Also false for a string that is not
+ * an address. */
 bool http_address_is_public(const char *address);
 
 #endif

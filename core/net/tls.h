@@ -1,9 +1,9 @@
 /* tls.h - TLS 1.3 over memory buffers.
- * Owns:    a tls_context owns the cluster's key or certificates; a tls owns one end of one connection.
- * Threads: a context is used by one thread only, which includes tls_new. A tls is used by one thread at a
- *          time.
- * Fails:   ERR_AUTH: the peer failed to authenticate, or the bytes are not valid TLS. ERR_CLOSED: the peer
- *          closed the TLS session. ERR_CONFIG: the files or the secret are unusable. ERR_NOMEM.
+ * Owns:    a tls_context owns the cluster's key or certificates; a struct tls owns one end of one connection.
+ * Threads: a context must be used from a single thread, including in calls to tls_new. A struct tls may be
+ *          used by one thread at a time.
+ * Fails:   ERR_AUTH if the peer failed to authenticate, or the bytes are not valid TLS. ERR_CLOSED if the
+ *          peer closed the TLS session. ERR_CONFIG if the files or the secret are unusable. ERR_NOMEM.
  *
  * Session tickets, early data and other TLS versions are disabled, so a recorded connection cannot be
  * replayed. */
@@ -16,52 +16,54 @@
 #include "base/buf.h"
 #include "base/log.h"
 
-/* Bytes buffered for an accepted connection before its SSL object exists. */
+/* The maximum number of bytes buffered for an accepted connection before its SSL object exists. */
 #define TLS_MAX_FIRST_RECORD 2048u
 
 struct tls_context;
 struct tls;
 
-/* The secret becomes an external pre-shared key (HKDF, SHA-256), and is not kept. */
+/* Derives an external pre-shared key from the secret (HKDF with SHA-256). The secret itself is not stored. */
 int tls_context_new_secret(struct tls_context **out, const void *secret, size_t len);
 /* PEM files. */
 struct tls_files {
-    const char *cert; /* with its chain */
+    const char *cert; /* the certificate and its chain */
     const char *key;
     const char *ca; /* the authorities whose certificates are accepted */
 };
-/* Both ends authenticate with certificates. Changed files are reloaded for new connections; if they are
- * unusable, the error is logged and the previous ones stay in use. Certificates that expire within
- * TLS_WARN_DAYS are logged, too. `why` receives the reason for ERR_CONFIG; it may be NULL. */
+/* Both ends authenticate with certificates. Changed files are reloaded for new connections. If the new files
+ * are unusable, the error is logged and the previous certificates stay in use. A warning is logged for
+ * certificates that expire within TLS_WARN_DAYS. `why` receives the reason for ERR_CONFIG; it may be NULL. */
 #define TLS_WARN_DAYS 14
 int tls_context_new_files(struct tls_context **out, const struct tls_files *files, const struct log *log,
                           char *why, size_t why_len);
 void tls_context_delete(struct tls_context *c);
-/* Reloads changed files now, and logs certificates that expire soon. Call it once a day. */
+/* Reloads changed files now, and warns about certificates that expire soon. Call this once a day. */
 void tls_context_check(struct tls_context *c);
 bool tls_context_has_certificates(const struct tls_context *c);
 
-/* Bytes for the peer are appended to `wire`, which the caller owns and which must outlive the tls. */
+/* Bytes for the peer are appended to `wire`, which the caller owns and which must outlive the struct tls. */
 int tls_new(struct tls **out, struct tls_context *c, bool server, struct buf *wire);
 void tls_delete(struct tls *t);
-/* Supplies bytes received from the peer. The following calls of tls_handshake and tls_read consume them;
+/* Supplies bytes received from the peer. Subsequent calls to tls_handshake and tls_read consume the bytes.
  * `data` must stay valid for as long as those calls return 1. */
 void tls_input(struct tls *t, const void *data, size_t len);
 /* Advances the handshake. Returns 1 when it is complete, 0 if more bytes from the peer are needed, or an
  * error, which may be reported to the peer in a TLS alert. */
 int tls_handshake(struct tls *t);
-/* OpenSSL's reason for the last ERR_AUTH; empty: there was none. */
+/* Returns OpenSSL's explanation of the last ERR_AUTH, or an empty string if there has been no such error. */
 const char *tls_reason(const struct tls *t);
 /* True if the peer's certificate is valid for this node id. Subject alternative names of the form
  * `URI:dozor:NAME@HOST:PORT` or `URI:dozor:NAME` restrict a certificate to those nodes. */
 bool tls_is_for(const struct tls *t, const char *node_id);
-/* Appends decrypted bytes to `out`, about `max` at most. 1: there may be more. 0: all is read. */
+/* Appends up to roughly `max` decrypted bytes to `out`. Returns 1 if more data may be available, or 0 if all
+ * input has been read. */
 int tls_read(struct tls *t, struct buf *out, size_t max);
-/* Encrypts all of data. */
+/* Encrypts all `len` bytes of `data`. */
 int tls_write(struct tls *t, const void *data, size_t len);
 
-/* Checks the first bytes of a connection. 1: a whole ClientHello record. 0: more bytes are needed. ERR_FORMAT: no
- * ClientHello, or one of more than TLS_MAX_FIRST_RECORD bytes. */
+/* Checks the first bytes of a connection. Returns 1 if they contain a complete ClientHello record, or 0 if
+ * more bytes are needed. Returns ERR_FORMAT if they are not a ClientHello, or if the record exceeds
+ * TLS_MAX_FIRST_RECORD bytes. */
 int tls_first_record(const uint8_t *data, size_t len);
 
 #endif

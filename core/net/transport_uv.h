@@ -1,11 +1,12 @@
-/* transport_uv.h - sessions over TCP on a libuv loop: the only part of net with sockets.
- * Owns:    the listener, every connection, the timer and the wake-up handle of its loop; a copy of its settings.
- * Threads: the functions here run on the loop's thread; transport.h gives the rules for the operations.
- * Fails:   as documented for each function. After `open`, successful or not, `close` must be called; its
- *          callback runs once. No events are delivered after that, and `delete` frees the memory. Until
- *          `delete`, a `send` from another thread is safe and returns ERR_NOCONNECTION.
+/* transport_uv.h - sessions over TCP on a libuv loop. No other module of the transport uses sockets.
+ * Owns:    the listener, every connection, the timer and wake-up handles, and a copy of the settings.
+ * Threads: the functions here run on the event loop's thread. See transport.h for the threading rules of
+ *          transport_ops.
+ * Fails:   as documented for each function. After `open`, `close` must be called even if `open` failed. The
+ *          callback of `close` runs once. No events are delivered after that, and `delete` frees the memory.
+ *          Until `delete`, a `send` from another thread is safe and returns ERR_NOCONNECTION.
  *
- *     new -> open -> start(id) -> ... -> ops->stop (optional: says goodbye) -> close(callback) -> delete */
+ *     new -> open -> start(id) -> ... -> ops->stop (optional: sends GOODBYE) -> close(callback) -> delete */
 #ifndef NET_TRANSPORT_UV_H
 #define NET_TRANSPORT_UV_H
 
@@ -16,14 +17,15 @@
 
 struct transport_uv;
 
-/* Opens no handles yet. ERR_CONFIG: the secret, the files or the limits are unusable; config->why, or the log, has the
- * reason. ERR_NOMEM. */
+/* Creates the transport without opening any handles. Returns ERR_CONFIG if the secret, the files or the
+ * limits are unusable; the explanation is written to config->why or to the log. May also return ERR_NOMEM. */
 int transport_uv_new(struct transport_uv **out, const struct transport_uv_config *config);
-/* Listens. `opened` gets the port, or ERR_ADDRINUSE, ERR_CONFIG (the address is unusable), ERR_IO or ERR_NOMEM, with
- * the system's reason in config->why. It runs before this returns, unless listen_host is a name that has to be looked
- * up, and never after transport_uv_close. */
+/* Starts listening. `opened` receives the port number or an error: ERR_ADDRINUSE, ERR_CONFIG (the address is
+ * unusable), ERR_IO or ERR_NOMEM. On error, the system's message is in config->why. `opened` runs before this
+ * function returns, unless listen_host is a name that must be resolved first. `opened` never runs after
+ * transport_uv_close. */
 void transport_uv_open(struct transport_uv *t, void (*opened)(void *ctx, int err, uint16_t port), void *ctx);
-/* Connections are accepted from now on. ERR_NODEID. */
+/* Starts accepting connections. Errors: ERR_NODEID. */
 int transport_uv_start(struct transport_uv *t, const char *node_id, uint64_t incarnation);
 void transport_uv_close(struct transport_uv *t, void (*closed)(void *ctx), void *ctx);
 /* Precondition: the callback of `close` has run or is running, or `open` was never called. */

@@ -1,7 +1,7 @@
 /* wire.h - a cursor that reads big-endian fields from untrusted bytes.
  * Threads: any; pure.
- * Fails:   a read beyond the end sets `bad`. That read and all later reads return zero, so a decoder checks
- *          `bad` once. */
+ * Fails:   a read beyond the end sets `bad`. That read and all later reads return zero, so a decoder needs to
+ *          check `bad` only once, at the end. */
 #ifndef NET_WIRE_H
 #define NET_WIRE_H
 
@@ -53,7 +53,7 @@ static inline uint64_t wire_u64(struct wire *w)
     return wire_uint(w, 8);
 }
 
-/* Keeps the first error of a chain of calls in `err`. */
+/* Stores `result` in *err, unless *err already contains an earlier error. */
 static inline void wire_keep(int *err, int result)
 {
     if (!*err)

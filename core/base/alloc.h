@@ -1,11 +1,11 @@
 /* alloc.h - memory allocation for the whole core.
  * Owns:    nothing; the caller owns the memory that is returned.
  * Threads: any.
- * Fails:   the functions return NULL when out of memory. The _must variants abort with a message instead; use
- *          them only for small, fixed-size control structs (never for sizes chosen by a script, a peer or
- *          input).
- * Tests link tests/support/fault_alloc.c instead, which has the same functions but counts allocations and can
- * make them fail on demand. */
+ * Fails:   the functions return NULL when out of memory. The _must variants abort with a message instead. Use
+ *          the _must variants only for small, fixed-size control structs, never for sizes that a script, a
+ *          peer or other input can choose.
+ * Tests link against tests/support/fault_alloc.c instead of alloc.c. That file provides the same functions
+ * but counts allocations and can make them fail on demand. */
 #ifndef BASE_ALLOC_H
 #define BASE_ALLOC_H
 

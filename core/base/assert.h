@@ -1,5 +1,5 @@
-/* assert.h - assertions on what the core itself guarantees. They stay enabled in release builds and must
- * never be used to validate external input. */
+/* assert.h - assertions for the core's internal invariants. Assertions stay enabled in release builds and
+ * must never be used to validate external input. */
 #ifndef BASE_ASSERT_H
 #define BASE_ASSERT_H
 
@@ -13,8 +13,8 @@
             die("%s:%d: %s: assertion failed: %s", __FILE__, __LINE__, __func__, #cond);                     \
     } while (0)
 
-/* With DOZOR_CHECKS, state machines check all their invariants after every step. Under a simulator they do so
- * in every build: see struct env. */
+/* With DOZOR_CHECKS, state machines check all their invariants after every step. In a simulation, these
+ * checks are enabled in every build (see struct env). */
 #ifdef DOZOR_CHECKS
 #define CHECKS_ALWAYS 1
 #else

@@ -20,11 +20,12 @@ void buf_fini(struct buf *b);
 
 /* Reserves space for `more` bytes after the current contents. */
 int buf_reserve(struct buf *b, size_t more);
-/* Like buf_reserve, for a small fixed size and an empty buffer. Aborts when out of memory. */
+/* Like buf_reserve, but aborts when out of memory. Use it only to reserve a small, fixed size in an empty
+ * buffer. */
 void buf_reserve_must(struct buf *b, size_t room);
 int buf_append(struct buf *b, const void *data, size_t len);
 int buf_append_u8(struct buf *b, uint8_t v);
-/* These append in big-endian order, the byte order of the wire protocol. */
+/* These functions append integers in big-endian order, the byte order of the wire protocol. */
 int buf_append_u16(struct buf *b, uint16_t v);
 int buf_append_u32(struct buf *b, uint32_t v);
 int buf_append_u64(struct buf *b, uint64_t v);

@@ -1,8 +1,8 @@
 /* env.h - an injectable source of time and randomness. In production the values come from the operating
  * system; the simulator derives them from a seed.
  * Owns:    nothing.
- * Threads: any may call `now_ns` and `wall_ms`. Any may call `random` in production; in a simulation, only
- *          the simulator's single thread.
+ * Threads: any thread may call `now_ns` and `wall_ms`. In production, any thread may also call `random`; in a
+ *          simulation, only the simulator's thread may call it.
  * Rule:    only incarnations, alarms and the age of request ids depend on the wall clock. */
 #ifndef BASE_ENV_H
 #define BASE_ENV_H
@@ -15,8 +15,9 @@ struct env {
     uint64_t (*wall_ms)(void *ctx); /* since 1970; for display and for incarnations */
     uint64_t (*random)(void *ctx);  /* 64 unpredictable bits */
     void *ctx;
-    bool simulated; /* state machines check their invariants after every step */
-    /* Monotonic, and includes the time during which the machine was suspended. If NULL, now_ns is used. */
+    bool simulated; /* if true, state machines check their invariants after every step */
+    /* A monotonic clock that includes the time during which the machine was suspended. If NULL, now_ns is
+     * used. */
     uint64_t (*boot_ns)(void *ctx);
 };
 

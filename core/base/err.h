@@ -1,5 +1,5 @@
 /* err.h - the table of all error codes.
- * Owns:    the number, short name and message of every error that the core can return; Lua sees the short
+ * Owns:    the number, short name and message of every error that the core can return. Lua sees the short
  *          name as `code`.
  * Threads: any; the table is constant. */
 #ifndef BASE_ERR_H

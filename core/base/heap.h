@@ -40,7 +40,7 @@ static inline bool heap_holds(const struct heap_node *n)
 int heap_push(struct heap *h, struct heap_node *n, uint64_t key);
 /* Aborts with a message when out of memory. Use only for a small number of internal nodes. */
 void heap_push_must(struct heap *h, struct heap_node *n, uint64_t key);
-/* Both return NULL if the heap is empty. */
+/* Both functions return NULL if the heap is empty. */
 struct heap_node *heap_top(const struct heap *h);
 struct heap_node *heap_pop(struct heap *h);
 /* Does nothing if the node is not in the heap. */

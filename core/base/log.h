@@ -1,5 +1,5 @@
 /* log.h - a leveled, structured log with one sink.
- * Owns:    only the level; the sink owns the output destination.
+ * Owns:    only the log level; the sink owns the output destination.
  * Threads: any.
  * Fails:   never; a line that cannot be written is lost.
  * Fields are pairs of strings, a name and a value:
@@ -38,16 +38,16 @@ struct log {
 struct log_fd {
     int fd;
     int json;      /* write one JSON object per line instead of text */
-    bool terminal; /* detected by log_init_fd; the variables NO_COLOR and CLICOLOR_FORCE override it */
+    bool terminal; /* set by log_init_fd; the environment variables NO_COLOR and CLICOLOR_FORCE override it */
     const struct env *env;
     struct log_queue *queue; /* if NULL, the calling thread writes the line itself */
 };
 void log_init_fd(struct log *log, struct log_fd *to, enum log_level level);
-/* Logs how many lines were dropped because the reader was too slow. Call it when no further line may be
- * logged. */
+/* Logs how many lines were dropped because the reader was too slow. Call this at shutdown, when there may be
+ * no later log line to report the count. */
 void log_fd_end(const struct log_fd *to);
-/* Logs the fatal error that ends the program, regardless of the log level. A text log gets the message and
- * the unmodified traceback; a JSON log gets a line at level error. `traceback` may be "". */
+/* Logs the fatal error that ends the program, regardless of the log level. In text format, writes the message
+ * and the unmodified traceback. In JSON format, writes one line at level error. `traceback` may be "". */
 void log_fd_failure(struct log_fd *to, const char *what, const char *traceback);
 
 /* Appends the line that the standard sink would write, without the newline. The text format also omits the
@@ -59,7 +59,7 @@ int log_format_line(struct buf *out, bool json, uint64_t wall_ms, enum log_level
  * lines. */
 int log_format_text(struct buf *out, const char *text, const struct log_field *fields, size_t count);
 
-/* Returns -1 unless the name is debug, info, warn, error or off. */
+/* Returns the level named debug, info, warn, error or off. Returns -1 for any other name. */
 int log_level_from_name(const char *name);
 const char *log_level_name(enum log_level level);
 

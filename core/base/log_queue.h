@@ -1,6 +1,6 @@
 /* log_queue.h - queues log lines for a file descriptor, so that logging never blocks on a slow reader.
- * Owns:    the lines pushed and not yet written, and the writer thread, which starts at the first push.
- * Threads: any may push.
+ * Owns:    the lines that have not been written yet, and the writer thread, which starts at the first push.
+ * Threads: any thread may push.
  * Fails:   lines that would take the queue beyond LOG_QUEUE_BYTES are dropped and counted. */
 #ifndef BASE_LOG_QUEUE_H
 #define BASE_LOG_QUEUE_H
@@ -19,18 +19,19 @@ struct log_queue;
 struct log_queue *log_queue_new(int fd);
 /* Waits at most `ms` for all queued lines to be written. Returns false on timeout. */
 bool log_queue_wait(struct log_queue *q, unsigned ms);
-/* Waits like log_queue_wait, then deletes the queue. Does not wait if an earlier wait timed out. A writer
- * thread that is blocked by the reader exits later on its own and writes nothing more. */
+/* Waits like log_queue_wait, then deletes the queue. Does not wait if an earlier wait timed out. If the
+ * writer thread is blocked by a slow reader, it exits on its own later, without writing any more lines. */
 void log_queue_delete(struct log_queue *q, unsigned ms);
 /* Queues one complete line, which includes its newline. */
 void log_queue_push(struct log_queue *q, const void *line, size_t len);
-/* Raises the queue's limit to twice LOG_QUEUE_BYTES, for the last lines of a program. */
+/* Raises the queue's limit to twice LOG_QUEUE_BYTES, to make room for the program's final log lines. */
 void log_queue_make_room(struct log_queue *q);
-/* Appends the retained lines that follow the first `after` bytes ever pushed. Sets *total to the number of
- * bytes pushed so far. The queue retains at least the last LOG_KEPT_BYTES. */
+/* Appends to `out` the retained lines from byte offset `after` onwards. Offsets count all bytes pushed since
+ * the queue was created. Sets *total to the number of bytes pushed so far. The queue retains at least the
+ * last LOG_KEPT_BYTES. */
 int log_queue_read(struct log_queue *q, uint64_t after, struct buf *out, uint64_t *total);
-/* Returns the number of dropped lines and resets that count. Returns 0, without resetting, until the queue
- * has space for a line that reports the count. */
+/* Returns the number of dropped lines and resets that count. If the queue has no space for a line reporting
+ * the count, returns 0 and leaves the count unchanged. */
 size_t log_queue_take_dropped(struct log_queue *q);
 
 #endif

@@ -12,7 +12,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* The part that both kinds of map share. The type of `entries` depends on the kind. */
+/* The fields that map and smap have in common. The type of `entries` differs between the two. */
 struct table_of {
     void *entries; /* in insertion order; removed entries are marked */
     uint32_t *index;

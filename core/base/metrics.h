@@ -1,5 +1,6 @@
 /* metrics.h - metrics shared by all threads of a host. A metric has one series for each set of label values.
- * Owns:    all metrics and series, until metrics_fini. None is ever removed, so pointers to them stay valid.
+ * Owns:    all metrics and series, until metrics_fini. Metrics and series are never removed, so pointers to
+ *          them stay valid.
  * Threads: any. Finding and updating a series takes no lock.
  * Fails:   returns NULL when a limit is reached or memory runs out.
  * A series is an array of numbers, called cells. lua/dozor/runtime/metrics.lua defines what the cells
@@ -17,15 +18,15 @@
 
 struct series {
     struct series *next;
-    _Atomic double *cells; /* several copies, so that workers rarely share a cache line */
+    _Atomic double *cells; /* several copies of the cells, so that workers rarely share a cache line */
     uint32_t stride;       /* distance from one copy of the cells to the next */
     uint32_t key_len;
-    char key[]; /* the values of its labels, separated by zero bytes */
+    char key[]; /* the label values, separated by zero bytes */
 };
 
 struct metric_spec {
     const char *name;
-    const char *about; /* its type, labels and so on, as JSON */
+    const char *about; /* the metric's type, labels and other metadata, as JSON */
     uint32_t cells;
     uint32_t max_series;
 };
@@ -52,7 +53,7 @@ void metrics_fini(struct metrics *all);
 struct metric *metrics_define(struct metrics *all, const struct metric_spec *spec);
 /* Returns the series with this key, creating it if necessary. */
 struct series *metrics_series(struct metric *m, const char *key, size_t len);
-/* `thread` is any number that differs between threads. */
+/* Adds `amount` to a cell. `thread` can be any number that identifies the calling thread. */
 void metrics_add(struct series *s, uint32_t thread, uint32_t cell, double amount);
 /* Sets a cell. Valid only for a cell that every thread updates with `thread` = 0. */
 void metrics_set(struct series *s, uint32_t cell, double value);

@@ -1,6 +1,6 @@
 /* mpsc.h - an intrusive queue with many producers and one consumer (after D. Vyukov's non-blocking design).
  * Owns:    nothing; nodes are embedded in their owners.
- * Threads: any may push; only the consumer may call mpsc_pop, mpsc_each and mpsc_empty.
+ * Threads: any thread may push; only the consumer may call mpsc_pop, mpsc_each and mpsc_empty.
  * Fails:   never. */
 #ifndef BASE_MPSC_H
 #define BASE_MPSC_H
@@ -13,9 +13,9 @@ struct mpsc_node {
 };
 
 struct mpsc {
-    _Atomic(struct mpsc_node *) head; /* producers */
+    _Atomic(struct mpsc_node *) head; /* used by producers */
     char pad[64 - sizeof(void *)];
-    struct mpsc_node *tail; /* consumer */
+    struct mpsc_node *tail; /* used by the consumer */
     struct mpsc_node stub;
 };
 
@@ -26,7 +26,7 @@ void mpsc_push(struct mpsc *q, struct mpsc_node *node);
 struct mpsc_node *mpsc_pop(struct mpsc *q);
 /* Visits the queued nodes, oldest first, without removing them. Only the consumer may call this. */
 void mpsc_each(struct mpsc *q, void (*visit)(void *ctx, struct mpsc_node *node), void *ctx);
-/* True only if every finished push has been popped. */
+/* True only if every node whose push has completed has been popped. */
 static inline bool mpsc_empty(struct mpsc *q)
 {
     /* seq_cst: see mpsc_push. If the stub is at both ends, every node before it has been popped and none has

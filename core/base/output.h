@@ -1,6 +1,6 @@
 /* output.h - writing to a descriptor whose reader may pause: a pager, a terminal after Ctrl-S, a log shipper.
  * Threads: any; concurrent writers to the same descriptor may block briefly.
- * Fails:   with the negative errno of the write. */
+ * Fails:   a failed write returns the negated errno value. */
 #ifndef BASE_OUTPUT_H
 #define BASE_OUTPUT_H
 
@@ -11,7 +11,7 @@
 /* Writes as much as the descriptor accepts without blocking and returns the number of bytes written, which is
  * 0 while the descriptor is full. A pipe accepts up to PIPE_BUF bytes atomically. */
 ssize_t output_try(int fd, const void *data, size_t len);
-/* True if a write could block on a reader. False for a regular file. */
+/* True if a write could block because of a slow reader. False for a regular file. */
 bool output_has_reader(int fd);
 /* True if a write would not block now. */
 bool output_ready(int fd);

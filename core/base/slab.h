@@ -27,7 +27,7 @@
  * consecutive pages be adjacent. */
 #define SLAB_ROOM   (SLAB_PAGE - 16u)
 #define SLAB_MAX    1024u /* maximum block size in bytes */
-#define SLAB_SPARES 16u   /* empty pages that a pool keeps, because usage fluctuates with garbage */
+#define SLAB_SPARES 16u   /* empty pages kept per pool, since usage fluctuates between GC cycles */
 
 struct slab_pool {
     struct list spare; /* empty pages, linked by slab_page.all */

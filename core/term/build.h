@@ -3,7 +3,8 @@
  * Threads: one at a time.
  * Fails:   individual calls return no error. The first error is stored in `err` and later calls do nothing,
  *          so the caller checks once, with build_done.
- * An array or map starts with its count; a map's entries follow as key, value, key, value. */
+ * To write an array or map, write its count first and then its contents. A map's keys and values
+ * alternate. */
 #ifndef TERM_BUILD_H
 #define TERM_BUILD_H
 
@@ -40,7 +41,7 @@ void build_uint64(struct build *b, uint64_t v); /* boxed */
 /* Appends bytes that already encode exactly one value. */
 void build_raw(struct build *b, const uint8_t *data, size_t len);
 
-/* Map entries with a constant key. */
+/* These functions write a map entry whose key is a C string. */
 void build_kstring(struct build *b, const char *key, const char *s);
 void build_kint(struct build *b, const char *key, int64_t v);
 void build_kbool(struct build *b, const char *key, bool v);

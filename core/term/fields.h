@@ -20,8 +20,8 @@ struct field_error {
     /* The path of the field, such as `children[2].restart` or `cluster.secret`; empty for the top-level
      * value. */
     char field[192];
-    char child_id[256]; /* the child concerned, empty if none or unnamed */
-    char message[704];  /* human-readable: names the field, the valid values and the actual value */
+    char child_id[256]; /* the id of the affected child; empty if there is none, or it has no id */
+    char message[704];  /* a message that names the field, the valid values and the actual value */
 };
 
 typedef void (*field_report)(void *ctx, const struct field_error *error);
@@ -57,14 +57,14 @@ enum field_type {
     FIELD_STRING,     /* char *: not empty, without zero bytes */
     FIELD_STRINGS,    /* struct string_list */
     FIELD_NAME,       /* char *: 1 to 255 bytes */
-    FIELD_REGISTERED, /* char *: a process name, which must not begin like a pid */
+    FIELD_REGISTERED, /* char *: a process name, which must not begin with '<' as a pid does */
     FIELD_WORD,       /* an enum: the word's index in `words` */
     FIELD_TIME,       /* uint64_t: milliseconds (at least `least`), rounded up; UINT64_MAX for "infinity" */
     FIELD_NUMBER,     /* double from `least` to `most` */
     FIELD_COUNT,      /* uint64_t: a whole number from `least` to `most` */
     FIELD_TERM,       /* struct term_copy */
-    FIELD_TABLE,      /* the fields of `table`, in the same record */
-    FIELD_LATER,      /* nothing: the value is skipped, and read later from the table's bytes */
+    FIELD_TABLE,      /* a nested table: the fields listed in `table` are read into the same record */
+    FIELD_LATER,      /* no storage: the value is skipped, and the caller reads it later */
     FIELD_OWN,        /* any type: the `read` callback consumes exactly one value */
 };
 
@@ -72,7 +72,7 @@ struct field {
     const char *name;
     enum field_type type;
     size_t at;     /* offset in the record */
-    uint32_t mark; /* set in `given` if the field is present */
+    uint32_t mark; /* the flag to set in `given` if the field is present */
     double least;
     double most;
     const char *expected;     /* describes valid values; if NULL, the type's default is used */
@@ -89,8 +89,8 @@ struct field {
 /* `path` is the path of the value to be read, or "". */
 void fields_init(struct fields *x, struct field_error *error, int code, const char *path);
 
-/* Extends the path and returns a mark with which fields_leave restores it. A path that is too long is
- * truncated. */
+/* Extends the path and returns a value that fields_leave uses to restore the previous path. A path that is
+ * too long is truncated. */
 size_t fields_enter(struct fields *x, const char *key);
 size_t fields_enter_index(struct fields *x, uint32_t index);
 void fields_leave(struct fields *x, size_t mark);
@@ -100,12 +100,12 @@ int fields_fail(struct fields *x, int code, const char *format, ...) __attribute
 int fields_no_memory(struct fields *x);
 /* Records the error "expected <expected>, got <the value at r>" with the code x->code. */
 int fields_wrong(struct fields *x, const struct read *r, const char *expected);
-/* Call after an error in the value at `value`. Returns true if reading continues because x->tell collects all
- * errors; `r` is then positioned after that value. */
+/* Call this after an error in the value at `value`. Returns true if reading should continue, which is the
+ * case when x->tell is collecting all errors. `r` is then positioned after the invalid value. */
 bool fields_go_on(struct fields *x, struct read *r, const struct read *value);
 
 /* Reads all entries of the table at `r` into the record. Unknown and duplicate keys are errors. `given` (may
- * be NULL) receives the marks of the fields that were present. */
+ * be NULL) receives the `mark` flags of the fields that were present. */
 int fields_read(struct fields *x, struct read *r, const struct field *list, size_t count, void *record,
                 uint32_t *given);
 /* Reads one value according to the field's type. */
@@ -119,8 +119,8 @@ bool fields_is_infinity(struct read *r);
 /* A `check` callback that accepts a table with named fields, or an empty table. */
 int fields_check_map(struct fields *x, const struct read *r, void *record);
 
-/* Writes the record as a map that fields_read accepts. The map contains all bools, words and counts, and the
- * strings, lists, terms and tables that are set. */
+/* Writes the record as a map that fields_read accepts. Bool, word and count fields are always written.
+ * Strings, lists, terms and tables are written only if they are set. */
 void fields_write(struct build *b, const struct field *list, size_t count, const void *record);
 /* Frees the record's strings, lists and terms, and zeroes them. */
 void fields_free(const struct field *list, size_t count, void *record);

@@ -2,8 +2,8 @@
  * Owns:    nothing.
  * Threads: any; everything here is pure.
  * Fails:   ERR_FORMAT, ERR_TOODEEP, ERR_NOMEM, ERR_TOOLARGE.
- * Values survive a round trip: integers keep all their digits, other numbers get as many digits as are needed
- * to read them back, null is a value (EXT_NULL), and an empty list remains a list. */
+ * Values survive a round trip. Integers keep all their digits, and other numbers are written with enough
+ * digits to be read back exactly. JSON null is preserved as EXT_NULL, and an empty list remains a list. */
 #ifndef TERM_JSON_H
 #define TERM_JSON_H
 

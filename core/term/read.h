@@ -23,7 +23,7 @@ struct value {
         int64_t integer;
         uint64_t uinteger;
         double number;
-        uint32_t count; /* ARRAY: elements, MAP: pairs; they follow in the reader */
+        uint32_t count; /* number of elements (ARRAY) or pairs (MAP) that follow in the input */
         struct {
             const char *bytes; /* STRING, PID, REF, FUNCTION (13 bytes: see types.h) */
             uint32_t len;

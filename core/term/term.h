@@ -14,8 +14,9 @@
  * code reads it. */
 int term_check(const uint8_t *data, size_t len, unsigned flags);
 
-/* These check the syntax of a pid or ref. A name is [A-Za-z][A-Za-z0-9_-]{0,63}, a host has no '/', '>', '@'
- * or control byte, a port is 0..65535, and numbers are decimal without leading zeros. */
+/* These functions check the syntax of a pid or ref. The name must match [A-Za-z][A-Za-z0-9_-]{0,63}. The host
+ * must not contain '/', '>', '@' or control characters. The port must be in 0..65535. Numbers are decimal
+ * without leading zeros. */
 bool term_is_pid(const char *s, size_t len);
 bool term_is_ref(const char *s, size_t len);
 
@@ -25,9 +26,9 @@ size_t term_print(const uint8_t *data, size_t len, char *out, size_t cap);
 /* Like term_print, but omits the values of HTTP headers that carry credentials. */
 size_t term_print_redacted(const uint8_t *data, size_t len, char *out, size_t cap);
 
-/* Formats the short form of an exit reason, as used in events. A string is written unchanged. For a table,
- * the result is its `message` if its `code` is "error" or not a string, and its `code` otherwise. Anything
- * else is formatted by term_print. Returns the length written. */
+/* Formats the short form of an exit reason, as used in events. A string is written unchanged. A table is
+ * represented by its `code`, or by its `message` if the code is "error" or is not a string. Anything else is
+ * formatted by term_print. Returns the length written. */
 size_t term_reason_text(const uint8_t *data, size_t len, char *out, size_t cap);
 /* True if the error only reports that a process or the host was shut down. */
 bool term_is_by_shutdown(const uint8_t *data, size_t len);

@@ -13,11 +13,12 @@ enum term_ext {
     EXT_UINT64 = 4,
     EXT_FUNCTION = 5, /* a function or table of one Lua state: worker u32, generation u32, number u32, then
                             the byte 'f' or 't'. Only inside specs and spawns on one host; refused in messages */
-    EXT_NULL = 6,     /* no payload: JSON's null, which can be stored in a table. C reads it as nil */
+    /* JSON null, which unlike nil can be stored in a table; has no payload, and C reads it as nil. */
+    EXT_NULL = 6,
 };
 
-/* An empty table that JSON treats as a list. It is encoded as an empty array with a longer header than
- * necessary. */
+/* Marks an empty table that is written to JSON as a list. The marker is an empty array with a longer header
+ * than necessary. */
 #define TERM_EMPTY_LIST "\xdc\0\0"
 
 #define TERM_MAX_DEPTH 64

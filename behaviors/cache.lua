@@ -1,4 +1,5 @@
---- cache.lua - a key-value cache with expiry. When it is full, the least recently used entry is evicted.
+--- cache.lua - a key-value cache with expiry. When the cache is full, the least recently used entry is
+--- evicted.
 ---
 --- Args: init { max_entries = 10000, ttl_ms = "infinity", sweep_ms = 1000 }
 ---
@@ -155,13 +156,13 @@ end
 
 ---@param cache dozor.Dest
 ---@param key any
----@return any value nil when there is none
+---@return any value nil if the key is absent or has expired
 function M.get(cache, key) return dozor.call(cache, { op = "get", key = key }) end
 
 ---@param cache dozor.Dest
 ---@param key any
 ---@param value any
----@param ttl_ms? dozor.Time default: the cache's
+---@param ttl_ms? dozor.Time default: the cache's `ttl_ms`
 function M.put(cache, key, value, ttl_ms)
   check.key("key", key)
   lifetime(ttl_ms)
@@ -174,7 +175,7 @@ end
 function M.delete(cache, key) return dozor.call(cache, { op = "delete", key = key }) end
 
 ---@param cache dozor.Dest
----@return integer count how many there were
+---@return integer count the number of entries removed
 function M.clear(cache) return dozor.call(cache, { op = "clear" }) end
 
 ---@param cache dozor.Dest

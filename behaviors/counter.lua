@@ -50,7 +50,7 @@ function M.get(counter) return dozor.call(counter, "get") end
 
 ---@param counter dozor.Dest
 ---@param by? number default 1
----@return number value after adding
+---@return number value the value after the addition
 function M.add(counter, by)
   assert(by == nil or type(by) == "number", "add needs a number")
   return dozor.call(counter, { op = "add", by = by })
@@ -58,7 +58,7 @@ end
 
 ---@param counter dozor.Dest
 ---@param to number
----@return number before
+---@return number previous the value before the change
 function M.set(counter, to)
   assert(type(to) == "number", "set needs a number")
   return dozor.call(counter, { op = "set", to = to })

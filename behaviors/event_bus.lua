@@ -1,7 +1,7 @@
 --- event_bus.lua - publish and subscribe between processes, on one node or across the cluster.
 ---
 ---     call { op = "subscribe", topic = t, pid = p }     -> true; p gets { type = "bus", topic =, data = }
----     call { op = "unsubscribe", topic = t, pid = p }   -> true if p was subscribed; no `topic` means all
+---     call { op = "unsubscribe", topic = t, pid = p }   -> true if p was subscribed; omit `topic` for all
 ---     cast { op = "publish", topic = t, data = v }      (as a call: -> the number of recipients)
 ---     call "topics"                                     -> { [topic] = number of subscribers }
 ---
@@ -116,14 +116,14 @@ function M.subscribe(bus, topic, pid)
 end
 
 ---@param bus dozor.Dest
----@param topic? string default: all
+---@param topic? string default: all topics
 ---@param pid? dozor.Pid default: the calling process
 ---@return boolean was_subscribed
 function M.unsubscribe(bus, topic, pid)
   return dozor.call(bus, { op = "unsubscribe", topic = topic, pid = pid or dozor.self() })
 end
 
----Does not wait for the subscribers.
+---Publishes `data` to a topic, without waiting for the subscribers.
 ---@param bus dozor.Dest
 ---@param topic string
 ---@param data any
@@ -133,7 +133,7 @@ function M.publish(bus, topic, data)
 end
 
 ---@param bus dozor.Dest
----@return table<string, integer> subscribers by topic
+---@return table<string, integer> subscribers the number of subscribers to each topic
 function M.topics(bus) return dozor.call(bus, "topics") end
 
 return M

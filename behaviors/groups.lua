@@ -1,14 +1,15 @@
---- groups.lua - the process that implements dozor.groups, one on each node. It monitors the members on its
---- node and reports changes to the other nodes. When a node goes down, its members leave all groups.
+--- groups.lua - the process that implements dozor.groups, one on each node. The process monitors the group
+--- members on its node and reports changes to the other nodes. When a node goes down, its members leave all
+--- groups.
 ---
 ---     call { op = "join", group = g, pid = p }    -> true; p must be on this node
 ---     call { op = "leave", group = g, pid = p }   -> true if p was a member
 ---     call { op = "members", group = g }          -> the members' pids, from all nodes
 ---     call { op = "ping" }                        -> true
 ---
---- Nodes send each other two casts. { op = "changed", group = g, pid = p, joined = bool, node = id } reports
---- one change. { op = "all", groups = { [g] = pids }, node = id, ask = bool } replaces all memberships of
---- that node.
+--- Nodes send each other two kinds of cast. { op = "changed", group = g, pid = p, joined = bool, node = id }
+--- reports one change. { op = "all", groups = { [g] = pids }, node = id, ask = bool } replaces all
+--- memberships of that node.
 
 local dozor = require "dozor"
 

@@ -3,7 +3,7 @@
 --- Args: init {
 ---   port = 8080, host = "127.0.0.1",   port 0 picks a free one; "0.0.0.0" or "::" serves other machines
 ---   behavior = "shop",                 the name of the behaviour that each connection runs
----   args = {},                         arguments for its init, which gets one more after them:
+---   args = {},                         arguments for the behaviour's init, followed by this extra argument:
 ---                                      { peer = "10.0.0.7:40112", pid = connection }
 ---   max_message_bytes = 2^20,          the maximum size of a request's body
 ---   idle_timeout_ms = 60000,           the maximum time between requests, and the time to wait for a
@@ -26,10 +26,11 @@
 --- dozor.http.routes builds a handle_call from a table of routes. If the process crashes, the client gets a
 --- 500 response and the connection is closed.
 ---
---- A response with `stream = true` stays open, and one with status 101 accepts a WebSocket. After that,
---- dozor.cast(connection, value) sends a chunk or a message. A value that is not a string is sent as JSON.
---- A WebSocket's text message arrives as a string, and a binary message as a dozor.http.binary value. If
---- handle_call returns a value, it is sent as the reply. See dozor.http in _meta/dozor.lua.
+--- A response with `stream = true` stays open, and a response with status 101 accepts a WebSocket upgrade.
+--- After either response, dozor.cast(connection, value) sends a chunk or a message. A value that is not a
+--- string is sent as JSON. A WebSocket's text message arrives as a string, and a binary message as a
+--- dozor.http.binary value. If handle_call returns a value, that value is sent as the reply. See dozor.http
+--- in _meta/dozor.lua.
 ---
 --- call "stats", http_server.stats(pid) and http_server.port(pid) work as in tcp_server.
 

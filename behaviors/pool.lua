@@ -1,25 +1,25 @@
 --- pool.lua - several processes of one behaviour behind one pid. Each call goes to a member that is free. Use
---- it to share connections, or to limit how much slow or blocking work runs at once.
+--- a pool to share connections, or to limit how much slow or blocking work runs at once.
 ---
 --- Args: init {
 ---   behavior = "redis_link", args = {},   the behaviour that each member runs, and its arguments
 ---   size = 10,                            the number of members
----   max_queue = 1000,                     calls that may wait for a member; further ones raise `overloaded`
+---   max_queue = 1000,                     the limit on queued calls; further calls raise `overloaded`
 ---   queue_timeout_ms = nil,               a call that has waited this long for a member raises `timeout`
 ---   own_worker = false,                   true gives each member a thread, for code that blocks
 --- }
 ---
 ---     call ANYTHING   -> the member's reply, or its error: `call_failed` if it crashes, `unhandled_call`
 ---
---- Calls are served in order, and are never retried. A queued call is dropped if its caller has given up.
---- A pool does not accept casts. In these functions, `pool` is dozor.behaviors.get "pool":
+--- Calls are served in order, and are never retried. A queued call is dropped if its caller has timed out or
+--- ended. A pool does not accept casts. In these functions, `pool` is dozor.behaviors.get "pool":
 ---
 ---     pool.with(pid, function(member) ... end, timeout_ms)   reserves one member for several calls
 ---     pool.stats(pid)   -> { size = 10, free = 7, queued = 0, restarts = 2 }
 ---
---- The pool supervises its members. Its start completes when all members have started, and it stops them when
---- it ends. A member that ends is replaced. If the replacement fails to start, the pool logs that and retries
---- after a delay that doubles from 100 ms up to 5 s.
+--- The pool supervises its members. The pool finishes starting once all members have started, and stops the
+--- members when it ends. A member that ends is replaced. If the replacement fails to start, the pool logs the
+--- failure and retries after a delay that doubles from 100 ms up to 5 s.
 
 local pool = require "dozor.pool"
 

@@ -1,10 +1,10 @@
---- postgres.lua - a pool of connections to PostgreSQL. It needs libpq (Debian: libpq5).
+--- postgres.lua - a pool of connections to PostgreSQL. Requires libpq (Debian: libpq5).
 ---
 --- Args: init {
 ---   url = "postgresql://user@host/database",   a libpq URL; the PG* variables and ~/.pgpass apply
 ---   size = 10,                                 the number of connections; each is opened on first use
 ---   timeout_ms = 30000,                        limits the wait for a connection, and each statement
----   max_queue = 1000,                          callers that may wait; further ones raise `overloaded`
+---   max_queue = 1000,                          the limit on queued calls; further calls raise `overloaded`
 --- }
 ---
 --- Below, `postgres` is dozor.behaviors.get "postgres", and `db` is the pid or the name of this process:
@@ -12,15 +12,17 @@
 ---     local rows, count = postgres.query(db, "SELECT id, name FROM users WHERE age > $1", 30)
 ---     postgres.transaction(db, function(tx) postgres.query(tx, "UPDATE ...") end)
 ---
---- Parameters: nil and dozor.json.null become NULL, a table becomes JSON, and postgres.bytes(string) bytea.
+--- Parameters: nil and dozor.json.null become NULL, a table becomes JSON, and postgres.bytes(string) becomes
+--- bytea.
+---
 --- Results: a row is a table keyed by column name; NULL columns are absent. Booleans, numbers, json, jsonb
---- and bytea become Lua values. All other types are returned as strings, and so is a bigint or a numeric that
+--- and bytea become Lua values. All other types are returned as strings, as is a bigint or numeric value that
 --- has more digits than a Lua number can represent.
 ---
 --- Errors: `sql_error` has the fields sqlstate, detail, hint and constraint. After `connect_failed` or
 --- `overloaded`, the statement has not been executed. After `connection_lost`, `timeout` or `too_large` (more
---- than 12 MB of rows), it may have been. A statement is never retried. After a connection is lost, the next
---- statement opens a new one.
+--- than 12 MB of rows), the statement may have been executed. A statement is never retried. After a
+--- connection is lost, the next statement opens a new one.
 
 local dozor = require "dozor"
 local pg = require "dozor.pg"
@@ -103,12 +105,12 @@ local function in_transaction(tx, sql, parameters)
   )
 end
 
---- Runs a statement and waits for its result. SQL without parameters may have several statements. Inside
---- `transaction`, the pool and the transaction mean the same.
+--- Runs a statement and waits for its result. SQL without parameters may contain several statements. Inside
+--- `transaction`, passing the pool as `db` is the same as passing the transaction.
 ---@param db dozor.Dest|table the pool, or a transaction
 ---@param sql string with $1, $2, ... for the parameters
 ---@return table[] rows
----@return integer count of rows that were returned or changed
+---@return integer count the number of rows that were returned or changed
 function M.query(db, sql, ...)
   check.text("sql", sql)
   local tx, parameters = transaction_of(db), { n = select("#", ...), ... }
@@ -142,9 +144,9 @@ local function end_transaction(tx, key, ok, ...)
 end
 
 --- Calls `fn(tx)` in the calling process, between BEGIN and COMMIT on one connection, and returns its
---- results. If `fn` raises an error or the process ends, the transaction is rolled back. Inside another
---- transaction it is a savepoint. After `connection_lost` or `timeout` of the COMMIT itself, the outcome is
---- unknown. Waits.
+--- results. If `fn` raises an error or the process ends, the transaction is rolled back. A nested transaction
+--- uses a savepoint. If the COMMIT itself fails with `connection_lost` or `timeout`, the transaction may or
+--- may not have been committed. Waits.
 ---@param db dozor.Dest|table the pool, or a transaction
 ---@param fn fun(tx: table): ...
 function M.transaction(db, fn)

@@ -6,7 +6,7 @@
 ---   ready = { line = "ready to accept" },     init waits for a line of output that matches this pattern,
 ---           { port = 5432 }                   a port that accepts connections on 127.0.0.1 (or host =),
 ---           { http = "http://127.0.0.1:8080/healthz" }   or a URL that responds with a status below 400;
----                                             by default it does not wait
+---                                             by default init does not wait
 ---   ready_timeout_ms = 30000,                 the child's start_timeout (5000 by default) also applies
 ---   stop_signal = "sigterm",
 ---   stop_timeout_ms = 4000,                   after this time the whole process group is killed;
@@ -14,13 +14,13 @@
 ---   log_level = "info",                       each line of output is logged at this level; false drops it
 --- }
 ---
---- The process ends when the program does. Its exit reason is `normal` if the exit code is 0, and otherwise
---- { code = "program_ended", exit_code = 3 } or { ..., signal = 9 }. So restart = "transient" restarts the
---- program only if it failed.
+--- The dozor process ends when the external program exits. The process's exit reason is `normal` if the exit
+--- code is 0, and otherwise { code = "program_ended", exit_code = 3 } or { ..., signal = 9 }. With restart =
+--- "transient", the program is therefore restarted only if it failed.
 ---
---- The program runs in its own process group, which is killed when the process ends, even if the host is
---- killed. A descendant that has left the group is not killed. If the process is killed, the program is
---- killed immediately, without stop_signal.
+--- The program runs in its own process group, which is killed when the dozor process ends, even if the host
+--- itself is killed. A descendant that has left the group is not killed. If the dozor process is killed, the
+--- program is killed immediately, without first receiving stop_signal.
 ---
 ---     call "status"                              -> { pid = 4711, uptime_ms = 12000 }
 ---     call { op = "signal", signal = "sighup" }  -> true

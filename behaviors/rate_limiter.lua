@@ -6,7 +6,7 @@
 ---     call { op = "acquire", key = k, tokens = 1 }  -> { allowed = bool, remaining = n, retry_after_ms = n }
 ---                                                      never waits
 ---     call { op = "wait", key = k, tokens = 1 }     -> true, once the tokens are available; first come,
----                                                      first served per key; a timed-out call takes none
+---                                                      first served per key; no tokens used on timeout
 ---     call { op = "peek", key = k }                 -> the number of available tokens
 ---     cast { op = "reset", key = k }                refills the bucket
 ---
@@ -16,7 +16,8 @@
 ---     limiter.peek(pid, key)  limiter.reset(pid, key)
 ---
 --- All requests without a `key` share one bucket. A full bucket is removed when it has been unused for
---- idle_ms. If the key or the number of tokens is invalid, the reply is { error = }, and the functions raise.
+--- idle_ms. If the key or the number of tokens is invalid, the reply is { error = }, and the client functions
+--- raise an error.
 
 local dozor = require "dozor"
 local check = dozor.check
@@ -146,7 +147,7 @@ function M.acquire(limiter, key, tokens)
   return ask(limiter, { op = "acquire", key = key, tokens = tokens })
 end
 
----Raises timeout when there are no tokens in time.
+---Waits until the tokens are available. Raises `timeout` if they do not become available in time.
 ---@param limiter dozor.Dest
 ---@param key? any
 ---@param tokens? number default 1

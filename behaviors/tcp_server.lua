@@ -3,22 +3,22 @@
 --- Args: init {
 ---   port = 7000, host = "127.0.0.1",   port 0 picks a free one; "0.0.0.0" or "::" serves other machines
 ---   behavior = "meter_link",           the name of the behaviour that each connection runs
----   args = {},                         arguments for its init, which gets one more after them:
+---   args = {},                         arguments for the behaviour's init, followed by this extra argument:
 ---                                      { peer = "10.0.0.7:40112", pid = connection }
 ---   framing = "lines",                 how the input is split into messages; see below
 ---   max_connections = 10000,           further clients wait until a connection closes
 ---   max_message_bytes = 2^20,          a longer message closes its connection
 ---   max_pending = 64,                  reading pauses while this many messages of a connection await replies
 ---   max_unsent_bytes = 16 * 2^20,      a connection is closed if it has more unsent output than this
----   max_unsent_total_bytes = 2^28,     the same for all clients in total; the largest backlog goes first
+---   max_unsent_total_bytes = 2^28,     the limit for all clients combined; largest backlogs are closed first
 ---   idle_timeout_ms = 600000,          the maximum time without a message
 ---   message_timeout_ms = 30000,        the maximum time from the first byte of a message to its last
----   write_timeout_ms = 30000,          the maximum time in which a client reads none of its pending output
+---   write_timeout_ms = 30000,          how long a client may go without reading any pending output
 --- }
 ---
 --- Each message is passed to the behaviour's handle_call, and the return value is sent to the client. If the
---- handler returns nothing or nil, no reply is sent. Replies are sent in the order of the messages, including
---- those that are deferred and sent with dozor.reply.
+--- handler returns nothing or nil, no reply is sent. Replies are sent in the order in which the messages
+--- arrived, even if a reply is deferred and sent later with dozor.reply.
 ---
 ---     "lines"    each line is a message, without its line ending; a non-string reply is sent as JSON
 ---     "json"     each line is a JSON message, and so is each reply
@@ -26,9 +26,9 @@
 ---     "raw"      a message is whatever bytes arrive together
 ---
 --- To push a message to the client, use dozor.cast(connection, value). The process ends when the client
---- closes the connection, and the connection is closed when the process ends. All of them end with the
---- server. A client may close its sending side and keep reading, so the server then waits up to
---- idle_timeout_ms for outstanding replies.
+--- closes the connection, and the connection is closed when the process ends. All connections end when the
+--- server ends. If a client closes only its sending side, the server waits up to idle_timeout_ms for
+--- outstanding replies.
 ---
 ---     call "stats"   -> { address = "127.0.0.1:7000", connections = 12, accepted = 4711 }
 ---
@@ -56,7 +56,7 @@ function M.terminate(_, state) listener.stop(state.listener) end
 ---@return { address: string, connections: integer, accepted: integer }
 function M.stats(server) return dozor.call(server, "stats") end
 
---- The port it listens on: of interest where it was given as 0.
+--- Returns the port that the server is listening on, which is useful if the server was started with port 0.
 ---@param server dozor.Dest
 ---@return integer
 function M.port(server) return tonumber(M.stats(server).address:match ":(%d+)$") end

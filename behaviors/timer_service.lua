@@ -1,7 +1,7 @@
 --- timer_service.lua - delayed and repeating messages. A timer outlives the process that set it.
 ---
 ---     call { op = "after", ms = n, to = pid, message = v }   -> id
----     call { op = "every", ms = n, to = pid, message = v }   -> id; first after n ms, then without drift
+---     call { op = "every", ms = n, to = pid, message = v }   -> id; fires every n ms, without drift
 ---     call { op = "cancel", id = id }                        -> true if the timer was pending
 ---     call "list"                                            -> { { id, kind, to, due_in_ms, ms, fired } }
 ---                                                               sorted by id
@@ -12,7 +12,8 @@
 ---     timers.after(pid, ms, message, to)  timers.every(pid, ms, message, to)
 ---     timers.cancel(pid, id)  timers.list(pid)
 ---
---- The receiver gets `message` unchanged, as if by dozor.send. Its timers are cancelled when it ends.
+--- The receiver gets `message` unchanged, as if by dozor.send. When the receiver ends, all timers addressed
+--- to it are cancelled.
 
 local dozor = require "dozor"
 
@@ -155,7 +156,7 @@ end
 function M.cancel(service, id) return dozor.call(service, { op = "cancel", id = id }) end
 
 ---@param service dozor.Dest
----@return table[] by id
+---@return table[] timers the pending timers, sorted by id
 function M.list(service) return dozor.call(service, "list") end
 
 return M

@@ -1,4 +1,5 @@
---- worker.lua - counts the work that it is given. This is a minimal behaviour for trying out supervisors.
+--- worker.lua - counts the "work" casts that it receives. This is a minimal behaviour for trying out
+--- supervisors.
 ---
 ---     cast "work"     adds 1 to the count
 ---     call "status"   -> the count since this process started

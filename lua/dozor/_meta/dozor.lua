@@ -1,10 +1,10 @@
 ---@meta dozor
 --- The functions of `require "dozor"`. A function that "waits" suspends only the calling process. Where Lua
 --- cannot yield (in a `sort` comparator, a `gsub` callback, a finaliser or a luv callback), such a function
---- raises `cannot_wait`. A wrong argument raises `bad_argument`, at the caller's line.
+--- raises `cannot_wait`. An invalid argument raises `bad_argument`, at the caller's line.
 
 ---@class dozor
----@field NOREPLY any return it from `handle_call` to reply later, with `dozor.reply`
+---@field NOREPLY any return this value from `handle_call` to reply later, with `dozor.reply`
 ---@field supervisor dozor.supervisor supervisors and their children
 ---@field check dozor.check argument checks
 ---@field listener dozor.listener the socket listener of the built-in servers
@@ -18,20 +18,21 @@
 ---@field metrics dozor.metrics counters, gauges and histograms
 ---@field sim dozor.sim checks for the simulator
 ---@field json dozor.json JSON encoding and decoding
----The libuv binding luv, on this worker's event loop. A callback runs as a turn of the process that passed
----it. It must not wait, and an error in it ends that process. Handles close when their process ends, and the
----script's process stays alive while it has active handles. `uv.kill_at_end(handle)` kills a detached
----program's process group when the calling process ends. `uv.chdir` affects the whole host, including the
----relative paths of behaviours and of the store.
+---The libuv binding luv, on this worker's event loop. A luv callback runs as part of the process that
+---registered it. The callback must not wait, and an error in the callback ends that process. Handles close
+---when their process ends, and the script's process stays alive while it has active handles.
+---`uv.kill_at_end(handle)` kills a detached program's process group when the calling process ends. `uv.chdir`
+---affects the whole host, including the relative paths of behaviours and of the store.
 ---@field uv table
 local dozor = {}
 
 ---Starts a process, and waits until its `init` has returned. Raises `init_failed` (with `reason`), `timeout`,
 ---`behavior_not_found`, `name_taken` (with `name` and `owner`) and `noconnection`. Waits.
----@param what string|dozor.Behavior|function a behaviour's name, a behaviour table, or a function, which runs
----  as a *plain process*. A table or a function runs on this worker, and keeps its upvalues
----@param args? any[] the arguments of `init` or of the function, up to the largest integer key. They are
----  copied as a message is; to share a table or a socket with a function, use a closure
+---@param what string|dozor.Behavior|function a behaviour's name, a behaviour table, or a function. A function
+---  runs as a *plain process*, which has no callbacks and reads its messages with `receive`. A table or a
+---  function runs on this worker, and keeps its upvalues
+---@param args? any[] the arguments of `init` or of the function, up to the largest integer key. The arguments
+---  are copied like a message. To share a table or a socket with a function, use a closure
 ---@param opts? dozor.SpawnOptions
 ---@return dozor.Pid pid
 ---@return dozor.Ref? ref the monitor's reference, if `opts.monitor` is set
@@ -52,7 +53,7 @@ function dozor.alive(dest) end
 ---@return dozor.ProcessInfo?
 function dozor.info(dest) end
 
----Returns the pids of this node's processes.
+---Returns the pids of all processes on this node.
 ---@return dozor.Pid[]
 function dozor.processes() end
 
@@ -61,116 +62,123 @@ function dozor.processes() end
 ---@return string
 function dozor.node_of(pid) end
 
----Returns this node's id, `name@host:port`. Without a cluster it is `local@127.0.0.1:0`.
+---Returns this node's id, `name@host:port`. Outside a cluster, the id is `local@127.0.0.1:0`.
 ---@return string
 function dozor.node() end
 
 ---Sends a message, which the receiver gets in `handle_info` or from `receive`. A message to a process that
----does not exist is dropped. If the receiver is on this host, the message is in its mailbox when `send`
----returns.
+---does not exist is dropped. If the receiver is on this host, the message is already in the receiver's
+---mailbox when `send` returns.
 ---
 ---Raises `bad_message` (with `path`) for a value that cannot be sent. Waits while the send buffer for another
----node is full. Where waiting is not possible, as in a luv callback, it raises `overloaded` instead.
+---node is full. Where waiting is not possible, such as in a luv callback, `send` raises `overloaded` instead.
 ---@param dest dozor.Dest|dozor.Address
 ---@param msg any
 function dozor.send(dest, msg) end
 
----Sends a call and waits for the reply. Each call ends exactly once; a reply after the timeout is dropped.
+---Sends a call and waits for the reply. Each call has exactly one outcome, either a reply or an error. A
+---reply that arrives after the timeout is dropped.
 ---
----A call to an address finds or starts the child, and waits while the child moves or restarts. If the child's
----node is lost before it replies, the call fails with `call_failed`, unless it has `retry` or `id`.
+---A call to an address finds or starts the child, and waits while the child is moving or restarting. If the
+---child's node is lost before the child replies, the call fails with `call_failed`, unless the `retry` or
+---`id` option is set.
 ---
 ---Raises `timeout`, `noproc`, `noconnection`, `overloaded`, `unhandled_call` and `call_failed` (with
----`reason`), and `bad_argument` for a call to oneself. For an address also `supervisor_not_found`,
----`child_not_found` and `child_start_failed` (with `cause`); `noproc` then means that the child is stopped.
----Waits.
+---`reason`), and `bad_argument` if a process calls itself. A call to an address can also raise
+---`supervisor_not_found`, `child_not_found` and `child_start_failed` (with `cause`). For an address, `noproc`
+---means that the child is stopped. Waits.
 ---@param dest dozor.Dest|dozor.Address
 ---@param msg any
 ---@param options? dozor.Time|dozor.CallOptions the timeout in ms: by default 5000, and 15000 for an address
 ---@return any reply
 function dozor.call(dest, msg, options) end
 
----Returns the address of a direct child of a named supervisor. Unlike a pid, it stays valid when the child
----restarts, moves to another node or sleeps. It works with `call`, `call_all`, `cast`, `send`, `send_after`
----and `whereis`. Messages from one process to one address arrive in order. Under a `child_template` of
----`supervisor.ensure`, the first message starts the child with `init(id)`.
+---Returns the address of a direct child of a named supervisor. Unlike a pid, an address stays valid when the
+---child restarts, moves to another node or sleeps. An address can be passed to `call`, `call_all`, `cast`,
+---`send`, `send_after` and `whereis`. Messages from one process to one address arrive in order. If the
+---supervisor was started with `supervisor.ensure` and has a `child_template`, the first message starts the
+---child with `init(id)`.
 ---
----This only builds a string: it does not wait, and the child need not exist. Raises `bad_argument`.
+---This function only builds a string. It does not wait, and the child need not exist. Raises `bad_argument`.
 ---@param name string the supervisor's name
 ---@param id string the child's id, 1 to 255 bytes
 ---@return dozor.Address
 function dozor.address(name, id) end
 
----Returns a string that no call of this function has returned before, on any node. Use it as the `id` of a
----call whose client has not chosen one. It is predictable, so it is not a secret. Does not wait.
+---Returns a string that is unique across all calls to this function on all nodes. Use the string as the `id`
+---of a call when the client has not supplied an id. The string is predictable, so do not use it as a secret.
+---Does not wait.
 ---@return string
 function dozor.unique_id() end
 
----Sets an alarm for this process, or changes the time of the alarm with that name. The alarm is saved with
----the current turn, survives crashes and moves, and wakes a sleeping child, at most 1 s late.
+---Sets an alarm for this process, or changes the time of the alarm with that name. The alarm is saved
+---together with the current handler's state changes, and survives crashes and moves to another node. An alarm
+---wakes a sleeping child at most 1 s after it is due.
 ---
----It arrives in `handle_info` as `{ type = "alarm", name = name }`, and is removed when that turn is saved,
----unless the turn sets it again. If the turn raises an error, the alarm is delivered again after a delay that
----doubles from 1 s up to 1 h. A saved alarm takes precedence over one of the same name that `init` sets.
+---When the alarm fires, `handle_info` receives `{ type = "alarm", name = name }`. The alarm is removed when
+---that handler's changes are saved, unless the handler sets it again. If the handler raises an error, the
+---alarm is delivered again after a delay that doubles from 1 s up to 1 h. A saved alarm takes precedence over
+---an alarm with the same name that is set in `init`.
 ---
----The process must have `handle_info`, and must be durable or a unit of `supervisor.ensure`. Otherwise this
----raises `bad_argument`. Does not wait.
+---The process must have `handle_info`, and must either be durable or be a unit (an independently placed
+---child) of `supervisor.ensure`. Otherwise this function raises `bad_argument`. Does not wait.
 ---@param name string 1 to 255 bytes
 ---@param when number|{ at: number } a delay in ms, or a time in ms since 1970
 function dozor.set_alarm(name, when) end
 
----Removes an alarm of this process. The removal is saved with the current turn. Raises the same errors as
----`set_alarm`. Does not wait.
+---Removes an alarm of this process. The removal is saved together with the current handler's state changes.
+---Raises the same errors as `set_alarm`. Does not wait.
 ---@param name string
 ---@return boolean was_set
 function dozor.cancel_alarm(name) end
 
----Returns a number that increases each time this child gets a new process. Pass it to other systems, so that
----they can reject writes from a process that has been replaced (the technique is from Martin Kleppmann's "How
----to do distributed locking"). It is 0 in a process without a supervisor. Raises the same errors as
----`set_alarm`. In `init` it may wait for the store.
+---Returns a number that increases each time this child gets a new process. Pass the number to external
+---systems, so that they can reject writes from a process that has been replaced (the technique is from Martin
+---Kleppmann's "How to do distributed locking"). The token is 0 in a process without a supervisor. Raises the
+---same errors as `set_alarm`. When called in `init`, this function may wait for the store.
 ---@return integer
 function dozor.fencing_token() end
 
 ---Sends the same call to several processes at once, and waits until all have replied or the timeout expires.
----Both results are keyed by the elements of `dests`. A process that replies with nil appears in neither.
----Raises `bad_message`. Waits.
+---Both results are keyed by the elements of `dests`. A process that replies with nil appears in neither
+---table. Raises `bad_message`. Waits.
 ---@param dests (dozor.Dest|dozor.Address)[]
 ---@param msg any
----@param timeout_ms? dozor.Time for all calls together; default 5000
+---@param timeout_ms? dozor.Time the total time limit for all the calls; default 5000
 ---@return table<dozor.Dest, any> replies
 ---@return table<dozor.Dest, dozor.Error> errors
 function dozor.call_all(dests, msg, timeout_ms) end
 
----Returns true if the caller is still waiting for the reply, and false once it has timed out, received a
----reply or ended. Only the process that received the call can use this.
+---Returns true if the caller is still waiting for the reply, and false once the caller has timed out,
+---received a reply or ended. Only the process that received the call can use this function.
 ---@param from dozor.From
 ---@return boolean
 function dozor.awaits(from) end
 
----Sends a message to `handle_cast`, and expects no reply. A plain process gets it from `receive`. Waits and
----raises as `send` does.
+---Sends a message to `handle_cast`, and expects no reply. A plain process (a spawned function) gets the
+---message from `receive`. Waits and raises errors under the same conditions as `send`.
 ---@param dest dozor.Dest|dozor.Address
 ---@param msg any
 function dozor.cast(dest, msg) end
 
----Replies to a call. Any process that has `from` can do so.
+---Replies to a call. Any process that has the `from` value can send the reply.
 ---@param from dozor.From
 ---@param value any
 function dozor.reply(from, value) end
 
 ---Replies to a call with an error, from any process. The call raises a copy of `err`, and the called process
----keeps running. In `handle_call`, write `return dozor.reply_error(from, err)`. If that turn of a durable
----process changes nothing, a retry with the same `id` is handled as a new call; otherwise it raises the same
----error.
+---keeps running. In `handle_call`, write `return dozor.reply_error(from, err)`. In a durable process, if the
+---handler did not change the state, a retry with the same `id` is handled as a new call. If the handler did
+---change the state, the retry raises the same error.
 ---@param from dozor.From
----@param err { code: string, message: string } further fields are passed on
+---@param err { code: string, message: string } any additional fields are passed to the caller
 ---@return any NOREPLY
 function dozor.reply_error(from, err) end
 
----Removes the oldest message from the mailbox and returns it. With `match`, it takes the first message for
----which `match` returns true, and leaves the others. It sees messages from `send` and timers, and `down`,
----`exit` and `name_conflict` messages. In a behaviour it never returns a call or a cast. Waits.
+---Removes the oldest message from the mailbox and returns it. If `match` is given, removes the first message
+---for which `match` returns true, and leaves the other messages in the mailbox. `receive` returns messages
+---from `send` and timers, and `down`, `exit` and `name_conflict` messages. In a behaviour, `receive` never
+---returns a call or a cast. Waits.
 ---@param timeout_ms? dozor.Time default "infinity"
 ---@param match? fun(msg: any): boolean
 ---@return any msg nil after a timeout
@@ -184,25 +192,25 @@ function dozor.receive(timeout_ms, match) end
 ---@return ... results the arguments of `done`
 function dozor.await(fn, timeout_ms) end
 
----Ends the calling process with this reason, and runs its `terminate`. `pcall` cannot catch it.
+---Ends the calling process with this reason, and runs its `terminate`. `pcall` cannot catch the exit.
 ---@param reason any
 function dozor.exit(reason) end
 
 ---Stops a process gracefully, and returns when it has ended. The process first handles the messages that were
 ---sent earlier, and then runs `terminate`. A handler that is still waiting after half of the timeout is
----interrupted, and after the whole timeout the process is killed. A plain process ends at the point where it
----waits. For a supervisor, this is the same as `supervisor.stop`. Waits.
+---interrupted, and after the whole timeout the process is killed. A plain process (a spawned function) ends
+---at the point where it is waiting. For a supervisor, this function is the same as `supervisor.stop`. Waits.
 ---@param dest dozor.Dest
 ---@param reason? any default "normal"
 ---@param timeout_ms? dozor.Time default 5000
 function dozor.stop(dest, reason, timeout_ms) end
 
----Ends a process at once, without running `terminate`. Its exit reason is `"killed"`.
+---Kills a process immediately, without running `terminate`. The exit reason is `"killed"`.
 ---@param dest dozor.Dest
 function dozor.kill(dest) end
 
----Links the calling process to another, on any node. If either ends abnormally, the other ends with the same
----reason, unless it traps exits.
+---Links the calling process to another process, on any node. If either process ends abnormally, the other
+---ends with the same reason, unless it traps exits.
 ---@param pid dozor.Pid
 function dozor.link(pid) end
 
@@ -210,14 +218,14 @@ function dozor.link(pid) end
 ---@param pid dozor.Pid
 function dozor.unlink(pid) end
 
----While this is on, the end of a linked process does not end the calling process. It arrives as the message
----`{ type = "exit", pid = pid, reason = reason }` instead.
+---Turns exit trapping on or off. While exits are trapped, the calling process keeps running when a linked
+---process ends, and receives the message `{ type = "exit", pid = pid, reason = reason }` instead.
 ---@param on boolean
 function dozor.trap_exit(on) end
 
----Monitors a process. When it ends, the caller gets exactly one message `{ type = "down", ref = ref, pid =
----pid, reason = reason }`. The reason is `noproc` if the process had already ended, and `noconnection` if its
----node is lost.
+---Monitors a process. When the monitored process ends, the caller gets exactly one message
+---`{ type = "down", ref = ref, pid = pid, reason = reason }`. The reason is `noproc` if the process had
+---already ended, and `noconnection` if its node is lost.
 ---@param dest dozor.Dest
 ---@return dozor.Ref
 function dozor.monitor(dest) end
@@ -231,14 +239,15 @@ function dozor.demonitor(ref) end
 function dozor.sleep(ms) end
 
 ---Sends `msg` after `ms` milliseconds, even if the calling process has ended or its worker has been lost by
----then. The timer does not survive its node; for that, use `set_alarm`.
+---then. The timer is lost if its node goes down. For a timer that survives the loss of a node, use
+---`set_alarm`.
 ---@param ms number
 ---@param dest dozor.Dest|dozor.Address
 ---@param msg any
----@return any timer for `cancel_timer`
+---@return any timer a handle to pass to `cancel_timer`
 function dozor.send_after(ms, dest, msg) end
 
----Cancels a timer of `send_after`. This works only on the worker that started the timer.
+---Cancels a timer started by `send_after`. A timer can be cancelled only on the worker that started it.
 ---@param timer any
 ---@return boolean was_pending
 function dozor.cancel_timer(timer) end
@@ -248,7 +257,7 @@ function dozor.cancel_timer(timer) end
 function dozor.now() end
 
 ---Gives a process a name on this node. When the process ends, the name is released before any other process
----can observe that end. Raises `name_taken` (with `name` and `owner`).
+---can observe the exit. Raises `name_taken` (with `name` and `owner`).
 ---@param name string
 ---@param pid? dozor.Pid default: the calling process
 function dozor.register(name, pid) end
@@ -257,7 +266,7 @@ function dozor.register(name, pid) end
 ---@param name string
 function dozor.unregister(name) end
 
----Returns the pid that has this name on this node, or nil. For an address it returns the child's current pid,
+---Returns the pid that has this name on this node, or nil. Given an address, returns the child's current pid,
 ---or nil if the child is not running. Looking up an address waits, and does not wake a sleeping child.
 ---@param name string|dozor.Address
 ---@return dozor.Pid?
@@ -268,11 +277,12 @@ function dozor.whereis(name) end
 function dozor.registered() end
 
 ---Calls `handler(event)` for each event, in order, in a new process on this worker. The subscription is
----active when this returns. It ends with the calling process, but outlives the script's normal return. If the
----handler raises an error, the error is logged and the subscription ends. Waits.
+---active by the time this function returns. The subscription ends when the calling process ends, except that
+---a subscription made by the script continues after the script returns normally. If the handler raises an
+---error, the error is logged and the subscription ends. Waits.
 ---@param handler fun(event: dozor.Event)
 ---@param opts? { cluster?: boolean, types?: dozor.EventType[] } `cluster` adds the events of other nodes, and
----  `types` selects only those types
+---  `types` limits the subscription to the listed event types
 ---@return fun() unsubscribe
 function dozor.on_event(handler, opts) end
 
@@ -281,18 +291,19 @@ function dozor.on_event(handler, opts) end
 ---@param fn fun()
 function dozor.on_shutdown(fn) end
 
----Starts a graceful shutdown of the host, as SIGTERM does, and returns at once. The program then exits with
----this code.
+---Starts a graceful shutdown of the host, as SIGTERM does, and returns immediately. The program then exits
+---with this code.
 ---@param code? integer default 0
 function dozor.shutdown(code) end
 
----Runs a function, or loads a module, once on every worker, including workers that start later. Use it for
----globals and settings that the whole program needs. It runs on this worker at once, and on each other worker
----before that starts its next process or loads its next module.
+---Runs a function, or loads a module, once on every worker, including workers that start later. Use
+---`every_worker` to set up globals and settings that the whole program needs. The code runs on this worker
+---immediately. Each of the other workers runs the code before starting its next process or loading its next
+---module.
 ---
----Other workers get a copy of the function, so its upvalues must be modules or plain values. Otherwise this
----raises `bad_argument`. The script's changes to `package.path`, `package.cpath` and `package.preload` apply
----to all workers without this function.
+---Other workers get a copy of the function, so its upvalues must be modules or plain values. Any other
+---upvalue raises `bad_argument`. The script's changes to `package.path`, `package.cpath` and
+---`package.preload` apply to all workers without this function.
 ---@param what string|function a module's name or a function
 function dozor.every_worker(what) end
 
@@ -303,16 +314,16 @@ function dozor.load_native(path) end
 ---@class dozor.behaviors
 local behaviors = {}
 
----Gives a name to a behaviour or a supervisor spec. Registering the same value again has no effect, and a
----different value under the same name is an error. A table can be used only on this worker, unless it is a
----loaded module.
+---Registers a behaviour or a supervisor spec under a name. Registering the same value again has no effect.
+---Registering a different value under the same name is an error. A registered table can be used only on this
+---worker, unless the table is a loaded module.
 ---@param name string
 ---@param what string|table|function a module's name or file, a behaviour table, a supervisor spec, or a
 ---  function that returns a spec for its arguments
 function behaviors.register(name, what) end
 
----Returns the behaviour or spec with this name, or nil. It is either registered, or found as `NAME.lua` or
----`NAME/init.lua` in the behaviour directories.
+---Returns the behaviour or spec with this name, or nil. The name must either be registered or match a file
+---`NAME.lua` or `NAME/init.lua` in the behaviour directories.
 ---@param name string
 ---@return table|function|nil
 function behaviors.get(name) end
@@ -322,8 +333,8 @@ function behaviors.get(name) end
 ---@return boolean
 function behaviors.has(name) end
 
----Loads a behaviour's file again if it has changed, as `supervisor.restart_child` does. Running processes
----keep their code until they restart, and a restart after a crash never reads the file. Modules that the file
+---Reloads a behaviour's file if it has changed, as `supervisor.restart_child` does. Running processes keep
+---their code until they restart, and a restart after a crash never reloads the file. Modules that the file
 ---requires are not reloaded.
 ---
 ---Raises `init_failed` if the new code does not load; the old code then stays in use. Raises `bad_argument`
@@ -339,37 +350,40 @@ function behaviors.names() end
 ---@class dozor.supervisor
 local supervisor = {}
 
----Starts a supervisor on this node, and then its children in order. The supervisor is not linked to the
----caller. Waits.
+---Starts a supervisor on this node, and then starts its children in the order listed. The supervisor is not
+---linked to the caller. Waits.
 ---
----A wrong spec raises `invalid_spec` (with `field`), `duplicate_child`, `missing_child_template`,
+---An invalid spec raises `invalid_spec` (with `field`), `duplicate_child`, `missing_child_template`,
 ---`invalid_simple_one_for_one` or `name_taken`. A child that cannot start raises `behavior_not_found`,
 ---`no_available_node`, `timeout`, `noconnection` or `child_start_failed` (with `cause`), each with
 ---`supervisor_id` and `child_id`.
 ---@param spec dozor.SupervisorSpec|string a spec, or the name of a registered one
----@param args? any[] for a registered spec that is a function
+---@param args? any[] the arguments to pass if the registered spec is a function
 ---@return dozor.Pid
 function supervisor.start(spec, args) end
 
 ---Runs a supervisor that is shared by all nodes that call `ensure` with its name. The store records which
----node holds each child, and that node supervises it. When a node is lost, only its own children start again,
----on the other nodes.
+---node each child is assigned to, and that node supervises the child. When a node is lost, only the children
+---on that node are restarted, on the remaining nodes.
 ---
 ---Under `one_for_one` and `simple_one_for_one` without `auto_shutdown`, each child is a *unit*: it starts,
----restarts and moves by itself, in no particular order. With any other spec the whole tree is one unit. In a
----cluster without a shared store the tree is always one unit, and both sides of a partition may run it.
+---restarts and moves independently of its siblings, in no particular order. With any other spec the whole
+---tree is one unit. In a cluster without a shared store the whole tree always moves as one unit, and both
+---sides of a network partition may run it.
 ---
----Waits until each child of the spec runs on some node or has failed once, for at most 10 s. A second call
----with the same name changes nothing. A wrong spec raises the same errors as in `supervisor.start`. Raises
----`name_taken` if a connected node uses that name with `supervisor.start`, or with another kind of unit.
+---Waits up to 10 s for every child in the spec to be running on some node or to have failed once. A second
+---call with the same name has no effect. An invalid spec raises the same errors as in `supervisor.start`.
+---Raises `name_taken` if a connected node uses that name with `supervisor.start`, or shares the supervisor in
+---a different way, such as one unit per child instead of one unit for the whole tree.
 ---@param spec dozor.SupervisorSpec|string a spec with a `name`, or the name of a registered one
----@param args? any[] for a registered spec that is a function
----@return string name pass it to the other functions of `supervisor`, and to `dozor.address`
+---@param args? any[] the arguments to pass if the registered spec is a function
+---@return string name pass this name to the other functions of `supervisor`, and to `dozor.address`
 function supervisor.ensure(spec, args) end
 
----Stops a supervisor and its children, in the reverse order of their start. When it returns, none of its
----processes is running on any reachable node. Stopping it again has no effect. If `sup` is a process but not
----a supervisor, this raises `supervisor_not_found` and leaves it running. Waits.
+---Stops a supervisor and its children, in reverse start order. When this function returns, none of the
+---supervisor's processes is running on any reachable node. Stopping a supervisor that has already stopped has
+---no effect. If `sup` is a process but not a supervisor, this function raises `supervisor_not_found` and
+---leaves the process running. Waits.
 ---@param sup dozor.Dest
 ---@param reason? any
 function supervisor.stop(sup, reason) end
@@ -379,7 +393,7 @@ function supervisor.stop(sup, reason) end
 ---
 ---Raises `cannot_wait` if the call would deadlock, because the supervisor is waiting for the calling process,
 ---directly or through other calls. If that chain of calls crosses several workers, the deadlock is not
----detected, and only `start_timeout` ends it.
+---detected, and lasts until `start_timeout` expires.
 ---@param sup dozor.Dest
 ---@param child? dozor.ChildSpec|any[] the child's spec, or a list of arguments under `simple_one_for_one`
 ---@return dozor.Pid pid
@@ -389,9 +403,9 @@ function supervisor.start_child(sup, child) end
 ---Returns the running child with this id, and starts it if necessary. Concurrent callers on all nodes get the
 ---same process.
 ---
----Under `supervisor.ensure` the child is *always on* from then on: it does not sleep, and it starts again
----after the loss of its node or a restart of the cluster. Its spec is saved for that, and so cannot contain
----functions. Under `supervisor.start` the child ends with its supervisor.
+---Under `supervisor.ensure` the child becomes *always on*: it never sleeps, and it is restarted after its
+---node is lost or the cluster restarts. The child's spec is saved in the store for this purpose, so the spec
+---cannot contain functions. Under `supervisor.start` the child ends with its supervisor.
 ---
 ---Raises the errors of `start_child`, and `child_start_failed` (with `cause`) for a child that is stopped or
 ---pending. Waits.
@@ -409,45 +423,45 @@ function supervisor.ensure_child(sup, id, child) end
 ---@param id string
 function supervisor.forget_child(sup, id) end
 
----Stops the child, on whichever node it runs, and removes it from the supervisor. Its saved state remains.
----Raises `child_not_found`. Waits.
+---Stops the child, on whichever node it is running, and removes it from the supervisor. The child's saved
+---state is not deleted. Raises `child_not_found`. Waits.
 ---@param sup dozor.Dest
 ---@param id string
 function supervisor.terminate_child(sup, id) end
 
----Stops the child, and keeps it in the supervisor with the status `stopped`. It stays stopped, even when its
----siblings restart, until `restart_child`. This does not count towards the restart intensity. Raises
----`child_not_found`. Waits.
+---Stops the child, and keeps it in the supervisor with the status `stopped`. The child stays stopped until
+---`restart_child` is called, even if its siblings restart. Stopping a child does not count towards the
+---restart intensity. Raises `child_not_found`. Waits.
 ---@param sup dozor.Dest
 ---@param id string
 function supervisor.stop_child(sup, id) end
 
----Stops the child, selects a node for it again, and starts it. If its behaviour's file has changed, the file
----is reloaded. This does not count towards the restart intensity. Raises `child_not_found`, and the errors of
----a child that cannot start (see `supervisor.start`). Waits.
+---Stops the child, selects a node for it again, and starts it. If the behaviour's file has changed, the file
+---is reloaded. A manual restart does not count towards the restart intensity. Raises `child_not_found`, and
+---the errors of a child that cannot start (see `supervisor.start`). Waits.
 ---@param sup dozor.Dest
 ---@param id string
 ---@param node? string the id of the node to start it on; overrides the selector
 ---@return dozor.Pid
 function supervisor.restart_child(sup, id, node) end
 
----Returns the children in the order of their start. For a shared supervisor, it returns the running children
----of all nodes, sorted by id. More than 5,000 children are fetched in batches, so such a list is not a
+---Returns the children in start order. For a shared supervisor, returns the running children on all nodes,
+---sorted by id. If there are more than 5,000 children, they are fetched in batches, so the list is not a
 ---consistent snapshot. Waits.
 ---@param sup dozor.Dest
 ---@param opts? { from?: integer, limit?: integer, status?: string } `from` and `limit` select a range, and
----  `status` only the children with that status
+---  `status` selects only the children with that status
 ---@return dozor.ChildRecord[]
 function supervisor.children(sup, opts) end
 
----Returns one child, including the reason of its last exit, or nil if there is no such child. Waits.
+---Returns one child, including its last exit reason, or nil if there is no such child. Waits.
 ---@param sup dozor.Dest
 ---@param id string
 ---@return dozor.ChildRecord?
 function supervisor.child(sup, id) end
 
----Counts all children (`specs`), those that are running (`active`), and those that are supervisors and
----workers. Waits.
+---Returns the number of children in total (`specs`), the number running (`active`), and the numbers of
+---supervisors and workers among the children. Waits.
 ---@param sup dozor.Dest
 ---@return { specs: integer, active: integer, supervisors: integer, workers: integer }
 function supervisor.count_children(sup) end
@@ -469,9 +483,9 @@ function supervisor.list() end
 ---@class dozor.selectors
 local selectors = {}
 
----Registers a function that specs on this node can use as `node_selector = { selector = name }`. It runs as a
----process on this worker, and must return the id of one of `nodes` within 1 s. Otherwise the child's start
----fails with `no_available_node`.
+---Registers a function that specs on this node can use as `node_selector = { selector = name }`. The function
+---runs as a process on this worker, and must return the id of one of `nodes` within 1 s. If it does not, the
+---child fails to start with `no_available_node`.
 ---@param name string
 ---@param fn fun(nodes: dozor.NodeRecord[], child_id: string): string?
 function selectors.register(name, fn) end
@@ -479,17 +493,17 @@ function selectors.register(name, fn) end
 ---@class dozor.cluster
 local cluster = {}
 
----Makes this host a node of a cluster, as `dozor run --node` does. It returns when it has contacted every
----seed that responds, after about 2 s at most. Raises `invalid_config`, `invalid_node_id`, `address_in_use`
----and `already_started`. Waits.
+---Joins this host to a cluster, as `dozor run --node` does. Returns once every reachable seed has been
+---contacted, which takes at most about 2 s. Raises `invalid_config`, `invalid_node_id`, `address_in_use` and
+---`already_started`. Waits.
 ---@param config dozor.ClusterConfig
 ---@return string node_id
 function cluster.start(config) end
 
----Leaves the cluster. The other nodes are notified, and mark this node as down at once. Waits.
+---Leaves the cluster. The other nodes are notified, and mark this node as down immediately. Waits.
 function cluster.stop() end
 
----Returns the nodes that are up or suspect, starting with this one. Waits.
+---Returns the nodes whose status is `up` or `suspect`, with this node first. Waits.
 ---@return dozor.NodeRecord[]
 function cluster.nodes() end
 
@@ -515,8 +529,8 @@ function cluster.on_node_down(fn) end
 ---@class dozor.global
 local global = {}
 
----Gives a process a cluster-wide name. It checks with every connected node, for at most 1 s. Raises
----`name_taken` (with `name` and `owner`). Waits.
+---Gives a process a cluster-wide name. Every connected node is asked whether the name is free, which takes at
+---most 1 s. Raises `name_taken` (with `name` and `owner`). Waits.
 ---@param name string
 ---@param pid? dozor.Pid default: the calling process
 function global.register(name, pid) end
@@ -536,7 +550,7 @@ function global.whereis(name) end
 function global.names() end
 
 ---Process groups across the cluster, like Erlang's `pg`. A process leaves its groups when it ends or its node
----is lost. A change on one node becomes visible on the others after a short delay.
+---is lost. A change on one node becomes visible on the other nodes after a short delay.
 ---@class dozor.groups
 local groups = {}
 
@@ -556,7 +570,7 @@ function groups.leave(group, pid) end
 ---@return dozor.Pid[]
 function groups.members(group) end
 
----Sends a message to every member, including the caller if it is one. Waits.
+---Sends a message to every member, including the caller if it is a member. Waits.
 ---@param group string
 ---@param msg any
 function groups.send(group, msg) end
@@ -565,36 +579,37 @@ function groups.send(group, msg) end
 ---@class dozor.http
 local http = {}
 
----Builds a `handle_call` from routes, such as `{ ["GET /meters/:id"] = function(request, state, from) ... end
----}`. `:id` matches one path segment, and stores it in `request.params.id`. A final `*` matches the rest of
----the path, and stores it in `request.params.rest`. Parameters are percent-decoded, so they may contain any
----byte, including a slash.
+---Builds a `handle_call` from a table of routes. Each key is a method and a path, such as
+---`"GET /meters/:id"`, and each value is a `function(request, state, from)`. In a path, `:id` matches one
+---path segment, and stores it in `request.params.id`. A final `*` matches the rest of the path, and stores it
+---in `request.params.rest`. Parameters are percent-decoded, so they may contain any byte, including a slash.
 ---
----HEAD uses the route for GET. The response is 404 if no route matches the path, and 405 if none matches the
----method. Requests are counted and timed under their route's key.
+---A HEAD request uses the GET route. The response is 404 if no route matches the path, and 405 if no route
+---for that path matches the method. Request counts and durations are recorded per route, labelled with the
+---route's key.
 ---
----The key `message` is a function `(data, state, from, type)` that handles the messages of a WebSocket, once
----a route has accepted it with the status 101. `type` is "text" or "binary".
+---The optional `message` entry is a function `(data, state, from, type)` that handles WebSocket messages
+---after a route has accepted the WebSocket with status 101. `type` is "text" or "binary".
 ---@param routes table<string, fun(request: dozor.Request, state: any, from: dozor.From): any, any>
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any, any
 function http.routes(routes) end
 
 ---Creates a response for `handle_call` or `dozor.reply`. Any other table is treated as data, and is sent as
 ---JSON with the status 200. A response can be sent in a message, and decoded JSON is never mistaken for one.
----The status 101 accepts a WebSocket.
+---A response with status 101 accepts a WebSocket upgrade.
 ---
 ---With `stream = true` the response stays open, and `body` is its first chunk. Each value that is cast to the
----connection is a further chunk, even if it was cast before the route returned. `dozor.call(connection,
----chunk)` waits until the chunk is written to the socket, and raises an error if the stream has ended. The
----stream and its connection end with `http.close`, with the process, or when a given `content-length` is
----reached.
+---connection is sent as another chunk, even if it was cast before the route returned.
+---`dozor.call(connection, chunk)` waits until the chunk is written to the socket, and raises an error if the
+---stream has ended. The stream and its connection are closed when `http.close` is cast to the connection,
+---when the process ends, or when the body reaches the declared `content-length`.
 ---@param fields? dozor.Response
 ---@return dozor.Response
 function http.response(fields) end
 
 ---Creates a streamed response for server-sent events (HTML standard, section 9.2). To send an event, cast the
 ---result of `http.event` to the connection.
----@param headers? table<string, string|number|string[]> further headers
+---@param headers? table<string, string|number|string[]> additional headers
 ---@return dozor.Response
 function http.event_stream(headers) end
 
@@ -603,66 +618,72 @@ function http.event_stream(headers) end
 ---@return string
 function http.event(event) end
 
----Creates a WebSocket text message, to return or to cast. A plain string is also sent as text, unless it is
----the reply to a binary message. Bytes that are not valid UTF-8 are replaced with "?", and a warning is
----logged once.
+---Creates a WebSocket text message, which can be returned from a handler or cast to the connection. A plain
+---string is also sent as text, unless it is the reply to a binary message. Bytes that are not valid UTF-8 are
+---replaced with "?", and a warning is logged once.
 ---@param data string
 ---@return table
 function http.text(data) end
 
----Creates a WebSocket binary message, to return or to cast. A `handle_call` that does not use `http.routes`
----receives binary messages in this form, with the bytes in `body`, and text messages as strings.
+---Creates a WebSocket binary message, which can be returned from a handler or cast to the connection. A
+---`handle_call` that does not use `http.routes` receives binary messages in this form, with the bytes in
+---`body`, and text messages as strings.
 ---@param data string
 ---@return table
 function http.binary(data) end
 
 ---Creates a value that closes a WebSocket, if it is returned as the reply to a message or cast to the
----connection. Casting it also ends a streamed response; `code` and `reason` are then ignored.
+---connection. Casting the value also ends a streamed response, in which case `code` and `reason` are ignored.
 ---@param code? integer default 1000; 3000 to 4999 are for applications (RFC 6455, section 7.4)
 ---@param reason? string at most 123 bytes
 ---@return table
 function http.close(code, reason) end
 
----Creates a route that serves the files of a folder: `{ ["GET /static/*"] = dozor.http.files "public" }`. It
----responds with 404 for anything outside the folder, even through a symbolic link, and for names that begin
----with a dot, except `.well-known`. A path that ends with a slash serves `index.html`. Responses have an
----ETag; ranges are not supported. For a file of more than 256 KiB, the route streams the response at the
----client's pace, and returns `dozor.NOREPLY`. Raises `bad_argument` if the folder does not exist.
+---Creates a route that serves the files in a folder: `{ ["GET /static/*"] = dozor.http.files "public" }`. The
+---route responds with 404 for any file outside the folder, including one reached through a symbolic link, and
+---for names that begin with a dot, except `.well-known`. A path that ends with a slash serves `index.html`.
+---Responses have an ETag. Range requests are not supported. For a file of more than 256 KiB, the route
+---streams the response at the client's pace, and returns `dozor.NOREPLY`. Raises `bad_argument` if the folder
+---does not exist.
 ---@param folder string absolute, or relative to the working directory
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any
 function http.files(folder) end
 
----Sends an HTTP/1.1 request and waits for the whole response.
---- To send a GET, you can pass just the URL. Any status is a
----normal result. Connections are reused, compressed bodies are unpacked, and the variables `https_proxy`,
----`http_proxy` and `no_proxy` apply. If the process ends while it waits, the request is cancelled.
+---Sends an HTTP/1.1 request and waits for the whole response. To send a GET, you can pass just the URL. The
+---response is returned whatever its status code; 4xx and 5xx do not raise an error. Connections are reused,
+---compressed bodies are decompressed, and the environment variables `https_proxy`, `http_proxy` and
+---`no_proxy` are honoured. If the process ends while it is waiting, the request is cancelled.
 ---
----Raises `bad_argument`, or an error whose message names the method and the host but not the path:
+---Raises `bad_argument`, or one of the following errors, whose messages include the method and the host but
+---not the path:
 --- - `timeout`: the response was not complete after `timeout_ms`;
---- - `connect_failed`: the name is unknown, `public_only` refused the address, connecting failed, or
----   the connection ended without a complete and valid response;
---- - `tls_failed`: the certificate is not trusted or not for this host, or the handshake failed;
---- - `too_large`: more than `max_body_bytes`, 256 KB of headers or `max_redirects`.
+--- - `connect_failed`: the host name could not be resolved, `public_only` rejected the address, connecting
+---   failed, or the connection ended without a complete and valid response;
+--- - `tls_failed`: the certificate is not trusted or does not match the host name, or the handshake failed;
+--- - `too_large`: the body exceeds `max_body_bytes`, the headers exceed 256 KB, or there are more than
+---   `max_redirects` redirects.
 ---
----After `timeout` and `connect_failed` the server may have processed the request. Under `dozor test` and
----`dozor sim`, `test.http` answers; without it the error is `not_in_simulation`.
+---After a `timeout` or `connect_failed` error, the server may still have processed the request. Under
+---`dozor test` and `dozor sim`, requests go to the handler set with `test.http`. If no handler is set, the
+---request raises `not_in_simulation`.
 ---@param request string|dozor.ClientRequest
 ---@return dozor.ClientResponse
 function http.request(request) end
 
----The program's own metrics, which /metrics and the dashboard show. A metric belongs to the host: all workers
----that define the same name update the same values. Defining it again with another type, other labels or
----other buckets raises `bad_argument`, as do the prefix "dozor_" and a 1001st metric. Nothing here waits.
+---Application metrics, which appear at /metrics and on the dashboard. A metric belongs to the host: all
+---workers that define the same name update the same values. Redefining a metric with a different type, labels
+---or buckets raises `bad_argument`. So does using the prefix "dozor_" or defining more than 1000 metrics.
+---None of these functions waits.
 ---@class dozor.metrics
 local metrics = {}
 
----Defines a number that only increases. /metrics appends `_total` to its name.
+---Defines a counter, a number that only increases. At /metrics, `_total` is appended to the counter's name.
 ---@param name string letters, digits and _
 ---@param options? dozor.MetricOptions
 ---@return dozor.Counter
 function metrics.counter(name, options) end
 
----Defines a number that can go up and down.
+---Defines a gauge, a number that can go up and down.
 ---@param name string letters, digits and _
 ---@param options? dozor.MetricOptions
 ---@return dozor.Gauge
@@ -701,32 +722,32 @@ function log.warn(text, fields) end
 ---@param fields? table<string, any>
 function log.error(text, fields) end
 
----Encoding and then decoding preserves all digits of numbers, null and empty lists. NaN and infinity are
----encoded as null, and 64-bit cdata integers as strings.
+---A round trip through `encode` and `decode` preserves nulls, empty lists and the full precision of numbers.
+---NaN and infinity are encoded as null, and 64-bit cdata integers as strings.
 ---@class dozor.json
----@field null any JSON's null. Unlike nil, it can be stored in a table, and it is true in a condition
----@field empty_array table a new list at each use, which is encoded as `[]` while it is empty
+---@field null any JSON's null. Unlike nil, this value can be stored in a table, and is truthy
+---@field empty_array table each access returns a new list, which is encoded as `[]` while it is empty
 local json = {}
 
 ---Encodes a value as JSON. Raises `bad_argument`, with the path of the offending value, for a function,
----userdata, a coroutine or a cycle, and if the result would exceed 64 MiB.
+---userdata, a coroutine or a cycle. Also raises `bad_argument` if the result would exceed 64 MiB.
 ---@param value any
 ---@return string
 function json.encode(value) end
 
----Decodes JSON. Arrays are marked as with `json.list`. Invalid JSON raises `bad_argument`, with the line and
----column.
+---Decodes JSON. Decoded arrays are marked as lists, as if by `json.list`. Invalid JSON raises `bad_argument`,
+---with the line and column.
 ---@param text string
 ---@return any
 function json.decode(text) end
 
 ---Marks a table as a list, and returns it. An empty list is encoded as `[]`, and any other empty table as
----`{}`. An empty list keeps its mark when it is sent in a message.
----@param list? table default: a new one
+---`{}`. An empty list remains marked as a list when it is sent in a message.
+---@param list? table default: a new table
 ---@return table
 function json.list(list) end
 
----Checks and notes for `dozor sim`. Under `run` and `up` they have no effect.
+---Checks and trace notes for `dozor sim`. These functions have no effect under `dozor run` and `dozor up`.
 ---@class dozor.sim
 local sim = {}
 
@@ -745,10 +766,11 @@ function sim.note(text) end
 
 ---Registers a condition that must be true on this node once the cluster has settled. `fn` runs repeatedly in
 ---a process of its own, and may call other processes. The run fails if `fn` raises an error, never returns,
----or returns false and optionally a reason.
+---or returns false (optionally followed by a reason).
 ---@param name string printed if the check fails
 ---@param fn fun(): boolean?, string?
----@param options? { always: boolean } `always`: the condition must also be true during the storm
+---@param options? { always: boolean } `always`: the condition must also be true while faults are being
+---  injected
 function sim.check(name, fn, options) end
 
 ---Records a value for the checks, such as a payment that was acknowledged to a client. The value survives any
@@ -757,7 +779,8 @@ function sim.check(name, fn, options) end
 ---@param value string|number|boolean
 function sim.remember(key, value) end
 
----Returns the values that were remembered on all nodes, by key. The table is empty outside the simulator.
+---Returns a table of the values that `sim.remember` has recorded on all nodes, indexed by key. The table is
+---empty outside the simulator.
 ---@return table<string, string|number|boolean>
 function sim.remembered() end
 
@@ -765,9 +788,9 @@ dozor.behaviors, dozor.supervisor, dozor.selectors = behaviors, supervisor, sele
 dozor.cluster, dozor.global, dozor.groups, dozor.http, dozor.log, dozor.json, dozor.sim =
   cluster, global, groups, http, log, json, sim
 
----Argument checks for your own behaviours and libraries. Each raises `bad_argument` (argument, expected, got)
----with the message "ARGUMENT must be EXPECTED, got VALUE". `argument` is the name that users know the value
----by, such as "options.port". None of them waits.
+---Argument checks for your own behaviours and libraries. A failed check raises `bad_argument`, with the
+---fields `argument`, `expected` and `got`, and the message "ARGUMENT must be EXPECTED, got VALUE". `argument`
+---is the name of the value as users know it, such as "options.port". None of these functions waits.
 ---@class dozor.check
 dozor.check = {}
 
@@ -777,33 +800,34 @@ dozor.check = {}
 ---@param got any
 function dozor.check.fail(argument, expected, got) end
 
----Raises unless the value is a function.
+---Raises `bad_argument` unless the value is a function.
 ---@param argument string
 ---@param value any
 function dozor.check.func(argument, value) end
 
----Raises unless the value is a non-empty string.
+---Raises `bad_argument` unless the value is a non-empty string.
 ---@param argument string
 ---@param value any
 function dozor.check.text(argument, value) end
 
----Raises unless the value is a number of milliseconds (0 or more) or "infinity".
+---Raises `bad_argument` unless the value is a number of milliseconds (0 or more) or "infinity".
 ---@param argument string
 ---@param value any
 function dozor.check.time(argument, value) end
 
----Raises unless the value is a string, a pid, a boolean or a number other than NaN: a table key that stays
----equal when it is sent in a message.
+---Raises `bad_argument` unless the value is a string, a pid, a boolean or a number other than NaN. Such a
+---value still matches the same table key after being sent in a message.
 ---@param argument string
 ---@param value any
 function dozor.check.key(argument, value) end
 
----Raises unless the value is a number above 0.
+---Raises `bad_argument` unless the value is a number greater than 0.
 ---@param argument string
 ---@param value any
 function dozor.check.positive(argument, value) end
 
----Raises unless the value is nil or a table that has only known keys. The error suggests the closest key.
+---Raises `bad_argument` unless the value is nil or a table that has only known keys. The error suggests the
+---closest key.
 ---@param argument string
 ---@param value any
 ---@param known string[]
@@ -817,21 +841,22 @@ function dozor.check.options(argument, value, known) end
 ---@return integer distance the Levenshtein distance
 function dozor.check.nearest(word, known) end
 
----The socket listener that `tcp_server` and `http_server` are built on. Use it to write a server behaviour of
----your own.
+---The socket listener that `tcp_server` and `http_server` are built on. Use the listener to write a server
+---behaviour of your own.
 ---@class dozor.listener
 dozor.listener = {}
 
 ---Starts a listener that is linked to the calling process and runs `options.behavior` for each connection.
----Raises bad_argument, behavior_not_found, and the system's reason (such as address_in_use). Waits.
+---Raises `bad_argument`, `behavior_not_found`, or the error reported by the operating system (such as
+---`address_in_use`). Waits.
 ---@param options dozor.TcpServerOptions
----@param defaults? table replaces the defaults of options that the user left out
+---@param defaults? table default values, in place of the built-in ones, for options that the user omitted
 ---@return dozor.Pid
 function dozor.listener.start(options, defaults) end
 
----Stops accepting connections, and waits until the requests in progress are answered and all connections have
----ended. If the caller is killed meanwhile, as by its supervisor after `shutdown_timeout`, the remaining
----connections are closed.
+---Stops accepting connections, and waits until the requests in progress have been answered and all
+---connections have ended. If the caller is killed while waiting, for example by its supervisor after
+---`shutdown_timeout`, the remaining connections are closed.
 ---@param listener dozor.Pid
 function dozor.listener.stop(listener) end
 

@@ -1,30 +1,34 @@
 ---@meta dozor.pg
---- `require "dozor.pg"` provides a single connection to PostgreSQL. Most programs use the behaviour
---- `postgres`, which is a pool of these; behaviors/postgres.lua describes how values are converted.
+--- `require "dozor.pg"` provides a single connection to PostgreSQL. Most programs use the `postgres`
+--- behaviour, which is a pool of these connections. behaviors/postgres.lua describes how values are
+--- converted.
 
----A connection is opened by its first query, is reopened after it was lost, and closes when the process that
----opened it ends. Only one process may use it.
+---A connection is opened by its first query, is reopened if it has been lost, and is closed when the process
+---that opened it ends. A connection may be used by only one process.
 ---@class dozor.pg.Connection
 local Connection = {} -- luacheck: ignore 241
 
----Runs a statement once. SQL without parameters may have several statements; the result is the last one's.
+---Runs a statement once. SQL without parameters may contain several statements, in which case the result of
+---the last statement is returned.
 ---
----Raises `bad_argument`; `connect_failed`, before anything was sent; `sql_error`, with the fields `sqlstate`,
----`detail`, `hint` and `constraint`; or `connection_lost`, `timeout` or `too_large`, after which the
----statement may have been executed. Under `dozor test` and `dozor sim` it raises `not_in_simulation`. Waits.
+---Raises `bad_argument`, `connect_failed`, `sql_error`, `connection_lost`, `timeout` or `too_large`.
+---`sql_error` has the fields `sqlstate`, `detail`, `hint` and `constraint`. After `connect_failed`, nothing
+---has been sent to the server. After `connection_lost`, `timeout` or `too_large`, the statement may have been
+---executed. Under `dozor test` and `dozor sim`, every query raises `not_in_simulation`. Waits.
 ---@param sql string with $1, $2, ... for the parameters
----@param parameters? any[] with the field `n` if it ends in nil
----@param timeout_ms? number for connecting and the result together; default 30000
+---@param parameters? any[] if the last parameter is nil, set the field `n` to the number of parameters
+---@param timeout_ms? number the total time limit for connecting and receiving the result; default 30000
 ---@return table[] rows
----@return integer count of rows that were returned or changed
+---@return integer count the number of rows that were returned or changed
 ---@return string command the server's tag, such as "INSERT 0 1"
 function Connection:query(sql, parameters, timeout_ms) end
 
----True between BEGIN and the end of the transaction, or of the connection. Does not wait.
+---Returns true from BEGIN until the transaction ends or the connection closes. Does not wait.
 ---@return boolean
 function Connection:in_transaction() end
 
----Closes the connection, which rolls back an open transaction. The next query reopens it. Does not wait.
+---Closes the connection, which rolls back an open transaction. The next query reopens the connection. Does
+---not wait.
 function Connection:close() end
 
 ---@class dozor.pg
@@ -32,11 +36,11 @@ local pg = {}
 
 ---Returns a connection that is not open yet. Raises `bad_argument`, or `io` if libpq is not installed. Does
 ---not wait.
----@param url string a connection URI or a string of keywords and values, as libpq takes them
+---@param url string a connection URI or a string of keywords and values, in libpq's format
 ---@return dozor.pg.Connection
 function pg.new(url) end
 
----Returns the parameter for a column of type bytea. Raises `bad_argument`.
+---Encodes a byte string as a query parameter of type bytea. Raises `bad_argument`.
 ---@param bytes string
 ---@return string
 function pg.bytes(bytes) end

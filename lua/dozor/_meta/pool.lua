@@ -1,28 +1,30 @@
 ---@meta dozor.pool
---- `require "dozor.pool"` has the client functions of the behaviour `pool`. It also exports the callbacks, so
---- that you can build a specialised pool, as the behaviour `postgres` does.
+--- `require "dozor.pool"` provides the client functions of the `pool` behaviour. The module also exports the
+--- callbacks, so that you can build a specialised pool, as the `postgres` behaviour does.
 
 ---@class dozor.PoolOptions
----@field behavior string|dozor.Behavior what each member runs
----@field args? any[] for each member's init
+---@field behavior string|dozor.Behavior the behaviour that each member of the pool runs
+---@field args? any[] the arguments of each member's `init`
 ---@field size? integer the number of members; default 10
----@field max_queue? integer calls that may wait for a member, default 1000; further ones raise `overloaded`
+---The maximum number of calls that may wait for a free member; default 1000. Further calls raise
+---`overloaded`.
+---@field max_queue? integer
 ---@field queue_timeout_ms? number a call that has waited this long for a member raises `timeout`
----@field own_worker? boolean gives each member a thread, for code that blocks
+---@field own_worker? boolean gives each member its own worker thread, for code that blocks
 
 ---@class dozor.pool
 local M = {}
 
----Calls `fn(member)` in the calling process, which has that member to itself meanwhile, and returns its
----results. If the caller ends inside `fn`, the member is killed and replaced. Raises `overloaded`, `timeout`
----and the errors of `fn`. Waits.
+---Reserves a member of the pool for exclusive use, calls `fn(member)` in the calling process, and returns the
+---results of `fn`. If the caller ends inside `fn`, the member is killed and replaced. Raises `overloaded`,
+---`timeout` and the errors of `fn`. Waits.
 ---@param pool dozor.Dest
 ---@param fn fun(member: dozor.Pid): ...
----@param timeout_ms? dozor.Time for a member to be free; default 5000
+---@param timeout_ms? dozor.Time how long to wait for a free member; default 5000
 ---@return ...
 function M.with(pool, fn, timeout_ms) end
 
----Counts the members, the calls that wait for one, and the members that were replaced. Waits.
+---Returns the numbers of members, free members, queued calls and members that have been replaced. Waits.
 ---@param pool dozor.Dest
 ---@return { size: integer, free: integer, queued: integer, restarts: integer }
 function M.stats(pool) end
@@ -30,19 +32,19 @@ function M.stats(pool) end
 ---Starts the members, and makes the calling process trap exits. Raises `bad_argument`, and the error of a
 ---member that cannot start. Waits.
 ---@param options dozor.PoolOptions
----@return table state for the four callbacks below
+---@return table state the state to pass to the four callbacks below
 function M.init(options) end
 
----Gives the call to a free member, or queues it.
+---Forwards the call to a free member, or queues the call if all members are busy.
 function M.handle_call(msg, state, from) end
 
----Takes a member back from `with`. Any other cast is dropped with a warning.
+---Returns a member that was reserved by `with` to the pool. Any other cast is dropped with a warning.
 function M.handle_cast(msg, state) end
 
----Passes on replies, and replaces members that have ended.
+---Forwards replies to their callers, and replaces members that have ended.
 function M.handle_info(msg, state) end
 
----Stops the members after their current calls. Waits.
+---Stops the members once they have finished their current calls. Waits.
 function M.terminate(_, state) end
 
 return M

@@ -1,7 +1,7 @@
 ---@meta dozor.test
 --- The functions of `require "dozor.test"`, for the files that `dozor test` runs. Each test runs in its own
---- process, on a simulated clock that advances while all processes wait. The processes that a test starts are
---- ended after it.
+--- process, on a simulated clock that advances while all processes are waiting. Any processes that a test
+--- starts are stopped when the test ends.
 
 ---@class dozor.test
 ---@overload fun(name: string, fn: fun()) defines a test, which fails if `fn` raises an error.
@@ -19,42 +19,45 @@ function test.equal(got, expected) end
 ---@return any err
 function test.raises(expected, fn, ...) end
 
----Calls `fn` every millisecond until it returns a true value, and returns that value. Fails the test after
----the timeout. Waits.
+---Calls `fn` every millisecond until it returns a true value, and returns that value. Fails the test if the
+---timeout expires first. Waits.
 ---@param fn function
 ---@param timeout_ms? number default 60000
 ---@return any
 function test.eventually(fn, timeout_ms) end
 
 ---Starts another node with the same behaviours, and returns when it has joined the cluster. A test can start
----at most 7. Not available with `--real-time`. Waits.
+---at most 7 nodes. Not available with `--real-time`. Waits.
 ---@return string node_id
 function test.start_node() end
 
----Ends a node without warning, as if it had lost power. Returns when this node has marked it as down. Waits.
+---Crashes a node, as if it had lost power. Returns when the test's node has marked the crashed node as down.
+---Waits.
 ---@param node_id string the result of `start_node`
 function test.crash_node(node_id) end
 
----Handles every `dozor.http.request` on all nodes until the test ends. Called outside a test, it applies to
----each test of the file. Waits.
+---Handles every `dozor.http.request` on all nodes until the test ends. If `test.http` is called outside a
+---test, the handler applies to every test in the file. Waits.
 ---
----The handler runs on the test's node, in a new process for each request, and may wait. It returns `{ status
----=, headers =, body =, json = }`, where each field is optional; a `dozor.http.response`; a string, which is
----the body; or any other table, which is sent as JSON. If it raises an error, the request raises that error,
----so `error { code = "connect_failed" }` simulates a server that is down. Redirects are not followed.
+---The handler runs on the test's node, in a new process for each request, and may wait. The handler can
+---return a `dozor.http.response`, or a table `{ status =, headers =, body =, json = }` in which every field
+---is optional. A returned string becomes the body, and any other table is sent as JSON. If the handler raises
+---an error, the request raises that error, so `error { code = "connect_failed" }` simulates a server that is
+---down. Redirects are not followed.
 ---
----It also works in a script of `dozor sim`. A node without a handler of its own uses the one that was set
----last on another node, and gets `connect_failed` while that node is down.
+---`test.http` also works in scripts run by `dozor sim`. A node without its own handler uses the handler most
+---recently set on another node. While that other node is down, requests fail with `connect_failed`.
 ---@param handler fun(request: dozor.TestRequest): any
 function test.http(handler) end
 
----Replaces what `require(module)` returns on all nodes, until the test ends. Called outside a test, it
----applies to each test of the file. The module does not have to exist. If it is a table that is already
----loaded, it is changed in place. Given a behaviour's name, such as "postgres", it replaces the client
----functions that `dozor.behaviors.get` returns.
+---Replaces what `require(module)` returns on all nodes, until the test ends. If `test.stub` is called outside
+---a test, the stub applies to every test in the file. The module does not need to exist. If the module is a
+---table and is already loaded, the table is modified in place. If `module` is a behaviour's name, such as
+---"postgres", the stub replaces the client functions that `dozor.behaviors.get` returns.
 ---
----The stub's functions run on the test's node, and their callers wait. Arguments are copied as messages are,
----so they cannot be functions. Results may contain functions, such as the methods of a connection. Waits.
+---The stub's functions run on the test's node, and their callers wait for the result. Arguments are copied
+---like messages, so they cannot be functions. Results may contain functions, such as the methods of a
+---connection. Waits.
 ---@param module string
 ---@param value table|function
 function test.stub(module, value) end

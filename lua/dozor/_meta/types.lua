@@ -2,64 +2,72 @@
 --- The values and tables of dozor's API, for editors that understand LuaLS annotations. Nothing here is
 --- executed.
 
----Identifies a process. Treat it as opaque. It can be compared with `==`, used as a table key and sent in
----messages, and it prints as `<name@host:port/...>`.
+---Identifies a process. Treat a pid as opaque. A pid can be compared with `==`, used as a table key and sent
+---in messages, and prints as `<name@host:port/...>`.
 ---@alias dozor.Pid string
 
----A monitor's reference. Opaque like a pid.
+---Identifies a monitor. Like a pid, a reference is opaque.
 ---@alias dozor.Ref string
 
 ---The destination of a message: a pid, a registered name, or a name on a specific node. A name is looked up
 ---on this node first, and then among the cluster-wide names.
 ---@alias dozor.Dest dozor.Pid|string|{ name: string, node: string }
 
----Identifies a child of a named supervisor, across restarts and moves. `dozor.address` creates it. It can be
----sent, saved, compared and used as a table key.
+---Identifies a child of a named supervisor, across restarts and moves. Addresses are created by
+---`dozor.address`. An address can be sent, saved, compared and used as a table key.
 ---@alias dozor.Address string
 
 ---@class dozor.CallOptions
----@field timeout_ms? dozor.Time for all attempts together
----@field retry? boolean the call is safe to repeat: send it once more if the child's node is lost.
----  Needs an address
----@field id? string 1 to 255 bytes; implies `retry`. A durable process handles an id once within
----  24 hours, and answers a repeat with the saved reply
+---@field timeout_ms? dozor.Time the total time limit for all attempts
+---Marks the call as safe to repeat, so that it is sent once more if the child's node is lost. Valid only for
+---calls to an address.
+---@field retry? boolean
+---1 to 255 bytes; implies `retry`. If a durable process receives the same id again within 24 hours, it
+---returns the saved reply instead of handling the call again.
+---@field id? string
 
 ---A duration in milliseconds. `math.huge` is the same as "infinity".
 ---@alias dozor.Time number|"infinity"
 
----Identifies a call and its sender. `handle_call` receives it, and any process can use it for one
----`dozor.reply`.
+---Identifies a call and its sender. `handle_call` receives this value, and any process can pass it to
+---`dozor.reply` to send a single reply.
 ---@alias dozor.From any
 
----Every error that dozor raises is such a table. `tostring` turns it into a readable message.
+---Every error that dozor raises is a table with these fields. `tostring` converts the error to a readable
+---message.
 ---@class dozor.Error
----@field code dozor.ErrorCode|string what has failed, for programs
----@field message string what has failed, for people
+---@field code dozor.ErrorCode|string a machine-readable error code
+---@field message string a human-readable description
 ---@field where? string the `file:line` of the call, if a function was used incorrectly
 ---@field [string] any details that depend on the code, such as `dest`, `reason`, `cause` or `field`
 
----The callbacks of a process. All but `init` are optional, and all may wait. A handler that returns nil as
----the state keeps the current state. An error in a callback ends the process, with the error as its exit
----reason.
+---The callbacks of a process. All callbacks except `init` are optional, and any callback may wait. A handler
+---that returns nil as the state keeps the current state. An error in a callback ends the process, with the
+---error as its exit reason.
 ---@class dozor.Behavior
----@field init? fun(...): any Returns the initial state. If it raises an error, the start fails.
----Returns the reply, and optionally the new state. If it returns no value at all, the call raises
----`unhandled_call`. Write `return (text:gsub(...))` with parentheses, or the count becomes the state.
+---Returns the initial state. If `init` raises an error, the process fails to start.
+---@field init? fun(...): any
+---Returns the reply, and optionally the new state. If the handler returns no value at all, the call raises
+---`unhandled_call`. Write `return (text:gsub(...))` with parentheses; otherwise the second result of `gsub`
+---becomes the new state.
 ---@field handle_call? fun(msg: any, state: any, from: dozor.From): any, any
----Handles a cast, and may return the new state. Without it, casts are dropped, which is logged once.
+---Handles a cast, and may return the new state. If there is no `handle_cast`, casts are dropped, and the
+---first drop is logged.
 ---@field handle_cast? fun(msg: any, state: any): any
----Handles messages from `send`, timers and alarms, and `down`, `exit` and `name_conflict` messages. Without
----it, they are dropped.
+---Handles messages from `send`, timers and alarms, and `down`, `exit` and `name_conflict` messages. If there
+---is no `handle_info`, these messages are dropped.
 ---@field handle_info? fun(msg: any, state: any): any
----Runs when the process ends, unless it is killed. While it waits, calls to the pid or name of this process
----fail at once.
+---Runs when the process ends, unless it is killed. While `terminate` is waiting, calls to the pid or name of
+---this process fail immediately.
 ---@field terminate? fun(reason: any, state: any)
----The fields of the state to save, or true for the whole state. A turn's reply and messages are sent only
----after its changes are saved. The process needs a named root supervisor and an explicit child id.
+---The fields of the state to save, or true for the whole state. A handler's reply and outgoing messages are
+---sent only after its state changes have been saved. The process needs a named root supervisor and an
+---explicit child id.
 ---@field durable? true|string[]
----Runs after the saved fields have replaced those from `init`. Use it to resume unfinished work.
+---Runs after the saved fields have replaced those from `init`. Use this callback to resume unfinished work.
 ---@field restored? fun(state: any)
----@field upgrade? fun(saved: any, from: number): any Converts the fields that version `from` saved.
+---Converts fields saved by version `from` to the current version.
+---@field upgrade? fun(saved: any, from: number): any
 ---@field version? number The version of the code, which is saved with the state; default 1.
 ---@field jit? boolean If false, the callbacks are interpreted and not compiled.
 
@@ -68,39 +76,41 @@
 ---@field global? string registers the process under this cluster-wide name
 ---@field link? boolean links the process to the caller before `init` runs
 ---@field monitor? boolean monitors the process; `spawn` then also returns the reference
----@field node? string the id of the node to start it on; the behaviour must be given by name
+---@field node? string the id of the node to start the process on; the behaviour must be given by name
 ---@field timeout_ms? dozor.Time the time limit for `init`; default 5000, or 10000 on another node
----default 1,000,000 messages and 256 MiB
+---The mailbox limit. The default is 1,000,000 messages and 256 MiB.
 ---@field mailbox_limit? integer|{ messages?: integer, bytes?: integer }
 ---@field own_worker? boolean gives the process a worker thread of its own, for code that blocks
 
 ---@class dozor.ProcessInfo
 ---@field behavior? string
----@field name? string its name on its node
----@field global? string its cluster-wide name
+---@field name? string the process's local name
+---@field global? string the process's cluster-wide name
 ---@field node_id string
 ---@field status string
----@field mailbox integer the number of messages in its mailbox
+---@field mailbox integer the number of messages in the process's mailbox
 ---@field mailbox_bytes integer
 ---@field memory_bytes integer
----@field worker? integer the index of its worker; supervisors have none
----@field worker_memory_bytes? integer the Lua memory of all processes on that worker together
----@field handled integer the number of messages that it has received so far
+---@field worker? integer the index of the process's worker; nil for a supervisor
+---@field worker_memory_bytes? integer the total Lua memory of all processes on the same worker
+---@field handled integer the number of messages that the process has received so far
 ---@field links dozor.Pid[]
----@field monitors dozor.Pid[] the processes that it monitors
+---@field monitors dozor.Pid[] the processes that this process is monitoring
 ---@field supervisor? dozor.Pid
 ---@field started_at integer ms since 1970
 
 ---Chooses the node on which a child starts.
 ---@alias dozor.Selector
----| "local_first" this node, unless it is excluded or draining; then like `least_loaded`
+---| "local_first" this node; falls back to `least_loaded` if this node is excluded or draining
 ---| "local" only this node
----| "round_robin" each node in turn: first this one, then the others in the order of their ids
+---| "round_robin" each node in turn: this node first, then the other nodes in order of id
 ---| "least_loaded" the node with the fewest processes
----| "random" any node
----| "hash" by rendezvous hashing of the child's id, so a node that joins or leaves affects only its own share
+---| "random" a randomly chosen node
+---Uses rendezvous hashing of the child's id, so a node that joins or leaves affects only the children that
+---hash to that node.
+---| "hash"
 ---| { node: string } the node with this id
----| { selector: string } the function that `dozor.selectors.register` has given this name
+---| { selector: string } the function registered under this name with `dozor.selectors.register`
 ---| fun(nodes: dozor.NodeRecord[], child_id: string): string? returns a node's id; runs on this host only
 
 ---A delay before a restart, which grows with each consecutive failure.
@@ -111,18 +121,18 @@
 ---@field jitter? number the random variation, as a fraction of the delay; default 0.1
 ---@field reset_after_ms? number after this long without a failure, the delay is reset; default 5000
 
----Describes a child. Give exactly one of `behavior`, `supervisor` and `start`.
+---Describes a child. Specify exactly one of `behavior`, `supervisor` and `start`.
 ---@class dozor.ChildSpec
 ---@field id? string unique within its supervisor; not allowed in a `child_template`
 ---@field behavior? string|dozor.Behavior a behaviour's name, or a table, which can run on this host only
----@field supervisor? string|dozor.SupervisorSpec a nested supervisor: a spec, or the name of one
----A function that is called with `args`, on this host only. It returns a process of this node that has no
----supervisor yet; that process may itself be a supervisor. Any other supervisor that the function starts
----stops with the returned process, even if it has a name. So if several children share a process, make it a
----separate child that starts before them.
+---@field supervisor? string|dozor.SupervisorSpec a nested supervisor, given as a spec or a spec's name
+---A function that is called with `args`, on this host only. The function must return a process on this node
+---that has no supervisor yet. The returned process may itself be a supervisor. Any other supervisor that the
+---function starts is stopped when the returned process stops, even if that supervisor has a name. If several
+---children share a process, therefore, make the shared process a separate child that starts before them.
 ---@field start? fun(...): dozor.Pid
----The arguments of `init`, at the first start and at every restart or move. They can contain functions only
----with `start`, or with a behaviour table of this worker.
+---The arguments of `init`, at the first start and at every restart or move. The arguments can contain
+---functions only if the child uses `start`, or a behaviour table that runs on this worker.
 ---@field args? any[]
 ---@field name? string registers the child under this name on its node
 ---@field global? string registers the child under this cluster-wide name
@@ -136,21 +146,22 @@
 ---How long the child may take to start. The default is 5000, or 10000 on another node, or "infinity" for a
 ---supervisor or a `start` function.
 ---@field start_timeout? dozor.Time
----default 1,000,000 messages and 256 MiB
+---The mailbox limit. The default is 1,000,000 messages and 256 MiB.
 ---@field mailbox_limit? integer|{ messages?: integer, bytes?: integer }
----@field significant? boolean its end counts for the supervisor's `auto_shutdown`
+---@field significant? boolean if true, the child's exit can trigger the supervisor's `auto_shutdown`
 ---Gives the child a worker thread of its own, for code that blocks. The behaviour must be given by name.
 ---@field own_worker? boolean
----@field backoff? dozor.Backoff delays restarts; by default a child restarts at once, as in OTP
+---@field backoff? dozor.Backoff delays restarts; by default a child restarts immediately, as in OTP
 
 ---If there are more than `max_restarts` restarts within `within_ms`, the supervisor *gives up*: it stops its
 ---children, and ends with `max_restarts_exceeded`.
 ---@class dozor.RestartIntensity
 ---@field max_restarts? integer|"infinity" default 3
 ---@field within_ms? number|"infinity" default 5000
----Gives each child its own limit; only for `one_for_one` and `simple_one_for_one`. A child that exceeds it
----pauses, for 1 s at first and for up to 1 min, and the supervisor never gives up. Errors raised while
----handling a call are not counted. The default is true for durable children and for the units of
+---Applies the restart limit to each child separately. Valid only for `one_for_one` and `simple_one_for_one`.
+---A child that exceeds the limit is paused before its next restart, and the supervisor never gives up. The
+---pause starts at 1 s and grows to at most 1 min. Errors raised while handling a call are not counted. The
+---default is true for durable children and for the independently placed children (units) of
 ---`supervisor.ensure`.
 ---@field per_child? boolean
 
@@ -161,38 +172,44 @@
 ---@field strategy? "one_for_one"|"one_for_all"|"rest_for_one"|"simple_one_for_one"
 ---@field node_selector? dozor.Selector default "local_first", or "hash" for `supervisor.ensure`
 ---@field children? dozor.ChildSpec[] started in order, and stopped in reverse order
----The spec of every child under `simple_one_for_one`. Its `args` come before those given to `start_child`.
+---The spec of every child under `simple_one_for_one`. The template's `args` come before the arguments passed
+---to `start_child`.
 ---@field child_template? dozor.ChildSpec
 ---@field restart_intensity? dozor.RestartIntensity
 ---Stops the supervisor when any or all of its significant children have ended and will not restart. The
 ---default is "never".
 ---@field auto_shutdown? "never"|"any_significant"|"all_significant"
 ---@field name? string the supervisor's cluster-wide name
----@field global? string another spelling of `name`
----@field on_supervisor_loss? "stop" children on other nodes stop if the supervisor's node is lost; always so
----Only for `ensure` with a `child_template`: a child sleeps after this long without a message. The default is
----"infinity".
+---@field global? string an alias for `name`
+---Children on other nodes stop if the supervisor's node is lost. "stop" is the only policy.
+---@field on_supervisor_loss? "stop"
+---A child goes to sleep after this long without a message. Valid only for `supervisor.ensure` with a
+---`child_template`. The default is "infinity".
 ---@field idle_timeout? dozor.Time
----Only for `ensure` with a `child_template`: the most children that one node runs. The default is 100000.
+---The maximum number of children that one node may run. Valid only for `supervisor.ensure` with a
+---`child_template`. The default is 100000.
 ---@field max_children? integer
----@field rebalance? boolean only for `ensure`: redistributes the units 10 s after the last node has joined
+---Redistributes the children across the nodes 10 s after the set of nodes last changed. Valid only for
+---`supervisor.ensure`.
+---@field rebalance? boolean
 
----The state of a child. Only `supervisor.child` returns `held` and the fields after it.
+---The state of a child. The fields from `held` onwards are returned only by `supervisor.child`.
 ---@class dozor.ChildRecord
 ---@field id string
 ---@field pid? dozor.Pid
----@field node_id? string where it runs or last ran
+---@field node_id? string the node on which the child is running or last ran
 ---@field status "running"|"starting"|"restarting"|"stopping"|"stopped"|"pending"
----@field restart_count integer how often its process was replaced, for any reason
+---@field restart_count integer how many times the child's process has been replaced, for any reason
 ---@field started_at? integer ms since 1970
 ---@field spec dozor.ChildSpec
----Numbers separated by dots, which are compared like version numbers. Of two processes of one child, the
----newer has the greater epoch.
+---Numbers separated by dots, which are compared like version numbers. A newer process of the same child
+---always has a greater epoch.
 ---@field epoch? string
----@field held? boolean true if `stop_child` has stopped it
----@field last_exit? any the reason of its last exit
----@field last_failure? any why its last restart failed
----Since when it has had no process, in ms since 1970. Processes that ran for less than a second do not count.
+---@field held? boolean true if the child was stopped by `stop_child`
+---@field last_exit? any the child's last exit reason
+---@field last_failure? any why the child's last restart failed
+---The time at which the child went down, in ms since 1970. A restart that lasts less than a second does not
+---reset this time.
 ---@field down_since? integer
 ---@field retry_in_ms? integer the time until a delayed restart, or until the next search for a node
 
@@ -202,15 +219,15 @@
 ---@field strategy string
 ---@field node_selector? any as given in the spec
 ---@field child_count integer all children, running or not
----@field children_by_node table<string, integer> the number of children that have a process, by node id
+---@field children_by_node table<string, integer> the number of child processes on each node, by node id
 ---@field children_by_status table<string, integer>
 ---@field max_restarts? integer from the restart intensity; nil if there is no limit
 ---@field within_ms? integer from the restart intensity; -1 stands for "infinity"
 ---@field per_child? boolean true if these limits apply to each child separately
----@field part? boolean true for a *part*: the supervisor of one node's units of a shared supervisor
+---@field part? boolean true if this supervisor is a *part*: one node's share of a shared supervisor
 ---@field restarts_left? integer how many more restarts the limit allows at this moment
----@field total_restarts integer restarts and moves; siblings that restart together count once
----@field node_failure_restarts integer moves after the loss of a node
+---@field total_restarts integer the number of restarts and moves; siblings that restart together count once
+---@field node_failure_restarts integer the number of moves caused by the loss of a node
 ---@field started_at integer ms since 1970
 ---@field uptime_ms number
 
@@ -226,16 +243,17 @@
 ---@field last_heartbeat_at? integer ms since 1970
 ---@field incarnation integer changes when the node restarts
 ---@field attributes table from the node's configuration
----@field refused? integer the number of connections that this node has rejected; only in its own record
+---The number of connections that the node has rejected; present only in the local node's record.
+---@field refused? integer
 
----The paths of PEM files. They are reloaded when they change, so certificates can be renewed while the node
----runs. The log warns 14 days before a certificate expires. A certificate is valid for every node, unless its
----subjectAltName has entries like `URI:dozor:NAME@HOST:PORT` or `URI:dozor:NAME`. Then it is valid only for
----those nodes.
+---The paths of PEM files. The files are reloaded when they change, so certificates can be renewed while the
+---node is running. A warning is logged 14 days before a certificate expires. A certificate is valid for every
+---node, unless its subjectAltName has entries like `URI:dozor:NAME@HOST:PORT` or `URI:dozor:NAME`. A
+---certificate with such entries is valid only for the nodes that they name.
 ---@class dozor.TlsFiles
 ---@field cert string the node's certificate, with its chain
----@field key string its private key, without a passphrase
----@field ca string the authorities whose certificates are accepted
+---@field key string the node's private key, without a passphrase
+---@field ca string the trusted certificate authorities
 
 ---The argument of `dozor.cluster.start`. To listen on an address other than loopback, a node needs `secret`,
 ---`tls` or `insecure`.
@@ -248,31 +266,32 @@
 ---@field secret? string authenticates and encrypts connections; at least 32 bytes, except on loopback
 ---@field strict_versions? boolean refuses to run a behaviour whose file differs between the nodes
 ---@field heartbeat_interval_ms? number default 500
----@field suspect_after_ms? number a node that is silent for this long is suspect; default 1500
----@field down_after_ms? number a node that is silent for this long is down; default 3000
+---@field suspect_after_ms? number a node that is silent for this long is marked as suspect; default 1500
+---@field down_after_ms? number a node that is silent for this long is marked as down; default 3000
 ---@field reconnect_base_delay_ms? number the first delay between attempts to reconnect; default 1000
----@field reconnect_max_delay_ms? number the longest such delay; default 30000
+---@field reconnect_max_delay_ms? number the longest delay between attempts to reconnect; default 30000
 ---@field attributes? table plain data that other nodes see in this node's record
 ---@field tls? dozor.TlsFiles authenticates nodes with certificates instead of a secret
 ---@field insecure? boolean allows unencrypted connections on addresses other than loopback
 
----An event is a plain table. Its type determines which of the optional fields it has.
+---An event is a plain table. The event's type determines which optional fields are present.
 ---@class dozor.Event
 ---@field type dozor.EventType
 ---@field timestamp integer ms since 1970, for display; use `seq` to order events
----@field seq integer increases with every event of a node
----@field node? string the node that reported the event, if it is not this one
+---@field seq integer a sequence number that increases with every event on a node
+---@field node? string the node that reported the event, if it is not the local node
 ---@field ref? { id: string, node_id: string } the supervisor that has started or stopped
 ---@field supervisor_id? string
 ---@field child_id? string
----@field path? string the path of the child or supervisor, as commands accept it, such as "site/pages/news"
+---The path of the child or supervisor, in the form that commands accept, such as "site/pages/news".
+---@field path? string
 ---@field node_id? string
 ---@field pid? dozor.Pid
 ---@field who? string the path or name of the process that was running on the worker
 ---@field ended? dozor.Pid the process that has ended
 ---@field epoch? string as in `ChildRecord`
----@field attempt? integer the number of this child's restart, starting at 1
----@field reason? string readable text
+---@field attempt? integer which restart of the child this is, starting at 1
+---@field reason? string a human-readable explanation
 ---@field from_node? string
 ---@field to_node? string
 ---@field cause? any
@@ -287,25 +306,31 @@
 ---@field headers? table<string, string|number>
 ---@field body? string
 ---@field json? any sent as the body, with the content type application/json
----@field timeout_ms? number|"infinity" from the name lookup to the last byte, with redirects; default 30000
----@field max_body_bytes? integer of the response, after decompression; default 16 MB
----@field max_redirects? integer default 10; with 0 a redirect is the result. They follow the Fetch standard
----@field public_only? boolean refuse loopback, private and link-local addresses, and use no proxy
----@field ca_file? string PEM certificates to trust; default: $SSL_CERT_FILE, or else the system's
+---The time limit for the whole request, from the name lookup to the last byte, including redirects; default
+---30000.
+---@field timeout_ms? number|"infinity"
+---@field max_body_bytes? integer the size limit for the response body, after decompression; default 16 MB
+---The maximum number of redirects to follow; default 10. With 0, the redirect response itself is returned.
+---Redirects are handled according to the Fetch standard.
+---@field max_redirects? integer
+---@field public_only? boolean rejects loopback, private and link-local addresses, and disables proxies
+---PEM certificates to trust; default: $SSL_CERT_FILE, or else the system's certificates.
+---@field ca_file? string
 ---@field cert_file? string a PEM client certificate
----@field key_file? string its unencrypted key; default: in cert_file
+---@field key_file? string the client certificate's unencrypted key; by default read from `cert_file`
 
 ---@class dozor.ClientResponse
 ---@field status integer
----@field headers table<string, string|string[]> names in lower case, repeats joined; set-cookie is a list
+---Header names are in lower case. Repeated headers are joined, except `set-cookie`, which is a list.
+---@field headers table<string, string|string[]>
 ---@field body string
----@field json? any the decoded body, if its content type is JSON and it is valid
----@field url string after redirects
+---@field json? any the decoded body, if the content type is JSON and the body is valid JSON
+---@field url string the final URL, after any redirects
 
 ---The request that the handler of `test.http` receives.
 ---@class dozor.TestRequest : dozor.Request
 ---@field url string
----@field host string with the port, if the URL has one
+---@field host string the host name, including the port if the URL has one
 
 ---A request, as `http_server` passes it to `handle_call`. The handler returns a string, a table to send as
 ---JSON, nil for 404, or the result of `dozor.http.response`.
@@ -314,40 +339,42 @@
 ---@field path string percent-decoded
 ---@field raw_path? string the path as it was sent, if it contains percent-encoding
 ---@field query table<string, string>
----@field headers table<string, string> by name in lower case; repeated headers are joined
+---@field headers table<string, string> keyed by lower-case name; repeated headers are joined
 ---@field body string
 ---@field json? any the decoded body, if its content type is application/json or ends with +json
----@field params? table<string, string> the parameters of the route, with `dozor.http.routes`
+---@field params? table<string, string> the route's parameters, when `dozor.http.routes` is used
 
 ---The argument and the result of dozor.http.response.
 ---@class dozor.Response
 ---@field status? integer default 200
----@field headers? table<string, string|number|string[]> `content-length` counts only for HEAD and for streams
+---The response headers. A `content-length` header is used only for HEAD requests and streamed responses.
+---@field headers? table<string, string|number|string[]>
 ---@field body? any a string; any other value is sent as JSON
 ---@field stream? boolean the response stays open for more chunks
 
 ---@class dozor.ServerSentEvent
 ---@field data? any a string, which may have several lines; any other value is sent as JSON
----@field event? string its type; browsers default to "message"
+---@field event? string the event type; browsers default to "message"
 ---@field id? string|number sent back in the header `last-event-id` when the client reconnects
 ---@field retry_ms? integer how long the client waits before it reconnects
 
 ---@class dozor.MetricOptions
----@field help? string a description for people
+---@field help? string a human-readable description
 ---@field labels? string[] at most 16 names; every update must give a value for each
 ---@field buckets? number[] a histogram's ascending upper bounds, at most 64; default 0.001 to 10
----The limit for combinations of label values: 1000 by default, and at most 10000. Updates with further
----combinations are dropped, which is logged once and counted in `dozor_metrics_dropped`.
+---The maximum number of distinct combinations of label values: 1000 by default, and at most 10000. Updates
+---that would exceed the limit are dropped. The first drop is logged, and every drop is counted in
+---`dozor_metrics_dropped`.
 ---@field max_series? integer
 
----The value of each label by its name. Strings are cut after 256 bytes.
+---Label values, keyed by label name. Strings are truncated to 256 bytes.
 ---@alias dozor.Labels table<string, string|number|boolean>
 
 ---@class dozor.Counter
 ---@field inc fun(self: dozor.Counter, amount?: number|dozor.Labels, labels?: dozor.Labels) default amount 1
 
 ---@class dozor.Gauge
----@field set fun(self: dozor.Gauge, value: number, labels?: dozor.Labels) for the whole host
+---@field set fun(self: dozor.Gauge, value: number, labels?: dozor.Labels) sets the host-wide value
 ---@field inc fun(self: dozor.Gauge, amount?: number|dozor.Labels, labels?: dozor.Labels) default amount 1
 ---@field dec fun(self: dozor.Gauge, amount?: number|dozor.Labels, labels?: dozor.Labels) default amount 1
 
@@ -359,20 +386,22 @@
 ---@class dozor.TcpServerOptions
 ---@field port integer 0 picks a free port
 ---@field host? string an IP address; default "127.0.0.1". Use "0.0.0.0" or "::" to serve other machines
----@field behavior string runs for each connection; must have `handle_call`
----@field args? any[] the arguments of its `init`, which gets a `Connection` after them
+---@field behavior string the behaviour to run for each connection; must have `handle_call`
+---@field args? any[] the arguments of the behaviour's `init`; a `Connection` is appended to them
 ---@field framing? "lines"|"json"|"length"|"raw" how `tcp_server` splits input into messages; default "lines"
----@field max_connections? integer default 10000; further connections wait
+---@field max_connections? integer default 10000; further clients wait until a connection closes
 ---@field max_message_bytes? integer default 1 MiB; a longer message closes its connection
----Reading from a connection pauses while this many of its messages have no reply yet. The default is 64.
+---Reading from a connection pauses while this many of its messages are awaiting a reply. The default is 64.
 ---@field max_pending? integer
 ---@field max_unsent_bytes? integer the limit for output that a client has not read yet; default 16 MiB
----The same limit for all clients together; default 256 MiB. The connections with the most unsent output are
----closed first.
+---The limit on unsent output for all clients combined; default 256 MiB. When the limit is exceeded, the
+---connections with the most unsent output are closed first.
 ---@field max_unsent_total_bytes? integer
 ---@field idle_timeout_ms? dozor.Time the longest time without a message; default 600000, or 60000 for HTTP
----@field message_timeout_ms? dozor.Time from the first byte of a message to its last; default 30000
----@field write_timeout_ms? dozor.Time how long a client may read none of its output; default 30000
+---The time limit for receiving a message, from its first byte to its last; default 30000.
+---@field message_timeout_ms? dozor.Time
+---How long a client may go without reading any pending output; default 30000.
+---@field write_timeout_ms? dozor.Time
 
 ---The last argument of `init` in a connection's behaviour.
 ---@class dozor.Connection
@@ -384,18 +413,20 @@
 ---@field command string[]|string the program and its arguments; a string is run by sh
 ---@field cwd? string the working directory
 ---@field env? table<string, string|false> added to the host's environment; false removes a variable
----What `init` waits for: a line of output that matches a pattern, an open port, or a URL that responds. By
----default it does not wait.
+---The readiness condition that `init` waits for: a line of output that matches a pattern, an open port, or a
+---URL that responds. By default, `init` does not wait.
 ---@field ready? { line?: string, port?: integer, host?: string, http?: string }
 ---@field ready_timeout_ms? number default 30000
 ---@field stop_signal? string default "sigterm"
----@field stop_timeout_ms? number the time after that signal until its process group is killed; default 4000
----@field log_level? "debug"|"info"|"warn"|"error"|false for its output; default "info"; false discards it
+---How long to wait after `stop_signal` before killing the program's process group; default 4000.
+---@field stop_timeout_ms? number
+---The level at which the program's output is logged; default "info". Use false to discard the output.
+---@field log_level? "debug"|"info"|"warn"|"error"|false
 
 ---A *cluster config*: the table that a file for `dozor up` or `dozor sim` returns.
 ---@class dozor.UpConfig
 ---@field nodes dozor.UpNode[]
----the settings that all nodes share; each node's `id` gives its name and address
+---The cluster settings that all nodes share. Each node's name and address come from its `id`.
 ---@field cluster? dozor.ClusterConfig
 ---@field host? table host options for all nodes, such as `{ log_level = "warn" }`
 ---@field behaviors? string[] more directories to search for behaviours, relative to this file
@@ -406,15 +437,16 @@
 ---One node of a cluster config.
 ---@class dozor.UpNode
 ---@field id string `name@host:port`
----@field script? string the script that it runs; without one, the node only hosts children
+---@field script? string the script that the node runs; without a script, the node only hosts children
 ---@field args? string[] the script's arguments
 ---@field attributes? table takes precedence over `cluster.attributes`
 ---@field behaviors? string[] more behaviour directories for this node
----@field restart? boolean if true, `dozor up` starts the node again when it dies
+---@field restart? boolean if true, `dozor up` restarts the node when it dies
 
 ---@alias dozor.EventType
 ---| "supervisor_started" A supervisor has started. Fields: `ref`, `pid`.
----| "supervisor_stopped" A supervisor has stopped or given up. Fields: `ref`, `reason`.
+---A supervisor has stopped, or has exceeded its restart limit. Fields: `ref`, `reason`.
+---| "supervisor_stopped"
 ---| "child_started" A child has started. Fields: `supervisor_id`, `child_id`, `node_id`, `pid`, `epoch`.
 ---A child has ended, and will not restart. Fields: `supervisor_id`, `child_id`, `reason`, `ended`.
 ---| "child_stopped"
@@ -425,36 +457,39 @@
 ---A child cannot start yet, for example because no node is available. Fields: `supervisor_id`, `child_id`,
 ---`cause`, `nodes`.
 ---| "child_pending"
----A supervisor has lost a node that ran some of its children. Fields: `supervisor_id`, `node_id`,
+---A supervisor has lost a node that was running some of its children. Fields: `supervisor_id`, `node_id`,
 ---`affected_children`.
 ---| "node_failure_detected"
 ---| "node_up" A node has joined, or is reachable again. Fields: `node_id`, `incarnation`, `reason`.
 ---| "node_down" A node has left or is lost. Fields: `node_id`, `incarnation`, `reason`.
 ---| "mailbox_overflow" A full mailbox has dropped messages. Fields: `pid`, `messages`, `bytes`, `dropped`.
----| "long_turn" A long turn is blocking its worker. Fields: `worker`, `pid`, `who`, `turn_ms`, `traceback`.
+---A long-running handler is blocking its worker. Fields: `worker`, `pid`, `who`, `turn_ms`, `traceback`.
+---| "long_turn"
 ---A worker could not be interrupted, and its processes have been ended. Fields: `worker`, `pid`, `who`,
 ---`reason`, `processes`.
 ---| "worker_stuck"
----| "operator" A person has changed something with a command. Fields: `user`, `command`, `target`.
+---| "operator" An operator has made a change with a `dozor` command. Fields: `user`, `command`, `target`.
 ---| "store_unavailable" A node cannot use its store. Fields: `node_id`, `cause`.
 
 ---@alias dozor.ErrorCode
 ---| "address_in_use" Another socket is already listening on the address.
 ---| "already_started" The cluster or the host has already been started.
----| "bad_argument" A function was called with a wrong argument. Fields: `argument`, `expected`, `got`.
+---| "bad_argument" A function was called with an invalid argument. Fields: `argument`, `expected`, `got`.
 ---| "bad_format" Encoded data is malformed.
 ---| "bad_message" The value cannot be sent, for example because it contains a function. Field: `path`.
 ---| "behavior_not_found" There is no behaviour with this name.
 ---| "call_failed" The process ended before it replied, and may have handled the call. Field: `reason`.
----| "cannot_wait" A function had to wait where Lua cannot yield, or where waiting would deadlock.
+---| "cannot_wait" A function needed to wait where Lua cannot yield, or where waiting would deadlock.
 ---| "child_not_found" The supervisor has no child with this id.
 ---| "child_start_failed" A child could not start. Field: `cause`.
 ---| "closed" The connection or handle is closed.
 ---| "connect_failed" An HTTP request or a SQL statement could not get a working connection.
 ---| "connection_lost" The connection to PostgreSQL broke. The statement may have been executed.
 ---| "duplicate_child" The supervisor already has a child with this id.
----| "exists" The thing to be created already exists.
----| "fenced" The node has lost its lease, so its units and durable processes must end.
+---| "exists" The object to be created already exists.
+---The node has lost its lease in the store, so it must stop its durable processes and the children of its
+---shared supervisors.
+---| "fenced"
 ---| "init_failed" `init` raised an error, or the behaviour's code did not load. Field: `reason`.
 ---| "invalid_config" A host or cluster setting is not valid.
 ---| "invalid_node_id" A node id does not have the form `name@host:port`.
@@ -465,15 +500,17 @@
 ---| "missing_child_template" A `simple_one_for_one` supervisor has no `child_template`.
 ---| "name_taken" Another process has this name. Fields: `name`, `owner`.
 ---| "no_available_node" The child's selector found no node that can run it.
----| "noconnection" The node of the process is not connected, or the connection was lost.
+---| "noconnection" The process's node is not connected, or the connection was lost.
 ---| "noproc" The process does not exist. For an address: the child is stopped.
 ---| "not_in_simulation" The operation is not available under `dozor test` or `dozor sim`.
 ---| "out_of_memory" An allocation failed, or a worker exceeded `worker_memory_mb`.
 ---| "overloaded" A mailbox, a queue or a send buffer is full, or a node has reached `max_children`.
----| "owned_elsewhere" Another process holds the saved state of this child.
----| "program_ended" The program of the behaviour `program` has failed. Field: `exit_code` or `signal`.
----| "saved_by_another_behavior" Another behaviour saved this child's state. See `dozor state adopt`.
----| "saved_by_newer" A newer `version` of the behaviour saved this child's state.
+---| "owned_elsewhere" Another process owns this child's saved state.
+---The external program run by the `program` behaviour has failed. Field: `exit_code` or `signal`.
+---| "program_ended"
+---This child's state was saved by a different behaviour. See `dozor state adopt`.
+---| "saved_by_another_behavior"
+---| "saved_by_newer" This child's state was saved by a newer `version` of the behaviour.
 ---| "script_error" The script raised an error.
 ---| "shutdown" The host or the supervisor is shutting down.
 ---| "socket_busy" Another process is already waiting on this LuaSocket socket.
@@ -481,7 +518,7 @@
 ---| "store_unavailable" The store cannot be reached or written.
 ---| "superseded" A newer process has replaced this one.
 ---| "supervisor_not_found" There is no such supervisor, or the process is not a supervisor.
----| "timeout" The operation did not finish in time. It may still take effect.
+---| "timeout" The operation did not finish in time. The operation may still take effect.
 ---| "tls_failed" The server's certificate was rejected, or the TLS handshake failed.
 ---| "too_deep" A value is nested more deeply than the limit allows.
 ---| "too_large" A size or a count exceeds its limit.

@@ -17,20 +17,20 @@ struct dz_host {
     struct host core;
     uint32_t mark;                 /* stored in each dz_process, so that other hosts reject the handle */
     pthread_mutex_t lock;          /* guards the fields below */
-    struct smap behaviors;         /* name -> struct c_behavior; none is removed */
-    struct smap modules;           /* name -> struct c_module; none is removed */
-    struct smap supervisors;       /* name -> struct supervisor_name; none is removed */
-    struct map supervisor_numbers; /* the same entries by their number */
-    pthread_mutex_t gateway_lock;  /* guards the next two; taken before `lock` */
+    struct smap behaviors;         /* name -> struct c_behavior; entries are never removed */
+    struct smap modules;           /* name -> struct c_module; entries are never removed */
+    struct smap supervisors;       /* name -> struct supervisor_name; entries are never removed */
+    struct map supervisor_numbers; /* the entries of `supervisors`, indexed by number */
+    pthread_mutex_t gateway_lock;  /* guards the next two fields; taken before `lock` */
     struct pid gateway;
     int gateway_worker;        /* 0: not started yet */
     struct list subscriptions; /* struct dz_subscription */
-    /* Held while a selector is being registered. Taken before `lock`, because registration may start a
-     * worker, which takes `lock`. */
+    /* Held while a selector is being registered. This mutex is taken before `lock`, because registration may
+     * start a worker, which takes `lock`. */
     pthread_mutex_t selecting;
     uint32_t selector_worker;       /* the C selectors' worker, or 0; guarded by `selecting` */
     pthread_mutex_t controlling;    /* held to start or stop `control`; taken before `lock` */
-    struct control_thread *control; /* NULL: the program has opened no control socket */
+    struct control_thread *control; /* NULL: the program has not opened a control socket */
     size_t selector_count;
     struct c_selector {
         dz_selector fn;
@@ -50,7 +50,7 @@ static inline bool api_is_name(const char *name)
 }
 
 /* Adds `entry` to one of the host's maps under `name`, and takes ownership of it. Entries are compared by
- * their first `size` bytes: registering an equal entry again succeeds, and registering a different entry
+ * their first `size` bytes. Registering an equal entry again succeeds, but registering a different entry
  * under the same name returns ERR_EXIST. */
 int api_register(struct dz_host *host, struct smap *map, const char *name, void *entry, size_t size);
 

@@ -1,5 +1,5 @@
-/* ask.h - sends the requests of dozor.h. The callback receives the reply exactly once, unless the function
- * returns an error.
+/* ask.h - sends the requests made through the C API (dozor.h). The callback receives the reply exactly once,
+ * unless the function returns an error.
  * Threads: any. */
 #ifndef API_ASK_H
 #define API_ASK_H
@@ -15,16 +15,16 @@ enum ask_kind {
     ASK_NEW_CHILD,  /* as ASK_SUPERVISOR, and the reply { pid, id } is split into its two values */
 };
 
-/* Validates the arguments of a request: the host, the destination of the reply, and that `value` was built
- * without error. `value` is NULL if the request has no value. */
+/* Validates the arguments of a request: checks the host and the reply callback, and checks that `value` was
+ * built without error. `value` is NULL if the request has no value. */
 int ask_check(const dz_host *host, const dz_builder *value, dz_done done, const void *ctx);
-/* Rejects a request without sending it, and returns `err`. If the destination is a dz_answer, the error is
- * stored there, so that a wait for the answer returns. */
+/* Rejects a request without sending it, and returns `err`. If the reply was to go to a dz_answer, the error
+ * is stored in the dz_answer, so that dz_answer_wait returns it. */
 int ask_refuse(dz_done done, void *ctx, int err);
 /* Sends a REQUEST without a deadline. A NULL `value` is sent as nil. */
 int ask_request(dz_host *host, struct pid to, uint16_t code, const dz_builder *value, enum ask_kind kind,
                 dz_done done, void *ctx);
-/* Sends the gateway a request that expects a reply. */
+/* Sends a request to the gateway process (see gateway.h), and passes the reply to `done`. */
 int ask_gateway(dz_host *host, const struct gateway_request *request, enum ask_kind kind, dz_done done,
                 void *ctx);
 /* Starts a process on `node`, or on the local node if `node` is NULL. */

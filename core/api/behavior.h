@@ -6,15 +6,16 @@
 #include "api/api.h"
 #include "proc/spawn.h"
 
-/* The registered behaviour, or NULL. */
+/* Returns the C behaviour registered under this name, or NULL. */
 struct c_behavior *behavior_find(struct dz_host *host, const char *name, size_t len);
-/* `host` is a struct host. */
+/* Returns true if a C behaviour is registered under this name. `host` points to a struct host. */
 bool behavior_exists(void *host, const char *name, size_t len);
-/* If the SPAWN is for a plain C process, starts the process and takes ownership of the message. */
+/* If the SPAWN message is for a plain C process (one that does not run through owner.h), starts the process
+ * and takes ownership of the message. */
 bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, const struct spawn *s,
                     struct msg *msg);
 /* Called when this thread's worker is lost. The running callback may still be reading the messages of its
- * pending calls, so those messages are left to the callback and replaced with placeholders. */
+ * pending calls, so those messages are not freed. Placeholders take their place. */
 void behavior_worker_lost(struct thread *t);
 /* Terminates the C processes of this thread when the thread stops. */
 void behavior_worker_ends(struct thread *t);

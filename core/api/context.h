@@ -1,6 +1,6 @@
-/* context.h - the data that the callbacks of a C behaviour use, both in a plain C process and in an owner (a
- * durable process or a unit).
- * Owns:    the timers of each instance. The state belongs to the behaviour's callbacks.
+/* context.h - the data that the callbacks of a C behaviour use. The same data serves plain C processes and
+ * owners (processes that are durable or are placed by a shared supervisor).
+ * Owns:    the timers of each instance. The process's state is owned by the behaviour's callbacks.
  * Threads: the worker of the process. */
 #ifndef API_CONTEXT_H
 #define API_CONTEXT_H
@@ -17,17 +17,17 @@ struct c_behavior {
     char name[];
 };
 
-/* The additional data of an instance that is durable or a unit. */
+/* The additional data of an instance that is durable or is placed by a shared supervisor. */
 struct owner {
     uint64_t token;
-    struct map calls;  /* unanswered calls: the number that the behaviour knows -> the request's ref */
-    struct buf alarms; /* the alarm changes of the running callback */
+    struct map calls;  /* pending calls: call number given to the behaviour -> the request's ref */
+    struct buf alarms; /* alarm changes made by the running callback */
     uint32_t alarm_count;
     struct buf saved;  /* the last result of `save` */
-    struct blob *exit; /* the reason to exit with when the turn is committed, or NULL */
+    struct blob *exit; /* the reason to exit with once the state change is committed, or NULL */
 };
 
-/* One running copy of a C behaviour. */
+/* One running instance of a C behaviour. */
 struct instance {
     struct proc *proc;
     struct pid pid;
@@ -43,7 +43,7 @@ struct dz_context {
     struct thread *t;
     struct instance *c;
     struct blob *exit;
-    bool by_message; /* an error of this callback is EXIT_BY_MESSAGE */
+    bool by_message; /* a failure of this callback is reported as EXIT_BY_MESSAGE */
     char failure[256];
 };
 
@@ -52,9 +52,9 @@ static inline dz_from context_from(const struct dz_host *host, struct pid pid, u
     return (dz_from){{pid.node, pid.slot, pid.gen, host->mark}, ref};
 }
 
-/* Replies at once with the value, or with unhandled_call if it is NULL. */
+/* Replies immediately with `value`, or with unhandled_call if `value` is NULL. */
 void context_reply(struct dz_context *context, dz_from from, const struct dz_builder *value);
-/* Fills `failure` from a callback's result, unless the callback has set it. */
+/* Sets `failure` to the description of a callback's result, unless the callback has already set a message. */
 void context_describe_failure(struct dz_context *context, int result);
 void context_drop_timers(struct thread *t, struct instance *c);
 

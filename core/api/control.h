@@ -4,8 +4,9 @@
  *          dz_host_open_control.
  * Fails:   ERR_EXIST if a running node uses the socket's name, else ERR_IO; the cause is logged at `debug`.
  *
- * Each connection is handed to a `@control` process on the node. These processes run on a worker that is
- * started for the first connection. See lua/dozor/operate/serve.lua, and frames.lua for the wire format. */
+ * Each connection is handed to a `@control` process on the node. The `@control` processes share a worker,
+ * which is started when the first connection arrives. See lua/dozor/operate/serve.lua, and frames.lua for the
+ * wire format. */
 #ifndef API_CONTROL_H
 #define API_CONTROL_H
 
@@ -18,7 +19,7 @@ struct dz_host;
 struct control {
     struct dz_host *host;
     uv_poll_t poll;
-    int fd;     /* -1: none */
+    int fd;     /* -1: not open */
     int spare;  /* reserved descriptor, closed to reject a connection when the open-file limit is reached */
     int worker; /* 0: not started */
     char path[108];
@@ -28,7 +29,7 @@ struct control {
  * if the directory is missing or is not private to the user. */
 bool control_folder(char *out, size_t size, bool make);
 int control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool in_cluster);
-/* Removes the file; the loop closes the handle. */
+/* Removes the socket file. The event loop finishes closing the handle. */
 void control_close(struct control *c);
 /* Stops the thread that dz_host_open_control started, if any. Must not be called on a thread of the host. */
 void control_stop_thread(struct dz_host *host);

@@ -4,8 +4,8 @@
 
 #include "api/api.h"
 
-/* Frees the subscriptions that the program has not cancelled. Call it after the host's threads have
- * exited. */
+/* Frees the subscriptions that the program has not cancelled. Call this function after the host's threads
+ * have exited. */
 void events_drop_subscriptions(struct dz_host *host);
 
 #endif

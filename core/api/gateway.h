@@ -1,6 +1,6 @@
 /* gateway.h - gives C code access to addresses and shared supervisors. Requests are sent as messages to a
- * hidden Lua process, lua/dozor/failover/gateway.lua, which calls the Lua API. That process has a dedicated
- * worker and starts on first use.
+ * hidden Lua process, lua/dozor/failover/gateway.lua, which calls the Lua API. The gateway process has a
+ * dedicated worker and starts on first use.
  * Owns:    the gateway's pid, and the supervisor names for which dz_host_supervisor has returned handles.
  * Threads: any.
  * Fails:   ERR_ARGUMENT, ERR_NOMEM, ERR_CLOSED, ERR_TOOLARGE, ERR_TOODEEP. */
@@ -9,7 +9,7 @@
 
 #include "api/api.h"
 
-/* The first three take an address. The last seven take a supervisor's name. */
+/* The first three operations take an address. The last seven operations take a supervisor's name. */
 enum gateway_operation {
     GATEWAY_SEND,
     GATEWAY_CAST,
@@ -27,14 +27,16 @@ enum gateway_operation {
 struct gateway_request {
     enum gateway_operation operation;
     const char *to;
-    const dz_builder *value; /* complete, or NULL for nil */
+    const dz_builder *value; /* a fully built value, or NULL for nil */
     uint64_t timeout_ms;     /* ignored by GATEWAY_SEND and GATEWAY_CAST */
     const dz_call_options *options;
 };
 
-/* Creates the message for a request, with `to` filled in: a SEND for a send or cast, and otherwise a CALL. */
+/* Creates the message for a request, with `to` filled in. The message is a SEND for GATEWAY_SEND and
+ * GATEWAY_CAST, and a CALL for all other operations. */
 int gateway_message(struct dz_host *host, const struct gateway_request *request, struct msg **out);
-/* The gateway's pid; none if it was never started. `host` is a struct host. */
+/* Returns the gateway's pid, or the null pid if the gateway was never started. `host` points to a struct
+ * host. */
 struct pid gateway_pid(void *host);
 /* Returns the supervisor name for a handle from dz_host_supervisor, or NULL for any other value. The name is
  * valid for the lifetime of the host. */

@@ -1,9 +1,9 @@
-/* owner.h - C behaviours that are durable or run as units. Such a process is a Lua process: its behaviour,
- * lua/dozor/failover/native.lua, calls the C callbacks through these functions. Records, request ids, alarms,
- * the lease and sleep therefore work as they do for Lua owners.
+/* owner.h - C behaviours that are durable or are placed by a shared supervisor (owners). Each owner runs as a
+ * Lua process whose behaviour, lua/dozor/failover/native.lua, calls the C callbacks through these functions.
+ * Saved state, request ids, alarms, leases and idle sleep therefore work as they do for Lua behaviours.
  * Owns:    the instance of each such process, until the process exits.
  * Threads: the worker of the process.
- * Fails:   as struct vm_shared describes. */
+ * Fails:   as documented in struct vm_shared. */
 #ifndef API_OWNER_H
 #define API_OWNER_H
 
@@ -12,7 +12,7 @@
 /* The describe_native and run_native callbacks of struct vm_shared. */
 bool owner_describe(void *host, const char *name, size_t len, struct vm_native *out);
 int owner_run(void *host, struct thread *t, struct proc *p, const struct vm_native_call *call);
-/* Stops the timers of the owners on a worker that is lost. */
+/* Stops the timers of all owner processes on a worker that has been lost. */
 void owner_worker_lost(struct thread *t);
 
 #endif

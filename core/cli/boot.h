@@ -40,7 +40,8 @@ int boot_write(struct buf *out, const struct up_settings *up, size_t node);
 /* Spawns a process that waits until all nodes are up and then starts the supervisors one after another. If a
  * supervisor fails to start, the host stops with exit code 1. */
 int boot_begin(const struct boot *boot, struct dz_host *host);
-/* For a node without a script: opens its store, and ensures the supervisors of the config. */
+/* For a node without a script: opens its store, and calls supervisor.ensure for each spec in the config's
+ * `ensure` list. */
 int boot_open_store(struct dz_host *host);
 
 #endif

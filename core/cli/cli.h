@@ -1,7 +1,8 @@
 /* cli.h - the commands that are written in C, their options, and their shared helpers.
  * Owns:    nothing; strings point into argv.
  * Threads: the main thread.
- * Fails:   a usage error is reported on stderr with the closest valid name; the exit code is 2. */
+ * Fails:   a usage error is reported on stderr with a suggestion of the closest valid name; the exit code is
+ *          2. */
 #ifndef CLI_H
 #define CLI_H
 
@@ -17,14 +18,14 @@
 struct cli_option {
     const char *name;  /* "--node" */
     const char *value; /* name of the value in the help; NULL if the option takes no value */
-    const char *help;  /* NULL: not shown */
+    const char *help;  /* NULL: the option is not listed in the help */
     int (*take)(void *ctx, const char *value, struct buf *why);
 };
 
 struct cli_command {
     const char *name;
     const char *usage;
-    const char *summary; /* for the list of all commands */
+    const char *summary; /* shown in the list of all commands */
     const char *help;
     const struct cli_option *options; /* ends with a NULL name */
     bool host_options;                /* the command also accepts the host options */
@@ -37,7 +38,8 @@ extern const struct cli_command cli_check;
 extern const struct cli_command cli_sim;
 extern const struct cli_command cli_test;
 
-/* The host options of a command line, both parsed and as arguments to pass to another `dozor run`. */
+/* The host options of a command line, stored both in parsed form and as arguments to pass to another
+ * `dozor run`. */
 struct cli_host {
     struct host_settings settings;
     struct string_list given; /* "--workers", "2", ... */
@@ -52,11 +54,12 @@ int cli_parse(const struct cli_command *command, int argc, char **argv, void *ct
 void cli_help(const struct cli_command *command);
 /* Prints "dozor: MESSAGE" on stderr and returns `code`. */
 int cli_fail(int code, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Reads the cluster config that a file returns into `up` (zeroed), and its bytes into `value`. The caller
- * frees both, even after a failure. Errors go to stderr, followed by `hint`. Returns 0 or EXIT_FAILED. */
+/* Loads a cluster config file. Stores the parsed settings in `up`, which must be zeroed, and the encoded
+ * config in `value`. The caller frees both, even after a failure. Errors are printed on stderr, followed by
+ * `hint`. Returns 0 or EXIT_FAILED. */
 int cli_read_config(const char *path, const char *hint, struct up_settings *up, struct buf *value);
-/* Runs `main` of a module in lua/dozor/cli, passing the value that `b` has built in `argument`. Returns the
- * module's exit code. */
+/* Calls the `main` function of a module in lua/dozor/cli. The function receives the value that the builder
+ * `b` has written to `argument`. Returns the module's exit code. */
 int cli_run_lua(const char *module, const struct build *b, const struct buf *argument);
 
 #endif

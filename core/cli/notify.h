@@ -1,6 +1,6 @@
 /* notify.h - reports the program's state to a service manager, using systemd's protocol: datagrams to
  * $NOTIFY_SOCKET. A host is ready when its script has returned or has run for 2 s. Watchdog keep-alives are
- * sent as long as the host's system thread replies.
+ * sent as long as the host's system thread is responsive.
  * Owns:    a timer on the loop and a socket.
  * Threads: the loop's thread; replies from the host may arrive on any thread.
  * Fails:   never. Without a service manager the functions do nothing. */
@@ -20,7 +20,7 @@ struct notify {
     uint64_t started_ms;  /* in loop time, like the next two fields */
     uint64_t fed_ms;      /* when the last watchdog keep-alive was sent */
     uint64_t feed_ms;     /* keep-alive interval; 0: no watchdog */
-    bool ready, stopping; /* this state has been reported */
+    bool ready, stopping; /* whether each state has been reported to the service manager */
     atomic_int answer;    /* state of the system thread's reply: enum notify_answer */
 };
 

@@ -1,12 +1,13 @@
 /* signals.h - handles SIGINT, SIGTERM and SIGHUP for a command. The first signal requests a graceful stop,
- * and a second one an immediate exit. If SIGHUP was ignored at startup (nohup), it stays ignored.
+ * and a second signal forces an immediate exit. If SIGHUP was ignored at startup (nohup), it stays ignored.
  * Owns:    its handles on the loop.
  * Threads: the loop's thread.
  * Fails:   never.
  *
- * One request may arrive as two signals: timeout(1) signals its child and then its process group, and a
- * wrapper may forward a Ctrl-C that the terminal has already sent to both processes. Therefore a second
- * signal that closely follows the first does not abort the graceful stop; it only sets a time limit. */
+ * A single stop request may arrive as two signals. For example, timeout(1) signals its child and then its
+ * process group, and a wrapper may forward a Ctrl-C that the terminal has already sent to both processes.
+ * Therefore a second signal that closely follows the first does not abort the graceful stop; it only sets a
+ * time limit. */
 #ifndef CLI_SIGNALS_H
 #define CLI_SIGNALS_H
 

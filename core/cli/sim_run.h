@@ -2,7 +2,7 @@
  * determined by a seed.
  * Owns:    all state of the run. Crashed hosts are not freed, because the OS process exits with the run.
  * Threads: one.
- * Fails:   a violated check fails the run with a message.
+ * Fails:   if a check is violated, the run fails with a message.
  * A run has four phases: storm (faults are injected), calm (the faults have healed), settled (the checks of
  * dozor.sim must pass) and end (every host is stopped gracefully). */
 #ifndef CLI_SIM_RUN_H
@@ -40,7 +40,7 @@ struct sim_node;
 
 /* A check that a script registered with dozor.sim.check. */
 struct sim_checked {
-    const struct sim_node *node; /* the node incarnation that registered the check */
+    const struct sim_node *node; /* the incarnation of the node that registered the check */
     char *name;
     uint64_t held; /* times the check has passed since the settled phase began */
 };
@@ -52,21 +52,21 @@ struct sim_run {
     struct sim_trace trace;
     struct sim_net *net;
     struct sim_faults faults;
-    struct sim_node *nodes[SIM_HOSTS_MAX]; /* NULL: down */
+    struct sim_node *nodes[SIM_HOSTS_MAX]; /* NULL: the node is down */
     struct sim_disk disks[SIM_HOSTS_MAX];  /* with a shared database, all hosts use element 0 */
     struct sim_disk leases[SIM_HOSTS_MAX]; /* indexed like `disks` */
     struct sim_disk deaths[SIM_HOSTS_MAX]; /* indexed like `disks` */
     struct sim_disk wills[SIM_HOSTS_MAX];  /* one for each host */
     uint64_t store_broken_until_ns[SIM_HOSTS_MAX];
     struct sim_disk notes; /* values given to dozor.sim.remember */
-    struct sim_disk stubs; /* what test.stub and test.http have replaced */
+    struct sim_disk stubs; /* stubs installed by test.stub and test.http */
     uint32_t lives;
     enum sim_phase phase;
     struct sim_checked *checked;
     uint32_t checked_count;
     bool failed;
-    /* For `dozor test`: bit masks of the nodes to switch on or off after this turn, and the log output since
-     * the last read. */
+    /* For `dozor test`: bit masks of the nodes to switch on or off after the current step, and the log output
+     * since the last read. */
     uint64_t switched_on, switched_off;
     struct buf log;
 };
@@ -82,7 +82,7 @@ struct sim_node {
     struct boot boot;
     struct sim_station *station; /* NULL: not in a cluster */
     uint16_t listen_port;
-    bool dead;     /* the host has crashed and no longer runs */
+    bool dead;     /* the host has crashed and is no longer running */
     bool finished; /* the host has completed its graceful shutdown */
     int exit_code;
 };
@@ -90,7 +90,7 @@ struct sim_node {
 /* Returns 0, or 1 if a check failed. Sets *hash to the hash of the run's trace. */
 int sim_run_once(const struct sim_options *options, uint64_t *hash);
 /* Runs Lua code on the first node, without faults and with exact clocks, until the code shuts that node down.
- * The code decides when other nodes start and crash. Returns the first node's exit code. */
+ * The Lua code controls when other nodes start and crash. Returns the first node's exit code. */
 int sim_run_alone(const struct sim_options *options);
 /* Returns the simulated duration of a run. */
 uint64_t sim_run_ms(const struct sim_options *options);

@@ -1,14 +1,14 @@
-/* startup.h - puts the inherited process state (descriptors, signals, limits) into the condition that the
- * rest of the program assumes.
+/* startup.h - normalises the process state inherited from the parent (descriptors, signals, limits), so that
+ * the rest of the program can rely on it.
  * Threads: the main thread, before any other thread exists. */
 #ifndef CLI_STARTUP_H
 #define CLI_STARTUP_H
 
-/* After this call, descriptors 0 to 2 are open, no signal is blocked, and SIGCHLD is not ignored. SIGPIPE and
- * SIGXFSZ only make the write fail in this process, but keep their default action in programs that scripts
- * start. The open-file limit is high enough for one worker per processor, if the system allows it.
- * If the program is process 1 (the first process of a container), it continues in a child process, and the
- * parent runs startup_tend. */
+/* After this call, descriptors 0 to 2 are open, no signal is blocked, and SIGCHLD is not ignored. In this
+ * process, SIGPIPE and SIGXFSZ only cause the write to fail. In programs started by scripts, both signals
+ * keep their default action. The open-file limit is high enough for one worker per processor, if the system
+ * allows it. If the program is process 1 (the first process of a container), it continues in a child process,
+ * and the parent runs startup_tend. */
 void startup(void);
 /* Performs the duties of process 1: forwards signals to `child` and reaps orphans. Returns the child's exit
  * code, or 128 plus the number of the signal that killed it. The caller must have blocked all signals. */

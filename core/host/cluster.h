@@ -1,5 +1,7 @@
-/* cluster.h - makes a host join and leave a cluster: creates a transport and a membership from the settings.
- * Owns:    the transport while it exists, and the requests that wait for the join or the leave to finish.
+/* cluster.h - handles joining and leaving a cluster. Creates the transport and the membership state from the
+ * host's cluster settings.
+ * Owns:    the transport while it exists, and the requests that are waiting for the join or the leave to
+ *          finish.
  * Threads: host_cluster_leave and host_cluster_is_on on any thread; the rest on the system thread.
  * Fails:   a failed start replies with an error table (invalid_config, invalid_node_id, address_in_use,
  *          already_started) and leaves no state behind. */
@@ -12,8 +14,9 @@
 #include "host/network.h"
 #include "host/requests.h"
 
-/* Local children of remote supervisors have their own shutdown timeouts. Regardless of those, they are killed
- * after CLUSTER_DRAIN_MS, and the node then waits up to CLUSTER_KILL_MS for them to exit. */
+/* Local children of remote supervisors have their own shutdown timeouts. Regardless of those timeouts, a
+ * leaving node kills the children after CLUSTER_DRAIN_MS, and then waits up to CLUSTER_KILL_MS for them to
+ * exit. */
 #define CLUSTER_DRAIN_MS 5000u
 #define CLUSTER_KILL_MS  1000u
 
@@ -30,14 +33,14 @@ struct host_cluster {
     const struct network *network;
     void *network_ctx;
     enum host_cluster_state state;
-    uint64_t drain_ms; /* CLUSTER_DRAIN_MS, or less when the shutdown of the host has less time left */
+    uint64_t drain_ms; /* CLUSTER_DRAIN_MS, or the time left for the host's shutdown if that is less */
     void *transport;   /* created by `network` */
     char node_id[NODE_ID_MAX];
     struct msg *asked;                /* the CLUSTER_START request, until it is answered */
-    struct cluster_settings settings; /* from that request, until the listener is open */
+    struct cluster_settings settings; /* from `asked`; stored until the listener is open */
     int failure;                      /* error to reply with once the transport is closed, or 0 */
     char why[512];
-    struct list leaving; /* requests that wait until the node has left */
+    struct list leaving; /* requests waiting for the node to leave the cluster */
 };
 
 /* The caller must first set the pointers that precede `state`. */

@@ -31,7 +31,8 @@ struct host_settings {
     char store_prefix[STORE_PREFIX_MAX]; /* "": the default */
     char metrics[ADDRESS_MAX];           /* HOST:PORT; "": disabled */
     char dashboard[ADDRESS_MAX];         /* HOST:PORT; "": disabled */
-    char agent[STORE_MAX];               /* the program with the `agent` command; "": dozor on the PATH */
+    /* The executable that provides the `agent` command; if empty, dozor is looked up in PATH. */
+    char agent[STORE_MAX];
 };
 
 /* The host options that config files and command lines accept. */
@@ -71,7 +72,7 @@ void cluster_settings_fini(struct cluster_settings *s);
 /* Reads the map given to cluster.start, and validates it as a whole. */
 int cluster_settings_read(struct cluster_settings *s, const uint8_t *data, size_t len, const char *path,
                           struct field_error *error);
-/* Reads the part that several nodes share, without checks that need a node id. */
+/* Reads the cluster settings that several nodes share, and skips the checks that need a node id. */
 int cluster_settings_read_part(struct cluster_settings *s, struct fields *x, struct read *r);
 /* Writes the settings as a map that another process can pass to cluster.start. */
 int cluster_settings_write(const struct cluster_settings *s, struct buf *out);

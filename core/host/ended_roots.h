@@ -1,9 +1,9 @@
-/* ended_roots.h - the root supervisors of this node that have exited and not been started again, for `dozor
- * status`, `why` and `start`.
- * Owns:    for each path, the record and spec of its last exit.
+/* ended_roots.h - the root supervisors of this node that have exited and have not been restarted. Used by
+ * `dozor status`, `dozor why` and `dozor start`.
+ * Owns:    for each supervisor path, the record of the last exit and the spec at that time.
  * Threads: one at a time.
  * Fails:   a record is dropped if memory runs out.
- * When a limit is exceeded the oldest records are dropped, starting with those of unnamed roots. */
+ * When a limit is exceeded the oldest records are dropped, starting with those of unnamed supervisors. */
 #ifndef HOST_ENDED_ROOTS_H
 #define HOST_ENDED_ROOTS_H
 
@@ -28,7 +28,7 @@ void ended_roots_put(struct ended_roots *t, const uint8_t *data, size_t len);
 void ended_roots_remove(struct ended_roots *t, const char *path, size_t len);
 /* Writes the list of all records, without the specs. */
 void ended_roots_build(const struct ended_roots *t, struct build *b);
-/* Writes the spec that the root had when it exited, or nil if there is none. */
+/* Writes the spec that the root supervisor had when it exited, or nil if there is none. */
 void ended_roots_build_spec(const struct ended_roots *t, struct build *b, const char *path, size_t len);
 
 #endif

@@ -1,6 +1,6 @@
 /* events.h - the event hub: receives events, numbers them and delivers them to subscribers.
- * Owns:    the recent events (history.h), the ended roots (ended_roots.h), the subscribers, and the
- *          subscriptions to other nodes' hubs while a local subscriber wants their events.
+ * Owns:    the recent events (history.h), the exited root supervisors (ended_roots.h), the subscribers, and
+ *          the subscriptions to other nodes' hubs for as long as a local subscriber needs remote events.
  * Threads: a hidden system process (rt->events), registered as "$events" so that hubs of other nodes find it.
  * Fails:   an event is lost if memory runs out, and a subscriber whose mailbox is full misses the event. A
  *          subscribe request replies with out_of_memory if memory runs out.
@@ -18,12 +18,12 @@
 #define EVENTS_NAME      "$events"
 #define EVENTS_MAX_TYPES 64u
 
-/* Creates the hub and sets rt->events. Call it on the system thread. */
+/* Creates the hub and sets rt->events. Must be called on the system thread. */
 int events_start(struct thread *t);
-/* Stops the hub after all earlier events have been delivered. Any thread. */
+/* Stops the hub after all earlier events have been delivered. May be called from any thread. */
 void events_stop(struct thread *t);
-/* Sends an event to the hub: a map with `type` and other fields. The event is lost if memory runs out. Any
- * thread. */
+/* Sends an event to the hub: a map with `type` and other fields. The event is lost if memory runs out. May be
+ * called from any thread. */
 void events_emit(struct thread *t, const uint8_t *data, size_t len);
 
 #endif

@@ -14,8 +14,8 @@
 /* The byte limit for child events and, separately, for other events. */
 #define HISTORY_BYTES (4u << 20)
 
-/* Restarts and moves are also counted in 15-minute slots for one day, because a crash loop evicts the events
- * themselves sooner than that. */
+/* Restarts and moves are also counted in 15-minute slots for one day, because a crash loop can evict the
+ * events themselves in less than a day. */
 #define HISTORY_SLOT_MS 900000u
 #define HISTORY_SLOTS   96u
 
@@ -44,7 +44,7 @@ struct event {
 /* Writes the event with two more fields, `timestamp` and `seq`. */
 void event_build(struct build *b, const struct event *event);
 
-/* Child events have a separate ring, so that they do not evict node and operator events. */
+/* Child events have a separate ring buffer, so that they do not evict node and operator events. */
 struct history {
     struct history_ring children;
     struct history_ring others;
@@ -55,7 +55,7 @@ void history_init(struct history *h);
 void history_fini(struct history *h);
 void history_add(struct history *h, const char *type, size_t type_len, const struct event *event);
 /* Writes the list of events at or after `since_ms` for which `wants` returns true (all of them if `wants` is
- * NULL). The events of each ring are in order, but the two rings are not merged. */
+ * NULL). Events from the same ring buffer are in chronological order, but the two buffers are not merged. */
 void history_build(const struct history *h, struct build *b, uint64_t since_ms,
                    bool (*wants)(const void *ctx, const char *type, size_t len), const void *ctx);
 /* Writes an unordered list of { at, restarts, moves } for the slots that have a nonzero count and begin at or

@@ -1,4 +1,4 @@
-/* host.h - one host: its components, their connections, and the order in which they start and stop.
+/* host.h - one host: its components, how they are connected, and the order in which they start and stop.
  * Owns:    all components. A program may have several hosts, which share nothing.
  * Threads: as documented on each member; the other members do not change between start and stop.
  * Fails:   host_init and host_start can fail; stopping never fails.
@@ -32,7 +32,7 @@ enum host_phase { HOST_NEW, HOST_STARTING, HOST_RUNNING, HOST_FINISHED, HOST_JOI
 struct host;
 
 /* A simulator supplies a host's time, randomness and network, and steps the host's threads with sched_step
- * after the start. In that case, call host_wait only after `on_finished` has run. */
+ * after the start. Under a simulator, call host_wait only after `on_finished` has run. */
 struct host_drive {
     struct env env;
     struct log log;
@@ -56,7 +56,7 @@ struct host_extension {
 struct host_setup {
     struct host_settings settings;
     int log_fd;
-    /* If not NULL, receives the log lines instead of log_fd. */
+    /* If not NULL, log lines are passed to this function instead of being written to log_fd. */
     void (*log_line)(void *ctx, const char *level, const char *line);
     void *log_ctx;
     const struct host_drive *drive; /* copied; NULL: the host has threads of its own */
@@ -75,8 +75,8 @@ struct host {
     struct sched sched;
     struct driver driver;
     struct behaviors behaviors;
-    /* Before the start, the owner may set c_behavior_exists, load_native, find_module and call_function;
-     * their ctx is the host. */
+    /* Before the host starts, its creator may set the callbacks c_behavior_exists, load_native, find_module
+     * and call_function. Each callback receives the host as its ctx. */
     struct vm_shared vm_shared;
     struct requests requests;
     struct host_cluster cluster;
@@ -86,12 +86,12 @@ struct host {
     bool driven; /* a simulator drives this host */
     uint64_t started_ns;
     _Atomic uint64_t overflow_ns; /* when mailbox_overflow was last reported */
-    uv_async_t interrupt;         /* on the system loop: host_interrupt wakes it */
+    uv_async_t interrupt;         /* on the system thread's loop; signalled by host_interrupt */
     _Atomic uint32_t interrupts;
     _Atomic bool interruptible;          /* `interrupt` may be signalled */
     _Atomic int thread_ids[THREADS_MAX]; /* kernel thread ids; each thread writes its own */
-    /* Called once, on a host thread, when everything except the threads has stopped. Set it before the
-     * start. */
+    /* Called once, on a host thread, when everything except the threads has stopped. Set this callback before
+     * starting the host. */
     void (*on_finished)(void *ctx);
     void *on_finished_ctx;
 
@@ -100,7 +100,7 @@ struct host {
     enum host_phase phase;
     int exit_code;
     bool has_script;
-    struct msg *script; /* the script's SPAWN, until the host runs */
+    struct msg *script; /* the script's SPAWN message, stored until the host is running */
     char *script_dir;
     char *dashboard_key; /* from the environment; NULL: none */
     uint32_t script_worker;
@@ -125,21 +125,22 @@ bool host_is_running(struct host *host);
 bool host_is_inside(const struct host *host);
 /* Initialises `t` as a context for sending messages from any thread. */
 void host_thread(struct host *host, struct thread *t);
-/* Logs the reason why the program exits, regardless of the log level. Any thread. */
+/* Logs why the program is exiting, regardless of the log level. May be called from any thread. */
 void host_log_failure(struct host *host, const char *what, const char *traceback);
 
 /* Runs the script in the SPAWN message `spawn` as the process `main`. `dir` is the directory that is searched
- * first for the script's modules, or NULL; it does not apply to workers that are already running. Takes
+ * first for the script's modules, or NULL. `dir` does not apply to workers that are already running. Takes
  * ownership of `spawn` and `dir`. Fails with ERR_STARTED (the host already has a script), ERR_CLOSED or
  * ERR_NOMEM. */
 int host_run_script(struct host *host, struct msg *spawn, char *dir);
-/* Starts a hidden internal process (such as "@control") on a dedicated worker, so that the process responds
- * while the other workers are busy. *worker must be 0 on the first call, which sets it to the worker that
- * later calls reuse. `out` receives the pid, and may be NULL. */
+/* Starts a hidden internal process (such as "@control") on a dedicated worker, so that the process stays
+ * responsive while the other workers are busy. *worker must be 0 on the first call. That call stores the new
+ * worker's index in *worker, and later calls reuse the same worker. `out` receives the pid, and may be
+ * NULL. */
 int host_spawn_apart(struct host *host, int *worker, const char *name, const struct buf *args,
                      struct pid *out);
-/* Sets the directory that is searched first for modules, for a host without a script. Call it before the
- * start. */
+/* Sets the directory that is searched first for modules, for a host without a script. Must be called before
+ * the host starts. */
 int host_set_script_dir(struct host *host, const char *dir);
 
 #endif

@@ -1,7 +1,7 @@
 /* requests.h - lets code outside any process (the threads of an embedding program, and the host itself) send
  * requests to processes.
- * Owns:    the open requests and monitors, each with its completion callback. They belong to a hidden system
- *          process, which receives the replies.
+ * Owns:    the open requests and monitors, each with its completion callback. The requests and monitors
+ *          belong to a hidden system process, which receives the replies.
  * Threads: any; callbacks run on whichever thread runs the system process, one at a time.
  * Fails:   ERR_NOMEM, ERR_CLOSED (the host is not running); the callback then never runs. Otherwise the
  *          callback runs exactly once, with ERR_CLOSED if the host stops first. */
@@ -19,18 +19,18 @@ typedef void (*request_done)(void *ctx, struct thread *t, int err, const uint8_t
 typedef void (*request_down)(void *ctx, struct thread *t, struct pid pid, const uint8_t *reason, size_t len);
 
 struct requests {
-    struct pid pid; /* of the system process */
+    struct pid pid; /* the pid of the system process */
     pthread_mutex_t lock;
-    struct map open;       /* lock: ref -> struct open_request */
-    struct heap deadlines; /* lock: requests with a deadline, in ms */
-    uint64_t armed_ms;     /* lock: when the next tick is due */
-    struct map monitors;   /* lock: ref -> struct monitor */
-    bool running;          /* lock */
+    struct map open;       /* guarded by `lock`; ref -> struct open_request */
+    struct heap deadlines; /* guarded by `lock`; requests with a deadline, in ms */
+    uint64_t armed_ms;     /* guarded by `lock`; when the next tick is due */
+    struct map monitors;   /* guarded by `lock`; ref -> struct monitor */
+    bool running;          /* guarded by `lock` */
 };
 
 void requests_init(struct requests *r);
 void requests_fini(struct requests *r);
-/* Creates the system process, which is killed when the host stops. Call it on the system thread. */
+/* Creates the system process, which is killed when the host stops. Must be called on the system thread. */
 int requests_start(struct requests *r, struct thread *t);
 
 /* Opens a request and sets *ref to the reference that its reply will carry. A `timeout_ms` of TIME_FOREVER

@@ -1,6 +1,6 @@
-/* service.h - the host's service process (rt->system): answers the requests that concern the host as a whole.
+/* service.h - the host's service process (rt->system): handles the requests that concern the host as a whole.
  * Threads: a C process on the system thread.
- * Fails:   requests are answered with error tables. */
+ * Fails:   a failed request receives an error table as its reply. */
 #ifndef HOST_SERVICE_H
 #define HOST_SERVICE_H
 
@@ -20,13 +20,13 @@ struct service_parts {
     struct requests *requests;
     struct host_cluster *cluster;
     struct host_shutdown *shutdown;
-    struct log_queue *log; /* NULL: the log goes to the program */
+    struct log_queue *log; /* NULL: log lines go to the embedding program's callback */
     uint64_t started_ns;   /* when the host started */
 };
 
-/* Creates the service process and sets rt->system. Call it on the system thread. */
+/* Creates the service process and sets rt->system. Must be called on the system thread. */
 int service_start(const struct service_parts *parts, struct thread *t);
-/* Terminates the service process. Call it on the system thread when that thread stops. */
+/* Terminates the service process. Must be called on the system thread when that thread stops. */
 void service_end(struct thread *t);
 
 #endif

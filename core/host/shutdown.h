@@ -28,13 +28,13 @@ struct requests;
 
 enum shutdown_step {
     SHUTDOWN_HOOKS,       /* the user's hooks, one after another */
-    SHUTDOWN_SERVERS,     /* all servers answer the requests that they have accepted */
-    SHUTDOWN_UNITS,       /* internal hooks of the stage "units", all at once */
-    SHUTDOWN_SUPERVISORS, /* root supervisors, from the last to the first */
-    SHUTDOWN_LAST,        /* internal hooks of the stage "last", all at once */
+    SHUTDOWN_SERVERS,     /* all servers finish the requests that they have accepted */
+    SHUTDOWN_UNITS,       /* internal hooks registered for the "units" stage, run concurrently */
+    SHUTDOWN_SUPERVISORS, /* root supervisors, in reverse start order */
+    SHUTDOWN_LAST,        /* internal hooks registered for the "last" stage, run concurrently */
     SHUTDOWN_CLUSTER,     /* the node leaves its cluster */
-    SHUTDOWN_PROCESSES,   /* all other processes, at once */
-    SHUTDOWN_KILL,        /* processes that did not stop, or were spawned meanwhile */
+    SHUTDOWN_PROCESSES,   /* all other processes are stopped concurrently */
+    SHUTDOWN_KILL,        /* kills processes that did not stop or were spawned in the meantime */
     SHUTDOWN_DONE,
 };
 
@@ -43,7 +43,8 @@ struct shutdown_hook {
     enum shutdown_step step;
 };
 
-/* The context of one step's callbacks. Those that arrive after the step was abandoned are ignored. */
+/* The context passed to the callbacks of one shutdown step. Callbacks that run after the step has been
+ * abandoned are ignored. */
 struct shutdown_token {
     struct host_shutdown *shutdown;
     enum shutdown_step step;
@@ -54,30 +55,32 @@ struct host_shutdown {
     struct driver *driver;
     struct host_cluster *cluster;
     struct listeners *listeners;
-    uint64_t timeout_ms; /* for all steps together */
+    uint64_t timeout_ms; /* the total time limit for all steps */
     void *ctx;           /* passed to the two callbacks below */
     /* Called when everything except the threads has stopped. */
     void (*finished)(void *ctx, int exit_code);
     /* Called when the script has failed, to log the error regardless of the log level. */
     void (*script_failed)(void *ctx, const char *what, const char *traceback);
-    bool keep; /* set before the start: keep running after the last root supervisor gives up */
+    /* If true, the host keeps running after its last root supervisor exceeds its restart limit. Set this
+     * field before starting the host. */
+    bool keep;
 
     pthread_mutex_t lock;
-    bool begun;                  /* lock */
-    int exit_code;               /* lock */
-    struct shutdown_hook *hooks; /* lock */
-    size_t hook_count;           /* lock */
-    bool has_script;             /* lock */
-    bool script_done;            /* lock, for writes only */
-    enum shutdown_step step;     /* lock, for writes only */
-    /* The rest belongs to the system thread. */
-    bool by_signal; /* the steps are logged at the level info instead of debug */
+    bool begun;                  /* guarded by `lock` */
+    int exit_code;               /* guarded by `lock` */
+    struct shutdown_hook *hooks; /* guarded by `lock` */
+    size_t hook_count;           /* guarded by `lock` */
+    bool has_script;             /* guarded by `lock` */
+    bool script_done;            /* writes are guarded by `lock` */
+    enum shutdown_step step;     /* writes are guarded by `lock` */
+    /* Only the system thread uses the remaining fields. */
+    bool by_signal; /* if true, the steps are logged at info level instead of debug */
     uint64_t begun_ns;
     struct shutdown_token tokens[SHUTDOWN_DONE];
     uint64_t step_limit; /* the timer request for the current step's deadline */
-    size_t rounds;       /* how often the current step has waited */
-    size_t waiting;      /* replies still to come */
-    struct pid *pids;    /* processes that the current step stops */
+    size_t rounds;       /* how many times the current step has waited */
+    size_t waiting;      /* the number of outstanding replies */
+    struct pid *pids;    /* processes that the current step is stopping */
     size_t pid_count;
     size_t next;         /* index into `hooks` or `pids` */
     struct pid hook;     /* the user's hook that is running */
@@ -94,15 +97,15 @@ bool host_shutdown_begun(struct host_shutdown *s);
  * receives { type = "shutdown" }, and the shutdown waits for it to exit. Fails with ERR_NOMEM or
  * ERR_TOOLARGE, or with ERR_SHUTDOWN for an internal hook whose step has already begun. */
 int host_shutdown_add_hook(struct host_shutdown *s, struct pid pid, enum shutdown_step step);
-/* Announces that a script will run. The script counts as running from this call until it is done, so that the
- * host is not considered ready before then. */
+/* Announces that a script will run. The script counts as running from this call until
+ * host_shutdown_script_done, so that the host is not reported as ready too early. */
 void host_shutdown_expect_script(struct host_shutdown *s);
 bool host_shutdown_script_runs(struct host_shutdown *s);
-/* Reports that the script's process has exited. Call it from a callback of requests.h. */
+/* Reports that the script's process has exited. Must be called from a requests.h callback. */
 void host_shutdown_script_done(struct host_shutdown *s, struct thread *t, const uint8_t *reason, size_t len);
 /* Stops the host if its script has returned and nothing that could do work remains. Also stops the host, with
- * exit code 1, if the last root supervisor has given up and `keep` is not set. `shutdown` is a struct
- * host_shutdown. */
+ * exit code 1, if the last root supervisor has exceeded its restart limit and `keep` is not set. `shutdown`
+ * points to a struct host_shutdown. */
 void host_shutdown_look(void *shutdown, struct thread *t);
 
 #endif

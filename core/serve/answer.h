@@ -1,9 +1,10 @@
-/* answer.h - what a behaviour returns or casts to an HTTP connection: data, or a value made by dozor.http.
- * Owns:    nothing; it points into the value.
+/* answer.h - the values that a behaviour returns or casts to an HTTP connection. Each is either plain data or
+ * a value created by dozor.http.
+ * Owns:    nothing; a struct answer points into the encoded value.
  * Threads: any; pure.
  * Fails:   never.
- * lua/dozor/http.lua marks its values with the key `true`, whose value names the kind. A JSON object has only
- * strings as keys, so a client cannot forge one. */
+ * lua/dozor/http.lua tags each table that it creates by storing the table's kind under the boolean key
+ * `true`. JSON objects have only string keys, so a client cannot forge a tagged table. */
 #ifndef SERVE_ANSWER_H
 #define SERVE_ANSWER_H
 
@@ -11,7 +12,7 @@
 #include "term/read.h"
 
 enum answer_kind {
-    ANSWER_DATA,     /* any value without the mark; it is the body */
+    ANSWER_DATA,     /* any untagged value, which is used as the body */
     ANSWER_RESPONSE, /* { status =, headers =, body =, stream = } */
     ANSWER_TEXT,     /* { body = }: a WebSocket message of this type */
     ANSWER_BINARY,
@@ -33,15 +34,15 @@ struct answer {
 struct written {
     bool last;           /* the connection closes after this reply */
     int status;          /* the status, if the reply was an HTTP response */
-    const char *warning; /* a likely mistake of the behaviour; a static string */
+    const char *warning; /* a static string that describes a likely mistake in the behaviour */
 };
 
 void answer_read(const uint8_t *value, size_t len, struct answer *out);
-/* Begins a marked map. The caller adds `fields` pairs. */
+/* Begins a map that is tagged with `kind`. The caller must then add `fields` key-value pairs. */
 void answer_build(struct build *b, enum answer_kind kind, uint32_t fields);
-/* False if the body is not a string. */
+/* Gets the body as a string. Returns false if the body is not a string. */
 bool answer_string(const struct answer *a, const char **s, size_t *len);
-/* Appends the body: a string as it is, any other value as JSON. */
+/* Appends the body to `out`. A string is appended unchanged, and any other value is encoded as JSON. */
 int answer_write_body(const struct answer *a, struct buf *out);
 
 #endif

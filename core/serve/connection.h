@@ -1,14 +1,14 @@
-/* connection.h - the process of one connection: it reads messages, calls the connection's handler with
- * each, and writes the replies in request order.
+/* connection.h - the process that serves one connection. The process reads messages, passes each message to
+ * the connection's handler, and writes the replies in request order.
  * Owns:    the socket, the handler (a process that runs the listener's behaviour), input that is not yet
  *          handled, and replies that are not yet sent.
  * Threads: the worker on which the process was created; connection_start on any thread.
  * Fails:   any failure ends only this connection.
  *
  * The connection ends when the client has closed it and has received its replies, when the handler exits,
- * on a timeout, or when its parent, the listener, exits. A SEND, CAST or CALL to the connection is written
- * on arrival; a CALL gets its reply once the socket has accepted the data. With HTTP, these messages wait
- * until a pending response opens a stream or a WebSocket. */
+ * on a timeout, or when its parent, the listener, exits. A SEND, CAST or CALL to the connection is written to
+ * the client as soon as it arrives. A CALL gets its reply once the socket has accepted the data. On an HTTP
+ * connection, such messages are queued until a pending response opens a stream or a WebSocket. */
 #ifndef SERVE_CONNECTION_H
 #define SERVE_CONNECTION_H
 
@@ -29,9 +29,10 @@ struct connection_start {
 /* Creates the connection process on `thread`. The listener receives a CHILD_EXIT when the process exits or
  * fails to start. Returns 0 or ERR_NOMEM; on failure the caller still owns `options` and `fd`. */
 int connection_start(struct thread *from, uint32_t thread, const struct connection_start *start);
-/* Counts the request with this ref under a route. Does nothing unless `pid` is a connection of this thread. */
+/* Attributes the request with this ref to a route in the HTTP metrics. Does nothing unless `pid` is a
+ * connection on this thread. */
 void connection_name_route(struct thread *t, struct pid pid, uint64_t ref, const char *route, size_t len);
-/* "10.0.0.7:40112" or "[::1]:40112". */
+/* Formats an address, such as "10.0.0.7:40112" or "[::1]:40112". */
 void connection_format_address(const struct sockaddr_storage *address, char out[PEER_TEXT]);
 bool connection_is(const struct proc *p);
 

@@ -1,4 +1,4 @@
-/* http.h - HTTP/1.1 requests as messages. llhttp parses; only this file uses it.
+/* http.h - converts HTTP/1.1 requests to messages. This is the only module that uses the llhttp parser.
  * Owns:    the state of a partially received request.
  * Threads: one at a time; performs no I/O.
  * Fails:   an invalid request gets a response with status 400 or higher, and then the connection closes. */
@@ -16,7 +16,7 @@ struct websocket;
  * the request asks for a WebSocket upgrade. */
 bool http_read(struct http **request, const struct serve_options *o, const uint8_t *data, size_t len,
                struct build *value, struct found *out, struct websocket **upgrade);
-/* True for a valid name of a method or a header (RFC 9110, section 5.6.2). */
+/* Returns true if `s` is a valid method or header name (RFC 9110, section 5.6.2). */
 bool http_is_token(const char *s, size_t len);
 void http_free(struct http *request); /* accepts NULL */
 

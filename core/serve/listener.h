@@ -1,12 +1,12 @@
 /* listener.h - the process that accepts connections and spreads them over the workers.
  * Owns:    the listening socket; the connections end when the listener exits.
  * Threads: the listener's worker; listeners_* on any thread.
- * Fails:   the start fails with the reason why the address cannot be bound.
+ * Fails:   if the address cannot be bound, the listener fails to start and reports the reason.
  *
- * lua/dozor/listener.lua starts the listener. It replies to the call "stats" with { address=,
- * connections=, accepted= }. A STOP or REQ_DRAIN_SERVER drains it: it stops accepting, and its connections
- * reply to the requests that have already arrived. Draining has no time limit of its own; REQ_CUT_OFF or
- * an exit signal cuts it short. */
+ * lua/dozor/listener.lua starts the listener. The listener replies to the call "stats" with { address=,
+ * connections=, accepted= }. A STOP or REQ_DRAIN_SERVER message drains the listener: it stops accepting
+ * connections, and the existing connections reply to the requests that have already arrived. Draining has no
+ * time limit of its own; REQ_CUT_OFF or an exit signal cuts it short. */
 #ifndef SERVE_LISTENER_H
 #define SERVE_LISTENER_H
 
@@ -17,21 +17,23 @@
 
 /* The listeners that a host drains when it shuts down. */
 struct listeners {
-    struct metrics *metrics; /* where their requests are counted, or NULL */
+    struct metrics *metrics; /* the registry for the listeners' request metrics, or NULL */
     pthread_mutex_t lock;
     struct list all; /* guarded by `lock` */
-    bool closed;     /* guarded by `lock`; new listeners accept no connections */
+    bool closed;     /* guarded by `lock`; if true, new listeners accept no connections */
 };
 
 void listeners_init(struct listeners *all, struct metrics *metrics);
 void listeners_fini(struct listeners *all);
-/* Calls visit for each listener, under the lock. Listeners that start later accept no connections. */
+/* Calls `visit` for each listener while holding the lock. Listeners that start later accept no
+ * connections. */
 void listeners_close(struct listeners *all, struct thread *t,
                      void (*visit)(void *ctx, struct thread *t, struct pid listener), void *ctx);
 
-/* True if the SPAWN requests a listener: its name is "@listener", and options.h describes its arguments. */
+/* Returns true if the SPAWN message requests a listener, that is, if the behaviour name is "@listener".
+ * options.h describes the listener's arguments. */
 bool listener_is(const struct spawn *s);
-/* The `spawn` port for listeners. Takes ownership of the message. */
+/* Starts a listener in response to a SPAWN message. Takes ownership of the message. */
 void listener_spawn(struct listeners *all, struct thread *t, struct slot *slot, struct msg *spawn);
 /* Ends the listeners and connections of this thread. Called when the thread stops. */
 void listener_end_all(struct thread *t);

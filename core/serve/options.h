@@ -1,6 +1,7 @@
 /* options.h - the options of a listener, shared with its connections.
  * Owns:    the strings and terms in the options.
- * Threads: any; reference-counted. Constant once the listener runs, except for `unsent` and `logged_s`.
+ * Threads: any; reference-counted. Immutable once the listener is running, except for `unsent` and
+ *          `logged_s`.
  * Fails:   ERR_FORMAT, ERR_NOMEM. */
 #ifndef SERVE_OPTIONS_H
 #define SERVE_OPTIONS_H
@@ -13,14 +14,15 @@ enum framing {
     FRAMING_LINES,  /* a line is a message */
     FRAMING_JSON,   /* a line of JSON is a message */
     FRAMING_LENGTH, /* each message has a 4-byte big-endian length prefix */
-    FRAMING_RAW,    /* bytes that arrive together are a message */
+    FRAMING_RAW,    /* bytes that arrive together form a message */
     FRAMING_HTTP,   /* an HTTP request is a message */
     FRAMING_COUNT,
 };
 
 #define PEER_TEXT 72u /* "[" + address + "]:" + port */
 
-/* Topics that connections log. Logging is rate-limited per topic and server. */
+/* Categories (topics) of the log messages that connections write. Logging is rate-limited per topic and
+ * server. */
 enum serve_topic {
     TOPIC_IDLE,
     TOPIC_MESSAGE_TIMEOUT,
@@ -28,7 +30,7 @@ enum serve_topic {
     TOPIC_MESSAGE_SIZE,
     TOPIC_UNSENT,
     TOPIC_UNSENT_TOTAL,
-    TOPIC_RESPONSE, /* this and the following topics are mistakes of the behaviour, logged once */
+    TOPIC_RESPONSE, /* this and the following topics are mistakes in the behaviour, and are logged once */
     TOPIC_TEXT,
     TOPIC_STRAY_CAST,
     TOPIC_COUNT,
@@ -48,15 +50,15 @@ struct serve_options {
     const uint8_t *args; /* an array term: the behaviour's own arguments */
     size_t args_len;
     uint32_t thread; /* the worker whose Lua state has the behaviour; 0: any worker */
-    bool internal;   /* serves the host's metrics or dashboard, and keeps doing so during a shutdown */
+    bool internal;   /* serves the host's metrics or dashboard, and keeps serving during a shutdown */
     uint32_t max_connections;
-    uint32_t max_pending; /* limit on messages of one connection that await a reply */
+    uint32_t max_pending; /* per-connection limit on messages that are awaiting a reply */
     uint64_t max_message_bytes;
     uint64_t max_unsent_bytes;
-    uint64_t max_unsent_total_bytes; /* of all connections together */
+    uint64_t max_unsent_total_bytes; /* limit for all connections combined */
     uint64_t idle_timeout_ms;        /* time allowed without a message */
-    uint64_t message_timeout_ms;     /* from the first byte of a message to its last */
-    uint64_t write_timeout_ms;       /* time for a client to read some of its output */
+    uint64_t message_timeout_ms;     /* time allowed from the first byte of a message to its last */
+    uint64_t write_timeout_ms;       /* time allowed for a client to read some pending output */
     uint8_t bytes[];
 };
 

@@ -19,24 +19,25 @@ enum body_framing {
 struct body {
     uint64_t left; /* BODY_SIZED: bytes remaining */
     enum body_framing framing;
-    bool is_events; /* server-sent events, which may end anywhere: the client reconnects */
+    bool is_events; /* server-sent events; the stream may end at any point, because the client reconnects */
 };
 
 struct websocket;
 
-/* What a response depends on besides the reply. */
+/* The inputs, other than the reply itself, that are needed to write a response. */
 struct response_to {
-    unsigned flags;            /* of the request: enum found_flag */
+    unsigned flags;            /* the request's flags: enum found_flag */
     struct websocket *upgrade; /* set if the request asked for an upgrade; status 101 opens the WebSocket */
     uint64_t now_s;            /* Unix time, for the Date header */
 };
 
-/* Appends the response for a REPLY. With `stream = true` it opens `body`. */
+/* Appends the response for a REPLY. If the reply has `stream = true`, also opens `body` for streaming. */
 int response_write(const struct msg *reply, const struct response_to *to, struct body *body, struct buf *out,
                    struct written *written);
-/* Appends a chunk to an open body. ERR_TOOLARGE: it exceeds the Content-Length. */
+/* Appends a chunk to an open body. Returns ERR_TOOLARGE if the chunk would exceed the Content-Length. */
 int response_push(struct body *body, const struct answer *chunk, struct buf *out, struct written *written);
-/* Closes the body. Unless it is `complete`, the client can tell that it was cut short. */
+/* Closes the body. If `complete` is false, the body ends in a way that lets the client detect the
+ * truncation. */
 int response_end(struct body *body, bool complete, struct buf *out);
 
 #endif

@@ -1,7 +1,8 @@
 /* websocket.h - the server side of RFC 6455, without extensions: converts between frames and messages.
  * Owns:    a partially received message.
  * Threads: one at a time; performs no I/O.
- * Fails:   a protocol violation by the client gets a close frame that identifies the violation. */
+ * Fails:   if the client violates the protocol, the server sends a close frame that identifies the
+ *          violation. */
 #ifndef SERVE_WEBSOCKET_H
 #define SERVE_WEBSOCKET_H
 
@@ -21,7 +22,7 @@ enum close_code {
 };
 
 struct websocket {
-    bool open;          /* the upgrade was accepted; all further data is frames */
+    bool open;          /* the upgrade was accepted; all further data consists of frames */
     bool closed;        /* a close frame has been written */
     bool is_text;       /* the partial message is a text message */
     bool begun;         /* a partial message exists */
@@ -30,14 +31,15 @@ struct websocket {
     char accept[32];    /* the value of Sec-WebSocket-Accept */
 };
 
-/* Creates the state for a request with this Sec-WebSocket-Key. NULL when out of memory. */
+/* Creates the state for a request with this Sec-WebSocket-Key. Returns NULL when out of memory. */
 struct websocket *websocket_new(const char *key, size_t len);
 void websocket_free(struct websocket *w); /* accepts NULL */
 
-/* Like stream_read. A text message becomes a string, a binary message an ANSWER_BINARY. */
+/* Like stream_read. A text message becomes a string, and a binary message becomes an ANSWER_BINARY value. */
 bool websocket_read(struct websocket *w, const struct serve_options *o, const uint8_t *data, size_t len,
                     struct build *value, struct found *out);
-/* Appends a message or a close frame. A plain string becomes a binary message if `binary`, else a text message. */
+/* Appends a message or a close frame. A plain string is sent as a binary message if `binary` is true, and
+ * otherwise as a text message. */
 int websocket_push(struct websocket *w, const struct answer *a, bool binary, struct buf *out,
                    struct written *written);
 /* Appends a ping frame. */

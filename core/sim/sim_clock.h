@@ -1,5 +1,5 @@
-/* sim_clock.h - the clock of one simulated host. It starts at an arbitrary value and runs slightly fast or
- * slow. An exact clock shows whole milliseconds.
+/* sim_clock.h - the clock of one simulated host. The clock starts at an arbitrary value and runs slightly
+ * fast or slow. In exact mode, the clock reports whole milliseconds.
  * Owns:    nothing.
  * Threads: one. */
 #ifndef SIM_SIM_CLOCK_H
@@ -12,7 +12,7 @@
 #define SIM_MS    UINT64_C(1000000)
 
 struct sim_clock {
-    const uint64_t *now_ns; /* the true time */
+    const uint64_t *now_ns; /* the simulation's true (global) time */
     uint64_t born_ns;       /* the true time at which this clock showed base_ns */
     uint64_t base_ns;
     int64_t ppm;       /* drift in parts per million; positive is fast */
@@ -28,8 +28,8 @@ static inline uint64_t sim_clock_local(const struct sim_clock *c)
     return c->exact ? shown - shown % SIM_MS : shown;
 }
 
-/* Returns the true time at which the clock shows at least local_ns, or the current true time if it already
- * does. */
+/* Converts a local clock reading to the simulation's true time: returns the time at which the clock will have
+ * reached local_ns. Returns the current true time if the clock has already reached local_ns. */
 static inline uint64_t sim_clock_true(const struct sim_clock *c, uint64_t local_ns)
 {
     uint64_t shown = sim_clock_local(c);

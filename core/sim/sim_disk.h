@@ -20,8 +20,8 @@ struct sim_disk {
 };
 
 /* Writes the data at offset `at` (at most the file size) and truncates the file after it. Returns false if
- * the writer's access is `broken`. Such a write sometimes takes effect anyway, as when a connection breaks
- * before the reply arrives. */
+ * `broken` is set, meaning that the writer has lost access to the disk. A failed write sometimes takes effect
+ * anyway, as when a connection breaks before the reply arrives. */
 bool sim_disk_write(struct sim_disk *d, struct sim_rand *rand, bool broken, size_t at, const void *data,
                     size_t len);
 /* Makes all earlier writes survive a power cut. */

@@ -31,34 +31,35 @@ struct sim_env {
     uint64_t busy_until_ns[THREADS_MAX];
     uint64_t change; /* counts events that may give a thread of the host work */
     struct sim_ahead ahead[THREADS_MAX];
-    uint64_t stepped_ns; /* with an exact clock: the time of the last turn */
-    uint32_t turns;      /* with an exact clock: turns since all threads were last idle */
+    uint64_t stepped_ns; /* with an exact clock: the time of the last step */
+    uint32_t turns;      /* with an exact clock: steps since all threads were last idle */
 };
 
 /* The clock starts at a random value and runs up to 0.25 % fast or slow, and the wall clock has a different
- * offset in each incarnation of a host. All these values are drawn from `run`. The caller keeps ownership of
- * `name`. */
+ * offset in each incarnation of a host. All these values are drawn from the random number generator `run`.
+ * The caller keeps ownership of `name`. */
 void sim_env_init(struct sim_env *e, struct sim_rand *run, struct sim_trace *trace, const char *name);
-/* Makes the host's clock exact. Turns then take negligible time, so time advances mainly while all threads
- * are waiting. */
+/* Switches the host's clock to exact mode. Running code then takes negligible time, so time advances mainly
+ * while all threads are waiting. */
 void sim_env_be_exact(struct sim_env *e);
-/* These return the env and log interfaces that the core uses. Both results point to `e`. */
+/* These functions return the env and log interfaces that the core uses. Both results point to `e`. */
 struct env sim_env_of(struct sim_env *e);
 struct log sim_env_log(struct sim_env *e, enum log_level level);
 
-/* Returns the true time at which the thread next has work: now if work is queued, otherwise when a timer is
- * due or data arrives at `station` (the system thread's station, or NULL). The time is postponed while the
- * thread is busy or frozen. Returns SIM_NEVER if no work is pending. A result at or after `limit_ns` need not
- * be exact. */
+/* Returns the true time at which the thread next has work. If work is queued, the result is the current time.
+ * Otherwise it is the time at which a timer is due or data arrives at `station` (the system thread's network
+ * endpoint, or NULL). The time is postponed while the thread is busy or frozen. Returns SIM_NEVER if no work
+ * is pending. A result at or after `limit_ns` need not be exact. */
 uint64_t sim_env_next(struct sim_env *e, uint32_t thread, struct worker *w, const struct sim_station *station,
                       uint64_t limit_ns);
-/* Call after sending to a process of the host from outside the host's own turns. */
+/* Call this function after code outside the host has sent a message to one of the host's processes. */
 static inline void sim_env_changed(struct sim_env *e)
 {
     e->change++;
 }
-/* Runs one turn of the thread and marks the thread busy for the simulated duration of the turn: usually
- * microseconds, occasionally much longer (as with garbage collection or preemption by another program). */
+/* Runs one step of the thread, and marks the thread as busy for the simulated duration of that step. The
+ * duration is usually microseconds, but occasionally much longer (as with garbage collection or preemption by
+ * another program). */
 void sim_env_step(struct sim_env *e, struct worker *w, struct sim_rand *run);
 
 #endif

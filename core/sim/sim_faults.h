@@ -18,7 +18,7 @@ enum sim_fault {
     SIM_STORE,     /* one host or all hosts cannot use the store for a while */
     SIM_TANGLE,    /* each direction between two hosts is blocked or left open at random */
     SIM_STOP,      /* a host stops gracefully and starts again, as in a rolling restart */
-    SIM_DRIFT,     /* clocks run up to 5 % too fast or too slow; the world applies this when a host starts */
+    SIM_DRIFT,     /* clocks run up to 5 % too fast or too slow; applied when a host starts */
     SIM_FAULTS
 };
 #define SIM_ALL_FAULTS  ((1u << SIM_FAULTS) - 1)
@@ -44,7 +44,7 @@ struct sim_world {
     void (*crash)(void *ctx, int host, bool power_cut);
     void (*start)(void *ctx, int host);
     void (*break_store)(void *ctx, int host, uint64_t until_ns); /* NULL without SIM_STORE */
-    void (*stop)(void *ctx, int host); /* NULL without SIM_STOP; the world calls sim_faults_stopped later */
+    void (*stop)(void *ctx, int host); /* NULL without SIM_STOP; must later call sim_faults_stopped */
     void (*troubled)(void *ctx);       /* called when a fault begins or ends */
 };
 
@@ -66,8 +66,8 @@ static inline uint64_t sim_faults_next(const struct sim_faults *f)
 void sim_faults_step(struct sim_faults *f);
 /* Schedules a host that exited on its own to restart at `at_ns`. */
 void sim_faults_bring_back(struct sim_faults *f, int host, uint64_t at_ns);
-/* Call when a host has stopped. Returns true if SIM_STOP requested the stop; the host then restarts after a
- * delay. */
+/* Call this function when a host has stopped. Returns true if SIM_STOP requested the stop; the host then
+ * restarts after a delay. */
 bool sim_faults_stopped(struct sim_faults *f, int host);
 /* Ends all faults and injects no new ones. */
 void sim_faults_heal(struct sim_faults *f);

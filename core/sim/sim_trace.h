@@ -9,7 +9,7 @@
 
 struct sim_trace {
     bool print;
-    bool silent; /* notes are neither printed nor hashed */
+    bool silent; /* trace notes are neither printed nor hashed */
     uint64_t hash;
     uint64_t lines;
     uint64_t steps;

@@ -10,16 +10,16 @@
 #include <stdint.h>
 #include "base/log.h"
 
-#define CRASH_LINES 10u /* reports per behaviour per second */
+#define CRASH_LINES 10u /* maximum crash reports per behaviour per second */
 
 struct crash_rate {
     uint64_t second;
-    uint32_t reported; /* in that second */
+    uint32_t reported; /* number of crashes reported during `second` */
     uint32_t left_out; /* suppressed reports that have not been summarized yet */
 };
 
-/* True if this crash may be reported. The first suppressed crash sets *over_ns to the end of the current
- * second, when crash_rate_report is due; all other calls set it to 0. */
+/* Returns true if this crash may be reported. The first suppressed crash sets *over_ns to the end of the
+ * current second, which is the time to call crash_rate_report. All other calls set *over_ns to 0. */
 bool crash_rate_admit(struct crash_rate *r, uint64_t now_ns, uint64_t *over_ns);
 /* Logs the number of suppressed reports, if any. */
 void crash_rate_report(struct crash_rate *r, const struct log *log, const char *behavior);

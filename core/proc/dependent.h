@@ -1,8 +1,8 @@
 /* dependent.h - processes that belong to another process. A dependent exits with its parent, whatever the
  * reason, and the parent's exit completes only when all its dependents have exited.
- * Owns:    nothing: a dependent is recorded as a marked monitor of the parent (links.h).
+ * Owns:    nothing. A dependent is recorded as one of the parent's monitors, with a flag set (links.h).
  * Threads: the thread of the parent.
- * Fails:   never: if the record cannot be allocated, the dependent is killed. */
+ * Fails:   never. If the record cannot be allocated, the dependent is killed. */
 #ifndef PROC_DEPENDENT_H
 #define PROC_DEPENDENT_H
 
@@ -11,7 +11,7 @@
 /* Makes `dependent` a dependent of p, which becomes its parent unless it already has one. `shutdown_ms` is
  * the time the dependent is given to exit; 0 if unknown. */
 void dependent_add(struct thread *t, struct proc *p, struct pid dependent, uint64_t shutdown_ms);
-/* Transfers a dependent of `by` to `parent`, another process on this host. */
+/* Transfers a dependent from the process `by` to `parent`, another process on this host. */
 void dependent_give(struct thread *t, struct proc *by, struct pid parent, struct pid dependent,
                     uint64_t shutdown_ms);
 /* Handles the MSG_DEPENDENT that dependent_give has sent. */
@@ -22,14 +22,13 @@ void dependent_on_message(struct thread *t, struct proc *p, const struct msg *m)
 bool dependent_end_all(struct thread *t, struct proc *p);
 /* Stops waiting for the dependents of p. */
 void dependent_forget_all(struct proc *p);
-/* If p is waiting for its dependents to exit, call dependent_hurry when its supervisor is gone and
- * dependent_kill_all when p is killed. Neither has any effect on a process that is not waiting for
- * dependents. */
+/* Call dependent_hurry when the supervisor of p is gone, and dependent_kill_all when p is killed. Both
+ * functions have an effect only while p is waiting for its dependents to exit. */
 void dependent_hurry(struct thread *t, struct proc *p);
 void dependent_kill_all(struct thread *t, struct proc *p);
 
-/* True when this DOWN comes from a dependent; its record is removed. If the dependent was a supervisor that
- * gave up, p is stopped for the same reason. */
+/* Returns true, and removes the dependent's record, if this DOWN message is from a dependent. If the
+ * dependent was a supervisor that gave up restarting its children, p is stopped with the same reason. */
 bool dependent_down(struct thread *t, struct proc *p, const struct msg *m);
 /* True if the last dependent of p has exited, so process_finish must be called. */
 bool dependent_is_last(const struct proc *p);

@@ -1,28 +1,29 @@
-/* ending.h - how a process ends, and how messages for an ended process are answered.
- * Threads: the one the process lives on.
+/* ending.h - handles the exit of a process, and messages that are sent to a process that has exited.
+ * Threads: the thread of the process.
  * Fails:   never. */
 #ifndef PROC_ENDING_H
 #define PROC_ENDING_H
 
 #include "proc/proc.h"
 
-/* Marks the process as exiting. A second call has no effect, except that a kill aborts a running
- * `terminate`. how_flags: PROC_NO_TERMINATE or 0. Adds its own reference to `reason`. */
+/* Marks the process as exiting. A second call has no effect, except that a kill aborts a running `terminate`.
+ * `how_flags` is PROC_NO_TERMINATE or 0. The function takes its own reference to `reason`. */
 void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, unsigned how_flags);
-/* Completes the exit, after `terminate` has run or been skipped. Frees the names and the slot in one step,
- * notifies links, monitors, callers, senders of a STOP and the supervisor, and then calls kind->dispose. */
+/* Completes the exit, after `terminate` has run or been skipped. First frees the process's names and slot in
+ * one step. Then notifies linked and monitoring processes, pending callers, the senders of STOP messages and
+ * the supervisor. Finally calls kind->dispose. */
 void process_finish(struct thread *t, struct proc *p);
 /* Fails an undelivered CALL because the process is exiting. The caller still owns the message, which no
  * longer needs a reply. */
 void process_answer_ahead(struct thread *t, struct proc *p, struct msg *m);
-/* Ends a process whose supervisor is gone without having stopped it; `terminate` runs. `allowed_ms`: its
- * shutdown_timeout; 0: not known; TIME_FOREVER: no limit. */
+/* Ends an orphan: a process whose supervisor is gone and did not stop it. The `terminate` callback runs.
+ * `allowed_ms` is the process's shutdown_timeout, 0 if that is unknown, or TIME_FOREVER for no limit. */
 void process_end_orphan(struct thread *t, struct proc *p, struct blob *reason, uint64_t allowed_ms);
-/* Kills an orphan whose time to exit has expired (REQ_END_ORPHAN). */
+/* Kills an orphan that has not exited within its shutdown timeout (REQ_END_ORPHAN). */
 void process_kill_orphan(struct thread *t, struct proc *p);
 
-/* Fails the start of a process whose init has not returned. The spawner gets this error table once the
- * process is gone. `error` NULL: the table of the code `err`. */
+/* Fails the start of a process whose init has not returned. The spawner receives the error table `error`
+ * after the process has exited. If `error` is NULL, the table is built from the code `err`. */
 void process_fail_start(struct proc *p, const uint8_t *error, size_t len, int err);
 /* Rejects a spawn before a process exists (unknown behaviour, name taken, ...): replies with the error
  * table, then frees the slot and the message. */
@@ -34,7 +35,7 @@ void process_refuse_with(struct thread *t, struct slot *slot, struct msg *spawn,
 /* Handles a message whose recipient no longer exists: requests fail with noproc, other messages are freed.
  * Takes ownership of the message. */
 void process_bounce(struct thread *t, struct msg *msg);
-/* Like process_bounce, with another error (noconnection). */
+/* Like process_bounce, but requests fail with `err` (such as noconnection) instead of noproc. */
 void process_bounce_with(struct thread *t, struct msg *msg, int err);
 
 #endif

@@ -5,10 +5,10 @@
 
 #include "proc/rt.h"
 
-/* Delivers the message to its process. If the process has exited, a sender that expects a reply gets one.
- * Takes ownership of the message. */
+/* Delivers the message to its process. If the process has exited, a sender that expects a reply still
+ * receives a reply. Takes ownership of the message. */
 void inbox_deliver(struct thread *t, struct msg *msg);
-/* Implements the port `deliver` (rt.h). */
+/* Implements the `deliver` callback of struct ports (rt.h). */
 void inbox_arrive(struct thread *t, struct slot *slot, struct msg *msg, int err);
 
 #endif

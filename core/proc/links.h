@@ -1,6 +1,6 @@
 /* links.h - links and monitors, stored as one record on each side.
- * Owns:    the records. Each contains a preallocated notification for the other side, so an exit cannot
- *          fail.
+ * Owns:    the records. Each record contains a preallocated notification for the other side, so an exit
+ *          cannot fail.
  * Threads: the thread of the process.
  * Fails:   ERR_NOMEM when a link or monitor is created; removing one never fails. */
 #ifndef PROC_LINKS_H
@@ -12,19 +12,21 @@
 #include "proc/rt.h"
 
 enum link_kind {
-    LINK_MUTUAL,    /* a link: both sides have such a record */
+    LINK_MUTUAL,    /* a link; each of the two processes has a record of this kind */
     LINK_MONITORS,  /* this process monitors `other` under `ref` */
     LINK_MONITORED, /* `other` monitors this process under `ref` */
-    LINK_PARENT,    /* `other` is this process's supervisor on another node, whose loss ends it */
+    /* `other` is this process's supervisor on another node; this process exits if the supervisor is lost. */
+    LINK_PARENT,
 };
 
-/* Whether `other` of a LINK_MONITORS record is a dependent of this process (dependent.h), and of which kind. */
+/* In a LINK_MONITORS record: whether `other` is a dependent of this process (dependent.h) and, if so, whether
+ * it is a supervisor. */
 enum dependent { DEPENDENT_NONE, DEPENDENT_PROCESS, DEPENDENT_SUPERVISOR };
 
 struct proc_link {
-    struct list all;     /* proc_links.all */
-    struct list remote;  /* thread.remote when `other` is on another node */
-    struct pid_node key; /* proc_links.index */
+    struct list all;     /* entry in proc_links.all */
+    struct list remote;  /* entry in thread.remote, if `other` is on another node */
+    struct pid_node key; /* entry in proc_links.index */
     struct proc *proc;
     struct pid other;
     uint64_t ref;
@@ -44,31 +46,32 @@ struct proc_links {
     uint32_t dependents;
 };
 
-/* The record of any kind but LINK_MONITORS, or NULL. */
+/* Returns the matching record, or NULL. For LINK_MONITORS records, use links_find_monitor instead. */
 struct proc_link *links_find(const struct proc *p, enum link_kind kind, struct pid other, uint64_t ref);
-/* The record of a monitor that this process has made, or NULL. */
+/* Returns the record of a monitor that this process has created, or NULL. */
 struct proc_link *links_find_monitor(const struct proc *p, uint64_t ref);
 /* Creates the record on this side, or returns the existing one unchanged. `out` may be NULL. */
 int links_add(struct thread *t, struct proc *p, enum link_kind kind, struct pid other, uint64_t ref,
               struct proc_link **out);
 /* Removes and frees the record. The other side is not notified. */
 void links_drop(struct proc *p, struct proc_link *l);
-/* Notifies all linked and monitoring processes and the supervisor that p exits with this reason, and
+/* Notifies all linked and monitoring processes and the supervisor that p is exiting with this reason, and
  * removes all records. */
 void links_break_all(struct thread *t, struct proc *p, struct blob *reason, unsigned how);
 /* Calls `visit` for each process of this thread that a supervisor on another node has adopted. */
 void links_each_adopted(struct thread *t, void (*visit)(void *ctx, struct thread *t, struct pid pid),
                         void *ctx);
 
-/* Called during a turn of p. These functions update the record on this side and signal the other side to
+/* Call these functions while p is running. They update the record on this side and signal the other side to
  * update its record. */
 int process_link(struct thread *t, struct proc *p, struct pid other);
 void process_unlink(struct thread *t, struct proc *p, struct pid other);
 int process_monitor(struct thread *t, struct proc *p, struct pid other, uint64_t *ref);
 /* Returns false if the monitor has already fired or never existed. */
 bool process_demonitor(struct thread *t, struct proc *p, uint64_t ref);
-/* A monitor that also makes p the parent of `other`, unless that has one. p is its supervisor (DEPENDENT_NONE), or `other`
- * becomes a dependent of p. `attempt` (from 1 on) and `shutdown_ms` as in struct spawn. */
+/* Monitors `other` and makes p its parent, unless `other` already has a parent. With DEPENDENT_NONE, p
+ * becomes the supervisor of `other`; otherwise `other` becomes a dependent of p. `attempt` (starting at 1)
+ * and `shutdown_ms` have the same meaning as in struct spawn. */
 int process_become_parent(struct thread *t, struct proc *p, struct pid other, enum dependent dependent,
                           uint32_t attempt, uint64_t shutdown_ms);
 

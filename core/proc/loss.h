@@ -5,13 +5,14 @@
 
 #include "proc/rt.h"
 
-/* Breaks the links and monitors between this thread's processes and a lost node, with reason
- * `noconnection`. `given_up` means that the other node has declared this node lost: its supervisors have
- * restarted their children elsewhere, so the copies on this node are superseded. */
+/* Breaks the links and monitors between this thread's processes and a lost node, with reason `noconnection`.
+ * `given_up` means that the other node has declared this node lost. In that case the other node's supervisors
+ * have restarted their children elsewhere, so the copies on this node are superseded. */
 void loss_of_links(struct thread *t, uint32_t node, bool given_up);
-/* Calls to processes of that node fail with `noconnection`. */
+/* Fails the pending calls to processes on the lost node with `noconnection`. */
 void loss_of_answers(struct thread *t, uint32_t node);
-/* Fails only the calls that were sent to addresses, when a node has lost its lease but not yet its session. */
+/* Fails only the pending calls that were sent to addresses. Used when a node has lost its lease but still has
+ * a session with this node. */
 void loss_of_addressed_calls(struct thread *t, uint32_t node);
 
 #endif

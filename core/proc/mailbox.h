@@ -1,7 +1,7 @@
 /* mailbox.h - messages waiting for one process, in the order of their arrival.
- * Owns:    every message pushed and not yet taken.
+ * Owns:    every message in the mailbox.
  * Threads: the process's own thread only; other threads push to that thread's inbox.
- * Fails:   never: room was reserved in the table's slot before (table.h). */
+ * Fails:   never, because the sender has already reserved room in the process's slot (table.h). */
 #ifndef PROC_MAILBOX_H
 #define PROC_MAILBOX_H
 
@@ -27,7 +27,7 @@ static inline void mailbox_push(struct mailbox *m, struct msg *msg)
         m->head = msg;
     m->tail = msg;
 }
-/* NULL when empty. */
+/* Removes and returns the oldest message, or NULL if the mailbox is empty. */
 static inline struct msg *mailbox_pop(struct mailbox *m)
 {
     struct msg *msg = m->head;

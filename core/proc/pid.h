@@ -1,14 +1,14 @@
 /* pid.h - process identity: pids, refs, and the table of the hosts they refer to.
- * Owns:    struct nodes: every host known to this host, with all the names it has had.
+ * Owns:    struct nodes, which lists every host known to this host, with all the names it has had.
  * Threads: any; reads take no lock, while nodes_learn and nodes_end take the table's lock.
  * Fails:   ERR_FORMAT (malformed text), ERR_TOOLARGE (more than NODES_MAX names at once).
  *
  * Each run of a host is identified by a random number, its `life`. A pid contains that number, which alone
- * determines where the process runs. The text before the number is the name that the host had when the
- * process was created: "local@127.0.0.1:0" if it had no node id yet. A pid therefore stays valid and
- * compares equal on every node, even if the host's node id changes.
+ * determines where the process runs. In a pid's string form, the number is preceded by the name that the host
+ * had when the process was created. That name is "local@127.0.0.1:0" if the host had no node id yet. A pid
+ * therefore stays valid and compares equal on every node, even if the host's node id changes.
  *
- * Hosts exchange their names in the handshake. Parsing a pid never changes the table: a pid of an unknown
+ * Hosts exchange their names in the handshake. Parsing a pid never changes the table. A pid of an unknown
  * host gets the node NODE_UNKNOWN, which has no connection. */
 #ifndef PROC_PID_H
 #define PROC_PID_H
@@ -24,23 +24,23 @@
 #include "term/read.h"
 
 #define LOCAL_NODE_ID "local@127.0.0.1:0"
-#define NODE_ID_MAX   327 /* 64 + "@" + 255 + ":" + 5, and the zero byte */
+#define NODE_ID_MAX   327 /* 64 + "@" + 255 + ":" + 5, plus the terminating NUL */
 #define NODES_MAX     65536u
 #define NODE_UNKNOWN  UINT32_MAX
-#define PID_TEXT_MAX  400 /* with the zero byte */
-/* How long the records of a departed host are retained. Pointers to them stay valid for the same time
- * after their removal. */
+#define PID_TEXT_MAX  400 /* including the terminating NUL */
+/* How long the records of a departed host are retained. After a record is removed, pointers to it stay valid
+ * for the same length of time. */
 #define NODES_KEEP_MS 3600000u
 
 struct pid {
-    uint32_t node; /* number of a name in `nodes`; 0: this host, before it had a node id */
+    uint32_t node; /* the number of a host name in `nodes`; 0: this host, before it had a node id */
     uint32_t slot; /* 0: no process */
     uint32_t gen;
 };
 
 struct ref {
-    struct pid owner; /* the process whose mailbox the answer goes to */
-    uint64_t num;     /* unique in the owner's host */
+    struct pid owner; /* the process that receives the reply */
+    uint64_t num;     /* unique within the owner's host */
 };
 
 #define PID_NONE ((struct pid){0, 0, 0})
@@ -56,22 +56,22 @@ static inline bool pid_eq(struct pid a, struct pid b)
 
 /* One name of one host. */
 struct node_entry {
-    const char
-        *_Atomic id; /* "name@host:port", zero-terminated. In a host's first entry: its current name. */
-    uint64_t life;   /* the random number of the host's life */
+    /* "name@host:port", NUL-terminated. In a host's first entry, this is the host's current name. */
+    const char *_Atomic id;
+    uint64_t life; /* the random number that identifies this run of the host */
     uint32_t number;
-    uint32_t host; /* the number of the host's first name, "local@127.0.0.1:0", which stands for the host */
+    uint32_t host; /* the number of the host's first name ("local@127.0.0.1:0"); identifies the host */
     uint32_t prefix_len;
     char prefix[NODE_ID_MAX + 24]; /* "<name@host:port/LIFE." */
     char text[NODE_ID_MAX];        /* the name itself */
     struct node_entry *next;       /* the host's next name */
     /* Used only in the entry of a host's first name: */
-    _Atomic uint32_t named;  /* the number of the host's present name */
+    _Atomic uint32_t named;  /* the number of the host's current name */
     _Atomic uint64_t route;  /* the session to the host; 0: none (cluster/routes.h) */
-    atomic_bool unreachable; /* also describes that session */
+    atomic_bool unreachable; /* this flag and the next two describe the state of the session */
     atomic_bool suspect;
     atomic_bool overrun;
-    struct list ended; /* in nodes.ended or .removed */
+    struct list ended; /* entry in nodes.ended or nodes.removed */
     uint64_t ended_ms;
 };
 
@@ -83,27 +83,27 @@ struct node_cell {
 struct nodes {
     pthread_mutex_t lock;
     struct smap by_prefix; /* "name@host:port/LIFE" -> struct node_entry */
-    struct map by_life;    /* -> the first name */
-    /* By number modulo NODES_MAX. Numbers only grow, so none is used twice. */
+    struct map by_life;    /* life -> the entry of the host's first name */
+    /* The entries, indexed by number modulo NODES_MAX. Numbers only increase, so a number is never reused. */
     _Atomic(struct node_cell *) chunks[NODES_MAX / NODES_CHUNK];
     uint32_t count;
     uint32_t next;
     struct list ended;         /* departed hosts, oldest first */
-    struct list removed;       /* no longer in the table; other threads may still read them */
-    _Atomic uint32_t self;     /* number of this host's present name; new pids carry it */
-    struct node_entry unknown; /* for NODE_UNKNOWN, and for numbers whose records are gone */
+    struct list removed;       /* entries removed from the table, which other threads may still be reading */
+    _Atomic uint32_t self;     /* the number of this host's current name, used in new pids */
+    struct node_entry unknown; /* returned for NODE_UNKNOWN and for numbers whose records have been removed */
 };
 
-/* life: this host's random number; ERR_NOMEM. */
+/* `life` is the random number that identifies this run of the host. Returns 0 or ERR_NOMEM. */
 int nodes_init(struct nodes *n, uint64_t life);
 void nodes_fini(struct nodes *n);
 /* Records the current name of the host identified by `life`. `id` must be a well-formed node id; *host
  * receives the number that represents the host. Errors: ERR_NODEID, ERR_TOOLARGE, ERR_NOMEM. */
 int nodes_learn(struct nodes *n, uint64_t life, const char *id, size_t len, uint32_t *host);
-/* Notes that the host is gone. Its records are removed by the first such call after NODES_KEEP_MS, unless
- * the host is learnt again. */
+/* Records that the host has departed. The first call to nodes_end after NODES_KEEP_MS removes the host's
+ * records, unless nodes_learn has been called for the host again. */
 void nodes_end(struct nodes *n, uint32_t host, uint64_t now_ms);
-/* Gives this host its node id, which new pids carry; nodes_unname_self takes it away again. */
+/* Sets this host's node id, which is used in new pids. nodes_unname_self clears the node id. */
 int nodes_name_self(struct nodes *n, const char *id);
 void nodes_unname_self(struct nodes *n);
 
@@ -132,18 +132,20 @@ static inline struct node_entry *nodes_get(const struct nodes *n, uint32_t numbe
     struct node_entry *e = cell ? atomic_load_explicit(&cell->entry, memory_order_acquire) : NULL;
     return e && e->number == number ? e : (struct node_entry *)(uintptr_t)&n->unknown;
 }
-/* The number of the host that has this name; it is the same for all its names. 0: this host. */
+/* Returns the number of the host that has this name, or 0 for this host. All names of a host give the same
+ * result. */
 static inline uint32_t nodes_resolve(const struct nodes *n, uint32_t number)
 {
     return nodes_get(n, number)->host;
 }
-/* True for two pids of one process, whichever names of its host they carry. */
+/* True if both pids refer to the same process, even if they contain different names of its host. */
 static inline bool pid_same(const struct nodes *n, struct pid a, struct pid b)
 {
     return a.slot == b.slot && a.gen == b.gen &&
            (a.node == b.node || nodes_resolve(n, a.node) == nodes_resolve(n, b.node));
 }
-/* True for this host, and for one that has a session and is not suspect. Any thread; may be outdated at once. */
+/* True for this host, and for any host that has a session and is not suspected of having failed. Any thread
+ * may call this function, but the result may be stale immediately. */
 static inline bool nodes_is_connected(const struct nodes *n, uint32_t number)
 {
     const struct node_entry *host = nodes_get(n, nodes_resolve(n, number));
@@ -152,28 +154,29 @@ static inline bool nodes_is_connected(const struct nodes *n, uint32_t number)
 }
 static inline bool nodes_is_self(const struct nodes *n, uint32_t number)
 {
-    /* relaxed: every value that `self` ever had names this host. Most pids carry the present one. */
+    /* relaxed: every past value of `self` also refers to this host. Most pids contain the current value. */
     return number == 0 ||
            number == atomic_load_explicit(&((struct nodes *)(uintptr_t)n)->self, memory_order_relaxed) ||
            nodes_resolve(n, number) == 0;
 }
-/* This host's node id ("local@127.0.0.1:0" without a cluster). */
+/* Returns this host's node id, which is "local@127.0.0.1:0" without a cluster. */
 const char *nodes_self_id(const struct nodes *n);
 
-/* Parses "name@host:port". If it is malformed, returns ERR_NODEID and sets *why to a static string. The
+/* Parses "name@host:port". If the id is malformed, returns ERR_NODEID and sets *why to a static string. The
  * returned lengths locate the name and the host within `id`. */
 int node_id_parse(const char *id, size_t len, size_t *name_len, size_t *host_len, uint16_t *port,
                   const char **why);
 
-/* Text forms; `out` has PID_TEXT_MAX bytes; the length without the zero byte is returned. */
+/* Format a pid or a ref as a string. `out` must have room for PID_TEXT_MAX bytes. Both functions return the
+ * length without the terminating NUL. */
 size_t pid_format(const struct nodes *n, struct pid pid, char *out);
 size_t ref_format(const struct nodes *n, struct ref ref, char *out);
-/* Parse the text forms. Return ERR_FORMAT for malformed input. */
+/* Parse a pid or a ref from its string form. Both functions return ERR_FORMAT for malformed input. */
 int pid_parse(const struct nodes *n, const char *s, size_t len, struct pid *pid);
 int ref_parse(const struct nodes *n, const char *s, size_t len, struct ref *ref);
 
 /* Encode a pid as a term, and decode it. */
-void build_pid_of(struct build *b, const struct nodes *n, struct pid pid); /* nil for none */
-int read_pid_of(struct read *r, const struct nodes *n, struct pid *pid);   /* nil gives none */
+void build_pid_of(struct build *b, const struct nodes *n, struct pid pid); /* encodes PID_NONE as nil */
+int read_pid_of(struct read *r, const struct nodes *n, struct pid *pid);   /* decodes nil as PID_NONE */
 
 #endif

@@ -8,18 +8,19 @@
 #include "proc/proc.h"
 #include "proc/wait.h"
 
-/* --- making --- */
+/* --- creation --- */
 
-/* Puts a new process into its reserved slot: READY, in the run queue of this thread. `p` is zeroed memory of
- * the kind's choosing (a struct that begins with struct proc). `spawn` is the SPAWN message that asked for
- * it (taken: pending until process_started) or NULL for a process the core makes itself. */
+/* Installs a new process in its reserved slot, makes it READY and adds it to this thread's run queue. `p`
+ * points to a zeroed struct, allocated by the caller, whose first member is a struct proc. `spawn` is the
+ * SPAWN message that requested the process, or NULL if the core itself creates the process. The process takes
+ * ownership of `spawn`, which remains a pending call until process_started. */
 void process_init(struct thread *t, struct proc *p, const struct proc_kind *kind, struct slot *slot,
                   struct pid pid, struct msg *spawn);
 /* Called when init has returned: replies to the spawn with the pid. Any link or monitor that the spawn
- * requested was already created at init. */
+ * requested was created before init ran. */
 void process_started(struct thread *t, struct proc *p);
 
-/* --- arrival: called by send and by the inbox --- */
+/* --- delivery: called by send.c and inbox.c --- */
 
 /* Begins a graceful stop with the reason in this STOP. The sender gets a reply when the process has
  * exited. Takes ownership of the STOP. */
@@ -28,24 +29,26 @@ void process_stop(struct thread *t, struct proc *p, struct msg *stop);
 void process_heed_stop(struct thread *t, struct proc *p);
 /* Delivers a message or signal to p, which runs on t. Takes ownership of the message. */
 void process_deliver(struct thread *t, struct proc *p, struct msg *msg);
-/* The part of deliver that system processes share: true if the message was one of LINK, UNLINK, MONITOR, DEMONITOR,
- * ANSWERED, GET_INFO, KILL and is dealt with. */
+/* The part of process_deliver that system processes also use. Handles the message and returns true if it is a
+ * LINK, UNLINK, MONITOR, DEMONITOR, ANSWERED, GET_INFO or KILL. */
 bool process_deliver_signal(struct thread *t, struct proc *p, struct msg *msg);
 /* True if this PARENT_EXIT was sent because this host is leaving the supervisor's cluster. In that case
  * the supervisor is notified. */
 bool process_leaves(struct proc *p, const struct msg *m);
 
-/* --- turns: called by kinds --- */
+/* --- running a process: called by the implementations of struct proc_kind --- */
 
-/* Answers a CALL beyond the limit of pending calls with `overloaded`. Takes it. */
+/* Replies `overloaded` to a CALL that exceeds the limit on pending calls. Takes ownership of the message. */
 void process_refuse_call(struct thread *t, struct proc *p, struct msg *call);
-/* Fails a CALL with OWNER_REQUEST that came to a process without a record. Takes it. */
+/* Fails a CALL with a request id (OWNER_REQUEST) that was sent to a process with no record in the store.
+ * Takes ownership of the message. */
 void process_refuse_request_id(struct thread *t, struct proc *p, struct msg *m);
-/* Ends the turn. The process becomes IDLE, WAITING (if it has a wait), or READY at the end of the run
- * queue (if it has messages left or is exiting). */
+/* Ends the process's turn. The process becomes WAITING if it has a wait that is not over. It becomes READY,
+ * at the end of the run queue, if its wait is over, it has more messages, or it is exiting. Otherwise it
+ * becomes IDLE. */
 void process_end_turn(struct thread *t, struct proc *p);
-/* The following four functions run a called process directly, inside the waiting caller's turn. They
- * bypass the mailbox and the run queue. process_begin makes an idle or new process RUNNING immediately. */
+/* The following four functions run the recipient of a call immediately, while the caller waits. They bypass
+ * the mailbox and the run queue. process_begin makes an idle or new process RUNNING immediately. */
 static inline void process_begin(struct proc *p)
 {
     ASSERT((p->state == PROC_IDLE || p->state == PROC_READY) && !(p->flags & PROC_EXITING));
@@ -53,18 +56,19 @@ static inline void process_begin(struct proc *p)
         list_remove(&p->run);
     p->state = PROC_RUNNING;
 }
-/* True when p still waits for the reply to this request. */
+/* True if p is still waiting for the reply to this request. */
 static inline bool process_awaits(const struct proc *p, uint64_t ref)
 {
     const struct wait *w = p->wait;
     return w && w->kind == WAIT_REPLY && w->ref == ref && !w->woken && !(p->flags & PROC_EXITING);
 }
-/* Records that p has its reply, which the kind passes on directly. */
+/* Marks the call of p as answered, when the reply is passed to p directly instead of in a message. */
 static inline void process_answer(struct proc *p)
 {
     p->wait->answered = p->wait->woken = true;
 }
-/* Makes p RUNNING if its wait is over. False, with nothing changed: it still waits, or is exiting. */
+/* Makes p RUNNING if its wait is over. Returns false and changes nothing if p is still waiting or is
+ * exiting. */
 static inline bool process_go_on(struct proc *p)
 {
     if (!p->wait || !p->wait->woken || (p->flags & PROC_EXITING))
@@ -76,12 +80,12 @@ static inline bool process_go_on(struct proc *p)
     return true;
 }
 
-/* --- describing --- */
+/* --- process information --- */
 
-/* The table of dozor.info, as a term. */
+/* Encodes the process's dozor.info table as a term. */
 int process_info(struct thread *t, struct proc *p, struct buf *out);
-/* Formats, for the log, the supervisor of p and the number of earlier processes of this child. Unknown
- * values are empty strings. */
+/* Formats two values for the log: the supervisor of p, and the number of processes that ran as this child
+ * before p. An unknown value is an empty string. */
 void process_describe_child(const struct nodes *nodes, const struct proc *p, char parent[PID_TEXT_MAX],
                             char attempt[12]);
 

@@ -1,83 +1,93 @@
-/* request.h - the operations of core processes, in one list shared by clients and servers. A REQUEST
- * carries a code and data (one term) and gets a REPLY (a term, or an error table with MSG_FAILED). A
- * NOTICE gets no reply. The codes are sent between nodes, so numbers are never reused. */
+/* request.h - the operations of system processes, in one list shared by clients and servers. A REQUEST
+ * carries a code and data (one term) and gets a REPLY (a term, or an error table with MSG_FAILED). A NOTICE
+ * gets no reply. The codes are sent between nodes, so numbers are never reused. */
 #ifndef PROC_REQUEST_H
 #define PROC_REQUEST_H
 
 enum request {
-    /* to a supervisor. It is stopped gracefully with MSG_STOP. */
+    /* Requests to a supervisor. To stop a supervisor gracefully, send MSG_STOP. */
     REQ_START_CHILD = 1, /* child spec (map), or args (array) for simple_one_for_one -> {pid, id} */
     REQ_TERMINATE_CHILD, /* id, or { id=, reason= } -> nil */
-    REQ_RESTART_CHILD,   /* id, or { id=, node= } -> pid; { id=, dry_run=true } -> nil if it has a node */
-    REQ_CHILDREN,        /* nil or { from=, limit=, status= } -> list of child records */
-    REQ_CHILD,           /* id or pid -> child record, with how it ended last, or nil */
-    REQ_COUNT_CHILDREN,  /* nil -> { specs, active, supervisors, workers } */
-    REQ_STATS,           /* nil -> stats table */
-    REQ_IS_SUPERVISOR,   /* nil -> true */
-    REQ_STOP_CHILD,      /* id -> nil */
-    REQ_RETRY_PENDING,   /* nil -> nil: pending children are tried now */
-    REQ_SELECT_NODE,     /* { id=, with=, nodes=, origin= } -> node id: see supervisor/choice.h */
-    REQ_PIN_CHILD,       /* id -> nil: only the node that the child is on has its saved state */
-    REQ_STAYS_STOPPED,   /* id -> true if the child does not run, and no start of it is planned */
+    /* id, or { id=, node= } -> pid; { id=, dry_run=true } -> nil if a node is available for the child */
+    REQ_RESTART_CHILD,
+    REQ_CHILDREN,       /* nil or { from=, limit=, status= } -> list of child records */
+    REQ_CHILD,          /* id or pid -> child record, including its last exit, or nil */
+    REQ_COUNT_CHILDREN, /* nil -> { specs, active, supervisors, workers } */
+    REQ_STATS,          /* nil -> stats table */
+    REQ_IS_SUPERVISOR,  /* nil -> true */
+    REQ_STOP_CHILD,     /* id -> nil */
+    REQ_RETRY_PENDING,  /* nil -> nil: tries to start the pending children immediately */
+    REQ_SELECT_NODE,    /* { id=, with=, nodes=, origin= } -> node id: see supervisor/choice.h */
+    REQ_PIN_CHILD,      /* id -> nil: records that the child's saved state exists only on its current node */
+    REQ_STAYS_STOPPED,  /* id -> true if the child is not running and no start is scheduled */
 
-    /* to rt->system */
-    REQ_CLUSTER_START = 32, /* config map -> node id, once the first exchange is over */
+    /* Requests to rt->system. */
+    REQ_CLUSTER_START = 32, /* config map -> node id, after the first exchange with the other nodes */
     REQ_CLUSTER_STOP,       /* nil -> nil */
-    REQ_CLUSTER_NODES,      /* nil -> list of node records, this one first */
+    REQ_CLUSTER_NODES,      /* nil -> list of node records, starting with this node */
     REQ_CLUSTER_NODE,       /* id -> record or nil */
     REQ_CLUSTER_STATUS,     /* nil -> "starting" | "running" | "stopping" | "stopped" */
-    REQ_GLOBAL_REGISTER,    /* { name, pid } -> nil; fails name_taken { name, owner } */
+    REQ_GLOBAL_REGISTER,    /* { name, pid } -> nil; fails with name_taken { name, owner } */
     REQ_GLOBAL_UNREGISTER,  /* name -> bool */
     REQ_GLOBAL_NAMES,       /* nil -> map name -> pid */
     REQ_SUPERVISORS,        /* nil -> list of pids of this node's supervisors */
     REQ_SHUTDOWN,           /* exit code -> nil; the host stops gracefully */
     REQ_STATS_HOST,         /* nil -> statistics of workers, memory, links */
-    /* nil, "units" or "last" -> nil: in that step of the shutdown (host/shutdown.h; nil: the user's hooks),
-     * `from` gets { type = "shutdown" } as SEND and is waited for until it has ended. Fails with `shutdown`
-     * if the named stage has begun. */
+    /* nil, "units" or "last" -> nil: registers `from` for that step of the shutdown (host/shutdown.h); nil
+     * selects the step that runs the user's hooks. During that step, the host sends { type = "shutdown" } to
+     * `from` as a SEND and waits for `from` to exit. The request fails with `shutdown` if the named step has
+     * already begun. */
     REQ_ON_SHUTDOWN,
     REQ_LOG_LINES, /* n -> { text =, total = }: the retained part of the log after its first n bytes */
-    REQ_DRAIN,     /* bool -> nil: this node is draining, or takes new children again */
+    REQ_DRAIN,     /* bool -> nil: true starts draining this node; false makes it accept new children again */
     REQ_PROCESSES, /* see host/ranking.h: the processes of one thread with the highest load */
-    REQ_RUNNING,   /* nil -> pids of the processes that are in a turn */
-    /* nil -> string: the state of every thread; threads in a turn report a traceback as `long_turn` */
+    REQ_RUNNING,   /* nil -> pids of the processes that are currently running */
+    /* nil -> string that describes the state of every thread. Each thread that is running a process also
+     * reports a traceback in a `long_turn` event. */
     REQ_DUMP,
-    REQ_SUPERSEDE,    /* { path=, token= } -> nil, once the older copies at or below the path have ended */
+    /* { path=, token= } -> nil, after the older instances of the children at or below the path have exited */
+    REQ_SUPERSEDE,
     REQ_CLUSTER_DIAL, /* { id, incarnation } -> nil */
 
-    /* to rt->events */
-    /* NOTICE, or a request with the reply nil: a map with `type` and its fields; ref: enum event_use. The
-     * hub adds timestamp and seq; seq is incremented while there are subscribers. */
+    /* Requests to rt->events. */
+    /* Publishes an event. Sent as a NOTICE, or as a request whose reply is nil. data: a map with `type` and
+     * the event's fields; ref: enum event_use. The event hub adds `timestamp` and `seq`. `seq` is incremented
+     * only while there are subscribers. */
     REQ_EVENT = 64,
-    REQ_SUBSCRIBE,   /* { types = list or nil, cluster = bool } -> nil; from gets each event as SEND */
+    REQ_SUBSCRIBE, /* { types = list or nil, cluster = bool } -> nil; `from` receives each event as a SEND */
     REQ_UNSUBSCRIBE, /* nil -> nil */
     REQ_HISTORY,     /* { types = list or nil, since = ms since 1970 } -> the stored events;
                       * { counts = true, since } -> restarts and moves per quarter of an hour */
     REQ_ROOT_ENDED,  /* NOTICE: [{ path, named, at, reason, gave_up, again }, spec or nil] */
-    REQ_ENDED_ROOTS, /* nil -> the list of those records (host/ended_roots.h); path -> that root's spec, or nil */
+    /* nil -> list of the records of ended root supervisors (host/ended_roots.h); path -> that root's spec, or
+     * nil */
+    REQ_ENDED_ROOTS,
 
-    /* between core parts */
-    REQ_TICK = 96,   /* NOTICE by delay_notice: ref says which */
-    REQ_NODE_UP,     /* NOTICE to system processes: node id text; ref: identity index */
-    REQ_SELECT,      /* to a selector's helper process: { nodes, child_id } -> node id */
-    REQ_WORKER_LOST, /* NOTICE to a supervisor: [reason, string of struct pid]: these children ended with
-                             their worker; from: the one of them that was running, or none. Stays on this host */
-    REQ_STARTS_TREE, /* NOTICE to a supervisor: child id: this child has turned out to be a supervisor,
-                        whose start takes as long as its children's */
+    /* Messages between components of the core. */
+    REQ_TICK = 96, /* NOTICE sent by delay_notice; `ref` identifies the timer */
+    REQ_NODE_UP,   /* NOTICE to system processes; data: the node id; ref: the node's number */
+    REQ_SELECT,    /* to a selector's helper process: { nodes, child_id } -> node id */
+    /* NOTICE to a supervisor, never sent to another host: the listed children ended when their worker was
+     * lost. data: [reason, string of packed struct pid]; from: the child that was running, or none. */
+    REQ_WORKER_LOST,
+    /* NOTICE to a supervisor; data: child id. The child has turned out to be a supervisor, so its start lasts
+     * until its own children have started. */
+    REQ_STARTS_TREE,
     /* NOTICE to any process: handle the STOP in the mailbox now. Either half of the STOP's timeout has
      * elapsed, or the process is still waiting for a reply (ref) from the STOP's sender. */
     REQ_BREAK_OFF,
-    REQ_END_ORPHAN, /* NOTICE to any process: its supervisor is gone, and the time it had to end is over */
-    REQ_DRAIN_SERVER, /* to a listener: nil -> nil, once it has stopped accepting and its connections have ended.
-                         As a NOTICE to a connection: answer the requests that have arrived, then close */
-    REQ_CUT_OFF,      /* NOTICE to a listener: the time to drain is over */
+    REQ_END_ORPHAN, /* NOTICE to any process: its supervisor is gone, and its shutdown timeout has expired */
+    /* To a listener: nil -> nil, after the listener has stopped accepting and its connections have ended. As
+     * a NOTICE to a connection: respond to the requests already received, then close. */
+    REQ_DRAIN_SERVER,
+    REQ_CUT_OFF, /* NOTICE to a listener: the drain timeout has expired */
 };
 
-/* The hub's use of the event in a NOTICE. */
+/* What the event hub does with an event that it receives in a NOTICE. */
 enum event_use {
     EVENT_TELL_AND_KEEP,
-    EVENT_TELL, /* published but not stored in the history: a frequent event */
-    EVENT_KEEP, /* goes into the history only */
+    EVENT_TELL, /* published, but not stored in the history; used for frequent events */
+    EVENT_KEEP, /* stored in the history, but not published */
 };
 
 /* The types of events that can be subscribed to. */

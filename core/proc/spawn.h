@@ -1,8 +1,8 @@
-/* spawn.h - the request to create a process. It is sent to another node as a term, and to a thread of this
- * host as the struct itself, followed by its data.
- * Owns:    nothing: strings and bytes point into the message.
+/* spawn.h - the request to create a process. Another node receives the request encoded as a term. A thread of
+ * this host receives the struct itself, followed by its data.
+ * Owns:    nothing; the strings and byte arrays point into the message.
  * Threads: any.
- * Fails:   ERR_FORMAT for malformed requests of other nodes. */
+ * Fails:   ERR_FORMAT for malformed requests from other nodes. */
 #ifndef PROC_SPAWN_H
 #define PROC_SPAWN_H
 
@@ -10,10 +10,10 @@
 #include "proc/proc.h"
 
 enum spawn_what {
-    SPAWN_BEHAVIOR,   /* name: a registered behaviour, file, or supervisor spec by name */
+    SPAWN_BEHAVIOR,   /* name: the name of a registered behaviour, a file or a supervisor spec */
     SPAWN_TABLE,      /* function: a behaviour table of the worker's Lua state */
-    SPAWN_FUNCTION,   /* function: a plain process */
-    SPAWN_START,      /* function: a child's start function; it returns the pid that is the answer */
+    SPAWN_FUNCTION,   /* function: the function that the process runs, without a behaviour */
+    SPAWN_START,      /* function: a child's start function; the pid that it returns is sent as the reply */
     SPAWN_SUPERVISOR, /* spec: an inline supervisor spec */
 };
 
@@ -22,11 +22,15 @@ enum spawn_flag {
     SPAWN_MONITOR = 2, /* monitored by `from` under monitor_ref before init runs */
     SPAWN_HIDDEN = 4,
     SPAWN_OWN_WORKER = 16,
-    SPAWN_FRESH = 32,      /* the behaviour's file is read again if it has changed */
-    SPAWN_UNIT = 64,       /* a child of a part, which a draining node starts, too */
-    SPAWN_TREE_PART = 128, /* with `keeper`: the part's only child is the spec itself */
-    SPAWN_PROBE = 256,   /* for spawn_remote: starts nothing, and replies nil if the node has the behaviour */
-    SPAWN_GUARDED = 512, /* ROLE_GUARDED: a unit, and everything below it on its node */
+    SPAWN_FRESH = 32, /* reload the behaviour's file if it has changed */
+    /* The process is a unit (a child of a shared supervisor, or its whole tree); even a draining node starts
+     * it. */
+    SPAWN_UNIT = 64,
+    /* Used with `keeper`: the spec describes a whole tree, which becomes the new supervisor's only child. */
+    SPAWN_TREE_PART = 128,
+    SPAWN_PROBE = 256, /* for spawn_remote: starts nothing, and replies nil if the node has the behaviour */
+    /* Sets ROLE_GUARDED; used for a unit of a shared supervisor and for its descendants on the same node. */
+    SPAWN_GUARDED = 512,
 };
 
 struct str {
@@ -37,27 +41,31 @@ struct str {
 struct spawn {
     enum spawn_what what;
     uint32_t flags;
-    struct str name;         /* of the behaviour */
-    const uint8_t *function; /* a EXT_FUNCTION term */
+    struct str name;         /* the behaviour's name */
+    const uint8_t *function; /* an EXT_FUNCTION term */
     size_t function_len;
     const uint8_t *args; /* an array term; NULL: none */
     size_t args_len;
-    const uint8_t *spec; /* SUPERVISOR: the spec's term */
+    const uint8_t *spec; /* for SPAWN_SUPERVISOR: the spec, encoded as a term */
     size_t spec_len;
     struct str local_name; /* registered before init runs */
     struct str global_name;
     uint64_t monitor_ref;
     uint32_t max_messages; /* 0: default */
     uint64_t max_bytes;    /* 0: default */
-    uint64_t timeout_ms;   /* for init, or TIME_FOREVER. Enforced by the spawner, and by a remote node */
-    struct pid parent;     /* supervisor, or none */
+    /* Time limit for init, or TIME_FOREVER; enforced by the spawner and, for a remote spawn, by the target
+     * node. */
+    uint64_t timeout_ms;
+    struct pid parent; /* supervisor, or none */
     struct str child_id;
-    uint32_t attempt;     /* the child's attempt number, starting at 1; 0: not a child, or unknown */
-    struct str path;      /* "root/child/child", '/' and '%' inside an id written %2F and %25; or absent */
-    struct str epoch;     /* its numbers, root first, 8 bytes big-endian each; or absent */
-    struct str hash;      /* SHA-256 of the behaviour file on the asking node, 32 bytes; or absent */
+    uint32_t attempt; /* the child's attempt number, starting at 1; 0: not a child, or unknown */
+    struct str path;  /* "root/child/child", or absent; '/' and '%' in an id are escaped as %2F and %25 */
+    struct str epoch; /* the epoch numbers along the path, root first, each 8 bytes big-endian; or absent */
+    struct str hash;  /* SHA-256 (32 bytes) of the behaviour file on the requesting node; or absent */
     uint64_t shutdown_ms; /* time a child has to exit once its supervisor is gone; 0: unknown */
-    struct pid keeper; /* SUPERVISOR: it is a part, and reports to this process; or none. On this host only */
+    /* For SPAWN_SUPERVISOR, on this host only. If set, the new supervisor is a part (one node's share of a
+     * shared supervisor) and reports to this process. */
+    struct pid keeper;
 };
 
 /* The `cause` of the no_available_node error with which a draining node rejects a SPAWN. Another node may
@@ -77,27 +85,30 @@ static inline const struct spawn *spawn_held(const struct msg *m)
 /* Decodes a SPAWN message in either form. */
 int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s);
 
-/* Reserves a slot on `thread` (for a supervisor: on the system thread) and sends the SPAWN there. The answer is a REPLY (ref) to `from`: the pid, or
- * an error table. *pid (may be NULL) is the reserved slot: killing it cancels the start. A spawned supervisor
- * answers with another pid. */
+/* Reserves a slot on `thread` (on the system thread for a supervisor) and sends the SPAWN to that slot.
+ * `from` receives a REPLY with the SPAWN's ref, which contains the pid or an error table. If `pid` is not
+ * NULL, *pid receives the pid of the reserved slot; killing that pid cancels the start. A spawned supervisor
+ * replies with a different pid. */
 int spawn_send(struct thread *t, uint32_t thread, struct msg **take, struct pid *pid);
 
-/* Gives a new process the role that its SPAWN asks for, before its first turn. */
+/* Sets the role that the SPAWN requests. Call it before the new process first runs. */
 static inline void spawn_set_role(struct proc *p, const struct msg *spawn)
 {
     p->role = spawn->code & SPAWN_GUARDED ? ROLE_GUARDED : 0;
 }
-/* Records the parent of the process in this slot in the process table. */
+/* Records the process's parent in its slot of the process table. */
 void spawn_note_parent(const struct rt *rt, struct slot *slot, struct pid parent);
-/* Applies a spawn request to a new process before init runs: limits, local name, supervisor, and its side
- * of the link and the monitor. The spawner adds its own side for the reserved pid before it sends the
- * request, so that it sees an end during init. ERR_NAMETAKEN with *owner, ERR_NOCONNECTION (the
- * supervisor's node is lost), ERR_NOMEM: the caller refuses the start (process_begin_exit with the error,
- * or process_refuse before process_init). */
+/* Applies a spawn request to a new process before init runs. Sets the mailbox limits, the local name and the
+ * supervisor, and creates the new process's side of the link and the monitor. The spawner creates its own
+ * side before it sends the request, so that it is notified of an exit during init.
+ * Returns 0, ERR_NAMETAKEN (and sets *owner), ERR_NOCONNECTION (the supervisor's node is lost) or ERR_NOMEM.
+ * After an error the caller must fail the start, with process_begin_exit or, before process_init, with
+ * process_refuse. */
 int spawn_apply(struct thread *t, struct proc *p, const struct spawn *s, struct pid from, struct pid *owner);
 /* Builds the error table for a start that failed because `owner` already has the name. */
 void spawn_build_name_taken(struct build *b, const struct nodes *nodes, struct str name, struct pid owner);
-/* Asks for a cluster-wide name for p; the answer is a REPLY with *ref. ERR_NOMEM. */
+/* Requests a cluster-wide name for p. The result arrives as a REPLY with the ref *ref. Returns 0 or
+ * ERR_NOMEM. */
 int spawn_ask_global(struct thread *t, struct proc *p, struct str name, uint64_t *ref);
 
 #endif

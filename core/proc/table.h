@@ -1,5 +1,5 @@
 /* table.h - the process table: one slot per process, readable by any thread.
- * Owns:    the slots (type-stable: never freed before the table), the count of processes.
+ * Owns:    the process count and the slots. A slot's memory is not freed until the table is freed.
  * Threads: any. Only the thread recorded in a slot may dereference the slot's `proc`.
  * Fails:   ERR_NOMEM, ERR_TOOLARGE (more than TABLE_MAX processes). */
 #ifndef PROC_TABLE_H
@@ -19,23 +19,25 @@
 struct proc;
 
 struct slot {
-    _Atomic uint32_t gen;    /* odd while a process lives here or the slot is reserved for one */
-    _Atomic uint32_t thread; /* index of the thread the process lives on (rt.h) */
-    _Atomic uint64_t load; /* room reserved from any thread, inbox and mailbox together, see LOAD_MESSAGE; */
-    _Atomic uint64_t load_local; /* and from the thread the process lives on, which alone writes it */
-    _Atomic uint64_t limit;      /* the same form */
+    _Atomic uint32_t gen;    /* generation; odd while the slot is in use or reserved */
+    _Atomic uint32_t thread; /* index of the thread that runs the process (rt.h) */
+    /* Room reserved by any thread, for messages in the inbox or the mailbox; see LOAD_MESSAGE. */
+    _Atomic uint64_t load;
+    _Atomic uint64_t load_local; /* room reserved by the process's own thread, which is the only writer */
+    _Atomic uint64_t limit;      /* the mailbox limits, packed like `load` */
     union {
-        struct proc *proc;  /* the living process; its own thread only */
-        uint32_t next_free; /* while free; under the table's lock */
+        struct proc *proc;  /* the live process; only its own thread may use the pointer */
+        uint32_t next_free; /* used while the slot is free; protected by the table's lock */
     };
     uint32_t index;
-    uint32_t node;            /* identity its pid carries */
+    uint32_t node;            /* the node number in the process's pid */
     _Atomic uint32_t dropped; /* casts and sends dropped because the mailbox was full */
-    _Atomic uint8_t named;    /* has entries in names.h */
-    _Atomic uint8_t hidden;   /* a helper of the core: not counted and not listed */
-    _Atomic uint8_t killed;   /* a KILL is on its way to the thread it lives on */
-    _Atomic uint8_t ending;   /* its end is decided, or a KILL was sent */
-    _Atomic uint64_t parent;  /* its supervisor's slot << 32 | gen; PARENT_REMOTE: on another node; 0: none */
+    _Atomic uint8_t named;    /* the process has registered names (names.h) */
+    _Atomic uint8_t hidden;   /* an internal helper process, which is not counted or listed */
+    _Atomic uint8_t killed;   /* a KILL has been posted to the process's thread */
+    _Atomic uint8_t ending;   /* the process is certain to exit, or has been sent a KILL */
+    /* The supervisor's slot << 32 | gen; PARENT_REMOTE: the supervisor is on another node; 0: none. */
+    _Atomic uint64_t parent;
 };
 
 #define PARENT_REMOTE 1ull
@@ -49,23 +51,23 @@ struct table {
     pthread_mutex_t lock;
     _Atomic(struct slot *) chunks[TABLE_MAX / TABLE_CHUNK];
     uint32_t chunk_count;
-    uint32_t first_free; /* a queue, so that a generation is reused as late as possible */
+    uint32_t first_free; /* free slots form a queue, so that a generation is reused as late as possible */
     uint32_t last_free;
-    _Atomic uint32_t count; /* visible processes */
+    _Atomic uint32_t count; /* number of processes that are not hidden */
 };
 
 int table_init(struct table *t);
 void table_fini(struct table *t);
 
-/* Reserves a slot with the default limits for a process on `thread`. The pid, which carries the identity
+/* Reserves a slot with the default limits for a process on `thread`. The pid, which contains the node number
  * `node`, is valid immediately; messages to it wait in that thread's inbox. */
 int table_reserve(struct table *t, uint32_t thread, bool hidden, uint32_t node, struct slot **slot,
                   struct pid *pid);
-/* Frees the slot. When this returns, every thread sees the pid as dead. The caller holds the names lock
+/* Frees the slot. When this returns, every thread sees the pid as dead. The caller must hold the names lock
  * (names.h). */
 void table_release(struct table *t, struct slot *slot);
 
-/* The slot of an index, NULL if there never was one. Slot 0 is never used. */
+/* Returns the slot with this index, or NULL if it was never allocated. Slot 0 is never used. */
 static inline struct slot *table_slot(const struct table *t, uint32_t index)
 {
     if (index == 0 || index >= TABLE_MAX)
@@ -75,15 +77,16 @@ static inline struct slot *table_slot(const struct table *t, uint32_t index)
                                               memory_order_acquire);
     return chunk ? &chunk[index % TABLE_CHUNK] : NULL;
 }
-/* The slot if that process still lives, else NULL. Only this host's pids (slot and gen). A script or a peer
- * can write any number into a pid: an even generation is never alive. */
+/* Returns the slot if the process is alive, otherwise NULL. Only `slot` and `gen` are compared, so the pid
+ * must belong to this host. An even generation is rejected explicitly, because a script or a peer can put any
+ * number into a pid. */
 static inline struct slot *table_find(const struct table *t, struct pid pid)
 {
     struct slot *s = pid.gen % 2 ? table_slot(t, pid.slot) : NULL;
     return s && atomic_load_explicit(&s->gen, memory_order_acquire) == pid.gen ? s : NULL;
 }
-/* Records that a KILL has been posted to the thread of the process. The mark lasts only as long as the
- * process. */
+/* Records that a KILL has been posted to the thread of the process. The flag is not inherited by the next
+ * process in the slot. */
 static inline void table_set_killed(const struct table *t, struct pid pid)
 {
     struct slot *s = table_find(t, pid);
@@ -112,19 +115,20 @@ static inline uint64_t table_key(struct pid pid)
 {
     return (uint64_t)pid.slot << 32 | pid.gen;
 }
-/* Makes the process a child of that supervisor: a key, or PARENT_REMOTE. False: it has a parent already.
- * Any thread. */
+/* Sets the process's parent to a supervisor's table_key or to PARENT_REMOTE. Returns false if the process
+ * already has a parent. Any thread. */
 static inline bool table_set_parent(struct slot *s, uint64_t parent)
 {
     uint64_t none = 0;
     return atomic_compare_exchange_strong_explicit(&s->parent, &none, parent, memory_order_relaxed,
                                                    memory_order_relaxed);
 }
-/* The same for a process that may end meanwhile; the next process in its slot gets no parent. True also
- * when it has ended. Any thread. */
+/* Like table_set_parent, for a process that may exit concurrently. The parent is never set on the next
+ * process in the same slot. Also returns true if the process has exited. Any thread. */
 bool table_set_parent_of(struct table *t, struct pid pid, uint64_t parent);
-/* Returns the child of `above` that is `pid` or an ancestor of `pid`; none if `pid` is not a descendant of
- * `above`. Only processes on this host are considered. Any thread; the result may be stale immediately. */
+/* Returns the child of `above` that is `pid` or an ancestor of `pid`. Returns PID_NONE if `pid` is not a
+ * descendant of `above`. Only processes on this host are considered. Any thread; the result may be stale
+ * immediately. */
 struct pid table_branch(const struct table *t, struct pid pid, struct pid above);
 
 /* Sets the mailbox limits; 0 selects the default. */
@@ -135,7 +139,7 @@ static inline uint64_t table_load(const struct slot *s)
             atomic_load_explicit(&s->load_local, memory_order_relaxed)) %
            LOAD_OWNER;
 }
-/* Messages and bytes waiting. */
+/* The number of queued messages, and their size in bytes. */
 static inline uint32_t table_messages(const struct slot *s)
 {
     return (uint32_t)(table_load(s) / LOAD_MESSAGE);
@@ -155,8 +159,8 @@ static inline bool table_fits(const struct slot *s, uint64_t load)
     return load % LOAD_OWNER / LOAD_MESSAGE <= limit / LOAD_MESSAGE &&
            (load & LOAD_BYTES) <= (limit & LOAD_BYTES);
 }
-/* The same without a bus-locked instruction, on the thread that the process lives on. Not for system
- * processes. */
+/* Like table_reserve_room, but avoids a bus-locked instruction. Call it only on the process's own thread, and
+ * not for system processes. */
 static inline bool table_reserve_room_local(struct slot *s, uint32_t bytes)
 {
     uint64_t here = atomic_load_explicit(&s->load_local, memory_order_relaxed) + LOAD_MESSAGE + bytes;
@@ -171,7 +175,8 @@ static inline void table_give_back_local(struct slot *s, uint32_t bytes)
     atomic_store_explicit(&s->load_local, here - LOAD_MESSAGE - bytes, memory_order_relaxed);
 }
 
-/* Pids of all living, visible processes in slot order; *index starts at 0; false at the end. */
+/* Iterates over the pids of all live, visible processes in slot order. Set *index to 0 before the first call.
+ * Returns false after the last process. */
 bool table_next(const struct table *t, uint32_t *index, struct pid *pid);
 
 #endif

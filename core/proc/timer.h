@@ -1,7 +1,8 @@
 /* timer.h - the timers of one thread.
- * Owns:    nothing; a timer lives inside its owner, which stops it before it goes away.
- * Threads: the thread it was started on only.
- * Fails:   ERR_NOMEM on start. */
+ * Owns:    nothing. A timer is embedded in its owner's struct, and must be stopped before that struct is
+ *          freed.
+ * Threads: only the thread on which the timer was started.
+ * Fails:   ERR_NOMEM when a timer is started. */
 #ifndef PROC_TIMER_H
 #define PROC_TIMER_H
 
@@ -11,9 +12,9 @@
 
 struct timer {
     struct heap_node node;
-    struct list lazy;                                    /* thread.lazy, until it is armed */
-    uint64_t timeout_ns;                                 /* of a lazy one, until it is armed */
-    void (*fire)(struct thread *t, struct timer *timer); /* the timer is stopped already */
+    struct list lazy;    /* entry in thread.lazy until the timer is armed */
+    uint64_t timeout_ns; /* the timeout of a lazy timer that is not armed yet */
+    void (*fire)(struct thread *t, struct timer *timer); /* called after the timer has been stopped */
 };
 
 static inline void timer_init(struct timer *timer, void (*fire)(struct thread *, struct timer *))
@@ -22,9 +23,10 @@ static inline void timer_init(struct timer *timer, void (*fire)(struct thread *,
     list_init(&timer->lazy);
     timer->fire = fire;
 }
-/* due_ns on the host's monotonic clock; an already started timer moves. TIME_FOREVER: stopped. */
+/* Starts the timer, or reschedules it if it is running. `due_ns` is a time on the host's monotonic clock;
+ * TIME_FOREVER stops the timer. */
 int timer_start(struct thread *t, struct timer *timer, uint64_t due_ns);
-/* The same; aborts when out of memory. */
+/* Like timer_start, but aborts when out of memory. */
 void timer_start_must(struct thread *t, struct timer *timer, uint64_t due_ns);
 /* Starts a timer that is due `timeout_ns` after the thread next checks its timers, never earlier. A timer
  * that is stopped before that check needs neither a clock read nor a heap operation. */
@@ -32,7 +34,7 @@ void timer_start_lazy(struct thread *t, struct timer *timer, uint64_t timeout_ns
 void timer_stop(struct thread *t, struct timer *timer);
 /* Arms the lazy timers, then fires all timers that are due at now_ns. Returns the number fired. */
 unsigned timers_run(struct thread *t, uint64_t now_ns);
-/* When the next one is due, TIME_FOREVER when none is. */
+/* Returns the time at which the next timer is due, or TIME_FOREVER if no timer is running. */
 uint64_t timers_next(const struct thread *t);
 
 #endif

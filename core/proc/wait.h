@@ -1,14 +1,14 @@
-/* wait.h - a process waits for a reply, a message or a time (struct wait), and the reply reaches it.
- * Threads: the one the process lives on. */
+/* wait.h - lets a process wait for a reply, a message or a timeout (struct wait), and delivers replies.
+ * Threads: the thread of the process. */
 #ifndef PROC_WAIT_H
 #define PROC_WAIT_H
 
 #include "proc/proc.h"
 
-/* Gives a wait a timeout, counted from now. */
+/* Sets the timeout of a wait, counted from now. */
 void process_time_wait(struct thread *t, struct wait *w, uint64_t timeout_ns);
-/* Prepares a RUNNING process to wait; process_end_turn then makes it WAITING. `w` is zeroed memory owned
- * by the kind, with kind, ref and target set. timeout_ns is relative; TIME_FOREVER means no timeout. The
+/* Prepares a RUNNING process to wait; process_end_turn then makes it WAITING. `w` is a zeroed struct owned by
+ * the caller, with `kind`, `ref` and `target` set. timeout_ns is relative; TIME_FOREVER means no timeout. The
  * timer is armed lazily, so a short wait never arms it. */
 static inline void process_wait(struct thread *t, struct proc *p, struct wait *w, uint64_t timeout_ns)
 {
@@ -22,15 +22,17 @@ static inline void process_wait(struct thread *t, struct proc *p, struct wait *w
     if (timeout_ns != TIME_FOREVER)
         process_time_wait(t, w, timeout_ns);
 }
-/* Cleans up a finished wait after its result was read: stops the timer, unlinks the wait and returns its
- * memory to the kind. An unread reply is freed. If the request got no reply, the callee is sent an
+/* Cleans up a finished wait after its result has been read: stops the timer and unlinks the wait, so that the
+ * caller can reuse its memory. An unread reply is freed. If the request got no reply, the callee is sent an
  * ANSWERED. */
 void process_unwait(struct thread *t, struct proc *p);
 
-/* Ends the wait that this REPLY answers; drops it if there is none. Takes it. */
+/* Ends the wait that this REPLY answers, or discards the reply if there is no such wait. Takes ownership of
+ * the message. */
 void process_on_reply(struct thread *t, struct proc *p, struct msg *reply);
-/* Completes the request `ref` of `asker`. `by` is the process that replied, or none. `asked` is notified
- * unless it sent the reply itself; the notification cancels a start in progress. */
+/* Completes the request `ref` that `asker` sent to `asked`. `by` is the process that replied, or PID_NONE.
+ * Unless `asked` sent the reply itself, it is notified that the request is no longer pending. The
+ * notification cancels a start that is in progress. */
 void process_end_call(struct thread *t, struct pid asker, struct pid asked, uint64_t ref, struct pid by);
 /* Discards a REPLY that arrived too late. If the reply announces a new process, that process is stopped. */
 void process_drop_late(struct thread *t, struct msg *reply);

@@ -9,17 +9,19 @@
 
 #define ALARM_WHO_MAX 512u
 
-/* Writes a display name for a process: its path in the supervision tree, else a registered name, else "".
- * It sends no request to the process, which may be stuck. The system thread only. */
+/* Writes a display name for a process: its path in the supervision tree if it has one, otherwise a registered
+ * name, otherwise "". The function sends no request to the process, which may be stuck. Call it on the system
+ * thread only. */
 void alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_WHO_MAX]);
 
-/* Reports a long turn. `pid` may be none and `traceback` may be NULL if they are unknown. */
+/* Reports that a process has been running for too long without yielding. `pid` may be PID_NONE and
+ * `traceback` may be NULL if they are unknown. */
 void alarm_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t age_ms,
                      const char *traceback);
-/* Reports that a process is terminated with the reason runaway or out_of_memory. */
+/* Reports that a process was terminated with the reason runaway or out_of_memory. */
 void alarm_ended(struct thread *t, struct pid pid, enum reason reason, const char *traceback);
-/* Reports the loss of a worker with `count` processes. `pid` is the process that was running, or none. The
- * system thread only. */
+/* Reports the loss of a worker that had `count` processes. `pid` is the process that was running, or
+ * PID_NONE. Call it on the system thread only. */
 void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum reason reason, uint32_t count);
 
 #endif

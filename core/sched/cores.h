@@ -1,4 +1,4 @@
-/* cores.h - how many processors this program may keep busy.
+/* cores.h - determines how many processors this program can use.
  * Threads: any. */
 #ifndef SCHED_CORES_H
 #define SCHED_CORES_H
@@ -8,8 +8,8 @@
 /* Returns the number of processors this program may run on, reduced to the container's CPU quota if that
  * is lower. The result is at least 1. */
 uint32_t usable_cores(void);
-/* The number of cores allowed by the control groups listed in `groups` (/proc/self/cgroup), whose files are
- * below `root` (/sys/fs/cgroup). UINT32_MAX: no limit. */
+/* Returns the number of cores allowed by the control groups listed in `groups` (/proc/self/cgroup), whose
+ * files are under `root` (/sys/fs/cgroup). Returns UINT32_MAX if there is no limit. */
 uint32_t cores_of_groups(const char *groups, const char *root);
 
 #endif

@@ -1,6 +1,6 @@
-/* dump.h - describes what every thread of a host is doing, to diagnose a host that does not respond.
+/* dump.h - describes what every thread of a host is doing, to diagnose a host that is not responding.
  * Owns:    nothing.
- * Threads: any, even while the system thread hangs: it never waits for another thread.
+ * Threads: any, even while the system thread is hung, because sched_dump never waits for another thread.
  * Fails:   output that cannot be allocated is omitted. */
 #ifndef SCHED_DUMP_H
 #define SCHED_DUMP_H
@@ -9,7 +9,7 @@
 
 struct sched;
 
-/* Appends one line per thread. Each worker that is in a turn is also asked for a traceback, which is
+/* Appends one line per thread. Each worker that is running a process is also asked for a traceback, which is
  * reported as a `long_turn` event and as a log line. */
 void sched_dump(struct sched *s, struct buf *out);
 

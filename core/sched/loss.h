@@ -12,9 +12,9 @@
 #define LOST_MAX 8u
 
 /* Ends the processes of `w` (reason worker_stuck or out_of_memory), notifies each supervisor once, and
- * replaces the worker unless the scheduler is stopping. The old worker is not freed, because its thread
- * may still be running. The section of `w` must be closed and empty, so that its thread can no longer
- * access the core. The caller holds the guard's lock for this worker. */
+ * replaces the worker unless the scheduler is stopping. The old worker is not freed, because its thread may
+ * still be running. The section of `w` (section.h) must be closed and empty, so that its thread can no longer
+ * access the core. The caller must hold the guard's lock for this worker. */
 void loss_of_worker(struct worker *system, struct worker *w);
 
 #endif

@@ -7,24 +7,25 @@
 
 #include "sched/state.h"
 
-#define SLICE_TURNS     64u      /* messages one process may handle before other processes run */
-#define SLICE_STRETCHES 1024u    /* batches of consecutive turns in one round */
-#define SLICE_NS        1000000u /* how long one round may run processes */
-#define SLICE_LOOKS     16u      /* turns between two reads of the clock; a power of two */
-#define SLICE_GLANCES   4u       /* turns between two reads of the cheap, coarse clock */
-#define INBOX_BATCH     4096u    /* messages of the inbox delivered in one round */
+#define SLICE_TURNS     64u      /* maximum messages that one process handles before other processes run */
+#define SLICE_STRETCHES 1024u    /* maximum batches of consecutive turns (process runs) in one round */
+#define SLICE_NS        1000000u /* how long one scheduler round may spend running processes */
+#define SLICE_LOOKS     16u      /* process runs between two reads of the clock; a power of two */
+#define SLICE_GLANCES   4u       /* process runs between two reads of the cheap, coarse clock */
+#define INBOX_BATCH     4096u    /* maximum inbox messages delivered in one scheduler round */
 #define LOAD_MAX        256u
 
-/* Wakes the thread if it sleeps. Publish its work first, with seq_cst. Any thread. */
+/* Wakes the thread if it is sleeping. The caller must first publish the work with seq_cst ordering. Any
+ * thread. */
 void worker_wake(struct worker *w);
-/* Returns the process that is in a turn, or none between turns. Any thread; the turn may have ended by the
- * time this returns. */
+/* Returns the process that the worker is currently running, or PID_NONE. Any thread may call this function,
+ * but the result may be stale immediately. */
 struct pid worker_running(struct worker *w);
-/* True when the thread has something to do. Called after setting `asleep`, it finds all work that producers
- * have published without a signal (seq_cst). */
+/* True if the thread has work to do. When called after `asleep` has been set, the function sees all work that
+ * producers published without waking the thread (seq_cst). */
 bool worker_has_work(struct worker *w);
 
-/* Runs one round without blocking. Returns true if any work was done. */
+/* Runs one scheduler round without blocking. Returns true if any work was done. */
 bool sched_step(struct worker *w);
 /* Returns the time at which the thread's next timer is due, or TIME_FOREVER. */
 uint64_t sched_next_ns(struct worker *w);
@@ -33,12 +34,13 @@ uint64_t sched_next_ns(struct worker *w);
 void sched_each_process(struct worker *w, void (*visit)(void *ctx, struct thread *t, struct proc *p),
                         void *ctx);
 
-/* Marks the begin and end of a turn that the scheduler cannot see, such as a callback of the loop.
- * sched_next begins a turn by itself. */
+/* Mark the start and end of a turn (one run of a process) that the scheduler did not start, such as an event
+ * loop callback. sched_next calls sched_turn_begin itself. */
 static inline void sched_turn_begin(struct worker *w, const struct proc *p)
 {
     w->thread.in_turn = true;
-    /* relaxed, release: pair with the watchdog, which reads the turn first (acquire) and the rest after it. */
+    /* relaxed, release: these stores pair with the watchdog, which loads `turn` first (acquire) and the other
+     * fields afterwards. */
     atomic_store_explicit(&w->turn_of, (uint64_t)p->pid.slot << 32 | p->pid.gen, memory_order_relaxed);
     atomic_store_explicit(&w->turn_started_ns, w->thread.now_ns, memory_order_relaxed);
     atomic_store_explicit(&w->turn, ++w->turns, memory_order_release);
@@ -58,8 +60,8 @@ static inline struct proc *sched_next(struct worker *w)
     sched_turn_begin(w, p);
     return p;
 }
-/* Like sched_next, but only if the next process is of this kind. For kinds that run several of their
- * processes in one batch (vm). */
+/* Like sched_next, but only if the next process is of this kind. The vm layer uses it to run several Lua
+ * processes in one batch. */
 static inline struct proc *sched_next_of(struct worker *w, const struct proc_kind *kind)
 {
     struct list *head = &w->thread.runq;
@@ -67,18 +69,20 @@ static inline struct proc *sched_next_of(struct worker *w, const struct proc_kin
         return NULL;
     return sched_next(w);
 }
-/* True when the slice is used up or a timer is due. Reads the clock. */
+/* True if the time slice is used up or a timer is due. Reads the clock. */
 bool sched_slice_over(struct worker *w);
-/* True if slow turns have run well past the end of the slice. No further turn runs in this round. */
+/* True if slow processes have run well past the end of the time slice. In that case no further process runs
+ * in this scheduler round. */
 bool sched_slice_overrun(struct worker *w);
-/* True when a process has to pause because the slice is overrun. Call before each of its turns but the
- * first. */
+/* True if the process must pause because the time slice has been overrun. Call it before each message in a
+ * batch except the first. */
 static inline bool sched_must_pause(struct worker *w, uint32_t turns_left)
 {
     return turns_left % SLICE_GLANCES == SLICE_GLANCES - 1 && sched_slice_overrun(w);
 }
-/* True if the current batch of turns must end because the slice is used up, the inbox has messages, or a
- * timer is due. Reads the clock only every few calls. Call it once between two turns. */
+/* True if the scheduler must stop running the current batch of messages because the time slice is used up,
+ * the inbox has messages, or a timer is due. Reads the clock only every few calls. Call it once between any
+ * two turns. */
 static inline bool sched_should_yield(struct worker *w)
 {
     if (w->slice_left == 0)

@@ -7,9 +7,9 @@
  * ends the worker's processes, it closes the section and waits until the section is empty. After that, the
  * worker's thread blocks forever on its next attempt to enter the core.
  *
- * A section is entered several times per turn but rarely closed. So enter stores `inside` and reads
- * `closed` without a fence between them, and close compensates with a fence on all threads (membarrier).
- * Either enter sees `closed`, or is_empty sees `inside`. */
+ * A section is entered several times per message, but is rarely closed. section_enter therefore stores
+ * `inside` and reads `closed` without a fence between them, and section_close compensates with a fence on all
+ * threads (membarrier). Either section_enter sees `closed`, or section_is_empty sees `inside`. */
 #ifndef SCHED_SECTION_H
 #define SCHED_SECTION_H
 
@@ -33,8 +33,8 @@ static inline bool section_is_closed(struct section *s)
     return atomic_load_explicit(&s->closed, memory_order_acquire);
 }
 
-/* Returns whether the thread was already inside; pass the result to section_leave. Sections nest because
- * the core calls Lua, which calls the core. */
+/* Returns whether the thread was already inside the core; pass the result to section_leave. Sections nest
+ * because the core calls Lua, which calls the core. */
 static inline bool section_enter(struct section *s)
 {
     bool before = atomic_load_explicit(&s->inside, memory_order_relaxed);
@@ -47,7 +47,7 @@ static inline bool section_enter(struct section *s)
 
 static inline void section_leave(struct section *s, bool before)
 {
-    /* release: pairs with section_is_empty, which then sees all that this thread did. */
+    /* release: pairs with section_is_empty, which then sees all of this thread's writes. */
     atomic_store_explicit(&s->inside, before, memory_order_release);
 }
 

@@ -19,39 +19,40 @@ struct worker;
 /* --- the guard (guard.h) --- */
 
 /* Except for `failed`, the hooks are called on the system thread while the worker's thread is known to be
- * running rounds. */
+ * running its scheduler loop. */
 struct guard_hooks {
     void *ctx;
     /* Interrupts the thread, which then sets w->guarded.heard and acts on w->guarded.asks. */
     void (*interrupt)(void *ctx, struct worker *w);
-    /* The worker is lost: its thread can never reenter the core. The calling thread is about to end its
-     * processes through w->thread. Memory that the user's code may still use must not be touched. */
+    /* Called when the worker is lost, which means that its thread can never reenter the core. The calling
+     * thread is about to end the worker's processes through w->thread. Memory that the user's code may still
+     * use must not be touched. */
     void (*take)(void *ctx, struct worker *w);
-    /* The host cannot continue: too many workers were lost, or one cannot be replaced. Any thread of the
-     * host. */
+    /* Called when the host cannot continue, because too many workers were lost or a worker cannot be
+     * replaced. May be called on any thread of the host. */
     void (*failed)(void *ctx, struct thread *t, const char *why);
 };
 
 enum guard_ask {
-    ASK_REPORT = 1, /* report a traceback of the turn */
-    ASK_END = 2,    /* end its process: `killed` after a kill, else `runaway` */
+    ASK_REPORT = 1, /* report a traceback of the running process */
+    ASK_END = 2,    /* end the running process, with reason `killed` after a kill and `runaway` otherwise */
 };
 
-/* The guard's record of one worker. */
+/* The state that the guard (guard.h) keeps for one worker. */
 struct guarded {
     /* Held while the guard operates on the worker, and by the worker's thread when it starts and stops. */
     pthread_mutex_t lock;
-    bool on; /* protected by `lock`: the worker is running rounds */
+    bool on; /* the worker is running its scheduler loop; protected by `lock` */
     struct watchdog watch;
-    bool given_up; /* its section is closed */
-    bool lost;     /* its processes have been ended by the system thread */
+    bool given_up; /* the worker's thread has been locked out of the core (section.h) */
+    bool lost;     /* the system thread has ended the worker's processes */
     uint64_t given_up_ns;
     enum reason reason;
     _Atomic bool exhausted; /* out of memory; see guard_exhausted */
-    /* Requests to the thread, which clears them: */
-    _Atomic uint32_t asks;       /* enum guard_ask, */
-    _Atomic uint64_t asked_turn; /* about this turn, */
-    _Atomic uint64_t age_ms;     /* and how long that had lasted */
+    /* Requests to the worker's thread, which clears them: */
+    _Atomic uint32_t asks;       /* enum guard_ask */
+    _Atomic uint64_t asked_turn; /* the number of the turn that the requests apply to */
+    _Atomic uint64_t age_ms;     /* how long that turn had been running */
     _Atomic bool heard;          /* set by the thread when it receives the interruption */
 };
 
@@ -60,36 +61,40 @@ struct guard {
     struct guard_hooks hooks;
     struct watchdog_limits limits;
     struct timer timer;
-    _Atomic bool called; /* another thread asks for an immediate check */
+    _Atomic bool called; /* another thread has requested an immediate check */
     uint64_t next_ns;    /* how long until the next check */
     uint32_t lost_count;
 };
 
 /* --- the stand-in (standin.h) --- */
 
-#define STANDIN_PATIENCE                                                                                     \
-    16u /* ticks without a visit or a message until the system thread sleeps in its loop */
+/* Idle ticks (no visit by a worker and no message) before the system thread sleeps in its event loop. */
+#define STANDIN_PATIENCE 16u
 
-/* The system thread's side of standing in. */
+/* The system thread's state for letting workers run its rounds (standin.h). */
 struct standin {
     _Atomic uint32_t rounds; /* enum rounds of standin.c */
-    _Atomic(struct worker *)
-        by; /* The worker that watches the loop. Changes only while the system thread holds its own rounds. */
+    /* The worker that polls the system thread's event loop. Changes only while the system thread is running
+     * its own rounds. */
+    _Atomic(struct worker *) by;
     _Atomic uint32_t visits;
-    /* Used by the thread that has the rounds: */
-    uint32_t patience;  /* ticks left */
-    struct worker *fed; /* the last waiting worker that was sent a message, */
-    uint64_t fed_ns;    /* when that was recorded, */
-    uint32_t cycles;    /* and how many consecutive times it was the same worker */
+    /* Used by whichever thread is currently running the system thread's rounds: */
+    uint32_t patience;  /* idle ticks left before the system thread sleeps */
+    struct worker *fed; /* the last waiting worker that was sent a message */
+    uint64_t fed_ns;    /* when `fed` was recorded */
+    uint32_t cycles;    /* how many consecutive times `fed` was the same worker */
 };
 
-/* A worker's side of standing in. Used by its own thread only. */
+/* A worker's state for running the system thread's rounds (standin.h). Used only by the worker's own
+ * thread. */
 struct standin_watch {
     uv_poll_t poll; /* on the worker's loop; polls the system thread's loop */
     bool made;
     bool on;
-    bool resting; /* sleeps in its loop; a busy worker that only polls makes no visit */
-    bool posted;  /* a message waits for the system thread, which was not woken */
+    /* The worker is sleeping in its loop; a busy worker that only polls does not run the system thread's
+     * rounds. */
+    bool resting;
+    bool posted; /* a message is queued for the system thread, which has not been woken */
 };
 
 /* --- threads --- */
@@ -102,9 +107,9 @@ struct inbox {
 };
 
 struct worker {
-    struct thread thread; /* first member: thread * and worker * convert */
+    struct thread thread; /* must be first, so that thread and worker pointers can be cast to each other */
     struct sched *sched;
-    uv_loop_t loop; /* Lua code's luv lives on it, too */
+    uv_loop_t loop; /* also used by luv on behalf of Lua code */
     uv_async_t wake;
     uv_timer_t alarm; /* armed before sleeping, for thread.timers */
     uint64_t alarm_due_ns;
@@ -112,38 +117,41 @@ struct worker {
     struct inbox *inbox;
     char pad0[64];
     _Atomic uint32_t asleep; /* 1: a producer must signal `wake` */
-    _Atomic uint32_t load;   /* processes in the run queue at the last check; LOAD_MAX: that or more */
-    _Atomic uint64_t turn;   /* number of the turn under way, 0 between turns; never repeats on this worker */
-    _Atomic uint64_t turn_of;         /* slot << 32 | gen of the process whose turn it is, or was */
-    _Atomic uint64_t turn_started_ns; /* last clock reading before the turn: up to a slice early */
-    _Atomic uint64_t woken_ns;        /* when a producer last signalled `wake` */
+    _Atomic uint32_t load;   /* length of the run queue at the last check, capped at LOAD_MAX */
+    /* The number of the current turn (one run of a process), or 0 between turns; never reused on this
+     * worker. */
+    _Atomic uint64_t turn;
+    _Atomic uint64_t turn_of; /* slot << 32 | gen of the process that is running, or that ran last */
+    /* The last clock reading before the process started running; may be up to one time slice too early. */
+    _Atomic uint64_t turn_started_ns;
+    _Atomic uint64_t woken_ns; /* when a producer last signalled `wake` */
     _Atomic bool stopping;
     _Atomic bool exclusive; /* choose_thread skips this worker */
-    _Atomic bool may_block; /* only the CPU time of its turns is limited */
-    struct section section; /* the scheduler is part of the core */
+    _Atomic bool may_block; /* the watchdog limits only the CPU time of its processes, not the elapsed time */
+    struct section section; /* scheduler code counts as being inside the core */
     char pad1[64];
     /* Used only by the worker's thread: */
     struct spin spin;
-    uint64_t turns; /* number of turns so far */
+    uint64_t turns; /* number of turns (process runs) so far */
     uint64_t slice_end_ns;
-    uint32_t slice_left; /* calls of sched_should_yield until the slice is over */
+    uint32_t slice_left; /* calls of sched_should_yield left until the time slice ends */
     uint64_t next_loop_ns;
     uint64_t idle_ns;       /* when the thread became idle */
-    uint64_t idle_turns;    /* `turns` at that time */
-    uint64_t trimmed_turns; /* `turns` when free memory was last given back */
+    uint64_t idle_turns;    /* the value of `turns` at `idle_ns` */
+    uint64_t trimmed_turns; /* the value of `turns` when free memory was last released */
     struct guarded guarded;
     struct standin_watch watch;
     /* For exclusive workers, under the scheduler's lock: */
-    struct pid owner; /* has this worker to itself while it lives */
-    bool reserved;    /* for an owner that is not known yet */
+    struct pid owner; /* the process that has exclusive use of this worker until it exits */
+    bool reserved;    /* reserved for an owner whose pid is not known yet */
     /* Used only by the scheduler's owner: */
     uv_thread_t id;
     uv_sem_t started; /* posted once thread_start has returned */
     uv_sem_t ended;   /* posted when the thread has finished or is abandoned */
     int start_error;  /* result of thread_start */
     bool replaces;    /* replaces a lost worker, so its start is not awaited */
-    bool running;     /* a thread exists and was not joined */
-    bool hooked;      /* without threads: thread_start was called, thread_stop was not */
+    bool running;     /* a thread exists and has not been joined */
+    bool hooked;      /* without threads: thread_start has been called, but thread_stop has not */
 };
 
 struct sched_hooks {
@@ -160,7 +168,7 @@ struct sched_hooks {
 struct sched_options {
     uint32_t workers; /* 0: one per core */
     uint32_t spin_us; /* 0: never spin; usually SPIN_DEFAULT_US */
-    bool threads;     /* false: stepped by the owner */
+    bool threads;     /* false: no threads are started, and the owner calls sched_step */
 };
 #define SPIN_DEFAULT_US 20u
 
@@ -168,10 +176,11 @@ struct sched {
     struct rt *rt;
     struct sched_hooks hooks;
     struct sched_options options;
-    _Atomic(struct worker *) workers[THREADS_MAX]; /* [0] is the system thread; valid below count */
-    _Atomic uint32_t count;                        /* system thread included */
-    _Atomic uint32_t next_worker;                  /* rotates to break ties in choose_thread */
-    pthread_mutex_t lock;                          /* growing, replacing and stopping */
+    /* [0] is the system thread; the first `count` entries are valid. */
+    _Atomic(struct worker *) workers[THREADS_MAX];
+    _Atomic uint32_t count;       /* number of threads, including the system thread */
+    _Atomic uint32_t next_worker; /* rotates to break ties in choose_thread */
+    pthread_mutex_t lock;         /* held while adding, replacing or stopping workers */
     bool started;
     bool stopped;
     struct guard guard;
@@ -183,7 +192,7 @@ static inline struct worker *worker_of_thread(struct thread *t)
     return (struct worker *)(void *)t;
 }
 
-/* The present worker of a thread index. Any thread. */
+/* Returns the worker that currently has this thread index. Any thread. */
 static inline struct worker *sched_worker(struct sched *s, uint32_t index)
 {
     /* acquire: pairs with the release in add (sched.c). */

@@ -1,30 +1,34 @@
-/* watchdog.h - measures how long a worker has been in one turn, and decides what action to take.
+/* watchdog.h - measures how long a worker has been in one turn (one uninterrupted run of a process), and
+ * decides what action to take.
  * Owns:    the recorded state of one worker.
  * Threads: one at a time. Pure: takes an observation and returns a verdict.
  * Fails:   never.
  * The age of a turn is the time between the checks that observed it, so the age is never overestimated. A
- * long gap between two checks (the machine or the program was suspended) counts as a short one. */
+ * long gap between two checks (the machine or the program was suspended) is counted as a short gap. */
 #ifndef SCHED_WATCHDOG_H
 #define SCHED_WATCHDOG_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#define WATCHDOG_REPORT_MS    1000u /* a turn is reported after this time, or after half its limit */
-#define WATCHDOG_EVERY_MIN_MS 10u   /* check interval: 1/8 of the limit, clamped to this range */
+/* A running process is reported after this time, or after half its time limit. */
+#define WATCHDOG_REPORT_MS    1000u
+#define WATCHDOG_EVERY_MIN_MS 10u /* check interval: 1/8 of the limit, clamped to this range */
 #define WATCHDOG_EVERY_MAX_MS 250u
-#define WATCHDOG_AGAIN_MS     100u  /* between two interruptions of one turn */
-#define WATCHDOG_GRACE_MS     1000u /* time for a turn to end after its first received interruption */
-#define WATCHDOG_DEAF_MS      3000u /* time to receive an interruption; the thread may be waiting for a CPU */
+#define WATCHDOG_AGAIN_MS     100u /* interval between repeated interruptions of the same turn */
+/* Time allowed for a turn to end once the thread has received an interruption. */
+#define WATCHDOG_GRACE_MS 1000u
+/* Time allowed for the thread to receive an interruption; it may be waiting for a CPU. */
+#define WATCHDOG_DEAF_MS 3000u
 
 enum watchdog_verdict {
     WATCHDOG_FINE,
-    WATCHDOG_REPORT, /* once per turn: request a traceback from the thread */
-    /* Once per turn: report the turn. The thread has had time to supply a traceback, or is blocked in a
-     * system call that should not be interrupted. */
+    WATCHDOG_REPORT, /* request a traceback from the thread; returned once per turn */
+    /* Report the long-running process; returned once per turn. By now the thread has had time to supply a
+     * traceback, or is blocked in a system call that should not be interrupted. */
     WATCHDOG_TELL,
-    WATCHDOG_END,  /* interrupt the turn; repeated until it ends or the worker is lost */
-    WATCHDOG_LOSE, /* interruptions have no effect: the worker is lost */
+    WATCHDOG_END,  /* interrupt the process; repeated until its turn ends or the worker is lost */
+    WATCHDOG_LOSE, /* interruptions have had no effect, so the worker is abandoned */
 };
 
 struct watchdog_limits {
@@ -36,7 +40,7 @@ struct watchdog_limits {
 /* One observation of a worker. */
 struct watchdog_sight {
     uint64_t now_ns;
-    uint64_t turn;   /* 0: between turns */
+    uint64_t turn;   /* the current turn number; 0: no process is running */
     uint64_t cpu_ns; /* total CPU time of the worker's thread */
     bool may_block;  /* only CPU time counts towards the limit */
     bool killed;     /* the running process was sent a KILL */
@@ -44,18 +48,20 @@ struct watchdog_sight {
 };
 
 struct watchdog {
-    uint64_t turn; /* as seen at the last check; 0: between turns */
+    uint64_t turn; /* the turn number at the last check; 0: no process was running */
     uint64_t looked_ns;
     uint64_t cpu_ns;
     uint64_t age_ns;
     enum watchdog_verdict last; /* the last verdict on this turn other than FINE */
     uint64_t asked_ns;          /* time of the last END verdict */
     bool heard;                 /* the thread has received an interruption since the first END */
-    /* time since that interruption, or since the first END if none was received */
+    /* Time since the thread received the interruption, or since the first END verdict if it has received
+     * none. */
     uint64_t waited_ns;
 };
 
-/* Derives all times from max_turn_ms. With 0 (no limit) no turn is reported or ended for its length. */
+/* Derives all limits from max_turn_ms. If max_turn_ms is 0 (no limit), no process is reported or ended for
+ * running too long. */
 void watchdog_set_limits(struct watchdog_limits *l, uint64_t max_turn_ms);
 enum watchdog_verdict watchdog_look(struct watchdog *d, const struct watchdog_limits *l,
                                     const struct watchdog_sight *seen);

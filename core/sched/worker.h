@@ -8,16 +8,17 @@
 
 #include "sched/round.h"
 
-/* `inbox` is the inbox of the lost worker being replaced, or NULL. On failure the caller still owns it. */
+/* `inbox` is the inbox of the lost worker being replaced, or NULL. On failure the caller still owns the
+ * inbox. */
 int worker_new(struct sched *s, uint32_t index, struct inbox *inbox, struct worker **out);
-/* After worker_join: frees the messages in the inbox and closes the loop's handles. Of a lost worker only
- * the inbox is freed. */
+/* Frees the messages in the inbox and closes the loop's handles. For a lost worker, frees only the inbox.
+ * Call it after worker_join. */
 void worker_delete(struct worker *w);
-/* Starts the thread, or without threads calls thread_start. */
+/* Starts the thread. If the scheduler runs without threads, calls thread_start instead. */
 int worker_start(struct worker *w);
 /* Waits for thread_start to finish and returns its result. Call once for each successful worker_start. */
 int worker_await(struct worker *w);
-/* Asks the thread to stop after its current round. */
+/* Asks the thread to stop after its current scheduler round. */
 void worker_ask_stop(struct worker *w);
 /* Waits for the thread to stop; without threads, calls thread_stop. Does nothing if the worker is not
  * running. */

@@ -1,7 +1,9 @@
-/* behavior.h - the host's registry of behaviours and their source code, and the settings that the script
- * has made for all Lua states (such as package.path).
- * Owns:    the names, the bytes of each file (read once per host, kept until fini), the directories, the settings.
- * Threads: any; guarded by one lock. The result of behaviors_find stays valid and constant until fini.
+/* behavior.h - the host's registry of behaviours and their source code, and the settings that the script has
+ * configured for all Lua states (such as package.path).
+ * Owns:    the names, the bytes of each file (read once per host, kept until behaviors_fini), the
+ *          directories, the settings.
+ * Threads: any; guarded by one lock. The result of behaviors_find stays valid and constant until
+ *          behaviors_fini.
  * Fails:   ERR_NOBEHAVIOR, ERR_EXIST (the name is registered with different code), ERR_NOMEM.
  * Each Lua state compiles its own functions; the registry only provides the source. */
 #ifndef VM_BEHAVIOR_H
@@ -19,13 +21,14 @@
 #define BEHAVIOR_HASH 32
 
 enum behavior_kind {
-    BEHAVIOR_FILE,  /* a file, or built in: any worker compiles `source` */
+    BEHAVIOR_FILE,  /* a file or a built-in behaviour; any worker can compile `source` */
     BEHAVIOR_TABLE, /* belongs to the Lua state of worker `thread` */
 };
 
 struct behavior {
     enum behavior_kind kind;
-    char *path; /* where it was found, for messages and tracebacks; "=[builtin]/..." when embedded */
+    /* The file's location, for messages and tracebacks; "=[builtin]/..." for a built-in behaviour. */
+    char *path;
     uint8_t *source;
     size_t source_len;
     uint8_t hash[BEHAVIOR_HASH]; /* SHA-256 of `source` */
@@ -38,14 +41,14 @@ struct behavior {
 
 struct behaviors {
     pthread_mutex_t lock;
-    struct smap by_name;           /* struct behavior, never removed */
-    struct smap dirs;              /* in the order they are searched */
-    struct smap settings;          /* struct setting, never removed */
+    struct smap by_name;           /* name -> struct behavior; entries are never removed */
+    struct smap dirs;              /* the directories, in search order */
+    struct smap settings;          /* name -> struct setting; entries are never removed */
     _Atomic uint32_t last_setting; /* the highest setting number assigned */
 };
 
 struct setting {
-    uint32_t number; /* grows with each change */
+    uint32_t number; /* increases with each change */
     struct blob *value;
 };
 
@@ -61,8 +64,8 @@ int behaviors_find(struct behaviors *b, const char *name, size_t len, const stru
 /* Appends the locations that are searched for a name, separated by "; ". Used for behavior_not_found. */
 int behaviors_places(struct behaviors *b, const char *name, size_t len, struct buf *out);
 
-/* Registers the file `path`, which is read now, under a name. Registering the same contents again
- * succeeds; different contents return ERR_EXIST. */
+/* Reads the file `path` immediately and registers it under a name. Registering the same contents again
+ * succeeds; registering different contents returns ERR_EXIST. */
 int behaviors_register_file(struct behaviors *b, const char *name, size_t len, const char *path);
 /* Rereads the behaviour's file. Sets *source to the contents if they differ from the code in use,
  * otherwise to NULL. The caller frees *source. */
@@ -79,19 +82,23 @@ int behaviors_register_table(struct behaviors *b, const char *name, size_t len, 
 /* Returns the worker on which this behaviour must be spawned; 0 if any worker can run it or the name is
  * unknown. */
 uint32_t behaviors_thread(struct behaviors *b, const char *name, size_t len);
-/* The content hash of a file behaviour; false for tables and unknown names. */
+/* Copies the SHA-256 hash of a behaviour's file to `out`. Returns false for a table behaviour or an unknown
+ * name. */
 bool behaviors_hash(struct behaviors *b, const char *name, size_t len, uint8_t out[BEHAVIOR_HASH]);
 /* Stores a setting for all Lua states, replacing an earlier value of that name. */
 int behaviors_set(struct behaviors *b, const char *name, size_t len, struct blob *value);
-/* Returns the oldest setting numbered above *number and updates *number to its number; NULL if there is
- * none. The caller owns a reference to the value. *name is valid until fini. */
+/* Returns the oldest setting numbered above *number and updates *number to that setting's number. Returns
+ * NULL if there is no such setting. The caller owns a reference to the value. *name is valid until
+ * behaviors_fini. */
 struct blob *behaviors_next_setting(struct behaviors *b, uint32_t *number, const char **name);
-/* True if a setting numbered above `number` exists. relaxed: the setting itself is read under the lock. */
+/* True if a setting numbered above `number` exists. A relaxed load is enough, because the setting itself is
+ * read under the lock. */
 static inline bool behaviors_has_setting_above(const struct behaviors *b, uint32_t number)
 {
     return atomic_load_explicit(&b->last_setting, memory_order_relaxed) > number;
 }
-/* Calls visit for each registered or found name, then the built-in ones. */
+/* Calls `visit` for each behaviour that has been registered or found in the search path, and then for each
+ * built-in behaviour. */
 void behaviors_each(struct behaviors *b, void (*visit)(void *ctx, const char *name, size_t len), void *ctx);
 
 #endif

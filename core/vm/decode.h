@@ -17,8 +17,8 @@ struct vm;
  * function references become functions of this state (nil if they belong to another state); without the
  * flag they become nil. */
 void decode_value(lua_State *L, const uint8_t *data, size_t len, unsigned flags);
-/* Pushes nil, a boolean, a number or a string that is cached: these allocate nothing in Lua and cannot raise.
- * False for other values. */
+/* Pushes the value if it is nil, a boolean, a number or a cached string. Pushing these values allocates no
+ * Lua memory and cannot raise an error. Returns false for any other value. */
 bool decode_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len);
 /* Pushes the value of a message. Like decode_value, but caches frequent strings. */
 void decode_message(lua_State *L, struct vm *vm, const uint8_t *data, size_t len);

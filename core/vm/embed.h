@@ -8,7 +8,7 @@
 #include <string.h>
 
 struct embedded {
-    const char *name; /* of the module ("dozor.process"), or "behaviors/NAME"; NULL ends the list */
+    const char *name; /* the module name ("dozor.process") or "behaviors/NAME"; NULL ends the list */
     const char *path; /* for tracebacks: "[dozor]/process.lua", "[builtin]/NAME.lua" */
     const unsigned char *data;
     size_t len;

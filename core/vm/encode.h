@@ -14,23 +14,29 @@
 struct vm;
 
 enum encode_flag {
-    ENCODE_FUNCTIONS = 1, /* functions become references (specs); tables of functions stay tables */
-    ENCODE_LOSSY =
-        2, /* unsendable values become their tostring instead of an error: for exit reasons and logs */
-    ENCODE_JSON = 4, /* for JSON: raises bad_argument naming JSON; 64 MiB limit; lists are marked */
+    /* Functions are encoded as references, for specs; a table of functions remains a table. */
+    ENCODE_FUNCTIONS = 1,
+    /* A value that cannot be sent is converted with tostring instead of raising an error; used for exit
+     * reasons and logs. */
+    ENCODE_LOSSY = 2,
+    /* Encode for JSON: errors are bad_argument and mention JSON, the limit is 64 MiB, and lists are
+     * marked. */
+    ENCODE_JSON = 4,
     ENCODE_ITEM = 8, /* the caller wraps the value in a list, which counts as one nesting level */
 };
 
-/* Appends the value at idx to `out`. `what` begins the path in errors ("message", "args", "spec"). */
+/* Appends the value at idx to `out`. `what` is the first component of the path in error messages ("message",
+ * "args", "spec"). */
 void encode_value(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out);
 /* Appends the argument table at idx as an array, up to its largest integer key. A nil or absent value
  * gives an empty array. */
 void encode_args(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out);
-/* Writes the value at idx if it is a plain scalar: nil, a boolean, a number, a short string. Returns the
- * number of bytes, else 0. Never raises. */
+/* Encodes the value at idx if it is nil, a boolean, a number or a short string. Returns the number of bytes
+ * written, or 0 for any other value. Never raises an error. */
 #define ENCODE_SCALAR 32
 size_t encode_scalar(lua_State *L, int idx, uint8_t out[ENCODE_SCALAR]);
-/* A new message holding the value; never NULL (raises). `t` is the thread the state runs on. */
+/* Returns a new message that contains the value. Raises an error instead of returning NULL. `t` is the thread
+ * that the Lua state runs on. */
 struct msg *encode_large_message(lua_State *L, struct thread *t, int idx, const char *what, unsigned flags,
                                  enum msg_kind kind);
 static inline struct msg *encode_message(lua_State *L, struct thread *t, int idx, const char *what,
@@ -42,7 +48,7 @@ static inline struct msg *encode_message(lua_State *L, struct thread *t, int idx
         m->len = (uint32_t)len;
         return m;
     }
-    thread_free_message(t, m); /* the encoder may raise, so no message may be allocated yet */
+    thread_free_message(t, m); /* the encoder may raise an error, which would leak this message */
     return encode_large_message(L, t, idx, what, flags, kind);
 }
 /* Encodes the value as a blob, the representation of exit reasons. */

@@ -1,7 +1,7 @@
 /* eval.h - evaluates Lua code for its value: cluster configs, files inspected by `dozor check`, and values
  * that C programs write as Lua source. The code can require `dozor`, but can call only the functions that
  * need no host.
- * Owns:    nothing; the Lua state lives for one call.
+ * Owns:    nothing; each call creates and closes its own Lua state.
  * Threads: any.
  * Fails:   ERR_IO (the file cannot be read), ERR_SCRIPT (the code raised an error or does not compile),
  *          ERR_MESSAGE (its value cannot be encoded as a term), ERR_NOMEM. `message` then describes the
@@ -13,13 +13,13 @@
 #include "base/buf.h"
 
 enum eval_kind {
-    EVAL_VALUE,  /* `out`: the value; its function references belong to no Lua state */
-    EVAL_CONFIG, /* a table with a field `nodes`; `out`: the value */
-    /* A table with `init` or a handler and without spec fields; `out`: a list of strings that describe its
-     * problems. */
+    EVAL_VALUE,  /* `out` receives the value; its function references belong to no Lua state */
+    EVAL_CONFIG, /* a table with a `nodes` field; `out` receives the value */
+    /* A table that has `init` or a handler, and no spec fields. `out` receives a list of strings that
+     * describe the problems found in the table. */
     EVAL_BEHAVIOR,
-    EVAL_FUNCTION, /* `out`: nil */
-    EVAL_SCRIPT,   /* the file returns no value, so it was compiled but not run; `out`: nil */
+    EVAL_FUNCTION, /* `out` receives nil */
+    EVAL_SCRIPT,   /* the file returns no value, so it was compiled but not run; `out` receives nil */
 };
 
 /* Evaluates an expression, or a chunk that returns a value. Never returns ERR_IO. */
@@ -27,9 +27,9 @@ int eval_text(const char *code, size_t len, struct buf *out, struct buf *message
 
 int eval_file(const char *path, enum eval_kind *kind, struct buf *out, struct buf *message);
 
-/* Runs the function `main` of an embedded module with these string arguments. *code is its result, or 0.
- * The module can use `luv` and the parts of dozor that need no host.
- * It must run the event loop of `luv` itself. */
+/* Runs the function `main` of an embedded module with these string arguments. *code receives the function's
+ * result, or 0. The module can use `luv` and the parts of dozor that need no host.
+ * The module must run the event loop of `luv` itself. */
 int eval_main(const char *module, const char *const *words, size_t count, int *code, struct buf *message);
 /* Like eval_main, with one argument given as a term of plain data. */
 int eval_main_with(const char *module, const struct buf *argument, int *code, struct buf *message);

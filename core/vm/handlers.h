@@ -8,8 +8,9 @@
 
 #include "vm/state.h"
 
-/* A behaviour that runs as a unit has other callbacks. They are bound under its name followed by HANDLERS_UNIT_SUFFIX,
- * or under its number plus HANDLERS_UNIT_NUMBER. */
+/* A behaviour has a different set of callbacks when it runs under a shared supervisor as a unit of failover.
+ * That set is bound under the behaviour's name followed by HANDLERS_UNIT_SUFFIX, or under its number plus
+ * HANDLERS_UNIT_NUMBER. */
 #define HANDLERS_UNIT_SUFFIX '\n'
 #define HANDLERS_UNIT_NUMBER 0x80000000u
 

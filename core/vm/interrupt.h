@@ -1,8 +1,8 @@
-/* interrupt.h - interrupts user code to report its location or to end it, and marks the boundary between
- * user code and the core.
+/* interrupt.h - interrupts user code to report its location or to end it, and marks the boundary between user
+ * code and the core.
  * Owns:    struct interrupt of each vm; one real-time signal of the program.
- * Threads: the owning worker, with two exceptions. The system thread calls interrupt_signal, while the
- *          guard knows that the worker's thread is running rounds. The thread that takes over a lost
+ * Threads: the owning worker, with two exceptions. The system thread calls interrupt_signal, while the guard
+ *          knows that the worker's thread is running its scheduler loop. The thread that takes over a lost
  *          worker's processes also calls interrupt_c_process.
  * Fails:   if no signal is available, code is never interrupted.
  *
@@ -10,9 +10,9 @@
  * instruction or, in compiled code, at the next loop iteration. The hook does what the guard has requested
  * (guarded.asks). Setting a hook from another thread would corrupt the Lua state.
  *
- * Core functions called from Lua run inside the core's section (sched/section.h) and leave it however they
- * exit. The gate_* functions leave the section to run Lua or foreign code; all core structures must then
- * be consistent, and no lock may be held. */
+ * Core functions called from Lua run inside the core's section (sched/section.h) and leave the section on
+ * every exit path. The gate_* functions leave the section to run Lua or foreign code; all core structures
+ * must then be consistent, and no lock may be held. */
 #ifndef VM_INTERRUPT_H
 #define VM_INTERRUPT_H
 
@@ -22,15 +22,16 @@
 struct proc;
 struct vm;
 
-/* Call both on the worker's thread: open when the vm is new, close before any part of the vm is freed. */
+/* Call both functions on the worker's thread: interrupt_open after the vm is created, and interrupt_close
+ * before any part of the vm is freed. */
 void interrupt_open(struct vm *vm);
 void interrupt_close(struct vm *vm);
 /* Sends the signal, whose handler will run on the vm's thread. */
 void interrupt_signal(struct vm *vm);
 
-/* Sets the hook, either to unwind the running process, which is exiting, or to check memory use. */
+/* Sets the Lua hook, which will either unwind the running process (if it is exiting) or check memory use. */
 void interrupt_arm(struct vm *vm);
-/* Restores the user's own hook at the end of the turn. */
+/* Restores the user's own debug hook when the process stops running. */
 void interrupt_disarm(struct vm *vm);
 /* Raises the error that unwinds an exiting process. */
 int interrupt_raise(lua_State *L);
@@ -38,7 +39,8 @@ int interrupt_raise(lua_State *L);
 /* Wraps every function in the table on top of the stack so that it runs inside the core's section. */
 void interrupt_wrap(lua_State *L);
 
-/* lua_resume and lua_pcall, outside the core's section while the Lua code runs. */
+/* Like lua_resume and lua_pcall, but the thread leaves the core's section (sched/section.h) while the Lua
+ * code runs. */
 int gate_resume(struct vm *vm, lua_State *L, int values);
 int gate_pcall(struct vm *vm, lua_State *L, int nargs, int nresults, int handler);
 

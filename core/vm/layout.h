@@ -1,5 +1,5 @@
-/* layout.h - direct access to LuaJIT's values and tables, using the types in lj_obj.h of the linked
- * LuaJIT.
+/* layout.h - direct access to LuaJIT's values and tables, using the types in lj_obj.h of the LuaJIT version
+ * that dozor links against.
  * Owns:    nothing.
  * Threads: the thread of the Lua state only.
  * Fails:   never. */
@@ -15,7 +15,7 @@
 
 static_assert(LJ_GC64, "a LuaJIT without GC64 keeps its values in another form");
 
-/* The bits of a TValue: a double, or 17 bits of type above 47 bits of address. */
+/* The bits of a TValue: either a double, or a 17-bit type tag followed by a 47-bit address. */
 typedef uint64_t tvalue;
 
 #define TYPE(t) ((t)&0x1ffffu)
@@ -74,7 +74,7 @@ static inline tvalue tvalue_of_table(const GCtab *t)
     return (tvalue)T_TABLE << 47 | (uint64_t)(uintptr_t)t;
 }
 
-/* The elements 0..asize-1 of a table, and its nodes 0..hmask. */
+/* Return a table's array part (elements 0..asize-1) and its hash part (nodes 0..hmask). */
 static inline const TValue *tab_array(const GCtab *t)
 {
     return tvref(t->array);
@@ -119,8 +119,8 @@ static inline struct tab_size tab_measure(const GCtab *t)
     return s;
 }
 
-/* The entry at *at or after it, in the order of `pairs`; false after the last one. Changing the table
- * meanwhile is safe, but may hide entries. */
+/* Finds the next entry at or after position *at, in the order of `pairs`. Returns false after the last entry.
+ * Modifying the table during the iteration is safe, but entries may be skipped. */
 static inline bool tab_next(const GCtab *t, uint32_t *at, tvalue *key, tvalue *value)
 {
     for (; *at < t->asize; ++*at) {
@@ -142,7 +142,7 @@ static inline bool tab_next(const GCtab *t, uint32_t *at, tvalue *key, tvalue *v
     return false;
 }
 
-/* A 64-bit integer of the FFI. */
+/* A 64-bit FFI integer. */
 struct boxed {
     bool is_boxed, is_signed;
     uint64_t bits;

@@ -1,12 +1,13 @@
-/* lib.h - the C functions of `require "dozor.core"`. Each file exports a list, and open.c merges the
- * lists. All functions run on the thread of the Lua state and report errors by raising.
+/* lib.h - the C functions of `require "dozor.core"`. Each file exports a list, and open.c merges the lists.
+ * All functions run on the thread of the Lua state and report errors by raising.
  *
- * A function that waits ends with `return wait_park(L)` or with what one of the functions of lib_wait.h returned. The Lua function
- * around it then calls core.result(), which returns the decoded answer or raises its error table:
+ * A C function that waits must return the result of wait_park or of a function in lib_wait.h. Its Lua wrapper
+ * then calls core.result(), which returns the decoded reply or raises the error table in the reply:
  *
  *     function M.children(sup)  core.request(sup, REQ_CHILDREN, nil)  return core.result()  end
  *
- * core.request(dest, code, value [, timeout_ms [, functions]]) serves every REQUEST of proc/request.h. */
+ * core.request(dest, code, value [, timeout_ms [, functions]]) can send any REQUEST listed in
+ * proc/request.h. */
 #ifndef VM_LIB_H
 #define VM_LIB_H
 
@@ -17,8 +18,9 @@ extern const luaL_Reg lib_address[], lib_behavior[], lib_cluster[], lib_durable[
     lib_process[], lib_program[], lib_release[], lib_sim[], lib_start[], lib_supervisor[], lib_timer[],
     lib_uv[], lib_wait[], lib_yield[];
 
-/* Defines a wrapper that runs the given function inside the core's section. interrupt_wrap does the same
- * for all other functions, but through an indirect call, which costs 2 % of the time per message. */
+/* Defines a wrapper that runs the given function inside the core's section (sched/section.h). interrupt_wrap
+ * does the same for all other functions, but through an indirect call, which costs 2 % of the time per
+ * message. */
 #define INSIDE_FUNCTION(name)                                                                                \
     static int inside_##name(lua_State *L)                                                                   \
     {                                                                                                        \

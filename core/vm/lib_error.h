@@ -1,4 +1,4 @@
-/* lib_error.h - access to the embedded files, also for a Lua state without a host. */
+/* lib_error.h - provides access to the embedded files, even in a Lua state that has no host. */
 #ifndef VM_LIB_ERROR_H
 #define VM_LIB_ERROR_H
 

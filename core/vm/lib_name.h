@@ -1,5 +1,5 @@
-/* lib_name.h - builds lists of names for Lua. Nothing may raise while a lock is held, so the names are
- * collected in a buffer under the lock and pushed as a list afterwards. */
+/* lib_name.h - builds lists of names for Lua. No Lua error may be raised while a lock is held, so the names
+ * are collected in a buffer under the lock and pushed as a list afterwards. */
 #ifndef VM_LIB_NAME_H
 #define VM_LIB_NAME_H
 
@@ -8,7 +8,7 @@
 #include "base/buf.h"
 
 struct name_list {
-    struct buf *buf; /* encode_scratch() */
+    struct buf *buf; /* the buffer from encode_scratch() */
     int err;
 };
 

@@ -2,7 +2,7 @@
  * Owns:    the timers. A timer belongs to the worker on which it was started. If that worker is lost, the
  *          system thread fires the timers whose destination is not one of the worker's processes.
  * Threads: the thread of the Lua state, except for vm_inherit_timers and vm_free_inherited_timers.
- * Fails:   out of memory raises. */
+ * Fails:   raises a Lua error when out of memory. */
 #ifndef VM_LIB_TIMER_H
 #define VM_LIB_TIMER_H
 
@@ -11,13 +11,13 @@ struct thread;
 struct vm;
 struct vm_shared;
 
-/* Timers set in a turn of a durable process start when the turn's change is saved (let_go), or are dropped
- * (forget). */
+/* A timer that a durable process sets while handling a message does not start until the state change is
+ * saved. timers_let_go starts these timers, and timers_forget discards them. */
 void timers_let_go(struct vm *vm, struct co *co);
 void timers_forget(struct vm *vm, struct co *co);
 void lib_timer_free(struct vm *vm);
 /* Moves the timers of a lost worker to the system thread; call it before the worker's processes are ended.
- * The system thread calls both functions. */
+ * Call both functions on the system thread. */
 void vm_inherit_timers(struct vm *lost, struct thread *system);
 void vm_free_inherited_timers(struct vm_shared *shared, struct thread *system);
 

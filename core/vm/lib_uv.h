@@ -1,11 +1,11 @@
 /* lib_uv.h - luv on the worker's own loop: `dozor.uv`.
  * Owns:    luv's registry entry. lua/dozor/runtime/handles.lua tracks which process created each handle.
  * Threads: the thread of the Lua state only.
- * Fails:   by raising; not_in_simulation under the simulator.
- * A callback runs as a turn of the process that passed it: it may send but not wait, and an error in it
- * ends that process. The handles of a process are closed when it exits. Functions that would take control
- * of the loop from the scheduler (run, stop, walk, loop_close) raise an error that suggests an
- * alternative. */
+ * Fails:   by raising a Lua error; not_in_simulation under the simulator.
+ * A callback runs on behalf of the process that registered it. The callback may send messages but must not
+ * wait. An error in the callback ends that process. The handles of a process are closed when it exits.
+ * Functions that would take control of the loop from the scheduler (run, stop, walk, loop_close) raise an
+ * error that suggests an alternative. */
 #ifndef VM_LIB_UV_H
 #define VM_LIB_UV_H
 
@@ -18,12 +18,13 @@ struct vm_frame {
     struct proc *previous;
     bool was_in_turn;
 };
-/* Runs Lua code as a process, outside of its turns. Until vm_leave, `self`, `send` and `cast` work and waiting
- * is refused. False when the process is gone: its code must not run. */
+/* Prepares to run Lua code on behalf of a process, outside the process's own coroutine. Until vm_leave is
+ * called, `self`, `send` and `cast` work, but waiting is not allowed. Returns false if the process has
+ * exited, in which case its code must not run. */
 bool vm_enter(struct vm *vm, struct pid pid, struct vm_frame *frame);
-/* Undoes vm_enter. If `failed`, an error value is on top of L's stack, with a traceback or nil below it;
- * both are popped, and the process exits with that error. L must then not be the main coroutine, which is
- * used to inspect the value. */
+/* Undoes vm_enter. If `failed` is true, an error value must be on top of L's stack, with a traceback or nil
+ * below it. Both values are popped, and the process exits with that error. In that case L must not be the
+ * main coroutine, because the main coroutine is used to inspect the error value. */
 void vm_leave(struct vm *vm, struct vm_frame *frame, lua_State *L, bool failed);
 
 /* Lets handles and requests finish. Call it before lua_close, after every process of the state has exited.

@@ -1,15 +1,15 @@
-/* made.h - the processes that a child's start function has spawned so far. They belong to the start
- * function until it returns, and then become dependents of the child.
+/* made.h - the processes that a child's start function has spawned so far. They belong to the start function
+ * until it returns, and then become dependents of the child.
  * Owns:    struct made of the function's coroutine.
  * Threads: the thread of the Lua state only.
- * Fails:   made_reserve raises; nothing can fail after it has succeeded. */
+ * Fails:   made_reserve may raise a Lua error; once it has succeeded, the other functions cannot fail. */
 #ifndef VM_MADE_H
 #define VM_MADE_H
 
 #include "vm/state.h"
 
-/* Call before the running process spawns another. In a start function, reserves room to record the new
- * pid. */
+/* Call before the running process spawns another process. If a child's start function is running, reserves
+ * room to record the new pid. */
 void made_reserve(lua_State *L, struct vm *vm);
 /* Records the ref with which the spawn was sent. */
 void made_expect(struct co *co, uint64_t ref);

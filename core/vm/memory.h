@@ -1,10 +1,10 @@
 /* memory.h - counts and limits the memory of one Lua state.
  * Owns:    struct memory of each vm.
  * Threads: the owning worker only.
- * Fails:   the allocator returns NULL only when the system is out of memory, never because of a limit:
- * a failed allocation may crash compiled code. Above the soft limit, the next interpreted instruction runs
- * a collection and ends the process that uses too much memory. At the hard limit the worker is abandoned
- * (sched/guard.h). */
+ * Fails:   the allocator returns NULL only when the system is out of memory. It never returns NULL because of
+ *          a limit, since a failed allocation may crash compiled code.
+ * Above the soft limit, the next interpreted instruction triggers a garbage collection and ends the process
+ * that is using too much memory. At the hard limit the worker is abandoned (sched/guard.h). */
 #ifndef VM_MEMORY_H
 #define VM_MEMORY_H
 
@@ -14,9 +14,10 @@
 #include <stdint.h>
 #include "vm/state.h"
 
-#define MEMORY_SLACK      (64u << 20)  /* hard limit = soft limit + max(this, soft limit / 4) */
-#define MEMORY_NOTED      (256u << 10) /* turns that allocate less are not recorded */
-#define MEMORY_GC_HURRY   1000         /* stepmul once the soft limit was passed; LuaJIT's default is 200 */
+#define MEMORY_SLACK (64u << 20)  /* hard limit = soft limit + max(this, soft limit / 4) */
+#define MEMORY_NOTED (256u << 10) /* a process run that allocates less than this is not recorded */
+/* The collector's stepmul once the soft limit is exceeded; LuaJIT's default is 200. */
+#define MEMORY_GC_HURRY   1000
 #define MEMORY_GC_STEPMUL 200
 
 /* Initialises `h` without limits. `arm` must make the state's thread call memory_relieve soon. */
@@ -25,7 +26,8 @@ void memory_init(struct memory *h, void (*arm)(struct vm *vm));
 void memory_set_limit(struct memory *h, uint64_t soft_mb);
 /* Lua's allocator; ctx is the vm. */
 void *vm_alloc(void *ctx, void *p, size_t old_size, size_t new_size);
-/* Records how much memory the turn allocated; called when a turn ends or another one begins. */
+/* Records how much memory the process allocated during its turn. Called when a turn ends or a new turn
+ * begins. */
 void memory_remember_turn(struct memory *h, struct pid pid);
 static inline void memory_note_turn(struct memory *h, struct pid pid)
 {
@@ -33,25 +35,27 @@ static inline void memory_note_turn(struct memory *h, struct pid pid)
         memory_remember_turn(h, pid);
     h->turn_start = h->used;
 }
-/* Called from the hook: collects garbage and, if that is not enough, ends the process that allocated most. */
+/* Called from the Lua hook. Collects garbage and, if that frees too little, ends the process that allocated
+ * the most. */
 void memory_relieve(lua_State *L, struct vm *vm);
 /* Call after a collection that ran while the worker was idle. */
 void memory_note_collected(struct memory *h);
 
-/* One measuring pass over the process states of a worker. Zero it first; call map_fini on `seen`
- * afterwards. */
+/* The context for measuring the behaviour states on one worker. Zero the struct before use, and call map_fini
+ * on `seen` afterwards. */
 struct weighing {
     struct map seen;
     uint32_t slots_used;
 };
 
-/* Returns the size in bytes of the tables and strings in a behaviour's state; 0 for other processes.
- * Objects shared by several states count towards the first one measured. The work per pass is limited, so
- * huge states are only partly counted. Call it between turns. */
+/* Returns the size in bytes of the tables and strings in a behaviour's state; 0 for other processes. An
+ * object shared by several states counts towards the first state that is measured. The work per pass is
+ * limited, so huge states are only partly counted. Call this function only while no process is running. */
 size_t memory_of_state(struct vm *vm, const struct proc *p, struct weighing *w);
 
 /* Chooses the process to end when a collection has not freed enough. `current` is the running process, or
- * none; `alive` is called for each recorded process. Returns no pid if there is no candidate. Pure. */
+ * PID_NONE. `alive` is called for each recorded process. Returns PID_NONE if there is no candidate. Has no
+ * side effects. */
 struct pid memory_choose_victim(const struct memory *h, struct pid current,
                                 bool (*alive)(void *ctx, struct pid pid), void *ctx);
 

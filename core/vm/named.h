@@ -1,4 +1,4 @@
-/* named.h - destinations of the form `{ name =, node = }`: copying them and sending to them.
+/* named.h - copies and sends to destinations of the form `{ name =, node = }`.
  * Owns:    nothing; the strings are on a Lua stack or in the buffer given to named_copy.
  * Threads: any. */
 #ifndef VM_NAMED_H
@@ -14,12 +14,12 @@ struct named {
 };
 
 bool named_is_local(const struct named *n, const struct rt *rt);
-/* Returns a placeholder pid that identifies only the node, so that a wait for it ends when the node is
- * lost. */
+/* Returns a placeholder pid that identifies only the node, so that a wait for a reply from that pid ends when
+ * the node is lost. */
 struct pid named_someone(const struct named *n, const struct nodes *nodes);
 /* Copies the strings into `room`, which must have name_len + node_len bytes. */
 struct named named_copy(const struct named *n, char *room);
-/* Sends to that name on the other node. On failure the caller still owns the message. */
+/* Sends the message to the named process on the other node. On failure the caller still owns the message. */
 int named_send(const struct named *n, struct thread *t, struct msg **take);
 
 #endif

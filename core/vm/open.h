@@ -4,7 +4,7 @@
 
 #include <lua.h>
 
-/* The value of dozor.NOREPLY. */
+/* Returns the value of dozor.NOREPLY. */
 void *vm_noreply(void);
 /* Pushes the dozor.core table. */
 void vm_open_core(lua_State *L);

@@ -16,17 +16,17 @@
 #define ARENA_BYTES   ((size_t)1 << 32)
 #define ARENA_CLASSES 32u
 
-/* Memory at the same addresses in each run of the program, for Lua states under a simulator: the order of
- * `pairs` depends on the addresses of tables and functions that are keys. */
+/* Memory that has the same addresses in every run of the program. Lua states use it under the simulator,
+ * because the order of `pairs` depends on the addresses of the tables and functions used as keys. */
 struct arena {
     char *from, *next;
     void *free[ARENA_CLASSES]; /* lists of freed blocks, one for each power of two */
 };
 
-/* Reserves the first address range that no other arena has. False when there is none. */
+/* Reserves the first address range that no other arena is using. Returns false if no range is free. */
 bool arena_open(struct arena *a);
 void arena_close(struct arena *a);
-/* A lua_Alloc. */
+/* Implements lua_Alloc for an arena. */
 void *arena_alloc(void *arena, void *p, size_t old_size, size_t new_size);
 
 #define PACK_MAX  128u /* bytes; larger blocks go to LuaJIT's allocator */
@@ -42,11 +42,11 @@ struct pack {
     struct arena arena;
 };
 
-/* An address near the top of this process's address space: the heap lies below it. */
+/* Returns an address near the top of the program's address space. The heap is below this address. */
 uintptr_t pack_top_address(void);
 /* Returns false when out of memory; pack_close must still be called. A Lua value stores 47 bits of an
- * address. If `top_address` needs more, as on ARM64 kernels with 48-bit addresses, packing is off:
- * LuaJIT's allocator finds low addresses, but the heap does not. */
+ * address. If `top_address` needs more bits, as on ARM64 kernels with 48-bit addresses, packing is disabled.
+ * LuaJIT's allocator can find low addresses on such systems, but the C heap cannot. */
 bool pack_open(struct pack *h, struct slab_pool *pool, bool simulated, uintptr_t top_address);
 /* Like a lua_Alloc, except for the type of the context. */
 void *pack_alloc(struct pack *h, void *p, size_t old_size, size_t new_size);

@@ -1,6 +1,6 @@
-/* pages.h - Lua values stored by number in tables of 256, so that the collector traverses only a small
- * table per step, however many values there are.
- * Owns:    struct pages of each vm: the numbers; the values belong to the Lua state.
+/* pages.h - stores Lua values by number in tables of 256 values each, so that the collector traverses only a
+ * small table per step, however many values there are.
+ * Owns:    struct pages of each vm, which tracks the numbers. The values belong to the Lua state.
  * Threads: the thread of the Lua state only.
  * Fails:   reserving a number fails when out of memory; nothing else can fail.
  * A page is a table of 256 values. The registry refers to the first pages directly, and to later pages
@@ -18,7 +18,7 @@
 
 struct pages {
     int *references;               /* registry references: the direct pages, then the tables of later pages */
-    uint32_t count;                /* numbers ever issued: 1..count */
+    uint32_t count;                /* the numbers 1..count have been issued at least once */
     uint32_t *free;                /* released numbers */
     uint32_t free_count, free_cap; /* `free` has room for all numbers in use */
 };
@@ -48,8 +48,8 @@ static inline void pages_push(lua_State *L, const struct pages *p, uint32_t numb
     lua_replace(L, -2);
 }
 
-/* Returns the value if plain memory loads can reach it (stack.h). Otherwise returns nil; use pages_push
- * then. */
+/* Returns the value if it can be read directly from memory, without the Lua API (stack.h). Otherwise returns
+ * nil, and the caller must use pages_push. */
 static inline tvalue pages_get(const GCtab *registry, const struct pages *p, uint32_t number)
 {
     bool direct = number < REFERENCE_PAGE * PAGES_DIRECT;

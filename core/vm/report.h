@@ -15,17 +15,19 @@ struct proc;
 struct vm;
 
 void report_init(struct handlers *h);
-/* Logs the number of suppressed crash reports, and leaves no report pending. */
+/* Logs the number of suppressed crash reports immediately, and cancels the timer that would have logged
+ * it. */
 void report_fini(struct vm *vm, struct handlers *h);
-/* Logs that the handler running in `co` replaced its state, a table, with a value of this type. Logged
- * once per behaviour. */
+/* Logs that the handler running in `co` replaced the behaviour's state table with a value of this type.
+ * Logged once per behaviour. */
 void report_lost_state(struct vm *vm, struct co *co, const char *type);
 /* Logs a cast or `send` message for which the behaviour has no callback. Logged once per behaviour. */
 void report_dropped(struct vm *vm, const struct proc *p, const struct msg *m);
 void report_crash(struct vm *vm, struct co *co, const struct blob *reason);
 void report_callback(struct vm *vm, struct proc *p, const struct blob *reason);
 
-/* Copies the source line of the traceback's first location from its file; "" if there is none. Any thread. */
+/* Copies the line of source code at the traceback's first location to `out`, or "" if there is no such line.
+ * Any thread. */
 void vm_source_line(const char *traceback, char *out, size_t cap);
 
 #endif

@@ -12,21 +12,22 @@
 #include "base/assert.h"
 #include "vm/layout.h"
 
-/* The value at idx, above 0; nil where there is none. */
+/* Returns the value at idx (a positive index), or nil if idx is beyond the top of the stack. */
 static inline tvalue stack_get(lua_State *L, int idx)
 {
     const TValue *at = L->base + idx - 1;
     return at < L->top ? at->u64 : TVALUE_NIL;
 }
 
-/* The string at idx, or NULL. */
+/* Returns the string at idx, or NULL if the value is not a string. */
 static inline const GCstr *stack_string(lua_State *L, int idx)
 {
     tvalue v = stack_get(L, idx);
     return tvalue_type(v) == T_STRING ? tvalue_address(v) : NULL;
 }
 
-/* As with the Lua API, the caller ensures room: a C function has LUA_MINSTACK slots and must request more. */
+/* As with the Lua API, the caller must ensure that the stack has room. A C function starts with LUA_MINSTACK
+ * free slots and must request any more that it needs. */
 static inline void stack_push(lua_State *L, tvalue v)
 {
     ASSERT(L->top < tvref(L->maxstack));

@@ -1,7 +1,7 @@
-/* traceback.h - tracebacks in the format of debug.traceback, but without dozor's own functions. A call
- * into dozor appears as a call of a C function.
+/* traceback.h - tracebacks in the format of debug.traceback, but without dozor's own functions. A call into
+ * dozor appears as a call of a C function.
  * Threads: the thread of the Lua state only.
- * Fails:   out of memory raises Lua's own error. */
+ * Fails:   raises Lua's own memory error when out of memory. */
 #ifndef VM_TRACEBACK_H
 #define VM_TRACEBACK_H
 

@@ -1,5 +1,5 @@
-/* unsent.h - outgoing messages that are held back, either because the link to their node is full or until
- * the change of a durable process is saved.
+/* unsent.h - outgoing messages that are held back, either because the link to their node is full or because a
+ * durable process's state change has not been saved yet.
  * Owns:    struct unsent of each coroutine.
  * Threads: the thread of the Lua state only.
  * Fails:   by raising a Lua error; out-of-memory behaviour is documented for each function. */
@@ -9,42 +9,44 @@
 #include "vm/state.h"
 #include "vm/named.h"
 
-/* --- a full link: the sender waits instead of losing the message --- */
+/* --- when a link is full, the sender waits instead of losing the message --- */
 
-/* Takes ownership of the message for `to` (NULL: msg->to) and parks the process. Return its result to Lua. */
+/* Takes ownership of the message and suspends the process. The destination is `to`, or msg->to if `to` is
+ * NULL. The calling C function must return the result to Lua. */
 int unsent_park(lua_State *L, struct msg **take, const struct named *to);
 /* Like unsent_park, for a request: the process waits for room on the link and then for the reply, both
  * within the timeout. The wait for the reply must already have begun. */
 int unsent_park_question(lua_State *L, struct msg **take, const struct named *to, uint64_t timeout_ns);
-/* Sends the reply, or holds it back and returns true; the process must then park, using unsent_wait. Takes
- * ownership of the message. */
+/* Sends the reply and returns false, or holds the reply back and returns true. If the reply is held back, the
+ * process must wait with unsent_wait. Takes ownership of the message. */
 bool unsent_reply(struct vm *vm, struct co *co, struct msg *m);
 /* Begins the wait after which the unsent message is retried. */
 void unsent_wait(struct vm *vm);
-/* Retries the send. Returns false if the process is parked again. */
+/* Retries the send. Returns false if the process must wait again. */
 bool unsent_retry(struct vm *vm, struct co *co);
-/* Call when the process turns out to be unable to wait. A reply becomes an error if the link is still
- * full; other messages are dropped. */
+/* Call if the process cannot wait after all. If the link is still full, a reply is replaced by an error.
+ * Other messages are dropped. */
 void unsent_give_up(struct vm *vm, struct co *co);
 void unsent_free(struct co *co);
 /* Pushes the error for a send that found the link full and could not wait. */
 void unsent_push_refused(lua_State *L);
 
-/* --- what a durable process sends in a turn --- */
+/* --- messages that a durable process sends before its state change is saved --- */
 
 /* Takes ownership of the message and holds it back. Returns 0. */
 int withheld_add(lua_State *L, struct co *co, struct msg **take, const struct named *to);
-/* True while the running turn holds its messages back. */
+/* True while the running process's outgoing messages are being held back. */
 static inline bool withheld_is_on(const struct vm *vm)
 {
     return vm->running && vm->running->withholds;
 }
-/* withheld_add for C callbacks: it returns ERR_NOMEM instead of raising. The message may also be a CALL of a request. */
+/* Like withheld_add, for C callbacks: returns ERR_NOMEM instead of raising an error. The message may also be
+ * the CALL of a request made by the callback. */
 int withheld_try_add(struct vm *vm, struct msg **take);
 /* Sends the withheld messages in order. Returns false if it stopped at a message whose link is full. */
 bool withheld_send(struct vm *vm, struct co *co);
-/* Like withheld_send, for the running process before it waits or otherwise affects other processes. Raises
- * `overloaded` if a link is full. */
+/* Like withheld_send, but raises `overloaded` if a link is full. Call it before the running process waits or
+ * otherwise affects other processes. */
 void withheld_let_go(lua_State *L, struct vm *vm);
 void withheld_free(struct co *co);
 

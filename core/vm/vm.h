@@ -2,7 +2,8 @@
  * Owns:    the state, its pool of coroutines, the values of its processes, the references to functions.
  * Threads: a vm belongs to its worker's thread. All threads read vm_shared; see its members for what may
  *          change.
- * Fails:   vm_new and messages: ERR_NOMEM. Functions that take a lua_State raise error tables. */
+ * Fails:   vm_new and the functions that create messages can run out of memory. Functions that take a
+ *          lua_State raise error tables. */
 #ifndef VM_VM_H
 #define VM_VM_H
 
@@ -16,12 +17,13 @@ struct vm;
 /* Creates the Lua state for this worker and sets thread->vm. Returns NULL when out of memory, or when the
  * embedded Lua code fails to load (which is logged). */
 struct vm *vm_new(struct thread *t, struct vm_shared *shared);
-/* Ends the Lua processes that are left (reason shutdown, without terminate) and frees the state. */
+/* Ends the remaining Lua processes with reason `shutdown`, without running `terminate`, and frees the
+ * state. */
 void vm_free(struct vm *vm);
-/* Creates the SPAWN that runs the script as process `main`. The caller fills in `from` and `ref` and sends
- * it to a worker with spawn_send. The reply arrives before the script runs. Monitor the process for the
- * script's outcome: the exit reason is normal, or the error table with message and traceback. NULL when
- * out of memory. */
+/* Creates the SPAWN that runs the script as process `main`. The caller fills in `from` and `ref` and sends it
+ * to a worker with spawn_send. The reply arrives before the script runs. To learn the script's outcome,
+ * monitor the process. Its exit reason is either `normal` or an error table with a message and a traceback.
+ * Returns NULL when out of memory. */
 struct msg *vm_main_message(struct rt *rt, const char *script, int argc, const char *const *argv);
 /* Like vm_main_message, for code in memory. `name` appears in messages and tracebacks. */
 struct msg *vm_code_message(struct rt *rt, const char *name, const char *code, size_t len, int argc,
@@ -29,7 +31,7 @@ struct msg *vm_code_message(struct rt *rt, const char *name, const char *code, s
 /* Runs some garbage collection while the worker is idle. Returns true if work remains. */
 bool vm_idle(struct vm *vm);
 
-/* The main coroutine of the state: alive as long as the vm. */
+/* Returns the main coroutine of the Lua state, which is valid until the vm is freed. */
 lua_State *vm_main(struct vm *vm);
 
 /* Puts dozor's modules first in package.loaders, so that no user file can shadow them. Works on any Lua

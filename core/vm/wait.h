@@ -1,27 +1,29 @@
-/* wait.h - waits of the running process: its coroutine is parked until the scheduler finds that the wait
- * is over.
+/* wait.h - lets the running process wait. Its coroutine is suspended (parked) until the scheduler finds that
+ * the wait is over.
  * Owns:    nothing; a wait belongs to the process's coroutine (co.wait).
  * Threads: the thread of the Lua state only.
  * Fails:   by raising a Lua error.
  *
- * The primitive that begins a wait yields the wait token; the Lua function around it calls core.result(), which ends the wait
- * (lib_wait.h). */
+ * A C function that needs to wait suspends the coroutine by yielding a special value, vm_wait_token(). When
+ * the coroutine is resumed, the function's Lua wrapper calls core.result() to fetch the result and clean up
+ * the wait (lib_wait.h). */
 #ifndef VM_WAIT_H
 #define VM_WAIT_H
 
 #include "vm/state.h"
 
-/* The value that a parked coroutine yields. */
+/* Returns the special value that a coroutine yields when its process starts to wait. */
 void *vm_wait_token(void);
-/* Begins a wait of the running process in co->wait, ending any previous wait. A plain process with a STOP
- * in its mailbox begins to exit here. */
+/* Begins a wait for the running process in co->wait, and ends any previous wait. If the process runs a
+ * function rather than a behaviour and has a STOP in its mailbox, the process begins to exit. */
 struct co *wait_begin(struct vm *vm, enum wait_kind kind, uint64_t ref, struct pid target,
                       uint64_t timeout_ns);
-/* Begins a pause that the process's code did not ask for: it ends without core.result(). */
+/* Begins a pause that the process's code did not request. The pause ends without a call to core.result(). */
 void wait_pause(struct vm *vm, uint64_t timeout_ns);
-/* The answer may come before the send returns, so the wait begins before it:
- *     ref = vm_wait_reply(L, target, timeout_ns); send the question with that ref; return wait_park(L);
- * The sending must not raise; when it fails call vm_wait_abandon first. */
+/* Begins waiting for a reply. Call it before sending the request, because the reply may arrive before the
+ * send returns:
+ *   ref = vm_wait_reply(L, target, timeout_ns);  send the request with that ref;  return wait_park(L);
+ * The code that sends the request must not raise an error. If the send fails, call vm_wait_abandon first. */
 uint64_t vm_wait_reply(lua_State *L, struct pid target, uint64_t timeout_ns);
 void vm_wait_abandon(lua_State *L);
 /* Call when the request in *take could not be sent: frees the request, cancels the wait and raises. */
@@ -31,22 +33,24 @@ static inline bool wait_allowed(lua_State *L, const struct vm *vm)
 {
     return vm->running && vm->current && !vm->running->must_let_go && lua_isyieldable(L);
 }
-/* Parks the running coroutine. A wait must have begun, or the process must be exiting. Return its result
- * to Lua. */
+/* Suspends the running coroutine. A wait must have begun, or the process must be exiting. The calling C
+ * function must return the result to Lua. */
 int wait_park(lua_State *L);
-/* Stops the running, exiting process where it cannot yield, by raising an error that pcall cannot suppress
- * for long (interrupt.h). */
+/* Stops the running process when it is exiting but cannot yield. The function raises an error that pcall can
+ * suppress only briefly (interrupt.h). */
 int wait_interrupt(lua_State *L);
-/* Moves the process to the end of the run queue, if it can yield. Return its result (no values) to Lua. */
+/* Moves the process to the end of the run queue, if it can yield. The calling C function must return the
+ * result (no values) to Lua. */
 int wait_hand_over(lua_State *L, struct vm *vm);
-/* Call after sending a message to `to`: yields if it is time to let other processes run. Return its result
- * (no values) to Lua. */
+/* Call after sending a message to `to`: yields if it is time to let other processes run. The calling C
+ * function must return the result (no values) to Lua. */
 int wait_after_send(lua_State *L, struct vm *vm, struct pid to);
 
-/* Handles a yield by the process's code outside of its own coroutines. Libraries written for luv do this:
- * they call `running` in the process, then `yield`, and `resume` in a callback. Returns true if the
- * process now waits for one of its callbacks to resume it. Returns false, with an error value on top of
- * the coroutine's stack, if the process never called `running`. */
+/* Handles a coroutine.yield that the process's code calls outside any coroutine that it created. Libraries
+ * written for luv do this: they call coroutine.running and coroutine.yield in the process, and later call
+ * coroutine.resume from a callback. Returns true if the process is now waiting for one of its callbacks to
+ * resume it. Returns false, with an error value on top of the coroutine's stack, if the process never called
+ * coroutine.running. */
 bool yield_wait(struct vm *vm, struct co *co);
 
 #endif

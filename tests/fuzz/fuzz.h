@@ -1,8 +1,8 @@
-/* fuzz.h - one decoder each is handed bytes from nobody knows where: by libFuzzer (preset `fuzz`), or by replay.c, which runs a
- * corpus in every test run.
+/* fuzz.h - helpers for fuzz targets. Each target feeds untrusted bytes to one decoder. The bytes come from
+ * libFuzzer (preset `fuzz`) or from replay.c, which replays a corpus in every test run.
  * Owns:    nothing.
  * Threads: one.
- * A target must not crash, leak or hang on any input, and what FUZZ_CHECK says must hold. */
+ * A target must not crash, leak or hang on any input, and every FUZZ_CHECK condition must be true. */
 #ifndef TESTS_FUZZ_H
 #define TESTS_FUZZ_H
 
@@ -21,7 +21,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
         }                                                                                                    \
     } while (0)
 
-/* The input is a row of small decisions and pieces of bytes. */
+/* The input is read as a sequence of small choices and byte strings. */
 struct fuzz_input {
     const uint8_t *at;
     size_t left;
@@ -35,7 +35,8 @@ static inline uint8_t fuzz_u8(struct fuzz_input *in)
     return *in->at++;
 }
 
-/* A piece with its length (u16) in front, cut to what is there. */
+/* Reads a byte string that is preceded by its length (u16). The string is truncated to the remaining
+ * input. */
 static inline const uint8_t *fuzz_piece(struct fuzz_input *in, size_t *len)
 {
     size_t wanted = (size_t)fuzz_u8(in) << 8;

@@ -1,6 +1,6 @@
-/* fuzz_world.h - two hosts that have met; one of them hears what the other one would never say.
- * Input: a row of pieces, each with a byte in front that says on which way it comes: as a message of the session (even) or beside
- * it (odd). */
+/* fuzz_world.h - two connected hosts, one of which receives messages that a correct peer would never send.
+ * The input is a sequence of byte strings. Each string is preceded by a byte that selects how it is
+ * delivered: within the session (even) or outside the session (odd). */
 #ifndef TESTS_FUZZ_WORLD_H
 #define TESTS_FUZZ_WORLD_H
 
@@ -52,7 +52,7 @@ static inline void fuzz_open(struct world *w)
     world_settle(w);
 }
 
-/* Whatever was said: the hosts go on, find each other again, and end clean. */
+/* Checks that, whatever the input was, the hosts keep running, reconnect and shut down cleanly. */
 static inline void fuzz_close(struct world *w)
 {
     struct candidate nodes[8];

@@ -1,15 +1,16 @@
-/* differences.h - where our supervisors are meant to differ from OTP's, and how the comparison bridges each.
- * Owns:    the table; it is the complete list, anything else that differs is a bug on one side.
+/* differences.h - the intended differences between dozor's supervisors and OTP's, and how the comparison
+ * allows for each.
+ * Owns:    the table of differences. The table is complete: any other difference is a bug on one side.
  * Threads: any; the table is constant. */
 #ifndef ORACLE_DIFFERENCES_H
 #define ORACLE_DIFFERENCES_H
 
-/* X(NAME, HOW, WHY): HOW is where the comparison bridges it.
- *   OURS    world.c tells our machine what OTP would have told it
- *   THEIRS  oracle_peer.erl asks OTP for what ours does
- *   SKIP    a step that would meet it is skipped on both sides
- *   CUT     the scripts are compared up to the step that meets it
- *   ABSENT  scripts cannot say it */
+/* X(NAME, HOW, WHY). HOW specifies how the comparison allows for the difference:
+ *   OURS    world.c gives dozor's state machine the input that OTP would have given it
+ *   THEIRS  oracle_peer.erl makes OTP do what dozor does
+ *   SKIP    a step that would trigger the difference is skipped on both sides
+ *   CUT     the runs are compared only up to the step that triggers the difference
+ *   ABSENT  scripts cannot express the case */
 #define DIFFERENCES(X)                                                                                       \
     X(defaults, ABSENT, "3 restarts in 5,000 ms instead of 1 in 5 s; scripts always name both")              \
     X(window_unit, ABSENT, "our window is in ms, OTP compares whole seconds; scripts use whole seconds")     \
@@ -49,7 +50,7 @@ struct difference {
     const char *why;
 };
 
-/* Ends with a NULL name. */
+/* The array ends with an entry whose name is NULL. */
 extern const struct difference differences[];
 
 #endif

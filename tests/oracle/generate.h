@@ -1,4 +1,4 @@
-/* generate.h - a script from a seed; the same arguments give the same script for ever.
+/* generate.h - generates a script from a seed. The same arguments always produce the same script.
  * Owns:    nothing.
  * Threads: any; pure. */
 #ifndef ORACLE_GENERATE_H

@@ -1,8 +1,9 @@
-/* peer.h - the Erlang node that runs scripts against OTP's supervisor: one process for all of them.
- * Owns:    the process and its pipes.
+/* peer.h - the Erlang node that runs scripts against OTP's supervisor. One OS process runs all scripts.
+ * Owns:    the OS process and its pipes.
  * Threads: one.
- * Fails:   -1 when it cannot be started, ends, or is silent for PEER_PATIENCE_MS; peer_run then leaves it
- * closed. What it writes to standard error is passed through. */
+ * Fails:   returns -1 if the node cannot be started, exits, or is silent for PEER_PATIENCE_MS. peer_run then
+ *          leaves the peer closed.
+ * The node's standard error is passed through. */
 #ifndef ORACLE_PEER_H
 #define ORACLE_PEER_H
 
@@ -17,12 +18,12 @@ struct peer {
     pid_t pid; /* 0: none */
     int to;
     int from;
-    struct buf buf; /* read and not used yet */
+    struct buf buf; /* output that has been read but not consumed yet */
 };
 
-/* True if there is an `erl` on the path. */
+/* True if `erl` is on the PATH. */
 bool peer_available(void);
-/* `beams`: the directory of oracle_peer.beam. */
+/* `beams` is the directory that contains oracle_peer.beam. */
 int peer_open(struct peer *p, const char *beams);
 void peer_close(struct peer *p);
 int peer_run(struct peer *p, const struct script *script, struct trace *out);

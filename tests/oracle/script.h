@@ -1,21 +1,29 @@
-/* script.h - one script: a tree of supervisors and what happens to it, step by step.
- * Owns:    nothing outside itself: a script is a plain value, copied to be shrunk.
+/* script.h - a test script: a supervision tree and a sequence of steps that act on it.
+ * Owns:    nothing; a script is a plain value, which the shrinker copies.
  * Threads: any.
- * Fails:   script_read names the line.
+ * Fails:   script_read reports the invalid line.
  *
- * One line each; a path is the supervisor's path, "/" and the child's id, the root is "r". Declarations:
+ * Each declaration or step is one line. The root's path is "r". A child's path is its supervisor's path,
+ * followed by "/" and the child's id.
+ *
+ * Declarations:
  *   sup PATH STRATEGY MAX WITHIN_S AUTO_SHUTDOWN [RESTART significant|plain]
  *   child PATH RESTART patient|brutal significant|plain
- *                               the id "*" is the template of simple_one_for_one
- *   run                         steps follow
+ *                               the id "*" declares the template of a simple_one_for_one supervisor
+ *   run                         ends the declarations
  * Steps:
- *   plan PATH VERDICT...        how the next starts of it end: ok, fail, raise, hold; ok when nothing is
- * planned. Plans that stand first are made before the root starts slow PATH                   its next stop
- * lasts until `finish` or `exit` exit PATH REASON            it ends by itself: normal, shutdown,
- * shutdown_with, boom, killed release PATH VERDICT        ends a held start finish PATH                 ends
- * a slow stop start_child PATH RESTART patient|brutal significant|plain terminate PATH | restart PATH time
- * SECONDS | which PATH | stop REASON skip                        nothing A step that begins with "+ " reaches
- * the supervisor at the same moment as the step before it. */
+ *   plan PATH VERDICT...        sets the outcomes of the child's next starts: ok (default), fail, raise, hold
+ *   slow PATH                   makes the child's next stop last until `finish` or `exit`
+ *   exit PATH REASON            makes the child exit: normal, shutdown, shutdown_with, boom, killed
+ *   release PATH VERDICT        completes a held start
+ *   finish PATH                 completes a slow stop
+ *   start_child PATH RESTART patient|brutal significant|plain
+ *   terminate PATH | restart PATH
+ *   time SECONDS | which PATH | stop REASON
+ *   skip                        does nothing
+ *
+ * Any `plan` steps at the beginning are applied before the root starts. A step that begins with "+ " reaches
+ * the supervisor at the same moment as the previous step. */
 #ifndef ORACLE_SCRIPT_H
 #define ORACLE_SCRIPT_H
 
@@ -36,7 +44,7 @@ struct decl {
     enum restart restart;
     bool brutal;
     bool significant;
-    enum strategy strategy; /* of a supervisor, as what follows */
+    enum strategy strategy; /* this field and the following fields apply only to supervisors */
     unsigned max_restarts;
     unsigned within_s;
     enum auto_shutdown auto_shutdown;
@@ -69,7 +77,7 @@ struct step {
     unsigned verdict_count;
     enum ending reason;
     unsigned seconds;
-    struct decl child; /* START_CHILD; its path is the step's */
+    struct decl child; /* for START_CHILD; has the same path as the step */
 };
 
 struct script {
@@ -85,14 +93,14 @@ void script_write(const struct script *script, struct buf *out);
 const char *verdict_name(enum verdict v);
 const char *ending_name(enum ending e);
 
-/* The path up to the last "/"; "" for the root. */
+/* Copies the path up to its last "/" to `out`. The result is "" for the root. */
 void script_parent(const char *path, char out[SCRIPT_PATH]);
 const struct decl *script_decl(const struct script *script, const char *path);
 bool script_is_simple(const struct script *script, const char *path);
-/* How many plans stand first. */
+/* Returns the number of `plan` steps at the beginning of the script. */
 unsigned script_early_plans(const struct script *script);
-/* Steps that reach beyond what OTP can do become `skip`, and a group keeps to one supervisor; see
- * differences.h. Idempotent. */
+/* Replaces steps that OTP cannot perform with `skip`, and restricts each group of simultaneous steps to one
+ * supervisor (see differences.h). The function is idempotent. */
 void script_normalise(struct script *script);
 
 #endif

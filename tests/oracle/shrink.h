@@ -1,4 +1,4 @@
-/* shrink.h - makes a script that shows a difference smaller while it still shows one.
+/* shrink.h - reduces a script to a smaller script that still shows a difference from OTP.
  * Owns:    nothing.
  * Threads: one. */
 #ifndef ORACLE_SHRINK_H
@@ -6,10 +6,11 @@
 
 #include "script.h"
 
-/* The most scripts tried. */
+/* The maximum number of scripts to try. */
 #define SHRINK_TRIES 3000u
 
-/* `differs` says whether a script still shows the difference; `script` does. */
+/* `differs` returns true if a script still shows the difference. It must return true for the initial
+ * `script`. */
 void shrink(struct script *script, bool (*differs)(void *ctx, const struct script *script), void *ctx);
 
 #endif

@@ -1,17 +1,17 @@
-/* trace.h - what happened in one run of a script, in order, one line each.
+/* trace.h - the events of one run of a script, in order, one per line.
  * Owns:    the lines.
  * Threads: one.
  * Fails:   never; running out of memory aborts.
  *
  * A line is "STEP VERB ...":
- *   start PATH ok|fail|raise|hold|sup   an attempt to start it, and how it ends
- *   stop PATH [brutal]                  it was told to stop
+ *   start PATH ok|fail|raise|hold|sup   an attempt to start the child, and its outcome
+ *   stop PATH [brutal]                  the child was asked to stop
  *   down PATH REASON                    a supervisor ended
- *   boot r ok|failed|invalid            what starting the root came to
- *   reply STEP ANSWER                   to the request of that step
- *   state PATH CHILD:STATUS... COUNTS   answers to which_children and count_children
+ *   boot r ok|failed|invalid            the result of starting the root
+ *   reply STEP ANSWER                   the reply to that step's request
+ *   state PATH CHILD:STATUS... COUNTS   the results of which_children and count_children
  *   skip                                the step did not apply
- *   cut NAME                            from here on a difference we want decides (differences.h) */
+ *   cut NAME                            an intended difference affects the rest (differences.h) */
 #ifndef ORACLE_TRACE_H
 #define ORACLE_TRACE_H
 
@@ -22,13 +22,14 @@
 
 struct trace_line {
     unsigned step;
-    char *text; /* without the step */
+    char *text; /* the line without the step number */
 };
 
 #define TRACE_STEPS 300
 
 struct trace {
-    /* The step began while something waited: then several supervisors may be busy at once. */
+    /* True if the step began while an operation was still pending. Several supervisors may then be busy at
+     * once. */
     bool loose[TRACE_STEPS];
     struct trace_line *lines;
     size_t count;
@@ -38,18 +39,19 @@ struct trace {
 void trace_init(struct trace *t);
 void trace_fini(struct trace *t);
 void trace_add(struct trace *t, unsigned step, const char *format, ...) __attribute__((format(printf, 3, 4)));
-/* "STEP TEXT". */
+/* Adds a line of the form "STEP TEXT". */
 void trace_add_line(struct trace *t, const char *line);
 void trace_print(const struct trace *t, struct buf *out);
 
 #define TRACE_CUT 32
 
-/* Brings two traces of one script into the form that is compared: replies by request, the stops of one
- * simple_one_for_one by name, what several supervisors do at once by supervisor, both cut where the first of
- * them says so. True if they were cut; `cut` is that difference's name. */
+/* Normalises two traces of the same script for comparison. Replies are sorted by request, the stops of a
+ * simple_one_for_one supervisor by name, and concurrent actions by supervisor. Both traces are truncated at
+ * the earliest `cut` line in either. Returns true if they were truncated, and sets `cut` to the name of the
+ * difference. */
 bool trace_normalise(struct trace *ours, struct trace *theirs, const struct script *script,
                      char cut[TRACE_CUT]);
-/* The index of the first line that differs, -1: none does. */
+/* Returns the index of the first line that differs, or -1 if the traces are equal. */
 long trace_compare(const struct trace *ours, const struct trace *theirs);
 
 #endif

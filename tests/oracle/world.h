@@ -1,9 +1,10 @@
-/* world.h - our pure state machine in a world that does what the script says.
- * Owns:    the machines and actors of one script, for the length of world_run.
+/* world.h - runs dozor's supervisor state machine in an environment that a script controls.
+ * Owns:    the state machines and actors of one script, for the duration of world_run.
  * Threads: one.
- * Fails:   never; a machine that asks for what a script cannot lead to is noted in the trace ("unexpected").
+ * Fails:   never. An action that no script should be able to cause is recorded in the trace as "unexpected".
  *
- * The rules by which a step applies are those of oracle_peer.erl; so is the wording of the trace. */
+ * This module and oracle_peer.erl use the same rules to decide whether a step applies, and the same trace
+ * format. */
 #ifndef ORACLE_WORLD_H
 #define ORACLE_WORLD_H
 

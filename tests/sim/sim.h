@@ -1,8 +1,9 @@
-/* sim.h - one run of the simulator: hosts, network, time, chance.
- * Owns:    all of it.
- * Threads: one; every host's threads are stepped in an order that the seed decides.
- * A run has three phases: the storm (workload and faults), the calm (everything heals, children behave, clients are done),
- * the end (every supervisor is stopped, every host goes, nothing may be left). */
+/* sim.h - one run of the simulator: the hosts, the network, the clock and the random number generator.
+ * Owns:    all of these.
+ * Threads: one; the threads of all hosts are stepped in an order that the seed determines.
+ * A run has three phases. In the storm, the workload runs and faults are injected. In the calm, all faults
+ * are repaired, children stop failing and clients finish. In the final phase, every supervisor and host is
+ * stopped, and nothing may be leaked. */
 #ifndef TESTS_SIM_H
 #define TESTS_SIM_H
 
@@ -17,13 +18,14 @@ struct sim_life;
 struct sim_options {
     uint64_t seed;
     unsigned hosts;
-    uint64_t time_ms; /* of the storm */
+    uint64_t time_ms; /* duration of the storm (the phase with faults) */
     bool trace;
     bool faults;
     bool load;
-    unsigned scarce; /* in the storm, about every so many steps, an allocation fails; 0: none does */
-    bool
-        quiet; /* one of many: says nothing of a run in which all was well, and its trace and hash nobody wants */
+    /* While faults are injected, an allocation fails about once per this many steps; 0: never. */
+    unsigned scarce;
+    /* For batches of runs: a successful run prints nothing, and no trace or hash is needed. */
+    bool quiet;
 };
 
 enum sim_phase { SIM_STORM, SIM_CALM, SIM_END };
@@ -31,7 +33,8 @@ enum sim_phase { SIM_STORM, SIM_CALM, SIM_END };
 struct sim {
     struct sim_options options;
     struct sim_rand rand;
-    struct sim_rand scarcity; /* of its own: a run without it stays the same */
+    /* A separate generator, so that runs without allocation failures are unaffected. */
+    struct sim_rand scarcity;
     uint64_t now_ns;
     struct sim_trace trace;
     struct sim_net *net;
@@ -39,16 +42,16 @@ struct sim {
     struct sim_intensity intensity;
     struct sim_life *lives[SIM_HOSTS_MAX]; /* NULL: the host is down */
     uint32_t life_count;
-    uint64_t names; /* given to children so far */
+    uint64_t names; /* number of names assigned to children so far */
     enum sim_phase phase;
     bool failed;
 };
 
-/* 0 when everything that must hold did. Prints what failed, and the hash at the end; `hash` may be NULL. */
+/* Returns 0 if all invariants held. Prints any failures, and then the hash of the run. `hash` may be NULL. */
 int sim_run(const struct sim_options *options, uint64_t *hash);
-/* How much time goes by in such a run. */
+/* Returns the simulated duration of a run with these options. */
 uint64_t sim_simulated_ms(const struct sim_options *options);
-/* Something that must hold did not. */
+/* Reports that an invariant was violated. */
 void sim_fail(struct sim *sim, const char *format, ...) __attribute__((format(printf, 2, 3)));
 #define sim_note(sim, ...)                                                                                   \
     do {                                                                                                     \

@@ -1,7 +1,7 @@
-/* sim_client.h - those who use the system: processes of no supervisor that call, cast, watch, and start and stop supervisors
- * and children, all at random, one thing at a time.
- * Owns:    its monitors until they fire.
- * Threads: a process belongs to the thread it was made on. */
+/* sim_client.h - simulated clients. These unsupervised processes call, cast, monitor, and start and stop
+ * supervisors and children. Each client performs one randomly chosen operation at a time.
+ * Owns:    the clients' monitors, until they fire.
+ * Threads: a process belongs to the thread that created it. */
 #ifndef TESTS_SIM_CLIENT_H
 #define TESTS_SIM_CLIENT_H
 
@@ -10,7 +10,8 @@
 struct sim_client;
 
 void sim_client_new(struct sim_life *l, struct thread *t);
-/* In the calm: everything it asked has been answered, every monitor of what is gone has fired. */
+/* Checks, after the faults have ended, that every request has been answered and that every monitor of an
+ * exited process has fired. */
 void sim_client_check_settled(struct sim_life *l);
 
 #endif

@@ -1,4 +1,4 @@
-/* sim_dump.h - the state of every supervisor, for those who look for the cause of a failure.
+/* sim_dump.h - prints the state of every supervisor, to help diagnose a failure.
  * Owns:    nothing. */
 #ifndef TESTS_SIM_DUMP_H
 #define TESTS_SIM_DUMP_H

@@ -1,13 +1,15 @@
-/* sim_kid.h - the processes of the workload that supervisors start, in C. What one does is in the name of its behaviour:
+/* sim_kid.h - the supervised processes of the workload, written in C. The behaviour's name determines what a
+ * process does:
  *
- *   steady    runs for ever                  crashy     crashes after a while
- *   fleeting  ends normally after a while    slow       its init takes some time
- *   bad       its init fails sometimes       stuck      its init does not return now and then
- *   lazy      its terminate takes some time  stubborn   its terminate does not return
+ *   steady     runs forever                      crashy     crashes after a while
+ *   fleeting   exits normally after a while      slow       init takes some time
+ *   bad        init sometimes fails              stuck      init sometimes never returns
+ *   lazy       terminate takes some time         stubborn   terminate never returns
  *
- * In the calm all of them are steady. A call of n is answered n + 1, now and then by a crash or late.
+ * Once the faults have ended, all processes behave like `steady`. The reply to a call with the number n is n
+ * + 1. Occasionally a process crashes instead of replying, or replies late.
  * Owns:    its processes.
- * Threads: a process belongs to the thread it was made on. */
+ * Threads: a process belongs to the thread that created it. */
 #ifndef TESTS_SIM_KID_H
 #define TESTS_SIM_KID_H
 
@@ -16,7 +18,7 @@
 extern const char *const sim_kid_behaviors[];
 #define SIM_KID_BEHAVIORS 8u
 
-/* Takes the message. */
+/* Takes ownership of the message. */
 void sim_kid_spawn(struct sim_life *l, struct thread *t, struct slot *slot, struct msg *msg,
                    const struct spawn *s);
 

@@ -1,7 +1,7 @@
-/* sim_life.h - one life of one simulated host: the real core from rt to cluster, put together as core/host does it, without
- * threads, sockets and Lua.
- * Owns:    all of the core's objects of that host; the station on the network.
- * Threads: one steps them all. */
+/* sim_life.h - one simulated host, from its start until it stops or crashes. It runs the real core, from rt
+ * to cluster, assembled as in core/host but without threads, sockets or Lua.
+ * Owns:    all of the host's core objects, and its station on the simulated network.
+ * Threads: one thread steps all hosts. */
 #ifndef TESTS_SIM_LIFE_H
 #define TESTS_SIM_LIFE_H
 
@@ -32,25 +32,27 @@ struct sim_life {
     struct driver driver;
     struct sim_station *station;
     struct list clients;
-    struct map up; /* identities of the nodes it has been told are up */
-    bool ending;   /* it is dead for all others; what it still does nobody sees */
+    struct map up; /* the nodes that have been reported to this host as up */
+    bool ending;   /* the other hosts see this host as dead, and its remaining actions are invisible */
     bool joined;
     bool cluster_stopped;
 };
 
-/* The host starts, with all others as seeds. */
+/* Starts a host, with all other hosts as its seeds. */
 struct sim_life *sim_life_new(struct sim *sim, int index);
-/* As kill -9: from one moment to the next nobody is there. Frees it. */
+/* Crashes the host instantly, like kill -9, and frees it. */
 void sim_life_crash(struct sim_life *l);
-/* When thread i next has something to do, SIM_NEVER; not before limit_ns it does not matter when. */
+/* Returns the time at which thread i next has work, or SIM_NEVER. A result at or after limit_ns need not be
+ * exact. */
 uint64_t sim_life_next(struct sim_life *l, uint32_t i, uint64_t limit_ns);
 void sim_life_step(struct sim_life *l, uint32_t i);
-/* A pid of one host as another one names it. */
+/* Converts a pid from one host's representation to another's. */
 struct pid sim_life_translate(struct sim_life *from, struct pid pid, struct sim_life *to);
-/* Pids of its supervisors, `cap` at most; without `out` only how many there are. */
+/* Stores up to `cap` pids of the host's supervisors in `out`. If `out` is NULL, only counts the
+ * supervisors. */
 size_t sim_life_supervisors(struct sim_life *l, bool roots, struct pid *out, size_t cap);
 
-/* The supervisor with this pid of its own; NULL when there is none. */
+/* Returns the host's supervisor with this pid, or NULL. */
 struct supervisor *sim_life_supervisor(struct sim_life *l, struct pid pid);
 
 static inline struct thread *sim_life_thread(struct sim_life *l, uint32_t i)

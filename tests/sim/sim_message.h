@@ -1,4 +1,4 @@
-/* sim_message.h - what clients send to children: who it is from, and a number that only grows.
+/* sim_message.h - the message that clients send to children: the sender's id and an increasing number.
  * Owns:    nothing. */
 #ifndef TESTS_SIM_MESSAGE_H
 #define TESTS_SIM_MESSAGE_H
@@ -10,10 +10,10 @@ struct sim_message {
     uint64_t number;
 };
 
-/* Not sent yet; the caller fills in who to whom. */
+/* Creates a message without sending it. The caller sets the sender and the recipient. */
 struct msg *sim_message_new(enum msg_kind kind, const struct sim_message *m);
 void sim_message_read(const uint8_t *data, size_t len, struct sim_message *m);
-/* Answers the question m with the next number. */
+/* Replies to `question` with the number in `m` plus one. */
 void sim_message_answer(struct thread *t, const struct msg *question, const struct sim_message *m);
 
 #endif

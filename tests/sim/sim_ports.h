@@ -1,4 +1,4 @@
-/* sim_ports.h - the ports of a simulated host, as core/host/host.c has them. */
+/* sim_ports.h - the ports of a simulated host, modelled on those in core/host/host.c. */
 #ifndef TESTS_SIM_PORTS_H
 #define TESTS_SIM_PORTS_H
 
@@ -6,7 +6,8 @@
 
 void sim_ports_fill_rt(struct sim_life *l);
 void sim_ports_fill_cluster(struct sim_life *l, struct cluster_callbacks *callbacks);
-/* The processes every host has: the service on the system thread, and a system process that hears the events. */
+/* Starts the processes that every host has: the service on the system thread, and a system process that
+ * receives the events. */
 void sim_services_start(struct sim_life *l, struct thread *t);
 
 #endif

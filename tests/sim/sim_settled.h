@@ -1,4 +1,5 @@
-/* sim_settled.h - when all is quiet: does what the supervisors say agree with what is there?
+/* sim_settled.h - checks, once the cluster has settled, that the supervisors' reports match the running
+ * processes.
  * Owns:    nothing.
  * Threads: one. */
 #ifndef TESTS_SIM_SETTLED_H
@@ -7,9 +8,11 @@
 struct sim;
 struct sim_life;
 
-/* Every wanted child runs exactly once, nothing runs that is not wanted, stats add up. */
+/* Checks that every child that should run has exactly one instance, that nothing else is running, and that
+ * the statistics are consistent. */
 void sim_settled_check(struct sim *sim);
-/* Every supervisor was stopped: of processes, names and timers of this host only those of its clients are left. */
+/* Call after every supervisor has been stopped. Checks that the host's only remaining processes, names and
+ * timers belong to its clients. */
 void sim_settled_check_empty(struct sim_life *l);
 
 #endif

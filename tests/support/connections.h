@@ -1,6 +1,6 @@
-/* connections.h - how many connections of a hub are established.
+/* connections.h - counts the established connections of a hub.
  * Owns:    nothing.
- * Threads: the loop's. */
+ * Threads: the event loop's thread. */
 #ifndef TESTS_CONNECTIONS_H
 #define TESTS_CONNECTIONS_H
 

@@ -1,6 +1,6 @@
-/* files.h - a directory of a test's own, and what the code under test writes to stdout and stderr.
- * Owns:    the directory and all in it, until files_remove.
- * Threads: the test's; the capture is of the whole program. */
+/* files.h - a private directory for a test, and capture of the stdout and stderr of the code under test.
+ * Owns:    the directory and its contents, until files_remove.
+ * Threads: the test's thread. Output is captured from the whole program. */
 #ifndef TESTS_HOST_FILES_H
 #define TESTS_HOST_FILES_H
 
@@ -22,7 +22,7 @@
 
 struct files {
     char dir[64];
-    char path[192]; /* of the file written last */
+    char path[192]; /* the path of the last file written */
 };
 
 static inline void files_make(struct files *f)
@@ -37,7 +37,7 @@ static inline const char *files_path(struct files *f, const char *name)
     return f->path;
 }
 
-/* Its path, good until the next one. */
+/* Writes a file and returns its path, which is valid until the next call. */
 static inline const char *files_write(struct files *f, const char *name, const char *text)
 {
     FILE *file = fopen(files_path(f, name), "w");
@@ -66,7 +66,8 @@ static inline void files_remove(struct files *f)
     assert_int_equal(nftw(f->dir, files_remove_one, 8, FTW_DEPTH | FTW_PHYS), 0);
 }
 
-/* All that is in a file opened for reading and writing; the text is good until the next call with `out`. */
+/* Returns the contents of a file that is open for reading and writing. The string is valid until `out` is
+ * reused. */
 static inline const char *files_all_of(int fd, char *out, size_t size)
 {
     ssize_t n = pread(fd, out, size - 1, 0);
@@ -93,7 +94,7 @@ static inline void capture_begin(struct capture *c)
     }
 }
 
-/* What was written is in c->out and c->err afterwards. */
+/* Ends the capture, and stores the output in c->out and c->err. */
 static inline void capture_end(struct capture *c)
 {
     fflush(stdout);

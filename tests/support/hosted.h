@@ -1,6 +1,7 @@
-/* hosted.h - a host for each test, with a clock that can be put forward, its log kept, and a process that hears.
- * Owns:    the host, its log, the files of its scripts.
- * Threads: the test's; the clock and the log are the host's, too. */
+/* hosted.h - a host for each test, with a clock that can be advanced, a captured log, and a process that
+ * records the messages it receives.
+ * Owns:    the host, its log and its script files.
+ * Threads: the test's thread. The host's threads also use the clock and the log. */
 #ifndef TESTS_HOSTED_H
 #define TESTS_HOSTED_H
 
@@ -20,13 +21,13 @@ struct hosted {
     dz_host *host;
     dz_builder *b;
     dz_answer *answer;
-    struct thread thread; /* the test's own, to send from */
+    struct thread thread; /* the test's own thread context, used for sending */
     struct files files;
     struct env real;
-    _Atomic uint64_t ahead_ns; /* of the real clock */
+    _Atomic uint64_t ahead_ns; /* how far the host's clock is ahead of the real clock */
     int log;
     char logged[16384];
-    struct seen heard; /* what the process `ear` was told */
+    struct seen heard; /* the messages that the process `ear` has received */
 };
 
 /* --- the clock --- */
@@ -53,7 +54,7 @@ static inline void hosted_look(struct thread *t, void *arg)
     sem_post(arg);
 }
 
-/* Every thread has done what this one asked of it, and looks at the clock. */
+/* Waits until every thread has handled this thread's earlier messages and has read the clock. */
 static inline void hosted_sync(struct hosted *f)
 {
     uint32_t count = atomic_load(&f->host->core.sched.count);
@@ -69,7 +70,7 @@ static inline void hosted_sync(struct hosted *f)
     sem_destroy(&looked);
 }
 
-/* So much time passes at once, for timers that were asked for before. */
+/* Advances the clock by `ms` at once. This affects the timers that were started before the call. */
 static inline void hosted_skip(struct hosted *f, uint64_t ms)
 {
     hosted_sync(f);
@@ -77,7 +78,7 @@ static inline void hosted_skip(struct hosted *f, uint64_t ms)
     hosted_sync(f);
 }
 
-/* --- `ear`, a behaviour in C that writes down what it is told --- */
+/* --- `ear`, a C behaviour that records the messages it receives --- */
 
 static struct hosted *hosted_of_ear;
 
@@ -96,7 +97,7 @@ static inline int ear_take(dz_context *context, void *state, dz_reader *message)
     return 0;
 }
 
-/* --- making and freeing --- */
+/* --- setup and teardown --- */
 
 static inline void hosted_options(struct hosted *f, dz_host_options *options)
 {
@@ -106,13 +107,14 @@ static inline void hosted_options(struct hosted *f, dz_host_options *options)
     options->log_level = "debug";
 }
 
-/* Everything but the host itself. */
+/* Creates the fixture without the host. */
 static inline struct hosted *hosted_empty(void)
 {
     static const struct seen none = SEEN_INIT;
     struct hosted *f = calloc(1, sizeof *f);
     f->log = memfd_create("log", MFD_CLOEXEC);
-    /* Several workers write at once: without O_APPEND their lines in a memfd may lie over each other. */
+    /* Several workers write concurrently. Without O_APPEND, their lines in a memfd could overwrite each
+     * other. */
     assert_true(f->log >= 0 && fcntl(f->log, F_SETFL, O_APPEND) == 0);
     f->heard = none;
     files_make(&f->files);
@@ -146,7 +148,7 @@ static inline void hosted_free(struct hosted *f)
     free(f);
 }
 
-/* One that does not run yet and knows a behaviour of the test's. */
+/* Creates a host that has not been started, and registers one of the test's behaviours. */
 static inline struct hosted *hosted_setup_with(void **state, const char *name,
                                                const dz_native_behavior *behavior)
 {
@@ -157,7 +159,7 @@ static inline struct hosted *hosted_setup_with(void **state, const char *name,
     return f;
 }
 
-/* A host that does not run yet. */
+/* Creates a host that has not been started. */
 static inline int hosted_setup_new(void **state)
 {
     struct hosted *f = hosted_empty();
@@ -182,9 +184,9 @@ static inline int hosted_teardown(void **state)
 #define HOSTED(name)     cmocka_unit_test_setup_teardown(name, hosted_setup, hosted_teardown)
 #define HOSTED_NEW(name) cmocka_unit_test_setup_teardown(name, hosted_setup_new, hosted_teardown)
 
-/* --- asking: results are 0 or the error's code; *value is good until the next question --- */
+/* --- requests: each returns 0 or an error code; *value is valid until the next request --- */
 
-/* The builder holds the value that the text describes. */
+/* Returns a builder that contains the value described by `text`. */
 static inline dz_builder *hosted_value(struct hosted *f, const char *text)
 {
     struct buf term = literal(text);
@@ -214,7 +216,7 @@ static inline int hosted_spawn(struct hosted *f, const char *behavior, const cha
     return err;
 }
 
-/* An `ear` whose mailbox has no room for anything. */
+/* Starts an `ear` process whose mailbox is too small for any message. */
 static inline dz_process hosted_deaf_ear(struct hosted *f)
 {
     dz_spawn_options options = {.max_bytes = 1};
@@ -256,7 +258,7 @@ static inline int hosted_supervise(struct hosted *f, const char *spec, dz_proces
     return err;
 }
 
-/* Joins a cluster; `more` are further entries of the config. */
+/* Joins a cluster. `more` contains additional entries for the config. */
 static inline int hosted_join(struct hosted *f, const char *name, const char *more, dz_reader *value)
 {
     char config[2048];
@@ -273,7 +275,7 @@ static inline void hosted_answered(void *ctx, struct thread *t, int err, const u
     dz_answer_done(f->answer, err, &reader);
 }
 
-/* A REQUEST of request.h; `data` NULL: nil. */
+/* Sends a REQUEST from request.h. If `data` is NULL, the argument is nil. */
 static inline int send_request(struct requests *r, struct thread *t, struct pid to, uint16_t code,
                                const uint8_t *data, size_t len, uint64_t timeout_ms, request_done done,
                                void *ctx)
@@ -287,7 +289,7 @@ static inline int send_request(struct requests *r, struct thread *t, struct pid 
     return err;
 }
 
-/* `text` describes the term. */
+/* Sends a request whose argument is the term described by `text`. */
 static inline int hosted_request(struct hosted *f, struct pid to, uint16_t code, const char *text,
                                  dz_reader *value)
 {
@@ -298,7 +300,7 @@ static inline int hosted_request(struct hosted *f, struct pid to, uint16_t code,
     return hosted_wait(f, err, value);
 }
 
-/* The text of a value, or of one of its fields. */
+/* Formats a value, or one of its fields, as a string. */
 static inline const char *hosted_text(struct hosted *f, const dz_reader *value, const char *field)
 {
     dz_reader found = *value;

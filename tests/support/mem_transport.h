@@ -1,9 +1,10 @@
-/* mem_transport.h - sessions between the hosts of one test, without sockets: an implementation of struct
- * transport.
- * Owns:    the hosts' transports, what is on its way between them. Nothing happens but in mem_net_step.
+/* mem_transport.h - an implementation of struct transport that connects the hosts of one test without
+ * sockets.
+ * Owns:    the hosts' transports and the messages in transit. All activity happens in mem_net_step.
  * Threads: one.
- * Links can be cut (both ends see the connection close, sessions wait to be resumed), muted (nothing comes
- * through and nobody is told) and slow; hosts can be killed (connections close, redials are refused). */
+ * A link can be slowed down, cut or muted. When a link is cut, both ends see the connection close, and the
+ * session waits to be resumed. When a link is muted, all traffic is dropped silently. A host can be killed,
+ * which closes its connections and refuses new ones. */
 #ifndef TESTS_MEM_TRANSPORT_H
 #define TESTS_MEM_TRANSPORT_H
 
@@ -17,29 +18,29 @@
 struct mem_net;
 
 struct mem_host {
-    struct transport base; /* first */
+    struct transport base; /* must be the first member */
     struct mem_net *net;
     int index;
     char id[64];
     uint64_t incarnation;
     uint64_t birth;
-    bool alive; /* listens, and its events are delivered */
+    bool alive; /* the host is listening, and its events are delivered */
     bool used;
     const struct transport_events *events;
     void *ctx;
-    bool wanted[MEM_HOSTS]; /* dialled */
-    bool told[MEM_HOSTS];   /* that nobody is there */
-    char unknown[8][64];    /* dialled ids that no host has */
+    bool wanted[MEM_HOSTS]; /* the hosts that this host has dialled */
+    bool told[MEM_HOSTS];   /* this host has been notified that the other host is unreachable */
+    char unknown[8][64];    /* dialled ids that belong to no host */
     int unknown_count;
 };
 
-/* Between two hosts, the lower index first. */
+/* The link between two hosts. In each array, the host with the lower index comes first. */
 struct mem_pair {
-    uint64_t peer[2]; /* the number each side knows the session by; 0: none */
+    uint64_t peer[2]; /* each side's number for the session; 0: none */
     bool connected;
-    uint64_t life[2]; /* the incarnations the session is between */
+    uint64_t life[2]; /* the incarnations of the two hosts in this session */
     bool refused_told[2];
-    struct list queue[2]; /* to that side */
+    struct list queue[2]; /* messages in transit to each side */
     uint64_t heard_ns[2];
 };
 
@@ -52,27 +53,27 @@ struct mem_net {
     struct mem_pair pairs[MEM_HOSTS][MEM_HOSTS];
     bool cut[MEM_HOSTS][MEM_HOSTS];
     bool muted[MEM_HOSTS][MEM_HOSTS];
-    int refuse_sends; /* so many sends are answered ERR_OVERLOADED */
-    size_t room;      /* larger messages find none but the reserved room; 0: no bound */
-    /* Sees every message sent, if set. */
+    int refuse_sends; /* number of upcoming sends that fail with ERR_OVERLOADED */
+    size_t room;      /* a larger message is accepted only with SEND_RESERVED; 0: no limit */
+    /* If set, called for every message that is sent. */
     void (*tap)(void *ctx, bool aside, const void *data, size_t len);
     void *tap_ctx;
 };
 
 void mem_net_init(struct mem_net *net);
 void mem_net_fini(struct mem_net *net);
-/* A host begins to listen. Its events come from mem_net_step. */
+/* Makes a host start listening. mem_net_step delivers its events. */
 struct transport *mem_net_start(struct mem_net *net, int index, const char *id, uint64_t incarnation,
                                 uint64_t birth, const struct transport_events *events, void *ctx);
-/* As kill -9: its sessions are gone, its connections close, nobody listens any more. */
+/* Kills the host like kill -9: its sessions are lost, its connections close, and it stops listening. */
 void mem_net_kill(struct mem_net *net, int index);
 void mem_net_cut(struct mem_net *net, int a, int b, bool cut);
 void mem_net_mute(struct mem_net *net, int a, int b, bool muted);
-/* One message to a host as if its peer had sent it. */
+/* Delivers one message to a host as if its peer had sent it. */
 void mem_net_inject(struct mem_net *net, int from, int to, const void *data, size_t len);
-/* Delivers what is due, connects what is dialled. True if anything happened. */
+/* Delivers the messages that are due and completes pending connections. Returns true if anything happened. */
 bool mem_net_step(struct mem_net *net, uint64_t now_ns);
-/* The number under which `host` knows its session with `other`. */
+/* Returns the number that `host` uses for its session with `other`. */
 uint64_t mem_net_peer(struct mem_net *net, int host, int other);
 
 #endif

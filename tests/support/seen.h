@@ -1,6 +1,6 @@
-/* seen.h - what the host's threads tell, written down for the thread of the test to wait for.
- * Owns:    nothing but the texts.
- * Threads: note any; the others the test's. */
+/* seen.h - records notes from the host's threads, so that the test's thread can wait for them.
+ * Owns:    only the recorded strings.
+ * Threads: any thread may add a note; the other functions run on the test's thread. */
 #ifndef TESTS_HOST_SEEN_H
 #define TESTS_HOST_SEEN_H
 
@@ -25,7 +25,7 @@ struct seen {
     pthread_cond_t changed;
     int count;
     char last[512];
-    char all[8192]; /* each with a ';' behind it */
+    char all[8192]; /* all notes, each followed by ';' */
 };
 
 #define SEEN_INIT                                                                                            \
@@ -51,7 +51,8 @@ static inline void seen_value(struct seen *s, const dz_reader *value)
     seen_note(s, text);
 }
 
-/* Until so many were noted, or one that contains `text` (NULL: any). */
+/* Waits until at least `count` notes have been recorded and, unless `text` is NULL, one of them contains
+ * `text`. */
 static inline void seen_await_text(struct seen *s, int count, const char *text)
 {
     struct timespec deadline;

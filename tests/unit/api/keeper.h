@@ -1,4 +1,4 @@
-/* keeper.h - a behaviour in C that keeps a number, and how tests start and call it. */
+/* keeper.h - a C behaviour that stores a number, and helpers to start and call it. */
 #ifndef TESTS_API_KEEPER_H
 #define TESTS_API_KEEPER_H
 

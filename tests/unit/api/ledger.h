@@ -1,5 +1,6 @@
-/* ledger.h - a C behaviour with a sum, registered as the durable "ledger" and as the plain "tally", and a host with
- * a store in memory. A call adds its field `n` to the sum, and then runs its `op`. */
+/* ledger.h - a C behaviour that maintains a sum, and a host with an in-memory store. The behaviour is
+ * registered twice: as the durable "ledger" and as the non-durable "tally". A call adds its field `n` to the
+ * sum, and then runs the operation in its field `op`. */
 #ifndef TESTS_API_LEDGER_H
 #define TESTS_API_LEDGER_H
 
@@ -47,7 +48,7 @@ static inline void ledger_free(void *state)
     free(state);
 }
 
-/* The operations that send the field `body`. */
+/* Runs the operations that send the message's `body` field to another process. */
 static inline int ledger_forward(dz_context *context, const dz_reader *op, const dz_reader *message)
 {
     char address[DZ_ADDRESS_MAX];
@@ -120,7 +121,7 @@ static inline int ledger_cast(dz_context *context, void *state, dz_reader *messa
     return 0;
 }
 
-/* Tells the ear a reply's value or error code, an alarm's name, or any other message. */
+/* Forwards a reply's value or error code, an alarm's name, or any other message to the `ear` process. */
 static inline int ledger_info(dz_context *context, void *state, dz_reader *message)
 {
     dz_reader field = *message, error;
@@ -170,7 +171,7 @@ static inline int ensure(struct hosted *f, const char *spec, dz_reader *value)
         f, dz_host_ensure_supervisor(f->host, hosted_value(f, spec), dz_answer_done, f->answer), value);
 }
 
-/* "tally" is the ledger as a program with an older dozor.h registers it. */
+/* "tally" is the ledger behaviour, registered as a program built with an older dozor.h would register it. */
 static inline int ledger_setup(void **state)
 {
     static const dz_native_behavior ear = {
@@ -209,7 +210,7 @@ static inline int call_with(struct hosted *f, const char *address, const char *m
     return dz_answer_wait(f->answer, value);
 }
 
-/* The reply of a call that must succeed. */
+/* Makes a call that must succeed, and returns its reply. */
 static inline int64_t call_number(struct hosted *f, const char *address, const char *message)
 {
     dz_reader value;

@@ -1,7 +1,7 @@
-/* check.h - what every cmocka test includes, in the order cmocka wants, and a random number generator with a
- * seed.
- * Owns:    nothing; the state of the generator is the test's.
- * Threads: a state belongs to one thread. */
+/* check.h - the headers that every cmocka test needs, in the order that cmocka requires, and a seeded random
+ * number generator.
+ * Owns:    nothing; the test owns the generator's state.
+ * Threads: each generator state belongs to one thread. */
 #ifndef TESTS_CHECK_H
 #define TESTS_CHECK_H
 
@@ -12,7 +12,7 @@
 
 #include <cmocka.h>
 
-/* splitmix64: the same numbers on every machine. */
+/* splitmix64, which generates the same numbers on every machine. */
 static inline uint64_t check_random(uint64_t *state)
 {
     uint64_t z = (*state += 0x9e3779b97f4a7c15u);

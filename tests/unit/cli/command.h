@@ -1,6 +1,6 @@
-/* command.h - runs a command of the command line inside the test: its exit code, and what it printed.
+/* command.h - runs a CLI command inside the test, and captures its exit code and output.
  * Owns:    the files of the test.
- * Threads: the test's. */
+ * Threads: the test's thread. */
 #ifndef TESTS_HOST_COMMAND_H
 #define TESTS_HOST_COMMAND_H
 
@@ -34,7 +34,7 @@ static inline int command_teardown(void **state)
     return 0;
 }
 
-/* Words are parted by single spaces; what the path of the files is stands as ~. */
+/* Runs a command line whose words are separated by single spaces. ~ stands for the test's directory. */
 static inline int command_run(struct command *c, const char *line)
 {
     char *argv[COMMAND_WORDS + 1] = {NULL};
@@ -61,7 +61,7 @@ static inline int command_run(struct command *c, const char *line)
             fail_msg("exit code %d: %s\n%s%s", got, line, (c)->captured.out, (c)->captured.err);             \
     } while (0)
 
-/* A port nobody listens on. */
+/* Returns a port that is not in use. */
 static inline unsigned command_free_port(void)
 {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};

@@ -1,4 +1,4 @@
-/* simulated.h - a cluster for the simulator: configs as text, scripts as files.
+/* simulated.h - sets up a cluster for the simulator, with configs as strings and scripts as files.
  * Owns:    the files of the test, the settings.
  * Threads: one. */
 #ifndef TESTS_HOST_SIMULATED_H
@@ -37,7 +37,8 @@ static inline int simulated_teardown(void **state)
     return 0;
 }
 
-/* So many nodes, a and b, each running this text as its script; NULL: none. */
+/* Sets up `nodes` nodes, named a and b. Each node runs the Lua source `script`, or no script if it is
+ * NULL. */
 static inline void simulated_cluster(struct simulated *s, int nodes, const char *script)
 {
     static const char *const ids[] = {SIMULATED_A, SIMULATED_B};

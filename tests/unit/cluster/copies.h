@@ -1,4 +1,4 @@
-/* copies.h - copies of children noted where they live.
+/* copies.h - registers an instance of a child on a host, with its path and epoch.
  * Owns:    nothing.
  * Threads: one. */
 #ifndef TESTS_CLUSTER_COPIES_H
@@ -6,7 +6,7 @@
 
 #include "world.h"
 
-/* An epoch of up to three numbers below 256. */
+/* Builds an epoch from up to three numbers, each below 256. */
 static inline size_t make_epoch(char *out, int depth, const uint8_t *numbers)
 {
     memset(out, 0, (size_t)depth * 8);

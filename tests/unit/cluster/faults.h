@@ -1,4 +1,4 @@
-/* faults.h - what hosts do while one allocation fails, each of them in turn.
+/* faults.h - runs a cluster scenario repeatedly, and makes a different allocation fail each time.
  * Owns:    nothing.
  * Threads: one.
  * Needs fault_alloc.c in place of base/alloc.c. */
@@ -8,18 +8,19 @@
 #include "fault_alloc.h"
 #include "world.h"
 
-/* Nodes that lost each other have met again by then, starts and waits are over. */
+/* After this time, disconnected nodes have reconnected, and all starts and waits have finished. */
 #define FAULTS_CALM_MS 8000u
 
 struct faults {
     int hosts;
-    void (*prepare)(struct world *w); /* with memory; NULL: the mesh is all */
-    void (*play)(struct world *w);    /* what memory is missing for */
-    uint64_t play_ms;                 /* and while this passes */
-    void (*check)(struct world *w);   /* with memory, when all is calm */
+    /* Runs without allocation failures; NULL: the hosts are only connected. */
+    void (*prepare)(struct world *w);
+    void (*play)(struct world *w);  /* the scenario during which an allocation fails */
+    uint64_t play_ms;               /* time after `play` during which the allocation may still fail */
+    void (*check)(struct world *w); /* runs without allocation failures, after the cluster has settled */
 };
 
-/* Everybody is up for everybody. */
+/* Checks that every node sees every other node as up. */
 static inline void faults_all_meet(struct world *w)
 {
     for (int i = 0; i < w->count; i++) {
@@ -61,9 +62,9 @@ static inline void faults_each(const struct faults *f)
     assert_true(n > 2);
 }
 
-/* --- what the hosts wrote down --- */
+/* --- the hosts' journals --- */
 
-/* How often host i wrote down what begins so. */
+/* Returns the number of entries in host i's journal that begin with `what`. */
 static inline int faults_count(struct world *w, int i, const char *what)
 {
     int count = 0;
@@ -72,7 +73,7 @@ static inline int faults_count(struct world *w, int i, const char *what)
     return count;
 }
 
-/* Hosts 0 and 1 lost each other: what hung on their link is over. */
+/* True if hosts 0 and 1 lost contact, which ended everything that depended on their link. */
 static inline bool faults_parted(struct world *w)
 {
     return faults_count(w, 0, "down b") || faults_count(w, 1, "down a");
@@ -85,7 +86,8 @@ static inline bool faults_is_answer(const char *at, char name)
             !strncmp(at + 2, "timeout", 7));
 }
 
-/* What that process of host i was answered: "reply ...", "failed ..." or "timeout". Once, and not again. */
+/* Returns the result that the named process on host i received: "reply ...", "failed ..." or "timeout". There
+ * must be exactly one result. */
 static inline const char *faults_answer(struct world *w, int i, char name)
 {
     static char text[256];
@@ -100,7 +102,7 @@ static inline const char *faults_answer(struct world *w, int i, char name)
     return text;
 }
 
-/* True when it was done; else it was told why not. */
+/* Returns true if the request succeeded. Otherwise the process must have received an error. */
 static inline bool faults_done(struct world *w, int i, char name)
 {
     const char *answer = faults_answer(w, i, name);
@@ -111,20 +113,20 @@ static inline bool faults_done(struct world *w, int i, char name)
     return false;
 }
 
-/* --- a process of host 0 asks something of one of host 1 --- */
+/* --- a process on host 0 sends a request to a process on host 1 --- */
 
 static inline struct thread *faults_thread(struct world *w, int i)
 {
     return &w->hosts[i].rig.threads[1];
 }
 
-/* The process of host 1 as host 0 names it: takes no memory. */
+/* Returns host 0's pid for a process on host 1, without allocating memory. */
 static inline struct pid faults_far(struct world *w, const struct actor *b)
 {
     return world_pid(w, 1, b->proc.pid, 0);
 }
 
-/* It could not even ask. */
+/* Records that the request could not be sent. */
 static inline void faults_refused(struct world *w, const struct actor *a, int err)
 {
     rig_note(&w->hosts[0].rig, "%c failed %s", a->name, err_name(err));
@@ -154,7 +156,7 @@ static inline void faults_ask(struct world *w, struct actor *a, struct pid to, e
     m->ref = ref;
     faults_wait(w, a, to, ref, 5000);
     int err = proc_send(t, &m);
-    if (err) /* the message is ours still */
+    if (err) /* the caller still owns the message */
         process_bounce_with(t, m, err);
 }
 

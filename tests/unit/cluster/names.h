@@ -1,4 +1,4 @@
-/* names.h - processes that take cluster-wide names.
+/* names.h - processes that register cluster-wide names.
  * Owns:    nothing.
  * Threads: one. */
 #ifndef TESTS_CLUSTER_NAMES_H
@@ -6,7 +6,8 @@
 
 #include "world.h"
 
-/* Actor a asks its own host's cluster for the name, as the host's service does for it, and waits. */
+/* Makes actor a request the name from its own host's cluster layer, as the host's service would, and wait for
+ * the reply. */
 static inline void ask_name(struct world *w, int i, struct actor *a, const char *name)
 {
     struct host *h = &w->hosts[i];

@@ -1,4 +1,4 @@
-/* notebook.h - routes over a transport that writes down what it is given.
+/* notebook.h - routes over a fake transport that records the messages sent through it.
  * Owns:    nothing.
  * Threads: one. */
 #ifndef TESTS_CLUSTER_NOTEBOOK_H
@@ -11,7 +11,7 @@
 #include "cluster/frames.h"
 #include "cluster/routes.h"
 
-/* A transport that writes down what it is given. */
+/* A fake transport that records the messages sent through it. */
 struct notebook {
     struct transport base;
     char text[256];

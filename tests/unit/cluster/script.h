@@ -1,4 +1,4 @@
-/* script.h - membership driven by events, its actions written down.
+/* script.h - feeds events to the membership state machine and records its actions.
  * Owns:    nothing.
  * Threads: one. */
 #ifndef TESTS_CLUSTER_SCRIPT_H
@@ -15,7 +15,7 @@ static const struct detector_settings settings = {500, 1500, 3000, 10000};
 struct script {
     struct membership m;
     char text[4096];
-    bool quiet; /* no heartbeats and changes in the trace */
+    bool quiet; /* omit heartbeats and changes from the trace */
 };
 
 static inline void note(struct script *s, const struct membership_action *a)
@@ -68,7 +68,7 @@ static inline void end(struct script *s)
 static inline void session(struct script *s, const char *id, uint64_t peer, uint64_t incarnation,
                            uint64_t now)
 {
-    uint64_t other = 1000u * (uint64_t)(id[0] - 'b'); /* no two nodes have a life in common */
+    uint64_t other = 1000u * (uint64_t)(id[0] - 'b'); /* gives each node distinct `life` numbers */
     struct peer_info info = {.id = id, .incarnation = incarnation, .birth = incarnation + other};
     assert_non_null(membership_session(&s->m, peer, &info, now));
 }

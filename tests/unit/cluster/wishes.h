@@ -1,4 +1,4 @@
-/* wishes.h - processes of host 0 that ask other hosts for processes.
+/* wishes.h - processes on host 0 that spawn processes on other hosts.
  * Owns:    nothing.
  * Threads: one. */
 #ifndef TESTS_CLUSTER_WISHES_H
@@ -6,7 +6,7 @@
 
 #include "world.h"
 
-/* A spawn as an asker makes it. */
+/* The parameters of a spawn request. */
 struct wish {
     const char *path;
     uint64_t epoch[3];
@@ -24,7 +24,7 @@ static inline size_t pack_epoch(const struct wish *wish, char *out)
     return (size_t)wish->depth * 8;
 }
 
-/* Actor a of host 0 asks host `to` for a process; a then waits. */
+/* Makes actor a on host 0 request a process from host `to`, and wait for the reply. */
 static inline struct pid spawn(struct world *w, struct actor *a, int to, const struct wish *wish)
 {
     struct host *h = &w->hosts[0];
@@ -75,7 +75,7 @@ static const struct actor_role slow_role = {
     .gone = rig_gone,
 };
 
-/* It takes its time to end. */
+/* A `terminate` callback that does not finish immediately. */
 static inline void lingering_terminate(struct thread *t, struct actor *a)
 {
     rig_terminate(t, a);

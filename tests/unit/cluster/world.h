@@ -1,7 +1,8 @@
-/* world.h - up to five hosts, each a rig (../proc/rig.h) with a cluster on it, joined by a network without
- * sockets, on one clock that only the test moves.
- * Owns:    the hosts, the network.
- * Threads: one. Whatever is left alive at the end fails the test. */
+/* world.h - up to five hosts, each a test runtime (../proc/rig.h) with a cluster layer. The hosts are
+ * connected by an in-memory network, and share a clock that only the test advances.
+ * Owns:    the hosts and the network.
+ * Threads: one.
+ * The test fails if anything is still alive at the end. */
 #ifndef TESTS_WORLD_H
 #define TESTS_WORLD_H
 
@@ -100,9 +101,9 @@ static inline bool world_hash(void *ctx, const char *name, size_t len, uint8_t h
     return h->has_hash;
 }
 
-/* --- making --- */
+/* --- setup --- */
 
-/* Each host needs a life of its own. */
+/* Gives the host a new `life` number, which must be unique among the hosts. */
 static inline void world_rebirth(struct rig *rig, uint64_t life)
 {
     struct ports ports = rig->rt.ports;
@@ -193,7 +194,8 @@ static inline void host_start(struct host *h, const char *const *seeds, size_t s
     assert_int_equal(cluster_start(h->cluster, t, &config, world_done, h), 0);
 }
 
-/* Host 0 first, the others with it as their only seed; then everybody knows everybody. */
+/* Starts host 0, and then the other hosts with host 0 as their only seed. Afterwards every host knows every
+ * other host. */
 static inline void world_mesh(struct world *w)
 {
     const char *seeds[] = {w->hosts[0].id};
@@ -208,7 +210,7 @@ static inline void world_mesh(struct world *w)
     }
 }
 
-/* What was written down so far. */
+/* Clears everything that has been recorded so far. */
 static inline void world_forget(struct world *w)
 {
     for (int i = 0; i < w->count; i++) {
@@ -217,7 +219,7 @@ static inline void world_forget(struct world *w)
     }
 }
 
-/* Hosts 0 and 1 lose each other. */
+/* Disconnects hosts 0 and 1 from each other. */
 static inline void world_separate(struct world *w)
 {
     mem_net_cut(&w->net, 0, 1, true);
@@ -259,7 +261,7 @@ static inline struct actor *host_actor(struct world *w, int i, char name)
     return rig_actor(&w->hosts[i].rig, 1, name);
 }
 
-/* A pid of one host as another one names it. */
+/* Converts a pid from one host's representation to another's. */
 static inline struct pid world_pid(struct world *w, int from, struct pid pid, int to)
 {
     char text[PID_TEXT_MAX];

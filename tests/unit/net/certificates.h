@@ -1,6 +1,6 @@
-/* certificates.h - a fresh certificate authority and certificates of it, in temporary files, for tests.
+/* certificates.h - creates a certificate authority and certificates signed by it, in temporary files.
  * Owns:    the files, until certificates_remove.
- * Threads: the test's. */
+ * Threads: the test's thread. */
 #ifndef TEST_NET_CERTIFICATES_H
 #define TEST_NET_CERTIFICATES_H
 
@@ -30,7 +30,7 @@ static FILE *certificates_file(char path[64])
     return file;
 }
 
-/* `names`: what is behind subjectAltName in a configuration, or NULL. */
+/* `names` is the value of subjectAltName in OpenSSL's configuration syntax, or NULL. */
 static X509 *certificates_sign(EVP_PKEY *key, const char *name, X509 *issuer, EVP_PKEY *issuer_key,
                                long valid_secs, const char *names)
 {
@@ -89,7 +89,8 @@ static inline void certificates_make(struct certificates *c)
     EVP_PKEY_free(key);
 }
 
-/* Another certificate of the same authority, with a new key, in the same files; the others' are not touched. */
+/* Overwrites the certificate and key files with a new key and certificate from the same authority. Other
+ * files are not changed. */
 static inline void certificates_renew(struct certificates *c, long valid_secs, const char *names)
 {
     FILE *file = fopen(c->ca, "r");

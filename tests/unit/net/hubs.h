@@ -1,5 +1,6 @@
-/* hubs.h - two hubs over a network of memory: one step is one chunk carried, one end noticed, or the next
- * deadline. The network can be cut at any step, and one end can be made to notice later than the other.
+/* hubs.h - two hubs connected by an in-memory network. Each step transfers one chunk, reports one closed
+ * connection, or advances to the next deadline. The network can be cut at any step, and one end can be made
+ * to detect the cut later than the other.
  * Owns:    the hubs and the connections between them.
  * Threads: one. */
 #ifndef TEST_NET_HUBS_H
@@ -17,8 +18,8 @@
 #include "net/operations.h"
 #include "../../support/connections.h"
 
-#define WINDOW    700u /* bytes a try_write takes, so that messages are cut anywhere */
-#define CHUNK     900u /* bytes carried in one step */
+#define WINDOW    700u /* bytes that one try_write accepts, so that messages are split at arbitrary points */
+#define CHUNK     900u /* bytes transferred in one step */
 #define MAX_CHUNK 20000u
 #define MAX_CONNS 64
 
@@ -26,14 +27,14 @@ struct fake {
     struct conn base;
     struct net *net;
     int side;
-    struct fake *other; /* NULL: not connected (any more) */
+    struct fake *other; /* the other end; NULL: not connected */
     struct buf inbox;
     struct buf out;
     bool dialling;
-    bool finished;  /* the other end will send no more */
-    int notices_in; /* steps until the end is noticed, -1: not at all */
+    bool finished;  /* the other end has finished sending */
+    int notices_in; /* steps until this end detects the disconnection; -1: never */
     bool gone;
-    bool stuck; /* what it sends is lost, and it waits long before it sends again */
+    bool stuck; /* data sent by this end is lost, and is retransmitted only after a long delay */
 };
 
 struct side {
@@ -58,9 +59,9 @@ struct net {
     struct fake *conns[MAX_CONNS];
     unsigned count;
     bool attention;
-    bool remote;              /* not over loopback */
-    uint64_t acknowledged_ms; /* what the port says; 0: it does not know */
-    bool blocked;             /* nothing gets through; connections dialled meanwhile stay stuck */
+    bool remote;              /* the connection does not use loopback */
+    uint64_t acknowledged_ms; /* the value that the port reports; 0: unknown */
+    bool blocked;             /* all traffic is dropped; connections dialled during this time stay stuck */
     unsigned dials;
     unsigned turn;
     size_t chunk;
@@ -161,7 +162,7 @@ static inline struct conn *fake_dial(void *ctx, const char *host, uint16_t port)
 
 static inline void deliver(struct fake *f, const void *data, size_t len)
 {
-    /* The network itself has all the memory it wants; a failure that was ordered happens once. */
+    /* Retry, because the fake network must not run out of memory. An injected failure occurs only once. */
     while (f->other && buf_append(&f->other->inbox, data, len) != 0)
         ;
 }
@@ -314,7 +315,7 @@ static inline void meet(struct fake *f)
         conn_connected(&f->base, !n->remote);
 }
 
-/* One thing happens to one connection; false when nothing could. */
+/* Performs one step on one connection. Returns false if there was nothing to do. */
 static inline bool step_conn(struct fake *f)
 {
     if (f->gone || f->stuck)
@@ -367,7 +368,8 @@ static inline bool step(struct net *n)
     return true;
 }
 
-/* Every connection breaks. What was under way is lost; the two ends notice after so many steps. */
+/* Breaks every connection and discards the data in transit. Each end detects the break after the given number
+ * of steps. */
 static inline void cut(struct net *n, int first_notices_in, int second_notices_in)
 {
     for (unsigned i = 0; i < n->count; i++) {
@@ -378,7 +380,7 @@ static inline void cut(struct net *n, int first_notices_in, int second_notices_i
     }
 }
 
-/* Nothing gets through from now on, and the present connections do not notice. */
+/* Drops all traffic from now on, without notifying the existing connections. */
 static inline void block(struct net *n)
 {
     n->blocked = true;
@@ -392,7 +394,7 @@ static inline int dial(struct net *n, int from)
     return s->hub.base.ops->dial(&s->hub.base, n->side[!from].id);
 }
 
-/* The connection of that side, in whatever phase. */
+/* Returns the connection of the given side, in any phase. */
 static inline struct fake *conn_of(struct net *n, int side)
 {
     for (unsigned i = 0; i < n->count; i++)
@@ -402,7 +404,7 @@ static inline struct fake *conn_of(struct net *n, int side)
     return NULL;
 }
 
-/* Until the dialled connection exists on both sides, nothing carried yet. */
+/* Runs until the dialled connection exists on both sides, before any data is transferred. */
 static inline void net_met(struct net *n)
 {
     assert_int_equal(dial(n, 0), 0);
@@ -411,7 +413,7 @@ static inline void net_met(struct net *n)
     assert_int_equal(n->count, 2);
 }
 
-/* Sends the next number when there is somebody to send to. */
+/* Sends the next number if this side has a peer. */
 static inline void talk(struct side *s, uint32_t total)
 {
     uint8_t data[1500] = {0};
@@ -423,14 +425,14 @@ static inline void talk(struct side *s, uint32_t total)
     s->sent++;
 }
 
-/* So many steps, or until nothing happens any more. */
+/* Runs the given number of steps, or until the network is idle. */
 static inline void net_run(struct net *n, unsigned steps)
 {
     for (unsigned i = 0; i < steps && step(n); i++) {
     }
 }
 
-/* Side 0 dialled side 1 and both are up. */
+/* Makes side 0 dial side 1, and runs until both sides are up. */
 static inline void net_connect(struct net *n)
 {
     assert_int_equal(dial(n, 0), 0);
@@ -440,7 +442,7 @@ static inline void net_connect(struct net *n)
     assert_int_equal(n->side[1].ups, 1);
 }
 
-/* The connection of that side that is up. */
+/* Returns the established connection of the given side. */
 static inline struct fake *net_up(struct net *n, int side)
 {
     for (unsigned i = 0; i < n->count; i++)

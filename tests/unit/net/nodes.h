@@ -1,6 +1,7 @@
-/* nodes.h - transports on one loop whose events are counted, for tests.
- * Owns:    each node its transport; messages are numbers, 4 bytes of the sender's count and then any filling.
- * Threads: the test's. */
+/* nodes.h - test nodes whose transports share one event loop, with counters for their events.
+ * Owns:    each node owns its transport.
+ * Threads: the test's thread.
+ * A message consists of the sender's 4-byte sequence number, followed by arbitrary padding. */
 #ifndef TEST_NET_NODES_H
 #define TEST_NET_NODES_H
 
@@ -29,7 +30,7 @@ struct world {
     bool late;
     struct env env;
     struct log log;
-    unsigned lines; /* logged */
+    unsigned lines; /* number of lines logged */
 };
 
 struct node {
@@ -40,7 +41,7 @@ struct node {
     uint16_t port;
     bool closed;
     bool stopped;
-    uint64_t peer; /* the last one that came up */
+    uint64_t peer; /* the last peer that connected */
     char peer_id[64];
     char peer_attributes[64];
     char peer_known[64];
@@ -52,9 +53,9 @@ struct node {
     enum refusal failure;
     uint64_t known_incarnation;
     char detail[NET_MAX_DETAIL];
-    uint32_t next[KEYS]; /* the number expected under each key */
+    uint32_t next[KEYS]; /* the next sequence number expected for each key */
     unsigned messages;
-    unsigned disorder; /* messages that were not the expected ones */
+    unsigned disorder; /* number of messages with an unexpected sequence number */
     size_t last_len;
     unsigned rumours;
     enum refusal admit;
@@ -80,7 +81,7 @@ static void node_peer_up(void *ctx, uint64_t peer, const struct peer_info *info,
     struct node *n = ctx;
     assert_true(!resumed || peer == n->peer);
     assert_true(resumed || peer != n->peer);
-    if (!resumed) /* else it is, and other threads may be reading it */
+    if (!resumed) /* on a resume the value is unchanged, and other threads may be reading it */
         n->peer = peer;
     n->peer_incarnation = info->incarnation;
     n->peer_secured = info->secured;
@@ -164,7 +165,7 @@ static void world_open(struct world *w)
     w->log = (struct log){.sink = count_line, .ctx = w, .level = LOG_ERROR};
 }
 
-/* Everything closed, nothing left behind. */
+/* Closes everything and checks that nothing has leaked. */
 static void world_close(struct world *w)
 {
     uv_close((uv_handle_t *)&w->guard, NULL);
@@ -177,7 +178,8 @@ static void on_guard(uv_timer_t *timer)
     ((struct world *)timer->data)->late = true;
 }
 
-/* Runs the loop until the condition holds; false after 30 s, which a sanitizer on a busy machine may need. */
+/* Runs the loop until the condition is true. Gives up and returns false after 30 s; a sanitizer build on a
+ * busy machine may need that long. */
 #define wait_until(w, cond)                                                                                  \
     do {                                                                                                     \
         (w)->late = false;                                                                                   \
@@ -189,7 +191,7 @@ static void on_guard(uv_timer_t *timer)
         assert_true(cond);                                                                                   \
     } while (0)
 
-/* Runs the loop for a while, for what must not happen. */
+/* Runs the loop for a fixed time, to check that something does not happen. */
 static inline void run_for(struct world *w, unsigned ms)
 {
     w->late = false;
@@ -303,7 +305,7 @@ static inline const struct hub *node_hub(const struct node *n)
     return container_of(n->base, struct hub, base);
 }
 
-/* Bytes that the peer has not acknowledged. */
+/* Returns the number of bytes that the peer has not acknowledged. */
 static inline size_t node_backlog(const struct node *n)
 {
     struct link *l = hub_slot(node_hub(n), n->peer & ((1u << HUB_SLOT_BITS) - 1));
@@ -313,7 +315,7 @@ static inline size_t node_backlog(const struct node *n)
     return bytes;
 }
 
-/* Dials the node elsewhere than its id says. */
+/* Dials the node at a different address from the one in its id. */
 static inline int node_dial_at(struct node *from, const char *id, const char *host, uint16_t port)
 {
     struct link *l;
@@ -323,7 +325,7 @@ static inline int node_dial_at(struct node *from, const char *id, const char *ho
     return from->base->ops->dial(from->base, id);
 }
 
-/* Cuts the present connection of the peer as if the network had; the session stands. */
+/* Cuts the current connection to the peer, as a network failure would. The session survives. */
 static inline void node_cut(struct node *n)
 {
     struct hub *hub = container_of(n->base, struct hub, base);

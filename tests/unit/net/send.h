@@ -1,10 +1,11 @@
-/* send.h - messages queued in a session, without the lock that link.c has between the two steps. */
+/* send.h - queues a message in a session in one call. link.c does this in two steps, and takes a lock between
+ * them. */
 #ifndef TEST_NET_SEND_H
 #define TEST_NET_SEND_H
 
 #include "net/session.h"
 
-/* A copy of the bytes, queued. */
+/* Queues a copy of the bytes. */
 static inline int session_send(struct session *s, uint64_t key, const void *data, size_t len, unsigned flags)
 {
     struct session_message *m;

@@ -1,7 +1,7 @@
-/* actor.h - a kind of process for tests, its callbacks written in C, and messages that carry one integer.
+/* actor.h - a kind of process for tests, with callbacks written in C, and messages that carry one integer.
  * Owns:    its processes.
- * Threads: a process belongs to the thread it was made on.
- * What a callback is given it takes. */
+ * Threads: a process belongs to the thread that created it.
+ * A callback takes ownership of the message that it receives. */
 #ifndef TESTS_ACTOR_H
 #define TESTS_ACTOR_H
 
@@ -17,13 +17,14 @@ struct actor;
 struct actor_role {
     void (*init)(struct thread *t, struct actor *a);
     void (*message)(struct thread *t, struct actor *a, struct msg *m);
-    void (*resume)(struct thread *t, struct actor *a); /* proc.wait has ended and is still there */
+    /* Called when proc.wait has ended, before it is cleaned up. */
+    void (*resume)(struct thread *t, struct actor *a);
     void (*terminate)(struct thread *t, struct actor *a);
     void (*gone)(struct thread *t, struct actor *a);
 };
 
 struct actor {
-    struct proc proc; /* first */
+    struct proc proc; /* must be the first member */
     const struct actor_role *role;
     void *data;
     struct pid peer;
@@ -75,7 +76,7 @@ static inline int64_t actor_int(const struct msg *m)
     return n;
 }
 
-/* --- the kind --- */
+/* --- the process kind --- */
 
 static inline void actor_end(struct thread *t, struct actor *a)
 {
@@ -134,7 +135,7 @@ static inline void actor_describe(struct thread *t, struct proc *p, const char *
 static const struct proc_kind actor_kind = {
     .name = "actor", .run = actor_run, .dispose = actor_dispose, .describe = actor_describe};
 
-/* --- making --- */
+/* --- creation --- */
 
 static inline struct actor *actor_alloc(const struct actor_role *role, char name, void *data)
 {
@@ -145,7 +146,7 @@ static inline struct actor *actor_alloc(const struct actor_role *role, char name
     return a;
 }
 
-/* Made on its own thread. */
+/* Creates an actor. Call it on the thread that the actor will run on. */
 static inline struct actor *actor_new(struct thread *t, const struct actor_role *role, char name, void *data)
 {
     struct slot *slot;
@@ -157,7 +158,7 @@ static inline struct actor *actor_new(struct thread *t, const struct actor_role 
     return a;
 }
 
-/* Asks n of `to` and waits, in a's turn. */
+/* Sends a call with the number n to `to`, and waits for the reply. Call it while `a` is running. */
 static inline void actor_call(struct thread *t, struct actor *a, struct pid to, int64_t n,
                               uint64_t timeout_ns)
 {

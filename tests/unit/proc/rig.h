@@ -1,7 +1,8 @@
-/* rig.h - a runtime of three threads that the test turns by hand, with a clock of its own and a journal of
- * what happened.
- * Owns:    the runtime, the threads, their inboxes.
- * Threads: one. Whatever is left alive at the end fails the test. */
+/* rig.h - a runtime with three threads that the test steps manually. It has its own clock and a journal of
+ * events.
+ * Owns:    the runtime, the threads and their inboxes.
+ * Threads: one.
+ * The test fails if anything is still alive at the end. */
 #ifndef TESTS_RIG_H
 #define TESTS_RIG_H
 
@@ -27,9 +28,10 @@ struct rig {
     struct mpsc inbox[RIG_THREADS];
     uint64_t now_ns;
     uint64_t seed;
-    int wire_error;                /* what the wire answers; 0: it takes the message */
-    uint32_t remote;               /* the number of REMOTE_NODE's host */
-    const struct actor_role *born; /* what a SPAWN makes; NULL: it is refused */
+    int wire_error;  /* the error that the `wire` callback returns; 0: it accepts the message */
+    uint32_t remote; /* the number of REMOTE_NODE's host */
+    /* The role of the actor that a SPAWN creates; NULL: the SPAWN is rejected. */
+    const struct actor_role *born;
     int overflows;
     int crashes;
     size_t len;
@@ -50,7 +52,7 @@ __attribute__((format(printf, 2, 3))) static inline void rig_note(struct rig *ri
     rig->journal[rig->len] = 0;
 }
 
-/* What happened since the last look. */
+/* Asserts that the journal entries since the last check equal `text`. */
 #define rig_expect(rig, text)                                                                                \
     do {                                                                                                     \
         assert_string_equal((rig)->journal, text);                                                           \
@@ -58,7 +60,7 @@ __attribute__((format(printf, 2, 3))) static inline void rig_note(struct rig *ri
         (rig)->journal[0] = 0;                                                                               \
     } while (0)
 
-/* --- the ordinary actor: answers calls, dies when stopped, writes all down --- */
+/* --- the default actor, which replies to calls, exits when stopped and records every event --- */
 
 static inline const char *rig_payload(const struct msg *m, char *out, size_t cap)
 {
@@ -85,7 +87,7 @@ static inline void rig_message(struct thread *t, struct actor *a, struct msg *m)
         uint64_t ref = m->ref;
         calls_add(&a->proc.calls, m);
         if (actor_int(m) < 0)
-            return; /* answered later, or never */
+            return; /* the reply is sent later, or never */
         int err = proc_send_reply(t, a->proc.pid, from, ref, m->data, m->len);
         if (err)
             proc_send_error(t, a->proc.pid, from, ref, err, NULL);
@@ -206,7 +208,7 @@ static inline uint64_t rig_random(void *ctx)
     return check_random(&((struct rig *)ctx)->seed);
 }
 
-/* --- making, turning, ending --- */
+/* --- setup, stepping and teardown --- */
 
 static inline void rig_init(struct rig *rig)
 {
@@ -230,7 +232,7 @@ static inline void rig_init(struct rig *rig)
     assert_int_equal(nodes_learn(&rig->rt.nodes, 7, REMOTE_NODE, strlen(REMOTE_NODE), &rig->remote), 0);
 }
 
-/* A pid on another node. */
+/* Returns a pid on another node. */
 static inline struct pid rig_remote_pid(struct rig *rig)
 {
     return (struct pid){rig->remote, 5, 1};
@@ -261,7 +263,7 @@ static inline bool rig_run_process(struct thread *t)
     return true;
 }
 
-/* Until nothing happens any more. */
+/* Steps all threads until they are idle. */
 static inline void rig_turn(struct rig *rig)
 {
     bool any = true;
@@ -283,7 +285,7 @@ static inline void rig_pass_ms(struct rig *rig, uint64_t ms)
     rig_turn(rig);
 }
 
-/* An ordinary actor that has finished its init. */
+/* Creates a default actor that has finished its init. */
 static inline struct actor *rig_actor(struct rig *rig, uint32_t thread, char name)
 {
     struct actor *a = actor_new(&rig->threads[thread], &rig_role, name, rig);
@@ -292,7 +294,7 @@ static inline struct actor *rig_actor(struct rig *rig, uint32_t thread, char nam
     return a;
 }
 
-/* One with another role, which may be in the midst of its init. */
+/* Creates an actor with the given role. The actor may not have finished its init. */
 static inline struct actor *rig_actor_as(struct rig *rig, uint32_t thread, char name,
                                          const struct actor_role *role)
 {
@@ -301,7 +303,7 @@ static inline struct actor *rig_actor_as(struct rig *rig, uint32_t thread, char 
     return a;
 }
 
-/* The test acts in the process's turn between these two. */
+/* Between these two calls, the test acts as the running process. */
 static inline void rig_enter(struct actor *a)
 {
     if (a->proc.state == PROC_READY)
@@ -323,7 +325,8 @@ static inline void rig_signal(struct rig *rig, enum msg_kind kind, struct pid fr
     rig_turn(rig);
 }
 
-/* As the cluster tells it: first to the thread, then to the core's own processes. */
+/* Reports the loss of the remote node in the same order as the cluster does: first to the thread, then to the
+ * system processes. */
 static inline void rig_lose_remote(struct rig *rig)
 {
     struct msg *m = msg_new(MSG_NODE_LOST, 0);
@@ -332,7 +335,8 @@ static inline void rig_lose_remote(struct rig *rig)
     system_process_node_lost(&rig->threads[THREAD_SYSTEM], rig->remote, false);
 }
 
-/* Whoever is left is killed, in slot order, without a word in the journal; then nothing may be left. */
+/* Kills the remaining processes in slot order, without journal entries, and then checks that nothing has
+ * leaked. */
 static inline void rig_fini(struct rig *rig)
 {
     struct pid pid;
@@ -340,7 +344,7 @@ static inline void rig_fini(struct rig *rig)
         proc_send_signal(&rig->threads[0], MSG_KILL, PID_NONE, pid, 0, NULL);
     rig_turn(rig);
     assert_int_equal(atomic_load(&rig->rt.table.count), 0);
-    delay_drop_all(&rig->threads[0]); /* for those who are gone */
+    delay_drop_all(&rig->threads[0]); /* discard delayed messages to processes that have exited */
     for (uint32_t i = 0; i < RIG_THREADS; i++) {
         assert_true(list_empty(&rig->threads[i].runq));
         assert_true(list_empty(&rig->threads[i].lazy));
@@ -350,7 +354,7 @@ static inline void rig_fini(struct rig *rig)
     rt_fini(&rig->rt);
 }
 
-/* `a` calls `to` in a turn of its own. A timeout of 0 is none. */
+/* Makes `a` call `to`. A timeout of 0 means no timeout. */
 static inline void rig_call(struct rig *rig, struct actor *a, uint32_t thread, struct pid to, int64_t n,
                             uint64_t timeout_ms)
 {

@@ -1,6 +1,7 @@
-/* scene.h - a worker that does not come back, with threads; what is known of them is made up.
- * Owns:    the world, the stuck process, its neighbour, their supervisor, one who watches both.
- * Threads: the hooks the system thread's, the rest the test's. */
+/* scene.h - a scheduler with real threads and one stuck worker. The hooks that inspect the threads are fakes.
+ * Owns:    the runtime, the stuck process, another process on the same worker, their supervisor, and a
+ *          process that watches both.
+ * Threads: the hooks run on the system thread; everything else runs on the test's thread. */
 #ifndef TESTS_SCHED_SCENE_H
 #define TESTS_SCHED_SCENE_H
 
@@ -19,14 +20,14 @@
 struct scene {
     struct world world;
     struct pid stuck, neighbour, watcher, parent;
-    /* What the guard asked for: */
+    /* Counts of the guard's requests: */
     _Atomic int64_t reports, ends, taken, failed;
-    _Atomic int64_t blocked; /* the stuck turn has begun, */
-    _Atomic bool inside;     /* in the core, which it leaves when this is false */
-    _Atomic bool exhausts;   /* the stuck turn uses up the memory */
-    _Atomic bool deaf;       /* its thread takes no interruption */
-    _Atomic bool killed;     /* the stuck one's end was a kill */
-    /* What was heard of the end: */
+    _Atomic int64_t blocked; /* the process has become stuck */
+    _Atomic bool inside;     /* the stuck process stays inside the core until this becomes false */
+    _Atomic bool exhausts;   /* the stuck process exhausts the worker's memory */
+    _Atomic bool deaf;       /* the stuck thread ignores interruptions */
+    _Atomic bool killed;     /* the stuck process exited because it was killed */
+    /* Counts of the notifications received after the exit: */
     _Atomic int64_t downs, exits, notices, told_pids, fresh, tasks;
     _Atomic uint32_t running_slot;
     _Atomic int how_stuck, how_neighbour;
@@ -61,7 +62,7 @@ static inline void failed(void *ctx, struct thread *t, const char *why)
 
 /* --- the processes --- */
 
-/* CAST: the turn that never ends. */
+/* On a CAST, blocks the worker forever. */
 static inline void victim_message(struct thread *t, struct actor *a, struct msg *m)
 {
     struct scene *s = a->data;
@@ -202,7 +203,7 @@ static inline struct scene *scene_new(uint64_t limit_ms)
 
 static inline void scene_block(struct scene *s)
 {
-    /* The watcher's monitor and link went the same way before. */
+    /* The watcher's monitor and link were sent earlier through the same inbox, so they arrive first. */
     assert_int_equal(actor_send(&s->world.foreign, MSG_CAST, PID_NONE, s->stuck, 0, 0), 0);
     assert_true(world_reaches(&s->blocked, 1));
 }

@@ -1,6 +1,6 @@
 /* world.h - a runtime with real threads for tests of the scheduler.
  * Owns:    the runtime, the scheduler, a thread context for the test itself (foreign).
- * Threads: the test's own, but for what says otherwise. */
+ * Threads: the test's thread, unless noted otherwise. */
 #ifndef TESTS_WORLD_H
 #define TESTS_WORLD_H
 
@@ -17,7 +17,8 @@ struct world {
     struct sched sched;
     struct thread foreign;
     struct sched_hooks hooks;
-    void (*setup)(struct world *world, struct worker *w); /* on each thread, before its first round */
+    /* Called on each thread before its first scheduler round. */
+    void (*setup)(struct world *world, struct worker *w);
     _Atomic int started;
     _Atomic int stopped;
     _Atomic int64_t count;
@@ -82,7 +83,7 @@ static inline void world_stop(struct world *world)
     world_fini(world);
 }
 
-/* Always has a message for itself. */
+/* Sends itself a new message each time, so that the process is never idle. */
 static inline void restless_message(struct thread *t, struct actor *a, struct msg *m)
 {
     msg_free(m);

@@ -1,4 +1,4 @@
-/* options.h - a listener's arguments, as lua/dozor/listener.lua makes them, for tests. */
+/* options.h - builds a listener's arguments for tests, in the same form as lua/dozor/listener.lua. */
 #ifndef TESTS_SERVE_OPTIONS_H
 #define TESTS_SERVE_OPTIONS_H
 

@@ -1,5 +1,5 @@
-/* server.h - a runtime with workers whose behaviour "echo" gives back what it is asked, and blocking clients.
- * Threads: the test's own, but for what says otherwise. */
+/* server.h - a runtime with workers, a behaviour "echo" that replies with the request, and blocking clients.
+ * Threads: the test's thread, unless noted otherwise. */
 #ifndef TESTS_SERVER_H
 #define TESTS_SERVER_H
 
@@ -36,7 +36,7 @@ static const struct actor_role echo_role = {.message = echo_message, .gone = ech
 
 static struct listeners server_listeners;
 
-/* The `spawn` port. */
+/* Implements the `spawn` callback of struct ports. */
 static inline void server_spawn(void *ctx, struct thread *t, struct slot *slot, struct msg *msg)
 {
     struct spawn s;
@@ -51,7 +51,7 @@ static inline void server_spawn(void *ctx, struct thread *t, struct slot *slot, 
     assert_int_equal(spawn_apply(t, &a->proc, &s, from, &owner), 0);
 }
 
-/* A port that was free a moment ago. */
+/* Returns a TCP port that was free at the time of the call. */
 static inline int server_port(void)
 {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
@@ -63,7 +63,7 @@ static inline int server_port(void)
     return ntohs(address.sin_port);
 }
 
-/* -1 when nobody listens there before the deadline. */
+/* Connects to the port. Returns -1 if nothing is listening on it by the deadline. */
 static inline int server_connect(int port)
 {
     struct sockaddr_in address = {
@@ -81,7 +81,7 @@ static inline int server_connect(int port)
     return -1;
 }
 
-/* Sends the text and reads as many bytes; true if they are the same. */
+/* Sends the text and reads the same number of bytes. Returns true if they match the text. */
 static inline bool server_echoes(int fd, const char *text, size_t len)
 {
     char back[4096];

@@ -1,7 +1,7 @@
-/* literal.h - specs in tests are written as Lua tables; this turns the text into a term.
+/* literal.h - converts a Lua table literal to a term, so that tests can write specs as strings.
  * Owns:    nothing.
- * Understands tables, strings in double quotes, numbers, true, false, nil, inf, and the words `function` and
- * `table` for references of one Lua state. */
+ * The parser supports tables, strings in double quotes, numbers, true, false, nil, inf, and the words
+ * `function` and `table` for references into a Lua state. */
 #ifndef TESTS_SUP_LITERAL_H
 #define TESTS_SUP_LITERAL_H
 
@@ -35,7 +35,7 @@ static inline bool literal_word(const char **p, const char *word)
     return true;
 }
 
-/* A name followed by '='. */
+/* Parses a name followed by '='. */
 static inline bool literal_key(const char **p, const char **key, size_t *len)
 {
     const char *at = *p;
@@ -53,7 +53,7 @@ static inline bool literal_key(const char **p, const char **key, size_t *len)
 
 static inline void literal_value(const char **p, struct build *b);
 
-/* Items of one table go into `items` first, because the count stands in front of them. */
+/* The items of a table are collected in `items` first, because the encoding puts their count before them. */
 static inline void literal_table(const char **p, struct build *b)
 {
     struct buf items;
@@ -125,7 +125,7 @@ static inline void literal_value(const char **p, struct build *b)
     }
 }
 
-/* The term of the text; the caller frees it with buf_fini. */
+/* Returns the term for the text. The caller frees it with buf_fini. */
 static inline struct buf literal(const char *text)
 {
     struct buf buf;

@@ -1,4 +1,4 @@
-/* spec_text.h - specs written as text: read, or refused with an error that says where and why.
+/* spec_text.h - helpers that parse a spec from a string, or check the location and message of its error.
  * Owns:    nothing. */
 #ifndef TESTS_SUP_SPEC_TEXT_H
 #define TESTS_SUP_SPEC_TEXT_H

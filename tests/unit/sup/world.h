@@ -1,19 +1,19 @@
-/* world.h - plays the world for one supervisor machine: answers what it asks for and writes down what it
- * does, one line per action, so that a test reads as the protocol.
+/* world.h - simulates the environment of one supervisor state machine. It responds to the machine's requests
+ * and records each action as one line, so that a test reads like a protocol transcript.
  *
- *   start a@0                       node 0; "!jit" when interpreted
+ *   start a@0                       on node 0; "!jit" when interpreted
  *   cancel a
  *   stop a 5000 | stop a kill
- *   kill a                          its time to end is over
- *   timer 500 | timer off           of restarts only
+ *   kill a                          the shutdown timeout has expired
+ *   timer 500 | timer off           restart timers only
  *   ready
  *   reply 1 ok [a] | reply 1 <code> [cause]
  *   + <event> ...
  *   unit a running | unit a restarting <ms> <reason> | unit a ended <reason>
  *   exit <reason>
  *
- * Starts succeed and stops are obeyed at once, unless the test says otherwise (world_fail, world_hold_starts, ...).
- * Owns:    the machine, the trace, the processes it pretends to run. */
+ * Starts and stops succeed immediately, unless the test overrides this (world_fail, world_hold_starts, ...).
+ * Owns:    the state machine, the trace and the fake processes. */
 #ifndef TESTS_SUP_WORLD_H
 #define TESTS_SUP_WORLD_H
 
@@ -32,7 +32,7 @@
 #define WORLD_THREE                                                                                          \
     "{ children = { { id = \"a\", behavior = \"w\" }, { id = \"b\", behavior = \"w\" }, { id = \"c\", "      \
     "behavior = \"w\" } } }"
-/* A child of this id, pinned to a node or not; `more` begins with a comma. */
+/* A child spec with this id, optionally pinned to a node. `more` must begin with a comma. */
 #define AT(id, node, more)                                                                                   \
     "{ id = \"" id "\", behavior = \"w\", node_selector = { node = \"" node "\" } " more "}"
 #define ON(id, more) "{ id = \"" id "\", behavior = \"w\" " more "}"
@@ -44,7 +44,7 @@ struct world_proc {
     struct pid pid;
     char id[32];
     bool live;
-    bool stopping; /* a STOP waits for world_stopped */
+    bool stopping; /* a STOP is pending until the test calls world_stopped */
 };
 
 struct world_start {
@@ -64,7 +64,7 @@ struct world {
     uint32_t proc_count;
     struct world_start starts[WORLD_PROCS];
     uint32_t start_count;
-    uint32_t start_next; /* not answered yet */
+    uint32_t start_next; /* the first start that has not been answered yet */
     struct pid stops[WORLD_PROCS];
     uint32_t stop_count;
     uint32_t stop_next;
@@ -76,14 +76,14 @@ struct world {
     int fail_times[8];
     int fail_code;
     bool fail_refused;
-    bool drains;       /* the refusing node says so */
-    uint32_t refusing; /* this node refuses what comes to it; SUP_NO_NODE: none */
+    bool drains;       /* the refusing node reports that it is draining */
+    uint32_t refusing; /* the node that refuses all starts; SUP_NO_NODE: none */
     uint32_t lacking;  /* a bit for each node that lacks the behaviour */
     uint64_t probed;   /* token of the last PROBE */
     bool hold_probes;
     bool hold_starts;
     bool hold_stops;
-    uint64_t deadline; /* of the next restart */
+    uint64_t deadline; /* when the next restart is due */
     bool ready;
     bool exited;
     uint32_t replies;
@@ -109,7 +109,7 @@ static inline struct world_proc *world_proc_of(struct world *w, struct pid pid)
     return &w->procs[pid.slot - 1];
 }
 
-/* The living process of a child. */
+/* Returns the live process of a child. */
 static inline struct world_proc *world_find(struct world *w, const char *id)
 {
     struct world_proc *found = NULL;
@@ -172,7 +172,7 @@ static inline void world_reply(struct world *w, const struct sup_reply *r)
 static inline void world_take_start(struct world *w, const struct sup_start *a)
 {
     assert_in_range(w->start_count, 0, WORLD_PROCS - 1);
-    /* Never two processes for one child. */
+    /* A child must never have two processes. */
     assert_null(world_find(w, a->child_id));
     struct world_start *s = &w->starts[w->start_count++];
     *s = (struct world_start){.token = a->token, .node = a->node, .root_epoch = a->root_epoch, .open = true};
@@ -228,7 +228,7 @@ static inline void world_cancel(struct world *w, uint64_t token)
     }
 }
 
-/* When the next restart is due, if that has changed. */
+/* Records the time of the next restart in the trace, if that time has changed. */
 static inline void world_note_restarts(struct world *w)
 {
     uint64_t next = TIME_INFINITY;
@@ -276,7 +276,7 @@ static inline void world_drain(struct world *w)
             world_line(w, "kill %s", a->as.stop.child_id);
             break;
         case SUP_TIMER:
-            break; /* also for starts and stops: world_note_restarts */
+            break; /* also set for starts and stops; world_note_restarts records the restart timers */
         case SUP_READY:
             w->ready = true;
             world_line(w, "ready");
@@ -294,7 +294,7 @@ static inline void world_drain(struct world *w)
             world_unit(w, &a->as.unit);
             break;
         case SUP_TROUBLE:
-            break; /* for the log only: test_driver_log.c */
+            break; /* affects only the log, which test_driver_log.c tests */
         case SUP_EXIT:
             world_exit(w, &a->as.exit);
             break;
@@ -378,7 +378,7 @@ static inline bool world_step(struct world *w)
     return false;
 }
 
-/* Everything that can happen by itself happens. */
+/* Runs until no further progress is possible without input from the test. */
 static inline void world_run(struct world *w)
 {
     world_drain(w);
@@ -443,7 +443,7 @@ static inline void world_start(struct world *w)
     world_run(w);
 }
 
-/* Started and ready, the trace of it forgotten. */
+/* Returns a supervisor that has started and is ready, with an empty trace. */
 static inline struct world *world_started(const char *spec_text)
 {
     struct world *w = world_new(spec_text);
@@ -453,7 +453,7 @@ static inline struct world *world_started(const char *spec_text)
     return w;
 }
 
-/* The same with so many of its nodes connected. */
+/* Like world_started, with the given number of nodes connected. */
 static inline struct world *world_cluster(const char *spec, uint32_t nodes)
 {
     struct world *w = world_new(spec);
@@ -482,7 +482,7 @@ static inline void world_fail(struct world *w, const char *id, int times)
     }
 }
 
-/* The child's process ends; what follows has not happened yet. */
+/* Ends the child's process, without running the actions that follow from the exit. */
 static inline void world_end(struct world *w, const char *id, const char *reason)
 {
     struct world_proc *p = world_find(w, id);
@@ -538,7 +538,7 @@ static inline void world_stop(struct world *w, uint64_t who, const char *reason)
     buf_fini(&term);
 }
 
-/* The starts under way on a node end with it. */
+/* Ends the starts that are in progress on a lost node. */
 static inline void world_lose_starts(struct world *w, uint32_t node)
 {
     for (uint32_t i = w->start_next; i < w->start_count; i++)
@@ -565,7 +565,7 @@ static inline void world_return_node(struct world *w, uint32_t node)
     world_run(w);
 }
 
-/* "a:running b:stopped" in start order. */
+/* Asserts the children's states, given in start order in the form "a:running b:stopped". */
 static inline void world_expect_children(struct world *w, const char *expected)
 {
     char text[1024] = "";

@@ -1,15 +1,15 @@
-/* tree.h - supervisors that run for real on the hand-turned runtime of ../proc/rig.h: their children are C
- * processes named by what they do, the world they see is written down.
+/* tree.h - real supervisors on the manually stepped runtime of ../proc/rig.h. Their children are C processes
+ * whose behaviour names describe what they do. Events are recorded in this form:
  *
- *   init a, end a <reason>, gone a     a child's init begins, its terminate runs, it is no more
+ *   init a, end a <reason>, gone a     a child's init begins, its terminate runs, it has exited
  *   +child_started a ...               an event
- *   #1 <value> | #1 !<code> ...        the answer to question 1
- *   far spawn a | far <kind> a         what goes to the other node
+ *   #1 <value> | #1 !<code> ...        the reply to request 1
+ *   far spawn a | far <kind> a         a message to the other node
  *
- * Behaviours: ok; bad (its init raises); flaky (as long as bad_inits); slow (100 ms of init); never (init
- * does not return); lazy (50 ms of terminate); stubborn (terminate does not return); any other name is not
- * found.
- * Owns:    the runtime, the driver, what the far node was asked for.
+ * The behaviours are ok, bad (init raises an error), flaky (init fails bad_inits times), slow (init takes 100
+ * ms), never (init never returns), lazy (terminate takes 50 ms) and stubborn (terminate never returns). Any
+ * other name is not found.
+ * Owns:    the runtime, the driver, and the requests sent to the remote node.
  * Threads: one. */
 #ifndef TESTS_SUP_TREE_H
 #define TESTS_SUP_TREE_H
@@ -36,7 +36,7 @@ enum tree_function {
 };
 
 struct tree_kid {
-    struct actor *actor; /* NULL: gone */
+    struct actor *actor; /* NULL: the child has exited */
     struct pid pid;
     struct pid parent;
     char id[TREE_IDS];
@@ -49,35 +49,36 @@ struct tree_remote {
     struct pid parent;
     uint64_t ref;
     char id[TREE_IDS];
-    bool open; /* the SPAWN is not answered */
+    bool open; /* the SPAWN has not been answered yet */
     bool alive;
 };
 
 struct tree {
-    struct rig rig; /* first: the ports' ctx */
+    struct rig rig; /* must be the first member, because it is the ports' ctx */
     struct driver driver;
-    struct pid desk;       /* asks, hears events, is the system service */
-    struct pid sup;        /* the one started last */
-    struct tree_kid *kids; /* every child ever made */
+    struct pid desk; /* the process that sends requests, receives events and acts as the system service */
+    struct pid sup;  /* the most recently started supervisor */
+    struct tree_kid *kids; /* every child created so far */
     uint32_t kid_count;
     uint32_t live;
-    uint32_t bad_inits; /* so many inits of `flaky` raise before one succeeds */
+    uint32_t bad_inits; /* number of times that the init of `flaky` fails before it succeeds */
     bool quiet;
     bool full_events;
-    uint64_t asked; /* questions so far */
+    uint64_t asked; /* number of requests sent so far */
     uint64_t answers;
-    uint8_t *answered; /* by question; how often */
+    uint8_t *answered; /* number of replies to each request */
     uint64_t answered_cap;
-    struct buf last; /* the last answer's value */
+    struct buf last; /* the value of the last reply */
     enum tree_function function;
-    struct pid given;    /* what TREE_RETURNS returns */
-    struct pid beside;   /* a supervisor that belongs to the next child a start function makes, or none */
-    const char *choice;  /* of the selector function */
-    struct pid parent;   /* of the supervisors started */
-    uint32_t idle_nodes; /* known, not connected */
-    bool hashes;         /* behaviours are files */
+    struct pid given; /* the pid that TREE_RETURNS returns */
+    /* A supervisor that will belong to the next child created by a start function, or PID_NONE. */
+    struct pid beside;
+    const char *choice;  /* the result of the selector function */
+    struct pid parent;   /* the parent of the supervisors that the test starts */
+    uint32_t idle_nodes; /* nodes that are known but not connected */
+    bool hashes;         /* behaviours have content hashes, as files do */
     bool remote_there;
-    bool remote_holds; /* starts there wait for tree_remote_up, or for a cancel */
+    bool remote_holds; /* remote starts wait for tree_remote_up or a cancellation */
     bool remote_disobeys;
     int remote_error;
     struct tree_remote remote[TREE_REMOTE];
@@ -152,7 +153,7 @@ static inline const char *tree_text(const uint8_t *data, size_t len, char *out, 
     return out;
 }
 
-/* A field as text; "" when it is missing. */
+/* Formats a field as a string. Returns "" if the field is missing. */
 static inline const char *tree_field(const uint8_t *data, size_t len, const char *key, char *out, size_t cap)
 {
     struct read r;
@@ -169,7 +170,7 @@ static inline struct tree_kid *tree_kid_of(struct actor *a)
     return &tree_of(a->data)->kids[a->n];
 }
 
-/* The living process of a child, or NULL. */
+/* Returns the live process of a child, or NULL. */
 static inline struct tree_kid *tree_find(struct tree *w, const char *id)
 {
     for (uint32_t i = w->kid_count; i-- > 0;)
@@ -178,7 +179,7 @@ static inline struct tree_kid *tree_find(struct tree *w, const char *id)
     return NULL;
 }
 
-/* Where memory is made to fail (test_fault_driver.c), what the tests themselves need is asked for again. */
+/* When allocation failures are injected (test_fault_driver.c), the test's own allocations are retried. */
 static inline struct blob *tree_raised(const char *message)
 {
     struct blob *reason = NULL;
@@ -219,7 +220,7 @@ static inline void tree_kid_init(struct thread *t, struct actor *a)
     }
 }
 
-/* Casts: 1 crash, 2 exit normal. */
+/* A cast of 1 makes the child crash, and a cast of 2 makes it exit normally. */
 static inline void tree_kid_message(struct thread *t, struct actor *a, struct msg *m)
 {
     if (m->kind == MSG_STOP) {
@@ -295,7 +296,7 @@ static inline struct pid tree_make_kid(struct tree *w, struct thread *t, const c
     return pid;
 }
 
-/* As the VM refuses what a start function returned. */
+/* Rejects the result of a start function in the same way as the VM. */
 static inline void tree_refuse(struct tree *w, struct thread *t, struct actor *a, struct pid pid)
 {
     struct buf buf;
@@ -319,7 +320,7 @@ static inline void tree_answer(struct thread *t, struct actor *a, struct buf *va
     process_begin_exit(t, &a->proc, t->rt->reasons[REASON_NORMAL], 0);
 }
 
-/* A start function returns this process. */
+/* Simulates a start function that returns this process. */
 static inline void tree_return(struct tree *w, struct thread *t, struct actor *a, struct pid child)
 {
     struct buf buf;
@@ -379,7 +380,7 @@ static inline void tree_call_function(struct tree *w, struct thread *t, struct s
 {
     char text[512];
     struct pid pid = m->to;
-    assert_int_equal(t->index, 1); /* the worker in the reference */
+    assert_int_equal(t->index, 1); /* the worker named in the function reference */
     assert_true(s->flags & SPAWN_HIDDEN);
     tree_note(w, "function %s", tree_text(s->args, s->args_len, text, sizeof text));
     struct actor *a = actor_alloc(&tree_function_role, 'f', w);
@@ -423,7 +424,7 @@ static inline void tree_reply(struct tree *w, struct pid by, struct pid to, uint
     proc_send_pid_reply(&w->rig.threads[0], by, to, ref, pid);
 }
 
-/* The init there returns. */
+/* Simulates the return of init on the remote node. */
 static inline void tree_remote_up(struct tree *w, struct tree_remote *f)
 {
     f->open = false;
@@ -469,14 +470,15 @@ static inline struct tree_remote *tree_remote(struct tree *w, const char *id)
     return NULL;
 }
 
-/* The process there ends with this reason. */
+/* Simulates the exit of the remote process with this reason. */
 static inline void tree_remote_end(struct tree *w, struct tree_remote *f, enum reason reason)
 {
     f->alive = false;
     proc_send_signal(&w->rig.threads[0], MSG_CHILD_EXIT, f->pid, f->parent, 0, w->rig.rt.reasons[reason]);
 }
 
-/* As cluster/remote.c: what starts is killed, what has started is stopped. */
+/* Cancels a remote start as cluster/remote.c does: kills a process that is still starting, and stops one that
+ * has started. */
 static inline void tree_remote_cancel(struct tree *w, struct tree_remote *f)
 {
     if (f->alive)
@@ -581,7 +583,7 @@ static inline bool tree_place_waits(void *ctx, const char *path, size_t path_len
     return false;
 }
 
-/* --- the desk --- */
+/* --- the `desk` process, which receives replies and events --- */
 
 static inline void tree_take_reply(struct tree *w, const struct msg *m)
 {
@@ -656,9 +658,9 @@ static inline void tree_desk_end(struct thread *t, struct system_process *n)
 static const struct system_process_ops tree_desk_ops = {
     .name = "desk", .handle = tree_desk_handle, .end = tree_desk_end};
 
-/* --- asking --- */
+/* --- requests --- */
 
-/* Sends the question; its number. Nothing is turned. */
+/* Sends the request and returns its number, without stepping the runtime. */
 static inline uint64_t tree_ask_raw(struct tree *w, enum msg_kind kind, enum request code,
                                     const uint8_t *data, size_t len)
 {
@@ -723,7 +725,7 @@ static inline void tree_lose_remote(struct tree *w)
     rig_turn(&w->rig);
 }
 
-/* The SPAWN of a supervisor: the number of the question. */
+/* Sends the SPAWN for a supervisor, and returns the number of the request. */
 static inline uint64_t tree_post_start(struct tree *w, const char *text, uint32_t flags)
 {
     struct buf spec = literal(text);
@@ -755,7 +757,7 @@ static inline bool tree_is_supervisor(struct tree *w, struct pid pid)
     return n && strcmp(n->ops->name, "supervisor") == 0;
 }
 
-/* Up, and what that wrote down is forgotten. */
+/* Starts a supervisor and clears the events that its start recorded. */
 static inline void tree_up(struct tree *w, const char *text)
 {
     tree_start(w, text);
@@ -764,7 +766,7 @@ static inline void tree_up(struct tree *w, const char *text)
     assert_true(tree_is_supervisor(w, w->sup));
 }
 
-/* --- life --- */
+/* --- setup and teardown --- */
 
 static inline void tree_init(struct tree *w)
 {
@@ -791,10 +793,10 @@ static inline void tree_init(struct tree *w)
     assert_int_equal(
         system_process_new(&w->rig.threads[0], &tree_desk_ops, w, true, NULL, &w->desk, NULL, NULL), 0);
     w->rig.rt.events = w->rig.rt.system = w->desk;
-    atomic_store(&w->rig.rt.event_listeners, 1); /* the desk */
+    atomic_store(&w->rig.rt.event_listeners, 1); /* the `desk` process is the subscriber */
 }
 
-/* Whoever is left is killed; every question must have had one answer. */
+/* Kills the remaining processes, and checks that every request received exactly one reply. */
 static inline void tree_fini(struct tree *w)
 {
     w->quiet = true;

@@ -1,5 +1,5 @@
-/* sample.h - what the tests of the term layer share: cmocka in the order it wants, names in the fixed forms,
- * and one value that holds every type.
+/* sample.h - shared by the tests of the term layer: the cmocka headers in the required order, sample
+ * identifiers in their fixed formats, and one value that contains every type.
  * Owns:    nothing. */
 #ifndef TESTS_TERM_SAMPLE_H
 #define TESTS_TERM_SAMPLE_H
@@ -20,7 +20,7 @@
 #define REF            "<ref a@127.0.0.1:4369/1700000000000.12.3.99>"
 #define FUNCTION_BYTES "\0\0\0\1\0\0\0\2\0\0\0\3f"
 
-/* splitmix64: the same numbers on every machine. */
+/* splitmix64, which generates the same numbers on every machine. */
 static inline uint64_t sample_random(uint64_t *state)
 {
     uint64_t z = (*state += 0x9e3779b97f4a7c15u);
@@ -29,7 +29,7 @@ static inline uint64_t sample_random(uint64_t *state)
     return z ^ (z >> 31);
 }
 
-/* A block of exactly len bytes on the heap, so that a read outside of it is seen. */
+/* Copies the data to a heap block of exactly `len` bytes, so that an out-of-bounds read is detected. */
 static inline uint8_t *sample_exact(const uint8_t *data, size_t len)
 {
     uint8_t *copy = malloc(len ? len : 1);
@@ -39,7 +39,7 @@ static inline uint8_t *sample_exact(const uint8_t *data, size_t len)
     return copy;
 }
 
-/* An array of 20: every type, every width of head that is cheap to make. */
+/* Builds an array of 20 values that covers every type, and every header width that is cheap to produce. */
 static inline void sample_all_types(struct buf *buf)
 {
     static const char text[300];

@@ -1,6 +1,7 @@
-/* machine.h - a host of Lua workers without threads, its clock in the test's hand, that runs pieces of Lua as
- * processes. A piece of Lua is a test's body: `dozor` is the public API, `core` the primitives below it, `eq(got, wanted)`,
- * `fails(code, fn, ...)` and `wrong(argument, expected, got, fn)` assert, what it raises fails the test with its traceback. */
+/* machine.h - a host with Lua workers but no threads, whose clock the test controls. It runs the body of a
+ * test, written in Lua, as a process. In the body, `dozor` is the public API and `core` contains the C
+ * functions underneath it. The assertions are `eq(got, wanted)`, `fails(code, fn, ...)` and `wrong(argument,
+ * expected, got, fn)`. An error raised by the body fails the test with a traceback. */
 #ifndef TESTS_MACHINE_H
 #define TESTS_MACHINE_H
 
@@ -97,7 +98,7 @@ static void machine_log(void *ctx, enum log_level level, const char *text, const
         strcat(m->logged, "\n");
 }
 
-/* report(failure or nil) from the process that runs the test's body. */
+/* Implements report(failure or nil), which is called by the process that runs the test's body. */
 static int machine_report(lua_State *L)
 {
     struct machine *m = lua_touserdata(L, lua_upvalueindex(1));
@@ -173,7 +174,7 @@ static void machine_spawn(void *ctx, struct thread *t, struct slot *slot, struct
     vm_spawn(t, slot, msg);
 }
 
-/* The other host, whose life is 5, is called so. */
+/* Gives the node id `id` to the other host, whose `life` is 5. */
 static void machine_meet(struct machine *m, const char *id)
 {
     uint32_t host;
@@ -219,8 +220,8 @@ static bool machine_step(struct machine *m)
     return any;
 }
 
-/* Steps until nothing is left to do; then to the next timer; until the body has reported (or nothing is ever
- * due). */
+/* Steps the workers until they are idle, then advances the clock to the next timer. Repeats until the body
+ * has reported its result or no timer is left. */
 static void machine_settle(struct machine *m)
 {
     for (int rounds = 0; rounds < 1000000; rounds++) {
@@ -243,7 +244,7 @@ static struct vm *machine_vm(struct machine *m, uint32_t worker)
     return m->sched.workers[worker]->thread.vm;
 }
 
-/* Runs the body as a plain process on worker 1; it must report. */
+/* Runs the body as a process without a behaviour on worker 1. The body must report a result. */
 static void machine_run(struct machine *m, const char *body)
 {
     lua_State *L = vm_main(machine_vm(m, 1));
@@ -253,7 +254,7 @@ static void machine_run(struct machine *m, const char *body)
         fail_msg("%s", lua_tostring(L, -1));
     lua_call(L, 1, 1);
     vm_function_ref(L, -1, term + 3);
-    lua_setglobal(L, "machine_main"); /* a reference keeps nothing */
+    lua_setglobal(L, "machine_main"); /* a function reference alone does not prevent collection */
     struct spawn s = {.what = SPAWN_FUNCTION, .function = term, .function_len = sizeof term};
     struct msg *msg = spawn_pack(&m->rt.nodes, &s);
     m->done = false;
@@ -266,7 +267,7 @@ static void machine_run(struct machine *m, const char *body)
         fail_msg("%s\nlog:\n%s", m->failure, m->logged);
 }
 
-/* A machine for one body. */
+/* Creates a machine, runs one test body on it, and frees the machine. */
 static inline void machine_test(const char *body)
 {
     struct machine *m = machine_new();
@@ -274,7 +275,7 @@ static inline void machine_test(const char *body)
     machine_delete(m);
 }
 
-/* A plain process named "p" that waits for ever. */
+/* Starts a process named "p" that has no behaviour and waits forever. */
 static inline struct pid machine_waiting(struct machine *m)
 {
     machine_run(m, "dozor.spawn(function() dozor.receive() end, nil, { name = 'p' }) dozor.sleep(1)");
@@ -283,7 +284,7 @@ static inline struct pid machine_waiting(struct machine *m)
     return pid;
 }
 
-/* A server of many uses. */
+/* A general-purpose server for tests. */
 #define SERVER                                                                                               \
     "local server = { init = function(...) return { n = 0, args = { ... } } end }\n"                         \
     "function server.handle_call(msg, state, from)\n"                                                        \

@@ -69,7 +69,7 @@ function ops.get(state, msg)
 end
 
 function ops.put(state, msg)
-  assert(msg.key ~= nil, "put needs a key")
+  assert(msg.key ~= nil, "put: key must not be nil")
   local old = state.by_key[msg.key]
   if old then remove(state, old) end
   local ttl = msg.ttl_ms ~= nil and lifetime(msg.ttl_ms) or state.ttl

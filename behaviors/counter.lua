@@ -24,7 +24,7 @@ local function apply(msg, state)
   if msg.op == "add" then
     state.value = state.value + (msg.by or 1)
   elseif msg.op == "set" then
-    state.value = assert(tonumber(msg.to), "set needs a number `to`")
+    state.value = assert(tonumber(msg.to), "set: `to` must be a number")
   else
     return false
   end
@@ -52,7 +52,7 @@ function M.get(counter) return dozor.call(counter, "get") end
 ---@param by? number default 1
 ---@return number value the value after the addition
 function M.add(counter, by)
-  assert(by == nil or type(by) == "number", "add needs a number")
+  assert(by == nil or type(by) == "number", "add: the amount must be a number")
   return dozor.call(counter, { op = "add", by = by })
 end
 
@@ -60,7 +60,7 @@ end
 ---@param to number
 ---@return number previous the value before the change
 function M.set(counter, to)
-  assert(type(to) == "number", "set needs a number")
+  assert(type(to) == "number", "set: the value must be a number")
   return dozor.call(counter, { op = "set", to = to })
 end
 

@@ -26,8 +26,8 @@ end
 local ops = {}
 
 function ops.subscribe(state, msg)
-  assert(type(msg.topic) == "string", "subscribe needs a topic")
-  assert(msg.pid ~= nil, "subscribe needs the pid of the subscriber")
+  assert(type(msg.topic) == "string", "subscribe: topic must be a string")
+  assert(msg.pid ~= nil, "subscribe: pid must be the subscriber's pid")
   local subscriber = state.subscribers[msg.pid]
   if not subscriber then
     subscriber = { topics = {}, watch = dozor.monitor(msg.pid) }
@@ -63,7 +63,7 @@ function ops.unsubscribe(state, msg)
 end
 
 function ops.publish(state, msg)
-  assert(type(msg.topic) == "string", "publish needs a topic")
+  assert(type(msg.topic) == "string", "publish: topic must be a string")
   local count = 0
   local message = { type = "bus", topic = msg.topic, data = msg.data }
   for _, pid in ipairs(state.order) do
@@ -105,7 +105,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------ clients --
 
-local function check_topic(topic) assert(type(topic) == "string", "a topic is a string") end
+local function check_topic(topic) assert(type(topic) == "string", "topic must be a string") end
 
 ---@param bus dozor.Dest
 ---@param topic string

@@ -93,7 +93,7 @@ end
 --- The transaction that `db` stands for: itself, or the one that this process has open on that pool.
 local function transaction_of(db)
   if getmetatable(db) ~= Transaction then return open[key_of(db)] end
-  if not db.member then check.fail("db", "a transaction that has not ended", db) end
+  if not db.member then check.fail("db", "an open transaction", db) end
   return db
 end
 
@@ -137,7 +137,7 @@ local function end_transaction(tx, key, ok, ...)
     error((...), 0)
   end
   if dozor.call(connection, ending, "infinity").command ~= "COMMIT" then
-    local message = "PostgreSQL: the transaction was rolled back, because a statement in it has failed"
+    local message = "PostgreSQL: the transaction was rolled back because one of its statements failed"
     error({ code = "sql_error", sqlstate = "25P02", message = message }, 0)
   end
   return ...

@@ -92,11 +92,15 @@ end
 --- Checks the options before anything is started.
 local function check_all(o)
   if o.cwd ~= nil and (type(o.cwd) ~= "string" or (dozor.uv.fs_stat(o.cwd) or {}).type ~= "directory") then
-    check.fail("cwd", "a directory that exists", o.cwd)
+    check.fail("cwd", "an existing directory", o.cwd)
   end
-  if o.env ~= nil and type(o.env) ~= "table" then check.fail("env", "a table of variables", o.env) end
+  if o.env ~= nil and type(o.env) ~= "table" then
+    check.fail("env", "a table of environment variables", o.env)
+  end
   for name in pairs(o.env or {}) do
-    if type(name) ~= "string" then check.fail("env", "a table of variables, { NAME = value }", name) end
+    if type(name) ~= "string" then
+      check.fail("env", "a table of environment variables, { NAME = value }", name)
+    end
   end
   check_signal("stop_signal", o.stop_signal)
   check_limit("stop_timeout_ms", o.stop_timeout_ms)
@@ -258,7 +262,7 @@ local function start(options)
   end)
   its_out:close()
   its_err:close()
-  if not handle then error(("%s cannot be started: %s"):format(program.name, pid), 0) end
+  if not handle then error(("cannot start %s: %s"):format(program.name, pid), 0) end
   program.owner, program.pid, program.handle, program.guard = dozor.self(), pid, handle, guard
   dozor.uv.kill_at_end(handle) -- its replacement starts at once, and needs its ports and files
   program.drains = { read_lines(program, out, "stdout"), read_lines(program, err, "stderr") }
@@ -289,7 +293,8 @@ end
 local function reason_of(program)
   local ended = program.ended
   if ended.exit_code == 0 and not ended.signal then return "normal" end
-  local how = ended.signal and "was ended by signal " .. ended.signal or "ended with code " .. ended.exit_code
+  local how = ended.signal and "was terminated by signal " .. ended.signal
+    or "exited with code " .. ended.exit_code
   return {
     code = "program_ended",
     exit_code = ended.exit_code,
@@ -322,7 +327,7 @@ end
 local function address_of(ready)
   if ready.port then return ready.host or "127.0.0.1", ready.port end
   local host, port, path = tostring(ready.http):match "^http://([%d%.]+):?(%d*)(.*)$"
-  if not host then check.fail("ready.http", "an address like http://127.0.0.1:8080/healthz", ready.http) end
+  if not host then check.fail("ready.http", "a URL such as http://127.0.0.1:8080/healthz", ready.http) end
   local request = "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n"
   return host, tonumber(port) or 80, request:format(path == "" and "/" or path, host)
 end
@@ -358,7 +363,7 @@ local function wait_until_ready(program, options)
   program.on_end, program.on_line = nil, nil
   if program.ended then
     local reason = reason_of(program)
-    error(("%s before it was ready"):format(reason.message or program.name .. " ended"), 0)
+    error(("the program did not become ready: %s"):format(reason.message or program.name .. " exited"), 0)
   end
 end
 
@@ -396,7 +401,7 @@ function M.handle_info(msg, program)
   kill_group(program)
   local reason = reason_of(program)
   if reason ~= "normal" then
-    dozor.log.error("program ended", {
+    dozor.log.error("program exited", {
       program = program.name,
       exit_code = reason.exit_code,
       signal = reason.signal,

@@ -42,7 +42,9 @@ local function check_question(state, msg)
   if msg.op ~= "acquire" and msg.op ~= "wait" then return end
   local tokens = msg.tokens or 1
   check.positive("tokens", tokens)
-  if tokens > state.burst then check.fail("tokens", "at most the burst, " .. state.burst, tokens) end
+  if tokens > state.burst then
+    check.fail("tokens", ("at most %s (the burst size)"):format(state.burst), tokens)
+  end
 end
 
 local function delay_for(state, bucket, tokens)

@@ -45,8 +45,8 @@ end
 
 local function add(state, msg)
   assert(type(msg.ms) == "number" and msg.ms >= 0, "ms must be a number of milliseconds")
-  assert(msg.op == "after" or msg.ms >= 1, "every needs at least 1 ms")
-  assert(msg.to ~= nil, "a timer needs a receiver `to`")
+  assert(msg.op == "after" or msg.ms >= 1, "every: the interval must be at least 1 ms")
+  assert(msg.to ~= nil, "`to` must be the process that receives the timer's message")
   state.last_id = state.last_id + 1
   local timer = {
     id = state.last_id,
@@ -146,7 +146,7 @@ function M.after(service, ms, message, to) return ask(service, "after", ms, mess
 ---@param to? dozor.Pid default: the calling process
 ---@return integer id
 function M.every(service, ms, message, to)
-  assert(type(ms) == "number" and ms >= 1, "every needs at least 1 ms")
+  assert(type(ms) == "number" and ms >= 1, "every: the interval must be at least 1 ms")
   return ask(service, "every", ms, message, to)
 end
 

@@ -1,6 +1,6 @@
---- failover.lua - three nodes as three OS processes on this machine; the first one's script kills one of the others and shows that
---- nothing is lost but the time it takes. Run: dozor up scripts/failover.lua
---- DOZOR_PORT_BASE moves the ports (default 14369, 14370, 14371).
+--- failover.lua - runs three nodes as OS processes on this machine. The script on the first node kills another node
+--- and shows that its children fail over. Run: dozor up scripts/failover.lua
+--- DOZOR_PORT_BASE sets the first port (the defaults are 14369, 14370, 14371).
 
 local base = tonumber(os.getenv("DOZOR_PORT_BASE") or "") or 14369
 

@@ -220,7 +220,7 @@ local function add_type(out, item)
   if item.kind == "alias" and item.rest ~= "" then out[#out + 1] = type_text(item.rest) end
   local parent = item.kind == "class" and item.rest:match "^: (%S+)"
   add_body(out, item)
-  if parent then out[#out + 1] = "It also has the fields of " .. type_text(parent) .. "." end
+  if parent then out[#out + 1] = "This type also has the fields of " .. type_text(parent) .. "." end
   for _, fn in ipairs(item.functions) do
     add_function(out, item.short, fn)
   end

@@ -62,7 +62,7 @@ end
 ---@param argument string
 ---@param value any
 function M.positive(argument, value)
-  if type(value) ~= "number" or not (value > 0) then M.fail(argument, "a number above 0", value) end
+  if type(value) ~= "number" or not (value > 0) then M.fail(argument, "a number greater than 0", value) end
 end
 
 --- How many single-letter changes lie between two words (Levenshtein), for "did you mean".

@@ -18,7 +18,7 @@ local function ask(code, value) return request.ask(core.system(), code, value, "
 local function register_there(name, pid, node)
   local helper = spawn.hidden("@register_name", {}, { node = node, timeout_ms = REMOTE_MS })
   if not helper then
-    error(core.make_error("timeout", ("%s did not answer within %d ms"):format(node, REMOTE_MS)), 0)
+    error(core.make_error("timeout", ("%s did not respond within %d ms"):format(node, REMOTE_MS)), 0)
   end
   local err = process.call(helper, { name = name, pid = pid }, REMOTE_MS)
   if err then error(core.make_error(err.code, err.message, err), 0) end

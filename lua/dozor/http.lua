@@ -28,10 +28,12 @@ local function check_header_value(name, value)
 end
 
 local function check_headers(headers)
-  if type(headers) ~= "table" then check.fail("headers", "a table of values by name", headers) end
+  if type(headers) ~= "table" then
+    check.fail("headers", "a table that maps header names to values", headers)
+  end
   for name, value in pairs(headers) do
     if type(name) ~= "string" or not name:find "^[%w!#$%%&'*+.^_`|~-]+$" then
-      check.fail("a header's name", 'a token such as "content-type"', name)
+      check.fail("a header name", 'a token such as "content-type"', name)
     end
     if type(value) == "table" then
       for _, each in pairs(value) do

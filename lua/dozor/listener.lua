@@ -49,14 +49,14 @@ end
 
 --- Where the behaviour's processes have to run; 0: on any worker.
 local function thread_of(behavior)
-  if type(behavior) ~= "string" then check.fail("behavior", "a behaviour's name", behavior) end
+  if type(behavior) ~= "string" then check.fail("behavior", "a behaviour name", behavior) end
   local kind, thread = core.behavior_find(behavior)
   if kind == "table" then return thread end
   local known = behaviors.has(behavior)
   if not known then behaviors.not_found(behavior) end
   local value = behaviors.get(behavior)
   if type(value) == "table" and not value.handle_call then
-    check.fail("behavior", "a behaviour with handle_call, to receive the messages", behavior)
+    check.fail("behavior", "a behaviour that defines handle_call", behavior)
   end
   return 0
 end

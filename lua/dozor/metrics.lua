@@ -8,7 +8,7 @@ local M = {}
 
 local function define(kind, name, options)
   if type(name) == "string" and name:find "^dozor_" then
-    check.fail("name", 'without the prefix "dozor_", which is reserved', name)
+    check.fail("name", 'a name without the reserved prefix "dozor_"', name)
   end
   return metrics.define(kind, name, options)
 end

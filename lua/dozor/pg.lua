@@ -71,7 +71,7 @@ local function parameter_text(value, position)
   if kind == "table" then return json.encode(value) end
   if kind == "cdata" then return (tostring(value):gsub("U?LL$", "")) end
   if kind ~= "string" or value:find("\0", 1, true) then
-    check.fail("parameter $" .. position, "a value without zero bytes (for bytea: postgres.bytes)", value)
+    check.fail("parameter $" .. position, "a value with no NUL bytes (use postgres.bytes for bytea)", value)
   end
   return value
 end
@@ -142,7 +142,7 @@ local function try_address(self, target, deadline)
   end
   if state == POLLING_OK and lib.PQsetnonblocking(self.handle, 1) == 0 then return nil end
   local why = state == POLLING_FAILED and last_error(self)
-    or ("no answer from '%s' in time"):format(target.host)
+    or ("timed out connecting to '%s'"):format(target.host)
   self:close()
   return why
 end
@@ -179,7 +179,7 @@ end
 
 local function exchange(self, events, deadline)
   if not wait(self, events, deadline) then
-    error(failure("timeout", "no result in time; the statement may have been executed"), 0)
+    error(failure("timeout", "timed out waiting for the result; the statement may have been executed"), 0)
   end
   -- One read may leave the rest of a TLS record inside OpenSSL, where poll does not see it.
   local handle = self.handle
@@ -286,7 +286,7 @@ local function run(self, sql, texts, count, deadline)
     io.resources()[self] = self.close
     connect(self, deadline)
     local ok, err = pcall(execute, self, SETUP, {}, 0, deadline)
-    if not ok then error(failure("connect_failed", "the new connection has failed: " .. err.code), 0) end
+    if not ok then error(failure("connect_failed", "cannot set up the new connection: " .. err.code), 0) end
   end
   return execute(self, sql, texts, count, deadline)
 end

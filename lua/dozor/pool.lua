@@ -121,7 +121,7 @@ end
 local function on_late(state, job)
   if not job then return end
   leave_queue(state, job)
-  local message = ("no member of the pool was free within %g ms"):format(state.options.queue_timeout_ms)
+  local message = ("no pool member became available within %g ms"):format(state.options.queue_timeout_ms)
   process.reply_error(job.from, { code = "timeout", message = message })
 end
 
@@ -156,7 +156,7 @@ end
 local function on_exit(state, slot, reason)
   local job, is_young = slot.job, process.now() - slot.started_ms < LAST_DELAY_MS
   if job and job.ok == nil then
-    local message = "the member of the pool ended before it replied"
+    local message = "the pool member exited before replying"
     job.result = { code = "call_failed", message = message, reason = reason }
   end
   end_job(state, slot)
@@ -219,7 +219,7 @@ end
 
 function M.handle_cast(msg, state)
   if type(msg) ~= "table" or msg[OP] ~= "checkin" then
-    return log.warn "a pool dropped a cast; use a call, so that the pool knows when the member is free"
+    return log.warn "a pool dropped a cast; use a call so that the pool knows when the member is free"
   end
   local job = state.leases[msg.lease]
   if job and job.keeper then

@@ -28,7 +28,7 @@ local IS_OPTION = {}
 for _, name in ipairs(OPTIONS) do
   IS_OPTION[name] = true
 end
-local WHAT = "a behaviour's name, a behaviour table or a function"
+local WHAT = "a behaviour name, a behaviour table or a function"
 
 local function check_flag(opts, name)
   local value = opts[name]
@@ -100,7 +100,7 @@ local function spawn_with(what, args, opts)
   check_flag(opts, "own_worker")
   local node = check_node(opts.node)
   if type(what) ~= "string" and (node or opts.own_worker) then
-    check.fail("what", "a registered name: tables and functions cannot move to another worker", what)
+    check.fail("what", "a behaviour name (tables and functions cannot be sent to another worker)", what)
   end
   if opts.name ~= nil then core.check_name(opts.name, "opts.name") end
   if opts.global ~= nil then core.check_name(opts.global, "opts.global") end
@@ -122,7 +122,7 @@ function M.spawn(what, args, opts)
   local kind = type(what)
   if kind == "table" then
     if behaviors.is_spec(what) then
-      check.fail("what", WHAT .. " (for a spec: dozor.supervisor.start)", what)
+      check.fail("what", WHAT .. " (use dozor.supervisor.start for a spec)", what)
     end
     what = behaviors.name_of(what) or what
   elseif kind ~= "function" and (kind ~= "string" or what == "" or what:byte() == 64) then
@@ -155,7 +155,7 @@ end
 ---@return any NOREPLY for handle_call to return
 function M.reply_error(from, err)
   if type(err) ~= "table" or type(err.code) ~= "string" or type(err.message) ~= "string" then
-    check.fail("err", "a table with the strings code and message", err)
+    check.fail("err", "a table with the string fields code and message", err)
   end
   local handler = request.handlers[from]
   if handler and not handler.answer then handler.refusal = err end
@@ -187,7 +187,7 @@ end
 
 local function check_segment(argument, value)
   if type(value) ~= "string" or #value == 0 or #value > 255 or value:find("\0", 1, true) then
-    check.fail(argument, "a string of 1 to 255 bytes without zero bytes", value)
+    check.fail(argument, "a string of 1 to 255 bytes with no NUL bytes", value)
   end
 end
 

@@ -60,7 +60,7 @@ local function look(number, fn)
     return
   end
   if not ok then why = held end
-  core.sim_failed(number, why == nil and "it returned false" or tostring(why))
+  core.sim_failed(number, why == nil and "the check returned false" or tostring(why))
 end
 
 local function watch(number, fn, always)

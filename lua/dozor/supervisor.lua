@@ -74,11 +74,7 @@ end
 local function not_found(sup)
   local shown = type(sup) == "table" and tostring(sup.name) or tostring(sup)
   error(
-    core.make_error(
-      "supervisor_not_found",
-      "there is not a supervisor " .. tostring(shown),
-      { supervisor = sup }
-    ),
+    core.make_error("supervisor_not_found", "no such supervisor: " .. tostring(shown), { supervisor = sup }),
     0
   )
 end
@@ -159,7 +155,7 @@ function M.start(spec, args)
   spec = specs.prepare(spec, name)
   local global = spec.name or spec.global
   if type(global) == "string" and core.whereis_dest "$keeper" and as_shared(global) then
-    local text = ("the name %s is taken by a supervisor of supervisor.ensure"):format(global)
+    local text = ("the name %s is already in use by a shared supervisor (supervisor.ensure)"):format(global)
     error(core.make_error("name_taken", text, { name = global }), 0)
   end
   core.spawn_supervisor(spec)
@@ -177,7 +173,9 @@ function M.ensure(spec, args)
   if args ~= nil and type(args) ~= "table" then check.fail("args", "a list", args) end
   if type(spec) == "string" then
     spec, name = named_spec(spec, args or {}), spec
-    if not spec then check.fail("spec", "a spec in a file, or one that this worker has registered", name) end
+    if not spec then
+      check.fail("spec", "the name of a spec that is defined in a file or registered on this worker", name)
+    end
   end
   if type(spec) ~= "table" then
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
@@ -272,7 +270,7 @@ end
 -- ------------------------------------------------------------------------------------------- ensure_child --
 
 local function refuse(id, cause)
-  local text = ("the child %s does not run: %s"):format(
+  local text = ("the child %s is not running: %s"):format(
     id,
     require("dozor.runtime.errors").reason_text(cause)
   )
@@ -282,8 +280,8 @@ end
 --- Returns the pid of a child that has a record, or raises why it has none.
 local function pid_of(sup, id)
   local child = M.child(sup, id)
-  if not child then refuse(id, "it has just ended") end
-  local cause = child.held and "stopped by a person" or child.last_failure or child.last_exit or child.status
+  if not child then refuse(id, "it has just exited") end
+  local cause = child.held and "stopped manually" or child.last_failure or child.last_exit or child.status
   return child.pid or refuse(id, cause)
 end
 
@@ -322,7 +320,7 @@ end
 function M.ensure_child(sup, id, child)
   check.text("id", id)
   if #id > 255 or id:find "%z" then
-    check.fail("id", "a string of at most 255 bytes without zero bytes", id)
+    check.fail("id", "a string of at most 255 bytes with no NUL bytes", id)
   end
   if child ~= nil and type(child) ~= "table" then
     check.fail("child", "a child spec or a list of args", child)
@@ -351,7 +349,7 @@ function M.forget_child(sup, id)
   if shared then return shared.change_child(found, id, "forget") end
   local stats, child = M.stats(sup), M.child(sup, id)
   if not path.is_named(stats.path) then
-    local text = "name: a child has saved state only if its root supervisor has a name"
+    local text = "name: a child can save state only if its root supervisor has a name"
     error(core.make_error("invalid_spec", text, { field = "name", supervisor_id = stats.id }), 0)
   end
   local ok, err = pcall(ask, sup, request.TERMINATE_CHILD, id)
@@ -386,10 +384,10 @@ local PAGE = 5000
 function M.children(sup, opts)
   opts = check.options("options", opts, { "from", "limit", "status" })
   if opts.from ~= nil and not (is_whole(opts.from, 1) and opts.from < 2 ^ 53) then
-    check.fail("from", "a whole number of at least 1", opts.from)
+    check.fail("from", "an integer >= 1", opts.from)
   end
   if opts.limit ~= nil and not is_whole(opts.limit, 0) then
-    check.fail("limit", "a whole number >= 0", opts.limit)
+    check.fail("limit", "an integer >= 0", opts.limit)
   end
   if opts.status ~= nil then check_status(opts.status) end
   local from, left, all = opts.from or 1, opts.limit or math.huge, {}

@@ -148,7 +148,7 @@ local function join()
     cluster.start { node_name = "node-1", host = "127.0.0.1", port = 4001 }
     ports.stubs.republish()
   end
-  if core.node() ~= id then error("start_node() is for tests that start no cluster themselves", 3) end
+  if core.node() ~= id then error("start_node() cannot be used in a test that starts its own cluster", 3) end
 end
 
 local function need_simulator()
@@ -172,7 +172,7 @@ function M.start_node()
       return record(number).id
     end
   end
-  error("a test has 8 nodes at most", 2)
+  error("a test can have at most 8 nodes", 2)
 end
 
 --- Crashes it: from one moment to the next nothing of it is there. Returns when this node has given it up.
@@ -260,7 +260,7 @@ return setmetatable(M, {
     check.text("name", name)
     check.func("fn", fn)
     local runner = package.loaded["dozor.operate.test_runner"]
-    if not runner then error("tests are run by `dozor test`", 2) end
+    if not runner then error("test files must be run with `dozor test`", 2) end
     runner.collect(name, fn)
   end,
 })

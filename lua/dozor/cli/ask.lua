@@ -35,10 +35,10 @@ function M.misuse_code(command) return command.name == "status" and STATUS_MISUS
 local function tell_silent(question, node)
   if node.stopping then return M.say("%s is stopping", node.name) end
   local process = node.process and ("its process " .. node.process) or "it"
-  M.say("%s does not answer; %s is %s", node.name, process, running.look(node))
+  M.say("%s is not responding; %s is %s", node.name, process, running.look(node))
   if question.command.name == "dump" and node.process and uv.kill(node.process, "sigquit") then
     M.say(
-      "SIGQUIT was sent, so the node writes a thread dump to its standard error "
+      "sent SIGQUIT; the node will write a thread dump to its standard error "
         .. "(the journal, or the terminal it runs in)"
     )
   end
@@ -164,7 +164,7 @@ local function ask(question, node)
   while true do
     local kind, bytes = node:read(limit_ms)
     if not kind and not node.ended then tell_silent({ command = {} }, node) end
-    if not kind and node.ended then M.say("%s has ended", node.name) end
+    if not kind and node.ended then M.say("%s has exited", node.name) end
     if not kind then return DOWN end
     if kind == "x" then return tonumber(bytes) end
     local failed = streams[kind] and put(streams[kind], bytes)

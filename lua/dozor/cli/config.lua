@@ -20,14 +20,18 @@ local PURE = {
 }
 
 local function refuse(name)
-  return function() error(("dozor.%s cannot be called while the file is read"):format(name), 2) end
+  return function()
+    error(("dozor.%s cannot be called while the cluster config is being loaded"):format(name), 2)
+  end
 end
 
 --- Stands in for behaviors.get. A ready behaviour needs no host to be found, and files commonly get one at
 --- their top for its client functions.
 local function get_ready(name)
   local source = core.embedded("behaviors/" .. tostring(name))
-  if not source then error("dozor.behaviors.get cannot be called while the file is read", 2) end
+  if not source then
+    error("dozor.behaviors.get cannot be called while the cluster config is being loaded", 2)
+  end
   return assert(loadstring(source, ("=[builtin]/%s.lua"):format(name)))()
 end
 

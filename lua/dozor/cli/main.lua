@@ -67,7 +67,7 @@ local function unknown_option(command, word)
     names[#names + 1] = option[1]
   end
   local near = nearest(word, names)
-  if near then refuse("unknown option %s, did you mean %s?", word, near) end
+  if near then refuse("unknown option %s; did you mean %s?", word, near) end
   refuse("unknown option %s; see dozor %s --help", word, command.name)
 end
 
@@ -95,7 +95,7 @@ local function parse(command, typed)
       local option = find(command.options, name) or unknown_option(command, name)
       if value and not option.value then refuse("%s takes no value", name) end
       if option.value and not value then
-        value = typed[at] or refuse("%s needs a value", name)
+        value = typed[at] or refuse("%s requires a value", name)
         at = at + 1
       end
       options[option.name or name:sub(3)] = value or true
@@ -137,7 +137,7 @@ local function unknown_command(word, others)
     end
   end
   local what, near = is_option and "option" or "command", nearest(word, names)
-  if near then refuse("unknown %s %s, did you mean %s?", what, word, near) end
+  if near then refuse("unknown %s %s; did you mean %s?", what, word, near) end
   if word:find "%.lua$" then refuse("unknown command %s; to run a script: dozor run %s", word, word) end
   refuse("unknown %s %s; see dozor --help", what, word)
 end
@@ -153,7 +153,9 @@ local function run(command, typed, folder)
     if words[3] then refuse("unexpected argument '%s'; use --store to specify the store", words[3]) end
     return require "dozor.cli.restore"(words[2], options.store)
   end
-  if command.name == "state" and options.store then refuse "--store is only for `state restore`" end
+  if command.name == "state" and options.store then
+    refuse "--store is valid only with `dozor state restore`"
+  end
   if command.prepare then command.prepare(words, options) end
   local node = options.node
   options.node = nil

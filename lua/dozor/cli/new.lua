@@ -24,9 +24,9 @@ local FOLDER_MODE = 493 -- rwxr-xr-x
 local NEXT = [[
 Created @NAME@. Next steps:
   cd @PATH@
-  @DOZOR@ run main.lua      one node; Ctrl-C stops it
-  @DOZOR@ test              its tests
-  @DOZOR@ up cluster.lua    three nodes on this machine]]
+  @DOZOR@ run main.lua      run one node; press Ctrl-C to stop it
+  @DOZOR@ test              run the tests
+  @DOZOR@ up cluster.lua    run three nodes on this machine]]
 
 --- Without /proc the program's path is unknown.
 local PROGRAM = uv.exepath() or "/usr/bin/dozor"
@@ -40,7 +40,7 @@ end
 local function check_name(name)
   if #name <= 64 and name:find "^%a[%w_-]*$" then return end
   local near = name:gsub("[^%w_-]+", "-"):gsub("^[^%a]+", ""):gsub("%-$", ""):sub(1, 64)
-  local rule = "a letter, then letters, digits, _ and -, at most 64"
+  local rule = "use up to 64 letters, digits, _ and -, starting with a letter"
   local example = near ~= "" and (", for example '%s'"):format(near) or ""
   error({ misuse = ("'%s' is not a valid project name: %s%s"):format(name, rule, example) })
 end
@@ -67,7 +67,7 @@ end
 local function write(path, text)
   local file, why = io.open(path, "w")
   if not file or not file:write(text) or not file:close() then
-    refuse("%s", why or path .. ": cannot be written")
+    refuse("%s", why or "cannot write " .. path)
   end
 end
 
@@ -75,7 +75,7 @@ return function(path)
   path = path:gsub("(.)/+$", "%1")
   local name = path:match "[^/]*$"
   check_name(name)
-  if uv.fs_lstat(path) then refuse("%s already exists; dozor new creates a new directory", path) end
+  if uv.fs_lstat(path) then refuse("%s already exists; choose a name that is not in use", path) end
   for _, folder in ipairs(FOLDERS) do
     local made, why = uv.fs_mkdir(path .. folder, FOLDER_MODE)
     if not made then refuse("%s", why) end

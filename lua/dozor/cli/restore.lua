@@ -7,7 +7,9 @@ local function refuse(text, ...) error({ misuse = text:format(...) }, 0) end
 
 --- The store's file: `where` itself, or the only one in that directory.
 local function file_of(where)
-  if where:find "://" then refuse "this restores SQLite stores; for PostgreSQL use pg_restore or psql" end
+  if where:find "://" then
+    refuse "only SQLite stores can be restored with this command; for PostgreSQL use pg_restore or psql"
+  end
   if where:find "%.db$" then return where end
   local entries, found = uv.fs_scandir(where), {}
   for name in entries and uv.fs_scandir_next or next, entries or {} do
@@ -15,7 +17,7 @@ local function file_of(where)
   end
   if #found == 1 then return where .. "/" .. found[1] end
   refuse(
-    "%s has %s; specify the file (named after the node or script): --store %s/%s",
+    "%s contains %s; specify the file (named after the node or script): --store %s/%s",
     where,
     #found == 0 and "no store" or "several stores",
     where,
@@ -34,6 +36,6 @@ return function(backup, where)
   if not ok and type(aside) ~= "table" then error(aside, 0) end
   if not ok then refuse("nothing was restored: %s", aside.message) end
   print(("restored %s from %s"):format(path, backup))
-  if aside then print("its earlier records are in " .. aside) end
+  if aside then print("the previous records were saved in " .. aside) end
   return 0
 end

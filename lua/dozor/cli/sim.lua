@@ -60,7 +60,7 @@ local function start(plan, seed, done)
   local function finish()
     if not status or not pipe:is_closing() then return end
     local passed = status == 0 and signal == 0 and hash ~= ""
-    if signal ~= 0 then say("seed %s: ended by signal %d", seed, signal) end
+    if signal ~= 0 then say("seed %s: terminated by signal %d", seed, signal) end
     if not passed and not plan.trace then say("  replay: %s", replay_command(plan, seed)) end
     done(passed, hash ~= "" and hash or NO_HASH)
   end
@@ -71,7 +71,7 @@ local function start(plan, seed, done)
     finish()
   end)
   if not process then
-    io.stderr:write(("dozor: seed %s cannot be started: %s\n"):format(seed, failure))
+    io.stderr:write(("dozor: cannot start the run for seed %s: %s\n"):format(seed, failure))
     os.exit(FAILED)
   end
   pipe:read_start(function(_, bytes)
@@ -100,7 +100,7 @@ local function run_single(plan)
     passed_again, again = run_and_wait(plan)
   end
   say("seed %s: %s, hash %s", plan.first, passed and passed_again and "ok" or "FAILED", hash)
-  if again ~= hash then say("the replay was different, hash %s", again) end
+  if again ~= hash then say("the replay diverged from the first run; its hash is %s", again) end
   return passed and passed_again and again == hash
 end
 
@@ -119,7 +119,7 @@ local function run_many(plan)
   end
   uv.run()
   local per_second = started / ((uv.hrtime() - began) / 1e9)
-  local text = "%d seeds, %d failed; %.0f schedules a minute, %.0f simulated seconds a second"
+  local text = "%d seeds, %d failed; %.0f schedules per minute, %.0f simulated seconds per second"
   say(text, started, failures, per_second * 60, per_second * plan.run_ms / 1000)
   return failures == 0
 end

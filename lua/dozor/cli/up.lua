@@ -165,14 +165,14 @@ local start
 local function tell_end(node, pid, status, signal)
   if signal ~= 0 then
     say(
-      "node %s (process %d) was ended by signal %d (%s)",
+      "node %s (process %d) was terminated by signal %d (%s)",
       node.id,
       pid,
       signal,
       ffi.string(ffi.C.strsignal(signal))
     )
   elseif status ~= 0 or not stopping and node.index ~= 1 then
-    say("node %s (process %d) ended with exit code %d", node.id, pid, status)
+    say("node %s (process %d) exited with code %d", node.id, pid, status)
   end
 end
 
@@ -220,7 +220,7 @@ function start(node)
   }, function(status, signal) on_end(node, pid, status, signal) end)
   uv.fs_close(boot)
   if node.process then return resume_reading() end
-  say("node %s cannot be started: %s", node.id, (tostring(pid):gsub("^%u+: ", "")))
+  say("cannot start node %s: %s", node.id, (tostring(pid):gsub("^%u+: ", "")))
   exit_code = exit_code or FAILED
   for _, stream in ipairs(node.streams) do
     stream.finish()

@@ -45,7 +45,12 @@ local function after_failure(err, address, timeout_ms, repeats)
   if is_interrupted and repeats and err.reason == "fenced" then return repeats end
   if is_interrupted and repeats and repeats > 0 then return repeats - 1 end
   if is_lost then
-    fail("call_failed", "the node was lost before it replied", address, { reason = "noconnection" })
+    fail(
+      "call_failed",
+      "the connection to the node was lost before the reply arrived",
+      address,
+      { reason = "noconnection" }
+    )
   end
   err.dest = address
   error(err, 0)

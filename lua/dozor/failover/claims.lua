@@ -118,7 +118,7 @@ end
 local function fail_owned(key, node)
   fail(
     "owned_elsewhere",
-    ("the record of %s is held by %s"):format(key, node or "a node that is not connected")
+    ("the store record of %s is owned by %s"):format(key, node or "a node that is not connected")
   )
 end
 

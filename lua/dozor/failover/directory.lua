@@ -110,10 +110,10 @@ local function place(want)
   end
   if cause and cause.code == "overloaded" then error(cause, 0) end
   if me.is_closed and not next(peers.others) then
-    units.fail(want, "noproc", "cannot start: the host is stopping")
+    units.fail(want, "noproc", "cannot start: the host is shutting down")
   end
   if cause then return { retry_in_ms = M.ROUND_MS, cause = cause } end
-  return { cause = { code = "no_available_node", message = "no connected node can start it" } }
+  return { cause = { code = "no_available_node", message = "no connected node can start the child" } }
 end
 
 -- -------------------------------------------------------------------------------------------------- units --
@@ -213,7 +213,7 @@ end
 local function locate_child(want)
   local sup = core.whereis_dest(want.name)
   if not sup and not peers.kinds[want.name] and not want.only_if_running then
-    error({ code = "supervisor_not_found", message = "there is not a supervisor " .. want.name }, 0)
+    error({ code = "supervisor_not_found", message = "no such supervisor: " .. want.name }, 0)
   end
   if not sup and peers.kinds[want.name] == "tree" and not want.only_if_running then
     local is_started, tree = pcall(locate_unit, "start", { name = want.name, id = false })
@@ -270,9 +270,9 @@ function M.insist(operation, want, timeout_ms)
     local pause_ms = outcome.retry_in_ms or 0
     if core.now() + pause_ms >= deadline then
       local cause = outcome.cause
-      if not cause then units.fail(want, "timeout", "is held by a node that is not connected") end
+      if not cause then units.fail(want, "timeout", "is owned by a node that is not connected") end
       local text = errors.reason_text(cause)
-      units.fail(want, "child_start_failed", "does not run: " .. text, cause)
+      units.fail(want, "child_start_failed", "is not running: " .. text, cause)
     end
     if pause_ms > 0 then tasks.wait(peers.changed, pause_ms) end
   end

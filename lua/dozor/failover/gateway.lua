@@ -56,7 +56,7 @@ function M.run(supervisor_api)
     else
       local ok, err = pcall(ONE_WAY[message[1]], message[2], message[3])
       if not ok then
-        log.warn("a message to an address is dropped", { address = message[2], cause = tostring(err) })
+        log.warn("dropped a message sent to an address", { address = message[2], cause = tostring(err) })
       end
     end
   end

@@ -47,7 +47,7 @@ function M.new() return { valid_until = 0, decide_at = math.huge, others = {} } 
 
 --- The store has accepted a new lease. It is not valid before its first renewal.
 function M.entered(s, id)
-  assert(not s.id, "a node has one lease at a time")
+  assert(not s.id, "a node must not have more than one lease")
   s.id = id
   s.others[id] = nil
 end
@@ -153,7 +153,7 @@ function M.step(s, sent, reply, now, is_connected)
   end
   if not s.id or sent.id ~= s.id then return decision end
   if not reply.renewed then
-    decision.give_up = "the store refused the renewal"
+    decision.give_up = "the store refused to renew the lease"
     return decision
   end
   s.valid_until = sent.at + M.VALID_MS
@@ -174,11 +174,17 @@ function M.node_of(holder) return holder:match "^%S*" end
 
 --- Raises if an invariant does not hold.
 function M.check(s)
-  assert(s.id or s.valid_until == 0 and not s.separated_ms, "a node without a lease is not valid")
-  assert(not s.id or not s.others[s.id], "a node does not watch its own lease")
-  assert(s.valid_until <= (s.replied_at or 0) + M.VALID_MS, "validity counts from a renewal that was sent")
+  assert(
+    s.id or s.valid_until == 0 and not s.separated_ms,
+    "a node without a lease must have no validity period"
+  )
+  assert(not s.id or not s.others[s.id], "a node must not watch its own lease")
+  assert(
+    s.valid_until <= (s.replied_at or 0) + M.VALID_MS,
+    "a lease's validity must start at a renewal request"
+  )
   for id, row in pairs(s.others) do
-    assert(row.id == id and row.still_ms >= 0, "each lease is filed under its id")
+    assert(row.id == id and row.still_ms >= 0, "each lease must be indexed by its id")
   end
 end
 

@@ -37,7 +37,7 @@ local function destination(unit, want, excluded)
     if reply and not reply.cause then return node end
     excluded[node], cause = true, reply and reply.cause or cause
   end
-  return nil, cause or { code = "no_available_node", message = "no other node can take it" }
+  return nil, cause or { code = "no_available_node", message = "no other node can accept the child" }
 end
 
 --- Stops a locked unit, and lets the other node claim its record with the present token. The record is never
@@ -169,7 +169,7 @@ function M.keep_balanced(share)
     if not is_balanced and core.now() - since >= STABLE_MS then
       is_balanced = true
       local moves = is_open(me) and M.rebalance { name = share.name } or {}
-      if #moves > 0 then log.info("children were rebalanced", { supervisor = share.name, moved = #moves }) end
+      if #moves > 0 then log.info("rebalanced children", { supervisor = share.name, moved = #moves }) end
     else
       tasks.wait(peers.changed, not is_balanced and since + STABLE_MS - core.now() or nil)
     end

@@ -53,7 +53,7 @@ local starting = setmetatable({}, { __mode = "v" }) -- by pid, while `init` runs
 
 local function invalid(name, field, text)
   local fields = { field = field, durable = true, declined = field == "store" or nil }
-  error(core.make_error("invalid_spec", ("'%s' saves its state: %s"):format(name, text), fields), 0)
+  error(core.make_error("invalid_spec", ("durable behaviour '%s': %s"):format(name, text), fields), 0)
 end
 
 local STAYS = { local_first = true, ["local"] = true }
@@ -83,21 +83,21 @@ local function key_of(name, is_unit)
   if is_unit then return key end
   if not key then
     if not has_warned[name] and not core.simulated then
-      log.warn("a process needs a supervisor to save state", { behavior = name })
+      log.warn("a durable process has no supervisor, so its state will not be saved", { behavior = name })
     end
     has_warned[name] = true
     return
   end
-  if not path.is_named(key) then invalid(name, "name", "its root supervisor needs a name") end
+  if not path.is_named(key) then invalid(name, "name", "the root supervisor must have a name") end
   if key:find "/child_%d+$" then
-    invalid(name, "id", "it needs an id of its own (supervisor.ensure_child gives it one)")
+    invalid(name, "id", "the child must have an explicit id; start it with supervisor.ensure_child")
   end
   if
     not client.shared()
     and not core.node():find "^local@"
     and not stays_here(core.own_info().supervisor, key)
   then
-    local text = "on %s it could start without its saved state. Give all nodes one store "
+    local text = "the child could start on %s without its saved state. Configure a shared store "
       .. "(postgresql://...), or pin the child with node_selector = { node = ... }"
     invalid(name, "store", text:format(core.node()))
   end
@@ -356,7 +356,7 @@ local function on_request(self, id, message, from)
     return refuse(
       from,
       "bad_argument",
-      "options.id: this process saves no state, so it cannot remember request ids"
+      "options.id: the called process is not durable, so it cannot remember request ids"
     )
   end
   local saved = client.ask("find_request", self.key, id)
@@ -438,7 +438,8 @@ local function current(name)
   local me = core.self()
   local self = starting[me] or select(2, core.state_of(me))
   if getmetatable(self) == Owner then return self end
-  local text = "dozor.%s works only in a durable behaviour, or in a child of supervisor.ensure that is a unit"
+  local text = "dozor.%s can be called only from a durable behaviour or from a unit "
+    .. "(a child of supervisor.ensure that fails over on its own)"
   error(core.make_error("bad_argument", text:format(name), { call = name }), 0)
 end
 
@@ -466,7 +467,7 @@ function M.set_alarm(name, when)
   if not self.class.behavior.handle_info then
     check.fail(
       ("the behaviour '%s'"):format(self.class.name),
-      "one with handle_info, to receive the alarm",
+      "one that defines handle_info, which receives the alarm",
       nil
     )
   end

@@ -15,7 +15,7 @@ local function fail(code, text, ...) error({ code = code, message = text:format(
 --- Runs `fn(record, save)` on a claimed record. `save(contents)` replaces its value and its alarms.
 local function edit(key, fn)
   return claims.edit(key, function(lease, token, record)
-    local function fail_fenced() fail("fenced", "this node has lost its lease; %s is unchanged", key) end
+    local function fail_fenced() fail("fenced", "this node has lost its lease; %s was not changed", key) end
     if not record then fail_fenced() end
     return fn(record, function(new)
       local value, alarms, alarm_at = new.value or false, new.alarms or false, new.alarm_at or false

@@ -33,7 +33,7 @@ local function report_drop(address, count, cause)
   unreported = unreported + count
   if core.now() - reported_at < REPORT_EVERY_MS then return end
   local fields = { address = address, dropped = unreported, cause = errors.reason_text(cause) }
-  log.warn("messages to an address are dropped", fields)
+  log.warn("dropped messages sent to an address", fields)
   reported_at, unreported = core.now(), 0
 end
 
@@ -64,7 +64,7 @@ local function sift_callers(route, outcome)
   for _, caller in ipairs(route.callers or {}) do
     if outcome and caller.deadline <= route.retry_at then
       local name, id = path.parse_address(route.address)
-      local text = ("%s does not run: %s"):format(path.join(name, id), errors.reason_text(outcome.cause))
+      local text = ("%s is not running: %s"):format(path.join(name, id), errors.reason_text(outcome.cause))
       local err = { code = "child_start_failed", message = text, cause = outcome.cause }
       err.supervisor_id, err.child_id = name, id
       core.reply_error(caller.from, err)
@@ -150,7 +150,7 @@ local function route_of(address)
     return nil, { code = "bad_argument", message = "dest must be an address returned by dozor.address" }
   end
   if resolving >= MAX_RESOLVING then
-    return nil, { code = "overloaded", message = "too many addresses are waiting for their processes" }
+    return nil, { code = "overloaded", message = "too many addresses are being resolved at once" }
   end
   routes[address] = table_new(0, 8)
   routes[address].address = address
@@ -170,7 +170,7 @@ local handlers = {}
 
 local function on_forward(message)
   if held_count >= MAX_HELD or held_bytes >= MAX_HELD_BYTES then
-    return report_drop(message.address, 1, "too many messages are waiting for their addresses")
+    return report_drop(message.address, 1, "too many messages are queued for unresolved addresses")
   end
   local route, err = route_of(message.address)
   if not route then return report_drop(message.address, 1, err) end
@@ -206,12 +206,15 @@ local function check()
     local held, state = route.held, route.state
     messages = messages + (held and held.last - held.first + 1 or 0) + #(route.returned or {})
     unresolved = unresolved + (state == "resolving" and 1 or 0)
-    assert(state and (state == "resolving") == not route.pid, "a route has a process unless it is resolving")
-    assert(not route.pid or by_pid[route.pid] == route, "a route is found by its process")
-    assert(not cache[address] or state == "open" and not held, "no message overtakes those that are held")
-    assert(state ~= "open" or cache[address] or route.is_stalled, "an open route is in use or stalled")
+    assert(
+      state and (state == "resolving") == not route.pid,
+      "a route must have a pid unless it is being resolved"
+    )
+    assert(not route.pid or by_pid[route.pid] == route, "a route must be indexed by its pid")
+    assert(not cache[address] or state == "open" and not held, "a message must not overtake queued messages")
+    assert(state ~= "open" or cache[address] or route.is_stalled, "an open route must be in use or stalled")
   end
-  assert(messages == held_count and unresolved == resolving, "the totals are those of the routes")
+  assert(messages == held_count and unresolved == resolving, "the totals must equal the sums over all routes")
 end
 
 function handlers.call(call)
@@ -265,7 +268,9 @@ function handlers.resume(timer) resolve(routes[timer.address]) end
 
 function handlers.returned(message)
   local route = by_pid[message.pid]
-  if not route then return message.number > 0 and report_drop(message.pid, 1, "its node was lost") end
+  if not route then
+    return message.number > 0 and report_drop(message.pid, 1, "the destination node was lost")
+  end
   if message.number == 0 then return route.state == "draining" and detach(route) end
   close(route)
   count(message, 1)

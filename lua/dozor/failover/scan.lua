@@ -54,7 +54,7 @@ function M.report_failure(key, cause)
     local text = errors.reason_text(cause)
     log.error("a child failed to start; retrying with backoff", { child = key, cause = text })
   elseif reports == MAX_REPORTS + 1 then
-    log.error "more children failed to start; they are not logged, but dozor status counts them"
+    log.error "more children failed to start; further failures are not logged (see dozor status)"
   end
 end
 
@@ -72,7 +72,7 @@ local function start(key, want)
     ok, outcome = pcall(directory.locate, "change", want)
     if ok and outcome.is_done then
       log.warn(
-        "this child is no longer in any spec; it is not started, and its state is kept",
+        "this child is no longer in any spec; it will not be started, but its saved state is retained",
         { child = key }
       )
     end

@@ -236,7 +236,8 @@ end
 
 --- What this node's spec says of a unit, its last failed start, and the known nodes by their leases.
 function immediate.describe_unit(want)
-  local share = me.shares[want.name] or units.fail(want, "supervisor_not_found", "has no supervisor here")
+  local share = me.shares[want.name]
+    or units.fail(want, "supervisor_not_found", "has no supervisor on this node")
   local child, holders = share.children[want.id], { [me.lease or 0] = core.node() }
   for node, peer in pairs(peers.others) do
     holders[peer.lease or 0] = node
@@ -261,7 +262,7 @@ local function at_shutdown(stage, fn)
     if not pcall(request.ask, core.system(), request.ON_SHUTDOWN, stage) then return end
     process.receive()
     local ok, err = pcall(fn)
-    if not ok then log.error("a step of the shutdown failed", { cause = tostring(err) }) end
+    if not ok then log.error("a shutdown step failed", { cause = tostring(err) }) end
     core.exit "normal" -- the host waits for this process to end
   end)
 end
@@ -279,7 +280,10 @@ local function evacuate()
   local count, began = #units.list(), core.now()
   local moves = mover.evacuate()
   if count > 0 then
-    level("shutdown: units have ended", { ended = count, moved = #moves, ms = core.now() - began })
+    level(
+      "shutdown: stopped this node's children of shared supervisors",
+      { ended = count, moved = #moves, ms = core.now() - began }
+    )
   end
   waiting.flush()
   if me.lease then

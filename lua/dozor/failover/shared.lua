@@ -69,7 +69,7 @@ end
 function M.ensure(spec)
   local name = spec.name or spec.global
   if name == nil then
-    invalid("name", "supervisor.ensure needs a name, which identifies the supervisor on all nodes")
+    invalid("name", "supervisor.ensure requires a name, which identifies the supervisor on all nodes")
   end
   local keeper_pid = keeper.pid()
   if keeper.ask("is_ensured", name) then return name end
@@ -174,7 +174,7 @@ function M.stats(shared) return M.merge_stats(ask_each(shared, request.STATS)) e
 
 -- ------------------------------------------------------------------------------------------------ changes --
 
-local ID = "a string of 1 to 255 bytes, none of them zero"
+local ID = "a string of 1 to 255 bytes with no NUL bytes"
 
 local function is_id(id) return type(id) == "string" and #id >= 1 and #id <= 255 and not id:find "%z" end
 
@@ -196,15 +196,15 @@ function M.ensure_child(shared, id, with, by_hand)
     local field = tostring(err.path):gsub("^child%.?", "")
     invalid(
       field,
-      "a child of a shared supervisor is saved and may start on any node, so it cannot contain "
-        .. "functions or behaviour tables; give a behaviour's name"
+      "a shared supervisor stores its child specs for use on any node, so they cannot contain "
+        .. "functions or behaviour tables; use a behaviour name"
     )
   end
   local ok, outcome =
     pcall(on_unit, "start", shared, id, { always_on = true, with = with, by_hand = by_hand })
   if ok then return outcome.pid, outcome.created == true end
   if outcome.code ~= "noproc" then error(outcome, 0) end
-  local fields = { supervisor_id = shared.name, child_id = id, cause = "stopped by a person" }
+  local fields = { supervisor_id = shared.name, child_id = id, cause = "stopped manually" }
   error(core.make_error("child_start_failed", outcome.message, fields), 0)
 end
 
@@ -212,7 +212,7 @@ end
 ---@return string id
 function M.start_child(shared, child)
   if not shared.has_template and not is_id(child.id) then
-    invalid("id", "a child spec needs an id, " .. ID)
+    invalid("id", "a child spec must have an id: " .. ID)
   end
   local id = shared.has_template and ("child_%.0f"):format(core.random_id()) or child.id
   local pid, created = M.ensure_child(shared, id, child, true)

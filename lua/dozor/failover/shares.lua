@@ -119,13 +119,16 @@ local function keep_named_tree(share)
 end
 
 local function name_taken(name, text)
-  error({ code = "name_taken", name = name, message = ("the name %s is taken: %s"):format(name, text) }, 0)
+  error(
+    { code = "name_taken", name = name, message = ("the name %s is already in use: %s"):format(name, text) },
+    0
+  )
 end
 
 local KINDS = {
-  units = "with each child as a unit",
-  tree = "as one tree in a shared store",
-  named_tree = "as one tree without a shared store",
+  units = "with per-child failover",
+  tree = "as a single tree with a shared store",
+  named_tree = "as a single tree without a shared store",
 }
 
 --- A cluster-wide name can arrive here before the profile of the node that has it.
@@ -142,7 +145,11 @@ local function check_name(share)
     if theirs and theirs.kind ~= share.kind then
       name_taken(
         share.name,
-        ("%s runs it %s, and this node %s"):format(peer.node, KINDS[theirs.kind], KINDS[share.kind])
+        ("%s runs this supervisor %s, but this node would run it %s"):format(
+          peer.node,
+          KINDS[theirs.kind],
+          KINDS[share.kind]
+        )
       )
     end
     is_shared = is_shared or theirs
@@ -151,7 +158,7 @@ local function check_name(share)
   if owner and core.is_connected(owner) and not (is_shared and share.kind ~= "units") then
     name_taken(
       share.name,
-      ("it belongs to a process on %s that supervisor.ensure did not start"):format(core.node_of(owner))
+      ("a process on %s registered it without using supervisor.ensure"):format(core.node_of(owner))
     )
   end
 end

@@ -55,7 +55,10 @@ end
 
 --- Ends all owners. The renewal loop then ends the lease and takes a new one.
 local function give_up(reason)
-  log.warn("this node has lost its lease; its durable processes and units stop", { cause = reason })
+  log.warn(
+    "this node has lost its lease; stopping its durable processes and shared children",
+    { cause = reason }
+  )
   is_fencing = true
   lease.dropped(state)
   publish()
@@ -75,7 +78,7 @@ end
 --- Takes the news that a lease has ended: this node's, or another's.
 ---@param id integer
 function M.on_ended(id)
-  if id == state.id then return give_up "another node has ended it" end
+  if id == state.id then return give_up "another node revoked the lease" end
   local row = lease.forget(state, id)
   if row then report_ended(row) end
   M.retry()
@@ -118,7 +121,7 @@ local function check_store()
       end
     end
   end
-  local text = "its store is not the one that %s uses; restart it with the same store"
+  local text = "this node and %s use different stores; restart this node with the same store"
   return foreign_node and text:format(foreign_node)
 end
 
@@ -142,7 +145,7 @@ local function try_to_enter(unreachable)
   for _, row in ipairs(unreachable) do
     if row.holder ~= me.holder and state.others[row.id] then -- it may have expired since it was read
       local node = lease.node_of(row.holder)
-      problem = problem or ("it is not connected to %s, which holds a lease in the same store"):format(node)
+      problem = problem or ("not connected to %s, which holds a lease in the same store"):format(node)
     end
   end
   if problem then return wait_for(problem) end
@@ -161,7 +164,7 @@ local function refresh_holder()
   if IS_TEST and state.id and me.node ~= node then peers.announce() end
   if IS_TEST and state.id then return end
   if me.holder and lease.node_of(me.holder) == node then return end
-  if state.id then give_up "its node id has changed" end
+  if state.id then give_up "the node id has changed" end
   me.former_holder = me.holder
   local incarnation = (cluster.node(node) or {}).incarnation or 0
   me.holder = ("%s %.0f %.0f"):format(node, incarnation, core.random_id())

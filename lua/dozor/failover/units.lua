@@ -167,7 +167,7 @@ function M.grant(key)
     if unit then
       pcall(request.ask, unit.share.part, request.TERMINATE_CHILD, { id = unit.id, reason = "superseded" })
     end
-    error({ code = "superseded", message = ("this node no longer holds %s"):format(key) }, 0)
+    error({ code = "superseded", message = ("this node no longer owns %s"):format(key) }, 0)
   end
   unit.record, unit.is_wrapped = nil, true
   local sleeps = not is_static(unit) and unit.mark ~= "always" and not unit.args and not unit.is_always_on
@@ -289,7 +289,9 @@ local function refuse(code, text) return { code = code, message = ("%s %s"):form
 ---@return dozor.Error?
 function M.refusal(want)
   local share = me.shares[want.name]
-  if not share then return refuse("supervisor_not_found", "has not ensured " .. want.name) end
+  if not share then
+    return refuse("supervisor_not_found", "has not called supervisor.ensure for " .. want.name)
+  end
   if not me.is_ready and share.kind ~= "named_tree" then
     return refuse("no_available_node", "has no valid lease")
   end
@@ -302,7 +304,10 @@ function M.refusal(want)
   end
   local most = share.template and want.id and (share.max_children or MAX_CHILDREN)
   if most and (counts[want.name] or 0) >= most then
-    return refuse("overloaded", ("runs %d children of %s, which is max_children"):format(most, want.name))
+    return refuse(
+      "overloaded",
+      ("is already running %d children of %s (max_children)"):format(most, want.name)
+    )
   end
 end
 
@@ -492,16 +497,19 @@ end
 function M.check()
   local counted = {}
   for key, unit in pairs(units) do
-    assert(unit.key == key and not unit.is_gone, "a unit is filed under its key until it is gone")
-    assert(not claims.is_held(key), "a record is held for a unit or for another process, never for both")
-    assert(unit.is_busy or unit.is_placed and not unit.has_ended, "a unit runs, or a task is working on it")
-    assert(not (unit.has_ended and unit.pid), "a unit that has ended has no process")
+    assert(unit.key == key and not unit.is_gone, "a unit must be indexed by its key until it is removed")
+    assert(not claims.is_held(key), "a record must not be owned by both a unit and another process")
+    assert(
+      unit.is_busy or unit.is_placed and not unit.has_ended,
+      "a unit must be running or in use by a task"
+    )
+    assert(not (unit.has_ended and unit.pid), "a unit that has exited must have no pid")
     counted[unit.name] = (counted[unit.name] or 0) + 1
   end
   for name, count in pairs(counts) do
-    assert(count == (counted[name] or 0), "each supervisor's count is that of its units")
+    assert(count == (counted[name] or 0), "a supervisor's count must equal its number of units")
   end
-  assert(starts >= 0 and starts <= MAX_STARTS, "the starts under way are within their limit")
+  assert(starts >= 0 and starts <= MAX_STARTS, "the starts in progress must not exceed MAX_STARTS")
 end
 
 --- How many always-on units this node has claimed that have not run yet, and how many of those it has not

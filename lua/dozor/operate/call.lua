@@ -35,7 +35,7 @@ local function message_of(source)
   local err = not ok and text.reason(result) or result.error
   if err then
     serve.refuse(
-      [[the message is not a Lua value: %s; write a word, or a value like '{ op = "add", n = 2 }']],
+      [[the message is not a Lua value: %s; use a single word or a value such as '{ op = "add", n = 2 }']],
       err
     )
   end
@@ -85,13 +85,15 @@ function M.call(ask)
   local unit, dest = target.unit, target.pid
   if target.parts then serve.refuse("%s is a shared supervisor; call one of its children", target.path) end
   if unit and unit.id and target.child.status ~= "stopped" then dest = paths.address(unit.name, unit.id) end
-  if not dest then serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path)) end
+  if not dest then
+    serve.refuse("%s is not running; see dozor why %s", target.path, text.quoted(target.path))
+  end
   local ok, reply = pcall(process.call, dest, message)
   if not ok then
     local crashed = type(reply) == "table" and reply.code == "call_failed" and reply.reason ~= nil
     ask.err(
       ("dozor: %s\n"):format(
-        crashed and target.path .. " ended: " .. text.reason(reply.reason)
+        crashed and target.path .. " exited: " .. text.reason(reply.reason)
           or target.path .. ": " .. text.reason(reply)
       )
     )

@@ -27,7 +27,7 @@ local function patiently(ask, path, work, hint)
     process.sleep(PATIENCE_MS)
     if not done then
       hint = hint or "dozor why " .. text.quoted(path)
-      ask.out(("%s  is not done yet, still waiting; to see why: %s\n"):format(path, hint))
+      ask.out(("%s  still in progress; for details: %s\n"):format(path, hint))
     end
   end)
   local ok, result = pcall(work)
@@ -40,7 +40,7 @@ M.patiently = patiently
 --- "meters/c-17  runs on box-2 after 0.1 s"
 local function tell_running(ask, path, pid, began)
   ask.out(
-    ("%s  runs on %s after %s\n"):format(
+    ("%s  running on %s after %s\n"):format(
       path,
       text.short(process.node_of(pid)),
       text.duration(core.now() - began)
@@ -67,7 +67,7 @@ end
 --- A unit is stopped only when a node has agreed to take it. Its mark or its next message starts it again.
 local function report_unit_failure(ask, target, err)
   if target.pid and process.info(target.pid) then
-    return ask.err(("dozor: %s is left running: %s\n"):format(target.path, why_no_node(err)))
+    return ask.err(("dozor: %s was left running: %s\n"):format(target.path, why_no_node(err)))
   end
   ask.err(("dozor: %s failed to start: %s\n"):format(target.path, text.line(text.cause(err))))
   ask.err(("  for details: dozor why %s\n"):format(text.quoted(target.path)))
@@ -79,20 +79,24 @@ local function report_failure(ask, target, node, err)
   local _, child = pcall(supervisor.child, target.sup, target.child.id)
   local status = err.code == "no_available_node" and child and child.status
   if status == "running" then
-    return ask.err(("dozor: %s is left running: %s\n"):format(target.path, why_no_node(err)))
+    return ask.err(("dozor: %s was left running: %s\n"):format(target.path, why_no_node(err)))
   end
   ask.err(("dozor: %s failed to start: %s\n"):format(target.path, text.reason(err)))
   if err.cause then ask.err(("  %s\n"):format(text.line(text.reason(err.cause)))) end
   if status == "pending" or status == "restarting" then
-    ask.err(("  it starts when a node can accept it: dozor why %s\n"):format(text.quoted(target.path)))
+    ask.err(
+      ("  the child will start when a node can accept it; see dozor why %s\n"):format(
+        text.quoted(target.path)
+      )
+    )
   elseif
     node
     and target.pid
     and pcall(supervisor.restart_child, target.sup, target.child.id, target.child.node)
   then
-    ask.err(("  it runs on %s again\n"):format(text.short(target.child.node)))
+    ask.err(("  the child is running on %s again\n"):format(text.short(target.child.node)))
   else
-    ask.err(("  it is stopped now; to try again: dozor start %s\n"):format(text.quoted(target.path)))
+    ask.err(("  the child is now stopped; to try again: dozor start %s\n"):format(text.quoted(target.path)))
   end
 end
 
@@ -138,16 +142,16 @@ local function restart_fresh(ask, target)
   local child = target.child
   if not child then serve.refuse("--fresh: %s is not a child, so it has no saved state", target.path) end
   local obstacle = target.pid and M.obstacle(target.sup, child.id)
-  if obstacle then serve.refuse("%s is left running: %s", target.path, obstacle) end
+  if obstacle then serve.refuse("%s was left running: %s", target.path, obstacle) end
   local set_aside = state.prepare_set_aside(ask, target)
   ask.note("restart --fresh", target.path)
   shared.stop_child(target)
   local ok, aside = pcall(set_aside)
   if ok then
     local hint = "dozor state show " .. text.quoted(aside)
-    ask.out(("%s  starts fresh; to see its previous state: %s\n"):format(target.path, hint))
+    ask.out(("%s  starting fresh; to see its previous state: %s\n"):format(target.path, hint))
   else
-    ask.err(("dozor: %s keeps its saved state: %s\n"):format(target.path, text.reason(aside)))
+    ask.err(("dozor: cannot reset the saved state of %s: %s\n"):format(target.path, text.reason(aside)))
   end
   return restart_child(ask, target) and ok and 0 or 1
 end
@@ -162,7 +166,7 @@ local function start_ended(ask, word)
   if not last then return false end
   if not last.value.again then
     serve.refuse(
-      "%s cannot be started from here: its spec contains functions or is too large; rerun its script",
+      "%s cannot be started by this command: its spec contains functions or is too large; rerun its script",
       word
     )
   end
@@ -173,7 +177,7 @@ local function start_ended(ask, word)
 end
 
 local function tell_sleeping(ask, target)
-  ask.out(("%s  is sleeping; its next message starts it\n"):format(target.path))
+  ask.out(("%s  is sleeping; the next message will wake it\n"):format(target.path))
   return 0
 end
 
@@ -201,7 +205,7 @@ end
 local function stop_everywhere(ask, target)
   patiently(ask, target.path, function() supervisor.stop(paths.last(target.path)) end)
   ask.out(("%s  stopped on all nodes\n"):format(target.path))
-  ask.out "  it starts again when a node calls supervisor.ensure, as each node does on restart\n"
+  ask.out "  it will start again when a node calls supervisor.ensure, for example after a restart\n"
   return 0
 end
 
@@ -228,10 +232,10 @@ function M.stop(ask)
     )
   )
   if target.inner and not target.child then
-    ask.out "  a script can also start it, for example after the host restarts\n"
+    ask.out "  a script may also start it again, for example after the host restarts\n"
   end
   if target.child and not target.unit then
-    ask.out "  a child listed in the spec also starts again when its supervisor or the host restarts\n"
+    ask.out "  a child listed in the spec is also started again when its supervisor or the host restarts\n"
   end
   return 0
 end
@@ -262,7 +266,7 @@ local function kill_child(ask, target)
   end
   if done ~= 0 and target.unit and process.info(target.pid) then
     process.kill(target.pid)
-    ask.out(("%s  killed, which counts as a crash\n"):format(target.path))
+    ask.out(("%s  killed (treated as a crash)\n"):format(target.path))
     return 0
   end
   return done
@@ -282,7 +286,7 @@ function M.kill(ask)
   process.kill(target.pid)
   if obstacle then
     ask.out(
-      ("%s  killed, which counts as a crash; no node can accept it now: %s\n"):format(target.path, obstacle)
+      ("%s  killed (treated as a crash); no node can accept it now: %s\n"):format(target.path, obstacle)
     )
     return 0
   end

@@ -22,12 +22,12 @@
 ---@field file string which answers, in the node
 
 local JSON = { "--json", "print the result as JSON" }
-local NODE = { "--node", "only this node; `a` is short for a@HOST:PORT", value = "NODE" }
+local NODE = { "--node", "limit the command to NODE; `a` is short for a@HOST:PORT", value = "NODE" }
 local ANY_NODE = { "--node", "select the cluster by any of its nodes", value = "NODE" }
 local FOLLOW = { "-f", "follow: print new entries as they arrive", name = "follow" }
-local FRESH = { "--fresh", "start without the saved state; a copy of it is kept" }
+local FRESH = { "--fresh", "start without the saved state; the old state is kept as a copy" }
 local SINCE =
-  { "--since", "only entries newer than this: an age (90s, 15m, 2h, 1d) or HH:MM", value = "TIME" }
+  { "--since", "show only entries since TIME: an age (90s, 15m, 2h, 1d) or HH:MM", value = "TIME" }
 local BY = { "--by", "sort by mailbox (default), cpu, handled, memory or restarts", value = "KEY" }
 
 local MISSING_CHILD = "missing CHILD (supervisor/child, a name or a pid)"
@@ -47,7 +47,7 @@ return {
     options = { JSON, NODE },
     summary = "show the health of the cluster",
     help = [[
-Lists the problems in the whole cluster, worst first, with when each began and what it affects.
+Lists the problems in the whole cluster, worst first, with the start time and subject of each.
 Exit code 0: healthy, 1: degraded, 2: down or no node responds, 3: usage error.]],
   },
 
@@ -59,7 +59,7 @@ Exit code 0: healthy, 1: degraded, 2: down or no node responds, 3: usage error.]
     summary = "list the nodes of the cluster",
     help = [[
 Lists the nodes of the cluster, including those lost in the last day. The status is up, draining, suspect
-(its heartbeats are missing), silent (it did not answer this command in time), refused or down. The lease
+(its heartbeats are missing), silent (it did not reply to this command in time), refused or down. The lease
 is valid, lapsed (not renewed in time) or waiting; a node without durable or shared children needs none.]],
   },
 
@@ -71,8 +71,8 @@ is valid, lapsed (not renewed in time) or waiting; a node without durable or sha
     least = 1,
     most = 1,
     missing = MISSING_CHILD,
-    summary = "explain why a child is down, or where it runs",
-    help = "Explains why a child is down, or where it runs. CHILD is supervisor/child, a name or a pid.",
+    summary = "explain why a child is down, or where it is running",
+    help = "Explains why a child is down or where it is running. CHILD is supervisor/child, a name or a pid.",
   },
 
   {
@@ -82,7 +82,7 @@ is valid, lapsed (not renewed in time) or waiting; a node without durable or sha
     options = { BY, JSON, NODE },
     most = 1,
     summary = "list the busiest processes",
-    help = "Lists the COUNT (default 20) processes with the longest mailboxes, or ranked as --by specifies.",
+    help = "Lists the top COUNT (default 20) processes by mailbox length, or by the key given with --by.",
   },
 
   {
@@ -115,7 +115,8 @@ Lists the busiest processes, refreshed every second. `--by cpu` and `--by handle
     options = { FOLLOW, SINCE, JSON, NODE },
     most = 1,
     summary = "show recent log lines",
-    help = "Shows recent log lines of all nodes, or those containing TEXT. For a child, also its crashes.",
+    help = "Shows recent log lines from all nodes, or only those containing TEXT.\n"
+      .. "If TEXT names a child, its crashes are included.",
   },
 
   {
@@ -140,7 +141,8 @@ Lists the busiest processes, refreshed every second. `--by cpu` and `--by handle
     summary = "stop a child and start it again",
     help = [[
 Stops a child and starts it again on the node that its selector chooses. For a root supervisor, restarts
-its children one at a time, except those stopped by hand. Does not count towards the restart intensity.]],
+its children one at a time, except those stopped manually. These restarts do not count towards the
+restart intensity.]],
   },
 
   {
@@ -153,10 +155,10 @@ its children one at a time, except those stopped by hand. Does not count towards
     least = 1,
     most = 1,
     missing = MISSING_CHILD,
-    summary = "stop a child; it stays stopped",
+    summary = "stop a child and keep it stopped",
     help = [[
 Stops a child, even one that is waiting to restart. It stays stopped until `dozor start`, whatever happens
-to its siblings. A child of a shared supervisor stays stopped when nodes restart, too.]],
+to its siblings. A child of a shared supervisor also stays stopped across node restarts.]],
   },
 
   {
@@ -184,8 +186,8 @@ to its siblings. A child of a shared supervisor stays stopped when nodes restart
     most = 1,
     missing = MISSING_CHILD,
     summary = "kill a process; its supervisor restarts it",
-    help = "Kills a process immediately: `terminate` does not run. "
-      .. "A child is restarted; this does not count towards the restart intensity.",
+    help = "Kills a process immediately: `terminate` is not called. "
+      .. "If it is a child, it is restarted; the restart does not count towards the restart intensity.",
   },
 
   {
@@ -200,8 +202,8 @@ to its siblings. A child of a shared supervisor stays stopped when nodes restart
     missing = "missing NODE",
     summary = "move everything off a node",
     help = [[
-Moves the node's children to other nodes and stops placing new children on it. Exit code 1: something
-that is not pinned to the node is still running there.]],
+Moves the node's children to other nodes and stops placing new children on it. Exits with code 1 if
+anything that is not pinned to the node is still running there.]],
   },
 
   {
@@ -243,8 +245,8 @@ that is not pinned to the node is still running there.]],
     summary = "redistribute children after a node joins or returns",
     help = [[
 Runs the selector again for each running child of SUPERVISOR (default: all shared supervisors), and moves
-the children for which it picks another node. Messages to their addresses wait meanwhile. Exit code 1: a
-child did not start on its new node, or a node did not answer.]],
+the children for which it picks another node. Messages to their addresses are queued during the move.
+Exits with code 1 if a child fails to start on its new node or a node does not respond.]],
   },
 
   {
@@ -296,7 +298,7 @@ does not respond, it is sent SIGQUIT and writes the dump to its own standard err
     options = {
       JSON,
       NODE,
-      { "--store", "for restore: the directory or file of the store", value = "WHERE" },
+      { "--store", "the store's directory or file (restore only)", value = "WHERE" },
     },
     acts = true,
     prepare = add_folder,
@@ -305,15 +307,15 @@ does not respond, it is sent SIGQUIT and writes the dump to its own standard err
     missing = "missing subcommand",
     summary = "inspect and manage saved state",
     help = [[
-Inspects and manages saved state: in the shared store if there is one, otherwise in each node's store.
-  state ls [PATH]        lists saved states with their size, mark and next alarm
+Inspects and manages the state saved in the shared store or, if there is none, in each node's own store.
+  state ls [PATH]        lists saved states with their size, mark (always on or stopped) and next alarm
   state show CHILD       shows the child's live state, or its saved state if it is not running
   state forget PATH      deletes a saved state; stop the child first
   state mv PATH PATH     moves a saved state to another path; neither child may be running
   state adopt PATH BEHAVIOR
                          assigns a saved state to a renamed behaviour
   state backup FILE      copies the whole store while it is in use (SQLite)
-  state restore FILE     replaces the records of a stopped host with that copy; --store is dozor-state
+  state restore FILE     replaces the records of a stopped host with a backup; --store is dozor-state
                          by default]],
   },
 

@@ -24,7 +24,7 @@ local function node_named(word)
     known[#known + 1] = node.name
   end
   table.sort(known)
-  serve.refuse("node '%s' is unknown or not up; the nodes are: %s", word, table.concat(known, ", "))
+  serve.refuse("node '%s' is unknown or not up; available nodes: %s", word, table.concat(known, ", "))
 end
 
 --- The ids of one supervisor's children that run on the node.
@@ -44,7 +44,7 @@ local function runs(sup, id)
 end
 
 local function report_stopped(ask, path, node, err)
-  ask.err(("dozor: %s is stopped now: %s\n"):format(path, text.line(text.reason(err))))
+  ask.err(("dozor: %s is now stopped: %s\n"):format(path, text.line(text.reason(err))))
   ask.err(
     ("  to start it again: dozor undrain %s; dozor start %s\n"):format(text.short(node), text.quoted(path))
   )
@@ -143,7 +143,7 @@ local function drain_units(ask, keeper, node)
       ask.out(
         ("%s left running: %s\n"):format(
           start,
-          change.why_no_node(moves[1].cause or { cause = "it came back" })
+          change.why_no_node(moves[1].cause or { cause = "placed on the same node again" })
         )
       )
     else
@@ -160,7 +160,7 @@ function M.drain(ask)
   local node, pinned, stays = node_named(ask.words[1]), 0, 0
   local keeper = nodes.ask_one("drain", true, node.id)
   ask.note("drain", node.id)
-  ask.out(("%s  no longer accepts new children\n"):format(node.name))
+  ask.out(("%s  no longer accepting new children\n"):format(node.name))
   if keeper then
     pinned, stays = drain_units(ask, keeper, node)
   end
@@ -176,12 +176,12 @@ function M.drain(ask)
   end
   for _, path in ipairs(nodes.ask_one("roots_reaching_out", nil, node.id)) do
     stays = stays + 1
-    ask.out(("  %s  stays: a script on %s has started this supervisor\n"):format(path, node.name))
+    ask.out(("  %s  not moved: this supervisor was started by a script on %s\n"):format(path, node.name))
   end
   if #silent > 0 then
     nodes.tell_silent(ask.err, silent)
     ask.out(
-      ("%s  may still have children of supervisors there; try again: dozor drain %s\n"):format(
+      ("%s  may still have children supervised by the omitted nodes; retry: dozor drain %s\n"):format(
         node.name,
         node.name
       )
@@ -190,11 +190,14 @@ function M.drain(ask)
   end
   if stays > 0 then
     ask.out(
-      ("%s  is not empty: see dozor tree; to end the drain: dozor undrain %s\n"):format(node.name, node.name)
+      ("%s  is not empty (see dozor tree); to cancel the drain: dozor undrain %s\n"):format(
+        node.name,
+        node.name
+      )
     )
     return 1
   end
-  local state = pinned > 0 and "runs only children that are pinned to it," or "is empty"
+  local state = pinned > 0 and "is running only pinned children" or "is empty"
   ask.out(("%s  %s and can be stopped\n"):format(node.name, state))
   return 0
 end
@@ -205,7 +208,9 @@ function M.undrain(ask)
   local keeper = nodes.ask_one("drain", false, node.id)
   if keeper then ask_keeper(keeper, "drain", false) end
   ask.note("undrain", node.id)
-  ask.out(("%s  accepts new children again; those that were moved do not move back\n"):format(node.name))
+  ask.out(
+    ("%s  accepting new children again; children that were moved will not move back\n"):format(node.name)
+  )
   return 0
 end
 
@@ -213,7 +218,10 @@ end
 function M.move(ask)
   local target, node = find.one(ask.words[1], ask.options.node), node_named(ask.words[2])
   if target.parts then
-    serve.refuse("%s is a shared supervisor; move its children, or: dozor rebalance", target.path)
+    serve.refuse(
+      "%s is a shared supervisor; move its children individually, or run dozor rebalance",
+      target.path
+    )
   end
   if not target.child then
     serve.refuse("%s is not a child of a supervisor; only children can be moved", target.path)
@@ -222,13 +230,11 @@ function M.move(ask)
     serve.refuse("%s is stopped; start it first: dozor start %s", target.path, text.quoted(target.path))
   end
   if target.child.status == "sleeping" then
-    serve.refuse("%s is sleeping, so it is on no node; its next message starts it", target.path)
+    serve.refuse("%s is sleeping, so there is nothing to move; the next message will wake it", target.path)
   end
-  if node.status ~= "up" then
-    serve.refuse("%s is %s: it does not accept children", node.name, node.status)
-  end
+  if node.status ~= "up" then serve.refuse("%s is %s and cannot accept children", node.name, node.status) end
   if target.child.node == node.id and target.pid then
-    ask.out(("%s  runs on %s already\n"):format(target.path, node.name))
+    ask.out(("%s  is already running on %s\n"):format(target.path, node.name))
     return 0
   end
   ask.note("move", target.path .. " to " .. node.name)
@@ -246,7 +252,8 @@ local function must_be_shared(name)
     if all.name == name then return end
     names[i] = all.name
   end
-  local known = #names > 0 and "there are: " .. table.concat(names, ", ") or "supervisor.ensure starts one"
+  local known = #names > 0 and "shared supervisors: " .. table.concat(names, ", ")
+    or "start one with supervisor.ensure"
   serve.refuse("there is no shared supervisor '%s'; %s", name, known)
 end
 
@@ -289,7 +296,9 @@ function M.rebalance(ask)
     moved, failed = moved + more_moved, failed + more_failed
   end
   nodes.tell_silent(ask.err, silent)
-  ask.out(moved > 0 and ("%s %s in all\n"):format(count_children(moved), verb) or "nothing " .. verb .. "\n")
+  ask.out(
+    moved > 0 and ("%s %s in total\n"):format(count_children(moved), verb) or "nothing " .. verb .. "\n"
+  )
   return failed + #silent > 0 and 1 or 0
 end
 

@@ -7,13 +7,15 @@ local M = {}
 
 local function show_turn(out, turn)
   out(
-    ("worker %d runs %s for %s\n"):format(
+    ("worker %d has been running %s for %s\n"):format(
       turn.worker,
       turn.child or turn.pid or "a process",
       text.duration(turn.ms or 0)
     )
   )
-  if not turn.traceback then return out "  it is in C code or cannot be interrupted\n" end
+  if not turn.traceback then
+    return out "  no traceback: the process is in C code or cannot be interrupted\n"
+  end
   for line in turn.traceback:gmatch "[^\n]+" do
     if not line:find "^stack traceback" then out("  " .. line:gsub("^%s+", "") .. "\n") end
   end

@@ -190,16 +190,21 @@ local function refuse_ended(word)
   local above = word:match "^(.+)/[^/]+$"
   local unit = above and M.maybe(above)
   if unit and unit.unit and not unit.pid then
-    serve.refuse("%s does not run, because %s does not: dozor why %s", word, above, text.quoted(above))
+    serve.refuse(
+      "%s is not running because %s is not running; see dozor why %s",
+      word,
+      above,
+      text.quoted(above)
+    )
   end
   for _, answer in ipairs((nodes.ask("departed", { word = word, limit = 0 }))) do
     local ended = answer.value.ended
     if ended and not M.maybe(ended.path) then
       serve.refuse(
-        "%s does not run: supervisor `%s` %s; dozor %s %s",
+        "%s is not running: supervisor `%s` %s; try dozor %s %s",
         word,
         ended.path,
-        ended.gave_up and "gave up" or "has ended",
+        ended.gave_up and "gave up" or "has exited",
         ended.again and "start" or "why",
         text.quoted(ended.path)
       )

@@ -182,7 +182,7 @@ local function follow_one(ask, node)
     event.node = node
     show_events(ask, { event })
   end
-  ask.err(("dozor: %s has ended, or is not reachable\n"):format(node))
+  ask.err(("dozor: %s has exited or is unreachable\n"):format(node))
   return 2
 end
 

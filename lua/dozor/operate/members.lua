@@ -33,7 +33,7 @@ local function collect()
   end
   for _, answer in ipairs(answers) do
     for _, lost in ipairs(answer.value.lost) do
-      if not by_id[lost.node] then record(lost.node, "down").detail = "lost " .. text.clock(lost.at) end
+      if not by_id[lost.node] then record(lost.node, "down").detail = "lost at " .. text.clock(lost.at) end
     end
   end
   table.sort(list, function(a, b) return a.id < b.id end)

@@ -105,12 +105,12 @@ local function request_families(add, metric)
       add_histogram(durations, metric, series, CLASSES + 1)
     end
   end
-  add("dozor_http_requests", "counter", "HTTP responses by the class of their status.", requests)
+  add("dozor_http_requests", "counter", "HTTP responses by status class.", requests)
   add("dozor_http_errors", "counter", "HTTP responses with a status of 500 or more.", errors)
   add(
     "dozor_http_request_duration_seconds",
     "histogram",
-    "Time from a complete request to its response.",
+    "Time from receiving a complete request to sending its response.",
     durations
   )
 end
@@ -176,8 +176,8 @@ local function supervisor_families(add)
     moves[#moves + 1] = { sup.moves, "supervisor", sup.name }
     if sup.left then left[#left + 1] = { sup.left, "supervisor", sup.name } end
   end
-  add("dozor_children", "gauge", "Children by their state.", children)
-  add("dozor_restarts", "counter", "Exits that led to a restart, and moves.", restarts)
+  add("dozor_children", "gauge", "Number of children by state.", children)
+  add("dozor_restarts", "counter", "Child restarts, including moves to another node.", restarts)
   add("dozor_moves", "counter", "Children moved because their node was lost.", moves)
   local failed = 0
   for _, sup in ipairs(node.missed_roots()) do
@@ -189,7 +189,7 @@ local function supervisor_families(add)
     "Root supervisors that gave up or were killed in the last day and are not running.",
     { { failed } }
   )
-  add("dozor_restarts_left", "gauge", "Restarts before a supervisor gives up.", left)
+  add("dozor_restarts_left", "gauge", "Restarts remaining before a supervisor gives up.", left)
 end
 
 local function behavior_families(add)
@@ -205,17 +205,17 @@ local function behavior_families(add)
     end
     return list
   end
-  add("dozor_behavior_processes", "gauge", "Processes by their behaviour.", samples "processes")
+  add("dozor_behavior_processes", "gauge", "Number of processes by behaviour.", samples "processes")
   add(
     "dozor_behavior_messages",
     "gauge",
-    "Messages waiting in the mailboxes of these processes.",
+    "Messages waiting in process mailboxes, by behaviour.",
     samples "messages"
   )
   add(
     "dozor_behavior_memory_bytes",
     "gauge",
-    "Memory of these processes outside the Lua heap, including messages.",
+    "Process memory outside the Lua heap, including messages, by behaviour.",
     samples "bytes"
   )
 end
@@ -240,19 +240,29 @@ function M.text(node_id, plain)
   local fullest = node.processes({ by = "mailbox", limit = 1 }).list[1]
   local function add(...) write_family(out, { ... }, node_id, plain) end
   add("dozor_uptime_seconds", "gauge", "Time since the host started.", { { host.uptime_ms / 1000 } })
-  add("dozor_processes", "gauge", "Processes of this node.", { { host.processes } })
+  add("dozor_processes", "gauge", "Number of processes on this node.", { { host.processes } })
   add("dozor_memory_bytes", "gauge", "Resident memory of the OS process.", { { host.memory_bytes } })
   add("dozor_lua_memory_bytes", "gauge", "Memory used by Lua.", { { lua_bytes } })
-  add("dozor_workers_lost", "counter", "Workers lost to code that did not return.", { { host.workers_lost } })
-  add("dozor_nodes", "gauge", "Nodes of the cluster as this one sees them.", states)
+  add(
+    "dozor_workers_lost",
+    "counter",
+    "Worker threads abandoned because they were stuck.",
+    { { host.workers_lost } }
+  )
+  add("dozor_nodes", "gauge", "Number of cluster nodes by status, as seen from this node.", states)
   add(
     "dozor_fullest_mailbox_messages",
     "gauge",
     "Messages waiting in the fullest mailbox.",
     { { fullest and fullest.mailbox or 0 } }
   )
-  add("dozor_messages_received", "counter", "Messages from other nodes.", { { host.cluster.messages_in } })
-  add("dozor_messages_sent", "counter", "Messages to other nodes.", { { host.cluster.messages_out } })
+  add(
+    "dozor_messages_received",
+    "counter",
+    "Messages received from other nodes.",
+    { { host.cluster.messages_in } }
+  )
+  add("dozor_messages_sent", "counter", "Messages sent to other nodes.", { { host.cluster.messages_out } })
   supervisor_families(add)
   behavior_families(add)
   recorded_families(add)
@@ -271,16 +281,18 @@ end
 ---@return string?
 function M.missing()
   local host = request.ask(core.system(), request.STATS_HOST)
-  if host.cluster.awaits_seeds then return "the node has not joined: it has not reached any of its seeds" end
+  if host.cluster.awaits_seeds then
+    return "the node has not joined the cluster: no seed node has been reached"
+  end
   for _, record in ipairs(require("dozor.cluster").nodes()) do
     if record.id == core.node() and record.status == "draining" then return "the node is draining" end
   end
   local trouble = store.trouble()
-  if trouble then return "nothing can be saved: " .. trouble end
+  if trouble then return "the node cannot save state: " .. trouble end
   local problem = shared.lease_problem(shared.lease())
   if problem then return "the node " .. problem end
   local ended = node.missed_roots()[1]
-  if ended then return ("supervisor %s does not run"):format(ended.path) end
+  if ended then return ("supervisor %s is not running"):format(ended.path) end
   return is_starting(host) and "the script is still starting the service" or nil
 end
 

@@ -16,7 +16,7 @@ local waiting = {}
 
 local function start_answer(node, timeout_ms)
   local pid = spawn.hidden("@answer", {}, { node = node, own_worker = true, timeout_ms = timeout_ms })
-  if not pid then error({ code = "timeout", message = node .. " does not answer" }, 0) end
+  if not pid then error({ code = "timeout", message = node .. " is not responding" }, 0) end
   return pid
 end
 
@@ -69,9 +69,9 @@ function M.at_once(items, work, timeout_ms)
 end
 
 local WHY = {
-  timeout = "does not answer",
+  timeout = "is not responding",
   noconnection = "is not reachable",
-  behavior_not_found = "runs a different version",
+  behavior_not_found = "is running a different version of dozor",
   no_available_node = "is stopping", -- it starts nothing for others then
 }
 
@@ -88,7 +88,7 @@ function M.ask(question, args, only, again)
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if not only or node.id == only or node.name == only or type(only) == "table" and only[node.id] then
       if node.status == "suspect" then
-        silent[#silent + 1] = { node = node.id, why = "does not answer (suspect)" }
+        silent[#silent + 1] = { node = node.id, why = "is not responding (suspect)" }
       else
         wanted[#wanted + 1] = node.id
       end
@@ -108,7 +108,7 @@ function M.ask(question, args, only, again)
       local code = type(err) == "table" and err.code or nil
       silent[#silent + 1] = {
         node = node,
-        why = WHY[code] or "answers with an error: " .. tostring(err),
+        why = WHY[code] or "replied with an error: " .. tostring(err),
         stopping = code == "no_available_node",
       }
     end
@@ -121,7 +121,7 @@ end
 ---@param silent { node: string, why: string }[]
 function M.tell_silent(write, silent)
   for _, node in ipairs(silent) do
-    write(("dozor: %s %s, so it is omitted\n"):format(node.node, node.why))
+    write(("dozor: %s %s, so it is omitted from the results\n"):format(node.node, node.why))
   end
 end
 

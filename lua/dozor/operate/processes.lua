@@ -73,7 +73,7 @@ local function tell_missing(write, found)
   nodes.tell_silent(write, found.silent)
   if found.busy > 0 then
     write(
-      ("dozor: the processes of %s in a long turn are omitted; see dozor dump\n"):format(
+      ("dozor: omitted the processes on %s blocked by a long-running callback; see dozor dump\n"):format(
         text.plural(found.busy, "worker")
       )
     )
@@ -89,7 +89,7 @@ function M.ps(ask)
   else
     ask.out(table_of(options, found.list))
     if found.count > #found.list and options.by ~= "restarts" then
-      ask.out(text.plural(found.count, "process", "processes") .. " in all\n")
+      ask.out(text.plural(found.count, "process", "processes") .. " in total\n")
     end
   end
   tell_missing(ask.err, found)

@@ -419,7 +419,7 @@ function M.metrics()
   local metrics = require "dozor.runtime.metrics"
   if require("dozor.store.client").are_used() then
     local left_ms = core.lease_left_ms()
-    local help = "1 while this node may run durable processes, else 0."
+    local help = "1 if this node's lease allows it to run durable processes, otherwise 0."
     metrics.define("gauge", "dozor_store_lease_valid", { help = help }):set(left_ms > 0 and 1 or 0)
     if left_ms < math.huge then
       help = "Time until this node's lease expires, unless it is renewed."
@@ -500,7 +500,7 @@ function M.check_behavior(name)
   local behaviors = require "dozor.runtime.behaviors"
   if not behaviors.has(name) then
     return {
-      error = ("there is no behaviour '%s'; use the file name without directory and .lua"):format(name),
+      error = ("there is no behaviour '%s'; use the file name without its directory and .lua"):format(name),
     }
   end
   local readable, source, path = pcall(behaviors.changed_file, name)

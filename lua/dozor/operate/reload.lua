@@ -102,13 +102,13 @@ local function restart_all(ask, name, children, before)
     local version = behaviors.get(name).durable and behaviors.get(name).version
     restore(name, before)
     if version and done > 0 and version > (behaviors.get(name).version or 1) then
-      local warning = "the old code cannot read what version %s saves: "
-        .. "such a child stays pending after it next exits"
+      local warning = "the old code cannot read state saved by version %s; "
+        .. "a child with such state will stay pending after its next exit"
       ask.err("  " .. warning:format(version) .. "\n")
     end
-    local outcome = "%d of %d run the new code until they restart; the others run the old code"
+    local outcome = "%d of %d children were switched to the new code; each reverts when it next restarts"
     ask.err("  reload stopped: " .. outcome:format(done, #children) .. "\n")
-    ask.err(("  fix the file, then: dozor reload %s; dozor start %s\n"):format(name, text.quoted(path)))
+    ask.err(("  fix the file, then run: dozor reload %s; dozor start %s\n"):format(name, text.quoted(path)))
     return 1
   end
   for i, child in ipairs(children) do
@@ -127,7 +127,7 @@ local function restart_all(ask, name, children, before)
   end
   local path, why = crashed(watched, LAST_MS)
   if path then return stop_at(path, why, #children) end
-  ask.out(("%s with the new code\n"):format(text.plural(count, "child runs", "children run")))
+  ask.out(("%s restarted with the new code\n"):format(text.plural(count, "child", "children")))
   return 0
 end
 
@@ -152,7 +152,7 @@ function M.reload(ask)
   if changed == 0 then
     local what = modules_changed and "%s itself is unchanged"
       or "nothing has changed in %s or in a loaded module"
-    ask.out(what:format(name) .. "; no child was touched\n")
+    ask.out(what:format(name) .. "; no children were restarted\n")
     return modules_changed and 1 or 0
   end
   local children, silent = children_with(name)
@@ -160,20 +160,20 @@ function M.reload(ask)
     local obstacle = change.obstacle(child.sup, child.id)
     if obstacle then
       restore(name, before)
-      serve.refuse("nothing was changed; %s would not start again: %s", child.path, obstacle)
+      serve.refuse("nothing was changed; %s could not be restarted: %s", child.path, obstacle)
     end
   end
   ask.note("reload", name)
   local loaded = behaviors.get(name)
   if type(loaded) == "function" or behaviors.is_spec(loaded) then
-    ask.out "it is a supervisor spec; running supervisors are unchanged\n"
-    ask.out "  to apply it: dozor restart SUPERVISOR, or for a root supervisor, rerun its script\n"
+    ask.out(("%s is a supervisor spec; running supervisors are unchanged\n"):format(name))
+    ask.out "  to apply it, run dozor restart SUPERVISOR; for a root supervisor, rerun its script\n"
     nodes.ask("settle_behavior", name)
     return 0
   end
   nodes.tell_silent(ask.err, silent)
   if #children == 0 then
-    ask.out "no child runs it; new processes, such as those of new connections, have the new code\n"
+    ask.out "no child uses this behaviour; new processes (such as connections) will use the new code\n"
   end
   local code = #children > 0 and restart_all(ask, name, children, before) or 0
   if #silent > 0 or code ~= 0 then return 1 end

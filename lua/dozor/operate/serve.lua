@@ -117,7 +117,7 @@ function M.run(ask)
   local command = command_of(ask)
   if command then return require("dozor.operate." .. command.file)[command.name](ask) or 0 end
   ask.err(
-    ("dozor: %s does not know the command %s: it runs a different version\n"):format(
+    ("dozor: %s does not support the command %s: it is running a different version of dozor\n"):format(
       core.node(),
       tostring(ask.command)
     )

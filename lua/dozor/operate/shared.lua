@@ -144,7 +144,7 @@ function M.find(word, id)
     want.entry.child = request.ask(want.part, request.CHILD, want.id or want.name)
     unit.holders = nil
     if unit.kind == "named_tree" then return end
-    unit.trouble = "it does not answer"
+    unit.trouble = "the store is not responding"
     local ok, err = pcall(read_unit, unit, holders)
     if not ok then unit.trouble = text.reason(err) end
   end, STORE_MS)
@@ -289,7 +289,9 @@ end
 --- grants the lease as soon as it works.
 function M.lease_problem(lease)
   if not lease or lease.state == "valid" or not lease.is_shared then return end
-  if lease.state == "lapsed" then return "cannot renew its lease; its durable processes and units wait" end
+  if lease.state == "lapsed" then
+    return "cannot renew its lease; its durable processes and shared children are paused"
+  end
   return "has no lease yet" .. (lease.cause and ": " .. lease.cause or "")
 end
 

@@ -157,7 +157,7 @@ function M.shell(ask)
     local answer = run_line(ask, me, worker, table.concat(lines, "\n"), not line)
     failed = failed or answer.failed or answer.ended
     if answer.ended then
-      ask.err "the shell's process has exited; continuing in a new one, without its variables\n"
+      ask.err "the shell process exited; continuing in a new process (variables were lost)\n"
       worker = start(me)
     end
     if not line then return failed and 1 or 0 end

@@ -27,7 +27,7 @@ local function ask_stores(question, args, only)
 end
 
 local function fail_silent(node)
-  error(("the store of %s cannot be read: it %s"):format(text.short(node.node), node.why), 0)
+  error(("cannot read the store of %s: the node %s"):format(text.short(node.node), node.why), 0)
 end
 
 --- The record of a path, with the `node` whose store has it; nil if there is none. Of several private stores
@@ -53,7 +53,7 @@ local function record_of(ask, path, target)
 end
 
 local function must_exist(record, path)
-  return record or serve.refuse("%s has no saved state: dozor state ls", path)
+  return record or serve.refuse("%s has no saved state; see dozor state ls", path)
 end
 
 local MARKS = { always = "always on", stopped = "stopped" }
@@ -68,7 +68,7 @@ local function print_records(ask, list, is_first)
     return
   end
   local rows = { is_first and { "path", "behavior", "version", "bytes", "mark", "next alarm" } or nil }
-  if is_first and list[1].node then rows[1][7] = "store of" end
+  if is_first and list[1].node then rows[1][7] = "node" end
   for _, record in ipairs(list) do
     rows[#rows + 1] = {
       record.path,
@@ -102,7 +102,7 @@ function actions.ls(ask, path)
   if #silent > 0 then return 1 end
   if count > 0 or ask.options.json then return end
   local where = is_named and ask.options.node and " on " .. text.short(ask.options.node) or ""
-  ask.out(("nothing is saved%s\n"):format(where))
+  ask.out(("no saved state%s\n"):format(where))
 end
 
 --- The state of a process of this node, read on its worker. Its mailbox is not waited for. False: it has
@@ -111,11 +111,11 @@ end
 ---@return { behavior: string, state: any, live: true }|false
 function M.live(pid)
   local answer = nodes.at_once({ pid }, process.info, LIVE_MS)[1]
-  if not answer then error("its worker is busy", 0) end
+  if not answer then error("cannot read the live state: the process's worker thread is busy", 0) end
   local info = answer.ok and answer.value
   if not info or not info.worker then return false end
   local reader = spawn.hidden("@inspect", {}, { worker = info.worker, timeout_ms = LIVE_MS })
-  if not reader then error("its worker is busy", 0) end
+  if not reader then error("cannot read the live state: the process's worker thread is busy", 0) end
   local found = process.call(reader, { pid = pid, bytes = LIVE_BYTES }, LIVE_MS)
   return found and { behavior = info.behavior or "(table)", state = found.state, live = true } or false
 end
@@ -151,14 +151,14 @@ function actions.show(ask, word)
   end
   local record = record_of(ask, path, target)
   if not record and not target and not path:find "/" then
-    serve.refuse("%s is not running, so give its full path: dozor state ls", path)
+    serve.refuse("%s is not running, so its full path is required; see dozor state ls", path)
   end
   must_exist(record, path)
   if ask.options.json then return ask.json(record) end
   if record.behavior then
     ask.out(("%s, version %s: %s\n"):format(record.behavior, record.version, show(record.state, "")))
   else
-    ask.out(record.is_damaged and "its saved state is damaged\n" or "no saved state\n")
+    ask.out(record.is_damaged and "the saved state is damaged\n" or "no saved state\n")
   end
   print_extras(ask, record)
 end
@@ -231,7 +231,7 @@ function actions.forget(ask, path)
     change(record, "erase", { path = path })
   end
   ask.note("state forget", path)
-  ask.out(path .. " is forgotten\n")
+  ask.out(("deleted the saved state of %s\n"):format(path))
 end
 
 --- Moves a record's state and alarms: a child at `to` begins with what was saved at `from`.
@@ -265,7 +265,7 @@ local function must_share(folder, askers)
   if own and ("%d:%d"):format(own.dev, own.ino) == askers and uv.fs_access(folder, "W") then return end
   local writable = os.getenv "STATE_DIRECTORY" -- of systemd
   serve.refuse(
-    "the node writes the backup, and cannot write to your %s%s",
+    "the backup is written by the node, which cannot write to %s%s",
     folder,
     writable and "; it can write to " .. writable or ""
   )
@@ -273,10 +273,10 @@ end
 
 function actions.backup(ask, file)
   if not client.may_exist() then
-    serve.refuse("%s has no store: nothing here saves its state", core.node())
+    serve.refuse("%s has no store because none of its processes save state", core.node())
   end
   if file:sub(1, 1) ~= "/" then
-    serve.refuse("the node may run elsewhere: give the absolute path of the file")
+    serve.refuse("the backup path must be absolute, because the node may be on another machine")
   end
   if ask.options.folder then must_share(file:match "^.*/", ask.options.folder) end
   local there = uv.fs_lstat(file)
@@ -299,7 +299,7 @@ function M.state(ask)
   end
   local trouble = action ~= actions.show and client.trouble()
   if trouble then
-    error(("the store of %s does not answer: %s"):format(text.short(core.node()), text.line(trouble)), 0)
+    error(("the store of %s is not responding: %s"):format(text.short(core.node()), text.line(trouble)), 0)
   end
   return action(ask, ask.words[2], ask.words[3])
 end

@@ -46,12 +46,12 @@ local function tell_held(add, sup)
   for _, child in ipairs(sup.stopped and sup.stopped.children or {}) do
     local path = child_path(sup.path, child.id)
     if child.held then
-      add(STOPPED, path, "stopped by hand", hint_about("start", path))
+      add(STOPPED, path, "stopped manually", hint_about("start", path))
     elseif child.failure ~= nil then
       add(
         PENDING,
         path,
-        "stopped; it did not start: " .. cause_of(child),
+        "stopped after failing to start: " .. cause_of(child),
         hint_about("start", path),
         child.since
       )
@@ -65,7 +65,7 @@ local function tell_limit(add, sup)
   add(
     sup.left * 2 < sup.most and NEAR_LIMIT or STOPPED,
     sup.path,
-    ("restarted %s%s, %d left before it gives up"):format(
+    ("restarted children %s%s; %d more allowed before it gives up"):format(
       text.plural(sup.most - sup.left, "time"),
       within,
       sup.left
@@ -89,7 +89,7 @@ local function tell_workers(add, node, found)
     add(
       WORKER_BLOCKED,
       turn.who or turn.pid or node,
-      ("has blocked a worker of %s for %s; the other processes there wait"):format(
+      ("has been blocking a worker on %s for %s; other processes on that worker are waiting"):format(
         node,
         text.duration(turn.ms)
       ),
@@ -99,8 +99,8 @@ local function tell_workers(add, node, found)
   end
   local lost = found.worker_lost
   if not lost then return end
-  local what = ("lost %s to code that did not return"):format(text.plural(found.workers_lost, "worker"))
-  add(WORKER_LOST, node, lost.who and what .. ", last in " .. lost.who or what, nil, lost.timestamp)
+  local what = "abandoned " .. text.plural(found.workers_lost, "stuck worker")
+  add(WORKER_LOST, node, lost.who and what .. ", most recently in " .. lost.who or what, nil, lost.timestamp)
 end
 
 local function last_heartbeat(id)
@@ -122,7 +122,7 @@ local function tell_outside(add, seen)
   add(
     NODE_SILENT,
     text.short(name),
-    ("does not answer; %s is %s"):format(process, state),
+    ("is not responding; %s is %s"):format(process, state),
     hint,
     last_heartbeat(name)
   )
@@ -165,13 +165,13 @@ local function tell_ended(add, answers)
     if is_last and sup.missed then
       local hint = sup.again and hint_about("start", sup.path) or "dozor events"
       if sup.by_hand then
-        add(STOPPED, sup.path, "stopped by hand " .. text.clock(sup.at), hint)
+        add(STOPPED, sup.path, "stopped manually at " .. text.clock(sup.at), hint)
       else
         add(
           GAVE_UP,
           sup.path,
-          ("%s %s: %s"):format(
-            sup.gave_up and "gave up" or "ended",
+          ("%s at %s: %s"):format(
+            sup.gave_up and "gave up" or "exited",
             text.clock(sup.at),
             text.line(text.reason(sup.reason), 80)
           ),
@@ -191,15 +191,20 @@ local function tell_tree(add, all)
   if tree and tree.retry_in_ms then
     local reason = tree.last_failure or tree.last_exit
     local gave_up = type(reason) == "table" and reason.code == "max_restarts_exceeded"
-    local what = ("%s, and starts again in %s: %s"):format(
-      gave_up and "gave up" or "has ended",
+    local what = ("%s and will restart in %s: %s"):format(
+      gave_up and "gave up" or "exited",
       text.duration(tree.retry_in_ms),
       text.line(text.cause(gave_up and reason.cause or reason), 80)
     )
     add(GAVE_UP, all.path, what, hint, tree.down_since)
   elseif not tree then
     local cause = all.first_missing and all.first_missing.cause
-    add(GAVE_UP, all.path, "does not run" .. (cause and ": " .. text.line(text.cause(cause), 80) or ""), hint)
+    add(
+      GAVE_UP,
+      all.path,
+      "is not running" .. (cause and ": " .. text.line(text.cause(cause), 80) or ""),
+      hint
+    )
   elseif tree.status ~= "running" then
     add(PENDING, all.path, "is " .. tree.status, hint)
   end
@@ -210,7 +215,7 @@ local function tell_shared(add, all)
   if all.kind ~= "units" then return tell_tree(add, all) end
   if all.missing > 0 then
     local first = all.first_missing or { path = all.path }
-    local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, and not running yet"
+    local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"
     add(
       PENDING,
       all.path,
@@ -281,7 +286,7 @@ local function collect(answers, silent, outside, telling, all_shared)
       add(
         NODE_SILENT,
         text.short(lost.node),
-        ("lost %s%s"):format(
+        ("lost at %s%s"):format(
           text.clock(lost.at),
           lost.moved > 0
               and ("; %s%s moved in %s"):format(
@@ -303,7 +308,7 @@ local function collect(answers, silent, outside, telling, all_shared)
       add(
         PENDING,
         text.short(answer.node),
-        "has not joined: it has not reached any of its seeds",
+        "has not joined the cluster: no seed node has been reached",
         "dozor logs"
       )
     end
@@ -312,7 +317,7 @@ local function collect(answers, silent, outside, telling, all_shared)
       add(
         GAVE_UP,
         text.short(answer.node),
-        "cannot save: " .. text.line(found.store, 80),
+        "cannot save state: " .. text.line(found.store, 80),
         "dozor logs store_unavailable",
         found.store_since
       )
@@ -332,7 +337,7 @@ local function collect(answers, silent, outside, telling, all_shared)
   end
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if node.status == "draining" and not seen[node.id] then
-      add(DRAINING, text.short(node.id), "is draining: it accepts no new children")
+      add(DRAINING, text.short(node.id), "is draining and not accepting new children")
     end
   end
   table.sort(told, function(a, b)
@@ -417,7 +422,7 @@ local function headline(state, sum)
     text.plural(sum.nodes, "node"),
     text.number(sum.running),
     text.plural(sum.children, "child", "children"),
-    sum.complete and " run" or " run (the count is incomplete)",
+    sum.complete and " running" or " running (the count is incomplete)",
     sum.sleeping > 0 and ", " .. shared.sleeping_text(sum) or ""
   )
 end
@@ -455,7 +460,9 @@ function M.status(ask)
       rows[i] = { "  " .. told[i].subject, told[i].text, told[i].hint or "" }
     end
     ask.out(text.columns(rows))
-    if #told > LINES then ask.out(("  %s more: dozor status --json\n"):format(text.number(#told - LINES))) end
+    if #told > LINES then
+      ask.out(("  %s more; see dozor status --json\n"):format(text.number(#told - LINES)))
+    end
   end
   return sum.state == "down" and 2 or sum.state == "degraded" and 1 or 0
 end

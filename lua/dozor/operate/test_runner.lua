@@ -36,7 +36,8 @@ local started = {} -- the ids of the nodes that it has started
 
 local function ensure_remotely(node, entry)
   if not pcall(core.pack, entry) then
-    local text = "a spec with functions or behaviour tables is ensured only on the node of the test"
+    local text =
+      "a spec with functions or behaviour tables can be ensured only on the node that runs the test"
     return log.warn(text, { supervisor = entry.name })
   end
   local err = process.call(spawn.hidden("@ensure_for_test", {}, { node = node }), entry, "infinity")
@@ -197,14 +198,14 @@ local function run(test)
     if type(msg) == "table" and msg.problem then problem = msg.problem end
     if type(msg) == "table" and msg.ref == ref then
       if msg.reason ~= "normal" and not problem then
-        problem = { text = "the test's process was ended: " .. describe(msg.reason).text }
+        problem = { text = "the test process exited: " .. describe(msg.reason).text }
       end
       return elsewhere or problem
     end
     if core.now() - began > WEEK_MS then
-      problem = { text = "it was still waiting after a week of simulated time" }
+      problem = { text = "the test was still waiting after a week of simulated time" }
     end
-    if cpu_ms() - cpu > REAL_MS then problem = { text = "it was still running after a minute" } end
+    if cpu_ms() - cpu > REAL_MS then problem = { text = "the test was still running after a minute" } end
     if problem and not msg then
       process.kill(pid)
       return elsewhere or problem
@@ -221,7 +222,7 @@ local function tell_failure(problem, logged)
   if problem.at then print(indented(problem.at .. (source and ":  " .. source or ""))) end
   print(indented(problem.text))
   if problem.text:find("available under the simulator", 1, true) then
-    print(indented "On the real clock: dozor test --real-time")
+    print(indented "To use the real clock, run: dozor test --real-time")
   end
   if problem.trace and select(2, problem.trace:gsub("\n", "")) > 1 then print(indented(problem.trace)) end
   local lines = {}

@@ -47,7 +47,8 @@ end
 --- "alarm close at 12:00:00"
 ---@param alarm dozor.operate.Alarm
 function M.alarm(alarm)
-  local tries = alarm.tries and (", postponed after %s"):format(M.plural(alarm.tries, "try", "tries")) or ""
+  local tries = alarm.tries and (", postponed after %s"):format(M.plural(alarm.tries, "attempt", "attempts"))
+    or ""
   return ("alarm %s at %s%s"):format(M.name(alarm.name), M.clock(alarm.at), tries)
 end
 

@@ -10,8 +10,8 @@ local function above(event) return (event.path:gsub("/[^/]*$", "")) end
 local function reason(value) return text.line(text.reason(value), 120) end
 
 local LOSSES = {
-  refused = "its port refuses connections",
-  timeout = "it stopped answering",
+  refused = "connection refused",
+  timeout = "it stopped responding",
   reported = "another node reported it down",
 }
 
@@ -66,12 +66,12 @@ local SAY = {
     return e.pid,
       ("mailbox full at %s, %s dropped"):format(text.plural(e.messages, "message"), text.number(e.dropped))
   end,
-  long_turn = function(e) return e.who or e.pid or "?", "blocks its worker with a long turn" end,
+  long_turn = function(e) return e.who or e.pid or "?", "is blocking its worker in a slow callback" end,
   worker_stuck = function(e)
     return "worker " .. tostring(e.worker),
-      "lost to code that did not return" .. (e.who and " in " .. e.who or "")
+      "abandoned because it was stuck" .. (e.who and " in " .. e.who or "")
   end,
-  store_unavailable = function(e) return text.short(e.node_id), "cannot save: " .. e.cause end,
+  store_unavailable = function(e) return text.short(e.node_id), "cannot save state: " .. e.cause end,
   operator = function(e) return e.user, "ran: " .. e.command .. (e.target and " " .. e.target or "") end,
 }
 

@@ -50,9 +50,9 @@ function M.tree(ask)
   local only = target and target.path
   if target and not target.inner then
     serve.refuse(
-      "%s %s: dozor why %s",
+      "%s %s; see dozor why %s",
       only,
-      target.unit and not target.pid and "does not run" or "is not a supervisor",
+      target.unit and not target.pid and "is not running" or "is not a supervisor",
       text.quoted(only)
     )
   end
@@ -83,7 +83,7 @@ function M.tree(ask)
   end
   for _, all in ipairs(only and {} or all_shared) do
     if not trees[all.path] and not all.is_running then
-      ask.out(("%s  does not run    dozor why %s\n"):format(all.path, text.quoted(all.path)))
+      ask.out(("%s  is not running    dozor why %s\n"):format(all.path, text.quoted(all.path)))
     end
   end
   if #roots + #all_shared == 0 then ask.out "no supervisors\n" end

@@ -63,7 +63,7 @@ local function crashes_of(runs, only)
   return crashes
 end
 
-local WHAT = { child_restarted = "ended", child_stopped = "stopped", child_pending = "is pending" }
+local WHAT = { child_restarted = "exited", child_stopped = "stopped", child_pending = "is pending" }
 
 -- the first call that is in a file: its line is the crash's `source`
 local SOURCE_AT = "\n\t[^%[\n][^:\n]*:(%d+):"
@@ -114,7 +114,7 @@ local function tell_past(out, runs, crashes, with_names)
     if crash then tell_crash(out, crash) end
     if crash and i == 1 then tell_traceback(out, crash) end
     if run.count > 1 then
-      out(("            the same %d times since %s\n"):format(run.count, text.clock(run.since)))
+      out(("            occurred %d times since %s\n"):format(run.count, text.clock(run.since)))
     end
   end
 end
@@ -122,16 +122,16 @@ end
 -- ---------------------------------------------------------------------------------------------- who it is --
 
 local function status_of(child)
-  if child.held then return "stopped by hand" end
+  if child.held then return "stopped manually" end
   if child.status == "running" and child.started_at then
     return "running", " for " .. text.duration(core.wall_ms() - child.started_at)
   end
-  return child.status, child.retry_in_ms and ", next try in " .. text.duration(child.retry_in_ms) or ""
+  return child.status, child.retry_in_ms and ", retrying in " .. text.duration(child.retry_in_ms) or ""
 end
 
 --- "a@h:1: draining; b@h:2: ..." as a line for each.
 local function tell_failure(out, failure)
-  out(("  last try: %s\n"):format(text.line(text.cause(failure))))
+  out(("  last attempt: %s\n"):format(text.line(text.cause(failure))))
   for node in tostring(type(failure) == "table" and failure.nodes or ""):gmatch "[^;]+" do
     out("    " .. text.line(node):gsub("^%s+", "") .. "\n")
   end
@@ -149,7 +149,7 @@ local function tell_orderly_end(out, child, last)
     return
   end
   if last and last.type == "child_stopped" then return end
-  out(("  ended permanently  %s\n"):format(text.line(text.reason(child.last_exit))))
+  out(("  exited and will not be restarted  %s\n"):format(text.line(text.reason(child.last_exit))))
 end
 
 --- The event of a crash comes with the restart; during a backoff only the child's record has the reason. Of
@@ -165,11 +165,11 @@ end
 local function tell_silence(out, child)
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if node.id == child.node and node.status == "suspect" then
-      return out(("  but %s does not answer    dozor status\n"):format(node.name))
+      return out(("  but %s is not responding    dozor status\n"):format(node.name))
     end
   end
   if not nodes.at_once({ child.pid }, process.info, BUSY_MS)[1] then
-    out "  but its worker does not answer; to see what runs there: dozor dump\n"
+    out "  but its worker is not responding; to see what the worker is running: dozor dump\n"
   end
 end
 
@@ -180,19 +180,22 @@ local function explain_unit(target)
   local unit, status = target.unit, target.child.status
   if status == "sleeping" then
     local saved = unit.has_record and "" or "it has no saved state; "
-    return saved .. (unit.alarms and "its next message or alarm" or "its next message") .. " starts it"
+    return saved .. (unit.alarms and "the next message or alarm" or "the next message") .. " will wake it"
   elseif status == "stopped" then
-    return "it has finished or was stopped, and calls to it fail until: dozor start "
+    return "the child has finished or was stopped; calls to it will fail until you run: dozor start "
       .. text.quoted(target.path)
   elseif status == "missing" then
-    return "it is always on, but no node runs it" .. (unit.failure and "" or " yet: dozor status")
+    return "the child is always on, but no node is running it"
+      .. (unit.failure and "" or " yet; see dozor status")
   elseif status == "unreachable" then
     local holder = unit.holder and text.short(unit.holder) or "a node"
-    return holder .. " holds it and does not answer; another node can start it when that lease has ended"
+    return holder
+      .. " owns the child but is not responding; another node can start it once the owner's lease expires"
   elseif status == "unknown" then
-    return "no node that answers runs it, and the store cannot be read: " .. text.line(unit.trouble)
+    return "no responding node is running the child, and the store cannot be read: "
+      .. text.line(unit.trouble)
   elseif status == "restarting" and not unit.id then
-    return "the tree has ended, and its node starts it again after a pause"
+    return "the supervision tree has exited; its node will restart it after a delay"
   end
 end
 
@@ -289,9 +292,11 @@ end
 --- Describes a process without a supervisor.
 local function tell_process(out, target)
   local answer = nodes.at_once({ target.pid }, process.info, 1000)[1]
-  if not answer then return out(("%s  is in a turn that does not end: dozor dump\n"):format(target.path)) end
+  if not answer then
+    return out(("%s  is busy in a long-running callback; see dozor dump\n"):format(target.path))
+  end
   local info = answer.ok and answer.value
-  if not info then return out(("%s has just ended\n"):format(target.path)) end
+  if not info then return out(("%s has just exited\n"):format(target.path)) end
   out(
     ("%s  %s on %s, %s waiting, no supervisor\n"):format(
       target.path,
@@ -317,10 +322,10 @@ local function tell_departed(ask, word)
       if ended then
         local cause = type(ended.reason) == "table" and ended.reason.cause or ended.reason
         ask.out(
-          ("%s  does not run; supervisor `%s` %s %s: %s%s\n"):format(
+          ("%s  is not running; supervisor `%s` %s at %s: %s%s\n"):format(
             word,
             ended.path,
-            ended.gave_up and "gave up" or "ended",
+            ended.gave_up and "gave up" or "exited",
             text.clock(ended.at),
             text.line(text.reason(cause), 120),
             ended.again and "    dozor start " .. text.quoted(ended.path) or ""

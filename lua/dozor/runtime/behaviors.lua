@@ -105,7 +105,7 @@ end
 --- The reason of a raised error, as a process would have it that ends by it.
 local function reason_of(err) return (errors.reason(err, debug.traceback(nil, 2), false)) end
 
-local NOTHING = "%s returns nothing; it has to end with `return` and the behaviour's table"
+local NOTHING = "%s did not return a value; the file must end by returning the behaviour table"
 
 local function load_failed(name, path, err)
   local reason = type(err) == "table" and err or { message = err }
@@ -241,7 +241,7 @@ function M.evaluate(name, fn, ...)
   error(
     core.make_error(
       "init_failed",
-      ("the function '%s' raised: %s"):format(name, tostring(value.message or value.code)),
+      ("the function '%s' raised an error: %s"):format(name, tostring(value.message or value.code)),
       { behavior = name, reason = value }
     ),
     0
@@ -306,7 +306,7 @@ function M.public.register(name, what)
   if core.c_behavior(name) then taken(name) end
   local kind = type(value)
   if kind ~= "string" and kind ~= "table" and kind ~= "function" then
-    check.fail("behavior", "a module's name, a table of callbacks, a supervisor spec or a function", value)
+    check.fail("behavior", "a module name, a table of callbacks, a supervisor spec or a function", value)
   end
   if kind == "table" and not is_spec(value) then check_behavior(("behaviour '%s'"):format(name), value) end
   if kind == "string" then

@@ -47,7 +47,7 @@ local function spawn_spec(name, value)
     error(
       core.make_error(
         "invalid_spec",
-        ("'%s' is neither a behaviour nor a supervisor spec: a spec has children or child_template"):format(
+        ("'%s' is not a behaviour or a supervisor spec: a spec must have children or child_template"):format(
           name
         ),
         { field = "", name = name }
@@ -98,7 +98,7 @@ end
 function M.bind_table(behavior, number, is_unit)
   behaviors.assert_behavior("behaviour table", behavior)
   if behavior.durable ~= nil then
-    local text = "behaviour table: a durable behaviour needs a name; use dozor.behaviors.register"
+    local text = "behaviour table: a durable behaviour must have a name; use dozor.behaviors.register"
     local fields = { argument = "durable", expected = "a behaviour with a name", got = "a table" }
     error(core.make_error("bad_argument", text, fields), 0)
   end

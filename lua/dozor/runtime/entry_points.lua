@@ -43,9 +43,9 @@ end
 local function tell_of_unused(value)
   if type(value) ~= "table" then return end
   if type(value.nodes) == "table" then
-    require("dozor.log").warn "the script returned a cluster config; `dozor up` runs it"
+    require("dozor.log").warn "the script returned a cluster config; run it with `dozor up`"
   elseif type(value.init) == "function" then
-    require("dozor.log").warn "the script returned a behaviour; dozor.spawn or a supervisor starts it"
+    require("dozor.log").warn "the script returned a behaviour; start it with dozor.spawn or a supervisor"
   end
 end
 
@@ -115,14 +115,17 @@ return function(internals)
     end
     for id in missing do
       if not warned and core.now() - began >= WARN_MS then
-        require("dozor.log").warn("the supervisors are waiting for a node that is not up", { node = id })
+        require("dozor.log").warn(
+          "waiting for a node to come up before starting the supervisors",
+          { node = id }
+        )
         warned = true
       end
       process.sleep(LOOK_MS)
     end
     for _, spec in ipairs(supervisors) do
       local ok, err = pcall(require("dozor.supervisor").start, spec)
-      if not ok then return core.shutdown(1, "a supervisor did not start: " .. tostring(err)) end
+      if not ok then return core.shutdown(1, "a supervisor failed to start: " .. tostring(err)) end
     end
   end
 

@@ -28,7 +28,7 @@ function M.text(err)
   if err.message ~= nil then parts[#parts + 1] = tostring(err.message) end
   local dest = err.dest ~= nil and dest_text(err.dest)
   if dest and not tostring(err.message):find(dest, 1, true) then
-    parts[#parts] = ("%s (asked: %s)"):format(parts[#parts], dest)
+    parts[#parts] = ("%s (destination: %s)"):format(parts[#parts], dest)
   end
   if err.reason ~= nil and (err.code == "call_failed" or err.code == "init_failed") then
     local reason = reason_text(err.reason)

@@ -197,8 +197,9 @@ local function refuse(name)
       core.make_error(
         "bad_argument",
         (
-          "uv.%s: dozor runs the loop. Remove the call: a script keeps running while it has active handles, "
-          .. "and dozor.sleep or dozor.await wait for a callback"
+          "uv.%s: remove this call; dozor runs the event loop. "
+          .. "A script keeps running while it has active handles. "
+          .. "To wait for a callback, use dozor.sleep or dozor.await"
         ):format(name)
       ),
       0

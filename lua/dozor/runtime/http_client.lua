@@ -80,9 +80,11 @@ end
 
 local function read_body(request, options)
   local body, method = options.body, options.method
-  if body ~= nil and type(body) ~= "string" then check.fail("body", "a string (for a table: json)", body) end
+  if body ~= nil and type(body) ~= "string" then
+    check.fail("body", "a string (use the json option to send a table)", body)
+  end
   if options.json ~= nil then
-    if body then check.fail("json", "omitted when there is a body", options.json) end
+    if body then check.fail("json", "omitted when body is set", options.json) end
     body = core.json_encode(options.json)
     request.headers["content-type"] = request.headers["content-type"] or "application/json"
   end
@@ -195,7 +197,11 @@ local function transfer(request, deadline)
   )
   if outcome == "timeout" then fail_late(request) end
   if outcome == "cannot_wait" then
-    fail(request, outcome, "a request cannot wait inside a sort, gsub, finaliser or callback")
+    fail(
+      request,
+      outcome,
+      "cannot wait for a response inside table.sort, string.gsub, a finaliser or a callback"
+    )
   end
   return status, head, body, location
 end
@@ -237,7 +243,7 @@ end
 M.handler = nil
 
 local function fail_unanswered(request, why)
-  local how = "answer it with test.http(function(request) return { status = 200 } end)"
+  local how = "stub the response with test.http(function(request) return { status = 200 } end)"
   fail(request, "not_in_simulation", ("%s; %s"):format(why, how))
 end
 
@@ -251,12 +257,12 @@ local function ask_handler(request)
   })
   if not delivered and ok.code == "timeout" then fail_late(request) end
   if not delivered then
-    fail(request, "connect_failed", "the handler of test.http is down: " .. ok.message)
+    fail(request, "connect_failed", "the test.http handler has exited: " .. ok.message)
   end
   if not ok then error(reply, 0) end
-  if not reply then fail_unanswered(request, "the handler of test.http returned no response") end
+  if not reply then fail_unanswered(request, "the test.http handler returned no response") end
   if #reply.body > request.max_body_bytes then
-    local message = "the response's body is larger than max_body_bytes (%d)"
+    local message = "the response body is larger than max_body_bytes (%d)"
     fail(request, "too_large", message:format(request.max_body_bytes))
   end
   return response_of(request, reply.status, reply.headers, reply.body)

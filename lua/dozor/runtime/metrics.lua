@@ -34,7 +34,7 @@ local function key_of(metric, labels)
 end
 
 local function check_labels(metric, labels)
-  if type(labels) ~= "table" then check.fail("labels", "a table of values by name", labels) end
+  if type(labels) ~= "table" then check.fail("labels", "a table that maps label names to values", labels) end
   for name in pairs(labels) do
     if not metric.is_label[name] then
       local known = table.concat(metric.labels, ", ")
@@ -58,7 +58,7 @@ local function series_of(metric, labels)
   local series, refusals = core.metric_series(metric.handle, key)
   metric.series[key] = series
   if refusals == 1 then
-    local text = "a metric has reached max_series; values with new labels are dropped"
+    local text = "a metric has reached max_series; values for new label combinations will be dropped"
     core.log(WARN, text, { "metric" }, { metric.name })
   end
   return series
@@ -148,7 +148,9 @@ local function check_buckets(buckets)
   check_list("buckets", buckets, MAX_BUCKETS)
   for i, bound in ipairs(buckets) do
     check_finite("a bucket", bound)
-    if i > 1 and bound <= buckets[i - 1] then check.fail("a bucket", "larger than the one before", bound) end
+    if i > 1 and bound <= buckets[i - 1] then
+      check.fail("a bucket", "larger than the previous bucket", bound)
+    end
   end
 end
 
@@ -167,7 +169,7 @@ end
 ---@param options? dozor.MetricOptions
 function M.define(kind, name, options)
   if type(name) ~= "string" or not name:find(NAME) then
-    check.fail("name", "made of letters, digits and _", name)
+    check.fail("name", "a string of letters, digits and _", name)
   end
   options = check.options(
     "options",
@@ -186,7 +188,9 @@ function M.define(kind, name, options)
   local about = { type = kind, help = options.help, labels = labels, buckets = buckets }
   local handle, first =
     core.metric_define(name, core.json_encode(about), kind == "histogram" and #buckets + 2 or 1, most)
-  if not handle then check.fail("name", "one of the 1000 metrics that a host may have", name) end
+  if not handle then
+    check.fail("name", "the name of an existing metric (the limit of 1000 metrics has been reached)", name)
+  end
   first = core.json_decode(first)
   if signature(first) ~= signature(about) then
     check.fail("the metric " .. name, signature(first) .. ", as it was first defined", kind)

@@ -62,7 +62,7 @@ end
 --- returns nil and the upvalue's name.
 local function pack(fn)
   local ok, code = pcall(string.dump, fn)
-  if not ok then return nil, "a function in C" end
+  if not ok then return nil, "a C function" end
   local packed = { code = code, locals = {} }
   for i = 1, 255 do
     local name, value = debug.getupvalue(fn, i)
@@ -70,7 +70,7 @@ local function pack(fn)
     local kind = type(value)
     local module = kind == "table" and module_name(value)
     if not module and kind ~= "nil" and kind ~= "boolean" and kind ~= "number" and kind ~= "string" then
-      return nil, ("its local '%s'"):format(name)
+      return nil, ("the upvalue '%s'"):format(name)
     end
     packed.locals[i] = { module = module or nil, value = not module and value or nil }
   end
@@ -89,10 +89,7 @@ end
 local function absent(name, why)
   return function(wanted)
     if wanted ~= name then return nil end
-    return ("\n\tpackage.preload['%s'] stays on the script's worker: other workers cannot have %s"):format(
-      name,
-      why
-    )
+    return ("\n\tpackage.preload['%s'] exists only on the script's worker: cannot copy %s"):format(name, why)
   end
 end
 
@@ -302,7 +299,7 @@ function M.every_worker(what)
       check.fail("what", "a function that can be copied to other workers (cannot copy " .. why .. ")", what)
     end
   else
-    check.fail("what", "a module's name or a function", what)
+    check.fail("what", "a module name or a function", what)
   end
   runs = runs + 1
   set_everywhere(("run:%s %d"):format(core.self(), runs), packed)

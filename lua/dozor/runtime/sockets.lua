@@ -48,7 +48,9 @@ local function close(sock) return sock:close() end
 
 local function new_state(sock)
   local methods = original(sock)
-  if not methods then core.raise "calling a socket's method on something else; use ':' and not '.'" end
+  if not methods then
+    core.raise "socket method called on a value that is not a socket; use ':' instead of '.'"
+  end
   methods.settimeout(sock, 0)
   states[sock] = { block = -1, total = -1, input = "", at = 1 }
   return states[sock]
@@ -58,8 +60,8 @@ end
 local function use(sock)
   local state = states[sock] or new_state(sock)
   if not state.waiter then return state end
-  local message = "process %s is waiting on this socket; give each process a connection of its own, "
-    .. 'or share connections with the behaviour "pool"'
+  local message = "process %s is already waiting on this socket; give each process its own connection, "
+    .. 'or share connections through the "pool" behaviour'
   error(core.make_error("socket_busy", message:format(state.waiter.pid), { code = "socket_busy" }), 0)
 end
 
@@ -72,8 +74,8 @@ end
 local function constructor(create)
   return function(...)
     if core.simulated then
-      local message = "tests and simulations have no sockets; replace the module that uses them with "
-        .. "test.stub, or run dozor test --real-time"
+      local message = "sockets are unavailable in tests and simulations; replace the module that uses them "
+        .. "with test.stub, or run dozor test --real-time"
       error(core.make_error("not_in_simulation", message), 0)
     end
     return adopt(create(...))

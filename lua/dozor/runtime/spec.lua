@@ -22,7 +22,7 @@ local function own(fields)
     error(
       core.make_error(
         "invalid_spec",
-        "a supervisor or child spec cannot have a function as __index: its fields cannot be listed",
+        "a supervisor or child spec cannot use an __index function, because its fields must be enumerable",
         { field = "" }
       ),
       0

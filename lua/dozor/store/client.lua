@@ -37,7 +37,7 @@ M.directory, M.file_name, M.shared = location.directory, location.file_name, loc
 --- The message that asks "$store" why it does not work.
 M.TROUBLE = "?"
 --- The cause while "$store" waits for its agent's first answer. It answers nobody until then.
-M.OPENING = "the agent has not opened the store yet"
+M.OPENING = "the store has not been opened yet"
 
 local function ask(dest, message, timeout_ms)
   local answer, given = call(dest, message, timeout_ms)
@@ -319,13 +319,13 @@ local function submit(queue, name, a, b, c, d, e, f, g, request_id, reply)
   return batch.results[place]
 end
 
-local LOCKED = "a record is locked by another session of the database"
+local LOCKED = "a record is locked by another database session"
 
 local function is_locked(name, value) return value == operations.LOCKED and operations.WRITES[name] end
 
 --- Repeats an operation until nobody else has its record locked.
 local function outwait_lock(name, key, ...)
-  log.warn(LOCKED .. "; its process waits", { record = key })
+  log.warn(LOCKED .. "; the process that owns it is waiting", { record = key })
   while true do
     core.give_way(true)
     core.sleep(LOCKED_PAUSE_MS)

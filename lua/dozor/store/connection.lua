@@ -131,7 +131,7 @@ local function watch(self)
     if self.looks * LOOK_MS <= M.SILENT_MS or self.cause then return end
     process.cast(
       "$store",
-      { message = ("the agent has not answered for %g s"):format(M.SILENT_MS / 1000), silent = true }
+      { message = ("the store agent has not responded for %g s"):format(M.SILENT_MS / 1000), silent = true }
     )
   end)
 end
@@ -155,7 +155,9 @@ function M.behavior.init()
   self.cause = cause or nil
   self.timer = uv.new_timer()
   pipe:read_start(function(failure, part)
-    if failure or not part then core.exit { code = "store_unavailable", message = "the agent has ended" } end
+    if failure or not part then
+      core.exit { code = "store_unavailable", message = "the store agent has exited" }
+    end
     self.looks = self.looks and 0
     input:put(part)
     for bytes in frame.next, input do

@@ -47,7 +47,7 @@ end
 function M.decode(value)
   local behavior, version, known, fields = unpack(core.unpack(value), 1, 4)
   if type(behavior) ~= "string" or type(version) ~= "number" or type(known) ~= "table" then
-    error("the record is damaged: it is not a saved state", 0)
+    error("the record is damaged: it does not contain a valid saved state", 0)
   end
   return { behavior = behavior, version = version, known = known, fields = fields }
 end
@@ -74,7 +74,11 @@ function M.refusal(key, saved, name, behavior)
   end
   local version = behavior.version or 1
   if saved.version <= version then return end
-  local text = ("%s was saved by version %s, and this is version %s"):format(key, saved.version, version)
+  local text = ("%s was saved by version %s of the behaviour, but this node has version %s"):format(
+    key,
+    saved.version,
+    version
+  )
   return { code = "saved_by_newer", message = text }
 end
 
@@ -121,7 +125,7 @@ function M.value(layout, state)
   if not names then return pack(state, "state", layout.head) end
   if type(state) ~= "table" then
     error(
-      ("a state with durable fields must stay a table, but the callback returned a %s"):format(type(state)),
+      ("a state with durable fields must remain a table, but the callback returned a %s"):format(type(state)),
       0
     )
   end
@@ -149,12 +153,12 @@ function M.check_size(key, layout, state, value, has_warned)
   if #value <= WARN_BYTES or has_warned and #value <= MAX_BYTES then return has_warned end
   local field = largest_field(layout, state)
   if #value > MAX_BYTES then
-    local text = "the saved state of %s has %d bytes, most of them in %s; the limit is 1 MiB"
+    local text = "the saved state of %s is %d bytes, mostly in %s; the limit is 1 MiB"
     text = text:format(key, #value, field or "one value")
     error(core.make_error("too_large", text, { bytes = #value, field = field }), 0)
   end
   log.warn(
-    "a large state is rewritten in full on every change",
+    "a saved state is large, and every change rewrites all of it",
     { record = key, bytes = #value, largest_field = field }
   )
   return true

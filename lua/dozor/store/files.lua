@@ -58,7 +58,7 @@ local function lock(path, shared)
   local deadline = posix.now_ms() + LOCK_MS
   while C.flock(fd, (shared and LOCK_SH or LOCK_EX) + LOCK_NB) ~= 0 do
     if ffi.errno() ~= posix.EWOULDBLOCK then fail(true, "%s: %s", path, posix.error_text()) end
-    if posix.now_ms() > deadline then fail(true, "%s: another host uses this store", path) end
+    if posix.now_ms() > deadline then fail(true, "%s: the store is in use by another host", path) end
     posix.sleep(20)
   end
   return fd
@@ -116,7 +116,7 @@ end
 -- ------------------------------------------------------------------------------------------------- checks --
 
 local function refuse_deleted(path)
-  if not size_of(path) then fail(true, "%s: was deleted while in use", path) end
+  if not size_of(path) then fail(true, "%s: the file was deleted while in use", path) end
 end
 
 --- To SQLite an empty file is a new one. The lock file is empty, too, until the store has been opened once.
@@ -124,7 +124,7 @@ local function refuse_truncated(path)
   if size_of(path) ~= 0 or size_of(path .. ".lock") == 0 then return end
   fail(
     true,
-    "%s: is empty, but had records before. Restore a backup, or delete it to start with no state",
+    "%s: the file is empty but once had records. Restore a backup, or delete the file to start with no state",
     path
   )
 end
@@ -133,8 +133,8 @@ local function refuse_foreign_log(store)
   local path = store.path
   if (size_of(path .. "-wal") or 0) == 0 or size_of(path) == 0 then return end
   if has_stamp(store.fd, noted_stamp(store.lock)) then return end
-  local text = "%s-wal: has the last commits of an earlier %s, and would corrupt this one. "
-    .. "If you have put a backup in its place, delete %s-wal; `dozor state restore` does both"
+  local text = "%s-wal: this log belongs to an earlier copy of %s and would corrupt the current one. "
+    .. "If you restored a backup manually, delete %s-wal (`dozor state restore` does this for you)"
   fail(true, text, path, path:match "[^/]*$", path)
 end
 
@@ -143,13 +143,13 @@ local function refuse_replaced(path, opened)
   refuse_deleted(path)
   local now = uv.fs_stat(path)
   if now and now.ino == opened.ino and now.dev == opened.dev then return end
-  fail(true, "%s: was replaced while in use", path)
+  fail(true, "%s: the file was replaced while in use", path)
 end
 
 local function check_records_file(store)
   refuse_replaced(store.path, store.stat)
   if has_stamp(store.fd, store.stamp) then return end
-  fail(true, "%s: was overwritten while in use", store.path)
+  fail(true, "%s: the file was overwritten while in use", store.path)
 end
 
 --- SQLite has the other files open from the first commit on.
@@ -187,10 +187,10 @@ local function check_neighbours(settings)
     local other = directory .. "/" .. name
     if name:find "%.db$" and not is_in_use(other) and has_saved_state(other, settings.prefix) then
       local text = ("%s does not exist, but %s has saved state. "):format(settings.path, other)
-        .. "To continue from that, stop this host and run: "
+        .. "To use that state, stop this host and run: "
         .. ("dozor state restore %s --store %s"):format(other, settings.path)
       if other == settings.path_without_node then
-        fail(true, "%s. To start with no state, move it away", text)
+        fail(true, "%s. To start with no state, move that file to another directory", text)
       end
       io.stderr:write(text, "\n")
     end
@@ -286,7 +286,7 @@ function M.back_up(settings, is_cancelled)
   copy(sqlite.open(settings), file, function(partial)
     if is_cancelled() then fail(true, "the backup was cancelled") end
     if (size_of(file) or 0) > 0 then
-      fail(true, "%s: was created by another process in the meantime", file)
+      fail(true, "%s: another process created the file during the backup", file)
     end
     must(file, uv.fs_rename(partial, file))
   end)
@@ -315,7 +315,7 @@ function M.restore(backup, path)
   local owner = must(directory_of(path), uv.fs_stat(directory_of(path)))
   local target, aside = uv.fs_stat(path), nil
   if target and target.ino == source.ino and target.dev == source.dev then
-    fail(true, "%s: is the store itself, not a backup", backup)
+    fail(true, "%s: this file is the store itself, not a backup", backup)
   end
   local function give_to_owner(file) -- root restores for the user of a service
     if uv.getuid() == 0 then must(file, uv.fs_lchown(file, owner.uid, owner.gid)) end

@@ -60,7 +60,7 @@ function start_agent(s)
   s.agent = agent
   pipe:read_start(function(failure, part)
     if s.agent ~= agent then return end
-    if failure or not part then return drop_agent(s, "the lease agent has ended") end
+    if failure or not part then return drop_agent(s, "the lease agent has exited") end
     input:put(part)
     for bytes in frame.next, input do
       if s.agent == agent then on_frame(s, buffer.decode(bytes)) end
@@ -69,7 +69,7 @@ function start_agent(s)
 end
 
 local function on_timeout(s)
-  local cause = ("the store has not answered for %g s"):format(M.TIMEOUT_MS / 1000)
+  local cause = ("the store has not responded for %g s"):format(M.TIMEOUT_MS / 1000)
   if s.agent.is_ready or core.now() - s.agent.started_ms > CONNECT_MS then return drop_agent(s, cause) end
   finish(s, { message = cause })
 end

@@ -69,7 +69,7 @@ end
 ---@param format integer|false
 function M.check_format(store, format)
   if format == M.FORMAT then return end
-  local text = "%s: the store has format %s, and this version of dozor supports only format %d"
+  local text = "%s: the store has format %s, but this version of dozor supports only format %d"
   error({ message = text:format(store, format or "none", M.FORMAT), fatal = true }, 0)
 end
 
@@ -79,7 +79,7 @@ end
 ---@param expected string? nil: the host has not seen a store yet
 function M.check_id(store, id, expected)
   if not expected or id == expected then return end
-  local text = "%s: was replaced while in use (the store's id was %s, and is now %s)"
+  local text = "%s: the store was replaced while in use (its id changed from %s to %s)"
   error({ message = text:format(store, expected, id), fatal = true }, 0)
 end
 

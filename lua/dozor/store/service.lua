@@ -21,7 +21,7 @@ local STARTS = 10 -- of an agent that is killed again and again before it has op
 --- Reports that the store does not work. The agent tries again; a fatal error ends the host.
 local function failed(s, why)
   if why.fatal then
-    log.error("the store is lost", { cause = why.message })
+    log.error("the store has failed permanently; shutting down", { cause = why.message })
     runtime_settings.fixed("store_lost", function() return why.message end)
     core.shutdown(1)
     core.exit { code = "store_unavailable", message = why.message }
@@ -52,10 +52,10 @@ local function start_agent(s)
     s.pipe:read_start(function(failure, part)
       if refused then return end -- it has ended after that
       if failure or not part then
-        if s.open then core.exit { code = "store_unavailable", message = "the agent has ended" } end
+        if s.open then core.exit { code = "store_unavailable", message = "the store agent has exited" } end
         refused = true
         s.pipe:close()
-        return done { message = "the agent has ended before it opened the store", ended = true }
+        return done { message = "the store agent exited before opening the store", ended = true }
       end
       input:put(part)
       for bytes in frame.next, input do
@@ -100,7 +100,7 @@ function M.init()
     if ok then return s end
     if type(err) ~= "table" or not err.ended then break end
   end
-  log.error("the store cannot be opened", { cause = err.message or tostring(err) })
+  log.error("cannot open the store", { cause = err.message or tostring(err) })
   core.shutdown(1)
   error({ code = "store_unavailable", message = err.message or tostring(err) }, 0)
 end
@@ -176,8 +176,8 @@ function M.backup(file)
   end)
   local bytes = frame.next(input)
   local answer = bytes and buffer.decode(bytes)
-    or { message = "its agent was killed, and may have left " .. file .. ".partial-*" }
-  if answer ~= true then return ("no backup in %s: %s"):format(file, answer.message) end
+    or { message = ("the backup process was killed; delete any leftover %s.partial-* files"):format(file) }
+  if answer ~= true then return ("cannot back up to %s: %s"):format(file, answer.message) end
 end
 
 return M

@@ -343,7 +343,7 @@ end
 function M.open(settings)
   local found, loaded = pcall(ffi.load, "libsqlite3.so.0")
   if not found then
-    error({ message = "a store needs SQLite (Debian's libsqlite3-0): " .. loaded, fatal = true }, 0)
+    error({ message = "cannot load the SQLite library (Debian: libsqlite3-0): " .. loaded, fatal = true }, 0)
   end
   lib = lib or loaded
   local self = setmetatable({

@@ -1,5 +1,5 @@
 # docker build -t @NAME@ . && docker run --rm --network host -v @NAME@:/@NAME@/dozor-state @NAME@
-# The volume has what processes save. `dozor` is the image that dozor's own Dockerfile makes.
+# The volume contains the saved state. The base image `dozor` is built from the Dockerfile in dozor's repository.
 FROM dozor
 COPY . /@NAME@
 WORKDIR /@NAME@

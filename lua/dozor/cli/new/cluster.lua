@@ -8,7 +8,7 @@ for i, name in ipairs { "a", "b", "c" } do
     id = ("%s@127.0.0.1:%d"):format(name, FIRST_NODE_PORT + i - 1),
     script = "main.lua",
     args = { tostring(FIRST_HTTP_PORT + i - 1) },
-    restart = true, -- a node that dies is started again
+    restart = true, -- restart a node if it dies
   }
 end
 

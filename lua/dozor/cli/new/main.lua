@@ -1,15 +1,15 @@
---- main.lua - starts @NAME@. It is the same on a laptop and on every machine of a cluster.
+--- main.lua - starts @NAME@. The same script runs on a laptop and on every node of a cluster.
 --- Run: dozor run main.lua [PORT]
 
 local dozor = require "dozor"
 
-local host = os.getenv "HTTP_HOST" or "127.0.0.1" -- 0.0.0.0 lets other machines in
+local host = os.getenv "HTTP_HOST" or "127.0.0.1" -- use 0.0.0.0 to accept remote connections
 local port = tonumber(arg[1]) or 8080
 
--- All nodes share the pages. If a node is lost, its pages continue on the others.
+-- The pages are spread across all nodes. If a node is lost, its pages restart on the remaining nodes.
 dozor.supervisor.ensure "pages"
 
--- Each node has a web server of its own.
+-- Each node runs its own web server.
 dozor.supervisor.start {
   node_selector = "local",
   children = {
@@ -17,4 +17,4 @@ dozor.supervisor.start {
   },
 }
 
-print(("@NAME@ is open: curl 'localhost:%d/news?visitor=Ann'"):format(port))
+print(("@NAME@ is ready. Try: curl 'localhost:%d/news?visitor=Ann'"):format(port))

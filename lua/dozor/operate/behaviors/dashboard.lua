@@ -28,7 +28,7 @@ local POLICY = "default-src 'none'; script-src 'self'; style-src 'self'; img-src
   .. "connect-src 'self'; frame-ancestors 'none'"
 local GATHER_MS = 200 -- events within this time are sent together
 
-local REFUSED = "this dashboard needs its key: open the address with ?key=..., or run `dozor dashboard`\n"
+local REFUSED = "this dashboard requires a key: add ?key=... to the URL, or run `dozor dashboard`\n"
 
 local response = dozor.http.response
 

@@ -22,7 +22,7 @@ function M.init() return {} end
 
 function M.handle_call(request)
   if request.method ~= "GET" and request.method ~= "HEAD" then
-    return dozor.http.response { status = 405, headers = { allow = "GET" }, body = "only GET\n" }
+    return dozor.http.response { status = 405, headers = { allow = "GET" }, body = "only GET is supported\n" }
   end
   if request.path == "/metrics" then
     local accept = request.headers and request.headers.accept

@@ -236,7 +236,9 @@ function questions.why(query)
   local saved = node and nodes.ask("saved_text", found.path, node, true)[1]
   saved = saved and saved.value
   if saved and #saved > SAVED_BYTES then
-    saved = saved:sub(1, SAVED_BYTES) .. "\n... the rest: dozor state show " .. text.quoted(found.path)
+    saved = saved:sub(1, SAVED_BYTES)
+      .. "\n... truncated; for the full state: dozor state show "
+      .. text.quoted(found.path)
   end
   local info = known and known.ok and known.value or nil
   return { found = found, info = info, saved = saved, text = answer.text }
@@ -301,18 +303,18 @@ local function serve_at(address, behavior, key)
   local ok, result = pcall(M.listen, address, behavior, { { key = key, server = core.self() } })
   if not ok then
     log.error(
-      ("the %s %s not served"):format(behavior, behavior == "metrics" and "are" or "is"),
+      behavior == "metrics" and "cannot start the metrics endpoint" or "cannot start the dashboard",
       { address = address, cause = tostring(result) }
     )
   elseif behavior == "dashboard" and not key then
     log.warn(
-      "the dashboard refuses all requests: set DOZOR_DASHBOARD_KEY, or use `dozor dashboard`",
+      "the dashboard has no key and refuses all requests; set DOZOR_DASHBOARD_KEY or use `dozor dashboard`",
       { address = result }
     )
   elseif behavior == "dashboard" then
-    log.info("the dashboard is served", { address = "http://" .. result .. "/" })
+    log.info("dashboard listening", { address = "http://" .. result .. "/" })
   elseif address:find ":0$" then
-    log.info("the metrics are served", { address = result })
+    log.info("metrics endpoint listening", { address = result })
   end
 end
 

@@ -1,4 +1,4 @@
---- page.lua - one page. It greets its visitors and counts them.
+--- page.lua - a page that greets its visitors and counts them.
 ---
 ---     call { visitor = name }   -> a greeting
 ---     call "count"              -> the number of visitors so far
@@ -11,7 +11,7 @@ end
 
 function M.handle_call(msg, page)
   if msg == "count" then return page.count end
-  local visitor = msg.visitor:upper() -- without a name the page crashes and restarts, and nothing is lost
+  local visitor = msg.visitor:upper() -- a missing name crashes the page, which restarts with its count
   page.count = page.count + 1
   return ("Hello %s, you are visitor %d of %s.\n"):format(visitor, page.count, page.name)
 end

@@ -29,16 +29,16 @@ function sentence(now) {
   const since = now.since ? ` since ${clock(now.since)} (${duration(now.time - now.since)})` : ''
   return h('div', { class: `state-of-all ${now.state}`, role: 'status' }, sign(now.state), h('b', {}, WORDS[now.state] + since),
     h('span', {}, `${number(now.up)} of ${plural(now.nodes_known, 'node')} up`),
-    h('span', {}, `${number(now.running)} of ${plural(now.children, 'child', 'children')} ${now.children === 1 ? 'runs' : 'run'}`))
+    h('span', {}, `${number(now.running)} of ${plural(now.children, 'child', 'children')} running`))
 }
 
 function head() {
   const now = state.now
-  const how = state.fault ? 'no answer' : state.live ? 'live' : 'connecting'
+  const how = state.fault ? 'not responding' : state.live ? 'live' : 'connecting'
   return h('header', { key: 'head', class: 'head-of-page' },
     h('a', { class: 'logo', href: '#' }, h('img', { src: 'icon.svg', alt: '', width: 26, height: 26 }), 'dozor'),
     now && sentence(now),
-    h('span', { class: `how ${how === 'live' ? 'ok' : 'off'}`, title: now ? `as ${now.node} sees it` : '' }, h('i', { 'aria-hidden': 'true' }), how,
+    h('span', { class: `how ${how === 'live' ? 'ok' : 'off'}`, title: now ? `as seen from ${now.node}` : '' }, h('i', { 'aria-hidden': 'true' }), how,
       now && h('span', { class: 'dim' }, ` on ${short(now.node)}`)))
 }
 
@@ -52,7 +52,7 @@ function fault() {
 }
 
 function page() {
-  if (state.now) document.title = state.fault ? 'dozor: no answer' : state.now.state === 'fine' ? 'dozor' : `${WORDS[state.now.state]} – dozor`
+  if (state.now) document.title = state.fault ? 'dozor: not responding' : state.now.state === 'fine' ? 'dozor' : `${WORDS[state.now.state]} – dozor`
   return [head(), tabs(), fault(),
     state.now && h('main', { key: 'main', class: state.fault ? 'old' : '' }, VIEWS[view](render)),
     state.now && panel(render)]

@@ -44,10 +44,10 @@ async function call(path, options) {
   try {
     answer = await fetch(path, { signal: AbortSignal.timeout(PATIENCE_MS), headers: { authorization: `Bearer ${key}` }, ...options })
   } catch (error) {
-    throw new Error(error.name === 'TimeoutError' ? 'the node does not answer' : 'the node cannot be reached')
+    throw new Error(error.name === 'TimeoutError' ? 'the node is not responding' : 'the node cannot be reached')
   }
   if (answer.ok) return answer.json()
-  throw new Error(answer.status === 403 ? (await answer.text()).trim() : `the node answered ${answer.status} ${answer.statusText}`)
+  throw new Error(answer.status === 403 ? (await answer.text()).trim() : `the node responded with ${answer.status} ${answer.statusText}`)
 }
 
 const words = query => new URLSearchParams(Object.entries(query).filter(([, value]) => value !== undefined && value !== '')).toString()

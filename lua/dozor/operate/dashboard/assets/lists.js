@@ -105,7 +105,7 @@ const lanes = () => h('div', { class: 'lanes' },
 
 export function events(render) {
   return h('section', { key: 'events', class: 'wide' },
-    !state.events ? loading() : state.events.length === 0 ? empty('Nothing has happened in the last day.') : [lanes(), h('ol', { class: 'events all' }, newest(gradually(Math.min(500, state.events.length), render)))])
+    !state.events ? loading() : state.events.length === 0 ? empty('No events in the last 24 hours.') : [lanes(), h('ol', { class: 'events all' }, newest(gradually(Math.min(500, state.events.length), render)))])
 }
 
 const LEVEL = /\b(ERROR|WARN|error|warn)\b/
@@ -127,7 +127,7 @@ export function logView(render) {
   }
   const several = list(state.now?.nodes).length > 1
   return h('section', { key: 'log', class: 'wide' },
-    h('label', { class: 'search' }, 'Lines containing ', h('input', { type: 'search', key: log.query.of, value: log.query.of, placeholder: 'a child, a process, a word',
+    h('label', { class: 'search' }, 'Lines containing ', h('input', { type: 'search', key: log.query.of, value: log.query.of, placeholder: 'child, process or text',
       onchange: event => log.change({ of: event.target.value.trim() }, render) })),
     log.fault && !log.answer ? empty(log.fault) : !log.answer ? loading() : lines.length === 0 ? empty('No matching log lines.')
       : h('ol', { class: 'log', tabindex: 0 }, lines.slice(-gradually(lines.length, render)).map(entry => {

@@ -13,19 +13,19 @@ function troubles(now) {
   return h('ul', { class: 'told' }, told.slice(0, 12).map(item => {
     const inside = [sign(item.degrades ? 'degraded' : 'note'), h('b', {}, item.subject), h('span', { class: 'text' }, item.text)]
     return h('li', { class: item.degrades ? 'warn' : '' }, item.path ? whyLink(item.path, inside, h('span', { class: 'go' }, 'why?')) : h('span', { class: 'row' }, inside))
-  }), told.length > 12 && h('li', { class: 'more' }, `${number(told.length - 12)} more: dozor status --json`))
+  }), told.length > 12 && h('li', { class: 'more' }, `${number(told.length - 12)} more; see dozor status --json`))
 }
 
 // ------------------------------------------------------------------------------------------------------------------ nodes --
 
-const WORDS = { up: 'up', suspect: 'suspect', draining: 'draining', silent: 'no answer', lost: 'lost' }
+const WORDS = { up: 'up', suspect: 'suspect', draining: 'draining', silent: 'not responding', lost: 'lost' }
 
 const LEASES = { valid: 'lease valid', lapsed: 'lease not renewed', waiting: 'waiting for a lease' }
 
 function nodeCard(node, all) {
   const gone = node.status === 'lost'
   const facts = gone
-    ? [h('p', {}, `lost ${clock(node.since)}, ${duration(Math.max(0, state.now.time - node.since))} ago`),
+    ? [h('p', {}, `lost at ${clock(node.since)}, ${duration(Math.max(0, state.now.time - node.since))} ago`),
         h('p', {}, node.moved > 0 ? `${node.more ? 'at least ' : ''}${plural(node.moved, 'child', 'children')} moved in ${duration(node.moved_ms)}` : String(node.reason || ''))]
     : [h('p', {}, node.processes === undefined ? node.why || ' ' : `${plural(node.processes, 'process', 'processes')}, ${bytes(node.memory_bytes)}`),
         h('p', {}, node.uptime_ms === undefined ? ' ' : `up for ${duration(node.uptime_ms)}${node.workers_lost > 0 ? `, ${plural(node.workers_lost, 'worker')} lost` : ''}`),
@@ -52,7 +52,7 @@ function childRow(tree, child, index) {
 }
 
 function troubledRow(tree, child) {
-  const how = child.held ? 'stopped by hand' : child.status + (child.retry_in_ms ? `, next try in ${duration(child.retry_in_ms)}` : '')
+  const how = child.held ? 'stopped manually' : child.status + (child.retry_in_ms ? `, retrying in ${duration(child.retry_in_ms)}` : '')
   return h('div', { key: child.id, class: 'child', role: 'listitem' }, whyLink(`${tree.path}/${escape(child.id)}`,
     sign(child.status), h('b', {}, child.id), h('span', { class: 'text' }, how, child.cause && `: ${child.cause}`)))
 }
@@ -114,7 +114,7 @@ function supervisor(tree, below, render) {
         h('svg', { viewBox: '0 0 16 16', 'aria-hidden': 'true' }, h('path', { d: 'M6 4l4 4-4 4' }))),
       whyLink(tree.path, h('b', {}, depth ? decodeURIComponent(tree.path.split('/').pop()) : tree.path)),
       h('span', { class: 'what' }, `${tree.strategy.replaceAll('_', ' ')}${placeOf(tree)}`),
-      h('span', { class: `count ${running < count ? 'less' : ''}` }, running === count ? `${plural(count, 'child runs', 'children run')}` : `${number(running)} of ${number(count)} run`),
+      h('span', { class: `count ${running < count ? 'less' : ''}` }, running === count ? `${plural(count, 'child', 'children')} running` : `${number(running)} of ${number(count)} running`),
       shareBar(tree.by_node, tree.count)),
     !isOpen && troubled.length > 0 && h('div', { class: 'children', role: 'list' }, troubled.map(child => troubledRow(tree, child))),
     isOpen && h('div', { class: 'children', role: few.length > 0 ? 'list' : undefined }, inside),
@@ -123,7 +123,7 @@ function supervisor(tree, below, render) {
 
 function supervisors(now, render) {
   const trees = list(now.supervisors)
-  if (trees.length === 0) return empty('No supervisor is running. dozor.supervisor.ensure starts one.')
+  if (trees.length === 0) return empty('No supervisor is running. Start one with dozor.supervisor.ensure.')
   const below = new Set(trees.map(tree => tree.path))
   return h('ul', { class: 'sups' }, trees.map(tree => supervisor(tree, below, render)))
 }
@@ -145,7 +145,7 @@ function bars(items, label, figure, kind, scale) {
     return h('rect', { key: i, class: kind, x: i * step + 0.5, width: step - 1, y: LANE - 1 - height, height }, h('title', {}, title))
   }
   return h('div', { class: 'lane' }, h('span', {}, label), h('b', {}, figure),
-    h('svg', { viewBox: `0 0 ${WIDTH} ${LANE}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${label} in the last day: ${figure}` },
+    h('svg', { viewBox: `0 0 ${WIDTH} ${LANE}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${label} in the last 24 hours: ${figure}` },
       h('line', { class: 'ground', x1: 0, x2: WIDTH, y1: LANE - 0.5, y2: LANE - 0.5 }), items.map((item, i) => item && bar(item, i))))
 }
 
@@ -171,7 +171,7 @@ function worstLane(key, label, asText) {
   return bars(items, label, values.length > 0 ? asText(Math.max(...values)) : 'not probed yet', 'info', 100)
 }
 
-export const axis = () => h('div', { class: 'lane axis' }, h('span', {}, 'a day ago'), h('span', {}, 'now'))
+export const axis = () => h('div', { class: 'lane axis' }, h('span', {}, '24 hours ago'), h('span', {}, 'now'))
 
 /** A supervisor without a name is called sup_7@box-1@10.0.0.1:4369 in events: `reports` says more, where that is known. */
 function pathOf(subject) {
@@ -200,8 +200,8 @@ function happenings() {
   return [h('div', { class: 'lanes' }, lane(counts, 'restarts', 'restarts', 'warn'), lane(counts, 'moves', 'moves between nodes', 'info'),
     worstLane('mailbox', 'fullest mailbox', count => plural(count, 'message')),
     worstLane('answer_ms', 'slowest probe response', ms => ms < 1000 ? `${Math.ceil(ms)} ms` : duration(ms)), axis(),
-    h('small', {}, 'Mailboxes and workers are probed every 10 s while a dashboard or metrics are served.')),
-    state.events.length === 0 ? empty('Nothing has happened in the last day.') : h('ol', { class: 'events' }, newest(40))]
+    h('small', {}, 'Mailboxes and workers are probed every 10 s while the dashboard or the metrics endpoint is enabled.')),
+    state.events.length === 0 ? empty('No events in the last 24 hours.') : h('ol', { class: 'events' }, newest(40))]
 }
 
 export function overview(render) {
@@ -213,5 +213,5 @@ export function overview(render) {
       h('section', { 'aria-label': 'What needs attention' }, troubles(now)),
       h('section', {}, h('h2', {}, 'Nodes'), h('ul', { class: 'nodes' }, nodes.map(node => nodeCard(node, all)))),
       h('section', {}, h('h2', {}, 'Supervisors'), supervisors(now, render))),
-    h('section', { class: 'side' }, h('h2', {}, 'The last day'), happenings()))
+    h('section', { class: 'side' }, h('h2', {}, 'Last 24 hours'), happenings()))
 }

@@ -75,7 +75,7 @@ function table(title, heads, rows, cellsOf) {
     h('div', { class: 'scrolls' }, h('table', { class: 'metrics' },
       h('thead', {}, h('tr', {}, heads.map(head => h('th', {}, head)))),
       h('tbody', {}, rows.slice(0, MOST_ROWS).map(row => h('tr', { key: row.key }, cellsOf(row).map(cell => h('td', {}, cell))))))),
-    rows.length > MOST_ROWS && h('small', {}, `${number(rows.length - MOST_ROWS)} more are in /metrics.`))
+    rows.length > MOST_ROWS && h('small', {}, `${number(rows.length - MOST_ROWS)} more rows are available at /metrics.`))
 }
 
 function requestCells(row, rate) {
@@ -95,7 +95,7 @@ function valueCells(row, rate) {
 
 const nameOf = row => h('b', { title: row.metric.help }, row.metric.name)
 const labelsOf = row => list(row.metric.labels).map((name, i) => `${name}=${row.labels[i]}`).join(' ')
-const VALUES = ['value', 'per second', 'median', '99 %']
+const VALUES = ['value', 'per second', 'median', 'p99']
 
 export function service(render) {
   metrics.show(render)
@@ -107,9 +107,9 @@ export function service(render) {
   const store = rowsOf(answer, base, metric => metric.name.startsWith('dozor_store_'), true)
   const own = rowsOf(answer, base, metric => !metric.name.startsWith('dozor_'))
   return h('div', { key: 'service', class: 'wide service' },
-    routes.length === 0 && h('section', {}, h('h2', {}, 'Requests'), empty('No http_server has answered a request yet.')),
-    table('Requests', ['route', 'server', 'per second', 'errors/s', 'median', '99 %', 'total', '4xx', '5xx'], routes, row => requestCells(row, rate)),
+    routes.length === 0 && h('section', {}, h('h2', {}, 'Requests'), empty('No http_server has handled a request yet.')),
+    table('Requests', ['route', 'server', 'per second', 'errors/s', 'median', 'p99', 'total', '4xx', '5xx'], routes, row => requestCells(row, rate)),
     table('Store', ['metric', 'node', ...VALUES], store, row => [nameOf(row), [nodeMark(row.node), short(row.node)], ...valueCells(row, rate)]),
     table('Your metrics', ['metric', 'labels', ...VALUES], own, row => [nameOf(row), labelsOf(row), ...valueCells(row, rate)]),
-    h('small', {}, 'Requests and your metrics are summed over the nodes. Rates and latencies cover the last minute that this view was open; errors are 5xx responses.'))
+    h('small', {}, 'Requests and your metrics are summed over all nodes. Rates and latencies are measured while this view is open, over the last minute. Errors are 5xx responses.'))
 }

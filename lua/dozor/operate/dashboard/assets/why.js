@@ -37,7 +37,7 @@ export function about(target, render) {
 
 // ---------------------------------------------------------------------------------------------------------------- the past --
 
-const WHAT = { child_restarted: 'ended', child_stopped: 'stopped', child_pending: 'is pending' }
+const WHAT = { child_restarted: 'exited', child_stopped: 'stopped', child_pending: 'is pending' }
 
 function crashOf(crash) {
   const line = /\n\t[^[\n][^:\n]*:(\d+):/.exec(crash.traceback)?.[1] || '' // of the first call that is in a file, as `source` is
@@ -57,16 +57,16 @@ function run(past, index) {
     h('p', {}, h('time', {}, clock(event.timestamp)), ' ', h('b', {}, past.who ? `${past.who} ${what}` : what)),
     past.type !== 'child_migrated' && h('p', { class: 'reason' }, past.reason),
     crash && crashOf(crash),
-    past.count > 1 && h('p', { class: 'dim' }, `the same ${plural(past.count, 'time')} since ${clock(past.since)}`)))
+    past.count > 1 && h('p', { class: 'dim' }, `occurred ${plural(past.count, 'time')} since ${clock(past.since)}`)))
 }
 
 // ----------------------------------------------------------------------------------------------------------------- actions --
 
 const DOES = {
-  restart: 'Stops it and starts it again.',
-  stop: 'It stays stopped until it is started again.',
-  start: 'Starts it again.',
-  kill: 'Kills it immediately, without running terminate.'
+  restart: 'The child will be stopped and started again.',
+  stop: 'The child will stay stopped until you start it.',
+  start: 'The child will be started again.',
+  kill: 'The process will be killed immediately, without calling terminate.'
 }
 
 async function perform(action, render) {
@@ -102,14 +102,14 @@ function facts(found, info) {
   const add = (name, ...value) => rows.push(h('dt', {}, name), h('dd', {}, value))
   if (child) {
     const since = child.status === 'running' && child.started_at ? ` for ${duration(state.now.time - child.started_at)}` : ''
-    add('state', sign(child.status), child.held ? 'stopped by hand' : child.status + since)
+    add('state', sign(child.status), child.held ? 'stopped manually' : child.status + since)
     if (found.explanation) add('meaning', found.explanation)
     for (const alarm of list(found.unit?.alarms)) add('alarm', `${alarm.name} at ${clock(alarm.at)}`)
-    if (child.retry_in_ms) add('next try', `in ${duration(child.retry_in_ms)}`)
+    if (child.retry_in_ms) add('next attempt', `in ${duration(child.retry_in_ms)}`)
     if (child.node) add(child.pid || found.unit?.is_claimed ? 'node' : 'last node', nodeMark(child.node), short(child.node))
     add('restarts', number(child.restarts))
     if (child.status === 'restarting' && child.last_exit) add('last exit', reason(child.last_exit))
-    if (child.status !== 'running' && child.last_failure) add('last try', reason(child.last_failure.code === 'child_start_failed' && child.last_failure.cause || child.last_failure))
+    if (child.status !== 'running' && child.last_failure) add('last attempt', reason(child.last_failure.code === 'child_start_failed' && child.last_failure.cause || child.last_failure))
     if (child.status !== 'running' && child.last_failure?.nodes) add('each node', child.last_failure.nodes.split('; ').map(said => h('p', {}, said)))
   }
   if (found.shared) {
@@ -140,10 +140,10 @@ function departed(found, render) {
   const { ended } = found
   const events = list(found.events).slice(-20).reverse()
   return [
-    h('p', {}, ended ? `Supervisor ${ended.path} ${ended.gave_up ? 'gave up' : 'ended'} at ${clock(ended.at)}: ${reason(ended.reason?.cause ?? ended.reason)}` : 'It no longer exists.'),
+    h('p', {}, ended ? `Supervisor ${ended.path} ${ended.gave_up ? 'gave up' : 'exited'} at ${clock(ended.at)}: ${reason(ended.reason?.cause ?? ended.reason)}` : 'This process no longer exists.'),
     ended?.again && view.target === ended.path && actions({}, render),
-    h('h3', {}, 'What happened'),
-    events.length === 0 ? h('p', { class: 'empty' }, 'No events are recorded.')
+    h('h3', {}, 'History'),
+    events.length === 0 ? h('p', { class: 'empty' }, 'No events recorded.')
       : h('ol', { class: 'past' }, events.map((event, i) => run({ type: event.type, event, who: event.child_id, reason: reason(event.reason ?? event.cause), count: 1 }, i)))]
 }
 
@@ -156,9 +156,9 @@ function contents(render) {
   const past = list(found.past), restarted = list(found.restarted)
   return [facts(found, view.answer.info), actions(found, render),
     view.answer.saved && [h('h3', {}, 'Saved state'), h('pre', { class: 'saved' }, view.answer.saved)],
-    restarted.length > 0 && [h('h3', {}, 'Restarted last'), h('ol', { class: 'past' }, restarted.map(restart))],
-    found.child && h('h3', {}, 'What happened'),
-    found.child && (past.length > 0 ? h('ol', { class: 'past' }, past.map(run)) : h('p', { class: 'empty' }, 'No restart or move is on record.'))]
+    restarted.length > 0 && [h('h3', {}, 'Recent restarts'), h('ol', { class: 'past' }, restarted.map(restart))],
+    found.child && h('h3', {}, 'History'),
+    found.child && (past.length > 0 ? h('ol', { class: 'past' }, past.map(run)) : h('p', { class: 'empty' }, 'No restarts or moves recorded.'))]
 }
 
 export function panel(render) {

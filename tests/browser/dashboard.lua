@@ -104,13 +104,13 @@ call "plug"
 page:wait_until "document.querySelector('.node.gone')?.innerText.includes('box-2')"
 page:wait_until "document.querySelector('.state-of-all.degraded')"
 page:wait_until "document.querySelector('.node.gone').innerText.includes('at least')" -- more than events are kept
-page:wait_until [[document.querySelector('[aria-label="moves between nodes in the last day: 10,000"] rect')]]
-page:wait_until [[document.querySelector('[aria-label="restarts in the last day: 1"] rect')]]
+page:wait_until [[document.querySelector('[aria-label="moves between nodes in the last 24 hours: 10,000"] rect')]]
+page:wait_until [[document.querySelector('[aria-label="restarts in the last 24 hours: 1"] rect')]]
 assert(page:run "return window.same === document.querySelector('.sups')", "the page changes in place")
 
 step "the time line has a lane for each node"
 page:run "location.hash = 'events'"
-page:wait_until [[document.querySelector('.lane [aria-label^="box-2 in the last day"] rect')]]
+page:wait_until [[document.querySelector('.lane [aria-label^="box-2 in the last 24 hours"] rect')]]
 
 step "a child leads to its log"
 page:run "location.hash = 'why=clerk'"

@@ -37,10 +37,10 @@ LUA
 a_file_that_only_describes_something_is_told_what_it_is_for() {
   write config.lua <<<'return { nodes = { { id = "a@127.0.0.1:4369" } } }'
   run 0 "$dozor" run "$work/config.lua"
-  expect err 'the script returned a cluster config; `dozor up` runs it'
+  expect err 'the script returned a cluster config; run it with `dozor up`'
   write behavior.lua <<<'return { init = function() end }'
   run 0 "$dozor" run "$work/behavior.lua"
-  expect err "the script returned a behaviour; dozor.spawn or a supervisor starts it"
+  expect err "the script returned a behaviour; start it with dozor.spawn or a supervisor"
 }
 
 a_script_stays_while_luv_has_work() {
@@ -75,7 +75,7 @@ LUA
   expect out "Expected uv_handle userdata"
   write uv_run.lua <<<'require("luv").run()'
   run 1 "$dozor" run "$work/uv_run.lua"
-  expect err "uv_run.lua:1: bad_argument: uv.run: dozor runs the loop"
+  expect err "uv_run.lua:1: bad_argument: uv.run: remove this call; dozor runs the event loop"
 }
 
 programs_that_go_on_after_the_host_do_not_harm_its_end() {

@@ -21,7 +21,7 @@ questions_are_answered_from_outside() {
   wait_until 10 test -S "$work/dozor/$node.sock" || fail "there is no socket"
   [ "$(stat -c %a "$work/dozor/$node.sock")" = 600 ] || fail "the socket is not its user's alone"
   run 0 "$dozor" status --node "$node"
-  expect out "fine  1 of 1 node up, 1 of 1 child run"
+  expect out "fine  1 of 1 node up, 1 of 1 child running"
   run 0 "$dozor" status --node "$node" --json
   expect out '"running":1'
   run 0 "$dozor" tree --node "$node"
@@ -80,7 +80,7 @@ LUA
   start site "$dozor" run "$work/site.lua"
   wait_until 10 says site ready || fail "it did not start"
   run 0 "$dozor" kill --node "local-$started" news
-  expect out "site/pages/news  runs on local"
+  expect out "site/pages/news  running on local"
   run 0 "$dozor" tree --json --node "local-$started"
   expect out '"id":"news"'
   local command
@@ -113,7 +113,7 @@ LUA
   wait_until 10 says once ready || fail "it did not start"
   node="local-$started"
   echo 'dozor.send("once", "go")' | run 0 "$dozor" shell --node "$node"
-  tells_the_end() { "$dozor" why job/once --node "$node" | grep -q "ended permanently  normal"; }
+  tells_the_end() { "$dozor" why job/once --node "$node" | grep -q "exited and will not be restarted  normal"; }
   wait_until 20 tells_the_end || fail "why is it stopped?"
 }
 
@@ -265,7 +265,7 @@ who_follows_waits_while_nothing_happens() {
   local code=0
   wait "$events" || code=$?
   [ "$code" -eq 2 ] || fail "exit code $code"
-  expect events "has ended"
+  expect events "has exited"
 }
 
 sockets_of() {
@@ -312,7 +312,7 @@ one_of_several_nodes_has_to_be_chosen() {
   expect err "dozor why shop/till --node local-$started"
   # status is about all of them, whoever else has nodes here.
   timeout 30 "$dozor" status >"$work/out.log" 2>"$work/err.log"
-  [ "$(grep -c 'of 1 child run' "$work/out.log")" -ge 2 ] || fail "not both are told of"
+  [ "$(grep -c 'of 1 child running' "$work/out.log")" -ge 2 ] || fail "not both are told of"
 }
 
 clients_that_misbehave_hurt_nobody() {
@@ -355,9 +355,9 @@ LUA
 
 misuse_is_told_before_a_node_is_looked_for() {
   run 3 "$dozor" status --jsn
-  expect err "unknown option --jsn, did you mean --json?"
+  expect err "unknown option --jsn; did you mean --json?"
   run 3 "$dozor" status --node
-  expect err "--node needs a value"
+  expect err "--node requires a value"
   run 2 "$dozor" why
   expect err "missing CHILD (supervisor/child, a name or a pid); usage: dozor why CHILD"
   run 2 "$dozor" why a --node x b

@@ -76,7 +76,7 @@ a_newcomer_with_another_store_says_so_and_gives_up_its_lease() {
     ensured b
     kill -CONT "$a"
     wait_until 20 says b "cannot acquire a lease yet" || fail "b says nothing"
-    expect b "its store is not the one that $(id_of a) uses"
+    expect b "this node and $(id_of a) use different stores"
     [ "$(psql -qAt "$POSTGRES" -c "SELECT count(*) FROM $2_lease")" = 0 ] || fail "b has a lease"
     ! says a "lost its lease" || fail "the cluster has yielded to the newcomer"
     answers b "m$3" 0 100 || fail "the meter has started where its record is not"
@@ -93,7 +93,7 @@ without_a_shared_store_a_durable_child_must_be_pinned() {
   node a '{ name = "site", children = { { id = "m", behavior = "meter" } } }' --store "$work/own"
   wait "$started" && fail "it has started"
   expect a "invalid_spec"
-  expect a "Give all nodes one store"
+  expect a "Configure a shared store"
   node a "{ name = 'site', children = { { id = 'm', behavior = 'meter', node_selector = { node = '$(id_of a)' } } } }" --store "$work/own"
   ensured a
   answers a m 5 5 || fail "the pinned meter does not run"

@@ -60,12 +60,12 @@ tells() { # tells TEXT COMMAND...
 children_are_stopped_started_killed_moved_and_asked() {
   start_cluster
   run 0 "$dozor" status
-  expect out "fine  3 of 3 nodes up, 13 of 13 children run"
+  expect out "fine  3 of 3 nodes up, 13 of 13 children running"
   run 0 "$dozor" stop c-1
   run 0 "$dozor" status
-  expect out "meters/c-1  stopped by hand"
+  expect out "meters/c-1  stopped manually"
   run 2 "$dozor" call c-1 x
-  expect err "meters/c-1 does not run"
+  expect err "meters/c-1 is not running"
   run 2 "$dozor" kill c-1
   run 2 "$dozor" move c-1 b
   expect err "meters/c-1 is stopped"
@@ -85,13 +85,13 @@ children_are_stopped_started_killed_moved_and_asked() {
   run 0 "$dozor" why c-1
   expect out "3 left"
   run 2 "$dozor" move c-1 d
-  expect err "the nodes are: a, b, c"
+  expect err "available nodes: a, b, c"
   run 2 "$dozor" ps --node d
   expect err "b@127.0.0.1:$((port + 1))"
   run 2 "$dozor" call c-1 '{"op": "read"}'
-  expect err "a value like '{ op = "
+  expect err "a value such as '{ op = "
   run 2 "$dozor" reload behaviors/meter.lua
-  expect err "without directory and .lua"
+  expect err "without its directory and .lua"
   run 0 "$dozor" events
   expect out "kill meters/c-1"
   expect out "move meters/c-1 to b"
@@ -104,7 +104,7 @@ children_are_stopped_started_killed_moved_and_asked() {
   run 0 "$dozor" reload meter --node c
   expect out "3 nodes have new code"
   sed -i 1d "$work/behaviors/meter.lua"
-  expect out "13 children run with the new code"
+  expect out "13 children restarted with the new code"
   [ "$("$dozor" call c-1 new)" = "$("$dozor" call c-1 pid)" ] || fail "it has the old code"
   local command
   for command in {restart,stop,start,kill}" c-1" "move c-1 b" {drain,undrain}" b" "reload meter"; do
@@ -131,7 +131,7 @@ children_are_told_apart_whatever_they_are_called() {
   run 0 "$dozor" why web --node b
   expect out "running on b"
   run 0 "$dozor" start web --node c
-  expect out "runs on c"
+  expect out "running on c"
   run 0 "$dozor" shell <<<'dozor.supervisor.start_child("meters", { id = "čaj\27[2J\n\255", behavior = "meter" })'
   run 0 "$dozor" tree
   expect out 'čaj\x1b[2J\n\xff  running'
@@ -159,7 +159,7 @@ LUA
   run 0 "$dozor" call tied/y x
   run 0 "$dozor" undrain b
   run 1 "$dozor" drain a # its script has started the supervisors
-  expect out "a script on a has started this supervisor"
+  expect out "this supervisor was started by a script on a"
 }
 
 the_events_of_one_node_are_followed() {
@@ -196,14 +196,14 @@ who_gives_up_is_told_with_the_cause_and_can_be_started_again() {
   expect out "dozor start billing"
   run 0 "$dozor" why tariffs
   expect out "supervisor \`billing\` gave up"
-  expect out "the same 2 times"
+  expect out "occurred 2 times"
   run 0 "$dozor" why billing
   expect out "tariffs crashed in handle_call"
   run 2 "$dozor" start tariffs
-  expect err "gave up; dozor start billing"
+  expect err "gave up; try dozor start billing"
   run 0 "$dozor" start billing
   run 0 "$dozor" stop billing
-  wait_until 10 tells "billing  runs on a" restart billing || fail "restart does not bring it back"
+  wait_until 10 tells "billing  running on a" restart billing || fail "restart does not bring it back"
   run 0 "$dozor" status
   run 0 "$dozor" call tariffs x
   run 0 "$dozor" shell --node a <<'LUA'
@@ -225,16 +225,16 @@ nodes_that_are_stopped_or_killed_are_told_of_at_once() {
   kill -STOP "$b"
   start drain "$dozor" drain b --node a
   run 1 "$dozor" status
-  expect out "b  does not answer; its process $b is stopped"
+  expect out "b  is not responding; its process $b is stopped"
   expect out "kill -CONT $b"
   expect out "DEGRADED since"
-  wait_until 10 tells "but b does not answer" why c-2 || fail "a child on a frozen node seems fine"
-  wait_until 10 says drain "does not answer" || fail "drain does not say why it fails"
+  wait_until 10 tells "but b is not responding" why c-2 || fail "a child on a frozen node seems fine"
+  wait_until 10 says drain "is not responding" || fail "drain does not say why it fails"
   run 1 "$dozor" drain c
-  expect out "c  may still have children of supervisors there"
+  expect out "c  may still have children supervised by the omitted nodes"
   kill -9 "$b"
   kill -9 "$c"
-  wait_until 10 tells "1 of 3 nodes up, 13 of 13 children run" status || fail "the losses are not told"
+  wait_until 10 tells "1 of 3 nodes up, 13 of 13 children running" status || fail "the losses are not told"
   expect out "b  lost"
   expect out "c  lost"
 }
@@ -281,7 +281,7 @@ saved_state_is_shown_by_a_node_that_has_saved_none() {
   expect err "backup.db already exists"
   cd "$work/behaviors" || exit 1
   run 2 "$dozor" state backup /proc/self/cwd/backup.db # another folder for each, as a service's /tmp is
-  expect err "cannot write to your /proc/self/cwd/"
+  expect err "cannot write to /proc/self/cwd/"
 }
 
 a_child_that_waits_for_a_node_goes_on_waiting_after_a_restart() {
@@ -291,16 +291,16 @@ on_b = { node = "b@127.0.0.1:$((port + 1))" }
 dozor.supervisor.start { name = "tied", node_selector = on_b, children = { { id = "x", behavior = "meter" } } }
 LUA
   run 0 "$dozor" drain b
-  expect out "b  runs only children that are pinned to it"
+  expect out "b  is running only pinned children"
   run 1 "$dozor" restart tied/x --node b
-  expect err "tied/x is left running: it can run only on its current node"
+  expect err "tied/x was left running: it can run only on its current node"
   echo "-- changed" >>"$work/behaviors/meter.lua"
   run 2 "$dozor" reload meter --node b
-  expect err "tied/x would not start again"
+  expect err "tied/x could not be restarted"
   run 0 "$dozor" kill tied/x --node b
   wait_until 10 tells pending why tied/x || fail "it does not wait"
   run 1 "$dozor" restart tied/x
-  expect err "it starts when a node can accept it"
+  expect err "the child will start when a node can accept it"
   run 0 "$dozor" undrain b
   wait_until 20 tells "running on b" why tied/x || fail "it has missed its node"
 }
@@ -309,7 +309,7 @@ a_child_that_cannot_move_runs_where_it_was() {
   start_cluster
   run 0 "$dozor" shell --node a <<<'dozor.supervisor.start { name = "own", children = { { id = "x", behavior = { init = function() return 0 end } } } }'
   run 1 "$dozor" move own/x b
-  expect err "own/x is left running"
+  expect err "own/x was left running"
   tells "running on a" why own/x || fail "it does not run"
 }
 
@@ -321,7 +321,7 @@ dozor.supervisor.start { name = "own", children = { { id = "x", behavior = "rare
 LUA
   run 0 "$dozor" call own/x 0
   run 1 "$dozor" move own/x b
-  expect err "own/x is left running: there is no behaviour 'rare' on b@"
+  expect err "own/x was left running: there is no behaviour 'rare' on b@"
   run 1 "$dozor" drain a
   expect out "own  1 child left running: there is no behaviour 'rare' on "
   [ "$("$dozor" call own/x 0)" = 2 ] || fail "it was restarted"
@@ -330,12 +330,12 @@ LUA
 a_supervisor_that_runs_again_on_another_node_is_not_missed() {
   start_cluster
   run 0 "$dozor" kill billing
-  wait_until 10 tells "billing  ended" status || fail "nobody knows that it has ended"
+  wait_until 10 tells "billing  exited" status || fail "nobody knows that it has ended"
   run 0 "$dozor" shell --node b <<<'dozor.supervisor.start { name = "billing", children = {} }'
   run 0 "$dozor" status
   run 0 "$dozor" stop billing
-  expect out "a script can also start it"
-  wait_until 10 tells "billing  stopped by hand" status || fail "nobody knows that it was stopped"
+  expect out "a script may also start it"
+  wait_until 10 tells "billing  stopped manually" status || fail "nobody knows that it was stopped"
   run 0 "$dozor" status
 }
 
@@ -360,11 +360,11 @@ for _, id in ipairs { "meters", "billing", "x'; exit 7" } do dozor.supervisor.st
 LUA
   tells "meters  supervisor on a" why meters || fail "the supervisor is not found"
   run 0 "$dozor" stop billing
-  wait_until 10 tells "billing  runs on a" start billing || fail "the child hides the stopped supervisor"
+  wait_until 10 tells "billing  running on a" start billing || fail "the child hides the stopped supervisor"
   run 0 "$dozor" stop "x'; exit 7"
   run 0 "$dozor" status
   run 0 bash -c "\"\$0\" $(grep -o "start .*" "$work/out.log")" "$dozor"
-  expect out "runs on"
+  expect out "running on"
 }
 
 why_tells_the_message_of_an_error_and_a_worker_that_is_busy() {
@@ -376,8 +376,8 @@ LUA
   run 1 "$dozor" call odd/x anything
   wait_until 10 tells "no battery" why odd/x || fail "only the code is told"
   start spinning "$dozor" call odd/y spin
-  wait_until 10 tells "its worker does not answer" why odd/y || fail "it seems fine"
-  tells "its worker is busy" state show odd/y || fail "the node is blamed"
+  wait_until 10 tells "its worker is not responding" why odd/y || fail "it seems fine"
+  tells "worker thread is busy" state show odd/y || fail "the node is blamed"
   run 0 "$dozor" kill odd/y
 }
 
@@ -389,7 +389,7 @@ a_reload_reaches_all_children_also_when_the_file_is_loaded_already_and_one_leave
   touch "$work/leave"
   run 0 "$dozor" reload meter
   mv "$work/behaviors/meter.lua.old" "$work/behaviors/meter.lua"
-  expect out "12 children run with the new code"
+  expect out "12 children restarted with the new code"
   tells '{ "new"' call c-11 x || fail "it has the old code"
 }
 
@@ -423,7 +423,7 @@ LUA
   wait_until 20 says blocked "a process has been running for a long time without waiting who=pool/blocks" || fail "the warning does not name the blocked child"
   wait_until 20 says blocked "a process has been running for a long time without waiting who=pool/spins" || fail "the warning does not name the busy child"
   run 1 "$dozor" status --node "local-$started"
-  expect out "pool/blocks  has blocked a worker"
+  expect out "pool/blocks  has been blocking a worker"
   touch "$work/enough"
   echo >"$work/gate"
   wait_until 10 tells "fine" status --node "local-$started" || fail "it stays degraded"
@@ -433,7 +433,7 @@ an_ended_root_is_remembered_until_it_runs_again() {
   start_cluster
   run 0 "$dozor" stop billing
   run 0 "$dozor" shell --node a <<<'for _ = 1, 1100 do dozor.supervisor.stop(dozor.supervisor.start { children = {} }) end'
-  tells 'supervisor `billing` ended' why billing/tariffs || fail "other events have pushed it out"
+  tells 'supervisor `billing` exited' why billing/tariffs || fail "other events have pushed it out"
   run 0 "$dozor" start billing
   run 2 "$dozor" why billing/typo
   expect err "there is no child"
@@ -442,9 +442,9 @@ an_ended_root_is_remembered_until_it_runs_again() {
   run 2 "$dozor" why billing/typo --node a
   expect err "there is no child"
   run 0 "$dozor" shell --node b <<<'dozor.supervisor.stop "billing"'
-  tells "stopped by hand" status && fail "an earlier end on another node is reported"
+  tells "stopped manually" status && fail "an earlier end on another node is reported"
   run 0 "$dozor" start billing
-  expect out "billing  runs on b"
+  expect out "billing  running on b"
 }
 
 reload_names_a_changed_module() {

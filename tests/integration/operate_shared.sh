@@ -68,7 +68,7 @@ the_parts_are_shown_and_changed_as_one_supervisor() {
   start_cluster '{ name = "jobs", children = rooms(9) },'
   run 0 "$dozor" rebalance jobs
   run 0 "$dozor" status
-  expect out "fine  3 of 3 nodes up, 9 of 9 children run"
+  expect out "fine  3 of 3 nodes up, 9 of 9 children running"
   run 0 "$dozor" tree jobs
   expect out "jobs  one_for_one, shared by a, b, c"
   [ "$(grep -c "^  j-.  running on [abc]" "$work/out.log")" = 9 ] || fail "not all children are listed"
@@ -84,7 +84,7 @@ the_parts_are_shown_and_changed_as_one_supervisor() {
   answers 5 jobs/j-1 0
   run 0 "$dozor" stop j-1
   run 0 "$dozor" status
-  expect out "8 of 9 children run"
+  expect out "8 of 9 children running"
   expect out "jobs/j-1  stopped"
   run 0 "$dozor" why j-1
   expect out "dozor start jobs/j-1"
@@ -95,7 +95,7 @@ the_parts_are_shown_and_changed_as_one_supervisor() {
   answers 1 j-1 1
   echo "-- changed" >>"$work/behaviors/room.lua"
   run 0 "$dozor" reload room
-  expect out "9 children run with the new code"
+  expect out "9 children restarted with the new code"
   run 2 "$dozor" why jobs/typo
   run 2 "$dozor" kill jobs
   run 0 "$dozor" stop jobs
@@ -106,12 +106,12 @@ the_parts_are_shown_and_changed_as_one_supervisor() {
 a_sleeping_child_is_explained_woken_stopped_and_forgotten() {
   start_cluster
   run 0 "$dozor" why rooms/tea
-  expect out "it has no saved state; its next message starts it"
+  expect out "it has no saved state; the next message will wake it"
   answers 2 rooms/tea 2
   answers true rooms/tea alarm
   sees "rooms/tea  sleeping" why tea
   expect out "alarm close at"
-  sees "0 of 0 children run, 1 sleeping" status
+  sees "0 of 0 children running, 1 sleeping" status
   sees "... 1 sleeping" tree
   run 0 "$dozor" state ls rooms
   grep -qE '^rooms/tea +room +1 +[0-9]+ +- +.*[0-9]:[0-9]' "$work/out.log" || fail "its alarm is not listed"
@@ -127,7 +127,7 @@ a_sleeping_child_is_explained_woken_stopped_and_forgotten() {
   sees "rooms/mate  sleeping" why rooms/mate
   run 0 "$dozor" state forget rooms/mate
   run 0 "$dozor" state ls
-  expect out "nothing is saved"
+  expect out "no saved state"
 }
 
 a_child_that_cannot_start_is_missing_with_its_cause() {
@@ -136,11 +136,11 @@ a_child_that_cannot_start_is_missing_with_its_cause() {
   run 1 "$dozor" restart j-2
   sees "no database" status
   run 1 "$dozor" status
-  expect out "2 of 3 children run"
+  expect out "2 of 3 children running"
   sees "no database" why j-2
   rm "$work/broken-j-2"
   run 0 "$dozor" start j-2
-  sees "fine  3 of 3 nodes up, 3 of 3 children run" status
+  sees "fine  3 of 3 nodes up, 3 of 3 children running" status
   lua a 'dozor.supervisor.ensure { name = "lost", children = { { id = "x", behavior = "nowhere" } } }'
   sees "lost  1 missing: a@127.0.0.1:$port has no behaviour 'nowhere'" status
   sees "has no behaviour 'nowhere'" why lost/x
@@ -173,11 +173,11 @@ LUA
   touch "$work/slow"
   start many "$dozor" run "$work/many.lua" 0
   wait_until 20 says many ready || fail "it does not start again"
-  sees "0 of 1,100 children run" status --node "local-$started"
+  sees "0 of 1,100 children running" status --node "local-$started"
   sees "1,100 missing" status --node "local-$started"
   run 0 "$dozor" why rooms/r-999 --node "local-$started"
   rm "$work/slow"
-  sees "fine  1 of 1 node up, 1,100 of 1,100 children run" status --node "local-$started"
+  sees "fine  1 of 1 node up, 1,100 of 1,100 children running" status --node "local-$started"
 }
 
 readyz() { curl -s --max-time 5 "http://127.0.0.1:$1/readyz" >"$work/out.log"; says out "$2"; }
@@ -192,7 +192,7 @@ a_frozen_holder_is_named() {
   "$dozor" why jobs/j-1 --node a >"$work/why.log" 2>&1
   kill -CONT "$c"
   # On a slow machine its lease may have ended before the command has looked.
-  grep -qE "c holds it and does not answer|j-1  (running on [ab]|missing|starting)" "$work/why.log" || fail "it is not explained"
+  grep -qE "c owns the child but is not responding|j-1  (running on [ab]|missing|starting)" "$work/why.log" || fail "it is not explained"
 }
 
 commands_answer_while_the_store_hangs() {
@@ -219,7 +219,7 @@ return { host = { store = "memory" }, nodes = { { id = "a@127.0.0.1:$port" }, { 
 LUA
   start up "$dozor" up "$work/private.lua"
   sees "shared by a, b" tree
-  sees "fine  2 of 2 nodes up, 1 of 1 child run" status
+  sees "fine  2 of 2 nodes up, 1 of 1 child running" status
   place shop b
   run 0 "$dozor" drain b
   sees "shop  running on a" why shop
@@ -237,8 +237,8 @@ a_node_that_waits_for_its_lease_is_not_ready() {
   wait_until 20 says a ready || fail "it does not start"
   start b "$dozor" run --store "shared:$work/split" --node "b@127.0.0.1:$((port + 1))" --secret-file "$work/secret-b" \
     --metrics "127.0.0.1:$((port + 2))" "$work/lone.lua"
-  wait_until 20 readyz $((port + 2)) "has no lease yet: it is not connected to a@" || fail "/readyz does not say why"
-  sees "has no lease yet: it is not connected to a@" status --node b
+  wait_until 20 readyz $((port + 2)) "has no lease yet: not connected to a@" || fail "/readyz does not say why"
+  sees "has no lease yet: not connected to a@" status --node b
   kill -TERM "${children[0]}"
   wait_until 20 readyz $((port + 2)) ready || fail "it does not become ready"
 }
@@ -255,11 +255,11 @@ a_shared_tree_moves_stops_and_starts_again_after_it_gave_up() {
   run 0 "$dozor" stop shop
   sees "shop  stopped" status
   run 2 "$dozor" call shop/till x
-  expect err "because shop does not"
+  expect err "because shop is not running"
   run 0 "$dozor" start shop
-  crashes() { "$dozor" shell --node a <<<'dozor.cast(dozor.address("shop", "till"), 1)' >/dev/null; tells "gave up, and starts again in" status; }
+  crashes() { "$dozor" shell --node a <<<'dozor.cast(dozor.address("shop", "till"), 1)' >/dev/null; tells "gave up and will restart in" status; }
   wait_until 20 crashes || fail "status does not say that it gave up"
-  sees "fine  3 of 3 nodes up, 1 of 1 child run" status
+  sees "fine  3 of 3 nodes up, 1 of 1 child running" status
 }
 
 drain_leaves_only_pinned_children_and_rebalance_brings_the_others_back() {
@@ -272,22 +272,22 @@ drain_leaves_only_pinned_children_and_rebalance_brings_the_others_back() {
   run 0 "$dozor" drain b
   expect out "jobs  $on_b children moved off b"
   expect out "tied  1 child can run only on that node"
-  expect out "b  runs only children that are pinned to it"
+  expect out "b  is running only pinned children"
   run 0 "$dozor" rebalance
   expect out "nothing moved"
   run 0 "$dozor" undrain b
-  sees "$on_b children would move in all" rebalance --dry-run
+  sees "$on_b children would move in total" rebalance --dry-run
   run 0 "$dozor" rebalance jobs
-  expect out "$on_b children moved in all"
+  expect out "$on_b children moved in total"
   run 0 "$dozor" rebalance jobs --dry-run
   expect out "nothing would move"
   run 2 "$dozor" rebalance jbos
-  expect err "there are: jobs, rooms, tied"
+  expect err "shared supervisors: jobs, rooms, tied"
   run 0 "$dozor" drain a
   run 0 "$dozor" drain c
   run 1 "$dozor" drain b
   expect out "jobs  30 children left running"
-  sees "32 of 32 children run" status
+  sees "32 of 32 children running" status
 }
 
 rebalance_moves_no_child_twice() {

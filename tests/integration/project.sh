@@ -17,7 +17,7 @@ a_new_project_is_valid_and_its_tests_pass() {
 
 a_bad_name_and_a_folder_that_is_there_are_refused() {
   run 2 "$dozor" new '9shop!x'
-  expect err "'9shop!x' is not a valid project name: a letter, then letters, digits, _ and -"
+  expect err "'9shop!x' is not a valid project name: use up to 64 letters, digits, _ and -"
   expect err "for example 'shop-x'"
   mkdir taken
   run 1 "$dozor" new taken
@@ -94,7 +94,7 @@ failing_test.lua
        first difference at .list[2]
   FAIL a server that crashes is told of
        failing_test.lua:10:  dozor.call(server, {})
-       call_failed: the process ended before it replied (asked: PID): failing_test.lua:9: attempt to index field 'a' (a nil value)
+       call_failed: the process ended before it replied (destination: PID): failing_test.lua:9: attempt to index field 'a' (a nil value)
        logged during the test:
          process crashed process=PID behavior=(table) in=handle_call message={} reason="failing_test.lua:9: attempt to index field 'a' (a nil value)"
              source: local server = dozor.spawn { init = function() return {} end, handle_call = function(msg) return msg.a.b end }

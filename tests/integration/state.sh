@@ -104,7 +104,7 @@ a_file_that_is_cut_to_nothing_is_named_and_begun_anew_when_it_is_deleted() {
   run 0 "$dozor" run --store "$work/cut" "$work/count.lua" 1
   : >"$work/cut/count.db"
   run 1 "$dozor" run --store "$work/cut" "$work/count.lua" 1
-  expect err "cut/count.db: is empty, but had records before"
+  expect err "cut/count.db: the file is empty but once had records"
   rm "$work/cut/count.db"
   run 0 "$dozor" run --store "$work/cut" "$work/count.lua" 1
   expect out "answer 1"
@@ -115,14 +115,14 @@ a_file_that_is_deleted_under_a_host_ends_it() {
   wait_until 10 has_answered deleted 1 || fail "no answer"
   rm -r "$work/gone"
   wait_until 10 gone "$started" || fail "it answers what nobody will find again"
-  expect deleted "gone/count.db: was deleted while in use"
+  expect deleted "gone/count.db: the file was deleted while in use"
 }
 
 a_store_has_one_owner_at_a_time() {
   start owner "$dozor" run --store "$work/c" "$work/count.lua" 1000000 10
   wait_until 10 has_answered owner 1 || fail "no answer"
   run 1 "$dozor" run --store "$work/c" "$work/count.lua" 1
-  expect err "another host uses this store"
+  expect err "the store is in use by another host"
 }
 
 is_degraded() {
@@ -141,7 +141,7 @@ while_the_disk_is_full_answers_are_late_and_none_is_lost() {
   wait_until 10 says full "event: $work/d/count.db" || fail "there is no event"
   stuck="$(answered full)"
   wait_until 20 is_degraded "local-$host" || fail "dozor status does not say so"
-  expect out "cannot save: $work/d/count.db"
+  expect out "cannot save state: $work/d/count.db"
   prlimit --fsize=unlimited --pid "$agent"
   wait_until 10 says full "the store is available again" || fail "it does not go on"
   wait_until 10 has_answered full $((stuck + 5)) || fail "no more answers"
@@ -283,7 +283,7 @@ an_operator_sees_moves_and_deletes_what_is_saved() {
   ask 2 show meters/c-1
   ask 0 forget meters/old
   ask 0 ls
-  expect out "nothing is saved"
+  expect out "no saved state"
   run 0 "$dozor" start meters/c-1 --node "$node"
   run 0 "$dozor" call meters/c-1 5 --node "$node"
   ask 2 forget meters/c-1
@@ -322,8 +322,8 @@ a_child_that_begins_anew_has_its_old_record_kept_aside() {
   local node="local-$started"
   wait_until 10 says fresh ready || fail "it does not start"
   run 0 "$dozor" restart meters/c-1 --fresh --node "$node"
-  expect out "meters/c-1  starts fresh; to see its previous state: dozor state show meters~1/c-1"
-  expect out "meters/c-1  runs on"
+  expect out "meters/c-1  starting fresh; to see its previous state: dozor state show meters~1/c-1"
+  expect out "meters/c-1  running on"
   run 0 "$dozor" call meters/c-1 1 --node "$node"
   [ "$(cat "$work/out.log")" = 1 ] || fail "it does not begin with init"
   run 0 "$dozor" restart meters/c-1 --fresh --node "$node"
@@ -378,14 +378,14 @@ records_in_the_private_store_of_another_node_are_listed_and_changed() {
   run 0 "$dozor" state ls
   grep -qE '^meters/c-1 +meter +1 .* a$' "$work/out.log" || fail "the record on a is not listed"
   run 0 "$dozor" state ls --node b
-  expect out "nothing is saved on b"
+  expect out "no saved state on b"
   run 0 "$dozor" stop meters/c-1
   run 0 "$dozor" state mv meters/c-1 meters/old
   run 0 "$dozor" state show meters/old
   expect out "meter, version 1: { kwh = 42 }"
   run 0 "$dozor" state forget meters/old
   run 0 "$dozor" state ls
-  expect out "nothing is saved"
+  expect out "no saved state"
 }
 
 a_large_state_is_warned_of_once_with_the_field_that_makes_it_large() {
@@ -406,7 +406,7 @@ dozor.shutdown()
 LUA
   run 0 "$dozor" run --store memory "$work/large.lua"
   expect err "largest_field=lines"
-  [ "$(grep -c "a large state" "$work/err.log")" -eq 1 ] || fail "it is not told once"
+  [ "$(grep -c "a saved state is large" "$work/err.log")" -eq 1 ] || fail "it is not told once"
 }
 
 stopping_does_not_wait_for_a_store_that_does_not_work() {
@@ -513,9 +513,9 @@ a_shared_file_that_another_node_is_making_is_not_taken_for_one_that_was_cut() {
   flock 9
   start second bash -c 'exec "$@" 9<&-' - "$dozor" run --store "shared:$work/made" "$work/count.lua" 1
   wait_until 10 waits_for_turn "$started" || fail "it does not wait for the other node"
-  wait_until 20 says second "the agent has not opened the store yet" || fail "the log does not say what it waits for"
+  wait_until 20 says second "the store has not been opened yet" || fail "the log does not say what it waits for"
   run 2 "$dozor" status --node "local-$started"
-  expect out "has not opened the store yet"
+  expect out "has not been opened yet"
   cp "$work/whole" "$work/made.db"
   flock -u 9
   wait_until 10 says second "answer 2" || fail "it does not go on"
@@ -565,7 +565,7 @@ LUA
   rm -r "$work/crowd/dozor-state"
   ln -s nowhere "$work/crowd/dozor-state"
   run 1 "$dozor" run --behaviors "$work/behaviors" "$work/crowd/main.lua"
-  expect err "the store cannot be opened"
+  expect err "cannot open the store"
 }
 
 a_frozen_agent_is_a_store_that_does_not_work() {
@@ -587,7 +587,7 @@ LUA
   agent="$(agent_of "$host")"
   children+=("$agent")
   kill -STOP "$agent"
-  wait_until 10 says frozen "event: the agent has not answered" || fail "there is no event"
+  wait_until 10 says frozen "event: the store agent has not responded" || fail "there is no event"
   wait_until 10 says frozen store_unavailable || fail "the log does not say so"
   wait_until 20 is_degraded "local-$host" || fail "dozor status does not say so"
   kill -CONT "$agent"

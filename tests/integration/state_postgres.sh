@@ -42,7 +42,7 @@ a_lease_is_not_renewed_on_another_timeline() {
 a_locked_row_stops_only_its_own_process_also_with_a_new_agent() {
   counting locked a b
   hold "SELECT FROM locked_record WHERE key = 'a' FOR UPDATE"
-  wait_until 20 says counting "a record is locked by another session" || fail "the log does not name the cause"
+  wait_until 20 says counting "a record is locked by another database session" || fail "the log does not name the cause"
   local stuck
   stuck="$(count_of counting a)"
   goes_on counting b || fail "the other record is not saved"
@@ -87,7 +87,7 @@ a_database_that_comes_later_is_waited_for_and_the_node_is_not_ready_meanwhile() 
   start counting "$dozor" run --store "postgres://dozor@/postgres?host=$work/later" --store-prefix later \
     --metrics "127.0.0.1:$port" "$work/count.lua" 1000000
   wait_until 20 says counting store_unavailable || fail "the log does not say what it waits for"
-  wait_until 20 readyz "nothing can be saved: PostgreSQL" || fail "/readyz does not say so"
+  wait_until 20 readyz "the node cannot save state: PostgreSQL" || fail "/readyz does not say so"
   kill -9 $(agents_of "$started")
   ln -s "$socket" "$work/later"
   wait_until 20 says counting "count 1" || fail "it does not go on"
@@ -132,7 +132,7 @@ an_unknown_format_is_refused() {
   run 0 "$dozor" run --store "$POSTGRES" --store-prefix future "$work/count.lua" 1
   ask "UPDATE future_store SET format = 2"
   run 1 "$dozor" run --store "$POSTGRES" --store-prefix future "$work/count.lua" 1
-  expect err "the store has format 2, and this version of dozor supports only format 1"
+  expect err "the store has format 2, but this version of dozor supports only format 1"
 }
 
 # A trigger reports how each write is committed, in a notice.

@@ -47,7 +47,7 @@ the_log_of_an_earlier_file_is_not_applied_to_a_backup() {
   for backup in hot cold; do
     cp "$work/$backup.db" "$work/stale/count.db"
     count 1 stale 1
-    expect err "stale/count.db-wal: has the last commits of an earlier count.db"
+    expect err "stale/count.db-wal: this log belongs to an earlier copy of count.db"
     cmp -s "$work/$backup.db" "$work/stale/count.db" || fail "the backup was changed"
   done
   rm "$work/stale/count.db-wal"
@@ -62,7 +62,7 @@ restore_replaces_the_records_of_a_stopped_host_and_keeps_the_old_ones() {
   cp "$work/restored/count.db" "$work/three.db"
   counting restored
   run 2 "$dozor" state restore "$work/three.db" --store "$work/restored"
-  expect err "another host uses this store"
+  expect err "the store is in use by another host"
   cut_power
   head -c 5000 "$work/three.db" >"$work/half.db"
   : >"$work/empty.db"
@@ -71,7 +71,7 @@ restore_replaces_the_records_of_a_stopped_host_and_keeps_the_old_ones() {
     expect err "nothing was restored: $work/$bad: "
   done
   run 0 "$dozor" state restore "$work/three.db" --store "$work/restored"
-  expect out "its earlier records are in $work/restored/count.db.replaced-1"
+  expect out "the previous records were saved in $work/restored/count.db.replaced-1"
   count 0 restored 1
   expect out "count 4"
   run 0 "$dozor" state restore "$work/restored/count.db.replaced-1" --store "$work/elsewhere/count.db"
@@ -83,27 +83,27 @@ ends_with() {
   wait_until 10 has_ended "$host" || fail "it answers what nobody will find again"
   wait "$host" && fail "its exit code is 0"
   expect counting "$1"
-  ! says counting "cannot be opened" || fail "it has tried to open the new file"
+  ! says counting "cannot open the store" || fail "it has tried to open the new file"
 }
 
 a_file_that_is_changed_under_a_host_ends_it() {
   count 0 other 3
   counting moved
   cp "$work/other/count.db" "$work/copy.db" && mv "$work/copy.db" "$work/moved/count.db"
-  ends_with "moved/count.db: was replaced while in use"
+  ends_with "moved/count.db: the file was replaced while in use"
   counting overwritten
   cp "$work/other/count.db" "$work/overwritten/count.db"
-  ends_with "overwritten/count.db: was overwritten while in use"
+  ends_with "overwritten/count.db: the file was overwritten while in use"
   cmp -s "$work/other/count.db" "$work/overwritten/count.db" || fail "the new file was changed"
   counting unlogged
   rm "$work/unlogged/count.db-wal"
-  ends_with "unlogged/count.db-wal: was deleted while in use"
+  ends_with "unlogged/count.db-wal: the file was deleted while in use"
   counting swapped
   kill -STOP "$host"
   kill -9 $(agents_of "$host")
   mv "$work/swapped" "$work/before" && mv "$work/other" "$work/swapped"
   kill -CONT "$host"
-  ends_with "swapped/count.db: was replaced while in use"
+  ends_with "swapped/count.db: the store was replaced while in use"
 }
 
 the_files_are_for_their_owner_only() {
@@ -139,7 +139,7 @@ db:close()
 LUA
   run 0 "$dozor" run "$work/future.lua" "$work/format/count.db"
   count 1 format 1
-  expect err "format/count.db: the store has format 2, and this version of dozor supports only format 1"
+  expect err "format/count.db: the store has format 2, but this version of dozor supports only format 1"
 }
 
 only_its_host_can_stop_an_agent() {

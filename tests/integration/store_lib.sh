@@ -64,7 +64,7 @@ leases_end_with_their_hosts() {
   agent="$(lease_agent_of "$host")"
   children+=("$agent")
   kill -STOP "$agent"
-  wait_until 10 says killed "failed: the store has not answered for 2 s" || fail "a hung attempt does not end"
+  wait_until 10 says killed "failed: the store has not responded for 2 s" || fail "a hung attempt does not end"
   wait_until 10 last_says killed "renewed=true" || fail "the hung agent is not replaced"
   wait_until 10 has_ended "$agent" || fail "the hung agent is not killed"
   kill -9 "$host"

@@ -8,5 +8,5 @@ here="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
 export STORM_MS=$((${2:-60} * 1000)) STORM_METERS="${3:-1000}" STORM_PORT
 STORM_PORT="$(free_port 4)"
 timeout -s KILL $((${2:-60} + 120)) "$dozor" up --store "${POSTGRES:-$work/store}" "$here/state/storm.lua" 2>&1 |
-  grep -v "was ended by signal 9\|restarting node"
+  grep -v "was terminated by signal 9\|restarting node"
 exit "${PIPESTATUS[0]}"

@@ -89,7 +89,7 @@ LUA
   local code=0
   wait "$launcher" || code=$?
   [ "$code" -eq 0 ] || fail "exit code $code"
-  expect up "was ended by signal 9"
+  expect up "was terminated by signal 9"
   expect up "restarting node"
   none_left || fail "processes were left behind"
 }

@@ -172,7 +172,7 @@ describe("rate_limiter", function()
     equal(limiter.acquire(pid).allowed, true)
     local handled = dozor.info(pid).handled
     wait_until(function() return dozor.info(pid).handled > handled + 5 end) -- sweeps
-    contains(raises("bad_argument", limiter.acquire, pid, "k", 2).message, "at most the burst")
+    contains(raises("bad_argument", limiter.acquire, pid, "k", 2).message, "(the burst size)")
     raises("bad_argument", limiter.wait, pid, "k", 0)
     raises("bad_argument", limiter.peek, pid, {})
     equal(limiter.acquire(pid).allowed, false)

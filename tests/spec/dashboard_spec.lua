@@ -42,7 +42,7 @@ describe("dashboard", function()
     equal(select(3, ask(port, "POST /do/stop?to=shown/a%252Fb")).ok, true)
     local paths = {}
     for _, item in ipairs(select(3, ask(port, "GET /ask/now")).told) do paths[item.path or ""] = item.text end
-    equal(paths["shown/a%2Fb"], "stopped by hand")
+    equal(paths["shown/a%2Fb"], "stopped manually")
     S.stop(sup)
     equal((ask(port, "GET /ask/children?of=shown")), 404)
     dozor.stop(server)

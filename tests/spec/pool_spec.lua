@@ -70,7 +70,7 @@ describe("pool", function()
     local first = next_with "began"
     raises("timeout", dozor.call, pid, 2, 5)
     dozor.kill(ask(pid, 3))
-    contains(raises("timeout", dozor.call, pid, 4).message, "no member of the pool was free")
+    contains(raises("timeout", dozor.call, pid, 4).message, "no pool member became available")
     finish(first)
     equal(dozor.call(pid, "who").pid, first.member)
     expect_no_message()

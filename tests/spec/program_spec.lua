@@ -37,7 +37,7 @@ describe("program", function()
     equal(down(ref), "normal")
     _, ref = start { command = "echo out of paper >&2; exit 3" }
     local reason = down(ref)
-    equal({ reason.code, reason.exit_code, reason.message }, { "program_ended", 3, "sh ended with code 3: out of paper" })
+    equal({ reason.code, reason.exit_code, reason.message }, { "program_ended", 3, "sh exited with code 3: out of paper" })
     _, ref = start { command = "kill -9 $$" }
     equal(down(ref).signal, 9)
   end)
@@ -52,7 +52,7 @@ describe("program", function()
 
   it("gets long numbers and any variable, and can open /dev/stdout", function()
     local _, ref = start { command = { "printenv", "a.b", "missing" }, env = { ["a.b"] = 123456789012345 } }
-    equal(down(ref).message, "printenv ended with code 1: 123456789012345")
+    equal(down(ref).message, "printenv exited with code 1: 123456789012345")
     dozor.stop((start { command = "echo ready >/dev/stdout && exec sleep 100", ready = { line = "^ready$" }, ready_timeout_ms = "infinity" }))
   end)
 
@@ -118,7 +118,7 @@ describe("program", function()
     end
     equal(wrong({ command = "sleep 1000", ready = { line = "(" } }).argument, "ready.line")
     equal(wrong({ command = "sleep 1000", ready = { port = "http" } }).argument, "ready.port")
-    contains(wrong({ command = "echo no licence; exit 4", ready = { line = "^ready" } }).message, "sh ended with code 4: no licence before it was ready")
+    contains(wrong({ command = "echo no licence; exit 4", ready = { line = "^ready" } }).message, "did not become ready: sh exited with code 4: no licence")
     contains(wrong({ command = "sleep 1000", ready = { line = "ready" }, ready_timeout_ms = 50 }).message, "not ready within 50 ms")
   end)
 

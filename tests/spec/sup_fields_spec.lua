@@ -267,7 +267,7 @@ describe("a field that is inherited by __index", function()
   end)
 
   it("is refused if __index is a function", function()
-    refused(of(function() end, { children = {} }), "invalid_spec", "a function as __index")
+    refused(of(function() end, { children = {} }), "invalid_spec", "an __index function")
   end)
 end)
 

@@ -200,7 +200,7 @@ describe("uv", function()
 
   it("functions that would take over the event loop raise an error that names the alternative", function()
     for _, name in ipairs { "run", "stop", "walk", "loop_close" } do
-      contains(raises("bad_argument", dozor.uv[name]).message, "uv." .. name .. ": dozor runs the loop")
+      contains(raises("bad_argument", dozor.uv[name]).message, "uv." .. name .. ": remove this call; dozor runs the event loop")
     end
   end)
 end)

@@ -234,7 +234,7 @@ function M.move(ask)
   end
   if node.status ~= "up" then serve.refuse("%s is %s and cannot accept children", node.name, node.status) end
   if target.child.node == node.id and target.pid then
-    ask.out(("%s  is already running on %s\n"):format(target.path, node.name))
+    ask.out(("%s  running on %s (no move needed)\n"):format(target.path, node.name))
     return 0
   end
   ask.note("move", target.path .. " to " .. node.name)

@@ -74,19 +74,19 @@ local function customer()
   paying = paying - 1
 end
 
-say("\nThree boxes run %d prepaid electricity meters. Each meter is a process of its own.", METERS)
+say("\nThree boxes run %d prepaid electricity meters. Each meter is a separate process.", METERS)
 wait_for_all_boxes()
 local paid_before = totals.add_up(METERS).paid -- in earlier runs
 show_boxes()
-say "From now on, customers pay into random meters all the time."
+say "Customers now start making continuous payments to random meters."
 for _ = 1, CUSTOMERS do dozor.spawn(customer) end
 next_step()
 
-say "Meter c-17 gets a telegram that it cannot parse, and its process crashes."
+say "Meter c-17 receives a malformed message, and its process crashes."
 local broken = dozor.address("meters", "c-17")
 dozor.cast(broken, { telegram = "#!?" })
 dozor.call(broken, "read")
-say("   It has restarted. The other %d meters were not affected.", METERS - 1)
+say("   The meter has restarted. The other %d meters were not affected.", METERS - 1)
 next_step()
 
 for n, box in ipairs(boxes) do
@@ -94,12 +94,12 @@ for n, box in ipairs(boxes) do
   local began, count = dozor.now(), paid.count
   assert(totals.unplug("box-" .. n), "the box was not there")
   wait_until("all meters run again", function() return select(2, census()) == METERS end)
-  say("   %d ms later, all %d meters run again. %d payments have failed.", dozor.now() - began, METERS, paid.failed)
+  say("   %d ms later, all %d meters are running again. %d payments have failed.", dozor.now() - began, METERS, paid.failed)
   show_boxes()
   wait_until("payments go on", function() return paid.count > count + CUSTOMERS end)
   wait_until(box.id .. " is back", function() return (dozor.cluster.node(box.id) or {}).status == "up" end)
   wait_for_all_boxes()
-  say "   It is plugged in again, and gets its share back."
+  say "   The box is plugged in again and takes back its share of the meters."
   show_boxes()
   next_step()
 end
@@ -119,9 +119,9 @@ local program, here = dozor.uv.exepath(), dozor.uv.cwd() .. "/"
 if program:sub(1, #here) == here then program = program:sub(#here + 1) end
 say "What to try next:"
 for _, line in ipairs {
-  { program .. " new shop", "a project of your own" },
-  { program .. " up examples/meters/service.lua", "these meters as a service, until you stop it" },
-  { "examples/meters/behaviors/meter.lua", "the whole meter: change it, and run the demo again" },
+  { program .. " new shop", "create your own project" },
+  { program .. " up examples/meters/service.lua", "run the meters as a service until you stop it" },
+  { "examples/meters/behaviors/meter.lua", "edit the code of a meter, then run the demo again" },
 } do
   say("   %s  %s", line[1] .. (" "):rep(#program + 35 - #line[1]), line[2])
 end

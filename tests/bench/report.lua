@@ -107,7 +107,7 @@ local function setting(results, names)
     local version = results.versions[name] -- "A + B" has the version "1 + 2"
     versions[#versions + 1] = version and (name .. " " .. version):gsub("^(%S+) %+ (%S+) (%S+) %+", "%1 %3 with %2")
   end
-  local text = ("Measured on %s, on %s; runs of each benchmark: %d.\nVersions: %s."):format(
+  local text = ("Measured on %s, on %s, with %d runs of each benchmark.\nVersions: %s."):format(
     results.date, results.machine, results.runs, table.concat(versions, ", "))
   if results.scale == 1 then return text end
   return "**Placeholders: these figures come from a shortened test run, and say nothing about speed.**\n" .. text

@@ -63,7 +63,7 @@ local function call(name)
   os.execute(("%s call --node box-1@127.0.0.1:%d %s '{}' 2>/dev/null"):format(dozor.uv.exepath(), port + 2, name))
 end
 
-step "the key leaves the address, is in no cookie, and outlasts a reload"
+step "the key is removed from the URL, is not stored in a cookie, and survives a reload"
 page:wait_until "document.querySelector('.node') && location.search === '' && document.cookie === ''"
 page:run "window.old = true; location.reload()"
 page:wait_until "!window.old && document.querySelector('.node')"
@@ -92,14 +92,14 @@ page:wait_until "document.querySelector('.panel .saved')?.innerText === '{ sold 
 page:run "document.dispatchEvent(new KeyboardEvent('keydown', { key: 'Escape', bubbles: true }))"
 page:wait_until "!document.querySelector('.panel')"
 
-step "ten thousand children are a list of which a few rows exist"
+step "a list of ten thousand children renders only a few rows"
 page:run "[...document.querySelectorAll('.sup')].find(sup => sup.innerText.includes('meters')).querySelector('.fold').click()"
 page:wait_until "document.querySelector('.long .child b')?.innerText === 'c-1'"
 page:run "document.querySelector('.long').scrollTop = 1e9"
 page:wait_until "[...document.querySelectorAll('.long .child b')].some(name => name.innerText === 'c-10000')"
 assert(page:run "return document.querySelectorAll('.long .child').length" < 60)
 
-step "a killed node appears"
+step "the loss of a node is shown"
 call "plug"
 page:wait_until "document.querySelector('.node.gone')?.innerText.includes('box-2')"
 page:wait_until "document.querySelector('.state-of-all.degraded')"
@@ -108,11 +108,11 @@ page:wait_until [[document.querySelector('[aria-label="moves between nodes in th
 page:wait_until [[document.querySelector('[aria-label="restarts in the last 24 hours: 1"] rect')]]
 assert(page:run "return window.same === document.querySelector('.sups')", "the page changes in place")
 
-step "the time line has a lane for each node"
+step "the timeline has a lane for each node"
 page:run "location.hash = 'events'"
 page:wait_until [[document.querySelector('.lane [aria-label^="box-2 in the last 24 hours"] rect')]]
 
-step "a child leads to its log"
+step "a child links to its log"
 page:run "location.hash = 'why=clerk'"
 page:wait_until [[document.querySelector('.panel [href="#log"]')?.isConnected]]
 page:run [[document.querySelector('.panel [href="#log"]').click()]]
@@ -131,13 +131,13 @@ page:run "location.hash = 'why=shop/slow'"
 page:wait_until "document.querySelector('.panel dl')?.innerText.includes('attempt to index') && document.querySelector('.actions').innerText.includes('stop')"
 page:run "location.hash = 'overview'"
 
-step "it is as wide as the screen"
+step "the page fits the width of the window"
 for _, width in ipairs { 1280, 400 } do
   page:resize(width, 900)
   page:wait_until("document.documentElement.scrollWidth <= " .. width)
 end
 
-step "a node that goes away is told"
+step "the page reports that its node is unreachable"
 stop_cluster()
 page:wait_until "document.querySelector('.fault')?.innerText.includes('cannot be reached')"
 page:close()

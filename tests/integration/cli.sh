@@ -10,7 +10,7 @@ a_script_that_returns_ends_the_program_with_0() {
   expect out "true	one"
 }
 
-an_error_in_the_script_is_told_with_its_traceback() {
+script_error_is_reported_with_its_traceback() {
   write error.lua <<<'local function f() error("boom") end f()'
   run 1 "$dozor" run "$work/error.lua"
   expect err "error.lua:1: boom"
@@ -20,7 +20,7 @@ an_error_in_the_script_is_told_with_its_traceback() {
   expect err "dozor: my own text"
 }
 
-an_uncaught_error_tells_its_first_cause_and_its_line_of_code() {
+uncaught_error_shows_its_root_cause_and_source_line() {
   write cause.lua <<'LUA'
 local dozor = require "dozor"
 local broken = { init = function() error("no database") end }
@@ -34,7 +34,7 @@ LUA
   return 0
 }
 
-a_file_that_only_describes_something_is_told_what_it_is_for() {
+running_a_config_or_behavior_file_prints_a_hint() {
   write config.lua <<<'return { nodes = { { id = "a@127.0.0.1:4369" } } }'
   run 0 "$dozor" run "$work/config.lua"
   expect err 'the script returned a cluster config; run it with `dozor up`'
@@ -43,7 +43,7 @@ a_file_that_only_describes_something_is_told_what_it_is_for() {
   expect err "the script returned a behaviour; start it with dozor.spawn or a supervisor"
 }
 
-a_script_stays_while_luv_has_work() {
+script_keeps_running_while_luv_has_work() {
   write luv.lua <<'LUA'
 local uv = require "luv"
 local server, timer = uv.new_tcp(), uv.new_timer()
@@ -78,7 +78,7 @@ LUA
   expect err "uv_run.lua:1: bad_argument: uv.run: remove this call; dozor runs the event loop"
 }
 
-programs_that_go_on_after_the_host_do_not_harm_its_end() {
+subprocesses_that_outlive_the_host_do_not_affect_its_exit() {
   write programs.lua <<'LUA'
 local uv = require "luv"
 for _, detached in ipairs { true, false } do
@@ -100,7 +100,7 @@ a_script_that_is_missing_is_named() {
   expect err "nowhere.lua: No such file or directory"
 }
 
-misuse_ends_with_2_and_names_the_nearest_word() {
+usage_error_exits_with_2_and_suggests_the_closest_word() {
   run 2 "$dozor" rum x.lua
   expect err "did you mean run?"
   run 2 "$dozor" run --max-turn-sm 5 x.lua
@@ -133,7 +133,7 @@ LUA
   [ "$(cat "$work/out.log")" = $'hook one\nhook two' ] || fail "the hooks did not run in order"
 }
 
-a_crash_is_logged_with_all_that_helps_to_find_it() {
+crash_is_logged_with_its_context() {
   write crash.lua <<'LUA'
 local dozor = require "dozor"
 local behavior = { init = function() end, handle_call = function() error("no paper") end }
@@ -159,7 +159,7 @@ LUA
   done
 }
 
-shutdown_works_where_one_cannot_wait() {
+shutdown_works_where_waiting_is_impossible() {
   write callback.lua <<'LUA'
 local dozor = require "dozor"
 dozor.uv.new_timer():start(1, 0, function() dozor.shutdown(4) end)
@@ -168,7 +168,7 @@ LUA
   run 4 "$dozor" run "$work/callback.lua"
 }
 
-a_supervisor_keeps_the_program_up_until_sigterm_stops_it_in_order() {
+supervisor_keeps_the_program_running_until_sigterm_stops_it_gracefully() {
   mkdir -p "$work/behaviors"
   write behaviors/noisy.lua <<'LUA'
 local M = {}
@@ -195,7 +195,7 @@ LUA
     fail "the order was wrong"
 }
 
-a_second_signal_ends_at_once() {
+second_signal_exits_immediately() {
   write stuck.lua <<'LUA'
 local dozor = require "dozor"
 dozor.on_shutdown(function() print("stuck") io.stdout:flush() dozor.sleep("infinity") end)
@@ -214,7 +214,7 @@ LUA
 }
 
 # timeout(1) signals the program and then its process group, so that one request comes as two signals.
-a_signal_that_comes_twice_is_one_request() {
+duplicate_signal_counts_as_one_request() {
   write twice.lua <<'LUA'
 local dozor = require "dozor"
 local slow = { init = function() return 1 end, terminate = function() dozor.sleep(200) print("terminated") end }
@@ -243,7 +243,7 @@ a_port_in_use_is_named() {
   expect err "127.0.0.1:$port"
 }
 
-listening_off_loopback_needs_a_secret() {
+non_loopback_address_requires_a_secret() {
   write node.lua <<<'print("ready")'
   run 1 "$dozor" run --node a@127.0.0.1:4369 --listen 0.0.0.0:0 "$work/node.lua"
   expect err "needs a secret"
@@ -252,7 +252,7 @@ listening_off_loopback_needs_a_secret() {
   expect err "at least 32"
 }
 
-check_tells_what_is_wrong_with_a_file() {
+check_reports_the_errors_in_a_file() {
   write good.lua <<<'local dozor = require "dozor" return { init = function() return {} end }'
   write client.lua <<<'return { init = require("dozor").behaviors.get("postgres").query }'
   run 0 "$dozor" check "$work/client.lua"
@@ -293,7 +293,7 @@ unusable_secret_file_is_reported_with_the_reason() {
   expect err "empty: is empty"
 }
 
-nodes_with_different_secrets_say_so_and_go_on() {
+nodes_with_different_secrets_log_the_failure_and_keep_running() {
   local port
   port="$(free_port 2)"
   write node.lua <<'LUA'
@@ -316,7 +316,7 @@ LUA
   return 0
 }
 
-certificates_that_cannot_be_used_are_named() {
+unusable_certificates_are_reported() {
   write tls.lua <<'LUA'
 local dozor = require "dozor"
 local ok, err = pcall(dozor.cluster.start, { node_name = "a", host = "127.0.0.1", port = 0,
@@ -327,7 +327,7 @@ LUA
   expect out "invalid_config	cannot use the certificate /nowhere/cert.pem: No such file or directory"
 }
 
-a_spinning_script_ends_at_a_signal_even_without_a_limit() {
+signal_ends_a_spinning_script_even_without_a_turn_limit() {
   write spin.lua <<<'print("ready") io.stdout:flush() while true do end'
   start spin "$dozor" run --max-turn-ms 0 "$work/spin.lua"
   wait_until 10 says spin ready || fail "it did not start"
@@ -338,7 +338,7 @@ a_spinning_script_ends_at_a_signal_even_without_a_limit() {
   [ "$code" -eq 0 ] || fail "exit code $code"
 }
 
-the_last_supervisor_gives_up() {
+program_exits_with_1_when_its_last_supervisor_gives_up() {
   local port
   port="$(free_port 1)"
   write gives_up.lua <<'LUA'
@@ -359,14 +359,28 @@ LUA
   wait_until 10 gone "$started" || fail "it did not end"
 }
 
-run_tests a_script_that_returns_ends_the_program_with_0 an_error_in_the_script_is_told_with_its_traceback \
-  an_uncaught_error_tells_its_first_cause_and_its_line_of_code a_file_that_only_describes_something_is_told_what_it_is_for \
-  a_script_stays_while_luv_has_work programs_that_go_on_after_the_host_do_not_harm_its_end \
-  a_syntax_error_names_file_and_line a_script_that_is_missing_is_named misuse_ends_with_2_and_names_the_nearest_word \
-  help_and_version_end_with_0 shutdown_gives_the_exit_code_and_runs_the_hooks shutdown_works_where_one_cannot_wait \
-  a_crash_is_logged_with_all_that_helps_to_find_it \
-  a_supervisor_keeps_the_program_up_until_sigterm_stops_it_in_order a_second_signal_ends_at_once \
-  a_signal_that_comes_twice_is_one_request a_port_in_use_is_named the_last_supervisor_gives_up \
-  listening_off_loopback_needs_a_secret unusable_secret_file_is_reported_with_the_reason \
-  nodes_with_different_secrets_say_so_and_go_on certificates_that_cannot_be_used_are_named \
-  a_spinning_script_ends_at_a_signal_even_without_a_limit check_tells_what_is_wrong_with_a_file
+run_tests \
+  a_script_that_returns_ends_the_program_with_0 \
+  script_error_is_reported_with_its_traceback \
+  uncaught_error_shows_its_root_cause_and_source_line \
+  running_a_config_or_behavior_file_prints_a_hint \
+  script_keeps_running_while_luv_has_work \
+  subprocesses_that_outlive_the_host_do_not_affect_its_exit \
+  a_syntax_error_names_file_and_line \
+  a_script_that_is_missing_is_named \
+  usage_error_exits_with_2_and_suggests_the_closest_word \
+  help_and_version_end_with_0 \
+  shutdown_gives_the_exit_code_and_runs_the_hooks \
+  shutdown_works_where_waiting_is_impossible \
+  crash_is_logged_with_its_context \
+  supervisor_keeps_the_program_running_until_sigterm_stops_it_gracefully \
+  second_signal_exits_immediately \
+  duplicate_signal_counts_as_one_request \
+  a_port_in_use_is_named \
+  program_exits_with_1_when_its_last_supervisor_gives_up \
+  non_loopback_address_requires_a_secret \
+  unusable_secret_file_is_reported_with_the_reason \
+  nodes_with_different_secrets_log_the_failure_and_keep_running \
+  unusable_certificates_are_reported \
+  signal_ends_a_spinning_script_even_without_a_turn_limit \
+  check_reports_the_errors_in_a_file

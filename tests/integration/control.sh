@@ -16,7 +16,7 @@ LUA
   node="local-$started"
 }
 
-questions_are_answered_from_outside() {
+commands_query_a_running_node() {
   start_shop
   wait_until 10 test -S "$work/dozor/$node.sock" || fail "there is no socket"
   [ "$(stat -c %a "$work/dozor/$node.sock")" = 600 ] || fail "the socket is not its user's alone"
@@ -40,7 +40,7 @@ questions_are_answered_from_outside() {
   expect err "no node $node is running on this machine"
 }
 
-lua_is_typed_into_a_running_node() {
+lua_is_evaluated_in_a_running_node() {
   start_shop
   printf '%s\n' '1 + 1' 'x = { "a", n = 5 }' x 'for i = 1, 2 do' 'print(i, dozor.whereis "till" ~= nil)' end 'error "no"' 'foo bar' 'x.x = x' x |
     run 1 "$dozor" shell --node "$node"
@@ -51,7 +51,7 @@ lua_is_typed_into_a_running_node() {
   expect out "'end' expected"
 }
 
-what_is_typed_harms_nobody_else() {
+evaluated_code_does_not_affect_other_processes() {
   start_shop
   mkfifo "$work/keys"
   exec 9<>"$work/keys"
@@ -101,7 +101,7 @@ LUA
   run 0 "$dozor" status --node "local-$started"
 }
 
-a_child_that_ended_in_order_says_so() {
+graceful_child_exit_is_shown_as_such() {
   write once.lua <<'LUA'
 local dozor = require "dozor"
 local function start() return dozor.spawn(dozor.receive, nil, { name = "once" }) end
@@ -117,7 +117,7 @@ LUA
   wait_until 20 tells_the_end || fail "why is it stopped?"
 }
 
-output_that_cannot_be_written_is_told() {
+output_write_failure_is_reported() {
   start_shop
   local command code
   for command in "tree --node $node" --help; do
@@ -141,7 +141,7 @@ answers() { # answers PORT PATH TEXT
   fetch "$1" "$2" && says fetched "$3"
 }
 
-a_monitor_gets_figures_over_http() {
+metrics_are_served_over_http() {
   local port
   port=$(free_port)
   write shop.lua <<'LUA'
@@ -156,7 +156,7 @@ LUA
   expect err '--metrics: expected an IP address of this machine and a port, as in 127.0.0.1:9464, got "here"'
 }
 
-a_monitor_sees_the_backlog_and_the_lease_of_a_store_that_hangs() {
+metrics_show_the_backlog_and_lease_of_a_hung_store() {
   local port agents
   port=$(free_port)
   write saver.lua <<'LUA'
@@ -213,7 +213,7 @@ somebody_else() {
 
 refuses() { ! (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
-the_nodes_of_a_config_serve_at_ports_in_a_row() {
+nodes_of_a_config_listen_on_consecutive_ports() {
   local port
   port=$(free_port 6)
   write pages.lua <<LUA
@@ -236,7 +236,7 @@ programs_do_not_inherit_the_dashboard_key() {
   expect out "key=[]"
 }
 
-the_dashboard_is_there_as_long_as_its_command() {
+dashboard_stops_when_its_command_exits() {
   local port command
   port=$(free_port)
   start_shop
@@ -251,7 +251,7 @@ the_dashboard_is_there_as_long_as_its_command() {
   wait_until 30 refuses "$port" || fail "it is still there"
 }
 
-who_follows_waits_while_nothing_happens() {
+following_events_or_logs_does_not_time_out_when_idle() {
   start_shop
   local shop="$started"
   start events "$dozor" events -f --node "$node"
@@ -276,7 +276,7 @@ has_sockets() {
   [ "$(sockets_of "$1")" -eq "$2" ]
 }
 
-who_goes_away_leaves_nothing_behind() {
+client_that_disconnects_leaks_nothing() {
   start_shop
   local shop="$started" before
   before=$(sockets_of "$shop")
@@ -286,7 +286,7 @@ who_goes_away_leaves_nothing_behind() {
   wait_until 10 has_sockets "$shop" "$before" || fail "its connection stays open"
 }
 
-a_stopped_node_holds_nobody_up() {
+command_does_not_hang_on_a_frozen_node() {
   start_shop
   kill -STOP "$started"
   local asking=() code
@@ -302,7 +302,7 @@ a_stopped_node_holds_nobody_up() {
   kill -CONT "$started"
 }
 
-one_of_several_nodes_has_to_be_chosen() {
+node_must_be_chosen_when_several_are_running() {
   start_shop
   local first="$started"
   start other "$dozor" run "$work/shop.lua"
@@ -315,7 +315,7 @@ one_of_several_nodes_has_to_be_chosen() {
   [ "$(grep -c 'of 1 child running' "$work/out.log")" -ge 2 ] || fail "not both are told of"
 }
 
-clients_that_misbehave_hurt_nobody() {
+misbehaving_clients_do_not_affect_the_node() {
   start_shop
   write hostile.lua <<'LUA'
 local dozor = require "dozor"
@@ -338,7 +338,7 @@ LUA
   return 0
 }
 
-a_node_that_may_open_no_more_files_turns_questions_away() {
+node_out_of_file_descriptors_rejects_commands() {
   write full.lua <<'LUA'
 local keep = {}
 repeat
@@ -353,7 +353,7 @@ LUA
   run 2 "$dozor" status --node "local-$started"
 }
 
-misuse_is_told_before_a_node_is_looked_for() {
+usage_errors_are_reported_before_node_discovery() {
   run 3 "$dozor" status --jsn
   expect err "unknown option --jsn; did you mean --json?"
   run 3 "$dozor" status --node
@@ -375,7 +375,7 @@ misuse_is_told_before_a_node_is_looked_for() {
 
 waits_for_a_line() { [ "$(tail -c 7 "$work/shell.log")" = "local> " ]; }
 
-without_words_a_terminal_gets_a_shell() {
+program_without_arguments_opens_a_shell_on_a_terminal() {
   mkfifo "$work/terminal"
   exec 7<>"$work/terminal"
   HOME="$work" script -qfec "$dozor" /dev/null <&7 >"$work/shell.log" 2>&1 &
@@ -401,7 +401,7 @@ recent_log_lines_are_found_in_any_time_zone() {
   done
 }
 
-the_log_of_a_child_is_followed_over_its_restarts() {
+child_log_is_followed_across_restarts() {
   write behaviors/frail.lua <<<'return { init = function() require("dozor").log.info "awake" end, handle_call = function(text) error(text) end }'
   start_shop
   echo 'dozor.supervisor.start_child("shop", { id = "f-1", behavior = "frail" })' | run 0 "$dozor" shell --node "$node"
@@ -414,7 +414,7 @@ the_log_of_a_child_is_followed_over_its_restarts() {
   says logs "awake process=<" || fail "its own lines are not shown"
 }
 
-workers_can_be_made_after_a_reload_and_after_every_worker() {
+workers_can_be_created_after_a_reload_and_after_every_worker() {
   write behaviors/late.lua <<<'return { init = function() return {} end, handle_call = function() return "old " .. UNIT end }'
   start_shop
   echo 'dozor.spawn "late"' | run 0 "$dozor" shell --node "$node"
@@ -427,13 +427,27 @@ LUA
   expect out "3new kWh"
 }
 
-run_tests questions_are_answered_from_outside lua_is_typed_into_a_running_node \
-  what_is_typed_harms_nobody_else a_child_has_one_name_in_all_commands a_child_that_ended_in_order_says_so output_that_cannot_be_written_is_told a_monitor_gets_figures_over_http \
-  a_monitor_sees_the_backlog_and_the_lease_of_a_store_that_hangs \
-  programs_do_not_inherit_the_dashboard_key the_dashboard_is_there_as_long_as_its_command the_nodes_of_a_config_serve_at_ports_in_a_row who_follows_waits_while_nothing_happens \
-  who_goes_away_leaves_nothing_behind a_stopped_node_holds_nobody_up a_node_is_ready_once_it_has_joined \
-  one_of_several_nodes_has_to_be_chosen misuse_is_told_before_a_node_is_looked_for without_words_a_terminal_gets_a_shell clients_that_misbehave_hurt_nobody \
-  a_node_that_may_open_no_more_files_turns_questions_away \
+run_tests \
+  commands_query_a_running_node \
+  lua_is_evaluated_in_a_running_node \
+  evaluated_code_does_not_affect_other_processes \
+  a_child_has_one_name_in_all_commands \
+  graceful_child_exit_is_shown_as_such \
+  output_write_failure_is_reported \
+  metrics_are_served_over_http \
+  metrics_show_the_backlog_and_lease_of_a_hung_store \
+  programs_do_not_inherit_the_dashboard_key \
+  dashboard_stops_when_its_command_exits \
+  nodes_of_a_config_listen_on_consecutive_ports \
+  following_events_or_logs_does_not_time_out_when_idle \
+  client_that_disconnects_leaks_nothing \
+  command_does_not_hang_on_a_frozen_node \
+  a_node_is_ready_once_it_has_joined \
+  node_must_be_chosen_when_several_are_running \
+  usage_errors_are_reported_before_node_discovery \
+  program_without_arguments_opens_a_shell_on_a_terminal \
+  misbehaving_clients_do_not_affect_the_node \
+  node_out_of_file_descriptors_rejects_commands \
   recent_log_lines_are_found_in_any_time_zone \
-  the_log_of_a_child_is_followed_over_its_restarts \
-  workers_can_be_made_after_a_reload_and_after_every_worker
+  child_log_is_followed_across_restarts \
+  workers_can_be_created_after_a_reload_and_after_every_worker

@@ -53,7 +53,7 @@ dozor.supervisor.stop(sup)'
   [ "$(cat "$work/out.log")" = "local@127.0.0.1:0" ] || fail "the selector was not asked"
 }
 
-a_c_selector_that_hangs_loses_its_thread() {
+hanging_c_selector_has_its_thread_abandoned() {
   write hangs.c <<<'#include <dozor.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -88,7 +88,7 @@ the_example_builds_with_the_static_library() {
   [ "$(cat "$work/out.log")" = "$expected" ] || fail "the output is another one"
 }
 
-a_program_may_have_another_lua() {
+embedder_may_link_a_second_lua() {
   pc="$(dirname "$(find "$work/prefix" -name dozor.pc)")"
   write other.c <<<'#include <dozor.h>
 #include <stdlib.h>
@@ -163,7 +163,7 @@ only_the_public_names_are_exported() {
   [ -z "$others" ] || fail "the program exports $others"
 }
 
-a_lua_that_is_linked_after_dozor_stays_the_programs_own() {
+lua_linked_after_dozor_stays_separate_from_it() {
   write own_lua.c <<<'int lua_gettop(void *L) { return 54; }'
   write uses_own.c <<<'#include <stdio.h>
 int lua_gettop(void *L);
@@ -259,7 +259,7 @@ int main(int argc, char **argv)
   run 0 "$work/unload" "$(find "$work/prefix" -name libdozor.so)"
 }
 
-commands_reach_an_embedded_host_which_has_the_behaviours_beside_its_script() {
+embedded_host_accepts_commands_and_finds_behaviors_beside_its_script() {
   export XDG_RUNTIME_DIR="$work"
   write app/behaviors/beside.lua <<<'return { init = function() return {} end, handle_call = function() return "found" end }'
   write app/main.lua <<<'require("dozor").supervisor.start { name = "app", children = { { id = "x", behavior = "beside" } } }
@@ -275,7 +275,7 @@ io.stderr:write "ready\n"'
   expect err "beside: its file cannot be read"
 }
 
-commands_say_why_they_cannot_handle_a_behaviour_in_c() {
+commands_explain_why_they_cannot_handle_a_c_behavior() {
   export XDG_RUNTIME_DIR="$work"
   local port dozor="$work/prefix/bin/dozor"
   port=$(free_port 2)
@@ -357,7 +357,7 @@ the_agent_leaves_sigchld_alone_and_ends_with_its_host_despite_a_forked_child() {
   expect err "cannot start '$work/no_such_agent agent': ENOENT"
 }
 
-the_header_is_cplusplus_too() {
+header_compiles_as_cplusplus() {
   command -v c++ >/dev/null || return 0
   write use.cc <<<'#include <dozor.h>
 int main() { return dz_version() == nullptr; }'
@@ -371,7 +371,7 @@ the_cmake_package_is_found() {
   [ "$(cat "$work/out.log")" = "$expected" ] || fail "the output is another one"
 }
 
-pkg_config_finds_the_folders_however_deep_they_are() {
+pkg_config_finds_install_directories_at_any_depth() {
   run 0 "$cmake" -G Ninja -S "$source" -B "$work/deep" -DDOZOR_TESTS=OFF -DCMAKE_INSTALL_PREFIX=/usr -DCMAKE_INSTALL_LIBDIR=lib/some/where
   mkdir -p "$work/moved/lib/some/where/pkgconfig" "$work/moved/include"
   cp "$(find "$work/deep" -name dozor.pc)" "$work/moved/lib/some/where/pkgconfig"
@@ -382,19 +382,29 @@ pkg_config_finds_the_folders_however_deep_they_are() {
   done
 }
 
-who_builds_only_the_program_can_install() {
+building_only_the_program_is_enough_to_install() {
   run 0 "$cmake" --build "$work/deep" -- -t commands dozor-bin
   grep -q 'libdozor\.so' "$work/out.log" || fail "the library would be missing"
 }
 
-run_tests the_installed_copy_is_complete the_example_builds_with_pkg_config_and_runs the_example_builds_with_the_static_library \
-  a_program_may_have_another_lua \
-  only_the_public_names_are_exported a_lua_that_is_linked_after_dozor_stays_the_programs_own \
-  a_script_loads_modules_that_were_built_for_any_lua a_program_may_be_fully_static \
-  the_programs_locale_changes_no_format_or_protocol the_watchdogs_signal_is_harmless_after_dlclose \
-  commands_reach_an_embedded_host_which_has_the_behaviours_beside_its_script \
-  the_agent_leaves_sigchld_alone_and_ends_with_its_host_despite_a_forked_child the_header_is_cplusplus_too \
-  a_c_selector_that_hangs_loses_its_thread \
-  the_plugin_example_is_built_with_the_header_alone the_cmake_package_is_found \
-  pkg_config_finds_the_folders_however_deep_they_are who_builds_only_the_program_can_install \
-  a_plugin_may_be_cplusplus_and_register_a_selector_while_the_host_runs commands_say_why_they_cannot_handle_a_behaviour_in_c
+run_tests \
+  the_installed_copy_is_complete \
+  the_example_builds_with_pkg_config_and_runs \
+  the_example_builds_with_the_static_library \
+  embedder_may_link_a_second_lua \
+  only_the_public_names_are_exported \
+  lua_linked_after_dozor_stays_separate_from_it \
+  a_script_loads_modules_that_were_built_for_any_lua \
+  a_program_may_be_fully_static \
+  the_programs_locale_changes_no_format_or_protocol \
+  the_watchdogs_signal_is_harmless_after_dlclose \
+  embedded_host_accepts_commands_and_finds_behaviors_beside_its_script \
+  the_agent_leaves_sigchld_alone_and_ends_with_its_host_despite_a_forked_child \
+  header_compiles_as_cplusplus \
+  hanging_c_selector_has_its_thread_abandoned \
+  the_plugin_example_is_built_with_the_header_alone \
+  the_cmake_package_is_found \
+  pkg_config_finds_install_directories_at_any_depth \
+  building_only_the_program_is_enough_to_install \
+  a_plugin_may_be_cplusplus_and_register_a_selector_while_the_host_runs \
+  commands_explain_why_they_cannot_handle_a_c_behavior

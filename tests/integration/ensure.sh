@@ -32,7 +32,7 @@ yields() { # yields NODE EXPRESSION VALUE
 }
 answers() { yields "$1" "dozor.call(dozor.address('site', '$2'), $3)" "$4"; } # answers NODE ID MESSAGE REPLY
 
-a_first_node_that_returns_without_seeds_finds_the_others_and_their_state() {
+seedless_first_node_finds_its_peers_and_their_state_after_a_restart() {
   port="$(free_port 2)"
   node a "$meters" --store "$POSTGRES" --store-prefix returns
   local a="$started"
@@ -61,7 +61,7 @@ a_node_that_leaves_reports_every_child_that_it_has_moved() {
 }
 
 # The nodes meet only when both hold a lease. Each store is the newcomer's once, so that their random ids do not decide.
-a_newcomer_with_another_store_says_so_and_gives_up_its_lease() {
+joining_node_with_a_different_store_reports_it_and_releases_its_lease() {
   local stores a b
   for stores in "one two 1" "two one 2"; do
     set -- $stores
@@ -133,9 +133,10 @@ LUA
   curl -sf -o /dev/null "127.0.0.1:$port/" || fail "it was ready before its server"
 }
 
-run_tests a_first_node_that_returns_without_seeds_finds_the_others_and_their_state \
+run_tests \
+  seedless_first_node_finds_its_peers_and_their_state_after_a_restart \
   a_node_that_leaves_reports_every_child_that_it_has_moved \
-  a_newcomer_with_another_store_says_so_and_gives_up_its_lease \
+  joining_node_with_a_different_store_reports_it_and_releases_its_lease \
   without_a_shared_store_a_durable_child_must_be_pinned \
   without_a_shared_store_another_node_starts_the_whole_tree \
   a_node_is_not_ready_before_its_script_has_started_the_server_after_a_slow_ensure

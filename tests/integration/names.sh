@@ -41,17 +41,20 @@ ends_soon() {
   wait_until 15 gone "$started" || fail "it still waits: $*"
 }
 
-the_end_of_a_node_waits_for_no_name_server() {
+node_shutdown_does_not_wait_for_dns() {
   write asks.lua <<<'local d = require "dozor" d.uv.getaddrinfo("beta", nil, {}, function() end) d.sleep(60000)'
   ends_soon --node b@127.0.0.1:21112 --seeds a@beta:21111 "$work/waits.lua"
   ends_soon --node b@beta:21112 --secret-file <(printf 'x%.0s' {1..40}) "$work/waits.lua"
   ends_soon "$work/asks.lua"
 }
 
-clients_wait_for_no_name_server() {
+clients_do_not_wait_for_dns() {
   ip address add 198.41.0.4/32 dev lo # public, for public_only
   mkdir "$work/certs" && mount --bind "$work/certs" /etc/ssl/certs || fail "cannot hide the system's certificates"
   no_proxy='*' env -u SSL_CERT_FILE timeout 60 "$dozor" run --log-level off "$spec/run.lua" "$spec/client_names_spec.lua" || fail "see above"
 }
 
-run_tests every_address_of_a_name_is_tried the_end_of_a_node_waits_for_no_name_server clients_wait_for_no_name_server
+run_tests \
+  every_address_of_a_name_is_tried \
+  node_shutdown_does_not_wait_for_dns \
+  clients_do_not_wait_for_dns

@@ -57,7 +57,7 @@ tells() { # tells TEXT COMMAND...
   grep -qF -- "$text" "$work/out.log"
 }
 
-children_are_stopped_started_killed_moved_and_asked() {
+children_can_be_stopped_started_killed_moved_and_called() {
   start_cluster
   run 0 "$dozor" status
   expect out "fine  3 of 3 nodes up, 13 of 13 children running"
@@ -119,7 +119,7 @@ children_are_stopped_started_killed_moved_and_asked() {
   expect out '"errors":["node '"'d' is unknown"
 }
 
-children_are_told_apart_whatever_they_are_called() {
+children_with_duplicate_or_unusual_names_are_distinguished() {
   start_cluster
   local node
   for node in b c; do
@@ -141,7 +141,7 @@ children_are_told_apart_whatever_they_are_called() {
   expect out '"čaj\u001b[2J\n'$'\xef\xbf\xbd"'
 }
 
-a_node_is_emptied_before_it_is_stopped() {
+drain_moves_children_off_a_node() {
   start_cluster
   run 0 "$dozor" drain b
   expect out "4 children moved off b"
@@ -182,7 +182,7 @@ the_events_of_one_node_are_followed() {
   ! says near tariffs && ! says far tariffs || fail "events of a are shown"
 }
 
-who_gives_up_is_told_with_the_cause_and_can_be_started_again() {
+supervisor_that_gave_up_is_shown_with_the_cause_and_can_be_restarted() {
   start_cluster
   run 1 "$dozor" call tariffs crash
   run 0 "$dozor" why tariffs
@@ -215,7 +215,7 @@ LUA
   grep -q ' meter  *crashed in' "$work/out.log" || fail "the time line does not say who crashed"
 }
 
-nodes_that_are_stopped_or_killed_are_told_of_at_once() {
+stopped_or_killed_nodes_are_reported_immediately() {
   start_cluster
   run 0 "$dozor" move c-2 b
   run 0 "$dozor" move c-3 c
@@ -239,7 +239,7 @@ nodes_that_are_stopped_or_killed_are_told_of_at_once() {
   expect out "c  lost"
 }
 
-commands_and_the_store_work_when_all_threads_are_taken() {
+commands_and_the_store_work_when_all_threads_are_busy() {
   write full.lua <<'LUA'
 local dozor = require "dozor"
 local ok, err
@@ -255,7 +255,7 @@ LUA
   expect out "sum = 5"
 }
 
-a_node_that_is_stopping_is_no_silent_one() {
+stopping_node_is_not_reported_as_unresponsive() {
   start_cluster
   run 0 "$dozor" call tariffs pid
   touch "$work/hold"
@@ -284,7 +284,7 @@ saved_state_is_shown_by_a_node_that_has_saved_none() {
   expect err "cannot write to /proc/self/cwd/"
 }
 
-a_child_that_waits_for_a_node_goes_on_waiting_after_a_restart() {
+pending_child_keeps_waiting_for_its_node_after_a_restart() {
   start_cluster
   run 0 "$dozor" shell --node a <<LUA
 on_b = { node = "b@127.0.0.1:$((port + 1))" }
@@ -305,7 +305,7 @@ LUA
   wait_until 20 tells "running on b" why tied/x || fail "it has missed its node"
 }
 
-a_child_that_cannot_move_runs_where_it_was() {
+child_that_cannot_move_keeps_running_on_its_node() {
   start_cluster
   run 0 "$dozor" shell --node a <<<'dozor.supervisor.start { name = "own", children = { { id = "x", behavior = { init = function() return 0 end } } } }'
   run 1 "$dozor" move own/x b
@@ -313,7 +313,7 @@ a_child_that_cannot_move_runs_where_it_was() {
   tells "running on a" why own/x || fail "it does not run"
 }
 
-a_child_is_not_stopped_for_a_node_that_lacks_its_behaviour() {
+child_keeps_running_if_the_target_node_lacks_its_behavior() {
   start_cluster
   run 0 "$dozor" shell --node a <<'LUA'
 dozor.behaviors.register("rare", { init = function() return 0 end, handle_call = function(_, n) return n + 1, n + 1 end })
@@ -327,7 +327,7 @@ LUA
   [ "$("$dozor" call own/x 0)" = 2 ] || fail "it was restarted"
 }
 
-a_supervisor_that_runs_again_on_another_node_is_not_missed() {
+supervisor_restarted_on_another_node_is_not_reported_as_missing() {
   start_cluster
   run 0 "$dozor" kill billing
   wait_until 10 tells "billing  exited" status || fail "nobody knows that it has ended"
@@ -353,7 +353,7 @@ a_reload_that_stopped_halfway_is_undone_with_the_old_file() {
   tells "nothing has changed" reload meter || fail "it restarts children for nothing"
 }
 
-ids_neither_hide_a_supervisor_nor_run_in_the_operators_shell() {
+child_ids_cannot_shadow_a_supervisor_or_inject_shell_commands() {
   start_cluster
   run 0 "$dozor" shell --node a <<'LUA'
 for _, id in ipairs { "meters", "billing", "x'; exit 7" } do dozor.supervisor.start_child("meters", { id = id, behavior = "meter" }) end
@@ -367,7 +367,7 @@ LUA
   expect out "running on"
 }
 
-why_tells_the_message_of_an_error_and_a_worker_that_is_busy() {
+why_reports_error_messages_and_busy_workers() {
   start_cluster
   run 0 "$dozor" shell --node a <<'LUA'
 odd = { init = function() return 0 end, handle_call = function() dozor.exit { code = "flat", message = "no battery" } end }
@@ -381,7 +381,7 @@ LUA
   run 0 "$dozor" kill odd/y
 }
 
-a_reload_reaches_all_children_also_when_the_file_is_loaded_already_and_one_leaves() {
+reload_reaches_all_children_even_if_the_file_is_loaded_and_a_child_exits() {
   start_cluster
   local leave='if id == 1 and io.open "'"$work"'/leave" then local d = require "dozor" d.spawn(d.supervisor.terminate_child, { "meters", "c-12" }) end'
   sed -i.old "s|return { id = id }|$leave return { id = 'new' }|" "$work/behaviors/meter.lua"
@@ -393,7 +393,7 @@ a_reload_reaches_all_children_also_when_the_file_is_loaded_already_and_one_leave
   tells '{ "new"' call c-11 x || fail "it has the old code"
 }
 
-a_kill_does_not_wait_for_the_endless_turn_of_its_child() {
+kill_does_not_wait_for_a_child_in_an_endless_loop() {
   write endless.lua <<'LUA'
 local dozor = require "dozor"
 local endless = { init = function() return 0 end, handle_cast = function() print "it spins" while true do end end }
@@ -489,18 +489,27 @@ nodes_lists_the_members_and_their_status() {
   grep -qE '"status":"(silent|suspect)"' "$work/out.log" || fail "a frozen node is listed as up"
 }
 
-run_tests status_and_the_log_name_the_child_that_blocks_a_worker an_ended_root_is_remembered_until_it_runs_again \
-  an_error_table_is_shown_with_its_contents reload_names_a_changed_module nodes_lists_the_members_and_their_status \
-  a_kill_does_not_wait_for_the_endless_turn_of_its_child \
-  a_reload_reaches_all_children_also_when_the_file_is_loaded_already_and_one_leaves \
-  why_tells_the_message_of_an_error_and_a_worker_that_is_busy \
-  ids_neither_hide_a_supervisor_nor_run_in_the_operators_shell \
+run_tests \
+  status_and_the_log_name_the_child_that_blocks_a_worker \
+  an_ended_root_is_remembered_until_it_runs_again \
+  an_error_table_is_shown_with_its_contents \
+  reload_names_a_changed_module \
+  nodes_lists_the_members_and_their_status \
+  kill_does_not_wait_for_a_child_in_an_endless_loop \
+  reload_reaches_all_children_even_if_the_file_is_loaded_and_a_child_exits \
+  why_reports_error_messages_and_busy_workers \
+  child_ids_cannot_shadow_a_supervisor_or_inject_shell_commands \
   a_reload_that_stopped_halfway_is_undone_with_the_old_file \
-  a_supervisor_that_runs_again_on_another_node_is_not_missed \
-  a_child_is_not_stopped_for_a_node_that_lacks_its_behaviour \
-  a_child_that_cannot_move_runs_where_it_was a_child_that_waits_for_a_node_goes_on_waiting_after_a_restart \
-  commands_and_the_store_work_when_all_threads_are_taken \
-  children_are_stopped_started_killed_moved_and_asked a_node_is_emptied_before_it_is_stopped \
-  children_are_told_apart_whatever_they_are_called \
-  who_gives_up_is_told_with_the_cause_and_can_be_started_again nodes_that_are_stopped_or_killed_are_told_of_at_once \
-  saved_state_is_shown_by_a_node_that_has_saved_none a_node_that_is_stopping_is_no_silent_one the_events_of_one_node_are_followed
+  supervisor_restarted_on_another_node_is_not_reported_as_missing \
+  child_keeps_running_if_the_target_node_lacks_its_behavior \
+  child_that_cannot_move_keeps_running_on_its_node \
+  pending_child_keeps_waiting_for_its_node_after_a_restart \
+  commands_and_the_store_work_when_all_threads_are_busy \
+  children_can_be_stopped_started_killed_moved_and_called \
+  drain_moves_children_off_a_node \
+  children_with_duplicate_or_unusual_names_are_distinguished \
+  supervisor_that_gave_up_is_shown_with_the_cause_and_can_be_restarted \
+  stopped_or_killed_nodes_are_reported_immediately \
+  saved_state_is_shown_by_a_node_that_has_saved_none \
+  stopping_node_is_not_reported_as_unresponsive \
+  the_events_of_one_node_are_followed

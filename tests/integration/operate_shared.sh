@@ -64,7 +64,7 @@ lua() { run 0 "$dozor" shell --node "$1" <<<"$2"; }
 answers() { run 0 "$dozor" call "$2" "$3" && [ "$(cat "$work/out.log")" = "$1" ] || fail "$2 does not answer $1"; }
 place() { tells "running on $2" why "$1" || run 0 "$dozor" move "$1" "$2"; }
 
-the_parts_are_shown_and_changed_as_one_supervisor() {
+shared_supervisor_is_shown_and_managed_as_one_across_nodes() {
   start_cluster '{ name = "jobs", children = rooms(9) },'
   run 0 "$dozor" rebalance jobs
   run 0 "$dozor" status
@@ -103,7 +103,7 @@ the_parts_are_shown_and_changed_as_one_supervisor() {
   run 2 "$dozor" call jobs/j-2 0
 }
 
-a_sleeping_child_is_explained_woken_stopped_and_forgotten() {
+sleeping_child_can_be_inspected_woken_stopped_and_forgotten() {
   start_cluster
   run 0 "$dozor" why rooms/tea
   expect out "it has no saved state; the next message will wake it"
@@ -130,7 +130,7 @@ a_sleeping_child_is_explained_woken_stopped_and_forgotten() {
   expect out "no saved state"
 }
 
-a_child_that_cannot_start_is_missing_with_its_cause() {
+child_that_cannot_start_is_shown_as_missing_with_the_cause() {
   start_cluster '{ name = "jobs", children = rooms(3) },'
   touch "$work/broken-j-2"
   run 1 "$dozor" restart j-2
@@ -158,7 +158,7 @@ LUA
   expect lost "more children failed to start"
 }
 
-always_on_children_are_missing_until_they_are_back_after_a_restart() {
+always_on_children_are_shown_as_missing_until_they_restart() {
   write many.lua <<'LUA'
 local dozor = require "dozor"
 local S, me, count = dozor.supervisor, dozor.self(), tonumber(arg[1])
@@ -182,7 +182,7 @@ LUA
 
 readyz() { curl -s --max-time 5 "http://127.0.0.1:$1/readyz" >"$work/out.log"; says out "$2"; }
 
-a_frozen_holder_is_named() {
+why_names_the_frozen_node_that_owns_a_child() {
   start_cluster '{ name = "jobs", children = rooms(1) },'
   place j-1 c
   run 0 "$dozor" call j-1 pid
@@ -262,7 +262,7 @@ a_shared_tree_moves_stops_and_starts_again_after_it_gave_up() {
   sees "fine  3 of 3 nodes up, 1 of 1 child running" status
 }
 
-drain_leaves_only_pinned_children_and_rebalance_brings_the_others_back() {
+drain_leaves_only_pinned_children_and_rebalance_moves_the_rest_back() {
   start_cluster '{ name = "jobs", children = rooms(30) }, { name = "tied", node_selector = { node = b }, children = rooms(1) },'
   lua b 'dozor.supervisor.start { node_selector = "local", children = { { id = "web", behavior = "fragile" } } }'
   run 0 "$dozor" rebalance
@@ -327,10 +327,17 @@ LUA
   expect err "ensure[1] of the cluster config"
 }
 
-run_tests the_parts_are_shown_and_changed_as_one_supervisor a_sleeping_child_is_explained_woken_stopped_and_forgotten \
-  a_child_that_cannot_start_is_missing_with_its_cause always_on_children_are_missing_until_they_are_back_after_a_restart \
-  many_failed_starts_do_not_flood_the_log commands_answer_while_the_store_hangs without_a_shared_store_the_tree_moves_as_a_whole \
-  a_frozen_holder_is_named a_node_that_waits_for_its_lease_is_not_ready \
+run_tests \
+  shared_supervisor_is_shown_and_managed_as_one_across_nodes \
+  sleeping_child_can_be_inspected_woken_stopped_and_forgotten \
+  child_that_cannot_start_is_shown_as_missing_with_the_cause \
+  always_on_children_are_shown_as_missing_until_they_restart \
+  many_failed_starts_do_not_flood_the_log \
+  commands_answer_while_the_store_hangs \
+  without_a_shared_store_the_tree_moves_as_a_whole \
+  why_names_the_frozen_node_that_owns_a_child \
+  a_node_that_waits_for_its_lease_is_not_ready \
   a_shared_tree_moves_stops_and_starts_again_after_it_gave_up \
-  drain_leaves_only_pinned_children_and_rebalance_brings_the_others_back rebalance_moves_no_child_twice \
+  drain_leaves_only_pinned_children_and_rebalance_moves_the_rest_back \
+  rebalance_moves_no_child_twice \
   a_config_with_ensure_is_checked_and_simulated

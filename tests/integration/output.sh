@@ -3,7 +3,7 @@
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
-a_line_is_written_at_once_and_in_its_place() {
+lines_are_written_immediately_and_in_order() {
   write late.lua <<'LUA'
 io.write "a "
 print "ready"
@@ -14,7 +14,7 @@ LUA
   kill -KILL "$started"
 }
 
-lines_of_many_workers_stay_whole() {
+lines_from_different_workers_are_not_interleaved() {
   write torn.lua <<'LUA'
 local dozor = require "dozor"
 local main = dozor.self()
@@ -32,7 +32,7 @@ LUA
     awk '{ c = substr($0, 1, 1); n = gsub(c, "") } n == 20000 && $0 == "" || n == 40 && $0 == "\t"' | wc -l)" = 640 ] || fail "lines are torn"
 }
 
-without_a_reader_a_program_ends_in_order() {
+program_exits_gracefully_when_its_output_is_closed() {
   local how code
   for how in 'print "line"' 'io.write "line\n"' 'io.stdout:write("line\n")'; do
     write count.lua <<LUA
@@ -47,7 +47,7 @@ LUA
   done
 }
 
-what_keeps_a_program_is_told() {
+processes_that_keep_the_program_running_are_logged() {
   write left.lua <<<'require("dozor").spawn("counter", {}, { name = "hits" })'
   start left "$dozor" run "$work/left.lua"
   wait_until 10 says left "startup complete; running 1 process: hits" || fail "it is not told"
@@ -55,7 +55,7 @@ what_keeps_a_program_is_told() {
   wait "$started" || fail "exit code $?"
 }
 
-os_exit_ends_in_order() {
+os_exit_shuts_down_gracefully() {
   write exit.lua <<'LUA'
 local dozor = require "dozor"
 dozor.on_shutdown(function() io.stderr:write "hook ran\n" end)
@@ -74,7 +74,7 @@ LUA
   done
 }
 
-who_waits_for_a_process_while_all_end_is_no_news() {
+wait_interrupted_by_shutdown_is_not_logged() {
   write waits.lua <<'LUA'
 local dozor = require "dozor"
 local slow = { init = function() end, handle_call = function() dozor.send("main", 1) dozor.sleep(60000) end }
@@ -89,6 +89,10 @@ LUA
   [ ! -s "$work/err.log" ] || fail "it is told"
 }
 
-run_tests a_line_is_written_at_once_and_in_its_place lines_of_many_workers_stay_whole \
-  without_a_reader_a_program_ends_in_order what_keeps_a_program_is_told os_exit_ends_in_order \
-  who_waits_for_a_process_while_all_end_is_no_news
+run_tests \
+  lines_are_written_immediately_and_in_order \
+  lines_from_different_workers_are_not_interleaved \
+  program_exits_gracefully_when_its_output_is_closed \
+  processes_that_keep_the_program_running_are_logged \
+  os_exit_shuts_down_gracefully \
+  wait_interrupted_by_shutdown_is_not_logged

@@ -5,7 +5,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 examples="$(dirname "${BASH_SOURCE[0]}")/../../examples/plugin"
 export XDG_RUNTIME_DIR="$work"
 
-the_example_prints_what_it_should() {
+example_prints_the_expected_output() {
   run 0 "$dozor" run --store memory --log-level off --plugin "$plugin" "$examples/accounts.lua"
   [ "$(cat "$work/out.log")" = 'deposited: 40
 repeated: 40
@@ -68,4 +68,6 @@ a_durable_c_child_survives_kill_9_of_its_node() {
   expect client "moved, and every deposit counted once"
 }
 
-run_tests the_example_prints_what_it_should a_durable_c_child_survives_kill_9_of_its_node
+run_tests \
+  example_prints_the_expected_output \
+  a_durable_c_child_survives_kill_9_of_its_node

@@ -15,7 +15,7 @@ a_new_project_is_valid_and_its_tests_pass() {
   grep -qx secret .gitignore && grep -qx secret .dockerignore || fail "the cluster's secret would be published"
 }
 
-a_bad_name_and_a_folder_that_is_there_are_refused() {
+invalid_name_and_existing_directory_are_rejected() {
   run 2 "$dozor" new '9shop!x'
   expect err "'9shop!x' is not a valid project name: use up to 64 letters, digits, _ and -"
   expect err "for example 'shop-x'"
@@ -43,7 +43,7 @@ enter_project() {
 greets() { curl -s "$url/news?visitor=Ann" | grep -q "Hello ANN, you are visitor $1 of news"; }
 answers() { [ "$(curl -s -o /dev/null -w '%{http_code}' "$url/$1")" = "$2" ]; }
 
-it_runs_and_goes_on_after_a_crash_until_it_is_stopped() {
+new_project_survives_a_crash_and_runs_until_stopped() {
   enter_project single
   start shop "$dozor" run main.lua
   wait_until 10 greets 1 || fail "nobody greets"
@@ -56,7 +56,7 @@ it_runs_and_goes_on_after_a_crash_until_it_is_stopped() {
   wait "$started" || fail "exit code $?"
 }
 
-it_runs_on_three_nodes() {
+new_project_runs_on_three_nodes() {
   enter_project triple
   start cluster "$dozor" up cluster.lua
   wait_until 10 answers favicon.ico 404 || fail "the first node does not serve"
@@ -106,7 +106,7 @@ TEXT
 ) || fail "it printed something else"
 }
 
-other_nodes_start_and_crash_as_a_test_says() {
+test_can_start_and_crash_other_nodes() {
   write nodes_test.lua <<'LUA'
 local dozor = require "dozor"
 local test = require "dozor.test"
@@ -129,7 +129,7 @@ LUA
   run 0 "$dozor" test nodes_test.lua
 }
 
-a_test_that_ends_the_host_hides_none_behind_it() {
+tests_skipped_by_a_host_shutdown_are_reported() {
   for last in "os.exit(0)" "require('dozor').shutdown(0)"; do
     write early_test.lua <<LUA
 local test = require "dozor.test"
@@ -143,7 +143,7 @@ LUA
   done
 }
 
-what_a_test_has_saved_is_gone_behind_it() {
+saved_state_is_cleared_between_tests() {
   write till/behaviors/till.lua <<'LUA'
 return {
   durable = { "sum" },
@@ -210,7 +210,14 @@ LUA
   expect out "1 passed, 1 failed"
 }
 
-run_tests a_check_that_fails_in_another_process_fails_the_test \
-  a_new_project_is_valid_and_its_tests_pass a_bad_name_and_a_folder_that_is_there_are_refused it_runs_and_goes_on_after_a_crash_until_it_is_stopped it_runs_on_three_nodes \
-  a_failing_test_shows_the_line_and_both_values other_nodes_start_and_crash_as_a_test_says \
-  every_worker_finds_modules_of_luarocks_and_of_the_scripts_own_path a_test_that_ends_the_host_hides_none_behind_it what_a_test_has_saved_is_gone_behind_it
+run_tests \
+  a_check_that_fails_in_another_process_fails_the_test \
+  a_new_project_is_valid_and_its_tests_pass \
+  invalid_name_and_existing_directory_are_rejected \
+  new_project_survives_a_crash_and_runs_until_stopped \
+  new_project_runs_on_three_nodes \
+  a_failing_test_shows_the_line_and_both_values \
+  test_can_start_and_crash_other_nodes \
+  every_worker_finds_modules_of_luarocks_and_of_the_scripts_own_path \
+  tests_skipped_by_a_host_shutdown_are_reported \
+  saved_state_is_cleared_between_tests

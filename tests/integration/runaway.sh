@@ -54,7 +54,7 @@ LUA
   expect out "hook"
 }
 
-a_script_that_never_ends_its_turn_ends_the_program_with_1() {
+runaway_script_exits_with_1() {
   write stuck.lua <<<'while true do end'
   run 1 "$dozor" run --workers 2 --max-turn-ms 100 "$work/stuck.lua"
   expect err "runaway"
@@ -63,7 +63,7 @@ a_script_that_never_ends_its_turn_ends_the_program_with_1() {
   expect err "runaway"
 }
 
-sigterm_stops_a_host_with_a_stuck_worker_in_order() {
+sigterm_gracefully_stops_a_host_with_a_stuck_worker() {
   write term.lua <<'LUA'
 local dozor, away = require "dozor", require "away"
 local sup = dozor.supervisor.start { children = away.children }
@@ -81,7 +81,7 @@ LUA
   [ "$code" -eq 0 ] || fail "exit code $code"
 }
 
-without_a_limit_a_turn_may_take_as_long_as_it_likes() {
+turn_may_run_indefinitely_without_a_limit() {
   write long.lua <<'LUA'
 local dozor = require "dozor"
 local till = dozor.now() + tonumber(arg[1])
@@ -129,7 +129,7 @@ LUA
   [ "$(grep -c "worker lost" "$work/err.log")" -eq 0 ] || fail "a worker was lost"
 }
 
-what_a_lost_worker_was_to_send_later_still_arrives() {
+timer_messages_of_a_lost_worker_still_arrive() {
   write late.lua <<'LUA'
 local dozor, away = require "dozor", require "away"
 dozor.register("main process")
@@ -155,7 +155,7 @@ LUA
   expect out "main process, main process there, pid	true	nil"
 }
 
-a_c_behavior_that_does_not_return_costs_its_worker() {
+hanging_c_behavior_has_its_worker_abandoned() {
   write c.lua <<'LUA'
 local dozor = require "dozor"
 local function restarted(sup, before)
@@ -201,7 +201,7 @@ LUA
   [ "$(grep -c "worker lost" "$work/err.log")" -eq 4 ] || fail "not four workers were lost"
 }
 
-a_c_unit_that_does_not_return_starts_again_on_a_new_worker() {
+hanging_c_child_of_a_shared_supervisor_restarts_on_a_new_worker() {
   write unit.lua <<'LUA'
 local dozor = require "dozor"
 dozor.supervisor.ensure { name = "units", child_template = { behavior = "stuck" } }
@@ -214,7 +214,7 @@ LUA
   expect out "call_failed	worker_stuck	hello"
 }
 
-a_killed_c_behavior_that_does_not_return_costs_its_worker() {
+killing_a_hanging_c_behavior_abandons_its_worker() {
   write killed.lua <<'LUA'
 local dozor = require "dozor"
 local sup = dozor.supervisor.start { children = { { id = "c", behavior = "stuck", shutdown_timeout = 100 } } }
@@ -229,9 +229,13 @@ LUA
   expect out "reason	killed"
 }
 
-run_tests eight_lost_workers_end_the_host_with_70 \
-  a_script_that_never_ends_its_turn_ends_the_program_with_1 sigterm_stops_a_host_with_a_stuck_worker_in_order \
-  without_a_limit_a_turn_may_take_as_long_as_it_likes a_kill_takes_effect_in_the_middle_of_a_turn \
-  what_a_lost_worker_was_to_send_later_still_arrives \
-  a_c_behavior_that_does_not_return_costs_its_worker a_c_unit_that_does_not_return_starts_again_on_a_new_worker \
-  a_killed_c_behavior_that_does_not_return_costs_its_worker
+run_tests \
+  eight_lost_workers_end_the_host_with_70 \
+  runaway_script_exits_with_1 \
+  sigterm_gracefully_stops_a_host_with_a_stuck_worker \
+  turn_may_run_indefinitely_without_a_limit \
+  a_kill_takes_effect_in_the_middle_of_a_turn \
+  timer_messages_of_a_lost_worker_still_arrive \
+  hanging_c_behavior_has_its_worker_abandoned \
+  hanging_c_child_of_a_shared_supervisor_restarts_on_a_new_worker \
+  killing_a_hanging_c_behavior_abandons_its_worker

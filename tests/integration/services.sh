@@ -3,7 +3,7 @@
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
-a_program_and_all_it_started_end_with_a_host_that_is_killed() {
+subprocess_and_its_descendants_exit_when_the_host_is_killed() {
   write keeper.lua <<'LUA'
 local command = "sleep 1000 & echo $! $$ > '" .. ... .. "'; echo ready; wait"
 require("dozor").spawn("program", { { command = command, ready = { line = "ready" }, stop_timeout_ms = 1000 } })
@@ -78,7 +78,7 @@ LUA
   ! says err s3cret || fail "the log has the secret"
 }
 
-answers_to_many_clients_that_never_read_do_not_pile_up() {
+replies_to_clients_that_never_read_do_not_accumulate() {
   write behaviors/large.lua <<<'local text = ("x"):rep(1e5) return { init = function() return 0 end, handle_call = function() return text end }'
   write pile.lua <<'LUA'
 local dozor = require "dozor"
@@ -167,7 +167,7 @@ shutdown_timeout_ms_cuts_off_a_request_and_the_log_reports_it() {
   expect slow "connections=1"
 }
 
-spent_limits_and_a_table_meant_as_a_response_are_logged_once() {
+exceeded_limits_and_an_unmarked_response_table_are_logged_once() {
   local port
   port=$(free_port)
   write limits.lua <<'LUA'
@@ -185,10 +185,12 @@ LUA
   [ "$(grep -c dozor.http.response "$work/limits.log")" = 1 ] || fail "not exactly one warning"
 }
 
-run_tests spent_limits_and_a_table_meant_as_a_response_are_logged_once \
+run_tests \
+  exceeded_limits_and_an_unmarked_response_table_are_logged_once \
   sigterm_fails_readyz_and_answers_requests_before_the_supervisors_stop \
   shutdown_timeout_ms_cuts_off_a_request_and_the_log_reports_it \
   a_flood_of_connections_leaves_descriptors_for_the_operator \
-  answers_to_many_clients_that_never_read_do_not_pile_up \
+  replies_to_clients_that_never_read_do_not_accumulate \
   a_crashed_request_is_logged_without_its_credentials \
-  a_program_and_all_it_started_end_with_a_host_that_is_killed connections_of_a_lost_worker_are_closed_and_new_ones_are_served
+  subprocess_and_its_descendants_exit_when_the_host_is_killed \
+  connections_of_a_lost_worker_are_closed_and_new_ones_are_served

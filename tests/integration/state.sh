@@ -29,7 +29,7 @@ answered() { grep -c "^answer" "$work/$1.log"; }
 has_answered() { [ "$(answered "$1")" -ge "$2" ]; }
 agent_of() { pgrep -P "$1"; }
 
-what_a_killed_host_has_answered_is_there_when_it_is_started_again() {
+acknowledged_changes_survive_a_killed_host() {
   start killed "$dozor" run --store "$work/a" "$work/count.lua" 1000000
   wait_until 10 has_answered killed 100 || fail "no answers"
   kill -9 "$started"
@@ -49,7 +49,7 @@ ends_in_order() {
   grep "^answer [0-9]*$" "$work/$1.log" | awk '$2 != NR { exit 1 }' || fail "an answer is missing, or came twice"
 }
 
-an_agent_that_is_killed_costs_no_answer() {
+killing_the_agent_loses_no_reply() {
   start agent "$dozor" run --store "$work/b" "$work/count.lua" 1000000 2
   local host="$started" old
   for _ in 1 2 3; do
@@ -61,7 +61,7 @@ an_agent_that_is_killed_costs_no_answer() {
   ends_in_order agent "$host"
 }
 
-an_agent_that_is_killed_before_it_has_opened_the_store_costs_no_answer_either() {
+killing_the_agent_before_it_opens_the_store_loses_no_reply() {
   start early "$dozor" run --store "$work/early" "$work/count.lua" 1000000 2
   local host="$started" old="" agent deadline=$((SECONDS + 20))
   for _ in 1 2 3 4 5 6; do
@@ -74,7 +74,7 @@ an_agent_that_is_killed_before_it_has_opened_the_store_costs_no_answer_either() 
   ends_in_order early "$host"
 }
 
-the_default_is_a_directory_beside_the_script_and_the_log_says_so() {
+default_store_is_beside_the_script_and_is_logged() {
   run 0 "$dozor" run "$work/count.lua" 1
   expect err "created the state directory store=$work/dozor-state"
   [ -f "$work/dozor-state/count.db" ] || fail "there is no file named after the script"
@@ -84,14 +84,14 @@ the_default_is_a_directory_beside_the_script_and_the_log_says_so() {
   return 0
 }
 
-a_store_that_cannot_be_opened_is_named_with_the_reason() {
+store_open_failure_is_reported_with_the_reason() {
   run 1 "$dozor" run --store /proc/none "$work/count.lua" 1
   expect err "/proc/none: ENOENT"
   run 2 "$dozor" run --store redis://localhost "$work/count.lua" 1
   expect err "--store: expected a directory, postgresql://... or memory"
 }
 
-a_corrupt_file_is_named_and_never_begun_anew() {
+corrupt_file_is_reported_and_never_recreated() {
   mkdir "$work/corrupt"
   head -c 8192 /dev/urandom >"$work/corrupt/count.db"
   cp "$work/corrupt/count.db" "$work/copy"
@@ -100,7 +100,7 @@ a_corrupt_file_is_named_and_never_begun_anew() {
   cmp -s "$work/corrupt/count.db" "$work/copy" || fail "the file was changed"
 }
 
-a_file_that_is_cut_to_nothing_is_named_and_begun_anew_when_it_is_deleted() {
+emptied_file_is_reported_and_recreated_only_after_deletion() {
   run 0 "$dozor" run --store "$work/cut" "$work/count.lua" 1
   : >"$work/cut/count.db"
   run 1 "$dozor" run --store "$work/cut" "$work/count.lua" 1
@@ -110,7 +110,7 @@ a_file_that_is_cut_to_nothing_is_named_and_begun_anew_when_it_is_deleted() {
   expect out "answer 1"
 }
 
-a_file_that_is_deleted_under_a_host_ends_it() {
+host_exits_if_its_store_file_is_deleted() {
   start deleted "$dozor" run --store "$work/gone" "$work/count.lua" 1000000 10
   wait_until 10 has_answered deleted 1 || fail "no answer"
   rm -r "$work/gone"
@@ -131,7 +131,7 @@ is_degraded() {
   [ "$code" -eq 1 ]
 }
 
-while_the_disk_is_full_answers_are_late_and_none_is_lost() {
+full_disk_delays_replies_but_loses_none() {
   start full "$dozor" run --store "$work/d" "$work/count.lua" 1000000 1
   local host="$started" agent stuck
   wait_until 10 has_answered full 5 || fail "no answers"
@@ -178,7 +178,7 @@ flushes() {
   wc -c <"$work/$1.flushes"
 }
 
-with_store_flush_each_change_is_on_the_disk_before_its_answer_leaves() {
+store_flush_syncs_each_change_before_its_reply() {
   cc -shared -fPIC -o "$work/count_flushes.so" "$work/count_flushes.c" || fail "cannot compile"
   local each once_a_second
   each="$(flushes each true)" once_a_second="$(flushes seldom false)"
@@ -238,7 +238,7 @@ end
 dozor.shutdown()
 LUA
 
-children_of_ensure_child_are_there_again_after_a_restart() {
+ensured_children_are_restored_after_a_restart() {
   run 0 "$dozor" run --store "$work/e" "$work/rooms.lua" enter:b enter:a enter:a/1 enter:b
   expect out "b true 1"
   expect out "b false 2"
@@ -261,7 +261,7 @@ require("dozor").call(S.child("meters", "c-1").pid, 42)
 print "ready"
 LUA
 
-an_operator_sees_moves_and_deletes_what_is_saved() {
+operator_can_view_move_and_delete_saved_state() {
   export XDG_RUNTIME_DIR="$work/run"
   mkdir -p "$XDG_RUNTIME_DIR"
   start office "$dozor" run --store "$work/f" "$work/office.lua"
@@ -297,7 +297,7 @@ an_operator_sees_moves_and_deletes_what_is_saved() {
 answers() { "$dozor" call "${@:2}" >"$work/out.log" 2>"$work/err.log" && [ "$(cat "$work/out.log")" = "$1" ]; }
 tells_why() { "$dozor" why "${@:2}" >"$work/out.log" 2>"$work/err.log"; says out "$1"; }
 
-a_child_that_starts_while_the_store_does_not_work_is_pending_until_it_does() {
+child_is_pending_while_the_store_is_unavailable() {
   export XDG_RUNTIME_DIR="$work/run"
   mkdir -p "$XDG_RUNTIME_DIR"
   start outage "$dozor" run --store "$work/i" "$work/office.lua"
@@ -315,7 +315,7 @@ a_child_that_starts_while_the_store_does_not_work_is_pending_until_it_does() {
   expect outage 'in="restoring its state"'
 }
 
-a_child_that_begins_anew_has_its_old_record_kept_aside() {
+fresh_start_archives_the_old_record() {
   export XDG_RUNTIME_DIR="$work/run"
   mkdir -p "$XDG_RUNTIME_DIR"
   start fresh "$dozor" run --store "$work/h" "$work/office.lua"
@@ -388,7 +388,7 @@ records_in_the_private_store_of_another_node_are_listed_and_changed() {
   expect out "no saved state"
 }
 
-a_large_state_is_warned_of_once_with_the_field_that_makes_it_large() {
+large_state_is_logged_once_with_its_largest_field() {
   write behaviors/logbook.lua <<'LUA'
 local M = { durable = { "count", "lines" } }
 function M.init() return { count = 0, lines = "" } end
@@ -409,7 +409,7 @@ LUA
   [ "$(grep -c "a saved state is large" "$work/err.log")" -eq 1 ] || fail "it is not told once"
 }
 
-stopping_does_not_wait_for_a_store_that_does_not_work() {
+shutdown_does_not_wait_for_an_unavailable_store() {
   start stops "$dozor" run --store "$work/g" "$work/count.lua" 1000000 1
   local host="$started"
   wait_until 10 has_answered stops 5 || fail "no answers"
@@ -473,7 +473,7 @@ an_agent_that_is_killed_while_the_disk_is_full_does_not_end_the_host() {
   ends_in_order both "$host"
 }
 
-without_a_shared_store_a_child_is_refused_that_could_start_on_another_node() {
+durable_child_that_could_move_is_rejected_without_a_shared_store() {
   local port
   port="$(free_port 2)"
   write own.lua <<LUA
@@ -503,7 +503,7 @@ LUA
 
 waits_for_turn() { [[ "$(ls -l "/proc/$(agent_of "$1")/fd" 2>&1)" == *.db.turn* ]]; }
 
-a_shared_file_that_another_node_is_making_is_not_taken_for_one_that_was_cut() {
+shared_file_being_created_is_not_mistaken_for_a_truncated_one() {
   export XDG_RUNTIME_DIR="$work/run"
   mkdir -p "$XDG_RUNTIME_DIR"
   run 0 "$dozor" run --store "shared:$work/made" "$work/count.lua" 1
@@ -521,7 +521,7 @@ a_shared_file_that_another_node_is_making_is_not_taken_for_one_that_was_cut() {
   wait_until 10 says second "answer 2" || fail "it does not go on"
 }
 
-without_a_shared_store_a_drained_node_keeps_the_children_that_save() {
+drained_node_keeps_its_durable_children_without_a_shared_store() {
   export XDG_RUNTIME_DIR="$work/run"
   mkdir -p "$XDG_RUNTIME_DIR"
   local port
@@ -568,7 +568,7 @@ LUA
   expect err "cannot open the store"
 }
 
-a_frozen_agent_is_a_store_that_does_not_work() {
+frozen_agent_is_reported_as_a_store_outage() {
   export XDG_RUNTIME_DIR="$work/run"
   mkdir -p "$XDG_RUNTIME_DIR"
   write impatient.lua <<'LUA'
@@ -595,7 +595,7 @@ LUA
   ends_in_order frozen "$host"
 }
 
-a_backup_has_what_was_answered_and_does_not_occupy_the_hosts_agent() {
+backup_contains_acknowledged_changes_and_does_not_block_the_agent() {
   export XDG_RUNTIME_DIR="$work/run"
   mkdir -p "$XDG_RUNTIME_DIR" "$work/backups"
   start office "$dozor" run --store "$work/original" "$work/office.lua"
@@ -610,19 +610,32 @@ a_backup_has_what_was_answered_and_does_not_occupy_the_hosts_agent() {
   expect out "answer 43"
 }
 
-run_tests a_backup_has_what_was_answered_and_does_not_occupy_the_hosts_agent \
-  a_large_state_is_warned_of_once_with_the_field_that_makes_it_large with_store_flush_each_change_is_on_the_disk_before_its_answer_leaves stopping_does_not_wait_for_a_store_that_does_not_work an_operator_sees_moves_and_deletes_what_is_saved \
-  a_child_that_starts_while_the_store_does_not_work_is_pending_until_it_does a_child_that_begins_anew_has_its_old_record_kept_aside children_of_ensure_child_are_there_again_after_a_restart what_a_killed_host_has_answered_is_there_when_it_is_started_again an_agent_that_is_killed_costs_no_answer \
-  an_agent_that_is_killed_before_it_has_opened_the_store_costs_no_answer_either \
-  the_default_is_a_directory_beside_the_script_and_the_log_says_so a_store_that_cannot_be_opened_is_named_with_the_reason \
-  a_corrupt_file_is_named_and_never_begun_anew a_file_that_is_cut_to_nothing_is_named_and_begun_anew_when_it_is_deleted a_file_that_is_deleted_under_a_host_ends_it a_store_has_one_owner_at_a_time \
-  while_the_disk_is_full_answers_are_late_and_none_is_lost \
+run_tests \
+  backup_contains_acknowledged_changes_and_does_not_block_the_agent \
+  large_state_is_logged_once_with_its_largest_field \
+  store_flush_syncs_each_change_before_its_reply \
+  shutdown_does_not_wait_for_an_unavailable_store \
+  operator_can_view_move_and_delete_saved_state \
+  child_is_pending_while_the_store_is_unavailable \
+  fresh_start_archives_the_old_record \
+  ensured_children_are_restored_after_a_restart \
+  acknowledged_changes_survive_a_killed_host \
+  killing_the_agent_loses_no_reply \
+  killing_the_agent_before_it_opens_the_store_loses_no_reply \
+  default_store_is_beside_the_script_and_is_logged \
+  store_open_failure_is_reported_with_the_reason \
+  corrupt_file_is_reported_and_never_recreated \
+  emptied_file_is_reported_and_recreated_only_after_deletion \
+  host_exits_if_its_store_file_is_deleted \
+  a_store_has_one_owner_at_a_time \
+  full_disk_delays_replies_but_loses_none \
   a_script_that_joins_a_cluster_itself_finds_its_records_again \
   a_child_finds_its_record_on_a_node_without_a_script \
-  a_renamed_behaviour_adopts_a_record records_in_the_private_store_of_another_node_are_listed_and_changed \
+  a_renamed_behaviour_adopts_a_record \
+  records_in_the_private_store_of_another_node_are_listed_and_changed \
   an_agent_that_is_killed_while_the_disk_is_full_does_not_end_the_host \
-  without_a_shared_store_a_child_is_refused_that_could_start_on_another_node \
-  a_shared_file_that_another_node_is_making_is_not_taken_for_one_that_was_cut \
-  without_a_shared_store_a_drained_node_keeps_the_children_that_save \
+  durable_child_that_could_move_is_rejected_without_a_shared_store \
+  shared_file_being_created_is_not_mistaken_for_a_truncated_one \
+  drained_node_keeps_its_durable_children_without_a_shared_store \
   many_processes_open_a_new_store_at_once \
-  a_frozen_agent_is_a_store_that_does_not_work
+  frozen_agent_is_reported_as_a_store_outage

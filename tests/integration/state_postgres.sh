@@ -30,7 +30,7 @@ commit() { echo "COMMIT;" >&9; exec 9>&-; }
 
 counted_without_gaps() { grep "^$1 " "$work/counting.log" | awk '$2 != NR { exit 1 }' || fail "a count is missing, or came twice"; }
 
-a_database_has_leases_that_end_with_their_hosts() { leases_end_with_their_hosts "$POSTGRES" --store-prefix leases; }
+database_leases_end_with_their_hosts() { leases_end_with_their_hosts "$POSTGRES" --store-prefix leases; }
 
 a_lease_is_not_renewed_on_another_timeline() {
   start renews "$dozor" run --store "$POSTGRES" --store-prefix timeline "$work/lease.lua" 1
@@ -39,7 +39,7 @@ a_lease_is_not_renewed_on_another_timeline() {
   wait_until 10 last_says renews "renewed=false leases=1." || fail "it is renewed"
 }
 
-a_locked_row_stops_only_its_own_process_also_with_a_new_agent() {
+locked_row_blocks_only_its_own_process_even_with_a_new_agent() {
   counting locked a b
   hold "SELECT FROM locked_record WHERE key = 'a' FOR UPDATE"
   wait_until 20 says counting "a record is locked by another database session" || fail "the log does not name the cause"
@@ -55,7 +55,7 @@ a_locked_row_stops_only_its_own_process_also_with_a_new_agent() {
   counted_without_gaps a
 }
 
-a_locked_table_is_an_outage_with_that_cause() {
+locked_table_is_reported_as_the_cause_of_an_outage() {
   counting whole
   hold "LOCK whole_record"
   wait_until 20 says counting "lock timeout" || fail "the log does not name the cause"
@@ -67,7 +67,7 @@ a_locked_table_is_an_outage_with_that_cause() {
 has_said() { [ "$(grep -c "$1" "$work/counting.log")" -ge "$2" ]; }
 is_read_only() { ask "ALTER ROLE dozor SET default_transaction_read_only = $1"; }
 
-a_server_that_takes_no_writes_for_a_while_is_waited_for_also_by_a_new_agent() {
+old_and_new_agents_wait_for_a_read_only_server() {
   counting standby
   export PGOPTIONS="-c default_transaction_read_only=off"
   for round in 1 2; do
@@ -80,7 +80,7 @@ a_server_that_takes_no_writes_for_a_while_is_waited_for_also_by_a_new_agent() {
   counted_without_gaps count
 }
 
-a_database_that_comes_later_is_waited_for_and_the_node_is_not_ready_meanwhile() {
+node_is_not_ready_until_its_database_is_available() {
   local port
   port="$(free_port)"
   readyz() { curl -s "http://127.0.0.1:$port/readyz" | grep -q "^$1"; }
@@ -119,7 +119,7 @@ tables_that_disappear_are_not_created_again() {
   expect counting "was replaced while in use"
 }
 
-the_documented_schema_serves_a_role_that_cannot_create_tables() {
+documented_schema_works_for_a_role_that_cannot_create_tables() {
   ask "CREATE ROLE app LOGIN"
   ask "$(sed -n '/^```sql$/,/^```$/{/^```/!p}' "$root/docs/state.md")" || fail "the schema is not valid"
   run 0 "$dozor" run --store "${POSTGRES/dozor@/app@}" "$root/tests/spec/run.lua" "$root/tests/spec/store_spec.lua"
@@ -136,7 +136,7 @@ an_unknown_format_is_refused() {
 }
 
 # A trigger reports how each write is committed, in a notice.
-on_a_lazy_server_claims_and_flushed_saves_reach_the_disk_and_notices_are_logged() {
+claims_and_flushed_saves_override_asynchronous_commit_and_notices_are_logged() {
   export PGOPTIONS="-c synchronous_commit=off"
   lazy() { run 0 "$dozor" run --log-format json --store "$POSTGRES" --store-prefix lazy "$@"; }
   lazy "$work/count.lua" 0
@@ -196,16 +196,17 @@ a_table_that_has_grown_is_never_scanned() {
   [ "$read_rows" -lt 20000 ] || fail "scans have read $read_rows rows"
 }
 
-run_tests a_database_has_leases_that_end_with_their_hosts \
+run_tests \
+  database_leases_end_with_their_hosts \
   a_lease_is_not_renewed_on_another_timeline \
-  a_locked_row_stops_only_its_own_process_also_with_a_new_agent \
-  a_locked_table_is_an_outage_with_that_cause \
-  a_server_that_takes_no_writes_for_a_while_is_waited_for_also_by_a_new_agent \
-  a_database_that_comes_later_is_waited_for_and_the_node_is_not_ready_meanwhile \
+  locked_row_blocks_only_its_own_process_even_with_a_new_agent \
+  locked_table_is_reported_as_the_cause_of_an_outage \
+  old_and_new_agents_wait_for_a_read_only_server \
+  node_is_not_ready_until_its_database_is_available \
   a_url_may_list_a_standby_first \
   tables_that_disappear_are_not_created_again \
   an_unknown_format_is_refused \
-  on_a_lazy_server_claims_and_flushed_saves_reach_the_disk_and_notices_are_logged \
+  claims_and_flushed_saves_override_asynchronous_commit_and_notices_are_logged \
   nodes_that_race_for_records_never_share_a_token_and_tokens_grow \
   a_table_that_has_grown_is_never_scanned \
-  the_documented_schema_serves_a_role_that_cannot_create_tables
+  documented_schema_works_for_a_role_that_cannot_create_tables

@@ -17,7 +17,7 @@ cut_power() {
   wait "$host" 2>/dev/null
 }
 
-a_shared_file_has_leases_that_end_with_their_hosts() { leases_end_with_their_hosts "shared:$work/leases"; }
+shared_file_leases_end_with_their_hosts() { leases_end_with_their_hosts "shared:$work/leases"; }
 
 a_renewal_does_not_wait_for_the_saves_of_a_shared_file() {
   start renews "$dozor" run --store "shared:$work/busy" "$work/lease.lua" 1
@@ -37,7 +37,7 @@ LUA
   wait_until 10 has_counted renews $(($(count_of renews renewed=true) + 10)) renewed=true || fail "renewals wait"
 }
 
-the_log_of_an_earlier_file_is_not_applied_to_a_backup() {
+stale_wal_is_not_applied_to_a_backup() {
   count 0 stale 3
   cp "$work/stale/count.db" "$work/cold.db"
   counting stale
@@ -86,7 +86,7 @@ ends_with() {
   ! says counting "cannot open the store" || fail "it has tried to open the new file"
 }
 
-a_file_that_is_changed_under_a_host_ends_it() {
+host_exits_if_its_store_file_is_modified() {
   count 0 other 3
   counting moved
   cp "$work/other/count.db" "$work/copy.db" && mv "$work/copy.db" "$work/moved/count.db"
@@ -106,7 +106,7 @@ a_file_that_is_changed_under_a_host_ends_it() {
   ends_with "swapped/count.db: the store was replaced while in use"
 }
 
-the_files_are_for_their_owner_only() {
+store_files_are_accessible_only_to_their_owner() {
   umask 022
   mkdir "$work/modes"
   counting modes
@@ -164,12 +164,13 @@ no_password_is_printed() {
   ! ls -R | grep s3c || fail "a file is named after the password"
 }
 
-run_tests a_shared_file_has_leases_that_end_with_their_hosts \
+run_tests \
+  shared_file_leases_end_with_their_hosts \
   a_renewal_does_not_wait_for_the_saves_of_a_shared_file \
-  the_log_of_an_earlier_file_is_not_applied_to_a_backup \
+  stale_wal_is_not_applied_to_a_backup \
   restore_replaces_the_records_of_a_stopped_host_and_keeps_the_old_ones \
-  a_file_that_is_changed_under_a_host_ends_it \
-  the_files_are_for_their_owner_only \
+  host_exits_if_its_store_file_is_modified \
+  store_files_are_accessible_only_to_their_owner \
   a_host_with_a_new_name_does_not_silently_start_from_zero \
   a_store_of_an_unknown_format_is_refused \
   only_its_host_can_stop_an_agent \

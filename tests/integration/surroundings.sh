@@ -3,21 +3,21 @@
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
-closed_descriptors_are_no_trouble() {
+program_runs_with_closed_standard_descriptors() {
   write works.lua <<<'print "works"'
   timeout 30 "$dozor" run "$work/works.lua" <&- >"$work/out.log" 2>&- || fail "exit code $?"
   expect out works
   timeout 30 "$dozor" run "$work/works.lua" <&- >&- 2>&- || fail "exit code $?"
 }
 
-a_missing_directory_is_no_trouble() {
+program_runs_in_a_deleted_directory() {
   write works.lua <<<'print "works"'
   mkdir "$work/gone"
   (cd "$work/gone" && rmdir "$work/gone" && run 0 env -i "$dozor" run "$work/works.lua") || exit 1
   expect out works
 }
 
-too_few_files_are_told() {
+low_open_file_limit_is_reported() {
   write works.lua <<<'print "works"'
   (ulimit -n 16; run 1 "$dozor" run --workers 8 "$work/works.lua") || exit 1
   expect err "too many open files"
@@ -25,7 +25,7 @@ too_few_files_are_told() {
   expect err "the limit is 5"
 }
 
-a_terminal_that_closes_stops_in_order_unless_it_is_ignored() {
+sighup_stops_gracefully_unless_ignored() {
   write hup.lua <<'LUA'
 local dozor = require "dozor"
 dozor.supervisor.start { children = { { id = "x", behavior = {
@@ -44,7 +44,7 @@ LUA
   wait "$started" || fail "exit code $?"
 }
 
-programs_that_scripts_start_end_with_their_reader() {
+subprocesses_exit_when_their_reader_closes() {
   write popen.lua <<'LUA'
 local f = io.popen("yes; echo ended >&2")
 f:read()
@@ -54,7 +54,7 @@ LUA
   run 0 "$dozor" run <(echo 'assert(os.execute "exit 3" == 768)')
 }
 
-a_thread_that_still_runs_does_not_keep_or_break_the_end() {
+running_luv_thread_does_not_delay_or_crash_the_exit() {
   write thread.lua <<'LUA'
 local uv = require "dozor".uv
 uv.new_thread(function() local uv = require "luv" while true do uv.sleep(1) end end)
@@ -68,6 +68,10 @@ LUA
   expect err "a luv thread is still running"
 }
 
-run_tests closed_descriptors_are_no_trouble a_missing_directory_is_no_trouble too_few_files_are_told \
-  a_terminal_that_closes_stops_in_order_unless_it_is_ignored programs_that_scripts_start_end_with_their_reader \
-  a_thread_that_still_runs_does_not_keep_or_break_the_end
+run_tests \
+  program_runs_with_closed_standard_descriptors \
+  program_runs_in_a_deleted_directory \
+  low_open_file_limit_is_reported \
+  sighup_stops_gracefully_unless_ignored \
+  subprocesses_exit_when_their_reader_closes \
+  running_luv_thread_does_not_delay_or_crash_the_exit

@@ -45,7 +45,7 @@ wait_until(function() return dozor.global.whereis("napper") end)
 processes_of() { pgrep -f -- "--behaviors $work/behaviors" || true; }
 none_left() { [ -z "$(processes_of)" ]; }
 
-the_first_node_gives_output_arguments_and_the_exit_code() {
+first_node_gets_the_arguments_and_sets_the_exit_code() {
   config false
   write main.lua <<LUA
 $preamble
@@ -62,7 +62,7 @@ LUA
   none_left || fail "processes were left behind"
 }
 
-an_error_in_the_first_script_ends_all_with_1() {
+error_in_the_first_script_stops_all_nodes_with_1() {
   config false
   write main.lua <<<'error("no good")'
   run 1 "$dozor" up "$work/up.lua"
@@ -102,7 +102,7 @@ a_node_that_leaves_does_not_log_its_peers_as_lost() {
   ! grep -q '^\[a\].*node lost' "$work/err.log" || fail "a has logged b as lost"
 }
 
-ctrl_c_stops_all_in_order() {
+ctrl_c_stops_all_nodes_gracefully() {
   config false
   write main.lua <<LUA
 $preamble
@@ -120,7 +120,7 @@ LUA
   none_left || fail "processes were left behind"
 }
 
-every_node_stops_in_order_when_the_launcher_is_killed() {
+every_node_stops_gracefully_when_the_launcher_is_killed() {
   config true
   write main.lua <<LUA
 $preamble
@@ -166,7 +166,11 @@ LUA
   uses "$((port + 2))" --store "postgresql://app:s3cret@127.0.0.1:$((port + 2))/shop"
 }
 
-run_tests the_url_of_the_store_is_on_no_command_line_of_a_node \
-  the_first_node_gives_output_arguments_and_the_exit_code an_error_in_the_first_script_ends_all_with_1 \
+run_tests \
+  the_url_of_the_store_is_on_no_command_line_of_a_node \
+  first_node_gets_the_arguments_and_sets_the_exit_code \
+  error_in_the_first_script_stops_all_nodes_with_1 \
   a_node_that_leaves_does_not_log_its_peers_as_lost \
-  a_node_that_dies_is_reported_and_started_again ctrl_c_stops_all_in_order every_node_stops_in_order_when_the_launcher_is_killed
+  a_node_that_dies_is_reported_and_started_again \
+  ctrl_c_stops_all_nodes_gracefully \
+  every_node_stops_gracefully_when_the_launcher_is_killed

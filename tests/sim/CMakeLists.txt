@@ -50,8 +50,8 @@ if(TARGET dozor-bin)
   # The planted mistakes: what is said of them, and that the run can be played again.
   set_tests_properties(sim/lua_bank PROPERTIES PASS_REGULAR_EXPRESSION "no money is made and none is lost: [0-9]+ in 3 accounts")
   set_tests_properties(sim/lua_broken PROPERTIES
-    PASS_REGULAR_EXPRESSION "n2@127.0.0.1:4002: what must be true: as was said.*replay: dozor sim --seed 1 --trace --faults none")
-  set_tests_properties(sim/lua_stuck PROPERTIES PASS_REGULAR_EXPRESSION "what never answers: its function did not return in 20 s")
+    PASS_REGULAR_EXPRESSION "n2@127.0.0.1:4002: the node is not n2: planted failure.*replay: dozor sim --seed 1 --trace --faults none")
+  set_tests_properties(sim/lua_stuck PROPERTIES PASS_REGULAR_EXPRESSION "a check that hangs: its function did not return in 20 s")
 endif()
 
 if(DOZOR_SANITIZE OR DOZOR_COVERAGE)
@@ -96,10 +96,10 @@ function(dz_lua_mutant number function said)
   set_tests_properties(sim/lua_mutant_${number} PROPERTIES LABELS sim TIMEOUT 300
     PASS_REGULAR_EXPRESSION "${said}")
 endfunction()
-dz_lua_mutant(2 process_demonitor "what was given up does not come: [1-9]" --nodes 3 ${lua}/watch.lua)
-dz_lua_mutant(9 process_bounce_with "what was begun has ended: [1-9]" --nodes 3 ${lua}/watch.lua)
+dz_lua_mutant(2 process_demonitor "no message arrives after a cancellation: [1-9]" --nodes 3 ${lua}/watch.lua)
+dz_lua_mutant(9 process_bounce_with "every started operation has finished: [1-9]" --nodes 3 ${lua}/watch.lua)
 dz_lua_mutant(10 globals_end "seeds, [1-9][0-9]* failed" ${lua}/tree.lua)
-dz_lua_mutant(15 links_break_all "what was begun has ended: [1-9]" --nodes 3 ${lua}/watch.lua)
+dz_lua_mutant(15 links_break_all "every started operation has finished: [1-9]" --nodes 3 ${lua}/watch.lua)
 
 # Mistakes in the Lua modules of the store and of failover: see the end of mutants.c.
 dz_lua_mutant_program(17 luaL_loadbuffer)

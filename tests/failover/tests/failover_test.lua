@@ -54,7 +54,7 @@ local function id_on(node)
   end
 end
 
-test("all nodes reach one process, even if they ask at the same time", function()
+test("all nodes reach the same process, even with simultaneous calls", function()
   local b, c = three_nodes { node_selector = "random" }
   for i = 1, 20 do
     local agents = { dozor.spawn("agent", {}, { node = b }), dozor.spawn("agent", {}, { node = c }), dozor.spawn "agent" }
@@ -72,12 +72,12 @@ test("hash spreads the children over the nodes", function()
   test.equal(S.stats("rooms").children_by_node, by_node)
 end)
 
-test("round_robin takes the nodes in turn", function()
+test("round_robin cycles through the nodes", function()
   local b, c = three_nodes { node_selector = "round_robin" }
   test.equal(spread(9), { [dozor.node()] = 3, [b] = 3, [c] = 3 })
 end)
 
-test("local_first means the node that asked", function()
+test("local_first prefers the node of the caller", function()
   local b = three_nodes { node_selector = "local_first" }
   test.equal({ on(b, "call", room "x", {}).node, where "y", where "x" }, { b, dozor.node(), b })
 end)
@@ -111,7 +111,7 @@ test("an always-on child of a lost node starts again without a call, as child_mi
   test.equal({ #events, events[1].child_id, events[1].from_node, events[1].supervisor_id }, { 1, id, b, "rooms" })
 end)
 
-test("an alarm wakes the child of a lost node on another one", function()
+test("an alarm restarts the child of a lost node on another node", function()
   local b = three_nodes()
   local id = id_on(b)
   dozor.call(room(id), { alarm = 30000 })
@@ -122,7 +122,7 @@ test("an alarm wakes the child of a lost node on another one", function()
   test.equal(dozor.call(room(id), {}).rang_on, where(id))
 end)
 
-test("a call under which the node dies fails, unless it has retry or an id", function()
+test("a call fails if its node dies, unless it has retry or an id", function()
   local b = three_nodes()
   local address, me = room(id_on(b)), dozor.self()
   for name, options in pairs { plain = {}, retry = { retry = true }, id = { id = "once" } } do
@@ -159,7 +159,7 @@ test("restart_child moves a child, and casts keep their order across the move", 
   test.equal(dozor.whereis(room(id)), pid)
 end)
 
-test("a drain moves what can move, and leaves a pinned child running", function()
+test("a drain moves unpinned children and leaves a pinned child running", function()
   local b = test.start_node()
   local children = { { id = "pinned", behavior = "room", node_selector = { node = b } }, { id = "free", behavior = "room" } }
   S.ensure { name = "rooms", children = children }
@@ -197,13 +197,13 @@ test("a tree starts again on another node, after its old children have ended", f
   for i = 1, 3 do test.equal({ dozor.call(room("r" .. i), {}, { retry = true }).n, dozor.alive(pids[i]) }, { i, false }) end
 end)
 
-test("another kind of unit under the same name is refused", function()
+test("ensuring the same name with an incompatible strategy is refused", function()
   local b = test.start_node()
   on(b, "supervisor.ensure", { name = "mixed", children = {} })
   test.raises("name_taken", S.ensure, { name = "mixed", strategy = "one_for_all", children = {} })
 end)
 
-test("a child that only another node's spec lists is started there, also for a node that ensured nothing", function()
+test("a child starts on the only node whose spec lists it, whichever node calls it", function()
   local b, c = test.start_node(), test.start_node()
   on(b, "supervisor.ensure", { name = "jobs", children = { { id = "new", behavior = "room" } } })
   on(c, "supervisor.ensure", { name = "jobs", children = {} })

@@ -228,7 +228,7 @@ local function broken_links(w, seconds, seed)
 end
 
 return {
-  { name = "chaos over four nodes and fifty children", fn = run, limit_ms = 3600000 },
-  { name = "chaos where every node owns a tree", fn = everybody_owns, limit_ms = 3600000 },
-  { name = "chaos of broken links", fn = broken_links, limit_ms = 3600000 },
+  { name = "fifty children on four nodes recover from random faults", fn = run, limit_ms = 3600000 },
+  { name = "trees owned by every node recover from random faults", fn = everybody_owns, limit_ms = 3600000 },
+  { name = "the cluster recovers from random link failures", fn = broken_links, limit_ms = 3600000 },
 }

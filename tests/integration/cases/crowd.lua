@@ -110,10 +110,12 @@ local function supervisors_everywhere(w)
 end
 
 return {
-  { name = "fifty children crash at once, again and again", fn = function(w) crash_all(w, "one_for_one") end },
-  { name = "one_for_all: all crash at once, again and again", fn = function(w) crash_all(w, "one_for_all") end },
-  { name = "rest_for_one: all crash at once, again and again", fn = function(w) crash_all(w, "rest_for_one") end },
-  { name = "stop in a storm", fn = stop_in_a_storm },
-  { name = "a dynamic pool, started from everywhere", fn = a_dynamic_pool },
-  { name = "supervisors on every node lose one node", fn = supervisors_everywhere },
+  { name = "one_for_one: fifty children recover from repeated simultaneous crashes",
+    fn = function(w) crash_all(w, "one_for_one") end },
+  { name = "one_for_all: children recover from repeated simultaneous crashes", fn = function(w) crash_all(w, "one_for_all") end },
+  { name = "rest_for_one: children recover from repeated simultaneous crashes",
+    fn = function(w) crash_all(w, "rest_for_one") end },
+  { name = "a stop during many restarts leaves no process", fn = stop_in_a_storm },
+  { name = "dynamic children can be started from all nodes at once", fn = a_dynamic_pool },
+  { name = "supervisors on every node recover from the loss of one node", fn = supervisors_everywhere },
 }

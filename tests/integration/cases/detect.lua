@@ -94,10 +94,10 @@ local function a_name_and_a_silent_node(w)
 end
 
 return {
-  { name = "a node whose workers are busy is no loss", fn = busy_workers },
-  { name = "who was frozen takes nobody for lost", fn = a_stall_of_ours },
-  { name = "a kill is seen at once", fn = a_kill_is_seen_at_once },
+  { name = "a node with busy workers is not declared down", fn = busy_workers },
+  { name = "a node that was frozen declares no peer down", fn = a_stall_of_ours },
+  { name = "a killed node is detected immediately", fn = a_kill_is_seen_at_once },
   { name = "a stop that cannot be confirmed leaves the child stopping", fn = a_stop_that_is_not_confirmed },
-  { name = "a child that dies at once is a crash like any other", fn = dead_on_arrival },
-  { name = "a registration waits for a silent node one second", fn = a_name_and_a_silent_node },
+  { name = "a child that dies immediately is treated like any other crash", fn = dead_on_arrival },
+  { name = "a registration waits one second for a silent node", fn = a_name_and_a_silent_node },
 }

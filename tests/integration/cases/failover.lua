@@ -226,16 +226,16 @@ local function a_guest_that_does_not_end(w)
 end
 
 return {
-  { name = "a node that gets SIGTERM leaves in order", fn = function(w) leaves_in_order(w, "signal") end },
-  { name = "a node that leaves its cluster", fn = function(w) leaves_in_order(w, "stop") end },
-  { name = "what does not end is killed before its node leaves", fn = a_guest_that_does_not_end },
-  { name = "a killed node's children run elsewhere, the others never notice", fn = lost_with_its_children },
+  { name = "a node leaves gracefully on SIGTERM", fn = function(w) leaves_in_order(w, "signal") end },
+  { name = "a node leaves gracefully on cluster.stop", fn = function(w) leaves_in_order(w, "stop") end },
+  { name = "a child that does not stop is killed before its node leaves", fn = a_guest_that_does_not_end },
+  { name = "only the children of a killed node are restarted", fn = lost_with_its_children },
   { name = "temporary children are dropped with their node", fn = temporary_ones_are_dropped },
-  { name = "a killed supervisor's children end with noconnection, terminate runs", fn = own_node_is_killed },
-  { name = "two nodes killed at once", fn = two_at_once },
-  named("one_for_all: a node's loss is one round in order", "one_for_all"),
-  named("rest_for_one: a node's loss is one round of the suffix", "rest_for_one"),
-  { name = "a node killed during a start", fn = killed_during_a_start },
-  { name = "a node killed during a stop", fn = killed_during_a_stop },
-  { name = "a node killed during a round", fn = killed_during_a_round },
+  { name = "children terminate with noconnection when their supervisor's node is killed", fn = own_node_is_killed },
+  { name = "children move when two nodes are killed at once", fn = two_at_once },
+  named("one_for_all: a node loss restarts all children once, in order", "one_for_all"),
+  named("rest_for_one: a node loss restarts the lost and later children once", "rest_for_one"),
+  { name = "a start fails cleanly if its node is killed", fn = killed_during_a_start },
+  { name = "a stop completes if a child's node is killed", fn = killed_during_a_stop },
+  { name = "a group restart completes if a node is killed", fn = killed_during_a_round },
 }

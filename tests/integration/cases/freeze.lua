@@ -139,9 +139,9 @@ local function again_and_again(w)
 end
 
 return {
-  { name = "a frozen node's children run elsewhere; thawed, its copies end as superseded", fn = frozen_with_children },
-  { name = "a freeze shorter than down_after_ms is nothing", fn = a_short_freeze_is_nothing },
-  { name = "the supervisor's node freezes and comes back", fn = the_supervisor_s_node_freezes },
-  { name = "of two supervisors of one name the older stops as superseded", fn = a_named_supervisor_on_both_sides },
-  { name = "frozen again and again, one copy of each remains", fn = again_and_again },
+  { name = "children of a frozen node move, and the old copies end as superseded", fn = frozen_with_children },
+  { name = "a freeze shorter than down_after_ms has no effect", fn = a_short_freeze_is_nothing },
+  { name = "a supervisor restarts its remote children after its node resumes", fn = the_supervisor_s_node_freezes },
+  { name = "the older of two supervisors with the same name stops as superseded", fn = a_named_supervisor_on_both_sides },
+  { name = "one copy of each child remains after repeated freezes", fn = again_and_again },
 }

@@ -296,10 +296,10 @@ local function through_a_siege(w, options)
 end
 
 return {
-  { name = "garbage, huge lengths, damaged and replayed greetings, a flood: plain", fn = function(w) under_attack(w, {}) end },
-  { name = "garbage, huge lengths, damaged and replayed greetings, a flood: with a secret",
+  { name = "a node survives garbage, bad handshakes and floods: plain text", fn = function(w) under_attack(w, {}) end },
+  { name = "a node survives garbage, bad handshakes and floods: with a secret",
     fn = function(w) under_attack(w, { secret = SECRET }) end },
-  { name = "a node that comes during a siege is let in: plain", fn = function(w) through_a_siege(w, {}) end },
-  { name = "a node that comes during a siege is let in: with a secret",
+  { name = "a node can join during a connection flood: plain text", fn = function(w) through_a_siege(w, {}) end },
+  { name = "a node can join during a connection flood: with a secret",
     fn = function(w) through_a_siege(w, { secret = SECRET }) end },
 }

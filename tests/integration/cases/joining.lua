@@ -184,12 +184,12 @@ local function eight(w)
 end
 
 return {
-  { name = "a full mesh from any one seed", fn = any_one_seed },
-  { name = "a supervisor on the next line sees the seeds", fn = the_next_line_sees_the_seeds },
-  { name = "all start in the same moment", fn = all_at_once },
-  { name = "a seed that comes late, leaves and comes back", fn = a_seed_that_comes_late },
-  { name = "a wrong secret stays outside, the right one works", fn = a_wrong_secret },
-  { name = "misuse is refused with its code", fn = misuse },
-  { name = "hostile bytes close their connection and nothing else", fn = hostile_bytes },
-  { name = "eight nodes, four killed one by one", fn = eight },
+  { name = "nodes form a full mesh from any one seed", fn = any_one_seed },
+  { name = "a supervisor started right after joining can use the seed nodes", fn = the_next_line_sees_the_seeds },
+  { name = "nodes that start simultaneously form a mesh", fn = all_at_once },
+  { name = "a seed is connected when it starts late and when it returns", fn = a_seed_that_comes_late },
+  { name = "only a node with the correct secret can join", fn = a_wrong_secret },
+  { name = "invalid calls fail with their error codes", fn = misuse },
+  { name = "hostile bytes close only their own connection", fn = hostile_bytes },
+  { name = "each loss is reported once when four of eight nodes are killed", fn = eight },
 }

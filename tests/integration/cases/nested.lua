@@ -211,14 +211,14 @@ local function a_named_one_is_broken_off_elsewhere(w)
 end
 
 return {
-  { name = "an inner supervisor's node is killed: its subtree begins once, fresh, elsewhere", fn = inner_s_node_is_killed },
-  { name = "the root's node is killed: nothing is orphaned three levels deep", fn = the_root_s_node_is_killed },
-  { name = "an inner supervisor's node freezes and comes back", fn = inner_s_node_freezes },
+  { name = "a subtree restarts once on another node when its node is killed", fn = inner_s_node_is_killed },
+  { name = "killing the root's node leaves no orphans at any depth", fn = the_root_s_node_is_killed },
+  { name = "the old subtree ends when its frozen node resumes", fn = inner_s_node_freezes },
   { name = "stopping the root stops the subtree in order over all nodes", fn = stop_is_in_order },
-  { name = "an inner supervisor exceeds its intensity on another node", fn = inner_exceeds },
-  { name = "a killed supervisor takes its subtree along", fn = a_killed_supervisor },
-  { name = "a start function returns a process of another node", fn = a_start_function_returns_a_process_elsewhere },
-  { name = "orphans have their own shutdown time", fn = orphans_have_their_own_time },
-  { name = "what a start function made ends when it is broken off", fn = a_start_function_broken_off },
-  { name = "a supervisor given by name is broken off while it starts elsewhere", fn = a_named_one_is_broken_off_elsewhere },
+  { name = "a remote inner supervisor that exceeds its intensity is restarted", fn = inner_exceeds },
+  { name = "killing a supervisor ends its subtree", fn = a_killed_supervisor },
+  { name = "a start function cannot return a process on another node", fn = a_start_function_returns_a_process_elsewhere },
+  { name = "each orphan gets its own shutdown_timeout", fn = orphans_have_their_own_time },
+  { name = "aborting a start function ends the processes that it spawned", fn = a_start_function_broken_off },
+  { name = "aborting the remote start of a named spec leaves no process", fn = a_named_one_is_broken_off_elsewhere },
 }

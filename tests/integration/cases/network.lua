@@ -119,6 +119,6 @@ local function with_certificates(w, seconds)
 end
 
 return {
-  { name = "five nodes with a secret on a bad network", fn = with_a_secret, limit_ms = 3600000 },
-  { name = "five nodes whose certificates are renewed on a bad network", fn = with_certificates, limit_ms = 3600000 },
+  { name = "five nodes with a secret tolerate an unreliable network", fn = with_a_secret, limit_ms = 3600000 },
+  { name = "five nodes tolerate certificate renewal on an unreliable network", fn = with_certificates, limit_ms = 3600000 },
 }

@@ -199,12 +199,12 @@ end
 
 return {
   { name = "a record has one owner while both sides of a partition run its supervisor", fn = a_record_has_one_owner },
-  { name = "a cut of 300 ms is nothing but a log line", fn = a_short_cut },
-  { name = "a partition by closed connections heals", fn = function(w) children_on_both_sides(w, "cut") end },
-  { name = "a partition by silence heals", fn = function(w) children_on_both_sides(w, "hole") end },
-  { name = "two supervisors of one name meet", fn = two_supervisors_of_one_name },
-  { name = "a rival's newer copy ends with it: the older supervisor's child comes back", fn = a_rival_never_met },
-  { name = "a name taken on both sides", fn = a_name_on_both_sides },
-  { name = "one broken link of three is no loss", fn = one_link_of_three },
-  { name = "a supervisor stopped while a node cannot be reached", fn = stopped_meanwhile },
+  { name = "a 300 ms disconnect causes only a log line", fn = a_short_cut },
+  { name = "a partition caused by closed connections heals", fn = function(w) children_on_both_sides(w, "cut") end },
+  { name = "a partition caused by dropped traffic heals", fn = function(w) children_on_both_sides(w, "hole") end },
+  { name = "one of two supervisors with the same name survives a healed partition", fn = two_supervisors_of_one_name },
+  { name = "a superseded child restarts after the rival supervisor's copy ends", fn = a_rival_never_met },
+  { name = "a name registered on both sides of a partition ends up with one owner", fn = a_name_on_both_sides },
+  { name = "one broken link among three nodes causes no node loss", fn = one_link_of_three },
+  { name = "unreachable children of a stopped supervisor end after the partition heals", fn = stopped_meanwhile },
 }

@@ -169,9 +169,9 @@ local function a_worker_of_its_own(w)
 end
 
 return {
-  { name = "what others reach and we do not: unreachable after 10 s, on both sides", fn = unreachable },
-  { name = "a stream of 16 MiB messages delays others' calls by less than 50 ms", fn = bulk_delays_nobody },
-  { name = "what a long turn sends does not wait for its end", fn = a_long_turn },
-  { name = "a plain spawn on a frozen node does not live on", fn = a_plain_spawn_on_a_frozen_node },
-  { name = "own_worker on another node", fn = a_worker_of_its_own },
+  { name = "a node that only others can reach becomes unreachable after 10 s, on both sides", fn = unreachable },
+  { name = "a stream of 16 MiB messages delays other calls by less than 50 ms", fn = bulk_delays_nobody },
+  { name = "messages from a long turn are sent before the turn ends", fn = a_long_turn },
+  { name = "a process spawned on a frozen node does not survive", fn = a_plain_spawn_on_a_frozen_node },
+  { name = "own_worker works on another node", fn = a_worker_of_its_own },
 }

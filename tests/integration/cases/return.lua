@@ -233,14 +233,14 @@ local function one_id_twice(w)
 end
 
 return {
-  { name = "a node that restarts at once on its own port: one down, one up, nothing lost or doubled", fn = restarts_at_once },
-  { name = "a node that left and joined again under another name is reached by its old pids", fn = back_under_another_name },
-  { name = "a node that left and joined again within a round is lost as what it is now", fn = back_within_a_round },
-  { name = "who listens to the whole cluster hears of a loss and of a return once", fn = heard_once_of_all },
-  { name = "a node that restarts again and again", fn = restarts_again_and_again },
-  { name = "a child pinned to a lost node is pending and comes back with it", fn = pinned_children_wait },
-  { name = "no node fits", fn = no_node_fits },
-  { name = "nothing is started on a node that is about to end", fn = children_beside_one_who_leaves },
-  { name = "of two processes with one node id the one that lives in the cluster stays", fn = one_id_twice },
-  { name = "the next node dies too, while the child starts there", fn = lost_on_the_way },
+  { name = "an immediate restart on the same port emits one node_down and one node_up", fn = restarts_at_once },
+  { name = "a node that rejoins under another name is reachable by its old pids", fn = back_under_another_name },
+  { name = "the loss of a node that rejoined during a group restart is detected", fn = back_within_a_round },
+  { name = "a cluster-wide subscriber sees each loss and return once", fn = heard_once_of_all },
+  { name = "children recover when a node restarts repeatedly", fn = restarts_again_and_again },
+  { name = "a child pinned to a lost node is pending until the node returns", fn = pinned_children_wait },
+  { name = "without a suitable node, a restart is pending and a first start fails", fn = no_node_fits },
+  { name = "no child starts on a node that is shutting down", fn = children_beside_one_who_leaves },
+  { name = "a running node keeps its id when a duplicate tries to join", fn = one_id_twice },
+  { name = "a child moves again if its new node dies during the start", fn = lost_on_the_way },
 }

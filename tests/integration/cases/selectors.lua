@@ -134,9 +134,9 @@ local function functions_stay(w)
 end
 
 return {
-  { name = "local, local_first, round_robin, random, one node", fn = built_in },
-  { name = "least_loaded counts what is on its way", fn = least_loaded },
-  { name = "a selector of one's own", fn = custom },
-  { name = "a selector that names the lost node", fn = names_the_lost_one },
+  { name = "the built-in selectors choose the expected nodes", fn = built_in },
+  { name = "least_loaded counts children that are still starting", fn = least_loaded },
+  { name = "a custom selector is validated and limited to one second", fn = custom },
+  { name = "a child is pending while its selector returns the lost node", fn = names_the_lost_one },
   { name = "specs with functions stay on their host", fn = functions_stay },
 }

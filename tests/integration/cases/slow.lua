@@ -205,16 +205,16 @@ local function most_of_them_freeze(w)
 end
 
 return {
-  { name = "stop breaks a start on another node off", fn = stop_breaks_a_start_off },
-  { name = "terminate_child breaks the child's start off", fn = terminate_child_breaks_its_start_off },
-  { name = "a start over there that takes too long or fails", fn = a_start_that_takes_too_long },
-  { name = "an initial child fails: the others are stopped in reverse order", fn = a_first_start_fails },
-  { name = "shutdown_timeout, brutal_kill and infinity over there", fn = ends_over_there },
-  { name = "restart_child over there", fn = restart_child_over_there },
-  { name = "a supervisor asked from other nodes", fn = asked_from_elsewhere },
-  { name = "a start sent to a frozen node", fn = a_start_on_a_frozen_node },
-  { name = "a spawn that ran out while its node was frozen", fn = a_spawn_that_ran_out },
-  { name = "the supervisor's node dies while a child starts elsewhere", fn = the_asker_dies },
-  { name = "the supervisor is killed while a child starts elsewhere", fn = the_supervisor_is_killed_meanwhile },
-  { name = "two of three nodes freeze together", fn = most_of_them_freeze },
+  { name = "stop aborts a remote start", fn = stop_breaks_a_start_off },
+  { name = "terminate_child aborts the child's start", fn = terminate_child_breaks_its_start_off },
+  { name = "a remote start that times out or fails leaves no process", fn = a_start_that_takes_too_long },
+  { name = "if an initial child fails, the others are stopped in reverse order", fn = a_first_start_fails },
+  { name = "shutdown_timeout, brutal_kill and infinity apply to remote children", fn = ends_over_there },
+  { name = "restart_child stops a remote child before starting its replacement", fn = restart_child_over_there },
+  { name = "a supervisor answers requests from other nodes", fn = asked_from_elsewhere },
+  { name = "a start on a frozen node fails and leaves no process", fn = a_start_on_a_frozen_node },
+  { name = "a spawn that times out on a frozen node leaves no process", fn = a_spawn_that_ran_out },
+  { name = "a starting remote child ends when its supervisor's node dies", fn = the_asker_dies },
+  { name = "a starting remote child ends when its supervisor is killed", fn = the_supervisor_is_killed_meanwhile },
+  { name = "children recover after two of three nodes freeze together", fn = most_of_them_freeze },
 }

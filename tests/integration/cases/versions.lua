@@ -88,5 +88,5 @@ end
 return {
   { name = "a behaviour that differs is logged once per name and node", fn = told_once },
   { name = "strict_versions refuses a behaviour that differs", fn = refused_when_strict },
-  { name = "tables registered under one name", fn = tables_by_name },
+  { name = "a remote spawn finds a table by its registered name", fn = tables_by_name },
 }

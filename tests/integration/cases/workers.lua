@@ -54,6 +54,6 @@ local function a_stuck_worker(w, strategy)
 end
 
 return {
-  { name = "a stuck worker over there is one event: one_for_one", fn = function(w) a_stuck_worker(w, "one_for_one") end },
-  { name = "a stuck worker over there is one round: one_for_all", fn = function(w) a_stuck_worker(w, "one_for_all") end },
+  { name = "one_for_one: a stuck remote worker counts as one failure", fn = function(w) a_stuck_worker(w, "one_for_one") end },
+  { name = "one_for_all: a stuck remote worker causes one group restart", fn = function(w) a_stuck_worker(w, "one_for_all") end },
 }

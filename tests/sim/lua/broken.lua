@@ -2,6 +2,6 @@
 
 local dozor = require "dozor"
 
-dozor.sim.check("what must be true", function()
-  return dozor.node() ~= "n2@127.0.0.1:4002", "as was said"
+dozor.sim.check("the node is not n2", function()
+  return dozor.node() ~= "n2@127.0.0.1:4002", "planted failure"
 end)

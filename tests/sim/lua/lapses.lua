@@ -18,4 +18,4 @@ end
 
 dozor.supervisor.ensure { name = "jobs", children = { { id = "a", behavior = "witness", args = { "jobs", "a" }, node_selector = "random" } } }
 dozor.spawn(be_client, { "a" })
-dozor.sim.check("the child runs", function() return dozor.call(dozor.address("jobs", "a"), {}) end)
+dozor.sim.check("the child is running", function() return dozor.call(dozor.address("jobs", "a"), {}) end)

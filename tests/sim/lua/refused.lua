@@ -25,8 +25,8 @@ local ended = dozor.receive(10000, function(msg) return msg.ref == ref end)
 assert(ended.reason == "runaway", "a loop without end ends with " .. tostring(ended.reason))
 
 local looked = 0
-dozor.sim.check("a check is looked at", function() looked = looked + 1 end)
-dozor.sim.check("and always is always", function() return looked == 0 or dozor.sim.phase() == "settled" end, { always = true })
+dozor.sim.check("a check is evaluated", function() looked = looked + 1 end)
+dozor.sim.check("an ordinary check runs only after settling", function() return looked == 0 or dozor.sim.phase() == "settled" end, { always = true })
 local ok, err = pcall(dozor.sim.check, "name", "no function")
 assert(not ok and err.code == "bad_argument")
 assert(dozor.sim.seed() == 1 and dozor.sim.phase() == "storm")

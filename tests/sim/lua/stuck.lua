@@ -2,4 +2,4 @@
 
 local dozor = require "dozor"
 
-dozor.sim.check("what never answers", function() dozor.sleep("infinity") end)
+dozor.sim.check("a check that hangs", function() dozor.sleep("infinity") end)

@@ -32,18 +32,18 @@ local function all_running(sup, where)
   return true
 end
 
-dozor.sim.check("every node sees all", function()
+dozor.sim.check("every node sees all other nodes", function()
   return #dozor.cluster.nodes() == 3, #dozor.cluster.nodes() .. " nodes"
 end)
 
-dozor.sim.check("every child runs, under its name", function()
+dozor.sim.check("every child is running and registered", function()
   local sup = dozor.global.whereis("tree")
   if not sup then return false, "the tree is gone" end
   return all_running(sup, "tree")
 end)
 
 --- Of each name there is one process, however many nodes are asked.
-dozor.sim.check("every child runs once", function()
+dozor.sim.check("exactly one copy of each child is running", function()
   local count = 0
   for _, pid in ipairs(dozor.processes()) do
     local info = dozor.info(pid)

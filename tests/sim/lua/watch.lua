@@ -45,10 +45,10 @@ dozor.spawn(function()
   end
 end)
 
-dozor.sim.check("what was begun has ended", function()
+dozor.sim.check("every started operation has finished", function()
   return begun == ended, ("%d begun, %d ended"):format(begun, ended)
 end)
 
-dozor.sim.check("what was given up does not come", function()
+dozor.sim.check("no message arrives after a cancellation", function()
   return unwanted == 0, unwanted .. " came"
 end)

@@ -113,7 +113,7 @@ it("a durable turn holds back its casts to addresses until it is saved, or waits
   end)
 end)
 
-it("a call that had begun is sent again only with retry, and only once", function()
+it("a call whose handler had started is sent again only with retry, and only once", function()
   with("till", function(address)
     local me = dozor.self()
     local function begin(options)
@@ -133,7 +133,7 @@ it("a call that had begun is sent again only with retry, and only once", functio
   end)
 end)
 
-it("a call with retry is sent again whenever its child is fenced, also after its one repeat", function()
+it("a call with retry is sent again whenever its child is fenced, even after its one retry", function()
   dozor.behaviors.register("fenced_again", {
     init = function() return {} end,
     handle_call = function(asker)

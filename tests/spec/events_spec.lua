@@ -55,7 +55,7 @@ describe("on_event", function()
     unsubscribe()
   end)
 
-  it("unsubscribe ends it, also twice", function()
+  it("unsubscribe ends the subscription and can be called twice", function()
     local events, unsubscribe = collect_events()
     unsubscribe()
     unsubscribe()

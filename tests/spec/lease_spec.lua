@@ -73,7 +73,7 @@ it("a database outage of any length counts as one second", function()
   equal(state.others[2].still_ms, 1000)
 end)
 
-it("a lease that has gone is reported once", function()
+it("a lease that has disappeared is reported once", function()
   local _, round = node(1, everyone)
   round(0, { row(2, 5) })
   equal(round(500, {}).ended[1].id, 2)
@@ -111,7 +111,7 @@ describe("in a partition", function()
     equal(gives_up_after(2, nobody, { [1] = { 2 } }), 2000)
   end)
 
-  it("it is enough that one of two nodes lists the other", function()
+  it("a cut counts even if only one of the two nodes reports it", function()
     equal(gives_up_after(2, everyone, { [1] = { 2 } }), 2000)
   end)
 

@@ -82,7 +82,7 @@ describe("monitors", function()
 end)
 
 describe("names", function()
-  it("register, whereis, registered, unregister", function()
+  it("can be registered, looked up, listed and unregistered", function()
     local pid = dozor.spawn(probe())
     dozor.register("spec_n", pid)
     equal(dozor.whereis("spec_n"), pid)

@@ -68,7 +68,7 @@ describe("_meta", function()
     end
   end)
 
-  it("has the fields that records have", function()
+  it("declares the fields that records have at run time", function()
     local pid = dozor.spawn(probe(), {}, { name = "spec_meta", link = true })
     local sup = dozor.supervisor.start { children = { { id = "a", behavior = "worker" } } }
     local child = dozor.supervisor.child(sup, "a")

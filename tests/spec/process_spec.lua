@@ -134,7 +134,7 @@ describe("spawn", function()
     contains(raises("behavior_not_found", dozor.spawn, "no_such_behaviour_anywhere").message, "no_such_behaviour_anywhere")
   end)
 
-  it("the option name registers before init and frees at the end", function()
+  it("the name option registers the name before init and frees it at exit", function()
     local seen
     local pid = dozor.spawn(server { init = function() seen = dozor.whereis("spec_name") end }, {}, { name = "spec_name" })
     equal(seen, pid)
@@ -168,13 +168,13 @@ describe("spawn", function()
     equal(dozor.whereis "spec_stuck", nil)
   end)
 
-  it("the option monitor returns a ref too", function()
+  it("the monitor option also returns a ref", function()
     local pid, ref = dozor.spawn(function() end, {}, { monitor = true })
     local down = expect_message()
     equal(down, { type = "down", ref = ref, pid = pid, reason = "normal" })
   end)
 
-  it("the option link links before init", function()
+  it("the link option creates the link before init", function()
     dozor.trap_exit(true)
     local pid = dozor.spawn(function() error("boom") end, {}, { link = true })
     local exit = expect_message()
@@ -285,7 +285,7 @@ describe("call", function()
     dozor.stop(pid)
   end)
 
-  it("many at once are all answered", function()
+  it("concurrent calls all get a reply", function()
     local pid = dozor.spawn(probe())
     local me, n = dozor.self(), 50
     for i = 1, n do
@@ -658,7 +658,7 @@ describe("ending", function()
     equal(dozor.alive(pid), false)
   end)
 
-  it("ending cannot be caught by pcall", function()
+  it("an exit cannot be caught by pcall", function()
     local caught = false
     local pid = dozor.spawn(function()
       pcall(dozor.exit, "really")

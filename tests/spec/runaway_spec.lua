@@ -149,7 +149,7 @@ describe("C code that does not return", function()
     dozor.supervisor.stop(patient)
   end)
 
-  it("is one event for a supervisor: one restart round, not one for each child", function()
+  it("causes one group restart in a supervisor, not one for each child", function()
     local sup = dozor.supervisor.start {
       strategy = "one_for_all", restart_intensity = { max_restarts = 1, within_ms = 60000 }, children = victims(8),
     }

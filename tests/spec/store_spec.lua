@@ -329,7 +329,7 @@ describe("a lease", function()
     equal(lease("leave", id), true)
   end)
 
-  it("that enters alone ends all others", function()
+  it("that is acquired exclusively ends all other leases", function()
     new_lease()
     lease("enter", 5, "alone", true)
     equal(lease("renew", false, {}).leases, { { id = 5, holder = "alone", beat = 0, cut = {} } })

@@ -119,7 +119,7 @@ describe("events", function()
       "child_stopped p shutdown", "supervisor_stopped reasons shutdown" })
   end)
 
-  it("of a round: siblings are restarted, temporary ones stopped", function()
+  it("of a group restart show siblings restarted and temporary siblings stopped", function()
     local lines = lines_of(function()
       local sup = S.start { name = "round", strategy = "one_for_all", children = { kid "a", kid("tmp", { restart = "temporary" }), kid "b" } }
       local old = pid_of(sup, "b")
@@ -187,7 +187,7 @@ describe("events", function()
       "child_stopped b shutdown", "supervisor_stopped inner shutdown", "child_stopped in shutdown", "supervisor_stopped out normal" })
   end)
 
-  it("of a failed start: what started is stopped, the supervisor too", function()
+  it("of a failed start show the started children and the supervisor stopping", function()
     local lines = lines_of(function()
       pcall(S.start, { name = "failed", children = { kid "a", kid "b", kid("bad", nil, { init = function() error("no", 0) end }) } })
       local sup = S.start { name = "marker", children = {} }
@@ -244,7 +244,7 @@ describe("events", function()
     end
   end)
 
-  it("of a stopped transient child: one child_stopped, none more at the stop; restart_child is child_restarted", function()
+  it("of a stopped transient child are one child_stopped, and child_restarted after restart_child", function()
     local lines = lines_of(function()
       local sup = S.start { name = "tr", children = { kid("t", { restart = "transient" }) } }
       dozor.cast(pid_of(sup, "t"), { exit = "normal" })
@@ -327,7 +327,7 @@ describe("events", function()
     stop2()
   end)
 
-  it("a handler that raises loses its subscription, the others do not", function()
+  it("only the handler that raises loses its subscription", function()
     local good, bad = 0, 0
     local stop1 = dozor.on_event(function() bad = bad + 1 error("handler") end)
     local stop2 = dozor.on_event(function() good = good + 1 end)

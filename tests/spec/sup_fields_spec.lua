@@ -238,7 +238,7 @@ describe("start_child's spec", function()
     equal(#S.children(sup), 1)
     S.stop(sup)
   end)
-  it("args for a supervisor without a template, and a spec for one with it", function()
+  it("must be args if the supervisor has a template, and a child spec otherwise", function()
     local sup = S.start { children = {} }
     local ok, err = pcall(S.start_child, sup, { 1, 2 })
     equal(ok, false)

@@ -99,7 +99,7 @@ describe("a slow init", function()
     nothing_new_since(before)
   end)
 
-  it("stop during start_child", function()
+  it("stop aborts a pending start_child and leaves no process", function()
     reset(2)
     local before = processes()
     local sup = S.start { children = { kid "a" } }
@@ -287,7 +287,7 @@ describe("two crashes in one tick", function()
 end)
 
 describe("many at once", function()
-  it("restart_child five times on one child: one process after another", function()
+  it("five concurrent restart_child calls on one child run sequentially", function()
     reset(2)
     local before = processes()
     local sup = S.start { children = { kid("a", { init = function() dozor.sleep(5) end }), kid "b" } }
@@ -306,7 +306,7 @@ describe("many at once", function()
     nothing_new_since(before)
   end)
 
-  it("twenty start_child with one id: one process ever", function()
+  it("twenty concurrent start_child calls with one id start one process", function()
     reset(1)
     local before = processes()
     local sup = S.start { children = {} }
@@ -323,7 +323,7 @@ describe("many at once", function()
     nothing_new_since(before)
   end)
 
-  it("crashes, restart_child, start_child and terminate_child mixed, then stop", function()
+  it("a stop after mixed crashes and requests leaves no process", function()
     reset(6)
     local before = processes()
     local sup = S.start { strategy = "one_for_all", restart_intensity = { max_restarts = "infinity" }, children = { kid "a", kid "b", kid "c" } }
@@ -417,7 +417,7 @@ describe("a supervisor that is killed leaves nothing behind", function()
     truthy(dozor.now() - t < 3000, "both gone long before 5 s")
   end)
 
-  it("in the middle of a round", function()
+  it("during a group restart", function()
     for delay = 0, 8 do
       reset(3)
       local before = processes()

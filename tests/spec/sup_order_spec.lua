@@ -48,7 +48,7 @@ local function alive()
 end
 
 describe("order", function()
-  it("starts in order one after another and stops in reverse one after another", function()
+  it("children start sequentially in order and stop sequentially in reverse", function()
     reset()
     local function slow(id)
       return kid(id, {
@@ -97,7 +97,7 @@ describe("order", function()
     equal(expect_message(function(m) return m.ref == ref2 end).reason, "normal")
   end)
 
-  it("stop is idempotent, also many at once and from inside", function()
+  it("stop is idempotent, even when called concurrently or from inside the tree", function()
     reset()
     local sup = S.start { children = { kid("a", { terminate = function() dozor.sleep(50) end }), kid "b" } }
     local done = 0
@@ -143,7 +143,7 @@ describe("an initial child that fails", function()
     end)
   end
 
-  it("by timeout", function()
+  it("because of a timeout", function()
     reset()
     local err = raises("timeout", S.start, { children = { kid "a", kid("slow", { init = function() dozor.sleep(10000) end }, { start_timeout = 40 }) } })
     equal(err.child_id, "slow")
@@ -152,7 +152,7 @@ describe("an initial child that fails", function()
     wait_until(function() return alive() == 0 end)
   end)
 
-  it("by a name that is taken", function()
+  it("because its name is taken", function()
     reset()
     local err = raises("name_taken", S.start, { children = { kid("a", nil, { name = "twice" }), kid("b", nil, { name = "twice" }) } })
     equal(err.child_id, "b")
@@ -160,14 +160,14 @@ describe("an initial child that fails", function()
     equal(dozor.whereis("twice"), nil)
   end)
 
-  it("by an unknown behaviour", function()
+  it("because of an unknown behaviour", function()
     reset()
     local err = raises("behavior_not_found", S.start, { children = { kid "a", { id = "b", behavior = "nobody_has_it" } } })
     equal(err.child_id, "b")
     equal(text(), "+a -a")
   end)
 
-  it("by an unknown node", function()
+  it("because of an unknown node", function()
     reset()
     local err = raises("no_available_node", S.start, { children = { kid "a", kid("b", nil, { node_selector = { node = "far@10.0.0.1:1" } }) } })
     equal(err.child_id, "b")
@@ -231,7 +231,7 @@ describe("start functions", function()
     local reason = expect_message(function(m) return m.ref == ref end).reason
     truthy(reason == "noproc" or reason.code == "max_restarts_exceeded")
   end)
-  it("restarts through the function with its args", function()
+  it("are called again with the same args for a restart", function()
     reset()
     local calls = 0
     local sup = S.start { children = { { id = "fn", args = { 7 }, start = function(x)
@@ -246,7 +246,7 @@ describe("start functions", function()
     S.stop(sup)
     equal(alive(), 0)
   end)
-  it("one that hangs is killed by stop", function()
+  it("a start function that hangs is killed by stop", function()
     reset()
     local me = dozor.self()
     local starter
@@ -266,7 +266,7 @@ describe("start functions", function()
 end)
 
 describe("exact shapes", function()
-  it("children, child, count_children, stats", function()
+  it("children, child, count_children and stats return the expected fields", function()
     reset()
     local sup = S.start { name = "shapes", children = {
       kid("w", nil, { args = { 1, "x" }, restart = "transient", shutdown_timeout = 77 }),
@@ -356,7 +356,7 @@ describe("exact shapes", function()
     S.stop(sup)
   end)
 
-  it("args arrive, defaults are none", function()
+  it("args are passed to the child and are empty by default", function()
     reset()
     local sup = S.start { children = { kid "none", kid("some", nil, { args = { 1, nil, "three", { 4 } } }) } }
     equal(dozor.call(S.child(sup, "none").pid, "args"), { n = 0 })
@@ -370,7 +370,7 @@ describe("exact shapes", function()
     S.stop(sup)
   end)
 
-  it("restart_child: old one gone before the new one starts", function()
+  it("restart_child stops the old process before it starts the new one", function()
     reset()
     local sup = S.start { children = { kid("a", { terminate = function() dozor.sleep(20) end }, { name = "only_one" }) } }
     for i = 1, 5 do
@@ -430,7 +430,7 @@ describe("shutdown_timeout", function()
   local function stubborn(timeout, body)
     return S.start { children = { { id = "x", behavior = recorder("x", { trap = true, terminate = body }), shutdown_timeout = timeout } } }
   end
-  it("a number: the child is killed when it expires", function()
+  it("kills the child when a numeric timeout expires", function()
     reset()
     local sup = stubborn(60, function() dozor.sleep("infinity") end)
     local pid = S.child(sup, "x").pid
@@ -442,7 +442,7 @@ describe("shutdown_timeout", function()
     equal(expect_message(function(m) return m.ref == ref end).reason, "killed")
     equal(text(), "+x")
   end)
-  it("brutal_kill: at once, no terminate", function()
+  it("brutal_kill kills immediately, without terminate", function()
     reset()
     local sup = stubborn("brutal_kill", function() end)
     local ref = dozor.monitor(S.child(sup, "x").pid)
@@ -450,7 +450,7 @@ describe("shutdown_timeout", function()
     equal(expect_message(function(m) return m.ref == ref end).reason, "killed")
     equal(text(), "+x")
   end)
-  it("infinity: waits", function()
+  it("infinity waits for the child to exit", function()
     reset()
     local sup = stubborn("infinity", function() dozor.sleep(200) end)
     local t = dozor.now()
@@ -458,7 +458,7 @@ describe("shutdown_timeout", function()
     truthy(dozor.now() - t >= 199)
     equal(text(), "+x -x")
   end)
-  it("0: stop and kill", function()
+  it("0 kills the child without waiting", function()
     reset()
     local sup = stubborn(0, function() dozor.sleep(3000) end)
     local t = dozor.now()
@@ -524,7 +524,7 @@ describe("a start function that returns a supervisor", function()
 end)
 
 describe("killing a supervisor", function()
-  it("ends the whole subtree with reason killed, terminate runs", function()
+  it("ends the whole subtree with the reason killed, and terminate runs", function()
     reset()
     local sup = S.start { name = "victim", children = { kid("a", { reason = true, trap = true }),
       { id = "s", supervisor = { children = { kid("b", { reason = true }), { id = "s2", supervisor = { children = { kid("c", { reason = true }) } } } } } } } }
@@ -576,7 +576,7 @@ describe("concurrency", function()
     equal(alive(), 0)
   end)
 
-  it("stop during a start: caller gets child_start_failed, cause shutdown", function()
+  it("a stop during a start gives the caller child_start_failed with the cause shutdown", function()
     reset()
     local sup = S.start { name = "sds", children = { kid "a" } }
     local me = dozor.self()
@@ -599,7 +599,7 @@ describe("concurrency", function()
     equal(text(), "+a +slow -a")
   end)
 
-  it("stop while the supervisor itself is starting", function()
+  it("stopping a supervisor that is still starting fails its start", function()
     reset()
     local me = dozor.self()
     dozor.spawn(function()
@@ -616,7 +616,7 @@ describe("concurrency", function()
     equal(text(), "+a +slow -a")
   end)
 
-  it("terminate_child of the starting child", function()
+  it("terminate_child aborts the start of that child", function()
     reset()
     local sup = S.start { name = "tcs", children = { kid "a" } }
     local me = dozor.self()
@@ -663,7 +663,7 @@ describe("concurrency", function()
     equal(text(), "+a +slow -a")
   end)
 
-  it("restart_child five times at once on one child", function()
+  it("five concurrent restart_child calls each return a new pid", function()
     reset()
     local sup = S.start { children = { kid("a", nil, { name = "five" }), kid "b" } }
     local me = dozor.self()
@@ -682,7 +682,7 @@ describe("concurrency", function()
     equal(alive(), 0)
   end)
 
-  it("twenty start_child with one id: one wins", function()
+  it("only one of twenty start_child calls with the same id succeeds", function()
     reset()
     local sup = S.start { children = {} }
     local me = dozor.self()
@@ -700,7 +700,7 @@ describe("concurrency", function()
     S.stop(sup)
   end)
 
-  it("two hundred start_child and terminate_child mixed leave nothing", function()
+  it("two hundred mixed start_child and terminate_child calls leak nothing", function()
     reset()
     local sup = S.start { children = {} }
     local me = dozor.self()
@@ -749,7 +749,7 @@ describe("concurrency", function()
     equal(text(), "+a on -a")
   end)
 
-  it("a child that terminates itself through its supervisor", function()
+  it("a child can terminate itself through its supervisor", function()
     reset()
     local sup = S.start { name = "selfterm", children = { kid "a", { id = "x", behavior = {
       init = function() return {} end, handle_cast = function() S.terminate_child("selfterm", "x") note("on") end } } } }

@@ -147,7 +147,7 @@ describe("a part of units", function()
     supervisor.stop(part)
   end)
 
-  it("has its older copies ended by SUPERSEDE", function()
+  it("ends its older copies on a SUPERSEDE request", function()
     local part = new_part(rooms())
     local a, b =
       start(part, "a", { with = { "a" }, token = 4 }), start(part, "b", { with = { "b" }, token = 5 })
@@ -216,7 +216,7 @@ describe("choosing a node for a unit", function()
     supervisor.stop(part)
   end)
 
-  it("takes local_first to mean the origin", function()
+  it("prefers the requesting node under local_first", function()
     local part = new_part(rooms { node_selector = "local_first" })
     for _, node in ipairs(NODES) do
       equal(choose(part, "x", node), node)

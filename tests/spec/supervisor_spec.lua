@@ -128,7 +128,7 @@ describe("a supervisor", function()
     equal(supervisor.list(), {})
   end)
 
-  it("that has ended is supervisor_not_found for every query", function()
+  it("that has exited makes every query raise supervisor_not_found", function()
     local sup = supervisor.start { children = {} }
     supervisor.stop(sup)
     for _, call in ipairs { "children", "count_children", "stats" } do
@@ -246,7 +246,7 @@ describe("one_for_one", function()
     supervisor.stop(sup)
   end)
 
-  it("permanent restarts always, transient on abnormal ends, temporary never", function()
+  it("restarts permanent children always, transient ones after a crash, and temporary ones never", function()
     local sup = supervisor.start {
       restart_intensity = { max_restarts = 100, within_ms = 1000 },
       children = {
@@ -342,7 +342,7 @@ describe("rest_for_one", function()
     supervisor.stop(sup)
   end)
 
-  it("the last one's crash restarts only itself", function()
+  it("restarts only the last child if that child crashes", function()
     local trace = {}
     local sup = supervisor.start { strategy = "rest_for_one", children = children_of(trace, { "a", "b" }) }
     local before = pids(sup)
@@ -488,7 +488,7 @@ describe("dynamic children", function()
     supervisor.stop(sup)
   end)
 
-  it("terminate_child ends it and removes it", function()
+  it("terminate_child stops and removes the child", function()
     local sup = supervisor.start { children = { { id = "a", behavior = "worker" } } }
     local pid = pids(sup).a
     contains(raises("bad_argument", supervisor.terminate_child, sup, pid), "a child's id, not its pid")
@@ -530,7 +530,7 @@ describe("dynamic children", function()
     wait_until(forgotten)
   end)
 
-  it("shutdown_timeout runs out: the child is killed", function()
+  it("a child is killed when its shutdown_timeout expires", function()
     local stubborn = server { terminate = function() dozor.sleep("infinity") end }
     local sup = supervisor.start { children = { { id = "a", behavior = stubborn, shutdown_timeout = 20 } } }
     local ref = dozor.monitor(pids(sup).a)
@@ -620,7 +620,7 @@ describe("start functions and nested supervisors", function()
     equal(trace, { "stop b", "stop a", "stop first" })
   end)
 
-  it("an inner one that gives up is restarted fresh, with its static children", function()
+  it("an inner supervisor that gives up is restarted with its static children", function()
     local trace = {}
     local sup = supervisor.start {
       children = {
@@ -641,7 +641,7 @@ describe("start functions and nested supervisors", function()
 end)
 
 describe("auto_shutdown", function()
-  it("any_significant: the first significant end ends the supervisor", function()
+  it("any_significant stops the supervisor when the first significant child exits", function()
     local sup = supervisor.start {
       auto_shutdown = "any_significant",
       children = { { id = "critical", behavior = probe(), significant = true }, { id = "helper", behavior = "worker" } },
@@ -651,7 +651,7 @@ describe("auto_shutdown", function()
     equal(expect_message(function(m) return m.ref == ref end).reason, "shutdown")
   end)
 
-  it("all_significant: the last one does", function()
+  it("all_significant stops the supervisor when the last significant child exits", function()
     local sup = supervisor.start {
       auto_shutdown = "all_significant",
       children = {
@@ -670,7 +670,7 @@ describe("auto_shutdown", function()
 end)
 
 describe("selectors", function()
-  it("a function chooses, or the child cannot start", function()
+  it("a child starts only if the selector function chooses a node", function()
     local asked
     local sup = supervisor.start {
       node_selector = function(nodes, child_id)
@@ -696,7 +696,7 @@ describe("selectors", function()
       { node_selector = function() end, children = { { id = "a", behavior = "worker" } } }).cause, "returned nil")
   end)
 
-  it("a registered one is named in the spec", function()
+  it("a spec can refer to a registered selector by name", function()
     local function first(nodes) return nodes[1].id end
     dozor.selectors.register("spec_first", first)
     dozor.selectors.register("spec_first", first)
@@ -706,7 +706,7 @@ describe("selectors", function()
     supervisor.stop(sup)
   end)
 
-  it("every built-in one finds the only node", function()
+  it("every built-in selector finds the only node", function()
     for _, selector in ipairs { "local_first", "local", "round_robin", "least_loaded", "random", { node = dozor.node() } } do
       local sup = supervisor.start { children = { { id = "a", behavior = "worker", node_selector = selector } } }
       equal(supervisor.child(sup, "a").node_id, dozor.node())

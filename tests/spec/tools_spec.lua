@@ -163,7 +163,7 @@ describe("uv", function()
     end
   end)
 
-  it("a timer started late in a long turn counts from then", function()
+  it("a timer started late in a long turn counts from its own start", function()
     local uv = dozor.uv
     local t = dozor.now()
     while dozor.now() - t < 100 do end

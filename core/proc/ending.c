@@ -77,7 +77,7 @@ static bool is_addressed(const struct msg *m)
 /* Ends a message that the process has not handled. Questions and stops are answered. Takes it. */
 static void fail_call(struct thread *t, struct proc *p, struct msg *m)
 {
-    if (m->kind == MSG_REPLY && pid_eq(m->from, p->pid)) { /* process_fail_start */
+    if (m->kind == MSG_REPLY && pid_eq(m->from, p->pid)) { /* from process_fail_start or relay_reply */
         proc_send_must(t, m);
         return;
     }

@@ -103,8 +103,8 @@ enum owner_code {
 #define MSG_SMALL_ROOM 48u
 #define REPLY_STARTED  1u /* the `code` of a REPLY whose value is the sender's own pid */
 
-/* The `code` of a REPLY that gives a supervisor the pid of a new child. The child does not know its
- * supervisor yet. If the supervisor exits before it receives the reply, the child is terminated. */
+/* The `code` of a REPLY in which a start function or a relay (relay.h) returns the pid of a new process. If
+ * the spawner has exited or given up before it receives the reply, the new process is terminated. */
 #define REPLY_CHILD 2u
 
 /* How a process exited, as reported to its supervisor. */

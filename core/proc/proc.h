@@ -79,6 +79,7 @@ struct wait {
     bool addressed; /* the wait is for a call that was sent to an address */
     bool timed;     /* `timer` may be running */
     bool listed;    /* `remote` is in a list */
+    bool relays;    /* `target` is starting in place of this process (relay.h) */
     uint64_t ref;
     struct pid target; /* for a call: the callee; the wait ends if the callee's node is lost */
     struct msg *reply; /* the reply; the wait owns it until the process consumes it */

@@ -7,6 +7,7 @@
 #include "proc/links.h"
 #include "proc/delay.h"
 #include "proc/dependent.h"
+#include "proc/relay.h"
 #include "proc/request.h"
 #include "proc/send.h"
 
@@ -400,7 +401,7 @@ void process_deliver(struct thread *t, struct proc *p, struct msg *m)
             process_on_reply(t, p, m);
         return;
     }
-    if (process_deliver_signal(t, p, m))
+    if ((relay_is_active(p) && relay_forward(t, p, m)) || process_deliver_signal(t, p, m))
         return;
     switch (m->kind) {
     case MSG_EXIT:

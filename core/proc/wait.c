@@ -1,6 +1,7 @@
 #include "proc/wait.h"
 
 #include "proc/send.h"
+#include "term/read.h"
 
 static void wait_timed_out(struct thread *t, struct timer *timer)
 {
@@ -39,10 +40,24 @@ void process_end_call(struct thread *t, struct pid asker, struct pid asked, uint
         proc_send_signal(t, MSG_ANSWERED, asker, asked, ref, NULL);
 }
 
+/* The new process that a reply to a local SPAWN announces, or PID_NONE. */
+static struct pid started_by(struct thread *t, const struct msg *reply)
+{
+    struct read r;
+    struct pid pid;
+    if (reply->flags & (MSG_FAILED | MSG_WIRE))
+        return PID_NONE;
+    if (reply->code == REPLY_STARTED)
+        return reply->from;
+    read_init(&r, reply->data, reply->len);
+    return reply->code == REPLY_CHILD && !read_pid_of(&r, &t->rt->nodes, &pid) ? pid : PID_NONE;
+}
+
 void process_drop_late(struct thread *t, struct msg *reply)
 {
-    if (reply->code == REPLY_STARTED && !(reply->flags & (MSG_FAILED | MSG_WIRE)))
-        proc_send_stop(t, PID_NONE, reply->from, t->rt->reasons[REASON_SHUTDOWN], ORPHAN_LIMIT_MS);
+    struct pid started = started_by(t, reply);
+    if (!pid_is_none(started))
+        proc_send_stop(t, PID_NONE, started, t->rt->reasons[REASON_SHUTDOWN], ORPHAN_LIMIT_MS);
     msg_free(reply);
 }
 

@@ -15,7 +15,7 @@ static inline void process_wait(struct thread *t, struct proc *p, struct wait *w
     ASSERT(p->state == PROC_RUNNING && !p->wait);
     p->wait = w;
     w->proc = p;
-    w->woken = w->timed = w->addressed = false;
+    w->woken = w->timed = w->addressed = w->relays = false;
     w->listed = w->kind == WAIT_REPLY && !nodes_is_self(&t->rt->nodes, w->target.node);
     if (w->listed)
         list_push_back(&t->remote_waits, &w->remote);

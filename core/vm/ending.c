@@ -27,8 +27,6 @@ struct co *ending_begin(struct vm *vm, struct proc *p)
     ASSERT(p->flags & PROC_EXITING);
     if (!(p->flags & PROC_STARTED))
         made_abandon(vm, p);
-    if (p->wait && !(p->flags & PROC_STARTED))
-        start_hand_over(vm, p);
     if (p->wait)
         process_unwait(vm->thread, p);
     if (p->kind_data)

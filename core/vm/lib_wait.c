@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/relay.h"
 #include "sched/sched.h"
 #include "vm/decode.h"
 #include "vm/error.h"
@@ -51,6 +52,8 @@ int vm_ask_spawn(lua_State *L, uint32_t thread, struct msg **take, uint64_t time
     if (err)
         return wait_not_sent(L, take, err);
     vm->current->wait->target = slot; /* giving up tells it, which cancels the start */
+    if (vm->running->stage == STAGE_PASSED_ON && vm->running->phase == PHASE_START)
+        relay_begin(vm->current);
     function_hold(L, slot);
     return wait_park(L);
 }

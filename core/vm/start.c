@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "proc/links.h"
 #include "proc/dependent.h"
+#include "proc/relay.h"
 #include "proc/request.h"
 #include "supervisor/driver.h"
 #include "term/read.h"
@@ -423,12 +424,15 @@ void start_function_returned(lua_State *L, struct vm *vm, struct co *co)
     struct buf *value = encode_scratch(vm);
     encode_value(L, 1, "the function's result", 0, value);
     struct spawn s = {.what = SPAWN_START};
-    /* A name that stood for a supervisor's spec comes here, too. */
     bool child = unpack(vm, co->proc, &s) && !pid_is_none(s.parent);
     if (child && s.what == SPAWN_START && !returned_child(L, vm, co, &s))
         return;
     mem_free(co->made); /* the coroutine may go on with another process */
     co->made = NULL;
+    if (co->stage == STAGE_PASSED_ON) {
+        relay_reply(co->proc, value->data, value->len);
+        return;
+    }
     struct msg *spawn = calls_remove_kind(&co->proc->calls, MSG_SPAWN);
     if (spawn && spawn->ref) {
         struct pid by = co->proc->pid, to = spawn->from;
@@ -471,12 +475,12 @@ void vm_start_failed(struct vm *vm, struct proc *p, bool preparing, struct blob 
     start_unlink(vm, p);
     if (p->links && p->links->dependents)
         return; /* process_finish reports the failure when they are gone */
-    struct msg *spawn = calls_remove_kind(&p->calls, MSG_SPAWN);
-    if (!spawn)
+    if (preparing) {
+        process_fail_start(p, reason->data, reason->len, OK);
         return;
-    if (spawn->ref && preparing)
-        proc_send_failure(vm->thread, p->pid, spawn->from, spawn->ref, reason->data, reason->len);
-    else if (spawn->ref)
+    }
+    struct msg *spawn = calls_remove_kind(&p->calls, MSG_SPAWN);
+    if (spawn && spawn->ref)
         answer_init_failed(vm, p, spawn, reason);
     msg_free(spawn);
 }
@@ -547,34 +551,10 @@ static int start_other(lua_State *L)
     msg_free(spec);
     if (!m)
         return vm_raise(L, ERR_NOMEM, "out of memory");
-    co->stage = s.what == SPAWN_SUPERVISOR ? STAGE_SUPERVISOR : STAGE_PASSED_ON;
+    co->stage = STAGE_PASSED_ON;
     if (s.what == SPAWN_SUPERVISOR)
         notify_parent(vm, &s);
     return vm_ask_spawn(L, thread ? thread : vm->thread->index, &m, TIME_FOREVER);
-}
-
-/* The start was cancelled while the process that it was passed on to is starting: tells that one to stop, and
- * lets it answer for this one. A process in init is killed there; a supervisor stops in order what it has
- * started. */
-void start_hand_over(struct vm *vm, struct proc *p)
-{
-    struct co *co = p->kind_data;
-    if (!co || co->phase != PHASE_START || co->stage < STAGE_PASSED_ON)
-        return;
-    /* A process that got the cancellation as a STOP may end before the kill that follows from the other thread. */
-    bool killed = p->flags & PROC_NO_TERMINATE;
-    if (!killed && !calls_find_kind(&p->calls, MSG_STOP))
-        return;
-    /* This process's SPAWN, and a STOP if the start was passed on to this process as well. */
-    struct msg *m;
-    while ((killed && (m = calls_remove_kind(&p->calls, MSG_SPAWN)) != NULL) ||
-           (m = calls_remove_kind(&p->calls, MSG_STOP)) != NULL) {
-        proc_send_signal(vm->thread, MSG_STOP, m->from, p->wait->target, m->ref,
-                         vm->shared->rt->reasons[REASON_SHUTDOWN]);
-        msg_free(m);
-    }
-    if (co->stage == STAGE_SUPERVISOR)
-        p->wait->target = PID_NONE;
 }
 
 /* --- the port --- */

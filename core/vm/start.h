@@ -38,9 +38,6 @@ void start_function_returned(lua_State *L, struct vm *vm, struct co *co);
 /* Call when starting the process has raised an error with this exit reason. If `preparing` is true, the spawn
  * fails with the reason unchanged; otherwise it fails with init_failed. */
 void vm_start_failed(struct vm *vm, struct proc *p, bool preparing, struct blob *reason);
-/* Call before ending a process that has delegated its start to another process and is waiting for it. The
- * other process will then reply to the spawn. */
-void start_hand_over(struct vm *vm, struct proc *p);
 /* Sends the encoded SPAWN to this worker and waits for the reply without a deadline. The calling C function
  * must return the result to Lua immediately. A NULL `spawn` means out of memory. Call vm_check_wait first. */
 int start_on_this_worker(lua_State *L, struct msg *spawn);

@@ -54,17 +54,8 @@ enum phase {
     PHASE_TERMINATE,
 };
 
-/* The steps of starting a process. In STAGE_PASSED_ON another process replies to the spawn, and in
- * STAGE_SUPERVISOR a supervisor does (start_other). */
-enum stage {
-    STAGE_RELEASE,
-    STAGE_RESOLVE,
-    STAGE_APPLY,
-    STAGE_GLOBAL,
-    STAGE_RUN,
-    STAGE_PASSED_ON,
-    STAGE_SUPERVISOR
-};
+/* The steps of starting a process. In STAGE_PASSED_ON, the process has become a relay (proc/relay.h). */
+enum stage { STAGE_RELEASE, STAGE_RESOLVE, STAGE_APPLY, STAGE_GLOBAL, STAGE_RUN, STAGE_PASSED_ON };
 
 /* The result that a suspended C function returns when its wait ends. If the result is not readily available,
  * the C function returns nothing and its Lua wrapper fetches the result. */

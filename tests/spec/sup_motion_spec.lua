@@ -146,6 +146,28 @@ describe("a slow init", function()
     end
   end)
 
+  it("inside a named supervisor leaves nothing behind if it finishes while the start is being cancelled", function()
+    local spec = { children = { kid "i1", kid("slow", { init = function() dozor.sleep(1) end }), kid "i3" } }
+    dozor.behaviors.register("motion_late_inner", spec)
+    dozor.behaviors.register("motion_late_maker", function() return spec end)
+    local cancellations = { S.stop, function(sup) S.terminate_child(sup, "inner") end }
+    for round = 0, 199 do
+      reset(4)
+      local before = processes()
+      local sup = S.start { children = { kid "a" } }
+      local inner = round % 2 == 0 and "motion_late_inner" or "motion_late_maker"
+      local answer = at_once(S.start_child, sup, { id = "inner", supervisor = inner })
+      while starts "slow" == 0 do dozor.sleep(0) end
+      local moment = dozor.now() + round / 80 -- sweeps the 2.5 ms in which the start completes
+      while dozor.now() < moment do dozor.sleep(0) end
+      cancellations[math.floor(round / 2) % 2 + 1](sup)
+      equal(live "i1" + live "slow" + live "i3", 0)
+      answer()
+      S.stop(sup)
+      nothing_new_since(before)
+    end
+  end)
+
   it("an init that finishes at the moment of the stop leaves nothing behind", function()
     for delay = 0, 12 do
       reset(2)

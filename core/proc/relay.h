@@ -1,0 +1,29 @@
+/* relay.h - a process that passes its SPAWN on to another process, its successor, and relays the reply.
+ * The spawner knows only the relay's pid. A relay therefore survives a cancellation: it forwards the signal
+ * and reports the outcome, so that a successor which has just started is never left without a supervisor.
+ * Threads: the thread of the relay.
+ * Fails:   never. */
+#ifndef PROC_RELAY_H
+#define PROC_RELAY_H
+
+#include "proc/proc.h"
+
+/* Makes p a relay until its current wait ends. p must be waiting for the reply to a local SPAWN. */
+static inline void relay_begin(struct proc *p)
+{
+    p->wait->relays = true;
+}
+
+static inline bool relay_is_active(const struct proc *p)
+{
+    return p->wait && p->wait->relays && !(p->flags & PROC_EXITING);
+}
+
+/* If m would cancel the start of the relay p, forwards it to the successor, takes ownership of it and returns
+ * true. */
+bool relay_forward(struct thread *t, struct proc *p, struct msg *m);
+
+/* Replies to the SPAWN of p with `pid`, an encoded term. The reply is sent after p has exited. */
+void relay_reply(struct proc *p, const uint8_t *pid, size_t len);
+
+#endif

@@ -106,6 +106,24 @@ host_exits_if_its_store_file_is_modified() {
   ends_with "swapped/count.db: the store was replaced while in use"
 }
 
+# The kernel writes to them through C pointers, which the garbage collector does not follow.
+the_buffers_of_the_agent_are_not_collected() {
+  write buffers.lua <<'LUA'
+local ffi = require "ffi"
+local new, buffers, count = ffi.new, setmetatable({}, { __mode = "v" }), 0
+ffi.new = function(...)
+  count = count + 1
+  buffers[count] = new(...)
+  return buffers[count]
+end
+require "dozor.store.agent"
+collectgarbage()
+assert(count > 0)
+for i = 1, count do assert(buffers[i] ~= nil, "a buffer was collected") end
+LUA
+  run 0 "$dozor" run "$work/buffers.lua"
+}
+
 store_files_are_accessible_only_to_their_owner() {
   umask 022
   mkdir "$work/modes"
@@ -165,6 +183,7 @@ no_password_is_printed() {
 }
 
 run_tests \
+  the_buffers_of_the_agent_are_not_collected \
   shared_file_leases_end_with_their_hosts \
   a_renewal_does_not_wait_for_the_saves_of_a_shared_file \
   stale_wal_is_not_applied_to_a_backup \

@@ -115,12 +115,13 @@ local function read_some(socket)
 end
 
 --- A socket comes with a byte; a byte alone asks whether the store works.
---- All of this is filled in by the kernel, so it stays in one place.
+--- The kernel writes to these buffers. A C pointer does not keep them alive, so take_socket names each one.
 local byte, control = ffi.new "char[1]", ffi.new "struct control"
-local parts = ffi.new("struct iovec[1]", { { byte, 1 } })
+local parts = ffi.new "struct iovec[1]"
 local message = ffi.new "struct msghdr"
 
 local function take_socket()
+  parts[0].bytes, parts[0].size = byte, 1
   message.parts, message.part_count, message.control, message.control_size =
     parts, 1, control, ffi.sizeof(control)
   local n = tonumber(C.recvmsg(sockets[1].fd, message, 0))

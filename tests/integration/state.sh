@@ -59,6 +59,7 @@ killing_the_agent_loses_no_reply() {
     wait_until 10 has_answered agent $(($(answered agent) + 20)) || fail "no more answers"
   done
   ends_in_order agent "$host"
+  [ "$(grep -c "agent has exited unexpectedly" "$work/agent.log")" = 3 ] || fail "each death must be logged once"
 }
 
 killing_the_agent_before_it_opens_the_store_loses_no_reply() {

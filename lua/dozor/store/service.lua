@@ -52,7 +52,10 @@ local function start_agent(s)
     s.pipe:read_start(function(failure, part)
       if refused then return end -- it has ended after that
       if failure or not part then
-        if s.open then core.exit { code = "store_unavailable", message = "the store agent has exited" } end
+        if s.open then
+          log.warn "the store agent has exited unexpectedly; restarting it"
+          core.exit { code = "store_unavailable", message = "the store agent has exited" }
+        end
         refused = true
         s.pipe:close()
         return done { message = "the store agent exited before opening the store", ended = true }

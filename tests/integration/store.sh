@@ -98,6 +98,14 @@ host_exits_if_its_store_file_is_modified() {
   counting unlogged
   rm "$work/unlogged/count.db-wal"
   ends_with "unlogged/count.db-wal: the file was deleted while in use"
+  count 0 unlogged 1
+  [ "$(cut -d' ' -f2 "$work/out.log")" -gt "$(count_of counting)" ] || fail "the deleted log's commits are lost"
+  counting shortened
+  : >"$work/shortened/count.db-wal"
+  ends_with "shortened/count.db-wal: the file was truncated while in use"
+  counting unlocked
+  rm "$work/unlocked/count.db.lock"
+  ends_with "unlocked/count.db.lock: the file was deleted while in use"
   counting swapped
   kill -STOP "$host"
   kill -9 $(agents_of "$host")

@@ -18,6 +18,7 @@ local C = ffi.C
 local M = {}
 
 local LOCK_SH, LOCK_EX, LOCK_NB, LOCK_UN = 1, 2, 4, 8
+local SEEK_END = 2
 local OWNER_ONLY = 384 -- rw-------
 local LOCK_MS = 2000 -- how long the agent of a host that was killed may still be at work
 local CHECK_MS = 20 -- a commit checks the files, unless that was done more recently
@@ -152,6 +153,15 @@ local function check_records_file(store)
   fail(true, "%s: the file was overwritten while in use", store.path)
 end
 
+--- SQLite never shortens a log that is in use. After another program has, SQLite would write beyond the end
+--- and leave a hole, so this check runs around every commit.
+local function check_log_size(store)
+  if not store.log then return end
+  local size = tonumber(C.lseek(store.log, 0, SEEK_END))
+  if size < store.log_size then fail(true, "%s-wal: the file was truncated while in use", store.path) end
+  store.log_size = size
+end
+
 --- SQLite has the other files open from the first commit on.
 local function check_files(store)
   check_records_file(store)
@@ -162,6 +172,8 @@ local function check_files(store)
   end
   refuse_replaced(log, store.log_stat)
   refuse_replaced(leases, store.leases_stat)
+  refuse_replaced(store.path .. ".lock", store.lock_stat)
+  check_log_size(store)
   store.checked_ms = posix.now_ms()
 end
 
@@ -226,32 +238,44 @@ function M.open(settings)
   if settings.only_leases then return open_leases(settings) end
   local path = settings.path
   local store = { path = path, lock = lock(path .. ".lock", settings.shared), checked_ms = -math.huge }
+  store.lock_stat, store.log_size = uv.fs_fstat(store.lock), 0
   local turn = settings.shared and create(path .. ".turn") or nil
   local db = in_turn(turn, path, open_records, store, settings)
-  local engine = {}
+  local engine, is_open = {}, true
+
+  --- Closing writes the log into the file, so both must still be ours.
+  function engine.close()
+    if is_open and pcall(check_records_file, store) and pcall(check_log_size, store) then db:close() end
+    is_open = false
+  end
+
+  --- Closes the store before it reports a loss, which ends the agent. That rescues a log that was deleted.
+  local function check()
+    local ok, err = pcall(check_files, store)
+    if ok then return end
+    engine.close()
+    error(err, 0)
+  end
 
   function engine.commit(_, batch)
+    check_log_size(store)
     local ok, results =
       pcall(in_turn, turn and not operations.only_reads(batch) and turn, path, db.commit, db, batch)
     if not ok then
       check_records_file(store) -- a better cause than SQLite's
       error(results, 0)
     end
-    if posix.now_ms() - store.checked_ms > CHECK_MS then check_files(store) end
+    check_log_size(store)
+    if posix.now_ms() - store.checked_ms > CHECK_MS then check() end
     return results
   end
 
   --- Flushes the log, unless each commit does.
   function engine.maintain()
-    check_files(store)
+    check()
     if settings.flush then return end
     local ok, err = uv.fs_fdatasync(store.log)
     if not ok then fail(false, "%s: %s", path, err) end
-  end
-
-  --- Closing writes the log into the file, which must still be ours.
-  function engine.close()
-    if pcall(check_records_file, store) then db:close() end
   end
 
   return engine

@@ -371,6 +371,7 @@ records_in_the_private_store_of_another_node_are_listed_and_changed() {
   local port
   port="$(free_port 2)"
   start a "$dozor" run --store memory --node "a@127.0.0.1:$port" "$work/office.lua"
+  local a="$started"
   wait_until 10 says a ready || fail "it does not start"
   write joined.lua <<<'local dozor = require "dozor" while #dozor.cluster.nodes() < 2 do dozor.sleep(5) end print "ready"'
   start b "$dozor" run --store memory --node "b@127.0.0.1:$((port + 1))" --seeds "a@127.0.0.1:$port" "$work/joined.lua"
@@ -387,6 +388,10 @@ records_in_the_private_store_of_another_node_are_listed_and_changed() {
   run 0 "$dozor" state forget meters/old
   run 0 "$dozor" state ls
   expect out "no saved state"
+  kill -9 "$a"
+  wait_until 10 says b "node lost" || fail "b does not notice the loss"
+  run 1 "$dozor" state ls
+  expect err "a@127.0.0.1:$port was lost"
 }
 
 large_state_is_logged_once_with_its_largest_field() {

@@ -21,9 +21,15 @@ local LIVE_MS = 500
 
 -- ------------------------------------------------------------------------------------------------ reading --
 
---- Asks the nodes that have the records: this one if the store is shared, else all of them or `only`.
-local function ask_stores(question, args, only)
-  return nodes.ask(question, args, client.shared() and core.node() or only)
+--- Asks the nodes that have the records: this one if the store is shared, else all of them or `only`. Without
+--- `--node`, a lost node counts as silent, because its store may have records.
+local function ask_stores(ask, question, args, only)
+  local answers, silent = nodes.ask(question, args, client.shared() and core.node() or only)
+  if client.shared() or ask.options.node then return answers, silent end
+  for _, lost in ipairs(nodes.ask_one("node", nil, core.node()).lost) do
+    silent[#silent + 1] = { node = lost.node, why = "was lost" }
+  end
+  return answers, silent
 end
 
 local function fail_silent(node)
@@ -35,7 +41,7 @@ end
 ---@param target? dozor.operate.Target
 ---@return dozor.operate.Record?
 local function record_of(ask, path, target)
-  local answers, silent = ask_stores("record", path)
+  local answers, silent = ask_stores(ask, "record", path)
   local preferred = ask.options.node or target and target.child and target.child.node
   local found, names = nil, {}
   for _, answer in ipairs(answers) do
@@ -85,7 +91,7 @@ end
 
 function actions.ls(ask, path)
   path = path and path:match "^(.-)/*$"
-  local answers, silent = ask_stores("records", { path = path }, ask.options.node)
+  local answers, silent = ask_stores(ask, "records", { path = path }, ask.options.node)
   local is_named, count = not client.shared() and #require("dozor.cluster").nodes() > 1, 0
   for _, answer in ipairs(answers) do
     local page = answer.value
@@ -221,7 +227,8 @@ function actions.forget(ask, path)
   must_be_child_path(path)
   local target = resting_child(path)
   local record = record_of(ask, path, target)
-  for _, answer in ipairs(not record and ask_stores("records", { path = path }, ask.options.node) or {}) do
+  local below = not record and ask_stores(ask, "records", { path = path }, ask.options.node)
+  for _, answer in ipairs(below or {}) do
     record = record or answer.value.list[1] and { node = answer.node } -- a supervisor has none of its own
   end
   must_exist(record, path)

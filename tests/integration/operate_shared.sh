@@ -327,7 +327,24 @@ LUA
   expect err "ensure[1] of the cluster config"
 }
 
+a_node_whose_copy_of_a_behaviour_does_not_load_gets_no_children() {
+  write behaviors/picky.lua <<'LUA'
+if require("dozor").node():find "^c@" then require "not_installed" end
+return { init = function() return {} end }
+LUA
+  start_cluster '{ name = "jobs", child_template = { behavior = "picky" } },'
+  run 0 "$dozor" shell --node a <<'LUA'
+for i = 1, 20 do dozor.supervisor.ensure_child("jobs", "j-" .. i) end
+dozor.supervisor.start { name = "own", strategy = "simple_one_for_one", node_selector = "round_robin", child_template = { behavior = "picky" } }
+for _ = 1, 9 do dozor.supervisor.start_child("own", {}) end
+LUA
+  run 0 "$dozor" drain b
+  run 0 "$dozor" undrain b
+  wait_until 10 tells "29 of 29 children run" status || fail "children are missing"
+}
+
 run_tests \
+  a_node_whose_copy_of_a_behaviour_does_not_load_gets_no_children \
   shared_supervisor_is_shown_and_managed_as_one_across_nodes \
   sleeping_child_can_be_inspected_woken_stopped_and_forgotten \
   child_that_cannot_start_is_shown_as_missing_with_the_cause \

@@ -40,6 +40,12 @@ local function wait_asleep(name, id)
 end
 
 describe("ensure", function()
+  it("fails a call at once if no node can load the behaviour", function()
+    with({ child_template = { behavior = "unloadable" } }, function(_, address)
+      contains(raises("child_start_failed", dozor.call, address "a", 1), "no driver for this disk")
+    end)
+  end)
+
   it("returns when the static children run, and a second call changes nothing", function()
     with({ children = { till "b", till "a" } }, function(name)
       local pid = S.child(name, "a").pid

@@ -94,7 +94,7 @@ function M.choose(want, excluded)
 end
 
 local function place(want)
-  local declined, cause = {}, nil
+  local declined, cause, load_error = {}, nil, nil
   while me.shares[want.name] do
     local node, why = M.choose(want, declined)
     local profile = node and peers.get(node)
@@ -104,11 +104,12 @@ local function place(want)
     end
     local outcome = ask(profile, "start", want)
     if not outcome.declined then return outcome end
-    declined[node] = true
+    declined[node], load_error = true, load_error or outcome.load_error
     want.token = nil -- it may have claimed the record before it declined
     if outcome.cause.code ~= "no_available_node" then cause = outcome.cause end
   end
   if cause and cause.code == "overloaded" then error(cause, 0) end
+  if load_error then error(load_error, 0) end
   if me.is_closed and not next(peers.others) then
     units.fail(want, "noproc", "cannot start: the host is shutting down")
   end

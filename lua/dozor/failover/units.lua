@@ -43,6 +43,7 @@ local me = peers.me
 ---@field declined? boolean this node cannot run it
 ---@field retry_in_ms? number it is paused for so long
 ---@field cause? any why it is declined or paused
+---@field load_error? dozor.Error the behaviour's file does not load; raised if no other node starts the unit
 ---@field is_absent? boolean it does not run, and was not to be started
 ---@field has_moved? boolean the record has changed hands: look again at once
 
@@ -352,7 +353,7 @@ local function run_in_part(unit, want, with)
   end
   unit.is_placed = false
   local cause = declining_cause(reply)
-  if cause then return { declined = true, cause = cause } end
+  if cause then return { declined = true, cause = cause, load_error = cause.path and reply } end
   if unit.is_gone or unit.lease ~= me.lease or me.shares[unit.name] ~= unit.share then return {} end
   error(reply, 0)
 end

@@ -138,6 +138,7 @@ local function save(self, value, id, reply)
         reply
       )
     then
+      log.warn("a save was rejected: another node or program has changed the record", { record = self.key })
       core.exit "superseded"
     end
     self.version = version

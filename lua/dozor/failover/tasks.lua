@@ -2,6 +2,7 @@
 --- share the keeper's tables, and only a wait lets another task run. A condition is a plain table of waiters.
 
 local core = require "dozor.core"
+local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 
 local M = {}
@@ -23,6 +24,8 @@ function M.start(fn, a, b, c)
   await_wake(runner.pid, runner.token)
 end
 
+local function log_failure(err) log.error("a failover task failed", { cause = errors.reason_text(err) }) end
+
 local function run_next()
   local fn, a, b, c = queue[first], queue[first + 1], queue[first + 2], queue[first + 3]
   queue[first], queue[first + 1], queue[first + 2], queue[first + 3] = nil, nil, nil, nil
@@ -31,7 +34,7 @@ local function run_next()
     first, last = 1, 0
   end
   local ok, err = pcall(fn, a, b, c)
-  if not ok and not core.is_stopping() then log.error("a failover task failed", { cause = tostring(err) }) end
+  if not ok and not core.is_stopping() then log_failure(err) end
 end
 
 --- The body of a task's process. It then waits for another task, which costs less than a new process.
@@ -87,7 +90,7 @@ function M.each(list, fn, limit, timeout_ms)
     while taken < #list do
       taken = taken + 1
       local ok, err = pcall(fn, list[taken])
-      if not ok then log.error("a failover task failed", { cause = tostring(err) }) end
+      if not ok then log_failure(err) end
       left = left - 1
     end
     if left == 0 then M.wake(done) end

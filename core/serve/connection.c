@@ -24,7 +24,6 @@
 #define GRACE_MS                                                                                             \
     1000u /* while draining: how long after its last activity a client may still send a request */
 #define KEEPALIVE_S  60u
-#define LOG_EVERY_S  10u  /* a limit is logged at most this often for a server */
 #define ANSWER_BYTES 512u /* room for a usual one */
 
 /* A connection's phase only moves forward. */
@@ -133,7 +132,7 @@ static bool may_log(const struct connection *c, enum serve_topic topic)
     /* relaxed: only the number of log lines depends on it. */
     uint32_t last = atomic_load_explicit(logged, memory_order_relaxed);
     uint32_t now = (uint32_t)(thread_of(c)->now_ns / 1000000000u) + 1;
-    return (last == 0 || (topic < TOPIC_RESPONSE && now >= last + LOG_EVERY_S)) &&
+    return (last == 0 || (topic < TOPIC_RESPONSE && now >= last + SERVE_LOG_EVERY_S)) &&
            atomic_compare_exchange_strong_explicit(logged, &last, now, memory_order_relaxed,
                                                    memory_order_relaxed);
 }

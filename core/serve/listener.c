@@ -45,8 +45,8 @@ struct listener {
     bool is_scarce; /* descriptors have run short once: from then on each accept looks first */
     bool ends;      /* accepts no more connections */
     bool draining;
-    bool stops; /* exits once it is drained */
-    bool told;  /* that there are too many */
+    bool stops;               /* exits once it is drained */
+    uint64_t next_warning_ns; /* of cannot_accept */
 };
 
 static const struct proc_kind listener_kind;
@@ -113,10 +113,12 @@ static void pause_for(struct listener *l, uint64_t ms)
 
 static void cannot_accept(struct listener *l, const char *why)
 {
-    if (!l->told)
-        log_warn(thread_of(l)->rt->log, "no more connections are accepted for now", "address",
-                 l->options->address, "why", why, NULL);
-    l->told = true;
+    uint64_t now_ns = thread_of(l)->now_ns;
+    if (now_ns < l->next_warning_ns)
+        return;
+    log_warn(thread_of(l)->rt->log, "no more connections are accepted for now", "address",
+             l->options->address, "why", why, NULL);
+    l->next_warning_ns = now_ns + SERVE_LOG_EVERY_S * UINT64_C(1000000000);
 }
 
 /* The system gives out the lowest free descriptor, so a high one means that few are left. */
@@ -280,8 +282,6 @@ static void finish_draining(struct thread *t, struct listener *l)
 static void forget(struct listener *l, struct pid connection)
 {
     (void)map_remove(&l->connections, table_key(connection));
-    if (l->connections.count < l->options->max_connections / 10 * 9)
-        l->told = false;
     accept_more(l);
 }
 

@@ -21,6 +21,8 @@ enum framing {
 
 #define PEER_TEXT 72u /* "[" + address + "]:" + port */
 
+#define SERVE_LOG_EVERY_S 10u /* a limit is logged at most this often for a server */
+
 /* Categories (topics) of the log messages that connections write. Logging is rate-limited per topic and
  * server. */
 enum serve_topic {

@@ -37,7 +37,7 @@ inside sh -ec 'grep -q /usr/share/dozor/lua/dozor/_meta /tmp/shop/.luarc.json &&
 
 step "the service, under a systemd of its own"
 inside sh -ec 'mkdir -p /etc/dozor && cp -r /tmp/shop /etc/dozor/shop && cp -r /tmp/shop /opt/shop && cp /tmp/shop/shop.service /etc/systemd/system
-  sed -i s/8080/8081/ /opt/shop/behaviors/site.lua'
+  sed -i s/8080/8081/ /opt/shop/main.lua'
 inside systemd-analyze verify dozor@shop.service shop.service
 inside systemctl enable dozor@shop shop
 systemd-nspawn --private-network --quiet --register=no --keep-unit --boot --directory="$root" >"$work/boot.log" 2>&1 </dev/null &

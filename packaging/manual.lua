@@ -30,7 +30,7 @@ end
 
 write([[.TH DOZOR 1 "" "dozor %s" "User Commands"
 .SH NAME
-dozor \- supervised Lua processes, on one machine or on a cluster
+dozor \- supervised Lua processes, on one machine or across a cluster
 .SH SYNOPSIS
 .B dozor
 .I COMMAND

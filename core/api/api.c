@@ -11,7 +11,7 @@
  * a new DZ_ABI and a new SONAME. dz_host_options, dz_call_options and dz_native_behavior carry their size and may grow at the end. */
 static_assert(sizeof(dz_spawn_options) == 56 && sizeof(dz_reader) == 24 && sizeof(dz_process) == 16 &&
                   sizeof(dz_from) == 24,
-              "a struct of the binary interface has changed its size");
+              "the size of a struct in the binary interface has changed");
 
 int api_register(struct dz_host *host, struct smap *map, const char *name, void *entry, size_t size)
 {

@@ -75,7 +75,8 @@ void context_describe_failure(struct dz_context *context, int result)
     if (context->failure[0])
         return;
     if (strcmp(err_name(result), "unknown") == 0)
-        snprintf(context->failure, sizeof context->failure, "a callback returned %d", result);
+        snprintf(context->failure, sizeof context->failure, "a C callback failed with return code %d",
+                 result);
     else
         snprintf(context->failure, sizeof context->failure, "%s", err_text(result));
 }

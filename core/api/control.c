@@ -135,8 +135,9 @@ int control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool 
     }
     if (c->fd < 0) {
         int err = has_folder && errno == EEXIST ? ERR_EXIST : ERR_IO;
-        const char *why = has_folder ? strerror(errno) : "the folder cannot be created, or is not private";
-        log_debug(&host->core.log, "no control socket", "folder", folder, "why", why, NULL);
+        const char *why =
+            has_folder ? strerror(errno) : "the directory cannot be created or is not private to this user";
+        log_debug(&host->core.log, "cannot create the control socket", "folder", folder, "why", why, NULL);
         return err;
     }
     c->spare = open("/dev/null", O_RDONLY | O_CLOEXEC);

@@ -90,7 +90,7 @@ static int read_common(struct host_settings *s, const dz_host_options *o, struct
     s->store_flush = o->store_flush;
     int len = o->agent ? snprintf(s->agent, sizeof s->agent, "%s", o->agent) : 0;
     if (!err && len >= (int)sizeof s->agent)
-        err = wrong(error, "agent", "expected a path of less than 1024 bytes");
+        err = wrong(error, "agent", "expected a path shorter than 1024 bytes");
     return err;
 }
 
@@ -121,8 +121,8 @@ static int copy_options(dz_host_options *out, const dz_host_options *options, st
         return OK;
     if (options->size == 0 || options->size > sizeof *out) {
         (void)wrong(error, "size",
-                    "expected options filled by dz_host_options_init, from a dozor.h that is not newer than "
-                    "this library (" DZ_VERSION ")");
+                    "the options must be initialised by dz_host_options_init, and dozor.h must not be newer "
+                    "than this library (" DZ_VERSION ")");
         return ERR_ARGUMENT;
     }
     memcpy(out, options, options->size);

@@ -120,7 +120,7 @@ static int dispatch(struct dz_context *context, const struct vm_native_call *cal
     case NATIVE_UPGRADE:
         return b->upgrade(context, in, call->version, out);
     default:
-        ASSERT(!"this step has no callback");
+        ASSERT(!"this step must have a callback");
         return ERR_ARGUMENT;
     }
 }
@@ -141,8 +141,9 @@ static int check_state(struct dz_context *context, const dz_builder *state)
     dz_reader reader = dz_builder_read(state);
     int err = dz_builder_error(state);
     if (err == ERR_FORMAT || (!err && dz_reader_nil(&reader)))
-        return dz_context_fail(context, ERR_FORMAT,
-                               "save and upgrade must build exactly one value, and not nil");
+        return dz_context_fail(
+            context, ERR_FORMAT,
+            "the save and upgrade callbacks must build exactly one value, which must not be nil");
     return err;
 }
 

@@ -19,7 +19,7 @@ static void *open_library(const char *path)
 
 int plugin_load(void *host, const char *path, const char **why)
 {
-    *why = "the path of the plug-in is missing";
+    *why = "the plug-in path is missing";
     if (!path)
         return ERR_ARGUMENT;
     void *library = open_library(path);
@@ -29,7 +29,7 @@ int plugin_load(void *host, const char *path, const char **why)
     }
     const unsigned *abi = dlsym(library, "dozor_plugin_abi"); /* none: it was built without dozor.h */
     if (abi && *abi != DZ_ABI) {
-        *why = "the plug-in was built with another version of dozor.h; rebuild it";
+        *why = "the plug-in was built with a different version of dozor.h; rebuild it";
         dlclose(library);
         return ERR_VERSION;
     }

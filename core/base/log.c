@@ -308,7 +308,7 @@ static void report_dropped(const struct log_fd *to)
     if (!dropped)
         return;
     snprintf(count, sizeof count, "%zu", dropped);
-    write_line(to, LOG_WARN, "log lines were dropped: the reader was too slow",
+    write_line(to, LOG_WARN, "log lines were dropped because the log's reader was too slow",
                &(struct log_field){.name = "lines", .value = count, .is_json = true}, 1);
 }
 

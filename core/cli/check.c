@@ -22,7 +22,7 @@ static int bad(const char *path, const char *what)
 
 static int good(const char *path, const char *what)
 {
-    printf("%s: %s, ok\n", path, what);
+    printf("%s: ok (%s)\n", path, what);
     return 0;
 }
 
@@ -35,7 +35,7 @@ static int check_behavior(const char *path, const struct buf *problems)
     size_t len;
     read_init(&r, problems->data, problems->len);
     if (read_array(&r, &count) || count == 0)
-        return good(path, "a behaviour");
+        return good(path, "behaviour");
     while (count-- > 0 && read_string(&r, &text, &len) == OK)
         cli_fail(0, "%.*s", (int)len, text);
     return EXIT_FAILED;
@@ -150,8 +150,9 @@ static int check_ensured_name(struct place *p, const struct up_settings *up, con
 {
     for (size_t i = 0; i < up->node_count; i++)
         if (!node_has_spec(p->path, up, &up->nodes[i], name, len))
-            return cli_fail(EXIT_FAILED, "%s: %sthere is no %.*s.lua among the behaviours of nodes[%zu]",
-                            p->path, p->spec, (int)len, name, i + 1);
+            return cli_fail(EXIT_FAILED,
+                            "%s: %scannot find %.*s.lua in the behaviour directories of nodes[%zu]", p->path,
+                            p->spec, (int)len, name, i + 1);
     return 0;
 }
 
@@ -203,7 +204,7 @@ static int check_config(const char *path, const struct buf *value)
     int code = (err ? EXIT_FAILED : 0) | check_specs(path, &up.supervisors) | check_files(path, &up);
     code |= check_ensured(path, &up);
     up_settings_fini(&up);
-    return code ? code : good(path, "a cluster config");
+    return code ? code : good(path, "cluster config");
 }
 
 /* A spec in a file of its own may be meant for supervisor.ensure, which takes more fields. */
@@ -227,16 +228,14 @@ static int check_value(const char *path, const struct buf *value)
     uint32_t count;
     read_init(&r, value->data, value->len);
     if (read_map(&r, &count))
-        return bad(
-            path,
-            "does not return a table with named fields (a behaviour, a supervisor spec or a cluster config)");
+        return bad(path, "the file must return a table with named fields (a behaviour, a supervisor spec or "
+                         "a cluster config)");
     if (!read_find(value->data, value->len, "children", &r) &&
         !read_find(value->data, value->len, "child_template", &r))
-        return bad(path, "is none of: a behaviour (init, handle_call, ...), a supervisor spec (children or "
-                         "child_template), "
-                         "a cluster config (nodes)");
+        return bad(path, "the file must return a behaviour (with init, handle_call, ...), a supervisor spec "
+                         "(with children or child_template) or a cluster config (with nodes)");
     int code = can_be_ensured(value) ? 0 : check_spec(&(struct place){.path = path}, value->data, value->len);
-    return code ? code : good(path, "a supervisor spec");
+    return code ? code : good(path, "supervisor spec");
 }
 
 static int check_kind(const char *path, enum eval_kind kind, const struct buf *value)
@@ -248,10 +247,9 @@ static int check_kind(const char *path, enum eval_kind kind, const struct buf *v
         return check_config(path, value);
     case EVAL_FUNCTION:
         return good(
-            path,
-            "a function that returns a supervisor spec (the spec itself is checked when it is started)");
+            path, "function that returns a supervisor spec; the spec is checked when the supervisor starts");
     case EVAL_SCRIPT:
-        return good(path, "a script, compiled and not run");
+        return good(path, "script; compiled but not run");
     default:
         return check_value(path, value);
     }
@@ -289,10 +287,10 @@ static const struct cli_option check_options[] = {{NULL, NULL, NULL, NULL}};
 const struct cli_command cli_check = {
     .name = "check",
     .usage = "check FILE.lua...",
-    .summary = "check a file for errors without starting it",
-    .help = "Validates a behaviour, a supervisor spec or a cluster config without starting it. A file that "
-            "returns none of\n"
-            "them is treated as a script: it is compiled but not run.",
+    .summary = "check files for errors without running them",
+    .help = "Validates a behaviour, a supervisor spec or a cluster config without starting it. Any other "
+            "file is\n"
+            "treated as a script: it is compiled but not run.",
     .options = check_options,
     .main = check_main,
 };

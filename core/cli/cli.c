@@ -78,7 +78,7 @@ static int unknown_option(const struct cli_command *command, const char *name, s
         names[count++] = cli_option_name(&host_fields[i], of_host[i]);
     const char *near = near_misspelt(name, len, names, count);
     if (near)
-        return cli_fail(EXIT_USAGE, "unknown option %.*s, did you mean %s?", (int)len, name, near);
+        return cli_fail(EXIT_USAGE, "unknown option %.*s; did you mean %s?", (int)len, name, near);
     return cli_fail(EXIT_USAGE, "unknown option %.*s; see dozor %s --help", (int)len, name, command->name);
 }
 
@@ -120,10 +120,10 @@ static int parse_one(const struct cli_command *command, int argc, char **argv, v
         return unknown_option(command, word, len);
     snprintf(name, sizeof name, "%.*s", (int)len, word);
     if (o && !o->value)
-        return equals ? cli_fail(EXIT_USAGE, "%s takes no value", name) : parse_option(o, ctx, NULL);
+        return equals ? cli_fail(EXIT_USAGE, "%s does not take a value", name) : parse_option(o, ctx, NULL);
     const char *value = equals ? equals + 1 : *i + 1 < argc ? argv[++*i] : NULL;
     if (!value)
-        return cli_fail(EXIT_USAGE, "%s needs a value", name);
+        return cli_fail(EXIT_USAGE, "%s requires a value", name);
     return of_host ? parse_host_option(host, name, value) : parse_option(o, ctx, value);
 }
 
@@ -158,8 +158,8 @@ int cli_read_config(const char *path, const char *hint, struct up_settings *up, 
     if (err)
         cli_fail(0, "%.*s", (int)message.len, (const char *)message.data);
     else if (kind != EVAL_CONFIG)
-        err = cli_fail(ERR_CONFIG, "%s: does not return a cluster config%s", path,
-                       kind == EVAL_SCRIPT && !*hint ? "; `dozor run` runs a script" : hint);
+        err = cli_fail(ERR_CONFIG, "%s: the file does not return a cluster config%s", path,
+                       kind == EVAL_SCRIPT && !*hint ? "; use `dozor run` to run a script" : hint);
     else if ((err = up_settings_read(up, value->data, value->len, &error)) != OK)
         cli_fail(0, "%s: %s: %s%s", path, err_name(err), error.message, hint);
     buf_fini(&message);

@@ -19,9 +19,8 @@ static int check_id(struct fields *x, const struct read *r, void *target)
     (void)r;
     const char *id = ((const struct up_node *)target)->id;
     if (node_id_parse(id, strlen(id), &name_len, &host_len, &port, &why))
-        return fields_fail(x, ERR_NODEID, "'%.200s' is not a node id (name@host:port): %s", id, why);
-    return port ? OK
-                : fields_fail(x, ERR_NODEID, "'%.200s': a launched node needs a port from 1 to 65535", id);
+        return fields_fail(x, ERR_NODEID, "'%.200s' is not a valid node id (name@host:port): %s", id, why);
+    return port ? OK : fields_fail(x, ERR_NODEID, "'%.200s': the port must be from 1 to 65535", id);
 }
 
 #define NODE(member) offsetof(struct up_node, member)
@@ -113,12 +112,12 @@ static int check_ensure(struct fields *x, const struct read *r, void *target)
     struct read list = *r;
     (void)target;
     if (read_array(&list, &count))
-        return fields_wrong(x, r, "a list of supervisor specs, or of their names");
+        return fields_wrong(x, r, "a list of supervisor specs or spec names");
     for (uint32_t i = 0; i < count; i++) {
         struct value entry;
         if (read_peek(&list, &entry) || (entry.type != TERM_STRING && entry.type != TERM_MAP)) {
             size_t mark = fields_enter_index(x, i + 1);
-            int err = fields_wrong(x, &list, "a supervisor spec, or the name of one");
+            int err = fields_wrong(x, &list, "a supervisor spec or a spec name");
             fields_leave(x, mark);
             return err;
         }
@@ -161,7 +160,7 @@ static int read_up(struct fields *x, struct read *r, struct up_settings *s)
     struct value whole;
     if (read_peek(r, &whole) == OK && whole.type == TERM_NIL)
         return fields_fail(x, ERR_CONFIG,
-                           "the file returns nothing; it has to end with `return { nodes = { ... } }`");
+                           "the file returns nothing; it must end with `return { nodes = { ... } }`");
     int err = fields_read(x, r, up_fields, UP_FIELDS, s, NULL);
     if (err)
         return err;

@@ -42,7 +42,7 @@ static int run_lua(int argc, char **argv)
 static int help(void)
 {
     char all[] = "--help", *words[] = {NULL, all};
-    puts("dozor - supervised Lua processes, on one machine or on a cluster\n\nusage:");
+    puts("dozor - supervised Lua processes, on one machine or across a cluster\n\nusage:");
     for (size_t i = 0; i < COMMANDS; i++)
         printf("  dozor %-38s %s\n", commands[i]->usage, commands[i]->summary);
     fflush(stdout);
@@ -55,7 +55,8 @@ static int help(void)
 static int run(int argc, char **argv)
 {
     if (argc < 2 && isatty(STDIN_FILENO) && isatty(STDOUT_FILENO)) {
-        puts("dozor: interactive Lua in a new host. Ctrl-D exits; dozor --help lists the commands");
+        puts("dozor: interactive Lua session in a new host. Press Ctrl-D to exit; run dozor --help to list "
+             "the commands.");
         return run_lua(argc, argv);
     }
     const char *word = argc < 2 ? "" : argv[1];
@@ -82,10 +83,11 @@ int main(int argc, char **argv)
     startup();
     long files = sysconf(_SC_OPEN_MAX);
     if (files >= 0 && files < MIN_OPEN_FILES)
-        return cli_fail(EXIT_FAILED, "too many open files: the limit is %ld; raise it with ulimit -n 1024",
+        return cli_fail(EXIT_FAILED, "the limit on open files (%ld) is too low; raise it with ulimit -n 1024",
                         files);
     int code = run(argc, argv);
     if (code || fflush(stdout) == 0)
         return code;
-    return errno == EPIPE ? EXIT_PIPE : cli_fail(EXIT_FAILED, "cannot write the output: %s", strerror(errno));
+    return errno == EPIPE ? EXIT_PIPE
+                          : cli_fail(EXIT_FAILED, "cannot write to standard output: %s", strerror(errno));
 }

@@ -69,7 +69,7 @@ static int check_address(const char *value, struct buf *why)
     long port = colon ? strtol(colon + 1, &end, 10) : -1;
     if (colon && colon != value && end != colon + 1 && !*end && port >= 0 && port <= 65535)
         return OK;
-    buf_printf(why, "'%s' is not HOST:PORT", value);
+    buf_printf(why, "expected HOST:PORT, got '%s'", value);
     return ERR_CONFIG;
 }
 
@@ -92,7 +92,7 @@ static int parse_seeds(void *ctx, const char *value, struct buf *why)
         uint16_t port;
         const char *reason = "";
         if (node_id_parse(value, len, &name_len, &host_len, &port, &reason)) {
-            buf_printf(why, "'%.*s' is not a node id (name@host:port): %s", (int)len, value, reason);
+            buf_printf(why, "'%.*s' is not a valid node id (name@host:port): %s", (int)len, value, reason);
             return ERR_NODEID;
         }
         int err = string_list_push(&run->cluster.seeds, value, len);
@@ -109,10 +109,10 @@ static const char *check_secret(FILE *f, const char *secret, size_t len)
     if (!f || ferror(f))
         return strerror(errno);
     if (len > SECRET_MAX)
-        return "is longer than 4096 bytes";
+        return "the secret is longer than 4096 bytes";
     if (len == 0)
-        return "is empty";
-    return memchr(secret, 0, len) ? "contains a zero byte; the secret must be text" : NULL;
+        return "the file is empty";
+    return memchr(secret, 0, len) ? "the file contains a NUL byte; the secret must be text" : NULL;
 }
 
 /* The file's bytes without the ends of lines behind them. */
@@ -173,11 +173,11 @@ static int parse_boot_fd(void *ctx, const char *value, struct buf *why)
 }
 
 static const struct cli_option run_options[] = {
-    {"--node", "NAME@HOST:PORT", "join a cluster under this node id before the script runs", parse_node},
+    {"--node", "NAME@HOST:PORT", "join a cluster with this node id before running the script", parse_node},
     {"--listen", "HOST:PORT", "listen on this address instead of the one in the node id", parse_listen},
     {"--seeds", "ID,ID", "nodes to contact when joining the cluster", parse_seeds},
-    {"--secret-file", "FILE", "the cluster secret; at least 32 bytes unless listening on loopback",
-     parse_secret_file},
+    {"--secret-file", "FILE",
+     "read the cluster secret from this file (at least 32 bytes, except on loopback)", parse_secret_file},
     {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)", parse_behaviors},
     {"--plugin", "FILE.so", "load a plug-in with behaviours written in C (may be repeated)", parse_plugin},
     {"--keep", NULL, "keep running after the last supervisor gives up, instead of exiting with code 1",
@@ -445,7 +445,7 @@ static int follow_launcher(struct run *run)
 {
     fcntl(run->boot_fd + 1, F_SETFD, FD_CLOEXEC);
     if (boot_read(&run->boot, run->boot_fd))
-        return cli_fail(EXIT_FAILED, "the launcher's message cannot be read");
+        return cli_fail(EXIT_FAILED, "cannot read the node's configuration from the launcher");
     if (run->boot.store)
         snprintf(run->host_options.settings.store, STORE_MAX, "%.*s", (int)run->boot.store_len,
                  run->boot.store);
@@ -506,10 +506,12 @@ static int run_main(int argc, char **argv)
 const struct cli_command cli_run = {
     .name = "run",
     .usage = "run [OPTION...] SCRIPT.lua [ARG...]",
-    .summary = "run a script as one node",
-    .help = "Runs a script as the process `main` of one node. After the script returns, dozor keeps running\n"
-            "while the node is in a cluster or has a supervisor or another process. Options go before the\n"
-            "script name; the arguments after it are passed to the script as `...` and `arg`.",
+    .summary = "run a script on a single node",
+    .help = "Runs a script as the `main` process of a single node. After the script returns, dozor keeps "
+            "running\n"
+            "as long as the node is in a cluster or any supervisor or other process is running. Options go "
+            "before\n"
+            "the script name; arguments after the script name are passed to the script as `...` and `arg`.",
     .options = run_options,
     .host_options = true,
     .main = run_main,

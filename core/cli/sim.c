@@ -43,7 +43,7 @@ static int parse_number(uint64_t *out, const char *value, uint64_t least, uint64
     errno = 0;
     uint64_t n = strtoull(value, &end, 10);
     if (errno || end == value || *end || *value == '-' || n < least || n > most) {
-        buf_printf(why, "'%s' is not a number from %" PRIu64 " to %" PRIu64, value, least, most);
+        buf_printf(why, "expected a number from %" PRIu64 " to %" PRIu64 ", got '%s'", least, most, value);
         return ERR_CONFIG;
     }
     *out = n;
@@ -107,8 +107,8 @@ static int parse_faults(void *ctx, const char *value, struct buf *why)
         size_t len = strcspn(value, ",");
         if (!find_fault(value, len, &kind)) {
             buf_printf(why,
-                       "'%.*s' is none of cut, stall, partition, freeze, crash, slow, power, store, tangle, "
-                       "stop, drift (or none)",
+                       "unknown fault '%.*s'; expected cut, stall, partition, freeze, crash, slow, power, "
+                       "store, tangle, stop, drift or none",
                        (int)len, value);
             return ERR_CONFIG;
         }
@@ -160,13 +160,14 @@ static const struct cli_option sim_options[] = {
     {"--seeds", "N", "number of runs, each with a different seed (default 100)", parse_seeds},
     {"--first", "S", "seed of the first run (default 1)", parse_first},
     {"--seed", "S", "run only this seed", parse_seed},
-    {"--stop", NULL, "stop at the first run that fails", parse_stop},
-    {"--trace", NULL, "print the events of the run", parse_trace},
+    {"--stop", NULL, "stop after the first failed run", parse_stop},
+    {"--trace", NULL, "print a trace of the run's events", parse_trace},
     {"--replay", NULL, "run the seed twice and check that both runs are identical", parse_replay},
     {"--time", "MS", "simulated time during which faults are injected (default 30000)", parse_time},
-    {"--calm", "MS", "simulated time for recovery, before the checks (default 60000)", parse_calm},
+    {"--calm", "MS", "simulated time allowed for recovery before the checks run (default 60000)", parse_calm},
     {"--faults", "KIND,...",
-     "cut, stall, partition, freeze, crash, slow, power, store, tangle, stop, drift or none (default: all)",
+     "faults to inject: cut, stall, partition, freeze, crash, slow, power, store, tangle, stop, drift or "
+     "none (default: all)",
      parse_faults},
     {"--nodes", "N", "treat the file as a script and run it on this many nodes", parse_nodes},
     {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)", parse_behaviors},
@@ -239,13 +240,14 @@ static int read_cluster(struct sim *sim, const char *path)
              slash ? path : ".");
     struct buf value;
     buf_init(&value);
-    int code = sim->nodes ? make_config(path, sim->nodes, &sim->up)
-                          : cli_read_config(path, "; --nodes N runs a script on N nodes", &sim->up, &value);
+    int code = sim->nodes
+                   ? make_config(path, sim->nodes, &sim->up)
+                   : cli_read_config(path, "; use --nodes N to run a script on N nodes", &sim->up, &value);
     buf_fini(&value);
     if (code)
         return code;
     if (sim->up.node_count > SIM_HOSTS_MAX)
-        return cli_fail(EXIT_FAILED, "%s: more than %d nodes cannot be simulated", path, SIM_HOSTS_MAX);
+        return cli_fail(EXIT_FAILED, "%s: cannot simulate more than %d nodes", path, SIM_HOSTS_MAX);
     int err = sim->nodes ? OK : complete_all(sim);
     snprintf(beside, sizeof beside, "%s/behaviors", sim->dir);
     err = err ? err : string_list_push(&sim->behaviors, beside, strlen(beside));
@@ -301,9 +303,9 @@ static int begin(struct sim *sim, const char *path)
 {
     int code = 0;
     if (sim->replay && !sim->single)
-        return cli_fail(EXIT_USAGE, "--replay needs --seed");
+        return cli_fail(EXIT_USAGE, "--replay requires --seed");
     if (sim->run.trace && !sim->single)
-        return cli_fail(EXIT_USAGE, "--trace needs --seed");
+        return cli_fail(EXIT_USAGE, "--trace requires --seed");
     if (access(path, R_OK) != 0)
         return cli_fail(EXIT_FAILED, "%s: %s", path, strerror(errno));
     code = read_cluster(sim, path);
@@ -331,7 +333,7 @@ static int sim_main(int argc, char **argv)
     if (!code && first == argc)
         code = cli_fail(EXIT_USAGE, "missing config or script; usage: dozor %s", cli_sim.usage);
     if (!code && first + 1 < argc)
-        code = cli_fail(EXIT_USAGE, "unexpected argument %s; give only one file", argv[first + 1]);
+        code = cli_fail(EXIT_USAGE, "unexpected argument %s; expected only one file", argv[first + 1]);
     if (!code)
         code = begin(&sim, argv[first]);
     up_settings_fini(&sim.up);
@@ -344,11 +346,12 @@ const struct cli_command cli_sim = {
     .name = "sim",
     .usage = "sim [OPTION...] CONFIG.lua",
     .summary = "run a cluster under simulated faults",
-    .help = "Simulates a cluster many times. In each run, a seed determines the clocks, the network and all\n"
-            "random choices. Connections break, clocks drift, stores fail, and nodes stall, freeze, crash,\n"
-            "restart and lose power. Then the faults stop, and every check registered with dozor.sim.check\n"
-            "must pass. Running a failed seed again reproduces the same run.\n"
-            "CONFIG.lua is a cluster config as for `dozor up`; with --nodes N it can be any script.",
+    .help =
+        "Simulates a cluster many times. In each run, a seed determines the clocks, the network and all\n"
+        "random choices. Connections break, clocks drift, stores fail, and nodes stall, freeze, crash,\n"
+        "restart and lose power. After the faults stop, every check registered with dozor.sim.check\n"
+        "must pass. Running a failed seed again reproduces the failure.\n"
+        "CONFIG.lua is the same cluster config that `dozor up` takes. With --nodes N, it can be any script.",
     .options = sim_options,
     .main = sim_main,
 };

@@ -281,16 +281,16 @@ static void joined(void *ctx, int err, const dz_reader *value)
         sim_run_fail(n->run, "%s cannot join the cluster: %s: %s", n->config->id, err_name(err), why);
         return;
     }
-    sim_trace_note(&n->run->trace, "%s has joined", n->config->id);
+    sim_trace_note(&n->run->trace, "%s joined the cluster", n->config->id);
     if (n->config->script)
         err = dz_host_run_script(n->host, n->config->script, (int)n->config->args.count,
                                  (const char *const *)n->config->args.items);
     if (err)
-        sim_run_fail(n->run, "%s: %s cannot be run: %s", n->config->id, n->config->script, err_text(err));
+        sim_run_fail(n->run, "%s: cannot run %s: %s", n->config->id, n->config->script, err_text(err));
     else if (!n->config->script && (err = boot_open_store(n->host)) != OK)
-        sim_run_fail(n->run, "%s: the store cannot be opened: %s", n->config->id, err_text(err));
+        sim_run_fail(n->run, "%s: cannot open the store: %s", n->config->id, err_text(err));
     else if ((err = boot_begin(&n->boot, n->host)) != OK)
-        sim_run_fail(n->run, "%s: the supervisors cannot be started: %s", n->config->id, err_text(err));
+        sim_run_fail(n->run, "%s: cannot start the supervisors: %s", n->config->id, err_text(err));
 }
 
 static int join(struct sim_node *n)
@@ -326,12 +326,13 @@ struct sim_node *sim_node_new(struct sim_run *run, int index)
     n->config = &run->options.up->nodes[index];
     run->lives++;
     set_up(n);
-    sim_trace_note(&run->trace, "%s starts, clock %+lld ppm", n->config->id, (long long)n->own.clock.ppm);
+    sim_trace_note(&run->trace, "%s starting, clock drift %+lld ppm", n->config->id,
+                   (long long)n->own.clock.ppm);
     int err = make_host(n);
     if (!err)
         err = run->phase == SIM_ALONE && index == 0 ? run_code(n) : join(n);
     if (err)
-        sim_run_fail(run, "%s cannot start: %s", n->config->id, err_text(err));
+        sim_run_fail(run, "%s failed to start: %s", n->config->id, err_text(err));
     return n;
 }
 
@@ -466,7 +467,7 @@ static struct turn next_turn(struct sim_run *run)
 /* A node whose script ended with code 0 stays down. One that failed while there were faults is started again. */
 static void look_at_end(struct sim_run *run, struct sim_node *n)
 {
-    sim_trace_note(&run->trace, "%s has ended with exit code %d", n->config->id, n->exit_code);
+    sim_trace_note(&run->trace, "%s exited with code %d", n->config->id, n->exit_code);
     if (n->exit_code == 0 && run->phase < SIM_END && sim_faults_stopped(&run->faults, n->index)) {
         crash(run, n->index, false);
         return;
@@ -474,7 +475,7 @@ static void look_at_end(struct sim_run *run, struct sim_node *n)
     if (n->exit_code == 0 || run->phase >= SIM_END)
         return;
     if (run->phase != SIM_STORM) {
-        sim_run_fail(run, "%s ended with exit code %d", n->config->id, n->exit_code);
+        sim_run_fail(run, "%s exited with code %d", n->config->id, n->exit_code);
         return;
     }
     sim_faults_bring_back(&run->faults, n->index, run->now_ns + RETURN_MS * SIM_MS);
@@ -543,8 +544,8 @@ static void check_all_looked_at(struct sim_run *run)
     for (uint32_t i = 0; i < run->checked_count; i++) {
         const struct sim_checked *c = &run->checked[i];
         if (!c->held && !c->node->dead && !c->node->finished)
-            sim_run_fail(run, "%s: %s: its function did not return in %u s", c->node->config->id, c->name,
-                         SETTLED_MS / 1000u);
+            sim_run_fail(run, "%s: %s: the check function did not return within %u s", c->node->config->id,
+                         c->name, SETTLED_MS / 1000u);
     }
 }
 
@@ -559,7 +560,7 @@ static void check_all_stopped(struct sim_run *run)
 {
     for (size_t i = 0; i < run->options.up->node_count; i++)
         if (run->nodes[i] && !run->nodes[i]->finished)
-            sim_run_fail(run, "%s does not stop", run->nodes[i]->config->id);
+            sim_run_fail(run, "%s did not shut down", run->nodes[i]->config->id);
 }
 
 static void play(struct sim_run *run)

@@ -53,7 +53,7 @@ static int parse_real_time(void *ctx, const char *value, struct buf *why)
 
 static const struct cli_option test_options[] = {
     {"--filter", "TEXT", "run only the tests whose name contains this text", parse_filter},
-    {"--real-time", NULL, "use the real clock, for tests that use dozor.uv", parse_real_time},
+    {"--real-time", NULL, "use the real clock (for tests that use dozor.uv)", parse_real_time},
     {NULL, NULL, NULL, NULL},
 };
 
@@ -105,7 +105,7 @@ static int add_folder(struct tests *t, const char *dir)
         return cli_fail(EXIT_FAILED, "%s", err_text(err));
     return t->args.count > before
                ? 0
-               : cli_fail(EXIT_FAILED, "%s: no tests here: neither tests/*.lua nor *_test.lua", dir);
+               : cli_fail(EXIT_FAILED, "%s: no tests found (looked for tests/*.lua and *_test.lua)", dir);
 }
 
 static int add(struct tests *t, const char *path)
@@ -127,8 +127,8 @@ static int judge(int code)
         return 0;
     if (code == TESTS_FAILED)
         return EXIT_FAILED;
-    return cli_fail(EXIT_FAILED, "the host ended before all tests had run: "
-                                 "does one of them call os.exit or dozor.shutdown?");
+    return cli_fail(EXIT_FAILED,
+                    "the host exited before all tests had run; does a test call os.exit or dozor.shutdown?");
 }
 
 static int run_simulated(const struct tests *t)
@@ -189,10 +189,12 @@ static int test_main(int argc, char **argv)
 const struct cli_command cli_test = {
     .name = "test",
     .usage = "test [OPTION...] [FILE...]",
-    .summary = "run a project's tests, on a simulated clock",
-    .help =
-        "Runs the tests in each FILE. For a directory (default: the current one), runs its tests/*.lua\n"
-        "and *_test.lua. Time is simulated, so timers take no real time and every run gives the same result.",
+    .summary = "run a project's tests on a simulated clock",
+    .help = "Runs the tests in each FILE. If FILE is a directory (default: the current directory), runs "
+            "tests/*.lua\n"
+            "and *_test.lua in that directory. Time is simulated, so timers take no real time and every run "
+            "gives\n"
+            "the same result.",
     .options = test_options,
     .main = test_main,
 };

@@ -12,7 +12,7 @@ static int launch(const char *path, const struct cli_host *host)
     char program[4096];
     size_t size = sizeof program;
     if (uv_exepath(program, &size))
-        return cli_fail(EXIT_FAILED, "cannot find the path of this program");
+        return cli_fail(EXIT_FAILED, "cannot find the path of the dozor executable");
     return launcher_run(program, path, host);
 }
 
@@ -24,9 +24,9 @@ static int up_main(int argc, char **argv)
     host_settings_init(&host.settings);
     int code = cli_parse(&cli_up, argc, argv, NULL, &host, &first);
     if (!code && first == argc)
-        code = cli_fail(EXIT_USAGE, "missing config; usage: dozor %s", cli_up.usage);
+        code = cli_fail(EXIT_USAGE, "missing config file; usage: dozor %s", cli_up.usage);
     if (!code && first + 1 < argc)
-        code = cli_fail(EXIT_USAGE, "unexpected argument %s; give only one config", argv[first + 1]);
+        code = cli_fail(EXIT_USAGE, "unexpected argument %s; expected only one config file", argv[first + 1]);
     if (!code)
         code = launch(argv[first], &host);
     string_list_fini(&host.given);
@@ -42,7 +42,8 @@ const struct cli_command cli_up = {
     .help =
         "Runs a local cluster with one OS process per node, and prefixes each output line with the node "
         "name.\n"
-        "Ctrl-C stops the nodes gracefully. The command exits when the first node does, with its exit code.",
+        "Ctrl-C stops the nodes gracefully. As soon as any node exits, the command exits with that node's\n"
+        "exit code.",
     .options = up_options,
     .host_options = true,
     .main = up_main,

@@ -134,7 +134,7 @@ static void dial(struct cluster *c, const char *id)
 {
     int err = c->transport->ops->dial(c->transport, id);
     if (err)
-        log_warn(c->rt->log, "cannot dial", "node", id, "reason", err_name(err), NULL);
+        log_warn(c->rt->log, "cannot connect to node", "node", id, "reason", err_name(err), NULL);
     if (err == ERR_NOMEM)
         membership_missed(&c->membership, id, cluster_now(c));
 }
@@ -143,9 +143,9 @@ static void changed(struct cluster *c, const struct membership_action *a)
 {
     const struct node *n = a->node;
     if (n->status == NODE_DOWN && !n->incarnation)
-        log_info(c->rt->log, "a node has not been reached yet; still trying to connect", "node", n->id, NULL);
+        log_info(c->rt->log, "node not reached yet; still trying to connect", "node", n->id, NULL);
     else
-        log_debug(c->rt->log, "node changed", "node", n->id, "status", node_status_text(n), "reason",
+        log_debug(c->rt->log, "node status changed", "node", n->id, "status", node_status_text(n), "reason",
                   a->reason, NULL);
     if (!n->peer)
         return;
@@ -183,7 +183,9 @@ static void lost(struct cluster *c, const struct membership_action *action)
         nodes_end(&c->rt->nodes, index, cluster_now(c));
     if (!action->open)
         return;
-    if (strcmp(action->reason, "stopped") != 0) /* else this node is leaving, and the other is fine */
+    if (strcmp(action->reason, "goodbye") == 0)
+        log_info(c->rt->log, "node left the cluster", "node", n->id, NULL);
+    else if (strcmp(action->reason, "stopped") != 0) /* else this node is leaving, and the other is fine */
         log_info(c->rt->log, "node lost", "node", n->id, "reason", action->reason, NULL);
     if (action->verdict)
         exchange_send_verdict(&c->exchange, n->id, action->incarnation, n->figures.returns);
@@ -316,8 +318,8 @@ static void log_malformed(struct cluster *c, uint64_t peer, const uint8_t head[2
     char frame[48];
     const struct node *n = membership_of_peer(&c->membership, peer);
     snprintf(frame, sizeof frame, "%02x %02x (%zu bytes)", head[0], head[1], len);
-    log_warn(c->rt->log, "a node sent a malformed message; its session ends", "node", n ? n->id : "", "frame",
-             frame, "error", err_name(err), NULL);
+    log_warn(c->rt->log, "received a malformed message from a node; closing the session", "node",
+             n ? n->id : "", "frame", frame, "error", err_name(err), NULL);
 }
 
 static void on_session_message(void *ctx, struct node *n, const uint8_t *data, size_t len, struct buf *block)
@@ -391,7 +393,7 @@ static void on_peer_up(void *ctx, uint64_t peer, const struct peer_info *info, b
         begin_session(c, peer, info);
         return;
     }
-    log_info(c->rt->log, "link back", "node", info->id, NULL);
+    log_info(c->rt->log, "link restored", "node", info->id, NULL);
     membership_resumed(&c->membership, peer, cluster_now(c));
     c->look = true; /* the node may not be suspect any more */
     schedule(c);
@@ -403,7 +405,7 @@ static void on_peer_closed(void *ctx, uint64_t peer, enum peer_closed why)
     if (!c->transport)
         return;
     struct node *n = membership_of_peer(&c->membership, peer);
-    if (n)
+    if (n && why != PEER_GOODBYE) /* `lost` logs a graceful departure */
         log_info(c->rt->log, "link closed", "node", n->id, "reason", peer_closed_name(why), NULL);
     membership_closed(&c->membership, peer, why, cluster_now(c));
     cluster_perform(c);
@@ -460,14 +462,14 @@ static void log_failure(struct cluster *c, const char *node_id, const char *addr
                         uint64_t known, const char *detail)
 {
     if (why == REFUSAL_TAKEN && known) { /* the other node has refused us, not we it */
-        log_error(c->rt->log, "join refused: another running process has this node's id", "id",
+        log_error(c->rt->log, "join refused: another running node is already using this node's id", "id",
                   nodes_self_id(&c->rt->nodes), "told_by", node_id ? node_id : "?", NULL);
         return;
     }
     enum log_level level = refusal_is_lasting(why)        ? LOG_WARN
                            : is_expected(c, node_id, why) ? LOG_DEBUG
                                                           : LOG_INFO;
-    log_fields(c->rt->log, level, "no link", "node", node_id ? node_id : "?", "address",
+    log_fields(c->rt->log, level, "cannot establish a link", "node", node_id ? node_id : "?", "address",
                address ? address : "?", "reason", refusal_name(why), detail && *detail ? "detail" : NULL,
                detail, NULL);
 }

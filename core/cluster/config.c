@@ -32,7 +32,7 @@ static int check_attributes(const struct cluster_config *config, const char **wh
     struct read r;
     uint32_t count;
     if (config->attributes_len > NET_MAX_ATTRIBUTES) {
-        *why = "attributes are larger than 4096 bytes";
+        *why = "attributes must not exceed 4096 bytes";
         return ERR_CONFIG;
     }
     if (config->attributes_len == 0)
@@ -56,7 +56,7 @@ int cluster_config_check(const struct cluster_config *config, const char **why)
     for (size_t i = 0; !err && i < config->seed_count; i++)
         err = check_id(config->seeds[i], &text);
     if (!err && config->seed_count > CLUSTER_SEEDS_MAX) {
-        text = "there are more than 256 seeds";
+        text = "seeds must not list more than 256 nodes";
         err = ERR_CONFIG;
     }
     err = err ? err : detector_check(&settings, &text);

@@ -16,7 +16,7 @@ int detector_check(const struct detector_settings *s, const char **why)
     else if (s->down_ms <= s->suspect_ms)
         text = "down_after_ms must be greater than suspect_after_ms";
     else if (s->down_ms > LONGEST_MS)
-        text = "down_after_ms must be at most a day";
+        text = "down_after_ms must be at most one day";
     if (why)
         *why = text;
     return text ? ERR_CONFIG : 0;

@@ -17,7 +17,8 @@ enum whose {
     WHOSE_NAME, /* u8 length, a local name of the receiver */
 };
 
-_Static_assert(sizeof(struct msg) <= NET_HEADROOM, "a message header fits before the received payload");
+_Static_assert(sizeof(struct msg) <= NET_HEADROOM,
+               "a message header must fit in front of the received payload");
 
 #define HEAD 13u /* kind, flags, code, ref */
 /* Without memory for a payload up to this size the host aborts: signals and answers are not sent again. */

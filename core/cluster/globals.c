@@ -370,7 +370,8 @@ static void reply_taken(struct globals *g, const struct registration *c, struct 
     build_map(&b, 4);
     build_kstring(&b, "code", err_name(ERR_NAMETAKEN));
     char text[NAME_BYTES_MAX + 40];
-    snprintf(text, sizeof text, "the cluster-wide name %.*s is taken", (int)c->name_len, c->name);
+    snprintf(text, sizeof text, "the cluster-wide name %.*s is already registered", (int)c->name_len,
+             c->name);
     build_kstring(&b, "message", text);
     build_key(&b, "name");
     build_string(&b, c->name, c->name_len);
@@ -567,7 +568,7 @@ void globals_register(struct globals *g, const char *name, size_t len, struct pi
     if (len == 0 || len > NAME_BYTES_MAX || !nodes_is_self(&g->rt->nodes, pid.node)) {
         reply_error(g, from, ref, ERR_ARGUMENT,
                     len && len <= NAME_BYTES_MAX
-                        ? "a cluster-wide name must be registered on the node of its process"
+                        ? "a cluster-wide name must be registered on the node where its process is running"
                         : NULL);
         return;
     }
@@ -774,6 +775,6 @@ void globals_leave(struct globals *g)
     {
         struct ask *a = list_entry(it, struct ask, all);
         if (!a->entered)
-            fail(g, a, ERR_NOCONNECTION, "this node left the cluster before the others had answered");
+            fail(g, a, ERR_NOCONNECTION, "this node left the cluster before the other nodes replied");
     }
 }

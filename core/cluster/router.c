@@ -79,7 +79,7 @@ static bool has_reason(const struct msg *m)
 static bool make_brief(struct msg **take, int err)
 {
     const struct msg *m = *take;
-    const char *why = err == ERR_OVERLOADED ? "the link to the caller's node has no room for the reply"
+    const char *why = err == ERR_OVERLOADED ? "cannot send the reply: the link to the caller's node is full"
                                             : "out of memory while sending the reply";
     if (m->len <= BRIEF_MAX || !(m->kind == MSG_REPLY || has_reason(m)))
         return false;
@@ -247,7 +247,7 @@ static struct msg *without_payload(struct router *r, struct envelope *e, int err
     struct msg *m = e->msg;
     if (m->kind == MSG_REPLY) {
         const char *why = err == ERR_NOMEM ? "out of memory while receiving the reply"
-                                           : "the reply exceeds the message limits";
+                                           : "the reply exceeds the limits for a message";
         replace(&m, proc_send_make_error(m->from, m->to, m->ref, err, why));
         return m;
     }

@@ -250,8 +250,8 @@ static void log_difference(struct start_server *s, const struct str *name, const
         return;
     (void)smap_put(&s->told_hashes, told, (size_t)len, s);
     snprintf(text, sizeof text, "%.*s", (int)(name->len < 255 ? name->len : 255), name->s);
-    log_warn(s->rt->log, "a node asked for a behaviour whose file differs from ours", "behavior", text,
-             "node", peer, NULL);
+    log_warn(s->rt->log, "another node requested a behaviour whose file differs from the local copy",
+             "behavior", text, "node", peer, NULL);
 }
 
 /* 0, or why this may not start; *message is static text. */
@@ -269,7 +269,8 @@ static int check_version(struct start_server *s, uint32_t node, const struct spa
     log_difference(s, &spawn->name, nodes_get(&s->rt->nodes, node)->id);
     if (!s->strict_versions)
         return 0;
-    *message = "the behaviour's file differs from the file on the requesting node (strict_versions)";
+    *message =
+        "the behaviour's file differs from the copy on the requesting node, and strict_versions is set";
     return ERR_NOBEHAVIOR;
 }
 

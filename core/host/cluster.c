@@ -193,7 +193,7 @@ static void explain_address(struct host_cluster *c, int err)
     uint16_t port;
     listen_address(&c->settings, host, sizeof host, &port);
     snprintf(reason, sizeof reason, "%.199s", c->why[0] ? c->why : err_text(err));
-    snprintf(c->why, sizeof c->why, "cannot listen at %s:%u: %s", host, port, reason);
+    snprintf(c->why, sizeof c->why, "cannot listen on %s:%u: %s", host, port, reason);
 }
 
 /* The listener is open, or cannot be. Either way the transport ends with close. */
@@ -243,7 +243,7 @@ void host_cluster_start(struct host_cluster *c, struct thread *t, struct msg *ms
     struct field_error error;
     char text[NODE_ID_MAX + 64];
     if (c->state != CLUSTER_OFF) {
-        snprintf(text, sizeof text, "this host is already the node %s", nodes_self_id(&t->rt->nodes));
+        snprintf(text, sizeof text, "this host is already running as node %s", nodes_self_id(&t->rt->nodes));
         answer_error(t, msg, ERR_STARTED, NULL, text);
         msg_free(msg);
         return;
@@ -405,7 +405,7 @@ static void leave(struct thread *t, void *arg)
     } else if (c->state != CLUSTER_LEAVING) {
         c->state = CLUSTER_LEAVING;
         c->failure = ERR_SHUTDOWN;
-        snprintf(c->why, sizeof c->why, "the node left the cluster before it had joined it");
+        snprintf(c->why, sizeof c->why, "the node was stopped before it finished joining the cluster");
         drain_children(c, t);
     }
 }

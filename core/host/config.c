@@ -44,7 +44,7 @@ static int read_store(struct fields *x, struct read *r, void *target)
     bool is_database = known && (starts_with(s, len, "postgresql://") || starts_with(s, len, "postgres://"));
     if (!known || (!is_database && looks_like_address(s, len)))
         return fields_fail(x, ERR_CONFIG,
-                           "expected a directory, postgresql://... or memory, of 1 to %d bytes",
+                           "expected a directory, a postgresql:// URL or \"memory\" (1 to %d bytes)",
                            STORE_MAX - 1);
     memcpy(settings->store, s, len);
     settings->store[len] = 0;
@@ -63,7 +63,7 @@ static int read_store_prefix(struct fields *x, struct read *r, void *target)
     for (size_t i = 0; valid && i < len; i++)
         valid = (s[i] >= 'a' && s[i] <= 'z') || (i > 0 && (s[i] == '_' || (s[i] >= '0' && s[i] <= '9')));
     if (!valid)
-        return fields_wrong(x, r, "up to 40 of a-z, 0-9 and _, starting with a letter");
+        return fields_wrong(x, r, "up to 40 characters from a-z, 0-9 and _, starting with a letter");
     memcpy(settings->store_prefix, s, len);
     settings->store_prefix[len] = 0;
     *r = copy;
@@ -94,7 +94,7 @@ static int read_address(struct fields *x, struct read *r, void *target)
     if (read_string(&copy, &s, &len) == OK && len < sizeof text && !memchr(s, 0, len))
         memcpy(text, s, len);
     if (!port_of(text))
-        return fields_wrong(x, r, "an IP address of this machine and a port, as in 127.0.0.1:9464");
+        return fields_wrong(x, r, "a local IP address and a port, such as 127.0.0.1:9464");
     memcpy(target, text, sizeof text);
     *r = copy;
     return OK;
@@ -110,22 +110,22 @@ const struct field host_fields[HOST_FIELDS] = {
     {"max_turn_ms", FIELD_COUNT, .at = HOST(max_turn_ms), .least = 0, .most = 24 * HOUR_MS, .value = "N",
      .help = "interrupt a process that runs this long without waiting (default 10000; 0: never)"},
     {"worker_memory_mb", FIELD_COUNT, .at = HOST(worker_memory_mb), .least = 0, .most = 1u << 20,
-     .value = "N", .help = "soft limit of one worker's Lua memory (default: none)"},
+     .value = "N", .help = "soft limit on each worker's Lua memory (default: none)"},
     {"spin_us", FIELD_COUNT, .at = HOST(spin_us), .least = 0, .most = 1000000, .value = "N",
      .help = "how long an idle thread spins before it sleeps (default 20)"},
     {"shutdown_timeout_ms", FIELD_COUNT, .at = HOST(shutdown_timeout_ms), .least = 1, .most = 24 * HOUR_MS,
-     .value = "N", .help = "time limit of a graceful shutdown (default 25000)"},
+     .value = "N", .help = "time limit for a graceful shutdown (default 25000)"},
     {"log_level", FIELD_WORD, .at = HOST(log_level), .words = levels,
      .expected = "debug, info, warn, error or off", .value = "LEVEL",
      .help = "debug, info, warn, error or off (default info)"},
     {"log_format", FIELD_WORD, .at = HOST(log_format), .words = formats, .expected = "text or json",
      .value = "FORMAT", .help = "text or json (default text)"},
     {"store", FIELD_OWN, .read = read_store, .value = "WHERE",
-     .help = "where state is saved: a directory (default dozor-state), postgresql://..., memory"},
+     .help = "where to save state: a directory (default dozor-state), postgresql://... or memory"},
     {"store_flush", FIELD_BOOL, .at = HOST(store_flush), .value = "BOOL",
-     .help = "true: sync each change to disk, so that it survives a power failure"},
+     .help = "if true, sync each change to disk so that it survives a power failure"},
     {"store_prefix", FIELD_OWN, .read = read_store_prefix, .value = "NAME",
-     .help = "the store's tables are NAME_record, NAME_lease and so on (default dozor)"},
+     .help = "prefix for the store's table names, as in NAME_record (default dozor)"},
     {"metrics", FIELD_OWN, .at = HOST(metrics), .read = read_address, .value = "HOST:PORT",
      .help = "serve /metrics, /healthz and /readyz on this address"},
     {"dashboard", FIELD_OWN, .at = HOST(dashboard), .read = read_address, .value = "HOST:PORT",
@@ -216,8 +216,8 @@ static int check_seeds(struct fields *x, const struct read *r, void *target)
         const char *why = "";
         size_t mark = fields_enter_index(x, (uint32_t)i + 1);
         if (node_id_parse(list->items[i], strlen(list->items[i]), &name_len, &host_len, &port, &why))
-            err = fields_fail(x, ERR_NODEID, "'%.200s' is not a node id (name@host:port): %s", list->items[i],
-                              why);
+            err = fields_fail(x, ERR_NODEID, "'%.200s' is not a valid node id (name@host:port): %s",
+                              list->items[i], why);
         fields_leave(x, mark);
     }
     return err;
@@ -228,7 +228,7 @@ static int check_tls(struct fields *x, const struct read *r, void *target)
     const struct cluster_settings *s = target;
     (void)r;
     if (!s->tls_cert || !s->tls_key || !s->tls_ca)
-        return fields_fail(x, ERR_CONFIG, "needs all of cert, key and ca");
+        return fields_fail(x, ERR_CONFIG, "cert, key and ca are all required");
     return OK;
 }
 
@@ -314,7 +314,7 @@ static int check_id(struct cluster_settings *s, struct fields *x)
     if (len < 0 || (size_t)len >= sizeof id)
         return fields_fail(x, ERR_NODEID, "the node id is too long");
     if (node_id_parse(id, (size_t)len, &name_len, &host_len, &port, &why))
-        return fields_fail(x, ERR_NODEID, "'%.200s' is not a node id (name@host:port): %s", id, why);
+        return fields_fail(x, ERR_NODEID, "'%.200s' is not a valid node id (name@host:port): %s", id, why);
     return OK;
 }
 
@@ -322,17 +322,18 @@ static int check_secret(const struct cluster_settings *s, struct fields *x)
 {
     if (s->tls_cert && s->secret)
         return fields_fail(x, ERR_CONFIG,
-                           "secret and tls are mutually exclusive: nodes authenticate with one or the other");
+                           "secret and tls are mutually exclusive; choose one way for nodes to authenticate");
     if (s->tls_cert || s->insecure || listens_on_loopback(s))
         return OK;
     const char *where = s->listen ? s->listen : s->host;
     if (!s->secret)
         return fields_fail(x, ERR_CONFIG,
-                           "listening on '%s' needs a secret, tls certificates or insecure = true: "
-                           "without them only loopback addresses are allowed",
+                           "listening on '%s' requires a secret, tls certificates or insecure = true, "
+                           "because it is not a loopback address",
                            where);
     if (strlen(s->secret) < SECRET_MIN)
-        return fields_fail(x, ERR_CONFIG, "the secret has %zu bytes; listening on '%s' needs at least %u",
+        return fields_fail(x, ERR_CONFIG,
+                           "the secret is %zu bytes long; listening on '%s' requires at least %u bytes",
                            strlen(s->secret), where, SECRET_MIN);
     return OK;
 }
@@ -341,13 +342,14 @@ static int check_times(const struct cluster_settings *s, struct fields *x)
 {
     if (s->suspect_after_ms <= s->heartbeat_interval_ms)
         return fields_fail(
-            x, ERR_CONFIG, "suspect_after_ms (%llu) must be larger than heartbeat_interval_ms (%llu)",
+            x, ERR_CONFIG, "suspect_after_ms (%llu) must be greater than heartbeat_interval_ms (%llu)",
             (unsigned long long)s->suspect_after_ms, (unsigned long long)s->heartbeat_interval_ms);
     if (s->down_after_ms <= s->suspect_after_ms)
-        return fields_fail(x, ERR_CONFIG, "down_after_ms (%llu) must be larger than suspect_after_ms (%llu)",
+        return fields_fail(x, ERR_CONFIG, "down_after_ms (%llu) must be greater than suspect_after_ms (%llu)",
                            (unsigned long long)s->down_after_ms, (unsigned long long)s->suspect_after_ms);
     if (s->reconnect_max_delay_ms < s->reconnect_base_delay_ms)
-        return fields_fail(x, ERR_CONFIG, "reconnect_max_delay_ms is smaller than reconnect_base_delay_ms");
+        return fields_fail(x, ERR_CONFIG,
+                           "reconnect_max_delay_ms must not be less than reconnect_base_delay_ms");
     return OK;
 }
 
@@ -387,7 +389,7 @@ int cluster_settings_set_id(struct cluster_settings *s, const char *id, struct f
     const char *why = "";
     fields_init(&x, error, ERR_CONFIG, "node");
     if (node_id_parse(id, strlen(id), &name_len, &host_len, &port, &why))
-        return fields_fail(&x, ERR_NODEID, "'%.200s' is not a node id (name@host:port): %s", id, why);
+        return fields_fail(&x, ERR_NODEID, "'%.200s' is not a valid node id (name@host:port): %s", id, why);
     mem_free(s->node_name);
     mem_free(s->host);
     s->node_name = mem_strndup(id, name_len);

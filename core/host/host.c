@@ -85,7 +85,7 @@ static void refuse_draining(struct thread *t, struct slot *slot, struct msg *msg
     build_init(&b, &buf);
     build_map(&b, 3);
     build_kstring(&b, "code", err_name(ERR_NONODE));
-    build_kstring(&b, "message", "this node is draining: it accepts no new supervisors or children");
+    build_kstring(&b, "message", "this node is draining and does not accept new supervisors or children");
     build_kstring(&b, "cause", SPAWN_DRAINING);
     if (build_done(&b) == OK)
         process_refuse(t, slot, msg, buf.data, buf.len);
@@ -115,7 +115,7 @@ static void spawn(void *ctx, struct thread *t, struct slot *slot, struct msg *ms
 static void thread_message(void *ctx, struct thread *t, struct msg *msg)
 {
     (void)ctx;
-    log_warn(t->rt->log, "a message to an unknown thread", NULL);
+    log_warn(t->rt->log, "dropped an unexpected message addressed to a thread", NULL);
     msg_free(msg);
 }
 
@@ -366,7 +366,7 @@ static void on_worker_lost(void *ctx, struct worker *w)
 static void on_guard_failed(void *ctx, struct thread *t, const char *why)
 {
     struct host *host = ctx;
-    log_error(t->rt->log, "the host ends", "why", why, NULL);
+    log_error(t->rt->log, "shutting down after a fatal error", "why", why, NULL);
     host_shutdown_begin(&host->shutdown, t, EXIT_WORKERS_LOST);
 }
 

@@ -112,7 +112,7 @@ static void register_name(struct service_parts *host, struct thread *t, const st
         len > NAME_BYTES_MAX || !read_find(m->data, m->len, "pid", &pid) ||
         read_pid_of(&pid, &t->rt->nodes, &p) || pid_is_none(p))
         proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT,
-                        "a name must be a string of 1 to 255 bytes, and its owner a pid");
+                        "the name must be a string of 1 to 255 bytes, and its owner must be a pid");
     else
         cluster_global_register(host->cluster->cluster, s, len, p, m->from, m->ref);
 }
@@ -193,7 +193,7 @@ static void supersede(struct service_parts *host, struct thread *t, const struct
     err = err ? err : await_copies(host, t, m, &found);
     if (err == ERR_FORMAT)
         proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT,
-                        "expected { path =, token = } with a token below 2^47");
+                        "expected { path = string, token = integer below 2^47 }");
     else if (err)
         proc_send_error(t, m->to, m->from, m->ref, err, NULL);
     buf_fini(&found);
@@ -235,7 +235,7 @@ static int add_hook(struct service_parts *host, struct service_request *q)
     if (read_string(&q->value, &stage, &len) == OK) {
         bool units = len == 5 && memcmp(stage, "units", len) == 0;
         if (!units && !(len == 4 && memcmp(stage, "last", len) == 0)) {
-            q->why = "the stage of a shutdown hook is nil, \"units\" or \"last\"";
+            q->why = "the stage of a shutdown hook must be nil, \"units\" or \"last\"";
             return ERR_ARGUMENT;
         }
         step = units ? SHUTDOWN_UNITS : SHUTDOWN_LAST;
@@ -337,7 +337,7 @@ static int log_lines(struct service_parts *host, struct service_request *q)
 static int drain(struct service_parts *host, struct service_request *q)
 {
     bool on;
-    q->why = "true or false";
+    q->why = "expected true or false";
     if (read_bool(&q->value, &on))
         return ERR_ARGUMENT;
     cluster_set_draining(host->cluster->cluster, q->t, on);
@@ -382,7 +382,7 @@ static void answer(struct service_parts *host, struct thread *t, const struct ms
     };
     bool known = m->code < sizeof answerers / sizeof answerers[0] && answerers[m->code];
     struct service_request q = {
-        .t = t, .from = m->from, .why = known ? NULL : "the host does not know this request"};
+        .t = t, .from = m->from, .why = known ? NULL : "the host does not support this request"};
     struct buf buf;
     buf_init(&buf);
     build_init(&q.answer, &buf);
@@ -408,7 +408,7 @@ static void on_request(struct service_parts *host, struct thread *t, struct msg 
         return;
     }
     if (m->code == REQ_CLUSTER_START)
-        proc_send_error(t, m->to, m->from, m->ref, ERR_SHUTDOWN, "the host is stopping");
+        proc_send_error(t, m->to, m->from, m->ref, ERR_SHUTDOWN, "the host is shutting down");
     else if (m->code == REQ_GLOBAL_REGISTER)
         register_name(host, t, m);
     else if (m->code == REQ_SUPERSEDE)

@@ -295,7 +295,7 @@ static const struct {
 } steps[SHUTDOWN_DONE] = {
     [SHUTDOWN_HOOKS] = {"running the shutdown hooks", 60, run_user_hook, kill_user_hook},
     [SHUTDOWN_SERVERS] = {"draining the servers", 70, drain_servers, cut_off_servers},
-    [SHUTDOWN_UNITS] = {"handing children over", 80, run_internal_hooks, leave_running},
+    [SHUTDOWN_UNITS] = {"handing children over to other nodes", 80, run_internal_hooks, leave_running},
     [SHUTDOWN_SUPERVISORS] = {"stopping the supervisors", 88, stop_supervisor, kill_supervisors},
     [SHUTDOWN_LAST] = {"releasing the store", 92, run_internal_hooks, leave_running},
     [SHUTDOWN_CLUSTER] = {"leaving the cluster", 95, leave_cluster, NULL},
@@ -342,7 +342,7 @@ static void begin_waiting(struct host_shutdown *s, struct thread *t)
         log_debug(t->rt->log, "shutting down", "step", steps[s->step].name, NULL);
     if (steps[s->step].abandon && requests_open(s->requests, t, time_left_ms(s, t), on_step_too_slow,
                                                 &s->tokens[s->step], &s->step_limit))
-        log_error(t->rt->log, "out of memory: a shutdown step has no time limit", NULL);
+        log_error(t->rt->log, "out of memory: cannot set a time limit for this shutdown step", NULL);
 }
 
 static void advance(struct host_shutdown *s, struct thread *t)
@@ -410,7 +410,8 @@ static void check_work(struct host_shutdown *s, struct thread *t)
     if (!table_next(&t->rt->table, &index, &pid))
         host_shutdown_begin(s, t, 0);
     else if (requests_monitor(s->requests, t, pid, process_gone, NULL, s, NULL))
-        log_error(t->rt->log, "out of memory: the host will not end by itself", NULL);
+        log_error(t->rt->log,
+                  "out of memory: the host will not exit automatically after its last process exits", NULL);
 }
 
 static void look(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
@@ -427,7 +428,8 @@ void host_shutdown_look(void *shutdown, struct thread *t)
     uint64_t ref;
     int err = requests_open(s->requests, t, 0, look, s, &ref); /* a request that times out at once */
     if (err == ERR_NOMEM)
-        log_error(t->rt->log, "out of memory: the host will not end by itself", NULL);
+        log_error(t->rt->log,
+                  "out of memory: the host will not exit automatically after its last process exits", NULL);
 }
 
 static bool is_text(const uint8_t *data, size_t len, const char *text)
@@ -451,8 +453,8 @@ static void log_failure(struct host_shutdown *s, const uint8_t *reason, size_t l
         bool raised = read_find_string(reason, len, "message", &found, &n);
         if (term_traceback(reason, len, traceback, room))
             vm_source_line(traceback, source, sizeof source);
-        buf_printf(&what, "%s%s%s%s", raised ? "" : "the script ended with ", text, *source ? "\n    " : "",
-                   source);
+        buf_printf(&what, "%s%s%s%s", raised ? "" : "the script exited with reason ", text,
+                   *source ? "\n    " : "", source);
         if (!buf_append_u8(&what, 0))
             s->script_failed(s->ctx, (const char *)what.data, traceback);
     }

@@ -38,7 +38,8 @@ void channel_fini(struct channel *c)
 
 const char *channel_reason(const struct channel *c)
 {
-    return c->tls && c->begun ? tls_reason(c->tls) : "only one side has a secret or certificates";
+    return c->tls && c->begun ? tls_reason(c->tls)
+                              : "only one of the two nodes is configured with a secret or certificates";
 }
 
 /* In plain text: the other side may have no encryption. */

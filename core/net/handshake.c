@@ -248,7 +248,7 @@ static enum refusal judge(struct conn *conn, const struct hello *hello, uint64_t
     struct hub *hub = conn->hub;
     struct link *link = conn->link;
     if (conn->channel.tls && !tls_is_for(conn->channel.tls, link->peer.id)) {
-        snprintf(conn->detail, sizeof(conn->detail), "the certificate is not for %s", link->peer.id);
+        snprintf(conn->detail, sizeof(conn->detail), "the certificate is not valid for %s", link->peer.id);
         return REFUSAL_CERTIFICATE;
     }
     struct peer_info info;
@@ -341,8 +341,8 @@ static enum refusal why_unread(int err)
 
 static void log_versions(struct conn *conn, unsigned theirs)
 {
-    snprintf(conn->detail, sizeof(conn->detail), "the peer uses protocol version %u, and this node uses %u",
-             theirs, NET_VERSION);
+    snprintf(conn->detail, sizeof(conn->detail),
+             "the peer uses protocol version %u, but this node uses version %u", theirs, NET_VERSION);
 }
 
 static int keep_hello(struct conn *conn, const struct frame *frame)

@@ -153,7 +153,7 @@ static size_t on_header(char *line, size_t size, size_t len, void *ctx)
     (void)size; /* always 1 */
     t->head_bytes += len;
     if (t->head_bytes > MAX_HEAD_BYTES)
-        FAIL(t, "too_large", "the response's headers are larger than %u bytes", MAX_HEAD_BYTES);
+        FAIL(t, "too_large", "the response headers exceed %u bytes", MAX_HEAD_BYTES);
     if (len >= 5 && memcmp(line, "HTTP/", 5) == 0)
         buf_clear(&t->result.head); /* the lines so far were an interim response */
     return keep(t, &t->result.head, line, len);
@@ -165,8 +165,7 @@ static size_t on_body(char *data, size_t size, size_t len, void *ctx)
     (void)size;
     if (len <= t->request.max_body_bytes - t->result.body.len)
         return keep(t, &t->result.body, data, len);
-    FAIL(t, "too_large", "the response's body is larger than max_body_bytes (%zu)",
-         t->request.max_body_bytes);
+    FAIL(t, "too_large", "the response body exceeds max_body_bytes (%zu)", t->request.max_body_bytes);
     return CURL_WRITEFUNC_ERROR;
 }
 
@@ -440,9 +439,10 @@ static void load(struct http_client *c)
     FUNCTIONS(FIND)
 #undef FIND
     if (!found)
-        snprintf(c->load_error, sizeof c->load_error, "libcurl is needed (Debian: libcurl4): %s", dlerror());
+        snprintf(c->load_error, sizeof c->load_error, "cannot load libcurl (Debian package libcurl4): %s",
+                 dlerror());
     else if (c->curl.global_init(CURL_GLOBAL_DEFAULT))
-        snprintf(c->load_error, sizeof c->load_error, "libcurl could not be initialised");
+        snprintf(c->load_error, sizeof c->load_error, "cannot initialise libcurl");
 }
 
 enum queue_state { QUEUE_EMPTY, QUEUE_MORE, QUEUE_CLOSED };

@@ -242,10 +242,10 @@ static const char *load_files(SSL_CTX *ctx, const struct file files[FILES], cons
     if (SSL_CTX_use_PrivateKey_file(ctx, *path, SSL_FILETYPE_PEM) != 1)
         return "the key";
     if (SSL_CTX_check_private_key(ctx) != 1)
-        return "the key, which does not match the certificate,";
+        return "the certificate with the non-matching key";
     *path = files[CA].path;
     if (SSL_CTX_load_verify_file(ctx, *path) != 1)
-        return "the ca";
+        return "the CA file";
     return NULL;
 }
 
@@ -257,7 +257,7 @@ static void explain(const char *bad, const char *path, char *why, size_t why_len
     const char *reason =
         ERR_SYSTEM_ERROR(first) ? strerror((int)ERR_GET_REASON(first)) : ERR_reason_error_string(first);
     if (locked)
-        reason = "it is encrypted, and passphrases are not supported";
+        reason = "the file is encrypted, and passphrases are not supported";
     snprintf(why, why_len, "cannot use %s %s: %s", bad, path, reason ? reason : "unknown reason");
 }
 
@@ -291,8 +291,8 @@ static void warn_of_end(const struct tls_context *c)
         if (ASN1_TIME_to_tm(X509_get0_notAfter(ending), &at))
             (void)strftime(end, sizeof(end), "%Y-%m-%d %H:%M:%S UTC", &at);
         log_fields(c->log, expired ? LOG_ERROR : LOG_WARN,
-                   expired ? "a certificate has expired: other nodes will refuse this one"
-                           : "a certificate expires soon",
+                   expired ? "a certificate has expired; other nodes will refuse connections with this node"
+                           : "a certificate will expire soon",
                    "certificate", name, "expires", end, "file", c->files[CERT].path, NULL);
     }
     X509_free(ending);
@@ -342,11 +342,9 @@ static bool refresh(struct tls_context *c)
     if (!tls_context_has_certificates(c) || !files_changed(c))
         return false;
     if (read_files(c, why, sizeof(why)))
-        log_warn(c->log, "the new certificates are not usable; the previous ones stay in use", "reason", why,
-                 NULL);
+        log_warn(c->log, "cannot use the new certificates; keeping the previous ones", "reason", why, NULL);
     else
-        log_info(c->log, "the certificates have changed and were reloaded", "file", c->files[CERT].path,
-                 NULL);
+        log_info(c->log, "certificates changed on disk and were reloaded", "file", c->files[CERT].path, NULL);
     return true;
 }
 
@@ -438,9 +436,9 @@ static void keep_reason(struct tls *t)
     const char *text = ERR_reason_error_string(first);
     if (t->must_use_psk)
         snprintf(t->reason, sizeof(t->reason), "the peer has a different secret (%s)",
-                 text ? text : "no proof");
+                 text ? text : "not authenticated");
     else if (judged != X509_V_OK)
-        snprintf(t->reason, sizeof(t->reason), "the other side's certificate: %s",
+        snprintf(t->reason, sizeof(t->reason), "cannot verify the peer's certificate: %s",
                  X509_verify_cert_error_string(judged));
     else if (ERR_GET_REASON(first) >= SSL_AD_REASON_OFFSET)
         snprintf(t->reason, sizeof(t->reason), "the peer refused the connection: %s",

@@ -655,7 +655,7 @@ static void listen_at_one_of(struct transport_uv *t, const struct addrinfo *list
                  uv_poll_init(t->loop, &t->listener, t->listen_fd)))
         err = EIO;
     if (err) {
-        explain(t, err == EADDRNOTAVAIL ? "this machine has no such address" : strerror(err));
+        explain(t, err == EADDRNOTAVAIL ? "the address does not belong to this machine" : strerror(err));
         t->on_open(t->open_ctx, listen_error(err), 0);
         return;
     }
@@ -725,13 +725,13 @@ static void on_async(uv_async_t *async)
 
 static int make_tls(const struct transport_uv_config *config, struct tls_context **out)
 {
-    char why[512] = "unusable secret";
+    char why[512] = "cannot use the cluster secret";
     int err = 0;
     *out = NULL;
     bool some = config->tls_cert || config->tls_key || config->tls_ca;
     bool all = config->tls_cert && config->tls_key && config->tls_ca;
     if (some && !all) {
-        snprintf(why, sizeof(why), "cert, key and ca must be given together");
+        snprintf(why, sizeof(why), "cert, key and ca must be set together");
         err = ERR_CONFIG;
     } else if (all) {
         struct tls_files files = {.cert = config->tls_cert, .key = config->tls_key, .ca = config->tls_ca};

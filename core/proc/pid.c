@@ -342,7 +342,7 @@ static const char *check_node_id(const char *id, size_t len, size_t *name_len, s
     size_t rest = len - *name_len - 1;
     const char *colon = memrchr(host, ':', rest);
     if (!colon)
-        return "the port is missing: the format is name@host:port";
+        return "the port is missing (expected name@host:port)";
     *host_len = (size_t)(colon - host);
     why = check_host(host, *host_len);
     return why ? why : check_port(colon + 1, rest - *host_len - 1, port);

@@ -81,7 +81,7 @@ void process_refuse_call(struct thread *t, struct proc *p, struct msg *m)
 void process_refuse_request_id(struct thread *t, struct proc *p, struct msg *m)
 {
     proc_send_error(t, p->pid, m->from, m->ref, ERR_ARGUMENT,
-                    "options.id: this process is not durable, so it cannot remember request ids");
+                    "options.id requires a durable process; this process cannot remember request ids");
     msg_free(m);
 }
 
@@ -258,7 +258,8 @@ static void on_request(struct thread *t, struct proc *p, struct msg *m)
         process_mail(t, p, m);
         return;
     }
-    proc_send_error(t, p->pid, m->from, m->ref, ERR_UNHANDLED, "not a process of the core");
+    proc_send_error(t, p->pid, m->from, m->ref, ERR_UNHANDLED,
+                    "this process does not handle system requests");
     msg_free(m);
 }
 

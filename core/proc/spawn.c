@@ -271,7 +271,7 @@ int spawn_apply(struct thread *t, struct proc *p, const struct spawn *s, struct 
 void spawn_build_name_taken(struct build *b, const struct nodes *nodes, struct str name, struct pid owner)
 {
     char message[NAME_BYTES_MAX + 32];
-    snprintf(message, sizeof message, "the name %.*s is taken", (int)name.len, name.s);
+    snprintf(message, sizeof message, "the name %.*s is already registered", (int)name.len, name.s);
     build_map(b, 4);
     build_kstring(b, "code", err_name(ERR_NAMETAKEN));
     build_kstring(b, "message", message);

@@ -69,7 +69,7 @@ static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, 
     snprintf(age, sizeof age, "%llu", (unsigned long long)age_ms);
     log_warn(t->rt->log, "a process has been running for a long time without waiting", "who", who, "process",
              text, "ms", age, "traceback",
-             traceback ? traceback : "unknown: the thread is in C code or in a system call", NULL);
+             traceback ? traceback : "unavailable (the thread is in C code or a system call)", NULL);
 }
 
 /* A report on its way to the system thread; the traceback and a zero byte follow it. */
@@ -108,7 +108,8 @@ void alarm_ended(struct thread *t, struct pid pid, enum reason reason, const cha
 {
     char text[PID_TEXT_MAX];
     format(t, pid, text);
-    log_error(t->rt->log, reason == REASON_RUNAWAY ? "runaway process ended" : "process ended: out of memory",
+    log_error(t->rt->log,
+              reason == REASON_RUNAWAY ? "runaway process killed" : "process killed: out of memory",
               "process", text, "traceback", traceback ? traceback : "", NULL);
 }
 
@@ -129,6 +130,6 @@ void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum r
     format(t, pid, text);
     snprintf(processes, sizeof processes, "%u", count);
     log_error(t->rt->log,
-              reason == REASON_OUT_OF_MEMORY ? "worker lost: out of memory" : "worker lost: stuck", "who",
-              who, "running", text, "processes", processes, NULL);
+              reason == REASON_OUT_OF_MEMORY ? "worker lost: out of memory" : "worker lost: thread is stuck",
+              "who", who, "running", text, "processes", processes, NULL);
 }

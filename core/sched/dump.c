@@ -23,7 +23,7 @@ static void dump_worker(struct worker *w, uint32_t index, struct buf *out)
     (void)buf_printf(out, "%s %u  %s, %u processes ready", name, index, asleep ? "asleep" : "awake", load);
     if (!pid_is_none(pid)) {
         text[pid_format(&rt->nodes, pid, text)] = '\0';
-        (void)buf_printf(out, ", for %llu ms the turn of %s",
+        (void)buf_printf(out, ", busy for %llu ms in process %s",
                          (unsigned long long)(now > started ? (now - started) / NS_PER_MS : 0), text);
     }
     (void)buf_printf(out, "\n");

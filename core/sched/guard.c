@@ -43,7 +43,7 @@ static void go_on_losing(struct worker *system, struct worker *w, uint64_t now)
         return;
     d->given_up_ns = now;
     g->hooks.failed(g->hooks.ctx, &system->thread,
-                    "a finaliser or metamethod of a lost worker does not return");
+                    "a finaliser or metamethod on a lost worker has not returned");
 }
 
 /* --- looking --- */

@@ -171,7 +171,7 @@ static void replace(struct worker *system, struct worker *w)
     pthread_mutex_unlock(&s->lock);
     g->lost_count++;
     if (err)
-        g->hooks.failed(g->hooks.ctx, &system->thread, "cannot create a new worker");
+        g->hooks.failed(g->hooks.ctx, &system->thread, "cannot create a replacement worker");
     else if (g->lost_count == LOST_MAX)
         g->hooks.failed(g->hooks.ctx, &system->thread, "too many workers were lost");
 }

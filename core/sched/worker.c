@@ -210,7 +210,8 @@ static void thread_main(void *arg)
     if (!err)
         begin_guarded(w);
     else if (w->replaces)
-        w->sched->guard.hooks.failed(w->sched->guard.hooks.ctx, &w->thread, "the new worker did not start");
+        w->sched->guard.hooks.failed(w->sched->guard.hooks.ctx, &w->thread,
+                                     "the replacement worker failed to start");
     uv_sem_post(&w->started);
     if (err) {
         uv_sem_post(&w->ended);

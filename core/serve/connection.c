@@ -147,7 +147,7 @@ static void log_limit(const struct connection *c, enum serve_topic topic, const 
     if (uv_tcp_getpeername(&c->tcp, (struct sockaddr *)&address, &len) == 0)
         connection_format_address(&address, peer);
     const struct log *log = thread_of(c)->rt->log;
-    const char *text = "a connection was closed because it exceeded a limit", *server = c->options->address;
+    const char *text = "connection closed: limit exceeded", *server = c->options->address;
     if (topic != TOPIC_IDLE)
         log_warn(log, text, "server", server, "peer", peer, "why", why, NULL);
     else if (stream_can_announce_close(&c->stream, c->options) && !has_pending_calls(c))
@@ -165,11 +165,12 @@ static void log_mistake(const struct connection *c, enum serve_topic topic, cons
 static void log_timeout(const struct connection *c)
 {
     if (c->sending)
-        log_limit(c, TOPIC_WRITE_TIMEOUT, "the client has read nothing for write_timeout_ms");
+        log_limit(c, TOPIC_WRITE_TIMEOUT, "the client did not read any data within write_timeout_ms");
     else if (c->phase == PHASE_OPEN && c->in.len > 0)
-        log_limit(c, TOPIC_MESSAGE_TIMEOUT, "a message was not complete within message_timeout_ms");
+        log_limit(c, TOPIC_MESSAGE_TIMEOUT,
+                  "the client did not finish sending a message within message_timeout_ms");
     else if (c->phase < PHASE_LINGERING && !c->draining)
-        log_limit(c, TOPIC_IDLE, "no message within idle_timeout_ms");
+        log_limit(c, TOPIC_IDLE, "no message arrived within idle_timeout_ms");
 }
 
 /* --- time --- */
@@ -449,7 +450,7 @@ static void count_held(struct connection *c)
     if (!grows || all + held <= o->max_unsent_total_bytes)
         return;
     enter(c, PHASE_CUT);
-    log_limit(c, TOPIC_UNSENT_TOTAL, "the clients' unread output exceeds max_unsent_total_bytes");
+    log_limit(c, TOPIC_UNSENT_TOTAL, "the unsent output of all connections exceeds max_unsent_total_bytes");
 }
 
 static void on_sent(uv_write_t *request, int status)
@@ -515,7 +516,7 @@ static void wrote(struct connection *c, int err)
     if (!err && c->out.len > c->options->max_unsent_bytes)
         send_out(c);
     if (c->out.len > c->options->max_unsent_bytes) {
-        log_limit(c, TOPIC_UNSENT, "the client's unread output exceeds max_unsent_bytes");
+        log_limit(c, TOPIC_UNSENT, "the connection's unsent output exceeds max_unsent_bytes");
         enter(c, PHASE_CUT);
     }
     if (c->sending)
@@ -523,9 +524,10 @@ static void wrote(struct connection *c, int err)
     if (!err)
         return;
     enter(c, PHASE_CUT);
-    log_error(thread_of(c)->rt->log, "closing a connection: its reply cannot be written", "server",
+    log_error(thread_of(c)->rt->log, "cannot write the reply; closing the connection", "server",
               c->options->address, "why",
-              err == ERR_ARGUMENT ? "its status, a header or a close code is invalid" : err_text(err), NULL);
+              err == ERR_ARGUMENT ? "the reply has an invalid status, header or close code" : err_text(err),
+              NULL);
 }
 
 /* Nothing more is written after the framing's goodbye. */
@@ -561,7 +563,7 @@ static void refuse_push(struct connection *c, struct msg *m)
 {
     if (m->kind == MSG_CALL)
         proc_send_error(thread_of(c), c->proc.pid, m->from, m->ref, ERR_CLOSED,
-                        "the connection accepts no more output");
+                        "the connection is closed for writing");
     msg_free(m);
 }
 
@@ -572,7 +574,7 @@ static void hold_push(struct connection *c, struct msg *m)
     p->early_bytes += sizeof *m + m->len;
     if (p->early_bytes <= c->options->max_unsent_bytes)
         return;
-    log_limit(c, TOPIC_UNSENT, "the casts before the response exceed max_unsent_bytes");
+    log_limit(c, TOPIC_UNSENT, "the casts queued before the response exceed max_unsent_bytes");
     enter(c, PHASE_CUT);
 }
 
@@ -746,7 +748,8 @@ static void log_no_start(struct thread *t, const struct connection *c, const str
     char why[512], behavior[128];
     term_error_text(m->data, m->len, why, sizeof why);
     snprintf(behavior, sizeof behavior, "%.*s", (int)c->options->behavior.len, c->options->behavior.s);
-    log_error(t->rt->log, "a connection's process did not start", "behavior", behavior, "reason", why, NULL);
+    log_error(t->rt->log, "a connection's handler process failed to start", "behavior", behavior, "reason",
+              why, NULL);
 }
 
 /* Takes the answer to its start. A client may have left before that. */
@@ -990,7 +993,8 @@ static void begin(struct thread *t, void *arg)
     process_init(t, &c->proc, &connection_kind, slot, s.pid, NULL);
     int err = start_handler(t, c, s.peer);
     if (err) {
-        log_error(t->rt->log, "a connection's process did not start", "reason", err_text(err), NULL);
+        log_error(t->rt->log, "a connection's handler process failed to start", "reason", err_text(err),
+                  NULL);
         enter(c, PHASE_CUT);
         wake(c);
     }

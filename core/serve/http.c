@@ -65,9 +65,9 @@ static int check_lines(struct http *h, size_t end)
         if (c > ' ' && !after_cr)
             continue;
         if (after_cr != (c == '\n'))
-            return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line does not end with CR LF");
+            return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line in the request does not end with CRLF");
         if (i == h->line_at && (c == ' ' || c == '\t'))
-            return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line begins with white space");
+            return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line in the request begins with whitespace");
         if (after_cr && i == h->line_at + 1 && h->head_len == 0 && h->target.len > 0 && i > h->target.at)
             h->head_len = i + 1;
         if (after_cr)
@@ -93,7 +93,7 @@ static int extend(struct http *h, struct span *s, const char *at, size_t len)
     if (s->len == 0)
         s->at = from;
     else if (s->at + s->len != from)
-        return refuse(h, HTTP_STATUS_BAD_REQUEST, "a header continues on a second line");
+        return refuse(h, HTTP_STATUS_BAD_REQUEST, "a header must not span multiple lines");
     s->len += (uint32_t)len;
     return 0;
 }
@@ -110,7 +110,8 @@ static int on_header_field(llhttp_t *p, const char *at, size_t len)
         return 0;
     if (!h->in_name) {
         if (h->count == FIELDS)
-            return refuse(h, HTTP_STATUS_REQUEST_HEADER_FIELDS_TOO_LARGE, "there are more than 100 headers");
+            return refuse(h, HTTP_STATUS_REQUEST_HEADER_FIELDS_TOO_LARGE,
+                          "the request has more than 100 headers");
         memset(&h->fields[h->count++], 0, sizeof h->fields[0]);
     }
     h->in_name = true;
@@ -146,7 +147,7 @@ static int on_body(llhttp_t *p, const char *at, size_t len)
     if (check_lines(h, from))
         return -1;
     if (h->after_cr)
-        return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line does not end with CR LF");
+        return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line in the request does not end with CRLF");
     h->checked = from + len;
     if (!h->is_chunked)
         return extend(h, &h->body, at, len);
@@ -229,19 +230,19 @@ static const char *check_fields(struct http *h)
     for (uint32_t i = 0; i < h->count; i++) {
         struct field *f = &h->fields[i];
         if (f->name.len == 0 || memchr(text_of(h, f->name), ' ', f->name.len))
-            return "a header's name is not a token";
+            return "a header name contains an invalid character";
         trim_value(h, f);
         if (is_named(h, f, "host") && (hosts++ || !is_host(h, f)))
-            return "the header Host is repeated or invalid";
+            return "the Host header is repeated or invalid";
         encodings += is_named(h, f, "transfer-encoding");
     }
     if (h->parser.http_minor > 0 && hosts == 0)
-        return "the header Host is missing";
+        return "the Host header is missing";
     if (encodings == 0)
         return NULL;
     if (encodings > 1 || h->parser.http_minor == 0 || !h->is_chunked ||
         !has_value(h, "transfer-encoding", "chunked"))
-        return "the only supported transfer encoding is chunked, in HTTP/1.1";
+        return "the only supported Transfer-Encoding is chunked, which requires HTTP/1.1";
     return find(h, "content-length") ? "a request cannot have both Content-Length and Transfer-Encoding"
                                      : NULL;
 }
@@ -253,13 +254,13 @@ static void check_head(struct http *h, const struct serve_options *o)
     size_t at = h->target.at + h->target.len;
     bool is_http =
         at + sizeof version <= h->head_len && memcmp(h->data + at, version, sizeof version - 1) == 0;
-    const char *wrong = is_http ? check_fields(h) : "the protocol is not HTTP/1.1 or HTTP/1.0";
+    const char *wrong = is_http ? check_fields(h) : "only HTTP/1.1 and HTTP/1.0 are supported";
     if (wrong)
         refuse(h, HTTP_STATUS_BAD_REQUEST, wrong);
     else if (h->parser.method == HTTP_CONNECT) /* what follows it is not HTTP */
-        refuse(h, HTTP_STATUS_NOT_IMPLEMENTED, "the method CONNECT is not supported");
+        refuse(h, HTTP_STATUS_NOT_IMPLEMENTED, "the CONNECT method is not supported");
     else if (h->content_length > o->max_message_bytes)
-        refuse(h, HTTP_STATUS_PAYLOAD_TOO_LARGE, "the body is longer than max_message_bytes");
+        refuse(h, HTTP_STATUS_PAYLOAD_TOO_LARGE, "the request body exceeds max_message_bytes");
 }
 
 /* --- the message --- */
@@ -437,10 +438,12 @@ static bool is_json(const struct http *h)
 
 static void build_refusal(struct build *b, int status, const char *why, struct found *out)
 {
+    char line[sizeof out->why + 1];
+    snprintf(line, sizeof line, "%s\n", why);
     out->is_answer = true;
     answer_build(b, ANSWER_RESPONSE, 2);
     build_kint(b, "status", status);
-    build_kstring(b, "body", why);
+    build_kstring(b, "body", line);
 }
 
 static void build_message(struct build *b, const struct http *h, struct found *out)
@@ -464,8 +467,8 @@ static void build_message(struct build *b, const struct http *h, struct found *o
         return;
     b->buf->len = begin;
     b->err = 0;
-    snprintf(out->why, sizeof out->why, "the body is not JSON: %s expected at byte %zu", why ? why : "less",
-             at + 1);
+    snprintf(out->why, sizeof out->why, "invalid JSON in the request body at byte %zu: %s", at + 1,
+             why ? why : "the value is too large");
     build_refusal(b, HTTP_STATUS_BAD_REQUEST, out->why, out);
 }
 
@@ -489,10 +492,10 @@ static void refuse_as_parser(struct http *h, llhttp_errno_t failure, size_t len)
     const uint8_t *space = memchr(h->data, ' ', len);
     if (failure == HPE_INVALID_METHOD &&
         http_is_token((const char *)h->data, space ? (size_t)(space - h->data) : len))
-        refuse(h, HTTP_STATUS_NOT_IMPLEMENTED, "the method is not known");
+        refuse(h, HTTP_STATUS_NOT_IMPLEMENTED, "unknown request method");
     else if (failure == HPE_INVALID_URL)
         refuse(h, HTTP_STATUS_BAD_REQUEST,
-               "the URL is malformed, or has a character that must be percent-encoded");
+               "the URL is malformed or contains a character that must be percent-encoded");
     else
         refuse(h, HTTP_STATUS_BAD_REQUEST, llhttp_get_error_reason(&h->parser));
 }
@@ -512,16 +515,16 @@ static void parse(struct http *h, const struct serve_options *o, const uint8_t *
     if (check_lines(h, h->parsed))
         return;
     if (h->complete && h->after_cr)
-        refuse(h, HTTP_STATUS_BAD_REQUEST, "a line does not end with CR LF");
+        refuse(h, HTTP_STATUS_BAD_REQUEST, "a line in the request does not end with CRLF");
     else if (h->target.len > HEAD_BYTES)
         refuse(h, HTTP_STATUS_URI_TOO_LONG, "the request line is longer than 16 KiB");
     else if ((h->head_len ? h->head_len : h->parsed) > HEAD_BYTES)
-        refuse(h, HTTP_STATUS_REQUEST_HEADER_FIELDS_TOO_LARGE, "the headers are longer than 16 KiB");
+        refuse(h, HTTP_STATUS_REQUEST_HEADER_FIELDS_TOO_LARGE, "the request headers exceed 16 KiB");
     else if (h->has_head && !had_head)
         check_head(h, o);
     /* Chunks may be of one byte each, and carry more than their data. */
     if (h->chunks.len > o->max_message_bytes || h->parsed > HEAD_BYTES + 2 * o->max_message_bytes)
-        refuse(h, HTTP_STATUS_PAYLOAD_TOO_LARGE, "the body is longer than max_message_bytes");
+        refuse(h, HTTP_STATUS_PAYLOAD_TOO_LARGE, "the request body exceeds max_message_bytes");
 }
 
 /* True if the header's comma-separated list contains the word. */

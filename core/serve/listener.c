@@ -116,7 +116,7 @@ static void cannot_accept(struct listener *l, const char *why)
     uint64_t now_ns = thread_of(l)->now_ns;
     if (now_ns < l->next_warning_ns)
         return;
-    log_warn(thread_of(l)->rt->log, "no more connections are accepted for now", "address",
+    log_warn(thread_of(l)->rt->log, "temporarily not accepting new connections", "address",
              l->options->address, "why", why, NULL);
     l->next_warning_ns = now_ns + SERVE_LOG_EVERY_S * UINT64_C(1000000000);
 }
@@ -147,7 +147,7 @@ static void accept_some(struct listener *l, unsigned most)
         struct sockaddr_storage peer = {0};
         socklen_t len = sizeof peer;
         if (is_full(l)) {
-            cannot_accept(l, "max_connections is reached");
+            cannot_accept(l, "max_connections has been reached");
             pause_for(l, 0);
             return;
         }

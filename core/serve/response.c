@@ -1,8 +1,10 @@
 #include "serve/response.h"
 
+#include <stdio.h>
 #include <string.h>
 #include <time.h>
 #include "base/ascii.h"
+#include "base/assert.h"
 #include "base/err.h"
 #include "serve/found.h"
 #include "serve/http.h"
@@ -320,13 +322,13 @@ static int write_upgrade(const struct answer *a, struct websocket *upgrade, stru
     return err;
 }
 
-/* A response whose body is the reason phrase. The cause of a failure goes to the log only. */
+/* A response whose body is the reason phrase and a newline. The cause of a failure goes to the log only. */
 static int write_plain(int status, const struct response_to *to, struct buf *out, struct written *written)
 {
     uint8_t text[32];
-    size_t len = strlen(reason_phrase(status));
+    size_t len = (size_t)snprintf((char *)text + 1, sizeof text - 1, "%s\n", reason_phrase(status));
+    ASSERT(len < sizeof text - 1);
     text[0] = (uint8_t)(0xa0 | len); /* a string of up to 31 bytes */
-    memcpy(text + 1, reason_phrase(status), len);
     written->status = status;
     written->last |= status >= 500; /* the process is gone, or does not keep up */
     return write_whole(&(struct answer){.status = status, .body = text, .body_len = len + 1}, to, out, written);
@@ -355,8 +357,8 @@ static int write_any(const struct msg *reply, const struct response_to *to, stru
     if (a.kind == ANSWER_CLOSE || (a.status < 200 && a.status != 101) || a.status > 999)
         return ERR_ARGUMENT;
     if (a.resembles_response)
-        written->warning = "a table with `status` or `headers` is sent as JSON with status 200; "
-                           "use dozor.http.response to build a response";
+        written->warning = "a table with a `status` or `headers` field was sent as JSON with status 200; use "
+                           "dozor.http.response to build a response";
     written->status = (int)a.status;
     if (a.status == 101)
         return to->upgrade ? write_upgrade(&a, to->upgrade, out) : write_plain(426, to, out, written);

@@ -24,7 +24,7 @@ static bool refuse(struct found *out, size_t used, int err, unsigned flags, cons
 
 static bool refuse_length(struct found *out, size_t len)
 {
-    out->limit = "the message is longer than max_message_bytes";
+    out->limit = "the message exceeds max_message_bytes";
     return refuse(out, len, ERR_TOOLARGE, FOUND_LAST, out->limit);
 }
 
@@ -46,7 +46,8 @@ static bool read_json(const uint8_t *line, size_t len, struct build *value, stru
     value->buf->len = begin;
     value->err = 0;
     out->err = err;
-    snprintf(out->why, sizeof out->why, "not JSON: %s expected at column %zu", why ? why : "less", at + 1);
+    snprintf(out->why, sizeof out->why, "invalid JSON at column %zu: %s", at + 1,
+             why ? why : "the value is too large");
     return true;
 }
 

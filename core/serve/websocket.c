@@ -59,7 +59,8 @@ static void make_utf8(uint8_t *s, size_t len, struct written *written)
         size_t n = utf8_len(s + at, len - at);
         if (n == 0) {
             s[at] = '?';
-            written->warning = "a WebSocket text message is not UTF-8, so bytes were replaced; see dozor.http.binary";
+            written->warning = "a WebSocket text message was not valid UTF-8, so the invalid bytes were "
+                               "replaced; use dozor.http.binary for binary data";
         }
         at += n;
     }
@@ -82,8 +83,8 @@ static bool refuse(struct websocket *w, size_t used, int err, unsigned code, str
     out->used = used;
     out->err = err;
     out->flags = FOUND_LAST;
-    out->limit = err == ERR_TOOLARGE ? "the message is longer than max_message_bytes" : NULL;
-    snprintf(out->why, sizeof out->why, "the WebSocket is closed with code %u", code);
+    out->limit = err == ERR_TOOLARGE ? "the message exceeds max_message_bytes" : NULL;
+    snprintf(out->why, sizeof out->why, "the WebSocket was closed with code %u", code);
     return true;
 }
 

@@ -57,7 +57,7 @@ static void block(struct sim_faults *f, int from, int to, uint64_t until_ns)
 static void cut(struct sim_faults *f)
 {
     int a = any_host(f), b = other_than(f, a);
-    sim_trace_note(f->world.trace, "fault: h%d and h%d lose their connections", a, b);
+    sim_trace_note(f->world.trace, "fault: the connections between h%d and h%d are cut", a, b);
     sim_net_cut(f->world.net, a, b);
 }
 
@@ -173,7 +173,8 @@ static void slow_down(struct sim_faults *f)
     struct sim_net_way *w = sim_net_way(f->world.net, a, b);
     w->delay_ns = sim_rand_between(chance(f), 10000, 60 * SIM_MS);
     w->jitter_ns = sim_rand_between(chance(f), 1000, 20 * SIM_MS);
-    sim_trace_note(f->world.trace, "fault: h%d -> h%d takes %u us now", a, b, (unsigned)(w->delay_ns / 1000));
+    sim_trace_note(f->world.trace, "fault: h%d -> h%d now has a latency of %u us", a, b,
+                   (unsigned)(w->delay_ns / 1000));
 }
 
 /* Kinds behind the last that is wanted are not drawn: a new one changes no run without it. */

@@ -30,8 +30,8 @@ static int list_size(struct fields *x, struct read *r, struct value *head, uint6
     if (head->type == TERM_MAP)
         err = largest_key(x, *r, head->as.count, count);
     if (err == OK && *count > SPEC_MAX_ARGS)
-        return fields_fail(x, ERR_SPEC, "got a list of %llu, expected at most %u elements",
-                           (unsigned long long)*count, SPEC_MAX_ARGS);
+        return fields_fail(x, ERR_SPEC, "expected at most %u elements, got %llu", SPEC_MAX_ARGS,
+                           (unsigned long long)*count);
     return err;
 }
 
@@ -76,7 +76,7 @@ static int join(struct fields *x, struct buf *out, struct read base, struct read
     if (err != OK)
         return err;
     if (base_count + more_count > SPEC_MAX_ARGS)
-        return fields_fail(x, ERR_SPEC, "more than %u args in all", SPEC_MAX_ARGS);
+        return fields_fail(x, ERR_SPEC, "more than %u args in total", SPEC_MAX_ARGS);
     build_init(&b, out);
     build_array(&b, (uint32_t)(base_count + more_count));
     append(&b, &base, &base_head, base_count);

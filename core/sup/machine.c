@@ -123,7 +123,7 @@ static void handle_entry(struct sup *s, struct sup_entry *e)
         units_handle_give_up(s, e);
         break;
     case ENTRY_STOP:
-        ASSERT(!"only while the supervisor stops, which takes nothing from the queue");
+        ASSERT(!"ENTRY_STOP is queued only during shutdown, when the queue is not processed");
     }
 }
 
@@ -222,7 +222,7 @@ static void outcome_of(struct sup *s, struct sup_child *c, enum sup_outcome outc
     case OP_SHUTDOWN:
         break;
     }
-    ASSERT(!"no operation has a start under way");
+    ASSERT(!"the current operation does not start children");
 }
 
 static void on_start_result(struct sup *s, struct start_result r)

@@ -87,7 +87,7 @@ static int refuse_child_spec(struct field_error *error)
     error->code = ERR_SIMPLE;
     snprintf(
         error->message, sizeof error->message,
-        "a child of simple_one_for_one is given as a list of args for the template, not as a child spec");
+        "a simple_one_for_one supervisor expects a list of args for its child_template, not a child spec");
     return ERR_SIMPLE;
 }
 

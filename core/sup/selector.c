@@ -75,13 +75,14 @@ static size_t find_id(const struct selector_query *q, const char *id)
     return NOBODY;
 }
 
-static const char stays_here[] = "the spec contains functions, so it runs only on the node that created it";
+static const char stays_here[] =
+    "the spec contains functions, so it can run only on the node that created it";
 
 static const char *why_not(const struct selector_query *q, size_t i)
 {
     const struct candidate *c = &q->nodes[i];
     if (selector_fits(q, i))
-        return "the selector did not choose it";
+        return "the selector did not choose this node";
     if (c->down)
         return "the node is down";
     if (!c->connected)
@@ -109,7 +110,7 @@ static int choose_node(const struct selector_query *q, const char *id, size_t *c
 {
     size_t i = find_id(q, id);
     if (i == NOBODY)
-        return verdict(NOBODY, "the node is not known", chosen, cause);
+        return verdict(NOBODY, "the node is unknown", chosen, cause);
     if (selector_fits(q, i))
         return verdict(i, NULL, chosen, cause);
     bool stays = q->local_only && !q->nodes[i].local;
@@ -173,7 +174,7 @@ static size_t local_first(const struct selector_query *q)
 int selector_choose(const struct dz_selector *selector, const struct selector_query *query, uint64_t *counter,
                     uint64_t random, size_t *chosen, const char **cause)
 {
-    const char *none = "no connected node accepts new processes";
+    const char *none = "no connected node is accepting new processes";
     switch (selector->kind) {
     case SELECT_LOCAL_FIRST:
         return verdict(local_first(query), none, chosen, cause);

@@ -144,11 +144,11 @@ static int read_backoff(struct fields *x, struct read *r, void *target)
     if (err != OK)
         return err;
     if (!(given & GIVEN_INITIAL))
-        return fields_fail(x, ERR_SPEC, "initial_ms is missing, expected milliseconds");
+        return fields_fail(x, ERR_SPEC, "initial_ms is required (a number of milliseconds)");
     if (b->initial_ms == TIME_INFINITY)
-        return fields_fail(x, ERR_SPEC, "initial_ms is infinity, expected a finite time");
+        return fields_fail(x, ERR_SPEC, "initial_ms must be finite");
     if (b->max_ms < b->initial_ms && (given & GIVEN_MAX))
-        return fields_fail(x, ERR_SPEC, "max_ms is below initial_ms");
+        return fields_fail(x, ERR_SPEC, "max_ms must not be less than initial_ms");
     if (b->max_ms < b->initial_ms) /* the default is raised to the first delay */
         b->max_ms = b->initial_ms;
     return OK;
@@ -167,7 +167,7 @@ static int child_behavior(struct fields *x, struct read *r, void *target)
     if (read_function(r, 't', &c->function))
         return note_function(x, &c->function_at);
     if (read_peek(r, &v) != OK || v.type != TERM_STRING || c->what != NULL)
-        return fields_wrong(x, r, "the name of a registered behaviour or a behaviour table");
+        return fields_wrong(x, r, "a behaviour table or the name of a registered behaviour");
     return fields_value(x, r, &name, c);
 }
 
@@ -181,7 +181,7 @@ static int child_supervisor(struct fields *x, struct read *r, void *target)
     if (err == OK && v.type == TERM_STRING && c->what == NULL)
         return fields_value(x, r, &name, c);
     if (err != OK || (v.type != TERM_MAP && v.type != TERM_ARRAY))
-        return fields_wrong(x, r, "a supervisor spec or the name of a registered one");
+        return fields_wrong(x, r, "a supervisor spec or the name of a registered spec");
     err = read_supervisor(x, r, ROLE_PLAIN, &c->supervisor);
     if (err != OK || c->supervisor->function_at == NULL || c->function_at != NULL)
         return err;
@@ -221,9 +221,9 @@ static int child_shutdown(struct fields *x, struct read *r, void *target)
 #define AT(field) .at = offsetof(struct child_spec, field)
 static const struct field mailbox_fields[] = {
     {"messages", FIELD_COUNT, AT(mailbox_messages), .least = 1, .most = UINT32_MAX,
-     .expected = "a whole number above 0"},
+     .expected = "a positive integer"},
     {"bytes", FIELD_COUNT, AT(mailbox_bytes), .least = 1, .most = 9007199254740992.0,
-     .expected = "a whole number above 0"},
+     .expected = "a positive integer"},
 };
 
 static int child_mailbox(struct fields *x, struct read *r, void *target)
@@ -232,7 +232,7 @@ static int child_mailbox(struct fields *x, struct read *r, void *target)
     struct value v;
     if (read_peek(r, &v) == OK && v.type == TERM_MAP)
         return fields_read(x, r, mailbox_fields, COUNT(mailbox_fields), target, NULL);
-    messages.expected = "a whole number above 0 or { messages =, bytes = }";
+    messages.expected = "a positive integer or { messages = N, bytes = N }";
     return fields_value(x, r, &messages, target);
 }
 
@@ -271,7 +271,7 @@ static int check_unit_selector(struct fields *x, const struct sup_spec *part,
 {
     if (part->role == ROLE_UNITS && selector->kind == SELECT_LOCAL)
         return fail_at(x, "node_selector",
-                       "\"local\" has no meaning under supervisor.ensure, which runs on every node; expected "
+                       "\"local\" cannot be used with supervisor.ensure, which runs on every node; use "
                        "\"local_first\", { node = id } or another selector");
     return OK;
 }
@@ -281,7 +281,8 @@ static int check_own_selector(struct fields *x, const struct child_spec *c, cons
     if (!(c->given & GIVEN_SELECTOR))
         return OK;
     if (parent->rebalance && c->selector.kind != SELECT_HASH && c->selector.kind != SELECT_NODE)
-        return fail_at(x, "node_selector", "rebalance = true needs the selector \"hash\" or { node = id }");
+        return fail_at(x, "node_selector",
+                       "rebalance = true requires the selector \"hash\" or { node = id }");
     return check_unit_selector(x, parent, &c->selector);
 }
 
@@ -293,23 +294,23 @@ static int check_child(struct fields *x, const struct child_spec *c, const struc
         return fields_fail(x, ERR_SPEC,
                            "a child_template cannot have an id; the ids of its children are generated");
     if (!is_template && !(c->given & GIVEN_ID))
-        return fields_fail(x, ERR_SPEC, "id is missing, expected a string unique in this supervisor");
+        return fields_fail(x, ERR_SPEC, "id is required (a string that is unique within this supervisor)");
     if (what == 0)
         return fields_fail(x, ERR_SPEC, "one of behavior, supervisor or start is required");
     if (what & (what - 1))
-        return fields_fail(x, ERR_SPEC, "exactly one of behavior, supervisor and start may be given");
+        return fields_fail(x, ERR_SPEC, "only one of behavior, supervisor and start may be set");
     if (c->own_worker && (c->kind != CHILD_BEHAVIOR || !c->what))
         return fail_at(x, "own_worker",
-                       "a dedicated worker requires a behaviour name: tables and functions cannot move to "
-                       "another worker");
+                       "a dedicated worker requires a behaviour name, because tables and functions cannot be "
+                       "moved to another worker");
     if (c->significant && (c->given & GIVEN_RESTART) && c->restart == PERMANENT)
-        return fail_at(x, "significant",
-                       "a permanent child cannot be significant, expected restart \"transient\" or "
-                       "\"temporary\"");
+        return fail_at(
+            x, "significant",
+            "a permanent child cannot be significant; set restart to \"transient\" or \"temporary\"");
     if (c->significant && parent->auto_shutdown == AUTO_NEVER)
         return fail_at(x, "significant",
-                       "a significant child needs auto_shutdown \"any_significant\" or \"all_significant\" "
-                       "of its supervisor");
+                       "a significant child requires its supervisor's auto_shutdown to be "
+                       "\"any_significant\" or \"all_significant\"");
     return check_own_selector(x, c, parent);
 }
 
@@ -395,7 +396,7 @@ static int max_restarts(struct fields *x, struct read *r, void *target)
 {
     static const struct field number = {.type = FIELD_COUNT,
                                         .most = INTENSITY_MAX,
-                                        .expected = "a whole number from 0 to 1000000 or \"infinity\""};
+                                        .expected = "an integer from 0 to 1000000 or \"infinity\""};
     uint64_t n = INTENSITY_UNLIMITED;
     int err = fields_is_infinity(r) ? OK : fields_value(x, r, &number, &n);
     *(uint32_t *)target = (uint32_t)n;
@@ -413,7 +414,7 @@ static int supervisor_name(struct fields *x, struct read *r, void *target)
         return OK;
     }
     if (err == OK && strcmp(*kept, given) != 0)
-        err = fields_fail(x, ERR_SPEC, "name and global are synonyms, but have different values");
+        err = fields_fail(x, ERR_SPEC, "name and global are synonyms and must not have different values");
     mem_free(given);
     return err;
 }
@@ -440,21 +441,21 @@ static int read_ensure_field(struct fields *x, struct read *r, const struct sup_
 {
     if (s->role == ROLE_PLAIN)
         return fields_fail(x, ERR_SPEC,
-                           "this field needs supervisor.ensure, and belongs in the outermost spec");
+                           "this field is valid only in the outermost spec passed to supervisor.ensure");
     return fields_value(x, r, f, value);
 }
 
 static int read_idle_timeout(struct fields *x, struct read *r, void *target)
 {
     static const struct field time = {
-        .type = FIELD_TIME, .least = 1, .expected = "milliseconds (a number above 0) or \"infinity\""};
+        .type = FIELD_TIME, .least = 1, .expected = "milliseconds (a number > 0) or \"infinity\""};
     return read_ensure_field(x, r, target, &time, &(uint64_t){0});
 }
 
 static int read_max_children(struct fields *x, struct read *r, void *target)
 {
     static const struct field count = {
-        .type = FIELD_COUNT, .least = 1, .most = 9007199254740992.0, .expected = "a whole number above 0"};
+        .type = FIELD_COUNT, .least = 1, .most = 9007199254740992.0, .expected = "a positive integer"};
     return read_ensure_field(x, r, target, &count, &(uint64_t){0});
 }
 
@@ -475,7 +476,7 @@ static const char *const auto_shutdowns[] = {"never", "any_significant", "all_si
 static const struct field intensity_fields[] = {
     {"max_restarts", FIELD_OWN, AT(max_restarts), .read = max_restarts},
     {"within_ms", FIELD_TIME, AT(within_ms), .least = 1,
-     .expected = "milliseconds (a number above 0) or \"infinity\""},
+     .expected = "milliseconds (a number > 0) or \"infinity\""},
     {"per_child", FIELD_OWN, AT(per_child), .read = read_per_child},
 };
 
@@ -507,18 +508,21 @@ static int complete_ensured(struct fields *x, struct sup_spec *s, uint32_t given
     if (has_template && !(given & GIVEN_STRATEGY))
         s->strategy = SIMPLE_ONE_FOR_ONE;
     if (s->name == NULL)
-        return fail_at(x, "name", "supervisor.ensure needs a name, which all nodes share");
+        return fail_at(x, "name", "supervisor.ensure requires a name, which must be the same on every node");
     if (!has_template && (given & (GIVEN_IDLE_TIMEOUT | GIVEN_MAX_CHILDREN)))
         return fail_at(x, given & GIVEN_IDLE_TIMEOUT ? "idle_timeout" : "max_children",
-                       "needs a child_template");
+                       "this field requires a child_template");
     if (s->rebalance && (given & GIVEN_DEFAULT_SELECTOR) && s->selector.kind != SELECT_HASH)
-        return fail_at(x, "rebalance", "needs node_selector = \"hash\"");
+        return fail_at(x, "rebalance", "this field requires node_selector = \"hash\"");
     if (s->role != ROLE_UNITS)
         return OK;
     if (strategy_scope_of(s->strategy) != SCOPE_SELF)
-        return fail_at(x, "strategy", "independent units need \"one_for_one\" or \"simple_one_for_one\"");
+        return fail_at(x, "strategy",
+                       "must be \"one_for_one\" or \"simple_one_for_one\" when supervisor.ensure runs the "
+                       "children independently");
     if (s->auto_shutdown != AUTO_NEVER)
-        return fail_at(x, "auto_shutdown", "independent units need \"never\"");
+        return fail_at(x, "auto_shutdown",
+                       "must be \"never\" when supervisor.ensure runs the children independently");
     if (!(given & GIVEN_DEFAULT_SELECTOR))
         s->selector.kind = SELECT_HASH;
     if (s->per_child == PER_CHILD_IF_DURABLE)
@@ -534,7 +538,7 @@ static int read_own_fields(struct fields *x, struct read *r, struct sup_spec *s)
         err = complete_ensured(x, s, given);
     if (err == OK && s->per_child != PER_CHILD_IF_DURABLE && strategy_scope_of(s->strategy) != SCOPE_SELF)
         err = fail_at(x, "restart_intensity.per_child",
-                      "is valid only with strategy \"one_for_one\" or \"simple_one_for_one\"");
+                      "this field is valid only with strategy \"one_for_one\" or \"simple_one_for_one\"");
     return err;
 }
 
@@ -549,7 +553,7 @@ static int add_child(struct fields *x, struct read *r, struct sup_spec *s)
     x->child_id = c->id;
     x->child_id_len = strlen(c->id);
     if (smap_get(&s->by_id, c->id, x->child_id_len) != NULL)
-        err = fields_fail(x, ERR_DUPLICATECHILD, "duplicate id");
+        err = fields_fail(x, ERR_DUPLICATECHILD, "duplicate child id");
     else if (smap_put(&s->by_id, c->id, x->child_id_len, c) != OK)
         err = fields_no_memory(x);
     x->child_id = NULL;
@@ -597,7 +601,7 @@ static int read_lists(struct fields *x, struct sup_spec *s)
     bool has_template = read_find(s->source, s->source_len, "child_template", &template);
     bool is_simple = s->strategy == SIMPLE_ONE_FOR_ONE;
     if (has_template && !is_simple)
-        return fail_at(x, "child_template", "is valid only with strategy \"simple_one_for_one\"");
+        return fail_at(x, "child_template", "this field is valid only with strategy \"simple_one_for_one\"");
     if (has_children && is_simple) {
         read_peek(&children, &head);
         if ((head.type != TERM_ARRAY && head.type != TERM_MAP) || head.as.count > 0)
@@ -605,7 +609,7 @@ static int read_lists(struct fields *x, struct sup_spec *s)
                                "simple_one_for_one takes a child_template instead of children");
     }
     if (is_simple && !has_template)
-        return fields_fail(x, ERR_NOTEMPLATE, "simple_one_for_one needs a child_template");
+        return fields_fail(x, ERR_NOTEMPLATE, "simple_one_for_one requires a child_template");
     if (!is_simple && !has_children)
         return OK;
     size_t mark = fields_enter(x, is_simple ? "child_template" : "children");

@@ -84,14 +84,14 @@ static struct sup_child *add(struct sup *s, const struct sup_entry *e)
     uint64_t token = 0;
     if (!read_find_string(e->term.data, e->term.len, "ensure", &text, &len)) {
         if (s->spec->role == ROLE_TREE_PART)
-            return refuse(s, e->requester, "ensure", "the name of the tree");
+            return refuse(s, e->requester, "ensure", "the name of the supervision tree");
         return requests_add(s, e->requester, NULL, e->term.data, e->term.len);
     }
     if (!requests_is_id(text, len))
-        return refuse(s, e->requester, "id", "a string of 1 to 255 bytes without zero bytes");
+        return refuse(s, e->requester, "id", "a string of 1 to 255 bytes with no NUL bytes");
     if (read_find(e->term.data, e->term.len, "token", &r) &&
         (read_uint(&r, &token) != OK || token == 0 || token > SUP_TOKEN_MAX))
-        return refuse(s, e->requester, "token", "a whole number above 0 and below 2^47");
+        return refuse(s, e->requester, "token", "a positive integer below 2^47");
     memcpy(id, text, len);
     id[len] = 0;
     struct sup_child *c = add_by_id(s, e, id);

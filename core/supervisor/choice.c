@@ -216,7 +216,7 @@ void choice_request(struct thread *t, struct supervisor *s, const struct msg *m)
         spec = find_spec(t, s, c, m);
     } else {
         proc_send_error(t, supervisor_pid(s), c->from, c->ref, ERR_ARGUMENT,
-                        "expected { id = a child's id, nodes = a list of node ids }");
+                        "expected { id = child id, nodes = list of node ids }");
     }
     if (!spec || !choose(t, s, c, m, sup_spec_selector(s->sup->spec, spec)))
         choice_delete(t, s, c);

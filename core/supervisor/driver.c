@@ -125,7 +125,7 @@ static void handle_naming(struct thread *t, struct supervisor *s, struct msg *m)
         }
     } else if (m->kind == MSG_CALL || m->kind == MSG_REQUEST) {
         proc_send_error(t, supervisor_pid(s), m->from, m->ref, ERR_NOSUPERVISOR,
-                        "the supervisor is starting");
+                        "the supervisor is still starting");
     }
     msg_free(m);
 }
@@ -289,8 +289,8 @@ static void refuse_level(struct thread *t, struct slot *slot, struct msg *m, con
 {
     struct field_error error = {.code = ERR_SPEC};
     int shown = path->len < 200 ? (int)path->len : 200;
-    snprintf(error.message, sizeof error.message, "more than %u nested supervisors: %.*s%s", SUP_LEVELS_MAX,
-             shown, path->s, path->len > 200 ? "..." : "");
+    snprintf(error.message, sizeof error.message, "supervisors are nested more than %u levels deep: %.*s%s",
+             SUP_LEVELS_MAX, shown, path->s, path->len > 200 ? "..." : "");
     refuse_spec(t, slot, m, &error);
 }
 

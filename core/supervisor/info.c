@@ -627,8 +627,8 @@ static void child_pauses(struct supervisor *s, const struct sup_trouble *t, cons
     if (!crash_rate_admit(&s->failed_restarts, env_now_ns(s->driver->rt->env), &over_ns))
         return;
     info_log_end(s);
-    log_warn(log_of(s), "child restarts too often and is paused", "supervisor", s->id, "child", t->child_id,
-             "pause_ms", number(t->pause_ms, TIME_INFINITY, pause), "cause", reason, NULL);
+    log_warn(log_of(s), "child is restarting too often; pausing its restarts", "supervisor", s->id, "child",
+             t->child_id, "pause_ms", number(t->pause_ms, TIME_INFINITY, pause), "cause", reason, NULL);
 }
 
 void info_log_trouble(struct supervisor *s, const struct sup_trouble *t)
@@ -645,7 +645,7 @@ void info_log_trouble(struct supervisor *s, const struct sup_trouble *t)
         return;
     }
     info_log_end(s);
-    log_error(log_of(s), "supervisor gives up", "supervisor", s->id, "reason", "max_restarts_exceeded",
+    log_error(log_of(s), "supervisor is giving up", "supervisor", s->id, "reason", "max_restarts_exceeded",
               "max_restarts", number(spec->max_restarts, INTENSITY_UNLIMITED, most), "within_ms",
               number(spec->within_ms, TIME_INFINITY, within), "child", t->child_id, "cause", reason, NULL);
 }
@@ -654,8 +654,8 @@ void info_log_event(struct supervisor *s, const struct sup_event *e)
 {
     const char *child = e->child_id ? e->child_id : "", *reason = e->reason ? e->reason : "";
     if (e->type == EVENT_CHILD_PENDING)
-        log_warn(log_of(s), "a child is pending", "supervisor", s->id, "child", child, "cause", reason,
-                 "nodes", e->nodes ? e->nodes : "", NULL);
+        log_warn(log_of(s), "child is waiting for a node to run on", "supervisor", s->id, "child", child,
+                 "cause", reason, "nodes", e->nodes ? e->nodes : "", NULL);
     else
         log_debug(log_of(s), events[e->type].name, "supervisor", s->id, "child", child, "reason", reason,
                   NULL);
@@ -666,7 +666,7 @@ void info_log_kill(struct supervisor *s, const struct sup_stop_action *a)
     const struct sup_child *c = children_by_pid(s->sup, a->pid);
     char text[PID_TEXT_MAX], allowed[24];
     pid_format(&s->driver->rt->nodes, a->pid, text);
-    log_warn(log_of(s), "child did not end within its shutdown_timeout and was killed", "supervisor", s->id,
+    log_warn(log_of(s), "child did not exit within its shutdown_timeout and was killed", "supervisor", s->id,
              "child", a->child_id, "process", text, "shutdown_timeout",
              c ? number(c->spec->shutdown_ms, TIME_INFINITY, allowed) : "", NULL);
 }

@@ -112,7 +112,7 @@ static void refuse_to_wait(struct thread *t, struct supervisor *s, struct pid to
 {
     char why[FIELD_MAX_NAME + 160];
     snprintf(why, sizeof why,
-             "deadlock: the supervisor %s cannot reply while it waits for this process to start or stop",
+             "deadlock: supervisor %s cannot reply because it is waiting for this process to start or stop",
              s->id);
     proc_send_error(t, supervisor_pid(s), to, ref, ERR_CANNOTWAIT, why);
 }
@@ -262,7 +262,7 @@ static void act(struct thread *t, struct supervisor *s)
         return;
     const char *broken = sup_check(s->sup);
     if (broken)
-        die("supervisor %s: broken invariant: %s", s->id, broken);
+        die("supervisor %s: invariant failed: %s", s->id, broken);
 }
 
 void supervisor_begin(struct thread *t, struct supervisor *s)
@@ -386,8 +386,7 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
     }
     if ((!ends_child(m) && m->code != REQ_RESTART_CHILD) || !id_of(m, &id, &len)) {
         proc_send_error(t, supervisor_pid(s), m->from, m->ref, ERR_ARGUMENT,
-                        id ? "a supervisor does not support this request"
-                           : "the child's id must be a string");
+                        id ? "a supervisor does not support this request" : "the child id must be a string");
         return;
     }
     if (ends_child(m)) {

@@ -208,7 +208,7 @@ void starts_start(struct thread *t, struct supervisor *s, const struct sup_start
     bool stays = err == ERR_ARGUMENT && start->spec->own_worker;
     if (err)
         fail_unsent(t, s, start->token, err,
-                    stays ? "own_worker: a behaviour table cannot move to another worker" : NULL);
+                    stays ? "own_worker: a behaviour table cannot be moved to another worker" : NULL);
     sup_sent(s->sup, start->token, starter);
 }
 
@@ -338,7 +338,7 @@ bool starts_read_selection(const struct msg *m, char text[STARTS_SELECTION_MAX])
         snprintf(text, STARTS_SELECTION_MAX, "the selector returned nil");
     } else if (read_string(&r, &id, &len) || len >= NODE_ID_MAX) {
         term_print(m->data, m->len, got, sizeof got);
-        snprintf(text, STARTS_SELECTION_MAX, "the selector returned %s, not the id of a node", got);
+        snprintf(text, STARTS_SELECTION_MAX, "the selector must return a node id, got %s", got);
     } else {
         snprintf(text, STARTS_SELECTION_MAX, "%.*s", (int)len, id);
         return true;

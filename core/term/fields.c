@@ -127,7 +127,7 @@ int fields_wrong(struct fields *x, const struct read *r, const char *expected)
     struct read copy = *r;
     const uint8_t *data;
     size_t len;
-    char got[96] = "malformed bytes";
+    char got[96] = "malformed data";
     if (read_skip(&copy, &data, &len) == OK)
         term_print(data, len, got, sizeof got);
     return fields_fail(x, x->code, "expected %s, got %s", expected, got);
@@ -210,7 +210,7 @@ static int copy_term(struct fields *x, struct read *r, struct term_copy *out)
     const uint8_t *data;
     size_t len;
     if (read_skip(r, &data, &len))
-        return fields_fail(x, ERR_FORMAT, "malformed bytes");
+        return fields_fail(x, ERR_FORMAT, "malformed data");
     mem_free(out->data);
     out->data = (uint8_t *)mem_strndup((const char *)data, len);
     out->len = len;
@@ -223,7 +223,7 @@ static int read_name(struct fields *x, struct read *r, const struct field *f, ch
     size_t len;
     struct read copy = *r;
     if (read_string(&copy, &s, &len) != OK || len == 0 || len > FIELD_MAX_NAME || memchr(s, 0, len) != NULL)
-        return fields_wrong(x, r, "a string of 1 to 255 bytes without zero bytes");
+        return fields_wrong(x, r, "a string of 1 to 255 bytes with no NUL bytes");
     if (f->type == FIELD_REGISTERED && s[0] == '<')
         return fields_wrong(x, r, "a name that does not begin with \"<\"");
     ASSERT(*out == NULL);
@@ -284,7 +284,7 @@ static int read_count(struct fields *x, struct read *r, const struct field *f, u
     uint64_t v;
     if (read_uint(&copy, &v) != OK || (double)v < f->least || (double)v > f->most) {
         char range[96];
-        snprintf(range, sizeof range, "a whole number from %.0f to %.0f", f->least, f->most);
+        snprintf(range, sizeof range, "an integer from %.0f to %.0f", f->least, f->most);
         return fields_wrong(x, r, f->expected ? f->expected : range);
     }
     *out = v;
@@ -384,7 +384,7 @@ static int read_entry(struct fields *x, struct read *r, const struct field *list
     int err;
     *end = true;
     if (read_string(r, &key, &len) != OK)
-        return fields_wrong(x, r, "a string as key");
+        return fields_wrong(x, r, "a string key");
     struct read value = *r;
     const struct field *f = find(list, count, key, len);
     size_t mark = f ? enter(x, key, len) : strlen(x->path);

@@ -33,12 +33,12 @@ struct reader {
 
 static void parse_value(struct reader *r);
 
-static void fail(struct reader *r, int err, const char *expected)
+static void fail(struct reader *r, int err, const char *why)
 {
     if (r->err)
         return;
     r->err = err;
-    r->why = expected;
+    r->why = why;
 }
 
 static char peek(const struct reader *r)
@@ -78,7 +78,7 @@ static bool skip_digits(struct reader *r)
     while (is_digit(peek(r)))
         r->at++;
     if (r->at == from)
-        fail(r, ERR_FORMAT, "a digit");
+        fail(r, ERR_FORMAT, "expected a digit");
     return r->at > from;
 }
 
@@ -117,7 +117,7 @@ static void parse_double(struct reader *r, const char *from, size_t len)
     }
     char *text = len <= NUMBER_TEXT ? small : mem_alloc(len + 1);
     if (!text) {
-        fail(r, ERR_NOMEM, "memory for a number");
+        fail(r, ERR_NOMEM, "out of memory");
         return;
     }
     memcpy(text, from, len);
@@ -137,7 +137,7 @@ static void parse_number(struct reader *r)
     size_t count = (size_t)(r->at - digits);
     if (*digits == '0' && count > 1) {
         r->at = digits + 1;
-        fail(r, ERR_FORMAT, "no digit after a leading zero");
+        fail(r, ERR_FORMAT, "a number must not have a leading zero");
         return;
     }
     bool whole = true;
@@ -171,7 +171,7 @@ static unsigned read_hex(struct reader *r)
     for (int i = 0; i < 4; i++, r->at++) {
         char c = (char)(peek(r) | 32);
         if (!is_digit(peek(r)) && (c < 'a' || c > 'f')) {
-            fail(r, ERR_FORMAT, "a hexadecimal digit");
+            fail(r, ERR_FORMAT, "expected a hexadecimal digit");
             return 0;
         }
         v = v << 4 | (unsigned)(is_digit(peek(r)) ? c - '0' : c - 'a' + 10);
@@ -212,7 +212,7 @@ static void read_escape(struct reader *r)
     char c = peek(r);
     const char *known = c ? strchr(from, c) : NULL;
     if (c != 'u' && !known) {
-        fail(r, ERR_FORMAT, "an escape");
+        fail(r, ERR_FORMAT, "invalid escape sequence");
         return;
     }
     r->at++;
@@ -241,7 +241,7 @@ static void read_escaped(struct reader *r, const char *from)
 {
     buf_clear(&r->text);
     if (buf_reserve(&r->text, (size_t)(r->end - from))) {
-        fail(r, ERR_NOMEM, "less text");
+        fail(r, ERR_NOMEM, "out of memory");
         return;
     }
     r->at = from;
@@ -252,7 +252,7 @@ static void read_escaped(struct reader *r, const char *from)
         if (skip_char(r, '\\'))
             read_escape(r);
         else if (peek(r) != '"')
-            fail(r, ERR_FORMAT, "the end of a string, or an escape for this character,");
+            fail(r, ERR_FORMAT, "unterminated string or unescaped control character");
     }
     r->at += !r->err;
     build_string(r->out, (const char *)r->text.data, r->text.len);
@@ -320,7 +320,7 @@ static bool goes_on(struct reader *r, char end)
     if (peek(r) == end)
         r->at++;
     else
-        fail(r, ERR_FORMAT, end == ']' ? "',' or ']'" : "',' or '}'");
+        fail(r, ERR_FORMAT, end == ']' ? "expected ',' or ']'" : "expected ',' or '}'");
     return false;
 }
 
@@ -328,7 +328,7 @@ static void parse_key(struct reader *r)
 {
     skip_space(r);
     if (peek(r) != '"') {
-        fail(r, ERR_FORMAT, "a key in quotes");
+        fail(r, ERR_FORMAT, "expected a quoted key");
         return;
     }
     parse_text(r);
@@ -369,7 +369,7 @@ static void parse_value(struct reader *r)
     char c = peek(r);
     if (c == '{' || c == '[') {
         if (++r->depth > MAX_LEVELS)
-            fail(r, ERR_TOODEEP, "at most 60 levels");
+            fail(r, ERR_TOODEEP, "nested more than 60 levels deep");
         else
             parse_elements(r, c == '{');
         r->depth--;
@@ -384,7 +384,7 @@ static void parse_value(struct reader *r)
     } else if (skip_word(r, "null")) {
         build_ext(r->out, EXT_NULL, NULL, 0);
     } else {
-        fail(r, ERR_FORMAT, "a value");
+        fail(r, ERR_FORMAT, "expected a value");
     }
 }
 
@@ -395,7 +395,7 @@ int json_read(struct build *out, const char *text, size_t len, const char **why,
     parse_value(&r);
     skip_space(&r);
     if (!r.err && r.at != r.end)
-        fail(&r, ERR_FORMAT, "the end of the text");
+        fail(&r, ERR_FORMAT, "unexpected text after the value");
     buf_fini(&r.text);
     *why = r.why;
     *at = (size_t)(r.at - r.begin);

@@ -10,8 +10,8 @@
 #include "base/buf.h"
 #include "term/build.h"
 
-/* Parses the whole text as one JSON value and appends the value to `out`. On failure, *why describes what was
- * expected and *at is the byte offset of the error. */
+/* Parses the whole text as one JSON value and appends the value to `out`. On failure, *why describes the
+ * error and *at is the byte offset of the error. */
 int json_read(struct build *out, const char *text, size_t len, const char **why, size_t *at);
 /* Appends the JSON text of a value that has passed term_check. Pids and 64-bit integers are written as
  * strings. NaN, infinities and holes in lists are written as null. */

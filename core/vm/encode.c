@@ -138,7 +138,9 @@ static void grow(struct encoder *e, size_t more, const struct level *at)
     struct buf *b = e->out;
     pause(e);
     if (b->len + more > e->limit)
-        refuse_size(e, at, e->flags & ENCODE_JSON ? "larger than 64 MiB" : "larger than 16 MiB");
+        refuse_size(e, at,
+                    e->flags & ENCODE_JSON ? "the value is larger than 64 MiB"
+                                           : "the value is larger than 16 MiB");
     if (buf_reserve(b, more))
         vm_raise(e->L, ERR_NOMEM, "out of memory");
     resume(e);
@@ -268,8 +270,8 @@ static void as_text(struct encoder *e, const struct level *at)
 static void unsendable(struct encoder *e, const struct level *at)
 {
     static const char *const kinds[] = {
-        [LUA_TLIGHTUSERDATA] = "userdata", [LUA_TUSERDATA] = "userdata", [LUA_TFUNCTION] = "a function",
-        [LUA_TTHREAD] = "a coroutine",     [TCDATA] = "this cdata",
+        [LUA_TLIGHTUSERDATA] = "userdata", [LUA_TUSERDATA] = "userdata",    [LUA_TFUNCTION] = "a function",
+        [LUA_TTHREAD] = "a coroutine",     [TCDATA] = "cdata of this type",
     };
     if (e->flags & ENCODE_LOSSY)
         as_text(e, at);
@@ -334,7 +336,8 @@ static void key(struct encoder *e, tvalue k, const struct level *here)
         as_text(e, here);
         lua_pop(e->L, 1);
     } else {
-        refuse(e, here, type == T_TABLE ? "a table cannot be a key" : "this key cannot be sent");
+        refuse(e, here,
+               type == T_TABLE ? "a table cannot be used as a key" : "a key of this type cannot be sent");
     }
 }
 
@@ -379,7 +382,8 @@ static void table(struct encoder *e, tvalue v, const struct level *at)
         return;
     }
     if (e->depth++ >= TERM_MAX_DEPTH)
-        refuse_size(e, find_level(at, here.table) ? &here : at, "nested deeper than 64 levels");
+        refuse_size(e, find_level(at, here.table) ? &here : at,
+                    "the value is nested more than 64 levels deep");
     struct tab_size size = tab_measure(here.table);
     room(e, MAX_HEAD, at);
     if (size.entries == 0 && vm_is_list(e->vm, here.table))

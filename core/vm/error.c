@@ -100,6 +100,6 @@ struct proc *vm_self(lua_State *L)
 {
     struct proc *p = vm_state(L)->current;
     if (!p)
-        vm_raise(L, ERR_NOPROC, "not called from a process");
+        vm_raise(L, ERR_NOPROC, "this function must be called from a process");
     return p;
 }

@@ -178,7 +178,7 @@ int eval_file(const char *path, enum eval_kind *kind, struct buf *out, struct bu
     buf_init(&text);
     int err = read_file(path, &text);
     if (err)
-        buf_printf(message, "%s: cannot be read", path);
+        buf_printf(message, "%s: cannot read the file", path);
     else
         err = evaluate(path, (const char *)text.data, text.len, kind, out, message);
     buf_fini(&text);
@@ -217,9 +217,9 @@ static void offer_modules(lua_State *L)
 static void push_value(lua_State *L, struct read *r)
 {
     struct value v;
-    luaL_checkstack(L, 4, "a value");
+    luaL_checkstack(L, 4, "value nested too deeply");
     if (read_next(r, &v) != OK)
-        luaL_error(L, "malformed bytes");
+        luaL_error(L, "malformed data");
     if (v.type == TERM_STRING) {
         lua_pushlstring(L, v.as.str.bytes, v.as.str.len);
     } else if (v.type == TERM_INT || v.type == TERM_INT64 || v.type == TERM_UINT64) {

@@ -96,7 +96,7 @@ bool vm_function_push(lua_State *L, const uint8_t *bytes, size_t len)
 
 static int stand_in(lua_State *L)
 {
-    return vm_raise(L, ERR_ARGUMENT, "a behaviour table is not called");
+    return vm_raise(L, ERR_ARGUMENT, "a behaviour table cannot be called");
 }
 
 int function_for_table(lua_State *L)

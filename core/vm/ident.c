@@ -167,7 +167,8 @@ bool vm_check_dest(lua_State *L, int idx, const char *argument, struct pid *pid)
     const char *s = lua_tolstring(L, idx, &len);
     if (len > 2 && s[0] == '<' && s[1] == '@')
         vm_raise_argument(L, argument,
-                          "a pid or a registered name (dozor.whereis gives the pid of an address)", idx);
+                          "a pid or a registered name (use dozor.whereis to resolve an address to a pid)",
+                          idx);
     if (len == 0 || s[0] == '<' || len > NAME_BYTES_MAX)
         vm_raise_argument(L, argument, "a pid or a registered name", idx);
     *pid = rt_whereis(vm_rt(L), s, len);
@@ -186,7 +187,7 @@ bool vm_check_named(lua_State *L, int idx, const char *argument, struct named *n
     n->name = lua_tolstring(L, -2, &n->name_len);
     n->node = lua_tolstring(L, -1, &n->node_len);
     if (node_id_parse(n->node, n->node_len, NULL, NULL, NULL, &why))
-        vm_raise(L, ERR_NODEID, "%s is not a node id: %s", n->node, why);
+        vm_raise(L, ERR_NODEID, "%s is not a valid node id: %s", n->node, why);
     return true;
 }
 

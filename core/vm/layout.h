@@ -13,7 +13,7 @@
 #include <stdint.h>
 #include <string.h>
 
-static_assert(LJ_GC64, "a LuaJIT without GC64 keeps its values in another form");
+static_assert(LJ_GC64, "LuaJIT must be built with GC64; other builds use a different value layout");
 
 /* The bits of a TValue: either a double, or a 17-bit type tag followed by a 47-bit address. */
 typedef uint64_t tvalue;

@@ -90,7 +90,7 @@ static int behavior_changed(lua_State *L)
     const char *name = check_text(L, 1, "name", &len);
     int err = behaviors_read_again(behaviors(L), name, len, &source, &source_len);
     if (err)
-        return vm_raise(L, err, "%s: its file cannot be read", name);
+        return vm_raise(L, err, "cannot read the file of behaviour %s", name);
     if (!source)
         return 0;
     struct buf *copy = encode_scratch(vm_state(L)); /* pushing it may raise */
@@ -221,7 +221,7 @@ static int load_native(lua_State *L)
     struct vm_shared *shared = vm_shared_of(L);
     const char *path = check_text(L, 1, "path", &len);
     if (!shared->load_native)
-        return vm_raise(L, ERR_CONFIG, "this host does not load native extensions");
+        return vm_raise(L, ERR_CONFIG, "this host does not support native extensions");
     int err = shared->load_native(shared->ctx, path, &why);
     return err ? vm_raise(L, err, "%s: %s", path, why ? why : err_text(err)) : 0;
 }

@@ -29,7 +29,7 @@ static int unpack(lua_State *L)
     size_t len;
     const char *bytes = luaL_checklstring(L, 1, &len);
     if (term_check((const uint8_t *)bytes, len, 0))
-        return vm_raise(L, ERR_FORMAT, "malformed bytes");
+        return vm_raise(L, ERR_FORMAT, "malformed data");
     decode_value(L, (const uint8_t *)bytes, len, 0);
     return 1;
 }

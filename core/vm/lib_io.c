@@ -87,7 +87,7 @@ static struct vm_io *io_of(lua_State *L)
     if (io->epoll < 0) {
         int err = errno;
         mem_free(io);
-        vm_raise(L, ERR_IO, "cannot wait for the network: %s", strerror(err));
+        vm_raise(L, ERR_IO, "cannot poll for network events: %s", strerror(err));
     }
     io->vm = vm;
     pthread_mutex_init(&io->lock, NULL);
@@ -148,13 +148,13 @@ static int io_watch(lua_State *L)
     struct waiter waiter = waiter_of(L);
     int fd = (int)luaL_checkinteger(L, 2);
     struct epoll_event event = {.events = (uint32_t)luaL_checkinteger(L, 3) | EPOLLONESHOT, .data.fd = fd};
-    luaL_argcheck(L, fd >= 0, 2, "a descriptor");
+    luaL_argcheck(L, fd >= 0, 2, "invalid file descriptor");
     reserve_waiter(L, io, (size_t)fd);
     io->waiters[fd] = waiter;
     if (epoll_ctl(io->epoll, EPOLL_CTL_MOD, fd, &event) == 0)
         return 0;
     if (epoll_ctl(io->epoll, EPOLL_CTL_ADD, fd, &event))
-        return vm_raise(L, ERR_IO, "cannot wait for descriptor %d: %s", fd, strerror(errno));
+        return vm_raise(L, ERR_IO, "cannot poll file descriptor %d: %s", fd, strerror(errno));
     return 0;
 }
 
@@ -182,7 +182,7 @@ static int push_job(lua_State *L, struct job *job, int err)
 {
     if (err) {
         mem_free(job);
-        return vm_raise(L, err, "cannot start a network request: out of memory, threads or descriptors");
+        return vm_raise(L, err, "cannot start a network request: out of memory, threads or file descriptors");
     }
     lua_pushlightuserdata(L, job);
     return 1;

@@ -23,7 +23,7 @@ static int write_text(lua_State *L)
     return 1;
 }
 
-static int complain(lua_State *L, const char *text, size_t len, size_t at, const char *expected)
+static int complain(lua_State *L, const char *text, size_t len, size_t at, const char *why)
 {
     int line = 1;
     size_t from = 0;
@@ -33,8 +33,8 @@ static int complain(lua_State *L, const char *text, size_t len, size_t at, const
             from = i + 1;
         }
     }
-    return vm_raise(L, ERR_ARGUMENT, "not JSON: %s expected at line %d, column %d%s", expected, line,
-                    (int)(at - from) + 1, at == len ? ", where the text ends" : "");
+    return vm_raise(L, ERR_ARGUMENT, "invalid JSON at line %d, column %d%s: %s", line, (int)(at - from) + 1,
+                    at == len ? " (end of input)" : "", why);
 }
 
 static int read_text(lua_State *L)

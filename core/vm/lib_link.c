@@ -119,7 +119,7 @@ static int demonitor(lua_State *L)
     struct ref ref;
     struct proc *p = vm_self(L);
     if (!vm_to_ref(L, 1, &ref))
-        return vm_raise_argument(L, "ref", "the ref of a monitor", 1);
+        return vm_raise_argument(L, "ref", "a monitor reference", 1);
     bool mine = pid_eq(ref.owner, p->pid);
     if (mine)
         forget_seen(p);

@@ -178,8 +178,10 @@ static int cast(lua_State *L)
 static int raise_noproc(lua_State *L, int idx)
 {
     lua_pushvalue(L, idx);
-    vm_push_error(L, ERR_NOPROC, "no process is registered as %s",
-                  lua_istable(L, idx) ? "that" : lua_tostring(L, idx));
+    if (lua_istable(L, idx))
+        vm_push_error(L, ERR_NOPROC, "no process is registered under the given name");
+    else
+        vm_push_error(L, ERR_NOPROC, "no process is registered as %s", lua_tostring(L, idx));
     lua_insert(L, -2);
     lua_setfield(L, -2, "dest");
     return lua_error(L);
@@ -287,7 +289,7 @@ static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const st
     }
     if (!named && pid_eq(to, vm->current->pid)) { /* it waits, so it could never answer */
         msg_free(m);
-        return vm_raise_argument(L, "dest", "another process", 1);
+        return vm_raise_argument(L, "dest", "a process other than the caller", 1);
     }
     m->to = to;
     m->flags |= flags;
@@ -371,7 +373,7 @@ static int send_reply(lua_State *L, bool failed)
     struct proc *self = vm_self(L);
     struct ref from;
     if (!vm_to_ref(L, 1, &from))
-        return vm_raise_argument(L, "from", "the `from` of a call", 1);
+        return vm_raise_argument(L, "from", "the `from` value of a call", 1);
     struct msg *m = encode_message(L, vm->thread, 2, "reply", 0, MSG_REPLY);
     m->to = from.owner;
     m->from = self->pid;
@@ -421,9 +423,9 @@ static const struct {
     REQUEST(COUNT_CHILDREN, "supervisor.count_children"),
     REQUEST(STATS, "supervisor.stats"),
     REQUEST(IS_SUPERVISOR, "supervisor.is_running"),
-    REQUEST(RETRY_PENDING, "a retry of pending children"),
+    REQUEST(RETRY_PENDING, "retrying pending children"),
     REQUEST(STOP_CHILD, "supervisor.stop_child"),
-    REQUEST(SELECT_NODE, "a node selection"),
+    REQUEST(SELECT_NODE, "selecting a node"),
     REQUEST(PIN_CHILD, "request"),
     REQUEST(STAYS_STOPPED, "request"),
     REQUEST(CLUSTER_START, "cluster.start"),

@@ -14,7 +14,7 @@ static const char *check_name_as(lua_State *L, int idx, const char *argument, si
         vm_raise_argument(L, argument, "a string", idx);
     const char *name = lua_tolstring(L, idx, len);
     if (*len == 0 || *len > NAME_BYTES_MAX || name[0] == '<')
-        vm_raise_argument(L, argument, "1 to 255 bytes, not starting with \"<\"", idx);
+        vm_raise_argument(L, argument, "a string of 1 to 255 bytes that does not start with \"<\"", idx);
     return name;
 }
 
@@ -34,12 +34,14 @@ static int register_(lua_State *L)
     if (!lua_isnoneornil(L, 2) && !vm_to_pid(L, 2, &pid))
         return vm_raise_argument(L, "pid", "a pid", 2);
     if (!nodes_is_self(&rt->nodes, pid.node))
-        return vm_raise_argument(L, "pid", "a pid of this node", 2);
+        return vm_raise_argument(L, "pid", "a pid on this node", 2);
     int err = names_register(&rt->names, &rt->table, name, len, pid, &owner);
     if (!err)
         return 0;
-    vm_push_error(
-        L, err, err == ERR_NAMETAKEN ? "the name %s is taken" : "cannot register %s: no such process", name);
+    vm_push_error(L, err,
+                  err == ERR_NAMETAKEN ? "the name %s is already registered"
+                                       : "cannot register %s: no such process",
+                  name);
     lua_pushvalue(L, 1);
     lua_setfield(L, -2, "name");
     vm_push_pid(L, owner);

@@ -68,7 +68,7 @@ static ssize_t write_some(struct printer *p, const char *text, size_t len)
 static void log_lost(struct printer *p, const struct log *log, const char *why)
 {
     if (!atomic_exchange_explicit(&p->failing, true, memory_order_relaxed))
-        log_warn(log, "output of print was dropped", "why", why, NULL);
+        log_warn(log, "print output was dropped", "why", why, NULL);
 }
 
 /* print(text, at, can_wait) -> how much of the text is written; less than all of it while the reader pauses.
@@ -104,7 +104,7 @@ static int print(lua_State *L)
         atomic_store_explicit(&p->failing, false, memory_order_relaxed);
     else if (!waits)
         log_lost(p, rt->log,
-                 n < 0 ? strerror((int)-n) : "the reader is not reading, and the caller cannot wait here");
+                 n < 0 ? strerror((int)-n) : "the output is not being read, and the caller cannot wait here");
     lua_pushinteger(L, (lua_Integer)(waits ? at : len));
     return 1;
 }

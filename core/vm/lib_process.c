@@ -69,7 +69,7 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
         const struct sched *sched = vm->thread->sched ? worker_of_thread(vm->thread)->sched : NULL;
         if (!sched || worker < THREAD_WORKER ||
             worker >= atomic_load_explicit(&sched->count, memory_order_acquire))
-            vm_raise_argument(L, "worker", "the number of a worker", ARG_NODE);
+            vm_raise_argument(L, "worker", "a valid worker number", ARG_NODE);
         return (uint32_t)worker;
     }
     bool internal = s->what == SPAWN_BEHAVIOR && s->name.s[0] == '@'; /* every Lua state has these */
@@ -82,10 +82,11 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
                     : vm->shared->sched ? sched_add_worker(vm->shared->sched, s->flags & SPAWN_HIDDEN)
                                         : ERR_SIMULATION;
         if (added == ERR_TOOLARGE)
-            vm_raise(L, added, "own_worker: all %d threads of this host are in use", (int)THREADS_USER);
+            vm_raise(L, added, "own_worker: all %d worker threads on this host are in use",
+                     (int)THREADS_USER);
         if (added < 0)
             vm_raise(L, added, "own_worker: %s",
-                     home ? "a behaviour table cannot move to another worker" : err_text(added));
+                     home ? "a behaviour table cannot be moved to another worker" : err_text(added));
         return (uint32_t)added;
     }
     return home ? home : rt->ports.choose_thread(rt->ports.ctx, vm->thread);
@@ -109,7 +110,7 @@ static int spawn_remote(lua_State *L, struct vm *vm, struct msg **take, uint64_t
     vm_wait_abandon(L);
     msg_free(*take);
     *take = NULL;
-    return vm_raise(L, err, "spawn on %s: %s", node, err_text(err));
+    return vm_raise(L, err, "cannot spawn on %s: %s", node, err_text(err));
 }
 
 /* The asker's side of link and monitor, before the process can have done anything. */
@@ -301,7 +302,7 @@ static int spawn_result(lua_State *L)
             return push_late(L, vm, p, slot);
         wait_result(L); /* raises unless a pid came */
         if (!vm_to_pid(L, -1, &pid))
-            return vm_raise(L, ERR_FORMAT, "a spawn was answered without a pid");
+            return vm_raise(L, ERR_FORMAT, "the reply to a spawn request contains no pid");
         if (!pid_eq(pid, slot)) {
             drop_early(p, slot, monitor);
             link_late(L, vm, pid, flags, &monitor);

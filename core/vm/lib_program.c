@@ -37,7 +37,7 @@ static int raise(lua_State *L, int err, const struct buf *value)
     else if (known)
         lua_pushstring(L, err_text(err));
     else
-        lua_pushfstring(L, "a C function returned %d", err);
+        lua_pushfstring(L, "a C function failed with return code %d", err);
     if (known)
         return vm_raise(L, err, "%s", lua_tostring(L, -1));
     return luaL_error(L, "%s", lua_tostring(L, -1));
@@ -73,7 +73,7 @@ static int find_module(lua_State *L)
     const char *name = luaL_checklstring(L, 1, &len);
     struct vm_shared *shared = vm_shared_of(L);
     if (!shared->find_module || !shared->find_module(shared->ctx, name, len, &module)) {
-        lua_pushfstring(L, "\n\tno module '%s' of the program", name);
+        lua_pushfstring(L, "\n\tno module '%s' in the host program", name);
         return 1;
     }
     if (module.open) {

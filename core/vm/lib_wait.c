@@ -24,9 +24,9 @@ void vm_check_wait(lua_State *L, const char *call)
     withheld_let_go(L, vm);
     if (wait_allowed(L, vm))
         return;
-    vm_push_error(L, ERR_CANNOTWAIT, "%s has to wait, but cannot wait here%s", call,
-                  vm->current ? " (inside a sort, gsub, finaliser or luv callback)"
-                              : ": not called from a process");
+    vm_push_error(L, ERR_CANNOTWAIT, "%s needs to wait, but %s", call,
+                  vm->current ? "cannot do so inside a sort, gsub, finaliser or luv callback"
+                              : "was not called from a process");
     lua_pushstring(L, call);
     lua_setfield(L, -2, "call");
     lua_error(L);

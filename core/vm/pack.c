@@ -93,7 +93,7 @@ uintptr_t pack_top_address(void)
 
 bool pack_open(struct pack *h, struct slab_pool *pool, bool simulated, uintptr_t top_address)
 {
-    static_assert(sizeof(PRNGState) == sizeof h->random, "LuaJIT's source of chance has grown");
+    static_assert(sizeof(PRNGState) == sizeof h->random, "the size of LuaJIT's PRNG state has changed");
     PRNGState *random = (void *)h->random;
     bool room = true;
     h->max = simulated || top_address >> LUA_ADDRESS_BITS ? 0 : PACK_MAX;

@@ -197,7 +197,7 @@ void report_lost_state(struct vm *vm, struct co *co, const char *type)
     h->warned = true;
     log_warn(
         vm->shared->rt->log,
-        "a handler replaced its table state with a value that is not a table; did it return an extra value?",
+        "a handler replaced its state table with a non-table value; did the handler return an extra value?",
         "behavior", name_of(h), "in", phase_name(co->phase), "returned", type, NULL);
 }
 

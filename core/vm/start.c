@@ -117,7 +117,7 @@ static int resolve_table(lua_State *L, struct vm *vm, struct co *co, const struc
 {
     const uint8_t *bytes;
     if (!function_bytes(s, &bytes) || !vm_function_push(L, bytes, VM_FUNCTION_BYTES))
-        return vm_raise(L, ERR_NOBEHAVIOR, "the behaviour table belongs to another Lua state");
+        return vm_raise(L, ERR_NOBEHAVIOR, "the behaviour table belongs to a different Lua state");
     uint32_t number = function_parse(bytes).number;
     struct handlers *h = handlers_numbered(vm, s, number);
     if (h) {
@@ -151,7 +151,7 @@ static int resolve(lua_State *L, struct vm *vm, struct co *co, const struct spaw
 static int name_taken(lua_State *L, const struct str *name, struct pid owner)
 {
     lua_pushlstring(L, name->s, name->len);
-    vm_push_error(L, ERR_NAMETAKEN, "the name %s is taken", lua_tostring(L, -1));
+    vm_push_error(L, ERR_NAMETAKEN, "the name %s is already registered", lua_tostring(L, -1));
     lua_insert(L, -2);
     lua_setfield(L, -2, "name");
     vm_push_pid(L, owner);
@@ -190,7 +190,7 @@ static void push_function(lua_State *L, struct vm *vm, struct co *co, const stru
         lua_pushnil(L);
     }
     if (!lua_isfunction(L, -1))
-        vm_raise(L, ERR_NOBEHAVIOR, "the function belongs to another Lua state");
+        vm_raise(L, ERR_NOBEHAVIOR, "the function belongs to a different Lua state");
     if (s->function)
         function_spawned(L, co->proc->pid);
 }
@@ -225,7 +225,7 @@ static int prepare(lua_State *L)
     struct spawn s;
     ASSERT(co && co->phase == PHASE_PREPARE);
     if (!unpack(vm, co->proc, &s))
-        return vm_raise(L, ERR_FORMAT, "malformed spawn");
+        return vm_raise(L, ERR_FORMAT, "malformed spawn request");
     if (co->stage == STAGE_RELEASE) {
         co->stage = STAGE_RESOLVE;
         if (release_due(vm, &s))
@@ -315,15 +315,15 @@ void start_check_request(lua_State *L, struct pid to, uint16_t code)
     bool changes = ends || code == REQ_START_CHILD || code == REQ_RESTART_CHILD;
     if (changes && answers_child_of(vm, to) && !driver_is_part(vm->shared->rt, to))
         vm_raise(L, ERR_CANNOTWAIT,
-                 "deadlock: the supervisor cannot reply while it starts or stops a child that waits for this "
-                 "process");
+                 "deadlock: the supervisor cannot reply because it is starting or stopping a child that is "
+                 "waiting for this process");
     if (!changes || !p || (p->flags & PROC_STARTED) || !pid_eq(p->parent, to) ||
         nodes_is_self(&vm->shared->rt->nodes, to.node) || !unpack(vm, p, &s))
         return;
     const char *id = ends ? lua_tolstring(L, 3, &len) : NULL;
     if (!id || len != s.child_id.len || memcmp(id, s.child_id.s, len) != 0)
         vm_raise(L, ERR_CANNOTWAIT,
-                 "deadlock: the supervisor cannot reply while it waits for this process to start");
+                 "deadlock: the supervisor cannot reply because it is waiting for this process to start");
 }
 
 /* --- the answers --- */
@@ -357,14 +357,14 @@ void start_init_returned(lua_State *L, struct vm *vm, struct co *co)
 static const char *refuses(struct rt *rt, struct pid function, struct pid parent, struct pid pid)
 {
     if (!nodes_is_self(&rt->nodes, pid.node))
-        return "a process of another node";
+        return "which is running on another node";
     if (pid_eq(pid, function))
-        return "its own process, which is about to exit";
+        return "which is the start function's own process and is about to exit";
     switch (driver_adopt(rt, pid, parent)) {
     case ADOPTED:
         return NULL;
     case ADOPT_ABOVE:
-        return "the child's own supervisor or one above it";
+        return "which is the child's own supervisor or one of its ancestors";
     case ADOPT_TAKEN:
         break;
     }
@@ -455,7 +455,7 @@ static void answer_init_failed(struct vm *vm, struct proc *p, const struct msg *
     size_t len;
     term_error_text(reason->data, reason->len, text, sizeof text);
     const char *how =
-        read_find_string(reason->data, reason->len, "traceback", &at, &len) ? "raised" : "ended";
+        read_find_string(reason->data, reason->len, "traceback", &at, &len) ? "raised an error" : "exited";
     snprintf(message, sizeof message, "init %s: %s", how, text);
     buf_init(&buf);
     build_init(&b, &buf);
@@ -502,7 +502,7 @@ static int start_args(lua_State *L)
     struct co *co = vm->running;
     struct spawn s;
     if (!co || co->phase != PHASE_PREPARE || !unpack(vm, co->proc, &s))
-        return vm_raise(L, ERR_ARGUMENT, "not in a first turn");
+        return vm_raise(L, ERR_ARGUMENT, "this function can be called only while a process is starting");
     co->phase = PHASE_START;
     return decode_args(L, s.args, s.args && lua_toboolean(L, 1) ? s.args_len : 0, ENCODE_FUNCTIONS);
 }
@@ -537,7 +537,7 @@ static int start_other(lua_State *L)
     vm_check_wait(L, "spawn");
     uint32_t thread = (uint32_t)lua_tonumber(L, 1);
     if (!unpack(vm, co->proc, &s))
-        return vm_raise(L, ERR_ARGUMENT, "not in a first turn");
+        return vm_raise(L, ERR_ARGUMENT, "this function can be called only while a process is starting");
     if (lua_istable(L, 2)) {
         spec = encode_message(L, vm->thread, 2, "spec", ENCODE_FUNCTIONS, MSG_SEND);
         s.what = SPAWN_SUPERVISOR;

@@ -37,8 +37,8 @@ bool vm_check_compiler(lua_State *L)
     return false;
 }
 
-static const char other_lua[] =
-    "cannot load C modules: the program links a second Lua besides dozor's LuaJIT, and they would bind to it";
+static const char other_lua[] = "cannot load C modules: the program links another Lua library besides "
+                                "dozor's LuaJIT, and C modules would bind to that library";
 
 /* A loader of `require`. Its text is part of the error if no loader finds the module. */
 static int find_no_module(lua_State *L)

@@ -191,7 +191,7 @@ static void returned(lua_State *L, struct vm *vm, struct co *co)
         end_normally(vm, co);
         break;
     default:
-        ASSERT(!"a turn that cannot return");
+        ASSERT(!"a process cannot return in this phase");
     }
     struct msg *msg = co->msg;
     co->msg = NULL;
@@ -396,7 +396,7 @@ int turn_next(lua_State *L)
     struct vm *vm = vm_state(L);
     struct co *co = vm->running;
     if (!co || co->L != L)
-        return luaL_error(L, "only dozor runs this function");
+        return luaL_error(L, "this function is internal to dozor and cannot be called directly");
     INSIDE(&worker_of_thread(vm->thread)->section);
     if (co->phase == PHASE_END)
         return push_terminate(L, vm, co);

@@ -75,7 +75,7 @@ static int search_embedded(lua_State *L)
     lua_settop(L, 1); /* compiled by a LuaJIT of another version */
     const struct embedded *e = strncmp(name, "behaviors/", 10) ? embedded_find(embedded_sources, name) : NULL;
     if (!e) {
-        lua_pushfstring(L, "\n\tno module '%s' inside dozor", name);
+        lua_pushfstring(L, "\n\tno module '%s' built into dozor", name);
         return 1;
     }
     lua_pushfstring(L, "=%s", e->path);
@@ -240,7 +240,8 @@ static int setup(lua_State *L)
         luaJIT_setmode(L, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
     if (!vm_check_compiler(L) && vm->generation == 1)
         log_warn(vm->shared->rt->log,
-                 "this system does not allow JIT compilation; Lua runs in the slower interpreter", NULL);
+                 "this system does not allow JIT compilation; falling back to the slower Lua interpreter",
+                 NULL);
     vm_check_modules(L);
     seed(L, vm);
     reserve_references(L);
@@ -298,7 +299,8 @@ struct vm *vm_new(struct thread *t, struct vm_shared *shared)
     t->vm = vm;
     if (lua_cpcall(vm->L, setup, vm)) {
         const char *why = lua_tostring(vm->L, -1);
-        log_error(shared->rt->log, "the Lua state did not start", "error", why ? why : "(no text)", NULL);
+        log_error(shared->rt->log, "cannot initialise the Lua state", "error",
+                  why ? why : "(no error message)", NULL);
         vm_free(vm);
         return NULL;
     }

@@ -130,7 +130,7 @@ static int make_error(lua_State *L)
         lua_pushfstring(L, "%s:%d: ", ar.short_src, ar.currentline);
     else
         lua_pushliteral(L, "");
-    lua_pushliteral(L, "attempt to yield outside of a coroutine: nothing could resume this process");
+    lua_pushliteral(L, "attempt to yield from outside a coroutine (nothing would resume this process)");
     lua_concat(L, 2);
     lua_xmove(L, from, 1);
     return 0;
@@ -176,11 +176,11 @@ static int resume_process(lua_State *L)
     struct co *co = p ? p->kind_data : NULL;
     int values = lua_gettop(L) - 1;
     if (!co || co->L != lua_tothread(L, 1))
-        return refuse(L, "cannot resume a coroutine that has ended or belongs to another process");
+        return refuse(L, "cannot resume a coroutine that has finished or belongs to another process");
     if (co->wants != WANTS_VALUES || !p->wait || p->wait->woken)
         return refuse(L, "cannot resume non-suspended coroutine");
     if (values > VALUES_MAX)
-        return refuse(L, "too many values for a process");
+        return refuse(L, "too many values to resume a process with");
     lua_xmove(L, co->L, values);
     process_wake(vm->thread, p);
     lua_pushboolean(L, true);

@@ -225,7 +225,7 @@ function M.routes(routes)
     -- a wrapper may have changed the path
     local is_raw = request.raw_path and unescaped(request.raw_path) == request.path
     local node = find(root, is_raw and request.raw_path or request.path, 1, found, is_raw)
-    if not node then return M.response { status = 404, body = "Not Found" } end
+    if not node then return M.response { status = 404, body = "Not Found\n" } end
     local route = node.methods[request.method] or request.method == "HEAD" and node.methods.GET
     if not route then
       return M.response {

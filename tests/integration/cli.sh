@@ -27,7 +27,7 @@ local broken = { init = function() error("no database") end }
 dozor.supervisor.start { children = { { id = "x", behavior = broken } } }
 LUA
   run 1 "$dozor" run "$work/cause.lua"
-  expect err "cause.lua:3: child_start_failed: the child did not start"
+  expect err "cause.lua:3: child_start_failed: the child failed to start"
   expect err "cause.lua:2: no database"
   expect err "    local broken = { init"
   grep -qF "[dozor]" "$work/err.log" && fail "functions of dozor are in the traceback"
@@ -108,9 +108,9 @@ usage_error_exits_with_2_and_suggests_the_closest_word() {
   run 2 "$dozor" run
   expect err "missing script"
   run 2 "$dozor" run --workers many x.lua
-  expect err "expected a whole number"
+  expect err "expected an integer"
   run 2 "$dozor" run --node bad x.lua
-  expect err "is not a node id"
+  expect err "is not a valid node id"
 }
 
 help_and_version_end_with_0() {
@@ -246,7 +246,7 @@ a_port_in_use_is_named() {
 non_loopback_address_requires_a_secret() {
   write node.lua <<<'print("ready")'
   run 1 "$dozor" run --node a@127.0.0.1:4369 --listen 0.0.0.0:0 "$work/node.lua"
-  expect err "needs a secret"
+  expect err "requires a secret"
   printf 'short' >"$work/secret"
   run 1 "$dozor" run --node a@127.0.0.1:4369 --listen 0.0.0.0:0 --secret-file "$work/secret" "$work/node.lua"
   expect err "at least 32"
@@ -257,7 +257,7 @@ check_reports_the_errors_in_a_file() {
   write client.lua <<<'return { init = require("dozor").behaviors.get("postgres").query }'
   run 0 "$dozor" check "$work/client.lua"
   run 0 "$dozor" check "$work/good.lua"
-  expect out "a behaviour, ok"
+  expect out "ok (behaviour)"
   write bad.lua <<<'return { init = function() end, handle_cal = function() end, version = "one" }'
   run 1 "$dozor" check "$work/bad.lua"
   expect err "did you mean 'handle_call'?"
@@ -277,7 +277,7 @@ return {
 LUA
   run 1 "$dozor" check "$work/many.lua"
   expect err "did you mean 'heartbeat_interval_ms'?"
-  expect err "nodes[2].id: 'nowhere' is not a node id"
+  expect err "nodes[2].id: 'nowhere' is not a valid node id"
   expect err "supervisors[1]: invalid_spec: strategy: expected \"one_for_one\""
   expect err "supervisors[1]: invalid_spec: children[1] (child \"x\"): one of behavior, supervisor or start is required"
 }
@@ -290,7 +290,7 @@ unusable_secret_file_is_reported_with_the_reason() {
   expect err "Is a directory"
   : >"$work/empty"
   run 2 "$dozor" run --secret-file "$work/empty" "$work/node.lua"
-  expect err "empty: is empty"
+  expect err "empty: the file is empty"
 }
 
 nodes_with_different_secrets_log_the_failure_and_keep_running() {

@@ -124,7 +124,7 @@ output_write_failure_is_reported() {
     code=0
     "$dozor" $command >/dev/full 2>"$work/err.log" || code=$?
     [ "$code" -eq 1 ] || fail "$command: exit code $code"
-    expect err "cannot write the output: No space left on device"
+    expect err "cannot write to standard output: No space left on device"
     "$dozor" $command 2>"$work/err.log" | true
     [ ! -s "$work/err.log" ] || fail "$command: a reader that has gone is no news"
   done
@@ -153,7 +153,7 @@ LUA
   kill "$started"
   wait "$started" || fail "exit code $?"
   run 2 "$dozor" run --metrics here "$work/shop.lua"
-  expect err '--metrics: expected an IP address of this machine and a port, as in 127.0.0.1:9464, got "here"'
+  expect err '--metrics: expected a local IP address and a port, such as 127.0.0.1:9464, got "here"'
 }
 
 metrics_show_the_backlog_and_lease_of_a_hung_store() {

@@ -113,7 +113,7 @@ print(select(2, pcall(require, "no.such.module")))'
     -Wl,-rpath,"$(dirname "$pc")" -o "$work/other"
   run 0 "$work/other" "$work/other.lua"
   expect out "[true]"
-  expect out "the program links a second Lua"
+  expect out "the program links another Lua library"
 }
 
 # link NAME ARGUMENTS...: compiles $work/NAME.c with the installed copy; ARGUMENTS come after -ldozor.
@@ -272,7 +272,7 @@ io.stderr:write "ready\n"'
   expect out found
   rm "$work/app/behaviors/beside.lua"
   run 2 "$work/prefix/bin/dozor" reload beside
-  expect err "beside: its file cannot be read"
+  expect err "cannot read the file of behaviour beside"
 }
 
 commands_explain_why_they_cannot_handle_a_c_behavior() {

@@ -248,7 +248,7 @@ dozor.supervisor.start { name = "safe", children = { { id = "eve", behavior = "a
 print(err.message)
 LUA
   start full prlimit --nofile="$(ulimit -Hn):" "$dozor" run --store "$work/full" "$work/full.lua"
-  wait_until 60 says full "all 256 threads of this host are in use" || fail "the threads were not used up"
+  wait_until 60 says full "all 256 worker threads on this host are in use" || fail "the threads were not used up"
   run 0 "$dozor" status
   run 0 "$dozor" call eve 5
   run 0 "$dozor" state show eve

@@ -315,9 +315,9 @@ LUA
   check 1 '"rooms"'
   expect err "ensure: expected a list"
   check 1 '{ "rooms", 7 }'
-  expect err "ensure[2]: expected a supervisor spec, or the name of one"
+  expect err "ensure[2]: expected a supervisor spec or a spec name"
   check 1 '{ "room_s", { children = {} }, { name = "x", node_selector = "local", children = {} } }'
-  expect err "ensure[1]: there is no room_s.lua"
+  expect err "ensure[1]: cannot find room_s.lua"
   expect err "ensure[2]: invalid_spec: name"
   expect err "ensure[3]: invalid_spec: node_selector"
   check 0 '{ "rooms", { name = "one", children = { { id = "x", behavior = "tally", node_selector = { node = "b@127.0.0.1:2" } } } } }'

@@ -94,7 +94,7 @@ failing_test.lua
        first difference at .list[2]
   FAIL a server that crashes is told of
        failing_test.lua:10:  dozor.call(server, {})
-       call_failed: the process ended before it replied (destination: PID): failing_test.lua:9: attempt to index field 'a' (a nil value)
+       call_failed: the process exited before replying (destination: PID): failing_test.lua:9: attempt to index field 'a' (a nil value)
        logged during the test:
          process crashed process=PID behavior=(table) in=handle_call message={} reason="failing_test.lua:9: attempt to index field 'a' (a nil value)"
              source: local server = dozor.spawn { init = function() return {} end, handle_call = function(msg) return msg.a.b end }
@@ -138,7 +138,7 @@ test("one that fails", function() error "wrong" end)
 LUA
     for clock in "" --real-time; do
       run 1 "$dozor" test $clock early_test.lua
-      expect err "the host ended before all tests had run"
+      expect err "the host exited before all tests had run"
     done
   done
 }

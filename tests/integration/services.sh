@@ -109,11 +109,11 @@ a_flood_of_connections_leaves_descriptors_for_the_operator() {
   start flood prlimit --nofile=200 "$dozor" run --workers 2 "$work/flood.lua"
   wait_until 20 says flood ready || fail "it does not start"
   for _ in {1..220}; do exec {fd}<>"/dev/tcp/127.0.0.1/$port" && fds+=("$fd"); done
-  wait_until 20 says flood "no more connections are accepted" || fail "the log does not say so"
+  wait_until 20 says flood "not accepting new connections" || fail "the log does not say so"
   run 0 "$dozor" status
   for fd in "${fds[@]::20}"; do exec {fd}<&-; done
   run 0 "$dozor" status
-  [ "$(grep -c "no more connections" "$work/flood.log")" -le $((1 + (SECONDS - begun + 1) / 10)) ] || fail "the log is flooded"
+  [ "$(grep -c "not accepting new connections" "$work/flood.log")" -le $((1 + (SECONDS - begun + 1) / 10)) ] || fail "the log is flooded"
 }
 
 status_of() { curl -s -o /dev/null -w '%{http_code}' "127.0.0.1:$1"; }

@@ -89,7 +89,7 @@ store_open_failure_is_reported_with_the_reason() {
   run 1 "$dozor" run --store /proc/none "$work/count.lua" 1
   expect err "/proc/none: ENOENT"
   run 2 "$dozor" run --store redis://localhost "$work/count.lua" 1
-  expect err "--store: expected a directory, postgresql://... or memory"
+  expect err "--store: expected a directory, a postgresql:// URL or \"memory\""
 }
 
 corrupt_file_is_reported_and_never_recreated() {

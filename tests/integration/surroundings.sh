@@ -22,7 +22,7 @@ low_open_file_limit_is_reported() {
   (ulimit -n 16; run 1 "$dozor" run --workers 8 "$work/works.lua") || exit 1
   expect err "too many open files"
   run 1 prlimit --nofile=5 "$dozor" run "$work/works.lua" 3<&- 4<&-
-  expect err "the limit is 5"
+  expect err "the limit on open files (5) is too low"
 }
 
 sighup_stops_gracefully_unless_ignored() {

@@ -51,7 +51,7 @@ if(TARGET dozor-bin)
   set_tests_properties(sim/lua_bank PROPERTIES PASS_REGULAR_EXPRESSION "no money is made and none is lost: [0-9]+ in 3 accounts")
   set_tests_properties(sim/lua_broken PROPERTIES
     PASS_REGULAR_EXPRESSION "n2@127.0.0.1:4002: the node is not n2: planted failure.*replay: dozor sim --seed 1 --trace --faults none")
-  set_tests_properties(sim/lua_stuck PROPERTIES PASS_REGULAR_EXPRESSION "a check that hangs: its function did not return in 20 s")
+  set_tests_properties(sim/lua_stuck PROPERTIES PASS_REGULAR_EXPRESSION "a check that hangs: the check function did not return within 20 s")
 endif()
 
 if(DOZOR_SANITIZE OR DOZOR_COVERAGE)

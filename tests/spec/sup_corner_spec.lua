@@ -77,7 +77,7 @@ describe("unusual arguments", function()
     local err = raises("child_start_failed", S.start, "endless")
     while type(err.cause) == "table" do err = err.cause end
     equal(err.code, "invalid_spec")
-    contains(err.message, "more than 60 nested supervisors")
+    contains(err.message, "nested more than 60 levels deep")
     equal(#S.list(), 0)
     dozor.behaviors.register("counted", function(n) return { children = n > 0 and { { id = "in", supervisor = "counted", args = { n - 1 } } } or {} } end)
     local sup = S.start("counted", { 20 })

@@ -687,7 +687,7 @@ describe("selectors", function()
   end)
 
   it("a function's return value is reported if it is not a string", function()
-    for _, case in ipairs { { 3, "returned 3," }, { true, "returned true," }, { { "x" }, 'returned {"x"},' } } do
+    for _, case in ipairs { { 3, "a node id, got 3" }, { true, "got true" }, { { "x" }, 'got {"x"}' } } do
       local err = raises("no_available_node", supervisor.start,
         { node_selector = function() return case[1] end, children = { { id = "a", behavior = "worker" } } })
       contains(err.cause, case[2])

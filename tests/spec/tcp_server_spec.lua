@@ -111,7 +111,7 @@ describe("tcp_server", function()
     equal(echo '"\\ud83d\\ude00 \\ud83d"', '"😀 �"')
     equal(#dozor.json.decode(echo(dozor.json.encode(dozor.json.decode("[" .. ("1,"):rep(70000) .. "1]")))), 70001)
     for _, bad in ipairs { "{", "[1,]", '{"a" 1}', "nul", "01", '"\\x"', '"\t"', "[1] 2", ("["):rep(100), '"', '{1:2}', "-", "1.", "1e" } do
-      contains(echo(bad), '{"error":"not JSON: ')
+      contains(echo(bad), '{"error":"invalid JSON at column ')
     end
     equal(echo "\n \n7", "7")
     dozor.stop(server)

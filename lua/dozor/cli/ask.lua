@@ -150,7 +150,7 @@ local function put(stream, bytes)
   end
   if ok then return end
   if errno == EPIPE then return UNREAD end
-  M.say("cannot write the output: %s", why)
+  M.say("cannot write to standard output: %s", why)
   return FAILED
 end
 

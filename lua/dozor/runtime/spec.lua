@@ -70,7 +70,7 @@ local function too_deep()
   error(
     core.make_error(
       "invalid_spec",
-      ("supervisor: more than %d nested supervisors"):format(MAX_LEVELS),
+      ("supervisors are nested more than %d levels deep"):format(MAX_LEVELS),
       { field = "supervisor" }
     ),
     0

@@ -139,7 +139,7 @@ local function a_start_function_returns_a_process_elsewhere(w)
     end })
     return { ok, err.code, err.cause.message } ]], b.id)
   w:equal({ answer[1], answer[2] }, { false, "child_start_failed" })
-  w:ok(answer[3]:find("a process of another node", 1, true), answer[3])
+  w:ok(answer[3]:find("which is running on another node", 1, true), answer[3])
   w:equal(w:live(), {}, "live after the failure")
   w:equal(#w:ledger(function(l) return l.what == "start" end), 2)
 end

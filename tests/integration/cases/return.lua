@@ -136,7 +136,7 @@ local function pinned_children_wait(w)
   w:equal(err.cause, "the node is down")
   err = a:raises("no_available_node", "dozor.supervisor.start_child(S.sup, ...)",
     specs.probe("more", { node_selector = { node = "never@127.0.0.1:9" } }))
-  w:equal(err.cause, "the node is not known")
+  w:equal(err.cause, "the node is unknown")
   local moved = w:settled { "free", "second", "third" }
   c:start()
   local after = w:settled { "pinned", "free", "second", "third" }
@@ -220,7 +220,7 @@ local function one_id_twice(w)
   local twin = w:node("b", { port = b.port, listen = "127.0.0.1:" .. w:port(), seeds = { a.id } })
   twin.log_path = w.dir .. "/twin.log"
   twin:start()
-  local refused = "another running process has this node's id"
+  local refused = "another running node is already using this node's id"
   w:wait_until(function() return twin:log_text():find(refused, 1, true) end, "the twin says that it is refused")
   w:holds(700, function() return heard(a, b.id) == "up" end, "a hears of one b")
   w:equal(#twin:up(), 1)

@@ -204,7 +204,7 @@ static void failing_callback_ends_the_process_and_passes_the_reason_to_terminate
     assert_int_equal(dz_host_cast(f->host, p, hosted_value(f, "\"fail silently\"")), 0);
     seen_await_text(&f->heard, 3, "free");
     expect_text(f->heard.all, "terminate {");
-    expect_text(f->heard.all, "input or output failed");
+    expect_text(f->heard.all, "input/output error");
     expect_text(hosted_log(f), "process crashed");
     expect_text(f->logged, "behavior=all");
     assert_int_equal(frees, 1);
@@ -219,11 +219,11 @@ static void unknown_callback_result_is_reported_as_a_failure(void **state)
     start_all(f);
     assert_int_equal(hosted_call(f, dz_host_whereis(f->host, "all"), "{ returns = -1 }", &value),
                      ERR_CALLFAILED);
-    expect_text(hosted_text(f, &value, "reason"), "a callback returned -1");
+    expect_text(hosted_text(f, &value, "reason"), "a C callback failed with return code -1");
     start_all(f);
     assert_int_equal(hosted_call(f, dz_host_whereis(f->host, "all"), "{ returns = 12 }", &value),
                      ERR_CALLFAILED);
-    expect_text(hosted_text(f, &value, "reason"), "a callback returned 12");
+    expect_text(hosted_text(f, &value, "reason"), "a C callback failed with return code 12");
     dz_builder_clear(f->b);
     dz_builder_array(f->b, 1);
     dz_builder_map(f->b, 1);
@@ -404,7 +404,7 @@ static void failed_call_does_not_count_against_the_per_child_restart_limit(void 
                      0);
     assert_int_equal(hosted_call(f, dz_host_whereis(f->host, "a"), "\"fail\"", &value), ERR_CALLFAILED);
     seen_await_text(&f->heard, 5, "init"); /* after init, call, terminate and free */
-    assert_null(strstr(hosted_log(f), "is paused"));
+    assert_null(strstr(hosted_log(f), "restarting too often"));
 }
 
 int main(void)

@@ -49,13 +49,13 @@ static void out_of_range_or_misspelled_options_are_rejected(void **state)
     o.workers = 254;
     assert_int_equal(make(&o), 0);
     o.workers = 255;
-    refused(&o, "workers: expected a whole number from 0 to 254, got 255");
+    refused(&o, "workers: expected an integer from 0 to 254, got 255");
     o.max_turn_ms = DZ_FOREVER;
-    refused(&o, "max_turn_ms: expected a whole number from 0 to 86400000, got \"18446744073709551615\"");
+    refused(&o, "max_turn_ms: expected an integer from 0 to 86400000, got \"18446744073709551615\"");
     o.worker_memory_mb = 2000000;
-    refused(&o, "worker_memory_mb: expected a whole number from 0 to 1048576, got 2000000");
+    refused(&o, "worker_memory_mb: expected an integer from 0 to 1048576, got 2000000");
     o.spin_us = 1000001;
-    refused(&o, "spin_us: expected a whole number from 0 to 1000000, got 1000001");
+    refused(&o, "spin_us: expected an integer from 0 to 1000000, got 1000001");
     o.log_level = "loud";
     refused(&o, "log_level: expected debug, info, warn, error or off, got \"loud\"");
     o.log_format = "xml";
@@ -103,7 +103,7 @@ static void option_defaults_are_written_only_up_to_the_callers_struct_size(void 
     assert_int_equal(make(&s.options), 0);
     dz_host_options_init_sized(&s.options, sizeof s);
     assert_int_equal(dz_host_options_check(&s.options, why, sizeof why), ERR_ARGUMENT);
-    assert_non_null(strstr(why, "not newer than this library"));
+    assert_non_null(strstr(why, "must not be newer than this library"));
 }
 
 static void behavior_directories_are_copied_and_searched(void **state)

@@ -72,7 +72,7 @@ static void plugin_with_another_abi_version_is_rejected_before_it_runs(void **st
     struct hosted *f = *state;
     char why[256];
     assert_int_equal(load(f, PLUGIN_OTHER_ABI, why, sizeof why), ERR_VERSION);
-    expect_text(why, "another version of dozor.h");
+    expect_text(why, "a different version of dozor.h");
 }
 
 static void entry_point_result_is_returned_as_a_negative_error_code(void **state)

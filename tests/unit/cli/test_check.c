@@ -28,21 +28,21 @@ static void each_kind_of_file_is_recognized(void **state)
 {
     struct command *c = *state;
     good(c, "return { init = function() end, handle_call = function() end, version = 2, jit = false }",
-         "a behaviour, ok");
-    good(c, "return { children = { { id = 'a', behavior = 'b' } } }", "a supervisor spec, ok");
+         "ok (behaviour)");
+    good(c, "return { children = { { id = 'a', behavior = 'b' } } }", "ok (supervisor spec)");
     good(c, "return { strategy = 'simple_one_for_one', child_template = { behavior = 'b' } }",
-         "a supervisor spec, ok");
+         "ok (supervisor spec)");
     files_write(&c->files, "m.lua", "");
-    good(c, "return { nodes = { { id = 'a@127.0.0.1:1001', script = 'm.lua' } } }", "a cluster config, ok");
-    good(c, "return function(n) return { children = {} } end", "a function that returns a supervisor spec");
+    good(c, "return { nodes = { { id = 'a@127.0.0.1:1001', script = 'm.lua' } } }", "ok (cluster config)");
+    good(c, "return function(n) return { children = {} } end", "function that returns a supervisor spec");
 }
 
 static void script_is_compiled_but_not_run(void **state)
 {
     struct command *c = *state;
     good(c, "#!/usr/bin/env -S dozor run\nprint 'ran' require('dozor').spawn('x') error 'ran' -- the end",
-         "a script, compiled and not run");
-    good(c, "", "a script, compiled and not run");
+         "script; compiled but not run");
+    good(c, "", "script; compiled but not run");
     bad(c, "print 'x' )", "unexpected symbol near ')'");
 }
 
@@ -85,7 +85,7 @@ static void functions_are_accepted_where_a_spec_allows_them(void **state)
     good(c,
          "return { node_selector = function() end, children = { { id = 'a', start = function() end },"
          " { id = 'b', behavior = { init = function() end } } } }",
-         "a supervisor spec, ok");
+         "ok (supervisor spec)");
 }
 
 static void a_config_is_checked_with_its_supervisors(void **state)
@@ -128,8 +128,8 @@ static void config_errors_that_up_would_reject_are_reported(void **state)
 static void value_of_an_unknown_kind_is_rejected(void **state)
 {
     struct command *c = *state;
-    bad(c, "return 5", "does not return a table");
-    bad(c, "return { x = 1 }", "is none of: ");
+    bad(c, "return 5", "must return a table");
+    bad(c, "return { x = 1 }", "must return a behaviour");
     bad(c, "return { children = coroutine.create(function() end) }", "a coroutine cannot be sent");
     bad(c, "local t = {} t.children = { t } return t", "contains itself");
 }
@@ -146,7 +146,7 @@ static void missing_file_is_named_in_the_error(void **state)
 {
     struct command *c = *state;
     expect_run(c, "~/nowhere.lua", EXIT_FAILED);
-    expect_text(c->captured.err, "nowhere.lua: cannot be read");
+    expect_text(c->captured.err, "nowhere.lua: cannot read the file");
 }
 
 static void all_files_are_checked_and_any_error_fails_the_command(void **state)
@@ -155,7 +155,7 @@ static void all_files_are_checked_and_any_error_fails_the_command(void **state)
     files_write(&c->files, "good.lua", "return { init = function() end }");
     files_write(&c->files, "bad.lua", "return 1");
     expect_run(c, "~/bad.lua ~/good.lua ~/bad.lua", EXIT_FAILED);
-    expect_text(c->captured.out, "good.lua: a behaviour, ok");
+    expect_text(c->captured.out, "good.lua: ok (behaviour)");
 }
 
 static void usage_errors_are_distinguished_from_help(void **state)
@@ -173,7 +173,7 @@ static void modules_beside_the_file_are_found(void **state)
 {
     struct command *c = *state;
     files_write(&c->files, "beside.lua", "return { x = function() end }");
-    good(c, "local b = require 'beside' return { init = b.x }", "a behaviour, ok");
+    good(c, "local b = require 'beside' return { init = b.x }", "ok (behaviour)");
 }
 
 /* What a file may do while it is loaded: read and call the pure parts of dozor, as the host lets it. */
@@ -185,7 +185,7 @@ static void file_may_call_host_independent_functions_while_loading(void **state)
          "local started, log = dozor.now(), dozor.log.info\n"
          "local config = dozor.json.decode('{\"limit\": 3}')\n"
          "return { init = function() return config.limit end, started = started }",
-         "a behaviour, ok");
+         "ok (behaviour)");
 }
 
 static void file_cannot_call_process_functions_while_loading(void **state)

@@ -124,9 +124,9 @@ static void unknown_option_suggests_the_closest_visible_option(void **state)
     char nmae[] = "--nmae", remote[] = "--quite-different", hidden[] = "--secret-dor",
          worker[] = "--worker=2";
     (void)state;
-    refuses(PARSE(nmae, file), "dozor: unknown option --nmae, did you mean --name?\n");
+    refuses(PARSE(nmae, file), "dozor: unknown option --nmae; did you mean --name?\n");
     refuses(PARSE(remote, file), "dozor: unknown option --quite-different; see dozor test --help\n");
-    refuses(PARSE(worker, file), "dozor: unknown option --worker, did you mean --workers?\n");
+    refuses(PARSE(worker, file), "dozor: unknown option --worker; did you mean --workers?\n");
     refuses(PARSE(hidden, file), "dozor: unknown option --secret-dor; see dozor test --help\n");
 }
 
@@ -134,9 +134,9 @@ static void a_missing_or_superfluous_value_is_named(void **state)
 {
     char given[] = "--fast=yes";
     (void)state;
-    refuses(PARSE(name), "dozor: --name needs a value\n");
-    refuses(PARSE(given), "dozor: --fast takes no value\n");
-    refuses(PARSE(workers), "dozor: --workers needs a value\n");
+    refuses(PARSE(name), "dozor: --name requires a value\n");
+    refuses(PARSE(given), "dozor: --fast does not take a value\n");
+    refuses(PARSE(workers), "dozor: --workers requires a value\n");
 }
 
 static void invalid_value_is_reported_with_the_option_name(void **state)
@@ -162,7 +162,7 @@ static void out_of_range_host_option_is_reported_as_typed(void **state)
     char many[] = "999", level[] = "--log-level", loud[] = "loud";
     (void)state;
     assert_int_equal(PARSE(workers, many), EXIT_USAGE);
-    expect_text(captured.err, "dozor: --workers: expected a whole number");
+    expect_text(captured.err, "dozor: --workers: expected an integer");
     assert_int_equal(PARSE(level, loud), EXIT_USAGE);
     expect_text(captured.err, "dozor: --log-level: ");
     expect_text(captured.err, "debug");

@@ -72,12 +72,13 @@ static void check_reports_each_problem_once(void **state)
     (void)state;
     assert_int_equal(up_settings_check(&up, term.data, term.len, add_message, all), ERR_CONFIG);
     assert_string_equal(
-        all, "unknown key 'colour'; the valid keys are cluster, behaviors, nodes, supervisors, ensure, host\n"
-             "cluster.port: expected a whole number from 0 to 65535, got \"x\"\n"
-             "cluster.seeds[1]: 'nowhere' is not a node id (name@host:port): the format is name@host:port\n"
-             "host.workers: expected a whole number from 0 to 254, got -1\n"
-             "nodes[1].id: 'bad' is not a node id (name@host:port): the format is name@host:port\n"
-             "nodes[2]: unknown key 'skript'; did you mean 'script'?\n");
+        all,
+        "unknown key 'colour'; the valid keys are cluster, behaviors, nodes, supervisors, ensure, host\n"
+        "cluster.port: expected an integer from 0 to 65535, got \"x\"\n"
+        "cluster.seeds[1]: 'nowhere' is not a valid node id (name@host:port): the format is name@host:port\n"
+        "host.workers: expected an integer from 0 to 254, got -1\n"
+        "nodes[1].id: 'bad' is not a valid node id (name@host:port): the format is name@host:port\n"
+        "nodes[2]: unknown key 'skript'; did you mean 'script'?\n");
     assert_int_equal(up.node_count, 3);
     up_settings_fini(&up);
     all[0] = 0;
@@ -101,7 +102,7 @@ static void each_node_needs_a_unique_id_with_a_port(void **state)
 {
     (void)state;
     refuses("{ nodes = { { script = \"m.lua\" } } }", ERR_CONFIG, "nodes[1]", "id is missing");
-    refuses("{ nodes = { { id = \"nonsense\" } } }", ERR_NODEID, "nodes[1].id", "is not a node id");
+    refuses("{ nodes = { { id = \"nonsense\" } } }", ERR_NODEID, "nodes[1].id", "is not a valid node id");
     refuses("{ nodes = { { id = \"a@127.0.0.1:0\" } } }", ERR_NODEID, "nodes[1].id", "from 1 to 65535");
     refuses("{ nodes = { { id = \"a@127.0.0.1:9\" }, { id = \"a@127.0.0.1:9\" } } }", ERR_CONFIG, "nodes[2]",
             "already used by nodes[1]");
@@ -129,7 +130,7 @@ static void wrong_types_are_reported_with_their_path(void **state)
     refuses("{ nodes = { { id = \"a@127.0.0.1:9\", args = { 1 } } } }", ERR_CONFIG, "nodes[1].args[1]",
             "a string");
     refuses("{ supervisors = { x = 1 } }", ERR_CONFIG, "supervisors", "a list of supervisor specs");
-    refuses("{ host = { workers = -1 } }", ERR_CONFIG, "host.workers", "a whole number");
+    refuses("{ host = { workers = -1 } }", ERR_CONFIG, "host.workers", "an integer");
 }
 
 static void node_settings_are_validated_before_any_node_starts(void **state)

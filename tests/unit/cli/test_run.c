@@ -47,16 +47,16 @@ static void invalid_options_are_named_in_the_error(void **state)
     script(c, "");
     expect_run(c, "--node a@b@c ~/main.lua", EXIT_USAGE);
     expect_text(c->captured.err, "--node: 'a@b@c'");
-    expect_text(c->captured.err, "is not a node id");
+    expect_text(c->captured.err, "is not a valid node id");
     static const char *const listen[] = {"nonsense", ":80", "h:", "h:x", "h:70000", "h:-1"};
     for (size_t i = 0; i < sizeof listen / sizeof listen[0]; i++) {
         char line[128];
         snprintf(line, sizeof line, "--listen %s ~/main.lua", listen[i]);
         expect_run(c, line, EXIT_USAGE);
-        expect_text(c->captured.err, "is not HOST:PORT");
+        expect_text(c->captured.err, "expected HOST:PORT, got");
     }
     expect_run(c, "--seeds a@127.0.0.1:1,b ~/main.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "'b' is not a node id");
+    expect_text(c->captured.err, "'b' is not a valid node id");
     expect_run(c, "--seeds a@127.0.0.1:1 ~/main.lua", EXIT_USAGE); /* not passed over in silence */
     expect_text(c->captured.err, "--seeds is a cluster option and requires --node");
     expect_run(c, "--behaviors ~/main.lua ~/main.lua", EXIT_USAGE);
@@ -76,17 +76,17 @@ static void unusable_secret_file_is_reported_with_the_reason(void **state)
     expect_text(c->captured.err, "Is a directory");
     files_write(&c->files, "empty", "\n");
     expect_run(c, "--secret-file ~/empty ~/main.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "empty: is empty");
+    expect_text(c->captured.err, "empty: the file is empty");
     memset(large, 's', sizeof large);
     large[sizeof large - 1] = 0;
     files_write(&c->files, "large", large);
     expect_run(c, "--secret-file ~/large ~/main.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "large: is longer than 4096 bytes");
+    expect_text(c->captured.err, "large: the secret is longer than 4096 bytes");
     int fd = open(files_path(&c->files, "zero"), O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     assert_int_equal(write(fd, "a\0b", 3), 3);
     close(fd);
     expect_run(c, "--secret-file ~/zero ~/main.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "zero: contains a zero byte");
+    expect_text(c->captured.err, "zero: the file contains a NUL byte");
 }
 
 static void non_loopback_address_requires_a_secret(void **state)
@@ -95,7 +95,7 @@ static void non_loopback_address_requires_a_secret(void **state)
     script(c, "print('never')");
     expect_run(c, "--log-level off --node a@127.0.0.1:1001 --listen 0.0.0.0:0 ~/main.lua", EXIT_FAILED);
     expect_text(c->captured.err, "invalid_config: ");
-    expect_text(c->captured.err, "needs a secret");
+    expect_text(c->captured.err, "requires a secret");
     assert_string_equal(c->captured.out, "");
     files_write(&c->files, "short", "only a few bytes\n");
     expect_run(c,
@@ -219,7 +219,7 @@ static void launched_node_reads_its_config_from_the_pipe(void **state)
     buf_clear(&bytes);
     buf_printf(&bytes, "nonsense");
     assert_int_equal(run_booted(c, &bytes, "~/main.lua", false), EXIT_FAILED);
-    expect_text(c->captured.out, "the launcher's message cannot be read");
+    expect_text(c->captured.out, "cannot read the node's configuration from the launcher");
     up_settings_fini(&up);
     buf_fini(&bytes);
     buf_fini(&config);

@@ -13,11 +13,11 @@ static void usage_errors_are_reported(void **state)
     expect_run(c, "", EXIT_USAGE);
     expect_text(c->captured.err, "missing config or script");
     expect_run(c, "a.lua b.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "unexpected argument b.lua; give only one file");
+    expect_text(c->captured.err, "unexpected argument b.lua; expected only one file");
     expect_run(c, "--replay a.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "--replay needs --seed");
+    expect_text(c->captured.err, "--replay requires --seed");
     expect_run(c, "--trace a.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "--trace needs --seed");
+    expect_text(c->captured.err, "--trace requires --seed");
     expect_run(c, "--node 1 a.lua", EXIT_USAGE);
     expect_text(c->captured.err, "unknown option --node");
     expect_run(c, "--help", 0);
@@ -31,15 +31,16 @@ static void numeric_options_are_range_checked(void **state)
     static const struct {
         const char *line, *why;
     } wrong[] = {
-        {"--seeds 0 a.lua", "'0' is not a number from 1 to 4294967295"},
-        {"--seed -1 a.lua", "'-1' is not a number from 0 to 18446744073709551615"},
-        {"--first 1x a.lua", "'1x' is not a number"},
-        {"--first 18446744073709551616 a.lua", "is not a number"},
-        {"--time 86400001 a.lua", "'86400001' is not a number from 1 to 86400000"},
-        {"--nodes 9 a.lua", "'9' is not a number from 1 to 8"},
-        {"--jobs 65 a.lua", "'65' is not a number from 1 to 64"},
-        {"--faults cut,crush a.lua", "'crush' is none of cut, stall, partition, freeze, crash, slow, power, "
-                                     "store, tangle, stop, drift (or none)"},
+        {"--seeds 0 a.lua", "expected a number from 1 to 4294967295, got '0'"},
+        {"--seed -1 a.lua", "expected a number from 0 to 18446744073709551615, got '-1'"},
+        {"--first 1x a.lua", "got '1x'"},
+        {"--first 18446744073709551616 a.lua", "expected a number"},
+        {"--time 86400001 a.lua", "from 1 to 86400000, got '86400001'"},
+        {"--nodes 9 a.lua", "from 1 to 8, got '9'"},
+        {"--jobs 65 a.lua", "from 1 to 64, got '65'"},
+        {"--faults cut,crush a.lua",
+         "unknown fault 'crush'; expected cut, stall, partition, freeze, crash, slow, power, "
+         "store, tangle, stop, drift or none"},
         {"--behaviors ~/nowhere a.lua", "/nowhere is not a directory"},
     };
     for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
@@ -56,8 +57,9 @@ static void file_that_is_not_a_cluster_config_is_rejected(void **state)
     expect_text(c->captured.err, "nowhere.lua: No such file or directory");
     files_write(&c->files, "main.lua", "return function() end");
     expect_run(c, "~/main.lua", EXIT_FAILED);
-    expect_text(c->captured.err,
-                "main.lua: does not return a cluster config; --nodes N runs a script on N nodes");
+    expect_text(
+        c->captured.err,
+        "main.lua: the file does not return a cluster config; use --nodes N to run a script on N nodes");
     files_write(&c->files, "main.lua", "return { nodes = {} }");
     expect_run(c, "~/main.lua", EXIT_FAILED);
     expect_text(c->captured.err, "main.lua: invalid_config: ");
@@ -68,7 +70,7 @@ static void file_that_is_not_a_cluster_config_is_rejected(void **state)
                 "local n = {} for i = 1, 9 do n[i] = { id = 'n' .. i .. '@127.0.0.1:' .. 4600 + i } end "
                 "return { nodes = n }");
     expect_run(c, "~/main.lua", EXIT_FAILED);
-    expect_text(c->captured.err, "more than 8 nodes cannot be simulated");
+    expect_text(c->captured.err, "cannot simulate more than 8 nodes");
 }
 
 static void single_seed_replays_identically(void **state)

@@ -45,8 +45,8 @@ static void idle_nodes_join_and_stop(void **state)
     simulated_cluster(s, 2, NULL);
     s->options.trace = true;
     assert_int_equal(play(s).failed, 0);
-    expect_text(s->captured.out, SIMULATED_A " starts, clock ");
-    expect_text(s->captured.out, SIMULATED_B " has joined");
+    expect_text(s->captured.out, SIMULATED_A " starting, clock drift ");
+    expect_text(s->captured.out, SIMULATED_B " joined the cluster");
     const char *calm = strstr(s->captured.out, "calm"), *settled = strstr(s->captured.out, "settled");
     assert_true(calm && settled && calm < settled);
     assert_null(strstr(s->captured.out, "FAILED"));
@@ -93,7 +93,7 @@ static void check_that_never_returns_is_reported(void **state)
     struct simulated *s = *state;
     simulated_cluster(s, 1, "local d = require 'dozor' d.sim.check('x', function() d.sleep('infinity') end)");
     assert_int_equal(play(s).failed, 1);
-    expect_text(s->captured.out, SIMULATED_A ": x: its function did not return in 20 s\n");
+    expect_text(s->captured.out, SIMULATED_A ": x: the check function did not return within 20 s\n");
 }
 
 static void failed_node_restarts_only_during_the_fault_phase(void **state)
@@ -103,15 +103,15 @@ static void failed_node_restarts_only_during_the_fault_phase(void **state)
         s, 1, "local d = require 'dozor' if d.sim.phase() == 'storm' then d.sleep(500) d.shutdown(3) end");
     s->options.trace = true;
     play(s);
-    const char *first = strstr(s->captured.out, SIMULATED_A " starts");
+    const char *first = strstr(s->captured.out, SIMULATED_A " starting");
     assert_non_null(first);
-    assert_non_null(strstr(first + 1, SIMULATED_A " starts"));
-    expect_text(s->captured.out, SIMULATED_A " has ended with exit code 3");
+    assert_non_null(strstr(first + 1, SIMULATED_A " starting"));
+    expect_text(s->captured.out, SIMULATED_A " exited with code 3");
 
     up_settings_fini(&s->up);
     simulated_cluster(s, 1, "local d = require 'dozor' d.sleep(10000) d.shutdown(3)");
     assert_int_equal(play(s).failed, 1);
-    expect_text(s->captured.out, SIMULATED_A " ended with exit code 3\n");
+    expect_text(s->captured.out, SIMULATED_A " exited with code 3\n");
 }
 
 static void node_that_exits_with_zero_need_not_restart(void **state)
@@ -133,7 +133,7 @@ static void crashed_nodes_restart(void **state)
     s->options.trace = true;
     assert_int_equal(play(s).failed, 0);
     int lives = 0;
-    for (const char *at = s->captured.out; (at = strstr(at, " starts, clock ")) != NULL; at++)
+    for (const char *at = s->captured.out; (at = strstr(at, " starting, clock drift ")) != NULL; at++)
         lives++;
     assert_true(lives > 2);
 }

@@ -63,7 +63,7 @@ static void command_fails_if_it_finds_no_tests(void **state)
 {
     struct command *c = *state;
     assert_int_equal(run(c, ""), 1);
-    expect_text(c->captured.err, "neither tests/*.lua nor *_test.lua");
+    expect_text(c->captured.err, "no tests found (looked for tests/*.lua and *_test.lua)");
     write_project(c);
     assert_int_equal(run(c, "--filter nothing"), 1);
     expect_text(c->captured.out, "no test name contains 'nothing'");

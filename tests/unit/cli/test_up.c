@@ -13,7 +13,7 @@ static void usage_errors_are_reported(void **state)
     expect_run(c, "", EXIT_USAGE);
     expect_text(c->captured.err, "missing config");
     expect_run(c, "a.lua b.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "unexpected argument b.lua; give only one config");
+    expect_text(c->captured.err, "unexpected argument b.lua; expected only one config file");
     expect_run(c, "--node a@127.0.0.1:1 a.lua", EXIT_USAGE);
     expect_text(c->captured.err, "unknown option --node");
     expect_run(c, "--help", 0);
@@ -24,7 +24,7 @@ static void invalid_config_starts_nothing(void **state)
 {
     struct command *c = *state;
     expect_run(c, "~/nowhere.lua", EXIT_FAILED);
-    expect_text(c->captured.err, "nowhere.lua: cannot be read");
+    expect_text(c->captured.err, "nowhere.lua: cannot read the file");
     files_write(&c->files, "up.lua", "return { nodes = { { id = 'a@127.0.0.1:1', skript = 'x' } } }");
     expect_run(c, "~/up.lua", EXIT_FAILED);
     expect_text(c->captured.err, "up.lua: invalid_config: ");
@@ -34,7 +34,8 @@ static void invalid_config_starts_nothing(void **state)
     expect_text(c->captured.err, "up.lua:1: boom");
     files_write(&c->files, "up.lua", "require('dozor').spawn 'worker'");
     expect_run(c, "~/up.lua", EXIT_FAILED);
-    expect_text(c->captured.err, "up.lua: does not return a cluster config; `dozor run` runs a script");
+    expect_text(c->captured.err,
+                "up.lua: the file does not return a cluster config; use `dozor run` to run a script");
     files_write(&c->files, "up.lua", "return function() end");
     expect_run(c, "~/up.lua", EXIT_FAILED);
     assert_string_equal(c->captured.out, "");

@@ -82,7 +82,7 @@ static void seeds_must_be_at_most_256_valid_node_ids(void **state)
         seeds[i] = "b@h:2";
     assert_int_equal(cluster_config_check(&config, NULL), 0);
     config.seed_count++;
-    refused(&config, ERR_CONFIG, "there are more than 256 seeds");
+    refused(&config, ERR_CONFIG, "seeds must not list more than 256 nodes");
     config.seed_count = 5;
     seeds[4] = "b@h";
     assert_int_equal(cluster_config_check(&config, NULL), ERR_NODEID);
@@ -109,7 +109,7 @@ static void attributes_are_a_table_of_at_most_4096_bytes(void **state)
     refused(&config, ERR_CONFIG, "attributes must be a table with string keys");
     config.attributes = large;
     config.attributes_len = sizeof large;
-    refused(&config, ERR_CONFIG, "attributes are larger than 4096 bytes");
+    refused(&config, ERR_CONFIG, "attributes must not exceed 4096 bytes");
 }
 
 static void heartbeat_suspect_and_down_intervals_must_increase(void **state)

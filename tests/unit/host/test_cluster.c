@@ -53,7 +53,7 @@ static void second_start_is_refused_with_the_current_node_id(void **state)
     dz_reader value;
     assert_int_equal(hosted_join(f, "a", "", NULL), 0);
     assert_int_equal(hosted_join(f, "b", "", &value), ERR_STARTED);
-    expect_text(hosted_text(f, &value, "message"), "this host is already the node a@127.0.0.1:");
+    expect_text(hosted_text(f, &value, "message"), "this host is already running as node a@127.0.0.1:");
     assert_true(host_cluster_is_on(&f->host->core.cluster));
 }
 
@@ -103,7 +103,7 @@ static void refuses_locked_key(struct hosted *f, const struct certificates *c)
     EVP_PKEY_free(key);
     snprintf(tls, sizeof tls, "tls = { cert = \"%s\", key = \"%s\", ca = \"%s\" }", c->cert, f->files.path,
              c->ca);
-    refuses(f, "a", tls, ERR_CONFIG, "locked.key: it is encrypted");
+    refuses(f, "a", tls, ERR_CONFIG, "locked.key: the file is encrypted");
 }
 
 static void unusable_certificates_are_reported_with_their_file(void **state)
@@ -129,7 +129,7 @@ static void unusable_certificates_are_reported_with_their_file(void **state)
 
 /* --- two hosts that do not trust each other --- */
 
-static const char distrust[] = "warn  no link";
+static const char distrust[] = "warn  cannot establish a link";
 
 static int times_told(struct hosted *f)
 {
@@ -286,7 +286,7 @@ static void two_hosts_connect_and_the_goodbye_is_received(void **state)
                          0);
         assert_true(dz_reader_array(&nodes, &count));
     } while (count > 1);
-    expect_text(hosted_log(f), "goodbye");
+    expect_text(hosted_log(f), "node left the cluster");
 }
 
 int main(void)

@@ -111,7 +111,7 @@ static void unknown_thread_message_is_logged_and_freed(void **state)
     struct hosted *f = *state;
     const struct ports *p = &f->host->core.rt.ports;
     p->thread_message(p->ctx, &f->thread, msg_new(MSG_NOTICE, 0));
-    expect_text(hosted_log(f), "a message to an unknown thread");
+    expect_text(hosted_log(f), "dropped an unexpected message addressed to a thread");
 }
 
 static void standalone_node_is_the_only_candidate(void **state)

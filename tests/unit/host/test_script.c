@@ -53,7 +53,7 @@ static void other_exit_reasons_are_reported(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(run(f, "require('dozor').exit({ 1, 'two' })"), 1);
-    expect_text(hosted_log(f), "the script ended with {1, \"two\"}");
+    expect_text(hosted_log(f), "the script exited with reason {1, \"two\"}");
 }
 
 static void exit_with_shutdown_is_not_an_error(void **state)

@@ -118,7 +118,7 @@ static void refused_until_renewed(long valid_secs, const char *names, const char
 static void invalid_certificate_is_refused_with_the_reason(void **state)
 {
     (void)state;
-    refused_until_renewed(CERTIFICATES_YEAR, "URI:dozor:b", "not for a@127.0.0.1:");
+    refused_until_renewed(CERTIFICATES_YEAR, "URI:dozor:b", "not valid for a@127.0.0.1:");
     refused_until_renewed(-3600, NULL, "expired");
 }
 

@@ -84,9 +84,9 @@ static void unknown_fields_are_left_empty(void **state)
     rig_turn(&t.rig);
     assert_non_null(strstr(t.event, "pid = nil"));
     assert_non_null(strstr(t.event, "traceback = nil"));
-    assert_string_equal(t.line, "warn a process has been running for a long time without waiting who= "
-                                "process= ms=7 traceback=unknown: the thread is "
-                                "in C code or in a system call");
+    assert_string_equal(t.line,
+                        "warn a process has been running for a long time without waiting who= "
+                        "process= ms=7 traceback=unavailable (the thread is in C code or a system call)");
     told_fini(&t);
 }
 
@@ -100,7 +100,7 @@ static void worker_loss_reports_the_reason_and_process_count(void **state)
     assert_non_null(strstr(t.event, "type = \"worker_stuck\""));
     assert_non_null(strstr(t.event, "reason = \"worker_stuck\""));
     assert_non_null(strstr(t.event, "processes = 31"));
-    assert_string_equal(t.line, "error worker lost: stuck who= running= processes=31");
+    assert_string_equal(t.line, "error worker lost: thread is stuck who= running= processes=31");
     alarm_worker_lost(&t.rig.threads[0], 2, PID_NONE, REASON_OUT_OF_MEMORY, 1);
     rig_turn(&t.rig);
     assert_non_null(strstr(t.event, "reason = \"out_of_memory\""));
@@ -114,9 +114,9 @@ static void terminated_process_is_logged_without_an_event(void **state)
     struct told t;
     told_init(&t);
     alarm_ended(&t.rig.threads[0], PID_NONE, REASON_RUNAWAY, "trace");
-    assert_string_equal(t.line, "error runaway process ended process= traceback=trace");
+    assert_string_equal(t.line, "error runaway process killed process= traceback=trace");
     alarm_ended(&t.rig.threads[0], PID_NONE, REASON_OUT_OF_MEMORY, NULL);
-    assert_string_equal(t.line, "error process ended: out of memory process= traceback=");
+    assert_string_equal(t.line, "error process killed: out of memory process= traceback=");
     rig_turn(&t.rig);
     assert_int_equal(t.events, 0);
     told_fini(&t);

@@ -14,7 +14,7 @@ static void dump_lists_each_thread_and_its_running_process(void **state)
     assert_int_equal(buf_append_u8(&text, 0), 0);
     assert_non_null(strstr((char *)text.data, "system 0  "));
     assert_non_null(strstr((char *)text.data, "worker 1  awake"));
-    assert_non_null(strstr((char *)text.data, " ms the turn of <"));
+    assert_non_null(strstr((char *)text.data, " ms in process <"));
     assert_non_null(strstr((char *)text.data, "dozor worker 1, state "));
     buf_fini(&text);
     assert_true(world_reaches(&s->fresh, 1));

@@ -40,8 +40,8 @@ static void an_invalid_status_becomes_a_500(void **state)
     (void)state;
     CHECK("\x82\xa6status\x07" MARK, ERR_ARGUMENT,
           "HTTP/1.1 500 Internal Server Error\r\n" DATE
-          "Content-Type: text/plain; charset=utf-8\r\nContent-Length: 21\r\nConnection: "
-          "close\r\n\r\nInternal Server Error");
+          "Content-Type: text/plain; charset=utf-8\r\nContent-Length: 22\r\nConnection: "
+          "close\r\n\r\nInternal Server Error\n");
 }
 
 static void a_chunk_beyond_the_content_length_is_not_written(void **state)

@@ -34,7 +34,7 @@ static void size_limit_applies_to_the_combined_args(void **state)
     struct field_error error;
     buf_init(&out);
     assert_int_equal(args_join(&out, many.data, many.len, many.data, many.len, &error), ERR_SPEC);
-    assert_string_equal(error.message, "args: more than 1000 args in all");
+    assert_string_equal(error.message, "args: more than 1000 args in total");
     assert_int_equal(out.len, 0);
     assert_int_equal(args_join(&out, (const uint8_t *)"\xc0", 1, many.data, many.len, &error), ERR_SPEC);
     assert_int_equal(args_join(&out, (const uint8_t *)"\x90", 1, many.data, many.len, &error), 0);

@@ -40,7 +40,7 @@ static void first_start_fails_if_no_node_is_available(void **state)
     (void)state;
     struct world *w = world_cluster("{}", 1);
     world_start_child(w, 1, AT("p", "b@h:2", ""));
-    world_expect(w, "reply 1 no_available_node the node is not known\n");
+    world_expect(w, "reply 1 no_available_node the node is unknown\n");
     world_start_child(w, 2, "{ id = \"p\", behavior = table, node_selector = { node = \"a@h:1\" } }");
     world_expect(w, "start p@0\n+ started p\nreply 2 ok p\n");
     world_delete(w);
@@ -67,12 +67,13 @@ static void function_child_pinned_to_another_node_is_an_invalid_spec(void **stat
     struct world *w = world_cluster("{}", 2);
     world_start_child(w, 1, "{ id = \"p\", behavior = table, node_selector = { node = \"b@h:2\" } }");
     world_expect(
-        w, "reply 1 invalid_spec the spec contains functions, so it runs only on the node that created it\n"
-           "release 1\n");
+        w,
+        "reply 1 invalid_spec the spec contains functions, so it can run only on the node that created it\n"
+        "release 1\n");
     world_start_child(w, 2, "{ id = \"p\", start = function, node_selector = function }");
     sup_selected(w->sup, w->now, w->asked, "b@h:2", NULL, 0);
     world_run(w);
-    world_expect(w, "ask p\nreply 2 invalid_spec the spec contains functions, so it runs only on the node "
+    world_expect(w, "ask p\nreply 2 invalid_spec the spec contains functions, so it can run only on the node "
                     "that created it\n"
                     "release 2\n");
     world_start_child(w, 3, "{ id = \"p\", start = function, node_selector = \"round_robin\" }");
@@ -92,7 +93,7 @@ static void selector_function_is_called_and_its_result_validated(void **state)
     world_start_child(w, 2, "{ id = \"g\", behavior = \"w\", node_selector = function }");
     sup_selected(w->sup, w->now, w->asked, "z@h:9", NULL, 0);
     world_run(w);
-    world_expect(w, "ask g\nreply 2 no_available_node the node is not known\nrelease 1\n");
+    world_expect(w, "ask g\nreply 2 no_available_node the node is unknown\nrelease 1\n");
     world_start_child(w, 3, "{ id = \"g\", behavior = \"w\", node_selector = function }");
     struct buf raised = literal("{ code = \"error\", message = \"bad selector\" }");
     sup_selected(w->sup, w->now, w->asked, NULL, raised.data, raised.len);
@@ -245,7 +246,7 @@ static void selector_function_times_out_after_one_second(void **state)
     world_pass(w, SUP_ASK_MS - 1);
     world_expect(w, "ask a\n");
     world_pass(w, 1);
-    world_expect(w, "reply 1 no_available_node the selector did not answer within 1 s\n");
+    world_expect(w, "reply 1 no_available_node the selector did not return within 1 s\n");
     world_delete(w);
 }
 

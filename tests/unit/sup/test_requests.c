@@ -270,7 +270,7 @@ static void child_moves_to_the_named_node_and_stays_there(void **state)
     world_expect(w, "start a@1\n+ restarted a 2 boom\n");
     sup_restart_child(w->sup, w->now, 2, "a", 1, "x@h:9", 5);
     world_run(w);
-    world_expect(w, "reply 2 no_available_node the node is not known\n");
+    world_expect(w, "reply 2 no_available_node the node is unknown\n");
     world_delete(w);
 }
 

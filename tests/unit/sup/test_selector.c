@@ -92,7 +92,7 @@ static void named_node_is_selected_or_the_cause_is_reported(void **state)
     const char *why;
     assert_int_equal(choose(&f, SELECT_NODE, "b@h:2", 0, &why), 1);
     assert_int_equal(choose(&f, SELECT_NODE, "x@h:2", 0, &why), -1);
-    assert_string_equal(why, "the node is not known");
+    assert_string_equal(why, "the node is unknown");
     f.nodes[1].draining = true;
     assert_int_equal(choose(&f, SELECT_NODE, "b@h:2", 0, &why), -1);
     assert_string_equal(why, "the node is draining");
@@ -112,7 +112,7 @@ static void specs_with_functions_stay_on_the_local_node(void **state)
     f.query.local_only = true;
     assert_int_equal(choose(&f, SELECT_LEAST_LOADED, "", 0, &why), 0);
     assert_int_equal(choose(&f, SELECT_NODE, "b@h:2", 0, &why), -2);
-    assert_string_equal(why, "the spec contains functions, so it runs only on the node that created it");
+    assert_string_equal(why, "the spec contains functions, so it can run only on the node that created it");
 }
 
 static void selector_functions_are_called_and_their_results_validated(void **state)
@@ -142,7 +142,7 @@ static void each_ineligible_node_has_a_reason(void **state)
     f.nodes[1].draining = true;
     selector_explain(&f.query, text, sizeof text);
     assert_string_equal(text, "a@h:1: the node is excluded; b@h:2: the node is draining; "
-                              "c@h:3: the selector did not choose it");
+                              "c@h:3: the selector did not choose this node");
     selector_explain(&f.query, few, sizeof few);
     assert_memory_equal(few, text, sizeof few - 1);
     assert_int_equal(few[sizeof few - 1], 0);

@@ -99,13 +99,13 @@ static void errors_for_invalid_values_describe_the_valid_ones(void **state)
     expect_error("{ strategy = 1 }", ERR_SPEC, "strategy", "or \"simple_one_for_one\", got 1");
     expect_error("{ on_supervisor_loss = \"keep\" }", ERR_SPEC, "on_supervisor_loss", "expected \"stop\"");
     expect_error("{ restart_intensity = { max_restarts = -1 } }", ERR_SPEC, "restart_intensity.max_restarts",
-                 "whole number");
+                 "an integer");
     expect_error("{ restart_intensity = { max_restarts = 1.5 } }", ERR_SPEC, "restart_intensity.max_restarts",
-                 "whole number");
+                 "an integer");
     expect_error("{ restart_intensity = { within_ms = -1 } }", ERR_SPEC, "restart_intensity.within_ms",
                  "milliseconds");
     expect_error("{ restart_intensity = { within_ms = 0 } }", ERR_SPEC, "restart_intensity.within_ms",
-                 "a number above 0");
+                 "a number > 0");
     expect_error("{ node_selector = { node = \"b@h:2\", selector = \"mine\" } }", ERR_SPEC,
                  "node_selector.selector", "mutually exclusive");
     expect_error("{ node_selector = { selector = \"mine\", node = \"b@h:2\" } }", ERR_SPEC,
@@ -123,10 +123,10 @@ static void errors_for_invalid_values_describe_the_valid_ones(void **state)
     expect_error("{ children = { 7 } }", ERR_SPEC, "children[1]", "table");
     expect_error("\"spec\"", ERR_SPEC, "", "expected a table");
     expect_error("{ children = { { id = \"\", behavior = \"w\" } } }", ERR_SPEC, "children[1].id", "string");
-    expect_error("{ children = { { behavior = \"w\" } } }", ERR_SPEC, "children[1]", "id is missing");
+    expect_error("{ children = { { behavior = \"w\" } } }", ERR_SPEC, "children[1]", "id is required");
     expect_error("{ children = { { id = \"a\" } } }", ERR_SPEC, "children[1]", "one of behavior");
     expect_error("{ children = { { id = \"a\", behavior = \"w\", start = function } } }", ERR_SPEC,
-                 "children[1]", "exactly one");
+                 "children[1]", "only one of");
     expect_error("{ children = { { id = \"a\", behavior = \"w\", supervisor = \"s\" } } }", ERR_SPEC,
                  "children[1].supervisor", "");
     expect_error("{ children = { { id = \"a\", behavior = function } } }", ERR_SPEC, "children[1].behavior",
@@ -143,7 +143,7 @@ static void errors_for_invalid_values_describe_the_valid_ones(void **state)
         "{ children = { { id = \"a\", behavior = \"w\", backoff = { initial_ms = 1, factor = 0.5 } } } }",
         ERR_SPEC, "children[1].backoff.factor", ">= 1");
     expect_error("{ children = { { id = \"a\", behavior = \"w\", mailbox_limit = 0 } } }", ERR_SPEC,
-                 "children[1].mailbox_limit", "above 0");
+                 "children[1].mailbox_limit", "a positive integer");
 }
 
 static void add_message(void *ctx, const struct field_error *problem)
@@ -173,7 +173,7 @@ static void check_reports_each_problem_once(void **state)
         "invalid_spec: children[1].args (child \"a\"): expected",
         "invalid_spec: children[2] (child \"b\"): one of behavior",
         "invalid_spec: children[3].supervisor.children[1] (child \"i\"): one of behavior",
-        "duplicate_child: children[5] (child \"c\"): duplicate id",
+        "duplicate_child: children[5] (child \"c\"): duplicate child id",
     };
     size_t lines = 0;
     for (const char *at = all; *at; at++)
@@ -337,25 +337,25 @@ static void invalid_child_specs_are_rejected(void **state)
 {
     (void)state;
     refused("{ id = \"a\" }", "", "one of behavior, supervisor or start is required");
-    refused("{ id = \"a\", behavior = \"w\", start = function }", "", "exactly one");
+    refused("{ id = \"a\", behavior = \"w\", start = function }", "", "only one of");
     refused("{ id = \"a\", behavior = 5 }", "behavior",
-            "the name of a registered behaviour or a behaviour table");
+            "a behaviour table or the name of a registered behaviour");
     refused("{ id = \"a\", supervisor = 5 }", "supervisor",
-            "a supervisor spec or the name of a registered one");
+            "a supervisor spec or the name of a registered spec");
     refused("{ id = \"a\", start = \"f\" }", "start", "a function");
     refused("{ id = \"a\", start = table }", "start", "a function");
-    refused("{ behavior = \"w\" }", "", "id is missing");
+    refused("{ behavior = \"w\" }", "", "id is required");
     refused("{ id = 5, behavior = \"w\" }", "id", "a string of 1 to 255 bytes");
     refused("{ id = \"a\", behavior = \"w\", restart = \"always\" }", "restart",
             "\"permanent\", \"transient\" or \"temporary\"");
     refused("{ id = \"a\", behavior = \"w\", significant = 1 }", "significant", "true or false");
     refused("{ id = \"a\", behavior = \"w\", start_timeout = \"soon\" }", "start_timeout", "milliseconds");
     refused("{ id = \"a\", behavior = \"w\", mailbox_limit = {} }", "mailbox_limit",
-            "a whole number above 0 or { messages =, bytes = }");
+            "a positive integer or { messages = N, bytes = N }");
     refused("{ id = \"a\", behavior = \"w\", mailbox_limit = { messages = 1.5 } }", "mailbox_limit.messages",
-            "above 0");
+            "a positive integer");
     refused("{ id = \"a\", behavior = \"w\", mailbox_limit = { bytes = 0 } }", "mailbox_limit.bytes",
-            "above 0");
+            "a positive integer");
     refused("{ id = \"a\", behavior = \"w\", mailbox_limit = { size = 1 } }", "mailbox_limit.size",
             "unknown");
     refused("{ id = \"a\", supervisor = { children = { { id = \"b\" } } } }", "supervisor.children[1]",
@@ -368,7 +368,7 @@ static void significant_child_requires_auto_shutdown(void **state)
     (void)state;
     struct child_spec *c = NULL;
     struct field_error error;
-    refused("{ id = \"a\", behavior = \"w\", significant = true }", "significant", "needs auto_shutdown");
+    refused("{ id = \"a\", behavior = \"w\", significant = true }", "significant", "auto_shutdown to be");
     refused("{ id = \"a\", behavior = \"w\", significant = true, restart = \"permanent\" }", "significant",
             "a permanent child");
     assert_int_equal(
@@ -515,9 +515,10 @@ static void invalid_backoff_is_rejected(void **state)
 {
     (void)state;
     child_error("backoff = 5", "backoff", "expected a table");
-    child_error("backoff = { max_ms = 1 }", "backoff", "initial_ms is missing");
-    child_error("backoff = { initial_ms = inf }", "backoff", "expected a finite time");
-    child_error("backoff = { initial_ms = 5, max_ms = 4 }", "backoff", "max_ms is below initial_ms");
+    child_error("backoff = { max_ms = 1 }", "backoff", "initial_ms is required");
+    child_error("backoff = { initial_ms = inf }", "backoff", "initial_ms must be finite");
+    child_error("backoff = { initial_ms = 5, max_ms = 4 }", "backoff",
+                "max_ms must not be less than initial_ms");
     child_error("backoff = { initial_ms = -1 }", "backoff.initial_ms", "milliseconds");
     child_error("backoff = { initial_ms = 1, max_ms = \"x\" }", "backoff.max_ms", "milliseconds");
     child_error("backoff = { initial_ms = 1, jitter = 2 }", "backoff.jitter", "from 0 to 1");

@@ -20,7 +20,7 @@ static void ineligible_target_node_leaves_the_child_running(void **state)
     move(w, 2, "b@h:2");
     move(w, 3, "c@h:3");
     world_expect(
-        w, "reply 1 no_available_node the node is not known\nreply 2 no_available_node the node is draining\n"
+        w, "reply 1 no_available_node the node is unknown\nreply 2 no_available_node the node is draining\n"
            "reply 3 no_available_node behavior_not_found\n");
     world_expect_children(w, "a:running");
     world_delete(w);
@@ -69,7 +69,7 @@ static void selector_function_is_called_once_while_the_child_is_running(void **s
     world_forget(w);
     world_restart_child(w, 1, "a");
     world_pass(w, SUP_ASK_MS);
-    world_expect(w, "ask a\nreply 1 no_available_node the selector did not answer within 1 s\n");
+    world_expect(w, "ask a\nreply 1 no_available_node the selector did not return within 1 s\n");
     world_restart_child(w, 2, "a");
     sup_selected(w->sup, w->now, w->asked, "a@h:1", NULL, 0);
     world_run(w);

@@ -28,7 +28,7 @@ static void a_function_sees_only_the_listed_nodes_and_must_choose_one_of_them(vo
     tree_ask(&w, REQ_SELECT_NODE, "{ id = \"a\", " TWO_NODES " }");
     tree_expect(&w, "function [[" REMOTE_NODE ",z@h:2],a];#2 z@h:2;");
     tree_ask(&w, REQ_SELECT_NODE, "{ id = \"a\", nodes = { \"y@h:1\" } }");
-    tree_expect(&w, "function [[y@h:1],a];#3 !no_available_node a the node is not known;");
+    tree_expect(&w, "function [[y@h:1],a];#3 !no_available_node a the node is unknown;");
     tree_fini(&w);
 }
 
@@ -41,7 +41,7 @@ static void an_unknown_child_and_an_empty_list_are_errors(void **state)
     tree_ask(&w, REQ_SELECT_NODE, "{ id = \"b\", " TWO_NODES " }");
     tree_expect(&w, "#2 !child_not_found b ;");
     tree_ask(&w, REQ_SELECT_NODE, "{ id = \"a\", nodes = {} }");
-    tree_expect(&w, "#3 !no_available_node a no connected node accepts new processes;");
+    tree_expect(&w, "#3 !no_available_node a no connected node is accepting new processes;");
     tree_fini(&w);
 }
 

@@ -36,7 +36,7 @@ static void failed_start_stops_the_started_children_in_reverse(void **state)
     tree_expect(&w, "gone b;+child_stopped b shutdown;end a shutdown;gone a;+child_stopped a shutdown;"
                     "#1 !child_start_failed c {code=error,message=boom};");
     assert_string_equal(tree_text(w.last.data, w.last.len, text, sizeof text),
-                        "{code=child_start_failed,message=the child did not start (supervisor top, child "
+                        "{code=child_start_failed,message=the child failed to start (supervisor top, child "
                         "c),supervisor_id=top,"
                         "child_id=c,cause={code=error,message=boom}}");
     assert_int_equal(w.live, 0);

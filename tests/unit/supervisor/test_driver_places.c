@@ -160,7 +160,7 @@ static void a_pinned_child_waits_for_its_node(void **state)
     w.remote_there = true;
     tree_up(&w, "{ children = { { id = \"a\", behavior = \"ok\", " ON_REMOTE " } } }");
     tree_lose_remote(&w);
-    tree_expect(&w, "+node_failure_detected [a];+child_pending a the node is not known;");
+    tree_expect(&w, "+node_failure_detected [a];+child_pending a the node is unknown;");
     w.remote_there = true;
     w.remote_error = w.rig.wire_error = 0;
     system_process_notify_all(&w.rig.threads[0], REQ_NODE_UP, w.rig.remote, (const uint8_t *)"\xc0", 1);
@@ -406,7 +406,7 @@ static void duplicate_local_name_fails_an_inner_supervisor(void **state)
     tree_ask(&w, REQ_START_CHILD, "{ id = \"in\", name = \"n\", supervisor = { children = {} } }");
     tree_note(&w, "%s", tree_text(w.last.data, w.last.len, text, sizeof text));
     tree_expect(&w, "#2 !name_taken in ;"
-                    "{code=name_taken,message=the name n is taken (supervisor top, child "
+                    "{code=name_taken,message=the name n is already registered (supervisor top, child "
                     "in),supervisor_id=top,child_id=in,"
                     "name=n,owner=<pid>};");
     tree_fini(&w);

@@ -95,8 +95,8 @@ static void node_loss_events_have_the_documented_fields(void **state)
     tree_expect(&w,
                 "{type=node_failure_detected,path=top,supervisor_id=top,node_id=far@10.0.0.2:4000,affected_"
                 "children=[b,c]};"
-                "{type=child_pending,path=top/c,supervisor_id=top,child_id=c,cause=the node is not "
-                "known,nodes=local@127.0.0.1:0: the selector did not choose it};init b;"
+                "{type=child_pending,path=top/c,supervisor_id=top,child_id=c,cause=the node is "
+                "unknown,nodes=local@127.0.0.1:0: the selector did not choose this node};init b;"
                 "{type=child_migrated,path=top/b,supervisor_id=top,child_id=b,from_node=far@10.0.0.2:4000,"
                 "to_node=local@127.0.0.1:0};");
     tree_fini(&w);
@@ -194,11 +194,12 @@ static void failed_restarts_and_giving_up_are_logged(void **state)
        "children = { { id = \"a\", behavior = \"flaky\" } } }");
     w.bad_inits = 9;
     tree_crash(&w, "a");
-    tree_expect(&w, "end a crash;gone a;"
-                    "init a;gone a;error: restart failed supervisor=shop child=a reason=boom restarts_left=1;"
-                    "init a;gone a;error: restart failed supervisor=shop child=a reason=boom restarts_left=0;"
-                    "error: supervisor gives up supervisor=shop reason=max_restarts_exceeded max_restarts=2 "
-                    "within_ms=1000 child=a cause=boom;");
+    tree_expect(&w,
+                "end a crash;gone a;"
+                "init a;gone a;error: restart failed supervisor=shop child=a reason=boom restarts_left=1;"
+                "init a;gone a;error: restart failed supervisor=shop child=a reason=boom restarts_left=0;"
+                "error: supervisor is giving up supervisor=shop reason=max_restarts_exceeded max_restarts=2 "
+                "within_ms=1000 child=a cause=boom;");
     assert_true(driver_gave_up(&w.driver));
     w.sup = PID_NONE;
     tree_up(&w, "{ children = {} }");
@@ -241,7 +242,7 @@ static void child_killed_after_its_shutdown_timeout_is_logged(void **state)
        "{ name = \"shop\", children = { { id = \"a\", behavior = \"stubborn\", shutdown_timeout = 200 } } }");
     tree_stop(&w);
     rig_pass_ms(&w.rig, 200);
-    tree_expect(&w, "end a shutdown;warn: child did not end within its shutdown_timeout and was killed "
+    tree_expect(&w, "end a shutdown;warn: child did not exit within its shutdown_timeout and was killed "
                     "supervisor=shop child=a shutdown_timeout=200;gone a;#2 nil;");
     tree_fini(&w);
 }
@@ -259,9 +260,10 @@ static void pending_child_is_logged_with_the_cause_for_each_node(void **state)
     w.rig.journal[0] = 0;
     w.idle_nodes = 1;
     tree_lose_remote(&w);
-    tree_expect(&w, "warn: a child is pending supervisor=shop child=a "
-                    "cause=the node is not known nodes=local@127.0.0.1:0: the selector did not choose it; "
-                    "idle@10.0.0.3:4000: the node is not connected;");
+    tree_expect(&w,
+                "warn: child is waiting for a node to run on supervisor=shop child=a "
+                "cause=the node is unknown nodes=local@127.0.0.1:0: the selector did not choose this node; "
+                "idle@10.0.0.3:4000: the node is not connected;");
     tree_fini(&w);
 }
 

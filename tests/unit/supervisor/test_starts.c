@@ -428,11 +428,11 @@ static void selector_that_raises_or_returns_nil_selects_no_node(void **state)
     w.function = TREE_IS_THREE;
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
     tree_expect(&w, "function [[local@127.0.0.1:0],a];"
-                    "#4 !no_available_node a the selector returned 3, not the id of a node;");
+                    "#4 !no_available_node a the selector must return a node id, got 3;");
     w.function = TREE_ANSWERS;
     w.choice = "nobody@10.0.0.9:1";
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
-    tree_expect(&w, "function [[local@127.0.0.1:0],a];#5 !no_available_node a the node is not known;");
+    tree_expect(&w, "function [[local@127.0.0.1:0],a];#5 !no_available_node a the node is unknown;");
     tree_fini(&w);
 }
 
@@ -447,7 +447,7 @@ static void selector_times_out_after_one_second(void **state)
     rig_pass_ms(&w.rig, 999);
     tree_expect(&w, "function [[local@127.0.0.1:0],a];");
     rig_pass_ms(&w.rig, 1);
-    tree_expect(&w, "#2 !no_available_node a the selector did not answer within 1 s;");
+    tree_expect(&w, "#2 !no_available_node a the selector did not return within 1 s;");
     tree_fini(&w);
 }
 
@@ -467,7 +467,7 @@ static void a_selector_on_a_busy_worker_is_not_waited_for(void **state)
         rig_drain(&w.rig, 0);
         timers_run(system, system->now_ns);
     }
-    tree_expect(&w, "#2 !no_available_node a the selector did not answer within 1 s;");
+    tree_expect(&w, "#2 !no_available_node a the selector did not return within 1 s;");
     rig_turn(&w.rig);
     tree_fini(&w);
 }
@@ -528,7 +528,7 @@ static void ineligible_selector_result_gives_no_available_node(void **state)
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
     assert_string_equal(tree_field(w.last.data, w.last.len, "code", text, sizeof text), "no_available_node");
     assert_string_equal(tree_field(w.last.data, w.last.len, "cause", text, sizeof text),
-                        "the node is not known");
+                        "the node is unknown");
     assert_null(tree_find(&w, "a"));
     tree_fini(&w);
 }

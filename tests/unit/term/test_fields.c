@@ -95,8 +95,8 @@ static void a_name_has_1_to_255_bytes(void **state)
     struct field_error error;
     assert_int_equal(read_record(text, &r, NULL, &error), ERR_SPEC);
     assert_non_null(strstr(error.message, "a string of 1 to 255 bytes"));
-    refused("{ name = \"\" }", "f.name: expected a string of 1 to 255 bytes without zero bytes, got \"\"");
-    refused("{ name = 7 }", "f.name: expected a string of 1 to 255 bytes without zero bytes, got 7");
+    refused("{ name = \"\" }", "f.name: expected a string of 1 to 255 bytes with no NUL bytes, got \"\"");
+    refused("{ name = 7 }", "f.name: expected a string of 1 to 255 bytes with no NUL bytes, got 7");
 }
 
 static void a_registered_name_does_not_begin_like_a_pid(void **state)
@@ -148,7 +148,7 @@ static void non_table_or_unknown_field_is_rejected(void **state)
     refused("{ flagg = true }", "f: unknown key 'flagg'; did you mean 'flag'?");
     refused("{ 1 }", "f: expected a table with named fields, got {1}");
     refused("1", "f: expected a table with named fields, got 1");
-    refused("{ 1 = true }", "f: expected a string as key, got 1");
+    refused("{ 1 = true }", "f: expected a string key, got 1");
 }
 
 static void a_list_is_an_array_or_a_table_without_entries(void **state)

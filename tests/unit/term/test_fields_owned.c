@@ -136,10 +136,10 @@ static void number_bounds_are_inclusive(void **state)
     (void)state;
     assert_int_equal(read_text("{ count = 2 }"), 0);
     assert_int_equal(target.count, 2);
-    refuses("{ count = 1 }", "settings.count", "expected a whole number from 2 to 9, got 1");
-    refuses("{ count = 10 }", "settings.count", "expected a whole number from 2 to 9, got 10");
-    refuses("{ count = 2.5 }", "settings.count", "expected a whole number from 2 to 9, got 2.5");
-    refuses("{ count = -3 }", "settings.count", "expected a whole number from 2 to 9, got -3");
+    refuses("{ count = 1 }", "settings.count", "expected an integer from 2 to 9, got 1");
+    refuses("{ count = 10 }", "settings.count", "expected an integer from 2 to 9, got 10");
+    refuses("{ count = 2.5 }", "settings.count", "expected an integer from 2 to 9, got 2.5");
+    refuses("{ count = -3 }", "settings.count", "expected an integer from 2 to 9, got -3");
     assert_int_equal(target.count, 2);
 }
 

@@ -482,7 +482,7 @@ static void error_is_printed_down_to_its_root_cause(void **state)
     begin(&w);
     build_map(&w.b, 4);
     build_kstring(&w.b, "code", "child_start_failed");
-    build_kstring(&w.b, "message", "the child did not start");
+    build_kstring(&w.b, "message", "the child failed to start");
     build_kstring(&w.b, "where", "main.lua:4");
     build_key(&w.b, "cause");
     build_map(&w.b, 3);
@@ -492,8 +492,9 @@ static void error_is_printed_down_to_its_root_cause(void **state)
     build_map(&w.b, 2);
     build_kstring(&w.b, "code", "error");
     build_kstring(&w.b, "message", "no database");
-    assert_string_equal(error_text(&w),
-                        "main.lua:4: child_start_failed: the child did not start: init raised: no database");
+    assert_string_equal(
+        error_text(&w),
+        "main.lua:4: child_start_failed: the child failed to start: init raised: no database");
     build_map(&w.b, 3);
     build_kstring(&w.b, "where", "bad_message.lua:3");
     build_kstring(&w.b, "code", "bad_message");

@@ -128,7 +128,7 @@ static void unencodable_value_is_reported_with_its_path(void **state)
     (void)state;
     refuses("return { a = { b = { 1, io.stdout } } }", ERR_MESSAGE, "value.a.b[2]: userdata cannot be sent");
     refuses("return coroutine.create(print)", ERR_MESSAGE, "value: a coroutine cannot be sent");
-    refuses("return { x = { [{}] = 1 } }", ERR_MESSAGE, "value.x[a table]: a table cannot be a key");
+    refuses("return { x = { [{}] = 1 } }", ERR_MESSAGE, "value.x[a table]: a table cannot be used as a key");
     refuses("local t = {} t[1] = t return t", ERR_MESSAGE, "value[1]: a table that contains itself");
 }
 
@@ -154,7 +154,7 @@ static void missing_file_is_an_error(void **state)
     buf_init(&message);
     assert_int_equal(eval_file("/nowhere/x.lua", &kind, &out, &message), ERR_IO);
     assert_int_equal(out.len, 0);
-    assert_memory_equal(message.data, "/nowhere/x.lua: cannot be read", message.len);
+    assert_memory_equal(message.data, "/nowhere/x.lua: cannot read the file", message.len);
     buf_fini(&out);
     buf_fini(&message);
 }
@@ -189,7 +189,7 @@ static void cycle_between_specs_is_reported(void **state)
 static void a_value_too_large_for_a_term_is_refused(void **state)
 {
     (void)state;
-    refuses("return { ('x'):rep(17 * 2^20) }", ERR_MESSAGE, "value[1]: larger than 16 MiB");
+    refuses("return { ('x'):rep(17 * 2^20) }", ERR_MESSAGE, "value[1]: the value is larger than 16 MiB");
 }
 
 static void modules_beside_the_file_are_found(void **state)

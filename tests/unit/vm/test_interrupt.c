@@ -148,7 +148,7 @@ static void between_two_messages_a_worker_is_inside_the_core(void **state)
         "local pid = dozor.spawn { init = function() return {} end, handle_cast = function() return 1 end,\n"
         "  handle_call = function() return 0 end }\n"
         "dozor.cast(pid, 1) dozor.sleep(1)");
-    assert_non_null(strstr(m->logged, "replaced its table state"));
+    assert_non_null(strstr(m->logged, "replaced its state table"));
     assert_null(strstr(m->logged, "outside"));
     machine_delete(m);
 }

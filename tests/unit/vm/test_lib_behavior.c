@@ -97,11 +97,11 @@ static void extension_loads_or_reports_the_reason(void **state)
     (void)state;
     struct machine *m = machine_new();
     machine_run(m, "local e = fails('invalid_config', dozor.load_native, 'good.so')\n"
-                   "eq(e.message, 'this host does not load native extensions')");
+                   "eq(e.message, 'this host does not support native extensions')");
     m->shared.load_native = load_native;
     machine_run(m, "dozor.load_native('good.so')\n"
                    "eq(fails('io', dozor.load_native, 'bad.so').message, 'bad.so: it is bad')\n"
-                   "eq(fails('io', dozor.load_native, 'x.so').message, 'x.so: input or output failed')");
+                   "eq(fails('io', dozor.load_native, 'x.so').message, 'x.so: input/output error')");
     machine_delete(m);
 }
 

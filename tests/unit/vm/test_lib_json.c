@@ -73,27 +73,29 @@ static void unencodable_value_is_named_in_the_error(void **state)
         "bad({ a = { 1, print } }, 'value.a[2]: a function cannot be encoded as JSON')\n"
         "local t = { list = {} } t.list[1] = t\n"
         "bad(t, 'value.list[1]: a table that contains itself cannot be encoded as JSON')\n"
-        "bad({ [{}] = 1 }, 'value[a table]: a table cannot be a key')\n"
+        "bad({ [{}] = 1 }, 'value[a table]: a table cannot be used as a key')\n"
         "local deep = {} for i = 1, 2000 do deep = { deep } end fails('bad_argument', json.encode, deep)\n"
         "local long = ('x'):rep(2^25 + 1)\n"
-        "bad({ long, long, 1 }, 'value[2]: larger than 64 MiB')\n");
+        "bad({ long, long, 1 }, 'value[2]: the value is larger than 64 MiB')\n");
 }
 
 static void invalid_json_is_reported_with_its_position(void **state)
 {
     (void)state;
-    machine_test(
-        "local function bad(text, place)\n"
-        "  local message = fails('bad_argument', dozor.json.decode, text).message\n"
-        "  assert(message:find(place, 1, true), message)\n"
-        "end\n"
-        "bad('', 'a value expected at line 1, column 1, where the text ends')\n"
-        "bad('{\"a\":1\\n \"b\":2}', \"',' or '}' expected at line 2, column 2\")\n"
-        "bad('[1,]', 'column 4') bad('[01]', 'column 3') bad('1 2', 'the end of the text') bad('tru', 'a "
-        "value')\n"
-        "bad('\"a\\nb\"', 'column 3') bad('\"abc', 'where the text ends') bad('{a:1}', 'a key in quotes')\n"
-        "bad('\"\\\\x\"', 'an escape') bad('[1.]', 'a digit') bad('-', 'a digit') bad('NaN', 'a value')\n"
-        "bad(('['):rep(100000), '60 levels')\n");
+    machine_test("local function bad(text, place)\n"
+                 "  local message = fails('bad_argument', dozor.json.decode, text).message\n"
+                 "  assert(message:find(place, 1, true), message)\n"
+                 "end\n"
+                 "bad('', 'line 1, column 1 (end of input): expected a value')\n"
+                 "bad('{\"a\":1\\n \"b\":2}', \"line 2, column 2: expected ',' or '}'\")\n"
+                 "bad('[1,]', 'column 4') bad('[01]', 'column 3') bad('1 2', 'unexpected text after the "
+                 "value') bad('tru', 'a "
+                 "value')\n"
+                 "bad('\"a\\nb\"', 'column 3') bad('\"abc', '(end of input): unterminated string') "
+                 "bad('{a:1}', 'a quoted key')\n"
+                 "bad('\"\\\\x\"', 'invalid escape sequence') bad('[1.]', 'a digit') bad('-', 'a digit') "
+                 "bad('NaN', 'a value')\n"
+                 "bad(('['):rep(100000), '60 levels')\n");
 }
 
 int main(void)

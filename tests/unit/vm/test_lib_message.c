@@ -133,7 +133,7 @@ static void invalid_destination_is_rejected_at_the_call_site(void **state)
                  "  wrong('dest', 'a pid or a registered name', '\"\"', function() f('', 1) end)\n"
                  "  wrong('dest', 'a pid or a registered name', '\"<pid>\"', function() f('<pid>', 1) end)\n"
                  "  local e = fails('invalid_node_id', f, { name = 'x', node = 'b@h:99999' }, 1)\n"
-                 "  assert(e.message:find('^b@h:99999 is not a node id: '), e.message)\n"
+                 "  assert(e.message:find('^b@h:99999 is not a valid node id: '), e.message)\n"
                  "end\n"
                  "local time = 'milliseconds (a number >= 0) or \"infinity\"'\n"
                  "wrong('timeout_ms', time, '-1', function() dozor.call('x', 1, -1) end)\n"
@@ -179,8 +179,9 @@ static void reply_is_delivered_once_to_the_matching_call(void **state)
         "dozor.reply(froms[2], 'second') dozor.reply(froms[1], 'first') dozor.reply(froms[1], 'again') "
         "dozor.sleep(1)\n"
         "eq(got, { 'first', 'second' }) eq((dozor.receive(0)), nil)\n"
-        "wrong('from', 'the `from` of a call', '\"x\"', function() dozor.reply('x', 1) end)\n"
-        "wrong('from', 'the `from` of a call', '\"' .. pid .. '\"', function() dozor.reply(pid, 1) end)\n"
+        "wrong('from', 'the `from` value of a call', '\"x\"', function() dozor.reply('x', 1) end)\n"
+        "wrong('from', 'the `from` value of a call', '\"' .. pid .. '\"', function() dozor.reply(pid, 1) "
+        "end)\n"
         "eq(fails('bad_message', dozor.reply, froms[1], print).path, 'reply')\n");
 }
 

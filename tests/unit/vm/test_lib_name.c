@@ -23,7 +23,7 @@ static void a_name_has_1_to_255_bytes_and_does_not_begin_like_a_pid(void **state
 {
     (void)state;
     machine_test(
-        "local expected = '1 to 255 bytes, not starting with \"<\"'\n"
+        "local expected = 'a string of 1 to 255 bytes that does not start with \"<\"'\n"
         "for _, call in ipairs { 'register', 'unregister', 'whereis' } do\n"
         "  local f = dozor[call]\n"
         "  wrong('name', expected, '\"\"', function() f('') end)\n"
@@ -45,7 +45,7 @@ static void only_a_live_local_process_can_be_registered(void **state)
         "wrong('pid', 'a pid', '\"me\"', function() dozor.register('x', 'me') end)\n"
         "wrong('pid', 'a pid', 'true', function() dozor.register('x', true) end)\n"
         "local far = '<b@127.0.0.1:4000/5.1.1>'\n"
-        "wrong('pid', 'a pid of this node', '\"' .. far .. '\"', function() dozor.register('x', far) end)\n"
+        "wrong('pid', 'a pid on this node', '\"' .. far .. '\"', function() dozor.register('x', far) end)\n"
         "local gone = dozor.spawn(function() end) dozor.sleep(1)\n"
         "local e = fails('noproc', dozor.register, 'x', gone)\n"
         "eq(e.name, 'x') eq(e.owner, nil) eq(e.message, 'cannot register x: no such process')\n"
@@ -79,7 +79,7 @@ static void name_validation_error_mentions_the_given_option(void **state)
     (void)state;
     machine_test(
         "wrong('opts.name', 'a string', '5', function() dozor.spawn('counter', nil, { name = 5 }) end)\n"
-        "wrong('opts.global', '1 to 255 bytes, not starting with \"<\"', '\"\"',\n"
+        "wrong('opts.global', 'a string of 1 to 255 bytes that does not start with \"<\"', '\"\"',\n"
         "      function() core.check_name('', 'opts.global') end)\n"
         "core.check_name('fine', 'opts.name')\n");
 }

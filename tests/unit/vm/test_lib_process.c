@@ -204,7 +204,7 @@ static void table_behavior_cannot_have_a_dedicated_worker(void **state)
     machine_test("dozor.behaviors.register('mine', { init = function() end })\n"
                  "dozor.spawn('mine')\n"
                  "local e = fails('bad_argument', dozor.spawn, 'mine', nil, { own_worker = true })\n"
-                 "assert(e.message:find('a behaviour table cannot move to another worker'), e.message)\n"
+                 "assert(e.message:find('a behaviour table cannot be moved to another worker'), e.message)\n"
                  "fails('behavior_not_found', dozor.spawn, 'nothing', nil, { own_worker = true })\n"
                  "dozor.kill(dozor.spawn('counter', nil, { own_worker = true }))\n");
 }
@@ -273,7 +273,7 @@ static void remote_spawn_returns_the_pid(void **state)
     e.error = ERR_OVERLOADED;
     machine_run(m,
                 "local e = fails('overloaded', dozor.spawn, 'counter', nil, { node = 'b@127.0.0.1:4000' })\n"
-                "assert(e.message:find('^spawn on b@127.0.0.1:4000: '), e.message)");
+                "assert(e.message:find('^cannot spawn on b@127.0.0.1:4000: '), e.message)");
     machine_delete(m);
 }
 

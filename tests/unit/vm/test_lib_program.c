@@ -51,7 +51,8 @@ static void modules_load_once_and_built_in_modules_take_precedence(void **state)
 {
     (void)state;
     run("eq(require 'module', 'module') eq(require 'module', 'module') assert(require('dozor.log').warn)\n"
-        "local ok, why = pcall(require, 'missing') assert(not ok and why:find('of the program', 1, true), "
+        "local ok, why = pcall(require, 'missing') assert(not ok and why:find('in the host program', 1, "
+        "true), "
         "why)\n");
 }
 
@@ -69,7 +70,8 @@ static void an_error_is_raised_with_its_code_and_text(void **state)
     run("local fn = require 'fn'\n"
         "eq(fails('noproc', fn, -4).message, 'no such process')\n"
         "eq(fails('noproc', fn, -4, 1).message, '{-4, 1}')\n"
-        "local ok, e = pcall(fn, -1) assert(not ok and tostring(e):find('a C function returned -1', 1, "
+        "local ok, e = pcall(fn, -1) assert(not ok and tostring(e):find('a C function failed with return "
+        "code -1', 1, "
         "true), e)\n"
         "ok, e = pcall(fn, -1, 'x') assert(not ok and tostring(e):find('{-1, \"x\"}', 1, true), e)\n");
 }

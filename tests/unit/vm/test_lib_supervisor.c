@@ -38,7 +38,7 @@ static void only_tables_get_a_reference_and_it_is_not_callable(void **state)
 {
     (void)state;
     machine_test("local e = fails('bad_argument', core.behavior_reference({})) eq(e.message, 'a behaviour "
-                 "table is not called')\n"
+                 "table cannot be called')\n"
                  "assert(not pcall(core.behavior_reference, 5)) assert(not pcall(core.behavior_reference))\n"
                  "fails('bad_message', dozor.send, dozor.self(), core.behavior_reference({}))\n");
 }

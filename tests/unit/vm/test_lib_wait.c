@@ -210,7 +210,7 @@ static void waiting_fails_outside_a_process(void **state)
             L, "for _, name in ipairs { 'sleep', 'call', 'wait_message', 'await_token', 'await_park', "
                "'spawn' } do\n"
                "  local e = fails('cannot_wait', core[name], 1)\n"
-               "  assert(e.message:find(': not called from a process'), e.message)\n"
+               "  assert(e.message:find('was not called from a process'), e.message)\n"
                "end\n"
                "for _, name in ipairs { 'receive', 'take', 'look', 'result', 'received', 'take_seen' } do\n"
                "  local ok, e = pcall(core[name], 1)\n"

@@ -135,10 +135,10 @@ static void accidental_extra_return_value_is_reported_once(void **state)
            "for i = 1, 3 do eq(dozor.call(dozor.spawn(b), 'banana'), 'bbnbnb') end\n"
            "local n = { init = function() return 1 end, handle_call = function(m, s) return s, s + 1 end }\n"
            "local p = dozor.spawn(n) dozor.call(p, 1) eq(dozor.call(p, 1), 2)");
-    const char *at =
-        strstr(m->logged, "did it return an extra value? behavior=(table) in=handle_call returned=number");
+    const char *at = strstr(
+        m->logged, "did the handler return an extra value? behavior=(table) in=handle_call returned=number");
     assert_non_null(at);
-    assert_null(strstr(at + 1, "did it return an extra value?"));
+    assert_null(strstr(at + 1, "did the handler return an extra value?"));
     machine_delete(m);
 }
 

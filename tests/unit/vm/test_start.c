@@ -34,16 +34,17 @@ static void an_init_may_wait(void **state)
 static void name_is_registered_before_init_and_a_duplicate_fails_the_start(void **state)
 {
     (void)state;
-    machine_test("local seen\n"
-                 "local pid = dozor.spawn({ init = function() seen = dozor.whereis('n') == dozor.self() end "
-                 "}, nil, { name = 'n' })\n"
-                 "eq(seen, true)\n"
-                 "local ran = false\n"
-                 "local e = fails('name_taken', dozor.spawn, { init = function() ran = true end }, nil, { "
-                 "name = 'n' })\n"
-                 "eq(e.name, 'n') eq(e.owner, pid) eq(ran, false) eq(e.message, 'the name n is taken')\n"
-                 "e = fails('name_taken', dozor.spawn, function() ran = true end, nil, { name = 'n' }) "
-                 "eq(ran, false)\n");
+    machine_test(
+        "local seen\n"
+        "local pid = dozor.spawn({ init = function() seen = dozor.whereis('n') == dozor.self() end "
+        "}, nil, { name = 'n' })\n"
+        "eq(seen, true)\n"
+        "local ran = false\n"
+        "local e = fails('name_taken', dozor.spawn, { init = function() ran = true end }, nil, { "
+        "name = 'n' })\n"
+        "eq(e.name, 'n') eq(e.owner, pid) eq(ran, false) eq(e.message, 'the name n is already registered')\n"
+        "e = fails('name_taken', dozor.spawn, function() ran = true end, nil, { name = 'n' }) "
+        "eq(ran, false)\n");
 }
 
 static void table_raised_by_init_is_passed_to_the_spawner(void **state)
@@ -52,7 +53,7 @@ static void table_raised_by_init_is_passed_to_the_spawner(void **state)
     machine_test(
         "local e = fails('init_failed', dozor.spawn, { init = function() error { code = 'mine', n = 7 } end "
         "})\n"
-        "eq(e.reason.code, 'mine') eq(e.reason.n, 7) assert(e.message:find('^init raised: mine'), "
+        "eq(e.reason.code, 'mine') eq(e.reason.n, 7) assert(e.message:find('^init raised an error: mine'), "
         "e.message)\n"
         "e = fails('init_failed', dozor.spawn, { init = function() dozor.exit { code = 'left' } end })\n"
         "eq(e.reason, { code = 'left' })\n"
@@ -97,8 +98,10 @@ static void a_table_without_init_or_with_a_misspelled_callback_does_not_start(vo
 static void start_args_and_start_other_are_only_for_first_turns(void **state)
 {
     (void)state;
-    machine_test("eq(fails('bad_argument', core.start_args).message, 'not in a first turn')\n"
-                 "eq(fails('bad_argument', core.start_other, 1).message, 'not in a first turn')\n"
+    machine_test("eq(fails('bad_argument', core.start_args).message, 'this function can be called only while "
+                 "a process is starting')\n"
+                 "eq(fails('bad_argument', core.start_other, 1).message, 'this function can be called only "
+                 "while a process is starting')\n"
                  "local e = fails('cannot_wait', table.sort, { 1, 2 }, function() core.start_other(1) end) "
                  "eq(e.call, 'spawn')\n");
 }

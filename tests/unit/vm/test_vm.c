@@ -154,7 +154,7 @@ static void embedded_modules_take_precedence_and_missing_ones_are_reported(void 
     (void)state;
     machine_test("eq(require 'dozor', dozor) eq(require('dozor.process').spawn, dozor.spawn)\n"
                  "local ok, e = pcall(require, 'dozor.nothing') eq(ok, false)\n"
-                 "assert(e:find(\"no module 'dozor.nothing' inside dozor\"), e)\n");
+                 "assert(e:find(\"no module 'dozor.nothing' built into dozor\"), e)\n");
 }
 
 static void recreated_lua_state_works_like_the_first(void **state)

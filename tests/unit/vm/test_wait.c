@@ -42,8 +42,8 @@ static void unresumable_process_ends_with_an_error_that_gives_the_location(void 
                  "  local pid, ref = dozor.spawn(what, {}, { monitor = true })\n"
                  "  local down = dozor.receive(1000, function(m) return m.ref == ref end)\n"
                  "  eq(down.reason.code, 'error') eq(dozor.alive(pid), false)\n"
-                 "  eq(down.reason.message, 'body:7: attempt to yield outside of a coroutine: nothing could "
-                 "resume this process')\n"
+                 "  eq(down.reason.message, 'body:7: attempt to yield from outside a coroutine (nothing "
+                 "would resume this process)')\n"
                  "end\n"
                  "local function yields() coroutine.yield(1, 2) error 'goes on' end\n"
                  "ends_at_yield(yields) ends_at_yield(function() pcall(yields) end)\n"
@@ -63,7 +63,7 @@ static void yield_in_terminate_is_reported_and_the_exit_continues(void **state)
     machine_run(m, "local pid, ref = dozor.spawn({ init = function() end, terminate = function() "
                    "coroutine.yield() end }, {}, { monitor = true })\n"
                    "dozor.stop(pid, 'enough') eq(dozor.receive(1000).reason, 'enough')\n");
-    assert_non_null(strstr(m->logged, "attempt to yield outside of a coroutine"));
+    assert_non_null(strstr(m->logged, "attempt to yield from outside a coroutine"));
     machine_delete(m);
 }
 
@@ -88,18 +88,16 @@ static void a_callback_resumes_the_process_that_asked_for_its_coroutine(void **s
     call_back(m, "eq({ coroutine.resume(me, nil, 'data') }, { true })\n"
                  "eq({ coroutine.resume(me) }, { false, 'cannot resume non-suspended coroutine' })\n");
     machine_run(m, "dozor.sleep(1) eq(got, { [2] = 'data' })");
-    call_back(m,
-              "eq({ coroutine.resume(me, unpack({}, 1, 100)) }, { false, 'too many values for a process' })\n"
-              "eq({ coroutine.resume(me) }, { true })\n");
-    machine_run(
-        m, "dozor.sleep(1) eq(again, {})"
-           "eq({ coroutine.resume(me) }, { false, 'cannot resume a coroutine that has ended or belongs to "
-           "another process' })");
+    call_back(m, "eq({ coroutine.resume(me, unpack({}, 1, 100)) }, { false, 'too many values to resume a "
+                 "process with' })\n"
+                 "eq({ coroutine.resume(me) }, { true })\n");
+    machine_run(m, "dozor.sleep(1) eq(again, {})"
+                   "eq({ coroutine.resume(me) }, { false, 'cannot resume a coroutine that has finished or "
+                   "belongs to another process' })");
     call_back(m, "eq({ coroutine.resume(me) }, { false, 'cannot resume non-suspended coroutine' })\n");
-    machine_run(
-        m, "eq(slept, nil) dozor.sleep(100) eq(slept, true)\n"
-           "eq({ coroutine.resume(me) }, { false, 'cannot resume a coroutine that has ended or belongs to "
-           "another process' })");
+    machine_run(m, "eq(slept, nil) dozor.sleep(100) eq(slept, true)\n"
+                   "eq({ coroutine.resume(me) }, { false, 'cannot resume a coroutine that has finished or "
+                   "belongs to another process' })");
     machine_delete(m);
 }
 
@@ -130,7 +128,8 @@ static void scripts_cannot_call_the_turn_loop(void **state)
     (void)state;
     machine_test("eq(core.next, nil)\n"
                  "local ok, err = pcall(coroutine.wrap(require 'dozor.runtime.boot'.body))\n"
-                 "eq(ok, false) assert(err:find('only dozor runs this function', 1, true), err)\n");
+                 "eq(ok, false) assert(err:find('this function is internal to dozor and cannot be called "
+                 "directly', 1, true), err)\n");
 }
 
 int main(void)

@@ -146,14 +146,14 @@ static void failed_supervisor_start_exits_with_code_one(void **state)
         0);
     boot_begin(&boot, f->host);
     assert_int_equal(dz_host_wait(f->host), 1);
-    expect_text(hosted_log(f), "dozor: a supervisor did not start: behavior_not_found: ");
+    expect_text(hosted_log(f), "dozor: a supervisor failed to start: behavior_not_found: ");
     expect_text(f->logged, "nobody knows it");
     boot_fini(&boot);
 }
 
 static bool has_warned(struct hosted *f)
 {
-    return strstr(hosted_log(f), "the supervisors are waiting for a node that is not up") != NULL;
+    return strstr(hosted_log(f), "waiting for a node to come up") != NULL;
 }
 
 static void waiting_for_a_missing_node_is_logged_once(void **state)
@@ -172,8 +172,7 @@ static void waiting_for_a_missing_node_is_logged_once(void **state)
     expect_text(f->logged, "node=late@127.0.0.1:1");
     for (int i = 0; i < 5; i++)
         hosted_skip(f, 10001);
-    assert_null(
-        strstr(strstr(hosted_log(f), "the supervisors are waiting") + 1, "the supervisors are waiting"));
+    assert_null(strstr(strstr(hosted_log(f), "waiting for a node") + 1, "waiting for a node"));
     assert_int_equal(dz_host_process_count(f->host), 0);
     dz_host_stop(f->host, 0);
     assert_int_equal(dz_host_wait(f->host), 0);

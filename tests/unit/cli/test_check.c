@@ -122,7 +122,7 @@ static void config_errors_that_up_would_reject_are_reported(void **state)
         " supervisors = { { children = { { id = 'x', start = print } } } } }",
         "start: a function cannot be sent");
     bad(c, "require('dozor').spawn 'x' return { nodes = { { id = 'a@127.0.0.1:1' } } }",
-        "dozor.spawn cannot be called while the file is read");
+        "dozor.spawn cannot be called while the cluster config is being loaded");
 }
 
 static void value_of_an_unknown_kind_is_rejected(void **state)

@@ -146,7 +146,7 @@ static void exit_of_the_first_node_stops_the_others_gracefully(void **state)
     assert_int_equal(code, 3);
     assert_string_equal(l->captured.out, "[b] stopped\n[c] stopped\n");
     expect_text(l->captured.err, "node a@127.0.0.1:1001 (process ");
-    expect_text(l->captured.err, "ended with exit code 3");
+    expect_text(l->captured.err, "exited with code 3");
 }
 
 static void node_crash_is_reported_and_the_others_keep_running(void **state)
@@ -169,7 +169,7 @@ static void exit_code_or_signal_of_a_node_is_reported(void **state)
                                  "echo $$ >b.pid; mv b.pid b.done; kill -KILL $$");
     assert_int_equal(code, 0);
     expect_text(l->captured.err, "node b@127.0.0.1:1002 (process ");
-    expect_text(l->captured.err, "was ended by signal 9 (Killed)");
+    expect_text(l->captured.err, "was terminated by signal 9 (Killed)");
 }
 
 static void node_is_restarted_if_configured(void **state)
@@ -208,7 +208,7 @@ static void first_node_is_also_restarted_if_configured(void **state)
     int code = run(l, "{ id = \"a@127.0.0.1:1001\", script = \"a\", restart = true }",
                    "[ -e a.once ] && exit 0; : >a.once; exit 4");
     assert_int_equal(code, 0);
-    expect_text(l->captured.err, "ended with exit code 4");
+    expect_text(l->captured.err, "exited with code 4");
     expect_text(l->captured.err, "restarting node a@127.0.0.1:1001");
 }
 
@@ -234,7 +234,7 @@ static void second_signal_kills_the_remaining_nodes(void **state)
     struct counted *l = *state;
     int code = run(l, A, "kill -INT $PPID; " UNTIL_ASKED "kill -INT $PPID; while :; do sleep 0.01; done");
     assert_int_equal(code, 130);
-    expect_text(l->captured.err, "was ended by signal 9");
+    expect_text(l->captured.err, "was terminated by signal 9");
 }
 
 static void failure_to_launch_a_node_stops_all_nodes(void **state)
@@ -242,7 +242,7 @@ static void failure_to_launch_a_node_stops_all_nodes(void **state)
     struct counted *l = *state;
     assert_int_equal(launch(l, A "," B), EXIT_FAILED);
     assert_string_equal(l->captured.err,
-                        "dozor: node a@127.0.0.1:1001 cannot be started: no such file or directory\n");
+                        "dozor: cannot start node a@127.0.0.1:1001: no such file or directory\n");
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

@@ -135,7 +135,7 @@ static void failing_check_fails_the_run_except_in_the_final_phase(void **state)
     go_on(2000);
     capture_end(&s->captured);
     assert_true(run.failed);
-    expect_text(s->captured.out, SIMULATED_A ": no: it returned false\n");
+    expect_text(s->captured.out, SIMULATED_A ": no: the check returned false\n");
     end();
 }
 

@@ -61,7 +61,7 @@ static void a_cluster_runs_until_its_first_node_ends(void **state)
                 "d.shutdown(tonumber((...)))");
     expect_run(c, "--log-format=json ~/up.lua", 6);
     expect_text(c->captured.out, "[a] 2 nodes, 1 supervisor\n");
-    expect_text(c->captured.err, "ended with exit code 6");
+    expect_text(c->captured.err, "exited with code 6");
 }
 
 /* The launcher starts this program again for each node. */

@@ -167,7 +167,7 @@ static void file_can_call_only_host_independent_dozor_functions(void **state)
     assert_string_equal(r.message, "");
     assert_int_equal(r.kind, EVAL_BEHAVIOR);
     refuses("require('dozor').supervisor.start {} return {}", ERR_SCRIPT,
-            ":1: dozor.supervisor.start cannot be called while the file is read");
+            ":1: dozor.supervisor.start cannot be called while the cluster config is being loaded");
     assert_int_equal(eval("local d = require 'dozor' return { nodes = { d.node() } }").kind, EVAL_CONFIG);
 }
 

@@ -105,7 +105,7 @@ static void invalid_options_are_reported_at_the_call_site(void **state)
 {
     (void)state;
     machine_test(
-        "local what = \"a behaviour's name, a behaviour table or a function\"\n"
+        "local what = \"a behaviour name, a behaviour table or a function\"\n"
         "wrong('what', what, '5', function() dozor.spawn(5) end)\n"
         "wrong('what', what, '\"\"', function() dozor.spawn('') end)\n"
         "wrong('what', what, '\"@main\"', function() dozor.spawn('@main') end)\n"
@@ -120,7 +120,7 @@ static void invalid_options_are_reported_at_the_call_site(void **state)
         "fails('bad_argument', dozor.spawn, 'counter', nil, { timeout_ms = -1 })\n"
         "fails('bad_argument', dozor.spawn, 'counter', nil, 5)\n"
         "fails('bad_argument', dozor.spawn, 'counter', 5)\n"
-        "wrong('what', 'a registered name: tables and functions cannot move to another worker', 'a "
+        "wrong('what', 'a behaviour name (tables and functions cannot be sent to another worker)', 'a "
         "function',\n"
         "  function() dozor.spawn(print, nil, { node = 'b@127.0.0.1:4000' }) end)\n"
         "eq(dozor.registered(), {})\n");

@@ -403,9 +403,8 @@ static void dispose(struct thread *t, struct proc *p)
         list_remove(&l->in_all);
         pthread_mutex_unlock(&l->all->lock);
     }
-    if (section_is_closed(
-            &worker_of_thread(t)->section)) { /* a lost worker's memory stays; the address is free again */
-        (void)shutdown(l->fd, SHUT_RDWR);
+    (void)shutdown(l->fd, SHUT_RDWR); /* frees the address, even if a forked process has a copy of fd */
+    if (section_is_closed(&worker_of_thread(t)->section)) { /* a lost worker's memory stays */
         end_connections(t, l, t->rt->reasons[REASON_WORKER_STUCK]);
         return;
     }

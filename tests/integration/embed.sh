@@ -329,6 +329,7 @@ int main(int argc, char **argv)
     sigaction(SIGCHLD, &(struct sigaction){.sa_handler = reap, .sa_flags = SA_RESTART}, NULL);
     dz_host_options_init(&options);
     options.agent = argv[1];
+    options.metrics = getenv("METRICS");
     for (int i = 0; i < 2; i++) {
         if (dz_host_new(&host, &options) || dz_host_register_function(host, "fork_helper", fork_helper, argv[3]) ||
             dz_host_run_script(host, argv[2], 0, NULL))
@@ -353,6 +354,15 @@ the_agent_leaves_sigchld_alone_and_ends_with_its_host_despite_a_forked_child() {
   done
   [ "$code" -eq 0 ] || fail "a later host does not get the store"
   expect out "handler afterwards: 1"
+  write forks/serves.lua <<'LUA'
+local dozor = require "dozor"
+while not pcall(dozor.http.request, { url = "http://" .. os.getenv "METRICS" .. "/healthz", timeout_ms = 1000 }) do dozor.sleep(10) end
+require "fork_helper"()
+dozor.shutdown()
+LUA
+  METRICS="127.0.0.1:$(free_port)" timeout 20 "$work/parent" "$work/prefix/bin/dozor" "$work/forks/serves.lua" orderly >"$work/out.log" 2>"$work/err.log" || code=$?
+  children+=($(sed -n 's/^helper //p' "$work/out.log"))
+  [ "$code" -eq 0 ] || fail "a later host does not get the port"
   run 1 "$work/parent" "$work/no_such_agent" "$work/forks/main.lua" orderly
   expect err "cannot start '$work/no_such_agent agent': ENOENT"
 }

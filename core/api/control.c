@@ -137,7 +137,11 @@ int control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool 
         int err = has_folder && errno == EEXIST ? ERR_EXIST : ERR_IO;
         const char *why =
             has_folder ? strerror(errno) : "the directory cannot be created or is not private to this user";
-        log_debug(&host->core.log, "cannot create the control socket", "folder", folder, "why", why, NULL);
+        const char *text = "cannot create the control socket";
+        if (!has_folder && access(folder, F_OK) == 0) /* another user may have created it first */
+            log_warn(&host->core.log, text, "folder", folder, "why", why, NULL);
+        else /* usual on a read-only file system */
+            log_debug(&host->core.log, text, "folder", folder, "why", why, NULL);
         return err;
     }
     c->spare = open("/dev/null", O_RDONLY | O_CLOEXEC);

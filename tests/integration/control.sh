@@ -427,7 +427,15 @@ LUA
   expect out "3new kWh"
 }
 
+socket_directory_that_is_not_private_is_reported() {
+  mkdir -p "$work/planted" && mkdir -m 777 "$work/planted/dozor"
+  write idle.lua <<<'return'
+  run 0 env XDG_RUNTIME_DIR="$work/planted" "$dozor" run "$work/idle.lua"
+  expect err "cannot create the control socket"
+}
+
 run_tests \
+  socket_directory_that_is_not_private_is_reported \
   commands_query_a_running_node \
   lua_is_evaluated_in_a_running_node \
   evaluated_code_does_not_affect_other_processes \

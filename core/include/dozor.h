@@ -580,7 +580,8 @@ DZ_API int dz_host_cluster_stop(dz_host *host, dz_done done, void *ctx);
 DZ_API int dz_host_cluster_nodes(dz_host *host, dz_done done, void *ctx);
 
 /* Called once for each event, in order of sequence number (`seq`). The event is a map with `type`,
- * `timestamp`, `seq` and the fields specific to its type. The reader is valid until the handler returns. */
+ * `timestamp`, `seq` and the fields specific to its type. The reader is valid until the handler returns.
+ * The watchdog does not interrupt a handler, and dz_host_free waits for it, so it must return eventually. */
 typedef void (*dz_event)(void *ctx, const dz_reader *event);
 
 typedef struct dz_subscription dz_subscription;

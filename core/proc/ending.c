@@ -245,14 +245,25 @@ void process_bounce(struct thread *t, struct msg *m)
 /* Longer times are as good as for ever. In nanoseconds they would overflow. */
 #define ORPHAN_MS_MAX UINT64_C(1000000000000)
 
-void process_end_orphan(struct thread *t, struct proc *p, struct blob *reason, uint64_t allowed_ms)
+static void limit_orphan(struct thread *t, struct proc *p, uint64_t allowed_ms)
 {
     const unsigned never = PROC_NO_TERMINATE | PROC_SYSTEM | PROC_ORPHAN;
     if (allowed_ms < ORPHAN_MS_MAX && (p->flags & PROC_STARTED) && !(p->flags & never)) {
         p->flags |= PROC_ORPHAN;
         delay_notice(t, p->pid, REQ_END_ORPHAN, 0, allowed_ms ? allowed_ms : ORPHAN_LIMIT_MS);
     }
+}
+
+void process_end_orphan(struct thread *t, struct proc *p, struct blob *reason, uint64_t allowed_ms)
+{
+    limit_orphan(t, p, allowed_ms);
     process_begin_exit(t, p, reason, 0);
+}
+
+void process_stop_orphan(struct thread *t, struct proc *p, struct blob *reason, uint64_t allowed_ms)
+{
+    limit_orphan(t, p, allowed_ms);
+    proc_send_stop(t, PID_NONE, p->pid, reason, allowed_ms ? allowed_ms : ORPHAN_LIMIT_MS);
 }
 
 void process_kill_orphan(struct thread *t, struct proc *p)

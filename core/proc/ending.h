@@ -19,6 +19,9 @@ void process_answer_ahead(struct thread *t, struct proc *p, struct msg *m);
 /* Ends an orphan: a process whose supervisor is gone and did not stop it. The `terminate` callback runs.
  * `allowed_ms` is the process's shutdown_timeout, 0 if that is unknown, or TIME_FOREVER for no limit. */
 void process_end_orphan(struct thread *t, struct proc *p, struct blob *reason, uint64_t allowed_ms);
+/* Like process_end_orphan, but p first handles its current message and those in its mailbox, as it does when
+ * its supervisor stops it. */
+void process_stop_orphan(struct thread *t, struct proc *p, struct blob *reason, uint64_t allowed_ms);
 /* Kills an orphan that has not exited within its shutdown timeout (REQ_END_ORPHAN). */
 void process_kill_orphan(struct thread *t, struct proc *p);
 

@@ -332,7 +332,12 @@ static void on_parent_exit(struct thread *t, struct proc *p, struct msg *m)
     struct blob *reason = m->blob ? blob_ref(m->blob) : blob_new(m->data, m->len);
     bool leaves = process_leaves(p, m);
     const struct proc_link *l = leaves ? links_find(p, LINK_PARENT, p->parent, 0) : NULL;
-    process_end_orphan(t, p, reason ? reason : t->rt->reasons[REASON_KILLED], l ? l->allowed_ms : m->ref);
+    uint64_t allowed_ms = l ? l->allowed_ms : m->ref;
+    /* A node that leaves gracefully lets its behaviours reply to the calls that they have received. */
+    if (leaves && reason && (p->flags & PROC_STARTED) && !(p->flags & PROC_PLAIN))
+        process_stop_orphan(t, p, reason, allowed_ms);
+    else
+        process_end_orphan(t, p, reason ? reason : t->rt->reasons[REASON_KILLED], allowed_ms);
     dependent_hurry(t, p);
     blob_unref(reason);
 }

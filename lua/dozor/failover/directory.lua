@@ -11,6 +11,7 @@ local peers = require "dozor.failover.peers"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local tasks = require "dozor.failover.tasks"
+local tenure = require "dozor.failover.tenure"
 local units = require "dozor.failover.units"
 
 local M = {}
@@ -168,8 +169,10 @@ local function locate_unit(operation, want)
   if operation == "change" then return ask(me, operation, want) end
   if seen.mark == "stopped" and not want.by_hand then units.fail(want, "noproc", "is stopped") end
   want.token = seen.token
-  if lost[seen.last_lease or false] then
-    want.from_node, want.cause = lost[seen.last_lease], "node_down"
+  -- The record can show that its lease has ended before a renewal does.
+  local lost_node = seen.last_lease and (lost[seen.last_lease] or tenure.node_of(seen.last_lease))
+  if lost_node then
+    want.from_node, want.cause = lost_node, "node_down"
   end
   return place(want)
 end

@@ -19,8 +19,8 @@ struct log_queue;
 struct log_queue *log_queue_new(int fd);
 /* Waits at most `ms` for all queued lines to be written. Returns false on timeout. */
 bool log_queue_wait(struct log_queue *q, unsigned ms);
-/* Waits like log_queue_wait, then deletes the queue. Does not wait if an earlier wait timed out. If the
- * writer thread is blocked by a slow reader, it exits on its own later, without writing any more lines. */
+/* Waits like log_queue_wait, then deletes the queue. Does not wait if an earlier wait timed out. If a slow
+ * reader is blocking the writer thread, the thread exits later on its own and writes no more lines. */
 void log_queue_delete(struct log_queue *q, unsigned ms);
 /* Queues one complete line, which includes its newline. */
 void log_queue_push(struct log_queue *q, const void *line, size_t len);

@@ -29,8 +29,8 @@ void mpsc_each(struct mpsc *q, void (*visit)(void *ctx, struct mpsc_node *node),
 /* True only if every node whose push has completed has been popped. */
 static inline bool mpsc_empty(struct mpsc *q)
 {
-    /* seq_cst: see mpsc_push. If the stub is at both ends, every node before it has been popped and none has
-     * been pushed after it. */
+    /* seq_cst: see mpsc_push. If the stub is at both ends, all earlier nodes have been popped and no later
+     * node has been pushed. */
     return q->tail == &q->stub && atomic_load_explicit(&q->head, memory_order_seq_cst) == &q->stub;
 }
 

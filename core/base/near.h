@@ -12,8 +12,8 @@
 /* Returns the name with the smallest edit (Levenshtein) distance from `word`, if that distance is at most
  * `most`. In a tie the first name wins. */
 const char *near_name(const char *word, size_t len, const char *const *names, size_t count, unsigned most);
-/* Returns the name that `word` probably misspells: the closest name, if at most about a third of the letters
- * differ. */
+/* Returns the name that was probably meant by `word`. The closest name is chosen, provided that no more than
+ * about a third of the letters differ. */
 const char *near_misspelt(const char *word, size_t len, const char *const *names, size_t count);
 
 #endif

@@ -8,8 +8,8 @@
 #include <stddef.h>
 #include <sys/types.h>
 
-/* Writes as much as the descriptor accepts without blocking and returns the number of bytes written, which is
- * 0 while the descriptor is full. A pipe accepts up to PIPE_BUF bytes atomically. */
+/* Writes as much as the descriptor accepts without blocking. Returns the number of bytes written, or 0 if the
+ * descriptor is full. A pipe accepts up to PIPE_BUF bytes atomically. */
 ssize_t output_try(int fd, const void *data, size_t len);
 /* True if a write could block because of a slow reader. False for a regular file. */
 bool output_has_reader(int fd);

@@ -48,9 +48,10 @@ uint64_t cluster_incarnation(const struct cluster *c);
 
 /* Joins a cluster. Call this immediately after starting the transport, before the transport can deliver an
  * event. The cluster uses the transport until the `stopped` callback of cluster_stop runs. `done` is called
- * once, as soon as this node is connected to all responding seeds and to the nodes that those seeds know, or
- * after first_exchange_ms at the latest. Errors: ERR_STARTED, ERR_NOMEM and the errors of
- * cluster_config_check. On error, nothing is changed and `done` is never called. */
+ * once, when this node has connected to all responding seeds and to all nodes known to those seeds. If
+ * connecting takes longer than first_exchange_ms, `done` is called at that deadline instead. Errors:
+ * ERR_STARTED, ERR_NOMEM and the errors of cluster_config_check. On error, nothing is changed and `done` is
+ * never called. */
 int cluster_start(struct cluster *c, struct transport *transport, const struct cluster_config *config,
                   void (*done)(void *ctx), void *ctx);
 /* Starts or stops draining this node. A draining node starts no supervisors or supervised children, except
@@ -81,8 +82,8 @@ const char *cluster_status_name(enum cluster_status status);
 bool cluster_awaits_seeds(const struct cluster *c);
 /* Builds the list of node records: this node first, then the nodes that are up or suspect, sorted by id. */
 void cluster_nodes(struct cluster *c, struct build *b);
-/* Dials a node that is known to be running because it is renewing its lease in the store. Does nothing if the
- * node is already connected, the id is invalid, or the cluster has not been started. Errors: ERR_NOMEM. */
+/* Dials a node whose lease renewals in the store show that it is running. Does nothing if the node is already
+ * connected, the id is invalid, or the cluster has not been started. Errors: ERR_NOMEM. */
 int cluster_dial(struct cluster *c, const char *id, size_t len, uint64_t incarnation);
 /* Builds the record of a node, whatever its status. Writes nil if the node is unknown. */
 void cluster_node(struct cluster *c, struct build *b, const char *id, size_t len);
@@ -97,14 +98,14 @@ void cluster_fill_ports(struct cluster *c, struct ports *ports);
 void cluster_placed_path(struct cluster *c, struct pid pid, struct buf *out);
 /* Calls placement_supersede_root on this node's placement table. */
 int cluster_supersede(struct cluster *c, const char *path, size_t len, uint64_t root_epoch, struct buf *pids);
-/* Decides whether a process may start on this node, and records its placement if it is a supervised child.
+/* Decides whether a process may start on this node. For a supervised child, also records the placement.
  * Called by the `spawn` callback, on any thread. Returns ERR_NONODE if the node is draining, ERR_SUPERSEDED
  * if a newer copy exists, or ERR_NOMEM. */
 int cluster_admit_spawn(struct cluster *c, const struct spawn *s, struct pid pid);
 /* Implements the `spawn_remote` callback (proc/rt.h); `cluster` is the struct cluster. If `node_id` is this
- * host's own id, the process starts locally once older copies with the same path have exited. To cancel the
- * start, send KILL or ANSWERED to the pid returned in *cancel. Cancelling works even after the reply has been
- * sent; the new process is then stopped. Any thread. */
+ * host's own id, the process starts locally. The start waits until older copies with the same path have
+ * exited. To cancel the start, send KILL or ANSWERED to the pid returned in *cancel. Cancelling works even
+ * after the reply has been sent; the new process is then stopped. Any thread. */
 int cluster_spawn_remote(void *cluster, struct thread *from, const char *node_id, size_t node_len,
                          struct msg **take, struct pid *cancel);
 

@@ -13,8 +13,8 @@
 #define CLUSTER_SUSPECT_MS        1500u
 #define CLUSTER_DOWN_MS           3000u
 #define CLUSTER_FIRST_EXCHANGE_MS 2000u
-/* If this node cannot reach a node for this long, that node is treated as lost, even if other nodes can still
- * reach it. */
+/* A peer that has been unreachable for this long is treated as lost, even if other nodes can still reach
+ * it. */
 #define CLUSTER_UNREACHABLE_MS 10000u
 #define CLUSTER_SEEDS_MAX      256u
 

@@ -1,5 +1,5 @@
-/* detector.h - the failure detector. It decides whether a node is alive, based on when this host and other
- * nodes last heard from that node.
+/* detector.h - the failure detector. Decides whether a peer is alive, based on when the peer was last heard
+ * from, either by this host or by other nodes.
  * Threads: one at a time. The detector reads no clock: all times are passed as arguments, in ms on the host's
  *          monotonic clock.
  *
@@ -53,8 +53,8 @@ void detector_closed(struct detector *d, bool refused);
 void detector_resumed(struct detector *d, uint64_t now_ms);
 /* Records that another node last heard from the node at `at_ms`. */
 void detector_reached(struct detector *d, uint64_t at_ms);
-/* True if other nodes heard from the node while this host did not, which means that only the link between
- * this host and the node is broken. */
+/* True if other nodes have heard from the peer but this host has not. In that case, only the link between
+ * this host and the peer is broken. */
 bool detector_is_unreachable(const struct detector *d, const struct detector_settings *s);
 /* Records that this host itself was stalled for `stall_ms`. That time is not counted as silence from the
  * node. */

@@ -3,9 +3,9 @@
  *
  *     u8 frame, u8 kind, u8 flags, u16 code, u64 ref, from, to, payload (one term, or nothing)
  *
- * A pid that belongs to the sending or the receiving node is encoded as one byte that identifies the node,
- * followed by the slot (u32) and the generation (u32). Any other pid is encoded in its string form. If the
- * receiver is addressed by its registered name, the name is sent instead of a pid. */
+ * A pid on the sending or receiving node is encoded as three fields: the node (one byte), the slot (u32) and
+ * the generation (u32). Any other pid is encoded in its string form. If the receiver is addressed by its
+ * registered name, the name is sent instead of a pid. */
 #ifndef CLUSTER_ENVELOPE_H
 #define CLUSTER_ENVELOPE_H
 

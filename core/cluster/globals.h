@@ -10,8 +10,8 @@
  * take at most GLOBALS_REGISTER_MS. If two nodes request the same name simultaneously, the node with the
  * lower id wins. Each new registration gets a number higher than that of any known registration.
  *
- * Every node keeps each registration until the owner's node releases it with a FREE frame, or until that node
- * is lost. When a registration loses a conflict, the owner's node releases the registration. */
+ * Every node keeps each registration until the owner's node either sends a FREE frame for it or is lost. When
+ * a registration loses a conflict, the owner's node releases the registration. */
 #ifndef CLUSTER_GLOBALS_H
 #define CLUSTER_GLOBALS_H
 
@@ -26,8 +26,8 @@ struct globals {
     struct thread *system;
     struct routes *routes;
     struct placement *placement; /* is informed of the placements that registrations contain */
-    /* Protects `registrations`. SET and FREE are sent under this lock, so that other nodes receive them in
-     * the order in which the table changed. */
+    /* Protects `registrations`. SET and FREE are sent under this lock, so other nodes see the table's changes
+     * in the order they were made. */
     pthread_mutex_t lock;
     struct registrations registrations;
     _Atomic uint32_t count; /* number of names in the table */

@@ -11,8 +11,8 @@
  *     unmet --session--> joining --first exchange, both ways open--> up <--> suspect
  *     up, suspect --lost--> down --session--> joining;   up, suspect --goodbye--> left
  *
- * For each node, MEMBER_UP actions alternate with MEMBER_LOST actions that have `announce` set. If a session
- * ends before the nodes have exchanged their initial state, the loss is not announced. */
+ * For each node, two actions alternate: MEMBER_UP, and MEMBER_LOST with `announce` set. If a session ends
+ * before the nodes have exchanged their initial state, the loss is not announced. */
 #ifndef CLUSTER_MEMBERSHIP_H
 #define CLUSTER_MEMBERSHIP_H
 
@@ -22,8 +22,8 @@
 #include "net/transport.h"
 
 #define MEMBERSHIP_NODES_MAX 4096u
-/* How long to keep dialling a node that has never connected, and a node that was lost. Seeds are dialled
- * indefinitely. */
+/* How long to keep dialling a node that has never connected (UNMET) or has been lost (LOST). Seeds are
+ * dialled indefinitely. */
 #define MEMBERSHIP_UNMET_MS 60000u
 #define MEMBERSHIP_LOST_MS  3600000u
 /* A seed that has not connected within this time is considered down. Until then, the seed may still be
@@ -35,7 +35,7 @@
 #define MEMBERSHIP_FLAP_WINDOW_MS 60000u
 #define MEMBERSHIP_QUIET_MS       5000u
 #define MEMBERSHIP_QUIET_MAX_MS   60000u
-/* The number of nodes that are asked in parallel whether they have heard from a suspect node. */
+/* How many nodes are asked in parallel for news of a suspect node. */
 #define MEMBERSHIP_HELPERS 3u
 /* The number of heartbeats between gossip messages. Each gossip message sends the node list to one peer,
  * chosen round-robin. */
@@ -107,9 +107,9 @@ int membership_learnt(struct membership *m, const char *id, size_t len, uint64_t
  * flapping. */
 int membership_alive(struct membership *m, const char *id, size_t len, uint64_t incarnation, uint64_t now_ms);
 /* Decides whether the node may connect. If the result is STALE or TAKEN, *known receives the node's known
- * incarnation. If two OS processes use the same node id, the process that already has a session is kept, and
- * the newcomer is refused with TAKEN. However, a newcomer with a newer incarnation is accepted if the
- * existing session has gone silent. */
+ * incarnation. If two OS processes use the same node id, the existing session is kept and the newcomer is
+ * refused with TAKEN. However, a newcomer with a newer incarnation is accepted if the existing session has
+ * gone silent. */
 enum refusal membership_admit(const struct membership *m, const struct peer_info *info, uint64_t *known,
                               uint64_t now_ms);
 /* Call when there was no memory to dial the node or to create its session. The node is dialled again
@@ -159,7 +159,7 @@ uint64_t membership_next(const struct membership *m);
 /* True if a tick at `now_ms` would end a session. In that case, the caller reads pending input from all
  * sockets before calling membership_tick. */
 bool membership_would_judge(const struct membership *m, uint64_t now_ms);
-/* True when every seed, and every node that the seeds know, has either connected or failed to connect. */
+/* True when all seeds and all nodes known to the seeds have either connected or failed to connect. */
 bool membership_tried_all(const struct membership *m);
 struct node *membership_find(const struct membership *m, const char *id, size_t len);
 struct node *membership_of_peer(const struct membership *m, uint64_t peer);

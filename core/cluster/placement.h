@@ -4,13 +4,13 @@
  * Threads: any. `alive` and `lost` are called with the table's lock held; `supersede` is called without it.
  *
  * A path has the form "root/child/child". An epoch has one 8-byte big-endian number per path segment. Epochs
- * are compared number by number, up to the length of the shorter epoch, so a child's epoch can be compared
- * with its supervisor's. A copy with a newer epoch supersedes all older copies at the same path and at the
- * paths below it.
+ * are compared number by number, up to the length of the shorter epoch. A child's epoch can therefore be
+ * compared with its supervisor's epoch. A copy with a newer epoch supersedes all older copies at the same
+ * path and at the paths below it.
  *
- * A shared supervisor (sup/units.h) has no entry of its own in the table. The first epoch number of each of
- * its failover units is derived from the unit's fencing token, so a unit supersedes only older copies of
- * itself.
+ * A shared supervisor (sup/units.h) has no entry of its own in the table. Each failover unit of a shared
+ * supervisor derives its first epoch number from its own fencing token. A unit therefore supersedes only
+ * older copies of itself.
  *
  * An *orphan* is a copy whose supervisor was lost with its node. An orphan is about to exit. Every orphan is
  * treated as older than any other copy, because the restarted supervisor may not know the orphan's epoch. */
@@ -25,7 +25,8 @@
 
 #define PLACEMENT_PATH_MAX  4096u
 #define PLACEMENT_DEPTH_MAX 64u
-/* Dead copies are removed when the table reaches this size, and after that whenever it has doubled. */
+/* Dead copies are removed when the table first reaches this size, and again each time the table doubles in
+ * size. */
 #define PLACEMENT_SWEEP_MIN 1024u
 
 /* Callbacks provided by the owner. */
@@ -64,12 +65,12 @@ int placement_check_key(const struct place_key *key);
  * newer. The epochs are compared only up to the length of the shorter one. */
 int epoch_compare(const char *a, size_t a_len, const char *b, size_t b_len);
 
-/* Checks whether a copy may start. Returns ERR_SUPERSEDED if a newer copy of the same child, or of one of its
- * ancestors, is running on this node. */
+/* Checks whether a copy may start. Returns ERR_SUPERSEDED if this node is running a newer copy of the child
+ * or of any of the child's ancestors. */
 int placement_may(struct placement *p, const struct place_key *key);
-/* Stops every running copy at or below the key's path that is older than the key. *older receives the number
- * of such copies. If `lose_ties` is true, a copy with the same path and an equal epoch is stopped too. The
- * key is recorded in the table. On ERR_NOMEM, some copies may not have been stopped. */
+/* Stops every running copy that is older than the key and is at or below the key's path. *older receives the
+ * number of such copies. If `lose_ties` is true, a copy with the same path and an equal epoch is stopped too.
+ * The key is recorded in the table. On ERR_NOMEM, some copies may not have been stopped. */
 int placement_supersede(struct placement *p, const struct place_key *key, bool lose_ties, uint32_t *older);
 /* Stops every copy at or below the path whose first epoch number is less than `root_epoch`. Writes the pids
  * of those copies to `pids`, which must be empty. Errors: ERR_FORMAT (malformed path), ERR_NOMEM. */
@@ -80,8 +81,8 @@ bool placement_waits(struct placement *p, const struct place_key *key);
 /* Records a copy that is now running on this node. `by` is the node of its supervisor, or 0 for this node.
  * Adding the same copy twice is not an error. Errors: ERR_NOMEM. */
 int placement_add(struct placement *p, const struct place_key *key, struct pid pid, uint32_t by);
-/* Like placement_add, for a process that this node started itself. A named root supervisor does not supersede
- * other copies until it has registered its name and placement_confirm has been called. Errors: ERR_FORMAT,
+/* Like placement_add, for a process that this node started itself. A named root supervisor supersedes other
+ * copies only after its name is registered and placement_confirm is called. Errors: ERR_FORMAT,
  * ERR_SUPERSEDED, ERR_NOMEM. */
 int placement_note(struct placement *p, const struct place_key *key, struct pid pid);
 void placement_confirm(struct placement *p, struct pid pid);

@@ -19,12 +19,13 @@
 #include "cluster/frames.h"
 #include "proc/spawn.h"
 
-/* A *cancel pid* is a pseudo-pid that receives the messages that cancel a start. It has this slot number,
- * which no process uses, and its generation is the request number. */
+/* A *cancel pid* is a pseudo-pid that receives the cancellation messages for a start. Every cancel pid has
+ * this slot number, which no process uses. The pid's generation is the request number. */
 #define CANCEL_SLOT UINT32_MAX
 /* This bit is set in the ref of every start request, and in no other ref. */
 #define START_REF (UINT64_C(1) << 63)
-/* A CANCEL frame contains MSG_KILL, MSG_ANSWERED or this value, which confirms that the reply has arrived. */
+/* A CANCEL frame contains MSG_KILL, MSG_ANSWERED or START_CONFIRMED. START_CONFIRMED means that the reply has
+ * arrived. */
 #define START_CONFIRMED 0u
 /* The remote node enforces a start's deadline. The requesting node waits this much longer before giving
  * up. */
@@ -50,13 +51,13 @@ int remote_start_ask(struct remote_starts *r, struct thread *from, uint32_t node
 /* Handles a message sent to a cancel pid, and takes ownership of the message. */
 void remote_start_cancel(struct remote_starts *r, struct msg *msg);
 /* Handles a REPLY from another node. If the message replies to a start request, its ref and sender are
- * rewritten to the values that the requesting process expects. Takes ownership of the message and returns it,
- * or returns NULL if no process is waiting for it any more. */
+ * rewritten to the values that the requesting process expects. Takes ownership of the message. Returns the
+ * message, or NULL if no process is still waiting for the reply. */
 struct msg *remote_start_receive_reply(struct remote_starts *r, struct msg *msg);
 
 void remote_starts_node_lost(struct remote_starts *r, uint32_t node);
-/* Returns the number of start requests that are waiting for a node that has no session. The simulator checks
- * that there are none. */
+/* Returns the number of start requests still waiting for a node with no session. The simulator checks that
+ * there are none. */
 uint32_t remote_starts_stranded(struct remote_starts *r);
 void remote_starts_tick(struct remote_starts *r, uint64_t now_ms);
 

@@ -24,7 +24,7 @@ struct gathering {
     char pad[64];
 };
 #define ROUTES_SCRATCH 65536u /* a larger buffer is freed after use */
-/* If a thread is busy running one process for a long time, the system thread flushes that thread's outgoing
+/* If one process keeps a thread busy for a long time, the system thread flushes the busy thread's outgoing
  * messages after this delay. */
 #define ROUTES_FLUSH_MS 1u
 
@@ -50,8 +50,8 @@ void routes_init(struct routes *r, struct nodes *nodes, void (*wake)(void *ctx, 
 void routes_fini(struct routes *r);
 /* If `transport` is NULL, the previous transport is no longer in use when this returns. */
 void routes_attach(struct routes *r, struct transport *transport);
-/* Opens the route to a host. A host has one number for each name that it has had, and `host` may be any of
- * them. Errors: ERR_NOMEM. */
+/* Opens the route to a host. A host has one number for each of its past and present names. `host` may be any
+ * of these numbers. Errors: ERR_NOMEM. */
 int routes_open(struct routes *r, uint32_t host, uint64_t peer);
 /* Stops all sending to the host. The route need not be open. */
 void routes_close(struct routes *r, uint32_t host);
@@ -61,16 +61,17 @@ void routes_close(struct routes *r, uint32_t host);
 void routes_set_unreachable(struct routes *r, uint32_t host, bool unreachable);
 bool routes_is_unreachable(const struct routes *r, uint32_t host);
 /* Marks a host as suspect. A message sent to an address (rather than a pid) is not routed to a suspect node,
- * because it might be lost there. The route must be open. */
+ * because the message might be lost. The route must be open. */
 void routes_set_suspect(struct routes *r, uint32_t host, bool suspect);
 /* Returns the number of the session with the host, or 0 if there is no session. */
 uint64_t routes_get(const struct routes *r, uint32_t host);
 /* Finds the connected host with the given node id. Returns ERR_NOCONNECTION if there is none. */
 int routes_find(struct routes *r, const char *id, size_t len, uint32_t *host);
 int routes_send(struct routes *r, uint64_t peer, uint64_t key, const void *data, size_t len, unsigned flags);
-/* Like routes_send, but batches messages. The first message to a peer since the thread's last flush is
- * written immediately if no other process is ready to run on the thread. All other messages are written by
- * routes_flush at the end of the thread's scheduling round, or after ROUTES_FLUSH_MS. */
+/* Like routes_send, but batches messages. A message is written immediately if two conditions hold: it is the
+ * first to this peer since the thread's last flush, and no other process is ready to run on the thread. All
+ * other messages are written by routes_flush at the end of the thread's scheduling round, or after
+ * ROUTES_FLUSH_MS. */
 int routes_gather(struct routes *r, struct thread *from, uint64_t peer, uint64_t key,
                   const struct buf *message, unsigned flags);
 /* Returns an empty buffer for encoding one message: the thread's own buffer, or `spare` if the thread has

@@ -1,6 +1,6 @@
 /* sessions.h - decides when a session with a node opens, and notifies all threads when the session ends.
  * Owns:    the barriers. Each barrier tracks a node loss until every local thread has processed it.
- * Threads: the system thread. A barrier runs one task on each thread that it is waiting for.
+ * Threads: the system thread. A barrier waits for a thread by running one task on that thread.
  *
  * A node may reconnect before every thread has finished cleaning up the links and monitors of the previous
  * session. The loss of the old session must not affect anything in the new one. Therefore a session opens,

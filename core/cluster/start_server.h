@@ -1,6 +1,6 @@
 /* start_server.h - starts processes on behalf of other nodes.
- * Owns:    recent start requests, which are kept so that they can still be cancelled, and the requests that
- *          are waiting for older copies of the same child to exit.
+ * Owns:    recent start requests, kept so that they can still be cancelled. Also owns the requests that are
+ *          waiting for older copies of a child to exit.
  * Threads: any thread may call start_local, start_note_reply and start_stop; all other functions run on the
  *          system thread.
  * Fails:   every request gets a reply.
@@ -20,8 +20,8 @@
 /* How long a completed start can still be cancelled, and the maximum number of requests that are kept. */
 #define START_KEEP_MS  60000u
 #define START_KEEP_MAX 65536u
-/* A process that is stopped because it was superseded or started too late is killed if it has not exited
- * within this time. */
+/* A process that was superseded or started too late is asked to stop. The process is killed if it has not
+ * exited within this time. */
 #define START_STOP_MS 5000u
 /* How often waiting requests check whether the older copies have exited. */
 #define START_POLL_MS 2u
@@ -59,7 +59,7 @@ void start_server_fini(struct start_server *s);
 /* Handles a SPAWN that this host sends to itself. Older copies of the same child are stopped first. On error,
  * the caller still owns the message. */
 int start_local(struct start_server *s, struct thread *from, struct msg **take, struct pid *cancel);
-/* Call when a REPLY is sent to another node; it may be the reply to one of that node's start requests. */
+/* Call when a REPLY is sent to another node, because the REPLY may answer a start request from that node. */
 void start_note_reply(struct start_server *s, const struct msg *msg);
 
 /* These functions handle frames from another node. `data` starts after the frame byte. Errors: ERR_FORMAT,

@@ -40,8 +40,8 @@ const char *channel_reason(const struct channel *c);
 
 /* Adds bytes received from the peer. */
 int channel_feed(struct channel *c, const uint8_t *data, size_t len);
-/* Returns 1 with a frame that is valid until the next channel_feed, or 0 if more bytes are needed. Returns
- * ERR_FORMAT if the frame is malformed, or its type is not in the set `allowed`. */
+/* Returns 1 if a frame is available, or 0 if more bytes are needed. The frame is valid until the next
+ * channel_feed. Returns ERR_FORMAT if the frame is malformed, or its type is not in the set `allowed`. */
 int channel_next(struct channel *c, unsigned allowed, struct frame *out);
 /* Appends encoded frames to `out`, encrypting them if TLS is in use. The channel must be open. */
 int channel_seal(struct channel *c, const void *data, size_t len);

@@ -12,8 +12,8 @@
  *
  * The challenge is a random number that prevents a recorded handshake from being replayed, even without TLS.
  *
- * Two nodes may dial each other simultaneously. Each node numbers its dials in increasing order. A dial
- * implies that the dialler has no working connection to the other node and has abandoned its earlier dials.
+ * Two nodes may dial each other simultaneously. Each node numbers its dials in increasing order. A node dials
+ * only when it has no working connection to the peer and has abandoned all earlier dials to that peer.
  * `accepted_dial` is the number of the last dial that the dialler accepted from the other node. */
 #ifndef NET_HELLO_H
 #define NET_HELLO_H
@@ -66,7 +66,7 @@ int hello_decode(const uint8_t *data, size_t len, struct hello *out);
  * WRONG_RECEIVER, or TAKEN (the sender has this node's id). */
 enum refusal hello_check_receiver(const struct hello *hello, const struct node_identity *self);
 
-/* Checks that a hello comes from the known incarnation of its sender or from a newer one. Pass 0 if no
+/* Checks that the sender's incarnation in a hello is at least as new as the known incarnation. Pass 0 if no
  * incarnation is known. Returns REFUSAL_NONE or STALE. */
 enum refusal hello_check_life(const struct hello *hello, uint64_t known_incarnation, uint64_t known_birth);
 

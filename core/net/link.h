@@ -135,8 +135,8 @@ void link_pump(struct link *l);
 bool link_has_room(struct link *l, uint64_t peer_no, size_t len);
 
 /* Processes a DATA or ACK frame. For DATA, the result is that of session_receive. For ACK, the result is 0 or
- * ERR_FORMAT. A message that arrived in fragments is moved out of the session into `big`, because the session
- * may end while the message is being delivered. `big` must be empty. */
+ * ERR_FORMAT. A message reassembled from fragments is moved from the session into `big`, because the session
+ * may end during delivery. `big` must be empty. */
 int link_receive(struct link *l, const struct frame *frame, const uint8_t **data, size_t *len,
                  struct buf *big);
 /* Sends an acknowledgement if one is due. Returns true if an acknowledgement is still pending; the caller may
@@ -145,9 +145,9 @@ bool link_ack(struct link *l);
 void link_flush_acks(struct link *l);
 
 /* The first dial after a lost connection is immediate. The n-th dial waits for a random 50 to 100 % of
- * min(base * 2^(n-2), max). A dial that is accepted and then closed without data is inconclusive: the kernel
- * keeps accepting connections for a killed process until its listening socket is closed. An inconclusive dial
- * is retried within milliseconds, up to LINK_QUICK_REDIALS times. */
+ * min(base * 2^(n-2), max). A dial that is accepted and then closed without data is inconclusive. After a
+ * process is killed, the kernel keeps accepting connections until the listening socket is closed. An
+ * inconclusive dial is retried within milliseconds, up to LINK_QUICK_REDIALS times. */
 #define LINK_QUICK_REDIALS 12u
 /* If a dial gets no response, the network path is broken and may recover at any moment. While a session is
  * waiting for the path to recover, a new dial starts every LINK_PATH_MS. Each of these dials times out after
@@ -157,10 +157,9 @@ bool link_wants_dial(struct link *l);
 uint32_t link_patience_ms(const struct link *l, uint32_t most_ms);
 uint64_t link_next_delay_ms(struct link *l, uint32_t base_ms, uint32_t max_ms, const struct env *env);
 
-/* Fills in the fields of an outgoing HELLO or HELLO_ACK that describe the remote node and the session with
- * it. */
+/* Fills in the remote-node and session fields of an outgoing HELLO or HELLO_ACK. */
 void link_describe(struct link *l, struct hello *hello);
-/* True if the hello names the session that is open on this node, and both ends can resume it. */
+/* True if the hello names the session that is open on this node, and both ends can resume that session. */
 bool link_can_resume(struct link *l, const struct hello *hello);
 
 #endif

@@ -3,8 +3,8 @@
  * Owns:    the bytes of incomplete messages. The most recently completed message is also kept until the next
  *          call.
  * Threads: one at a time; pure.
- * Fails:   ERR_FORMAT if the fragment does not belong to the message in progress in its lane, or if a limit
- *          is exceeded. ERR_NOMEM. On error, incomplete messages are unchanged.
+ * Fails:   ERR_FORMAT if the fragment does not belong to the lane's incomplete message, or if a limit is
+ *          exceeded. ERR_NOMEM. On error, incomplete messages are unchanged.
  *
  * Memory use grows with the bytes received: space for a whole message is reserved only when a sixteenth of it
  * has arrived. */
@@ -31,8 +31,8 @@ struct reassembly {
 void reassembly_init(struct reassembly *r, size_t limit);
 void reassembly_fini(struct reassembly *r);
 /* Adds a DATA frame. Returns 0 if more fragments are expected. Returns 1 if the message is complete; *data is
- * then valid until the next call. *data points into the frame if the frame contains the whole message, and
- * otherwise into `done`, after NET_HEADROOM free bytes. */
+ * then valid until the next call. If the frame contains the whole message, `*data` points into the frame.
+ * Otherwise `*data` points into `done`, after NET_HEADROOM free bytes. */
 int reassembly_add(struct reassembly *r, const struct frame *part, const uint8_t **data, size_t *len);
 
 #endif

@@ -73,15 +73,16 @@ bool session_has_next(const struct session *s);
  * header. */
 int session_next(struct session *s, struct frame *out);
 
-/* Processes a received DATA frame. Returns 1 with a complete message that is valid until the next call, or 0
- * if there is nothing to deliver (the frame is a duplicate, or the message is incomplete). Errors:
- * ERR_FORMAT, ERR_NOMEM. */
+/* Processes a received DATA frame. Returns 1 if a message is complete. The message is valid until the next
+ * call. Returns 0 if the frame is a duplicate or the message is still incomplete. Errors: ERR_FORMAT,
+ * ERR_NOMEM. */
 int session_receive(struct session *s, const struct frame *frame, const uint8_t **data, size_t *len);
 /* Records that the peer has received every frame up to `number`. Returns ERR_FORMAT if that frame was never
  * sent. */
 int session_acknowledged(struct session *s, uint64_t number);
 /* session_ack_due is true if an acknowledgement must be sent now. session_ack_pending is true if an
- * acknowledgement is owed, but may be delayed briefly to go out with the next frame. */
+ * acknowledgement is owed. An acknowledgement that is not yet due may wait briefly to go out with the next
+ * frame. */
 bool session_ack_due(const struct session *s);
 bool session_ack_pending(const struct session *s);
 /* Returns the frame number to acknowledge. The caller must send the acknowledgement. */

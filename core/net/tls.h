@@ -47,8 +47,8 @@ void tls_delete(struct tls *t);
 /* Supplies bytes received from the peer. Subsequent calls to tls_handshake and tls_read consume the bytes.
  * `data` must stay valid for as long as those calls return 1. */
 void tls_input(struct tls *t, const void *data, size_t len);
-/* Advances the handshake. Returns 1 when it is complete, 0 if more bytes from the peer are needed, or an
- * error, which may be reported to the peer in a TLS alert. */
+/* Advances the handshake. Returns 1 when the handshake is complete, 0 if more bytes are needed from the peer,
+ * or an error code. An error may also be reported to the peer in a TLS alert. */
 int tls_handshake(struct tls *t);
 /* Returns OpenSSL's explanation of the last ERR_AUTH, or an empty string if there has been no such error. */
 const char *tls_reason(const struct tls *t);

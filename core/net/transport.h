@@ -6,10 +6,10 @@
  * Fails:   as documented for each operation. A failure is either returned or reported as an event, never
  *          both.
  *
- * A *peer* is the number of one session with one incarnation of one node; 0 means none. A session outlives
- * its connections: the next connection resumes the session with the same number, and no message is lost,
- * duplicated or reordered. Peer numbers are never reused, so a message for one incarnation of a node cannot
- * reach another incarnation.
+ * A *peer* is a number that identifies a session with a particular incarnation of a node. 0 means no peer. A
+ * session outlives its connections. The next connection resumes the session under the same number. No message
+ * is lost, duplicated or reordered. Peer numbers are never reused, so a message for one incarnation of a node
+ * cannot reach another incarnation.
  *
  * The lifecycle of a peer, as reported by events (c: connected, o: open but not connected):
  *
@@ -116,8 +116,7 @@ struct transport_events {
     void (*urgent)(void *ctx, uint64_t peer, const uint8_t *data, size_t len);
     /* `node_id` is the id that was dialled, the id that the peer sent, or NULL. `known_incarnation` is 0
      * unless the peer refused this node as STALE. `detail` is the message from the system, OpenSSL or the
-     * peer, and may be empty. If the same failure recurs at an address, it is not reported again until the
-     * outcome at that address changes. */
+     * peer, and may be empty. Consecutive identical failures at the same address are reported only once. */
     void (*handshake_failed)(void *ctx, const char *node_id, const char *address, enum refusal why,
                              uint64_t known_incarnation, const char *detail);
 };
@@ -136,9 +135,9 @@ struct transport_ops {
      * (too many nodes). */
     int (*dial)(struct transport *t, const char *node_id);
     /* Call when the peer has been silent for too long. Dials the peer's node repeatedly, in parallel with the
-     * current connection, until data arrives on either connection. Redialling is faster than waiting, because
-     * TCP's retransmission backoff keeps the old connection idle for a while after the network recovers. As
-     * long as the peer's machine is acknowledging data, the node is merely slow and is not redialled. */
+     * current connection, until data arrives on either connection. Redialling is faster than waiting. After
+     * the network recovers, TCP's retransmission backoff keeps the old connection idle for a while. As long
+     * as the peer's machine is acknowledging data, the node is merely slow and is not redialled. */
     void (*redial)(struct transport *t, uint64_t peer);
     /* Stops dialling the node. An open session is not affected. */
     void (*forget)(struct transport *t, const char *node_id);
@@ -163,8 +162,8 @@ struct transport_ops {
      * `goodbye` is true, the queued messages are written first (for at most 1 s), followed by a GOODBYE.
      * Otherwise the connection is closed at once. */
     void (*close_peer)(struct transport *t, uint64_t peer, bool goodbye);
-    /* Reads the pending input of every connection and delivers its events, so that the owner can act on
-     * up-to-date information. A connection whose event is currently being delivered is skipped. */
+    /* Reads the pending input of every connection and delivers the resulting events, so that the owner can
+     * act on up-to-date information. A connection whose event is currently being delivered is skipped. */
     void (*drain)(struct transport *t);
     /* Changes this node's incarnation after a STALE refusal. Returns ERR_EXIST if a session is open.
      * Handshakes in progress are aborted, because they have sent the old incarnation. */

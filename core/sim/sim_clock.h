@@ -28,8 +28,8 @@ static inline uint64_t sim_clock_local(const struct sim_clock *c)
     return c->exact ? shown - shown % SIM_MS : shown;
 }
 
-/* Converts a local clock reading to the simulation's true time: returns the time at which the clock will have
- * reached local_ns. Returns the current true time if the clock has already reached local_ns. */
+/* Converts a local clock reading to the simulation's true time. Returns the true time at which the clock will
+ * have reached local_ns. Returns the current true time if the clock has already reached local_ns. */
 static inline uint64_t sim_clock_true(const struct sim_clock *c, uint64_t local_ns)
 {
     uint64_t shown = sim_clock_local(c);

@@ -35,7 +35,7 @@ struct sim_env {
     uint32_t turns;      /* with an exact clock: steps since all threads were last idle */
 };
 
-/* The clock starts at a random value and runs up to 0.25 % fast or slow, and the wall clock has a different
+/* The clock starts at a random value and runs up to 0.25 % fast or slow. The wall clock has a different
  * offset in each incarnation of a host. All these values are drawn from the random number generator `run`.
  * The caller keeps ownership of `name`. */
 void sim_env_init(struct sim_env *e, struct sim_rand *run, struct sim_trace *trace, const char *name);
@@ -47,9 +47,9 @@ struct env sim_env_of(struct sim_env *e);
 struct log sim_env_log(struct sim_env *e, enum log_level level);
 
 /* Returns the true time at which the thread next has work. If work is queued, the result is the current time.
- * Otherwise it is the time at which a timer is due or data arrives at `station` (the system thread's network
- * endpoint, or NULL). The time is postponed while the thread is busy or frozen. Returns SIM_NEVER if no work
- * is pending. A result at or after `limit_ns` need not be exact. */
+ * Otherwise the result is the time at which a timer is due or data arrives at `station`. `station` is the
+ * system thread's network endpoint, or NULL. The time is postponed while the thread is busy or frozen.
+ * Returns SIM_NEVER if no work is pending. A result at or after `limit_ns` need not be exact. */
 uint64_t sim_env_next(struct sim_env *e, uint32_t thread, struct worker *w, const struct sim_station *station,
                       uint64_t limit_ns);
 /* Call this function after code outside the host has sent a message to one of the host's processes. */

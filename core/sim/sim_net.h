@@ -4,7 +4,7 @@
  *          host.
  * Threads: one.
  * Latency differs from connection to connection, so there is no ordering across links. Each direction between
- * two hosts (a "way") can be blocked, in which case sent data is held back and no error is reported.
+ * two hosts (a "way") can be blocked. Data sent on a blocked way is held back, and no error is reported.
  * Connections can be cut: data in flight is lost and both ends see an error. A closed station (network
  * endpoint) refuses new connections, and its existing connections end. */
 #ifndef SIM_SIM_NET_H

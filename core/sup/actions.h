@@ -176,7 +176,7 @@ struct sup_unit {
     uint64_t retry_in_ms;
 };
 
-/* Problems that are logged because there is no caller to report them to. */
+/* These problems are logged, because no caller is waiting for a result. */
 enum sup_trouble_type {
     TROUBLE_RESTART_FAILED,
     TROUBLE_PAUSES,   /* the child has exceeded its own restart limit */

@@ -6,8 +6,8 @@
 #include "sup/state.h"
 
 /* Returns the first violated invariant, or NULL. Call this only when the action queue is empty. The amortized
- * cost is O(1), because on average a call checks at most CHECK_CHILDREN_PER_STEP children. If the supervisor
- * has no more children than that, every call checks all of them. */
+ * cost is O(1), because on average a call checks at most CHECK_CHILDREN_PER_STEP children. If the number of
+ * children is within this limit, every call checks every child. */
 #define CHECK_CHILDREN_PER_STEP 32u
 const char *sup_check(struct sup *s);
 

@@ -71,11 +71,12 @@ void children_set_phase(struct sup *s, struct sup_child *c, enum child_phase pha
 void children_set_status(struct sup *s, struct sup_child *c, enum sup_status status);
 /* Records the child's new process in the indexes and counters. */
 void children_attach(struct sup *s, struct sup_child *c, const struct sup_started *started);
-/* Records that the child's process has exited, and saves the reason. `next` is IS_ENDED or IS_IDLE. */
+/* Records that the child's process has exited, and saves the reason. `next` is the child's new state, either
+ * IS_ENDED or IS_IDLE. */
 void children_detach(struct sup *s, struct sup_child *c, enum child_phase next, const uint8_t *reason,
                      size_t len);
-/* Cancels all scheduled work for a child that has no process: the handling of its exit, its timer and its
- * next start attempt. */
+/* Cancels all scheduled work for a child that has no process. This work includes the pending exit handling,
+ * the timer and the next start attempt. */
 void children_forget_plans(struct sup *s, struct sup_child *c);
 struct sup_node *children_node(struct sup *s, uint32_t node); /* creates the entry if it is missing */
 void children_release_node(struct sup *s, struct sup_node *n);

@@ -26,8 +26,8 @@ struct intensity {
 void intensity_init(struct intensity *in, uint32_t max_restarts, uint64_t within_ms);
 void intensity_fini(struct intensity *in);
 
-/* Counts one restart at `now_ms` (monotonic, never decreasing). Returns true if the restart is allowed, that
- * is, if the last within_ms contain at most max_restarts restarts, including this one. */
+/* Counts one restart at `now_ms` (monotonic, never decreasing). Returns true if the restart is allowed. At
+ * most max_restarts restarts, including this one, are allowed within the last within_ms. */
 bool intensity_add(struct intensity *in, uint64_t now_ms);
 /* Returns how many more restarts are allowed at `now_ms`, or INTENSITY_UNLIMITED if there is no limit. */
 uint32_t intensity_left(struct intensity *in, uint64_t now_ms);

@@ -8,9 +8,10 @@
  * while actions are still queued, the new actions are added to the end of the queue. `now_ms` is monotonic.
  *
  * The driver guarantees the following:
- *  - For each START action, even a cancelled one, the driver either calls sup_started or sup_start_failed
- *    exactly once, or reports the loss of the node. The driver reports the result only when it knows whether
- *    a process was created. If a cancelled START has created a process, the state machine stops that process.
+ *  - The driver reports exactly one result for each START action, even a cancelled one. The result is
+ *    sup_started, sup_start_failed, or the loss of the node. The driver reports the result only when it knows
+ *    whether a process was created. If a cancelled START has created a process, the state machine stops that
+ *    process.
  *  - For each STOP action, the driver either calls sup_exited for the process or reports the loss of its
  *    node.
  *  - For each process, sup_started is called before sup_exited.
@@ -53,8 +54,8 @@ void sup_delete(struct sup *s);
 void sup_start(struct sup *s, uint64_t now_ms);
 /* Stops the supervisor on an exit signal. Like sup_stop, but there is no requester to reply to. */
 void sup_exit_signal(struct sup *s, uint64_t now_ms, const uint8_t *reason, size_t len);
-/* Call this when the supervisor is killed. The supervisor exits without waiting for its children; they
- * terminate because their parent has exited. */
+/* Call this when the supervisor is killed. The supervisor exits without waiting for its children; the
+ * children then terminate because their parent has exited. */
 void sup_abandon(struct sup *s, uint64_t now_ms, const uint8_t *reason, size_t len);
 /* Call this when the deadline of the last TIMER action has been reached. */
 void sup_tick(struct sup *s, uint64_t now_ms);
@@ -90,8 +91,8 @@ void sup_selected(struct sup *s, uint64_t now_ms, uint64_t token, const char *no
                   size_t failure_len);
 /* Reports the result of a PROBE action. `failure` is NULL if the node can start the child. */
 void sup_probed(struct sup *s, uint64_t now_ms, uint64_t token, const struct sup_failure *failure);
-/* Pins the child to the node on which it is starting or running, because the child or one of its descendants
- * saves state on that node. From now on, no other node is eligible for the child. */
+/* Pins the child to the node where it is starting or running. Call this when the child or one of its
+ * descendants saves state on that node. From now on, no other node is eligible for the child. */
 void sup_pin_child(struct sup *s, const char *id, size_t len);
 /* Reports that a starting child is itself a supervisor. The child's start timeout is cancelled, unless its
  * spec sets a timeout explicitly. */
@@ -112,7 +113,7 @@ void sup_node_lost(struct sup *s, uint64_t now_ms, uint32_t node);
  * node. */
 void sup_node_up(struct sup *s, uint64_t now_ms);
 /* Reports that a worker was lost. `pids` are this supervisor's children on that worker. `running` is the
- * child that was executing at the time, or NULL if none of them was. */
+ * child that was executing at the time, or NULL if no child was executing. */
 void sup_worker_lost(struct sup *s, uint64_t now_ms, const struct pid *pids, size_t count,
                      const struct pid *running, const uint8_t *reason, size_t len);
 

@@ -45,7 +45,7 @@ struct start_result place_failed(struct sup *s, uint64_t token, const struct sup
 struct start_result place_overdue(struct sup *s, struct sup_child *c);
 /* Handles the loss of the node on which the child was starting. */
 struct start_result place_lost(struct sup *s, struct sup_child *c);
-/* Handles the exit of a process that was stopped because it started too late. */
+/* Handles the exit of a process that was stopped for starting too late. */
 struct start_result place_late_gone(struct sup *s, struct sup_child *c);
 
 #endif

@@ -7,8 +7,8 @@
 
 struct sup_action *report_action(struct sup *s, enum sup_action_type type);
 bool report_has_action(const struct sup *s);
-/* Returns the next queued action, or NULL. When it returns NULL, the memory that earlier actions pointed to
- * has been freed. */
+/* Returns the next queued action, or NULL. Once this function returns NULL, the pointers in earlier actions
+ * refer to freed memory. */
 const struct sup_action *report_next_action(struct sup *s);
 void report_free_actions(struct sup *s);
 /* Takes ownership of `memory`, and frees it when the action queue is empty. */
@@ -40,7 +40,7 @@ void report_duplicate(struct sup *s, uint64_t requester, const struct sup_child 
 void report_spec_error(struct sup *s, uint64_t requester, const struct field_error *error);
 void report_start_failed(struct sup *s, uint64_t requester, struct sup_child *c,
                          const struct sup_failure *failure);
-/* Builds the error table that start, start_child and restart_child raise; returns its code. */
+/* Builds the error table that start, start_child and restart_child raise. Returns the error code. */
 int report_start_error(struct sup *s, struct sup_child *c, const struct sup_failure *failure,
                        struct sup_blob *out);
 /* Returns the failure that describes an aborted start. */

@@ -12,7 +12,7 @@ bool requests_is_id(const char *id, size_t len);
  * NULL. */
 struct sup_child *requests_add(struct sup *s, uint64_t requester, const char *id, const uint8_t *term,
                                size_t len);
-/* Finds the functions and behaviour tables in the term. The Lua states that own these values keep them alive
+/* Finds the functions and behaviour tables in the term. Each value is kept alive by its owning Lua state
  * until the supervisor emits SUP_RELEASE. The caller frees the result. */
 struct sup_blob requests_functions_in(const uint8_t *term, size_t len);
 /* Starts a child that has no process, in response to an explicit request. */

@@ -3,8 +3,8 @@
  *          starts them again).
  *
  * A child that fails to start prevents a group restart from finishing. While that child waits for its next
- * attempt, the children after it remain IS_IN_GROUP and the supervisor can run other operations. The next
- * attempt begins a new group restart, which includes those children. */
+ * attempt, the later children stay in the IS_IN_GROUP state. Meanwhile, the supervisor can run other
+ * operations. The next attempt begins a new group restart, which includes the later children. */
 #ifndef SUP_RESTART_H
 #define SUP_RESTART_H
 
@@ -20,7 +20,8 @@ void restart_after(struct sup *s, struct sup_child *c, uint64_t delay_ms);
 void restart_handle_retry(struct sup *s, const char *id);
 void restart_handle_node_up(struct sup *s);
 void restart_group(struct sup *s, struct sup_child *from, uint64_t delay_ms);
-/* Starts the IS_IN_GROUP children, beginning at `cursor`; under one_for_all, starts all of them. */
+/* Starts the children that are in the IS_IN_GROUP state, beginning at `cursor`. Under one_for_all, starts
+ * every child in that state. */
 void restart_resume_group(struct sup *s, struct sup_child *cursor);
 void restart_stopped(struct sup *s, struct sup_child *c);
 void restart_group_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,

@@ -1,6 +1,6 @@
 /* state.h - the data of a supervisor's state machine, shared by its modules: machine, units, requests,
- * target, loss, restart, shutdown, place, children, report. Each module depends only on the modules that
- * follow it in this list.
+ * target, loss, restart, shutdown, place, children, report. Each module depends only on later modules in this
+ * list.
  * Owns:    see each struct.
  * Threads: one at a time.
  *
@@ -49,7 +49,7 @@ enum stop_reason {
     STOP_GIVEN_UP,   /* a shared supervisor exceeded its restart intensity; the reason is in `failure` */
 };
 
-/* The nodes that cannot run a child, and the reason that the first of them gave. */
+/* The nodes that cannot run a child, and the reason given by the first such node. */
 struct declines {
     struct node_set *set; /* NULL: none */
     int code;
@@ -128,8 +128,8 @@ struct sup_child {
     struct child_limit *limit; /* NULL until the first crash that counts towards the child's own limit */
     struct child_unit *unit;   /* set only in a shared supervisor; allocated directly after this struct */
 
-    struct pid pid;           /* the current or last process; an IS_UNWANTED process appears only in by_pid */
-    struct child_place at;    /* where the child is running, or where it last ran */
+    struct pid pid;        /* the current or last process; in state IS_UNWANTED, the pid is only in by_pid */
+    struct child_place at; /* where the child is running, or where it last ran */
     struct sup_entry *queued; /* the queue entry for the child's exit */
 
     uint64_t token;     /* identifies the start in progress */

@@ -34,8 +34,8 @@ enum strategy_scope strategy_scope_of(enum strategy strategy);
  * including malformed bytes. */
 bool strategy_reason_is_normal(const uint8_t *reason, size_t len);
 
-/* True for a table whose code is `saved_by_newer`: the child's saved state was written by newer code than
- * this node is running. */
+/* True for a table whose code is `saved_by_newer`. This error means that the child's state was saved by a
+ * newer version of the code than the version on this node. */
 bool strategy_reason_is_too_old(const uint8_t *reason, size_t len);
 
 /* True if a child must be restarted after exiting on its own with this reason. */

@@ -2,8 +2,8 @@
  * Owns:    op.target, its timer, and the set of nodes that have declined the child.
  *
  * target_begin [-> ASK -> target_selected] [-> PROBE -> target_probed]. A running child is moved only after
- * the new node has confirmed that it has the child's behaviour. If the node lacks the behaviour, the selector
- * chooses again from the remaining nodes. */
+ * the new node has confirmed that the child's behaviour is available there. If the node lacks the behaviour,
+ * the selector chooses again from the remaining nodes. */
 #ifndef SUP_TARGET_H
 #define SUP_TARGET_H
 

@@ -22,12 +22,13 @@
 #define SUP_PENDING_INITIAL_MS 1000u
 #define SUP_PENDING_MAX_MS     30000u
 /* A child that exceeds its own restart limit is paused. These constants are the initial pause, the maximum
- * pause, and the crash-free time after which the pause is reset to its initial length. */
+ * pause, and the crash-free time that resets the pause. */
 #define SUP_PAUSE_INITIAL_MS 1000u
 #define SUP_PAUSE_MAX_MS     60000u
 #define SUP_PAUSE_RESET_MS   60000u
 /* The root epoch of a failover unit (see units.h) is its fencing token times SUP_TOKEN_STEP. Restarts of a
- * supervision tree use the values in between, so a restart never reaches the epoch of the next token. */
+ * supervision tree use the values between two such multiples, so a restart never reaches the epoch of the
+ * next token. */
 #define SUP_TOKEN_STEP UINT64_C(65536)
 #define SUP_TOKEN_MAX  (INT64_MAX / SUP_TOKEN_STEP)
 /* How long a selector function may take. */
@@ -35,8 +36,8 @@
 #define SUP_ASK_OVERDUE "the selector did not return within 1 s"
 /* How long a node may take to report whether it has a behaviour. */
 #define SUP_PROBE_MS 5000u
-/* The maximum nesting depth of supervisors. A limit is needed because specs defined by functions could nest
- * endlessly, and because the resulting nested errors must fit into one term. */
+/* The maximum nesting depth of supervisors. Without a limit, specs defined by functions could nest endlessly.
+ * The limit also ensures that nested errors fit into one term. */
 #define SUP_LEVELS_MAX 60u
 
 /* A reference to a function or table in a particular Lua state. This is the payload of EXT_FUNCTION. */

@@ -2,7 +2,7 @@
  * supervisor.
  * Owns:    the request in progress for each child, and the requests that are queued behind it.
  *
- * A *unit* is a child, or a whole supervision tree, that fails over as one. The *keeper* (lua/dozor/failover)
+ * A *unit* is a child, or a supervision tree, that fails over as a whole. The *keeper* (lua/dozor/failover)
  * is the process that holds the node's lease. The keeper claims a unit in the store, then asks the part to
  * start the unit. A part differs from other supervisors in these ways:
  *  - A part starts children only on request, and only on the local node.
@@ -14,8 +14,7 @@
 
 #include "sup/state.h"
 
-/* If the request is for a child that is busy, adds the entry to that child's waiting list and returns
- * true. */
+/* If the requested child is busy, adds the entry to the child's waiting list and returns true. */
 bool units_defer(struct sup *s, struct sup_entry *e);
 /* The term is a child spec, a list of args, or { ensure = id, with =, token =, from_node =, cause = }. */
 void units_handle_start(struct sup *s, const struct sup_entry *e);

@@ -29,11 +29,11 @@ void driver_spawn(struct driver *d, struct thread *t, struct slot *slot, struct 
 size_t driver_list(struct driver *d, bool roots, struct pid *out, size_t cap);
 /* True if `pid` is this host's running share of a cluster-wide supervisor (see sup/units.h). Any thread. */
 bool driver_is_part(struct rt *rt, struct pid pid);
-/* True if no root supervisor remains and the last one gave up, so its children will not be restarted. Any
- * thread. */
+/* True if no root supervisor remains and the last root to exit gave up. That root's children will not be
+ * restarted. Any thread. */
 bool driver_gave_up(struct driver *d);
-/* If `pid` is a child of one of this host's supervisors, appends its path to `out`. Otherwise returns false.
- * System thread only. */
+/* If `pid` is a child of one of this host's supervisors, appends the child's path to `out`. Otherwise returns
+ * false. System thread only. */
 bool driver_child_path(struct driver *d, struct pid pid, struct buf *out);
 
 enum adoption {

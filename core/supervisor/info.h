@@ -9,8 +9,8 @@ bool info_answer(struct thread *t, struct supervisor *s, const struct msg *m);
 void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *event);
 /* Sends { type = "unit", name =, id =, status =, ... } to the node's keeper process (see sup/units.h). */
 void info_tell_keeper(struct thread *t, struct supervisor *s, const struct sup_unit *unit);
-/* Reports a root supervisor's exit and its spec to the event hub, so that an operator can restart the
- * supervisor. */
+/* Reports a root supervisor's exit to the event hub. The report includes the spec, so that an operator can
+ * restart the supervisor. */
 void info_report_end(struct thread *t, struct supervisor *s, const struct sup_exit *exit);
 
 void info_log_event(struct supervisor *s, const struct sup_event *event);
@@ -19,7 +19,7 @@ void info_log_trouble(struct supervisor *s, const struct sup_trouble *trouble);
 void info_log_kill(struct supervisor *s, const struct sup_stop_action *kill);
 /* Logs how many log lines were suppressed, if any. */
 void info_log_end(struct supervisor *s);
-/* Appends a supervisor's path as users see it, followed by the child's id unless that is NULL. */
+/* Appends a supervisor's path as shown to users. If a child id is given, appends the id too. */
 int info_append_path(struct buf *out, const struct buf *path, const char *child_id);
 
 #endif

@@ -31,7 +31,8 @@ struct place_ports {
     int (*placed)(void *ctx, const char *path, size_t path_len, const char *epoch, size_t epoch_len,
                   struct pid pid);
     /* True if older copies of the child are still running on this node. In that case, even a local start must
-     * go through rt->ports.spawn_remote (with this node's own id), which waits for those copies to exit. */
+     * go through rt->ports.spawn_remote with this node's own id. spawn_remote waits for the older copies to
+     * exit. */
     bool (*place_waits)(void *ctx, const char *path, size_t path_len, const char *epoch, size_t epoch_len);
     /* Called when a root supervisor has given up and exited, so driver_gave_up may now be true. May be
      * NULL. */

@@ -1,5 +1,5 @@
 /* supervisor.h - the state of one supervisor's process, shared by its modules: process, choice, info, starts.
- * Each module depends only on the modules that follow it in this list.
+ * Each module depends only on later modules in this list.
  * Owns:    the state machine, and the requests that await its reply.
  * Threads: the system thread. */
 #ifndef SUP_SUPERVISOR_H

@@ -100,8 +100,8 @@ int fields_fail(struct fields *x, int code, const char *format, ...) __attribute
 int fields_no_memory(struct fields *x);
 /* Records the error "expected <expected>, got <the value at r>" with the code x->code. */
 int fields_wrong(struct fields *x, const struct read *r, const char *expected);
-/* Call this after an error in the value at `value`. Returns true if reading should continue, which is the
- * case when x->tell is collecting all errors. `r` is then positioned after the invalid value. */
+/* Call this after an error in the value at `value`. Returns true if reading should continue. Reading
+ * continues when x->tell is collecting all errors. `r` is then positioned after the invalid value. */
 bool fields_go_on(struct fields *x, struct read *r, const struct read *value);
 
 /* Reads all entries of the table at `r` into the record. Unknown and duplicate keys are errors. `given` (may

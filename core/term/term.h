@@ -9,9 +9,9 @@
 #include <stdint.h>
 #include "term/types.h"
 
-/* Checks that [data, data+len) is exactly one value within the limits, that pids and refs are well-formed,
- * and that no map key is nil or NaN. All data received from a socket is checked here once, before any other
- * code reads it. */
+/* Checks that [data, data+len) is exactly one value within the limits. Also checks that pids and refs are
+ * well-formed and that no map key is nil or NaN. All data received from a socket is checked here once, before
+ * any other code reads it. */
 int term_check(const uint8_t *data, size_t len, unsigned flags);
 
 /* These functions check the syntax of a pid or ref. The name must match [A-Za-z][A-Za-z0-9_-]{0,63}. The host
@@ -27,8 +27,8 @@ size_t term_print(const uint8_t *data, size_t len, char *out, size_t cap);
 size_t term_print_redacted(const uint8_t *data, size_t len, char *out, size_t cap);
 
 /* Formats the short form of an exit reason, as used in events. A string is written unchanged. A table is
- * represented by its `code`, or by its `message` if the code is "error" or is not a string. Anything else is
- * formatted by term_print. Returns the length written. */
+ * represented by its `code`. If the code is "error" or is not a string, the table's `message` is used
+ * instead. Anything else is formatted by term_print. Returns the length written. */
 size_t term_reason_text(const uint8_t *data, size_t len, char *out, size_t cap);
 /* True if the error only reports that a process or the host was shut down. */
 bool term_is_by_shutdown(const uint8_t *data, size_t len);
@@ -36,7 +36,7 @@ bool term_is_by_shutdown(const uint8_t *data, size_t len);
  * causes down to the root cause. Returns the length written. */
 size_t term_error_text(const uint8_t *data, size_t len, char *out, size_t cap);
 /* Formats the combined traceback of an exit reason: the traceback of the root cause, followed by the calls
- * that led to it. Writes "" if there is no traceback. Returns the length written. */
+ * that led to the root cause. Writes "" if there is no traceback. Returns the length written. */
 size_t term_traceback(const uint8_t *data, size_t len, char *out, size_t cap);
 
 #endif

@@ -1,8 +1,8 @@
 /* types.h - the value types and the limits of their encoding. The encoding is MessagePack, with ext types for
  * the values that MessagePack lacks.
- * Integers that a double represents exactly are encoded as MessagePack integers, and other numbers (including
- * -0.0, NaN and inf) as float 64. Strings are encoded as str, even if they are not valid UTF-8. A table is
- * encoded as an array if its keys are 1..n without holes, and as a map otherwise. */
+ * Integers that a double represents exactly are encoded as MessagePack integers. All other numbers, including
+ * -0.0, NaN and inf, are encoded as float 64. Strings are encoded as str, even if they are not valid UTF-8. A
+ * table is encoded as an array if its keys are 1..n without holes, and as a map otherwise. */
 #ifndef TERM_TYPES_H
 #define TERM_TYPES_H
 

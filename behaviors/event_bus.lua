@@ -11,8 +11,8 @@
 ---     bus.subscribe(pid, topic)  bus.unsubscribe(pid, topic)  bus.publish(pid, topic, data)  bus.topics(pid)
 ---
 --- A topic is a string of dot-separated words. A subscription to "orders.*" matches every topic that begins
---- with "orders.", and "*" matches all topics. A process gets each message once, even if several of its
---- subscriptions match. When a subscriber ends, its subscriptions are removed.
+--- with "orders.", and "*" matches all topics. A process gets each message once, even if the message matches
+--- several of the process's subscriptions. When a subscriber ends, its subscriptions are removed.
 
 local dozor = require "dozor"
 

@@ -1,4 +1,4 @@
---- groups.lua - the process that implements dozor.groups, one on each node. The process monitors the group
+--- groups.lua - implements dozor.groups. Each node runs one such process. The process monitors the group
 --- members on its node and reports changes to the other nodes. When a node goes down, its members leave all
 --- groups.
 ---

@@ -17,9 +17,9 @@
 ---     pool.with(pid, function(member) ... end, timeout_ms)   reserves one member for several calls
 ---     pool.stats(pid)   -> { size = 10, free = 7, queued = 0, restarts = 2 }
 ---
---- The pool supervises its members. The pool finishes starting once all members have started, and stops the
---- members when it ends. A member that ends is replaced. If the replacement fails to start, the pool logs the
---- failure and retries after a delay that doubles from 100 ms up to 5 s.
+--- The pool supervises its members. The pool finishes starting once all members have started. When the pool
+--- ends, the members are stopped. A member that ends is replaced. If the replacement fails to start, the pool
+--- logs the failure and retries. The delay between attempts doubles from 100 ms up to 5 s.
 
 local pool = require "dozor.pool"
 

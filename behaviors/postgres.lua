@@ -16,13 +16,13 @@
 --- bytea.
 ---
 --- Results: a row is a table keyed by column name; NULL columns are absent. Booleans, numbers, json, jsonb
---- and bytea become Lua values. All other types are returned as strings, as is a bigint or numeric value that
---- has more digits than a Lua number can represent.
+--- and bytea become Lua values. All other types are returned as strings. A bigint or numeric value is also
+--- returned as a string if a Lua number cannot represent all of its digits.
 ---
 --- Errors: `sql_error` has the fields sqlstate, detail, hint and constraint. After `connect_failed` or
 --- `overloaded`, the statement has not been executed. After `connection_lost`, `timeout` or `too_large` (more
 --- than 12 MB of rows), the statement may have been executed. A statement is never retried. After a
---- connection is lost, the next statement opens a new one.
+--- connection is lost, the next statement opens a new connection.
 
 local dozor = require "dozor"
 local pg = require "dozor.pg"
@@ -143,8 +143,8 @@ local function end_transaction(tx, key, ok, ...)
   return ...
 end
 
---- Calls `fn(tx)` in the calling process, between BEGIN and COMMIT on one connection, and returns its
---- results. If `fn` raises an error or the process ends, the transaction is rolled back. A nested transaction
+--- Calls `fn(tx)` in the calling process, between BEGIN and COMMIT on one connection. Returns the results of
+--- `fn`. If `fn` raises an error or the process ends, the transaction is rolled back. A nested transaction
 --- uses a savepoint. If the COMMIT itself fails with `connection_lost` or `timeout`, the transaction may or
 --- may not have been committed. Waits.
 ---@param db dozor.Dest|table the pool, or a transaction

@@ -18,9 +18,9 @@
 --- code is 0, and otherwise { code = "program_ended", exit_code = 3 } or { ..., signal = 9 }. With restart =
 --- "transient", the program is therefore restarted only if it failed.
 ---
---- The program runs in its own process group, which is killed when the dozor process ends, even if the host
---- itself is killed. A descendant that has left the group is not killed. If the dozor process is killed, the
---- program is killed immediately, without first receiving stop_signal.
+--- The program runs in its own process group. The group is killed when the dozor process ends, even if the
+--- host itself is killed. A descendant that has left the group is not killed. If the dozor process is killed,
+--- the program is killed immediately, without first receiving stop_signal.
 ---
 ---     call "status"                              -> { pid = 4711, uptime_ms = 12000 }
 ---     call { op = "signal", signal = "sighup" }  -> true

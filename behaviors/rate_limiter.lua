@@ -16,8 +16,8 @@
 ---     limiter.peek(pid, key)  limiter.reset(pid, key)
 ---
 --- All requests without a `key` share one bucket. A full bucket is removed when it has been unused for
---- idle_ms. If the key or the number of tokens is invalid, the reply is { error = }, and the client functions
---- raise an error.
+--- idle_ms. If the key or the number of tokens is invalid, the reply is { error = }. The client functions
+--- raise an error instead.
 
 local dozor = require "dozor"
 local check = dozor.check
@@ -149,7 +149,7 @@ function M.acquire(limiter, key, tokens)
   return ask(limiter, { op = "acquire", key = key, tokens = tokens })
 end
 
----Waits until the tokens are available. Raises `timeout` if they do not become available in time.
+---Waits until the tokens are available. Raises `timeout` if the tokens do not become available in time.
 ---@param limiter dozor.Dest
 ---@param key? any
 ---@param tokens? number default 1

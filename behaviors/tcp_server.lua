@@ -18,7 +18,7 @@
 ---
 --- Each message is passed to the behaviour's handle_call, and the return value is sent to the client. If the
 --- handler returns nothing or nil, no reply is sent. Replies are sent in the order in which the messages
---- arrived, even if a reply is deferred and sent later with dozor.reply.
+--- arrived. This also applies to deferred replies, which are sent with dozor.reply.
 ---
 ---     "lines"    each line is a message, without its line ending; a non-string reply is sent as JSON
 ---     "json"     each line is a JSON message, and so is each reply
@@ -26,8 +26,8 @@
 ---     "raw"      a message is whatever bytes arrive together
 ---
 --- To push a message to the client, use dozor.cast(connection, value). The process ends when the client
---- closes the connection, and the connection is closed when the process ends. All connections end when the
---- server ends. If a client closes only its sending side, the server waits up to idle_timeout_ms for
+--- closes the connection. Likewise, the connection is closed when the process ends. All connections end when
+--- the server ends. If a client closes only its sending side, the server waits up to idle_timeout_ms for
 --- outstanding replies.
 ---
 ---     call "stats"   -> { address = "127.0.0.1:7000", connections = 12, accepted = 4711 }
@@ -56,7 +56,7 @@ function M.terminate(_, state) listener.stop(state.listener) end
 ---@return { address: string, connections: integer, accepted: integer }
 function M.stats(server) return dozor.call(server, "stats") end
 
---- Returns the port that the server is listening on, which is useful if the server was started with port 0.
+--- Returns the port that the server is listening on. This is useful if the server was started with port 0.
 ---@param server dozor.Dest
 ---@return integer
 function M.port(server) return tonumber(M.stats(server).address:match ":(%d+)$") end

@@ -12,8 +12,8 @@
 ---     timers.after(pid, ms, message, to)  timers.every(pid, ms, message, to)
 ---     timers.cancel(pid, id)  timers.list(pid)
 ---
---- The receiver gets `message` unchanged, as if by dozor.send. When the receiver ends, all timers addressed
---- to it are cancelled.
+--- The receiver gets `message` unchanged, as if by dozor.send. When a process ends, all timers addressed to
+--- that process are cancelled.
 
 local dozor = require "dozor"
 

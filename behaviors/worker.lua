@@ -8,7 +8,7 @@
 ---
 ---     worker.work(pid)  worker.status(pid)
 ---
---- The count is not saved: a worker that is restarted, on this node or another, starts from 0 again.
+--- The count is not saved. A restarted worker counts from 0 again, whichever node it runs on.
 
 local dozor = require "dozor"
 

@@ -4,7 +4,7 @@
  * `pkg-config --cflags --libs dozor`.
  *
  * A *host* is a set of threads that run *processes*: Lua behaviours, C behaviours and supervisors. A *worker*
- * is a thread that runs behaviours, and a *turn* is the handling of one message by one process. A program may
+ * is a thread that runs behaviours. A *turn* is the handling of one message by one process. A program may
  * have several hosts, which share no state. A minimal program:
  *
  *     dz_host_options options;
@@ -18,16 +18,16 @@
  *           on failure. On failure, output parameters are set to NULL or to the null process id (all zeros).
  * Arguments Passing NULL for a required object or string fails with bad_argument. A function that cannot
  *           return an error returns false, 0 or the null process id instead. Passing a NULL builder or
- *           dz_answer fails with out_of_memory, because their constructors return NULL only when memory runs
- *           out.
+ *           dz_answer fails with out_of_memory. The constructors of these types return NULL only when memory
+ *           runs out.
  * Threads   Any thread may call the dz_host_* functions, unless a comment says otherwise. Only one thread at
  *           a time may use a dz_reader or dz_builder. A dz_context is valid only in the callback that
- *           received it, and only on that thread.
- * Callbacks run on the host's threads. The dz_done and dz_down callbacks of a host run one at a time, as do
- *           the dz_event callbacks of a subscription. Other callbacks may run in parallel. A callback must
- *           not block. Inside a callback, functions that are documented as waiting fail with cannot_wait; all
- *           other functions may be called. An event handler that blocks anyway delays only its own events,
- *           and a warning is logged.
+ *           received it, and only on that callback's thread.
+ * Callbacks run on the host's threads. The dz_done and dz_down callbacks of a host run one at a time. The
+ *           dz_event callbacks of a subscription also run one at a time. Other callbacks may run in parallel.
+ *           A callback must not block. A function that is documented as waiting fails with cannot_wait if
+ *           called from a callback. All other functions may be called from a callback. If an event handler
+ *           does block, a warning is logged, and only that handler's events are delayed.
  * Values    are read with a dz_reader and written with a dz_builder. The types are the same as in Lua
  *           messages: nil, booleans, numbers, byte strings, process ids, and arrays and maps of these.
  * Times     are in milliseconds. DZ_FOREVER means no limit. */
@@ -125,14 +125,14 @@ typedef struct dz_host_options {
     int log_fd;             /* the log's descriptor; must stay open until the host is freed. Default 2 */
     const char *const *behaviors; /* directories that are searched for behaviours first, or NULL */
     size_t behavior_count;
-    /* If not NULL, log lines are passed to this function instead of being written to log_fd. `line` is
-     * formatted according to log_format, is zero-terminated, has no line break, and is valid until the
-     * function returns. The function is called on the thread that logs, possibly on several threads at once,
-     * until dz_host_free returns. The function must not block. */
+    /* If not NULL, log lines are passed to this function instead of being written to log_fd. `line` is a
+     * zero-terminated string without a line break, formatted according to log_format. The string is valid
+     * until the function returns. The function is called on whichever thread is logging, so several calls may
+     * run at once. Calls can occur until dz_host_free returns. The function must not block. */
     void (*log)(void *log_ctx, const char *level, const char *line);
     void *log_ctx;
     /* Where durable behaviours save their state: a directory, "postgresql://..." or "memory". Default (also
-     * for NULL): the directory dozor-state next to the script, which is created on first use. */
+     * for NULL): the directory dozor-state next to the script. The directory is created on first use. */
     const char *store;
     /* If nonzero, each commit waits until its data is synced to disk. With the default, 0, the data is synced
      * within a second. */
@@ -170,8 +170,9 @@ static inline void dz_host_options_init(dz_host_options *options)
 }
 
 /* Validates options as dz_host_new does. Returns 0, bad_argument (`size` is not set, or comes from a dozor.h
- * that is newer than the library) or invalid_config. Writes a message that names the field and its valid
- * values to `why` ("" on success), truncated to `size` bytes. `why` may be NULL if `size` is 0. */
+ * that is newer than the library) or invalid_config. On failure, `why` receives a message that names the
+ * field and its valid values, truncated to `size` bytes. On success, `why` is set to "". `why` may be NULL if
+ * `size` is 0. */
 DZ_API int dz_host_options_check(const dz_host_options *options, char *why, size_t size);
 
 /* Creates a host without starting any thread. `options` may be NULL for the defaults. The caller frees *out
@@ -185,13 +186,14 @@ DZ_API int dz_host_start(dz_host *host);
 
 /* Runs a Lua file as the process `main`, and passes the strings in `argv` to the script as `...` and `arg`.
  * Does not wait for the script to finish. This function may be called before or after the host has started.
- * If it is called before, the script is the first code to run, and `require` searches the script's directory
- * first. Behaviours are looked up in the directories given in the host options, and then in the `behaviors`
- * directory next to the script.
+ * If the host has not started yet, the script is the first code to run, and `require` searches the script's
+ * directory first. Behaviours are looked up in the directories given in the host options, and then in the
+ * `behaviors` directory next to the script.
  *
- * If the script raises an error, the host stops with exit code 1, and the message and traceback are logged
- * regardless of the log level. After the script has returned, the host stops as soon as it is not in a
- * cluster and has no supervisors or processes left, other than dozor's internal processes.
+ * If the script raises an error, the host stops with exit code 1. The message and traceback are logged
+ * regardless of the log level. After the script has returned, the host keeps running as long as it is in a
+ * cluster or has any supervisors or processes. Otherwise, the host stops. dozor's internal processes are
+ * not counted.
  *
  * Errors: already_started (the host already has a script), closed (the host has stopped), bad_argument,
  * out_of_memory. */
@@ -202,32 +204,35 @@ DZ_API int dz_host_run_script(dz_host *host, const char *path, int argc, const c
 DZ_API int dz_host_run_code(dz_host *host, const char *name, const char *code, size_t len, int argc,
                             const char *const *argv);
 
-/* Begins a graceful shutdown: the host runs its shutdown hooks, moves the children of shared supervisors to
- * other nodes, stops the other supervisors in reverse start order, leaves the cluster and stops its threads.
- * Returns immediately; use dz_host_wait to wait for the shutdown to finish. If this function is called more
- * than once, the exit code from the first call is used. Does nothing before the host has started. */
+/* Begins a graceful shutdown. The host first runs its shutdown hooks and moves the children of shared
+ * supervisors to other nodes. The remaining supervisors are then stopped in reverse start order. Finally, the
+ * host leaves the cluster and stops its threads. Returns immediately; use dz_host_wait to wait for the
+ * shutdown to finish. If this function is called more than once, the exit code from the first call is used.
+ * Does nothing before the host has started. */
 DZ_API void dz_host_stop(dz_host *host, int exit_code);
 
-/* Waits until the host has stopped (by dz_host_stop, dozor.shutdown or the end of its script) and its threads
- * have exited, and returns the exit code. Several threads may wait at once. Returns 0 immediately if the host
- * was never started. Returns cannot_wait if called from one of the host's own threads. */
+/* Waits until the host has stopped and its threads have exited. Returns the exit code. A host is stopped by
+ * dz_host_stop, dozor.shutdown or the end of its script. Several threads may wait at once. Returns 0
+ * immediately if the host was never started. Returns cannot_wait if called from one of the host's own
+ * threads. */
 DZ_API int dz_host_wait(dz_host *host);
 
 /* Calls dz_host_start unless the host is already running, and then calls dz_host_wait. Returns the exit code,
  * or 70 if the host failed to start. */
 DZ_API int dz_host_run(dz_host *host);
 
-/* Stops the host if it is running, waits until it has stopped, and frees the host and its open subscriptions.
- * `host` may be NULL. No other function may be called on this host during or after this call. If called from
- * one of the host's own threads, this function logs an error and does nothing else. */
+/* Frees the host and its open subscriptions. If the host is still running, this function first stops the host
+ * and waits for the shutdown to finish. `host` may be NULL. No other function may be called on this host
+ * during or after this call. If called from one of the host's own threads, this function logs an error and
+ * does nothing else. */
 DZ_API void dz_host_free(dz_host *host);
 
 /* Opens the control socket, so that `dozor status` and the other commands can reach this host. Only root and
- * the user running the program may connect. A connected client can run arbitrary Lua code in the program. The
- * socket is named after the node id if the host has already joined a cluster, and otherwise after the OS
- * process id. The socket is served by a dedicated thread, and is removed by dz_host_wait or dz_host_free.
- * Errors: closed (the host is not running), already_started, exists (another running host has that name), io
- * (the socket cannot be created; the cause is logged at level debug), out_of_memory. */
+ * the user running the program may connect. A connected client can run arbitrary Lua code in the program. If
+ * the host has already joined a cluster, the socket is named after the node id. Otherwise, the socket is
+ * named after the OS process id. The socket is served by a dedicated thread, and is removed by dz_host_wait
+ * or dz_host_free. Errors: closed (the host is not running), already_started, exists (another running host
+ * has that name), io (the socket cannot be created; the cause is logged at level debug), out_of_memory. */
 DZ_API int dz_host_open_control(dz_host *host);
 
 /* Returns the node id, "name@host:port". Outside a cluster, the id is "local@127.0.0.1:0". The string is
@@ -245,8 +250,8 @@ DZ_API void dz_host_interrupt(dz_host *host);
 /* --------------------------------------------------------------------------------------------- values --- */
 
 /* A process id. Use dz_process_equal to compare process ids. An id is valid only in the host that returned
- * it; other hosts reject it with bad_argument. To pass an id between hosts, send it in a message or convert
- * it to a string. A value of all zeros is the null process id, which refers to no process. */
+ * it. Other hosts reject the id with bad_argument. To pass an id between hosts, send it in a message or
+ * convert it to a string. A value of all zeros is the null process id, which refers to no process. */
 typedef struct dz_process {
     uint32_t opaque[4];
 } dz_process;
@@ -274,8 +279,8 @@ static inline bool dz_process_is_none(dz_process p)
  * another host. */
 DZ_API size_t dz_host_process_text(dz_host *host, dz_process process, char *out, size_t size);
 
-/* Parses a process id from its string form, which is `len` bytes long. Errors: bad_format, noconnection (this
- * host has never been connected to the process's host). */
+/* Parses a process id from a string of `len` bytes. Errors: bad_format, noconnection (this host has never
+ * been connected to the process's host). */
 DZ_API int dz_host_process_parse(dz_host *host, const char *text, size_t len, dz_process *out);
 
 typedef enum dz_type {
@@ -293,7 +298,7 @@ typedef enum dz_type {
 
 /* A cursor over values. A reader owns no memory and may be copied by assignment. A reader and the strings it
  * returns point into the original data. A reader passed to a callback is therefore valid until the callback
- * returns, and a reader obtained from a builder is valid until the builder changes.
+ * returns. A reader obtained from a builder is valid until the builder changes.
  *
  * Each read function returns true and advances the reader if the next value has the requested type. Otherwise
  * the function returns false and does not advance. On failure, a number or boolean output is left unchanged,
@@ -312,13 +317,13 @@ DZ_API bool dz_reader_bool(dz_reader *reader, bool *out);
 DZ_API bool dz_reader_int(dz_reader *reader, int64_t *out);
 DZ_API bool dz_reader_number(dz_reader *reader, double *out);
 /* Reads a string. The result is not zero-terminated. This function also accepts a process id or ref and
- * returns its string form, because ids are strings in Lua and user input may look like an id. To distinguish
- * an id from an ordinary string, call dz_reader_type first. */
+ * returns its string form. The reason is that ids are strings in Lua, and user input may look like an id. To
+ * distinguish an id from an ordinary string, call dz_reader_type first. */
 DZ_API bool dz_reader_string(dz_reader *reader, const char **out, size_t *len);
 /* Reads the string form of a process id or ref. */
 DZ_API bool dz_reader_id_text(dz_reader *reader, const char **out, size_t *len);
-/* Reads a process id. This works only with a reader that came from a host, and only if that host has been
- * connected to the process's host. Otherwise use dz_reader_id_text. */
+/* Reads a process id. The reader must have come from a host, and that host must have been connected to the
+ * process's host. Otherwise use dz_reader_id_text. */
 DZ_API bool dz_reader_process(dz_reader *reader, dz_process *out);
 /* Reads the header of an array. The next `count` values are the array's elements. An empty Lua table is an
  * array with 0 elements. */
@@ -341,7 +346,7 @@ DZ_API size_t dz_reader_print(const dz_reader *reader, char *out, size_t size);
  * error. */
 typedef struct dz_builder dz_builder;
 
-/* Returns a new builder, which the caller frees with dz_builder_delete, or NULL when out of memory. The other
+/* Returns a new builder, or NULL when out of memory. Free the builder with dz_builder_delete. The other
  * functions treat NULL as a builder with the error out_of_memory, so you do not need to check the result. The
  * exception is an optional builder parameter, where NULL means that the argument is omitted. */
 DZ_API dz_builder *dz_builder_new(void);
@@ -363,13 +368,13 @@ DZ_API void dz_builder_bytes(dz_builder *builder, const void *data, size_t len);
 DZ_API void dz_builder_process(dz_builder *builder, const dz_host *host, dz_process process);
 DZ_API void dz_builder_array(dz_builder *builder, uint32_t count);
 DZ_API void dz_builder_map(dz_builder *builder, uint32_t count);
-/* Copies the reader's next value, with everything nested in it. */
+/* Copies the reader's next value, including any nested values. */
 DZ_API void dz_builder_copy(dz_builder *builder, const dz_reader *value);
 /* Evaluates Lua code and writes its value. The code is an expression, such as
  * "{ children = { { id = 'c', behavior = 'counter' } } }", or a chunk that returns a value. The code runs in
  * a separate Lua state without a host, and the resulting value must not contain functions. Errors (also
- * stored in the builder): script_error, bad_message, out_of_memory. If `why` is not NULL, *why is set to NULL
- * on success, and on failure to a message that the caller frees with free(). */
+ * stored in the builder): script_error, bad_message, out_of_memory. If `why` is not NULL, *why is set to an
+ * error message on failure and to NULL on success. Free the message with free(). */
 DZ_API int dz_builder_lua(dz_builder *builder, const char *code, char **why);
 /* Returns a reader of the builder's contents, valid until the builder changes. */
 DZ_API dz_reader dz_builder_read(const dz_builder *builder);
@@ -383,8 +388,8 @@ DZ_API dz_reader dz_builder_read(const dz_builder *builder);
  *
  * Every function that takes a dz_done returns immediately. `done` may be NULL, which discards the reply. Each
  * of these functions can return bad_argument, out_of_memory, closed (the host is not running) or the
- * builder's error. In the comments below, "Errors" lists additional return values, and "the request fails
- * with" lists the values of `err` that the callback can receive. */
+ * builder's error. In the comments below, "Errors" lists additional return values. The phrase "the request
+ * fails with" lists the values of `err` that the callback can receive. */
 typedef void (*dz_done)(void *ctx, int err, const dz_reader *value);
 
 /* Lets one of your threads wait for a reply. Pass dz_answer_done as the callback and the dz_answer as its
@@ -395,21 +400,21 @@ typedef void (*dz_done)(void *ctx, int err, const dz_reader *value);
  *     int err = dz_answer_wait(answer, &value);
  *     dz_answer_delete(answer);
  *
- * If the request cannot be sent, dz_answer_wait returns that error, so you need to check only the result of
- * dz_answer_wait. */
+ * If the request cannot be sent, dz_answer_wait returns that error. You therefore need to check only the
+ * result of dz_answer_wait. */
 typedef struct dz_answer dz_answer;
 /* Returns NULL when out of memory. Requests and waits with a NULL answer fail with out_of_memory. */
 DZ_API dz_answer *dz_answer_new(void);
 DZ_API void dz_answer_done(void *answer, int err, const dz_reader *value);
-/* Waits for the reply and returns its `err`. If `value` is not NULL, *value is set to a reader of the reply,
- * which is valid until the next request or dz_answer_delete. If no request was made, this function waits
+/* Waits for the reply and returns its `err`. If `value` is not NULL, *value is set to a reader of the reply.
+ * The reader is valid until the next request or dz_answer_delete. If no request was made, this function waits
  * forever. Returns cannot_wait if called from a thread of the host that received the request. */
 DZ_API int dz_answer_wait(dz_answer *answer, dz_reader *value);
 /* Like dz_answer_wait, but returns timeout after timeout_ms. The request is not cancelled. You may wait
  * again, delete the dz_answer, or reuse it for another request. After a delete or a reuse, a late reply is
  * discarded. */
 DZ_API int dz_answer_wait_for(dz_answer *answer, uint64_t timeout_ms, dz_reader *value);
-/* Frees a dz_answer, which may be NULL. No thread may be waiting on the dz_answer when it is freed. */
+/* Frees a dz_answer, which may be NULL. Do not free a dz_answer while a thread is waiting on it. */
 DZ_API void dz_answer_delete(dz_answer *answer);
 
 /* The options of dz_host_spawn. Zero the struct, then set the fields you need. */
@@ -451,7 +456,7 @@ DZ_API int dz_host_call(dz_host *host, dz_process to, const dz_builder *message,
  * for "normal". The reply is nil, sent when the process has ended. After half of timeout_ms, a handler that
  * is still waiting is aborted. After timeout_ms the process is killed, and the request fails with timeout.
  *
- * Given a handle from dz_host_supervisor, this function behaves like supervisor.stop in Lua: a shared
+ * Given a handle from dz_host_supervisor, this function behaves like supervisor.stop in Lua. A shared
  * supervisor stops on all nodes, and nothing is killed after the timeout. Errors: same as dz_host_call. */
 DZ_API int dz_host_end(dz_host *host, dz_process process, const dz_builder *reason, uint64_t timeout_ms,
                        dz_done done, void *ctx);
@@ -473,14 +478,14 @@ DZ_API bool dz_host_demonitor(dz_host *host, uint64_t monitor);
 
 /* ------------------------------------------------------------------------------------------ addresses --- */
 
-/* An address identifies a direct child of a named supervisor, regardless of which node the child is on and
- * whether it is currently running. An address is the same string that dozor.address returns in Lua, so it can
- * be sent in messages and saved. A message to an address starts or wakes the child if necessary. While the
- * child is moving to another node, the message is queued on the sender's node.
+/* An address identifies a direct child of a named supervisor. The address is valid whichever node the child
+ * is on, and even while the child is not running. An address is the same string that dozor.address returns in
+ * Lua, so it can be sent in messages and saved. A message to an address starts or wakes the child if
+ * necessary. While the child is moving to another node, the message is queued on the sender's node.
  *
- * Sends and casts from one thread or process arrive at an address in the order in which they were sent, and a
- * later call does not overtake them. As in Lua, a call that is still awaiting its reply may be overtaken by
- * later messages. No ordering is guaranteed between messages to an address and messages to a process id. */
+ * Sends and casts from one thread or process arrive at an address in order. A call does not overtake an
+ * earlier send or cast. As in Lua, a call that is still awaiting its reply may be overtaken by later
+ * messages. No ordering is guaranteed between messages to an address and messages to a process id. */
 #define DZ_ADDRESS_MAX 1536 /* enough for any address, including the terminating zero */
 
 /* Writes the address of a supervisor's child as a zero-terminated string. `supervisor` and `id` must each be
@@ -509,8 +514,8 @@ typedef struct dz_call_options {
 } dz_call_options;
 
 /* Calls an address, as dozor.call does. `options` may be NULL. The timeout includes the time that the child
- * needs to start or move, so it should be longer than a failover takes. The default in Lua is 15000. The call
- * is never sent after its timeout has expired. The request fails with timeout, child_not_found,
+ * needs to start or move. Choose a timeout that is longer than a failover. The default in Lua is 15000. The
+ * call is never sent after its timeout has expired. The request fails with timeout, child_not_found,
  * child_start_failed, noproc (the child is stopped), call_failed, unhandled_call, overloaded or bad_argument.
  * Errors: same as dz_host_cast_address. */
 DZ_API int dz_host_call_address(dz_host *host, const char *address, const dz_builder *message,
@@ -519,29 +524,29 @@ DZ_API int dz_host_call_address(dz_host *host, const char *address, const dz_bui
 /* ---------------------------------------------------------------------------------------- supervisors --- */
 
 /* Starts a supervisor. `spec` is the map that dozor.supervisor.start takes (children, strategy, ...). The
- * reply is the supervisor's process id, sent when its children are running. The request fails with
- * invalid_spec, child_start_failed or another error of supervisor.start. Stop the supervisor with
- * dz_host_end. */
+ * reply is the supervisor's process id. The reply is sent once the supervisor's children are running. The
+ * request fails with invalid_spec, child_start_failed or another error of supervisor.start. Stop the
+ * supervisor with dz_host_end. */
 DZ_API int dz_host_start_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx);
 
-/* Runs a supervisor that is shared by all nodes that make this request with the same name, as
- * dozor.supervisor.ensure does. `spec` is a map with a `name`, or the name of a spec file. A second call with
- * the same name has no effect. The reply is the supervisor's name. The reply is sent when every child listed
- * in the spec is running on some node or has failed once, or after 10 s at the latest. The request fails with
- * invalid_spec or name_taken. */
+/* Runs a shared supervisor, as dozor.supervisor.ensure does. All nodes that make this request with the same
+ * name share one supervisor. `spec` is a map with a `name`, or the name of a spec file. A second call with
+ * the same name has no effect. The reply is the supervisor's name. The reply is sent when every child in the
+ * spec either is running on some node or has failed once. After 10 s, the reply is sent regardless. The
+ * request fails with invalid_spec or name_taken. */
 DZ_API int dz_host_ensure_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx);
 
 /* Returns a handle that refers to a supervisor by name, for use with the functions below and with
- * dz_host_end. A handle works for any named supervisor. A shared supervisor is not a single process, so a
- * handle is the only way to refer to it. The name is looked up on each request. The handle is not a process
- * id, so other functions reject it with bad_argument. Each distinct name stays in memory until the host is
- * freed. Returns the null process id if the name is invalid or memory runs out. Does not wait. */
+ * dz_host_end. A handle works for any named supervisor. A shared supervisor is not a single process, and can
+ * be referred to only by a handle. The name is looked up on each request. The handle is not a process id, so
+ * other functions reject it with bad_argument. Each distinct name stays in memory until the host is freed.
+ * Returns the null process id if the name is invalid or memory runs out. Does not wait. */
 DZ_API dz_process dz_host_supervisor(dz_host *host, const char *name);
 
-/* The following functions send a request to a supervisor on any node, identified by its process id or by a
- * handle from dz_host_supervisor. The requests fail with supervisor_not_found if there is no such supervisor.
- * The requests have no timeout of their own; the wait is bounded by the children's start and shutdown
- * timeouts.
+/* The following functions send a request to a supervisor on any node. The supervisor is identified by its
+ * process id or by a handle from dz_host_supervisor. The requests fail with supervisor_not_found if there is
+ * no such supervisor. The requests have no timeout of their own; the wait is bounded by the children's start
+ * and shutdown timeouts.
  *
  * Adds a child after the existing children, and starts it. `child` is a child spec (a map). Under
  * simple_one_for_one, `child` is instead an array of arguments to append to the template's arguments. The
@@ -553,9 +558,9 @@ DZ_API int dz_host_start_child(dz_host *host, dz_process supervisor, const dz_bu
  * is not deleted. The reply is nil. The request fails with child_not_found. */
 DZ_API int dz_host_terminate_child(dz_host *host, dz_process supervisor, const char *id, dz_done done,
                                    void *ctx);
-/* Stops a child if it is running, and starts it again. This restart does not count towards the restart
- * intensity. The reply is the new process id. The request fails with child_not_found or
- * child_start_failed. */
+/* Selects a node for a child, stops the child if it is running, and starts the child on the selected node.
+ * This restart does not count towards the restart intensity. The reply is the new process id. The request
+ * fails with child_not_found or child_start_failed. */
 DZ_API int dz_host_restart_child(dz_host *host, dz_process supervisor, const char *id, dz_done done,
                                  void *ctx);
 /* The reply is an array with a record for each child: a map with id, pid, node_id, status, restart_count,
@@ -581,7 +586,8 @@ DZ_API int dz_host_cluster_nodes(dz_host *host, dz_done done, void *ctx);
 
 /* Called once for each event, in order of sequence number (`seq`). The event is a map with `type`,
  * `timestamp`, `seq` and the fields specific to its type. The reader is valid until the handler returns.
- * The watchdog does not interrupt a handler, and dz_host_free waits for it, so it must return eventually. */
+ * A handler must return eventually. The watchdog does not interrupt handlers, and dz_host_free waits for a
+ * running handler. */
 typedef void (*dz_event)(void *ctx, const dz_reader *event);
 
 typedef struct dz_subscription dz_subscription;
@@ -592,9 +598,9 @@ typedef struct dz_subscription dz_subscription;
 DZ_API int dz_host_subscribe(dz_host *host, const char *const *types, size_t count, bool cluster,
                              dz_event handler, void *ctx, dz_subscription **out);
 /* Ends and frees a subscription, which may be NULL. The handler is not called after this function returns. If
- * the handler is running on another thread, this function waits for it to return. A handler may cancel its
- * own subscription. If this function is called after dz_host_wait, the remaining events are delivered to the
- * handler first. */
+ * the handler is running on another thread, this function waits for the handler to return. A handler may
+ * cancel its own subscription. If this function is called after dz_host_wait, the remaining events are
+ * delivered to the handler first. */
 DZ_API void dz_host_unsubscribe(dz_host *host, dz_subscription *subscription);
 
 /* Chooses the node for a child. `nodes` is an array of maps with id, name, host, port, status, process_count,
@@ -603,8 +609,8 @@ DZ_API void dz_host_unsubscribe(dz_host *host, dz_subscription *subscription);
  * no_available_node.
  *
  * All C selectors of a host share one thread. A selector that takes more than a second is treated as having
- * failed, and delays the other selectors until it returns. If a selector runs longer than max_turn_ms, its
- * thread is abandoned and replaced, as with a C behaviour. */
+ * failed. The other selectors cannot run until the slow selector returns. If a selector runs longer than
+ * max_turn_ms, its thread is abandoned and replaced, as with a C behaviour. */
 typedef int (*dz_selector)(void *ctx, const dz_reader *nodes, const char *child_id, char *out, size_t size);
 
 /* Registers a selector for specs with node_selector = { selector = NAME }. Register the selector at any time
@@ -618,8 +624,8 @@ DZ_API int dz_host_register_selector(dz_host *host, const char *name, dz_selecto
 /* The process on whose behalf a callback is running. A context is valid only inside that callback. */
 typedef struct dz_context dz_context;
 
-/* Identifies the caller, for a reply that is sent later. A dz_from may be stored and copied. It can be used
- * for one reply, from any callback of any process of this host. */
+/* Identifies the caller, for a reply that is sent later. A dz_from may be stored and copied. The value can be
+ * used for one reply, from any callback of any process of this host. */
 typedef struct dz_from {
     uint32_t opaque[4];
     uint64_t number;
@@ -638,30 +644,30 @@ typedef struct dz_from {
  * message is the string passed to dz_context_fail, or by default the description of the returned error code.
  *
  * Blocking. Callbacks must not block. Run blocking work on a thread of your own, and have that thread notify
- * the process with dz_host_cast. If a callback runs longer than max_turn_ms, or does not return after its
- * process was killed, its worker is abandoned. All processes on that worker end with worker_stuck, and those
- * that are supervised restart on a new worker. The callback itself cannot be stopped. The abandoned callback
- * keeps running, in parallel with the restarted process, until it returns or calls a dz_context function.
- * Such a call blocks forever. A long-running callback should therefore check dz_context_is_lost regularly.
- * The abandoned thread's stack and memory are leaked, its locks stay locked, and neither `terminate` nor
- * `free_state` runs for the C processes of that worker.
+ * the process with dz_host_cast. A worker is abandoned if a callback runs longer than max_turn_ms, or if a
+ * callback does not return after its process was killed. All processes on that worker end with worker_stuck.
+ * Supervised processes then restart on a new worker. The callback itself cannot be stopped. The abandoned
+ * callback keeps running until it returns or calls a dz_context function. Such a call blocks forever. Until then,
+ * the callback runs in parallel with the restarted process. A long-running callback should
+ * therefore check dz_context_is_lost regularly. The abandoned thread's stack and memory are leaked, and its
+ * locks are never released. Neither `terminate` nor `free_state` runs for the C processes of that worker.
  *
- * Durability. A behaviour with `save` and `restore` is durable, like a Lua behaviour with `durable = true`,
- * and needs a named supervisor. All messages that its `call`, `cast` and `info` callbacks send (replies,
- * sends, casts and calls) are held back until the new state is committed. If the callback fails, those
- * messages are discarded along with the state change.
+ * Durability. A behaviour with `save` and `restore` is durable, like a Lua behaviour with `durable = true`. A
+ * durable behaviour needs a named supervisor. Messages sent from the `call`, `cast` and `info` callbacks are
+ * held back until the new state is committed. This applies to replies, sends, casts and calls. If the
+ * callback fails, those messages are discarded along with the state change.
  *
  * A *unit* is a child that a shared supervisor places on a node independently of its siblings. A process that
  * is durable or is a unit is called an *owner*. An owner runs only while its node holds a valid lease in the
- * store, and can use alarms and a fencing token. A unit that has been idle for its supervisor's idle_timeout
- * goes to sleep: the process ends with the reason "idle", and the next message or alarm starts it again. The
- * values that an owner sends and receives are converted to Lua values on the way, as are all messages to
- * addresses. As a result, an empty map arrives as an empty array, and nil in a map or at the end of an array
- * is omitted. */
+ * store. Owners can use alarms and a fencing token. A unit that has been idle for its supervisor's
+ * idle_timeout goes to sleep, which means that its process ends with the reason "idle". The next message or
+ * alarm starts the unit again. The values that an owner sends and receives are converted to Lua values in
+ * transit. The same conversion applies to all messages sent to addresses. As a result, an empty map arrives
+ * as an empty array, and nil in a map or at the end of an array is omitted. */
 typedef struct dz_native_behavior {
     size_t size; /* sizeof(dz_native_behavior) */
-    /* Creates the process's state in *state; free it in `terminate` or `free_state`. `args` is an array. If
-     * this callback fails, the process fails to start with init_failed. */
+    /* Creates the process's state in *state. Free the state in `terminate` or `free_state`. `args` is an
+     * array. If this callback fails, the process fails to start with init_failed. */
     int (*init)(dz_context *context, dz_reader *args, void **state);
     /* Builds the reply and returns 0, or returns DZ_NO_REPLY, DZ_UNHANDLED or an error. */
     int (*call)(dz_context *context, void *state, dz_reader *message, dz_from from, dz_builder *reply);
@@ -669,17 +675,16 @@ typedef struct dz_native_behavior {
     /* Receives ordinary messages, timer messages, and { type = "down" | "exit" | "reply" | "alarm" |
      * "name_conflict", ... }. */
     int (*info)(dz_context *context, void *state, dz_reader *message);
-    /* Runs when a started process ends, unless it is killed or its worker is lost. Changes that this callback
-     * makes to the state are not saved. */
+    /* Runs when a started process ends. Does not run if the process is killed or its worker is lost. Changes
+     * that this callback makes to the state are not saved. */
     void (*terminate)(dz_context *context, void *state, dz_reader *reason);
-    /* Runs last, regardless of how the process ends, provided that `init` succeeded and the worker has not
-     * been lost. */
+    /* Runs last, regardless of how the process ends. Does not run if `init` failed or the worker has been
+     * lost. */
     void (*free_state)(void *state);
     /* Builds the value to save: exactly one value, not nil, of at most 1 MiB. This callback is called after
-     * `init` and after each message, and the store is written only if the value has changed. Prefer a map,
-     * because a key that is missing from the stored record then keeps the value that `init` gave it. No
-     * record is written for a new process as long as each of its values is false, 0, "", empty or the child's
-     * id. */
+     * `init` and after each message. The store is written only if the value has changed. Prefer a map: if a
+     * key is missing from the stored record, the value set by `init` is then kept. For a new process, no
+     * record is written as long as every value to be saved is false, 0, "", empty or the child's id. */
     int (*save)(dz_context *context, const void *state, dz_builder *value);
     /* Overwrites the state from `init` with a value that `save` built. This callback is called before the
      * first message, if the store has a record for the child. */
@@ -714,8 +719,8 @@ DZ_API void dz_context_exit(dz_context *context, const dz_builder *reason);
 /* These functions send a message. Sending to a process that has ended is not an error. Errors: overloaded
  * (the mailbox or the send buffer for the receiver's node is full, and nothing was sent; use
  * dz_context_send_after to try again later), noconnection, out_of_memory, bad_argument (`to` belongs to
- * another host), the builder's error. A message that is held back until a commit behaves as it does in Lua:
- * the message waits if the send buffer is full, and is dropped if the mailbox is full. */
+ * another host), the builder's error. A message that is held back until a commit behaves as in Lua. Such a
+ * message waits if the send buffer is full, and is dropped if the mailbox is full. */
 DZ_API int dz_context_send(dz_context *context, dz_process to, const dz_builder *message);
 DZ_API int dz_context_cast(dz_context *context, dz_process to, const dz_builder *message);
 /* Replies to a call, from any process of the host. If the send buffer for the caller's node is full, the
@@ -742,8 +747,8 @@ DZ_API bool dz_context_cancel_timer(dz_context *context, uint64_t timer);
  * reply. Errors: same as dz_host_call. */
 DZ_API int dz_context_call(dz_context *context, dz_process to, const dz_builder *message, uint64_t timeout_ms,
                            uint64_t *number);
-/* Like dz_host_send_address and dz_host_cast_address. Use these variants in callbacks, because only messages
- * sent with dz_context functions are held back until a durable process commits. */
+/* Like dz_host_send_address and dz_host_cast_address. Use these variants in callbacks. Only the dz_context
+ * functions hold messages back until a durable process commits. */
 DZ_API int dz_context_send_address(dz_context *context, const char *address, const dz_builder *message);
 DZ_API int dz_context_cast_address(dz_context *context, const char *address, const dz_builder *message);
 /* Like dz_host_call_address and dz_host_ensure_supervisor. The reply is delivered to `info`, as with
@@ -754,18 +759,19 @@ DZ_API int dz_context_ensure_supervisor(dz_context *context, const dz_builder *s
 /* These functions set an alarm that fires after a delay or at a Unix time in ms, as dozor.set_alarm does. The
  * new alarm replaces any alarm with the same name. The alarm is saved together with the current callback's
  * state changes, and survives crashes, moves to another node and sleep. When the alarm fires, `info` receives
- * { type = "alarm", name = ... }. The alarm stays set until `info` has handled it without failing. Errors:
- * bad_argument (the process is neither durable nor a unit of a shared supervisor, the behaviour has no
- * `info`, the name is not 1 to 255 bytes long, or the time is 2^50 or more), out_of_memory. */
+ * { type = "alarm", name = ... }. The alarm stays set until `info` has handled the alarm successfully.
+ * Errors: bad_argument (the process is neither durable nor a unit of a shared supervisor, the behaviour has
+ * no `info`, the name is not 1 to 255 bytes long, or the time is 2^50 or more), out_of_memory. */
 DZ_API int dz_context_set_alarm(dz_context *context, const char *name, uint64_t delay_ms);
 DZ_API int dz_context_set_alarm_at(dz_context *context, const char *name, uint64_t unix_ms);
-/* Cancels an alarm. It is not an error if the alarm is not set. Errors: same as dz_context_set_alarm. */
+/* Cancels an alarm. Cancelling an alarm that is not set is not an error. Errors: same as
+ * dz_context_set_alarm. */
 DZ_API int dz_context_cancel_alarm(dz_context *context, const char *name);
-/* Returns a fencing token: a number that increases each time the child gets a new process. Pass the token to
- * external systems, so that they can reject writes from a process that has been replaced. Returns 0 if the
- * process has no supervisor, or is neither durable nor a unit of a shared supervisor. A durable process that
- * is not a unit claims its stored record only after `init`, so its token is first available in `restore` or
- * when it handles its first message. */
+/* Returns a fencing token: a number that increases each time the child gets a new process. External systems
+ * can use the token to reject writes from a process that has been replaced. Returns 0 if the process has no
+ * supervisor, or is neither durable nor a unit of a shared supervisor. A durable process that is not a unit
+ * claims its stored record only after `init`. For such a process, the token first becomes available in
+ * `restore` or while the first message is being handled. */
 DZ_API uint64_t dz_context_fencing_token(dz_context *context);
 /* Monitors a process: `info` receives { type = "down", ref = ..., pid = ..., reason = ... } once. Errors:
  * noproc (`other` is the null process id), bad_argument (`other` belongs to another host), out_of_memory. */
@@ -784,7 +790,7 @@ DZ_API void dz_context_log(dz_context *context, const char *level, const char *t
  * returns 0, the Lua call returns the value built in `result`, if any. Any other return value raises a Lua
  * error at the caller's line. If `result` contains a string, that string is the error message. The function
  * runs on the worker of the calling process, possibly on several workers at once. The function should not
- * block, because the other processes on that worker cannot run until it returns. */
+ * block, because no other process can run on that worker during the call. */
 typedef int (*dz_function)(void *ctx, dz_reader *args, dz_builder *result);
 
 /* Registers a function. After dz_host_register_function(host, "sensors.read", read, ctx), Lua code can write:
@@ -792,26 +798,27 @@ typedef int (*dz_function)(void *ctx, dz_reader *args, dz_builder *result);
  *     local read = require "sensors.read"
  *     print(read("door", 3))
  *
- * Register the function at any time before the first `require` of its name. A registered function takes
+ * Register the function at any time before its name is first passed to `require`. A registered function takes
  * precedence over a module file with the same name. `ctx` is passed to the function. Repeating an identical
  * registration is not an error. Errors: exists (the name is registered for something else, is a LuaJIT
  * library such as "bit", is "dozor", or begins with "dozor."), bad_argument, out_of_memory. */
 DZ_API int dz_host_register_function(dz_host *host, const char *name, dz_function function, void *ctx);
 
 struct lua_State;
-/* Like dz_host_register_function, for a module written with Lua's C API. `open` is its luaopen_* function,
- * and is called once on each worker that requires the module. Compile the module with dozor's copy of the
- * LuaJIT headers: include <dozor/lua.h> and <dozor/lauxlib.h>, or add -I$(pkg-config --variable=luaincludedir
- * dozor) for a source that includes <lua.h>. These headers bind the module to the LuaJIT inside dozor, even
- * in a program that also links another Lua implementation. */
+/* Like dz_host_register_function, for a module written with Lua's C API. `open` is the module's luaopen_*
+ * function, and is called once on each worker that requires the module. Compile the module with dozor's copy
+ * of the LuaJIT headers, <dozor/lua.h> and <dozor/lauxlib.h>. If the source includes <lua.h> instead, add
+ * -I$(pkg-config --variable=luaincludedir dozor). These headers bind the module to the LuaJIT inside dozor,
+ * even in a program that also links another Lua implementation. */
 DZ_API int dz_host_register_module(dz_host *host, const char *name, int (*open)(struct lua_State *L));
 
 /* ------------------------------------------------------------------------------------------- plug-ins --- */
 
-/* The entry point that a plug-in (a shared library) defines to register its behaviours, selectors and
- * functions. The entry point returns 0 on success, or an error code to make loading fail. It is called each
- * time the plug-in is loaded by `dozor run --plugin`, dozor.load_native or dz_host_load_plugin. The loading
- * program provides the functions of this header, so a plug-in does not link with the library:
+/* The entry point of a plug-in (a shared library). A plug-in defines this function to register its
+ * behaviours, selectors and functions. The entry point returns 0 on success, or an error code to make loading
+ * fail. The entry point is called each time the plug-in is loaded by `dozor run --plugin`, dozor.load_native
+ * or dz_host_load_plugin. The loading program provides the functions of this header, so a plug-in does not
+ * link with the library:
  *
  *     cc -shared -fPIC plugin.c $(pkg-config --cflags dozor) -o plugin.so */
 DZ_API int dozor_plugin(dz_host *host);
@@ -829,7 +836,7 @@ typedef int (*dz_plugin)(dz_host *host);
 #define DZ_PLUGIN_ENTRY "dozor_plugin"
 
 /* Loads a plug-in and calls its dozor_plugin. The library stays loaded until the program ends. If `why` is
- * not NULL, *why is set to NULL on success, and on failure to a message that the caller frees with free().
+ * not NULL, *why is set to an error message on failure and to NULL on success. Free the message with free().
  * Errors: io (the library cannot be loaded), bad_argument (no path, or no entry point), version_mismatch (the
  * plug-in was built for a different DZ_ABI), or the error that dozor_plugin returned. */
 DZ_API int dz_host_load_plugin(dz_host *host, const char *path, char **why);

@@ -1,7 +1,7 @@
 ---@meta dozor
---- The functions of `require "dozor"`. A function that "waits" suspends only the calling process. Where Lua
---- cannot yield (in a `sort` comparator, a `gsub` callback, a finaliser or a luv callback), such a function
---- raises `cannot_wait`. An invalid argument raises `bad_argument`, at the caller's line.
+--- The functions of `require "dozor"`. A function that "waits" suspends only the calling process. Such a
+--- function raises `cannot_wait` where Lua cannot yield: in a `sort` comparator, a `gsub` callback, a
+--- finaliser or a luv callback. An invalid argument raises `bad_argument`, at the caller's line.
 
 ---@class dozor
 ---@field NOREPLY any return this value from `handle_call` to reply later, with `dozor.reply`
@@ -19,8 +19,8 @@
 ---@field sim dozor.sim checks for the simulator
 ---@field json dozor.json JSON encoding and decoding
 ---The libuv binding luv, on this worker's event loop. A luv callback runs as part of the process that
----registered it. The callback must not wait, and an error in the callback ends that process. Handles close
----when their process ends, and the script's process stays alive while it has active handles.
+---registered it. The callback must not wait, and an error in the callback ends that process. A handle is
+---closed when its process ends. The script's process stays alive as long as it has active handles.
 ---`uv.kill_at_end(handle)` kills a detached program's process group when the calling process ends. `uv.chdir`
 ---affects the whole host, including the relative paths of behaviours and of the store.
 ---@field uv table
@@ -79,12 +79,12 @@ function dozor.send(dest, msg) end
 ---Sends a call and waits for the reply. Each call has exactly one outcome, either a reply or an error. A
 ---reply that arrives after the timeout is dropped.
 ---
----A call to an address finds or starts the child, and waits while the child is moving or restarting. If the
----child's node is lost before the child replies, the call fails with `call_failed`, unless the `retry` or
----`id` option is set.
+---A call to an address finds or starts the child, and waits while the child is moving or restarting. Without
+---the `retry` or `id` option, the call fails with `call_failed` if the child's node is lost before the child
+---replies.
 ---
 ---Raises `timeout`, `noproc`, `noconnection`, `overloaded`, `unhandled_call` and `call_failed` (with
----`reason`), and `bad_argument` if a process calls itself. A call to an address can also raise
+---`reason`). Raises `bad_argument` if a process calls itself. A call to an address can also raise
 ---`supervisor_not_found`, `child_not_found` and `child_start_failed` (with `cause`). For an address, `noproc`
 ---means that the child is stopped. Waits.
 ---@param dest dozor.Dest|dozor.Address
@@ -99,7 +99,7 @@ function dozor.call(dest, msg, options) end
 ---supervisor was started with `supervisor.ensure` and has a `child_template`, the first message starts the
 ---child with `init(id)`.
 ---
----This function only builds a string. It does not wait, and the child need not exist. Raises `bad_argument`.
+---This function only builds a string, and does not wait. The child need not exist. Raises `bad_argument`.
 ---@param name string the supervisor's name
 ---@param id string the child's id, 1 to 255 bytes
 ---@return dozor.Address
@@ -113,10 +113,10 @@ function dozor.unique_id() end
 
 ---Sets an alarm for this process, or changes the time of the alarm with that name. The alarm is saved
 ---together with the current handler's state changes, and survives crashes and moves to another node. An alarm
----wakes a sleeping child at most 1 s after it is due.
+---wakes a sleeping child at most 1 s after the alarm's due time.
 ---
----When the alarm fires, `handle_info` receives `{ type = "alarm", name = name }`. The alarm is removed when
----that handler's changes are saved, unless the handler sets it again. If the handler raises an error, the
+---When the alarm fires, `handle_info` receives `{ type = "alarm", name = name }`. Unless the handler sets the
+---alarm again, the alarm is removed when the handler's changes are saved. If the handler raises an error, the
 ---alarm is delivered again after a delay that doubles from 1 s up to 1 h. A saved alarm takes precedence over
 ---an alarm with the same name that is set in `init`.
 ---
@@ -132,10 +132,10 @@ function dozor.set_alarm(name, when) end
 ---@return boolean was_set
 function dozor.cancel_alarm(name) end
 
----Returns a number that increases each time this child gets a new process. Pass the number to external
----systems, so that they can reject writes from a process that has been replaced (the technique is from Martin
----Kleppmann's "How to do distributed locking"). The token is 0 in a process without a supervisor. Raises the
----same errors as `set_alarm`. When called in `init`, this function may wait for the store.
+---Returns a number that increases each time this child gets a new process. External systems can use the
+---number to reject writes from a process that has been replaced. The technique is from Martin Kleppmann's
+---"How to do distributed locking". The token is 0 in a process without a supervisor. Raises the same errors
+---as `set_alarm`. When called in `init`, this function may wait for the store.
 ---@return integer
 function dozor.fencing_token() end
 
@@ -149,7 +149,7 @@ function dozor.fencing_token() end
 ---@return table<dozor.Dest, dozor.Error> errors
 function dozor.call_all(dests, msg, timeout_ms) end
 
----Returns true if the caller is still waiting for the reply, and false once the caller has timed out,
+---Returns true if the caller is still waiting for the reply. Returns false once the caller has timed out,
 ---received a reply or ended. Only the process that received the call can use this function.
 ---@param from dozor.From
 ---@return boolean
@@ -167,8 +167,8 @@ function dozor.cast(dest, msg) end
 function dozor.reply(from, value) end
 
 ---Replies to a call with an error, from any process. The call raises a copy of `err`, and the called process
----keeps running. In `handle_call`, write `return dozor.reply_error(from, err)`. In a durable process, if the
----handler did not change the state, a retry with the same `id` is handled as a new call. If the handler did
+---keeps running. In `handle_call`, write `return dozor.reply_error(from, err)`. If the handler of a durable
+---process did not change the state, a retry with the same `id` is handled as a new call. If the handler did
 ---change the state, the retry raises the same error.
 ---@param from dozor.From
 ---@param err { code: string, message: string } any additional fields are passed to the caller
@@ -176,9 +176,9 @@ function dozor.reply(from, value) end
 function dozor.reply_error(from, err) end
 
 ---Removes the oldest message from the mailbox and returns it. If `match` is given, removes the first message
----for which `match` returns true, and leaves the other messages in the mailbox. `receive` returns messages
----from `send` and timers, and `down`, `exit` and `name_conflict` messages. In a behaviour, `receive` never
----returns a call or a cast. Waits.
+---for which `match` returns true. The other messages stay in the mailbox. `receive` returns messages from
+---`send` and timers, and `down`, `exit` and `name_conflict` messages. In a behaviour, `receive` never returns
+---a call or a cast. Waits.
 ---@param timeout_ms? dozor.Time default "infinity"
 ---@param match? fun(msg: any): boolean
 ---@return any msg nil after a timeout
@@ -192,14 +192,16 @@ function dozor.receive(timeout_ms, match) end
 ---@return ... results the arguments of `done`
 function dozor.await(fn, timeout_ms) end
 
----Ends the calling process with this reason, and runs its `terminate`. `pcall` cannot catch the exit.
+---Ends the calling process with the given reason, and runs the process's `terminate` callback. `pcall` cannot
+---catch the exit.
 ---@param reason any
 function dozor.exit(reason) end
 
 ---Stops a process gracefully, and returns when it has ended. The process first handles the messages that were
----sent earlier, and then runs `terminate`. A handler that is still waiting after half of the timeout is
----interrupted, and after the whole timeout the process is killed. A plain process (a spawned function) ends
----at the point where it is waiting. For a supervisor, this function is the same as `supervisor.stop`. Waits.
+---sent earlier, and then runs `terminate`. If a handler is still waiting halfway through the timeout, the
+---handler is interrupted. When the timeout expires, the process is killed. A plain process (a spawned
+---function) ends at the point where it is waiting. For a supervisor, this function is the same as
+---`supervisor.stop`. Waits.
 ---@param dest dozor.Dest
 ---@param reason? any default "normal"
 ---@param timeout_ms? dozor.Time default 5000
@@ -210,7 +212,7 @@ function dozor.stop(dest, reason, timeout_ms) end
 function dozor.kill(dest) end
 
 ---Links the calling process to another process, on any node. If either process ends abnormally, the other
----ends with the same reason, unless it traps exits.
+---process ends with the same reason. A process that traps exits keeps running instead.
 ---@param pid dozor.Pid
 function dozor.link(pid) end
 
@@ -218,8 +220,8 @@ function dozor.link(pid) end
 ---@param pid dozor.Pid
 function dozor.unlink(pid) end
 
----Turns exit trapping on or off. While exits are trapped, the calling process keeps running when a linked
----process ends, and receives the message `{ type = "exit", pid = pid, reason = reason }` instead.
+---Turns exit trapping on or off. A process that traps exits keeps running when a linked process ends. The
+---exit is delivered as the message `{ type = "exit", pid = pid, reason = reason }`.
 ---@param on boolean
 function dozor.trap_exit(on) end
 
@@ -238,8 +240,8 @@ function dozor.demonitor(ref) end
 ---@param ms dozor.Time
 function dozor.sleep(ms) end
 
----Sends `msg` after `ms` milliseconds, even if the calling process has ended or its worker has been lost by
----then. The timer is lost if its node goes down. For a timer that survives the loss of a node, use
+---Sends `msg` after `ms` milliseconds. The timer fires even if the calling process has ended or its worker
+---has been lost. The timer is lost if its node goes down. For a timer that survives the loss of a node, use
 ---`set_alarm`.
 ---@param ms number
 ---@param dest dozor.Dest|dozor.Address
@@ -277,8 +279,8 @@ function dozor.whereis(name) end
 function dozor.registered() end
 
 ---Calls `handler(event)` for each event, in order, in a new process on this worker. The subscription is
----active by the time this function returns. The subscription ends when the calling process ends, except that
----a subscription made by the script continues after the script returns normally. If the handler raises an
+---active by the time this function returns. The subscription ends when the calling process ends. However, a
+---subscription made by the script remains active after the script returns normally. If the handler raises an
 ---error, the error is logged and the subscription ends. Waits.
 ---@param handler fun(event: dozor.Event)
 ---@param opts? { cluster?: boolean, types?: dozor.EventType[] } `cluster` adds the events of other nodes, and
@@ -286,8 +288,8 @@ function dozor.registered() end
 ---@return fun() unsubscribe
 function dozor.on_event(handler, opts) end
 
----Registers a function that runs when the host shuts down, before its servers and supervisors stop. The
----function may take up to 5 s. Waits.
+---Registers a function to run when the host shuts down. The function runs before the host's servers and
+---supervisors stop. The function may take up to 5 s. Waits.
 ---@param fn fun()
 function dozor.on_shutdown(fn) end
 
@@ -301,7 +303,7 @@ function dozor.shutdown(code) end
 ---immediately. Each of the other workers runs the code before starting its next process or loading its next
 ---module.
 ---
----Other workers get a copy of the function, so its upvalues must be modules or plain values. Any other
+---The function is copied to the other workers, so its upvalues must be modules or plain values. Any other
 ---upvalue raises `bad_argument`. The script's changes to `package.path`, `package.cpath` and
 ---`package.preload` apply to all workers without this function.
 ---@param what string|function a module's name or a function
@@ -333,8 +335,8 @@ function behaviors.get(name) end
 ---@return boolean
 function behaviors.has(name) end
 
----Reloads a behaviour's file if it has changed, as `supervisor.restart_child` does. Running processes keep
----their code until they restart, and a restart after a crash never reloads the file. Modules that the file
+---Reloads a behaviour's file if the file has changed, as `supervisor.restart_child` does. Running processes
+---keep their code until they restart. A restart after a crash never reloads the file. Modules that the file
 ---requires are not reloaded.
 ---
 ---Raises `init_failed` if the new code does not load; the old code then stays in use. Raises `bad_argument`
@@ -355,26 +357,27 @@ local supervisor = {}
 ---
 ---An invalid spec raises `invalid_spec` (with `field`), `duplicate_child`, `missing_child_template`,
 ---`invalid_simple_one_for_one` or `name_taken`. A child that cannot start raises `behavior_not_found`,
----`no_available_node`, `timeout`, `noconnection` or `child_start_failed` (with `cause`), each with
----`supervisor_id` and `child_id`.
+---`no_available_node`, `timeout`, `noconnection` or `child_start_failed` (with `cause`). Each of these errors
+---has the fields `supervisor_id` and `child_id`.
 ---@param spec dozor.SupervisorSpec|string a spec, or the name of a registered one
 ---@param args? any[] the arguments to pass if the registered spec is a function
 ---@return dozor.Pid
 function supervisor.start(spec, args) end
 
----Runs a supervisor that is shared by all nodes that call `ensure` with its name. The store records which
----node each child is assigned to, and that node supervises the child. When a node is lost, only the children
----on that node are restarted, on the remaining nodes.
+---Runs a shared supervisor. All nodes that call `ensure` with the same name share one supervisor. Each child
+---is assigned to one node, which supervises the child. The assignments are recorded in the store. When a node
+---is lost, its children are restarted on the remaining nodes. No other children are restarted.
 ---
----Under `one_for_one` and `simple_one_for_one` without `auto_shutdown`, each child is a *unit*: it starts,
----restarts and moves independently of its siblings, in no particular order. With any other spec the whole
----tree is one unit. In a cluster without a shared store the whole tree always moves as one unit, and both
----sides of a network partition may run it.
+---Under `one_for_one` and `simple_one_for_one` without `auto_shutdown`, each child is a *unit*. A unit
+---starts, restarts and moves independently of its siblings, in no particular order. With any other spec the
+---whole tree is one unit. In a cluster without a shared store the whole tree always moves as one unit. In
+---such a cluster, the tree may run on both sides of a network partition.
 ---
----Waits up to 10 s for every child in the spec to be running on some node or to have failed once. A second
----call with the same name has no effect. An invalid spec raises the same errors as in `supervisor.start`.
----Raises `name_taken` if a connected node uses that name with `supervisor.start`, or shares the supervisor in
----a different way, such as one unit per child instead of one unit for the whole tree.
+---Waits until every child in the spec either is running on some node or has failed once. The wait is limited
+---to 10 s. A second call with the same name has no effect. An invalid spec raises the same errors as in
+---`supervisor.start`. Raises `name_taken` if a connected node uses that name with `supervisor.start`. The
+---same error is raised if a connected node divides the supervisor into units differently, such as one unit
+---per child instead of one for the whole tree.
 ---@param spec dozor.SupervisorSpec|string a spec with a `name`, or the name of a registered one
 ---@param args? any[] the arguments to pass if the registered spec is a function
 ---@return string name pass this name to the other functions of `supervisor`, and to `dozor.address`
@@ -391,21 +394,21 @@ function supervisor.stop(sup, reason) end
 ---Adds a child after the existing ones, and starts it. Waits, with no timeout other than the child's
 ---`start_timeout`.
 ---
----Raises `cannot_wait` if the call would deadlock, because the supervisor is waiting for the calling process,
----directly or through other calls. If that chain of calls crosses several workers, the deadlock is not
----detected, and lasts until `start_timeout` expires.
+---Raises `cannot_wait` if the call would deadlock. A deadlock occurs when the supervisor is waiting for the
+---calling process, either directly or through a chain of calls. If that chain of calls crosses several
+---workers, the deadlock is not detected. The call then blocks until `start_timeout` expires.
 ---@param sup dozor.Dest
 ---@param child? dozor.ChildSpec|any[] the child's spec, or a list of arguments under `simple_one_for_one`
 ---@return dozor.Pid pid
 ---@return string id
 function supervisor.start_child(sup, child) end
 
----Returns the running child with this id, and starts it if necessary. Concurrent callers on all nodes get the
----same process.
+---Returns the child with this id, starting the child first if it is not running. Concurrent callers on all
+---nodes get the same process.
 ---
----Under `supervisor.ensure` the child becomes *always on*: it never sleeps, and it is restarted after its
----node is lost or the cluster restarts. The child's spec is saved in the store for this purpose, so the spec
----cannot contain functions. Under `supervisor.start` the child ends with its supervisor.
+---Under `supervisor.ensure` the child becomes *always on*. An always-on child never sleeps, and is restarted
+---after its node is lost or the cluster restarts. The child's spec is saved in the store for this purpose, so
+---the spec cannot contain functions. Under `supervisor.start` the child ends with its supervisor.
 ---
 ---Raises the errors of `start_child`, and `child_start_failed` (with `cause`) for a child that is stopped or
 ---pending. Waits.
@@ -436,9 +439,10 @@ function supervisor.terminate_child(sup, id) end
 ---@param id string
 function supervisor.stop_child(sup, id) end
 
----Stops the child, selects a node for it again, and starts it. If the behaviour's file has changed, the file
----is reloaded. A manual restart does not count towards the restart intensity. Raises `child_not_found`, and
----the errors of a child that cannot start (see `supervisor.start`). Waits.
+---Selects a node for the child, then stops the child and starts it on the selected node. If no node is
+---available, a running child is not stopped. If the behaviour's file has changed, the file is reloaded. A
+---manual restart does not count towards the restart intensity. Raises `child_not_found`, and the errors of a
+---child that cannot start (see `supervisor.start`). Waits.
 ---@param sup dozor.Dest
 ---@param id string
 ---@param node? string the id of the node to start it on; overrides the selector
@@ -446,8 +450,8 @@ function supervisor.stop_child(sup, id) end
 function supervisor.restart_child(sup, id, node) end
 
 ---Returns the children in start order. For a shared supervisor, returns the running children on all nodes,
----sorted by id. If there are more than 5,000 children, they are fetched in batches, so the list is not a
----consistent snapshot. Waits.
+---sorted by id. If there are more than 5,000 children, the list is fetched in batches and is not a consistent
+---snapshot. Waits.
 ---@param sup dozor.Dest
 ---@param opts? { from?: integer, limit?: integer, status?: string } `from` and `limit` select a range, and
 ---  `status` selects only the children with that status
@@ -460,8 +464,8 @@ function supervisor.children(sup, opts) end
 ---@return dozor.ChildRecord?
 function supervisor.child(sup, id) end
 
----Returns the number of children in total (`specs`), the number running (`active`), and the numbers of
----supervisors and workers among the children. Waits.
+---Returns the total number of children (`specs`) and the number of running children (`active`). The result
+---also reports how many children are supervisors and how many are workers. Waits.
 ---@param sup dozor.Dest
 ---@return { specs: integer, active: integer, supervisors: integer, workers: integer }
 function supervisor.count_children(sup) end
@@ -484,8 +488,8 @@ function supervisor.list() end
 local selectors = {}
 
 ---Registers a function that specs on this node can use as `node_selector = { selector = name }`. The function
----runs as a process on this worker, and must return the id of one of `nodes` within 1 s. If it does not, the
----child fails to start with `no_available_node`.
+---runs as a process on this worker, and must return the id of one of `nodes` within 1 s. Otherwise, the child
+---fails to start with `no_available_node`.
 ---@param name string
 ---@param fn fun(nodes: dozor.NodeRecord[], child_id: string): string?
 function selectors.register(name, fn) end
@@ -507,7 +511,7 @@ function cluster.stop() end
 ---@return dozor.NodeRecord[]
 function cluster.nodes() end
 
----Returns the node with this id, or nil if it is unknown.
+---Returns the node with this id, or nil if there is no such node.
 ---@param id string
 ---@return dozor.NodeRecord?
 function cluster.node(id) end
@@ -570,7 +574,7 @@ function groups.leave(group, pid) end
 ---@return dozor.Pid[]
 function groups.members(group) end
 
----Sends a message to every member, including the caller if it is a member. Waits.
+---Sends a message to every member. If the caller is a member, the caller also receives the message. Waits.
 ---@param group string
 ---@param msg any
 function groups.send(group, msg) end
@@ -581,28 +585,29 @@ local http = {}
 
 ---Builds a `handle_call` from a table of routes. Each key is a method and a path, such as
 ---`"GET /meters/:id"`, and each value is a `function(request, state, from)`. In a path, `:id` matches one
----path segment, and stores it in `request.params.id`. A final `*` matches the rest of the path, and stores it
----in `request.params.rest`. Parameters are percent-decoded, so they may contain any byte, including a slash.
+---path segment, which is stored in `request.params.id`. A final `*` matches the rest of the path, which is
+---stored in `request.params.rest`. Parameters are percent-decoded, so they may contain any byte, including a
+---slash.
 ---
 ---A HEAD request uses the GET route. The response is 404 if no route matches the path, and 405 if no route
 ---for that path matches the method. Request counts and durations are recorded per route, labelled with the
 ---route's key.
 ---
----The optional `message` entry is a function `(data, state, from, type)` that handles WebSocket messages
----after a route has accepted the WebSocket with status 101. `type` is "text" or "binary".
+---The optional `message` entry is a function `(data, state, from, type)` that handles WebSocket messages. A
+---route must first accept the WebSocket by responding with status 101. `type` is "text" or "binary".
 ---@param routes table<string, fun(request: dozor.Request, state: any, from: dozor.From): any, any>
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any, any
 function http.routes(routes) end
 
 ---Creates a response for `handle_call` or `dozor.reply`. Any other table is treated as data, and is sent as
----JSON with the status 200. A response can be sent in a message, and decoded JSON is never mistaken for one.
----A response with status 101 accepts a WebSocket upgrade.
+---JSON with the status 200. A response can be sent in a message. Decoded JSON is never mistaken for a
+---response. A response with status 101 accepts a WebSocket upgrade.
 ---
 ---With `stream = true` the response stays open, and `body` is its first chunk. Each value that is cast to the
----connection is sent as another chunk, even if it was cast before the route returned.
----`dozor.call(connection, chunk)` waits until the chunk is written to the socket, and raises an error if the
----stream has ended. The stream and its connection are closed when `http.close` is cast to the connection,
----when the process ends, or when the body reaches the declared `content-length`.
+---connection is sent as another chunk. This includes values that were cast before the route returned.
+---`dozor.call(connection, chunk)` waits until the chunk is written to the socket. The call raises an error if
+---the stream has ended. To close the stream and its connection, cast `http.close` to the connection. Both are
+---also closed when the process ends or the body reaches the declared `content-length`.
 ---@param fields? dozor.Response
 ---@return dozor.Response
 function http.response(fields) end
@@ -625,37 +630,38 @@ function http.event(event) end
 ---@return table
 function http.text(data) end
 
----Creates a WebSocket binary message, which can be returned from a handler or cast to the connection. A
----`handle_call` that does not use `http.routes` receives binary messages in this form, with the bytes in
----`body`, and text messages as strings.
+---Creates a WebSocket binary message, which can be returned from a handler or cast to the connection. Without
+---`http.routes`, `handle_call` receives binary messages in this form, with the bytes in `body`. Text messages
+---arrive as strings.
 ---@param data string
 ---@return table
 function http.binary(data) end
 
----Creates a value that closes a WebSocket, if it is returned as the reply to a message or cast to the
----connection. Casting the value also ends a streamed response, in which case `code` and `reason` are ignored.
+---Creates a value that closes a WebSocket. Return the value as the reply to a message, or cast the value to
+---the connection. Casting the value also ends a streamed response, in which case `code` and `reason` are
+---ignored.
 ---@param code? integer default 1000; 3000 to 4999 are for applications (RFC 6455, section 7.4)
 ---@param reason? string at most 123 bytes
 ---@return table
 function http.close(code, reason) end
 
 ---Creates a route that serves the files in a folder: `{ ["GET /static/*"] = dozor.http.files "public" }`. The
----route responds with 404 for any file outside the folder, including one reached through a symbolic link, and
----for names that begin with a dot, except `.well-known`. A path that ends with a slash serves `index.html`.
----Responses have an ETag. Range requests are not supported. For a file of more than 256 KiB, the route
----streams the response at the client's pace, and returns `dozor.NOREPLY`. Raises `bad_argument` if the folder
----does not exist.
+---route responds with 404 for any file outside the folder, even if a symbolic link leads to the file. Names
+---that begin with a dot also get a 404, except for `.well-known`. A path that ends with a slash serves
+---`index.html`. Responses have an ETag. Range requests are not supported. For a file of more than 256 KiB,
+---the route streams the response at the client's pace, and returns `dozor.NOREPLY`. Raises `bad_argument` if
+---the folder does not exist.
 ---@param folder string absolute, or relative to the working directory
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any
 function http.files(folder) end
 
 ---Sends an HTTP/1.1 request and waits for the whole response. To send a GET, you can pass just the URL. The
 ---response is returned whatever its status code; 4xx and 5xx do not raise an error. Connections are reused,
----compressed bodies are decompressed, and the environment variables `https_proxy`, `http_proxy` and
----`no_proxy` are honoured. If the process ends while it is waiting, the request is cancelled.
+---and compressed bodies are decompressed. The environment variables `https_proxy`, `http_proxy` and
+---`no_proxy` are honoured. The request is cancelled if the calling process ends before the response arrives.
 ---
----Raises `bad_argument`, or one of the following errors, whose messages include the method and the host but
----not the path:
+---Raises `bad_argument`, or one of the errors below. The messages of these errors include the method and the
+---host, but not the path.
 --- - `timeout`: the response was not complete after `timeout_ms`;
 --- - `connect_failed`: the host name could not be resolved, `public_only` rejected the address, connecting
 ---   failed, or the connection ended without a complete and valid response;
@@ -689,7 +695,8 @@ function metrics.counter(name, options) end
 ---@return dozor.Gauge
 function metrics.gauge(name, options) end
 
----Defines a histogram, which counts values, such as durations in seconds, by the bucket they fall into.
+---Defines a histogram. A histogram counts how many values (such as durations in seconds) fall into each
+---bucket.
 ---@param name string letters, digits and _
 ---@param options? dozor.MetricOptions
 ---@return dozor.Histogram
@@ -729,8 +736,8 @@ function log.error(text, fields) end
 ---@field empty_array table each access returns a new list, which is encoded as `[]` while it is empty
 local json = {}
 
----Encodes a value as JSON. Raises `bad_argument`, with the path of the offending value, for a function,
----userdata, a coroutine or a cycle. Also raises `bad_argument` if the result would exceed 64 MiB.
+---Encodes a value as JSON. Raises `bad_argument` for a function, userdata, a coroutine or a cycle. The error
+---includes the path of the offending value. Also raises `bad_argument` if the result would exceed 64 MiB.
 ---@param value any
 ---@return string
 function json.encode(value) end
@@ -766,7 +773,7 @@ function sim.note(text) end
 
 ---Registers a condition that must be true on this node once the cluster has settled. `fn` runs repeatedly in
 ---a process of its own, and may call other processes. The run fails if `fn` raises an error, never returns,
----or returns false (optionally followed by a reason).
+---or returns false. `fn` can also return false and a reason.
 ---@param name string printed if the check fails
 ---@param fn fun(): boolean?, string?
 ---@param options? { always: boolean } `always`: the condition must also be true while faults are being
@@ -789,8 +796,8 @@ dozor.cluster, dozor.global, dozor.groups, dozor.http, dozor.log, dozor.json, do
   cluster, global, groups, http, log, json, sim
 
 ---Argument checks for your own behaviours and libraries. A failed check raises `bad_argument`, with the
----fields `argument`, `expected` and `got`, and the message "ARGUMENT must be EXPECTED, got VALUE". `argument`
----is the name of the value as users know it, such as "options.port". None of these functions waits.
+---fields `argument`, `expected` and `got`. The error's message is "ARGUMENT must be EXPECTED, got VALUE".
+---`argument` is the user-facing name of the value, such as "options.port". None of these functions waits.
 ---@class dozor.check
 dozor.check = {}
 
@@ -855,8 +862,8 @@ dozor.listener = {}
 function dozor.listener.start(options, defaults) end
 
 ---Stops accepting connections, and waits until the requests in progress have been answered and all
----connections have ended. If the caller is killed while waiting, for example by its supervisor after
----`shutdown_timeout`, the remaining connections are closed.
+---connections have ended. If the caller is killed while waiting, the remaining connections are closed. This
+---happens, for example, when the caller's `shutdown_timeout` expires.
 ---@param listener dozor.Pid
 function dozor.listener.stop(listener) end
 

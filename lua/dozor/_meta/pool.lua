@@ -24,7 +24,7 @@ local M = {}
 ---@return ...
 function M.with(pool, fn, timeout_ms) end
 
----Returns the numbers of members, free members, queued calls and members that have been replaced. Waits.
+---Returns four counts: all members, free members, queued calls and replaced members. Waits.
 ---@param pool dozor.Dest
 ---@return { size: integer, free: integer, queued: integer, restarts: integer }
 function M.stats(pool) end
@@ -38,7 +38,7 @@ function M.init(options) end
 ---Forwards the call to a free member, or queues the call if all members are busy.
 function M.handle_call(msg, state, from) end
 
----Returns a member that was reserved by `with` to the pool. Any other cast is dropped with a warning.
+---Releases a member that `with` reserved. Any other cast is dropped with a warning.
 function M.handle_cast(msg, state) end
 
 ---Forwards replies to their callers, and replaces members that have ended.

@@ -1,7 +1,7 @@
 ---@meta dozor.test
 --- The functions of `require "dozor.test"`, for the files that `dozor test` runs. Each test runs in its own
---- process, on a simulated clock that advances while all processes are waiting. Any processes that a test
---- starts are stopped when the test ends.
+--- process and uses a simulated clock. The clock advances while all processes are waiting. Any processes that
+--- a test starts are stopped when the test ends.
 
 ---@class dozor.test
 ---@overload fun(name: string, fn: fun()) defines a test, which fails if `fn` raises an error.
@@ -19,15 +19,15 @@ function test.equal(got, expected) end
 ---@return any err
 function test.raises(expected, fn, ...) end
 
----Calls `fn` every millisecond until it returns a true value, and returns that value. Fails the test if the
+---Calls `fn` every millisecond until the result is a true value. Returns that result. Fails the test if the
 ---timeout expires first. Waits.
 ---@param fn function
 ---@param timeout_ms? number default 60000
 ---@return any
 function test.eventually(fn, timeout_ms) end
 
----Starts another node with the same behaviours, and returns when it has joined the cluster. A test can start
----at most 7 nodes. Not available with `--real-time`. Waits.
+---Starts another node with the same behaviours, and waits until the new node has joined the cluster. A test
+---can start at most 7 nodes. Not available with `--real-time`. Waits.
 ---@return string node_id
 function test.start_node() end
 
@@ -42,8 +42,8 @@ function test.crash_node(node_id) end
 ---The handler runs on the test's node, in a new process for each request, and may wait. The handler can
 ---return a `dozor.http.response`, or a table `{ status =, headers =, body =, json = }` in which every field
 ---is optional. A returned string becomes the body, and any other table is sent as JSON. If the handler raises
----an error, the request raises that error, so `error { code = "connect_failed" }` simulates a server that is
----down. Redirects are not followed.
+---an error, the request raises the same error. For example, `error { code = "connect_failed" }` simulates a
+---server that is down. Redirects are not followed.
 ---
 ---`test.http` also works in scripts run by `dozor sim`. A node without its own handler uses the handler most
 ---recently set on another node. While that other node is down, requests fail with `connect_failed`.
@@ -55,9 +55,9 @@ function test.http(handler) end
 ---table and is already loaded, the table is modified in place. If `module` is a behaviour's name, such as
 ---"postgres", the stub replaces the client functions that `dozor.behaviors.get` returns.
 ---
----The stub's functions run on the test's node, and their callers wait for the result. Arguments are copied
----like messages, so they cannot be functions. Results may contain functions, such as the methods of a
----connection. Waits.
+---The stub's functions run on the test's node. A process that calls a stubbed function waits for the result.
+---Arguments are copied like messages, so they cannot be functions. Results may contain functions, such as the
+---methods of a connection. Waits.
 ---@param module string
 ---@param value table|function
 function test.stub(module, value) end

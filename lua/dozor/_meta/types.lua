@@ -19,7 +19,7 @@
 
 ---@class dozor.CallOptions
 ---@field timeout_ms? dozor.Time the total time limit for all attempts
----Marks the call as safe to repeat, so that it is sent once more if the child's node is lost. Valid only for
+---Marks the call as safe to repeat. If the child's node is lost, the call is sent once more. Valid only for
 ---calls to an address.
 ---@field retry? boolean
 ---1 to 255 bytes; implies `retry`. If a durable process receives the same id again within 24 hours, it
@@ -29,7 +29,7 @@
 ---A duration in milliseconds. `math.huge` is the same as "infinity".
 ---@alias dozor.Time number|"infinity"
 
----Identifies a call and its sender. `handle_call` receives this value, and any process can pass it to
+---Identifies a call and its sender. `handle_call` receives this value. Any process can pass the value to
 ---`dozor.reply` to send a single reply.
 ---@alias dozor.From any
 
@@ -42,8 +42,8 @@
 ---@field [string] any details that depend on the code, such as `dest`, `reason`, `cause` or `field`
 
 ---The callbacks of a process. All callbacks except `init` are optional, and any callback may wait. A handler
----that returns nil as the state keeps the current state. An error in a callback ends the process, with the
----error as its exit reason.
+---that returns nil as the state keeps the current state. An error in a callback ends the process, and becomes
+---the exit reason.
 ---@class dozor.Behavior
 ---Returns the initial state. If `init` raises an error, the process fails to start.
 ---@field init? fun(...): any
@@ -57,8 +57,8 @@
 ---Handles messages from `send`, timers and alarms, and `down`, `exit` and `name_conflict` messages. If there
 ---is no `handle_info`, these messages are dropped.
 ---@field handle_info? fun(msg: any, state: any): any
----Runs when the process ends, unless it is killed. While `terminate` is waiting, calls to the pid or name of
----this process fail immediately.
+---Runs when the process ends, unless the process is killed. While `terminate` is waiting, calls to the pid or
+---name of this process fail immediately.
 ---@field terminate? fun(reason: any, state: any)
 ---The fields of the state to save, or true for the whole state. A handler's reply and outgoing messages are
 ---sent only after its state changes have been saved. The process needs a named root supervisor and an
@@ -106,8 +106,8 @@
 ---| "round_robin" each node in turn: this node first, then the other nodes in order of id
 ---| "least_loaded" the node with the fewest processes
 ---| "random" a randomly chosen node
----Uses rendezvous hashing of the child's id, so a node that joins or leaves affects only the children that
----hash to that node.
+---Uses rendezvous hashing of the child's id. When a node joins or leaves, only the children that hash to that
+---node are affected.
 ---| "hash"
 ---| { node: string } the node with this id
 ---| { selector: string } the function registered under this name with `dozor.selectors.register`
@@ -124,15 +124,15 @@
 ---Describes a child. Specify exactly one of `behavior`, `supervisor` and `start`.
 ---@class dozor.ChildSpec
 ---@field id? string unique within its supervisor; not allowed in a `child_template`
----@field behavior? string|dozor.Behavior a behaviour's name, or a table, which can run on this host only
+---@field behavior? string|dozor.Behavior a behaviour's name or table; a table can run on this host only
 ---@field supervisor? string|dozor.SupervisorSpec a nested supervisor, given as a spec or a spec's name
 ---A function that is called with `args`, on this host only. The function must return a process on this node
----that has no supervisor yet. The returned process may itself be a supervisor. Any other supervisor that the
----function starts is stopped when the returned process stops, even if that supervisor has a name. If several
----children share a process, therefore, make the shared process a separate child that starts before them.
+---that has no supervisor yet. The returned process may itself be a supervisor. When the returned process
+---stops, any other supervisors that the function started are stopped too, including named supervisors.
+---Therefore, if several children share a process, make the shared process a separate child and list it first.
 ---@field start? fun(...): dozor.Pid
 ---The arguments of `init`, at the first start and at every restart or move. The arguments can contain
----functions only if the child uses `start`, or a behaviour table that runs on this worker.
+---functions in only two cases: the child uses `start`, or its behaviour is a table that runs on this worker.
 ---@field args? any[]
 ---@field name? string registers the child under this name on its node
 ---@field global? string registers the child under this cluster-wide name
@@ -153,8 +153,8 @@
 ---@field own_worker? boolean
 ---@field backoff? dozor.Backoff delays restarts; by default a child restarts immediately, as in OTP
 
----If there are more than `max_restarts` restarts within `within_ms`, the supervisor *gives up*: it stops its
----children, and ends with `max_restarts_exceeded`.
+---If there are more than `max_restarts` restarts within `within_ms`, the supervisor *gives up*. Giving up
+---means that the supervisor stops its children and ends with `max_restarts_exceeded`.
 ---@class dozor.RestartIntensity
 ---@field max_restarts? integer|"infinity" default 3
 ---@field within_ms? number|"infinity" default 5000
@@ -243,13 +243,14 @@
 ---@field last_heartbeat_at? integer ms since 1970
 ---@field incarnation integer changes when the node restarts
 ---@field attributes table from the node's configuration
----The number of connections that the node has rejected; present only in the local node's record.
+---The number of connections that the node has rejected. This field is present only in the local node's
+---record.
 ---@field refused? integer
 
----The paths of PEM files. The files are reloaded when they change, so certificates can be renewed while the
----node is running. A warning is logged 14 days before a certificate expires. A certificate is valid for every
----node, unless its subjectAltName has entries like `URI:dozor:NAME@HOST:PORT` or `URI:dozor:NAME`. A
----certificate with such entries is valid only for the nodes that they name.
+---The paths of PEM files. Changed files are reloaded, so certificates can be renewed while the node is
+---running. A warning is logged 14 days before a certificate expires. By default, a certificate is valid for
+---every node. To restrict a certificate to specific nodes, list those nodes in its subjectAltName, as
+---`URI:dozor:NAME@HOST:PORT` or `URI:dozor:NAME`.
 ---@class dozor.TlsFiles
 ---@field cert string the node's certificate, with its chain
 ---@field key string the node's private key, without a passphrase
@@ -259,9 +260,9 @@
 ---`tls` or `insecure`.
 ---@class dozor.ClusterConfig
 ---@field node_name string a letter, followed by letters, digits, `_` and `-`; at most 64 characters
----@field host? string the address at which other nodes reach this one; default 127.0.0.1
+---@field host? string the address at which other nodes reach this node; default 127.0.0.1
 ---@field port? integer default 4369; 0 picks a free port
----@field listen? string the "host:port" to listen on, if it differs from the one that other nodes connect to
+---@field listen? string the "host:port" to listen on, if different from the address that other nodes use
 ---@field seeds? string[] the ids of the nodes to contact first; they need not be up yet
 ---@field secret? string authenticates and encrypts connections; at least 32 bytes, except on loopback
 ---@field strict_versions? boolean refuses to run a behaviour whose file differs between the nodes
@@ -332,8 +333,8 @@
 ---@field url string
 ---@field host string the host name, including the port if the URL has one
 
----A request, as `http_server` passes it to `handle_call`. The handler returns a string, a table to send as
----JSON, nil for 404, or the result of `dozor.http.response`.
+---The request that `http_server` passes to `handle_call`. The handler returns a string, a table (sent as
+---JSON), nil (sent as a 404), or the result of `dozor.http.response`.
 ---@class dozor.Request
 ---@field method string
 ---@field path string percent-decoded
@@ -387,11 +388,12 @@
 ---@field port integer 0 picks a free port
 ---@field host? string an IP address; default "127.0.0.1". Use "0.0.0.0" or "::" to serve other machines
 ---@field behavior string the behaviour to run for each connection; must have `handle_call`
----@field args? any[] the arguments of the behaviour's `init`; a `Connection` is appended to them
+---@field args? any[] the arguments of the behaviour's `init`; a `Connection` is added as the last argument
 ---@field framing? "lines"|"json"|"length"|"raw" how `tcp_server` splits input into messages; default "lines"
 ---@field max_connections? integer default 10000; further clients wait until a connection closes
 ---@field max_message_bytes? integer default 1 MiB; a longer message closes its connection
----Reading from a connection pauses while this many of its messages are awaiting a reply. The default is 64.
+---The server stops reading from a connection while the connection has this many unanswered messages. The
+---default is 64.
 ---@field max_pending? integer
 ---@field max_unsent_bytes? integer the limit for output that a client has not read yet; default 16 MiB
 ---The limit on unsent output for all clients combined; default 256 MiB. When the limit is exceeded, the
@@ -430,7 +432,7 @@
 ---@field cluster? dozor.ClusterConfig
 ---@field host? table host options for all nodes, such as `{ log_level = "warn" }`
 ---@field behaviors? string[] more directories to search for behaviours, relative to this file
----Specs, or their names, that every node passes to `supervisor.ensure` before its script runs.
+---Specs or spec names. Every node passes these to `supervisor.ensure` before running its script.
 ---@field ensure? (dozor.SupervisorSpec|string)[]
 ---@field supervisors? dozor.SupervisorSpec[] specs that the first node passes to `supervisor.start`
 
@@ -478,7 +480,7 @@
 ---| "bad_format" Encoded data is malformed.
 ---| "bad_message" The value cannot be sent, for example because it contains a function. Field: `path`.
 ---| "behavior_not_found" There is no behaviour with this name.
----| "call_failed" The process ended before it replied, and may have handled the call. Field: `reason`.
+---| "call_failed" The process ended without replying. The call may have been handled. Field: `reason`.
 ---| "cannot_wait" A function needed to wait where Lua cannot yield, or where waiting would deadlock.
 ---| "child_not_found" The supervisor has no child with this id.
 ---| "child_start_failed" A child could not start. Field: `cause`.
@@ -487,8 +489,8 @@
 ---| "connection_lost" The connection to PostgreSQL broke. The statement may have been executed.
 ---| "duplicate_child" The supervisor already has a child with this id.
 ---| "exists" The object to be created already exists.
----The node has lost its lease in the store, so it must stop its durable processes and the children of its
----shared supervisors.
+---The node has lost its lease in the store. The node must therefore stop its durable processes and the
+---children of its shared supervisors.
 ---| "fenced"
 ---| "init_failed" `init` raised an error, or the behaviour's code did not load. Field: `reason`.
 ---| "invalid_config" A host or cluster setting is not valid.
@@ -499,7 +501,7 @@
 ---| "max_restarts_exceeded" A supervisor has exceeded its restart intensity, and has given up.
 ---| "missing_child_template" A `simple_one_for_one` supervisor has no `child_template`.
 ---| "name_taken" Another process has this name. Fields: `name`, `owner`.
----| "no_available_node" The child's selector found no node that can run it.
+---| "no_available_node" The child's selector found no node that can run the child.
 ---| "noconnection" The process's node is not connected, or the connection was lost.
 ---| "noproc" The process does not exist. For an address: the child is stopped.
 ---| "not_in_simulation" The operation is not available under `dozor test` or `dozor sim`.
@@ -516,7 +518,7 @@
 ---| "socket_busy" Another process is already waiting on this LuaSocket socket.
 ---| "sql_error" PostgreSQL rejected the statement. Fields: `sqlstate`, `detail`, `hint`, `constraint`.
 ---| "store_unavailable" The store cannot be reached or written.
----| "superseded" A newer process has replaced this one.
+---| "superseded" A newer process has replaced this process.
 ---| "supervisor_not_found" There is no such supervisor, or the process is not a supervisor.
 ---| "timeout" The operation did not finish in time. The operation may still take effect.
 ---| "tls_failed" The server's certificate was rejected, or the TLS handshake failed.

@@ -49,8 +49,8 @@ static inline bool api_is_name(const char *name)
     return name && *name && strlen(name) <= NAME_BYTES_MAX;
 }
 
-/* Adds `entry` to one of the host's maps under `name`, and takes ownership of it. Entries are compared by
- * their first `size` bytes. Registering an equal entry again succeeds, but registering a different entry
+/* Adds `entry` to one of the host's maps under `name`, and takes ownership of the entry. Entries are compared
+ * by their first `size` bytes. Registering an equal entry again succeeds, but registering a different entry
  * under the same name returns ERR_EXIST. */
 int api_register(struct dz_host *host, struct smap *map, const char *name, void *entry, size_t size);
 

@@ -19,7 +19,7 @@ enum ask_kind {
  * built without error. `value` is NULL if the request has no value. */
 int ask_check(const dz_host *host, const dz_builder *value, dz_done done, const void *ctx);
 /* Rejects a request without sending it, and returns `err`. If the reply was to go to a dz_answer, the error
- * is stored in the dz_answer, so that dz_answer_wait returns it. */
+ * is stored in the dz_answer, so that dz_answer_wait returns the error. */
 int ask_refuse(dz_done done, void *ctx, int err);
 /* Sends a REQUEST without a deadline. A NULL `value` is sent as nil. */
 int ask_request(dz_host *host, struct pid to, uint16_t code, const dz_builder *value, enum ask_kind kind,

@@ -9,7 +9,7 @@
 #include "api/api.h"
 
 /* The load_native callback of struct vm_shared; `host` is a struct host. *why is either a static string or
- * the dynamic loader's error message, which is valid until the next call to the loader. */
+ * the dynamic loader's error message. The loader's message is valid until the next call to the loader. */
 int plugin_load(void *host, const char *path, const char **why);
 
 #endif

@@ -18,8 +18,8 @@ void builder_init(struct dz_builder *b);
 void builder_fini(struct dz_builder *b);
 
 dz_process process_of(const dz_host *host, struct pid pid);
-/* Converts a process handle to a pid. Returns ERR_NOPROC if the handle is null, and ERR_ARGUMENT if it
- * belongs to another host. In both cases, *pid is set to the null pid. */
+/* Converts a process handle to a pid. Returns ERR_NOPROC if the handle is null, and ERR_ARGUMENT if the
+ * handle belongs to another host. In both cases, *pid is set to the null pid. */
 int process_resolve(const dz_host *host, dz_process process, struct pid *pid);
 static inline struct pid pid_from_process(dz_process p)
 {

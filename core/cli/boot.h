@@ -1,11 +1,12 @@
-/* boot.h - the boot message that a node started by `dozor up` receives through a pipe: the node's cluster
- * settings, and the supervisors that the first node starts.
+/* boot.h - the boot message, which `dozor up` sends through a pipe to each node that it starts. The message
+ * contains the node's cluster settings and the supervisors that the first node starts.
  * Owns:    the bytes read.
  * Threads: the main thread.
  * Fails:   ERR_FORMAT, ERR_IO, ERR_NOMEM.
  * Form: one map { cluster = config map, nodes = list of ids, supervisors = list of specs,
  *                 ensure = list of specs and names, store = URL of a database }.
- * The URL is in this message because it may contain a password, and all users can read a command line. */
+ * The URL may contain a password. It is passed in this message because a command line is visible to all
+ * users. */
 #ifndef CLI_BOOT_H
 #define CLI_BOOT_H
 

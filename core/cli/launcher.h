@@ -1,4 +1,5 @@
-/* launcher.h - validates the config of `dozor up` and hands it to lua/dozor/cli/up.lua, which runs the nodes.
+/* launcher.h - validates the config of `dozor up` and passes the config to lua/dozor/cli/up.lua, which runs
+ * the nodes.
  * Threads: the main thread.
  * Fails:   with exit code 1 if the config is invalid or a node cannot be started. */
 #ifndef CLI_LAUNCHER_H

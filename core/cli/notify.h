@@ -24,7 +24,8 @@ struct notify {
     atomic_int answer;    /* state of the system thread's reply: enum notify_answer */
 };
 
-/* Removes $NOTIFY_SOCKET from the environment, so that programs started by scripts do not inherit it. */
+/* Removes $NOTIFY_SOCKET from the environment, so that programs started by scripts do not inherit the
+ * variable. */
 void notify_open(struct notify *n, dz_host *host, uv_loop_t *loop);
 void notify_close(struct notify *n);
 

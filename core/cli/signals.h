@@ -4,10 +4,10 @@
  * Threads: the loop's thread.
  * Fails:   never.
  *
- * A single stop request may arrive as two signals. For example, timeout(1) signals its child and then its
- * process group, and a wrapper may forward a Ctrl-C that the terminal has already sent to both processes.
- * Therefore a second signal that closely follows the first does not abort the graceful stop; it only sets a
- * time limit. */
+ * A single stop request may arrive as two signals. For example, timeout(1) signals its child and then the
+ * whole process group. Similarly, a wrapper may forward a Ctrl-C that the terminal has already sent to both
+ * processes. A second signal that closely follows the first therefore only sets a time limit, and does not
+ * abort the graceful stop. */
 #ifndef CLI_SIGNALS_H
 #define CLI_SIGNALS_H
 

@@ -16,8 +16,8 @@
 #include "sim/sim_env.h"
 #include "sim/sim_faults.h"
 
-/* The default length of the calm phase: enough time for failure detection, for reconnection attempts up to 30
- * s apart, and for superseded copies to stop. */
+/* The default length of the calm phase. This is long enough to detect failures, to reconnect (attempts are up
+ * to 30 s apart), and to stop superseded copies. */
 #define SIM_CALM_MS 60000u
 
 struct sim_options {

@@ -1,5 +1,5 @@
 /* startup.h - normalises the process state inherited from the parent (descriptors, signals, limits), so that
- * the rest of the program can rely on it.
+ * the rest of the program can rely on that state.
  * Threads: the main thread, before any other thread exists. */
 #ifndef CLI_STARTUP_H
 #define CLI_STARTUP_H
@@ -7,11 +7,12 @@
 /* After this call, descriptors 0 to 2 are open, no signal is blocked, and SIGCHLD is not ignored. In this
  * process, SIGPIPE and SIGXFSZ only cause the write to fail. In programs started by scripts, both signals
  * keep their default action. The open-file limit is high enough for one worker per processor, if the system
- * allows it. If the program is process 1 (the first process of a container), it continues in a child process,
- * and the parent runs startup_tend. */
+ * allows it. If the program is process 1 (the first process of a container), the program forks. The child
+ * continues normally, and the parent runs startup_tend. */
 void startup(void);
 /* Performs the duties of process 1: forwards signals to `child` and reaps orphans. Returns the child's exit
- * code, or 128 plus the number of the signal that killed it. The caller must have blocked all signals. */
+ * code, or 128 plus the number of the signal that killed the child. The caller must have blocked all
+ * signals. */
 int startup_tend(int child);
 
 #endif

@@ -14,9 +14,9 @@
 #include "host/network.h"
 #include "host/requests.h"
 
-/* Local children of remote supervisors have their own shutdown timeouts. Regardless of those timeouts, a
- * leaving node kills the children after CLUSTER_DRAIN_MS, and then waits up to CLUSTER_KILL_MS for them to
- * exit. */
+/* Local children of remote supervisors have their own shutdown timeouts. Regardless of those timeouts, a node
+ * that is leaving kills these children after CLUSTER_DRAIN_MS. The node then waits up to CLUSTER_KILL_MS for
+ * the children to exit. */
 #define CLUSTER_DRAIN_MS 5000u
 #define CLUSTER_KILL_MS  1000u
 

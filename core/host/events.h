@@ -1,7 +1,9 @@
 /* events.h - the event hub: receives events, numbers them and delivers them to subscribers.
  * Owns:    the recent events (history.h), the exited root supervisors (ended_roots.h), the subscribers, and
- *          the subscriptions to other nodes' hubs for as long as a local subscriber needs remote events.
- * Threads: a hidden system process (rt->events), registered as "$events" so that hubs of other nodes find it.
+ *          the subscriptions to other nodes' hubs. Those subscriptions last as long as a local subscriber
+ *          needs remote events.
+ * Threads: a hidden system process (rt->events), registered as "$events" so that other nodes' hubs can find
+ *          it.
  * Fails:   an event is lost if memory runs out, and a subscriber whose mailbox is full misses the event. A
  *          subscribe request replies with out_of_memory if memory runs out.
  *

@@ -14,8 +14,8 @@
 /* The byte limit for child events and, separately, for other events. */
 #define HISTORY_BYTES (4u << 20)
 
-/* Restarts and moves are also counted in 15-minute slots for one day, because a crash loop can evict the
- * events themselves in less than a day. */
+/* Restarts and moves are also counted in 15-minute slots, which are kept for one day. The counts are needed
+ * because a crash loop can evict the events themselves in less than a day. */
 #define HISTORY_SLOT_MS 900000u
 #define HISTORY_SLOTS   96u
 
@@ -54,8 +54,9 @@ struct history {
 void history_init(struct history *h);
 void history_fini(struct history *h);
 void history_add(struct history *h, const char *type, size_t type_len, const struct event *event);
-/* Writes the list of events at or after `since_ms` for which `wants` returns true (all of them if `wants` is
- * NULL). Events from the same ring buffer are in chronological order, but the two buffers are not merged. */
+/* Writes the list of events at or after `since_ms` for which `wants` returns true. If `wants` is NULL, only
+ * `since_ms` filters the events. Events from the same ring buffer are in chronological order, but the two
+ * buffers are not merged. */
 void history_build(const struct history *h, struct build *b, uint64_t since_ms,
                    bool (*wants)(const void *ctx, const char *type, size_t len), const void *ctx);
 /* Writes an unordered list of { at, restarts, moves } for the slots that have a nonzero count and begin at or

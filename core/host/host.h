@@ -119,7 +119,7 @@ void host_stop(struct host *host, int exit_code);
 int host_wait(struct host *host);
 /* The first call stops the host gracefully; a second call exits the program. Safe in a signal handler. */
 void host_interrupt(struct host *host);
-/* Blocks while the host is starting, so it must not be called on a host thread during startup. */
+/* Blocks while the host is starting, so do not call this function on a host thread during startup. */
 bool host_is_running(struct host *host);
 /* True if the caller runs on one of the host's threads, where waiting for the host would deadlock. */
 bool host_is_inside(const struct host *host);
@@ -133,7 +133,7 @@ void host_log_failure(struct host *host, const char *what, const char *traceback
  * ownership of `spawn` and `dir`. Fails with ERR_STARTED (the host already has a script), ERR_CLOSED or
  * ERR_NOMEM. */
 int host_run_script(struct host *host, struct msg *spawn, char *dir);
-/* Starts a hidden internal process (such as "@control") on a dedicated worker, so that the process stays
+/* Starts a hidden internal process (such as "@control") on a dedicated worker. The process therefore stays
  * responsive while the other workers are busy. *worker must be 0 on the first call. That call stores the new
  * worker's index in *worker, and later calls reuse the same worker. `out` receives the pid, and may be
  * NULL. */

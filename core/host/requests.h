@@ -40,11 +40,11 @@ int requests_open(struct requests *r, struct thread *t, uint64_t timeout_ms, req
                   uint64_t *ref);
 /* Records the receiver of an open request. The receiver is notified if the request is abandoned. */
 void requests_sent_to(struct requests *r, uint64_t ref, struct pid target);
-/* Cancels a request, as if it had never been opened. Returns false if the request has already completed, in
- * which case its callback is running or has run. */
+/* Cancels a request, as if it had never been opened. Returns false if the request has already completed. In
+ * that case the request's callback is running or has run. */
 bool requests_cancel(struct requests *r, uint64_t ref);
 /* Opens a request, fills in the message's `from` and `ref`, and sends the message. If the message was not
- * sent (*take is not NULL), the caller still owns it. */
+ * sent (*take is not NULL), the caller still owns the message. */
 int requests_send(struct requests *r, struct thread *t, struct msg **take, uint64_t timeout_ms,
                   request_done done, void *ctx);
 

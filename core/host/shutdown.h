@@ -18,7 +18,7 @@
 #define SHUTDOWN_PROCESS_MS 5000u
 #define SHUTDOWN_KILL_MS    1000u
 #define SHUTDOWN_HOOKS_MAX  1024u
-/* A host that is still running this long after its script has returned logs what is keeping it alive. */
+/* If the host is still running this long after the script has returned, the reason is logged. */
 #define SHUTDOWN_WONDER_MS 1000u
 
 struct driver;
@@ -94,7 +94,7 @@ void host_shutdown_fini(struct host_shutdown *s);
 bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_code);
 bool host_shutdown_begun(struct host_shutdown *s);
 /* Registers a hook process for `step`, which is SHUTDOWN_HOOKS, _UNITS or _LAST. In that step the process
- * receives { type = "shutdown" }, and the shutdown waits for it to exit. Fails with ERR_NOMEM or
+ * receives { type = "shutdown" }, and the shutdown waits for the process to exit. Fails with ERR_NOMEM or
  * ERR_TOOLARGE, or with ERR_SHUTDOWN for an internal hook whose step has already begun. */
 int host_shutdown_add_hook(struct host_shutdown *s, struct pid pid, enum shutdown_step step);
 /* Announces that a script will run. The script counts as running from this call until
@@ -103,7 +103,7 @@ void host_shutdown_expect_script(struct host_shutdown *s);
 bool host_shutdown_script_runs(struct host_shutdown *s);
 /* Reports that the script's process has exited. Must be called from a requests.h callback. */
 void host_shutdown_script_done(struct host_shutdown *s, struct thread *t, const uint8_t *reason, size_t len);
-/* Stops the host if its script has returned and nothing that could do work remains. Also stops the host, with
+/* Stops the host if its script has returned and nothing is left that could do work. Also stops the host, with
  * exit code 1, if the last root supervisor has exceeded its restart limit and `keep` is not set. `shutdown`
  * points to a struct host_shutdown. */
 void host_shutdown_look(void *shutdown, struct thread *t);

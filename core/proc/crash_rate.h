@@ -1,4 +1,4 @@
-/* crash_rate.h - limits the crash reports of one behaviour to a few per second; one further line gives the
+/* crash_rate.h - limits the crash reports of one behaviour to a few per second. An extra log line gives the
  * number of suppressed reports.
  * Owns:    nothing.
  * Threads: one at a time.
@@ -19,7 +19,7 @@ struct crash_rate {
 };
 
 /* Returns true if this crash may be reported. The first suppressed crash sets *over_ns to the end of the
- * current second, which is the time to call crash_rate_report. All other calls set *over_ns to 0. */
+ * current second. Call crash_rate_report at that time. All other calls set *over_ns to 0. */
 bool crash_rate_admit(struct crash_rate *r, uint64_t now_ns, uint64_t *over_ns);
 /* Logs the number of suppressed reports, if any. */
 void crash_rate_report(struct crash_rate *r, const struct log *log, const char *behavior);

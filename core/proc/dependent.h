@@ -1,5 +1,5 @@
 /* dependent.h - processes that belong to another process. A dependent exits with its parent, whatever the
- * reason, and the parent's exit completes only when all its dependents have exited.
+ * reason. The parent's exit completes only after all dependents have exited.
  * Owns:    nothing. A dependent is recorded as one of the parent's monitors, with a flag set (links.h).
  * Threads: the thread of the parent.
  * Fails:   never. If the record cannot be allocated, the dependent is killed. */
@@ -8,8 +8,8 @@
 
 #include "proc/proc.h"
 
-/* Makes `dependent` a dependent of p, which becomes its parent unless it already has one. `shutdown_ms` is
- * the time the dependent is given to exit; 0 if unknown. */
+/* Makes `dependent` a dependent of p. If `dependent` has no parent yet, p becomes the parent. `shutdown_ms`
+ * is the time the dependent is given to exit; 0 if unknown. */
 void dependent_add(struct thread *t, struct proc *p, struct pid dependent, uint64_t shutdown_ms);
 /* Transfers a dependent from the process `by` to `parent`, another process on this host. */
 void dependent_give(struct thread *t, struct proc *by, struct pid parent, struct pid dependent,
@@ -17,8 +17,8 @@ void dependent_give(struct thread *t, struct proc *by, struct pid parent, struct
 /* Handles the MSG_DEPENDENT that dependent_give has sent. */
 void dependent_on_message(struct thread *t, struct proc *p, const struct msg *m);
 
-/* Signals the dependents of the exiting process p to exit. Returns true if some are still alive; p then
- * remains in the state PROC_ENDED until the last one has exited. */
+/* Signals the dependents of the exiting process p to exit. Returns true if any dependent is still alive. In
+ * that case p stays in the PROC_ENDED state until the last dependent has exited. */
 bool dependent_end_all(struct thread *t, struct proc *p);
 /* Stops waiting for the dependents of p. */
 void dependent_forget_all(struct proc *p);

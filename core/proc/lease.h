@@ -3,11 +3,12 @@
  * Threads: lease_set runs on any thread; the other functions run on the thread of the process.
  * Fails:   never.
  *
- * A process is guarded (ROLE_GUARDED) if it is durable, if it is a unit (a child of a shared supervisor, or
- * its whole tree), or if a unit on the same node supervises it. The code that runs the process calls
- * lease_allows after the message or reply has arrived, just before the process starts or resumes running. A
- * node that resumes after being frozen therefore never handles a message that was sent after another node
- * took the process over. A paused process can still be stopped, and its `terminate` callback always runs. */
+ * Three kinds of process are guarded (ROLE_GUARDED): durable processes, units, and processes supervised by a
+ * unit on the same node. A unit is a child of a shared supervisor, or that supervisor's whole tree.
+ * lease_allows is called just before a guarded process starts or resumes running, when its message or reply
+ * has already arrived. So if a node freezes and another node takes the process over, the old copy never
+ * handles a message sent after the takeover. A paused process can still be stopped, and its `terminate`
+ * callback always runs. */
 #ifndef PROC_LEASE_H
 #define PROC_LEASE_H
 

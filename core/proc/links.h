@@ -19,8 +19,8 @@ enum link_kind {
     LINK_PARENT,
 };
 
-/* In a LINK_MONITORS record: whether `other` is a dependent of this process (dependent.h) and, if so, whether
- * it is a supervisor. */
+/* Used in a LINK_MONITORS record. Indicates whether `other` is a dependent of this process (dependent.h), and
+ * whether that dependent is a supervisor. */
 enum dependent { DEPENDENT_NONE, DEPENDENT_PROCESS, DEPENDENT_SUPERVISOR };
 
 struct proc_link {
@@ -55,8 +55,8 @@ int links_add(struct thread *t, struct proc *p, enum link_kind kind, struct pid 
               struct proc_link **out);
 /* Removes and frees the record. The other side is not notified. */
 void links_drop(struct proc *p, struct proc_link *l);
-/* Notifies all linked and monitoring processes and the supervisor that p is exiting with this reason, and
- * removes all records. */
+/* Reports p's exit and its reason to the supervisor and to all linked and monitoring processes. Removes all
+ * records. */
 void links_break_all(struct thread *t, struct proc *p, struct blob *reason, unsigned how);
 /* Calls `visit` for each process of this thread that a supervisor on another node has adopted. */
 void links_each_adopted(struct thread *t, void (*visit)(void *ctx, struct thread *t, struct pid pid),

@@ -43,11 +43,13 @@ enum msg_kind {
     MSG_KILL,
     MSG_LINK, /* `from` requests a link to the recipient */
     MSG_UNLINK,
-    /* `from` monitors the recipient under `ref`. With a nonzero code, `from` is a supervisor that adopts
-     * the process; code: the child's attempt number, starting at 1; data: its shutdown timeout in ms. */
+    /* `from` monitors the recipient under `ref`. With a nonzero code, `from` is a supervisor that adopts the
+     * recipient. The code is then the child's attempt number, starting at 1, and the data is the child's
+     * shutdown timeout in ms. */
     MSG_MONITOR,
     MSG_DEMONITOR,
-    /* The request `ref` of `from` is no longer pending: another process replied, or it was abandoned. */
+    /* The request `ref` of `from` is no longer pending: another process replied, or the request was
+     * abandoned. */
     MSG_ANSWERED,
     MSG_GET_INFO, /* requests the dozor.info table; the reply carries `ref` */
     MSG_SPAWN, /* sent to a reserved slot; data: a struct spawn, either encoded or copied as is (spawn.h) */
@@ -81,12 +83,13 @@ enum msg_flag {
     MSG_PATIENT = 16,
     MSG_HOST = 64, /* a SPAWN in the unencoded form, which is valid only on this host (spawn.h) */
     /* A SEND, CAST or CALL that was sent to an address. If no process starts handling the message, a CALL
-     * fails with noproc. A SEND or CAST is instead returned to `from` as an INFO that has this flag, the
-     * original `ref`, and the original kind as its `code`. A SEND with `ref` 0 is a marker. A marker is
-     * returned through the thread whose index is `code`, so it arrives after the messages that were queued on
-     * that thread. */
+     * fails with noproc. A SEND or CAST is instead returned to `from` as an INFO. The INFO has this flag and
+     * the original `ref`, and its `code` is the original message kind. A SEND with `ref` 0 is a marker. A
+     * marker is returned through the thread whose index is `code`. The marker therefore arrives after the
+     * messages already queued on that thread. */
     MSG_ADDRESSED = 128,
-    /* The block has room for MSG_SMALL_ROOM bytes regardless of `len`, so a thread can reuse it (rt.h). */
+    /* The block has room for MSG_SMALL_ROOM bytes regardless of `len`, so a thread can reuse the block
+     * (rt.h). */
     MSG_SMALL = 8,
 };
 
@@ -103,8 +106,9 @@ enum owner_code {
 #define MSG_SMALL_ROOM 48u
 #define REPLY_STARTED  1u /* the `code` of a REPLY whose value is the sender's own pid */
 
-/* The `code` of a REPLY in which a start function or a relay (relay.h) returns the pid of a new process. If
- * the spawner has exited or given up before it receives the reply, the new process is terminated. */
+/* The `code` of a REPLY that carries the pid of a new process. Such a reply comes from a start function or a
+ * relay (relay.h). If the spawner has exited or given up before it receives the reply, the new process is
+ * terminated. */
 #define REPLY_CHILD 2u
 
 /* How a process exited, as reported to its supervisor. */

@@ -2,8 +2,8 @@
  * Owns:    the names, and the mapping from each name to its process.
  * Threads: any; protected by one lock.
  * Fails:   ERR_NAMETAKEN (*owner is the current owner), ERR_NOPROC (the process has ended), ERR_NOMEM.
- * A name is released in the same step that marks its process dead (names_end), so a restarted process can
- * register the name again. */
+ * names_end marks a process dead and releases its name in a single step, so a restarted process can register
+ * the name again. */
 #ifndef PROC_NAMES_H
 #define PROC_NAMES_H
 

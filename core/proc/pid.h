@@ -1,5 +1,5 @@
 /* pid.h - process identity: pids, refs, and the table of the hosts they refer to.
- * Owns:    struct nodes, which lists every host known to this host, with all the names it has had.
+ * Owns:    struct nodes, which lists every known host and all the names that each host has had.
  * Threads: any; reads take no lock, while nodes_learn and nodes_end take the table's lock.
  * Fails:   ERR_FORMAT (malformed text), ERR_TOOLARGE (more than NODES_MAX names at once).
  *
@@ -28,8 +28,8 @@
 #define NODES_MAX     65536u
 #define NODE_UNKNOWN  UINT32_MAX
 #define PID_TEXT_MAX  400 /* including the terminating NUL */
-/* How long the records of a departed host are retained. After a record is removed, pointers to it stay valid
- * for the same length of time. */
+/* How long the records of a departed host are retained. After a record is removed, pointers to the record
+ * stay valid for another NODES_KEEP_MS. */
 #define NODES_KEEP_MS 3600000u
 
 struct pid {
@@ -115,7 +115,7 @@ void nodes_build_former(const struct nodes *n, struct build *b);
 
 /* True if the number has a record. Use it to validate numbers from external input. */
 bool nodes_has(const struct nodes *n, uint32_t number);
-/* Returns the table cell for a number, or NULL if its chunk was never allocated. */
+/* Returns the table cell for a number, or NULL if the cell's chunk was never allocated. */
 static inline struct node_cell *nodes_cell(const struct nodes *n, uint32_t number)
 {
     uint32_t at = number % NODES_MAX;
@@ -138,7 +138,7 @@ static inline uint32_t nodes_resolve(const struct nodes *n, uint32_t number)
 {
     return nodes_get(n, number)->host;
 }
-/* True if both pids refer to the same process, even if they contain different names of its host. */
+/* True if both pids refer to the same process, even if the pids use different names for the host. */
 static inline bool pid_same(const struct nodes *n, struct pid a, struct pid b)
 {
     return a.slot == b.slot && a.gen == b.gen &&

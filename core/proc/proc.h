@@ -2,9 +2,9 @@
  * Owns:    the process's mailbox, links, monitors, pending calls and exit reason.
  * Threads: the thread of the process.
  *
- * A turn is one run of a process: it lasts until the process has handled one message or starts to wait. Each
- * kind of process (Lua processes, C behaviours, and the services of the host and the core) runs its turns in
- * its own way (struct proc_kind). All kinds share these state transitions:
+ * A turn is one run of a process. A turn lasts until the process has handled one message or starts to wait.
+ * There are several kinds of process: Lua processes, C behaviours, and the services of the host and the core.
+ * Each kind implements turns differently (struct proc_kind). All kinds share these state transitions:
  *
  *   new process                              ->  READY (in the run queue)
  *   READY    its turn begins                 ->  RUNNING
@@ -50,7 +50,7 @@ enum proc_flag {
     PROC_ADOPTED = 2048,     /* `parent` did not spawn the process, and detects its exit through a monitor */
     PROC_ORPHAN = 4096,      /* the supervisor is gone; the process is killed if it takes too long to exit */
     PROC_SCRIPT = 8192,      /* the host's main script; the host reports its exit */
-    /* If the process crashes, its supervisor restarts it after a delay and does not count the crash towards
+    /* If the process crashes, it is restarted after a delay. The supervisor does not count the crash towards
      * the restart limit. */
     PROC_PAUSES = 16384,
     PROC_DURABLE = 32768, /* the process has a record in the store and, by default, its own restart limit */
@@ -121,7 +121,7 @@ struct proc {
     struct proc_links *links; /* links and monitors (links.h); NULL if there are none */
     struct calls calls;       /* pending calls; their senders are notified when the process exits */
     struct blob *exit;        /* the exit reason, set when the process starts to exit */
-    struct wait *wait;        /* set while the process is WAITING and until it has read the result */
+    struct wait *wait;        /* set from the start of a wait until the process has read the result */
     uint64_t started_ms;      /* wall-clock start time, for display */
     struct pid parent;        /* the supervisor, or PID_NONE */
     uint32_t handled;         /* number of messages dequeued so far */
@@ -147,8 +147,8 @@ static inline void process_enqueue(struct thread *t, struct proc *p)
 
 /* Dequeues the next message and releases its reserved room. Returns NULL if the mailbox is empty. The caller
  * owns the message. A mailbox can contain SEND, CAST, CALL, INFO, REQUEST, NOTICE, CHILD_EXIT, STOP, DOWN and
- * EXIT. A plain process (one that runs a function, not a behaviour) that traps exits receives an EXIT from
- * its supervisor instead of the supervisor's STOP. */
+ * EXIT. A plain process runs a function, not a behaviour. If such a process traps exits, it receives an EXIT
+ * from its supervisor instead of a STOP. */
 static inline struct msg *process_take(struct proc *p);
 /* Releases the mailbox room that was reserved for the message. */
 static inline void slot_give_back(struct slot *slot, struct msg *msg)

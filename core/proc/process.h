@@ -10,10 +10,10 @@
 
 /* --- creation --- */
 
-/* Installs a new process in its reserved slot, makes it READY and adds it to this thread's run queue. `p`
- * points to a zeroed struct, allocated by the caller, whose first member is a struct proc. `spawn` is the
- * SPAWN message that requested the process, or NULL if the core itself creates the process. The process takes
- * ownership of `spawn`, which remains a pending call until process_started. */
+/* Installs a new process in its reserved slot, sets its state to READY and adds the process to this thread's
+ * run queue. `p` points to a zeroed struct, allocated by the caller, whose first member is a struct proc.
+ * `spawn` is the SPAWN message that requested the process, or NULL if the core itself creates the process.
+ * The process takes ownership of `spawn`, which remains a pending call until process_started. */
 void process_init(struct thread *t, struct proc *p, const struct proc_kind *kind, struct slot *slot,
                   struct pid pid, struct msg *spawn);
 /* Called when init has returned: replies to the spawn with the pid. Any link or monitor that the spawn
@@ -29,8 +29,8 @@ void process_stop(struct thread *t, struct proc *p, struct msg *stop);
 void process_heed_stop(struct thread *t, struct proc *p);
 /* Delivers a message or signal to p, which runs on t. Takes ownership of the message. */
 void process_deliver(struct thread *t, struct proc *p, struct msg *msg);
-/* The part of process_deliver that system processes also use. Handles the message and returns true if it is a
- * LINK, UNLINK, MONITOR, DEMONITOR, ANSWERED, GET_INFO or KILL. */
+/* The part of process_deliver that system processes also use. If the message is a LINK, UNLINK, MONITOR,
+ * DEMONITOR, ANSWERED, GET_INFO or KILL, handles it and returns true. */
 bool process_deliver_signal(struct thread *t, struct proc *p, struct msg *msg);
 /* True if this PARENT_EXIT was sent because this host is leaving the supervisor's cluster. In that case
  * the supervisor is notified. */
@@ -40,12 +40,12 @@ bool process_leaves(struct proc *p, const struct msg *m);
 
 /* Replies `overloaded` to a CALL that exceeds the limit on pending calls. Takes ownership of the message. */
 void process_refuse_call(struct thread *t, struct proc *p, struct msg *call);
-/* Fails a CALL with a request id (OWNER_REQUEST) that was sent to a process with no record in the store.
- * Takes ownership of the message. */
+/* Fails a CALL that has a request id (OWNER_REQUEST), because the recipient has no record in the store. Takes
+ * ownership of the message. */
 void process_refuse_request_id(struct thread *t, struct proc *p, struct msg *m);
-/* Ends the process's turn. The process becomes WAITING if it has a wait that is not over. It becomes READY,
- * at the end of the run queue, if its wait is over, it has more messages, or it is exiting. Otherwise it
- * becomes IDLE. */
+/* Ends the process's turn. A process with an unfinished wait enters the WAITING state. A process that has
+ * finished waiting, has more messages or is exiting enters the READY state and goes to the end of the run
+ * queue. Any other process enters the IDLE state. */
 void process_end_turn(struct thread *t, struct proc *p);
 /* The following four functions run the recipient of a call immediately, while the caller waits. They bypass
  * the mailbox and the run queue. process_begin makes an idle or new process RUNNING immediately. */
@@ -62,7 +62,7 @@ static inline bool process_awaits(const struct proc *p, uint64_t ref)
     const struct wait *w = p->wait;
     return w && w->kind == WAIT_REPLY && w->ref == ref && !w->woken && !(p->flags & PROC_EXITING);
 }
-/* Marks the call of p as answered, when the reply is passed to p directly instead of in a message. */
+/* Marks p's call as answered. Used when the reply is passed to p directly instead of in a message. */
 static inline void process_answer(struct proc *p)
 {
     p->wait->answered = p->wait->woken = true;
@@ -84,8 +84,8 @@ static inline bool process_go_on(struct proc *p)
 
 /* Encodes the process's dozor.info table as a term. */
 int process_info(struct thread *t, struct proc *p, struct buf *out);
-/* Formats two values for the log: the supervisor of p, and the number of processes that ran as this child
- * before p. An unknown value is an empty string. */
+/* Formats two values for the log: the supervisor of p, and the number of earlier instances of this child. An
+ * unknown value is an empty string. */
 void process_describe_child(const struct nodes *nodes, const struct proc *p, char parent[PID_TEXT_MAX],
                             char attempt[12]);
 

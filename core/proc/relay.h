@@ -1,6 +1,6 @@
-/* relay.h - a process that passes its SPAWN on to another process, its successor, and relays the reply.
- * The spawner knows only the relay's pid. A relay therefore survives a cancellation: it forwards the signal
- * and reports the outcome, so that a successor which has just started is never left without a supervisor.
+/* relay.h - a process that passes its SPAWN on to another process (the successor) and relays the reply. The
+ * spawner knows only the relay's pid. A relay therefore survives a cancellation, forwards the signal and
+ * reports the outcome. As a result, a newly started successor is never left without a supervisor.
  * Threads: the thread of the relay.
  * Fails:   never. */
 #ifndef PROC_RELAY_H
@@ -19,7 +19,7 @@ static inline bool relay_is_active(const struct proc *p)
     return p->wait && p->wait->relays && !(p->flags & PROC_EXITING);
 }
 
-/* If m would cancel the start of the relay p, forwards it to the successor, takes ownership of it and returns
+/* If m would cancel the start of the relay p, takes ownership of m, forwards m to the successor and returns
  * true. */
 bool relay_forward(struct thread *t, struct proc *p, struct msg *m);
 

@@ -1,6 +1,6 @@
 /* request.h - the operations of system processes, in one list shared by clients and servers. A REQUEST
- * carries a code and data (one term) and gets a REPLY (a term, or an error table with MSG_FAILED). A NOTICE
- * gets no reply. The codes are sent between nodes, so numbers are never reused. */
+ * carries a code and one term of data. Its REPLY carries a term, or an error table with the MSG_FAILED flag.
+ * A NOTICE gets no reply. The codes are sent between nodes, so numbers are never reused. */
 #ifndef PROC_REQUEST_H
 #define PROC_REQUEST_H
 
@@ -33,10 +33,10 @@ enum request {
     REQ_SUPERVISORS,        /* nil -> list of pids of this node's supervisors */
     REQ_SHUTDOWN,           /* exit code -> nil; the host stops gracefully */
     REQ_STATS_HOST,         /* nil -> statistics of workers, memory, links */
-    /* nil, "units" or "last" -> nil: registers `from` for that step of the shutdown (host/shutdown.h); nil
-     * selects the step that runs the user's hooks. During that step, the host sends { type = "shutdown" } to
-     * `from` as a SEND and waits for `from` to exit. The request fails with `shutdown` if the named step has
-     * already begun. */
+    /* nil, "units" or "last" -> nil: registers `from` for that step of the shutdown (host/shutdown.h).
+     * Passing nil selects the step that runs the user's hooks. During that step, the host sends { type =
+     * "shutdown" } to `from` as a SEND and waits for `from` to exit. The request fails with `shutdown` if the
+     * named step has already begun. */
     REQ_ON_SHUTDOWN,
     REQ_LOG_LINES, /* n -> { text =, total = }: the retained part of the log after its first n bytes */
     REQ_DRAIN,     /* bool -> nil: true starts draining this node; false makes it accept new children again */
@@ -70,8 +70,8 @@ enum request {
     /* NOTICE to a supervisor, never sent to another host: the listed children ended when their worker was
      * lost. data: [reason, string of packed struct pid]; from: the child that was running, or none. */
     REQ_WORKER_LOST,
-    /* NOTICE to a supervisor; data: child id. The child has turned out to be a supervisor, so its start lasts
-     * until its own children have started. */
+    /* NOTICE to a supervisor; data: child id. The child has turned out to be a supervisor, so the child's
+     * start is not complete until its own children have started. */
     REQ_STARTS_TREE,
     /* NOTICE to any process: handle the STOP in the mailbox now. Either half of the STOP's timeout has
      * elapsed, or the process is still waiting for a reply (ref) from the STOP's sender. */

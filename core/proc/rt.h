@@ -79,8 +79,8 @@ struct ports {
     /* Returns the number of threads that `post` can send to, including the system thread. If this callback is
      * NULL, there is one thread. Any thread. */
     uint32_t (*thread_count)(const void *sched);
-    /* Delivers a message to a process of this thread when appending it to the mailbox is not enough. If
-     * `slot` is NULL, there is no such process and `err` is the reason. Takes ownership of the message. */
+    /* Delivers a message to a process of this thread. Used when a simple append to the mailbox is not enough.
+     * If `slot` is NULL, there is no such process and `err` is the reason. Takes ownership of the message. */
     void (*deliver)(struct thread *t, struct slot *slot, struct msg *msg, int err);
     /* Without a cluster, all ports may be NULL except post, deliver, spawn and choose_thread.
      *
@@ -118,9 +118,9 @@ struct ports {
     void (*thread_message)(void *ctx, struct thread *t, struct msg *msg);
     /* Called when a process with cluster-wide names exits, before the exit can be observed. */
     void (*global_end)(void *remote, struct thread *t, struct pid pid);
-    /* Releases functions that messages to `owner` referred to and that `owner` no longer needs.
-     * `functions` is a sequence of EXT_FUNCTION payloads. If this port is NULL, the Lua states retain the
-     * functions until `owner` exits. */
+    /* Releases functions that `owner` no longer needs. These functions were referenced by messages sent to
+     * `owner`. `functions` is a sequence of EXT_FUNCTION payloads. If this port is NULL, the Lua states
+     * retain the functions until `owner` exits. */
     void (*release)(void *ctx, struct thread *t, struct pid owner, const uint8_t *functions, size_t len);
     /* Appends the path of a supervised process on this host, such as "shop/orders". Appends nothing for any
      * other process. Called on the system thread only. May be NULL. */
@@ -142,9 +142,9 @@ struct rt {
     /* The host's service process, which handles the requests in request.h on the system thread. */
     struct pid system;
     struct pid events; /* the event hub */
-    /* The number of event subscribers. While it is 0, no events are built. A subscription is counted (with
-     * release ordering; emitters use acquire) before the subscriber continues, so the subscriber misses no
-     * later event. */
+    /* The number of event subscribers. While it is 0, no events are built. A subscription is counted before
+     * the subscriber continues, so the subscriber misses no later event. The count is written with release
+     * ordering, and emitters read it with acquire ordering. */
     _Atomic uint32_t event_listeners;
     _Atomic uint64_t next_ref;       /* the next ref number; ref numbers are unique within this host */
     _Atomic uint64_t lease_until_ns; /* see lease.h */

@@ -39,8 +39,8 @@ uint64_t stop_patience_ms(uint16_t code);
 /* Replies to the request (to, ref) with a value, or nil if `len` is 0. `by` is the replying process. */
 int proc_send_reply(struct thread *t, struct pid by, struct pid to, uint64_t ref, const uint8_t *data,
                     size_t len);
-/* Like proc_send_reply, but aborts when out of memory. Use it for small replies that must not be lost because
- * they report a completed operation. */
+/* Like proc_send_reply, but aborts when out of memory. Use it for small replies that report a completed
+ * operation and therefore must not be lost. */
 void proc_send_small_reply(struct thread *t, struct pid by, struct pid to, uint64_t ref, const uint8_t *data,
                            size_t len);
 /* Like proc_send_reply, but sets the code REPLY_CHILD. */

@@ -23,8 +23,8 @@ enum spawn_flag {
     SPAWN_HIDDEN = 4,
     SPAWN_OWN_WORKER = 16,
     SPAWN_FRESH = 32, /* reload the behaviour's file if it has changed */
-    /* The process is a unit (a child of a shared supervisor, or its whole tree); even a draining node starts
-     * it. */
+    /* The process is a unit (a child of a shared supervisor, or that supervisor's whole tree). Units are
+     * started even on a draining node. */
     SPAWN_UNIT = 64,
     /* Used with `keeper`: the spec describes a whole tree, which becomes the new supervisor's only child. */
     SPAWN_TREE_PART = 128,
@@ -53,8 +53,8 @@ struct spawn {
     uint64_t monitor_ref;
     uint32_t max_messages; /* 0: default */
     uint64_t max_bytes;    /* 0: default */
-    /* Time limit for init, or TIME_FOREVER; enforced by the spawner and, for a remote spawn, by the target
-     * node. */
+    /* Time limit for init, or TIME_FOREVER. The spawner enforces the limit. For a remote spawn, so does the
+     * target node. */
     uint64_t timeout_ms;
     struct pid parent; /* supervisor, or none */
     struct str child_id;
@@ -99,11 +99,11 @@ static inline void spawn_set_role(struct proc *p, const struct msg *spawn)
 /* Records the process's parent in its slot of the process table. */
 void spawn_note_parent(const struct rt *rt, struct slot *slot, struct pid parent);
 /* Applies a spawn request to a new process before init runs. Sets the mailbox limits, the local name and the
- * supervisor, and creates the new process's side of the link and the monitor. The spawner creates its own
- * side before it sends the request, so that it is notified of an exit during init.
- * Returns 0, ERR_NAMETAKEN (and sets *owner), ERR_NOCONNECTION (the supervisor's node is lost) or ERR_NOMEM.
- * After an error the caller must fail the start, with process_begin_exit or, before process_init, with
- * process_refuse. */
+ * supervisor. Also creates the new process's side of the link and the monitor. The spawner creates its own
+ * side before it sends the request, so that an exit during init is reported to the spawner. Returns 0,
+ * ERR_NAMETAKEN (and sets *owner), ERR_NOCONNECTION (the supervisor's node is lost) or ERR_NOMEM. After an
+ * error the caller must fail the start. Use process_refuse if process_init has not been called yet, and
+ * process_begin_exit otherwise. */
 int spawn_apply(struct thread *t, struct proc *p, const struct spawn *s, struct pid from, struct pid *owner);
 /* Builds the error table for a start that failed because `owner` already has the name. */
 void spawn_build_name_taken(struct build *b, const struct nodes *nodes, struct str name, struct pid owner);

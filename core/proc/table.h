@@ -59,8 +59,8 @@ struct table {
 int table_init(struct table *t);
 void table_fini(struct table *t);
 
-/* Reserves a slot with the default limits for a process on `thread`. The pid, which contains the node number
- * `node`, is valid immediately; messages to it wait in that thread's inbox. */
+/* Reserves a slot with the default limits for a process on `thread`. The pid contains the node number `node`
+ * and is valid immediately. Messages sent to the pid wait in that thread's inbox. */
 int table_reserve(struct table *t, uint32_t thread, bool hidden, uint32_t node, struct slot **slot,
                   struct pid *pid);
 /* Frees the slot. When this returns, every thread sees the pid as dead. The caller must hold the names lock
@@ -148,9 +148,9 @@ static inline uint64_t table_bytes(const struct slot *s)
 {
     return table_load(s) & LOAD_BYTES;
 }
-/* Reserves room for one message of `bytes` to the process of generation `gen`; release it with
- * table_give_back. Returns false if the mailbox is full. If the process has exited, returns true without
- * reserving anything, because the message will not be delivered. */
+/* Reserves room for one message of size `bytes`, addressed to the process of generation `gen`. Release the
+ * reservation with table_give_back. Returns false if the mailbox is full. If the process has exited, returns
+ * true without reserving anything, because the message will not be delivered. */
 bool table_reserve_room(struct slot *s, uint32_t gen, uint32_t bytes);
 void table_give_back(struct slot *s, uint32_t bytes);
 static inline bool table_fits(const struct slot *s, uint64_t load)

@@ -28,8 +28,8 @@ static inline void timer_init(struct timer *timer, void (*fire)(struct thread *,
 int timer_start(struct thread *t, struct timer *timer, uint64_t due_ns);
 /* Like timer_start, but aborts when out of memory. */
 void timer_start_must(struct thread *t, struct timer *timer, uint64_t due_ns);
-/* Starts a timer that is due `timeout_ns` after the thread next checks its timers, never earlier. A timer
- * that is stopped before that check needs neither a clock read nor a heap operation. */
+/* Starts a timer that never fires early. `timeout_ns` is counted from the next time the thread checks its
+ * timers. A timer that is stopped before that check needs neither a clock read nor a heap operation. */
 void timer_start_lazy(struct thread *t, struct timer *timer, uint64_t timeout_ns);
 void timer_stop(struct thread *t, struct timer *timer);
 /* Arms the lazy timers, then fires all timers that are due at now_ns. Returns the number fired. */

@@ -22,16 +22,16 @@ static inline void process_wait(struct thread *t, struct proc *p, struct wait *w
     if (timeout_ns != TIME_FOREVER)
         process_time_wait(t, w, timeout_ns);
 }
-/* Cleans up a finished wait after its result has been read: stops the timer and unlinks the wait, so that the
- * caller can reuse its memory. An unread reply is freed. If the request got no reply, the callee is sent an
- * ANSWERED. */
+/* Cleans up a finished wait after its result has been read. Stops the timer and unlinks the wait, so that the
+ * caller can reuse the wait's memory. An unread reply is freed. If the request got no reply, the callee is
+ * sent an ANSWERED. */
 void process_unwait(struct thread *t, struct proc *p);
 
 /* Ends the wait that this REPLY answers, or discards the reply if there is no such wait. Takes ownership of
  * the message. */
 void process_on_reply(struct thread *t, struct proc *p, struct msg *reply);
 /* Completes the request `ref` that `asker` sent to `asked`. `by` is the process that replied, or PID_NONE.
- * Unless `asked` sent the reply itself, it is notified that the request is no longer pending. The
+ * If the reply did not come from `asked`, then `asked` is notified that the request is no longer pending. The
  * notification cancels a start that is in progress. */
 void process_end_call(struct thread *t, struct pid asker, struct pid asked, uint64_t ref, struct pid by);
 /* Discards a REPLY that arrived too late. If the reply announces a new process, that process is stopped. */

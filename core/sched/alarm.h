@@ -9,13 +9,13 @@
 
 #define ALARM_WHO_MAX 512u
 
-/* Writes a display name for a process: its path in the supervision tree if it has one, otherwise a registered
- * name, otherwise "". The function sends no request to the process, which may be stuck. Call it on the system
- * thread only. */
+/* Writes a display name for a process. The name is the process's path in the supervision tree, or a
+ * registered name if there is no path, or "" if there is neither. The function sends no request to the
+ * process, which may be stuck. Call it on the system thread only. */
 void alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_WHO_MAX]);
 
-/* Reports that a process has been running for too long without yielding. `pid` may be PID_NONE and
- * `traceback` may be NULL if they are unknown. */
+/* Reports that a process has been running for too long without yielding. Pass PID_NONE for an unknown `pid`,
+ * and NULL for an unknown `traceback`. */
 void alarm_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t age_ms,
                      const char *traceback);
 /* Reports that a process was terminated with the reason runaway or out_of_memory. */

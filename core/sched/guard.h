@@ -18,8 +18,8 @@ void guard_exhausted(struct worker *w);
  * it is interrupted. */
 void guard_note_kill(struct worker *w, struct pid target);
 
-/* Reports the currently running process with its traceback, however briefly it has been running. Any thread;
- * never blocks. */
+/* Reports the currently running process with its traceback, even if the process has only just begun to run.
+ * Any thread; never blocks. */
 void guard_trace(struct worker *w);
 
 #endif

@@ -1,4 +1,4 @@
-/* loss.h - handles a lost worker: ends its processes and replaces it with a new worker.
+/* loss.h - handles a lost worker: ends its processes and starts a replacement worker.
  * Owns:    nothing.
  * Threads: the system thread.
  * Fails:   if no replacement can be created, the host is asked to exit (guard_hooks.failed). */
@@ -7,14 +7,14 @@
 
 #include "sched/state.h"
 
-/* The host exits after this many lost workers, because each one permanently leaks its stack, its heap and
- * some file descriptors. */
+/* The host exits after this many lost workers, because each lost worker permanently leaks its stack, its heap
+ * and some file descriptors. */
 #define LOST_MAX 8u
 
 /* Ends the processes of `w` (reason worker_stuck or out_of_memory), notifies each supervisor once, and
  * replaces the worker unless the scheduler is stopping. The old worker is not freed, because its thread may
- * still be running. The section of `w` (section.h) must be closed and empty, so that its thread can no longer
- * access the core. The caller must hold the guard's lock for this worker. */
+ * still be running. The section of `w` (section.h) must be closed and empty, so that the worker's thread can
+ * no longer access the core. The caller must hold the guard's lock for this worker. */
 void loss_of_worker(struct worker *system, struct worker *w);
 
 #endif

@@ -21,8 +21,8 @@ void worker_wake(struct worker *w);
 /* Returns the process that the worker is currently running, or PID_NONE. Any thread may call this function,
  * but the result may be stale immediately. */
 struct pid worker_running(struct worker *w);
-/* True if the thread has work to do. When called after `asleep` has been set, the function sees all work that
- * producers published without waking the thread (seq_cst). */
+/* True if the thread has work to do. When called after `asleep` has been set, the function sees all published
+ * work, even if the producer did not wake the thread (seq_cst). */
 bool worker_has_work(struct worker *w);
 
 /* Runs one scheduler round without blocking. Returns true if any work was done. */
@@ -34,8 +34,8 @@ uint64_t sched_next_ns(struct worker *w);
 void sched_each_process(struct worker *w, void (*visit)(void *ctx, struct thread *t, struct proc *p),
                         void *ctx);
 
-/* Mark the start and end of a turn (one run of a process) that the scheduler did not start, such as an event
- * loop callback. sched_next calls sched_turn_begin itself. */
+/* Mark the start and end of a turn (one run of a process) that was not started by the scheduler. An event
+ * loop callback is an example. sched_next calls sched_turn_begin itself. */
 static inline void sched_turn_begin(struct worker *w, const struct proc *p)
 {
     w->thread.in_turn = true;
@@ -47,8 +47,8 @@ static inline void sched_turn_begin(struct worker *w, const struct proc *p)
 }
 void sched_turn_end(struct worker *w);
 
-/* Dequeues the next ready process of this thread, marks it RUNNING and begins its turn. Returns NULL if no
- * process is ready. */
+/* Dequeues the next ready process of this thread, sets its state to RUNNING and begins its turn. Returns NULL
+ * if no process is ready. */
 static inline struct proc *sched_next(struct worker *w)
 {
     struct list *node = list_pop_front(&w->thread.runq);
@@ -80,9 +80,9 @@ static inline bool sched_must_pause(struct worker *w, uint32_t turns_left)
 {
     return turns_left % SLICE_GLANCES == SLICE_GLANCES - 1 && sched_slice_overrun(w);
 }
-/* True if the scheduler must stop running the current batch of messages because the time slice is used up,
- * the inbox has messages, or a timer is due. Reads the clock only every few calls. Call it once between any
- * two turns. */
+/* True if the scheduler must stop running the current batch of messages. This happens when the time slice is
+ * used up, the inbox has messages, or a timer is due. Reads the clock only every few calls. Call it once
+ * between any two turns. */
 static inline bool sched_should_yield(struct worker *w)
 {
     if (w->slice_left == 0)

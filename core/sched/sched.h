@@ -18,14 +18,15 @@ int sched_init(struct sched *s, struct rt *rt, const struct sched_options *optio
 /* Starts all threads (or, without threads, calls thread_start for each) and waits until every thread_start
  * has returned. If one thread fails to start, the other threads are stopped and the error is returned. */
 int sched_start(struct sched *s);
-/* Stops the workers and then the system thread, each after its current round, and joins them. Must not be
- * called from one of these threads. Messages may still be posted afterwards, but are not delivered. */
+/* Stops the workers and then the system thread, and joins all these threads. Each thread finishes its current
+ * round first. Must not be called from one of these threads. Messages may still be posted afterwards, but are
+ * not delivered. */
 void sched_stop(struct sched *s);
 /* Frees undelivered messages and closes the loops. Call before rt_fini, when no thread can post any more. */
 void sched_fini(struct sched *s);
-/* Adds a worker for the script, commands or the dashboard. Processes spawned from this worker stay on it
- * unless it is clearly busier than the other workers. No other process is placed on it. Returns the worker's
- * index, or an error. */
+/* Adds a worker for the script, commands or the dashboard. Processes spawned from this worker stay here,
+ * unless this worker is clearly busier than the others. No other process is placed on this worker. Returns
+ * the worker's index, or an error. */
 int sched_add_home(struct sched *s);
 /* Reserves a worker for `own_worker`: either a new worker, or one whose owner has exited. Returns the
  * worker's index, or an error. Then call sched_own with the owner's pid, or with PID_NONE to release the

@@ -1,15 +1,16 @@
-/* section.h - tracks whether a worker's thread is inside the core, and can lock it out permanently.
+/* section.h - tracks whether a worker's thread is inside the core, and can lock the thread out permanently.
  * Owns:    struct section of each worker.
  * Threads: enter and leave on the worker's own thread; close on any; is_empty on any, after close.
  * Fails:   never.
  *
- * A thread leaves the core to run the user's Lua or C code, which may never return. Before another thread
- * ends the worker's processes, it closes the section and waits until the section is empty. After that, the
- * worker's thread blocks forever on its next attempt to enter the core.
+ * A thread leaves the core to run the user's Lua or C code, which may never return. Another thread may end
+ * the worker's processes only after closing the section and waiting until the section is empty. After that,
+ * the worker's thread blocks forever on its next attempt to enter the core.
  *
  * A section is entered several times per message, but is rarely closed. section_enter therefore stores
- * `inside` and reads `closed` without a fence between them, and section_close compensates with a fence on all
- * threads (membarrier). Either section_enter sees `closed`, or section_is_empty sees `inside`. */
+ * `inside` and reads `closed` without a fence between the two operations. section_close compensates with a
+ * fence on all threads (membarrier). Either section_enter sees `closed`, or section_is_empty sees
+ * `inside`. */
 #ifndef SCHED_SECTION_H
 #define SCHED_SECTION_H
 
@@ -51,8 +52,8 @@ static inline void section_leave(struct section *s, bool before)
     atomic_store_explicit(&s->inside, before, memory_order_release);
 }
 
-/* INSIDE(section) enters the section until the enclosing function exits by any path, including a Lua
- * error, which also unwinds C frames. */
+/* INSIDE(section) enters the section until the enclosing function exits by any path. This includes Lua
+ * errors, because they also unwind C frames. */
 struct section_stay {
     struct section *section;
     bool before;

@@ -2,9 +2,9 @@
  * Owns:    the history of recent waits.
  * Threads: one at a time. Pure: takes durations and returns a duration.
  * Fails:   never.
- * If two threads exchange messages and both sleep, every wait takes 20-60 us, so neither would ever observe a
- * short wait. A thread therefore periodically runs a trial with a longer spin, and continues the trial as
- * long as the longer spin helps. */
+ * If two threads exchange messages and both sleep, every wait takes 20-60 us. Neither thread would then ever
+ * observe a short wait. A thread therefore periodically runs a trial with a longer spin, and continues the
+ * trial as long as the longer spin helps. */
 #ifndef SCHED_SPIN_H
 #define SCHED_SPIN_H
 

@@ -1,5 +1,5 @@
-/* state.h - the data structures of a scheduler and its threads. Each file that shares them may call only
- * the files after it in this list: sched, guard, loss, worker, standin, round.
+/* state.h - the data structures of a scheduler and its threads. The following files share these structures,
+ * and each file may call only those listed after it: sched, guard, loss, worker, standin, round.
  * Threads: documented per struct. */
 #ifndef SCHED_STATE_H
 #define SCHED_STATE_H
@@ -18,8 +18,8 @@ struct worker;
 
 /* --- the guard (guard.h) --- */
 
-/* Except for `failed`, the hooks are called on the system thread while the worker's thread is known to be
- * running its scheduler loop. */
+/* Except for `failed`, the hooks are called on the system thread, and only while the worker's thread is known
+ * to be running its scheduler loop. */
 struct guard_hooks {
     void *ctx;
     /* Interrupts the thread, which then sets w->guarded.heard and acts on w->guarded.asks. */
@@ -40,7 +40,8 @@ enum guard_ask {
 
 /* The state that the guard (guard.h) keeps for one worker. */
 struct guarded {
-    /* Held while the guard operates on the worker, and by the worker's thread when it starts and stops. */
+    /* Held while the guard operates on the worker, and also held by the worker's thread during startup and
+     * shutdown. */
     pthread_mutex_t lock;
     bool on; /* the worker is running its scheduler loop; protected by `lock` */
     struct watchdog watch;
@@ -156,8 +157,9 @@ struct worker {
 
 struct sched_hooks {
     void *ctx;
-    /* Called on each thread, including the system thread, before its first round and after its last. The
-     * vm creates and frees its Lua state here. thread_stop is not called if thread_start failed. */
+    /* Called on each thread, including the system thread, before the thread's first round and after its last
+     * round. The vm creates and frees its Lua state here. thread_stop is not called if thread_start
+     * failed. */
     int (*thread_start)(void *ctx, struct worker *w);
     void (*thread_stop)(void *ctx, struct worker *w);
     /* Called when the worker is idle and about to sleep, which is a good time to collect garbage. Returns

@@ -3,8 +3,9 @@
  * Owns:    the recorded state of one worker.
  * Threads: one at a time. Pure: takes an observation and returns a verdict.
  * Fails:   never.
- * The age of a turn is the time between the checks that observed it, so the age is never overestimated. A
- * long gap between two checks (the machine or the program was suspended) is counted as a short gap. */
+ * The age of a turn is measured from the first check that observed the turn to the latest check, so the age
+ * is never overestimated. A long gap between two checks (the machine or the program was suspended) is counted
+ * as a short gap. */
 #ifndef SCHED_WATCHDOG_H
 #define SCHED_WATCHDOG_H
 
@@ -18,7 +19,7 @@
 #define WATCHDOG_AGAIN_MS     100u /* interval between repeated interruptions of the same turn */
 /* Time allowed for a turn to end once the thread has received an interruption. */
 #define WATCHDOG_GRACE_MS 1000u
-/* Time allowed for the thread to receive an interruption; it may be waiting for a CPU. */
+/* Time allowed for the thread to receive an interruption, since the thread may be waiting for a CPU. */
 #define WATCHDOG_DEAF_MS 3000u
 
 enum watchdog_verdict {
@@ -55,8 +56,8 @@ struct watchdog {
     enum watchdog_verdict last; /* the last verdict on this turn other than FINE */
     uint64_t asked_ns;          /* time of the last END verdict */
     bool heard;                 /* the thread has received an interruption since the first END */
-    /* Time since the thread received the interruption, or since the first END verdict if it has received
-     * none. */
+    /* Time since the thread received the interruption. If no interruption has been received, the time since
+     * the first END verdict. */
     uint64_t waited_ns;
 };
 

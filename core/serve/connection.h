@@ -5,10 +5,11 @@
  * Threads: the worker on which the process was created; connection_start on any thread.
  * Fails:   any failure ends only this connection.
  *
- * The connection ends when the client has closed it and has received its replies, when the handler exits,
- * on a timeout, or when its parent, the listener, exits. A SEND, CAST or CALL to the connection is written to
- * the client as soon as it arrives. A CALL gets its reply once the socket has accepted the data. On an HTTP
- * connection, such messages are queued until a pending response opens a stream or a WebSocket. */
+ * The connection normally ends once the client has closed its side and has received all replies. The
+ * connection also ends on a timeout, or when the handler or the listener (the connection's parent) exits. A
+ * SEND, CAST or CALL to the connection is written to the client as soon as the message arrives. A CALL gets
+ * its reply once the socket has accepted the data. On an HTTP connection, such messages are queued until a
+ * pending response opens a stream or a WebSocket. */
 #ifndef SERVE_CONNECTION_H
 #define SERVE_CONNECTION_H
 

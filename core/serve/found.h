@@ -1,4 +1,5 @@
-/* found.h - a message parsed from a connection's input, and the flags that determine how its reply is sent.
+/* found.h - a message parsed from a connection's input, and the flags that determine how the reply to that
+ * message is sent.
  * Owns:    nothing. */
 #ifndef SERVE_FOUND_H
 #define SERVE_FOUND_H

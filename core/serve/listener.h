@@ -4,9 +4,9 @@
  * Fails:   if the address cannot be bound, the listener fails to start and reports the reason.
  *
  * lua/dozor/listener.lua starts the listener. The listener replies to the call "stats" with { address=,
- * connections=, accepted= }. A STOP or REQ_DRAIN_SERVER message drains the listener: it stops accepting
- * connections, and the existing connections reply to the requests that have already arrived. Draining has no
- * time limit of its own; REQ_CUT_OFF or an exit signal cuts it short. */
+ * connections=, accepted= }. A STOP or REQ_DRAIN_SERVER message drains the listener. The listener stops
+ * accepting connections, and the existing connections reply to the requests that have already arrived.
+ * Draining has no time limit of its own, but can be cut short by REQ_CUT_OFF or an exit signal. */
 #ifndef SERVE_LISTENER_H
 #define SERVE_LISTENER_H
 

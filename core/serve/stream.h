@@ -26,8 +26,8 @@ struct stream {
     struct body body;            /* the body of a streamed response */
 };
 
-/* Parses the message at the start of `data` and adds its value to `value`. Returns false if more bytes are
- * needed; the next call must pass the same bytes followed by the new ones. */
+/* Parses the message at the start of `data` and adds the parsed value to `value`. Returns false if more bytes
+ * are needed; the next call must pass the same bytes followed by the new ones. */
 bool stream_read(struct stream *f, const struct serve_options *o, const uint8_t *data, size_t len,
                  struct build *value, struct found *out);
 /* Appends a REPLY in the stream's framing. `now_s` is Unix time. */

@@ -1,5 +1,5 @@
-/* behavior.h - the host's registry of behaviours and their source code, and the settings that the script has
- * configured for all Lua states (such as package.path).
+/* behavior.h - the host's registry of behaviours and their source code. Also stores the settings that the
+ * script has configured for all Lua states (such as package.path).
  * Owns:    the names, the bytes of each file (read once per host, kept until behaviors_fini), the
  *          directories, the settings.
  * Threads: any; guarded by one lock. The result of behaviors_find stays valid and constant until
@@ -67,20 +67,20 @@ int behaviors_places(struct behaviors *b, const char *name, size_t len, struct b
 /* Reads the file `path` immediately and registers it under a name. Registering the same contents again
  * succeeds; registering different contents returns ERR_EXIST. */
 int behaviors_register_file(struct behaviors *b, const char *name, size_t len, const char *path);
-/* Rereads the behaviour's file. Sets *source to the contents if they differ from the code in use,
- * otherwise to NULL. The caller frees *source. */
+/* Rereads the behaviour's file. Sets *source to the contents if the contents differ from the code in use, and
+ * to NULL otherwise. The caller frees *source. */
 int behaviors_read_again(struct behaviors *b, const char *name, size_t len, uint8_t **source,
                          size_t *source_len);
 /* Replaces the code of the behaviour with this name. */
 int behaviors_replace(struct behaviors *b, const char *name, size_t len, const char *source,
                       size_t source_len);
 /* Registers a table of the Lua state (thread, generation) under a name. Another state may register its own
- * table under that name only after the first state is gone; otherwise returns ERR_EXIST. */
+ * table under that name only after the first state is gone. Until then, the function returns ERR_EXIST. */
 int behaviors_register_table(struct behaviors *b, const char *name, size_t len, uint32_t thread,
                              uint32_t generation);
 
-/* Returns the worker on which this behaviour must be spawned; 0 if any worker can run it or the name is
- * unknown. */
+/* Returns the worker on which this behaviour must be spawned. Returns 0 if any worker can run the behaviour,
+ * or if the name is unknown. */
 uint32_t behaviors_thread(struct behaviors *b, const char *name, size_t len);
 /* Copies the SHA-256 hash of a behaviour's file to `out`. Returns false for a table behaviour or an unknown
  * name. */

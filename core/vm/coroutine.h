@@ -11,14 +11,14 @@
 /* Returns a coroutine for the process; NULL when out of memory. */
 struct co *co_get(struct vm *vm, struct proc *p);
 /* True if another process may reuse the coroutine. False if the previous process's code may still refer to
- * the coroutine or has replaced its global environment. */
+ * the coroutine or has replaced the coroutine's global environment. */
 static inline bool co_is_reusable(const struct vm *vm, const struct co *co)
 {
     return !co->known && gcrefp(co->L->env, const void) == vm->globals;
 }
 /* Returns an idle coroutine to the pool. The coroutine stays suspended in turn_next. */
 void co_put(struct vm *vm, struct co *co);
-/* Frees a coroutine that will not be resumed: it has raised an error, or its process is exiting. */
+/* Frees a coroutine that will not be resumed, because it has raised an error or its process is exiting. */
 void co_drop(struct vm *vm, struct co *co);
 /* Drops the idle coroutines. Their stacks still hold their last handler's arguments, which would keep the
  * objects of dead processes from being collected. */

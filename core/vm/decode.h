@@ -14,8 +14,8 @@
 struct vm;
 
 /* Pushes the single value encoded in `data`. Requires four free stack slots. With ENCODE_FUNCTIONS,
- * function references become functions of this state (nil if they belong to another state); without the
- * flag they become nil. */
+ * function references become functions of this state (a reference that belongs to another state becomes nil).
+ * Without the flag, all function references become nil. */
 void decode_value(lua_State *L, const uint8_t *data, size_t len, unsigned flags);
 /* Pushes the value if it is nil, a boolean, a number or a cached string. Pushing these values allocates no
  * Lua memory and cannot raise an error. Returns false for any other value. */

@@ -16,7 +16,7 @@ struct vm;
 enum encode_flag {
     /* Functions are encoded as references, for specs; a table of functions remains a table. */
     ENCODE_FUNCTIONS = 1,
-    /* A value that cannot be sent is converted with tostring instead of raising an error; used for exit
+    /* A value that cannot be sent is converted with tostring instead of raising an error. Used for exit
      * reasons and logs. */
     ENCODE_LOSSY = 2,
     /* Encode for JSON: errors are bad_argument and mention JSON, the limit is 64 MiB, and lists are

@@ -1,6 +1,6 @@
 /* ending.h - handles the exit of Lua processes: runs `terminate`, handles crashes and releases resources.
- * Threads: the thread of the Lua state; ending_dispose also on the system thread, for the processes of a lost
- *          worker.
+ * Threads: the thread of the Lua state. ending_dispose also runs on the system thread, for the processes of a
+ *          lost worker.
  * Fails:   an exit cannot fail; vm_at_end fails when out of memory. */
 #ifndef VM_ENDING_H
 #define VM_ENDING_H

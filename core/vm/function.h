@@ -1,7 +1,7 @@
 /* function.h - references to the functions and tables of one Lua state, for use in specs. A reference is 13
  * bytes long and contains the worker, generation, number and kind.
- * Owns:    the reference numbers. A reference keeps its value alive only while it is held by a pending spawn,
- *          or by a process that was sent a spec containing it.
+ * Owns:    the reference numbers. A reference keeps its value alive only while a pending spawn or a process
+ *          holds the reference. A process holds the references in the specs that were sent to it.
  * Threads: the thread of the Lua state; vm_release_functions on any thread.
  * Fails:   by raising a Lua error. */
 #ifndef VM_FUNCTION_H

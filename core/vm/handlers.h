@@ -1,6 +1,6 @@
 /* handlers.h - behaviours as compiled by this Lua state. Callbacks are looked up once, not per message.
- * Owns:    struct handlers. A named behaviour lives as long as the state; a behaviour given as a table
- *          lives at least as long as it has processes.
+ * Owns:    struct handlers. A named behaviour lives as long as the Lua state. A behaviour given as a table
+ *          lives at least until its last process exits.
  * Threads: the thread of the Lua state only.
  * Fails:   handlers_bind raises. */
 #ifndef VM_HANDLERS_H
@@ -20,7 +20,7 @@ struct handlers *handlers_bind(lua_State *L, struct vm *vm, const char *name, si
 /* Makes the process use these handlers until handlers_release. */
 void handlers_attach(struct vm *vm, struct handlers *h, struct proc *p);
 void handlers_release(struct vm *vm, struct handlers *h);
-/* Unbinds the behaviour from the name, so that the next process binds it again. */
+/* Unbinds the behaviour from the name, so that the next process binds the name again. */
 void handlers_forget(struct vm *vm, const char *name, size_t len);
 void handlers_free_all(struct vm *vm);
 

@@ -16,8 +16,8 @@ bool vm_to_ref(lua_State *L, int idx, struct ref *ref);
 /* Resolves a destination: a pid, or a local or cluster-wide name. Returns false and sets *pid to PID_NONE if
  * the name is unknown. Raises bad_argument for any other value, including { name =, node = }. */
 bool vm_check_dest(lua_State *L, int idx, const char *argument, struct pid *pid);
-/* Returns true if the value at idx is a table, and leaves its `name` and `node` strings on the stack. Raises
- * an error if the table is not a valid { name =, node = }. */
+/* Returns true if the value at idx is a table. In that case, leaves the table's `name` and `node` strings on
+ * the stack. Raises an error if the table is not a valid { name =, node = }. */
 bool vm_check_named(lua_State *L, int idx, const char *argument, struct named *n);
 /* Converts the milliseconds at idx to nanoseconds. The value must be a number >= 0, "infinity" or nil.
  * "infinity" and math.huge give TIME_FOREVER, and nil gives `absent_ns`. */

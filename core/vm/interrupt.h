@@ -1,18 +1,19 @@
-/* interrupt.h - interrupts user code to report its location or to end it, and marks the boundary between user
- * code and the core.
+/* interrupt.h - interrupts user code in order to stop it or to report where it is executing. Also marks the
+ * boundary between user code and the core.
  * Owns:    struct interrupt of each vm; one real-time signal of the program.
- * Threads: the owning worker, with two exceptions. The system thread calls interrupt_signal, while the guard
- *          knows that the worker's thread is running its scheduler loop. The thread that takes over a lost
+ * Threads: the owning worker, with two exceptions. The system thread calls interrupt_signal, but only while
+ *          the worker's thread is known to be running its scheduler loop. The thread that takes over a lost
  *          worker's processes also calls interrupt_c_process.
  * Fails:   if no signal is available, code is never interrupted.
  *
- * The signal handler runs on the worker's thread and sets a hook, which LuaJIT calls before the next
- * instruction or, in compiled code, at the next loop iteration. The hook does what the guard has requested
- * (guarded.asks). Setting a hook from another thread would corrupt the Lua state.
+ * The signal handler runs on the worker's thread and sets a hook. In interpreted code, LuaJIT calls the hook
+ * before the next instruction. In compiled code, LuaJIT calls it at the next loop iteration. The hook does
+ * what the guard has requested (guarded.asks). Setting a hook from another thread would corrupt the Lua
+ * state.
  *
  * Core functions called from Lua run inside the core's section (sched/section.h) and leave the section on
- * every exit path. The gate_* functions leave the section to run Lua or foreign code; all core structures
- * must then be consistent, and no lock may be held. */
+ * every exit path. The gate_* functions leave the section to run Lua or foreign code. At that point all core
+ * structures must be consistent, and no lock may be held. */
 #ifndef VM_INTERRUPT_H
 #define VM_INTERRUPT_H
 
@@ -36,7 +37,8 @@ void interrupt_disarm(struct vm *vm);
 /* Raises the error that unwinds an exiting process. */
 int interrupt_raise(lua_State *L);
 
-/* Wraps every function in the table on top of the stack so that it runs inside the core's section. */
+/* Wraps every function in the table on top of the stack so that each function runs inside the core's
+ * section. */
 void interrupt_wrap(lua_State *L);
 
 /* Like lua_resume and lua_pcall, but the thread leaves the core's section (sched/section.h) while the Lua
@@ -47,8 +49,8 @@ int gate_pcall(struct vm *vm, lua_State *L, int nargs, int nresults, int handler
 /* True if the worker has been abandoned: its thread runs no more core code. */
 bool vm_is_lost(const struct vm *vm);
 
-/* Call these around a process's C code. On a lost worker's thread, interrupt_c_end does not return; the
- * process may have exited by then, but its memory remains valid. */
+/* Call these around a process's C code. On a lost worker's thread, interrupt_c_end does not return. The
+ * process may have exited by then, but the process's memory remains valid. */
 void interrupt_c_begin(struct vm *vm, const struct proc *p);
 void interrupt_c_end(struct vm *vm);
 /* Returns the process whose C code the thread is running, or NULL. */

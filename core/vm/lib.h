@@ -1,8 +1,9 @@
 /* lib.h - the C functions of `require "dozor.core"`. Each file exports a list, and open.c merges the lists.
  * All functions run on the thread of the Lua state and report errors by raising.
  *
- * A C function that waits must return the result of wait_park or of a function in lib_wait.h. Its Lua wrapper
- * then calls core.result(), which returns the decoded reply or raises the error table in the reply:
+ * A C function that waits must return the result of wait_park or of a function in lib_wait.h. The function's
+ * Lua wrapper then calls core.result(). That call returns the decoded reply, or raises an error if the reply
+ * is an error table:
  *
  *     function M.children(sup)  core.request(sup, REQ_CHILDREN, nil)  return core.result()  end
  *
@@ -19,8 +20,8 @@ extern const luaL_Reg lib_address[], lib_behavior[], lib_cluster[], lib_durable[
     lib_uv[], lib_wait[], lib_yield[];
 
 /* Defines a wrapper that runs the given function inside the core's section (sched/section.h). interrupt_wrap
- * does the same for all other functions, but through an indirect call, which costs 2 % of the time per
- * message. */
+ * does the same for all other functions, but uses an indirect call. The indirect call costs 2 % of the time
+ * per message. */
 #define INSIDE_FUNCTION(name)                                                                                \
     static int inside_##name(lua_State *L)                                                                   \
     {                                                                                                        \

@@ -15,14 +15,14 @@
 /* True if the value at idx is an address. */
 bool address_is(lua_State *L, int idx);
 /* Resolves the address at idx to a pid. Returns false if the message must go through the router. The function
- * also returns false while the router has unread messages, because one of them may be an earlier message from
- * the running process. */
+ * also returns false while the router has unread messages, because one of those messages may be an earlier
+ * message from the running process. */
 bool address_route(lua_State *L, struct vm *vm, int idx, struct pid *pid);
-/* Sends a SEND or CAST to `to`, flagged so that it is returned to the router if it is not handled. Returns
- * the same errors as proc_send. */
+/* Sends a SEND or CAST to `to`. The message is flagged so that it returns to the router if no process handles
+ * it. Returns the same errors as proc_send. */
 int address_post(struct vm *vm, struct pid to, struct msg **take);
-/* Creates a message that asks the router to forward the value at idx + 1 to the address at idx, as a message
- * of type `kind`. */
+/* Creates a message that asks the router to forward the value at idx + 1 to the address at idx. The forwarded
+ * message has the type `kind`. */
 struct msg *address_forward(lua_State *L, struct vm *vm, int idx, enum msg_kind kind);
 
 #endif

@@ -1,5 +1,5 @@
-/* lib_name.h - builds lists of names for Lua. No Lua error may be raised while a lock is held, so the names
- * are collected in a buffer under the lock and pushed as a list afterwards. */
+/* lib_name.h - builds lists of names for Lua. No Lua error may be raised while a lock is held. The names are
+ * therefore collected in a buffer under the lock, and pushed as a list after the lock is released. */
 #ifndef VM_LIB_NAME_H
 #define VM_LIB_NAME_H
 

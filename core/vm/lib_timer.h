@@ -11,13 +11,13 @@ struct thread;
 struct vm;
 struct vm_shared;
 
-/* A timer that a durable process sets while handling a message does not start until the state change is
- * saved. timers_let_go starts these timers, and timers_forget discards them. */
+/* If a durable process sets a timer while handling a message, the timer does not start until the state change
+ * is saved. timers_let_go starts these timers, and timers_forget discards them. */
 void timers_let_go(struct vm *vm, struct co *co);
 void timers_forget(struct vm *vm, struct co *co);
 void lib_timer_free(struct vm *vm);
-/* Moves the timers of a lost worker to the system thread; call it before the worker's processes are ended.
- * Call both functions on the system thread. */
+/* Moves the timers of a lost worker to the system thread. Call this function before the worker's processes
+ * are ended. Call both functions on the system thread. */
 void vm_inherit_timers(struct vm *lost, struct thread *system);
 void vm_free_inherited_timers(struct vm_shared *shared, struct thread *system);
 

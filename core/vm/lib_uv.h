@@ -22,14 +22,14 @@ struct vm_frame {
  * called, `self`, `send` and `cast` work, but waiting is not allowed. Returns false if the process has
  * exited, in which case its code must not run. */
 bool vm_enter(struct vm *vm, struct pid pid, struct vm_frame *frame);
-/* Undoes vm_enter. If `failed` is true, an error value must be on top of L's stack, with a traceback or nil
- * below it. Both values are popped, and the process exits with that error. In that case L must not be the
- * main coroutine, because the main coroutine is used to inspect the error value. */
+/* Undoes vm_enter. If `failed` is true, an error value must be on top of L's stack, and the next value down
+ * must be a traceback or nil. Both values are popped, and the process exits with that error. In that case L
+ * must not be the main coroutine, because the main coroutine is used to inspect the error value. */
 void vm_leave(struct vm *vm, struct vm_frame *frame, lua_State *L, bool failed);
 
 /* Lets handles and requests finish. Call it before lua_close, after every process of the state has exited.
- * Returns false if a request (such as a name lookup) is still running on another thread; the state must
- * then not be freed, because the request's completion will access it. */
+ * Returns false if a request (such as a name lookup) is still running on another thread. In that case the Lua
+ * state must not be freed, because the request's completion will access the state. */
 bool lib_uv_close(lua_State *L);
 
 #endif

@@ -25,8 +25,8 @@ int wait_result(lua_State *L);
  * for result() to raise, pushes nothing and leaves the wait unchanged. */
 int wait_answer(lua_State *L, struct vm *vm);
 /* Call when the process's wait is over, before its coroutine is resumed. If no Lua allocation is needed,
- * pushes the return values of the suspended C function (the value, then true) and ends the wait. Returns the
- * number of values pushed. */
+ * pushes the return values of the suspended C function (the value followed by true) and ends the wait.
+ * Returns the number of values pushed. */
 int wait_give(struct vm *vm, struct co *co, struct proc *p);
 /* Pushes the message in the form that `receive` and handle_info see. Notifications such as DOWN and EXIT are
  * converted to tables. */

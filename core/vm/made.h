@@ -1,8 +1,9 @@
-/* made.h - the processes that a child's start function has spawned so far. They belong to the start function
- * until it returns, and then become dependents of the child.
+/* made.h - the processes that a child's start function has spawned so far. These processes belong to the
+ * start function until it returns. They then become dependents of the child.
  * Owns:    struct made of the function's coroutine.
  * Threads: the thread of the Lua state only.
- * Fails:   made_reserve may raise a Lua error; once it has succeeded, the other functions cannot fail. */
+ * Fails:   made_reserve may raise a Lua error; once made_reserve has succeeded, the other functions cannot
+ *          fail. */
 #ifndef VM_MADE_H
 #define VM_MADE_H
 

@@ -14,8 +14,8 @@ struct named {
 };
 
 bool named_is_local(const struct named *n, const struct rt *rt);
-/* Returns a placeholder pid that identifies only the node, so that a wait for a reply from that pid ends when
- * the node is lost. */
+/* Returns a placeholder pid that identifies only the node. A process that waits for a reply from this pid
+ * stops waiting when the node is lost. */
 struct pid named_someone(const struct named *n, const struct nodes *nodes);
 /* Copies the strings into `room`, which must have name_len + node_len bytes. */
 struct named named_copy(const struct named *n, char *room);

@@ -16,8 +16,9 @@
 #define ARENA_BYTES   ((size_t)1 << 32)
 #define ARENA_CLASSES 32u
 
-/* Memory that has the same addresses in every run of the program. Lua states use it under the simulator,
- * because the order of `pairs` depends on the addresses of the tables and functions used as keys. */
+/* Memory that has the same addresses in every run of the program. Lua states use this allocator under the
+ * simulator, because the order of `pairs` depends on the addresses of the tables and functions used as
+ * keys. */
 struct arena {
     char *from, *next;
     void *free[ARENA_CLASSES]; /* lists of freed blocks, one for each power of two */

@@ -1,10 +1,10 @@
-/* pages.h - stores Lua values by number in tables of 256 values each, so that the collector traverses only a
- * small table per step, however many values there are.
+/* pages.h - stores Lua values by number in tables of 256 values each. The collector therefore traverses only
+ * a small table per step, regardless of the total number of values.
  * Owns:    struct pages of each vm, which tracks the numbers. The values belong to the Lua state.
  * Threads: the thread of the Lua state only.
  * Fails:   reserving a number fails when out of memory; nothing else can fail.
  * A page is a table of 256 values. The registry refers to the first pages directly, and to later pages
- * through tables of 256 pages; otherwise the registry itself would become a large table. */
+ * through tables of 256 pages. Without this indirection, the registry itself would become a large table. */
 #ifndef VM_PAGES_H
 #define VM_PAGES_H
 

@@ -1,5 +1,5 @@
-/* report.h - logs crashes, and messages that a behaviour does not handle. A behaviour that crashes
- * repeatedly is limited to a few lines per second, plus one line with the number of suppressed reports.
+/* report.h - logs crashes, and messages that a behaviour does not handle. If a behaviour crashes repeatedly,
+ * only a few lines are logged per second. An extra line gives the number of suppressed reports.
  * Threads: the thread of the Lua state only.
  * Fails:   never. */
 #ifndef VM_REPORT_H
@@ -15,8 +15,8 @@ struct proc;
 struct vm;
 
 void report_init(struct handlers *h);
-/* Logs the number of suppressed crash reports immediately, and cancels the timer that would have logged
- * it. */
+/* Logs the number of suppressed crash reports immediately, and cancels the timer that would have logged that
+ * number. */
 void report_fini(struct vm *vm, struct handlers *h);
 /* Logs that the handler running in `co` replaced the behaviour's state table with a value of this type.
  * Logged once per behaviour. */
@@ -26,8 +26,8 @@ void report_dropped(struct vm *vm, const struct proc *p, const struct msg *m);
 void report_crash(struct vm *vm, struct co *co, const struct blob *reason);
 void report_callback(struct vm *vm, struct proc *p, const struct blob *reason);
 
-/* Copies the line of source code at the traceback's first location to `out`, or "" if there is no such line.
- * Any thread. */
+/* Copies to `out` the source line at the traceback's first location. Writes "" if there is no such line. Any
+ * thread. */
 void vm_source_line(const char *traceback, char *out, size_t cap);
 
 #endif

@@ -1,4 +1,4 @@
-/* shared.h - the data shared by all Lua states of a host, and the host functions that they call.
+/* shared.h - the data shared by all Lua states of a host, and the host functions that those states call.
  * Owns:    documented for each member.
  * Threads: filled by the host before the first state is created; constant afterwards unless noted
  *          otherwise.
@@ -100,15 +100,15 @@ struct vm_native_call {
     struct buf *value;
 };
 
-/* The data that all Lua states of a host share. The host fills it in before the first vm_new, and it is
- * constant afterwards. */
+/* The data that all Lua states of a host share. The host fills in this data before the first vm_new and never
+ * changes it afterwards. */
 struct vm_shared {
     struct rt *rt;
     struct sched *sched; /* used for own_worker; if NULL, own_worker is rejected */
     struct metrics *metrics;
     struct behaviors *behaviors; /* has its own lock */
     struct selectors *selectors; /* has its own lock; NULL: names of selector functions are not stored */
-    /* Counter that gives each Lua state a number, which is part of its function references. */
+    /* Counter that gives each Lua state a number. The number is part of that state's function references. */
     _Atomic uint32_t generations;
     const char *script_dir; /* the first directory in package.path; NULL: none */
     const char *store;      /* the value of the host option; NULL: not set */
@@ -126,8 +126,9 @@ struct vm_shared {
     void *ctx; /* passed to the functions below */
     /* True if a C behaviour of this name is registered. NULL if the host has no C behaviours. Any thread. */
     bool (*c_behavior_exists)(void *ctx, const char *name, size_t len);
-    /* Implements dozor.load_native. Returns 0, or returns an error code and sets *why to a string that is
-     * valid at least until the next call. If this pointer is NULL, dozor.load_native fails. */
+    /* Implements dozor.load_native. Returns 0 on success. On failure, returns an error code and sets *why to
+     * a string that is valid at least until the next call. If this pointer is NULL, dozor.load_native
+     * fails. */
     int (*load_native)(void *ctx, const char *path, const char **why);
     /* Begins a graceful shutdown of the host; returns false if one has already begun. `why` (may be NULL)
      * is logged as the reason. NULL if the host has no shutdown function. Any thread. */

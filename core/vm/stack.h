@@ -34,7 +34,7 @@ static inline void stack_push(lua_State *L, tvalue v)
     (L->top++)->u64 = v;
 }
 
-/* Returns the value of a registry reference, or nil if it can be read only through the Lua API. */
+/* Returns the value of a registry reference, or nil if the value can be read only through the Lua API. */
 static inline tvalue stack_reference(const GCtab *registry, int reference)
 {
     return (uint32_t)reference < registry->asize ? tab_array(registry)[reference].u64 : TVALUE_NIL;

@@ -25,11 +25,11 @@ void start_unlink(struct vm *vm, struct proc *p);
 /* Pushes the first function that the new process runs. If no start step needs Lua, this is `init`, followed
  * by its arguments. Otherwise it is the function in boot.lua that runs the start steps. */
 int start_first(lua_State *L, struct vm *vm, struct co *co);
-/* Returns the process created by a spawn that was just sent, if the process is on this worker and its
- * behaviour is known. Otherwise returns NULL. */
+/* Returns the process created by the spawn that was just sent. The process is returned only if it is on this
+ * worker and its behaviour is known. Otherwise returns NULL. */
 struct proc *start_resolved(const struct vm *vm, struct pid pid);
-/* Raises if the running process is about to send a request to a remote supervisor that is waiting for the
- * process's init. The request's value is at index 3. */
+/* Raises an error if the running process is about to send a request to a remote supervisor while that
+ * supervisor is waiting for the process's init to finish. The request's value is at index 3. */
 void start_check_request(lua_State *L, struct pid to, uint16_t code);
 /* Call when init has returned, with its results on L. Stores the state and replies to the spawn. */
 void start_init_returned(lua_State *L, struct vm *vm, struct co *co);

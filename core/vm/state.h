@@ -1,12 +1,12 @@
-/* state.h - the data structures of one Lua state, which most files in core/vm share. Each function that
- * operates on them is declared in the header of the file that defines it. vm.c and open.c create a state, and
- * Lua calls the functions in the lib_* files. The modules turn, callback, ending and start run processes;
- * unsent and wait suspend them; encode and decode convert their values.
+/* state.h - the data structures of one Lua state, which most files in core/vm share. The functions that
+ * operate on these structures are declared in the headers of their own modules. vm.c and open.c create a
+ * state, and Lua calls the functions in the lib_* files. The modules turn, callback, ending and start run
+ * processes; unsent and wait suspend them; encode and decode convert their values.
  * Threads: the owning worker only.
  *
  * A Lua process is just a struct proc. Its kind_data is its coroutine (struct co), while it has one. Its
  * kind_state is its behaviour (struct handlers), or NULL if the process runs a function. Its kind_index is
- * the number of its state value in vm.states, or 0 if it has no state. */
+ * the number of the process's state value in vm.states, or 0 if the process has no state. */
 #ifndef VM_STATE_H
 #define VM_STATE_H
 
@@ -58,7 +58,7 @@ enum phase {
 enum stage { STAGE_RELEASE, STAGE_RESOLVE, STAGE_APPLY, STAGE_GLOBAL, STAGE_RUN, STAGE_PASSED_ON };
 
 /* The result that a suspended C function returns when its wait ends. If the result is not readily available,
- * the C function returns nothing and its Lua wrapper fetches the result. */
+ * the C function returns nothing, and the function's Lua wrapper fetches the result. */
 enum wants {
     WANTS_NOTHING,
     WANTS_REPLY,
@@ -127,8 +127,8 @@ struct crashes {
     struct timer timer; /* fires when it is time to log the number of suppressed reports */
 };
 
-/* A behaviour as compiled by this Lua state. A named behaviour lives as long as the state; a behaviour
- * given as a table lives at least as long as it has processes. */
+/* A behaviour as compiled by this Lua state. A named behaviour lives as long as the Lua state. A behaviour
+ * given as a table lives at least until its last process exits. */
 struct handlers {
     char *name;
     uint32_t number;    /* the reference number of the behaviour table; 0 for a named behaviour */

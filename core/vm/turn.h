@@ -20,16 +20,16 @@ bool turn_share(lua_State *L, int idx);
 /* True if a request to this process may be passed on the Lua stack, without encoding. */
 bool turn_takes_shared(const struct proc *p);
 /* Runs the idle process's handler for this CALL immediately, nested in the caller's turn. If `shared` is
- * true, a copy of the request is popped from the caller's stack, and the original is at idx. Otherwise the
- * request is in the message. Returns true if the caller's wait is over. Returns false if the caller's turn
- * has ended and the caller must be suspended. Takes ownership of the message. */
+ * true, the original request is at idx, and a copy is popped from the caller's stack. Otherwise the request
+ * is in the message. Returns true if the caller's wait is over. Returns false if the caller's turn has ended
+ * and the caller must be suspended. Takes ownership of the message. */
 bool turn_ask(struct vm *vm, struct proc *idle, struct msg *call, bool shared, int idx);
 /* True if a process that was just spawned may start immediately, nested in the running process's turn. */
 bool turn_may_start(const struct vm *vm);
-/* Starts `p`, which is in the run queue, immediately. The start is nested in the turn of the spawner, which
- * is waiting for the reply to its SPAWN. Returns true if the wait is over: either wait.reply is the reply, or
- * co->given indicates that init has returned. Returns false if the spawner's turn has ended and the spawner
- * must be suspended. */
+/* Starts `p`, which is in the run queue, immediately. The start is nested in the spawner's turn, while the
+ * spawner is waiting for the reply to its SPAWN. Returns true if the wait is over: either wait.reply is the
+ * reply, or co->given indicates that init has returned. Returns false if the spawner's turn has ended and the
+ * spawner must be suspended. */
 bool turn_start(struct vm *vm, struct proc *p);
 
 #endif

@@ -1,4 +1,4 @@
-/* unsent.h - outgoing messages that are held back, either because the link to their node is full or because a
+/* unsent.h - outgoing messages that are held back. A message is held if the link to its node is full, or if a
  * durable process's state change has not been saved yet.
  * Owns:    struct unsent of each coroutine.
  * Threads: the thread of the Lua state only.
@@ -14,8 +14,8 @@
 /* Takes ownership of the message and suspends the process. The destination is `to`, or msg->to if `to` is
  * NULL. The calling C function must return the result to Lua. */
 int unsent_park(lua_State *L, struct msg **take, const struct named *to);
-/* Like unsent_park, for a request: the process waits for room on the link and then for the reply, both
- * within the timeout. The wait for the reply must already have begun. */
+/* Like unsent_park, but for a request. The process waits for room on the link and then for the reply. One
+ * timeout covers both waits. The wait for the reply must already have begun. */
 int unsent_park_question(lua_State *L, struct msg **take, const struct named *to, uint64_t timeout_ns);
 /* Sends the reply and returns false, or holds the reply back and returns true. If the reply is held back, the
  * process must wait with unsent_wait. Takes ownership of the message. */

@@ -20,10 +20,10 @@ struct vm *vm_new(struct thread *t, struct vm_shared *shared);
 /* Ends the remaining Lua processes with reason `shutdown`, without running `terminate`, and frees the
  * state. */
 void vm_free(struct vm *vm);
-/* Creates the SPAWN that runs the script as process `main`. The caller fills in `from` and `ref` and sends it
- * to a worker with spawn_send. The reply arrives before the script runs. To learn the script's outcome,
- * monitor the process. Its exit reason is either `normal` or an error table with a message and a traceback.
- * Returns NULL when out of memory. */
+/* Creates the SPAWN that runs the script as process `main`. The caller fills in `from` and `ref` and sends
+ * the message to a worker with spawn_send. The reply arrives before the script runs. To learn the script's
+ * outcome, monitor the process. Its exit reason is either `normal` or an error table with a message and a
+ * traceback. Returns NULL when out of memory. */
 struct msg *vm_main_message(struct rt *rt, const char *script, int argc, const char *const *argv);
 /* Like vm_main_message, for code in memory. `name` appears in messages and tracebacks. */
 struct msg *vm_code_message(struct rt *rt, const char *name, const char *code, size_t len, int argc,

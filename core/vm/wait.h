@@ -39,18 +39,18 @@ int wait_park(lua_State *L);
 /* Stops the running process when it is exiting but cannot yield. The function raises an error that pcall can
  * suppress only briefly (interrupt.h). */
 int wait_interrupt(lua_State *L);
-/* Moves the process to the end of the run queue, if it can yield. The calling C function must return the
+/* If the process can yield, moves it to the end of the run queue. The calling C function must return the
  * result (no values) to Lua. */
 int wait_hand_over(lua_State *L, struct vm *vm);
 /* Call after sending a message to `to`: yields if it is time to let other processes run. The calling C
  * function must return the result (no values) to Lua. */
 int wait_after_send(lua_State *L, struct vm *vm, struct pid to);
 
-/* Handles a coroutine.yield that the process's code calls outside any coroutine that it created. Libraries
- * written for luv do this: they call coroutine.running and coroutine.yield in the process, and later call
- * coroutine.resume from a callback. Returns true if the process is now waiting for one of its callbacks to
- * resume it. Returns false, with an error value on top of the coroutine's stack, if the process never called
- * coroutine.running. */
+/* Handles a call to coroutine.yield in the process's own coroutine, rather than in a coroutine that the
+ * process created. Libraries written for luv do this: they call coroutine.running and coroutine.yield in the
+ * process, and later call coroutine.resume from a callback. Returns true if the process is now waiting to be
+ * resumed by one of its callbacks. Returns false, with an error value on top of the coroutine's stack, if the
+ * process never called coroutine.running. */
 bool yield_wait(struct vm *vm, struct co *co);
 
 #endif

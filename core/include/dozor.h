@@ -647,10 +647,10 @@ typedef struct dz_from {
  * the process with dz_host_cast. A worker is abandoned if a callback runs longer than max_turn_ms, or if a
  * callback does not return after its process was killed. All processes on that worker end with worker_stuck.
  * Supervised processes then restart on a new worker. The callback itself cannot be stopped. The abandoned
- * callback keeps running until it returns or calls a dz_context function. Such a call blocks forever. Until then,
- * the callback runs in parallel with the restarted process. A long-running callback should
- * therefore check dz_context_is_lost regularly. The abandoned thread's stack and memory are leaked, and its
- * locks are never released. Neither `terminate` nor `free_state` runs for the C processes of that worker.
+ * callback keeps running until it returns or calls a dz_context function. Such a call blocks forever. The
+ * callback can run in parallel with the restarted process. A long-running callback should check
+ * dz_context_is_lost regularly. The abandoned thread's stack and memory are leaked, and its locks are never
+ * released. Neither `terminate` nor `free_state` runs for the C processes of that worker.
  *
  * Durability. A behaviour with `save` and `restore` is durable, like a Lua behaviour with `durable = true`. A
  * durable behaviour needs a named supervisor. Messages sent from the `call`, `cast` and `info` callbacks are

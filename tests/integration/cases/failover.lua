@@ -225,7 +225,20 @@ local function a_guest_that_does_not_end(w)
   w:equal(w:settled({ "x", "y" }).y.node, "a")
 end
 
+local function call_in_progress_is_answered(w)
+  local a, b = w:cluster { "a", "b" }
+  specs.start(a, specs.tree(0, { children = { specs.probe "x", specs.probe "y" } }))
+  local y = w:settled({ "x", "y" }).y
+  w:equal(y.node, "b")
+  local call = a:async("return dozor.call(..., { 'sleep', 1000 })", y.pid)
+  w:wait_until(function() return b:run("return dozor.info(...).status", y.pid) == "waiting" end, "y to handle the call")
+  b:terminate()
+  w:equal(call:wait(), true)
+  w:equal(w:settled({ "x", "y" }).y.node, "a")
+end
+
 return {
+  { name = "a child replies to its current call before its node leaves", fn = call_in_progress_is_answered },
   { name = "a node leaves gracefully on SIGTERM", fn = function(w) leaves_in_order(w, "signal") end },
   { name = "a node leaves gracefully on cluster.stop", fn = function(w) leaves_in_order(w, "stop") end },
   { name = "a child that does not stop is killed before its node leaves", fn = a_guest_that_does_not_end },

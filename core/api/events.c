@@ -93,7 +93,8 @@ static void warn_if_slow(struct dz_subscription *s)
     if (s->told || s->began_ns == 0 || env_now_ns(s->host->core.rt.env) - s->began_ns < PATIENCE_NS)
         return;
     s->told = true;
-    log_warn(&s->host->core.log, "a C event handler is blocking, which delays its later events", NULL);
+    log_warn(&s->host->core.log,
+             "a C event handler is blocking, so later events for that handler are delayed", NULL);
 }
 
 /* Waits for the next event. NULL: there will be none. */

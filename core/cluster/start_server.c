@@ -250,7 +250,9 @@ static void log_difference(struct start_server *s, const struct str *name, const
         return;
     (void)smap_put(&s->told_hashes, told, (size_t)len, s);
     snprintf(text, sizeof text, "%.*s", (int)(name->len < 255 ? name->len : 255), name->s);
-    log_warn(s->rt->log, "another node requested a behaviour whose file differs from the local copy",
+    log_warn(s->rt->log,
+             "another node asked to start a behaviour, but the two nodes have different versions of the "
+             "behaviour's file",
              "behavior", text, "node", peer, NULL);
 }
 

@@ -328,8 +328,8 @@ static int check_secret(const struct cluster_settings *s, struct fields *x)
     const char *where = s->listen ? s->listen : s->host;
     if (!s->secret)
         return fields_fail(x, ERR_CONFIG,
-                           "listening on '%s' requires a secret, tls certificates or insecure = true, "
-                           "because it is not a loopback address",
+                           "'%s' is not a loopback address, so listening on it requires a secret, tls "
+                           "certificates or insecure = true",
                            where);
     if (strlen(s->secret) < SECRET_MIN)
         return fields_fail(x, ERR_CONFIG,

@@ -86,7 +86,8 @@ static int write_headers(struct buf *out, const struct answer *a, struct given *
     int err = 0;
     for (uint32_t i = 0; i < a->header_count && !err; i++) {
         struct value name;
-        if (read_next(&r, &name) || name.type != TERM_STRING || !http_is_token(name.as.str.bytes, name.as.str.len))
+        if (read_next(&r, &name) || name.type != TERM_STRING ||
+            !http_is_token(name.as.str.bytes, name.as.str.len))
             return ERR_ARGUMENT;
         if (is(&name, "content-type")) {
             given->has_type = true;
@@ -277,7 +278,8 @@ static int write_whole(const struct answer *a, const struct response_to *to, str
     written->last |= given.closes;
     /* A route for HEAD states the length that GET would have (RFC 9110, section 8.6). */
     if (!err && has_body(a))
-        err = write_length(out, is_head && text.len == 0 && given.length != NO_LENGTH ? given.length : text.len);
+        err = write_length(out,
+                           is_head && text.len == 0 && given.length != NO_LENGTH ? given.length : text.len);
     if (!err && (written->last || to->flags & FOUND_OLD))
         err = write_line(out, "Connection: ", written->last ? "close" : "keep-alive");
     err = err ? err : buf_append(out, "\r\n", 2);
@@ -287,13 +289,15 @@ static int write_whole(const struct answer *a, const struct response_to *to, str
     return err;
 }
 
-static int write_stream(const struct answer *a, const struct response_to *to, struct body *body, struct buf *out,
-                        struct written *written)
+static int write_stream(const struct answer *a, const struct response_to *to, struct body *body,
+                        struct buf *out, struct written *written)
 {
     struct given given = {.length = NO_LENGTH};
     int err = write_head(a, to->now_s, out, &given);
     struct body opened = {.left = given.length, .is_events = given.is_events};
-    opened.framing = given.length != NO_LENGTH ? BODY_SIZED : to->flags & FOUND_OLD ? BODY_PLAIN : BODY_CHUNKED;
+    opened.framing = given.length != NO_LENGTH ? BODY_SIZED
+                     : to->flags & FOUND_OLD   ? BODY_PLAIN
+                                               : BODY_CHUNKED;
     if (!err && opened.framing == BODY_SIZED)
         err = write_length(out, given.length);
     if (!err && opened.framing == BODY_CHUNKED)
@@ -331,7 +335,8 @@ static int write_plain(int status, const struct response_to *to, struct buf *out
     text[0] = (uint8_t)(0xa0 | len); /* a string of up to 31 bytes */
     written->status = status;
     written->last |= status >= 500; /* the process is gone, or does not keep up */
-    return write_whole(&(struct answer){.status = status, .body = text, .body_len = len + 1}, to, out, written);
+    return write_whole(&(struct answer){.status = status, .body = text, .body_len = len + 1}, to, out,
+                       written);
 }
 
 static int status_of_failure(const struct msg *reply)
@@ -345,8 +350,8 @@ static int status_of_failure(const struct msg *reply)
     return err == ERR_UNHANDLED ? 404 : err == ERR_TOOLARGE ? 413 : err == ERR_OVERLOADED ? 503 : 500;
 }
 
-static int write_any(const struct msg *reply, const struct response_to *to, struct body *body, struct buf *out,
-                     struct written *written)
+static int write_any(const struct msg *reply, const struct response_to *to, struct body *body,
+                     struct buf *out, struct written *written)
 {
     struct answer a;
     if (reply->flags & MSG_FAILED)
@@ -357,12 +362,13 @@ static int write_any(const struct msg *reply, const struct response_to *to, stru
     if (a.kind == ANSWER_CLOSE || (a.status < 200 && a.status != 101) || a.status > 999)
         return ERR_ARGUMENT;
     if (a.resembles_response)
-        written->warning = "a table with a `status` or `headers` field was sent as JSON with status 200; use "
-                           "dozor.http.response to build a response";
+        written->warning = "a table with a `status` or `headers` field was sent as JSON with status 200; to "
+                           "set the status or headers, use dozor.http.response";
     written->status = (int)a.status;
     if (a.status == 101)
         return to->upgrade ? write_upgrade(&a, to->upgrade, out) : write_plain(426, to, out, written);
-    return a.stream && has_body(&a) ? write_stream(&a, to, body, out, written) : write_whole(&a, to, out, written);
+    return a.stream && has_body(&a) ? write_stream(&a, to, body, out, written)
+                                    : write_whole(&a, to, out, written);
 }
 
 int response_write(const struct msg *reply, const struct response_to *to, struct body *body, struct buf *out,

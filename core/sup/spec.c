@@ -414,7 +414,8 @@ static int supervisor_name(struct fields *x, struct read *r, void *target)
         return OK;
     }
     if (err == OK && strcmp(*kept, given) != 0)
-        err = fields_fail(x, ERR_SPEC, "name and global are synonyms and must not have different values");
+        err = fields_fail(x, ERR_SPEC,
+                          "`name` and `global` are synonyms; if both are set, they must have the same value");
     mem_free(given);
     return err;
 }

@@ -111,9 +111,10 @@ static struct pid branch_of(const struct supervisor *s, struct pid pid)
 static void refuse_to_wait(struct thread *t, struct supervisor *s, struct pid to, uint64_t ref)
 {
     char why[FIELD_MAX_NAME + 160];
-    snprintf(why, sizeof why,
-             "deadlock: supervisor %s cannot reply because it is waiting for this process to start or stop",
-             s->id);
+    snprintf(
+        why, sizeof why,
+        "deadlock: supervisor %s cannot reply until the calling process has finished starting or stopping",
+        s->id);
     proc_send_error(t, supervisor_pid(s), to, ref, ERR_CANNOTWAIT, why);
 }
 

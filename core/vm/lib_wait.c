@@ -25,7 +25,7 @@ void vm_check_wait(lua_State *L, const char *call)
     if (wait_allowed(L, vm))
         return;
     vm_push_error(L, ERR_CANNOTWAIT, "%s needs to wait, but %s", call,
-                  vm->current ? "cannot do so inside a sort, gsub, finaliser or luv callback"
+                  vm->current ? "cannot do so inside table.sort, string.gsub, a finaliser or a luv callback"
                               : "was not called from a process");
     lua_pushstring(L, call);
     lua_setfield(L, -2, "call");
@@ -88,8 +88,8 @@ static int raise_timeout(lua_State *L)
 static int refused(lua_State *L)
 {
     return vm_raise(L, ERR_CANNOTWAIT,
-                    "cannot wait here: the coroutine was resumed inside a sort, gsub, finaliser or "
-                    "callback");
+                    "cannot wait here: the coroutine was resumed inside table.sort, string.gsub, a finaliser "
+                    "or a callback");
 }
 
 /* Raises the error table in the bytes (a failed REPLY's data), about the `dest` at that index if it is not 0. */

@@ -315,15 +315,15 @@ void start_check_request(lua_State *L, struct pid to, uint16_t code)
     bool changes = ends || code == REQ_START_CHILD || code == REQ_RESTART_CHILD;
     if (changes && answers_child_of(vm, to) && !driver_is_part(vm->shared->rt, to))
         vm_raise(L, ERR_CANNOTWAIT,
-                 "deadlock: the supervisor cannot reply because it is starting or stopping a child that is "
-                 "waiting for this process");
+                 "deadlock: the supervisor cannot reply until one of its children finishes starting or "
+                 "stopping, but that child is waiting for a reply from the calling process");
     if (!changes || !p || (p->flags & PROC_STARTED) || !pid_eq(p->parent, to) ||
         nodes_is_self(&vm->shared->rt->nodes, to.node) || !unpack(vm, p, &s))
         return;
     const char *id = ends ? lua_tolstring(L, 3, &len) : NULL;
     if (!id || len != s.child_id.len || memcmp(id, s.child_id.s, len) != 0)
         vm_raise(L, ERR_CANNOTWAIT,
-                 "deadlock: the supervisor cannot reply because it is waiting for this process to start");
+                 "deadlock: the supervisor cannot reply until the calling process has finished starting");
 }
 
 /* --- the answers --- */

@@ -37,8 +37,8 @@ bool vm_check_compiler(lua_State *L)
     return false;
 }
 
-static const char other_lua[] = "cannot load C modules: the program links another Lua library besides "
-                                "dozor's LuaJIT, and C modules would bind to that library";
+static const char other_lua[] = "cannot load C modules: the program links another Lua library, and C modules "
+                                "would use that library instead of dozor's LuaJIT";
 
 /* A loader of `require`. Its text is part of the error if no loader finds the module. */
 static int find_no_module(lua_State *L)

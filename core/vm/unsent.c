@@ -140,8 +140,8 @@ static int resend(struct vm *vm, struct co *co, struct unsent *u)
 void unsent_push_refused(lua_State *L)
 {
     vm_push_error(L, ERR_OVERLOADED,
-                  "the link to the destination node is full, and the sender cannot wait inside a sort, gsub, "
-                  "finaliser or luv callback");
+                  "the link to the destination node is full, and the sender cannot wait inside table.sort, "
+                  "string.gsub, a finaliser or a luv callback");
 }
 
 void unsent_wait(struct vm *vm)

@@ -219,7 +219,10 @@ end
 
 function M.handle_cast(msg, state)
   if type(msg) ~= "table" or msg[OP] ~= "checkin" then
-    return log.warn "a pool dropped a cast; use a call so that the pool knows when the member is free"
+    return log.warn(
+      "a pool dropped a cast; use a call instead, so that the pool can tell when a member has finished the "
+        .. "request"
+    )
   end
   local job = state.leases[msg.lease]
   if job and job.keeper then

@@ -231,7 +231,7 @@ stopped_or_killed_nodes_are_reported_immediately() {
   wait_until 10 tells "but b is not responding" why c-2 || fail "a child on a frozen node seems fine"
   wait_until 10 says drain "is not responding" || fail "drain does not say why it fails"
   run 1 "$dozor" drain c
-  expect out "c  may still have children supervised by the omitted nodes"
+  expect out "c  may still be running children whose supervisors are on the nodes that did not respond"
   kill -9 "$b"
   kill -9 "$c"
   wait_until 10 tells "1 of 3 nodes up, 13 of 13 children running" status || fail "the losses are not told"

@@ -276,7 +276,7 @@ operator_can_view_move_and_delete_saved_state() {
   ask 0 backup "$work/copy.db"
   [ -s "$work/copy.db" ] || fail "there is no copy"
   ask 2 mv meters/c-1 meters/old
-  expect err "meters/c-1 is running and would save its state again"
+  expect err "meters/c-1 is running and would overwrite this change"
   run 0 "$dozor" stop meters/c-1 --node "$node"
   ask 2 mv meters/c-1 old
   expect err "old is not the path of a child"
@@ -288,7 +288,7 @@ operator_can_view_move_and_delete_saved_state() {
   run 0 "$dozor" start meters/c-1 --node "$node"
   run 0 "$dozor" call meters/c-1 5 --node "$node"
   ask 2 forget meters/c-1
-  expect err "meters/c-1 is running and would save its state again"
+  expect err "meters/c-1 is running and would overwrite this change"
   run 0 "$dozor" stop meters/c-1 --node "$node"
   ask 0 forget meters/c-1
   run 0 "$dozor" start meters/c-1 --node "$node"

@@ -17,7 +17,7 @@ local function file_of(where)
   end
   if #found == 1 then return where .. "/" .. found[1] end
   refuse(
-    "%s contains %s; specify the file (named after the node or script): --store %s/%s",
+    "%s contains %s; specify a store file, which is named after its node or script: --store %s/%s",
     where,
     #found == 0 and "no store" or "several stores",
     where,

@@ -362,7 +362,11 @@ local function on_request(self, id, message, from)
   end
   local saved = client.ask("find_request", self.key, id)
   if saved == DEFERRED then
-    return refuse(from, "call_failed", "this request id was already handled, and its reply was deferred")
+    return refuse(
+      from,
+      "call_failed",
+      "a call with this request id was already handled, but its reply was deferred and was not saved"
+    )
   end
   if saved then
     if self.idle_ms then self.used_at = now() end
@@ -439,8 +443,8 @@ local function current(name)
   local me = core.self()
   local self = starting[me] or select(2, core.state_of(me))
   if getmetatable(self) == Owner then return self end
-  local text = "dozor.%s can be called only from a durable behaviour or from a unit "
-    .. "(a child of supervisor.ensure that fails over on its own)"
+  local text = "dozor.%s can be called only from a durable behaviour or from a child that supervisor.ensure "
+    .. "runs independently of its siblings"
   error(core.make_error("bad_argument", text:format(name), { call = name }), 0)
 end
 

@@ -196,8 +196,8 @@ function M.ensure_child(shared, id, with, by_hand)
     local field = tostring(err.path):gsub("^child%.?", "")
     invalid(
       field,
-      "a shared supervisor stores its child specs for use on any node, so they cannot contain "
-        .. "functions or behaviour tables; use a behaviour name"
+      "the child specs of a shared supervisor must work on any node, "
+        .. "so they cannot contain functions or behaviour tables; use a behaviour name"
     )
   end
   local ok, outcome =

@@ -214,8 +214,8 @@ function M.ensure(share)
   elseif not has_warned then
     has_warned = true
     log.warn(
-      "the nodes have no shared store: a supervisor restarts as a whole when its node is lost, "
-        .. "and during a partition both sides may run it",
+      "the nodes have no shared store, so this supervisor and all its children will restart if their node "
+        .. "is lost. During a network partition, the supervisor may run on both sides",
       { supervisor = share.name }
     )
   end

@@ -129,7 +129,7 @@ local function check_store()
       end
     end
   end
-  local text = "this node and %s use different stores; restart this node with the same store"
+  local text = "this node and %s use different stores; restart this node with the other node's store"
   return foreign_node and text:format(foreign_node)
 end
 

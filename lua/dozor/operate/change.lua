@@ -166,7 +166,8 @@ local function start_ended(ask, word)
   if not last then return false end
   if not last.value.again then
     serve.refuse(
-      "%s cannot be started by this command: its spec contains functions or is too large; rerun its script",
+      "%s cannot be started by this command because its spec contains functions or is too large. "
+        .. "Rerun the script that started it",
       word
     )
   end
@@ -286,7 +287,7 @@ function M.kill(ask)
   process.kill(target.pid)
   if obstacle then
     ask.out(
-      ("%s  killed (treated as a crash); no node can accept it now: %s\n"):format(target.path, obstacle)
+      ("%s  killed (treated as a crash); no node can restart it yet: %s\n"):format(target.path, obstacle)
     )
     return 0
   end

@@ -181,7 +181,10 @@ function M.drain(ask)
   if #silent > 0 then
     nodes.tell_silent(ask.err, silent)
     ask.out(
-      ("%s  may still have children supervised by the omitted nodes; retry: dozor drain %s\n"):format(
+      (
+        "%s  may still be running children whose supervisors are on the nodes that did not respond; "
+          .. "retry: dozor drain %s\n"
+      ):format(
         node.name,
         node.name
       )

@@ -73,7 +73,10 @@ local function tell_missing(write, found)
   nodes.tell_silent(write, found.silent)
   if found.busy > 0 then
     write(
-      ("dozor: omitted the processes on %s blocked by a long-running callback; see dozor dump\n"):format(
+      (
+        "dozor: some processes are not listed because a long-running callback is blocking %s; "
+          .. "see dozor dump\n"
+      ):format(
         text.plural(found.busy, "worker")
       )
     )

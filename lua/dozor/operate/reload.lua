@@ -103,10 +103,11 @@ local function restart_all(ask, name, children, before)
     restore(name, before)
     if version and done > 0 and version > (behaviors.get(name).version or 1) then
       local warning = "the old code cannot read state saved by version %s; "
-        .. "a child with such state will stay pending after its next exit"
+        .. "a child that has saved its state with that version will stay pending after its next exit"
       ask.err("  " .. warning:format(version) .. "\n")
     end
-    local outcome = "%d of %d children were switched to the new code; each reverts when it next restarts"
+    local outcome = "%d of %d children were switched to the new code; "
+      .. "each will revert to the old code when it next restarts"
     ask.err("  reload stopped: " .. outcome:format(done, #children) .. "\n")
     ask.err(("  fix the file, then run: dozor reload %s; dozor start %s\n"):format(name, text.quoted(path)))
     return 1
@@ -167,7 +168,7 @@ function M.reload(ask)
   local loaded = behaviors.get(name)
   if type(loaded) == "function" or behaviors.is_spec(loaded) then
     ask.out(("%s is a supervisor spec; running supervisors are unchanged\n"):format(name))
-    ask.out "  to apply it, run dozor restart SUPERVISOR; for a root supervisor, rerun its script\n"
+    ask.out "  to apply the new spec, run dozor restart SUPERVISOR; for a root supervisor, rerun its script\n"
     nodes.ask("settle_behavior", name)
     return 0
   end

@@ -177,7 +177,7 @@ local function resting_child(path)
   if not target or target.path ~= path then return end
   if target.pid or target.unit and target.child.status == "restarting" then
     serve.refuse(
-      "%s is running and would save its state again; first run: dozor stop %s",
+      "%s is running and would overwrite this change; stop it first with: dozor stop %s",
       path,
       text.quoted(path)
     )

@@ -65,7 +65,7 @@ local function tell_limit(add, sup)
   add(
     sup.left * 2 < sup.most and NEAR_LIMIT or STOPPED,
     sup.path,
-    ("restarted children %s%s; %d more allowed before it gives up"):format(
+    ("restarted children %s%s; %d more allowed before the supervisor gives up"):format(
       text.plural(sup.most - sup.left, "time"),
       within,
       sup.left

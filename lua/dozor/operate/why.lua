@@ -185,7 +185,7 @@ local function explain_unit(target)
     return "the child has finished or was stopped; calls to it will fail until you run: dozor start "
       .. text.quoted(target.path)
   elseif status == "missing" then
-    return "the child is always on, but no node is running it"
+    return "the child should always be running, but no node is running it"
       .. (unit.failure and "" or " yet; see dozor status")
   elseif status == "unreachable" then
     local holder = unit.holder and text.short(unit.holder) or "a node"

@@ -158,7 +158,7 @@ function M.check_size(key, layout, state, value, has_warned)
     error(core.make_error("too_large", text, { bytes = #value, field = field }), 0)
   end
   log.warn(
-    "a saved state is large, and every change rewrites all of it",
+    "a saved state is large, and the whole state is rewritten on every change",
     { record = key, bytes = #value, largest_field = field }
   )
   return true

@@ -134,7 +134,7 @@ local function refuse_foreign_log(store)
   local path = store.path
   if (size_of(path .. "-wal") or 0) == 0 or size_of(path) == 0 then return end
   if has_stamp(store.fd, noted_stamp(store.lock)) then return end
-  local text = "%s-wal: this log belongs to an earlier copy of %s and would corrupt the current one. "
+  local text = "%s-wal: this log belongs to an earlier copy of %s and would corrupt the current database. "
     .. "If you restored a backup manually, delete %s-wal (`dozor state restore` does this for you)"
   fail(true, text, path, path:match "[^/]*$", path)
 end

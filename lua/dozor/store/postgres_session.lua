@@ -126,8 +126,9 @@ local function check_url(url)
   lib.PQconninfoFree(options)
   local before_query = url:match "://([^?]*)"
   if options ~= nil and not before_query:find "[@/].*@" then return end
-  local text = "the URL in `store` is not valid (not shown: it may contain a password). Percent-encode "
-    .. "%, @, / and spaces, check the names of its parameters, or put the password in PGPASSWORD or ~/.pgpass"
+  local text = "the URL in `store` is not valid and is not shown because it may contain a password. "
+    .. "Percent-encode any %, @, / or space in the user name and password, "
+    .. "or move the password to PGPASSWORD or ~/.pgpass. Also check the names of the URL's query parameters"
   error(failure(text, true), 0)
 end
 

@@ -85,7 +85,7 @@ static void a_wait_that_is_refused_names_the_call(void **state)
         "  if name ~= 'stop' then\n"
         "    local e = fails('cannot_wait', table.sort, { 1, 2 }, f)\n"
         "    eq(e.call, name)\n"
-        "    assert(e.message:find('inside a sort, gsub, finaliser or luv callback'), e.message)\n"
+        "    assert(e.message:find('inside table.sort, string.gsub, a finaliser'), e.message)\n"
         "  end\n"
         "end\n");
 }

@@ -133,7 +133,23 @@ LUA
   curl -sf -o /dev/null "127.0.0.1:$port/" || fail "it was ready before its server"
 }
 
+misspelt_durable_fields_and_behaviour_names_are_logged() {
+  write typos.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("account", { durable = { "piad", "note" }, init = function() return { paid = 0, id = 1 } end })
+dozor.supervisor.ensure { name = "accounts", children = { { id = "a", behavior = "account" } } }
+dozor.supervisor.ensure { name = "meters", child_template = { behavior = "metre" } }
+dozor.shutdown(0)
+LUA
+  timeout 30 "$dozor" run --store memory "$work/typos.lua" >"$work/typos.log" 2>&1 || fail "exit code $?"
+  expect typos "init does not set the durable field 'piad'; did you mean 'paid'?"
+  expect typos "this node has no behaviour 'metre'"
+  ! says typos "'note'" || fail "a field that starts as nil was reported"
+  ! says typos "no behaviour 'account'" || fail "a registered behaviour was reported"
+}
+
 run_tests \
+  misspelt_durable_fields_and_behaviour_names_are_logged \
   seedless_first_node_finds_its_peers_and_their_state_after_a_restart \
   a_node_that_leaves_reports_every_child_that_it_has_moved \
   joining_node_with_a_different_store_reports_it_and_releases_its_lease \

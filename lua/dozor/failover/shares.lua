@@ -1,6 +1,7 @@
 --- shares.lua - the supervisors that this node has ensured, from `supervisor.ensure` to `supervisor.stop`.
 
 local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
 local directory = require "dozor.failover.directory"
 local log = require "dozor.log"
 local mover = require "dozor.failover.mover"
@@ -163,6 +164,23 @@ local function check_name(share)
   end
 end
 
+--- A missing behaviour is not an error, because another node may have it.
+local function warn_of_missing_behaviors(share)
+  local seen = {}
+  local function check(child)
+    local name = child and child.behavior
+    if not name or seen[name] then return end
+    seen[name] = true
+    if behaviors.has(name) then return end
+    local text = "this node has no behaviour '%s'; children that use it can start only on other nodes"
+    log.warn(text:format(name), { supervisor = share.name })
+  end
+  check(share.template)
+  for _, id in ipairs(share.order) do
+    check(share.children[id])
+  end
+end
+
 local function spec_error_in(err)
   while type(err) == "table" do
     if err.code == "invalid_spec" then return err end
@@ -205,6 +223,7 @@ function M.ensure(share)
   greet_owner(share.name)
   if me.shares[share.name] then return false end
   check_name(share)
+  warn_of_missing_behaviors(share)
   me.shares[share.name] = share
   peers.announce()
   process.cast(me.pid, { "watch_part", share.name })

@@ -70,6 +70,11 @@ function M.check_behavior(what, behavior, tell)
       if near then
         try(invalid, ("unknown callback '%s'; did you mean '%s'?"):format(field, near), field, near, field)
       end
+    elseif type(field) == "string" and behavior.durable == nil then
+      local near, distance = check.nearest(field, { "durable" })
+      if distance <= 2 and field:find "^du" then
+        try(invalid, ("unknown field '%s'; did you mean '%s'?"):format(field, near), field, near, field)
+      end
     end
   end
   for field, wanted in pairs(SETTINGS) do

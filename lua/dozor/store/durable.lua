@@ -3,6 +3,7 @@
 --- newer than the record, and keeps the value that `init` gave it.
 
 local core = require "dozor.core"
+local check = require "dozor.check"
 local log = require "dozor.log"
 
 local M = {}
@@ -108,6 +109,7 @@ end
 ---@field names? string[] the durable fields; nil: the whole state
 ---@field is_mine? table<string, true> the same as a set
 ---@field picked? table a table for them. It also has the saved fields that only newer code knows
+---@field is_checked? boolean the names have been checked for misspellings
 
 --- The layout of a behaviour with a list of durable fields. All its processes can share it.
 ---@return dozor.store.Layout
@@ -229,6 +231,29 @@ local function restore_fields(name, behavior, layout, state, saved)
     is_complete
 end
 
+--- The field of the state that a durable field probably misspells, if there is one.
+local function meant(layout, state, field)
+  local similar = {}
+  for other in pairs(state) do
+    local is_unsaved = type(other) == "string" and not layout.is_mine[other]
+    if is_unsaved and math.abs(#other - #field) <= 1 then similar[#similar + 1] = other end
+  end
+  table.sort(similar)
+  local near, distance = check.nearest(field, similar)
+  return distance <= math.min(2, #field / 2) and near or nil
+end
+
+--- A durable field may start as nil, so a misspelt one would silently save nothing.
+local function warn_of_misspellings(name, layout, state)
+  for _, field in ipairs(layout.names) do
+    local near = type(state) == "table" and state[field] == nil and meant(layout, state, field)
+    if near then
+      local text = "init does not set the durable field '%s'; did you mean '%s'?"
+      log.warn(text:format(field, near), { behavior = name })
+    end
+  end
+end
+
 --- Lays a record over the state that `init` made.
 ---@param layout dozor.store.Layout the behaviour's
 ---@param saved? dozor.store.Saved nil: there is no record
@@ -237,6 +262,10 @@ end
 ---@return dozor.store.Layout layout this process's
 ---@return string? value the value that needs no save; nil if the first turn must save the state
 function M.restore(name, behavior, layout, state, saved, id)
+  if layout.names and not layout.is_checked then
+    layout.is_checked = true
+    warn_of_misspellings(name, layout, state)
+  end
   local is_complete
   if not layout.names then
     state, layout, is_complete = restore_whole(name, behavior, state, saved)

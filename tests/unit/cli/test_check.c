@@ -57,6 +57,7 @@ static void callback_names_and_types_are_checked(void **state)
     bad(c, "return { init = function() end, handle_everything = function() end }",
         "unknown callback 'handle_everything'");
     bad(c, "return { init = function() end, terminat = function() end }", "did you mean 'terminate'?");
+    bad(c, "return { init = function() end, durabel = true }", "did you mean 'durable'?");
 }
 
 static void behavior_may_have_extra_functions_and_values(void **state)

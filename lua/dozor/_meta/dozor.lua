@@ -369,7 +369,7 @@ function supervisor.start(spec, args) end
 ---is lost, its children are restarted on the remaining nodes. No other children are restarted.
 ---
 ---Under `one_for_one` and `simple_one_for_one` without `auto_shutdown`, each child is a *unit*. A unit
----starts, restarts and moves independently of its siblings, in no particular order. With any other spec the
+---starts, restarts and moves independently of its siblings, in no particular order. With any other spec, the
 ---whole tree is one unit. In a cluster without a shared store the whole tree always moves as one unit. In
 ---such a cluster, the tree may run on both sides of a network partition.
 ---
@@ -533,8 +533,8 @@ function cluster.on_node_down(fn) end
 ---@class dozor.global
 local global = {}
 
----Gives a process a cluster-wide name. Every connected node is asked whether the name is free, which takes at
----most 1 s. Raises `name_taken` (with `name` and `owner`). Waits.
+---Gives a process a cluster-wide name. dozor asks every connected node whether the name is free, which takes
+---at most 1 s. Raises `name_taken` (with `name` and `owner`). Waits.
 ---@param name string
 ---@param pid? dozor.Pid default: the calling process
 function global.register(name, pid) end

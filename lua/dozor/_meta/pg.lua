@@ -3,8 +3,8 @@
 --- behaviour, which is a pool of these connections. behaviors/postgres.lua describes how values are
 --- converted.
 
----The first query opens the connection, and a lost connection is reopened. The connection is closed when the
----process that opened it ends. A connection may be used by only one process.
+---The first query opens the connection. If the connection is lost, the next query reopens it. The connection
+---is closed when the process that opened it ends. A connection may be used by only one process.
 ---@class dozor.pg.Connection
 local Connection = {} -- luacheck: ignore 241
 

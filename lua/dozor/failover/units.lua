@@ -510,7 +510,7 @@ function M.check()
   for name, count in pairs(counts) do
     assert(count == (counted[name] or 0), "a supervisor's count must equal its number of units")
   end
-  assert(starts >= 0 and starts <= MAX_STARTS, "the starts in progress must not exceed MAX_STARTS")
+  assert(starts >= 0 and starts <= MAX_STARTS, "the number of starts must not exceed MAX_STARTS")
 end
 
 --- How many always-on units this node has claimed that have not run yet, and how many of those it has not

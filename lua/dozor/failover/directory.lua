@@ -11,7 +11,6 @@ local peers = require "dozor.failover.peers"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local tasks = require "dozor.failover.tasks"
-local tenure = require "dozor.failover.tenure"
 local units = require "dozor.failover.units"
 
 local M = {}
@@ -22,15 +21,17 @@ local RECHECK_MS = 250 -- a node that stops being suspect sends no news
 local SUPERVISOR_RECHECK_MS = 5
 local me = peers.me
 
---- The nodes whose leases have ended lately, by lease, for the event `child_migrated`.
-local lost, lost_order = {}, {}
-local LOST_KEPT = 64
+--- The nodes of the latest leases, by lease, for the event `child_migrated`. A record can show that its lease
+--- has ended before a renewal does, so a lease is noted as soon as its node announces it.
+local holders, holder_order = {}, {}
+local HOLDERS_KEPT = 256
 
 ---@param lease integer
 ---@param node string
-function M.note_lost(lease, node)
-  lost[lease], lost_order[#lost_order + 1] = node, lease
-  if #lost_order > LOST_KEPT then lost[table.remove(lost_order, 1)] = nil end
+function M.note_holder(lease, node)
+  if holders[lease] then return end
+  holders[lease], holder_order[#holder_order + 1] = node, lease
+  if #holder_order > HOLDERS_KEPT then holders[table.remove(holder_order, 1)] = nil end
 end
 
 --- The operations that run on the node that holds a unit. mover.lua adds `restart`.
@@ -169,8 +170,7 @@ local function locate_unit(operation, want)
   if operation == "change" then return ask(me, operation, want) end
   if seen.mark == "stopped" and not want.by_hand then units.fail(want, "noproc", "is stopped") end
   want.token = seen.token
-  -- The record can show that its lease has ended before a renewal does.
-  local lost_node = seen.last_lease and (lost[seen.last_lease] or tenure.node_of(seen.last_lease))
+  local lost_node = holders[seen.last_lease or false]
   if lost_node then
     want.from_node, want.cause = lost_node, "node_down"
   end

@@ -81,6 +81,7 @@ end
 function immediate.profile(profile)
   local before = peers.others[profile.node]
   peers.learn(profile)
+  if profile.lease then directory.note_holder(profile.lease, profile.node) end
   tenure.retry()
   local has_news = not before or before.is_ready ~= profile.is_ready or before.is_closed ~= profile.is_closed
   if has_news and me.lease then scan.wake() end
@@ -310,7 +311,7 @@ end
 function tenure.hooks.ended(lease, node)
   local peer = peers.others[node]
   if peer and peer.lease == lease then core.abandon_calls(peer.pid) end
-  directory.note_lost(lease, node)
+  directory.note_holder(lease, node)
   tell_routers { type = "lease_ended", lease = lease }
   scan.wake()
   tasks.start(claims.retry_pending)

@@ -75,14 +75,6 @@ local function report_ended(row)
   peers.notify()
 end
 
---- The node that held a lease when this node last read the leases.
----@param id integer
----@return string?
-function M.node_of(id)
-  local row = state.others[id]
-  return row and lease.node_of(row.holder)
-end
-
 --- Takes the news that a lease has ended: this node's, or another's.
 ---@param id integer
 function M.on_ended(id)

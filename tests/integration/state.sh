@@ -52,6 +52,7 @@ ends_in_order() {
 killing_the_agent_loses_no_reply() {
   start agent "$dozor" run --store "$work/b" "$work/count.lua" 1000000 2
   local host="$started" old
+  wait_until 10 has_answered agent 1 || fail "the store was not opened"
   for _ in 1 2 3; do
     wait_until 10 agent_of "$host" >/dev/null || fail "there is no agent"
     old="$(agent_of "$host")"

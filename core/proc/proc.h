@@ -61,7 +61,7 @@ enum proc_role {
     ROLE_PAUSED = 2,  /* the process is READY, but is listed in thread.paused instead of the run queue */
 };
 
-/* What a process can wait for. A process has at most one wait at a time. The code that runs the process fills
+/* The kinds of wait. A process has at most one wait at a time. The code that runs the process fills
  * in the struct wait, and process_wake ends the wait. */
 enum wait_kind {
     WAIT_REPLY, /* a REPLY with `ref` */

@@ -83,7 +83,7 @@ enum request {
     REQ_CUT_OFF, /* NOTICE to a listener: the drain timeout has expired */
 };
 
-/* What the event hub does with an event that it receives in a NOTICE. */
+/* How the event hub handles an event that it receives in a NOTICE. */
 enum event_use {
     EVENT_TELL_AND_KEEP,
     EVENT_TELL, /* published, but not stored in the history; used for frequent events */

@@ -113,7 +113,7 @@ static void errors_for_invalid_values_describe_the_valid_ones(void **state)
     expect_error("{ node_selector = \"nearest\" }", ERR_SPEC, "node_selector", "local_first");
     expect_error("{ node_selector = { node = \"nowhere\" } }", ERR_SPEC, "node_selector.node",
                  "name@host:port");
-    expect_error("{ name = \"a\", global = \"b\" }", ERR_SPEC, "global", "differ");
+    expect_error("{ name = \"a\", global = \"b\" }", ERR_SPEC, "global", "must have the same value");
     expect_error("{ name = \"<a>\" }", ERR_SPEC, "name", "does not begin with");
     expect_error("{ children = { { id = \"a\", behavior = \"w\", name = \"<a\" } } }", ERR_SPEC,
                  "children[1].name", "does not begin with");

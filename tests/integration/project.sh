@@ -163,7 +163,10 @@ for _, time in ipairs { "once", "twice" } do
     local sup = dozor.supervisor.start { name = "tills", children = { { id = "one", behavior = "till", name = "one" } } }
     test.equal(dozor.call("one", 5), 5)
     dozor.kill "one"
-    test.eventually(function() return dozor.supervisor.child(sup, "one").restart_count == 1 end)
+    test.eventually(function()
+      local child = dozor.supervisor.child(sup, "one")
+      return child.restart_count == 1 and child.status == "running"
+    end)
     test.equal(dozor.call("one", 5), 10)
   end)
 end

@@ -64,7 +64,9 @@ void co_clear(struct co *co)
         unsent_free(co);
     if (co->withheld)
         withheld_free(co);
-    co->withholds = co->must_let_go = false;
+    co->withholds = false;
+    co->must_let_go = false;
+    co->retains = false;
     if (co->made) {
         mem_free(co->made);
         co->made = NULL;

@@ -6,7 +6,6 @@
 #include "vm/ident.h"
 #include "vm/lib.h"
 #include "vm/state.h"
-#include "vm/unsent.h"
 
 static struct pid check_pid(lua_State *L, int idx)
 {
@@ -41,7 +40,6 @@ static int link_(lua_State *L)
 {
     struct proc *p = vm_self(L);
     struct pid pid = check_pid(L, 1);
-    withheld_let_go(L, vm_state(L));
     if (pid.node == NODE_UNKNOWN && (p->flags & PROC_TRAPS)) {
         push_notice(L, "exit", "noconnection", 1);
         send_notice(L, p, lua_gettop(L), 0);
@@ -98,7 +96,6 @@ static int monitor(lua_State *L)
     uint64_t ref;
     struct proc *p = vm_self(L);
     const char *gone = luaL_optstring(L, 2, NULL);
-    withheld_let_go(L, vm_state(L));
     lua_settop(L, 2);
     lua_pushnil(L);
     if (gone || !vm_check_dest(L, 1, "dest", &pid))
@@ -146,7 +143,6 @@ static int kill_(lua_State *L)
 {
     struct pid pid;
     struct proc *p = vm_self(L);
-    withheld_let_go(L, vm_state(L));
     if (vm_check_dest(L, 1, "dest", &pid))
         proc_send_signal(vm_thread(L), MSG_KILL, p->pid, pid, 0, NULL);
     return 0;

@@ -23,23 +23,39 @@
 #define CALL_TIMEOUT_NS    5000000000ull
 #define ADDRESS_TIMEOUT_NS 15000000000ull
 
-/* --- what a durable process says in a turn --- */
+/* --- the outgoing messages of a durable process --- */
 
-/* keep(true): from now on what this process says is kept until it waits; keep(false): until let_go(). */
-static int keep(lua_State *L)
+/* hold_outgoing(): holds back this process's messages and timers until flush_outgoing(). A wait releases all
+ * of them except replies. */
+static int hold_outgoing(lua_State *L)
 {
     struct co *co = vm_state(L)->running;
     co->withholds = true;
-    co->must_let_go = lua_toboolean(L, 1) && (co->withheld || !list_empty(&co->timers));
+    withheld_retain(co, false);
     return 0;
 }
 
-/* let_go() -> true; nothing: the process has waited for room on a link, and there may be more. */
-static int let_go(lua_State *L)
+/* retain_outgoing(on) -> the previous setting, or nil if nothing is being held back. While it is on, a wait
+ * releases nothing. */
+static int retain_outgoing(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    if (!withheld_is_on(vm))
+        return 0;
+    bool previous = vm->running->retains;
+    withheld_retain(vm->running, lua_toboolean(L, 1));
+    lua_pushboolean(L, previous);
+    return 1;
+}
+
+/* flush_outgoing() -> true if everything was sent. Returns nothing after a wait for room on a link; call it
+ * again then. */
+static int flush_outgoing(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct co *co = vm->running;
-    co->withholds = co->must_let_go = false;
+    co->withholds = false;
+    co->must_let_go = false;
     if (withheld_send(vm, co)) {
         lua_pushboolean(L, true);
         return 1;
@@ -506,8 +522,9 @@ const luaL_Reg lib_message[] = {
     {"request", request},
     {"request_codes", request_codes},
     {"call_with", call_with},
-    {"keep", keep},
-    {"let_go", let_go},
+    {"hold_outgoing", hold_outgoing},
+    {"retain_outgoing", retain_outgoing},
+    {"flush_outgoing", flush_outgoing},
     {NULL, NULL},
 };
 

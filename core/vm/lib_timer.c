@@ -127,7 +127,7 @@ static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool wi
     }
     if (withholds) {
         list_push_back(&vm->running->timers, &timer->withheld);
-        vm->running->must_let_go = true;
+        vm->running->must_let_go = !vm->running->retains;
     }
     vm_push_ref(L, (struct ref){vm->current->pid, timer->num});
     return 1;

@@ -188,7 +188,13 @@ static void append_withheld(struct co *co, struct unsent *u)
     else
         co->withheld = u;
     co->withheld_last = u;
-    co->must_let_go = true;
+    co->must_let_go = !co->retains;
+}
+
+void withheld_retain(struct co *co, bool on)
+{
+    co->retains = on;
+    co->must_let_go = !on && (co->withheld || !list_empty(&co->timers));
 }
 
 int withheld_add(lua_State *L, struct co *co, struct msg **take, const struct named *n)
@@ -213,17 +219,23 @@ static bool is_remote(const struct vm *vm, const struct unsent *u)
     return u->to.node_len || !nodes_is_self(&vm->shared->rt->nodes, u->msg->to.node);
 }
 
-/* In order. False: the first of those that are left finds no room on its link. A full mailbox drops a message, as
- * it does any other. */
+/* Returns false if the message's link is full. A full mailbox drops the message, as it does any other. */
+static bool send_withheld(struct vm *vm, struct co *co, struct unsent *u)
+{
+    bool remote = is_remote(vm, u);
+    int err = resend(vm, co, u);
+    if (u->msg && err && u->msg->kind == MSG_CALL) {
+        proc_send_error(vm->thread, u->msg->to, u->msg->from, u->msg->ref, err, NULL);
+        return true;
+    }
+    return err != ERR_OVERLOADED || !remote;
+}
+
 bool withheld_send(struct vm *vm, struct co *co)
 {
     struct unsent *u;
     while ((u = co->withheld) != NULL) {
-        bool remote = is_remote(vm, u);
-        int err = resend(vm, co, u);
-        if (u->msg && err && u->msg->kind == MSG_CALL)
-            proc_send_error(vm->thread, u->msg->to, u->msg->from, u->msg->ref, err, NULL);
-        else if (err == ERR_OVERLOADED && remote)
+        if (!send_withheld(vm, co, u))
             return false;
         co->withheld = u->next;
         msg_free(u->msg);
@@ -239,9 +251,21 @@ void withheld_let_go(lua_State *L, struct vm *vm)
     if (!co || !co->must_let_go)
         return;
     co->must_let_go = false;
-    if (withheld_send(vm, co))
-        return;
-    withheld_free(co);
-    unsent_push_refused(L);
-    lua_error(L);
+    bool has_room = true;
+    for (struct unsent **at = &co->withheld, *u; (u = *at) != NULL;) {
+        if (u->msg->kind == MSG_REPLY) {
+            co->withheld_last = u;
+            at = &u->next;
+            continue;
+        }
+        has_room = has_room && send_withheld(vm, co, u);
+        *at = u->next;
+        msg_free(u->msg);
+        mem_free(u);
+    }
+    if (!has_room) {
+        unsent_push_refused(L);
+        lua_error(L);
+    }
+    timers_let_go(vm, co);
 }

@@ -45,9 +45,11 @@ static inline bool withheld_is_on(const struct vm *vm)
 int withheld_try_add(struct vm *vm, struct msg **take);
 /* Sends the withheld messages in order. Returns false if it stopped at a message whose link is full. */
 bool withheld_send(struct vm *vm, struct co *co);
-/* Like withheld_send, but raises `overloaded` if a link is full. Call it before the running process waits or
- * otherwise affects other processes. */
+/* Call before the running process waits. Sends the withheld messages, except replies: a reply acknowledges a
+ * change, so only withheld_send sends it. If a link is full, drops the rest and raises `overloaded`. */
 void withheld_let_go(lua_State *L, struct vm *vm);
+/* While `on` is set, withheld_let_go sends nothing. */
+void withheld_retain(struct co *co, bool on);
 void withheld_free(struct co *co);
 
 #endif

@@ -1,10 +1,12 @@
 --- groups.lua - process groups across the cluster, like Erlang's pg. A process leaves its groups when it ends
 --- or its node is lost. Changes on another node arrive a moment later. behaviors/groups.lua does the work, in
---- one process on each node that uses groups. Every function here waits for that process, as a call does.
+--- one process on each node that uses groups. Every function here waits for that process. Unlike a call, that
+--- wait does not release the messages that a durable handler is holding back.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
 local process = require "dozor.process"
+local request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
 
 local M = {}
@@ -17,7 +19,7 @@ local function start_service(node)
 end
 
 --- Asks the service of the process's node, which is started on first use.
-local function ask(op, group, pid)
+local function ask_service(op, group, pid)
   check.text("group", group)
   if pid == nil and op ~= "members" then pid = process.self() end
   local home = pid and process.node_of(pid) or core.node()
@@ -30,6 +32,8 @@ local function ask(op, group, pid)
   start_service(remote)
   return process.call(service, question)
 end
+
+local function ask(op, group, pid) return request.without_flush(ask_service, op, group, pid) end
 
 --- Puts a process into a group. Joining twice is joining once.
 ---@param group string

@@ -353,7 +353,7 @@ end
 
 --- The same; and the code of the error when its node cannot be reached.
 local function resolve_reachable(dest)
-  local ok, found = pcall(resolve, dest, "dest")
+  local ok, found = pcall(request.without_flush, resolve, dest, "dest")
   if ok then return found end
   if found.code ~= "noconnection" then error(found, 0) end
   return nil, found.code
@@ -401,7 +401,7 @@ function M.kill(dest)
   if pid == nil and dest ~= nil then return end
   core.kill(pid)
   core.check_exiting()
-  if core.alive_local(pid) then pcall(wait_for_stop, pid, "killed", 1000) end
+  if core.alive_local(pid) then pcall(request.without_flush, wait_for_stop, pid, "killed", 1000) end
 end
 
 -- ---------------------------------------------------------------------------------------------- questions --
@@ -435,7 +435,7 @@ end
 ---@return dozor.ProcessInfo?
 function M.info(dest)
   if dest == core.self() then return with_global(core.own_info()) end
-  local ok, info = pcall(ask_info, dest)
+  local ok, info = pcall(request.without_flush, ask_info, dest)
   if ok then return with_global(info) end
   if info.code == "noproc" or info.code == "noconnection" then return nil end
   error(info, 0)

@@ -268,7 +268,7 @@ it("an unsavable value fails the turn with its path, and more than 1 MiB is refu
   end)
 end)
 
-it("every function that waits or affects other processes first sends the held-back messages", function()
+it("every function that waits first sends the held-back messages", function()
   local me = dozor.self()
   local function short() -- it ends with the process that has started it
     local starter = dozor.self()
@@ -283,10 +283,7 @@ it("every function that waits or affects other processes first sends the held-ba
     await = function() dozor.await(function(done) dozor.spawn(function() done() end) end) end,
     sleep = function() dozor.sleep(1) end,
     spawn = short,
-    link = dozor.link,
-    monitor = dozor.monitor,
     stop = dozor.stop,
-    kill = dozor.kill,
   }
   for name, way in pairs(ways) do
     with(counter { handle_cast = function(_, s)
@@ -306,6 +303,61 @@ it("every function that waits or affects other processes first sends the held-ba
       equal(expect_message(), "after " .. name)
     end)
   end
+end)
+
+it("links, monitors, kills, queries and groups do not release the held-back messages", function()
+  local me = dozor.self()
+  local ways = {
+    link = dozor.link,
+    monitor = dozor.monitor,
+    monitor_by_name = function() dozor.monitor { name = "nobody", node = dozor.node() } end,
+    kill = dozor.kill,
+    info = dozor.info,
+    nodes = function() dozor.cluster.nodes() end,
+    whereis = function() dozor.whereis(dozor.address("nobody", "x")) end,
+    groups = function()
+      dozor.groups.send("first", "never")
+      dozor.groups.join "second"
+      dozor.groups.send("second", "never")
+    end,
+  }
+  dozor.groups.join "first"
+  for name, way in pairs(ways) do
+    local other = dozor.spawn(function() dozor.receive() end)
+    with(counter { handle_call = function()
+      dozor.send(me, "never: " .. name)
+      way(other)
+      error "a bug"
+    end }, function(child)
+      contains(raises("call_failed", child.ask).reason.message, "a bug")
+      equal(dozor.receive(0), nil)
+    end)
+    dozor.kill(other)
+  end
+  dozor.stop "dozor.groups"
+end)
+
+it("a reply waits for the commit even if the handler waits after it", function()
+  local me = dozor.self()
+  with(counter { handle_call = function(_, s, from)
+    s.n = s.n + 1
+    dozor.reply(from, "reply")
+    dozor.send(me, "before the wait")
+    dozor.sleep(1)
+    dozor.send(me, "after the wait")
+    return dozor.NOREPLY
+  end }, function(child)
+    local pid = child.pid()
+    store.holds = "save"
+    dozor.spawn(function() dozor.send(me, dozor.call(pid, "go")) end)
+    equal(expect_message(), "before the wait")
+    wait_until(function() return #store.held == 1 end)
+    expect_no_message()
+    release()
+    local received = { expect_message(), expect_message() }
+    table.sort(received)
+    equal(received, { "after the wait", "reply" })
+  end)
 end)
 
 it("changes made in terminate or in a luv callback are not saved", function()

@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local process = require "dozor.process"
+local request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
 
 local M = { NAME = "$keeper" }
@@ -25,13 +26,17 @@ function M.pid(node)
   error(result, 0)
 end
 
+local function ask(message, timeout_ms)
+  return process.call(M.runs() and M.NAME or M.pid(), message, timeout_ms)
+end
+
 --- Runs an operation in this node's keeper and waits for its result. Raises the operation's error.
 ---@param operation string
 ---@param argument? any
 ---@param timeout_ms? number|"infinity" default infinity
 ---@return any
 function M.ask(operation, argument, timeout_ms)
-  return process.call(M.runs() and M.NAME or M.pid(), { operation, argument }, timeout_ms or "infinity")
+  return request.without_flush(ask, { operation, argument }, timeout_ms or "infinity")
 end
 
 return M

@@ -19,7 +19,8 @@ local table_new = require "table.new"
 
 local M = { check = durable.check }
 
-local keep, let_go, now, value_of = core.keep, core.let_go, core.now, durable.value
+local hold_outgoing, flush_outgoing = core.hold_outgoing, core.flush_outgoing
+local now, value_of = core.now, durable.value
 local select = select
 
 local LOAD, TIMER, STAY = 2, 3, 4 -- enum owner_code
@@ -123,7 +124,7 @@ local function save(self, value, id, reply)
     local _, alarm_at = first_alarm(self)
     local alarms = alarm_at and core.pack(self.alarms) or false
     local version = self.version + 1
-    if self.layout then keep(false) end
+    core.retain_outgoing(true)
     if
       not client.ask(
         "save",
@@ -157,7 +158,7 @@ local function settle(self, state, id, reply)
   end
   self.state = state
   if self.idle_ms then self.used_at = now() end
-  while self.class.layout and not let_go() do
+  while self.class.layout and not flush_outgoing() do
   end
 end
 
@@ -183,7 +184,7 @@ local function run_alarm(self, name)
   alarm.at, alarm.tries, self.has_new_alarms = core.wall_ms() + pause_ms, (alarm.tries or 0) + 1, true
   settle(self)
   self.alarms[name], self.has_new_alarms = nil, true
-  if self.layout then keep(true) end
+  if self.layout then hold_outgoing() end
   local handle_info = self.class.behavior.handle_info
   settle(self, (handle_info and handle_info({ type = "alarm", name = name }, self.state)))
 end
@@ -375,7 +376,7 @@ local function on_request(self, id, message, from)
     core.reply_error(from, reply)
     return core.NOREPLY
   end
-  keep(true)
+  hold_outgoing()
   request.handlers[from] = self
   return answer_once(self, id, from, self.class.behavior.handle_call(message, self.state, from))
 end
@@ -392,7 +393,7 @@ local function wrap_one_way(handler, holds_messages)
   return handler
     and function(message, self)
       if not self.is_loaded then load(self) end
-      if holds_messages then keep(true) end
+      if holds_messages then hold_outgoing() end
       settle(self, (handler(message, self.state)))
     end
 end
@@ -418,7 +419,7 @@ function M.wrap(name, behavior, is_unit, is_busy)
   if call then
     function wrapped.handle_call(message, self, from)
       if not self.is_loaded then load(self) end
-      if is_durable then keep(true) end
+      if is_durable then hold_outgoing() end
       return answer(self, call(message, self.state, from))
     end
   end

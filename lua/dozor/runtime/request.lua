@@ -11,6 +11,36 @@ local M = core.request_codes()
 ---@type table<dozor.From, { answer: string?, refusal: dozor.Error? }>
 M.handlers = setmetatable({}, { __mode = "v" })
 
+local retain_outgoing = core.retain_outgoing
+
+local function restore(previous, ok, ...)
+  retain_outgoing(previous)
+  if not ok then error((...), 0) end
+  return ...
+end
+
+--- Runs `fn(...)`, whose waits do not release the messages that a durable handler is holding back. Use it for
+--- the waits that users cannot see, such as a query of one of dozor's own processes.
+---@param fn function
+function M.without_flush(fn, ...)
+  local previous = retain_outgoing(true)
+  if previous == nil then return fn(...) end
+  return restore(previous, pcall(fn, ...))
+end
+
+--- The requests that start or stop processes. Earlier messages must arrive first.
+local FLUSHES = {
+  [M.START_CHILD] = true,
+  [M.TERMINATE_CHILD] = true,
+  [M.RESTART_CHILD] = true,
+  [M.STOP_CHILD] = true,
+}
+
+local function ask(dest, code, value, timeout_ms, with_functions)
+  core.request(dest, code, value, timeout_ms, with_functions)
+  return core.result()
+end
+
 --- Sends a request and waits for the reply. Raises the error that the receiver replies with, `timeout`,
 --- `noproc` or `noconnection`.
 ---@param dest dozor.Dest `core.system()`, `core.events()` or a supervisor
@@ -20,8 +50,8 @@ M.handlers = setmetatable({}, { __mode = "v" })
 ---@param with_functions? boolean the value may contain functions, if the receiver is on this node
 ---@return any reply
 function M.ask(dest, code, value, timeout_ms, with_functions)
-  core.request(dest, code, value, timeout_ms, with_functions)
-  return core.result()
+  if FLUSHES[code] then return ask(dest, code, value, timeout_ms, with_functions) end
+  return M.without_flush(ask, dest, code, value, timeout_ms, with_functions)
 end
 
 return M

@@ -22,15 +22,15 @@ static void held_messages_are_sent_before_a_wait_or_on_release(void **state)
 {
     (void)state;
     machine_test("local me = core.self()\n"
-                 "core.keep(true)\n"
+                 "core.hold_outgoing()\n"
                  "dozor.send(me, 1) dozor.cast(me, 2)\n"
                  "eq(core.own_info().mailbox, 0)\n"
                  "eq(dozor.receive(0), 1) eq(dozor.receive(0), 2)\n"
                  "dozor.send(me, 3)\n"
-                 "core.keep(false)\n"
+                 "core.retain_outgoing(true)\n"
                  "dozor.sleep(1)\n"
                  "eq(core.own_info().mailbox, 0)\n"
-                 "eq(core.let_go(), true) eq(dozor.receive(0), 3)\n"
+                 "eq(core.flush_outgoing(), true) eq(dozor.receive(0), 3)\n"
                  "dozor.send(me, 4) eq(core.own_info().mailbox, 1)");
 }
 
@@ -38,20 +38,20 @@ static void held_timers_start_on_release_and_can_be_cancelled(void **state)
 {
     (void)state;
     machine_test("local me = core.self()\n"
-                 "core.keep(true)\n"
+                 "core.hold_outgoing()\n"
                  "local never = dozor.send_after(0, me, 'never')\n"
                  "dozor.send_after(1, me, 'now')\n"
-                 "core.keep(false)\n"
+                 "core.retain_outgoing(true)\n"
                  "dozor.sleep(5)\n"
                  "eq(core.own_info().mailbox, 0)\n"
                  "eq(dozor.cancel_timer(never), true)\n"
                  "eq(dozor.cancel_timer(never), false)\n"
-                 "core.let_go()\n"
+                 "core.flush_outgoing()\n"
                  "eq(dozor.receive(100), 'now')\n"
-                 "core.keep(true)\n"
+                 "core.hold_outgoing()\n"
                  "dozor.send_after(0, me, 'before a wait')\n"
                  "eq(dozor.receive(100), 'before a wait')\n"
-                 "core.let_go()");
+                 "core.flush_outgoing()");
 }
 
 static void held_messages_are_dropped_with_their_process(void **state)
@@ -59,7 +59,7 @@ static void held_messages_are_dropped_with_their_process(void **state)
     (void)state;
     machine_test("local me = core.self()\n"
                  "local pid, ref = dozor.spawn(function()\n"
-                 "  core.keep(true)\n"
+                 "  core.hold_outgoing()\n"
                  "  dozor.send(me, 'never')\n"
                  "  dozor.send_after(0, me, 'never')\n"
                  "  error 'boom'\n"

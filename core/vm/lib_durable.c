@@ -1,6 +1,7 @@
 /* lib_durable.c - what owners and the lease (lua/dozor/failover) need of the core besides messages. */
 #include "base/err.h"
 #include "proc/lease.h"
+#include "term/digest.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
 #include "vm/error.h"
@@ -31,6 +32,16 @@ static int unpack(lua_State *L)
     if (term_check((const uint8_t *)bytes, len, 0))
         return vm_raise(L, ERR_FORMAT, "malformed data");
     decode_value(L, (const uint8_t *)bytes, len, 0);
+    return 1;
+}
+
+/* digest(value) -> a hash of the value below 2^53; see term/digest.h. */
+static int digest(lua_State *L)
+{
+    struct buf *b = encode_scratch(vm_state(L));
+    lua_settop(L, 1);
+    encode_value(L, 1, "value", 0, b);
+    lua_pushnumber(L, (lua_Number)(digest_of(b->data, b->len) >> 11));
     return 1;
 }
 
@@ -132,6 +143,7 @@ const luaL_Reg lib_durable[] = {{"guard", guard},
                                 {"random_id", random_id},
                                 {"pack", pack},
                                 {"unpack", unpack},
+                                {"digest", digest},
                                 {"start_path", start_path},
                                 {"give_way", give_way},
                                 {"pause_after_crash", pause_after_crash},

@@ -144,8 +144,8 @@ M.send = core.send
 M.cast = core.cast
 --- Answers a call, from any process.
 function M.reply(from, value)
-  local handler = request.handlers[from]
-  if handler and not handler.answer then handler.answer = core.pack({ true, value }, "reply") end
+  local call = request.identified_calls[from]
+  if call then call:on_reply(true, value) end
   return core.reply(from, value)
 end
 
@@ -157,8 +157,8 @@ function M.reply_error(from, err)
   if type(err) ~= "table" or type(err.code) ~= "string" or type(err.message) ~= "string" then
     check.fail("err", "a table with the string fields code and message", err)
   end
-  local handler = request.handlers[from]
-  if handler and not handler.answer then handler.refusal = err end
+  local call = request.identified_calls[from]
+  if call then call:on_reply(false, err) end
   core.reply_error(from, err)
   return core.NOREPLY
 end

@@ -166,7 +166,7 @@ for i = 1, left do
         print(("%s %d %d"):format(key, seen, token))
         if round % 3 == 0 then store.ask("release", key, lease, token) end
       end
-      if round % 10 == 0 then store.ask("prune", 0) end
+      if round % 10 == 0 then store.ask("prune", 86400000, 0) end
     end
     left = left - 1
     if left == 0 then dozor.shutdown() end

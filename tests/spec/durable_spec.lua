@@ -176,6 +176,24 @@ it("saved fields, including nil ones, replace those from init, and then restored
   end)
 end)
 
+it("a callback cannot replace a state that has a list of durable fields", function()
+  local M = counter()
+  local line = debug.getinfo(1, "l").currentline + 1
+  function M.handle_cast(returns_state, s) return returns_state and s or { status = 200 } end
+  with(M, function(child)
+    child.ask(500)
+    local pid = child.pid()
+    local ref = dozor.monitor(pid)
+    dozor.cast(pid, true)
+    equal(dozor.call(pid, 0), 500)
+    dozor.cast(pid, false)
+    local reason = expect_message(function(message) return message.ref == ref end).reason
+    contains(reason.message, ("durable_spec.lua:%d: handle_cast returned a table"):format(line))
+    wait_until(function() return child.pid() ~= pid end)
+    equal(child.ask(0), 500)
+  end)
+end)
+
 it("durable = true saves the whole state, whatever it is", function()
   with({ durable = true, init = function() return 1 end, handle_call = function(msg, s) return s, s + msg end }, function(child)
     equal(child.ask(4), 1)

@@ -346,7 +346,42 @@ describe("a request id", function()
     with(tills(), function(_, address)
       equal(dozor.call(address "a", { "add", 0 }, { id = "read" }), 0)
       raises("call_failed", dozor.call, address "a", { "raise" }, { id = "bad" })
-      equal({ pay(address "a", "bad"), pay(address "a", "read") }, { 5, 0 })
+      equal({ pay(address "a", "bad"), dozor.call(address "a", { "add", 0 }, { id = "read" }) }, { 5, 0 })
+    end)
+  end)
+
+  it("is refused for a different message, whatever the order of the keys", function()
+    with(tills { idle_timeout = 20 }, function(name, address)
+      local first, second = { "add", 5 }, {}
+      for i = 1, 40 do
+        first["key " .. i] = i
+        second["key " .. 41 - i] = 41 - i
+      end
+      second[2], second[1] = 5, "add"
+      equal(dozor.call(address "a", first, { id = "1" }), 5)
+      wait_asleep(name, "a")
+      equal(dozor.call(address "a", second, { id = "1" }), 5)
+      second[2] = 700
+      equal(raises("id_conflict", dozor.call, address "a", second, { id = "1" }).id, "1")
+      equal(add(address "a", 0), 5)
+    end)
+  end)
+
+  it("is used up by a handler that changes the state and returns nothing", function()
+    with(tills(), function(_, address)
+      for _ = 1, 3 do raises("unhandled_call", dozor.call, address "a", { "add_silently", 5 }, { id = "1" }) end
+      raises("unhandled_call", dozor.call, address "a", { "add_silently", 0 }, { id = "2" })
+      equal(pay(address "a", "2"), 10)
+    end)
+  end)
+
+  it("of a read leaves nothing behind once it has expired", function()
+    with(tills { idle_timeout = 10 }, function(name, address)
+      equal(dozor.call(address "ghost", { "add", 0 }, { id = "read" }), 0)
+      wait_asleep(name, "ghost")
+      equal(store.run("read", name .. "/ghost").value, false)
+      store.run("prune", 0, 2 ^ 50)
+      equal(store.run("read", name .. "/ghost"), false)
     end)
   end)
 
@@ -368,11 +403,13 @@ describe("a request id", function()
     end)
   end)
 
-  it("makes repeated calls fail if the reply was deferred", function()
+  it("makes repeated calls fail until a deferred reply has been sent, and then repeats that reply", function()
     with(tills(), function(_, address)
       raises("timeout", dozor.call, address "a", { "defer" }, { id = "d", timeout_ms = 200 })
       contains(raises("call_failed", dozor.call, address "a", { "defer" }, { id = "d" }), "deferred")
-      equal(add(address "a", 0), 1)
+      dozor.call(address "a", { "finish" })
+      raises("call_failed", dozor.call, address "a", { "raise" })
+      equal({ dozor.call(address "a", { "defer" }, { id = "d" }), add(address "a", 0) }, { "late", 1 })
     end)
   end)
 

@@ -60,8 +60,8 @@ local function at_once(count, fn)
   return results
 end
 
-local function prune_all(before_ms)
-  while ask("prune", before_ms) > 0 do end
+local function prune_all(age_ms, now_ms)
+  while ask("prune", age_ms, now_ms or core.wall_ms()) > 0 do end
 end
 
 local function lease_row(id)
@@ -168,6 +168,14 @@ describe("a save", function()
     end)
     equal(at_once(4, function(i) return ask("find_request", keys[i], "id\0") end), { false, "reply 2", false, "reply 4" })
     equal(ask("find_request", keys[2], "id"), false)
+  end)
+
+  it("can have its reply replaced later", function()
+    local holder = new_lease()
+    local key, token = claimed(holder)
+    for version, id in ipairs { "a", "b", "c" } do save(key, holder, token, version, "v", id, "old") end
+    store.ask_all { { "set_reply", key, "a", "new a" }, { "set_reply", key, "b", "new b" }, { "set_reply", key, "d", "new d" } }
+    equal(at_once(4, function(i) return ask("find_request", key, ("abcd"):sub(i, i)) end), { "new a", "new b", "old", false })
   end)
 
   it("of large values can be read and listed, although they exceed one message", function()
@@ -297,13 +305,21 @@ describe("prune", function()
     local held, abandoned, saved, token = claimed(living), claimed(ended), claimed(ended)
     save(saved, ended, token, 1, "v", "id", "reply")
     lease("leave", ended)
-    prune_all(core.wall_ms() - DAY_MS)
+    prune_all(DAY_MS)
     equal(ask("read", abandoned), false)
     equal(ask("look_up", held).lease, living)
     equal(ask("find_request", saved, "id"), "reply")
-    prune_all(core.wall_ms() + 1)
+    prune_all(-2)
     equal(ask("find_request", saved, "id"), false)
     equal(ask("read", saved).value, "v")
+  end)
+
+  it("uses the server's clock with PostgreSQL, and the caller's otherwise", function()
+    local holder = new_lease()
+    local key, token = claimed(holder)
+    save(key, holder, token, 1, "v", "id", "reply")
+    prune_all(DAY_MS, core.wall_ms() + 2 * DAY_MS)
+    equal(ask("find_request", key, "id"), require("dozor.store.location").url() and "reply" or false)
   end)
 end)
 

@@ -86,7 +86,7 @@ function dozor.send(dest, msg) end
 ---Raises `timeout`, `noproc`, `noconnection`, `overloaded`, `unhandled_call` and `call_failed` (with
 ---`reason`). Raises `bad_argument` if a process calls itself. A call to an address can also raise
 ---`supervisor_not_found`, `child_not_found` and `child_start_failed` (with `cause`). For an address, `noproc`
----means that the child is stopped. Waits.
+---means that the child is stopped. A call with an `id` can raise `id_conflict`. Waits.
 ---@param dest dozor.Dest|dozor.Address
 ---@param msg any
 ---@param options? dozor.Time|dozor.CallOptions the timeout in ms: by default 5000, and 15000 for an address

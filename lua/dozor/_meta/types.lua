@@ -23,7 +23,8 @@
 ---calls to an address.
 ---@field retry? boolean
 ---1 to 255 bytes; implies `retry`. If a durable process receives the same id again within 24 hours, it
----returns the saved reply instead of handling the call again.
+---returns the saved reply instead of handling the call again. The same id with a different message raises
+---`id_conflict`, as in the IETF draft "The Idempotency-Key HTTP Header Field".
 ---@field id? string
 
 ---A duration in milliseconds. `math.huge` is the same as "infinity".
@@ -62,7 +63,8 @@
 ---@field terminate? fun(reason: any, state: any)
 ---The fields of the state to save, or true for the whole state. A handler's reply and outgoing messages are
 ---sent only after its state changes have been saved. The process needs a named root supervisor and an
----explicit child id.
+---explicit child id. With a list of fields, callbacks must change the state in place: returning another
+---value as the new state is an error.
 ---@field durable? true|string[]
 ---Runs after the saved fields have replaced those from `init`. Use this callback to resume unfinished work.
 ---@field restored? fun(state: any)
@@ -492,6 +494,7 @@
 ---The node has lost its lease in the store. The node must therefore stop its durable processes and the
 ---children of its shared supervisors.
 ---| "fenced"
+---| "id_conflict" The request id was already used for a different message. Field: `id`.
 ---| "init_failed" `init` raised an error, or the behaviour's code did not load. Field: `reason`.
 ---| "invalid_config" A host or cluster setting is not valid.
 ---| "invalid_node_id" A node id does not have the form `name@host:port`.

@@ -14,12 +14,14 @@ local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
+local request_ids = require "dozor.failover.request_ids"
 
 local table_new = require "table.new"
 
 local M = { check = durable.check }
 
-local hold_outgoing, flush_outgoing = core.hold_outgoing, core.flush_outgoing
+local hold_outgoing, retain_outgoing, flush_outgoing =
+  core.hold_outgoing, core.retain_outgoing, core.flush_outgoing
 local now, value_of = core.now, durable.value
 local select = select
 
@@ -28,7 +30,7 @@ local PEEK_MS = 500
 local FIRST_MESSAGE_MS = 1000 -- a unit that was just woken waits at least so long for its message
 local ALARM_FIRST_PAUSE_MS, ALARM_LONGEST_PAUSE_MS = 1000, 3600000
 local LONGEST_TIMER_MS = 600000 -- so that an alarm follows a wall clock that is set
-local DEFERRED = core.pack {}
+local UNHANDLED_CALL = { code = "unhandled_call", message = "the behaviour did not handle the call" }
 
 ---@class dozor.failover.Owner
 ---@field state any
@@ -44,8 +46,9 @@ local DEFERRED = core.pack {}
 ---@field has_new_alarms? boolean
 ---@field idle_ms? number
 ---@field used_at? number when its last turn ended
----@field refusal? dozor.Error what `reply_error` has answered to the present call, if that has an id
----@field answer? string what `reply` has answered to that call, packed
+---@field is_blank? boolean the record has no value, because the state is still the one from `init`
+---@field deferred? dozor.failover.Deferred
+---@field late_receipts? any[][] the store operations for the deferred calls that this turn has replied to
 local Owner = {}
 
 local starting = setmetatable({}, { __mode = "v" }) -- by pid, while `init` runs
@@ -119,44 +122,53 @@ local function first_alarm(self)
 end
 
 --- Returns when the record is committed. Ends the process if another one has claimed the record.
-local function save(self, value, id, reply)
+local function save(self, value, id, receipt)
   if self.key then
     local _, alarm_at = first_alarm(self)
     local alarms = alarm_at and core.pack(self.alarms) or false
     local version = self.version + 1
-    core.retain_outgoing(true)
-    if
-      not client.ask(
-        "save",
-        self.key,
-        self.lease,
-        self.token,
-        version,
-        value,
-        alarms,
-        alarm_at or false,
-        id,
-        reply
-      )
-    then
+    -- A request id alone does not give a record a value, so the record is deleted when its ids have expired.
+    local stays_blank = self.is_blank and value == self.value and not self.has_new_alarms
+    local saved = not stays_blank and value
+    retain_outgoing(true)
+    local key, lease, token = self.key, self.lease, self.token
+    if not client.ask("save", key, lease, token, version, saved, alarms, alarm_at or false, id, receipt) then
       log.warn("a save was rejected: another node or program has changed the record", { record = self.key })
       core.exit "superseded"
     end
     self.version = version
+    self.is_blank = stays_blank
   end
-  self.value, self.has_new_alarms = value, nil
+  self.value = value
+  self.has_new_alarms = nil
+end
+
+--- Takes the state that a callback has returned. With a list of durable fields the state changes only in
+--- place, so that the result of a callback's last statement cannot replace the record by accident.
+local function take_state(self, state, callback)
+  if self.layout and self.layout.names and not rawequal(state, self.state) then
+    local fn = debug.getinfo(self.class.behavior[callback], "S")
+    local text = "%s:%d: %s returned a %s as the new state, but a state with a list of durable fields can "
+      .. "only be changed in place; return nothing instead"
+    error(text:format(fn.short_src, fn.linedefined, callback, type(state)), 0)
+  end
+  self.state = state
 end
 
 --- Ends a turn: saves its changes, and then sends the messages that were held back.
-local function settle(self, state, id, reply)
-  if state == nil then state = self.state end
+local function settle(self, id, receipt)
   local layout, value = self.layout, self.value
-  if layout then value = value_of(layout, state) end
+  if layout then value = value_of(layout, self.state) end
   if value ~= self.value or self.has_new_alarms or id then
-    if layout then self.has_warned = durable.check_size(self.key, layout, state, value, self.has_warned) end
-    save(self, value, id or false, reply or false)
+    if layout then
+      self.has_warned = durable.check_size(self.key, layout, self.state, value, self.has_warned)
+    end
+    save(self, value, id or false, receipt or false)
   end
-  self.state = state
+  if self.late_receipts then
+    retain_outgoing(true)
+    request_ids.save_late_receipts(self)
+  end
   if self.idle_ms then self.used_at = now() end
   while self.class.layout and not flush_outgoing() do
   end
@@ -186,7 +198,9 @@ local function run_alarm(self, name)
   self.alarms[name], self.has_new_alarms = nil, true
   if self.layout then hold_outgoing() end
   local handle_info = self.class.behavior.handle_info
-  settle(self, (handle_info and handle_info({ type = "alarm", name = name }, self.state)))
+  local state = handle_info and handle_info({ type = "alarm", name = name }, self.state)
+  if state ~= nil then take_state(self, state, "handle_info") end
+  settle(self)
 end
 
 local function on_timer(self)
@@ -254,6 +268,7 @@ local function load(self)
   if not self.grant then claim(self) end
   local grant, behavior = self.grant, self.class.behavior
   self.grant, self.value = nil, grant.value -- a unit that is not durable leaves the value as it is
+  self.is_blank = not grant.value
   if self.class.layout then restore(self, grant.value) end
   local saved_alarms = grant.alarms and core.unpack(grant.alarms)
   if saved_alarms then
@@ -323,62 +338,56 @@ end
 --- A handler that returns nothing at all has not taken the call.
 local function answer(self, ...)
   local reply, state = ...
-  settle(self, state)
+  if state ~= nil then take_state(self, state, "handle_call") end
+  settle(self)
   if reply ~= nil or select("#", ...) > 0 then return reply end
 end
 
---- A call that `reply_error` has refused without a change does not use up its id, so it can be tried again.
-local function answer_once(self, id, from, ...)
-  local refusal, given, reply, state = self.refusal, self.answer, ...
-  request.handlers[from], self.refusal, self.answer = nil, nil, nil
-  if refusal then
-    if state == nil then state = self.state end
-    local has_changed = self.has_new_alarms or value_of(self.layout, state) ~= self.value
-    settle(self, state, has_changed and id, has_changed and core.pack({ false, refusal }, "reply"))
-    return core.NOREPLY
+local function has_changes(self)
+  return self.has_new_alarms or value_of(self.layout, self.state) ~= self.value
+end
+
+--- Commits a turn together with its request id. A call that fails without a change does not use up its id, so
+--- it can be tried again.
+---@param call dozor.failover.IdentifiedCall
+local function answer_once(self, call, ...)
+  local reply, state = ...
+  if state ~= nil then take_state(self, state, "handle_call") end
+  if call.receipt then
+    reply = core.NOREPLY
+  elseif select("#", ...) == 0 then
+    reply = process.reply_error(call.from, UNHANDLED_CALL)
+  elseif reply ~= core.NOREPLY then
+    call:on_reply(true, reply)
   end
-  if given then
-    settle(self, state, id, given)
-    return core.NOREPLY
+  if call.is_error and not has_changes(self) then
+    settle(self)
+  else
+    settle(self, call.id, call.receipt or call:defer())
   end
-  if select("#", ...) == 0 then return answer(self) end
-  settle(self, state, id, reply == core.NOREPLY and DEFERRED or core.pack({ true, reply }, "reply"))
   return reply
 end
 
-local function refuse(from, code, message)
-  core.reply_error(from, { code = code, message = message })
+local function refuse(from, err)
+  core.reply_error(from, err)
   return core.NOREPLY
 end
 
---- A call with a request id. The id and the reply are saved in the same statement as the state.
+--- A call with a request id.
 local function on_request(self, id, message, from)
   if not id then return true end
   if not self.layout then
-    return refuse(
-      from,
-      "bad_argument",
-      "options.id: the called process is not durable, so it cannot remember request ids"
-    )
+    local text = "options.id: the called process is not durable, so it cannot remember request ids"
+    return refuse(from, { code = "bad_argument", message = text })
   end
-  local saved = client.ask("find_request", self.key, id)
-  if saved == DEFERRED then
-    return refuse(
-      from,
-      "call_failed",
-      "a call with this request id was already handled, but its reply was deferred and was not saved"
-    )
-  end
-  if saved then
+  local call, ok, value = request_ids.begin(self, id, message, from)
+  if not call then
     if self.idle_ms then self.used_at = now() end
-    local ok, reply = unpack(core.unpack(saved), 1, 2)
-    if ok then return reply end
-    core.reply_error(from, reply)
-    return core.NOREPLY
+    if ok then return value end
+    return refuse(from, value)
   end
   hold_outgoing()
-  request.handlers[from] = self
-  return answer_once(self, id, from, self.class.behavior.handle_call(message, self.state, from))
+  return answer_once(self, call, self.class.behavior.handle_call(message, self.state, from))
 end
 
 --- Takes the core's messages for owners: a call with an id, or the code of a cast.
@@ -389,12 +398,15 @@ local function on_owner_message(message, self, from)
   if message == STAY then self.idle_ms = nil end
 end
 
-local function wrap_one_way(handler, holds_messages)
+local function wrap_one_way(behavior, callback, holds_messages)
+  local handler = behavior[callback]
   return handler
     and function(message, self)
       if not self.is_loaded then load(self) end
       if holds_messages then hold_outgoing() end
-      settle(self, (handler(message, self.state)))
+      local state = handler(message, self.state)
+      if state ~= nil then take_state(self, state, callback) end
+      settle(self)
     end
 end
 
@@ -412,8 +424,8 @@ function M.wrap(name, behavior, is_unit, is_busy)
   local call, terminate = behavior.handle_call, behavior.terminate
   local wrapped = {
     init = function(...) return init(class, is_unit, ...) end,
-    handle_cast = wrap_one_way(behavior.handle_cast, is_durable),
-    handle_info = wrap_one_way(behavior.handle_info, is_durable),
+    handle_cast = wrap_one_way(behavior, "handle_cast", is_durable),
+    handle_info = wrap_one_way(behavior, "handle_info", is_durable),
     ["\nowner"] = on_owner_message,
   }
   if call then

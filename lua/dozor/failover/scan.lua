@@ -119,7 +119,7 @@ local function prune()
     if peer.store == me.store and peer.is_ready and peer.node < core.node() then return end
   end
   repeat
-  until client.ask("prune", core.wall_ms() - KEEP_IDS_MS) == 0
+  until client.ask("prune", KEEP_IDS_MS, core.wall_ms()) == 0
 end
 
 --- Without other nodes, a record can become due only after this node has released it.

@@ -5,11 +5,10 @@ local core = require "dozor.core"
 
 local M = core.request_codes()
 
---- The processes that are handling a call with a request id, by the call's `from`. `dozor.reply` sets
---- the field `answer` of such an entry, and `dozor.reply_error` the field `refusal`, so that the turn's save
---- knows how the call has ended.
----@type table<dozor.From, { answer: string?, refusal: dozor.Error? }>
-M.handlers = setmetatable({}, { __mode = "v" })
+--- The unanswered calls with a request id, by the call's `from`. `dozor.reply` and `dozor.reply_error` pass
+--- their value to the entry's `on_reply`, so that it can be saved with the id.
+---@type table<dozor.From, { on_reply: fun(self: table, ok: boolean, value: any) }>
+M.identified_calls = setmetatable({}, { __mode = "v" })
 
 local retain_outgoing = core.retain_outgoing
 

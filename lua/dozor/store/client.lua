@@ -298,17 +298,27 @@ end
 
 local scratch = {} -- saves are the hot path: they allocate nothing here
 
+--- Adds an operation to the open batch, which wakes `pid` when it is answered. Returns the batch and the
+--- operation's place in it.
+local function enqueue(queue, operation, pid, token)
+  queue.bytes:encode(operation)
+  local batch = queue.open or open_batch(queue)
+  local place = batch.count + 1
+  batch.count = place
+  batch.pids[place] = pid
+  batch.tokens[place] = token
+  if place == BATCH_COUNT or #queue.bytes >= BATCH_BYTES then close_batch(queue) end
+  return batch, place
+end
+
 --- Queues the operation, and waits for its result or an error.
 local function submit(queue, name, a, b, c, d, e, f, g, request_id, reply)
   if not has_carriers then start_carriers() end
   local o = scratch
   o[1], o[2], o[3], o[4], o[5], o[6], o[7], o[8] = name, a, b, c, d, e, f, g
   o[9], o[10], o[11] = request_id or nil, reply or nil, request_id and core.wall_ms() or nil
-  queue.bytes:encode(o)
-  local batch, token = queue.open or open_batch(queue), await_token()
-  local place = batch.count + 1
-  batch.count, batch.pids[place], batch.tokens[place] = place, self(), token
-  if place == BATCH_COUNT or #queue.bytes >= BATCH_BYTES then close_batch(queue) end
+  local token = await_token()
+  local batch, place = enqueue(queue, o, self(), token)
   while not batch.results do
     if batch.err then return nil, batch.err end
     if queue.late > 0 then core.give_way(true) end -- a stop of this process need not wait for the store
@@ -347,6 +357,16 @@ function M.ask(name, a, b, c, d, e, f, g, h, i)
   end
   if err then error(err, 0) end
   return value
+end
+
+--- Like `ask` for a list of operations, which share their round trips. Their results are ignored.
+---@param list any[][] at least one operation
+function M.ask_all(list)
+  if not has_carriers then start_carriers() end
+  for i = 1, #list - 1 do
+    enqueue(asking, list[i], false, 0)
+  end
+  M.ask(unpack(list[#list])) -- batches are committed in order
 end
 
 --- Like `ask`, but returns nil and the error `store_unavailable` while the store is known not to work. The

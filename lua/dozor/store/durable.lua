@@ -126,10 +126,7 @@ function M.value(layout, state)
   local names, picked = layout.names, layout.picked
   if not names then return pack(state, "state", layout.head) end
   if type(state) ~= "table" then
-    error(
-      ("a state with durable fields must remain a table, but the callback returned a %s"):format(type(state)),
-      0
-    )
+    error(("a state with durable fields must be a table, but init returned a %s"):format(type(state)), 0)
   end
   for i = 1, #names do
     picked[names[i]] = state[names[i]]

@@ -94,6 +94,12 @@ function operations.save(self, key, lease, token, version, value, alarms, alarm_
   return true
 end
 
+function operations.set_reply(self, key, id, reply)
+  local request = self.requests[key] and self.requests[key][id]
+  if request then request.reply = reply end
+  return true
+end
+
 function operations.mark(self, key, lease, token, mark, args, clear_alarms)
   local record = held(self, key, lease, token)
   if not record then return false end
@@ -153,11 +159,11 @@ end
 
 --- Deletes everything at once: a limit would make the result depend on the order of `pairs`, and all
 --- simulated hosts must get the same records from the same operations.
-function operations.prune(self, before_ms)
+function operations.prune(self, age_ms, now_ms)
   local count = 0
   for key, requests in pairs(self.requests) do
     for id, request in pairs(requests) do
-      if request.at < before_ms then
+      if request.at < now_ms - age_ms then
         requests[id], count = nil, count + 1
       end
     end

@@ -14,7 +14,8 @@
 ---                                     false
 ---   save(key, lease, token, version, value, alarms, alarm_at, request_id, reply)
 ---                                     true if lease and token match and the stored version is `version` or
----                                     the one before. client.lua appends the time of the request id
+---                                     the one before. client.lua appends the caller's time
+---   set_reply(key, id, reply)         true. Replaces the reply of a saved request id
 ---   mark(key, lease, token, mark, args, clear_alarms)
 ---                                     true if lease and token match
 ---   release(key, lease, token)        true. If both match, clears the lease, and deletes an empty record
@@ -25,8 +26,11 @@
 ---                                     lease, and are marked "always", or have no mark and an alarm due
 ---   list(after, before)               { key, lease, mark, alarm_at, value, args } of the records between the
 ---                                     two keys; `lease` only if that lease exists
----   prune(before_ms)                  deletes some request ids saved before that time, and some empty
+---   prune(age_ms, now_ms)             deletes some request ids that are older than `age_ms`, and some empty
 ---                                     records that name no existing lease. Returns how many
+---
+--- PostgreSQL measures the age of request ids with the server's clock, and ignores the caller's. The other
+--- engines run on the caller's machine.
 ---
 --- `due` and `list` return the first PAGE records in key order. Every operation can be repeated safely; the
 --- repeat of a successful claim is refused, and its caller looks the record up again.
@@ -51,7 +55,15 @@ M.PAGE = 1000
 M.LOCKED = "locked"
 
 M.READS = { store_id = true, look_up = true, read = true, find_request = true, due = true, list = true }
-M.WRITES = { claim = true, save = true, mark = true, release = true, erase = true, prune = true }
+M.WRITES = {
+  claim = true,
+  save = true,
+  set_reply = true,
+  mark = true,
+  release = true,
+  erase = true,
+  prune = true,
+}
 M.LEASES = { enter = true, renew = true, expire = true, leave = true }
 
 --- True if no operation of the batch changes anything.

@@ -14,7 +14,10 @@ local UNDEFINED_TABLE = "42P01"
 local CONFLICTS = { ["55P03"] = true, ["40P01"] = true, ["40001"] = true } -- lock timeout, deadlock, snapshot
 local CONFLICTS_MS = 2000 -- conflicts that last longer are reported as a failure
 
-local ORDER = { "look_up", "read", "find_request", "save", "mark", "release", "erase", "claim", "insert" }
+local ORDER =
+  { "look_up", "read", "find_request", "save", "set_reply", "mark", "release", "erase", "claim", "insert" }
+local LAZY = { save = true, set_reply = true }
+local ALWAYS_TRUE = { release = true, set_reply = true }
 local NO_RECORD = { token = 0, lease = false, mark = false }
 local TYPES = { bytes = "bytea", integer = "bigint", text = "text", boolean = "boolean" }
 
@@ -67,13 +70,14 @@ local function by_key(a, b)
   return a[2] < b[2]
 end
 
---- Splits operations of one kind into pages with sorted keys. One statement changes a row only once, so a key
---- that is written twice begins a new page.
+--- Splits operations of one kind into pages with sorted keys. One statement changes a row only once, so a
+--- record that is written twice begins a new page.
 local function add_pages(jobs, name, list)
   table.sort(list, by_key)
+  local writes_records = not common.READS[name] and name ~= "set_reply"
   local page
   for i, operation in ipairs(list) do
-    if not page or #page == common.PAGE or not common.READS[name] and operation[2] == list[i - 1][2] then
+    if not page or #page == common.PAGE or writes_records and operation[2] == list[i - 1][2] then
       page = { name = name }
       jobs[#jobs + 1] = page
     end
@@ -90,7 +94,7 @@ local function keyed_transaction(self, name, page)
   end
   if common.READS[name] then return { statement } end
   -- A lost claim would give a record two owners. Only saves may be as lazy as the server is configured.
-  local flushes = name ~= "locked" and (self.flush or name ~= "save")
+  local flushes = name ~= "locked" and (self.flush or not LAZY[name])
   return { { self.settings.write, boolean(flushes) }, statement }
 end
 
@@ -105,7 +109,7 @@ end
 local function take_keyed(page, rows, results)
   local name = page.name
   for _, operation in ipairs(page) do
-    results[operation.place] = name == "release" or name == "look_up" and NO_RECORD
+    results[operation.place] = ALWAYS_TRUE[name] or name == "look_up" and NO_RECORD
   end
   if common.READS[name] then
     for _, row in ipairs(rows) do

@@ -56,6 +56,7 @@ M.FRAGMENTS = {
   TOKEN = "(SELECT token FROM next)",
   LEASE = "(SELECT l.id FROM dozor_lease l WHERE l.id = r.lease)",
   NO_REQUESTS = "NOT EXISTS (SELECT FROM dozor_request q WHERE q.key = r.key OFFSET 0)",
+  NOW_MS = "(SELECT (extract(epoch FROM now()) * 1000)::bigint)",
   TIMELINE = "left(pg_walfile_name(pg_current_wal_lsn()), 8)",
 }
 
@@ -104,11 +105,15 @@ M.KEYED = {
     sql = "WITH saved AS ($SAVE RETURNING position) SELECT $POSITIONS FROM saved",
   },
   save_with_ids = {
-    columns = SAVE_COLUMNS .. " id:bytes reply:bytes at:integer",
-    sql = [[WITH saved AS ($SAVE RETURNING position, n.key, n.id, n.at, n.reply),
-      noted AS (INSERT INTO dozor_request SELECT key, id, at, coalesce(reply, '') FROM saved
+    columns = SAVE_COLUMNS .. " id:bytes reply:bytes",
+    sql = [[WITH saved AS ($SAVE RETURNING position, n.key, n.id, n.reply),
+      noted AS (INSERT INTO dozor_request SELECT key, id, $NOW_MS, coalesce(reply, '') FROM saved
         WHERE id IS NOT NULL ON CONFLICT DO NOTHING)
       SELECT $POSITIONS FROM saved]],
+  },
+  set_reply = {
+    columns = "key:bytes id:bytes reply:bytes",
+    sql = "UPDATE dozor_request q SET reply = n.reply FROM $ARGUMENTS WHERE q.key = n.key AND q.id = n.id",
   },
   mark = {
     columns = "key:bytes lease:integer token:integer mark:text args:bytes clears:boolean",
@@ -155,7 +160,7 @@ M.SINGLE = {
   list = [[SELECT key, $LEASE AS lease, mark, alarm_at, value, args FROM dozor_record r
     WHERE key > $1::bytea AND key < $2::bytea ORDER BY key LIMIT $PAGE]],
   --- A record that was claimed after this snapshot has another token.
-  prune = [[WITH old AS MATERIALIZED (SELECT key, id FROM dozor_request WHERE at < $1::bigint
+  prune = [[WITH old AS MATERIALIZED (SELECT key, id FROM dozor_request WHERE at < $NOW_MS - $1::bigint
       ORDER BY at LIMIT $PAGE FOR UPDATE SKIP LOCKED),
     ids AS (DELETE FROM dozor_request q USING old WHERE q.key = old.key AND q.id = old.id RETURNING 1),
     seen AS MATERIALIZED (SELECT key, token FROM dozor_record r

@@ -96,6 +96,7 @@ local STATEMENTS = {
   save = [[UPDATE dozor_record SET version = ?4, value = ?5, alarms = ?6, alarm_at = ?7
     WHERE $HELD AND version BETWEEN ?4 - 1 AND ?4]],
   add_request = "INSERT INTO dozor_request VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO NOTHING",
+  set_reply = "UPDATE dozor_request SET reply = ?3 WHERE key = ?1 AND id = ?2",
   mark = [[UPDATE dozor_record SET mark = CAST(?4 AS TEXT), args = ?5,
     alarms = iif(?6, NULL, alarms), alarm_at = iif(?6, NULL, alarm_at) WHERE $HELD]],
   delete_empty = "DELETE FROM dozor_record AS r WHERE $HELD AND $IS_BLANK AND $NO_REQUESTS",
@@ -258,6 +259,11 @@ function operations.save(self, o)
   return true
 end
 
+function operations.set_reply(self, o)
+  change(self, "set_reply", o[2], o[3], o[4])
+  return true
+end
+
 function operations.mark(self, o)
   local clears_alarms = o[7] and 1
   return change(self, "mark", o[2], o[3], o[4], o[5], o[6], clears_alarms) == 1
@@ -284,7 +290,7 @@ function operations.due(self, o) return query(self, "due", o[2], o[3]) end
 function operations.list(self, o) return query(self, "list", o[2], o[3]) end
 
 function operations.prune(self, o)
-  local requests = change(self, "prune_requests", o[2])
+  local requests = change(self, "prune_requests", o[3] - o[2])
   return requests + change(self, "prune_records")
 end
 

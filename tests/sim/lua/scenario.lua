@@ -196,7 +196,7 @@ local function check_cluster()
     assert(count(key, {}), "a child does not reply: " .. key)
     assert(not next(call(key, { alarms = true })), "an alarm is lost: " .. key)
   end
-  if not is_graceful then store.ask("prune", 0) end -- a crash leaves empty records, which the scan deletes once a minute
+  if not is_graceful then store.ask("prune", 86400000, 0) end -- a crash leaves empty records, which the scan deletes once a minute
   assert(#store.ask("list", "rooms/ghost", "rooms/ghosu") == 0, "a made-up id has left a record")
 end
 

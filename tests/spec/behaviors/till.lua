@@ -16,6 +16,8 @@ function calls.add(s, n)
   return s.n
 end
 
+function calls.add_silently(s, n) s.n = s.n + n end
+
 function calls.state(s) return s end
 
 function calls.raise() error "bad request" end

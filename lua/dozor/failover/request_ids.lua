@@ -1,0 +1,111 @@
+--- request_ids.lua - calls with a request id. The store keeps a *receipt* for each id: the packed list
+--- { ok, reply or error, digest of the message }. owner.lua saves it in the same statement as the state.
+---
+--- The receipt of a call whose reply is deferred contains an error at first. It is replaced when the reply is
+--- sent.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local identified_calls = require("dozor.runtime.request").identified_calls
+
+local M = {}
+
+local pack = core.pack
+
+local REPLY_NOT_SAVED = {
+  code = "call_failed",
+  message = "a call with this request id was already handled, but its reply was deferred and is not saved",
+}
+
+local FIRST_SWEEP_AT = 64
+
+---@class dozor.failover.IdentifiedCall
+---@field owner dozor.failover.Owner
+---@field id string
+---@field digest integer of the message
+---@field from dozor.From
+---@field receipt? string set by the first reply
+---@field is_error? boolean that reply is an error
+local Call = {}
+Call.__index = Call
+
+---@class dozor.failover.Deferred an owner's calls whose handlers have returned without a reply
+---@field calls table<dozor.failover.IdentifiedCall, true>
+---@field count integer
+---@field sweep_at integer the count at which the calls of callers that have left are removed
+
+--- Records the first reply to the call. Raises `bad_message` for a value that cannot be sent.
+---@param ok boolean
+---@param value any the reply, or the error
+function Call:on_reply(ok, value)
+  self.receipt = pack({ ok, value, self.digest }, "reply")
+  self.is_error = not ok
+  identified_calls[self.from] = nil
+  local owner = self.owner
+  local deferred = owner.deferred
+  if not deferred or not deferred.calls[self] then return end
+  deferred.calls[self] = nil
+  deferred.count = deferred.count - 1
+  owner.late_receipts = owner.late_receipts or {}
+  table.insert(owner.late_receipts, { "set_reply", owner.key, self.id, self.receipt })
+end
+
+local function sweep(deferred)
+  for call in pairs(deferred.calls) do
+    if not core.awaits(call.from) then
+      deferred.calls[call] = nil
+      deferred.count = deferred.count - 1
+    end
+  end
+  deferred.sweep_at = math.max(2 * deferred.count, FIRST_SWEEP_AT)
+end
+
+--- Notes that the handler has returned without a reply, and returns the receipt to save until there is one.
+---@return string
+function Call:defer()
+  local deferred = self.owner.deferred or { calls = {}, count = 0, sweep_at = FIRST_SWEEP_AT }
+  self.owner.deferred = deferred
+  if deferred.count >= deferred.sweep_at then sweep(deferred) end
+  deferred.calls[self] = true
+  deferred.count = deferred.count + 1
+  return pack { false, REPLY_NOT_SAVED, self.digest }
+end
+
+--- Returns the outcome that a repeated call gets: true and the reply, or false and an error.
+local function replay(receipt, digest, key, id)
+  local ok, value, saved_digest = unpack(core.unpack(receipt), 1, 3)
+  if saved_digest and saved_digest ~= digest then -- version 0.1.0 saved no digest
+    local text = "the request id %q was already used for a different message to %s"
+    return false, { code = "id_conflict", message = text:format(id, key), id = id }
+  end
+  if ok then return true, value end
+  return false, value or REPLY_NOT_SAVED
+end
+
+--- Looks the id up, and waits for the store. Returns the call if its handler must run. Otherwise returns nil
+--- and the outcome: true and the saved reply, or false and an error.
+---@param owner dozor.failover.Owner
+---@param id string
+---@param message any
+---@param from dozor.From
+---@return dozor.failover.IdentifiedCall?
+---@return boolean? ok
+---@return any value
+function M.begin(owner, id, message, from)
+  local digest = core.digest(message)
+  local receipt = owner.key and client.ask("find_request", owner.key, id)
+  if receipt then return nil, replay(receipt, digest, owner.key, id) end
+  local call = { owner = owner, id = id, digest = digest, from = from, receipt = nil, is_error = nil }
+  identified_calls[from] = setmetatable(call, Call)
+  return call
+end
+
+--- Saves the replies that the owner has sent to its deferred calls, and waits for the store.
+---@param owner dozor.failover.Owner
+function M.save_late_receipts(owner)
+  local operations = owner.late_receipts
+  owner.late_receipts = nil
+  if owner.key then client.ask_all(operations) end
+end
+
+return M

@@ -1,0 +1,56 @@
+#include "term/digest.h"
+
+#include "sample.h"
+
+#define DIGEST(text) digest_of((const uint8_t *)(text), sizeof(text) - 1)
+
+static void the_order_of_keys_does_not_matter(void **state)
+{
+    (void)state;
+    assert_true(DIGEST("\x82\xa1x\x01\xa1y\x82\x01\xc3\x05\xc2") ==
+                DIGEST("\x82\xa1y\x82\x05\xc2\x01\xc3\xa1x\x01"));
+    assert_true(DIGEST("\x92\x07\x08") == DIGEST("\x82\x02\x08\x01\x07"));
+}
+
+static void different_values_have_different_digests(void **state)
+{
+    (void)state;
+    const uint64_t digests[] = {
+        DIGEST("\xc0"),
+        DIGEST("\xc2"),
+        DIGEST("\xc3"),
+        DIGEST("\x00"),
+        DIGEST("\x01"),
+        DIGEST("\xa0"),
+        DIGEST("\xa1\x01"),
+        DIGEST("\x90"),
+        DIGEST("\x91\x90"),
+        DIGEST("\x92\x01\x02"),
+        DIGEST("\x92\x02\x01"),
+        DIGEST("\x82\xa1x\x01\xa1y\x02"),
+        DIGEST("\x82\xa1x\x02\xa1y\x01"),
+        DIGEST("\x81\xa1x\xa1y"),
+        DIGEST("\x81\xa1y\xa1x"),
+        DIGEST("\xcb\x3f\xe0\0\0\0\0\0\0"),
+    };
+    for (size_t i = 0; i < sizeof digests / sizeof digests[0]; i++)
+        for (size_t k = 0; k < i; k++)
+            assert_true(digests[i] != digests[k]);
+}
+
+/* Stores contain digests, so a change of the algorithm would turn repeated calls into id_conflict. */
+static void the_digest_of_a_value_never_changes(void **state)
+{
+    (void)state;
+    assert_int_equal(DIGEST("\x82\xa3pay\x05\xa2to\x91\xc3"), UINT64_C(0xf32f89357bd851e3));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_order_of_keys_does_not_matter),
+        cmocka_unit_test(different_values_have_different_digests),
+        cmocka_unit_test(the_digest_of_a_value_never_changes),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -159,6 +159,12 @@ static inline bool nodes_is_self(const struct nodes *n, uint32_t number)
            number == atomic_load_explicit(&((struct nodes *)(uintptr_t)n)->self, memory_order_relaxed) ||
            nodes_resolve(n, number) == 0;
 }
+/* True while this host has a node id of its own, instead of the id of a host without a cluster. */
+static inline bool nodes_self_is_named(const struct nodes *n)
+{
+    /* relaxed: the answer may be outdated at once. */
+    return atomic_load_explicit(&((struct nodes *)(uintptr_t)n)->self, memory_order_relaxed) != 0;
+}
 /* Returns this host's node id, which is "local@127.0.0.1:0" without a cluster. */
 const char *nodes_self_id(const struct nodes *n);
 

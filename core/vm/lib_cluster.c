@@ -15,6 +15,13 @@ static int node(lua_State *L)
     return 1;
 }
 
+/* is_clustered() -> whether this host has joined a cluster, and so has a node id of its own. */
+static int is_clustered(lua_State *L)
+{
+    lua_pushboolean(L, nodes_self_is_named(&vm_rt(L)->nodes));
+    return 1;
+}
+
 /* global_whereis(name) -> pid or nil, as far as this node knows. */
 static int global_whereis(lua_State *L)
 {
@@ -65,6 +72,7 @@ static int mark_global(lua_State *L)
 
 const luaL_Reg lib_cluster[] = {
     {"node", node},
+    {"is_clustered", is_clustered},
     {"global_whereis", global_whereis},
     {"mark_global", mark_global},
     {NULL, NULL},

@@ -96,11 +96,7 @@ local function key_of(name, is_unit)
   if key:find "/child_%d+$" then
     invalid(name, "id", "the child must have an explicit id; start it with supervisor.ensure_child")
   end
-  if
-    not client.shared()
-    and not core.node():find "^local@"
-    and not stays_here(core.own_info().supervisor, key)
-  then
+  if core.is_clustered() and not client.shared() and not stays_here(core.own_info().supervisor, key) then
     local text = "the child could start on %s without its saved state. Configure a shared store "
       .. "(postgresql://...), or pin the child with node_selector = { node = ... }"
     invalid(name, "store", text:format(core.node()))

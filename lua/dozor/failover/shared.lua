@@ -30,7 +30,7 @@ local function is_independent(spec)
 end
 
 local function kind_of(spec)
-  if not client.shared() and not core.node():find "^local@" then return "named_tree" end
+  if core.is_clustered() and not client.shared() then return "named_tree" end
   return is_independent(spec) and (spec.auto_shutdown or "never") == "never" and "units" or "tree"
 end
 
@@ -96,7 +96,7 @@ end
 ---@return dozor.failover.Shared?
 function M.find(name)
   if type(name) ~= "string" or name:byte() == 60 then return nil end
-  if not keeper.runs() and core.node():find "^local@" then return nil end
+  if not keeper.runs() and not core.is_clustered() then return nil end
   local shared = keeper.ask("describe", name)
   if shared then shared.name = name end
   return shared

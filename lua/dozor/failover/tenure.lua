@@ -132,9 +132,10 @@ local function wait_for(text)
   log.warn("this node cannot acquire a lease yet", { cause = text })
 end
 
+--- A host outside any cluster has the incarnation 0, and cannot be dialled.
 local function dial(holder)
   local id, incarnation = holder:match "^(%S+) (%d+)"
-  if id and not id:find "^local@" then
+  if id and tonumber(incarnation) > 0 then
     request.ask(core.system(), request.CLUSTER_DIAL, { id = id, incarnation = tonumber(incarnation) })
   end
 end

@@ -121,7 +121,7 @@ end
 --- Opens the store at the host's start, so that a failure is reported at once; but later if the name of its
 --- file is not settled or another node has yet to make it.
 function M.open_for_host()
-  local exists, is_settled = M.may_exist(), M.shared() or not core.node():find "^local@"
+  local exists, is_settled = M.may_exist(), M.shared() or core.is_clustered()
   if exists and (is_settled or core.store and not is_usable(core.store)) then return M.open() end
 end
 

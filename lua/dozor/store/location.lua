@@ -41,8 +41,8 @@ function M.directory() return core.store or (core.script_dir or ".") .. "/dozor-
 local function script_name() return ((arg and arg[0] or "dozor"):match "[^/]*$":gsub("%.lua$", "")) end
 
 local function file_name()
-  local node = core.node()
-  return node:find "^local@" and script_name() or node:match "^[^@]+"
+  if not core.is_clustered() then return script_name() end
+  return core.node():match "^[^@]+"
 end
 
 --- One file for each node; without a cluster it is named after the script. A script may join a cluster or

@@ -31,8 +31,8 @@ enum msg_kind {
 
     /* The following kinds are handled on the thread of the process instead of being queued directly. */
 
-    /* ref: the ref of the request; data: the value, or an error table with MSG_FAILED; code: 0 or
-     * REPLY_CHILD */
+    /* ref: the ref of the request; data: the value, or an error table with MSG_FAILED; code: 0 or one
+     * of the REPLY_ constants below */
     MSG_REPLY,
     /* ref: the monitor; from: the process that exited; data: reason. Queued in the mailbox unchanged if the
      * monitor is still active; the recipient sees it as { type="down", ref=, pid=, reason= }. */
@@ -110,6 +110,10 @@ enum owner_code {
  * relay (relay.h). If the spawner has exited or given up before it receives the reply, the new process is
  * terminated. */
 #define REPLY_CHILD 2u
+
+/* The `code` of a failed REPLY that the callee's own code has sent with reply_error. The call was handled,
+ * whatever the error says. */
+#define REPLY_REFUSAL 3u
 
 /* How a process exited, as reported to its supervisor. */
 enum exit_how {

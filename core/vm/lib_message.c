@@ -394,8 +394,10 @@ static int send_reply(lua_State *L, bool failed)
     m->to = from.owner;
     m->from = self->pid;
     m->ref = from.num;
-    if (failed)
+    if (failed) {
         m->flags |= MSG_FAILED;
+        m->code = REPLY_REFUSAL;
+    }
     if (vm->running && vm->running->withholds)
         return withheld_add(L, vm->running, &m, NULL);
     msg_free(calls_remove(&self->calls, from.owner, from.num));

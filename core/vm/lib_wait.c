@@ -92,11 +92,14 @@ static int refused(lua_State *L)
                     "or a callback");
 }
 
-/* Raises the error table in the bytes (a failed REPLY's data), about the `dest` at that index if it is not 0. */
-static int raise_term(lua_State *L, const uint8_t *data, size_t len, int dest)
+/* The registry entry for the last error that a callee has sent with reply_error. */
+static const char last_refusal[] = "dozor.last_refusal";
+
+/* Raises the error in a failed REPLY, about the `dest` at that index if it is not 0. */
+static int raise_reply(lua_State *L, const struct msg *m, int dest)
 {
     luaL_checkstack(L, 8, "error");
-    decode_value(L, data, len, 0);
+    decode_value(L, m->data, m->len, 0);
     if (lua_istable(L, -1)) {
         if (dest) {
             lua_pushvalue(L, dest);
@@ -104,7 +107,21 @@ static int raise_term(lua_State *L, const uint8_t *data, size_t len, int dest)
         }
         error_complete(L);
     }
+    if (m->code == REPLY_REFUSAL) {
+        lua_pushvalue(L, -1);
+        lua_setfield(L, LUA_REGISTRYINDEX, last_refusal);
+    }
     return lua_error(L);
+}
+
+/* is_refusal(err) -> whether the callee sent this error with reply_error, as opposed to the core. Ask before
+ * the next wait. */
+static int is_refusal(lua_State *L)
+{
+    lua_settop(L, 1);
+    lua_getfield(L, LUA_REGISTRYINDEX, last_refusal);
+    lua_pushboolean(L, lua_rawequal(L, 1, 2));
+    return 1;
 }
 
 /* The answer, kept in co->held while it is decoded (decoding may raise). */
@@ -121,7 +138,7 @@ static int take_reply(lua_State *L, struct vm *vm, struct co *co, struct proc *p
     msg_free(co->held);
     co->held = m;
     if (m->flags & MSG_FAILED)
-        return raise_term(L, m->data, m->len, dest);
+        return raise_reply(L, m, dest);
     decode_message(L, vm, m->data, m->len);
     co->held = NULL;
     thread_free_message(vm->thread, m);
@@ -542,6 +559,7 @@ static int await_wake(lua_State *L)
 
 const luaL_Reg lib_wait[] = {
     {"result", wait_result},
+    {"is_refusal", is_refusal},
     {"refuse_wait", refuse_wait},
     {"take", take},
     {"result_sender", result_sender},

@@ -155,6 +155,32 @@ it("a call with retry is sent again whenever its child is fenced, even after its
   dozor.supervisor.stop(name)
 end)
 
+it("an error that a handler forwards reaches the caller unchanged, and the call is not sent again", function()
+  with("till", function(address)
+    local errors = {
+      { code = "noproc", message = "no mailer" },
+      { code = "timeout", message = "the mailer is slow" },
+      { code = "noconnection", message = "the mailer's node is lost" },
+      { code = "call_failed", message = "the mailer was killed", reason = "killed" },
+    }
+    for i, err in ipairs(errors) do
+      local fresh = address("fresh " .. i)
+      for _, options in ipairs { 1000, 1000, { retry = true } } do
+        equal(raises(err.code, dozor.call, fresh, { "fail_with", err }, options).message, err.message)
+      end
+      equal(dozor.call(fresh, { "add", 0 }), 3)
+    end
+  end)
+end)
+
+it("an init that takes too long fails the call with child_start_failed, not with the caller's timeout", function()
+  local slow = { behavior = server { init = function() dozor.sleep(60000) end }, start_timeout = 20 }
+  local name = S.ensure { name = "slow_starts", child_template = slow }
+  local err = raises("child_start_failed", dozor.call, dozor.address(name, "a"), 1, 60000)
+  contains(err.message, "start_timeout")
+  S.stop(name)
+end)
+
 it("a call whose handler raised is not sent again", function()
   with("till", function(address, name)
     raises("call_failed", dozor.call, address "a", { "raise" }, { retry = true })

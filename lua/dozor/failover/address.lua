@@ -37,8 +37,11 @@ end
 --- from killing all of them. No call causes the loss of a lease, so `fenced` is not counted.
 local function after_failure(err, address, timeout_ms, repeats)
   if type(err) ~= "table" then error(err, 0) end
-  local has_come_back = err.code == "noproc" and not err.supervisor_id
-  if has_come_back then return repeats end
+  if core.is_refusal(err) then -- from the handler or the router, so its code says nothing about this call
+    err.dest = address
+    error(err, 0)
+  end
+  if err.code == "noproc" then return repeats end -- no process has begun to handle it
   if err.code == "timeout" then fail_timeout(address, timeout_ms) end
   local is_lost = err.code == "noconnection"
   local is_interrupted = is_lost or err.code == "call_failed" and INTERRUPTED[err.reason or false]

@@ -187,7 +187,7 @@ end
 ---@return any
 function M.ask(peer, operation, argument)
   local ok, reply = pcall(call, peer.pid, { operation, argument })
-  if not ok and (reply.is_reply or not LOST[reply.code]) then error(reply, 0) end
+  if not ok and (core.is_refusal(reply) or not LOST[reply.code]) then error(reply, 0) end
   if ok then return reply end
 end
 

@@ -239,7 +239,6 @@ local function on_failure(route, err)
   end
   if held then report_drop(route.address, held.last - held.first + 1, err) end
   err = type(err) == "table" and err or { code = "error", message = tostring(err) }
-  err.is_reply = nil
   for _, caller in ipairs(callers or {}) do
     core.reply_error(caller.from, err)
   end

@@ -329,7 +329,6 @@ local function serve(operation, argument, from)
     process.reply(from, result)
   elseif from then
     result = type(result) == "table" and result or { code = "error", message = tostring(result) }
-    result.is_reply = true
     core.reply_error(from, result)
   elseif not ok then
     log.error("a failover operation failed", { cause = tostring(result) })

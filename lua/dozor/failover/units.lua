@@ -355,6 +355,9 @@ local function run_in_part(unit, want, with)
   local cause = declining_cause(reply)
   if cause then return { declined = true, cause = cause, load_error = cause.path and reply } end
   if unit.is_gone or unit.lease ~= me.lease or me.shares[unit.name] ~= unit.share then return {} end
+  if reply.code == "timeout" then
+    M.fail(want, "child_start_failed", "failed to start: init did not return within start_timeout", reply)
+  end
   error(reply, 0)
 end
 

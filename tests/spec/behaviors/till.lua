@@ -28,6 +28,11 @@ function calls.refuse(s, n, from)
   return dozor.NOREPLY
 end
 
+function calls.fail_with(s, err, from)
+  s.n = s.n + 1
+  return dozor.reply_error(from, err)
+end
+
 function calls.reply_early(s, n, from)
   s.n = s.n + n
   dozor.reply(from, s.n)

@@ -450,7 +450,7 @@ bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, c
     c->args = s->args; /* inside the message, which stays pending until the process has started */
     c->args_len = s->args_len;
     c->global = s->global_name;
-    spawn_set_role(&c->proc, msg);
+    spawn_set_role(t->rt, &c->proc, msg);
     process_init(t, &c->proc, &c_kind, slot, msg->to, msg);
     int err = spawn_apply(t, &c->proc, s, from, &owner);
     if (err == ERR_NAMETAKEN)

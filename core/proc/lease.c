@@ -48,3 +48,10 @@ void lease_set(struct thread *t, uint64_t until_ns)
     for (uint32_t i = THREAD_WORKER; i < rt_thread_count(rt); i++)
         thread_post_must(t, i, resume_all, NULL);
 }
+
+void lease_fence(struct thread *t)
+{
+    lease_set(t, 0);
+    /* seq_cst: pairs with the load in lease_generation. */
+    atomic_fetch_add_explicit(&t->rt->lease_generation, 1, memory_order_seq_cst);
+}

@@ -1,6 +1,6 @@
 /* lease.h - pauses guarded processes while the host's lease is not valid.
- * Owns:    rt.lease_until_ns, and each thread's list of paused processes.
- * Threads: lease_set runs on any thread; the other functions run on the thread of the process.
+ * Owns:    rt.lease_until_ns, rt.lease_generation, and each thread's list of paused processes.
+ * Threads: lease_set and lease_fence run on any thread; the other functions run on the thread of the process.
  * Fails:   never.
  *
  * Three kinds of process are guarded (ROLE_GUARDED): durable processes, units, and processes supervised by a
@@ -8,7 +8,10 @@
  * lease_allows is called just before a guarded process starts or resumes running, when its message or reply
  * has already arrived. So if a node freezes and another node takes the process over, the old copy never
  * handles a message sent after the takeover. A paused process can still be stopped, and its `terminate`
- * callback always runs. */
+ * callback always runs.
+ *
+ * A lease that has lapsed may be renewed, and its processes then resume. A lease that is lost ends its
+ * generation: its processes never resume, so the node can take a new lease while they are still exiting. */
 #ifndef PROC_LEASE_H
 #define PROC_LEASE_H
 
@@ -16,10 +19,23 @@
 
 bool lease_is_valid(const struct rt *rt);
 
+static inline uint8_t lease_generation(const struct rt *rt)
+{
+    /* seq_cst: pairs with the increment in lease_fence. */
+    return atomic_load_explicit(&rt->lease_generation, memory_order_seq_cst);
+}
+/* True if the process is guarded by a lease that the node has lost. */
+static inline bool lease_is_lost(const struct rt *rt, const struct proc *p)
+{
+    return (p->role & ROLE_GUARDED) && p->lease_generation != lease_generation(rt);
+}
+
 /* True if the lease allows the process to start or resume running now. */
 static inline bool lease_allows(const struct rt *rt, const struct proc *p)
 {
-    return __builtin_expect(!(p->role & ROLE_GUARDED), 1) || (p->flags & PROC_EXITING) || lease_is_valid(rt);
+    if (__builtin_expect(!(p->role & ROLE_GUARDED), 1) || (p->flags & PROC_EXITING))
+        return true;
+    return lease_is_valid(rt) && !lease_is_lost(rt, p); /* in this order, because a new lease follows the fence */
 }
 
 /* Pauses a running process after lease_allows has returned false for it. The process becomes ready again when
@@ -31,5 +47,7 @@ void lease_resume(struct thread *t, struct proc *p);
 /* Sets the time at which the lease expires, on the env_boot_ns clock. 0 means that there is no lease, and
  * TIME_FOREVER means that the lease never expires. */
 void lease_set(struct thread *t, uint64_t until_ns);
+/* Reports that the lease is lost, and begins the next generation. The caller must stop the guarded processes. */
+void lease_fence(struct thread *t);
 
 #endif

@@ -129,8 +129,9 @@ struct proc {
     void *kind_data;
     void *kind_state;
     uint32_t kind_index;
-    uint8_t exit_how; /* enum exit_how */
-    uint16_t attempt; /* the attempt number from struct spawn, capped at UINT16_MAX */
+    uint8_t exit_how;         /* enum exit_how */
+    uint8_t lease_generation; /* with ROLE_GUARDED: the only lease under which the process may run */
+    uint16_t attempt;         /* the attempt number from struct spawn, capped at UINT16_MAX */
 };
 
 /* True if the running process must exit instead of starting to wait, because a STOP is in its mailbox. */

@@ -4,6 +4,7 @@
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/lease.h"
 #include "proc/links.h"
 #include "proc/delay.h"
 #include "proc/dependent.h"
@@ -241,7 +242,8 @@ static void on_stop(struct thread *t, struct proc *p, struct msg *m)
     }
     bool started = p->flags & PROC_STARTED;
     bool unborn = !started && p->state == PROC_READY && !p->wait;
-    bool waits = p->state == PROC_WAITING && (plain || !started || (p->flags & PROC_GIVES_WAY));
+    bool gives_way = plain || !started || (p->flags & PROC_GIVES_WAY) || lease_is_lost(t->rt, p);
+    bool waits = p->state == PROC_WAITING && gives_way;
     if (unborn || waits || (p->flags & PROC_EXITING) || (p->role & ROLE_PAUSED)) {
         process_stop(t, p, m);
         return;

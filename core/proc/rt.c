@@ -13,6 +13,8 @@ static const char *const reason_names[REASON_COUNT] = {
     [REASON_NOCONNECTION] = "noconnection",
     [REASON_NODE_DOWN] = "node_down",
     [REASON_SUPERSEDED] = "superseded",
+    [REASON_FENCED] = "fenced",
+    [REASON_IDLE] = "idle",
     [REASON_RUNAWAY] = "runaway",
     [REASON_WORKER_STUCK] = "worker_stuck",
     [REASON_OUT_OF_MEMORY] = "out_of_memory",
@@ -35,6 +37,7 @@ int rt_init(struct rt *rt, const struct env *env, const struct log *log)
     rt->log = log;
     atomic_init(&rt->next_ref, 1);
     atomic_init(&rt->lease_until_ns, TIME_FOREVER);
+    atomic_init(&rt->lease_generation, 0);
     pthread_mutex_init(&rt->system_processes_lock, NULL);
     map_init(&rt->system_processes);
     table_init(&rt->table);

@@ -40,6 +40,8 @@ enum reason {
     REASON_NOCONNECTION,
     REASON_NODE_DOWN,
     REASON_SUPERSEDED,
+    REASON_FENCED,
+    REASON_IDLE,
     REASON_RUNAWAY,
     REASON_WORKER_STUCK,
     REASON_OUT_OF_MEMORY,
@@ -147,7 +149,8 @@ struct rt {
      * ordering, and emitters read it with acquire ordering. */
     _Atomic uint32_t event_listeners;
     _Atomic uint64_t next_ref;       /* the next ref number; ref numbers are unique within this host */
-    _Atomic uint64_t lease_until_ns; /* see lease.h */
+    _Atomic uint64_t lease_until_ns;  /* see lease.h */
+    _Atomic uint8_t lease_generation; /* see lease.h */
     atomic_bool is_stopping;         /* the host's graceful shutdown has begun */
     atomic_bool
         /* A system call made by user code is still running in libuv's thread pool, and the host's shutdown is

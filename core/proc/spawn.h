@@ -6,6 +6,7 @@
 #ifndef PROC_SPAWN_H
 #define PROC_SPAWN_H
 
+#include "proc/lease.h"
 #include "proc/message.h"
 #include "proc/proc.h"
 
@@ -92,9 +93,12 @@ int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s
 int spawn_send(struct thread *t, uint32_t thread, struct msg **take, struct pid *pid);
 
 /* Sets the role that the SPAWN requests. Call it before the new process first runs. */
-static inline void spawn_set_role(struct proc *p, const struct msg *spawn)
+static inline void spawn_set_role(const struct rt *rt, struct proc *p, const struct msg *spawn)
 {
-    p->role = spawn->code & SPAWN_GUARDED ? ROLE_GUARDED : 0;
+    if (!(spawn->code & SPAWN_GUARDED))
+        return;
+    p->role = ROLE_GUARDED;
+    p->lease_generation = lease_generation(rt);
 }
 /* Records the process's parent in its slot of the process table. */
 void spawn_note_parent(const struct rt *rt, struct slot *slot, struct pid parent);

@@ -83,10 +83,26 @@ static int mark_durable(lua_State *L)
     return 0;
 }
 
-/* guard(): from now on this process runs only while the host's lease is valid. */
+/* guard(generation): from now on this process runs only while the lease of that generation is valid. */
 static int guard(lua_State *L)
 {
-    vm_self(L)->role |= ROLE_GUARDED;
+    struct proc *p = vm_self(L);
+    p->lease_generation = (uint8_t)luaL_checkint(L, 1);
+    p->role |= ROLE_GUARDED;
+    return 0;
+}
+
+/* lease_generation() -> the number that `guard` takes for the current lease */
+static int current_generation(lua_State *L)
+{
+    lua_pushinteger(L, lease_generation(vm_rt(L)));
+    return 1;
+}
+
+/* fence(): the lease is lost, so the processes that it guards never run again. */
+static int fence(lua_State *L)
+{
+    lease_fence(vm_thread(L));
     return 0;
 }
 
@@ -135,6 +151,8 @@ static int random_id(lua_State *L)
 }
 
 const luaL_Reg lib_durable[] = {{"guard", guard},
+                                {"lease_generation", current_generation},
+                                {"fence", fence},
                                 {"is_guarded", is_guarded},
                                 {"boot_ms", boot_ms},
                                 {"set_lease", set_lease},

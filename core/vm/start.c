@@ -607,7 +607,7 @@ void vm_spawn(struct thread *t, struct slot *slot, struct msg *msg)
     }
     const struct spawn *held = spawn_held(msg);
     memset(p, 0, sizeof *p);
-    spawn_set_role(p, msg);
+    spawn_set_role(t->rt, p, msg);
     process_init(t, p, &vm_kind, slot, msg->to, msg);
     if (held)
         resolve_early(vm, p, held);

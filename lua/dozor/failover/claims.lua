@@ -155,9 +155,13 @@ end
 ---@return dozor.failover.Grant
 function M.grant(claim)
   local entry, ok, record = hold(claim.key, claim.pid)
+  if ok then
+    record.lease = entry.lease
+    record.token = entry.token
+    record.generation = core.lease_generation()
+  end
   process.cast(me.pid, { "watch_owner", claim.key })
   if not ok then error(record, 0) end
-  record.lease, record.token = entry.lease, entry.token
   return record
 end
 
@@ -192,15 +196,17 @@ function M.on_down(ref)
   return true
 end
 
---- Ends every durable process that holds a record, and waits for that.
+--- Stops every durable process that holds a record. Does not wait. An entry stays until its process has ended.
 function M.fence()
   local pids = {}
   for key, entry in pairs(held) do
     if entry.pid ~= me.pid then pids[#pids + 1] = entry.pid end
-    remove(key, entry)
+    if not entry.is_watched then remove(key, entry) end
   end
   table.sort(pids)
-  tasks.each(pids, function(pid) process.stop(pid, "fenced", STOP_MS) end)
+  for _, pid in ipairs(pids) do
+    tasks.start(process.stop, pid, "fenced", STOP_MS)
+  end
 end
 
 --- Whether a durable process on this node still holds a record.

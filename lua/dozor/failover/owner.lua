@@ -233,7 +233,7 @@ local function claim(self)
   core.give_way(false)
   if not ok and (grant.code == "fenced" or grant.code == "superseded") then core.exit(grant.code) end
   if not ok then give_up(self, grant) end
-  core.guard()
+  if not self.is_unit then core.guard(grant.generation) end -- a unit is guarded from its start
   self.lease, self.token, self.version, self.grant = grant.lease, grant.token, grant.version, grant
 end
 

@@ -115,6 +115,7 @@ immediate.watch_owner, immediate.watch_part = claims.watch, shares.watch
 ---@field version integer
 ---@field value string|false
 ---@field alarms string|false
+---@field generation? integer of the lease, for `core.guard`; a unit's grant has none
 ---@field idle_ms? number the unit sleeps after so long without a message
 
 --- Gives a unit's process its record, by the unit's key.
@@ -305,7 +306,8 @@ end
 -- ------------------------------------------------------------------------------------------------ process --
 
 function tenure.hooks.fence()
-  tasks.each({ units.fence, claims.fence }, function(fence) fence() end)
+  units.fence()
+  claims.fence()
 end
 
 function tenure.hooks.ended(lease, node)

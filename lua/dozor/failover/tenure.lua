@@ -20,11 +20,11 @@ local me = peers.me
 local state = lease.new()
 local due = {} -- a condition: renew now
 local watch_until = 0
-local is_started, is_fencing, is_retired = false, false, false
+local is_started, is_retired = false, false
 local foreign_node -- one that has used the cluster's store, if that is not this node's
 local obstacle -- { text, since, is_logged }: why this node has no lease
 
---- Set by service.lua. `fence()` ends all owners and waits for that. `ended(id, node)` reports another
+--- Set by service.lua. `fence()` begins to stop all owners. `ended(id, node)` reports another
 --- node's lease.
 M.hooks = {}
 
@@ -53,20 +53,18 @@ local function publish()
   peers.announce()
 end
 
---- Ends all owners. The renewal loop then ends the lease and takes a new one.
+--- Stops all owners. They can never run again, so the renewal loop ends the lease and takes a new one without
+--- waiting for them.
 local function give_up(reason)
   log.warn(
     "this node has lost its lease; stopping its durable processes and shared children",
     { cause = reason }
   )
-  is_fencing = true
+  core.fence()
   lease.dropped(state)
+  M.hooks.fence()
   publish()
-  tasks.start(function()
-    M.hooks.fence()
-    is_fencing = false
-    tasks.wake(due)
-  end)
+  tasks.wake(due)
 end
 
 local function report_ended(row)
@@ -196,9 +194,9 @@ local function renew()
   for _, row in ipairs(decision.unreachable) do
     local is_own = row.holder == me.holder or row.holder == me.former_holder
     if not is_own and row.still_ms == 0 then dial(row.holder) end
-    if is_own and not is_fencing then expire(row) end
+    if is_own then expire(row) end
   end
-  return not state.id and not is_fencing and not is_retired and try_to_enter(decision.unreachable)
+  return not state.id and not is_retired and try_to_enter(decision.unreachable)
 end
 
 local function pause_ms(began)

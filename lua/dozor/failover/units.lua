@@ -264,13 +264,17 @@ function M.stop(unit, reason)
   return has_record(unit) and unit.token or nil
 end
 
---- Ends every unit that has a record, without touching the store, and waits for that.
+local function end_fenced(unit)
+  if unit.is_placed and not unit.has_ended then terminate(unit, "fenced") end
+  remove(unit)
+end
+
+--- Stops every unit that has a record, without touching the store. Does not wait. A unit stays in the table
+--- until its process has ended, so that it is not started twice on this node.
 function M.fence()
-  tasks.each(M.list(), function(unit)
-    if unit.share.kind == "named_tree" then return end
-    if unit.is_placed and not unit.has_ended then terminate(unit, "fenced") end
-    remove(unit)
-  end)
+  for _, unit in ipairs(M.list()) do
+    if unit.share.kind ~= "named_tree" then tasks.start(end_fenced, unit) end
+  end
 end
 
 -- ----------------------------------------------------------------------------------------------- starting --
@@ -411,7 +415,8 @@ local function keep_on(unit, want)
 end
 
 local function route_to(unit)
-  local worker = not unit.is_gone and unit.pid and core.worker_of(unit.pid)
+  local is_fenced = unit.token and unit.lease ~= me.lease
+  local worker = not unit.is_gone and not is_fenced and unit.pid and core.worker_of(unit.pid)
   return worker and { pid = unit.pid, worker = worker, lease = unit.token and unit.lease }
 end
 

@@ -69,12 +69,29 @@ static void a_paused_process_stops_without_handling_its_messages(void **state)
     rig_fini(&rig);
 }
 
+static void a_new_lease_does_not_resume_the_processes_of_a_lost_one(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig);
+    struct actor *a = paused_actor(&rig), *b = rig_actor(&rig, 1, 'b');
+    lease_fence(&rig.threads[2]);
+    b->proc.role |= ROLE_GUARDED;
+    b->proc.lease_generation = lease_generation(&rig.rt);
+    lease_set(&rig.threads[2], rig.now_ns + RIG_MS);
+    assert_false(lease_allows(&rig.rt, &a->proc));
+    assert_true(lease_allows(&rig.rt, &b->proc));
+    rig_turn(&rig);
+    rig_fini(&rig);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(lease_is_valid_until_its_deadline_and_affects_only_guarded_processes),
         cmocka_unit_test(a_renewal_resumes_paused_processes_unless_it_comes_too_late),
         cmocka_unit_test(a_paused_process_stops_without_handling_its_messages),
+        cmocka_unit_test(a_new_lease_does_not_resume_the_processes_of_a_lost_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

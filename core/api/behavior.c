@@ -353,8 +353,8 @@ static void log_crash(struct thread *t, struct c_process *c)
     struct proc *p = &c->proc;
     char pid[PID_TEXT_MAX], parent[PID_TEXT_MAX], attempt[12];
     char reason[512];
-    bool moves =
-        reason_is(p->exit->data, p->exit->len, "idle") || reason_is(p->exit->data, p->exit->len, "fenced");
+    enum exit_how how = process_exit_how(t->rt, p);
+    bool moves = how == EXIT_IDLE || how == EXIT_FENCED;
     if (!(p->flags & PROC_STARTED) || (p->flags & PROC_NO_TERMINATE) || moves ||
         strategy_reason_is_normal(p->exit->data, p->exit->len) || !admit_crash(t, c->instance.behavior))
         return;

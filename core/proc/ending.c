@@ -28,16 +28,21 @@ void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, u
     lease_resume(t, p);
 }
 
-/* Answers a question that was never handled: {code=, message=, reason=<the exit reason>}. */
+/* Fails a request with {code=, message=, reason=<the exit reason>}. The field `interrupted` is added if the
+ * process did nothing to cause its exit. */
 static void fail_with_reason(struct thread *t, struct proc *p, struct msg *question, int err)
 {
     struct buf buf;
     struct build b;
     buf_init(&buf);
     build_init(&b, &buf);
-    build_map(&b, 3);
+    bool is_interrupted = p->exit_how == EXIT_FENCED || p->exit == t->rt->reasons[REASON_SUPERSEDED] ||
+                          (p->exit_how == EXIT_SUPERSEDED && (p->flags & PROC_SYSTEM));
+    build_map(&b, is_interrupted ? 4 : 3);
     build_kstring(&b, "code", err_name(err));
     build_kstring(&b, "message", err_text(err));
+    if (is_interrupted)
+        build_kstring(&b, "interrupted", p->exit_how == EXIT_FENCED ? "fenced" : "superseded");
     build_kraw(&b, "reason", p->exit->data, p->exit->len);
     if (build_done(&b) == 0)
         proc_send_failure(t, p->pid, question->from, question->ref, buf.data, buf.len);
@@ -118,15 +123,22 @@ void process_answer_ahead(struct thread *t, struct proc *p, struct msg *m)
     m->flags &= (uint8_t)~MSG_ADDRESSED;
 }
 
-/* Supervisors treat three ends apart from other crashes: of superseded children, of those that ask for a
- * pause, and of those that one message has crashed. */
-static enum exit_how how_it_ended(const struct proc *p)
+/* The core's own reasons are recognized by the identity of their blobs, because a process may exit with any
+ * string. A supervisor's state machine copies the reason that it ends with. */
+enum exit_how process_exit_how(const struct rt *rt, const struct proc *p)
 {
     const struct blob *reason = p->exit;
-    if (reason_is(reason->data, reason->len, "superseded"))
+    if (p->exit_how != EXIT_BY_ITSELF && p->exit_how != EXIT_BY_MESSAGE)
+        return p->exit_how;
+    if (reason == rt->reasons[REASON_SUPERSEDED] ||
+        ((p->flags & PROC_SYSTEM) && reason_is(reason->data, reason->len, "superseded")))
         return EXIT_SUPERSEDED;
+    if (reason == rt->reasons[REASON_IDLE])
+        return EXIT_IDLE;
     if (reason_is(reason->data, reason->len, "normal") || reason_is(reason->data, reason->len, "shutdown"))
         return EXIT_BY_ITSELF;
+    if (reason == rt->reasons[REASON_FENCED] || (lease_is_lost(rt, p) && p->exit_how != EXIT_BY_MESSAGE))
+        return EXIT_FENCED;
     if (p->flags & PROC_PAUSES)
         return EXIT_SUPERSEDED;
     bool exhausted = (p->flags & PROC_NO_TERMINATE) || reason_is(reason->data, reason->len, "out_of_memory");
@@ -140,8 +152,7 @@ void process_finish(struct thread *t, struct proc *p)
     ASSERT(p->exit);
     if (dependent_end_all(t, p))
         return; /* the last of them calls this again */
-    if (p->exit_how == EXIT_BY_ITSELF || p->exit_how == EXIT_BY_MESSAGE)
-        p->exit_how = how_it_ended(p);
+    p->exit_how = process_exit_how(rt, p);
     if (p->wait)
         process_unwait(t, p);
     list_remove(&p->run);

@@ -45,6 +45,8 @@ enum sup_how {
     SUP_SUPERSEDED = 1, /* the child was replaced by a newer copy, or requested a pause; it becomes pending */
     SUP_BY_MESSAGE = 2, /* the child raised an error while handling a call or a message sent to its address */
     SUP_DURABLE = 4,    /* the child has a record in the store */
+    SUP_FENCED = 8,     /* the child's node has lost its lease */
+    SUP_IDLE = 16,      /* the child went to sleep */
 };
 
 enum sup_status {

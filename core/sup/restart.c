@@ -133,16 +133,16 @@ bool restart_count(struct sup *s, struct sup_child *c, const struct sup_blob *ca
     return false;
 }
 
-/* True for the reasons with which a unit leaves its part: its keeper decides what follows. */
-static bool leaves_part(const struct sup_blob *reason)
+/* True if a unit leaves its part after this exit. Its keeper then decides what follows. */
+static bool leaves_part(const struct sup_child *c, unsigned how)
 {
-    return sup_blob_is(reason, "idle") || sup_blob_is(reason, "fenced") ||
-           sup_blob_is(reason, "superseded") || strategy_reason_is_too_old(reason->data, reason->len);
+    return (how & (SUP_IDLE | SUP_FENCED | SUP_SUPERSEDED)) ||
+           strategy_reason_is_too_old(c->end.data, c->end.len);
 }
 
 static bool is_counted(const struct sup *s, const struct sup_child *c, unsigned how)
 {
-    return !sup_blob_is(&c->end, "fenced") && !((how & SUP_BY_MESSAGE) && sup_counts_alone(s, c));
+    return !(how & SUP_FENCED) && !((how & SUP_BY_MESSAGE) && sup_counts_alone(s, c));
 }
 
 void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how)
@@ -159,7 +159,7 @@ void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how)
             wait_for_rival(s, c);
         return;
     }
-    if (!strategy_restarts(c->spec->restart, c->end.data, c->end.len) || (c->unit && leaves_part(&c->end))) {
+    if (!strategy_restarts(c->spec->restart, c->end.data, c->end.len) || (c->unit && leaves_part(c, how))) {
         stay_ended(s, c);
         shutdown_check_auto(s, c->spec);
         return;
@@ -203,7 +203,7 @@ static void failed_attempt(struct sup *s, struct sup_child *c, const struct sup_
         return;
     }
     sup_reason_failure(&c->failure, failure);
-    if (c->unit != NULL && leaves_part(&c->failure)) {
+    if (c->unit != NULL && strategy_reason_is_too_old(c->failure.data, c->failure.len)) {
         sup_reason_failure(&c->end, failure);
         stay_ended(s, c);
         return;

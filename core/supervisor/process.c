@@ -284,14 +284,28 @@ void supervisor_last_replies(struct thread *t, struct supervisor *s, struct pid 
 
 /* --- messages --- */
 
+static unsigned how_of(enum exit_how code)
+{
+    switch (code) {
+    case EXIT_SUPERSEDED:
+        return SUP_SUPERSEDED;
+    case EXIT_BY_MESSAGE:
+        return SUP_BY_MESSAGE;
+    case EXIT_FENCED:
+        return SUP_FENCED;
+    case EXIT_IDLE:
+        return SUP_IDLE;
+    default:
+        return SUP_EXITED;
+    }
+}
+
 static void on_child_exit(struct supervisor *s, const struct msg *m, uint64_t now)
 {
     struct pid pid = m->from;
     unsigned code = m->code & ~EXIT_DURABLE;
     bool lost = code == EXIT_WORKER_LOST || code == EXIT_WORKER_STUCK;
-    unsigned how = (code == EXIT_SUPERSEDED ? SUP_SUPERSEDED : 0) |
-                   (code == EXIT_BY_MESSAGE ? SUP_BY_MESSAGE : 0) |
-                   (m->code & EXIT_DURABLE ? SUP_DURABLE : 0);
+    unsigned how = how_of(code) | (m->code & EXIT_DURABLE ? SUP_DURABLE : 0);
     if (code == EXIT_NODE_LOST)
         return; /* told by NODE_LOST, for all of them */
     if (s->sup->by_token.count > 0 && !children_by_pid(s->sup, pid)) {

@@ -460,8 +460,8 @@ static void start_failed(struct supervisor *s, const struct sup_child *c, const 
         failure.refused =
             failure.code == ERR_NOCONNECTION || failure.code == ERR_SHUTDOWN || failure.draining;
         /* The node refused it, or it ended while it or (a supervisor) its children started. */
-        failure.superseded = says(m, "code", "superseded") || says(m, "reason", "superseded") ||
-                             says(m, "cause", "superseded");
+        failure.superseded = says(m, "code", "superseded") || says(m, "cause", "superseded") ||
+                             read_find(m->data, m->len, "interrupted", &reason);
     }
     if (!sup_code_was_not_asked(failure.code) && read_find(m->data, m->len, "reason", &reason)) {
         failure.detail = reason.at;

@@ -335,6 +335,17 @@ static int exit_(lua_State *L)
     return stand_still(L);
 }
 
+/* exit_as("superseded" | "fenced" | "idle"): exits with one of the reasons that supervisors treat specially.
+ * The same string given to exit() is an ordinary reason. */
+static int exit_as(lua_State *L)
+{
+    static const char *const names[] = {"superseded", "fenced", "idle", NULL};
+    static const enum reason reasons[] = {REASON_SUPERSEDED, REASON_FENCED, REASON_IDLE};
+    struct blob *reason = vm_rt(L)->reasons[reasons[luaL_checkoption(L, 1, NULL, names)]];
+    process_begin_exit(vm_thread(L), vm_self(L), reason, 0);
+    return stand_still(L);
+}
+
 /* check_exiting(): does not return if the running process is exiting. */
 static int check_exiting(lua_State *L)
 {
@@ -459,6 +470,7 @@ const luaL_Reg lib_process[] = {
     {"thread", thread},
     {"alive_local", alive_local},
     {"awaits", awaits},
+    {"exit_as", exit_as},
     {"own_info", own_info},
     {"state_of", state_of},
     {"processes", processes},

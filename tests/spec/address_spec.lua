@@ -138,7 +138,8 @@ it("a call with retry is sent again whenever its child is fenced, even after its
     init = function() return {} end,
     handle_call = function(asker)
       local reason = dozor.call(asker, "reason")
-      if reason then dozor.exit(reason) end
+      if reason == "fenced" then require("dozor.core").exit_as(reason) end
+      if reason then dozor.exit(reason == "the word" and "fenced" or reason) end
       return "done"
     end,
   })
@@ -152,6 +153,7 @@ it("a call with retry is sent again whenever its child is fenced, even after its
   equal(outcome({ retry = true }, { "fenced", "shutdown", "fenced", "fenced" }), "done")
   equal(outcome({ retry = true }, { "shutdown", "fenced", "shutdown" }), "call_failed")
   equal(outcome({}, { "fenced" }), "call_failed")
+  equal(outcome({ retry = true }, { "the word" }), "call_failed")
   dozor.supervisor.stop(name)
 end)
 

@@ -282,6 +282,18 @@ describe("marks", function()
 end)
 
 describe("restart intensity", function()
+  it("counts an exit whose reason is spelt like one of dozor's own", function()
+    for _, word in ipairs { "superseded", "fenced", "idle" } do
+      with(tills { restart_intensity = { max_restarts = 0 } }, function(name, address)
+        dozor.cast(address "a", { "exit", word })
+        equal(wait_until(function() return (S.child(name, "a") or {}).retry_in_ms end) > 0, true)
+      end)
+      local job = server { init = function() dozor.send(dozor.self(), word) end, handle_info = dozor.exit }
+      local sup = S.start { children = { { id = "job", behavior = job } } }
+      wait_until(function() return not dozor.alive(sup) end)
+    end
+  end)
+
   it("does not count errors that messages cause", function()
     with(tills(), function(_, address)
       for i = 1, 20 do

@@ -13,8 +13,8 @@ local OPTIONS = { "timeout_ms", "retry", "id" }
 local is_address = path.is_address
 local call_with, result, now, huge = core.call_with, core.result, core.now, math.huge
 
---- The ends of a process after which a call is sent again. Any other end may have been caused by the call.
-local INTERRUPTED = { fenced = true, superseded = true, killed = true, shutdown = true, noconnection = true }
+--- The exit reasons after which a call is sent again. The call itself may have caused any other exit.
+local STOPPED = { killed = true, shutdown = true, noconnection = true }
 
 local function fail(code, message, dest, fields)
   fields.dest = dest
@@ -44,8 +44,8 @@ local function after_failure(err, address, timeout_ms, repeats)
   if err.code == "noproc" then return repeats end -- no process has begun to handle it
   if err.code == "timeout" then fail_timeout(address, timeout_ms) end
   local is_lost = err.code == "noconnection"
-  local is_interrupted = is_lost or err.code == "call_failed" and INTERRUPTED[err.reason or false]
-  if is_interrupted and repeats and err.reason == "fenced" then return repeats end
+  local is_interrupted = is_lost or err.interrupted or err.code == "call_failed" and STOPPED[err.reason]
+  if repeats and err.interrupted == "fenced" then return repeats end
   if is_interrupted and repeats and repeats > 0 then return repeats - 1 end
   if is_lost then
     fail(

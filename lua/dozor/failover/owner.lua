@@ -130,7 +130,7 @@ local function save(self, value, id, receipt)
     local key, lease, token = self.key, self.lease, self.token
     if not client.ask("save", key, lease, token, version, saved, alarms, alarm_at or false, id, receipt) then
       log.warn("a save was rejected: another node or program has changed the record", { record = self.key })
-      core.exit "superseded"
+      core.exit_as "superseded"
     end
     self.version = version
     self.is_blank = stays_blank
@@ -208,7 +208,7 @@ local function on_timer(self)
     settle(self)
   elseif self.idle_ms and self.used_at + self.idle_ms <= now() then
     local is_busy = self.class.is_busy
-    if core.is_quiet() and not (is_busy and is_busy()) then core.exit "idle" end
+    if core.is_quiet() and not (is_busy and is_busy()) then core.exit_as "idle" end
     self.used_at = now()
   end
   arm(self)
@@ -231,7 +231,7 @@ local function claim(self)
     ok, grant = pcall(keeper.ask, "grant", { key = self.key, pid = core.self() })
   end
   core.give_way(false)
-  if not ok and (grant.code == "fenced" or grant.code == "superseded") then core.exit(grant.code) end
+  if not ok and (grant.code == "fenced" or grant.code == "superseded") then core.exit_as(grant.code) end
   if not ok then give_up(self, grant) end
   if not self.is_unit then core.guard(grant.generation) end -- a unit is guarded from its start
   self.lease, self.token, self.version, self.grant = grant.lease, grant.token, grant.version, grant

@@ -27,6 +27,13 @@ static int send_remote(struct thread *t, struct msg **take)
     return 0;
 }
 
+/* A full mailbox accepts the casts with an enum owner_code. A process has at most one of each on its way, and
+ * its alarms depend on them. */
+static bool is_for_owner(const struct msg *m)
+{
+    return m->kind == MSG_CAST && m->code != 0;
+}
+
 static int refuse(struct thread *t, struct slot *slot, const struct msg *m)
 {
     struct ports *ports = &t->rt->ports;
@@ -44,9 +51,10 @@ int proc_send_to_slot(struct thread *t, struct slot *slot, struct msg **take)
     uint32_t thread = atomic_load_explicit(&slot->thread, memory_order_acquire);
     bool here = thread == t->index && thread != THREAD_SYSTEM;
     if (is_counted(m)) {
-        if (!(here ? table_reserve_room_local(slot, m->len) : table_reserve_room(slot, m->to.gen, m->len)))
+        if (here ? table_reserve_room_local(slot, m->len) : table_reserve_room(slot, m->to.gen, m->len))
+            m->flags |= here ? MSG_RESERVED_LOCAL : MSG_RESERVED;
+        else if (!is_for_owner(m))
             return refuse(t, slot, m);
-        m->flags |= here ? MSG_RESERVED_LOCAL : MSG_RESERVED;
     } else if (m->kind == MSG_KILL) {
         table_set_ending(slot);
     }

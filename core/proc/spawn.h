@@ -32,6 +32,10 @@ enum spawn_flag {
     SPAWN_PROBE = 256, /* for spawn_remote: starts nothing, and replies nil if the node has the behaviour */
     /* Sets ROLE_GUARDED; used for a unit of a shared supervisor and for its descendants on the same node. */
     SPAWN_GUARDED = 512,
+    SPAWN_GENERATED_ID = 1024, /* the supervisor made up the child's id */
+    /* The child, or a supervisor above it, was added at run time, and nothing will start it again after the
+     * loss of that supervisor. */
+    SPAWN_DYNAMIC = 2048,
 };
 
 struct str {

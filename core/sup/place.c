@@ -53,6 +53,12 @@ static uint64_t root_epoch_of(const struct sup *s, const struct sup_child *c)
     return base + (c->epoch < SUP_TOKEN_STEP ? c->epoch : SUP_TOKEN_STEP - 1);
 }
 
+static bool is_dynamic(const struct sup *s, const struct sup_child *c)
+{
+    bool was_added = c->own_spec != NULL || c->spec == s->spec->child_template;
+    return was_added && !(c->unit != NULL && c->unit->is_always_on);
+}
+
 static void start(struct sup *s, struct sup_child *c, struct sup_node *n)
 {
     uint64_t timeout_ms = c->target.local ? c->spec->start_local_ms : c->spec->start_remote_ms;
@@ -76,6 +82,8 @@ static void start(struct sup *s, struct sup_child *c, struct sup_node *n)
         .fresh =
             c->unit ? c->unit->job == JOB_RESTART_CHILD : s->op.kind == OP_RESTART_CHILD && s->op.child == c,
         .superseded = c->superseded,
+        .has_generated_id = c->has_generated_id,
+        .is_dynamic = is_dynamic(s, c),
     };
 }
 

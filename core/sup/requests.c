@@ -157,6 +157,7 @@ static struct sup_child *add_simple(struct sup *s, uint64_t requester, const cha
         return NULL;
     }
     c->args = args;
+    c->has_generated_id = id == generated;
     return c;
 }
 

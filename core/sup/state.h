@@ -77,6 +77,7 @@ struct child_unit {
     enum child_job job;
     uint64_t requester;  /* the sender of the current request */
     struct list waiting; /* requests (sup_entry) that arrived while this child was busy */
+    bool is_always_on;   /* the store remembers the child, so it is started again after the loss of its node */
     uint64_t root_epoch; /* derived from the child's fencing token; 0 if it has no token */
     char *from_node; /* the node that the child moved from, or NULL; cleared when the child first starts */
     char *cause;     /* why the child moved */
@@ -124,6 +125,7 @@ struct sup_child {
     uint64_t stop_requester;   /* gets a reply when the stop completes; unused for STOP_OWN */
     struct sup_blob stop_with; /* the reason given to terminate_child; if empty, "shutdown" */
     bool is_supervisor;
+    bool has_generated_id;
     bool durable;              /* the child's last process was durable */
     struct child_limit *limit; /* NULL until the first crash that counts towards the child's own limit */
     struct child_unit *unit;   /* set only in a shared supervisor; allocated directly after this struct */

@@ -152,16 +152,30 @@ static struct str hash_for(const struct supervisor *s, const struct sup_start *s
     return known ? (struct str){(const char *)hash, 32} : (struct str){NULL, 0};
 }
 
+static uint32_t flags_of(const struct supervisor *s, const struct sup_start *start)
+{
+    uint32_t flags = sup_is_part(s->sup) ? SPAWN_UNIT | SPAWN_GUARDED : 0u;
+    if (s->guarded && nodes_is_self(&s->driver->rt->nodes, start->node))
+        flags |= SPAWN_GUARDED;
+    if (start->fresh)
+        flags |= SPAWN_FRESH;
+    if (start->spec->own_worker)
+        flags |= SPAWN_OWN_WORKER;
+    if (start->has_generated_id)
+        flags |= SPAWN_GENERATED_ID;
+    if (start->is_dynamic || s->is_dynamic)
+        flags |= SPAWN_DYNAMIC;
+    return flags;
+}
+
 static int build_and_send(struct thread *t, struct supervisor *s, const struct sup_start *start,
                           struct pid *starter)
 {
     const struct child_spec *c = start->spec;
     struct buf function, path, epoch;
     uint8_t hash[32];
-    bool guarded = (sup_is_part(s->sup) || s->guarded) && nodes_is_self(&t->rt->nodes, start->node);
     struct spawn spawn = {
-        .flags = (guarded ? SPAWN_GUARDED : 0u) | (start->fresh ? SPAWN_FRESH : 0u) |
-                 (c->own_worker ? SPAWN_OWN_WORKER : 0u) | (sup_is_part(s->sup) ? SPAWN_UNIT : 0u),
+        .flags = flags_of(s, start),
         .args = start->args,
         .args_len = start->args_len,
         /* A name may stand for a supervisor spec, which has no limit by default; the machine keeps the

@@ -35,6 +35,7 @@ struct supervisor {
     /* True if the supervisor is a failover unit (sup/units.h), or a local descendant of one. The local
      * children of such a supervisor are paused while the node's lease is invalid (proc/lease.h). */
     bool guarded;
+    bool is_dynamic; /* the supervisor was started with SPAWN_DYNAMIC */
     bool ready;
     bool gave_up;      /* the supervisor exceeded its restart intensity */
     bool root;         /* the supervisor had no parent supervisor when it exited */

@@ -1,6 +1,7 @@
 /* lib_durable.c - what owners and the lease (lua/dozor/failover) need of the core besides messages. */
 #include "base/err.h"
 #include "proc/lease.h"
+#include "proc/links.h"
 #include "term/digest.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
@@ -45,7 +46,8 @@ static int digest(lua_State *L)
     return 1;
 }
 
-/* start_path() -> the path of the process that starts, "root/child"; nil: it has none. */
+/* start_path() -> the path of the process that starts, "root/child", whether its id was generated, and whether
+ * it has SPAWN_DYNAMIC. Returns nothing if the process has no path. */
 static int start_path(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -54,7 +56,9 @@ static int start_path(lua_State *L)
     if (!m || spawn_unpack(&vm->shared->rt->nodes, m, &s) || !s.path.s)
         return 0;
     lua_pushlstring(L, s.path.s, s.path.len);
-    return 1;
+    lua_pushboolean(L, s.flags & SPAWN_GENERATED_ID);
+    lua_pushboolean(L, s.flags & SPAWN_DYNAMIC);
+    return 3;
 }
 
 static int set_flag(lua_State *L, enum proc_flag flag)
@@ -127,11 +131,13 @@ static int set_lease(lua_State *L)
     return 0;
 }
 
-/* is_quiet() -> true if this process has no unread message and no unanswered call */
+/* is_quiet() -> true if this process has no unread message, no unanswered call and no link. Its exit would
+ * end a linked process. */
 static int is_quiet(lua_State *L)
 {
     struct proc *p = vm_self(L);
-    lua_pushboolean(L, !mailbox_peek(&p->mail) && p->calls.count == 0);
+    bool has_links = p->links && p->links->link_count > 0;
+    lua_pushboolean(L, !mailbox_peek(&p->mail) && p->calls.count == 0 && !has_links);
     return 1;
 }
 

@@ -533,6 +533,7 @@ it("a record needs a path under a named supervisor, with an explicit id", functi
   refused("name", S.start, { children = { { id = "x", behavior = "homeless" } } })
   local sup = S.start { name = "homes", strategy = "simple_one_for_one", child_template = { behavior = "homeless" } }
   refused("id", S.start_child, sup, {})
+  equal(dozor.call(S.ensure_child(sup, "child_7"), 1), 1)
   S.stop(sup)
 end)
 

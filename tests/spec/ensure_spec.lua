@@ -162,6 +162,17 @@ describe("a child of a template", function()
     end)
   end)
 
+  it("does not sleep while its linked helper is running", function()
+    with(tills { idle_timeout = 10 }, function(name, address)
+      local helper = dozor.call(address "busy", { "spawn_helper" })
+      add(address "idle", 1)
+      wait_asleep(name, "idle")
+      equal(dozor.alive(helper), true)
+      dozor.send(helper, "done")
+      wait_asleep(name, "busy")
+    end)
+  end)
+
   it("leaves no record if it was only read, or failed to start", function()
     with(tills { idle_timeout = 10 }, function(name, address)
       for i = 1, 50 do equal(add(address("made-up " .. i), 0), 0) end
@@ -510,6 +521,83 @@ describe("an alarm", function()
     end)
   end)
 
+  it("that was saved takes precedence over an alarm set by restored, also in a child that sleeps", function()
+    dozor.behaviors.register("resumer", {
+      durable = { "n" },
+      init = function() return { n = 1 } end,
+      restored = function()
+        dozor.set_alarm("resume", 60000)
+        dozor.set_alarm("other", 60000)
+      end,
+      handle_call = function() return dozor.set_alarm("resume", 1200) end,
+      handle_info = function(message) dozor.send("watcher", message.name) end,
+    })
+    watched({ child_template = { behavior = "resumer" }, idle_timeout = 10 }, function(name, address)
+      raises("unhandled_call", dozor.call, address "a", 1)
+      wait_asleep(name, "a")
+      equal(expect_message(), "resume")
+    end)
+  end)
+
+  it("with a negative delay fires at once", function()
+    watched(tills(), function(_, address)
+      set(address "a", "overdue", -5000)
+      equal(expect_message(), "overdue")
+    end)
+  end)
+
+  it("fires although the mailbox was full when it came due", function()
+    watched({ child_template = { behavior = "till", mailbox_limit = 3 } }, function(_, address)
+      set(address "a", "due", 100)
+      dozor.cast(address "a", { "sleep", 300 })
+      for _ = 1, 10 do dozor.cast(address "a", { "sleep", 100 }) end
+      equal(expect_message(), "due")
+    end)
+  end)
+
+  it("stays set while the code has no handle_info", function()
+    dozor.behaviors.register("older", { durable = { "n" }, init = function() return {} end })
+    with({ child_template = { behavior = "older" } }, function(name)
+      local key = name .. "/a"
+      local token = store.run("claim", key, 1, 0)
+      store.run("save", key, 1, token, 1, false, require("dozor.core").pack { expire = { at = 0 } }, 0)
+      wait_until(function() return store.run("read", key).alarm_at ~= 0 end)
+      dozor.cast(dozor.address(name, "a"), "a turn after the alarm's")
+      raises("unhandled_call", dozor.call, dozor.address(name, "a"), 1)
+      equal(require("dozor.core").unpack(store.run("read", key).alarms).expire.tries, 1)
+    end)
+  end)
+
+  it("is removed by terminate_child, and kept by stop_child", function()
+    with(tills(), function(name, address)
+      set(address "a", "later", 60000)
+      set(address "b", "later", 60000)
+      S.terminate_child(name, "a")
+      S.stop_child(name, "b")
+      equal(store.run("read", name .. "/a").alarms, false)
+      truthy(store.run("read", name .. "/b").alarms)
+    end)
+  end)
+
+  it("is refused in a child that nothing would start again for it", function()
+    local function nested(id) return { id = id, supervisor = { children = { till "listed" } } } end
+    local function try(pid) return select(2, pcall(set, pid, "later", 60000)) end
+    with({ children = { nested "static" } }, function(name, address)
+      local static = dozor.whereis(address "static")
+      equal(try(S.child(static, "listed").pid), true)
+      contains(try(S.start_child(static, till "added")).reason.message, "nothing would start " .. name .. "/static/added")
+      equal(try(S.child(S.start_child(name, nested "always on"), "listed").pid), true)
+      contains(try(S.child(S.start_child(static, nested "inner"), "listed").pid).reason.message, "nothing would start")
+    end)
+  end)
+
+  it("is refused in terminate, where it would not be saved", function()
+    local me = dozor.self()
+    local late = server { handle_info = function() end, terminate = function() dozor.send(me, { pcall(dozor.set_alarm, "x", 1) }) end }
+    with({ children = { { id = "late", behavior = late } } }, function() end)
+    contains(expect_message()[2].message, "terminate")
+  end)
+
   it("works in a unit that is not durable, and nowhere outside an owner", function()
     local timer = server {
       handle_call = function() return dozor.set_alarm("tick", 1) end,
@@ -521,7 +609,7 @@ describe("an alarm", function()
     end)
     contains(raises("bad_argument", dozor.set_alarm, "x", 1), "durable")
     equal(raises("bad_argument", dozor.set_alarm, "", 1).argument, "name")
-    equal(raises("bad_argument", dozor.set_alarm, "x", -1).argument, "when")
+    equal(raises("bad_argument", dozor.set_alarm, "x", 0 / 0).argument, "when")
     equal(raises("bad_argument", dozor.set_alarm, "x", { at = "noon" }).argument, "when.at")
   end)
 end)

@@ -40,6 +40,7 @@ local room = {
     return state
   end,
   handle_cast = function(message)
+    if message.exit_as then require("dozor.core").exit_as(message.exit_as) end
     if message.exit then dozor.exit(message.exit) end
     error "bad cast"
   end,
@@ -99,7 +100,7 @@ describe("a part of units", function()
 
   it("forgets a child that goes idle, and keeps no event of it", function()
     local part = new_part(rooms())
-    dozor.cast(start(part, "sleeper"), { exit = "idle" })
+    dozor.cast(start(part, "sleeper"), { exit_as = "idle" })
     equal(report("sleeper", "ended").reason, "idle")
     equal(supervisor.children(part), {})
     for _, event in ipairs(ask(core.events(), request.HISTORY, { since = 0 })) do

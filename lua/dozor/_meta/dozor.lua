@@ -118,12 +118,14 @@ function dozor.unique_id() end
 ---When the alarm fires, `handle_info` receives `{ type = "alarm", name = name }`. Unless the handler sets the
 ---alarm again, the alarm is removed when the handler's changes are saved. If the handler raises an error, the
 ---alarm is delivered again after a delay that doubles from 1 s up to 1 h. A saved alarm takes precedence over
----an alarm with the same name that is set in `init`.
+---an alarm with the same name that is set in `init` or `restored`.
 ---
 ---The process must have `handle_info`, and must either be durable or be a unit (an independently placed
----child) of `supervisor.ensure`. Otherwise this function raises `bad_argument`. Does not wait.
+---child) of `supervisor.ensure`. A child that is not a unit must be listed in its supervisor's spec, because
+---nothing would start a child that was added at run time. Otherwise, and in `terminate`, this function raises
+---`bad_argument`. Does not wait.
 ---@param name string 1 to 255 bytes
----@param when number|{ at: number } a delay in ms, or a time in ms since 1970
+---@param when number|{ at: number } a delay in ms, or a time in ms since 1970; a time in the past is due now
 function dozor.set_alarm(name, when) end
 
 ---Removes an alarm of this process. The removal is saved together with the current handler's state changes.

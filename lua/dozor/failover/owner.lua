@@ -46,6 +46,8 @@ local UNHANDLED_CALL = { code = "unhandled_call", message = "the behaviour did n
 ---@field has_new_alarms? boolean
 ---@field idle_ms? number
 ---@field used_at? number when its last turn ended
+---@field is_forgettable? boolean nothing starts the child again after the loss of its supervisor
+---@field phase? "restoring"|"terminating" the callback that is running, where that matters to `set_alarm`
 ---@field is_blank? boolean the record has no value, because the state is still the one from `init`
 ---@field deferred? dozor.failover.Deferred
 ---@field late_receipts? any[][] the store operations for the deferred calls that this turn has replied to
@@ -82,8 +84,7 @@ end
 local has_warned = {}
 
 --- The key of the starting process's record, which is its path; nil if it has no supervisor.
-local function key_of(name, is_unit)
-  local key = core.start_path()
+local function key_of(name, is_unit, key, has_generated_id)
   if is_unit then return key end
   if not key then
     if not has_warned[name] and not core.simulated then
@@ -93,7 +94,7 @@ local function key_of(name, is_unit)
     return
   end
   if not path.is_named(key) then invalid(name, "name", "the root supervisor must have a name") end
-  if key:find "/child_%d+$" then
+  if has_generated_id then
     invalid(name, "id", "the child must have an explicit id; start it with supervisor.ensure_child")
   end
   if core.is_clustered() and not client.shared() and not stays_here(core.own_info().supervisor, key) then
@@ -191,10 +192,11 @@ local function run_alarm(self, name)
   local pause_ms = math.min(ALARM_FIRST_PAUSE_MS * 2 ^ (alarm.tries or 0), ALARM_LONGEST_PAUSE_MS)
   alarm.at, alarm.tries, self.has_new_alarms = core.wall_ms() + pause_ms, (alarm.tries or 0) + 1, true
   settle(self)
+  local handle_info = self.class.behavior.handle_info
+  if not handle_info then return end -- newer code has set the alarm, and must get it
   self.alarms[name], self.has_new_alarms = nil, true
   if self.layout then hold_outgoing() end
-  local handle_info = self.class.behavior.handle_info
-  local state = handle_info and handle_info({ type = "alarm", name = name }, self.state)
+  local state = handle_info({ type = "alarm", name = name }, self.state)
   if state ~= nil then take_state(self, state, "handle_info") end
   settle(self)
 end
@@ -260,25 +262,36 @@ local function restore(self, value)
     durable.restore(class.name, class.behavior, class.layout, self.state, saved, path.last(self.key))
 end
 
+--- A saved alarm takes precedence over one that `init` has set.
+local function merge_alarms(self, saved)
+  self.has_new_alarms = nil
+  for name, alarm in pairs(self.alarms or {}) do
+    if not saved[name] then
+      saved[name] = alarm
+      self.has_new_alarms = true
+    end
+  end
+  self.alarms = saved
+end
+
 local function load(self)
   if not self.grant then claim(self) end
   local grant, behavior = self.grant, self.class.behavior
   self.grant, self.value = nil, grant.value -- a unit that is not durable leaves the value as it is
   self.is_blank = not grant.value
   if self.class.layout then restore(self, grant.value) end
-  local saved_alarms = grant.alarms and core.unpack(grant.alarms)
-  if saved_alarms then
-    self.has_new_alarms = nil
-    for name, alarm in pairs(self.alarms or {}) do
-      self.has_new_alarms = self.has_new_alarms or not saved_alarms[name]
-      saved_alarms[name] = saved_alarms[name] or alarm
-    end
-    self.alarms = saved_alarms
+  if grant.alarms then merge_alarms(self, core.unpack(grant.alarms)) end
+  self.is_loaded = true
+  if grant.value and self.layout and behavior.restored then
+    self.phase = "restoring"
+    behavior.restored(self.state)
+    self.phase = nil
   end
-  self.is_loaded, self.idle_ms = true, grant.idle_ms
-  if grant.value and self.layout and behavior.restored then behavior.restored(self.state) end
   if self.has_new_alarms then settle(self) end
-  if self.idle_ms then self.used_at = now() + math.max(0, FIRST_MESSAGE_MS - self.idle_ms) end
+  if grant.idle_ms then
+    self.idle_ms = grant.idle_ms
+    self.used_at = now() + math.max(0, FIRST_MESSAGE_MS - grant.idle_ms)
+  end
   arm(self)
 end
 
@@ -292,9 +305,11 @@ end
 --- load it right after `init`, so that children that start one after another share their statements.
 local function init(class, is_unit, ...)
   local me, behavior = core.self(), class.behavior
-  local key = key_of(class.name, is_unit)
+  local child_path, has_generated_id, is_dynamic = core.start_path()
+  local key = key_of(class.name, is_unit, child_path, has_generated_id)
   local self = setmetatable(table_new(0, 16), Owner)
   self.class, self.key, self.is_unit, self.is_loaded = class, key, is_unit, not key
+  self.is_forgettable = is_dynamic and not is_unit or nil
   starting[me] = self
   if class.layout then core.mark_durable() end
   if is_unit then claim(self) end
@@ -433,6 +448,7 @@ function M.wrap(name, behavior, is_unit, is_busy)
   end
   function wrapped.terminate(reason, self)
     if self.timer then core.cancel_timer(self.timer) end
+    self.phase = "terminating"
     if terminate then return terminate(reason, self.state) end
   end
   return wrapped
@@ -463,7 +479,29 @@ local function check_alarm_name(name)
   end
 end
 
-local function is_time(ms) return type(ms) == "number" and ms >= 0 and ms < 2 ^ 50 end
+local function is_time(ms) return type(ms) == "number" and math.abs(ms) < 2 ^ 50 end
+
+local function refuse_alarm(text)
+  error(core.make_error("bad_argument", "dozor.set_alarm: " .. text, { call = "set_alarm" }), 0)
+end
+
+--- Raises unless an alarm that this process sets now will be saved, and will fire.
+local function check_alarm_can_fire(self)
+  if not self.class.behavior.handle_info then
+    check.fail(
+      ("the behaviour '%s'"):format(self.class.name),
+      "one that defines handle_info, which receives the alarm",
+      nil
+    )
+  end
+  if self.phase == "terminating" then refuse_alarm "an alarm that is set in terminate would not be saved" end
+  if self.is_forgettable then
+    local text = "nothing would start %s for its alarm after a restart, because the child or a supervisor "
+      .. "above it was added at run time. List it in its supervisor's children, or make it a child of "
+      .. "supervisor.ensure { child_template = ... }"
+    refuse_alarm(text:format(self.key))
+  end
+end
 
 --- See `dozor.set_alarm`.
 function M.set_alarm(name, when)
@@ -478,15 +516,11 @@ function M.set_alarm(name, when)
     check.fail("when", "a delay in milliseconds, or { at = milliseconds since 1970 }", when)
   end
   local self = current "set_alarm"
-  if not self.class.behavior.handle_info then
-    check.fail(
-      ("the behaviour '%s'"):format(self.class.name),
-      "one that defines handle_info, which receives the alarm",
-      nil
-    )
-  end
+  check_alarm_can_fire(self)
   self.alarms = self.alarms or {}
-  self.alarms[name], self.has_new_alarms = { at = math.ceil(at) }, true
+  if self.phase == "restoring" and self.alarms[name] then return end -- it may have woken the child
+  self.alarms[name] = { at = math.max(math.ceil(at), 0) }
+  self.has_new_alarms = true
   if self.is_loaded then arm(self) end
 end
 

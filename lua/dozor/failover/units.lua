@@ -346,6 +346,7 @@ local function run_in_part(unit, want, with)
     ensure = unit.id or unit.name,
     with = with,
     token = unit.token,
+    always_on = want.always_on or unit.mark == "always" or nil,
     from_node = from_node,
     cause = from_node and want.cause,
   })
@@ -464,7 +465,8 @@ end
 
 local changes = {}
 
-function changes.terminate(unit) return set_mark(unit, is_static(unit) and "stopped", false) end
+--- The alarms go too, or they would start the child again.
+function changes.terminate(unit) return set_mark(unit, is_static(unit) and "stopped", false, true) end
 
 function changes.stop(unit) return set_mark(unit, "stopped", unit.args) end
 

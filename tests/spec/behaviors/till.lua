@@ -20,6 +20,10 @@ function calls.add_silently(s, n) s.n = s.n + n end
 
 function calls.state(s) return s end
 
+function calls.sleep(_, ms) dozor.sleep(ms) end
+
+function calls.spawn_helper() return dozor.spawn(function() dozor.receive() end, {}, { link = true }) end
+
 function calls.raise() error "bad request" end
 
 function calls.refuse(s, n, from)

@@ -33,7 +33,7 @@ static void a_guarded_process_neither_begins_nor_resumes_a_turn_without_a_lease(
 {
     (void)state;
     machine_test("local steps = 0\n"
-                 "local pid = dozor.spawn { init = function() core.guard() end,\n"
+                 "local pid = dozor.spawn { init = function() core.guard(0) end,\n"
                  "  handle_call = function() steps = steps + 1 return steps end,\n"
                  "  handle_cast = function() dozor.sleep(20) steps = steps + 10 end }\n"
                  "core.set_lease(0)\n"

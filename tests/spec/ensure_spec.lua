@@ -2,6 +2,7 @@
 --- tests/failover has the tests with several nodes.
 
 local dozor = require "dozor"
+local keeper = require "dozor.failover.keeper"
 local store = require "held_store"
 
 local S = dozor.supervisor
@@ -270,14 +271,18 @@ describe("marks", function()
     end)
   end)
 
-  it("are cleared for an id that the spec no longer has, and its state is kept", function()
+  it("stay for an id that the spec no longer has, until the child is terminated", function()
     with({ children = { till "old" } }, function(name, address)
+      local key = name .. "/old"
       add(address "old", 3)
       dozor.call(address "old", { "alarm", { "later", 3600000 } })
       S.stop(name)
       S.ensure { name = name, children = {} }
-      wait_until(function() return not mark_of(name .. "/old") end)
-      equal({ store.run("read", name .. "/old").alarm_at, store.saved(name .. "/old").fields.n }, { false, 3 })
+      local cause = wait_until(function() return (keeper.ask("missing")[name] or { first = { {} } }).first[1].cause end)
+      contains(cause.message, "no connected node has it in its spec")
+      equal({ mark_of(key), store.run("read", key).alarm_at > 0 }, { "always", true })
+      S.terminate_child(name, "old")
+      equal({ mark_of(key), store.run("read", key).alarm_at, store.saved(key).fields.n }, { false, false, 3 })
     end)
   end)
 

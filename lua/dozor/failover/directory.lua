@@ -115,7 +115,7 @@ local function place(want)
   if me.is_closed and not next(peers.others) then
     units.fail(want, "noproc", "cannot start: the host is shutting down")
   end
-  if cause then return { retry_in_ms = M.ROUND_MS, cause = cause } end
+  if cause then return { retry_in_ms = M.ROUND_MS, cause = cause, is_unplaced = true } end
   return { cause = { code = "no_available_node", message = "no connected node can start the child" } }
 end
 
@@ -164,7 +164,8 @@ local function locate_unit(operation, want)
   if outcome then return outcome end
   local is_listed = not want.id or share.children[want.id]
   local exists = is_listed or knows(share, want) and (operation == "start" or seen.token > 0)
-  if not exists and want.change ~= "forget" and want.change ~= "abandon" then
+  local is_removable = want.change == "forget" or operation == "change" and seen.mark
+  if not exists and not is_removable then
     units.fail(want, "child_not_found", "is not a child of its supervisor")
   end
   if operation == "change" then return ask(me, operation, want) end

@@ -48,6 +48,7 @@ local UNHANDLED_CALL = { code = "unhandled_call", message = "the behaviour did n
 ---@field used_at? number when its last turn ended
 ---@field is_forgettable? boolean nothing starts the child again after the loss of its supervisor
 ---@field phase? "restoring"|"terminating" the callback that is running, where that matters to `set_alarm`
+---@field firing? { name: string, tries: integer } the alarm whose turn is running
 ---@field is_blank? boolean the record has no value, because the state is still the one from `init`
 ---@field deferred? dozor.failover.Deferred
 ---@field late_receipts? any[][] the store operations for the deferred calls that this turn has replied to
@@ -185,6 +186,13 @@ local function arm(self)
   self.timer, self.timer_at = core.notify_owner(core.self(), TIMER, delay_ms), now() + delay_ms
 end
 
+local NO_HANDLER = "this node's code of the behaviour has no handle_info"
+
+local function report_alarm(self, name, count, cause)
+  local failure = { path = self.key, alarm = name, count = count, cause = cause }
+  if self.key then process.cast(keeper.NAME, { "alarm_failed", failure }) end
+end
+
 --- The alarm is put off in the store before its turn, so that it comes again after a pause if the turn fails
 --- in any way. The turn's own save removes it.
 local function run_alarm(self, name)
@@ -193,12 +201,18 @@ local function run_alarm(self, name)
   alarm.at, alarm.tries, self.has_new_alarms = core.wall_ms() + pause_ms, (alarm.tries or 0) + 1, true
   settle(self)
   local handle_info = self.class.behavior.handle_info
-  if not handle_info then return end -- newer code has set the alarm, and must get it
-  self.alarms[name], self.has_new_alarms = nil, true
+  if not handle_info then -- newer code has set the alarm, and must get it
+    log.warn("an alarm was postponed", { alarm = name, cause = NO_HANDLER })
+    return report_alarm(self, name, alarm.tries, NO_HANDLER)
+  end
+  self.alarms[name] = nil
+  self.has_new_alarms = true
+  self.firing = { name = name, tries = alarm.tries }
   if self.layout then hold_outgoing() end
   local state = handle_info({ type = "alarm", name = name }, self.state)
   if state ~= nil then take_state(self, state, "handle_info") end
   settle(self)
+  self.firing = nil
 end
 
 local function on_timer(self)
@@ -264,6 +278,9 @@ end
 
 --- A saved alarm takes precedence over one that `init` has set.
 local function merge_alarms(self, saved)
+  for name, alarm in pairs(saved) do
+    if alarm.tries then report_alarm(self, name, alarm.tries) end
+  end
   self.has_new_alarms = nil
   for name, alarm in pairs(self.alarms or {}) do
     if not saved[name] then
@@ -448,6 +465,7 @@ function M.wrap(name, behavior, is_unit, is_busy)
   end
   function wrapped.terminate(reason, self)
     if self.timer then core.cancel_timer(self.timer) end
+    if self.firing then report_alarm(self, self.firing.name, self.firing.tries, reason) end
     self.phase = "terminating"
     if terminate then return terminate(reason, self.state) end
   end

@@ -5,8 +5,7 @@
 local core = require "dozor.core"
 local client = require "dozor.store.client"
 local directory = require "dozor.failover.directory"
-local errors = require "dozor.runtime.errors"
-local log = require "dozor.log"
+local failures = require "dozor.failover.failures"
 local operations = require "dozor.store.operations"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
@@ -20,13 +19,12 @@ local EVERY_MS = 1000
 local HORIZON_MS = 600000 -- a node that has the store to itself looks this far ahead
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
 local PRUNE_EVERY_MS, KEEP_IDS_MS = 60000, 24 * 3600 * 1000
-local MAX_REPORTS, REPORT_WINDOW_MS = 20, 5000
 local me = peers.me
 
 local due = {} -- a condition: scan now
 local is_due, is_started = false, false
 local starting = {} -- keys whose start is under way
-local failures = {} -- key -> { pause_ms, retry_at, cause }
+local backoffs = {} -- key -> { pause_ms, retry_at, cause }
 
 --- The static units that `ensure` is still asking for, by key: { cause }. They may have no record yet.
 M.unstarted = {}
@@ -42,47 +40,31 @@ local function want_of(key)
   end
 end
 
-local reports, reports_began = 0, -math.huge
-
---- Logs that a unit cannot be started, unless many others have just failed.
-function M.report_failure(key, cause)
-  if core.now() - reports_began >= REPORT_WINDOW_MS then
-    reports, reports_began = 0, core.now()
-  end
-  reports = reports + 1
-  if reports <= MAX_REPORTS then
-    local text = errors.reason_text(cause)
-    log.error("a child failed to start; retrying with backoff", { child = key, cause = text })
-  elseif reports == MAX_REPORTS + 1 then
-    log.error "more children failed to start; further failures are not logged (see dozor status)"
-  end
+local function back_off(key, cause)
+  local before = backoffs[key]
+  local pause_ms = before and math.min(2 * before.pause_ms, LONGEST_PAUSE_MS) or FIRST_PAUSE_MS
+  backoffs[key] = { pause_ms = pause_ms, retry_at = core.now() + pause_ms, cause = cause }
+  failures.note_start(key, cause)
 end
 
-local function note_failure(key, cause)
-  local before = failures[key]
-  local pause_ms = before and math.min(2 * before.pause_ms, LONGEST_PAUSE_MS) or FIRST_PAUSE_MS
-  failures[key] = { pause_ms = pause_ms, retry_at = core.now() + pause_ms, cause = cause }
-  if not before then M.report_failure(key, cause) end
+local function end_backoff(key)
+  backoffs[key] = nil
+  failures.clear_start(key)
+end
+
+--- A node with a newer spec may be away for a moment, so only an operator removes such a child.
+local function unlisted(key)
+  local text = "no connected node has it in its spec; to remove it: dozor state forget %s"
+  return { code = "child_not_found", message = text:format(key) }
 end
 
 local function start(key, want)
   local ok, outcome = pcall(directory.locate, "start", want)
-  if not ok and outcome.code == "child_not_found" then
-    want.change = "abandon"
-    ok, outcome = pcall(directory.locate, "change", want)
-    if ok and outcome.is_done then
-      log.warn(
-        "this child is no longer in any spec; it will not be started, but its saved state is retained",
-        { child = key }
-      )
-    end
-  end
   starting[key] = nil
-  if not ok or outcome.retry_in_ms then
-    if me.shares[want.name] and not me.is_closed then note_failure(key, ok and outcome.cause or outcome) end
-  else
-    failures[key] = nil
-  end
+  if ok and not outcome.retry_in_ms then return end_backoff(key) end
+  if not me.shares[want.name] or me.is_closed then return end
+  if ok then return back_off(key, outcome.cause) end
+  back_off(key, outcome.code == "child_not_found" and unlisted(key) or outcome)
 end
 
 --- Calls `visit(key, mark)` for each record that is due at that time.
@@ -105,14 +87,25 @@ local function scan()
     directories[want.name] = directories[want.name] or peers.nodes_with(want.name, is_ready)
     if core.rendezvous(want.id or want.name, directories[want.name]) ~= core.node() then return end
     still_failing[key] = true
-    if starting[key] or failures[key] and failures[key].retry_at > core.now() then return end
+    if starting[key] or backoffs[key] and backoffs[key].retry_at > core.now() then return end
     starting[key] = true
     tasks.start(start, key, want)
   end)
-  for key in pairs(failures) do
-    if not still_failing[key] and not starting[key] then failures[key] = nil end
+  for key in pairs(backoffs) do
+    if not still_failing[key] and not starting[key] then end_backoff(key) end
   end
 end
+
+local function is_running(key)
+  local want = want_of(key)
+  if not want then return false end
+  want.only_if_running = true
+  return directory.locate("start", want).pid ~= nil
+end
+
+--- The starts and alarms that keep failing on this node. Waits for the store.
+---@return dozor.failover.Failure[]
+function M.failing() return failures.report(is_running) end
 
 local function prune()
   for _, peer in pairs(peers.others) do
@@ -143,6 +136,7 @@ local function run()
     if core.now() >= prune_at then
       prune_at = core.now() + PRUNE_EVERY_MS
       tasks.start(prune)
+      tasks.start(M.failing) -- it forgets the failures that are over
     end
     pause()
   end
@@ -151,8 +145,8 @@ end
 --- Scans now, and goes on scanning. Failed starts are tried again at once, because the nodes have changed.
 function M.wake()
   is_due = true
-  for _, failure in pairs(failures) do
-    failure.retry_at = 0
+  for _, backoff in pairs(backoffs) do
+    backoff.retry_at = 0
   end
   tasks.wake(due)
   tasks.wake(units.on_release)
@@ -193,9 +187,11 @@ end
 ---@param key string
 ---@return { cause: any, retry_in_ms: number? }?
 function M.failure(key)
-  local failure = failures[key]
-  if not failure then return M.unstarted[key] end
-  return { cause = failure.cause, retry_in_ms = math.max(0, failure.retry_at - core.now()) }
+  local backoff, failure = backoffs[key], failures.start_of(key)
+  if backoff then
+    return { cause = backoff.cause, retry_in_ms = math.max(0, backoff.retry_at - core.now()) }
+  end
+  return M.unstarted[key] or failure and { cause = failure.cause }
 end
 
 return M

@@ -8,6 +8,7 @@ local client = require "dozor.store.client"
 local cluster = require "dozor.cluster"
 local directory = require "dozor.failover.directory"
 local events = require "dozor.events"
+local failures = require "dozor.failover.failures"
 local log = require "dozor.log"
 local mover = require "dozor.failover.mover"
 local path = require "dozor.runtime.path"
@@ -64,14 +65,23 @@ function waiting.leaving(node)
   tasks.each(routers, function(router) pcall(process.call, router, { leaving = node }, FLUSH_MS) end)
 end
 
---- A router's request for a route: { address, router }. The router gets the outcome, or { error = }.
+--- The errors of a start that another attempt would not change. `noproc` means that the child is stopped.
+local NO_SUCH_CHILD = { supervisor_not_found = true, child_not_found = true, noproc = true }
+
+--- A router's request for a route: { address, router }. The router gets the outcome, or
+--- { error =, is_final = }.
 function waiting.route(route)
   local address, router = route[1], route[2]
   local name, id = path.parse_address(address)
   await_greeting()
   local ok, outcome =
     pcall(directory.locate, "start", { name = name, id = id, origin = me.node, token = false })
-  if not ok then outcome = { error = outcome } end
+  if not ok then outcome = { error = outcome, is_final = NO_SUCH_CHILD[outcome.code] } end
+  if outcome.pid then
+    failures.clear_start(units.key(name, id))
+  elseif outcome.is_unplaced or outcome.error and not outcome.is_final then
+    failures.note_start(units.key(name, id), outcome.error or outcome.cause)
+  end
   outcome.type, outcome.address = "route", address
   process.send(router, outcome)
 end
@@ -84,6 +94,9 @@ function immediate.profile(profile)
   if profile.lease then directory.note_holder(profile.lease, profile.node) end
   tenure.retry()
   local has_news = not before or before.is_ready ~= profile.is_ready or before.is_closed ~= profile.is_closed
+  for name in pairs(profile.shares) do
+    has_news = has_news or not before.shares[name]
+  end
   if has_news and me.lease then scan.wake() end
 end
 
@@ -108,6 +121,7 @@ function waiting.supersede(older) request.ask(core.system(), request.SUPERSEDE, 
 -- ------------------------------------------------------------------------------------------------- owners --
 
 immediate.watch_owner, immediate.watch_part = claims.watch, shares.watch
+immediate.alarm_failed = failures.note_alarm
 
 ---@class dozor.failover.Grant a record that its process may now use
 ---@field lease integer
@@ -197,6 +211,7 @@ function waiting.drain(is_on)
 end
 
 waiting.rebalance, waiting.missing = mover.rebalance, scan.missing
+waiting.failing = scan.failing
 immediate.retry_starts = records.retry_starts
 
 function waiting.move_record(job)

@@ -3,6 +3,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local directory = require "dozor.failover.directory"
+local failures = require "dozor.failover.failures"
 local log = require "dozor.log"
 local mover = require "dozor.failover.mover"
 local peers = require "dozor.failover.peers"
@@ -199,7 +200,7 @@ local function start_static(share)
       local function count(failure)
         if is_counted then return end
         is_counted, left, spec_error = true, left - 1, spec_error or spec_error_in(failure)
-        if failure and not spec_error then scan.report_failure(units.key(share.name, id), failure) end
+        if failure and not spec_error then failures.note_start(units.key(share.name, id), failure) end
         if left == 0 then tasks.wake(done) end
       end
       local is_running = share.kind == "named_tree" and core.whereis_dest(share.name)

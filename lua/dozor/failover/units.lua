@@ -42,6 +42,7 @@ local me = peers.me
 ---@field created? boolean this request started it
 ---@field declined? boolean this node cannot run it
 ---@field retry_in_ms? number it is paused for so long
+---@field is_unplaced? boolean the pause is because no node accepts it
 ---@field cause? any why it is declined or paused
 ---@field load_error? dozor.Error the behaviour's file does not load; raised if no other node starts the unit
 ---@field is_absent? boolean it does not run, and was not to be started
@@ -470,9 +471,6 @@ function changes.terminate(unit) return set_mark(unit, is_static(unit) and "stop
 
 function changes.stop(unit) return set_mark(unit, "stopped", unit.args) end
 
---- For an id that no spec knows any more. Its state is kept.
-function changes.abandon(unit) return set_mark(unit, false, false, true) end
-
 --- A static child stays stopped until it is started by hand, and then begins with `init`.
 function changes.forget(unit)
   if not has_record(unit) or not client.ask("erase", unit.key, unit.lease, unit.token) then return false end
@@ -481,7 +479,7 @@ function changes.forget(unit)
 end
 
 --- Stops a unit and changes its record. If no node holds the record, this node claims it for that.
----@param want dozor.failover.Want|{ change: "terminate"|"stop"|"forget"|"abandon" }
+---@param want dozor.failover.Want|{ change: "terminate"|"stop"|"forget" }
 ---@return dozor.failover.Outcome|{ is_done: true }
 function M.change(want)
   local unit, share = M.find(want), me.shares[want.name]

@@ -1,0 +1,122 @@
+--- failures.lua - the work that keeps failing on this node, for the log and for operators: starts of units, and
+--- alarms. Such a child often has no process, so no supervisor would report it.
+---
+--- The work may succeed later on another node, so `report` checks each entry against the store.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local errors = require "dozor.runtime.errors"
+local log = require "dozor.log"
+local tasks = require "dozor.failover.tasks"
+
+local M = {}
+
+local MAX_ENTRIES = 1000
+local REPORT_AFTER = 2 -- failures in a row
+local START_KEPT_MS = 300000 -- after the last attempt
+local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
+
+---@class dozor.failover.Failure
+---@field path string the child
+---@field alarm? string the name of the alarm; nil for a start
+---@field count integer failures in a row
+---@field cause? any of the last failure, if it is known
+---@field since number when this node saw the first failure, in milliseconds since 1970
+---@field last_at number when it saw the last one, on the clock of `core.now`
+
+local entries = {} ---@type table<string, dozor.failover.Failure>
+local entry_count = 0
+
+local function key_of(path, alarm) return alarm and path .. "\0" .. alarm or path end
+
+local function remove(key)
+  if not entries[key] then return end
+  entries[key] = nil
+  entry_count = entry_count - 1
+end
+
+--- Returns the entry for a failure. An entry beyond MAX_ENTRIES is not kept.
+local function note(path, alarm, cause)
+  local key = key_of(path, alarm)
+  local entry = entries[key] or { path = path, alarm = alarm, count = 0, since = core.wall_ms() }
+  if not entries[key] and entry_count < MAX_ENTRIES then
+    entries[key] = entry
+    entry_count = entry_count + 1
+  end
+  entry.cause = cause or entry.cause
+  entry.last_at = core.now()
+  return entry
+end
+
+local log_lines, log_window_began = 0, -math.huge
+
+local function log_start(path, cause)
+  if core.now() - log_window_began >= LOG_WINDOW_MS then
+    log_lines = 0
+    log_window_began = core.now()
+  end
+  log_lines = log_lines + 1
+  if log_lines <= MAX_LOG_LINES then
+    log.error("a child failed to start", { child = path, cause = errors.reason_text(cause) })
+  elseif log_lines == MAX_LOG_LINES + 1 then
+    log.error "more children failed to start; further failures are not logged (see dozor status)"
+  end
+end
+
+--- Notes that a unit has failed to start. The first failure in a row is logged.
+---@param path string
+---@param cause any
+function M.note_start(path, cause)
+  local entry = note(path, nil, cause)
+  entry.count = entry.count + 1
+  if entry.count == 1 then log_start(path, cause) end
+end
+
+--- Notes that a unit is running, or no longer has to be started.
+---@param path string
+function M.clear_start(path) remove(path) end
+
+--- The last failed start of a unit, unless it has started since.
+---@param path string
+---@return dozor.failover.Failure?
+function M.start_of(path) return entries[path] end
+
+--- Notes that an alarm has not been handled.
+---@param failure { path: string, alarm: string, count: integer, cause: any }
+function M.note_alarm(failure) note(failure.path, failure.alarm, failure.cause).count = failure.count end
+
+--- Whether the work has succeeded or was cancelled. Returns false while the store is unavailable.
+local function is_over(entry, is_running)
+  if entry.alarm then
+    local record, err = client.try("read", entry.path)
+    if err then return false end
+    local alarm = record and record.alarms and core.unpack(record.alarms)[entry.alarm]
+    return not alarm or not alarm.tries or record.mark == "stopped"
+  end
+  if core.now() - entry.last_at > START_KEPT_MS then return true end
+  local seen = client.try("look_up", entry.path)
+  if not seen then return false end
+  return seen.mark == "stopped" or seen.lease and is_running(entry.path)
+end
+
+--- Returns the work that keeps failing, sorted by path, and forgets the rest. Waits for the store.
+---@param is_running fun(path: string): boolean
+---@return dozor.failover.Failure[]
+function M.report(is_running)
+  local keys, failing = {}, {}
+  for key in pairs(entries) do
+    keys[#keys + 1] = key
+  end
+  table.sort(keys)
+  tasks.each(keys, function(key)
+    local entry = entries[key]
+    if entry and is_over(entry, is_running) then remove(key) end
+  end)
+  for _, key in ipairs(keys) do
+    local entry = entries[key]
+    if entry and entry.count >= REPORT_AFTER then failing[#failing + 1] = entry end
+  end
+  return failing
+end
+
+return M

@@ -96,6 +96,23 @@ it("casts arrive once and in order while the child ends again and again", functi
   end)
 end)
 
+it("casts wait while a failed start is retried, and calls fail", function()
+  local starts, me = 0, dozor.self()
+  local moody = server {
+    init = function()
+      starts = starts + 1
+      assert(starts > 3, "not yet")
+    end,
+    handle_cast = function(n) dozor.send(me, n) end,
+  }
+  with(moody, function(address)
+    dozor.cast(address "a", 1)
+    contains(raises("child_start_failed", dozor.call, address "a", 0), "not yet")
+    dozor.cast(address "a", 2)
+    equal({ expect_message(), expect_message(), starts }, { 1, 2, 4 })
+  end)
+end)
+
 it("a call is handled after earlier casts, even if those had to be resent", function()
   with("recorder", function(address)
     dozor.call(address "a", 1)

@@ -2,6 +2,7 @@
 --- address has none. A process stays on its worker, so this keeps each sender's messages in order.
 ---
 ---     resolving --the keeper finds a process--> open --a message comes back, or the lease ends--> closing
+---     resolving --the start fails--> retrying --a pause, or a call--> resolving
 ---     open, closing --the process has ended--> draining --the marker comes back--> resolving, or forgotten
 ---
 --- Only an open route is in the table that the core reads. The marker follows the same path as the messages,
@@ -22,6 +23,7 @@ local M = {}
 local MAX_HELD, MAX_HELD_BYTES, MAX_RESOLVING = 1000000, 256 * 1024 * 1024, 100000
 local STALLED_MS, ROUND_MS = 20, 1000
 local REPORT_EVERY_MS = 5000
+local FIRST_RETRY_MS, LONGEST_RETRY_MS, RETRY_FOR_MS = 100, 10000, 600000
 
 local cache, keeper_pid, me
 local routes, by_pid, by_monitor = {}, {}, {}
@@ -158,7 +160,7 @@ local function route_of(address)
 end
 
 local function advance(route)
-  if not route.state then return resolve(route) end
+  if not route.state or route.state == "retrying" and route.callers then return resolve(route) end
   if route.state ~= "open" then return end
   cache[route.address] = nil
   if not route.is_stalled then deliver(route) end
@@ -169,7 +171,8 @@ end
 local handlers = {}
 
 local function on_forward(message)
-  if held_count >= MAX_HELD or held_bytes >= MAX_HELD_BYTES then
+  local is_full = held_count >= MAX_HELD or held_bytes >= MAX_HELD_BYTES
+  if is_full and not cache[message.address] then
     return report_drop(message.address, 1, "too many messages are queued for unresolved addresses")
   end
   local route, err = route_of(message.address)
@@ -207,8 +210,8 @@ local function check()
     messages = messages + (held and held.last - held.first + 1 or 0) + #(route.returned or {})
     unresolved = unresolved + (state == "resolving" and 1 or 0)
     assert(
-      state and (state == "resolving") == not route.pid,
-      "a route must have a pid unless it is being resolved"
+      state and (state == "resolving" or state == "retrying") == not route.pid,
+      "a route must have a pid unless it is being resolved or retried"
     )
     assert(not route.pid or by_pid[route.pid] == route, "a route must be indexed by its pid")
     assert(not cache[address] or state == "open" and not held, "a message must not overtake queued messages")
@@ -231,24 +234,47 @@ function handlers.call(call)
   advance(route)
 end
 
-local function on_failure(route, err)
-  local held, callers = route.held, route.callers
-  route.held, route.callers = nil, nil
-  for i = held and held.first or 1, held and held.last or 0 do
+local function drop_held(route, cause)
+  local held = route.held
+  if not held then return end
+  route.held = nil
+  for i = held.first, held.last do
     count(held[i], -1)
   end
-  if held then report_drop(route.address, held.last - held.first + 1, err) end
+  report_drop(route.address, held.last - held.first + 1, cause)
+end
+
+--- A failed start fails the calls. Nobody would learn that the other messages were lost, so the route keeps
+--- them and tries again.
+local function on_failure(route, err, is_final)
   err = type(err) == "table" and err or { code = "error", message = tostring(err) }
-  for _, caller in ipairs(callers or {}) do
+  for _, caller in ipairs(route.callers or {}) do
     core.reply_error(caller.from, err)
   end
-  resolve(route)
+  route.callers = nil
+  local retry = route.retry or { pause_ms = FIRST_RETRY_MS / 2, until_ms = core.now() + RETRY_FOR_MS }
+  if is_final or core.now() >= retry.until_ms then drop_held(route, err) end
+  if not route.held then return resolve(route) end
+  route.retry = retry
+  set_state(route, "retrying")
+  if retry.is_timer_set then return end
+  retry.pause_ms = math.min(2 * retry.pause_ms, LONGEST_RETRY_MS)
+  retry.is_timer_set = true
+  process.send_after(retry.pause_ms, core.self(), { type = "retry", address = route.address })
+end
+
+function handlers.retry(timer)
+  local route = routes[timer.address]
+  if not route or not route.retry then return end
+  route.retry.is_timer_set = false
+  if route.state == "retrying" then resolve(route) end
 end
 
 function handlers.route(outcome)
   local route = routes[outcome.address]
-  if outcome.error then return on_failure(route, outcome.error) end
+  if outcome.error then return on_failure(route, outcome.error, outcome.is_final) end
   if outcome.pid then
+    route.retry = nil
     route.pid, route.worker, route.lease = outcome.pid, outcome.worker, outcome.lease
     route.monitor = process.monitor(route.pid)
     by_pid[route.pid], by_monitor[route.monitor] = route, route

@@ -127,6 +127,20 @@ describe("ensure", function()
     with(tills { child_template = { behavior = child } }, function(_, address) equal(dozor.call(address "outer", 1), "inner") end)
   end)
 
+  it("starts any number of children whose init waits for a sleeping child", function()
+    local function init(id)
+      if id:find "^outer" then return dozor.call(dozor.address("shared_" .. number, "inner " .. id), 1) end
+      return id
+    end
+    local behavior = server { init = init, handle_call = function(_, state) return state end }
+    with({ child_template = { behavior = behavior } }, function(_, address)
+      local outers = {}
+      for i = 1, 2500 do outers[i] = address("outer " .. i) end
+      local replies, errors = dozor.call_all(outers, 1)
+      equal({ next(errors), replies[outers[2500]] }, { nil, "inner outer 2500" })
+    end)
+  end)
+
   it("supervises the process of a start function", function()
     local function start() return dozor.spawn(probe()) end
     with({ children = { { id = "f", start = start } } }, function(_, address)

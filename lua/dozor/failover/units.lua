@@ -5,6 +5,7 @@
 --- starting, changing or ending it, and other tasks wait.
 
 local core = require "dozor.core"
+local admission = require "dozor.failover.admission"
 local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.failover.claims"
 local client = require "dozor.store.client"
@@ -17,7 +18,6 @@ local table_new = require "table.new"
 
 local M = {}
 
-local MAX_STARTS = 1000
 local MAX_CHILDREN = 100000
 local OWNER_STAY = 4 -- enum owner_code
 local me = peers.me
@@ -50,7 +50,6 @@ local me = peers.me
 
 local units = claims.units
 local counts = {} -- by supervisor name
-local starts, start_slots = 0, {}
 
 --- How many records have been released, and a condition that is signalled with each.
 M.released, M.on_release = 0, {}
@@ -337,11 +336,12 @@ end
 
 local function run_in_part(unit, want, with)
   if not unit.id and unit.token then end_older_copies(unit) end
-  while starts >= MAX_STARTS do
-    tasks.wait(start_slots)
+  admission.enter()
+  if unit.is_gone or unit.token and not has_record(unit) then
+    admission.leave()
+    return {}
   end
-  if unit.is_gone or unit.token and not has_record(unit) then return {} end
-  starts, unit.is_placed = starts + 1, true
+  unit.is_placed = true
   local from_node = want.from_node ~= core.node() and want.from_node or nil
   local ok, reply = pcall(request.ask, unit.share.part, request.START_CHILD, {
     ensure = unit.id or unit.name,
@@ -351,8 +351,8 @@ local function run_in_part(unit, want, with)
     from_node = from_node,
     cause = from_node and want.cause,
   })
-  starts, unit.record = starts - 1, nil
-  if starts < MAX_STARTS / 2 then tasks.wake(start_slots) end
+  admission.leave()
+  unit.record = nil
   if ok then
     if not unit.has_ended and not unit.retry_at then unit.pid = unit.pid or reply[1] end
     return { created = true }
@@ -518,7 +518,6 @@ function M.check()
   for name, count in pairs(counts) do
     assert(count == (counted[name] or 0), "a supervisor's count must equal its number of units")
   end
-  assert(starts >= 0 and starts <= MAX_STARTS, "the number of starts must not exceed MAX_STARTS")
 end
 
 --- How many always-on units this node has claimed that have not run yet, and how many of those it has not

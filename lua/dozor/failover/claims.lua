@@ -196,7 +196,7 @@ function M.on_down(ref)
   return true
 end
 
---- Stops every durable process that holds a record. Does not wait. An entry stays until its process has ended.
+--- Stops every durable process that holds a record. Does not wait. An entry stays until its process ends.
 function M.fence()
   local pids = {}
   for key, entry in pairs(held) do

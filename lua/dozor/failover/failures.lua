@@ -1,5 +1,5 @@
---- failures.lua - the work that keeps failing on this node, for the log and for operators: starts of units, and
---- alarms. Such a child often has no process, so no supervisor would report it.
+--- failures.lua - the work that keeps failing on this node, for the log and for operators: starts of units
+--- and alarms. Such a child often has no process, so no supervisor would report it.
 ---
 --- The work may succeed later on another node, so `report` checks each entry against the store.
 

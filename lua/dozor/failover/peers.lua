@@ -21,6 +21,8 @@ local GREETING_MS = 1000
 ---@field idle_timeout? number
 ---@field max_children? integer
 ---@field rebalance? boolean
+---@field is_stopping? boolean the node is stopping its part
+---@field since number when the node ensured it, in milliseconds since 1970
 ---@field pinned_to? string the node of the supervisor's own selector, if that is { node = }
 
 ---@class dozor.failover.ChildInfo
@@ -171,6 +173,28 @@ function M.nodes_with(name, accepts)
   end
   if #nodes > 1 then table.sort(nodes) end
   return nodes
+end
+
+--- A connected node that has ensured the name of this node's share as another kind of supervisor. The two
+--- would use different records for the same children.
+---@param share dozor.failover.Share
+---@return dozor.failover.Profile?
+function M.rival_of(share)
+  local rival
+  for _, peer in pairs(M.others) do
+    local theirs = peer.shares[share.name]
+    local is_rival = theirs and theirs.kind ~= share.kind and M.is_connected(peer)
+    if is_rival and (not rival or M.is_senior(peer, rival, share.name)) then rival = peer end
+  end
+  return rival
+end
+
+--- Whether node `a` ensured the name before node `b`. All nodes come to the same verdict.
+---@return boolean
+function M.is_senior(a, b, name)
+  local a_since, b_since = a.shares[name].since, b.shares[name].since
+  if a_since ~= b_since then return a_since < b_since end
+  return a.node < b.node
 end
 
 local LOST = { noconnection = true, noproc = true, call_failed = true }

@@ -92,6 +92,7 @@ function immediate.profile(profile)
   local before = peers.others[profile.node]
   peers.learn(profile)
   if profile.lease then directory.note_holder(profile.lease, profile.node) end
+  shares.compare_kinds()
   tenure.retry()
   local has_news = not before or before.is_ready ~= profile.is_ready or before.is_closed ~= profile.is_closed
   for name in pairs(profile.shares) do
@@ -237,6 +238,7 @@ end
 --- it. See `units.count_starting` for `starting` and `queued`.
 function immediate.status()
   local status, starting, queued = { lease = tenure.status(), shares = {} }, units.count_starting()
+  status.refused = shares.refused
   for name, share in pairs(me.shares) do
     status.shares[name] = {
       kind = share.kind,

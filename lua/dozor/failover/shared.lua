@@ -46,6 +46,7 @@ end
 
 local function share_of(spec, name, kind, part)
   local share = { name = name, kind = kind, part = part, children = {}, order = {} }
+  share.since = core.wall_ms()
   for i, child in ipairs(spec.children or {}) do
     share.order[i], share.children[child.id] = child.id, child_info(spec, child)
   end

@@ -23,11 +23,29 @@ local by_monitor = {}
 local has_warned = false
 local ensuring, ensured_at = 0, -math.huge
 
+--- The supervisors that this node has given up because an older node runs them in another way: name -> error.
+M.refused = {}
+
+--- Removes the share from this node's profile.
 local function withdraw(share)
   if me.shares[share.name] ~= share then return end
   me.shares[share.name] = nil
-  if #peers.nodes_with(share.name, function() return true end) == 0 then peers.kinds[share.name] = nil end
+  peers.kinds[share.name] = nil
+  for _, peer in ipairs(peers.list()) do
+    if peer.shares[share.name] then peers.kinds[share.name] = peer.shares[share.name].kind end
+  end
   peers.announce()
+end
+
+local function stop_part(share)
+  share.is_stopping = true
+  process.stop(share.part, "normal", "infinity")
+  units.on_part_down(share)
+  tasks.each(units.list(share.name), function(unit)
+    while unit.share == share and not unit.is_gone do
+      tasks.wait(unit.changed)
+    end
+  end)
 end
 
 --- Stops this node's part of a supervisor, and waits until its records are released. Their marks stay.
@@ -36,14 +54,9 @@ function M.stop(name)
   local share = me.shares[name]
   if share then
     withdraw(share)
-    process.stop(share.part, "normal", "infinity")
-    units.on_part_down(share)
-    tasks.each(units.list(name), function(unit)
-      while unit.share == share and not unit.is_gone do
-        tasks.wait(unit.changed)
-      end
-    end)
+    stop_part(share)
   end
+  M.refused[name] = nil
   peers.kinds[name] = me.shares[name] and peers.kinds[name]
 end
 
@@ -121,10 +134,8 @@ local function keep_named_tree(share)
 end
 
 local function name_taken(name, text)
-  error(
-    { code = "name_taken", name = name, message = ("the name %s is already in use: %s"):format(name, text) },
-    0
-  )
+  local message = ("the name %s is already in use: %s"):format(name, text)
+  return { code = "name_taken", name = name, message = message }
 end
 
 local KINDS = {
@@ -140,28 +151,39 @@ local function greet_owner(name)
   if node and node ~= core.node() then tasks.each({ node }, peers.greet, nil, ENSURE_MS) end
 end
 
+local function kind_conflict(share, rival)
+  local text = "%s runs this supervisor %s, but this node would run it %s"
+  local theirs = rival.shares[share.name]
+  return name_taken(share.name, text:format(rival.node, KINDS[theirs.kind], KINDS[share.kind]))
+end
+
 local function check_name(share)
-  local is_shared = false
-  for _, peer in ipairs(peers.list()) do
-    local theirs = peers.is_connected(peer) and peer.shares[share.name]
-    if theirs and theirs.kind ~= share.kind then
-      name_taken(
-        share.name,
-        ("%s runs this supervisor %s, but this node would run it %s"):format(
-          peer.node,
-          KINDS[theirs.kind],
-          KINDS[share.kind]
-        )
-      )
-    end
-    is_shared = is_shared or theirs
-  end
+  local rival = peers.rival_of(share)
+  if rival then error(kind_conflict(share, rival), 0) end
   local owner = core.whereis_dest(share.name)
-  if owner and core.is_connected(owner) and not (is_shared and share.kind ~= "units") then
-    name_taken(
-      share.name,
-      ("a process on %s registered it without using supervisor.ensure"):format(core.node_of(owner))
-    )
+  local is_shared_tree = share.kind ~= "units" and peers.nodes_with(share.name, function() return true end)[1]
+  if owner and core.is_connected(owner) and not is_shared_tree then
+    local text = "a process on %s registered it without using supervisor.ensure"
+    error(name_taken(share.name, text:format(core.node_of(owner))), 0)
+  end
+end
+
+--- The share stays in this node's profile until its children have ended, so the rival starts none meanwhile.
+local function give_way(share)
+  log.error("a shared supervisor cannot run on this node", { cause = M.refused[share.name].message })
+  stop_part(share)
+  withdraw(share)
+end
+
+--- Compares this node's supervisors with those of its peers. A node can ensure a supervisor before it has met
+--- the other nodes, so call this whenever a profile arrives. Does not wait.
+function M.compare_kinds()
+  for name, share in pairs(me.shares) do
+    local rival = peers.rival_of(share)
+    if rival and peers.is_senior(rival, me, name) and not M.refused[name] then
+      M.refused[name] = kind_conflict(share, rival)
+      tasks.start(give_way, share)
+    end
   end
 end
 
@@ -225,6 +247,7 @@ function M.ensure(share)
   if me.shares[share.name] then return false end
   check_name(share)
   warn_of_missing_behaviors(share)
+  M.refused[share.name] = nil
   me.shares[share.name] = share
   peers.announce()
   process.cast(me.pid, { "watch_part", share.name })
@@ -243,6 +266,7 @@ function M.ensure(share)
   ensuring = ensuring + 1
   local spec_error = start_static(share)
   ensuring, ensured_at = ensuring - 1, core.now()
+  if M.refused[share.name] then error(M.refused[share.name], 0) end
   if not spec_error then return true end
   M.stop(share.name)
   error(spec_error, 0)

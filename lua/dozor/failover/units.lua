@@ -196,7 +196,7 @@ local function has_finished(unit)
   if INTERRUPTED[code] then return false end
   if unit.mark == "always" and code ~= "normal" and code ~= "shutdown" then return false end
   local ok, runs = pcall(request.ask, unit.share.part, request.IS_SUPERVISOR)
-  return ok and runs and me.shares[unit.name] == unit.share
+  return ok and runs and me.shares[unit.name] == unit.share and not unit.share.is_stopping
 end
 
 local function clean_up(unit)
@@ -299,6 +299,9 @@ function M.refusal(want)
   end
   if not me.is_ready and share.kind ~= "named_tree" then
     return refuse("no_available_node", "has no valid lease")
+  end
+  if peers.rival_of(share) then
+    return refuse("no_available_node", "disagrees with another node about the strategy of " .. want.name)
   end
   if me.is_closed or (me.is_draining or core.is_stopping()) and not want.is_last_resort then
     return refuse("no_available_node", "is draining")

@@ -301,6 +301,27 @@ static void answer_probe(struct start_server *s, struct asker asker, const struc
     refuse(s, asker, ERR_NOBEHAVIOR, message);
 }
 
+/* The guest could not run here (proc/lease.h), so its supervisor chooses another node. */
+static void decline_guest(struct start_server *s, struct asker asker)
+{
+    struct pid by = {0, CANCEL_SLOT, (uint32_t)asker.ref};
+    char message[NODE_ID_MAX + 32];
+    struct buf buf;
+    struct build b;
+    snprintf(message, sizeof message, "%s has no valid lease", nodes_self_id(&s->rt->nodes));
+    buf_init(&buf);
+    build_init(&b, &buf);
+    build_map(&b, 3);
+    build_kstring(&b, "code", err_name(ERR_NONODE));
+    build_kstring(&b, "message", message);
+    build_kbool(&b, "declined", true);
+    if (build_done(&b))
+        refuse(s, asker, ERR_NONODE, message);
+    else
+        proc_send_failure(s->system, by, asker.pid, asker.ref, buf.data, buf.len);
+    buf_fini(&buf);
+}
+
 /* Takes the message. An error ends the session. */
 static int serve(struct start_server *s, uint32_t node, struct msg *m)
 {
@@ -312,6 +333,11 @@ static int serve(struct start_server *s, uint32_t node, struct msg *m)
     int err = spawn_unpack(&s->rt->nodes, m, &spawn);
     if (!err && !s->ports.takes(s->ports.ctx, &spawn))
         err = ERR_NONODE;
+    if (!err && (spawn.flags & SPAWN_GUEST) && !lease_is_valid(s->rt)) {
+        decline_guest(s, asker);
+        msg_free(m);
+        return 0;
+    }
     err = err ? err : check_version(s, node, &spawn, &message);
     if (!err && (spawn.flags & SPAWN_PROBE)) {
         answer_probe(s, asker, &spawn.name);

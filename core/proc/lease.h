@@ -4,7 +4,8 @@
  * Fails:   never.
  *
  * Three kinds of process are guarded (ROLE_GUARDED): durable processes, units, and processes supervised by a
- * unit on the same node. A unit is a child of a shared supervisor, or that supervisor's whole tree.
+ * unit. A unit is a child of a shared supervisor, or that supervisor's whole tree. A descendant that runs on
+ * another node than its unit is a guest there, and depends on the lease of the node that it runs on.
  * lease_allows is called just before a guarded process starts or resumes running, when its message or reply
  * has already arrived. So if a node freezes and another node takes the process over, the old copy never
  * handles a message sent after the takeover. A paused process can still be stopped, and its `terminate`
@@ -18,6 +19,12 @@
 #include "proc/proc.h"
 
 bool lease_is_valid(const struct rt *rt);
+/* True if the host competes for leases in a shared store, whether or not it has a valid one. */
+static inline bool lease_is_needed(const struct rt *rt)
+{
+    /* relaxed: the answer may be outdated at once. */
+    return atomic_load_explicit(&rt->lease_until_ns, memory_order_relaxed) != TIME_FOREVER;
+}
 
 static inline uint8_t lease_generation(const struct rt *rt)
 {

@@ -59,6 +59,7 @@ enum proc_flag {
 enum proc_role {
     ROLE_GUARDED = 1, /* runs only while the host's lease is valid (lease.h) */
     ROLE_PAUSED = 2,  /* the process is READY, but is listed in thread.paused instead of the run queue */
+    ROLE_GUEST = 4,   /* guarded, and part of a unit that another node holds (lease.h) */
 };
 
 /* The kinds of wait. A process has at most one wait at a time. The code that runs the process fills

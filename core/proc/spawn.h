@@ -30,12 +30,13 @@ enum spawn_flag {
     /* Used with `keeper`: the spec describes a whole tree, which becomes the new supervisor's only child. */
     SPAWN_TREE_PART = 128,
     SPAWN_PROBE = 256, /* for spawn_remote: starts nothing, and replies nil if the node has the behaviour */
-    /* Sets ROLE_GUARDED; used for a unit of a shared supervisor and for its descendants on the same node. */
+    /* Sets ROLE_GUARDED; used for a unit of a shared supervisor and for its descendants. */
     SPAWN_GUARDED = 512,
     SPAWN_GENERATED_ID = 1024, /* the supervisor made up the child's id */
     /* The child, or a supervisor above it, was added at run time, and nothing will start it again after the
      * loss of that supervisor. */
     SPAWN_DYNAMIC = 2048,
+    SPAWN_GUEST = 4096, /* used with SPAWN_GUARDED: sets ROLE_GUEST */
 };
 
 struct str {
@@ -101,7 +102,7 @@ static inline void spawn_set_role(const struct rt *rt, struct proc *p, const str
 {
     if (!(spawn->code & SPAWN_GUARDED))
         return;
-    p->role = ROLE_GUARDED;
+    p->role = ROLE_GUARDED | (spawn->code & SPAWN_GUEST ? ROLE_GUEST : 0);
     p->lease_generation = lease_generation(rt);
 }
 /* Records the process's parent in its slot of the process table. */

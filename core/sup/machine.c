@@ -527,6 +527,22 @@ void sup_node_lost(struct sup *s, uint64_t now_ms, uint32_t node)
     pump(s);
 }
 
+bool sup_hold_starts(struct sup *s, uint32_t node)
+{
+    if (map_get(&s->nodes, node) == NULL)
+        return false;
+    s->holds_starts = true;
+    return true;
+}
+
+void sup_resume_starts(struct sup *s, uint64_t now_ms)
+{
+    if (!enter(s, now_ms))
+        return;
+    place_resume(s);
+    pump(s);
+}
+
 void sup_node_up(struct sup *s, uint64_t now_ms)
 {
     if (!enter(s, now_ms) || s->phase == PHASE_STOPPING || s->node_up_queued)

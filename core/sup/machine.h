@@ -109,6 +109,10 @@ void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *r
                 unsigned how);
 /* `node` is the node index under which the children were placed. */
 void sup_node_lost(struct sup *s, uint64_t now_ms, uint32_t node);
+/* Call before sup_node_lost if the children on that node may still be running. If the supervisor has a child
+ * there, returns true, and no child starts until sup_resume_starts. */
+bool sup_hold_starts(struct sup *s, uint32_t node);
+void sup_resume_starts(struct sup *s, uint64_t now_ms);
 /* Reports that a node has come up or stopped draining. Placement is retried for children that have no
  * node. */
 void sup_node_up(struct sup *s, uint64_t now_ms);

@@ -90,12 +90,30 @@ static void start(struct sup *s, struct sup_child *c, struct sup_node *n)
 static void start_or_throttle(struct sup *s, struct sup_child *c)
 {
     struct sup_node *n = children_node(s, c->target.node);
-    if (n->starting < SUP_STARTS_PER_NODE) {
+    if (n->starting < SUP_STARTS_PER_NODE && !s->holds_starts) {
         start(s, c, n);
         return;
     }
     children_set_phase(s, c, IS_THROTTLED);
     list_push_back(&n->throttled, &c->todo);
+}
+
+static void start_throttled(struct sup *s, struct sup_node *n)
+{
+    if (s->phase == PHASE_STOPPING || s->holds_starts)
+        return;
+    while (n->starting < SUP_STARTS_PER_NODE && !list_empty(&n->throttled))
+        start(s, list_entry(list_pop_front(&n->throttled), struct sup_child, todo), n);
+}
+
+void place_resume(struct sup *s)
+{
+    uint32_t it = 0;
+    uint64_t key;
+    void *node;
+    s->holds_starts = false;
+    while (map_next(&s->nodes, &it, &key, &node))
+        start_throttled(s, node);
 }
 
 static void give_token(struct sup *s, struct sup_child *c)
@@ -149,9 +167,7 @@ static void end_start(struct sup *s, struct sup_child *c)
     struct sup_node *n = children_node(s, c->target.node);
     if (c->phase != IS_THROTTLED) {
         n->starting--;
-        struct list *next = s->phase == PHASE_STOPPING ? NULL : list_pop_front(&n->throttled);
-        if (next != NULL)
-            start(s, list_entry(next, struct sup_child, todo), n);
+        start_throttled(s, n);
     }
     children_release_node(s, n);
 }

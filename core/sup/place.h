@@ -19,6 +19,8 @@ bool place_break_off(struct sup *s, struct sup_child *c);
 void place_abandon(struct sup *s, struct sup_child *c);
 /* Selects another node for each child that was waiting to start on the lost node `n`. */
 void place_release_throttled(struct sup *s, struct sup_node *n);
+/* Begins the starts that have waited since sup_hold_starts. */
+void place_resume(struct sup *s);
 
 /* Returns the candidate nodes and constraints for this child's selector. The result is valid until the next
  * event. */

@@ -33,7 +33,7 @@ enum child_phase {
     IS_UNPLACED,  /* no node can run the child; placement will be retried */
     IS_SELECTING, /* queued for node selection */
     IS_ASKING,    /* waiting for the selector function */
-    IS_THROTTLED, /* waiting, because the chosen node already has SUP_STARTS_PER_NODE starts in progress */
+    IS_THROTTLED, /* waiting, because the chosen node has SUP_STARTS_PER_NODE starts, or starts are held */
     IS_STARTING,  /* a START is outstanding */
     IS_CANCELLED, /* a START is outstanding, and a CANCEL has been sent */
     IS_RUNNING,
@@ -268,6 +268,7 @@ struct sup {
 
     struct list queue;
     bool node_up_queued;
+    bool holds_starts; /* see sup_hold_starts */
     struct sup_op op;
     struct heap_node target_timer; /* in `timers`; the deadline of the outstanding ASK or PROBE */
     struct declines target_declines;

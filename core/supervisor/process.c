@@ -475,6 +475,35 @@ static void on_stop(struct thread *t, struct supervisor *s, const struct msg *m,
     sup_stop(s->sup, now, question, m->data, m->len);
 }
 
+/* Calls the node's keeper (lua/dozor/failover/service.lua), which replies when every node that still has a
+ * lease is connected. */
+static void await_lost_leases(struct thread *t, struct supervisor *s, struct pid keeper)
+{
+    static const uint8_t operation[] = "\x91\xb1"
+                                       "await_lost_leases";
+    struct msg *m = msg_new_must(MSG_CALL, NULL, sizeof operation - 1);
+    memcpy(m->bytes, operation, m->len);
+    s->leases_ref = rt_next_ref(t->rt);
+    m->from = supervisor_pid(s);
+    m->to = keeper;
+    m->ref = s->leases_ref;
+    int err = proc_send(t, &m);
+    if (err)
+        proc_send_error(t, keeper, supervisor_pid(s), s->leases_ref, err, NULL);
+    msg_free(m);
+}
+
+/* A guest may run for as long as its node has a lease (proc/lease.h), so it is replaced only after that. */
+static void on_node_lost(struct thread *t, struct supervisor *s, uint32_t node, uint64_t now)
+{
+    static const char name[] = "$keeper";
+    bool has_guests = s->guarded && lease_is_needed(t->rt);
+    struct pid keeper = has_guests ? rt_whereis_local(t->rt, name, sizeof name - 1) : PID_NONE;
+    if (!pid_is_none(keeper) && sup_hold_starts(s->sup, node))
+        await_lost_leases(t, s, keeper);
+    sup_node_lost(s->sup, now, node);
+}
+
 void supervisor_on_message(struct thread *t, struct supervisor *s, const struct msg *m)
 {
     uint64_t now = supervisor_now(s);
@@ -485,7 +514,9 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
         on_request(t, s, m, now);
         break;
     case MSG_REPLY:
-        if (!choice_answered(t, s, m))
+        if (s->leases_ref != 0 && m->ref == s->leases_ref)
+            sup_resume_starts(s->sup, now);
+        else if (!choice_answered(t, s, m))
             starts_answered(t, s, m);
         break;
     case MSG_CHILD_EXIT:
@@ -504,7 +535,7 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
         handle_parent_exit(t, s, m);
         break;
     case MSG_NODE_LOST:
-        sup_node_lost(s->sup, now, (uint32_t)m->ref);
+        on_node_lost(t, s, (uint32_t)m->ref, now);
         break;
     case MSG_NOTICE:
         if (m->code == REQ_TICK && m->ref != 0)

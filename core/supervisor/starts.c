@@ -155,7 +155,11 @@ static struct str hash_for(const struct supervisor *s, const struct sup_start *s
 static uint32_t flags_of(const struct supervisor *s, const struct sup_start *start)
 {
     uint32_t flags = sup_is_part(s->sup) ? SPAWN_UNIT | SPAWN_GUARDED : 0u;
-    if (s->guarded && nodes_is_self(&s->driver->rt->nodes, start->node))
+    const struct rt *rt = s->driver->rt;
+    bool is_local = nodes_is_self(&rt->nodes, start->node);
+    if (s->is_guest || (s->guarded && !is_local && lease_is_needed(rt)))
+        flags |= SPAWN_GUARDED | SPAWN_GUEST;
+    else if (s->guarded && is_local)
         flags |= SPAWN_GUARDED;
     if (start->fresh)
         flags |= SPAWN_FRESH;

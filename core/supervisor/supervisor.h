@@ -32,14 +32,16 @@ struct supervisor {
     enum supervisor_phase phase;
     struct pid starter; /* the process that sent this supervisor's SPAWN */
     struct pid keeper;  /* for a shared supervisor, the node's keeper process (sup/units.h); else PID_NONE */
-    /* True if the supervisor is a failover unit (sup/units.h), or a local descendant of one. The local
-     * children of such a supervisor are paused while the node's lease is invalid (proc/lease.h). */
+    /* True if the supervisor is a failover unit (sup/units.h), or a descendant of one. The children of such a
+     * supervisor are paused while their node's lease is invalid (proc/lease.h). */
     bool guarded;
+    bool is_guest; /* the supervisor was started with SPAWN_GUEST */
     bool is_dynamic; /* the supervisor was started with SPAWN_DYNAMIC */
     bool ready;
     bool gave_up;      /* the supervisor exceeded its restart intensity */
     bool root;         /* the supervisor had no parent supervisor when it exited */
     uint64_t name_ref; /* the ref of the request that registers the cluster-wide name */
+    uint64_t leases_ref; /* the ref of the call to the keeper that the starts are waiting for, or 0 */
     char *id;          /* the name, or sup_<n>@<node id> */
     struct buf path;
     struct buf epoch;

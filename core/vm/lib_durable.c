@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "proc/lease.h"
 #include "proc/links.h"
+#include "sched/round.h"
 #include "term/digest.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
@@ -103,10 +104,27 @@ static int current_generation(lua_State *L)
     return 1;
 }
 
-/* fence(): the lease is lost, so the processes that it guards never run again. */
+static void end_if_guest(void *ctx, struct thread *t, struct proc *p)
+{
+    (void)ctx;
+    if ((p->role & ROLE_GUEST) && lease_is_lost(t->rt, p))
+        process_end_orphan(t, p, t->rt->reasons[REASON_FENCED], 0);
+}
+
+static void end_guests(struct thread *t, void *arg)
+{
+    (void)arg;
+    sched_each_process(worker_of_thread(t), end_if_guest, NULL);
+}
+
+/* fence(): the lease is lost, so the processes that it guards never run again. The guests exit, and the
+ * caller must stop the others. */
 static int fence(lua_State *L)
 {
-    lease_fence(vm_thread(L));
+    struct thread *t = vm_thread(L);
+    lease_fence(t);
+    for (uint32_t i = THREAD_WORKER; i < rt_thread_count(t->rt); i++)
+        thread_post_must(t, i, end_guests, NULL);
     return 0;
 }
 

@@ -214,7 +214,7 @@ static int spawn(lua_State *L)
     s.max_bytes = (uint64_t)lua_tonumber(L, ARG_BYTES);
     bool remote = lua_type(L, ARG_NODE) == LUA_TSTRING;
     if (!remote && vm->running->phase == PHASE_START && (vm->current->role & ROLE_GUARDED))
-        s.flags |= SPAWN_GUARDED; /* a child's start function makes the child itself */
+        s.flags |= SPAWN_GUARDED | (vm->current->role & ROLE_GUEST ? SPAWN_GUEST : 0); /* it makes the child */
     if (remote) {
         s.flags &= ~(uint32_t)(SPAWN_LINK | SPAWN_MONITOR); /* made when the pid is known */
         if (behaviors_hash(vm->shared->behaviors, s.name.s, s.name.len, hash))

@@ -216,6 +216,12 @@ static int push_first(lua_State *L, struct vm *vm, struct co *co, const struct s
     return n + 1;
 }
 
+/* A guest depends on its node's lease, also on a node that has had no reason to take one so far. */
+static bool needs_lease(const struct vm *vm, const struct spawn *s)
+{
+    return (s->flags & SPAWN_GUEST) && !lease_is_needed(vm->shared->rt);
+}
+
 /* prepare() -> the next step of the first turn and its arguments; the last one is init, or the function of a
  * plain process. */
 static int prepare(lua_State *L)
@@ -228,6 +234,8 @@ static int prepare(lua_State *L)
         return vm_raise(L, ERR_FORMAT, "malformed spawn request");
     if (co->stage == STAGE_RELEASE) {
         co->stage = STAGE_RESOLVE;
+        if (needs_lease(vm, &s))
+            return push_step(L, vm, "lease");
         if (release_due(vm, &s))
             return push_step(L, vm, "release");
     }
@@ -278,7 +286,7 @@ int start_first(lua_State *L, struct vm *vm, struct co *co)
     co->phase = PHASE_PREPARE;
     co->stage = STAGE_RELEASE; /* of the process before, otherwise */
     co->read_again = false;
-    if (!s || !h || s->global_name.s || !fits_loop(s, h) || release_due(vm, s)) {
+    if (!s || !h || s->global_name.s || !fits_loop(s, h) || release_due(vm, s) || needs_lease(vm, s)) {
         lua_rawgeti(L, LUA_REGISTRYINDEX, vm->start);
         lua_pushboolean(L, has_news(vm));
         return 2;

@@ -99,6 +99,7 @@ function immediate.profile(profile)
     has_news = has_news or not before.shares[name]
   end
   if has_news and me.lease then scan.wake() end
+  if has_news and profile.is_ready then tasks.start(claims.retry_pending) end
 end
 
 function immediate.greet(profile)
@@ -117,7 +118,19 @@ waiting.await_release, waiting.stop_share = claims.await_release, shares.stop
 
 function waiting.locate(job) return directory.locate(job[1], job[2]) end
 
-function waiting.supersede(older) request.ask(core.system(), request.SUPERSEDE, older) end
+function waiting.supersede(older)
+  request.ask(core.system(), request.SUPERSEDE, older)
+  return true
+end
+
+--- core/supervisor/process.c calls this before it replaces the children of a lost node.
+waiting.await_lost_leases = tenure.await_lost_leases
+
+--- A child of another node's shared tree calls this before it starts, if this node has no lease so far.
+function waiting.hold_lease()
+  await_greeting()
+  if client.shared() then claims.await_lease() end
+end
 
 -- ------------------------------------------------------------------------------------------------- owners --
 

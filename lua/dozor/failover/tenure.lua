@@ -15,11 +15,16 @@ local M = {}
 
 local WATCH_EVERY_MS, WATCH_FOR_MS = 20, 1000 -- after a node is lost, whose agent is about to end its lease
 local COMPLAIN_AFTER_MS = 1000
+--- While the lease has lapsed, until its peers may revoke it. A node that becomes suspect causes no event.
+local ISOLATION_CHECK_MS = 100
+local ISOLATION_CHECKS = (lease.EXPIRE_MS - lease.VALID_MS) / ISOLATION_CHECK_MS
 local me = peers.me
 
 local state = lease.new()
 local due = {} -- a condition: renew now
 local watch_until = 0
+local renewed = {} -- a condition: the store has replied to a renewal
+local last_read_at = -math.huge -- when that renewal was sent
 local is_started, is_retired = false, false
 local foreign_node -- one that has used the cluster's store, if that is not this node's
 local obstacle -- { text, since, is_logged }: why this node has no lease
@@ -196,6 +201,8 @@ local function renew()
     if not is_own and row.still_ms == 0 then dial(row.holder) end
     if is_own then expire(row) end
   end
+  last_read_at = sent.at
+  tasks.wake(renewed)
   return not state.id and not is_retired and try_to_enter(decision.unreachable)
 end
 
@@ -204,9 +211,29 @@ local function pause_ms(began)
   return math.min(began + lease.RENEW_MS - core.now(), math.ceil(state.decide_at - core.boot_ms()))
 end
 
+--- A lapsed lease only pauses the owners, and their helpers go on. A node that cannot hear from the store or
+--- from some peer would never learn that the peer has taken its children over, so it assumes the worst.
+--- Checks are counted instead of time, because this node may have been frozen together with its peers.
+local function watch_for_isolation()
+  local checks = 0
+  while not is_retired do
+    local left_ms = state.valid_until - core.boot_ms()
+    local is_isolated = state.valid_until > 0 and left_ms <= 0 and #lease.cut(state, is_connected) > 0
+    checks = is_isolated and checks + 1 or 0
+    if not state.id or M.is_alone() then
+      tasks.wait(peers.changed)
+    elseif checks > ISOLATION_CHECKS then
+      give_up "this node can reach neither the store nor all other nodes"
+    else
+      tasks.wait({}, math.max(math.ceil(left_ms), ISOLATION_CHECK_MS))
+    end
+  end
+end
+
 local function hold_shared_lease()
   core.set_lease(0)
   me.store, me.store_since = client.store_id(), core.wall_ms()
+  tasks.start(watch_for_isolation)
   while not is_retired do
     local began = core.now()
     if not renew() then
@@ -260,6 +287,22 @@ function M.stop()
   peers.notify()
   tasks.wait(stopped, lease.RENEW_MS)
 end
+
+--- Waits until the store shows that every other node with a lease is connected. A node that was lost before
+--- this call can then no longer run guarded processes.
+function M.await_lost_leases()
+  if not is_started then return end
+  local began = core.boot_ms()
+  tasks.wake(due)
+  while not M.is_alone() and (last_read_at < began or #lease.cut(state, is_connected) > 0) do
+    tasks.wait(renewed)
+  end
+end
+
+--- Whether another node's lease existed when this node last read the leases.
+---@param id integer
+---@return boolean
+function M.exists(id) return state.others[id] ~= nil end
 
 --- Reads the leases often for a while, because a node has come or gone.
 function M.watch()

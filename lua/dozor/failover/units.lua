@@ -13,6 +13,7 @@ local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
 local request = require "dozor.runtime.request"
 local tasks = require "dozor.failover.tasks"
+local tenure = require "dozor.failover.tenure"
 
 local table_new = require "table.new"
 
@@ -330,11 +331,20 @@ local function declining_cause(err)
   end
 end
 
---- A tree's children on other nodes may outlive its holder. They must have ended before it starts again.
+--- A tree's children on other nodes may outlive its holder. Before the tree starts again, each node must have
+--- stopped those children or lost its lease.
 local function end_older_copies(unit)
   local older = { path = unit.key, token = unit.token }
   request.ask(core.system(), request.SUPERSEDE, older)
-  tasks.each(peers.list(), function(peer) peers.ask(peer, "supersede", older) end)
+  repeat
+    tenure.await_lost_leases()
+    local has_missed_one = false
+    tasks.each(peers.list(), function(peer)
+      if not peers.ask(peer, "supersede", older) and peer.lease and tenure.exists(peer.lease) then
+        has_missed_one = true
+      end
+    end)
+  until not has_missed_one or not has_record(unit)
 end
 
 local function run_in_part(unit, want, with)

@@ -11,6 +11,7 @@ local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
 
 ports.provide("address", "dozor.failover.address")
+ports.provide("keeper", "dozor.failover.keeper")
 ports.provide("native", "dozor.failover.native")
 ports.provide("owner", "dozor.failover.owner")
 ports.provide("stubs", "dozor.operate.stubs")
@@ -55,6 +56,11 @@ function M.steps.release()
   while core.collections() < due do
     core.release_step()
   end
+  return enter(prepare())
+end
+
+function M.steps.lease()
+  ports.keeper.ask "hold_lease"
   return enter(prepare())
 end
 

@@ -18,6 +18,21 @@ static void children_placed_by_round_robin_move_when_their_node_is_lost(void **s
     world_delete(w);
 }
 
+static void held_starts_begin_only_when_they_are_resumed(void **state)
+{
+    (void)state;
+    struct world *w =
+        world_cluster("{ node_selector = \"round_robin\", children = { " ON("a", "") ", " ON("b", "") " } }", 3);
+    assert_false(sup_hold_starts(w->sup, 2));
+    assert_true(sup_hold_starts(w->sup, 1));
+    world_lose_node(w, 1);
+    world_expect(w, "+ node_failure 1: b\n");
+    sup_resume_starts(w->sup, w->sup->now_ms);
+    world_return_node(w, 1);
+    world_expect(w, "start b@0\n+ migrated b 1->0\n");
+    world_delete(w);
+}
+
 static void temporary_children_of_a_lost_node_are_dropped(void **state)
 {
     (void)state;
@@ -281,6 +296,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(children_placed_by_round_robin_move_when_their_node_is_lost),
+        cmocka_unit_test(held_starts_begin_only_when_they_are_resumed),
         cmocka_unit_test(temporary_children_of_a_lost_node_are_dropped),
         cmocka_unit_test(losing_a_temporary_significant_child_triggers_auto_shutdown),
         cmocka_unit_test(child_moves_again_if_its_new_node_is_also_lost),

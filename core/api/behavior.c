@@ -12,6 +12,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/handover.h"
 #include "proc/lease.h"
 #include "proc/links.h"
 #include "proc/crash_rate.h"
@@ -383,6 +384,13 @@ static void end(struct thread *t, struct c_process *c)
     process_finish(t, p);
 }
 
+static bool has_message(struct thread *t, struct proc *p)
+{
+    if (p->role & ROLE_LEAVING)
+        handover_sift(t, p);
+    return mailbox_peek(&p->mail) != NULL;
+}
+
 static void run(struct thread *t, struct proc *p)
 {
     struct c_process *c = (struct c_process *)(void *)p;
@@ -390,9 +398,8 @@ static void run(struct thread *t, struct proc *p)
     bool allowed = lease_allows(t->rt, p);
     if (allowed && !(p->flags & (PROC_STARTED | PROC_EXITING)))
         start(t, c);
-    while (allowed && (p->flags & PROC_STARTED) && !(p->flags & PROC_EXITING) && left &&
-           !sched_must_pause(worker_of_thread(t), left--) && mailbox_peek(&p->mail) &&
-           (allowed = lease_allows(t->rt, p)))
+    while (allowed && (p->flags & PROC_STARTED) && !(p->flags & PROC_EXITING) && has_message(t, p) && left &&
+           !sched_must_pause(worker_of_thread(t), left--) && (allowed = lease_allows(t->rt, p)))
         on_message(t, c, process_take(p));
     if (!allowed && (p->flags & PROC_STOP_MAILED))
         process_heed_stop(t, p);

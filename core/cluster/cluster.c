@@ -83,10 +83,14 @@ void cluster_set_draining(struct cluster *c, struct thread *t, bool on)
     thread_post_must(t, THREAD_SYSTEM, send_figures, c);
 }
 
-uint32_t cluster_begin_leaving(struct cluster *c, struct pid **pids)
+void cluster_begin_leaving(struct cluster *c)
 {
     c->view.leaving = true;
     send_figures(c->system, c);
+}
+
+uint32_t cluster_guests(struct cluster *c, struct pid **pids)
+{
     return placement_of_others(&c->placement, pids);
 }
 

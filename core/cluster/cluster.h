@@ -58,10 +58,11 @@ int cluster_start(struct cluster *c, struct transport *transport, const struct c
  * for those of shared supervisors. Existing processes keep running. The draining status is visible to all
  * nodes. Any thread. */
 void cluster_set_draining(struct cluster *c, struct thread *t, bool on);
-/* Prepares to leave the cluster: from now on this host starts no processes for other nodes. *pids receives an
- * array of the local processes whose supervisors run on other nodes. Returns the length of the array, which
- * the caller must free. */
-uint32_t cluster_begin_leaving(struct cluster *c, struct pid **pids);
+/* Prepares to leave the cluster: from now on this host starts no processes for other nodes. */
+void cluster_begin_leaving(struct cluster *c);
+/* *pids receives an array of the local processes whose supervisors run on other nodes. Returns the length of
+ * the array, which the caller must free. */
+uint32_t cluster_guests(struct cluster *c, struct pid **pids);
 /* Leaves the cluster. When this function returns, local processes see every other node as lost. `stopped`
  * (may be NULL) runs when the transport is no longer needed, even if the cluster was not started. If the
  * `done` callback of cluster_start has not run yet, it runs before `stopped`. */

@@ -449,6 +449,7 @@ static int init_services(struct host *host)
     vm->sched = &host->sched;
     vm->memory_mb = host->settings.worker_memory_mb;
     vm->store = *host->settings.store ? host->settings.store : NULL;
+    vm->shutdown_timeout_ms = host->settings.shutdown_timeout_ms;
     vm->store_flush = host->settings.store_flush;
     vm->store_prefix = *host->settings.store_prefix ? host->settings.store_prefix : NULL;
     vm->agent = *host->settings.agent ? host->settings.agent : NULL;

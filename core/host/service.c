@@ -215,6 +215,17 @@ static int supervisors(struct service_parts *host, struct service_request *q)
     return pids ? OK : ERR_NOMEM;
 }
 
+static int guests(struct service_parts *host, struct service_request *q)
+{
+    struct pid *pids;
+    uint32_t count = cluster_guests(host->cluster->cluster, &pids);
+    build_array(&q->answer, count);
+    for (uint32_t i = 0; i < count; i++)
+        build_pid_of(&q->answer, &q->t->rt->nodes, pids[i]);
+    mem_free(pids);
+    return OK;
+}
+
 /* The shutdown may stop the requester, so the reply goes out first. */
 static void shut_down(struct service_parts *host, struct thread *t, const struct msg *m)
 {
@@ -379,6 +390,7 @@ static void answer(struct service_parts *host, struct thread *t, const struct ms
         [REQ_DRAIN] = drain,
         [REQ_RUNNING] = running,
         [REQ_DUMP] = dump,
+        [REQ_GUESTS] = guests,
     };
     bool known = m->code < sizeof answerers / sizeof answerers[0] && answerers[m->code];
     struct service_request q = {

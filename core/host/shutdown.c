@@ -139,8 +139,10 @@ static void run_hook(struct host_shutdown *s, struct thread *t, struct pid pid)
     struct build b;
     buf_init(&buf);
     build_init(&b, &buf);
-    build_map(&b, 1);
+    build_map(&b, s->step == SHUTDOWN_HOOKS ? 1 : 2);
     build_kstring(&b, "type", "shutdown");
+    if (s->step != SHUTDOWN_HOOKS)
+        build_kint(&b, "time_left_ms", (int64_t)time_left_ms(s, t));
     struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_SEND, buf.data, buf.len);
     buf_fini(&buf);
     if (!m)

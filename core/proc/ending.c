@@ -3,6 +3,7 @@
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/handover.h"
 #include "proc/lease.h"
 #include "proc/links.h"
 #include "proc/delay.h"
@@ -20,6 +21,8 @@ void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, u
         blob_unref(p->exit);
     p->exit = blob_ref(reason);
     table_set_ending(p->slot);
+    if (p->role & ROLE_LEAVING)
+        handover_end(t, p);
     p->flags |= PROC_EXITING | (kill ? PROC_NO_TERMINATE : 0);
     if (p->state == PROC_IDLE || p->state == PROC_WAITING) {
         p->state = PROC_IDLE;
@@ -72,11 +75,6 @@ static void send_back(struct thread *t, struct msg *m)
     m->from = m->to;
     m->to = from;
     proc_send_must(t, m);
-}
-
-static bool is_addressed(const struct msg *m)
-{
-    return (m->flags & MSG_ADDRESSED) && m->kind <= MSG_CALL;
 }
 
 /* Ends a message that the process has not handled. Questions and stops are answered. Takes it. */
@@ -169,7 +167,7 @@ void process_finish(struct thread *t, struct proc *p)
     }
     struct msg *m;
     while ((m = mailbox_pop(&p->mail)) != NULL) {
-        if (is_addressed(m))
+        if (msg_is_addressed(m))
             send_back(t, m);
         else
             fail_call(t, p, m);
@@ -210,7 +208,7 @@ static void end_pid_in(struct thread *t, const struct msg *m, uint64_t shutdown_
 void process_bounce_with(struct thread *t, struct msg *m, int err)
 {
     struct blob *reason = t->rt->reasons[err == ERR_NOPROC ? REASON_NOPROC : REASON_NOCONNECTION];
-    if (err == ERR_NOPROC && is_addressed(m)) {
+    if (err == ERR_NOPROC && msg_is_addressed(m)) {
         send_back(t, m);
         return;
     }

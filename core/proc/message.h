@@ -169,6 +169,12 @@ struct msg *msg_new_copy(enum msg_kind kind, const uint8_t *data, size_t len);
 void msg_set_blob(struct msg *m, struct blob *blob);
 void msg_free(struct msg *m); /* accepts NULL */
 
+/* True for a SEND, CAST or CALL that was sent to an address. */
+static inline bool msg_is_addressed(const struct msg *m)
+{
+    return (m->flags & MSG_ADDRESSED) && m->kind <= MSG_CALL;
+}
+
 static inline struct msg *msg_next(const struct msg *m)
 {
     return (struct msg *)(void *)atomic_load_explicit(&((struct msg *)(uintptr_t)m)->node.next,

@@ -60,6 +60,7 @@ enum proc_role {
     ROLE_GUARDED = 1, /* runs only while the host's lease is valid (lease.h) */
     ROLE_PAUSED = 2,  /* the process is READY, but is listed in thread.paused instead of the run queue */
     ROLE_GUEST = 4,   /* guarded, and part of a unit that another node holds (lease.h) */
+    ROLE_LEAVING = 8, /* `handover` is set (handover.h) */
 };
 
 /* The kinds of wait. A process has at most one wait at a time. The code that runs the process fills
@@ -89,6 +90,7 @@ struct wait {
     struct timer timer;
 };
 
+struct handover;
 struct proc;
 
 /* The functions that implement one kind of process (Lua, C or system). */
@@ -133,6 +135,7 @@ struct proc {
     uint8_t exit_how;         /* enum exit_how */
     uint8_t lease_generation; /* with ROLE_GUARDED: the only lease under which the process may run */
     uint16_t attempt;         /* the attempt number from struct spawn, capped at UINT16_MAX */
+    struct handover *handover;
 };
 
 /* True if the running process must exit instead of starting to wait, because a STOP is in its mailbox. */

@@ -4,6 +4,7 @@
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/handover.h"
 #include "proc/lease.h"
 #include "proc/links.h"
 #include "proc/delay.h"
@@ -256,6 +257,10 @@ static void on_stop(struct thread *t, struct proc *p, struct msg *m)
 
 static void on_request(struct thread *t, struct proc *p, struct msg *m)
 {
+    if (m->code == REQ_HAND_OVER) {
+        handover_request(t, p, m);
+        return;
+    }
     if (!p->kind->no_requests) {
         process_mail(t, p, m);
         return;
@@ -275,6 +280,8 @@ static void on_answered(struct thread *t, struct proc *p, struct msg *m)
         msg_free(question);
     }
     msg_free(m);
+    if ((p->role & ROLE_LEAVING) && p->state == PROC_IDLE)
+        handover_sift(t, p);
 }
 
 /* The sender of this MONITOR becomes the parent: its start function had this process made. */

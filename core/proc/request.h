@@ -21,6 +21,9 @@ enum request {
     REQ_PIN_CHILD,      /* id -> nil: records that the child's saved state exists only on its current node */
     REQ_STAYS_STOPPED,  /* id -> true if the child is not running and no start is scheduled */
 
+    /* The one request that a Lua or C process takes. "serve", "hold" or "cancel" -> bool: see handover.h */
+    REQ_HAND_OVER = 31,
+
     /* Requests to rt->system. */
     REQ_CLUSTER_START = 32, /* config map -> node id, after the first exchange with the other nodes */
     REQ_CLUSTER_STOP,       /* nil -> nil */
@@ -35,8 +38,8 @@ enum request {
     REQ_STATS_HOST,         /* nil -> statistics of workers, memory, links */
     /* nil, "units" or "last" -> nil: registers `from` for that step of the shutdown (host/shutdown.h).
      * Passing nil selects the step that runs the user's hooks. During that step, the host sends { type =
-     * "shutdown" } to `from` as a SEND and waits for `from` to exit. The request fails with `shutdown` if the
-     * named step has already begun. */
+     * "shutdown" } to `from` as a SEND and waits for `from` to exit. In a named step, the message also has
+     * `time_left_ms`. The request fails with `shutdown` if the named step has already begun. */
     REQ_ON_SHUTDOWN,
     REQ_LOG_LINES, /* n -> { text =, total = }: the retained part of the log after its first n bytes */
     REQ_DRAIN,     /* bool -> nil: true starts draining this node; false makes it accept new children again */
@@ -48,6 +51,7 @@ enum request {
     /* { path=, token= } -> nil, after the older instances of the children at or below the path have exited */
     REQ_SUPERSEDE,
     REQ_CLUSTER_DIAL, /* { id, incarnation } -> nil */
+    REQ_GUESTS,       /* nil -> list of pids of the children here whose supervisors are on other nodes */
 
     /* Requests to rt->events. */
     /* Publishes an event. Sent as a NOTICE, or as a request whose reply is nil. data: a map with `type` and

@@ -382,6 +382,11 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);
         return;
     }
+    if (m->code == REQ_HAND_OVER) {
+        static const uint8_t no[] = {0xc2};
+        proc_send_small_reply(t, supervisor_pid(s), m->from, m->ref, no, sizeof no);
+        return;
+    }
     if (m->code == REQ_PIN_CHILD && id_of(m, &id, &len)) {
         sup_pin_child(s->sup, id, len);
         proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);

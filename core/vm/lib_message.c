@@ -446,6 +446,8 @@ static const struct {
     REQUEST(SELECT_NODE, "selecting a node"),
     REQUEST(PIN_CHILD, "request"),
     REQUEST(STAYS_STOPPED, "request"),
+    REQUEST(HAND_OVER, "request"),
+    REQUEST(GUESTS, "request"),
     REQUEST(CLUSTER_START, "cluster.start"),
     REQUEST(CLUSTER_STOP, "cluster.stop"),
     REQUEST(CLUSTER_NODES, "cluster.nodes"),

@@ -113,6 +113,7 @@ struct vm_shared {
     const char *script_dir; /* the first directory in package.path; NULL: none */
     const char *store;      /* the value of the host option; NULL: not set */
     bool store_flush;
+    uint64_t shutdown_timeout_ms;
     const char *store_prefix; /* the value of the host option; NULL: not set */
     const uint8_t *ensure;    /* a cluster config's `ensure`, as a term that outlives the host; NULL: none */
     size_t ensure_len;

@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/handover.h"
 #include "proc/lease.h"
 #include "sched/sched.h"
 #include "vm/coroutine.h"
@@ -338,6 +339,8 @@ static int next_of_process(lua_State *L, struct vm *vm, struct co *co)
             return 0;
         }
         bool is_new = !(p->flags & PROC_STARTED);
+        if ((p->role & ROLE_LEAVING) && !is_new)
+            handover_sift(vm->thread, p);
         bool goes_on = is_new || (co->turns_left && mailbox_peek(&p->mail) &&
                                   !sched_must_pause(worker_of_thread(vm->thread), co->turns_left));
         if (goes_on && !lease_allows(vm->thread->rt, p)) {
@@ -451,13 +454,19 @@ static inline int begin_given(struct vm *vm, struct co *co, struct proc *p, stru
     return 3;
 }
 
+/* False if the process's next turn must begin in next_of_process. */
+static inline bool takes_any_message(const struct rt *rt, const struct proc *p)
+{
+    return !p->role || (!(p->role & ROLE_LEAVING) && lease_allows(rt, p));
+}
+
 /* Pushes the first turn before the coroutine is resumed, which saves it a call of turn_next. That is
  * possible only where nothing is allocated, so that nothing can raise. Returns the number of values, or 0. */
 static int give_turn(struct vm *vm, struct co *co, struct proc *p)
 {
     struct msg *m = mailbox_peek(&p->mail);
     bool ready = m && (p->flags & PROC_STARTED) && p->kind_state && process_may_take_call(p) && !m->code &&
-                 lease_allows(vm->thread->rt, p);
+                 takes_any_message(vm->thread->rt, p);
     int handler = ready ? plain_handler(p->kind_state, m->kind) : LUA_NOREF;
     if (handler == LUA_NOREF)
         return 0;
@@ -614,7 +623,8 @@ struct proc *turn_idle(struct vm *vm, struct pid to)
         return NULL;
     struct proc *p = slot->proc;
     if (!p || p->kind != &vm_kind || p->state != PROC_IDLE ||
-        (p->flags & (PROC_EXITING | PROC_TERMINATING)) || !process_may_take_call(p) || !lease_allows(rt, p))
+        (p->flags & (PROC_EXITING | PROC_TERMINATING)) || !process_may_take_call(p) ||
+        !takes_any_message(rt, p))
         return NULL;
     return sched_should_yield(worker_of_thread(vm->thread)) ? NULL : p;
 }

@@ -139,6 +139,8 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "store");
     lua_pushboolean(L, vm->shared->store_flush);
     lua_setfield(L, -2, "store_flush");
+    lua_pushnumber(L, (lua_Number)vm->shared->shutdown_timeout_ms);
+    lua_setfield(L, -2, "shutdown_timeout_ms");
     lua_pushstring(L, vm->shared->store_prefix);
     lua_setfield(L, -2, "store_prefix");
     if (vm->shared->ensure) {

@@ -1,9 +1,10 @@
 --- mover.lua - moves units to other nodes, for a shutdown, `drain`, `move` and `rebalance`. The new node is
---- chosen before the unit stops. Messages that arrive meanwhile go back to their senders, which send them
---- again.
+--- chosen first, and the unit stops when it is ready (handover.lua). The messages that it has not handled go
+--- back to their senders, which send them again.
 
 local core = require "dozor.core"
 local directory = require "dozor.failover.directory"
+local handover = require "dozor.failover.handover"
 local log = require "dozor.log"
 local peers = require "dozor.failover.peers"
 local tasks = require "dozor.failover.tasks"
@@ -12,11 +13,21 @@ local units = require "dozor.failover.units"
 local M = {}
 
 local AT_ONCE = 1000
+local SLOT_MS = 250 -- a move that takes longer no longer counts towards AT_ONCE
 local STABLE_MS = 10000
+local REBALANCE_PATIENCE_MS = 3000
+local RECHECK_AFTER_MS = 100 -- the chosen node is asked again if the unit took this long to get ready
 local me = peers.me
 
 --- The reason for which a moving tree stops. It tells the other nodes that the tree has not finished.
 local MOVED = { code = "shutdown", cause = "moved" }
+
+--- Returns true if the peer would start the unit, or false and the cause.
+local function accepts(peer, want)
+  local reply = peer and peers.ask(peer, "refusal", want)
+  if not reply then return false end
+  return reply.cause == nil, reply.cause
+end
 
 --- The node that the unit's selector picks among those that would start it; nil and the cause if there is
 --- none.
@@ -33,11 +44,38 @@ local function destination(unit, want, excluded)
       break
     end
     if peer == me then return node end
-    local reply = peers.ask(peer, "refusal", want)
-    if reply and not reply.cause then return node end
-    excluded[node], cause = true, reply and reply.cause or cause
+    local is_accepted, refusal = accepts(peer, want)
+    if is_accepted then return node end
+    excluded[node] = true
+    cause = refusal or cause
   end
   return nil, cause or { code = "no_available_node", message = "no other node can accept the child" }
+end
+
+--- Waits until a locked unit is ready to stop. It is unlocked meanwhile, so that calls can still find it,
+--- and is locked again only if it is ready. "changed" means that the unit has restarted or ended, or that the
+--- node no longer accepts it.
+---@param how dozor.failover.MoveOptions
+---@return "ready"|"busy"|"changed"
+local function await_ready(unit, want, node, how)
+  local pid, began = unit.pid, core.now()
+  if not pid then return "ready" end
+  units.unlock(unit)
+  local deadline = how.deadline or began + REBALANCE_PATIENCE_MS
+  local prepared, is_ready = handover.prepare(pid, deadline)
+  local state = "changed"
+  if not is_ready and not how.deadline then
+    state = "busy"
+  elseif core.now() - began < RECHECK_AFTER_MS or accepts(peers.get(node), want) then
+    local is_locked = units.lock(unit)
+    if is_locked and (unit.pid == pid or core.now() >= deadline) then
+      if not is_ready then handover.report_interruption { child = unit.key } end
+      return "ready"
+    end
+    if is_locked then units.unlock(unit) end
+  end
+  handover.cancel(prepared)
+  return state
 end
 
 --- Stops a locked unit, and lets the other node claim its record with the present token. The record is never
@@ -71,10 +109,20 @@ end
 ---@field to? string nil: it has stayed, or its start has failed
 ---@field cause? dozor.Error why
 ---@field is_pinned? boolean it has stayed because its selector names this node
+---@field is_busy? boolean it has stayed because it did not get ready
 ---@field has_failed? boolean it was stopped and does not run again yet
 
+---@class dozor.failover.MoveOptions
+---@field cause string for the event `child_migrated`
+---When a unit that is still busy is interrupted, on the clock of `core.now`. Without a deadline, a unit that
+---is busy for REBALANCE_PATIENCE_MS stays.
+---@field deadline? number
+---@field leaves? boolean this node is not a candidate
+---@field must_stop? boolean a unit that no other node accepts is stopped
+---@field dry_run? boolean
+
 --- Moves one unit if its selector picks another node. Returns nil if the unit has ended or stays by choice.
----@param how { cause: string, leaves: boolean?, must_stop: boolean?, dry_run: boolean? }
+---@param how dozor.failover.MoveOptions
 ---@return dozor.failover.Move?
 local function move(unit, how)
   if not units.lock(unit) then return end
@@ -92,6 +140,9 @@ local function move(unit, how)
     units.unlock(unit)
     return (how.leaves or node and node ~= core.node()) and result or nil
   end
+  local state = await_ready(unit, want, node, how)
+  if state == "changed" then return move(unit, how) end
+  if state == "busy" then return { path = unit.key, from = core.node(), is_busy = true } end
   local is_started, outcome = pcall(hand_over, unit, want, node)
   if is_started then
     result.to = core.node_of(outcome.pid)
@@ -102,24 +153,37 @@ local function move(unit, how)
 end
 
 local function move_all(list, how)
-  local moves = {}
+  local moves, left, all_done = {}, #list, {}
+  local function run(unit, done)
+    local ok, result = pcall(move, unit, how)
+    if ok then moves[#moves + 1] = result end
+    left = left - 1
+    tasks.wake(done)
+    if left == 0 then tasks.wake(all_done) end
+    if not ok then error(result, 0) end
+  end
   tasks.each(list, function(unit)
-    local result = move(unit, how) -- it waits, and other tasks add to the list meanwhile
-    moves[#moves + 1] = result
+    local done = {}
+    tasks.start(run, unit, done)
+    tasks.wait(done, SLOT_MS)
   end, AT_ONCE)
+  if left > 0 then tasks.wait(all_done) end
   table.sort(moves, function(a, b) return a.path < b.path end)
   return moves
 end
 
 --- Moves every unit that can run elsewhere off this node. The others keep running.
 ---@return dozor.failover.Move[]
-function M.drain() return move_all(units.list(), { cause = "drain", leaves = true }) end
+function M.drain()
+  local deadline = core.now() + core.shutdown_timeout_ms
+  return move_all(units.list(), { cause = "drain", deadline = deadline, leaves = true })
+end
 
 --- Ends every unit of this node, and starts it on another one where possible.
+---@param deadline number when the units that are still busy are interrupted, on the clock of `core.now`
 ---@return dozor.failover.Move[]
-function M.evacuate()
-  local how = { cause = "shutdown", leaves = true, must_stop = true }
-  return move_all(units.list(), how)
+function M.evacuate(deadline)
+  return move_all(units.list(), { cause = "shutdown", deadline = deadline, leaves = true, must_stop = true })
 end
 
 --- Asks the selector of each unit again, and moves those for which it picks another node.
@@ -143,7 +207,11 @@ function directory.at_holder.restart(want)
   if not units.lock(unit) then return { has_moved = true } end
   local moving = want_of(unit, "restart_child", want.to)
   local ok, node, cause = pcall(destination, unit, moving, {})
-  if ok and node and node ~= core.node() then return hand_over(unit, moving, node) end
+  if ok and node and node ~= core.node() then
+    local how = { cause = "restart_child", deadline = core.now() + core.shutdown_timeout_ms }
+    if await_ready(unit, moving, node, how) == "changed" then return { has_moved = true } end
+    return hand_over(unit, moving, node)
+  end
   local is_restarted, pid = false, ok and cause or node
   if ok and (node or not want.to and not me.is_draining) then
     is_restarted, pid = pcall(units.restart, unit)
@@ -154,6 +222,14 @@ function directory.at_holder.restart(want)
 end
 
 M.restart = directory.at_holder.restart
+
+local function log_rebalanced(share, moves)
+  local busy = 0
+  for _, one in ipairs(moves) do
+    if one.is_busy then busy = busy + 1 end
+  end
+  log.info("rebalanced children", { supervisor = share.name, moved = #moves - busy, too_busy = busy })
+end
 
 --- For `rebalance = true`: rebalances whenever the nodes that share the supervisor have changed, and have
 --- then stayed the same for STABLE_MS.
@@ -169,7 +245,7 @@ function M.keep_balanced(share)
     if not is_balanced and core.now() - since >= STABLE_MS then
       is_balanced = true
       local moves = is_open(me) and M.rebalance { name = share.name } or {}
-      if #moves > 0 then log.info("rebalanced children", { supervisor = share.name, moved = #moves }) end
+      if #moves > 0 then log_rebalanced(share, moves) end
     else
       tasks.wait(peers.changed, not is_balanced and since + STABLE_MS - core.now() or nil)
     end

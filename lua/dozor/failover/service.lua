@@ -9,6 +9,7 @@ local cluster = require "dozor.cluster"
 local directory = require "dozor.failover.directory"
 local events = require "dozor.events"
 local failures = require "dozor.failover.failures"
+local handover = require "dozor.failover.handover"
 local log = require "dozor.log"
 local mover = require "dozor.failover.mover"
 local path = require "dozor.runtime.path"
@@ -288,12 +289,15 @@ end
 
 -- ----------------------------------------------------------------------------------------------- shutdown --
 
---- Runs `fn` at a stage of the host's shutdown, which waits for it. See core/host/shutdown.h.
+--- The part of a shutdown step's time for which busy children are waited for. They stop in the rest of it.
+local PATIENCE = 0.8
+
+--- Runs `fn(deadline)` at a stage of the host's shutdown, which waits for it. See core/host/shutdown.h.
 local function at_shutdown(stage, fn)
   tasks.start(function()
     if not pcall(request.ask, core.system(), request.ON_SHUTDOWN, stage) then return end
-    process.receive()
-    local ok, err = pcall(fn)
+    local time_left_ms = process.receive().time_left_ms or 0
+    local ok, err = pcall(fn, core.now() + PATIENCE * time_left_ms)
     if not ok then log.error("a shutdown step failed", { cause = tostring(err) }) end
     core.exit "normal" -- the host waits for this process to end
   end)
@@ -304,13 +308,21 @@ local function announce_stopping()
   peers.announce()
 end
 
-local function evacuate()
+--- The children of other nodes' supervisors stop when this node leaves the cluster.
+local function prepare_guests(deadline)
+  tasks.each(request.ask(core.system(), request.GUESTS), function(pid)
+    local _, is_ready = handover.prepare(pid, deadline)
+    if not is_ready then handover.report_interruption { process = pid } end
+  end)
+end
+
+local function evacuate(deadline)
   local level = next(peers.others) and log.info or log.debug
   waiting.flush()
   me.is_stopping, me.is_closed = true, true
   peers.announce()
   local count, began = #units.list(), core.now()
-  local moves = mover.evacuate()
+  local moves = mover.evacuate(deadline)
   if count > 0 then
     level(
       "shutdown: stopped this node's children of shared supervisors",
@@ -325,7 +337,8 @@ local function evacuate()
 end
 
 --- The children of other nodes' supervisors end after this. If some are durable, the agent ends the lease.
-local function end_lease()
+local function end_lease(deadline)
+  prepare_guests(deadline)
   waiting.flush()
   me.is_leaving = true
   peers.announce()

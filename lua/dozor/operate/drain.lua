@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local change = require "dozor.operate.change"
 local child_path = require("dozor.runtime.path").join
 local find = require "dozor.operate.find"
+local handover = require "dozor.failover.handover"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
@@ -38,9 +39,9 @@ end
 
 local function count_children(count) return text.plural(count, "child", "children") end
 
-local function runs(sup, id)
+local function pid_of(sup, id)
   local ok, child = pcall(supervisor.child, sup.pid, id)
-  return ok and child and child.pid ~= nil
+  return ok and child and child.pid or nil
 end
 
 local function report_stopped(ask, path, node, err)
@@ -55,15 +56,16 @@ end
 local function move_all(ask, sup, ids, node)
   local began, told, moved, pinned, homeless, why = core.now(), core.now(), 0, 0, 0, nil
   for i, id in ipairs(ids) do
-    local ok, err = pcall(supervisor.restart_child, sup.pid, id)
+    local path = child_path(sup.path, id)
+    local ok, err = handover.around(pid_of(sup, id), path, supervisor.restart_child, sup.pid, id)
     if ok or err.code == "child_not_found" then
       moved = moved + 1
     elseif err.pinned then
       pinned = pinned + 1
-    elseif err.code == "no_available_node" and runs(sup, id) then
+    elseif err.code == "no_available_node" and pid_of(sup, id) then
       homeless, why = homeless + 1, why or change.why_no_node(err)
     else
-      report_stopped(ask, child_path(sup.path, id), node, err)
+      report_stopped(ask, path, node, err)
       break
     end
     if core.now() - told > TELL_MS then
@@ -263,11 +265,14 @@ end
 --- Prints one node's moves. Returns how many units have moved, and how many have failed.
 local function report_rebalanced(ask, all, verb)
   local moved, failed = 0, 0
-  for _, moves in ipairs(group(all, function(move) return move.to or "" end)) do
+  for _, moves in ipairs(group(all, function(move) return move.to or move.is_busy and "busy" or "" end)) do
     local first = moves[1]
     if first.has_failed then
       failed = failed + #moves
       report_failed_moves(ask, moves)
+    elseif first.is_busy then
+      local from = text.short(first.from)
+      ask.out(("%s  %s left on %s: too busy to move\n"):format(moves.supervisor, subject_of(moves), from))
     elseif first.to ~= first.from then
       moved = moved + #moves
       local from, to = text.short(first.from), text.short(first.to)

@@ -4,6 +4,7 @@
 
 local core = require "dozor.core"
 local failover = require "dozor.failover.shared"
+local handover = require "dozor.failover.handover"
 local keeper = require "dozor.failover.keeper"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
@@ -304,7 +305,13 @@ end
 function M.restart_child(target, node)
   local unit = target.unit
   if unit and not unit.id then return failover.restart_child(unit, false, node) end
-  return supervisor.restart_child(unit and unit.name or target.sup, target.child.id, node)
+  if unit or not node then
+    return supervisor.restart_child(unit and unit.name or target.sup, target.child.id, node)
+  end
+  local ok, pid =
+    handover.around(target.pid, target.path, supervisor.restart_child, target.sup, target.child.id, node)
+  if not ok then error(pid, 0) end
+  return pid
 end
 
 --- Stops a child until it is started by hand.

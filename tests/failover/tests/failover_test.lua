@@ -159,6 +159,108 @@ test("restart_child moves a child, and casts keep their order across the move", 
   test.equal(dozor.whereis(room(id)), pid)
 end)
 
+--- Makes the call in another process, and returns a function that waits for its reply or its error's code.
+local function begin_call(address, message, options)
+  local outcome
+  dozor.spawn(function()
+    local ok, reply = pcall(dozor.call, address, message, options or 60000)
+    outcome = ok and reply or reply.code
+  end)
+  dozor.sleep(100)
+  return function()
+    while not outcome do dozor.sleep(10) end
+    return outcome
+  end
+end
+
+local function shut_down(node) dozor.cast(dozor.spawn("agent", {}, { node = node }), { "shutdown", 0 }) end
+
+local MOVES = {
+  shutdown = function(node) shut_down(node) end,
+  drain = function(node) dozor.spawn(ask_keeper, { node, "drain", true }) end,
+  restart_child = function(_, id) dozor.spawn(S.restart_child, { "rooms", id, dozor.node() }) end,
+}
+
+for _, how in ipairs { "shutdown", "drain", "restart_child" } do
+  test(how .. " lets a long handler finish, and hands the rest of the queue to the new process", function()
+    local b = three_nodes()
+    local id = id_on(b)
+    local long = begin_call(room(id), { sleep = 8000, add = 1 })
+    for _ = 1, 250 do dozor.cast(room(id), { sleep = 100, add = 1 }) end
+    MOVES[how](b, id)
+    test.equal({ long().n, long().node }, { 1, b })
+    dozor.sleep(1000)
+    test.equal(dozor.node_of(dozor.whereis(room(id))) ~= b, true)
+    test.equal(dozor.call(room(id), {}, 60000).n, 251)
+  end)
+
+  test(how .. " waits for deferred replies, and the child serves the calls that they depend on", function()
+    local b = three_nodes()
+    local id = id_on(b)
+    local timed, poll = begin_call(room(id), { defer = 4000 }, { id = "1" }), begin_call(room(id), { defer = true })
+    MOVES[how](b, id)
+    dozor.sleep(6000)
+    test.equal(dozor.call(room(id), { post = true }).node, b)
+    test.equal({ timed(), poll(), where(id) ~= b }, { "late", "news", true })
+    test.equal(dozor.call(room(id), { defer = 4000 }, { id = "1" }), "late")
+  end)
+end
+
+test("a child moves although it always has a deferred call", function()
+  local b = three_nodes()
+  local id, calls = id_on(b), {}
+  for i = 1, 150 do
+    calls[i] = begin_call(room(id), { defer = 1500 })
+    if i == 20 then shut_down(b) end
+  end
+  test.equal(where(id) ~= b, true)
+  for _, call in ipairs(calls) do test.equal(call(), "late") end
+end)
+
+test("the shutdown timeout interrupts a child that never gets ready", function()
+  local b = three_nodes()
+  local id = id_on(b)
+  local endless, began = begin_call(room(id), { sleep = 3600000 }), dozor.now()
+  shut_down(b)
+  test.equal(endless(), "call_failed")
+  test.equal({ dozor.now() - began > 15000, dozor.now() - began < 20000, where(id) ~= b }, { true, true, true })
+end)
+
+test("a rebalance skips a child that stays busy", function()
+  local b = three_nodes()
+  local id = id_on(dozor.node())
+  S.restart_child("rooms", id, b)
+  local long = begin_call(room(id), { sleep = 8000 })
+  test.equal(ask_keeper(b, "rebalance", {})[1].is_busy, true)
+  test.equal({ long().node, where(id) }, { b, b })
+end)
+
+local function tree_on(node, selector)
+  local children = {}
+  for i, id in ipairs { "first", "second" } do children[i] = { id = id, behavior = "room", node_selector = selector } end
+  S.ensure { name = "rooms", strategy = "one_for_all", children = children }
+  wait_for_lease(node)
+end
+
+test("a tree moves when all its children are ready, also if they call each other", function()
+  local b = test.start_node()
+  tree_on(b, "local_first")
+  keeper.ask("unit", { "restart", { name = "rooms", id = false, to = b } })
+  local long = begin_call(room "first", { sleep = 8000, ask = room "second" })
+  shut_down(b)
+  test.equal({ long().node, where "first", where "second" }, { b, dozor.node(), dozor.node() })
+end)
+
+test("a tree's child finishes its handler before its node shuts down", function()
+  local b = test.start_node()
+  tree_on(b)
+  keeper.ask("unit", { "restart", { name = "rooms", id = false, to = dozor.node() } })
+  S.restart_child("rooms", "second", b)
+  local long = begin_call(room "second", { sleep = 8000 })
+  shut_down(b)
+  test.equal({ long().node, where "second" }, { b, dozor.node() })
+end)
+
 test("a drain moves unpinned children and leaves a pinned child running", function()
   local b = test.start_node()
   local children = { { id = "pinned", behavior = "room", node_selector = { node = b } }, { id = "free", behavior = "room" } }

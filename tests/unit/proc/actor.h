@@ -8,6 +8,7 @@
 #include "../base/check.h"
 #include "base/alloc.h"
 #include "base/buf.h"
+#include "proc/handover.h"
 #include "proc/process.h"
 #include "proc/send.h"
 #include "term/build.h"
@@ -108,8 +109,13 @@ static inline void actor_run(struct thread *t, struct proc *p)
         a->role->init(t, a);
     if (!(p->flags & PROC_EXITING) && !begun && !p->wait)
         process_started(t, p);
-    for (int i = 0; i < 64 && !(p->flags & PROC_EXITING) && !p->wait && (m = process_take(p)); i++)
+    for (int i = 0; i < 64 && !(p->flags & PROC_EXITING) && !p->wait; i++) {
+        if (p->role & ROLE_LEAVING)
+            handover_sift(t, p);
+        if (!(m = process_take(p)))
+            break;
         a->role->message(t, a, m);
+    }
     if (p->flags & PROC_EXITING)
         actor_end(t, a);
     else

@@ -1,0 +1,32 @@
+/* handover.h - brings a process to a point at which it can be stopped without failing a call, so that its
+ * child can move to another node.
+ * Owns:    proc.handover, and the messages that it has set aside.
+ * Threads: the thread of the process.
+ * Fails:   REQ_HAND_OVER fails with out_of_memory or bad_argument.
+ *
+ * A process is ready when it is between two turns, has answered every call that it has taken, and has handled
+ * the messages that were sent to its pid before the handover began. From then on it takes only a STOP.
+ * Messages that were sent to its address are set aside, and return to their senders when the process exits.
+ *
+ *   REQ_HAND_OVER "serve"    While the process has deferred calls, it goes on taking all messages, because a
+ *                            reply may depend on one of them. The reply is true when the process is ready.
+ *   REQ_HAND_OVER "hold"     The same, but it takes no messages for its address. Use this if new calls keep
+ *                            arriving before the earlier ones are answered.
+ *   REQ_HAND_OVER "cancel"   The process takes all messages again.
+ *
+ * A later request replaces an earlier one. A process that runs a function has no turns, so it is always ready.
+ * A supervisor replies false. */
+#ifndef PROC_HANDOVER_H
+#define PROC_HANDOVER_H
+
+#include "proc/proc.h"
+
+/* Handles REQ_HAND_OVER. Takes ownership of the message. */
+void handover_request(struct thread *t, struct proc *p, struct msg *m);
+/* Call between two turns of a process that has ROLE_LEAVING, before looking at its mailbox. Leaves at the head
+ * of the mailbox a message that the process must handle, or nothing. */
+void handover_sift(struct thread *t, struct proc *p);
+/* Ends the handover of a process that has ROLE_LEAVING, and returns its messages to the mailbox. */
+void handover_end(struct thread *t, struct proc *p);
+
+#endif

@@ -1,0 +1,102 @@
+--- handover.lua - prepares a child for a move, so that stopping it fails no call: its handler has returned,
+--- its deferred calls are answered, and the rest of its queue will go to its next process. The processes of a
+--- tree are prepared in the order in which they stop. core/proc/handover.h has the rules for one process.
+---
+--- The child keeps serving while it has deferred calls, because their replies may depend on later messages.
+--- If it always has some, it stops taking new calls for a while, longer each time.
+
+local core = require "dozor.core"
+local log = require "dozor.log"
+local request = require "dozor.runtime.request"
+
+local M = {}
+
+local SERVE_MS = 1000
+local FIRST_HOLD_MS, LONGEST_HOLD_MS = 500, 8000
+local LAST_ROUND_MS = 100 -- a process that is asked at the deadline still has time to reply
+
+---@class dozor.failover.Handover
+---@field deadline number on the clock of `core.now`
+---@field pids dozor.Pid[] the processes that have been asked to prepare
+
+local function time_left(handover) return math.max(handover.deadline - core.now(), 0) end
+
+--- Returns "ready", "busy" or "supervisor". A process that has exited is ready.
+local function ask(pid, mode, timeout_ms)
+  local ok, reply = pcall(request.ask, pid, request.HAND_OVER, mode, timeout_ms)
+  if ok then return reply and "ready" or "supervisor" end
+  return reply.code == "timeout" and "busy" or "ready"
+end
+
+--- Asks the process and its descendants, and returns the first one that is not ready after `round_ms`.
+local function find_busy(handover, pid, mode, round_ms)
+  local state = ask(pid, mode, math.min(round_ms, math.max(time_left(handover), LAST_ROUND_MS)))
+  if state ~= "supervisor" then
+    table.insert(handover.pids, pid)
+    return state == "busy" and pid or nil
+  end
+  local ok, children = pcall(request.ask, pid, request.CHILDREN, nil, SERVE_MS)
+  if not ok then return end
+  for i = #children, 1, -1 do
+    local busy = children[i].pid and find_busy(handover, children[i].pid, mode, round_ms)
+    if busy then return busy end
+  end
+end
+
+local function cancel(handover, except)
+  local pids = handover.pids
+  handover.pids = {}
+  for _, pid in ipairs(pids) do
+    if pid ~= except then ask(pid, "cancel", SERVE_MS) end
+  end
+end
+
+--- Lets the child's processes take all messages again. Call it unless they are stopped.
+---@param handover dozor.failover.Handover
+function M.cancel(handover) cancel(handover, nil) end
+
+--- Prepares a process, or a supervisor's whole tree. Waits until it is ready, or until the deadline.
+---@param pid dozor.Pid
+---@param deadline number on the clock of `core.now`
+---@return dozor.failover.Handover
+---@return boolean is_ready
+function M.prepare(pid, deadline)
+  local handover = { deadline = deadline, pids = {} }
+  local mode, hold_ms = "serve", FIRST_HOLD_MS
+  local busy = find_busy(handover, pid, mode, SERVE_MS)
+  while busy and time_left(handover) > 0 do
+    cancel(handover, busy) -- it may be waiting for a sibling
+    local round_ms = SERVE_MS
+    if mode == "serve" then
+      mode = "hold"
+      round_ms = hold_ms
+      hold_ms = math.min(2 * hold_ms, LONGEST_HOLD_MS)
+    else
+      mode = "serve"
+    end
+    busy = find_busy(handover, busy, mode, round_ms) or find_busy(handover, pid, mode, round_ms)
+  end
+  return handover, busy == nil
+end
+
+--- Logs that a child is stopped although it is not ready.
+---@param fields { child: string?, process: dozor.Pid? }
+function M.report_interruption(fields)
+  log.warn("a child is still busy, and shutdown_timeout_ms is running out; its calls may fail", fields)
+end
+
+--- Prepares a running child that is not a unit, and then calls `restart(...)`, which moves it. Returns what
+--- pcall returns.
+---@param pid dozor.Pid?
+---@param path string
+---@param restart function
+function M.around(pid, path, restart, ...)
+  if not pid then return pcall(restart, ...) end
+  local handover, is_ready = M.prepare(pid, core.now() + core.shutdown_timeout_ms)
+  if not is_ready then M.report_interruption { child = path } end
+  local ok, result = pcall(restart, ...)
+  if not ok then M.cancel(handover) end
+  return ok, result
+end
+
+return M

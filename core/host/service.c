@@ -193,7 +193,7 @@ static void supersede(struct service_parts *host, struct thread *t, const struct
     err = err ? err : await_copies(host, t, m, &found);
     if (err == ERR_FORMAT)
         proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT,
-                        "expected { path = string, token = integer below 2^47 }");
+                        "expected { path = string, token = integer below 2^53 }");
     else if (err)
         proc_send_error(t, m->to, m->from, m->ref, err, NULL);
     buf_fini(&found);

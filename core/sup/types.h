@@ -29,7 +29,7 @@
 /* The root epoch of a failover unit (see units.h) is its fencing token times SUP_TOKEN_STEP. Restarts of a
  * supervision tree use the values between two such multiples, so a restart never reaches the epoch of the
  * next token. */
-#define SUP_TOKEN_STEP UINT64_C(65536)
+#define SUP_TOKEN_STEP UINT64_C(1024)
 #define SUP_TOKEN_MAX  (INT64_MAX / SUP_TOKEN_STEP)
 /* How long a selector function may take. */
 #define SUP_ASK_MS      1000u

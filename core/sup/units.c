@@ -91,7 +91,7 @@ static struct sup_child *add(struct sup *s, const struct sup_entry *e)
         return refuse(s, e->requester, "id", "a string of 1 to 255 bytes with no NUL bytes");
     if (read_find(e->term.data, e->term.len, "token", &r) &&
         (read_uint(&r, &token) != OK || token == 0 || token > SUP_TOKEN_MAX))
-        return refuse(s, e->requester, "token", "a positive integer below 2^47");
+        return refuse(s, e->requester, "token", "a positive integer below 2^53");
     memcpy(id, text, len);
     id[len] = 0;
     struct sup_child *c = add_by_id(s, e, id);

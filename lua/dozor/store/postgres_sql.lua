@@ -52,12 +52,15 @@ M.FRAGMENTS = {
     THEN set_config('synchronous_commit', 'on', true) END]],
   HELD = "r.key = n.key AND r.lease = n.lease AND r.token = n.token",
   POSITIONS = "string_agg(int2send(position::smallint), '') AS positions",
-  NEXT_TOKEN = "next AS (UPDATE dozor_store SET token = token + 1 RETURNING token)",
+  --- A promoted standby may lack the last claims, so each timeline has its own range of tokens.
+  NEXT_TOKEN = [[next AS (UPDATE dozor_store
+    SET token = greatest(token, (least($TIMELINE_NUMBER, 8191) - 1) << 40) + 1 RETURNING token)]],
   TOKEN = "(SELECT token FROM next)",
   LEASE = "(SELECT l.id FROM dozor_lease l WHERE l.id = r.lease)",
   NO_REQUESTS = "NOT EXISTS (SELECT FROM dozor_request q WHERE q.key = r.key OFFSET 0)",
   NOW_MS = "(SELECT (extract(epoch FROM now()) * 1000)::bigint)",
   TIMELINE = "left(pg_walfile_name(pg_current_wal_lsn()), 8)",
+  TIMELINE_NUMBER = "('x' || $TIMELINE)::bit(32)::bigint",
 }
 
 local SAVE_COLUMNS =

@@ -41,6 +41,7 @@ local GREETING_MS = 1000
 ---@field store_since? number when this node opened it, in milliseconds since 1970
 ---@field lease? integer
 ---@field is_ready? boolean its lease is valid
+---@field has_store_outage? boolean its connection for records does not work
 ---@field is_draining? boolean it takes no new children
 ---@field is_stopping? boolean it takes only children that no other node can take
 ---@field is_closed? boolean it starts no more children

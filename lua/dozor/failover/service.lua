@@ -362,7 +362,8 @@ function tenure.hooks.ended(lease, node)
   tasks.start(claims.retry_pending)
 end
 
-local function on_node_event(event)
+local function on_event(event)
+  if event.type == "store_unavailable" then return tenure.on_store_unavailable() end
   if event.type == "node_up" then return tasks.start(peers.greet, event.node_id) end
   tell_routers { type = "node_down", node = event.node_id }
   tenure.watch()
@@ -389,7 +390,7 @@ end
 local function start()
   me.is_draining = (cluster.node(core.node()) or {}).status == "draining" and not core.is_stopping() or nil
   peers.announce()
-  events.on_event(on_node_event, { types = { "node_up", "node_down" } })
+  events.on_event(on_event, { types = { "node_up", "node_down", "store_unavailable" } })
   at_shutdown(nil, announce_stopping)
   at_shutdown("units", evacuate)
   at_shutdown("last", end_lease)

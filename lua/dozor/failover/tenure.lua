@@ -15,6 +15,9 @@ local M = {}
 
 local WATCH_EVERY_MS, WATCH_FOR_MS = 20, 1000 -- after a node is lost, whose agent is about to end its lease
 local COMPLAIN_AFTER_MS = 1000
+--- How long a node keeps its lease while only its connection for records fails. The time doubles whenever it
+--- has run out within the last hour, so that a very slow statement does not make every node give up in turn.
+local OUTAGE_TOLERANCE_MS, TOLERANCE_KEPT_MS = 10000, 3600000
 --- While the lease has lapsed, until its peers may revoke it. A node that becomes suspect causes no event.
 local ISOLATION_CHECK_MS = 100
 local ISOLATION_CHECKS = (lease.EXPIRE_MS - lease.VALID_MS) / ISOLATION_CHECK_MS
@@ -28,6 +31,8 @@ local last_read_at = -math.huge -- when that renewal was sent
 local is_started, is_retired = false, false
 local foreign_node -- one that has used the cluster's store, if that is not this node's
 local obstacle -- { text, since, is_logged }: why this node has no lease
+local outage -- { since, has_cost_the_lease }, from the store's failure until it answers a read of the records
+local tolerance = { ms = OUTAGE_TOLERANCE_MS, at = -math.huge }
 
 --- Set by service.lua. `fence()` begins to stop all owners. `ended(id, node)` reports another
 --- node's lease.
@@ -128,6 +133,41 @@ local function check_store()
   return foreign_node and text:format(foreign_node)
 end
 
+local NO_RECORDS = "this node cannot reach the records in the store, although other nodes can"
+
+local function has_healthy_peer()
+  for _, peer in pairs(peers.others) do
+    local is_open = peer.is_ready and not (peer.is_draining or peer.is_stopping or peer.has_store_outage)
+    if is_open and peers.is_connected(peer) then return true end
+  end
+  return false
+end
+
+--- Why this node must give up a lease that it can still renew: its children cannot save anything.
+local function check_records()
+  if not outage then return end
+  if core.now() - tolerance.at > TOLERANCE_KEPT_MS then tolerance.ms = OUTAGE_TOLERANCE_MS end
+  if core.now() - outage.since < tolerance.ms or not has_healthy_peer() then return end
+  outage.has_cost_the_lease = true
+  tolerance = { ms = 2 * tolerance.ms, at = core.now() }
+  return NO_RECORDS
+end
+
+--- Takes the event `store_unavailable`, and watches for the end of the outage. Does not wait.
+function M.on_store_unavailable()
+  if outage or not is_started or not client.shared() then return end
+  outage = { since = core.now() }
+  me.has_store_outage = true
+  peers.announce()
+  tasks.start(function()
+    pcall(client.ask, "look_up", "")
+    outage = nil
+    me.has_store_outage = nil
+    peers.announce()
+    M.retry()
+  end)
+end
+
 local function wait_for(text)
   if not obstacle or obstacle.text ~= text then obstacle = { text = text, since = core.now() } end
   if obstacle.is_logged or core.now() - obstacle.since < COMPLAIN_AFTER_MS then return end
@@ -145,7 +185,7 @@ end
 
 --- Returns true if this node has a new lease, which must be renewed at once.
 local function try_to_enter(unreachable)
-  local problem = check_store()
+  local problem = check_store() or outage and outage.has_cost_the_lease and NO_RECORDS
   for _, row in ipairs(unreachable) do
     if row.holder ~= me.holder and state.others[row.id] then -- it may have expired since it was read
       local node = lease.node_of(row.holder)
@@ -183,11 +223,12 @@ local function renew()
   local reply, trouble = client.lease("renew", sent.id, cut)
   if not reply then
     lease.failed(state)
+    if outage then outage.since = core.now() end -- the whole database is down
     if not state.id then wait_for("the store is unavailable: " .. trouble) end
     return publish()
   end
   local decision = lease.step(state, sent, reply, core.boot_ms(), is_connected)
-  local reason = decision.give_up or state.id and check_store()
+  local reason = decision.give_up or state.id and (check_store() or check_records())
   if reason then give_up(reason) end
   publish()
   for _, row in ipairs(decision.ended) do

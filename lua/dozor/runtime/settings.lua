@@ -122,6 +122,10 @@ local fixed = {}
 
 function take.fixed(name, value) fixed[name] = value end
 
+local variables = {}
+
+function take.variable(name, value) variables[name] = value end
+
 local forget_behavior -- nil while this Lua state has loaded no behaviour
 
 --- Registers the function that drops this Lua state's copy of a behaviour after M.renew.
@@ -254,6 +258,19 @@ function M.fixed(name, make)
     set_everywhere("fixed:" .. name, fixed[name])
   end
   return fixed[name]
+end
+
+--- Sets a value that all workers can read with `M.get`. Only one process at a time may set a name.
+---@param name string
+---@param value any plain data
+function M.set(name, value) core.set_everywhere("variable:" .. name, value) end
+
+--- The value from the latest `M.set`, or nil.
+---@param name string
+---@return any
+function M.get(name)
+  M.catch_up()
+  return variables[name]
 end
 
 -- --------------------------------------------------------------------------------------------- the script --

@@ -9,7 +9,7 @@ local process = require "dozor.process"
 
 local PIECE_BYTES = 4 * 1024 * 1024
 local IN_FLIGHT = 2 -- batches: one is committed while the next one is written
-local LOOK_MS = 250 -- between two looks at batches without an answer
+local CHECK_MS = 250 -- between two checks of batches without an answer
 
 local M = {}
 M.__index = M
@@ -95,6 +95,7 @@ end
 --- when it does again.
 ---@param value any[]|{ message: string }
 function M:heard(value)
+  if self.checks and not value.silent_ms then self.checks = 0 end
   self.cause = value.message
   if #value > 0 then return answered(self, value) end
   if not self.cause then return end
@@ -114,26 +115,27 @@ function M:ask(message, from)
   self.askers[#self.askers + 1] =
     { from = from, operations = operations, count = count, gives_up = gives_up, pid = message[4] }
   flush(self)
+  if not self.checks then
+    self.checks = 0
+    process.send_after(CHECK_MS, core.self(), "check")
+  end
   return process.NOREPLY
 end
 
---- Watches for an agent that is frozen, or hangs on its disk or database: it cannot say so itself. Looks are
---- counted instead of time, for this worker may be the one that stood still. The timer runs only while
---- batches wait.
-local function watch(self)
-  self.looks = 0
-  self.timer:start(LOOK_MS, LOOK_MS, function()
-    if self.first > self.last then
-      self.looks = nil
-      return self.timer:stop()
-    end
-    self.looks = self.looks + 1
-    if self.looks * LOOK_MS <= M.SILENT_MS or self.cause then return end
-    process.cast(
-      "$store",
-      { message = ("the store agent has not responded for %g s"):format(M.SILENT_MS / 1000), silent = true }
-    )
-  end)
+--- Call for each message "check", which arrives while batches are waiting. An agent that is frozen, or hangs
+--- on its disk or database, cannot report that itself. Checks are counted instead of time, because this worker
+--- may be the one that was frozen.
+function M:check()
+  if self.first > self.last then
+    self.checks = nil
+    return
+  end
+  self.checks = self.checks + 1
+  process.send_after(CHECK_MS, core.self(), "check")
+  local silent_ms = self.checks * CHECK_MS
+  if silent_ms % M.SILENT_MS ~= 0 then return end
+  local message = ("the store agent has not responded for %g s"):format(silent_ms / 1000)
+  process.cast("$store", { message = message, silent_ms = silent_ms })
 end
 
 --- The behaviour of the process. The host's process for the store gives the other end to the agent.
@@ -153,12 +155,10 @@ function M.behavior.init()
   end
   local self = M.new(pipe)
   self.cause = cause or nil
-  self.timer = uv.new_timer()
   pipe:read_start(function(failure, part)
     if failure or not part then
       core.exit { code = "store_unavailable", message = "the store agent has exited" }
     end
-    self.looks = self.looks and 0
     input:put(part)
     for bytes in frame.next, input do
       self:heard(buffer.decode(bytes))
@@ -169,9 +169,10 @@ end
 
 function M.behavior.handle_call(message, self, from)
   if message.piece then return M.piece(message) end
-  if not self.looks then watch(self) end
   return self:ask(message, from)
 end
+
+function M.behavior.handle_info(_, self) self:check() end
 
 --- Takes the news that the agent is silent. The probe comes after it, so that the agent's answer does, too.
 function M.behavior.handle_cast(why, self)

@@ -2,6 +2,9 @@
 --- (agent.lua) and gives each worker a connection to it, or has the records itself (store = "memory").
 --- Everybody else uses client.lua.
 --- It ends when its agent does, and the next one starts another.
+---
+--- The connection to a shared store may hang without an error. An agent that is silent for too long is
+--- therefore killed. The next agent gets twice as long, so a statement that is merely slow gets through.
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
@@ -15,8 +18,26 @@ local request = require "dozor.runtime.request"
 local runtime_settings = require "dozor.runtime.settings"
 
 local STARTS = 10 -- of an agent that is killed again and again before it has opened the store
+local PATIENCE_KEPT_MS = 60000 -- after the last silence
 
 -- ---------------------------------------------------------------------------------------------- the agent --
+
+--- Notes that the agent has been silent for so long, and returns true if it must be replaced.
+local function has_run_out_of_patience(silent_ms)
+  if not location.shared() then return false end
+  local last = runtime_settings.get "store_patience"
+  local is_recent = last and core.now() - last.at < PATIENCE_KEPT_MS
+  local patience_ms = is_recent and last.ms or connection.SILENT_MS
+  local is_over = silent_ms >= patience_ms
+  runtime_settings.set("store_patience", { at = core.now(), ms = is_over and 2 * patience_ms or patience_ms })
+  return is_over
+end
+
+local function replace_agent(s, cause)
+  log.warn("replacing the connection to the store", { cause = cause })
+  if s.kill then s.kill() end -- a simulated agent is linked
+  core.exit { code = "store_unavailable", message = cause }
+end
 
 --- Reports that the store does not work. The agent tries again; a fatal error ends the host.
 local function failed(s, why)
@@ -27,7 +48,8 @@ local function failed(s, why)
     core.exit { code = "store_unavailable", message = why.message }
   end
   if s.cause and not s.is_silent then return end
-  s.cause, s.is_silent = why.message, why.silent
+  s.cause = why.message
+  s.is_silent = why.silent_ms ~= nil
   log.error("store_unavailable", { cause = s.cause })
   process.cast(s.me, s.cause)
 end
@@ -44,9 +66,14 @@ local function start_agent(s)
   local uv = require "dozor.uv"
   local settings = location.settings()
   settings.again = client.are_used()
-  s.pipe = location.start_agent(settings)
-  local late = uv.new_timer()
-  late:start(connection.SILENT_MS, 0, function() failed(s, { message = client.OPENING, silent = true }) end)
+  s.pipe, s.kill = location.start_agent(settings)
+  local late, silent_ms, has_hung = uv.new_timer(), 0, false
+  late:start(connection.SILENT_MS, connection.SILENT_MS, function()
+    silent_ms = silent_ms + connection.SILENT_MS
+    if not s.cause then failed(s, { message = client.OPENING, silent_ms = silent_ms }) end
+    has_hung = has_run_out_of_patience(silent_ms)
+    if has_hung then s.kill() end
+  end)
   local input, refused = buffer.new(), false
   local opened = process.await(function(done)
     s.pipe:read_start(function(failure, part)
@@ -74,6 +101,7 @@ local function start_agent(s)
     end)
   end)
   late:close()
+  if has_hung and not s.open then return start_agent(s) end
   if opened ~= true then error(opened, 0) end
   heard(s, {})
 end
@@ -114,6 +142,10 @@ local function probe(s) s.pipe:write "?" end
 --- Tells all workers that one of them gets no answer.
 local function on_silence(s, why)
   if not s.cause then failed(s, why) end
+  if has_run_out_of_patience(why.silent_ms) then
+    return process.cast(s.me, { replace = why.message }) -- after the event
+  end
+  if s.connection then return s.connection:heard(why) end
   for pid in pairs(s.connections) do
     process.cast(pid, why)
   end
@@ -124,6 +156,7 @@ end
 --- an event.
 function M.handle_cast(cause, s)
   if type(cause) == "table" and cause.probe then return probe(s) end
+  if type(cause) == "table" and cause.replace then return replace_agent(s, cause.replace) end
   if type(cause) == "table" then return on_silence(s, cause) end
   request.ask(
     core.events(),
@@ -131,6 +164,9 @@ function M.handle_cast(cause, s)
     { type = "store_unavailable", node_id = core.node(), cause = cause }
   )
 end
+
+--- Only the connection of a simulated host is in this process.
+function M.handle_info(_, s) s.connection:check() end
 
 --- Gives the agent its end of a connection. Returns why the store does not work, or false.
 local function pass(s, fd, pid)

@@ -104,6 +104,7 @@ end
 --- Starts the load. With `follows_readyz`, a node gets requests only while it is ready. Otherwise it gets them
 --- in any state, which is how stale reads would be found.
 function M:start(follows_readyz)
+  self.is_stopped = false
   local pause_ms = 1000 * ACCOUNTS * #self.nodes / REQUESTS_PER_SECOND
   for _, node in ipairs(self.nodes) do
     repeat_until_stopped(self, READY_EVERY_MS, function() node.is_ready = M.is_ready(node) end)

@@ -69,6 +69,13 @@ function M:add_standby(name, folder)
   return standby
 end
 
+--- Refuses new connections from one address, or from none.
+function M:reject(ip)
+  local rule = ip and ("host all all %s/32 reject\n"):format(ip) or ""
+  write(self.data .. "/pg_hba.conf", "w", rule .. "host all all all trust\n")
+  self:sql "SELECT pg_reload_conf()"
+end
+
 function M:promote()
   self:sql "SELECT pg_promote(false)"
   wait_until("the standby is promoted", function() return self:sql "SELECT pg_is_in_recovery()" == "f" end)

@@ -200,6 +200,64 @@ end
 
 row("database-failover", 4000, fail_over(false), { has_standby = true })
 row("database-failover-unplugged", 4000, fail_over(true), { has_standby = true })
+--- The old primary stays up, and its commits wait for the standby for ever.
+row("database-switchover", 4000, function(w)
+  w.hurt = { a = true, b = true, c = true }
+  w.standby:promote()
+  w:measure "abc"
+  w:await_ready "abc"
+end, { has_standby = true })
+
+--- Both servers accept writes, and only the node that restarts finds the new one by itself. Changes that the
+--- old primary accepts before that are lost, so the load pauses meanwhile.
+row("two-primaries", 4000, function(w)
+  w:hit "abc"
+  w.clients:stop()
+  w.db:sql "ALTER SYSTEM RESET synchronous_standby_names"
+  w.db:sql "SELECT pg_reload_conf()"
+  w.standby:promote()
+  local since = now()
+  w.c:signal "sigkill"
+  w.c:await_exit()
+  w:start "c"
+  w.clients:start()
+  w:measure("abc", since)
+  w:await_ready "abc"
+  local sessions = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'dozor'"
+  wait_until("no node uses the old primary", function() return w.db:sql(sessions) == "0" end)
+end, { has_standby = true })
+
+--- Freezes the server process of a node's connection for records, at a moment when it holds no locks.
+local function freeze_records_connection(w, node)
+  local sessions = "SELECT pid FROM pg_stat_activity WHERE application_name = 'dozor' AND client_addr = '%s' "
+    .. "AND query NOT LIKE '%%beat%%' AND query NOT LIKE '%%statement_timeout%%'"
+  local pid = wait_until("the connection is found", function() return tonumber(w.db:sql(sessions:format(node.ip))) end)
+  wait_until("the connection is frozen while it is idle", function()
+    dozor.uv.kill(pid, "sigstop")
+    if w.db:sql(("SELECT state FROM pg_stat_activity WHERE pid = %d"):format(pid)) == "idle" then return true end
+    dozor.uv.kill(pid, "sigcont")
+  end)
+  return pid
+end
+
+--- The node replaces the connection, and nothing restarts.
+row("hung-connection", 6000, function(w)
+  local pid = freeze_records_connection(w, w.a)
+  w:measure "abc"
+  dozor.uv.kill(pid, "sigcont")
+end)
+
+--- The server accepts no new connection from the node either, so the node gives up its lease.
+row("hung-connection-for-good", 16000, function(w)
+  w:hit "abc"
+  w.db:reject(w.a.ip)
+  local pid = freeze_records_connection(w, w.a)
+  w:measure "bc"
+  dozor.uv.kill(pid, "sigcont")
+  w.db:reject(nil)
+  w:await_ready "abc"
+end)
+
 row("pgbouncer-kill", 200, kill "a", { has_pooler = true })
 row("pgbouncer-freeze", 4000, freeze "a", { has_pooler = true })
 

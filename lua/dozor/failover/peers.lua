@@ -39,6 +39,7 @@ local GREETING_MS = 1000
 ---@field holder? string what it writes into its lease, if its store is shared
 ---@field store? string the id of that store
 ---@field store_since? number when this node opened it, in milliseconds since 1970
+---@field timeline? integer of the PostgreSQL server that answered its last renewal
 ---@field lease? integer
 ---@field is_ready? boolean its lease is valid
 ---@field has_store_outage? boolean its connection for records does not work

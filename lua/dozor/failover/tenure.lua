@@ -133,6 +133,20 @@ local function check_store()
   return foreign_node and text:format(foreign_node)
 end
 
+--- After a failover, the old primary may still accept writes. A node that learns of a later timeline, from a
+--- peer or from one of its two connections, must not use the old primary any more.
+local function follow_timeline()
+  local latest = math.max(client.timeline(), me.timeline or 0)
+  for _, peer in pairs(peers.others) do
+    if peer.store == me.store and peer.timeline then latest = math.max(latest, peer.timeline) end
+  end
+  client.require_timeline(latest)
+  if state.id and me.timeline and me.timeline < latest then
+    give_up(("the database has failed over from timeline %d to %d"):format(me.timeline, latest))
+  end
+  return latest
+end
+
 local NO_RECORDS = "this node cannot reach the records in the store, although other nodes can"
 
 local function has_healthy_peer()
@@ -218,9 +232,18 @@ end
 --- One renewal, and what follows from it. Returns true if the next one is due at once.
 local function renew()
   refresh_holder()
+  local timeline = follow_timeline()
   local cut = lease.cut(state, is_connected)
   local sent = { id = state.id or false, holder = me.holder, cut = cut, at = core.boot_ms() }
-  local reply, trouble = client.lease("renew", sent.id, cut)
+  local reply, trouble = client.lease("renew", sent.id, cut, timeline)
+  if reply and reply.timeline and reply.timeline ~= me.timeline then
+    me.timeline = reply.timeline
+    peers.announce()
+  end
+  if reply and reply.timeline and reply.timeline < follow_timeline() then
+    reply = nil
+    trouble = "the server is on an earlier timeline than the cluster"
+  end
   if not reply then
     lease.failed(state)
     if outage then outage.since = core.now() end -- the whole database is down
@@ -351,8 +374,9 @@ function M.watch()
   tasks.wake(due)
 end
 
---- Reads the leases now, if this node is waiting for one.
+--- Takes the news that a peer or a lease has changed. Reads the leases now, if this node is waiting for one.
 function M.retry()
+  if me.timeline then follow_timeline() end
   if not state.id then tasks.wake(due) end
 end
 

@@ -7,6 +7,8 @@
 --- tries again; a batch is answered only when it is committed. If the agent is killed, the host sends the
 --- unanswered batches to the next one.
 ---
+--- A frame { timeline = } on the first socket reports each connection to PostgreSQL.
+---
 --- With the setting `backup` the agent copies the store, answers and ends. With `only_leases` it makes one
 --- attempt at each operation, and ends the host's lease when the host dies.
 
@@ -315,6 +317,10 @@ function M.main()
   if settings.only_leases then
     serve_leases(engine, settings.lease)
   else
+    function engine.on_connect()
+      write_to(sockets[1], frame.wrap(buffer.encode { timeline = engine.timeline }))
+    end
+    if engine.is_ready and engine.timeline then engine.on_connect() end
     M.serve(engine, host, buffer.new())
   end
   engine:close()

@@ -7,6 +7,7 @@ local connection = require "dozor.store.connection"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
 local operations = require "dozor.store.operations"
+local runtime_settings = require "dozor.runtime.settings"
 local spawn = require "dozor.runtime.spawn"
 
 local M = {}
@@ -387,6 +388,20 @@ end
 function M.store_id() return M.ask "store_id" end
 
 -- ------------------------------------------------------------------------------------------------- leases --
+
+--- The latest PostgreSQL timeline that this host knows of, or 0. A promotion begins a new timeline.
+---@return integer
+function M.timeline()
+  return math.max(runtime_settings.get "store_timeline" or 0, runtime_settings.get "records_timeline" or 0)
+end
+
+--- From now on, the host uses no server on an earlier timeline. Only the holder of the lease may call it.
+---@param timeline integer
+function M.require_timeline(timeline)
+  if timeline <= (runtime_settings.get "store_timeline" or 0) then return end
+  runtime_settings.set("store_timeline", timeline)
+  core.cast("$store", { timeline = false })
+end
 
 --- Nobody competes for the lease of a store that is not shared, so it needs no agent of its own.
 local function run_lease_operation(operation)

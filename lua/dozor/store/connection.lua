@@ -123,8 +123,8 @@ function M:ask(message, from)
 end
 
 --- Call for each message "check", which arrives while batches are waiting. An agent that is frozen, or hangs
---- on its disk or database, cannot report that itself. Checks are counted instead of time, because this worker
---- may be the one that was frozen.
+--- on its disk or database, cannot report that itself. Checks are counted instead of time, because this
+--- worker may be the one that was frozen.
 function M:check()
   if self.first > self.last then
     self.checks = nil

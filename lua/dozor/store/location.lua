@@ -17,6 +17,7 @@ local M = {}
 ---@field flush? boolean the host option `store_flush`
 ---@field again? boolean this agent replaces another one, so the store must exist
 ---@field id? string the id that the store must have
+---@field timeline? integer the PostgreSQL server must be on this timeline or a later one
 ---@field backup? string the agent only copies the store to this file
 ---@field only_leases? boolean the agent serves lease operations
 ---@field lease? integer the lease that the host has entered through an earlier agent
@@ -60,6 +61,7 @@ end
 function M.settings()
   local settings = { url = M.url(), prefix = core.store_prefix, flush = core.store_flush }
   settings.id = require("dozor.runtime.settings").fixed "store_id"
+  settings.timeline = require("dozor.runtime.settings").get "store_timeline"
   if settings.url then return settings end
   settings.path = (M.shared_file() or M.directory() .. "/" .. M.file_name()) .. ".db"
   settings.shared = M.shared()

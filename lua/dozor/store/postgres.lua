@@ -130,12 +130,13 @@ local function yes() return true end
 
 local function same(rows) return rows end
 
+--- Without any lease there is one row, whose id is NULL.
 local function leases_of(rows)
-  local renewed = rows[1] and rows[1].renewed or false
-  for _, lease in ipairs(rows) do
-    lease.cut, lease.renewed = common.split_ids(lease.cut), nil
+  local reply = { renewed = rows[1].renewed, timeline = rows[1].timeline, leases = {} }
+  for i, row in ipairs(rows[1].id and rows or {}) do
+    reply.leases[i] = { id = row.id, holder = row.holder, beat = row.beat, cut = common.split_ids(row.cut) }
   end
-  return { renewed = renewed, leases = rows }
+  return reply
 end
 
 --- For each: the parameters of its statement, and its result given the rows.
@@ -225,6 +226,7 @@ local function attempt(self, batch, results)
       end
     elseif SINGLE[job.name] then
       results[job[1].place] = SINGLE[job.name][2](rows_or_raise(outcome))
+      if job.name == "renew" then self.timeline = outcome[1].timeline end -- a pooler may change servers
     else
       take_keyed(job, rows_or_raise(outcome), results)
     end
@@ -250,6 +252,25 @@ local function create_tables(self)
   transact(self, transaction)
 end
 
+--- An old primary may still accept writes after a standby was promoted, and libpq takes the first server that
+--- does. Switches to the writable server with the latest timeline. Returns the new row of the store's table.
+local function find_latest_server(self, store, read_store)
+  for _, server in ipairs(self.session:later_servers()) do
+    local other = session.new(self.session.url)
+    local ok, rows = pcall(function()
+      other:connect(server)
+      return other:run(read_store)
+    end)
+    local found = ok and rows[1]
+    if found and found.id == store.id and found.timeline > store.timeline then
+      self.session, other = other, self.session
+      store = found
+    end
+    other:close()
+  end
+  return store
+end
+
 --- The tables are created only if they are missing and this host has never seen them.
 local function connect(self)
   self.session:connect()
@@ -262,7 +283,16 @@ local function connect(self)
   local store = rows_or_raise(outcome)[1] or {}
   common.check_format("PostgreSQL", store.format)
   common.check_id("PostgreSQL", store.id, self.id)
-  self.id, self.is_ready = store.id, true
+  store = find_latest_server(self, store, read_store)
+  if store.timeline < self.min_timeline then
+    local text = "PostgreSQL: the server is on timeline %d, but the cluster has moved on to timeline %d; "
+      .. "stop the old primary, and make sure that the URL leads to the new one"
+    error({ message = text:format(store.timeline, self.min_timeline), fatal = false }, 0)
+  end
+  self.id = store.id
+  self.timeline = store.timeline
+  self.is_ready = true
+  if self.on_connect then self.on_connect() end
 end
 
 --- Tries to connect, but raises only fatal errors: a database that is not up yet is waited for.
@@ -274,6 +304,7 @@ function M.open(settings)
     prefix = prefix,
     flush = settings.flush,
     id = settings.id,
+    min_timeline = settings.timeline or 0,
     keyed = compile_all(sql.KEYED, compile_keyed, prefix),
     single = compile_all(sql.SINGLE, expand, prefix),
     settings = compile_all(sql.SETTINGS, expand, prefix),
@@ -292,7 +323,9 @@ function M:close() self.session:close() end
 ---@return any[] results
 function M:commit(batch)
   local results = {}
-  if self.is_ready and pcall(apply, self, batch, results) then return results end
+  if batch[1][1] == "renew" then self.min_timeline = math.max(self.min_timeline, batch[1][4] or 0) end
+  local is_current = self.is_ready and self.timeline >= self.min_timeline
+  if is_current and pcall(apply, self, batch, results) then return results end
   self.is_ready = false
   connect(self)
   apply(self, batch, results)

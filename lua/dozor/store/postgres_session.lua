@@ -147,13 +147,57 @@ function M:close()
   self.connection = nil
 end
 
-function M:connect()
+local SERVER_OPTIONS = { host = true, hostaddr = true, port = true }
+
+--- The options `host`, `hostaddr` and `port` of the connection, each as a list, and the longest length.
+local function server_lists(self)
+  local options, lists, count = lib.PQconninfo(self.connection), {}, 0
+  for i = 0, math.huge do
+    if options == nil or options[i].keyword == nil then break end
+    local name = ffi.string(options[i].keyword)
+    if SERVER_OPTIONS[name] and options[i].val ~= nil then
+      lists[name] = {}
+      for item in (ffi.string(options[i].val) .. ","):gmatch "([^,]*)," do
+        table.insert(lists[name], item)
+      end
+      count = math.max(count, #lists[name])
+    end
+  end
+  lib.PQconninfoFree(options)
+  return lists, count
+end
+
+--- The servers that the URL lists after the connected one, each as the options that select it. libpq has not
+--- tried them.
+---@return table<string, string>[]
+function M:later_servers()
+  local lists, count = server_lists(self)
+  local host, port = ffi.string(lib.PQhost(self.connection)), ffi.string(lib.PQport(self.connection))
+  local servers = {}
+  for i = count, 1, -1 do
+    local server = { connect_timeout = "2" }
+    for name, list in pairs(lists) do
+      server[name] = list[i] or list[1] -- one port may stand for all hosts
+    end
+    if (server.host or server.hostaddr) == host and (server.port or port) == port then break end
+    if server.port == "" then server.port = "5432" end -- libpq would ignore an empty option
+    if i > 1 then table.insert(servers, 1, server) end
+  end
+  return servers
+end
+
+---@param server? table<string, string> from `later_servers`; default: the first that accepts writes
+function M:connect(server)
   self:close()
   local names, values = {}, {}
   for name, value in pairs(DEFAULTS) do
     names[#names + 1], values[#values + 1] = name, value
   end
   names[#names + 1], values[#values + 1] = "dbname", self.url
+  for name, value in pairs(server or {}) do
+    table.insert(names, name)
+    table.insert(values, value)
+  end
   self.connection = lib.PQconnectdbParams(libpq.strings(names), libpq.strings(values), 1)
   if lib.PQstatus(self.connection) ~= libpq.CONNECTION_OK then fail(self) end
   if lib.PQenterPipelineMode(self.connection) == 0 then fail(self) end

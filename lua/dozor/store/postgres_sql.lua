@@ -32,7 +32,7 @@ M.SCHEMA = {
 M.SCHEMA_LOCK = [[SELECT pg_advisory_xact_lock(hashtext('dozor_store'))::text,
   set_config('client_min_messages', 'warning', true)]]
 
-M.STORE = "SELECT format, id FROM dozor_store"
+M.STORE = "SELECT format, id, $TIMELINE_NUMBER AS timeline FROM dozor_store"
 
 --- These precede a statement in its transaction, and end with it.
 M.SETTINGS = {
@@ -176,7 +176,8 @@ M.SINGLE = {
     INSERT INTO dozor_lease (id, holder, timeline) VALUES ($1, $2::bytea, $TIMELINE) ON CONFLICT DO NOTHING]],
   renew = [[WITH mine AS (UPDATE dozor_lease SET beat = beat + 1, cut = $2::text
       WHERE id = $1::bigint AND timeline = $TIMELINE RETURNING id)
-    SELECT id, holder, beat, cut, EXISTS (SELECT FROM mine) AS renewed FROM dozor_lease ORDER BY id]],
+    SELECT id, holder, beat, cut, EXISTS (SELECT FROM mine) AS renewed, server.timeline
+      FROM (SELECT $TIMELINE_NUMBER AS timeline) server LEFT JOIN dozor_lease ON true ORDER BY id]],
   expire = "DELETE FROM dozor_lease WHERE id = $1::bigint AND beat = $2::bigint RETURNING id",
   leave = "DELETE FROM dozor_lease WHERE id = $1::bigint",
 }

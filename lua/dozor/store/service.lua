@@ -54,8 +54,9 @@ local function failed(s, why)
   process.cast(s.me, s.cause)
 end
 
---- A message of the agent: why it cannot commit, or anything else when it can.
+--- A message of the agent: its timeline, why it cannot commit, or anything else when it can.
 local function heard(s, value)
+  if value.timeline then return process.cast(s.me, value) end
   if value.message then return failed(s, value) end
   if not s.cause then return end
   log.info "the store is available again"
@@ -152,12 +153,26 @@ local function on_silence(s, why)
   probe(s)
 end
 
---- Takes a worker's report of a silent agent, its wish for a probe, or the cause of an outage, which becomes
---- an event.
+--- The agent reports its server's timeline, and the keeper reports that the cluster's has changed.
+local function compare_timelines(s, timeline)
+  if timeline then
+    s.timeline = timeline
+    runtime_settings.set("records_timeline", timeline)
+  end
+  if s.timeline and s.timeline < (runtime_settings.get "store_timeline" or 0) then
+    replace_agent(s, "the database has failed over")
+  end
+end
+
+--- Takes a worker's report of a silent agent, its request for a probe, news of a timeline, or the cause of an
+--- outage, which becomes an event.
 function M.handle_cast(cause, s)
-  if type(cause) == "table" and cause.probe then return probe(s) end
-  if type(cause) == "table" and cause.replace then return replace_agent(s, cause.replace) end
-  if type(cause) == "table" then return on_silence(s, cause) end
+  if type(cause) == "table" then
+    if cause.probe then return probe(s) end
+    if cause.replace then return replace_agent(s, cause.replace) end
+    if cause.timeline ~= nil then return compare_timelines(s, cause.timeline) end
+    return on_silence(s, cause)
+  end
   request.ask(
     core.events(),
     request.EVENT,

@@ -466,6 +466,6 @@ void dz_context_log(dz_context *context, const char *level, const char *text)
     enter_core(context);
     pid_format(&context->t->rt->nodes, context->c->pid, pid);
     log_fields(context->t->rt->log, (enum log_level)n, text ? text : "", "pid", pid, "behavior",
-               context->c->behavior->name, NULL);
+               context->c->behavior->name, LOG_IF("child", context->c->proc->path), NULL);
     (void)leave_core(context, OK);
 }

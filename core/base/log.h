@@ -68,6 +68,9 @@ void log_write(const struct log *log, enum log_level level, const char *text, co
 /* The variable arguments are name, value, ..., NULL. */
 void log_fields(const struct log *log, enum log_level level, const char *text, ...) __attribute__((sentinel));
 
+/* A field that is left out if `value` is NULL. It must be the last field. */
+#define LOG_IF(name, value) (value) ? (name) : NULL, (value)
+
 #define log_debug(log, ...) log_fields(log, LOG_DEBUG, __VA_ARGS__)
 #define log_info(log, ...)  log_fields(log, LOG_INFO, __VA_ARGS__)
 #define log_warn(log, ...)  log_fields(log, LOG_WARN, __VA_ARGS__)

@@ -1,6 +1,7 @@
 #include "proc/ending.h"
 
 #include <string.h>
+#include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/handover.h"
@@ -174,7 +175,9 @@ void process_finish(struct thread *t, struct proc *p)
     }
     blob_unref(p->exit);
     p->exit = NULL;
+    char *path = p->path; /* `dispose` runs callbacks, which may log */
     p->kind->dispose(t, p);
+    mem_free(path);
 }
 
 void process_refuse(struct thread *t, struct slot *slot, struct msg *spawn, const uint8_t *error, size_t len)

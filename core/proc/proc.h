@@ -126,6 +126,7 @@ struct proc {
     struct blob *exit;        /* the exit reason, set when the process starts to exit */
     struct wait *wait;        /* set from the start of a wait until the process has read the result */
     uint64_t started_ms;      /* wall-clock start time, for display */
+    char *path;               /* a child's path as users see it, such as "orders/17"; otherwise NULL */
     struct pid parent;        /* the supervisor, or PID_NONE */
     uint32_t handled;         /* number of messages dequeued so far */
     /* Private to the implementation of the process kind: */

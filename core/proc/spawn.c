@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include "base/alloc.h"
 #include "base/assert.h"
 #include "base/buf.h"
 #include "base/err.h"
@@ -87,7 +88,8 @@ static bool is_nil(const uint8_t *term, size_t len)
 struct msg *spawn_hold(const struct spawn *s)
 {
     size_t len = s->name.len + s->function_len + s->args_len + s->spec_len + s->local_name.len +
-                 s->global_name.len + s->child_id.len + s->path.len + s->epoch.len + s->hash.len;
+                 s->global_name.len + s->child_id.len + s->path.len + s->epoch.len + s->hash.len +
+                 s->made_for.len;
     struct msg *m = msg_new(MSG_SPAWN, sizeof *s + len);
     if (!m)
         return NULL;
@@ -107,6 +109,7 @@ struct msg *spawn_hold(const struct spawn *s)
     held->path = keep_str(&at, s->path);
     held->epoch = keep_str(&at, s->epoch);
     held->hash = keep_str(&at, s->hash);
+    held->made_for = keep_str(&at, s->made_for);
     ASSERT(at <= m->bytes + m->len);
     return m;
 }
@@ -247,12 +250,36 @@ void spawn_note_parent(const struct rt *rt, struct slot *slot, struct pid parent
         table_set_parent(slot, nodes_is_self(&rt->nodes, parent.node) ? table_key(parent) : PARENT_REMOTE);
 }
 
+size_t spawn_show_path(struct str path, char *out)
+{
+    const char *slash = memchr(path.s, '/', path.len);
+    size_t root = slash ? (size_t)(slash - path.s) : path.len;
+    const char *mark = root > 4 && memcmp(path.s, "sup_", 4) == 0 ? memchr(path.s, '#', root) : NULL;
+    size_t shown = mark ? (size_t)(mark - path.s) : root;
+    memcpy(out, path.s, shown);
+    memcpy(out + shown, path.s + root, path.len - root);
+    return shown + path.len - root;
+}
+
+/* A start that had to wait for its name applies its request again, and has its path already. */
+static int set_path(struct proc *p, const struct spawn *s)
+{
+    struct str path = pid_is_none(s->parent) ? s->made_for : s->path;
+    if (path.len == 0 || p->path)
+        return 0;
+    p->path = mem_alloc(path.len + 1);
+    if (!p->path)
+        return ERR_NOMEM;
+    p->path[spawn_show_path(path, p->path)] = '\0';
+    return 0;
+}
+
 int spawn_apply(struct thread *t, struct proc *p, const struct spawn *s, struct pid from, struct pid *owner)
 {
     struct rt *rt = t->rt;
-    int err = 0;
+    int err = set_path(p, s);
     table_set_limits(p->slot, s->max_messages, s->max_bytes);
-    if (s->local_name.s)
+    if (!err && s->local_name.s)
         err = names_register(&rt->names, &rt->table, s->local_name.s, s->local_name.len, p->pid, owner);
     if (!err && !pid_is_none(s->parent)) {
         p->parent = s->parent;

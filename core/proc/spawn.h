@@ -72,6 +72,8 @@ struct spawn {
     /* For SPAWN_SUPERVISOR, on this host only. If set, the new supervisor is a part (one node's share of a
      * shared supervisor) and reports to this process. */
     struct pid keeper;
+    /* On this host only: the path of the child whose start function spawns the process, or absent. */
+    struct str made_for;
 };
 
 /* The `cause` of the no_available_node error with which a draining node rejects a SPAWN. Another node may
@@ -105,10 +107,13 @@ static inline void spawn_set_role(const struct rt *rt, struct proc *p, const str
     p->role = ROLE_GUARDED | (spawn->code & SPAWN_GUEST ? ROLE_GUEST : 0);
     p->lease_generation = lease_generation(rt);
 }
+/* Copies a path as users see it: without the "#..." that tells the unnamed roots of different hosts apart.
+ * `out` must have room for path.len bytes. Returns the length; no NUL is added. */
+size_t spawn_show_path(struct str path, char *out);
 /* Records the process's parent in its slot of the process table. */
 void spawn_note_parent(const struct rt *rt, struct slot *slot, struct pid parent);
-/* Applies a spawn request to a new process before init runs. Sets the mailbox limits, the local name and the
- * supervisor. Also creates the new process's side of the link and the monitor. The spawner creates its own
+/* Applies a spawn request to a new process before init runs. Sets the mailbox limits, the local name, the
+ * path and the supervisor. Also creates the new process's side of the link and the monitor. The spawner creates its own
  * side before it sends the request, so that an exit during init is reported to the spawner. Returns 0,
  * ERR_NAMETAKEN (and sets *owner), ERR_NOCONNECTION (the supervisor's node is lost) or ERR_NOMEM. After an
  * error the caller must fail the start. Use process_refuse if process_init has not been called yet, and

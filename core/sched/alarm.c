@@ -13,18 +13,20 @@ static void format(struct thread *t, struct pid pid, char out[PID_TEXT_MAX])
     out[len] = '\0';
 }
 
-void alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_WHO_MAX])
+bool alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_WHO_MAX])
 {
     struct buf path;
     buf_init(&path);
     out[0] = '\0';
     if (!pid_is_none(pid) && rt->ports.child_path)
         rt->ports.child_path(rt->ports.ctx, pid, &path);
-    if (path.len > 0)
+    bool is_child = path.len > 0;
+    if (is_child)
         snprintf(out, ALARM_WHO_MAX, "%.*s", (int)path.len, (const char *)path.data);
     else if (!pid_is_none(pid))
         names_find_by_pid(&rt->names, pid, out);
     buf_fini(&path);
+    return is_child;
 }
 
 static void build_head(struct build *b, struct thread *t, uint32_t fields, const char *type, uint32_t worker,
@@ -57,7 +59,7 @@ static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, 
     struct buf buf;
     struct build b;
     char text[PID_TEXT_MAX], age[24], who[ALARM_WHO_MAX];
-    alarm_identify(t->rt, pid, who);
+    const char *field = alarm_identify(t->rt, pid, who) ? "child" : "who";
     buf_init(&buf);
     build_init(&b, &buf);
     build_head(&b, t, 5, "long_turn", worker, pid, who);
@@ -67,7 +69,7 @@ static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, 
     buf_fini(&buf);
     format(t, pid, text);
     snprintf(age, sizeof age, "%llu", (unsigned long long)age_ms);
-    log_warn(t->rt->log, "a process has been running for a long time without waiting", "who", who, "process",
+    log_warn(t->rt->log, "a process has been running for a long time without waiting", field, who, "process",
              text, "ms", age, "traceback",
              traceback ? traceback : "unavailable (the thread is in C code or a system call)", NULL);
 }
@@ -104,13 +106,14 @@ void alarm_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t
     buf_fini(&buf);
 }
 
-void alarm_ended(struct thread *t, struct pid pid, enum reason reason, const char *traceback)
+void alarm_ended(struct thread *t, struct pid pid, const char *path, enum reason reason,
+                 const char *traceback)
 {
     char text[PID_TEXT_MAX];
     format(t, pid, text);
     log_error(t->rt->log,
               reason == REASON_RUNAWAY ? "runaway process killed" : "process killed: out of memory",
-              "process", text, "traceback", traceback ? traceback : "", NULL);
+              "process", text, "traceback", traceback ? traceback : "", LOG_IF("child", path), NULL);
 }
 
 void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum reason reason, uint32_t count)
@@ -118,7 +121,7 @@ void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum r
     struct buf buf;
     struct build b;
     char text[PID_TEXT_MAX], processes[16], who[ALARM_WHO_MAX];
-    alarm_identify(t->rt, pid, who);
+    const char *field = alarm_identify(t->rt, pid, who) ? "child" : "who";
     const struct blob *why = t->rt->reasons[reason];
     buf_init(&buf);
     build_init(&b, &buf);
@@ -131,5 +134,5 @@ void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum r
     snprintf(processes, sizeof processes, "%u", count);
     log_error(t->rt->log,
               reason == REASON_OUT_OF_MEMORY ? "worker lost: out of memory" : "worker lost: thread is stuck",
-              "who", who, "running", text, "processes", processes, NULL);
+              field, who, "running", text, "processes", processes, NULL);
 }

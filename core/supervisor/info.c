@@ -238,14 +238,10 @@ static void put_intensity(struct build *b, const struct supervisor *s)
  * the number of the host's life. */
 int info_append_path(struct buf *out, const struct buf *path, const char *child_id)
 {
-    const char *text = (const char *)path->data;
-    size_t root = 0, shown = 0;
-    while (root < path->len && text[root] != '/')
-        root++;
-    while (shown < root && (text[shown] != '#' || strncmp(text, "sup_", 4) != 0))
-        shown++;
-    int err = buf_append(out, text, shown);
-    err = err ? err : buf_append(out, text + root, path->len - root);
+    struct str whole = {(const char *)path->data, path->len};
+    int err = buf_reserve(out, whole.len);
+    if (!err && whole.len > 0)
+        out->len += spawn_show_path(whole, (char *)out->data + out->len);
     if (child_id) {
         err = err ? err : buf_append_u8(out, '/');
         err = err ? err : starts_escape(out, child_id, strlen(child_id));
@@ -607,34 +603,50 @@ void info_log_end(struct supervisor *s)
     s->failed_restarts.left_out = 0;
 }
 
+/* The child's path for the log, truncated to fit; its bare id if there is no memory. */
+static const char *path_for_log(const struct supervisor *s, const char *child_id, char out[TEXT_MAX])
+{
+    struct buf path;
+    if (!child_id)
+        return "";
+    bool is_tree = s->sup->spec->role == ROLE_TREE_PART; /* its only child has the part's own path */
+    buf_init(&path);
+    int err = info_append_path(&path, &s->path, is_tree ? NULL : child_id);
+    if (!err)
+        snprintf(out, TEXT_MAX, "%.*s", (int)path.len, (const char *)path.data);
+    buf_fini(&path);
+    return err ? child_id : out;
+}
+
 static void restart_failed(struct supervisor *s, const struct sup_trouble *t, const char *reason)
 {
-    char traceback[2 * TEXT_MAX], left[24];
+    char traceback[2 * TEXT_MAX], child[TEXT_MAX], left[24];
     uint64_t over_ns;
     if (!crash_rate_admit(&s->failed_restarts, env_now_ns(s->driver->rt->env), &over_ns))
         return;
     info_log_end(s);
     term_traceback(t->reason, t->len, traceback, sizeof traceback);
-    log_error(log_of(s), "restart failed", "supervisor", s->id, "child", t->child_id, "reason", reason,
-              "restarts_left", number(t->restarts_left, INTENSITY_UNLIMITED, left), "traceback", traceback,
-              NULL);
+    log_error(log_of(s), "restart failed", "supervisor", s->id, "child", path_for_log(s, t->child_id, child),
+              "reason", reason, "restarts_left", number(t->restarts_left, INTENSITY_UNLIMITED, left),
+              "traceback", traceback, NULL);
 }
 
 static void child_pauses(struct supervisor *s, const struct sup_trouble *t, const char *reason)
 {
-    char pause[24];
+    char child[TEXT_MAX], pause[24];
     uint64_t over_ns;
     if (!crash_rate_admit(&s->failed_restarts, env_now_ns(s->driver->rt->env), &over_ns))
         return;
     info_log_end(s);
     log_warn(log_of(s), "child is restarting too often; pausing its restarts", "supervisor", s->id, "child",
-             t->child_id, "pause_ms", number(t->pause_ms, TIME_INFINITY, pause), "cause", reason, NULL);
+             path_for_log(s, t->child_id, child), "pause_ms", number(t->pause_ms, TIME_INFINITY, pause),
+             "cause", reason, NULL);
 }
 
 void info_log_trouble(struct supervisor *s, const struct sup_trouble *t)
 {
     const struct sup_spec *spec = s->sup->spec;
-    char reason[TEXT_MAX], most[24], within[24];
+    char reason[TEXT_MAX], child[TEXT_MAX], most[24], within[24];
     term_error_text(t->reason, t->len, reason, sizeof reason);
     if (t->type == TROUBLE_PAUSES) {
         child_pauses(s, t, reason);
@@ -647,12 +659,17 @@ void info_log_trouble(struct supervisor *s, const struct sup_trouble *t)
     info_log_end(s);
     log_error(log_of(s), "supervisor is giving up", "supervisor", s->id, "reason", "max_restarts_exceeded",
               "max_restarts", number(spec->max_restarts, INTENSITY_UNLIMITED, most), "within_ms",
-              number(spec->within_ms, TIME_INFINITY, within), "child", t->child_id, "cause", reason, NULL);
+              number(spec->within_ms, TIME_INFINITY, within), "child", path_for_log(s, t->child_id, child),
+              "cause", reason, NULL);
 }
 
 void info_log_event(struct supervisor *s, const struct sup_event *e)
 {
-    const char *child = e->child_id ? e->child_id : "", *reason = e->reason ? e->reason : "";
+    char path[TEXT_MAX];
+    bool is_debug = log_of(s) && log_of(s)->level <= LOG_DEBUG;
+    if (e->type != EVENT_CHILD_PENDING && !is_debug)
+        return;
+    const char *child = path_for_log(s, e->child_id, path), *reason = e->reason ? e->reason : "";
     if (e->type == EVENT_CHILD_PENDING)
         log_warn(log_of(s), "child is waiting for a node to run on", "supervisor", s->id, "child", child,
                  "cause", reason, "nodes", e->nodes ? e->nodes : "", NULL);
@@ -664,9 +681,9 @@ void info_log_event(struct supervisor *s, const struct sup_event *e)
 void info_log_kill(struct supervisor *s, const struct sup_stop_action *a)
 {
     const struct sup_child *c = children_by_pid(s->sup, a->pid);
-    char text[PID_TEXT_MAX], allowed[24];
+    char text[PID_TEXT_MAX], child[TEXT_MAX], allowed[24];
     pid_format(&s->driver->rt->nodes, a->pid, text);
     log_warn(log_of(s), "child did not exit within its shutdown_timeout and was killed", "supervisor", s->id,
-             "child", a->child_id, "process", text, "shutdown_timeout",
+             "child", path_for_log(s, a->child_id, child), "process", text, "shutdown_timeout",
              c ? number(c->spec->shutdown_ms, TIME_INFINITY, allowed) : "", NULL);
 }

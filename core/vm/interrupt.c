@@ -130,7 +130,7 @@ static void end_turn(lua_State *L, struct vm *vm, struct proc *p)
     }
     process_begin_exit(vm->thread, p, rt->reasons[REASON_RUNAWAY], PROC_NO_TERMINATE);
     traceback_push(L, L, NULL, 0);
-    alarm_ended(vm->thread, pid, REASON_RUNAWAY, lua_tostring(L, -1));
+    alarm_ended(vm->thread, pid, p->path, REASON_RUNAWAY, lua_tostring(L, -1));
     lua_pop(L, 1);
 }
 

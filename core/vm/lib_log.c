@@ -33,18 +33,26 @@ static size_t read_fields(lua_State *L, struct log_field *fields)
     return count;
 }
 
-/* Adds the pid of a supervised process to its lines, by which `dozor logs CHILD` finds them. Returns the new count. */
+/* Adds a field, unless the line has one of that name. Returns the new count. */
+static size_t add_field(struct log_field *fields, size_t count, const char *name, const char *value)
+{
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(fields[i].name, name) == 0)
+            return count;
+    fields[count] = (struct log_field){.name = name, .value = value};
+    return count + 1;
+}
+
+/* Adds the path and the pid of a supervised process to its lines. Returns the new count. */
 static size_t add_process(lua_State *L, struct log_field *fields, size_t count, char text[PID_TEXT_MAX])
 {
     const struct proc *p = vm_current(L);
-    if (!p || pid_is_none(p->parent))
+    if (!p || (!p->path && pid_is_none(p->parent)))
         return count;
-    for (size_t i = 0; i < count; i++)
-        if (strcmp(fields[i].name, "process") == 0)
-            return count;
+    if (p->path)
+        count = add_field(fields, count, "child", p->path);
     text[pid_format(&vm_rt(L)->nodes, p->pid, text)] = '\0';
-    fields[count] = (struct log_field){.name = "process", .value = text};
-    return count + 1;
+    return add_field(fields, count, "process", text);
 }
 
 /* log(level, text [, names, values [, json]]): level 0 debug .. 3 error; both lists hold strings. Without the lists it
@@ -55,7 +63,7 @@ static int log_line(lua_State *L)
     int level = (int)luaL_checkinteger(L, 1);
     bool wanted = level >= LOG_DEBUG && level < LOG_OFF && level >= (int)log->level;
     if (wanted && !lua_isnoneornil(L, 2)) {
-        struct log_field fields[MAX_FIELDS + 1];
+        struct log_field fields[MAX_FIELDS + 2];
         char pid[PID_TEXT_MAX];
         size_t count = add_process(L, fields, read_fields(L, fields), pid);
         log_write(log, (enum log_level)level, luaL_checkstring(L, 2), fields, count);

@@ -215,6 +215,8 @@ static int spawn(lua_State *L)
     bool remote = lua_type(L, ARG_NODE) == LUA_TSTRING;
     if (!remote && vm->running->phase == PHASE_START && (vm->current->role & ROLE_GUARDED))
         s.flags |= SPAWN_GUARDED | (vm->current->role & ROLE_GUEST ? SPAWN_GUEST : 0); /* it makes the child */
+    if (!remote && vm->running->phase == PHASE_START && vm->current->path)
+        s.made_for = (struct str){vm->current->path, strlen(vm->current->path)};
     if (remote) {
         s.flags &= ~(uint32_t)(SPAWN_LINK | SPAWN_MONITOR); /* made when the pid is known */
         if (behaviors_hash(vm->shared->behaviors, s.name.s, s.name.len, hash))

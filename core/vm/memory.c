@@ -189,7 +189,7 @@ static void end_eater(lua_State *L, struct vm *vm)
         traceback_push(L, L, NULL, 0);
     else
         lua_pushnil(L);
-    alarm_ended(vm->thread, pid, REASON_OUT_OF_MEMORY, lua_tostring(L, -1));
+    alarm_ended(vm->thread, pid, p->path, REASON_OUT_OF_MEMORY, lua_tostring(L, -1));
     lua_pop(L, 1);
 }
 

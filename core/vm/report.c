@@ -179,11 +179,17 @@ static void report(struct vm *vm, struct proc *p, const char *where, const char 
     term_traceback(reason->data, reason->len, traceback, sizeof traceback);
     vm_source_line(traceback, source, sizeof source);
     struct log_field fields[] = {
-        {"process", pid, false},         {"name", name, false},
-        {"behavior", name_of(h), false}, {"in", where, false},
-        {"message", message, false},     {"reason", text, false},
-        {"source", source, false},       {"supervisor", parent, false},
-        {"attempt", attempt, true},      {"traceback", traceback, false},
+        {"child", p->path ? p->path : "", false},
+        {"process", pid, false},
+        {"name", name, false},
+        {"behavior", name_of(h), false},
+        {"in", where, false},
+        {"message", message, false},
+        {"reason", text, false},
+        {"source", source, false},
+        {"supervisor", parent, false},
+        {"attempt", attempt, true},
+        {"traceback", traceback, false},
     };
     keep(vm, p, fields, sizeof fields / sizeof fields[0]);
     write_line(rt->log, fields, sizeof fields / sizeof fields[0]);
@@ -198,7 +204,8 @@ void report_lost_state(struct vm *vm, struct co *co, const char *type)
     log_warn(
         vm->shared->rt->log,
         "a handler replaced its state table with a non-table value; did the handler return an extra value?",
-        "behavior", name_of(h), "in", phase_name(co->phase), "returned", type, NULL);
+        "behavior", name_of(h), "in", phase_name(co->phase), "returned", type,
+        LOG_IF("child", co->proc->path), NULL);
 }
 
 void report_dropped(struct vm *vm, const struct proc *p, const struct msg *m)
@@ -214,7 +221,7 @@ void report_dropped(struct vm *vm, const struct proc *p, const struct msg *m)
     log_warn(vm->shared->rt->log,
              cast ? "a cast was dropped: the behaviour has no handle_cast"
                   : "a message was dropped: the behaviour has no handle_info",
-             "behavior", name_of(h), "process", pid, NULL);
+             "behavior", name_of(h), "process", pid, LOG_IF("child", p->path), NULL);
 }
 
 void report_crash(struct vm *vm, struct co *co, const struct blob *reason)

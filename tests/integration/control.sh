@@ -411,7 +411,7 @@ child_log_is_followed_across_restarts() {
     run 1 "$dozor" call f-1 "$word" --node "$node"
     wait_until 10 says logs "$word" || fail "the $word crash is not shown"
   done
-  says logs "awake process=<" || fail "its own lines are not shown"
+  says logs "/f-1 process=<" || fail "its own lines are not shown"
 }
 
 workers_can_be_created_after_a_reload_and_after_every_worker() {

@@ -420,8 +420,8 @@ for _, child in ipairs(dozor.supervisor.children(sup)) do dozor.cast(child.pid, 
 LUA
   mkfifo "$work/gate"
   start blocked "$dozor" run --max-turn-ms 600000 "$work/blocked.lua"
-  wait_until 20 says blocked "a process has been running for a long time without waiting who=pool/blocks" || fail "the warning does not name the blocked child"
-  wait_until 20 says blocked "a process has been running for a long time without waiting who=pool/spins" || fail "the warning does not name the busy child"
+  wait_until 20 says blocked "a process has been running for a long time without waiting child=pool/blocks" || fail "the warning does not name the blocked child"
+  wait_until 20 says blocked "a process has been running for a long time without waiting child=pool/spins" || fail "the warning does not name the busy child"
   run 1 "$dozor" status --node "local-$started"
   expect out "pool/blocks  has been blocking a worker"
   touch "$work/enough"

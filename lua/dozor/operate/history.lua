@@ -1,6 +1,7 @@
 --- history.lua - `dozor logs` and `dozor events`: what changed before it broke.
 
 local core = require "dozor.core"
+local escape = require("dozor.runtime.path").escape
 local find = require "dozor.operate.find"
 local holds_one = require("dozor.operate.queries").holds_one
 local nodes = require "dozor.operate.nodes"
@@ -13,7 +14,6 @@ local timeline = require "dozor.operate.timeline"
 local M = {}
 
 local FOLLOW_MS = 200
-local PAST = 100 -- earlier processes of a child whose log lines are looked for
 local LONG_AGO_MS = 3600 * 1000 -- the default of `events --since`
 
 -- -------------------------------------------------------------------------------------------------- since --
@@ -66,29 +66,18 @@ local function show_lines(ask, entries, several)
   if #lines > 0 then ask.out(table.concat(lines)) end
 end
 
---- The text itself; for a child also the process ids it has and had, which its crashes are logged with, and
---- the child itself.
-local function words_for(text_given, node)
-  if not text_given then return {} end
-  local words = { text_given }
-  local ok, target = pcall(find.maybe, text_given, node)
-  if not ok or not target or not target.child then return words end
-  words[#words + 1] = target.pid
-  local known, stats = pcall(require("dozor.supervisor").stats, target.sup)
-  for _, event in ipairs(known and find.past(target, stats.id, PAST) or {}) do
-    words[#words + 1] = event.ended
-  end
-  return words, target
-end
-
-local function pid_of(target)
-  local ok, child = pcall(require("dozor.supervisor").child, target.sup, target.child.id)
-  return ok and child and child.pid or nil
+--- The text itself; and how it is written in the `child` field of log lines, if it is an id or a name.
+local function words_for(given, node)
+  if not given then return {} end
+  local words = { given, escape(given) }
+  local ok, target = pcall(find.maybe, given, node)
+  if ok and target and target.child then words[#words + 1] = target.path end
+  return words
 end
 
 ---@param ask dozor.operate.Ask
 function M.logs(ask)
-  local since_ms, words, target = since(ask), words_for(ask.words[1], ask.options.node)
+  local since_ms, words = since(ask), words_for(ask.words[1], ask.options.node)
   local answers, silent = nodes.ask("log", { words = words }, ask.options.node)
   local several, after = #answers + #silent > 1, {}
   nodes.tell_silent(ask.err, silent)
@@ -103,15 +92,9 @@ function M.logs(ask)
     for _, answer in ipairs(answers) do
       after[answer.value.host] = answer.value.total
     end
-    -- while a child waits for its restart, only its record has its last pid
-    local pid = target and pid_of(target)
     process.sleep(FOLLOW_MS)
     answers = nodes.ask("log", { words = {}, after = after }, ask.options.node, true)
     lines = merge(answers, since_ms)
-    if target and #lines > 0 then
-      words = words_for(ask.words[1], ask.options.node)
-      words[#words + 1] = pid
-    end
     local wanted = {}
     for _, entry in ipairs(lines) do
       if holds_one(entry.line, words) then wanted[#wanted + 1] = entry end

@@ -113,9 +113,9 @@ static void terminated_process_is_logged_without_an_event(void **state)
     (void)state;
     struct told t;
     told_init(&t);
-    alarm_ended(&t.rig.threads[0], PID_NONE, REASON_RUNAWAY, "trace");
-    assert_string_equal(t.line, "error runaway process killed process= traceback=trace");
-    alarm_ended(&t.rig.threads[0], PID_NONE, REASON_OUT_OF_MEMORY, NULL);
+    alarm_ended(&t.rig.threads[0], PID_NONE, "shop/a", REASON_RUNAWAY, "trace");
+    assert_string_equal(t.line, "error runaway process killed process= traceback=trace child=shop/a");
+    alarm_ended(&t.rig.threads[0], PID_NONE, NULL, REASON_OUT_OF_MEMORY, NULL);
     assert_string_equal(t.line, "error process killed: out of memory process= traceback=");
     rig_turn(&t.rig);
     assert_int_equal(t.events, 0);

@@ -194,12 +194,12 @@ static void failed_restarts_and_giving_up_are_logged(void **state)
        "children = { { id = \"a\", behavior = \"flaky\" } } }");
     w.bad_inits = 9;
     tree_crash(&w, "a");
-    tree_expect(&w,
-                "end a crash;gone a;"
-                "init a;gone a;error: restart failed supervisor=shop child=a reason=boom restarts_left=1;"
-                "init a;gone a;error: restart failed supervisor=shop child=a reason=boom restarts_left=0;"
-                "error: supervisor is giving up supervisor=shop reason=max_restarts_exceeded max_restarts=2 "
-                "within_ms=1000 child=a cause=boom;");
+    tree_expect(
+        &w, "end a crash;gone a;"
+            "init a;gone a;error: restart failed supervisor=shop child=shop/a reason=boom restarts_left=1;"
+            "init a;gone a;error: restart failed supervisor=shop child=shop/a reason=boom restarts_left=0;"
+            "error: supervisor is giving up supervisor=shop reason=max_restarts_exceeded max_restarts=2 "
+            "within_ms=1000 child=shop/a cause=boom;");
     assert_true(driver_gave_up(&w.driver));
     w.sup = PID_NONE;
     tree_up(&w, "{ children = {} }");
@@ -243,7 +243,7 @@ static void child_killed_after_its_shutdown_timeout_is_logged(void **state)
     tree_stop(&w);
     rig_pass_ms(&w.rig, 200);
     tree_expect(&w, "end a shutdown;warn: child did not exit within its shutdown_timeout and was killed "
-                    "supervisor=shop child=a shutdown_timeout=200;gone a;#2 nil;");
+                    "supervisor=shop child=shop/a shutdown_timeout=200;gone a;#2 nil;");
     tree_fini(&w);
 }
 
@@ -261,7 +261,7 @@ static void pending_child_is_logged_with_the_cause_for_each_node(void **state)
     w.idle_nodes = 1;
     tree_lose_remote(&w);
     tree_expect(&w,
-                "warn: child is waiting for a node to run on supervisor=shop child=a "
+                "warn: child is waiting for a node to run on supervisor=shop child=shop/a "
                 "cause=the node is unknown nodes=local@127.0.0.1:0: the selector did not choose this node; "
                 "idle@10.0.0.3:4000: the node is not connected;");
     tree_fini(&w);

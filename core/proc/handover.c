@@ -86,6 +86,11 @@ void handover_end(struct thread *t, struct proc *p)
     p->role &= (uint8_t)~ROLE_LEAVING;
 }
 
+struct mailbox *handover_aside(const struct proc *p)
+{
+    return &p->handover->aside;
+}
+
 static int begin(struct proc *p)
 {
     struct handover *h = mem_zalloc(1, sizeof *h);

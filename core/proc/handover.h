@@ -28,5 +28,7 @@ void handover_request(struct thread *t, struct proc *p, struct msg *m);
 void handover_sift(struct thread *t, struct proc *p);
 /* Ends the handover of a process that has ROLE_LEAVING, and returns its messages to the mailbox. */
 void handover_end(struct thread *t, struct proc *p);
+/* Returns the messages that a process with ROLE_LEAVING has set aside. */
+struct mailbox *handover_aside(const struct proc *p);
 
 #endif

@@ -57,10 +57,12 @@ enum proc_flag {
 };
 
 enum proc_role {
-    ROLE_GUARDED = 1, /* runs only while the host's lease is valid (lease.h) */
-    ROLE_PAUSED = 2,  /* the process is READY, but is listed in thread.paused instead of the run queue */
-    ROLE_GUEST = 4,   /* guarded, and part of a unit that another node holds (lease.h) */
-    ROLE_LEAVING = 8, /* `handover` is set (handover.h) */
+    ROLE_GUARDED = 1,   /* runs only while the host's lease is valid (lease.h) */
+    ROLE_PAUSED = 2,    /* the process is READY, but is listed in thread.paused instead of the run queue */
+    ROLE_GUEST = 4,     /* guarded, and part of a unit that another node holds (lease.h) */
+    ROLE_LEAVING = 8,   /* `handover` is set (handover.h) */
+    ROLE_HELPER = 16,   /* makes one of the calls of a callback's `call_all` (vm/activity.h) */
+    ROLE_FINDABLE = 32, /* is stalled in `init`, and has a name for the deadlock detector (vm/activity.h) */
 };
 
 /* The kinds of wait. A process has at most one wait at a time. The code that runs the process fills
@@ -104,7 +106,9 @@ struct proc_kind {
     void (*dispose)(struct thread *t, struct proc *p);
     /* Supplies two fields of dozor.info: the behaviour's name (or NULL) and the memory use in bytes. */
     void (*describe)(struct thread *t, struct proc *p, const char **behavior, size_t *memory);
-    bool no_requests; /* processes of this kind reject every REQUEST on arrival */
+    bool no_requests; /* processes of this kind reject a REQUEST on arrival, unless `answer` takes it */
+    /* If set, answers REQ_ACTIVITY and REQ_REFUSE_CALL on arrival, and takes ownership of the message. */
+    void (*answer)(struct thread *t, struct proc *p, struct msg *request);
     /* Processes of this kind never wait for a reply, so a REPLY is queued in the mailbox. */
     bool takes_replies;
     /* If set, receives every message on arrival in place of process_deliver. NULL for most kinds of

@@ -261,6 +261,10 @@ static void on_request(struct thread *t, struct proc *p, struct msg *m)
         handover_request(t, p, m);
         return;
     }
+    if (p->kind->answer && (m->code == REQ_ACTIVITY || m->code == REQ_REFUSE_CALL)) {
+        p->kind->answer(t, p, m);
+        return;
+    }
     if (!p->kind->no_requests) {
         process_mail(t, p, m);
         return;

@@ -67,6 +67,11 @@ enum request {
      * nil */
     REQ_ENDED_ROOTS,
 
+    /* Requests to a Lua process, which are answered even while it waits (vm/activity.h). */
+    REQ_ACTIVITY =
+        88,          /* nil or { call= } -> its callback, its wait, and how far it has come with that call */
+    REQ_REFUSE_CALL, /* { call=, error= } -> true if the call has failed with that error, without being handled */
+
     /* Messages between components of the core. */
     REQ_TICK = 96, /* NOTICE sent by delay_notice; `ref` identifies the timer */
     REQ_NODE_UP,   /* NOTICE to system processes; data: the node id; ref: the node's number */

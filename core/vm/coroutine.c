@@ -31,6 +31,7 @@ static struct co *create(struct vm *vm)
         return NULL;
     }
     list_init(&co->timers);
+    list_init(&co->watched);
     list_push_back(&vm->cos, &co->all);
     return co;
 }
@@ -110,6 +111,8 @@ void co_drop(struct vm *vm, struct co *co)
     co_clear(co);
     if (co->anchor)
         pages_give(vm->L, &vm->threads, co->anchor);
+    blob_unref(co->detail);
+    list_remove(&co->watched);
     list_remove(&co->all);
     mem_free(co);
 }

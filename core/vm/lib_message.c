@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "proc/request.h"
 #include "sched/sched.h"
+#include "vm/activity.h"
 #include "vm/encode.h"
 #include "vm/error.h"
 #include "vm/function.h"
@@ -218,7 +219,11 @@ static int ask_named(lua_State *L, const struct named *n, struct msg **take, uin
     struct vm *vm = vm_state(L);
     struct msg *m = *take;
     m->from = vm->current->pid;
+    if (m->kind == MSG_CALL)
+        activity_describe_name(vm, n);
     m->ref = vm_wait_reply(L, named_someone(n, &vm->shared->rt->nodes), timeout);
+    if (m->kind == MSG_CALL)
+        activity_note_call(vm, vm->running, false);
     int err = named_send(n, vm->thread, take);
     if (!err)
         return wait_park(L);
@@ -238,14 +243,17 @@ static int ask_named(lua_State *L, const struct named *n, struct msg **take, uin
 static int ask_idle(lua_State *L, struct vm *vm, struct proc *idle, struct msg *m, bool shared,
                     uint64_t timeout)
 {
+    bool addressed = m->flags & MSG_ADDRESSED;
     m->from = vm->current->pid;
     m->to = idle->pid;
     m->ref = thread_next_ref(vm->thread);
     struct co *co = wait_begin(vm, WAIT_REPLY, m->ref, m->to, TIME_FOREVER);
     if (turn_ask(vm, idle, m, shared, 2))
         return wait_answer(L, vm);
-    if (vm->current->wait && !co->wait.woken)
+    if (vm->current->wait && !co->wait.woken) {
         process_time_wait(vm->thread, &co->wait, timeout);
+        activity_note_call(vm, co, addressed);
+    }
     co->wants = WANTS_REPLY;
     return wait_park(L);
 }
@@ -279,6 +287,9 @@ static int ask_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t ti
     struct co *co = wait_begin(vm, WAIT_REPLY, m->ref, m->to, timeout);
     co->wants = WANTS_REPLY;
     co->wait.addressed = addressed;
+    activity_note_call(vm, co, addressed);
+    if (pid_eq(m->to, m->from))
+        activity_examine(vm, co->proc);
     bool abroad = !nodes_is_self(&vm->shared->rt->nodes, m->to.node);
     int err = proc_send(vm->thread, take);
     if (err == ERR_OVERLOADED && abroad)
@@ -303,7 +314,9 @@ static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const st
         msg_free(m);
         return pid_is_none(to) ? raise_noproc(L, 1) : raise_unreachable(L, 1);
     }
-    if (!named && pid_eq(to, vm->current->pid)) { /* it waits, so it could never answer */
+    /* The caller waits, so it could never answer itself. A callback's call to its own address is a deadlock. */
+    if (!named && pid_eq(to, vm->current->pid) &&
+        (!(flags & MSG_ADDRESSED) || (vm->current->flags & PROC_PLAIN))) {
         msg_free(m);
         return vm_raise_argument(L, "dest", "a process other than the caller", 1);
     }
@@ -472,6 +485,8 @@ static const struct {
     REQUEST(UNSUBSCRIBE, "request"),
     REQUEST(HISTORY, "request"),
     REQUEST(ENDED_ROOTS, "request"),
+    REQUEST(ACTIVITY, "request"),
+    REQUEST(REFUSE_CALL, "request"),
 };
 #define REQUESTS (sizeof requests / sizeof requests[0])
 

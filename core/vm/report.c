@@ -12,6 +12,7 @@
 #include "term/build.h"
 #include "term/read.h"
 #include "term/term.h"
+#include "vm/activity.h"
 #include "vm/state.h"
 
 static const char *name_of(const struct handlers *h)
@@ -50,20 +51,10 @@ static bool admit(struct vm *vm, struct handlers *h)
     return told;
 }
 
-static const char *phase_name(enum phase phase)
+static const char *place_of(const struct co *co)
 {
-    switch (phase) {
-    case PHASE_CALL:
-        return "handle_call";
-    case PHASE_CAST:
-        return "handle_cast";
-    case PHASE_INFO:
-        return "handle_info";
-    case PHASE_TERMINATE:
-        return "terminate";
-    default:
-        return "a plain process";
-    }
+    const char *callback = activity_callback(co);
+    return callback ? callback : "a plain process";
 }
 
 /* The message whose handler raised, as text; "" when there was none. */
@@ -204,8 +195,7 @@ void report_lost_state(struct vm *vm, struct co *co, const char *type)
     log_warn(
         vm->shared->rt->log,
         "a handler replaced its state table with a non-table value; did the handler return an extra value?",
-        "behavior", name_of(h), "in", phase_name(co->phase), "returned", type,
-        LOG_IF("child", co->proc->path), NULL);
+        "behavior", name_of(h), "in", place_of(co), "returned", type, LOG_IF("child", co->proc->path), NULL);
 }
 
 void report_dropped(struct vm *vm, const struct proc *p, const struct msg *m)
@@ -228,11 +218,8 @@ void report_crash(struct vm *vm, struct co *co, const struct blob *reason)
 {
     char message[512];
     print_message(co, message, sizeof message);
-    uint16_t code = co->phase == PHASE_CAST && co->msg ? co->msg->code : 0;
-    if (code)
-        report(vm, co->proc, code == OWNER_LOAD ? "restoring its state" : "an alarm", "", reason);
-    else
-        report(vm, co->proc, phase_name(co->phase), message, reason);
+    bool is_internal = co->phase == PHASE_CAST && co->msg && co->msg->code;
+    report(vm, co->proc, place_of(co), is_internal ? "" : message, reason);
 }
 
 void report_callback(struct vm *vm, struct proc *p, const struct blob *reason)

@@ -16,6 +16,7 @@
 #include "proc/request.h"
 #include "supervisor/driver.h"
 #include "term/read.h"
+#include "vm/activity.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
 #include "vm/error.h"
@@ -284,6 +285,7 @@ int start_first(lua_State *L, struct vm *vm, struct co *co)
     const struct spawn *s = m ? spawn_held(m) : NULL;
     const struct handlers *h = co->proc->kind_state;
     co->phase = PHASE_PREPARE;
+    co->began_ns = vm->thread->now_ns;
     co->stage = STAGE_RELEASE; /* of the process before, otherwise */
     co->read_again = false;
     if (!s || !h || s->global_name.s || !fits_loop(s, h) || release_due(vm, s) || needs_lease(vm, s)) {
@@ -358,6 +360,8 @@ void start_init_returned(lua_State *L, struct vm *vm, struct co *co)
     struct msg *spawn = start_spawn_of(p);
     if (spawn && spawn->ref && wake_asker(vm, p, spawn))
         spawn->ref = 0; /* answered */
+    if (p->role & ROLE_FINDABLE)
+        activity_started(vm, p);
     process_started(vm->thread, p);
 }
 

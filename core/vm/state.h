@@ -66,6 +66,16 @@ enum wants {
     WANTS_VALUES, /* the values passed to coroutine.resume, which are on the coroutine's stack */
 };
 
+/* What a wait is for, where enum wait_kind does not say enough (activity.h). */
+enum about {
+    ABOUT_SOCKET,
+    ABOUT_NETWORK, /* an HTTP request or a name lookup */
+    ABOUT_STORE,
+    ABOUT_ROUTE,    /* the route to an address; co.detail is the address */
+    ABOUT_NAME,     /* a call to a name on another node; co.detail is { name =, node = } */
+    ABOUT_CALL_ALL, /* in a callback, co.detail lists the helper processes that make the calls */
+};
+
 /* The processes that a child's start function has spawned. The list exists until the function returns. */
 struct made {
     uint64_t ref; /* the ref of the latest spawn, whose reply will contain the next pid */
@@ -120,6 +130,16 @@ struct co {
     uint64_t token;     /* identifies the current WAIT_EVENT wait */
     uint64_t called_ns; /* when the process's last call to an address began */
     struct wait wait;
+    /* The following fields belong to activity.h. */
+    uint64_t began_ns;   /* when the running callback began */
+    uint64_t call_ref;   /* the ref of the last wait that was a `call` */
+    struct list watched; /* entry in vm.watched */
+    uint64_t waits;      /* the number of the last wait, counted from 1 */
+    uint64_t swept_wait; /* the number of the wait that the last sweep saw */
+    uint64_t about_wait; /* the number of the wait that `about` and `detail` describe */
+    struct blob *detail;
+    uint8_t about;      /* enum about */
+    bool calls_address; /* the call `call_ref` was sent to an address */
 };
 
 /* The crash reports of one behaviour. */
@@ -247,6 +267,9 @@ struct vm {
     int error_meta;       /* the metatable of error tables */
     int routes;           /* see lib_address.h; 0: none */
     struct pid router;
+    struct list watched; /* the coroutines that have made a call since the last sweep but one (activity.h) */
+    struct timer sweep;
+    bool is_sweeping; /* `sweep` is running */
     uint32_t function_count;
     uint32_t named_count;
     uint32_t sweep_at; /* see function.c */

@@ -10,6 +10,7 @@
 #include "proc/handover.h"
 #include "proc/lease.h"
 #include "sched/sched.h"
+#include "vm/activity.h"
 #include "vm/coroutine.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
@@ -306,6 +307,7 @@ static int push_turn(lua_State *L, struct vm *vm, struct co *co, struct msg *m)
 static void begin_turn(struct vm *vm, struct co *co)
 {
     co->turns_left--;
+    co->began_ns = vm->thread->now_ns;
     sched_turn_begin(worker_of_thread(vm->thread),
                      co->proc); /* a message is a turn, however long the stretch */
     memory_note_turn(&vm->memory, co->proc->pid);
@@ -388,6 +390,7 @@ static int push_terminate(lua_State *L, struct vm *vm, struct co *co)
 {
     const struct handlers *h = co->proc->kind_state;
     co->phase = PHASE_TERMINATE;
+    co->began_ns = vm->thread->now_ns;
     lua_rawgeti(L, LUA_REGISTRYINDEX, h->terminate);
     decode_value(L, co->proc->exit->data, co->proc->exit->len, 0);
     push_state(L, vm, co->proc);
@@ -730,4 +733,5 @@ static void describe(struct thread *t, struct proc *p, const char **behavior, si
         *memory += sizeof(struct co);
 }
 
-const struct proc_kind vm_kind = {"lua", run, ending_dispose, describe, .no_requests = true};
+const struct proc_kind vm_kind = {
+    "lua", run, ending_dispose, describe, .no_requests = true, .answer = activity_answer};

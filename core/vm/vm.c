@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "proc/dependent.h"
 #include "sched/sched.h"
+#include "vm/activity.h"
 #include "vm/coroutine.h"
 #include "vm/embed.h"
 #include "vm/ending.h"
@@ -270,6 +271,7 @@ static void init_fields(struct vm *vm, struct thread *t, struct vm_shared *share
     vm->shared = shared;
     vm->generation = atomic_fetch_add_explicit(&shared->generations, 1, memory_order_relaxed) + 1;
     list_init(&vm->cos);
+    activity_init(vm);
     buf_init(&vm->scratch);
     smap_init(&vm->handlers);
     report_init(&vm->plain);
@@ -342,6 +344,7 @@ void vm_free(struct vm *vm)
 {
     ASSERT(!vm->current);
     interrupt_close(vm);
+    activity_fini(vm);
     if (vm->body) { /* else it never ran anything */
         sched_each_process(worker_of_thread(vm->thread), end_process, vm);
         lib_io_close(vm);

@@ -21,6 +21,7 @@ static inline struct co *begin(struct vm *vm, enum wait_kind kind, uint64_t ref,
     ASSERT(co && co->proc == p);
     if (p->wait)
         process_unwait(vm->thread, p);
+    co->waits++;
     co->wait.kind = kind;
     co->wait.ref = ref;
     co->wait.target = target;

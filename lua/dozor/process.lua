@@ -316,16 +316,18 @@ function M.call_all(dests, msg, timeout_ms)
   end
   if left == 0 then return replies, errors end
   M.await(function(done)
+    local helpers = {}
     finish = done
     for _, dest in ipairs(dests) do
       if asked[dest] then
         left = left - 1
       else
         asked[dest] = true
-        spawn.hidden(function() ask(dest) end)
+        helpers[#helpers + 1] = spawn.hidden(function() ask(dest) end)
       end
     end
-    if left == 0 then done() end
+    if left == 0 then return done() end
+    core.describe_wait("call_all", helpers)
   end)
   local _, err = next(errors)
   if err and err.code == "bad_message" then error(err, 0) end

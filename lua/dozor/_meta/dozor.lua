@@ -87,6 +87,10 @@ function dozor.send(dest, msg) end
 ---`reason`). Raises `bad_argument` if a process calls itself. A call to an address can also raise
 ---`supervisor_not_found`, `child_not_found` and `child_start_failed` (with `cause`). For an address, `noproc`
 ---means that the child is stopped. A call with an `id` can raise `id_conflict`. Waits.
+---
+---Raises `deadlock` if callbacks wait for each other in a cycle of calls, at least one of which is to an
+---address, and this call was refused to break the cycle. The call is then never handled. `cycle` lists the
+---members by path, or by pid if they have none. A child that calls its own address gets this error at once.
 ---@param dest dozor.Dest|dozor.Address
 ---@param msg any
 ---@param options? dozor.Time|dozor.CallOptions the timeout in ms: by default 5000, and 15000 for an address

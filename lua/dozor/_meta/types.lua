@@ -483,6 +483,7 @@
 ---| "bad_message" The value cannot be sent, for example because it contains a function. Field: `path`.
 ---| "behavior_not_found" There is no behaviour with this name.
 ---| "call_failed" The process ended without replying. The call may have been handled. Field: `reason`.
+---| "deadlock" The call was part of a cycle of calls, and was not handled. Field: `cycle`, a list of paths.
 ---| "cannot_wait" A function needed to wait where Lua cannot yield, or where waiting would deadlock.
 ---| "child_not_found" The supervisor has no child with this id.
 ---| "child_start_failed" A child could not start. Field: `cause`.

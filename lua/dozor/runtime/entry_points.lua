@@ -97,6 +97,9 @@ return function(internals)
   --- Routes a worker's messages to addresses.
   function internals.router() require("dozor.failover.router").run() end
 
+  --- Breaks the deadlocks that these stalled processes have run into.
+  function internals.deadlock(pids) require("dozor.runtime.deadlock").examine(pids) end
+
   --- Uses addresses and shared supervisors on behalf of C code.
   function internals.gateway() require("dozor.failover.gateway").run(require "dozor.supervisor") end
 

@@ -22,6 +22,7 @@ local WEAK_KEYS = { __mode = "k" }
 
 local C, huge = ffi.C, math.huge
 local await_token, await_park, result, watch = core.await_token, core.await_park, core.result, core.io_watch
+local describe_wait = core.describe_wait
 
 -- ---------------------------------------------------------------------------------------------- ownership --
 
@@ -65,7 +66,8 @@ end
 
 --- True if the process was woken, false after the timeout. Nil if it turned out that it cannot wait, because
 --- its coroutine was resumed from such a place.
-local function park(token, timeout_ms)
+local function park(token, timeout_ms, about)
+  describe_wait(about)
   await_park(token, timeout_ms < huge and timeout_ms or "infinity")
   local ok, err = pcall(result)
   if ok then return true end
@@ -113,7 +115,7 @@ function M.wait(fd, events, timeout_ms, waiter)
   if token then
     if waiter then waiter.token = token end
     watch(token, fd, events)
-    woken = park(token, timeout_ms)
+    woken = park(token, timeout_ms, "socket")
   end
   if woken == nil then return next(M.poll({ [fd] = events }, timeout_ms)) ~= nil end
   return woken
@@ -131,7 +133,7 @@ function M.wait_any(wanted, timeout_ms, waiter)
     for fd, events in pairs(wanted) do
       watch(token, fd, events)
     end
-    woken = park(token, timeout_ms)
+    woken = park(token, timeout_ms, "socket")
   end
   if woken == nil then return next(M.poll(wanted, timeout_ms)) ~= nil end
   return woken
@@ -167,7 +169,7 @@ function M.run(start, read, timeout_ms, ...)
   local resources = M.resources()
   local job = start(token, ...)
   resources[job] = core.job_delete
-  local woken = park(token, timeout_ms)
+  local woken = park(token, timeout_ms, "network")
   if woken then return finish(resources, job, "done", read(job)) end
   return finish(resources, job, woken == false and "timeout" or "cannot_wait")
 end

@@ -60,6 +60,11 @@ function M.address(name, id) return "<@" .. M.escape(name) .. "/" .. M.escape(id
 ---@return boolean
 function M.is_address(dest) return type(dest) == "string" and dest:byte(1) == 60 and dest:byte(2) == 64 end
 
+--- The path of the child that a valid address leads to.
+---@param address dozor.Address
+---@return string
+function M.of_address(address) return address:sub(3, -2) end
+
 --- The inverse of `address`; nothing if the string is not exactly what `address` makes.
 ---@param address string
 ---@return string? name

@@ -1,0 +1,219 @@
+--- deadlock.lua - finds and breaks cycles of calls. The core starts it for calls that have waited for 250 to
+--- 500 ms inside a callback (core/vm/activity.h). Each call is examined once. That is enough, because the
+--- call that closes a cycle is younger than all the others in it.
+---
+--- The first pass follows the waits from process to process, on any node, and builds a wait-for graph. Its
+--- answers are from different moments, so a cycle in it is only a suspicion. The second pass asks every
+--- member again. If each is still in the same call, they were all blocked between the two passes. One call
+--- that no handler has seen is then refused. All detectors choose the same one, so only one call fails.
+---
+--- Every process is asked by a helper of its own, so a busy worker or a silent node delays only the cycles
+--- that lead through it.
+
+local core = require "dozor.core"
+local path = require "dozor.runtime.path"
+local request = require "dozor.runtime.request"
+local spawn = require "dozor.runtime.spawn"
+
+local M = {}
+
+local ASK_MS = 60000
+local IN_TRANSIT_MS = 250 -- the pause before a call that was on its way is looked for again
+local NAMED_MEMBERS = 20 -- the message names no more
+local WARN = 2 -- enum log_level
+
+---@class dozor.runtime.Activity the reply to REQ_ACTIVITY
+---@field pid dozor.Pid
+---@field path? string
+---@field callback? string nil: the process is idle, or runs a plain function
+---@field callback_ms? integer for how long the callback has run
+---@field is_starting boolean
+---@field is_helper boolean it makes one of the calls of a callback's `call_all`
+---@field waits_for? "call"|"name"|"route"|"call_all"|"request"|"receive"|"sleep"|"await"|"link"|"socket"
+---   |"network"|"store"
+---@field target? any a pid; for "name" the name and node, for "route" the address, for "call_all" the helpers
+---@field call? string identifies the call in which it waits
+---@field calls_address boolean
+---@field progress? "queued"|"handling"|"deferred" of the call that the request named
+
+--- What a process is doing; nil if it has ended, cannot be reached, or is not a Lua process.
+---@param dest dozor.Dest
+---@param call? string a call to the process, whose progress is wanted
+---@param timeout_ms? number
+---@return dozor.runtime.Activity?
+function M.activity(dest, call, timeout_ms)
+  local ok, activity = pcall(request.ask, dest, request.ACTIVITY, { call = call }, timeout_ms or ASK_MS)
+  return ok and activity or nil
+end
+
+-- ---------------------------------------------------------------------------------------------- the graph --
+
+-- A graph is a table of vertices by the key of their dest. A vertex is an Activity with the list `edges`,
+-- the keys of the processes that it waits for; or false, if the process has not answered.
+
+local function key_of(dest) return type(dest) == "table" and dest.node .. " " .. dest.name or dest end
+
+--- A route is waited for while the child starts, on whichever node.
+local function starting_dests(address)
+  local dests, name = {}, core.starting_name(path.of_address(address))
+  for i, node in ipairs(request.ask(core.system(), request.CLUSTER_NODES)) do
+    dests[i] = { name = name, node = node.id }
+  end
+  return dests
+end
+
+local function awaited_dests(activity)
+  local waits_for = activity.waits_for
+  if not activity.callback and not activity.is_helper then return {} end
+  if waits_for == "call" or waits_for == "name" then return { activity.target } end
+  if waits_for == "route" then return starting_dests(activity.target) end
+  if waits_for == "call_all" then return activity.target end
+  return {}
+end
+
+--- The vertices of the shortest cycle through `first`, in the order of their waits; nil if there is none.
+local function find_cycle(graph, first)
+  local queue, before = { first }, {}
+  for _, vertex in ipairs(queue) do
+    for _, key in ipairs(vertex.edges) do
+      local next = graph[key]
+      if next and not before[next] then
+        before[next] = vertex
+        queue[#queue + 1] = next
+      end
+    end
+    if before[first] then break end
+  end
+  if not before[first] then return nil end
+  local cycle = { before[first] }
+  while cycle[1] ~= first do
+    table.insert(cycle, 1, before[cycle[1]])
+  end
+  return cycle
+end
+
+-- ------------------------------------------------------------------------------------------------ a cycle --
+
+local function after(cycle, i) return cycle[i % #cycle + 1] end
+
+local function is_addressed(vertex) return vertex.calls_address or vertex.waits_for == "route" end
+
+local function has_address(cycle)
+  for _, vertex in ipairs(cycle) do
+    if is_addressed(vertex) then return true end
+  end
+  return false
+end
+
+--- The second pass over one wait. "queued": no handler has seen the call. "held": the waiter is blocked in
+--- another way. "in_transit": the call or its reply is on the way. "over": the waiter does not depend on the
+--- wait in which the first pass saw the other process.
+local function check_wait(waiter, other)
+  local is_sent = waiter.waits_for == "call" or waiter.waits_for == "name"
+  local now = M.activity(other.pid, is_sent and waiter.call or nil)
+  if not now or now.waits_for ~= other.waits_for or now.call ~= other.call then return "over" end
+  if waiter.waits_for == "call_all" then return "held" end
+  if waiter.waits_for == "route" then
+    return now.is_starting and now.path == path.of_address(waiter.target) and "queued" or "over"
+  end
+  if now.progress == "queued" then return "queued" end
+  if now.progress == "handling" then return "held" end
+  return now.progress == "deferred" and "over" or "in_transit"
+end
+
+--- A call to an address is refused in preference to a call to a pid.
+local function is_better_victim(a, b)
+  if is_addressed(a) ~= is_addressed(b) then return is_addressed(a) end
+  return a.call < b.call
+end
+
+--- The names of the members, beginning and ending with the one at `first`. A helper stands for its caller.
+local function names_of(cycle, first)
+  local names = {}
+  if cycle[first].is_helper then first = first - 1 end
+  for i = first - 1, first + #cycle - 2 do
+    local vertex = after(cycle, i)
+    if not vertex.is_helper then names[#names + 1] = vertex.path or vertex.pid end
+  end
+  names[#names + 1] = names[1]
+  return names
+end
+
+local function refuse(cycle, i)
+  local victim, names = cycle[i], names_of(cycle, i)
+  local text = table.concat(names, " -> ", 1, math.min(#names, NAMED_MEMBERS))
+  if #names > NAMED_MEMBERS then text = ("%s -> ... -> %s"):format(text, names[1]) end
+  local message = "the call was not handled, because it is part of a cycle of calls: " .. text
+  local refusal = { call = victim.call, error = { code = "deadlock", message = message, cycle = names } }
+  local holder = victim.waits_for == "route" and victim or after(cycle, i)
+  local ok, is_refused = pcall(request.ask, holder.pid, request.REFUSE_CALL, refusal, ASK_MS)
+  if ok and is_refused then
+    core.log(WARN, "a call was refused to break a deadlock", { "child", "cycle" }, { names[1], text })
+  end
+end
+
+--- Breaks the cycle if the second pass confirms it. Returns the index of a member whose wait for the next one
+--- no longer counts; nil if the cycle has to be checked again.
+local function resolve(cycle)
+  if not has_address(cycle) then return 1 end
+  local victim
+  for i, waiter in ipairs(cycle) do
+    local state = check_wait(waiter, after(cycle, i))
+    if state == "in_transit" then return nil end
+    if state == "over" then return i end
+    if state == "queued" and (not victim or is_better_victim(waiter, cycle[victim])) then victim = i end
+  end
+  if victim then refuse(cycle, victim) end
+  return victim or 1
+end
+
+local function remove_edge(graph, from, to)
+  for i = #from.edges, 1, -1 do
+    if graph[from.edges[i]] == to then table.remove(from.edges, i) end
+  end
+end
+
+--- Through `call_all`, a process can be a member of several cycles.
+local function break_cycles(graph, vertex)
+  for cycle in function() return find_cycle(graph, vertex) end do
+    local i = resolve(cycle)
+    if i then
+      remove_edge(graph, cycle[i], after(cycle, i))
+    else
+      core.sleep(IN_TRANSIT_MS)
+      core.result()
+    end
+  end
+end
+
+-- ----------------------------------------------------------------------------------------- the first pass --
+
+--- Adds a process and all that it waits for to the graph. The last member of a cycle to be added finds it.
+local function explore(graph, dest)
+  local key = key_of(dest)
+  if graph[key] ~= nil then return end
+  graph[key] = false
+  spawn.hidden(function()
+    local vertex = M.activity(dest)
+    if not vertex then return end
+    local dests = awaited_dests(vertex)
+    vertex.edges = {}
+    for i, awaited in ipairs(dests) do
+      vertex.edges[i] = key_of(awaited)
+      explore(graph, awaited)
+    end
+    graph[key] = vertex
+    break_cycles(graph, vertex)
+  end)
+end
+
+--- The body of the process "@deadlock".
+---@param pids dozor.Pid[] processes of this worker whose calls have stalled
+function M.examine(pids)
+  local graph = {}
+  for _, pid in ipairs(pids) do
+    explore(graph, pid)
+  end
+end
+
+return M

@@ -1,0 +1,81 @@
+/* test_activity.c - what a process reports of itself, the refusal of a call, and the watch over calls. */
+#include "machine.h"
+
+#define PRELUDE                                                                                              \
+    "local request = require 'dozor.runtime.request'\n"                                                      \
+    "local function activity(pid, call) return request.ask(pid, request.ACTIVITY, { call = call }) end\n"    \
+    "local runs = { init = function() return {} end, handle_cast = function(f) jobs[f]() end,\n"             \
+    "  handle_call = function(f) return jobs[f]() end }\n"                                                   \
+    "local a, b = dozor.spawn(runs), dozor.spawn(runs)\n"
+
+static void a_process_reports_its_callback_and_its_wait(void **state)
+{
+    (void)state;
+    machine_test(
+        PRELUDE
+        "jobs = { nap = function() dozor.sleep(100) return 1 end, ask = function() dozor.call(b, 'nap') "
+        "end,\n"
+        "  save = function() core.describe_wait 'store' dozor.sleep(10) dozor.sleep(10) end }\n"
+        "eq({ activity(a).callback, activity(a).waits_for }, {})\n"
+        "dozor.cast(a, 'ask') dozor.sleep(40)\n"
+        "local seen = activity(a)\n"
+        "eq({ seen.callback, seen.callback_ms, seen.waits_for, seen.target }, { 'handle_cast', 40, 'call', b "
+        "})\n"
+        "seen = activity(b, seen.call)\n"
+        "eq({ seen.callback, seen.waits_for, seen.progress }, { 'handle_call', 'sleep', 'handling' })\n"
+        "dozor.sleep(100) dozor.cast(a, 'save') dozor.sleep(5) eq(activity(a).waits_for, 'store')\n"
+        "dozor.sleep(10) eq(activity(a).waits_for, 'sleep')\n");
+}
+
+static void only_a_call_that_no_handler_has_seen_can_be_refused(void **state)
+{
+    (void)state;
+    machine_test(
+        PRELUDE
+        "local outcome, handled = nil, 0\n"
+        "jobs = { nap = function() handled = handled + 1 dozor.sleep(100) return 'done' end,\n"
+        "  ask = function() outcome = select(2, pcall(dozor.call, b, 'nap')) end }\n"
+        "local function refuse()\n"
+        "  return request.ask(b, request.REFUSE_CALL, { call = activity(a).call, error = { code = 'no' } })\n"
+        "end\n"
+        "dozor.cast(a, 'ask') dozor.sleep(10) eq(refuse(), false)\n"
+        "dozor.sleep(100) eq(outcome, 'done')\n"
+        "dozor.cast(b, 'nap') dozor.cast(a, 'ask') dozor.sleep(10) eq(refuse(), true)\n"
+        "eq(dozor.info(b).mailbox, 0) dozor.sleep(300) eq({ outcome.code, handled }, { 'no', 2 })\n"
+        "eq(request.ask(b, request.REFUSE_CALL, { call = 5 }), false)\n");
+}
+
+static void a_call_that_a_handover_has_set_aside_can_be_refused(void **state)
+{
+    (void)state;
+    machine_test(PRELUDE
+                 "local outcome\n"
+                 "jobs = { ask = function() outcome = select(2, pcall(dozor.call, b, 'ask')) end }\n"
+                 "eq(request.ask(b, request.HAND_OVER, 'hold'), true) dozor.cast(a, 'ask') dozor.sleep(10)\n"
+                 "local call = activity(a).call eq(activity(b, call).progress, 'queued')\n"
+                 "eq(request.ask(b, request.REFUSE_CALL, { call = call, error = { code = 'no' } }), true)\n"
+                 "dozor.sleep(10) eq({ outcome.code, dozor.info(b).mailbox }, { 'no', 0 })\n");
+}
+
+static void the_sweep_stops_while_an_examined_call_still_waits(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    machine_run(m, PRELUDE "jobs = { defer = function() return dozor.NOREPLY end,\n"
+                           "  ask = function() dozor.call(b, 'defer', 'infinity') end }\n"
+                           "dozor.cast(a, 'ask') dozor.sleep(1000) eq(activity(a).waits_for, 'call')\n");
+    for (uint32_t worker = 1; worker <= MACHINE_WORKERS; worker++)
+        assert_true(timers_next(machine_vm(m, worker)->thread) == TIME_FOREVER);
+    machine_delete(m);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_process_reports_its_callback_and_its_wait),
+        cmocka_unit_test(only_a_call_that_no_handler_has_seen_can_be_refused),
+        cmocka_unit_test(a_call_that_a_handover_has_set_aside_can_be_refused),
+        cmocka_unit_test(the_sweep_stops_while_an_examined_call_still_waits),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -64,6 +64,7 @@ local function call_slowly(address, message, timeout_ms, deadline, has_id, repea
   local gone
   while true do
     local question = { address = address, gone = gone, deadline = deadline }
+    core.describe_wait("route", address)
     local is_found, pid = pcall(send, core.router(), question, math.max(deadline - now(), 0))
     if not is_found then after_failure(pid, address, timeout_ms, false) end
     if now() >= deadline and timeout_ms > 0 then fail_timeout(address, timeout_ms) end

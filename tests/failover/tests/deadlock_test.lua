@@ -132,6 +132,22 @@ test("all cycles through a call_all are broken", function()
   test.equal({ err.cycle, count_handled { "ann", ids[1] } }, { { "payers/ann", "payers/ann" }, 0 })
 end)
 
+test("a cycle through init is broken", function()
+  local ids = three_nodes()
+  expect_one_refusal { ["init>self"] = {} }
+  for _, id in ipairs(ids) do
+    local err = expect_one_refusal { [id] = { to = "init>" .. id } }
+    test.equal(#err.cycle, 3)
+    test.equal(dozor.info(ask("init>" .. id).pid).name, nil)
+  end
+end)
+
+test("a cycle through restored is broken", function()
+  ensure()
+  dozor.kill(ask("restored>ann", { count = true }).pid)
+  test.equal(#expect_one_refusal({ ann = { to = "restored>ann" } }).cycle, 3)
+end)
+
 test("a long chain of slow calls is not a deadlock", function()
   local ids = three_nodes()
   local errors = at_once { [ids[1]] = { to = ids[2], next = { to = ids[3], next = { sleep = 10000 } } } }

@@ -12,9 +12,18 @@ function M.init(id)
   while dozor.uv.fs_stat "$work/slow" do dozor.sleep(50) end
   return { n = 0 }
 end
+local function run_errand(msg)
+  if msg.log then dozor.log.warn(msg.log) end
+  if msg.raise then error(msg.raise) end
+  if msg.sleep then dozor.sleep(msg.sleep) end
+  if not msg.to then return true end
+  local ok, reply = pcall(dozor.call, dozor.address("jobs", msg.to), msg.next or 1)
+  return ok and reply or reply.code
+end
 function M.handle_call(msg, s)
   if msg == "alarm" then dozor.set_alarm("close", 3600000) return true end
   if msg == "pid" then return dozor.uv.os_getpid() end
+  if type(msg) == "table" then return run_errand(msg) end
   s.n = s.n + msg
   return s.n
 end
@@ -101,6 +110,20 @@ shared_supervisor_is_shown_and_managed_as_one_across_nodes() {
   run 0 "$dozor" stop jobs
   expect out "jobs  stopped on all nodes"
   run 2 "$dozor" call jobs/j-2 0
+}
+
+waits_deadlocks_and_log_lines_name_the_child() {
+  start_cluster '{ name = "jobs", children = rooms(3) },'
+  place j-1 a
+  place j-2 b
+  place j-3 c
+  answers '"deadlock"' j-1 '{ to = "j-2", next = { to = "j-3", next = { to = "j-1" } } }'
+  sees 'deadlock child=jobs/j-3 cycle="jobs/j-3 -> jobs/j-1 -> jobs/j-2 -> jobs/j-3"' logs j-3
+  answers 0 j-1 0
+  start waiting "$dozor" call j-1 '{ to = "j-2", next = { sleep = 60000 } }'
+  sees "waiting for a call to jobs/j-2" why j-1
+  expect out "in handle_call for "
+  sees '"waits_for":"sleep"' why j-2 --json
 }
 
 sleeping_child_can_be_inspected_woken_stopped_and_forgotten() {
@@ -346,6 +369,7 @@ LUA
 run_tests \
   a_node_whose_copy_of_a_behaviour_does_not_load_gets_no_children \
   shared_supervisor_is_shown_and_managed_as_one_across_nodes \
+  waits_deadlocks_and_log_lines_name_the_child \
   sleeping_child_can_be_inspected_woken_stopped_and_forgotten \
   child_that_cannot_start_is_shown_as_missing_with_the_cause \
   always_on_children_are_shown_as_missing_until_they_restart \

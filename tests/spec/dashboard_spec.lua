@@ -20,6 +20,36 @@ local function ask(port, request, headers)
 end
 
 describe("dashboard", function()
+  it("reports the callback that a child is in, and what it is waiting for", function()
+    local server, port = start()
+    local silent = dozor.spawn(function() dozor.sleep "infinity" end, {}, { name = "silent" })
+    local listener = dozor.uv.new_tcp()
+    listener:bind("127.0.0.1", 0)
+    listener:listen(1, function() end)
+    local waits = {
+      ["waiting for a call to silent"] = function() dozor.call(silent, 1, 60000) end,
+      ["waiting for call_all to silent"] = function() dozor.call_all({ silent }, 1, 60000) end,
+      ["waiting for a message"] = dozor.receive,
+      ["waiting for an HTTP request"] = function()
+        dozor.http.request { url = "http://127.0.0.1:" .. listener:getsockname().port }
+      end,
+    }
+    local behavior = { init = function() return {} end, handle_cast = function(text) waits[text]() end }
+    for text in pairs(waits) do
+      local sup = S.start { name = "busy", children = { { id = "c", behavior = behavior, shutdown_timeout = 0 } } }
+      dozor.cast(S.child(sup, "c").pid, text)
+      local activity = wait_until(function()
+        local found = select(3, ask(port, "GET /ask/why?of=busy/c")).found
+        return found.activity and found.activity.text:find(text, 1, true) and found.activity
+      end)
+      equal(activity.callback, "handle_cast")
+      S.stop(sup)
+    end
+    listener:close()
+    dozor.kill(silent)
+    dozor.stop(server)
+  end)
+
   it("reports what is running, and why a child was restarted", function()
     local server, port = start()
     local sup = S.start { name = "shown", children = { { id = "a/b", behavior = "counter" }, { id = "c", behavior = "counter" } } }

@@ -72,7 +72,9 @@ is valid, lapsed (not renewed in time) or waiting; a node without durable or sha
     most = 1,
     missing = MISSING_CHILD,
     summary = "explain why a child is down, or where it is running",
-    help = "Explains why a child is down or where it is running. CHILD is supervisor/child, a name or a pid.",
+    help = [[
+Explains why a child is down, or where it is running and what it is waiting for. CHILD is supervisor/child, a
+name or a pid.]],
   },
 
   {

@@ -1,5 +1,6 @@
 --- why.lua - `dozor why CHILD`: why is it down, or here?
 
+local activity = require "dozor.operate.activity"
 local child_path = require("dozor.runtime.path").join
 local core = require "dozor.core"
 local find = require "dozor.operate.find"
@@ -213,6 +214,7 @@ local function tell_child(out, target, known)
         or limit_of(known.stats)
     )
   )
+  if target.activity then out(("  %s\n"):format(target.activity.text)) end
   if target.explanation then out(("  %s\n"):format(target.explanation)) end
   for _, alarm in ipairs(target.unit and target.unit.alarms or {}) do
     out(("  %s\n"):format(text.alarm(alarm)))
@@ -305,6 +307,7 @@ local function tell_process(out, target)
       text.plural(info.mailbox, "message")
     )
   )
+  if target.activity then out(("  %s\n"):format(target.activity.text)) end
 end
 
 --- Describes a child or supervisor that is gone. False when no node remembers it.
@@ -341,6 +344,13 @@ local function tell_departed(ask, word)
   return false
 end
 
+local function activity_of(target)
+  local child, pid = target.child, target.pid
+  if target.inner then return nil end
+  if not pid and child and child.status == "starting" then pid = activity.starting_pid(target.path) end
+  return pid and activity.of(pid)
+end
+
 ---@param ask dozor.operate.Ask
 function M.why(ask)
   local target = find.maybe(ask.words[1], ask.options.node)
@@ -350,6 +360,7 @@ function M.why(ask)
   target.restarted = target.inner and last_restarts(target)
   target.shared = target.parts and describe_shared(target)
   target.explanation = target.unit and explain_unit(target)
+  target.activity = activity_of(target)
   if ask.options.json then
     target.past, target.stats = known and known.runs, known and known.stats
     for _, run in ipairs(target.past or {}) do

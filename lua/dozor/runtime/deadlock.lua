@@ -53,9 +53,11 @@ end
 
 local function key_of(dest) return type(dest) == "table" and dest.node .. " " .. dest.name or dest end
 
---- A route is waited for while the child starts, on whichever node.
-local function starting_dests(address)
-  local dests, name = {}, core.starting_name(path.of_address(address))
+--- The names under which a child that is stalled in `init` may be found: one for each node.
+---@param child_path string
+---@return dozor.Dest[]
+function M.starting_dests(child_path)
+  local dests, name = {}, core.starting_name(child_path)
   for i, node in ipairs(request.ask(core.system(), request.CLUSTER_NODES)) do
     dests[i] = { name = name, node = node.id }
   end
@@ -66,7 +68,7 @@ local function awaited_dests(activity)
   local waits_for = activity.waits_for
   if not activity.callback and not activity.is_helper then return {} end
   if waits_for == "call" or waits_for == "name" then return { activity.target } end
-  if waits_for == "route" then return starting_dests(activity.target) end
+  if waits_for == "route" then return M.starting_dests(path.of_address(activity.target)) end
   if waits_for == "call_all" then return activity.target end
   return {}
 end

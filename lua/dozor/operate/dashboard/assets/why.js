@@ -112,6 +112,7 @@ function facts(found, info) {
     if (child.status !== 'running' && child.last_failure) add('last attempt', reason(child.last_failure.code === 'child_start_failed' && child.last_failure.cause || child.last_failure))
     if (child.status !== 'running' && child.last_failure?.nodes) add('each node', child.last_failure.nodes.split('; ').map(said => h('p', {}, said)))
   }
+  if (found.activity) add('now', found.activity.text)
   if (found.shared) {
     add('shared by', list(found.shared.nodes).map(short).join(', '))
     for (const name of ['missing', 'stopped', 'sleeping']) add(name, `${found.shared.is_partial && name !== 'missing' ? 'at least ' : ''}${number(found.shared[name])}`)

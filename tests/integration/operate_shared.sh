@@ -120,6 +120,11 @@ waits_deadlocks_and_log_lines_name_the_child() {
   answers '"deadlock"' j-1 '{ to = "j-2", next = { to = "j-3", next = { to = "j-1" } } }'
   sees 'deadlock child=jobs/j-3 cycle="jobs/j-3 -> jobs/j-1 -> jobs/j-2 -> jobs/j-3"' logs j-3
   answers 0 j-1 0
+  answers true rooms/a%2Fb '{ log = "card refused" }'
+  run 1 "$dozor" call rooms/a%2Fb '{ raise = "no stock" }'
+  sees "sleeping" why rooms/a%2Fb
+  sees "card refused child=rooms/a%2Fb process=<" logs a/b
+  expect out "process crashed child=rooms/a%2Fb process=<"
   start waiting "$dozor" call j-1 '{ to = "j-2", next = { sleep = 60000 } }'
   sees "waiting for a call to jobs/j-2" why j-1
   expect out "in handle_call for "

@@ -711,7 +711,8 @@ function metrics.histogram(name, options) end
 dozor.metrics = metrics
 
 ---Writes to the host's log. `fields` are added to the line as `key=value`, with tables written as JSON. With
----`--log-format json`, numbers, booleans and tables keep their types.
+---`--log-format json`, numbers, booleans and tables keep their types. A supervised child's lines also get the
+---fields `child`, its path, and `process`, its pid, unless `fields` has them.
 ---@class dozor.log
 local log = {}
 

@@ -118,7 +118,7 @@ Lists the busiest processes, refreshed every second. `--by cpu` and `--by handle
     most = 1,
     summary = "show recent log lines",
     help = "Shows recent log lines from all nodes, or only those containing TEXT.\n"
-      .. "If TEXT names a child, its crashes are included.",
+      .. "If TEXT names a child, its own lines and its crashes are included.",
   },
 
   {

@@ -22,6 +22,20 @@ static int is_clustered(lua_State *L)
     return 1;
 }
 
+/* is_node_id(value) -> true; or false and what is wrong with it. */
+static int is_node_id(lua_State *L)
+{
+    size_t len;
+    const char *why = "it is not a string";
+    const char *id = lua_type(L, 1) == LUA_TSTRING ? lua_tolstring(L, 1, &len) : NULL;
+    bool is_valid = id && node_id_parse(id, len, NULL, NULL, NULL, &why) == OK;
+    lua_pushboolean(L, is_valid);
+    if (is_valid)
+        return 1;
+    lua_pushstring(L, why);
+    return 2;
+}
+
 /* global_whereis(name) -> pid or nil, as far as this node knows. */
 static int global_whereis(lua_State *L)
 {
@@ -73,6 +87,7 @@ static int mark_global(lua_State *L)
 const luaL_Reg lib_cluster[] = {
     {"node", node},
     {"is_clustered", is_clustered},
+    {"is_node_id", is_node_id},
     {"global_whereis", global_whereis},
     {"mark_global", mark_global},
     {NULL, NULL},

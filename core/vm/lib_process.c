@@ -379,6 +379,14 @@ static int current(lua_State *L)
     return 1;
 }
 
+/* is_pid(value) -> whether it is a pid, of a process that may have ended */
+static int is_pid(lua_State *L)
+{
+    struct pid pid;
+    lua_pushboolean(L, vm_to_pid(L, 1, &pid));
+    return 1;
+}
+
 /* whereis_dest(dest) -> the pid a dest means now, or nil. */
 static int whereis_dest(lua_State *L)
 {
@@ -478,6 +486,7 @@ const luaL_Reg lib_process[] = {
     {"processes", processes},
     {"node_of", node_of},
     {"current", current},
+    {"is_pid", is_pid},
     {"whereis_dest", whereis_dest},
     {NULL, NULL},
 };

@@ -33,7 +33,7 @@ function M.nodes() return ask(request.CLUSTER_NODES) end
 ---@return dozor.NodeRecord?
 function M.node(id)
   check.text("id", id)
-  if id:byte() == 60 then return nil end -- a pid is text, too
+  if not core.is_node_id(id) then return nil end
   return ask(request.CLUSTER_NODE, id)
 end
 

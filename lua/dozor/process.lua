@@ -52,11 +52,12 @@ end
 
 local function check_node(node)
   if node == nil or node == core.node() then return nil end
-  if type(node) ~= "string" or not node:find("^%a[%w_%-]*@[^:@/]+:%d+$") then
+  local is_valid, why = core.is_node_id(node)
+  if not is_valid then
     error(
       core.make_error(
         "invalid_node_id",
-        "opts.node must be a node id (name@host:port), got " .. tostring(node),
+        ("opts.node must be a node id (name@host:port), got %s: %s"):format(tostring(node), why),
         { argument = "opts.node", got = tostring(node) }
       ),
       0
@@ -197,7 +198,7 @@ end
 ---@return dozor.Address
 function M.address(name, id)
   check_segment("name", name)
-  if name:byte() == 60 then check.fail("name", "a supervisor's name, not a pid", name) end
+  if name:byte() == 60 then core.check_name(name, "name") end -- raises: no name starts with "<"
   check_segment("id", id)
   return path.address(name, id)
 end

@@ -128,7 +128,7 @@ end
 --- The module for shared supervisors, and the one that `sup` names, if its children are units. Such a
 --- supervisor is not a process, so a name that a process has needs no further look.
 local function as_shared(sup)
-  if type(sup) ~= "string" or sup:byte() == 60 or core.whereis_dest(sup) then return end
+  if type(sup) ~= "string" or core.is_pid(sup) or core.whereis_dest(sup) then return end
   local module = require "dozor.failover.shared"
   local found = module.find(sup)
   if found and found.kind == "units" then return module, found end
@@ -195,7 +195,7 @@ function M.stop(sup, reason)
   if sup == nil then check.fail("supervisor", "a pid, a name or { name =, node = }", sup) end
   if reason == nil then reason = "normal" end
   if is_plain(sup) then not_found(sup) end
-  if type(sup) == "string" and sup:byte() ~= 60 then
+  if type(sup) == "string" and not core.is_pid(sup) then
     local info = process.info(sup)
     local found = (not info or info.supervisor) and require("dozor.failover.shared").find(sup)
     if found then return require("dozor.failover.shared").stop(found) end
@@ -226,7 +226,7 @@ end
 --- Refuses a pid: it is a string, too, and the first result of start_child.
 local function check_id(id)
   check.text("id", id)
-  if id:byte() == 60 and pcall(process.node_of, id) then check.fail("id", "a child's id, not its pid", id) end
+  if core.is_pid(id) then check.fail("id", "a child's id, not its pid", id) end
 end
 
 --- Ends the child wherever it lives, removes its record and never restarts it. Its saved state stays.

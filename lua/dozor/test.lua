@@ -136,7 +136,7 @@ end
 
 local function record(number)
   for _, node in ipairs(cluster.nodes()) do
-    if node.id:find("^node%-" .. number .. "@") then return node end
+    if node.name == "node-" .. number then return node end
   end
 end
 

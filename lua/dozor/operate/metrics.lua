@@ -3,6 +3,7 @@
 --- list of supervisors.
 
 local core = require "dozor.core"
+local is_named = require("dozor.runtime.path").is_named
 local keeper = require "dozor.failover.keeper"
 local node = require "dozor.operate.queries"
 local request = require "dozor.runtime.request"
@@ -140,7 +141,10 @@ end
 -- -------------------------------------------------------------------------------------------- the figures --
 
 --- "billing/in" counts as "billing"; the address behind the id of one without a name says nothing new.
-local function root_of(path) return (path:match "^[^/]*":gsub("@.*", "")) end
+local function root_of(path)
+  local root = path:match "^[^/]*"
+  return is_named(root) and root or root:match "^[^@]*"
+end
 
 local function by_supervisor()
   local roots, order = {}, {}

@@ -112,14 +112,29 @@ function M.note_stub(name, value)
   if loading_from then table.insert(stubs_of[loading_from], { name = name, value = value }) end
 end
 
+--- Whether the error, or one that has caused it, says that the simulator lacks something.
+local function needs_real_time(err)
+  local seen = {}
+  while type(err) == "table" and not seen[err] do
+    if err.code == "not_in_simulation" then return true end
+    seen[err] = true
+    err = err.cause or err.reason
+  end
+  return false
+end
+
+local function describe_load_error(err)
+  return { text = debug.traceback(tostring(err)), needs_real_time = needs_real_time(err) }
+end
+
 local function load_tests(path)
   loading_from, stubs_of[path] = path, {}
   local chunk, why = loadfile(path)
-  local ok = chunk ~= nil
+  local ok, problem = chunk ~= nil, { text = why }
   if chunk then
-    ok, why = xpcall(chunk, function(err) return debug.traceback(tostring(err)) end)
+    ok, problem = xpcall(chunk, describe_load_error)
   end
-  if not ok then tests[#tests + 1] = { file = path, name = "the file can be loaded", why = why } end
+  if not ok then tests[#tests + 1] = { file = path, name = "the file can be loaded", problem = problem } end
   loading_from, ensured_by[path] = nil, ensured
   stop_shared()
   if store.are_used() then store.ask "clear" end
@@ -135,7 +150,7 @@ local function describe(err)
   local trace = debug.traceback("", 2):gsub("^%s*stack traceback:\n", "")
   local at = text:match "^(%S-:%d+): " or trace:match "(%S-:%d+): "
   if at and text:sub(1, #at + 2) == at .. ": " then text = text:sub(#at + 3) end
-  return { at = at, text = text, trace = trace }
+  return { at = at, text = text, trace = trace, needs_real_time = needs_real_time(err) }
 end
 
 --- Lists all that exists before a test, which the clean-up leaves alone.
@@ -200,6 +215,7 @@ local function run(test)
     if type(msg) == "table" and msg.ref == ref then
       if msg.reason ~= "normal" and not problem then
         problem = { text = "the test process exited: " .. describe(msg.reason).text }
+        problem.needs_real_time = needs_real_time(msg.reason)
       end
       return elsewhere or problem
     end
@@ -222,7 +238,7 @@ local function tell_failure(problem, logged)
   local source = problem.at and source_line(problem.at)
   if problem.at then print(indented(problem.at .. (source and ":  " .. source or ""))) end
   print(indented(problem.text))
-  if problem.text:find("available under the simulator", 1, true) then
+  if problem.needs_real_time then
     print(indented "To use the real clock, run: dozor test --real-time")
   end
   if problem.trace and select(2, problem.trace:gsub("\n", "")) > 1 then print(indented(problem.trace)) end
@@ -255,7 +271,7 @@ function M.run(filter, ...)
         stubs.set(stub.name, stub.value)
       end
       local known = standing()
-      local problem = test.why and { text = test.why } or run(test)
+      local problem = test.problem or run(test)
       print((problem and "  FAIL " or "  ok   ") .. test.name)
       if problem then tell_failure(problem, core.sim_logged()) end
       end_what_is_new(known)

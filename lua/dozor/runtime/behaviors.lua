@@ -116,6 +116,7 @@ local function load_failed(name, path, err)
   local reason = type(err) == "table" and err or { message = err }
   local text = ("behaviour '%s' failed to load: %s"):format(name, tostring(reason.message or reason.code))
   reason.behavior, reason.path = reason.behavior or name, reason.path or path
+  reason.is_load_error = true
   reason.declined = true -- another node may have a good copy of the file, or a module that is missing here
   error(core.make_error("init_failed", text, { behavior = name, path = path, reason = reason }), 0)
 end

@@ -243,7 +243,7 @@ if core.simulated then
     end
   end
   os.time = function(t)
-    if t ~= nil then error("os.time of a table is not available under the simulator", 2) end
+    if t ~= nil then refuse("os.time of a table")() end
     return math.floor(core.wall_ms() / 1000)
   end
   local date = os.date

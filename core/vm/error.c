@@ -96,6 +96,16 @@ int vm_raise_argument(lua_State *L, const char *argument, const char *expected, 
     return lua_error(L);
 }
 
+void vm_refuse_extra(lua_State *L, const char *signature, int count)
+{
+    for (int i = count + 1, top = lua_gettop(L); i <= top; i++) {
+        if (lua_isnil(L, i))
+            continue;
+        const char *argument = lua_pushfstring(L, "argument #%d", i);
+        vm_raise_argument(L, argument, lua_pushfstring(L, "absent in %s", signature), i);
+    }
+}
+
 struct proc *vm_self(lua_State *L)
 {
     struct proc *p = vm_state(L)->current;

@@ -150,6 +150,7 @@ static int one_way(lua_State *L, enum msg_kind kind)
     struct named n;
     bool remote = false;
     const struct proc *self = vm->current ? vm->current : vm_self(L);
+    vm_check_count(L, kind == MSG_CAST ? "cast(dest, msg)" : "send(dest, msg)", 2);
     bool known = ident_known(vm, L, 1, &to);
     if (!known && address_is(L, 1))
         return one_way_to_address(L, vm, kind);

@@ -139,6 +139,7 @@ static int send_after(lua_State *L)
     const struct co *co = vm_state(L)->running;
     struct named n = {0};
     (void)vm_self(L);
+    vm_check_count(L, "send_after(ms, dest, msg)", 3);
     if (lua_isnoneornil(L, 1))
         return vm_raise_argument(L, "ms", "milliseconds (a number >= 0) or \"infinity\"", 1);
     uint64_t delay = vm_check_time(L, 1, "ms", 0);

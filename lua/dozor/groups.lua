@@ -53,7 +53,8 @@ function M.members(group) return ask("members", group) end
 --- Sends a message to each member, the caller too if it is one.
 ---@param group string
 ---@param msg any
-function M.send(group, msg)
+function M.send(group, msg, extra)
+  if extra ~= nil then check.fail("argument #3", "absent in groups.send(group, msg)", extra) end
   for _, pid in ipairs(M.members(group)) do
     process.send(pid, msg)
   end

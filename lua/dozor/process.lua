@@ -144,7 +144,8 @@ M.send = core.send
 --- The same to `handle_cast`.
 M.cast = core.cast
 --- Answers a call, from any process.
-function M.reply(from, value)
+function M.reply(from, value, extra)
+  if extra ~= nil then check.fail("argument #3", "absent in reply(from, value)", extra) end
   local call = request.identified_calls[from]
   if call then call:on_reply(true, value) end
   return core.reply(from, value)
@@ -154,7 +155,8 @@ end
 ---@param from dozor.From
 ---@param err { code: string, message: string }
 ---@return any NOREPLY for handle_call to return
-function M.reply_error(from, err)
+function M.reply_error(from, err, extra)
+  if extra ~= nil then check.fail("argument #3", "absent in reply_error(from, err)", extra) end
   if type(err) ~= "table" or type(err.code) ~= "string" or type(err.message) ~= "string" then
     check.fail("err", "a table with the string fields code and message", err)
   end
@@ -178,7 +180,8 @@ local id_prefix, id_count = nil, 0
 ---@param msg any
 ---@param options? dozor.Time|dozor.CallOptions a timeout, or a table of options
 ---@return any reply
-function M.call(dest, msg, options)
+function M.call(dest, msg, options, extra)
+  if extra ~= nil then check.fail("argument #4", "absent in call(dest, msg, options)", extra) end
   local reply, given = core_call(dest, msg, options)
   if given then return reply end
   if given == false then return ports.address.call(dest, msg, options) end
@@ -293,7 +296,8 @@ end
 ---@param timeout_ms? number|"infinity" default 5000, for all together
 ---@return table<dozor.Dest, any> replies
 ---@return table<dozor.Dest, dozor.Error> errors
-function M.call_all(dests, msg, timeout_ms)
+function M.call_all(dests, msg, timeout_ms, extra)
+  if extra ~= nil then check.fail("argument #4", "absent in call_all(dests, msg, timeout_ms)", extra) end
   if type(dests) ~= "table" then check.fail("dests", "a list of pids or names", dests) end
   if timeout_ms == nil then timeout_ms = is_address(dests[1]) and 15000 or 5000 end
   check.time("timeout_ms", timeout_ms)

@@ -54,6 +54,20 @@ it("an invalid name, id or option is named in the error", function()
   for _, name in ipairs { "monitor", "link", "stop", "kill" } do raises("bad_argument", dozor[name], address) end
 end)
 
+it("an argument too many is an error, and nothing is sent", function()
+  local me, options = dozor.self(), { id = "x" }
+  local function argument_of(...) return raises("bad_argument", ...).argument end
+  for _, fn in ipairs { dozor.cast, dozor.send, dozor.reply, dozor.reply_error, dozor.groups.send } do
+    equal(argument_of(fn, me, 1, options), "argument #3")
+  end
+  contains(raises("bad_argument", dozor.cast, dozor.address("a", "b"), 1, options), "cast(dest, msg)")
+  equal(argument_of(dozor.send_after, 0, me, 1, options), "argument #4")
+  equal(argument_of(dozor.call, "name", 1, 100, options), "argument #4")
+  equal(argument_of(dozor.call_all, { "name" }, 1, 100, options), "argument #4")
+  dozor.send(me, "only", nil)
+  equal(expect_message(), "only")
+end)
+
 it("send, send_after and call_all take addresses", function()
   with("till", function(address)
     dozor.send(address "a", { "add", 1 })

@@ -19,6 +19,7 @@ local function parameters(fn)
   local info, names = debug.getinfo(fn, "uS"), {}
   if info.what == "C" then return nil end
   for i = 1, info.nparams do names[i] = debug.getlocal(fn, i) end
+  if names[#names] == "extra" then names[#names] = nil end -- it exists only to be rejected
   if info.isvararg then names[#names + 1] = "..." end
   return names
 end

@@ -72,6 +72,8 @@ function dozor.node() end
 ---
 ---Raises `bad_message` (with `path`) for a value that cannot be sent. Waits while the send buffer for another
 ---node is full. Where waiting is not possible, such as in a luv callback, `send` raises `overloaded` instead.
+---A message is one value, and there are no options: a further argument raises `bad_argument`, as it does in
+---`cast`, `send_after`, `call`, `call_all`, `reply`, `reply_error` and `groups.send`.
 ---@param dest dozor.Dest|dozor.Address
 ---@param msg any
 function dozor.send(dest, msg) end

@@ -123,6 +123,11 @@ waits_deadlocks_and_log_lines_name_the_child() {
   answers true rooms/a%2Fb '{ log = "card refused" }'
   run 1 "$dozor" call rooms/a%2Fb '{ raise = "no stock" }'
   sees "sleeping" why rooms/a%2Fb
+  run 2 "$dozor" why rooms/a/b
+  expect err "if 'a/b' is one id, write rooms/a%2Fb"
+  run 2 "$dozor" state show rooms/a/b
+  expect err "write rooms/a%2Fb"
+  sees "%2F" why --help
   sees "card refused child=rooms/a%2Fb process=<" logs a/b
   expect out "process crashed child=rooms/a%2Fb process=<"
   start waiting "$dozor" call j-1 '{ to = "j-2", next = { sleep = 60000 } }'

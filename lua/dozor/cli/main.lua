@@ -51,6 +51,7 @@ end
 
 local function show_help(command)
   local lines = { ("usage: dozor %s\n\n%s\n"):format(command.usage, command.help) }
+  if command.takes_path then lines[2] = "Inside an id, write / as %2F and % as %25: rooms/a%2Fb.\n" end
   for _, option in ipairs(command.options) do
     lines[#lines + 1] = ("  %-28s %s"):format(
       option[1] .. (option.value and " " .. option.value or ""),

@@ -16,6 +16,7 @@
 ---@field least? integer how many other words it needs (0),
 ---@field most? integer and how many it takes (0)
 ---@field missing? string said when there are too few
+---@field takes_path? boolean its help explains how ids are escaped
 ---@field acts? boolean it changes something, or goes on: it may take its time
 ---@field steps? boolean it tells its steps as text, of which serve.lua makes the answer to --json
 ---@field prepare? fun(words: string[], options: table) adds what only the program that is typed knows
@@ -66,6 +67,7 @@ is valid, lapsed (not renewed in time) or waiting; a node without durable or sha
   {
     name = "why",
     usage = "why CHILD",
+    takes_path = true,
     file = "why",
     options = { JSON, NODE },
     least = 1,
@@ -133,6 +135,7 @@ Lists the busiest processes, refreshed every second. `--by cpu` and `--by handle
   {
     name = "restart",
     usage = "restart CHILD",
+    takes_path = true,
     file = "change",
     options = { FRESH, JSON, NODE },
     acts = true,
@@ -150,6 +153,7 @@ restart intensity.]],
   {
     name = "stop",
     usage = "stop CHILD",
+    takes_path = true,
     file = "change",
     options = { JSON, NODE },
     acts = true,
@@ -166,6 +170,7 @@ to its siblings. A child of a shared supervisor also stays stopped across node r
   {
     name = "start",
     usage = "start CHILD",
+    takes_path = true,
     file = "change",
     options = { JSON, NODE },
     acts = true,
@@ -180,6 +185,7 @@ to its siblings. A child of a shared supervisor also stays stopped across node r
   {
     name = "kill",
     usage = "kill CHILD",
+    takes_path = true,
     file = "change",
     options = { JSON, NODE },
     acts = true,
@@ -225,6 +231,7 @@ anything that is not pinned to the node is still running there.]],
   {
     name = "move",
     usage = "move CHILD NODE",
+    takes_path = true,
     file = "drain",
     options = { JSON, NODE },
     acts = true,
@@ -254,6 +261,7 @@ Exits with code 1 if a child fails to start on its new node or a node does not r
   {
     name = "call",
     usage = "call CHILD MESSAGE",
+    takes_path = true,
     file = "call",
     options = { JSON, NODE },
     acts = true,
@@ -296,6 +304,7 @@ does not respond, it is sent SIGQUIT and writes the dump to its own standard err
   {
     name = "state",
     usage = "state ls|show|mv|forget|adopt|backup|restore",
+    takes_path = true,
     file = "state",
     options = {
       JSON,

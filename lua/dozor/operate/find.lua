@@ -1,6 +1,7 @@
 --- find.lua - the target that a word of the command line names: a path of supervisors (`meters/c-17`), a
 --- child's id, a name or a process id.
 
+local child_path = require("dozor.runtime.path").join
 local id_in = require("dozor.runtime.path").last
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
@@ -185,16 +186,26 @@ function M.maybe(word, node)
   )
 end
 
+--- For the end of a message about a path that was not found: the spelling that may have been meant.
+---@param word string
+---@return string
+function M.escape_hint(word)
+  local root, id = word:match "^([^/]+)/(.+)$"
+  if not id or not id:find "/" then return "" end
+  return ("; if '%s' is one id, write %s"):format(id, text.quoted(child_path(root, id)))
+end
+
 --- Refuses a name that is gone with its root supervisor, and says so.
 local function refuse_ended(word)
   local above = word:match "^(.+)/[^/]+$"
   local unit = above and M.maybe(above)
   if unit and unit.unit and not unit.pid then
     serve.refuse(
-      "%s is not running because %s is not running; see dozor why %s",
+      "%s is not running because %s is not running; see dozor why %s%s",
       word,
       above,
-      text.quoted(above)
+      text.quoted(above),
+      M.escape_hint(word)
     )
   end
   for _, answer in ipairs((nodes.ask("departed", { word = word, limit = 0 }))) do
@@ -244,9 +255,10 @@ function M.one(word, node)
     unasked[i] = one.node
   end
   serve.refuse(
-    "there is no child, supervisor or process '%s'%s; see dozor tree",
+    "there is no child, supervisor or process '%s'%s; see dozor tree%s",
     word,
-    #unasked > 0 and "; no reply from " .. table.concat(unasked, ", ") or ""
+    #unasked > 0 and "; no reply from " .. table.concat(unasked, ", ") or "",
+    M.escape_hint(word)
   )
 end
 

@@ -59,7 +59,7 @@ local function record_of(ask, path, target)
 end
 
 local function must_exist(record, path)
-  return record or serve.refuse("%s has no saved state; see dozor state ls", path)
+  return record or serve.refuse("%s has no saved state; see dozor state ls%s", path, find.escape_hint(path))
 end
 
 local MARKS = { always = "always on", stopped = "stopped" }

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/err.h"
 #include "base/list.h"
 
@@ -25,6 +26,7 @@
 #define IDLE_MS        30000        /* without any request for this long, all connections are closed */
 #define BATCH          64 /* socket events, or entries of the queue, before the other gets its turn */
 #define NEVER          INT64_MAX
+#define IDLE_SOCKET    (UINT64_C(1) << 32) /* set in an epoll event's data, above the descriptor */
 
 #define FUNCTIONS(X)                                                                                         \
     X(global_init)                                                                                           \
@@ -47,6 +49,7 @@ struct libcurl {
 #define POINTER(name) __typeof__(curl_##name) *name;
     FUNCTIONS(POINTER)
 #undef POINTER
+    int (*ssl_pending)(const void *ssl); /* SSL_pending of the OpenSSL that libcurl uses, or NULL */
 };
 
 struct http_client {
@@ -65,6 +68,14 @@ struct http_client {
     int64_t idle_ms;  /* when the connections are closed, if nothing is running */
 };
 
+/* The progress of a transfer on one connection. */
+enum stage {
+    STAGE_CONNECTING,
+    STAGE_REJECTED, /* the connection had unread input, so nothing was sent and the transfer starts again */
+    STAGE_HEAD,     /* the request is being sent, or its response is awaited */
+    STAGE_BODY,     /* the final response's headers are complete */
+};
+
 struct http_transfer {
     struct http_client *client;
     struct list queued; /* this and the two flags are under the client's lock */
@@ -75,7 +86,9 @@ struct http_transfer {
     struct http_outbound request; /* its strings are in `strings` */
     CURL *easy;                   /* NULL unless it is running */
     struct curl_slist *headers;
+    enum stage stage;
     size_t head_bytes;
+    unsigned codings; /* layers of compression that the headers have announced */
     struct http_result result;
     char message[CURL_ERROR_SIZE];
     char curl_message[CURL_ERROR_SIZE];
@@ -147,6 +160,42 @@ static size_t keep(struct http_transfer *t, struct buf *into, const char *data, 
     return t->result.error ? CURL_WRITEFUNC_ERROR : len;
 }
 
+static bool equals(const char *s, size_t len, const char *word)
+{
+    return len == strlen(word) && ascii_casecmp(s, word, len) == 0;
+}
+
+/* The number of decompressors that a header line asks libcurl to add. */
+static unsigned count_codings(const char *line, size_t len)
+{
+    const char *colon = memchr(line, ':', len), *end = line + len;
+    size_t name_len = colon ? (size_t)(colon - line) : 0;
+    unsigned count = 0;
+    if (!equals(line, name_len, "content-encoding") && !equals(line, name_len, "transfer-encoding"))
+        return 0;
+    for (const char *at = colon + 1; at < end; at++) {
+        const char *word = at;
+        while (at < end && *at != ',' && (unsigned char)*at > ' ')
+            at++;
+        size_t n = (size_t)(at - word);
+        count += n > 0 && !equals(word, n, "chunked") && !equals(word, n, "identity");
+    }
+    return count;
+}
+
+/* The empty line that ends a block of headers. */
+static void end_head(struct http_transfer *t)
+{
+    long status = 0;
+    t->client->curl.easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
+    if (status >= 200 || status == 101)
+        t->stage = STAGE_BODY;
+    else
+        buf_clear(&t->result.head); /* an interim response */
+}
+
+/* With one layer of compression, the work is bounded by the bytes received and by max_body_bytes. With two, the
+ * outer layer can produce gigabytes that the inner one decodes to nothing, all within one call of libcurl. */
 static size_t on_header(char *line, size_t size, size_t len, void *ctx)
 {
     struct http_transfer *t = ctx;
@@ -154,9 +203,15 @@ static size_t on_header(char *line, size_t size, size_t len, void *ctx)
     t->head_bytes += len;
     if (t->head_bytes > MAX_HEAD_BYTES)
         FAIL(t, "too_large", "the response headers exceed %u bytes", MAX_HEAD_BYTES);
-    if (len >= 5 && memcmp(line, "HTTP/", 5) == 0)
-        buf_clear(&t->result.head); /* the lines so far were an interim response */
-    return keep(t, &t->result.head, line, len);
+    t->codings += count_codings(line, len);
+    if (t->codings > 1)
+        FAIL(t, "connect_failed", "the response is compressed more than once");
+    if (t->stage == STAGE_BODY) /* trailers are dropped: RFC 9110, section 6.5.1 */
+        return t->result.error ? CURL_WRITEFUNC_ERROR : len;
+    size_t taken = keep(t, &t->result.head, line, len);
+    if (len > 0 && (line[0] == '\r' || line[0] == '\n'))
+        end_head(t);
+    return taken;
 }
 
 static size_t on_body(char *data, size_t size, size_t len, void *ctx)
@@ -177,6 +232,36 @@ static bool may_reach(struct http_transfer *t, const char *address)
     return false;
 }
 
+/* RFC 9110, section 9.2.2. */
+static bool is_idempotent(const char *method)
+{
+    static const char *const methods[] = {"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"};
+    for (size_t i = 0; i < sizeof methods / sizeof methods[0]; i++)
+        if (strcmp(method, methods[i]) == 0)
+            return true;
+    return false;
+}
+
+/* libcurl resends any request whose reused connection closes without a response, although the server may have
+ * processed it. */
+static bool may_send(struct http_transfer *t)
+{
+    if (t->stage == STAGE_CONNECTING || is_idempotent(t->request.method))
+        return true;
+    FAIL(t, "connect_failed", "the connection closed without a response; the request was not resent");
+    return false;
+}
+
+/* Input that OpenSSL has decrypted and libcurl has not read. watch_idle cannot see it on the socket. */
+static bool has_buffered_input(const struct http_transfer *t)
+{
+    const struct libcurl *curl = &t->client->curl;
+    const struct curl_tlssessioninfo *tls = NULL;
+    if (!curl->ssl_pending || curl->easy_getinfo(t->easy, CURLINFO_TLS_SSL_PTR, &tls))
+        return false;
+    return tls->backend == CURLSSLBACKEND_OPENSSL && tls->internals && curl->ssl_pending(tls->internals) > 0;
+}
+
 /* A refusal is not final: libcurl goes on to the host's next address. */
 static curl_socket_t on_open(void *ctx, curlsocktype purpose, struct curl_sockaddr *to)
 {
@@ -186,7 +271,7 @@ static curl_socket_t on_open(void *ctx, curlsocktype purpose, struct curl_sockad
                                       : offsetof(struct sockaddr_in6, sin6_addr);
     (void)purpose;
     inet_ntop(to->family, (const char *)&to->addr + at, address, sizeof address);
-    if (!may_reach(t, address))
+    if (!may_send(t) || !may_reach(t, address))
         return CURL_SOCKET_BAD;
     int fd = socket(to->family, to->socktype | SOCK_CLOEXEC, to->protocol);
     if (fd < 0)
@@ -194,13 +279,28 @@ static curl_socket_t on_open(void *ctx, curlsocktype purpose, struct curl_sockad
     return fd;
 }
 
-/* The connection may be one that an earlier request without public_only has opened. */
+/* Closing alone would leave the socket in the epoll set while a forked process has a copy of it. */
+static int on_close(void *ctx, curl_socket_t fd)
+{
+    const struct http_client *c = ctx;
+    epoll_ctl(c->epoll, EPOLL_CTL_DEL, fd, NULL);
+    return close(fd);
+}
+
+/* Runs before each attempt to send the request. The connection may be one that an earlier request without
+ * public_only has opened. */
 static int on_connected(void *ctx, char *address, char *local_address, int port, int local_port)
 {
     struct http_transfer *t = ctx;
     (void)local_address, (void)port, (void)local_port;
+    if (!may_send(t))
+        return CURL_PREREQFUNC_ABORT;
     t->message[0] = '\0'; /* of an address that was skipped */
-    return may_reach(t, address) ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
+    if (!may_reach(t, address))
+        return CURL_PREREQFUNC_ABORT;
+    buf_clear(&t->result.head);
+    t->stage = has_buffered_input(t) ? STAGE_REJECTED : STAGE_HEAD;
+    return t->stage == STAGE_HEAD ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
 }
 
 /* --- a transfer on the thread --- */
@@ -261,12 +361,15 @@ static CURLcode set_options(const struct libcurl *curl, struct http_transfer *t)
     SET(HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1); /* a late request then takes its connection with it */
     SET(ACCEPT_ENCODING, "");
     SET(TCP_KEEPALIVE, 1L);
+    SET(SUPPRESS_CONNECT_HEADERS, 1L); /* a proxy's response to CONNECT is not the server's */
     SET(HEADERFUNCTION, on_header);
     SET(HEADERDATA, t);
     SET(WRITEFUNCTION, on_body);
     SET(WRITEDATA, t);
     SET(OPENSOCKETFUNCTION, on_open);
     SET(OPENSOCKETDATA, t);
+    SET(CLOSESOCKETFUNCTION, on_close);
+    SET(CLOSESOCKETDATA, t->client);
     SET(PREREQFUNCTION, on_connected);
     SET(PREREQDATA, t);
     if (t->request.public_only)
@@ -340,6 +443,27 @@ static void free_transfer(struct http_transfer *t)
     mem_free(t);
 }
 
+/* libcurl 7.88 reuses a connection on which the server has sent something unasked, and takes those bytes for the
+ * next response. So a connection is watched while it is idle. If another transfer already uses the connection,
+ * the socket is in the epoll set and this has no effect. */
+static void watch_idle(struct http_client *c, const struct http_transfer *t)
+{
+    curl_socket_t fd = CURL_SOCKET_BAD;
+    if (c->curl.easy_getinfo(t->easy, CURLINFO_ACTIVESOCKET, &fd) || fd == CURL_SOCKET_BAD)
+        return;
+    struct epoll_event event = {.events = EPOLLIN | EPOLLONESHOT, .data.u64 = IDLE_SOCKET | (uint32_t)fd};
+    epoll_ctl(c->epoll, EPOLL_CTL_ADD, fd, &event);
+}
+
+/* Ends an idle connection and discards its input. libcurl then finds the connection closed, and frees it. */
+static void end_idle(int fd)
+{
+    char discarded[16384];
+    shutdown(fd, SHUT_RDWR);
+    while (recv(fd, discarded, sizeof discarded, MSG_DONTWAIT) > 0)
+        continue;
+}
+
 static void finish(struct http_client *c, struct http_transfer *t, CURLcode err)
 {
     const char *location = NULL;
@@ -348,6 +472,7 @@ static void finish(struct http_client *c, struct http_transfer *t, CURLcode err)
     } else {
         c->curl.easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &t->result.status);
         c->curl.easy_getinfo(t->easy, CURLINFO_REDIRECT_URL, &location);
+        watch_idle(c, t);
     }
     if (location && !(t->result.location = mem_strndup(location, strlen(location))))
         FAIL(t, "out_of_memory", "out of memory");
@@ -364,7 +489,7 @@ static void finish(struct http_client *c, struct http_transfer *t, CURLcode err)
 static int on_socket(CURL *easy, curl_socket_t fd, int what, void *ctx, void *socket_ctx)
 {
     const struct http_client *c = ctx;
-    struct epoll_event event = {.data.fd = fd};
+    struct epoll_event event = {.data.u64 = (uint32_t)fd};
     (void)easy, (void)socket_ctx;
     event.events = (what & CURL_POLL_IN ? EPOLLIN : 0) | (what & CURL_POLL_OUT ? EPOLLOUT : 0);
     if (what == CURL_POLL_REMOVE)
@@ -417,14 +542,27 @@ static void start(struct http_client *c, struct http_transfer *t)
         finish(c, t, err);
 }
 
+/* Adding the handle again makes libcurl choose another connection. It has closed the rejected one. */
+static void start_again(struct http_client *c, struct http_transfer *t)
+{
+    t->stage = STAGE_CONNECTING;
+    c->curl.multi_remove_handle(c->multi, t->easy);
+    if (c->curl.multi_add_handle(c->multi, t->easy))
+        finish(c, t, CURLE_FAILED_INIT);
+}
+
 static void act(struct http_client *c, curl_socket_t fd, int what)
 {
     int count;
     c->curl.multi_socket_action(c->multi, fd, what, &count);
     for (const CURLMsg *done; (done = c->curl.multi_info_read(c->multi, &count));) {
-        char *t = NULL;
-        c->curl.easy_getinfo(done->easy_handle, CURLINFO_PRIVATE, &t);
-        finish(c, (struct http_transfer *)(void *)t, done->data.result);
+        char *private = NULL;
+        c->curl.easy_getinfo(done->easy_handle, CURLINFO_PRIVATE, &private);
+        struct http_transfer *t = (void *)private;
+        if (t->stage == STAGE_REJECTED)
+            start_again(c, t);
+        else
+            finish(c, t, done->data.result);
     }
 }
 
@@ -443,6 +581,8 @@ static void load(struct http_client *c)
                  dlerror());
     else if (c->curl.global_init(CURL_GLOBAL_DEFAULT))
         snprintf(c->load_error, sizeof c->load_error, "cannot initialise libcurl");
+    else
+        *(void **)&c->curl.ssl_pending = dlsym(library, "SSL_pending");
 }
 
 enum queue_state { QUEUE_EMPTY, QUEUE_MORE, QUEUE_CLOSED };
@@ -467,25 +607,30 @@ static enum queue_state serve_queue(struct http_client *c)
     return QUEUE_MORE;
 }
 
+/* Idle connections with input are ended before libcurl gets a chance to reuse them. New transfers choose their
+ * connections when the timer runs, before a transfer that finishes here can leave an unchecked one. */
 static void serve_sockets(struct http_client *c, bool may_wait)
 {
     struct epoll_event events[BATCH];
     int64_t due = c->timer_ms < c->idle_ms ? c->timer_ms : c->idle_ms, now = now_ms();
     int timeout_ms = !may_wait || due <= now ? 0 : due - now > INT32_MAX ? -1 : (int)(due - now);
     int count = epoll_wait(c->epoll, events, BATCH, timeout_ms);
-    for (int i = 0; i < count; i++) {
-        uint32_t is = events[i].events;
-        eventfd_t ignored;
-        if (events[i].data.fd == c->wake)
-            eventfd_read(c->wake, &ignored);
-        else
-            act(c, events[i].data.fd,
-                (is & ~EPOLLOUT ? CURL_CSELECT_IN : 0) | (is & EPOLLOUT ? CURL_CSELECT_OUT : 0));
-    }
+    for (int i = 0; i < count; i++)
+        if (events[i].data.u64 & IDLE_SOCKET)
+            end_idle((int)(uint32_t)events[i].data.u64);
     now = now_ms();
     if (c->timer_ms <= now) {
         c->timer_ms = NEVER;
         act(c, CURL_SOCKET_TIMEOUT, 0);
+    }
+    for (int i = 0; i < count; i++) {
+        uint32_t is = events[i].events;
+        int fd = (int)(uint32_t)events[i].data.u64;
+        eventfd_t ignored;
+        if (fd == c->wake)
+            eventfd_read(c->wake, &ignored);
+        else if (!(events[i].data.u64 & IDLE_SOCKET))
+            act(c, fd, (is & ~EPOLLOUT ? CURL_CSELECT_IN : 0) | (is & EPOLLOUT ? CURL_CSELECT_OUT : 0));
     }
     if (c->idle_ms <= now)
         close_multi(c);
@@ -525,7 +670,7 @@ int http_client_new(struct http_client **out)
     c->timer_ms = c->idle_ms = NEVER;
     c->epoll = epoll_create1(EPOLL_CLOEXEC);
     c->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    struct epoll_event event = {.events = EPOLLIN, .data.fd = c->wake};
+    struct epoll_event event = {.events = EPOLLIN, .data.u64 = (uint32_t)c->wake};
     if (epoll_ctl(c->epoll, EPOLL_CTL_ADD, c->wake, &event) || pthread_create(&c->thread, NULL, run, c)) {
         free_client(c);
         return ERR_IO;

@@ -17,7 +17,7 @@ struct http_client;
 struct http_transfer;
 
 /* One request. Redirects are not followed, and there is no timeout: to cancel a slow request, the caller
- * deletes its transfer. */
+ * deletes its transfer. Only a request with an idempotent method is ever sent twice. */
 struct http_outbound {
     const char *url;
     const char *method;
@@ -35,7 +35,7 @@ struct http_result {
     const char *error; /* NULL, or the code that Lua sees: "timeout", "connect_failed", "tls_failed", ... */
     const char *message;
     long status;
-    struct buf head; /* the status line and the header lines, as they were received */
+    struct buf head; /* the status line and the header lines as they were received, without trailers */
     struct buf body;
     char *location; /* the absolute URL that a redirect points to, or NULL */
 };

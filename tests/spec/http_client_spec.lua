@@ -36,6 +36,14 @@ local function mirror()
   end)
 end
 
+--- The bytes compressed with gzip, `times` times over. `source` is a shell command that prints them.
+local function gzipped(source, times)
+  local pipe = assert(io.popen(source .. (" | gzip"):rep(times or 1)))
+  local bytes = pipe:read "*a"
+  pipe:close()
+  return bytes
+end
+
 it("a host does not load the HTTP client until it is used", function()
   local maps = assert(io.open "/proc/self/maps")
   local libraries = maps:read "*a"
@@ -92,6 +100,39 @@ describe("a request", function()
       request(url_of(port))
     end
     equal(counts.opened, 1)
+  end)
+
+  it("ignores trailers", function()
+    local head = "HTTP/1.1 200 OK\r\nX-Role: guest\r\nTransfer-Encoding: chunked\r\n\r\n"
+    local response = request(url_of((answering(head .. "0\r\nX-Role: admin\r\nHTTP/1: 1\r\nX-New: 1\r\n\r\n"))))
+    equal({ response.headers["x-role"], response.headers["x-new"] }, { "guest" })
+  end)
+
+  it("is resent after a reused connection closes only if its method is idempotent", function()
+    for method, expected in pairs { POST = 1, PATCH = 1, LOCK = 1, PUT = 2, GET = 2 } do
+      local seen = 0
+      local port = server(function(connection, text)
+        if text:find "^%u+ /charge" then seen = seen + 1 end
+        if seen == 1 then return connection:close() end
+        connection:write(response_text(200, "", ""))
+      end)
+      request(url_of(port))
+      local ok, result = pcall(request, { method = method, url = url_of(port, "/charge") })
+      equal({ method, seen, ok or result.code }, { method, expected, expected == 2 or "connect_failed" })
+    end
+  end)
+
+  it("never gets a response that arrived while its connection was idle", function()
+    local latest
+    local port, counts = server(function(connection, text)
+      latest = connection
+      connection:write(response_text(200, "", text:match "^%u+ (%S+)"))
+    end)
+    for i, method in ipairs { "GET", "GET", "POST" } do
+      equal(request { method = method, url = url_of(port, "/" .. i) }.body, "/" .. i)
+      truthy(latest:try_write(response_text(200, "", "extra")))
+    end
+    equal(counts.opened, 3)
   end)
 
   it("suspends only its own process", function()
@@ -200,6 +241,33 @@ describe("HTTPS", function()
     raises("tls_failed", request, { url = url, ca_file = cert, cert_file = own_cert, key_file = key })
   end)
 
+  it("does not reuse a connection whose last TLS record continued beyond the response", function()
+    local socket, ssl = require "socket", require "ssl"
+    local cert, key = peers.certificate(peers.folder(), "server")
+    local listener = assert(socket.bind("127.0.0.1", 0))
+    local function serve(connection)
+      assert(connection:dohandshake())
+      for line in function() return (connection:receive()) end do
+        local path = line:match "^POST (%S+)"
+        if path then
+          connection:send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n")
+          connection:send(path .. response_text(200, "", "extra"))
+        end
+      end
+    end
+    local pid = dozor.spawn(function()
+      local options = { mode = "server", protocol = "any", certificate = cert, key = key }
+      while true do
+        serve(assert(ssl.wrap(listener:accept(), options)))
+      end
+    end)
+    local url = "https://localhost:" .. select(2, listener:getsockname())
+    for i = 1, 3 do
+      equal(request { method = "POST", url = url .. "/" .. i, ca_file = cert, timeout_ms = 5000 }.body, "/" .. i)
+    end
+    dozor.kill(pid)
+  end)
+
   it("fails on a server that does not use TLS", function()
     local port = peers.tcp(function(connection) connection:write "HTTP/1.1 400 No\r\n\r\n" end)
     raises("tls_failed", request, "https://localhost:" .. port)
@@ -246,11 +314,20 @@ describe("a bad peer gives an error and leaks no descriptor", function()
   )
 
   it("a compressed body that is too large when it is unpacked", function()
-    local pipe = assert(io.popen "head -c 3000000 /dev/zero | gzip")
-    local port = answering(response_text(200, "Content-Encoding: gzip\r\n", pipe:read "*a"))
-    pipe:close()
+    local port = answering(response_text(200, "Content-Encoding: gzip\r\n", gzipped "head -c 3000000 /dev/zero"))
     fails("too_large", port, { max_body_bytes = 2999999 })
     equal(#request { url = url_of(port), max_body_bytes = 3000000 }.body, 3000000)
+  end)
+
+  it("a body that is compressed twice, whose decoding has no limit", function()
+    local body = gzipped("echo", 2)
+    for _, headers in ipairs {
+      "Content-Encoding: gzip,gzip\r\n",
+      "Content-Encoding: gzip\r\ncontent-encoding: GZIP\r\n",
+      "Content-Encoding: gzip\r\nTransfer-Encoding: gzip\r\n",
+    } do
+      fails("connect_failed", answering(response_text(200, headers, body)), { timeout_ms = 5000 })
+    end
   end)
 
   it("headers that would take seconds to parse in quadratic time", function()

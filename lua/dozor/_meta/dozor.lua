@@ -677,9 +677,12 @@ function http.files(folder) end
 --- - `too_large`: the body exceeds `max_body_bytes`, the headers exceed 256 KB, or there are more than
 ---   `max_redirects` redirects.
 ---
----After a `timeout` or `connect_failed` error, the server may still have processed the request. Under
----`dozor test` and `dozor sim`, requests go to the handler set with `test.http`. If no handler is set, the
----request raises `not_in_simulation`.
+---After a `timeout` or `connect_failed` error, the server may still have processed the request. If a reused
+---connection closes without a response, only an idempotent request is resent (RFC 9110, section 9.2.2), and
+---never a POST or PATCH. A response that is compressed more than once counts as invalid.
+---
+---Under `dozor test` and `dozor sim`, requests go to the handler set with `test.http`. If no handler is set,
+---the request raises `not_in_simulation`.
 ---@param request string|dozor.ClientRequest
 ---@return dozor.ClientResponse
 function http.request(request) end

@@ -102,6 +102,14 @@ describe("a request", function()
     equal(counts.opened, 1)
   end)
 
+  it("has headers that describe the decoded body", function()
+    local headers = "Content-Encoding: gzip\r\nX-Folded: a\r\n b\r\n"
+    local url = url_of((answering(response_text(200, headers, gzipped "printf %01200d 0"))))
+    equal(request(url).headers, { ["content-length"] = "1200", ["x-folded"] = "a b" })
+    url = url_of((answering "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n"))
+    equal(request(url).headers, { ["content-length"] = "2" })
+  end)
+
   it("ignores trailers", function()
     local head = "HTTP/1.1 200 OK\r\nX-Role: guest\r\nTransfer-Encoding: chunked\r\n\r\n"
     local response = request(url_of((answering(head .. "0\r\nX-Role: admin\r\nHTTP/1: 1\r\nX-New: 1\r\n\r\n"))))
@@ -187,9 +195,20 @@ describe("a redirect", function()
   end)
 
   it("sends credentials only to the same origin", function()
-    local port, other, headers = mirror(), mirror(), { Authorization = "secret", Cookie = "secret" }
+    local port, other = mirror(), mirror()
+    local headers = { Authorization = "secret", Cookie = "secret", ["X-Key"] = "secret", Range = "bytes=1-" }
     contains(request { url = url_of(port, "/302//to"), headers = headers }.body, "authorization: secret")
-    equal(request { url = url_of(port, "/302/" .. url_of(other)), headers = headers }.body:find "secret", nil)
+    local sent = request { url = url_of(port, "/302/" .. url_of(other)), headers = headers }.body
+    equal(sent:find "secret", nil)
+    contains(sent, "range: bytes=1-")
+    local with_password = url_of(port, "/302///127.0.0.1:" .. other):gsub("//", "//user:secret@", 1)
+    equal(request(with_password).body:find "Authorization", nil)
+  end)
+
+  it("to a URL with spaces or non-ASCII bytes encodes them", function()
+    local location = ("Location: %s\r\n"):format(url_of(mirror(), "/a b/č?c%20d"))
+    local sent = request(url_of((answering(response_text(302, location, ""))))).body
+    contains(sent:lower(), "get /a%20b/%c4%8d?c%20d http/1.1")
   end)
 
   it("is refused in a loop, and to other protocols", function()
@@ -216,7 +235,36 @@ describe("public_only", function()
   end)
 end)
 
+--- Calls `respond(connection, path)` for the first line of each request. Returns the URL, the certificate
+--- and the server's process, which serves one connection at a time.
+local function https_server(respond)
+  local socket, ssl = require "socket", require "ssl"
+  local cert, key = peers.certificate(peers.folder(), "server")
+  local listener = assert(socket.bind("127.0.0.1", 0))
+  local pid = dozor.spawn(function()
+    while true do
+      local options = { mode = "server", protocol = "any", certificate = cert, key = key }
+      local connection = assert(ssl.wrap(listener:accept(), options))
+      assert(connection:dohandshake())
+      for line in function() return (connection:receive()) end do
+        local path = line:match "^%u+ (%S+) HTTP"
+        if path then respond(connection, path) end
+      end
+    end
+  end)
+  return "https://localhost:" .. select(2, listener:getsockname()), cert, pid
+end
+
 describe("HTTPS", function()
+  it("refuses a redirect to HTTP", function()
+    local port, counts = mirror()
+    local text = response_text(307, ("Location: %s\r\nConnection: close\r\n"):format(url_of(port)), "")
+    local url, cert, pid = https_server(function(connection) connection:send(text) end)
+    contains(raises("tls_failed", request, { url = url, ca_file = cert }).message, "redirect from HTTPS")
+    equal(counts.opened, 0)
+    dozor.kill(pid)
+  end)
+
   it("verifies the certificate and the host's name", function()
     local folder = peers.folder()
     local cert, key = peers.certificate(folder, "server")
@@ -242,26 +290,10 @@ describe("HTTPS", function()
   end)
 
   it("does not reuse a connection whose last TLS record continued beyond the response", function()
-    local socket, ssl = require "socket", require "ssl"
-    local cert, key = peers.certificate(peers.folder(), "server")
-    local listener = assert(socket.bind("127.0.0.1", 0))
-    local function serve(connection)
-      assert(connection:dohandshake())
-      for line in function() return (connection:receive()) end do
-        local path = line:match "^POST (%S+)"
-        if path then
-          connection:send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n")
-          connection:send(path .. response_text(200, "", "extra"))
-        end
-      end
-    end
-    local pid = dozor.spawn(function()
-      local options = { mode = "server", protocol = "any", certificate = cert, key = key }
-      while true do
-        serve(assert(ssl.wrap(listener:accept(), options)))
-      end
+    local url, cert, pid = https_server(function(connection, path)
+      connection:send "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n"
+      connection:send(path .. response_text(200, "", "extra"))
     end)
-    local url = "https://localhost:" .. select(2, listener:getsockname())
     for i = 1, 3 do
       equal(request { method = "POST", url = url .. "/" .. i, ca_file = cert, timeout_ms = 5000 }.body, "/" .. i)
     end

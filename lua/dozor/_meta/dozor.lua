@@ -673,7 +673,8 @@ function http.files(folder) end
 --- - `timeout`: the response was not complete after `timeout_ms`;
 --- - `connect_failed`: the host name could not be resolved, `public_only` rejected the address, connecting
 ---   failed, or the connection ended without a complete and valid response;
---- - `tls_failed`: the certificate is not trusted or does not match the host name, or the handshake failed;
+--- - `tls_failed`: the certificate is not trusted or does not match the host name, the handshake failed, or a
+---   redirect led from HTTPS to HTTP;
 --- - `too_large`: the body exceeds `max_body_bytes`, the headers exceed 256 KB, or there are more than
 ---   `max_redirects` redirects.
 ---

@@ -314,7 +314,8 @@
 ---@field timeout_ms? number|"infinity"
 ---@field max_body_bytes? integer the size limit for the response body, after decompression; default 16 MB
 ---The maximum number of redirects to follow; default 10. With 0, the redirect response itself is returned.
----Redirects are handled according to the Fetch standard.
+---The method and the body change as in the Fetch standard. Another origin gets neither the client certificate
+---nor any header other than standard ones that carry no credentials, such as `accept` and `range`.
 ---@field max_redirects? integer
 ---@field public_only? boolean rejects loopback, private and link-local addresses, and disables proxies
 ---PEM certificates to trust; default: $SSL_CERT_FILE, or else the system's certificates.
@@ -325,6 +326,8 @@
 ---@class dozor.ClientResponse
 ---@field status integer
 ---Header names are in lower case. Repeated headers are joined, except `set-cookie`, which is a list.
+---`content-length` is the length of the decompressed body, and `content-encoding` and `transfer-encoding` are
+---removed, except in a 204 or 304 response or a response to HEAD. Trailers are ignored.
 ---@field headers table<string, string|string[]>
 ---@field body string
 ---@field json? any the decoded body, if the content type is JSON and the body is valid JSON

@@ -27,11 +27,30 @@ local OPTIONS = {
 local TOKEN = "^[%w!#$%%&'*+.^_`|~-]+$" -- RFC 9110, 5.6.2
 local HAS_BODY = { POST = true, PUT = true, PATCH = true }
 local REDIRECTS = { [301] = true, [302] = true, [303] = true, [307] = true, [308] = true }
+local NO_CONTENT = { [204] = true, [304] = true }
 local SYSTEM_CA_FILE = os.getenv "SSL_CERT_FILE"
 
 --- libcurl leaves out a header that has no value. It would otherwise label every body as a form, and wait for
 --- "100 Continue" before it sends a large one.
 local DEFAULT_HEADERS = { ["content-type"] = "", expect = "", ["user-agent"] = " dozor" }
+
+--- The only headers that follow a redirect to another origin. Any other header may be a credential.
+local CROSS_ORIGIN_HEADERS = {
+  "accept",
+  "accept-encoding",
+  "accept-language",
+  "cache-control",
+  "content-encoding",
+  "content-language",
+  "content-type",
+  "if-match",
+  "if-modified-since",
+  "if-none-match",
+  "if-range",
+  "if-unmodified-since",
+  "range",
+  "user-agent",
+}
 
 -- ----------------------------------------------------------------------------------------------- requests --
 
@@ -41,6 +60,8 @@ local function origin_of(url)
   local scheme, authority = url:match "^([hH][tT][tT][pP][sS]?://)([^/?#]+)"
   return scheme and (scheme .. authority:gsub("^.*@", "")):lower()
 end
+
+local function is_https(origin) return origin:sub(1, 6) == "https:" end
 
 local function header_value(name, value)
   if type(value) == "number" then return tostring(value) end
@@ -140,6 +161,9 @@ end
 --- The peer chooses the input, so this must take linear time, also for a name that is repeated.
 local function parse_head(head)
   local headers = {}
+  if head:find("\n ", 1, true) or head:find("\n\t", 1, true) then
+    head = head:gsub("\r?\n[ \t]+", " ") -- a folded line continues the previous one: RFC 9112, 5.2
+  end
   for name, value in head:gmatch "\n([^:%s]+):[ \t]*([^\r\n]*)" do
     name, value = name:lower(), value:match "^.*[^ \t]" or ""
     if not headers[name] and name ~= "set-cookie" then
@@ -152,6 +176,16 @@ local function parse_head(head)
   for name, values in pairs(headers) do -- cookies cannot be joined: RFC 9110, 5.3
     if type(values) == "table" and name ~= "set-cookie" then headers[name] = table.concat(values, ", ") end
   end
+  return headers
+end
+
+--- The headers of a response whose body libcurl has already dechunked and decompressed.
+local function decoded_headers(request, status, head, body)
+  local headers = parse_head(head)
+  if request.method == "HEAD" or NO_CONTENT[status] then return headers end
+  headers["content-encoding"] = nil
+  headers["transfer-encoding"] = nil
+  headers["content-length"] = tostring(#body)
   return headers
 end
 
@@ -206,17 +240,37 @@ local function transfer(request, deadline)
   return status, head, body, location
 end
 
---- Changes the request as the Fetch standard does ("HTTP-redirect fetch").
+local function percent_encoded(char) return ("%%%02X"):format(char:byte()) end
+
+--- Encodes spaces and non-ASCII bytes after the host, as browsers do. libcurl encodes only relative URLs.
+local function encoded_location(location)
+  local before, rest = location:match "^([^/]*//[^/?#]*)(.*)$"
+  if not before then return location end
+  return before .. rest:gsub("[ \128-\255]", percent_encoded)
+end
+
+local function drop_credentials(request)
+  local kept = {}
+  for _, name in ipairs(CROSS_ORIGIN_HEADERS) do
+    kept[name] = request.headers[name]
+  end
+  request.headers = kept
+  request.cert_file = nil
+  request.key_file = nil
+end
+
+--- Changes the method and the body as the Fetch standard does ("HTTP-redirect fetch").
 local function redirect(request, status, location)
+  location = encoded_location(location)
   local origin, headers = origin_of(location), request.headers
-  if not origin then fail(request, "connect_failed", "redirected to a URL that is not http or https") end
+  if not origin then fail(request, "connect_failed", "redirected to an invalid or non-HTTP URL") end
+  if is_https(request.origin) and not is_https(origin) then
+    fail(request, "tls_failed", "refused a redirect from HTTPS to " .. origin)
+  end
   if status == 303 and request.method ~= "HEAD" or status < 303 and request.method == "POST" then
     request.method, request.body, headers["content-type"], headers["content-encoding"] = "GET", nil, nil, nil
   end
-  if origin ~= request.origin then
-    headers.authorization, headers["proxy-authorization"], headers.cookie, headers.host = nil, nil, nil, nil
-    request.cert_file, request.key_file = nil, nil
-  end
+  if origin ~= request.origin then drop_credentials(request) end
   request.url, request.origin = location, origin
 end
 
@@ -229,7 +283,7 @@ local function send(request)
       fail(request, code == "bad_argument" and redirects > 0 and "connect_failed" or code, message)
     end
     if not (location and REDIRECTS[status] and request.max_redirects > 0) then
-      return response_of(request, status, parse_head(head), body)
+      return response_of(request, status, decoded_headers(request, status, head, body), body)
     end
     redirect(request, status, location)
   end

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/ascii.h"
 #include "base/decimal.h"
 #include "base/err.h"
 #include "term/read.h"
@@ -207,12 +208,18 @@ bool term_is_ref(const char *s, size_t len)
 
 /* Readable text. */
 
+enum redaction {
+    REDACT_NOTHING,
+    REDACT_CREDENTIALS, /* the values of keys that name a credential */
+    REDACT_HEADERS,     /* inside a field named `headers`: all values but those of harmless headers */
+};
+
 struct out {
     char *text;
     size_t room; /* without the zero byte */
     size_t len;
     bool cut; /* something did not fit: nothing more is written */
-    bool redacts;
+    enum redaction redaction;
 };
 
 static void put(struct out *o, const char *s, size_t len)
@@ -380,29 +387,56 @@ static int print_key(struct out *o, struct read *r, unsigned depth)
     return err;
 }
 
-static bool is_credential_key(struct read r)
+/* Any other header may carry a credential, whatever its name. */
+static bool is_harmless_header(const char *key, size_t len)
 {
-    static const char *const names[] = {"authorization", "proxy-authorization", "cookie", "x-api-key"};
-    const char *key;
-    size_t len;
-    if (read_string(&r, &key, &len))
-        return false;
+    /* clang-format off */
+    static const char *const names[] = {
+        "accept", "accept-encoding", "accept-language", "cache-control", "connection", "content-encoding",
+        "content-length", "content-type", "expect", "host", "if-modified-since", "if-none-match", "origin",
+        "range", "traceparent", "transfer-encoding", "upgrade", "user-agent", "x-forwarded-for",
+        "x-forwarded-host", "x-forwarded-proto", "x-request-id",
+    };
+    /* clang-format on */
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
-        if (strlen(names[i]) == len && memcmp(names[i], key, len) == 0)
+        if (strlen(names[i]) == len && ascii_casecmp(names[i], key, len) == 0)
             return true;
+    return false;
+}
+
+/* For credentials outside a table of headers: copied from one, or sent in a query or in JSON. */
+static bool ends_like_credential(const char *key, size_t len)
+{
+    static const char *const endings[] = {"authorization", "cookie",  "password", "secret",
+                                          "token",         "api-key", "api_key",  "apikey"};
+    for (size_t i = 0; i < sizeof endings / sizeof endings[0]; i++) {
+        size_t n = strlen(endings[i]);
+        if (n <= len && ascii_casecmp(endings[i], key + len - n, n) == 0)
+            return true;
+    }
     return false;
 }
 
 static int print_pair(struct out *o, struct read *r, unsigned depth)
 {
-    bool redacted = o->redacts && is_credential_key(*r);
+    struct read at_key = *r;
+    enum redaction outer = o->redaction;
+    const char *key;
+    size_t len;
     int err = print_key(o, r, depth);
     if (err)
         return err;
-    if (!redacted)
+    if (outer == REDACT_NOTHING || read_string(&at_key, &key, &len))
         return print_value(o, r, depth);
-    put_text(o, "<redacted>");
-    return read_skip(r, NULL, NULL);
+    if (outer == REDACT_HEADERS ? !is_harmless_header(key, len) : ends_like_credential(key, len)) {
+        put_text(o, "<redacted>");
+        return read_skip(r, NULL, NULL);
+    }
+    if (len == strlen("headers") && memcmp(key, "headers", len) == 0)
+        o->redaction = REDACT_HEADERS;
+    err = print_value(o, r, depth);
+    o->redaction = outer;
+    return err;
 }
 
 static int print_table(struct out *o, struct read *r, const struct value *head, unsigned depth)
@@ -437,11 +471,11 @@ static int print_value(struct out *o, struct read *r, unsigned depth)
     return 0;
 }
 
-static size_t print(const uint8_t *data, size_t len, char *out, size_t cap, bool redacts)
+static size_t print(const uint8_t *data, size_t len, char *out, size_t cap, enum redaction redaction)
 {
     if (cap == 0)
         return 0;
-    struct out o = {.text = out, .room = cap - 1, .redacts = redacts};
+    struct out o = {.text = out, .room = cap - 1, .redaction = redaction};
     struct read r;
     read_init(&r, data, len);
     if (print_value(&o, &r, 0))
@@ -451,12 +485,12 @@ static size_t print(const uint8_t *data, size_t len, char *out, size_t cap, bool
 
 size_t term_print(const uint8_t *data, size_t len, char *out, size_t cap)
 {
-    return print(data, len, out, cap, false);
+    return print(data, len, out, cap, REDACT_NOTHING);
 }
 
 size_t term_print_redacted(const uint8_t *data, size_t len, char *out, size_t cap)
 {
-    return print(data, len, out, cap, true);
+    return print(data, len, out, cap, REDACT_CREDENTIALS);
 }
 
 static size_t copy_text(const char *s, size_t len, char *out, size_t cap)

@@ -13,12 +13,7 @@ local function shown(value)
   return "a " .. kind
 end
 
---- Raises `bad_argument`.
----@param argument string its name, as the documentation has it
----@param expected string what would be right
----@param got any
-function M.fail(argument, expected, got)
-  local text = shown(got)
+local function raise(argument, expected, text)
   error(
     core.make_error("bad_argument", ("%s must be %s, got %s"):format(argument, expected, text), {
       argument = argument,
@@ -27,6 +22,20 @@ function M.fail(argument, expected, got)
     }),
     0
   )
+end
+
+--- Raises `bad_argument`.
+---@param argument string its name, as the documentation has it
+---@param expected string what would be right
+---@param got any
+function M.fail(argument, expected, got) raise(argument, expected, shown(got)) end
+
+--- Like `fail`, for a value that may contain a credential: the error never quotes a string.
+---@param argument string
+---@param expected string
+---@param got any
+function M.fail_secret(argument, expected, got)
+  raise(argument, expected, type(got) == "string" and "a string (not shown)" or shown(got))
 end
 
 ---@param argument string

@@ -23,17 +23,18 @@ end
 
 local function check_header_value(name, value)
   if type(value) ~= "number" and (type(value) ~= "string" or value:find "[%z\r\n]") then
-    check.fail("the header " .. name, "a number, a string without line breaks, or a list of those", value)
+    local expected = "a number, a string without line breaks, or a list of those"
+    check.fail_secret("the header " .. name, expected, value)
   end
 end
 
 local function check_headers(headers)
   if type(headers) ~= "table" then
-    check.fail("headers", "a table that maps header names to values", headers)
+    check.fail_secret("headers", "a table that maps header names to values", headers)
   end
   for name, value in pairs(headers) do
     if type(name) ~= "string" or not name:find "^[%w!#$%%&'*+.^_`|~-]+$" then
-      check.fail("a header name", 'a token such as "content-type"', name)
+      check.fail_secret("a header name", 'a token such as "content-type"', name)
     end
     if type(value) == "table" then
       for _, each in pairs(value) do

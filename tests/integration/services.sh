@@ -69,12 +69,15 @@ a_crashed_request_is_logged_without_its_credentials() {
 local dozor = require "dozor"
 package.path = ... .. "/?.lua;" .. package.path
 local port = dozor.behaviors.get("http_server").port(dozor.spawn("http_server", { { port = 0, behavior = "page" } }))
-require("client").connect(port):send("GET / HTTP/1.1\r\nAuthorization: s3cret\r\nCookie: s3cret\r\nHost: shown\r\n\r\n"):ended()
+local headers = "Cookie: s3cret\r\nX-Auth-Token: s3cret\r\nX-Pin: s3cret\r\nHost: shown\r\n\r\n"
+require("client").connect(port):send("GET /?access_token=s3cret HTTP/1.1\r\n" .. headers):ended()
+pcall(dozor.call, dozor.spawn "page", { copied = { Authorization = "s3cret" }, headers = { pin = "s3cret" }, item = "tea" })
 dozor.shutdown(0)
 LUA
   run 0 "$dozor" run "$work/crash.lua" "$(dirname "${BASH_SOURCE[0]}")/../spec"
   expect err "cookie = <redacted>"
   expect err shown
+  expect err tea
   ! says err s3cret || fail "the log has the secret"
 }
 

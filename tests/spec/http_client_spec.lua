@@ -157,6 +157,22 @@ describe("a request", function()
     equal(table.concat(peers.together(callers)), ("ok"):rep(100))
   end)
 
+  it("that is invalid raises an error without its secrets", function()
+    local url = "http://127.0.0.1/"
+    for _, options in ipairs {
+      { url = url, headers = { authorization = "Bearer secret\n" } },
+      { url = url, headers = { ["authorization: secret"] = "" } },
+      { url = url, headers = "authorization: secret" },
+      { url = url, method = "HEAD", body = "secret" },
+      { url = url .. "?key=secret\n" },
+    } do
+      local err = raises("bad_argument", request, options)
+      equal((err.message .. err.got):find "secret", nil)
+    end
+    local err = raises("bad_argument", dozor.http.response, { headers = { ["set-cookie"] = "secret\n" } })
+    equal((err.message .. err.got):find "secret", nil)
+  end)
+
   it("names the invalid field", function()
     local url = "http://127.0.0.1/"
     for field, options in pairs {

@@ -820,6 +820,13 @@ dozor.check = {}
 ---@param got any
 function dozor.check.fail(argument, expected, got) end
 
+---Like `fail`, for a value that may contain a credential, such as a URL or a header. If `got` is a string,
+---the error does not include it.
+---@param argument string
+---@param expected string
+---@param got any
+function dozor.check.fail_secret(argument, expected, got) end
+
 ---Raises `bad_argument` unless the value is a function.
 ---@param argument string
 ---@param value any

@@ -66,7 +66,7 @@ local function is_https(origin) return origin:sub(1, 6) == "https:" end
 local function header_value(name, value)
   if type(value) == "number" then return tostring(value) end
   if type(value) ~= "string" or value:find "[%z\r\n]" then
-    check.fail(("headers['%s']"):format(name), "a number, or a string without line breaks", value)
+    check.fail_secret(("headers['%s']"):format(name), "a number, or a string without line breaks", value)
   end
   return value
 end
@@ -74,10 +74,10 @@ end
 local function read_headers(given)
   local headers = {}
   if given == nil then return headers end
-  if type(given) ~= "table" then check.fail("headers", "a table of names and values", given) end
+  if type(given) ~= "table" then check.fail_secret("headers", "a table of names and values", given) end
   for name, value in pairs(given) do
     if type(name) ~= "string" or not name:find(TOKEN) then
-      check.fail("a key of headers", 'a header name, such as "content-type"', name)
+      check.fail_secret("a key of headers", 'a header name, such as "content-type"', name)
     end
     headers[name:lower()] = header_value(name, value)
   end
@@ -105,7 +105,7 @@ local function read_body(request, options)
     check.fail("body", "a string (use the json option to send a table)", body)
   end
   if options.json ~= nil then
-    if body then check.fail("json", "omitted when body is set", options.json) end
+    if body then check.fail_secret("json", "omitted when body is set", options.json) end
     body = core.json_encode(options.json)
     request.headers["content-type"] = request.headers["content-type"] or "application/json"
   end
@@ -114,7 +114,7 @@ local function read_body(request, options)
     check.fail("method", 'an HTTP method, such as "POST"', method)
   end
   request.method = method:upper()
-  if body and request.method == "HEAD" then check.fail("body", "omitted in a HEAD request", body) end
+  if body and request.method == "HEAD" then check.fail_secret("body", "omitted in a HEAD request", body) end
   request.body = body or HAS_BODY[request.method] and "" or nil
 end
 
@@ -123,7 +123,7 @@ local function read_request(options)
   if type(options) ~= "table" then check.fail("request", "a URL or a table with a url", options) end
   check.options("request", options, OPTIONS)
   local origin = type(options.url) == "string" and origin_of(options.url)
-  if not origin then check.fail("url", "an http:// or https:// URL without spaces", options.url) end
+  if not origin then check.fail_secret("url", "an http:// or https:// URL without spaces", options.url) end
   if options.timeout_ms ~= nil then check.time("timeout_ms", options.timeout_ms) end
   if options.public_only ~= nil and type(options.public_only) ~= "boolean" then
     check.fail("public_only", "true or false", options.public_only)

@@ -28,4 +28,16 @@ static inline size_t utf8_len(const uint8_t *s, size_t len)
     return overlong || no_character ? 0 : n;
 }
 
+static inline bool utf8_is_valid(const uint8_t *s, size_t len)
+{
+    while (len > 0) {
+        size_t n = utf8_len(s, len);
+        if (n == 0)
+            return false;
+        s += n;
+        len -= n;
+    }
+    return true;
+}
+
 #endif

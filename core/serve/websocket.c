@@ -40,18 +40,6 @@ void websocket_free(struct websocket *w)
 
 /* --- text --- */
 
-static bool is_utf8(const uint8_t *s, size_t len)
-{
-    while (len > 0) {
-        size_t n = utf8_len(s, len);
-        if (n == 0)
-            return false;
-        s += n;
-        len -= n;
-    }
-    return true;
-}
-
 /* A browser closes its connection at a text frame that is not UTF-8, so such bytes become question marks. */
 static void make_utf8(uint8_t *s, size_t len, struct written *written)
 {
@@ -137,7 +125,7 @@ static bool on_close(struct websocket *w, const uint8_t *body, size_t len, struc
     unsigned code = len >= 2 ? (unsigned)body[0] << 8 | body[1] : 0;
     if (!is_close_code(code))
         return refuse(w, out->used, ERR_FORMAT, CLOSE_PROTOCOL, out);
-    if (!is_utf8(body + 2, len - 2))
+    if (!utf8_is_valid(body + 2, len - 2))
         return refuse(w, out->used, ERR_FORMAT, CLOSE_NO_TEXT, out);
     return refuse(w, out->used, ERR_CLOSED, code, out);
 }
@@ -174,7 +162,7 @@ static bool on_data(struct websocket *w, const struct frame_head *h, const uint8
     out->empty = w->begun;
     if (w->begun)
         return true;
-    if (w->is_text && !is_utf8(w->message.data, w->message.len))
+    if (w->is_text && !utf8_is_valid(w->message.data, w->message.len))
         return refuse(w, out->used, ERR_FORMAT, CLOSE_NO_TEXT, out);
     if (!w->is_text) {
         out->flags = FOUND_BINARY;
@@ -242,7 +230,7 @@ int websocket_push(struct websocket *w, const struct answer *a, bool binary, str
     if (w->closed || a->body_len == 0)
         return 0;
     binary = a->kind == ANSWER_BINARY || (binary && is_string && a->kind != ANSWER_TEXT);
-    if (is_string && (binary || is_utf8((const uint8_t *)s, len)))
+    if (is_string && (binary || utf8_is_valid((const uint8_t *)s, len)))
         return write_frame(out, binary ? OP_BINARY : OP_TEXT, (const uint8_t *)s, len);
     struct buf text;
     buf_init(&text);

@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/decimal.h"
 #include "base/err.h"
+#include "base/utf8.h"
 #include "term/read.h"
 
 #define NUMBER_TEXT  64  /* longer numbers are copied to the heap */
@@ -334,7 +335,7 @@ static void parse_key(struct reader *r)
     parse_text(r);
     skip_space(r);
     if (!r->err && !skip_char(r, ':'))
-        fail(r, ERR_FORMAT, "':'");
+        fail(r, ERR_FORMAT, "expected ':'");
 }
 
 static void parse_elements(struct reader *r, bool map)
@@ -408,6 +409,8 @@ static int write_escape(struct buf *out, char c)
 {
     static const char names[] = {['\b'] = 'b', ['\t'] = 't', ['\n'] = 'n', ['\f'] = 'f', ['\r'] = 'r'};
     unsigned char code = (unsigned char)c;
+    if (code >= 0x80) /* not part of a valid character */
+        return buf_append(out, "\xef\xbf\xbd", 3);
     if (code >= 0x20)
         return buf_append(out, (const char[]){'\\', c}, 2);
     if (code < sizeof names && names[code])
@@ -423,6 +426,24 @@ static inline int put(struct buf *out, char c)
     return OK;
 }
 
+static inline bool is_plain_ascii(char c)
+{
+    return (signed char)c >= 0x20 && c != '"' && c != '\\';
+}
+
+/* The length of the leading valid UTF-8 that needs no escape. */
+static size_t plain_utf8_len(const char *s, size_t len)
+{
+    size_t at = 0;
+    while (at < len && is_plain(s[at])) {
+        size_t n = utf8_len((const uint8_t *)s + at, len - at);
+        if (n == 0)
+            break;
+        at += n;
+    }
+    return at;
+}
+
 static int write_string(struct buf *out, const char *s, size_t len)
 {
     const char *end = s + len;
@@ -430,12 +451,11 @@ static int write_string(struct buf *out, const char *s, size_t len)
     if (err)
         return err;
     out->data[out->len++] = '"';
-    while (s < end && is_plain(*s))
+    while (s < end && is_plain_ascii(*s))
         out->data[out->len++] = (uint8_t)*s++;
     while (s < end && !err) {
         const char *from = s;
-        while (s < end && is_plain(*s))
-            s++;
+        s += plain_utf8_len(s, (size_t)(end - s));
         err = buf_append(out, from, (size_t)(s - from));
         if (!err && s < end)
             err = write_escape(out, *s++);

@@ -14,7 +14,8 @@
  * error and *at is the byte offset of the error. */
 int json_read(struct build *out, const char *text, size_t len, const char **why, size_t *at);
 /* Appends the JSON text of a value that has passed term_check. Pids and 64-bit integers are written as
- * strings. NaN, infinities and holes in lists are written as null. */
+ * strings. NaN, infinities and holes in lists are written as null. Each byte that is not valid UTF-8 is
+ * written as U+FFFD (RFC 8259, section 8.1). */
 int json_write(struct buf *out, const uint8_t *data, size_t len);
 
 #endif

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/utf8.h"
 #include "term/term.h"
 #include "vm/error.h"
 #include "vm/function.h"
@@ -237,6 +238,8 @@ static void ext(struct encoder *e, uint8_t type, const void *data, size_t len, c
 static void string(struct encoder *e, const GCstr *s, const struct level *at)
 {
     uint32_t len = s->len;
+    if ((e->flags & ENCODE_UTF8) && !utf8_is_valid((const uint8_t *)strdata(s), len))
+        refuse_kind(e, at, "a string that is not valid UTF-8");
     uint8_t type = len > 8 && strdata(s)[0] == '<' ? ident_ext(e->vm, strdata(s), len) : 0;
     if (type) {
         ext(e, type, strdata(s), len, at);

@@ -22,7 +22,8 @@ enum encode_flag {
     /* Encode for JSON: errors are bad_argument and mention JSON, the limit is 64 MiB, and lists are
      * marked. */
     ENCODE_JSON = 4,
-    ENCODE_ITEM = 8, /* the caller wraps the value in a list, which counts as one nesting level */
+    ENCODE_ITEM = 8,  /* the caller wraps the value in a list, which counts as one nesting level */
+    ENCODE_UTF8 = 16, /* a string that is not valid UTF-8 is an error */
 };
 
 /* Appends the value at idx to `out`. `what` is the first component of the path in error messages ("message",

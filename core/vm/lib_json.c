@@ -10,12 +10,13 @@
 struct conversion {
     struct buf bytes;
     struct buf text;
+    unsigned flags; /* enum encode_flag */
 };
 
 static int write_text(lua_State *L)
 {
     struct conversion *c = lua_touserdata(L, 1);
-    encode_value(L, 2, "value", ENCODE_JSON, &c->bytes);
+    encode_value(L, 2, "value", c->flags, &c->bytes);
     int err = json_write(&c->text, c->bytes.data, c->bytes.len);
     if (err)
         return vm_raise(L, err, "%s", err_text(err));
@@ -50,14 +51,14 @@ static int read_text(lua_State *L)
         return complain(L, text, len, at, why);
     if (err)
         return vm_raise(L, err, "%s", err_text(err));
-    decode_value(L, c->bytes.data, c->bytes.len, ENCODE_JSON);
+    decode_value(L, c->bytes.data, c->bytes.len, c->flags);
     return 1;
 }
 
 /* Calls convert(conversion, first argument), which may raise, and frees the conversion's buffers. */
-static int run(lua_State *L, lua_CFunction convert)
+static int run(lua_State *L, lua_CFunction convert, unsigned flags)
 {
-    struct conversion c;
+    struct conversion c = {.flags = flags};
     buf_init(&c.bytes);
     buf_init(&c.text);
     lua_pushcfunction(L, convert);
@@ -73,7 +74,14 @@ static int run(lua_State *L, lua_CFunction convert)
 static int encode(lua_State *L)
 {
     luaL_checkany(L, 1);
-    return run(L, write_text);
+    return run(L, write_text, ENCODE_JSON | ENCODE_UTF8);
+}
+
+/* json_encode_lossy(value) -> text, in which U+FFFD replaces bytes that are not UTF-8 */
+static int encode_lossy(lua_State *L)
+{
+    luaL_checkany(L, 1);
+    return run(L, write_text, ENCODE_JSON);
 }
 
 /* json_decode(text) -> value */
@@ -81,7 +89,8 @@ static int decode(lua_State *L)
 {
     if (lua_type(L, 1) != LUA_TSTRING)
         return vm_raise_argument(L, "text", "a string", 1);
-    return run(L, read_text);
+    return run(L, read_text, ENCODE_JSON);
 }
 
-const luaL_Reg lib_json[] = {{"json_encode", encode}, {"json_decode", decode}, {NULL, NULL}};
+const luaL_Reg lib_json[] = {
+    {"json_encode", encode}, {"json_encode_lossy", encode_lossy}, {"json_decode", decode}, {NULL, NULL}};

@@ -122,7 +122,7 @@ function M.event(event)
     check.fail("retry_ms", "an integer >= 0", event.retry_ms)
   end
   local data = event.data
-  if data ~= nil and type(data) ~= "string" then data = core.json_encode(data) end
+  if data ~= nil and type(data) ~= "string" then data = core.json_encode_lossy(data) end
   return event_line("event", "event", event.event)
     .. event_line("id", "id", event.id)
     .. event_line("retry_ms", "retry", event.retry_ms)

@@ -1,6 +1,6 @@
 --- json.lua - values as JSON text and back. Whole numbers keep all their digits. NaN and infinities become
 --- null. Holes in a list become null, unless the list is mostly holes. 64-bit cdata integers become text,
---- because most readers of JSON would round them. Strings keep their bytes, also those that are not UTF-8.
+--- because most readers of JSON would round them.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -10,7 +10,7 @@ local M = {}
 --- JSON's null: a value that tables can hold and messages can carry. It is true in a condition.
 M.null = core.json_null
 --- The value as JSON text. Raises bad_argument, with the path, for functions, userdata, coroutines, other
---- cdata, cycles and more than 64 levels.
+--- cdata, strings that are not UTF-8, cycles and more than 64 levels.
 M.encode = core.json_encode
 --- The value of a JSON text. Raises bad_argument, with line and column, when it is none or has more than 60
 --- levels.

@@ -24,7 +24,7 @@ local function shown(name, value)
   if kind ~= "table" or rawget(debug.getmetatable(value) or {}, "__tostring") then
     return excerpt.as_text(value), false
   end
-  return core.json_encode(excerpt.of(value, name, LONGEST)), true
+  return core.json_encode_lossy(excerpt.of(value, name, LONGEST)), true
 end
 
 local function write_line(level, text, fields)

@@ -72,6 +72,7 @@ dozor.behaviors.register("spec_page", {
       if text == "crash later" then return dozor.send(dozor.self(), "crash") end
       if text == "crash" then error "boom" end
       if text == "push" then dozor.cast(state.connection, "pushed") return "asked" end
+      if text == "raw bytes" then return "\255\196\141\196" end
       if text == "bytes" then return { "\255\196\141\196" } end
       return text == "table" and { 1, 2 } or text
     end,
@@ -380,7 +381,8 @@ describe("http_server", function()
     equal(open():send(frame(0x81, "close") .. frame(0x81, "more")):ended(), "\136\5\15\161why")
     equal(open("/greet"):receive "welcome", "\129\7welcome")
     equal(c:send(frame(0x81, "table")):receive "]", "\129\5[1,2]")
-    equal(c:send(frame(0x81, "bytes")):receive "]", '\129\8["?\196\141?"]')
+    equal(c:send(frame(0x81, "bytes")):receive "]", '\129\12["\u{fffd}\196\141\u{fffd}"]')
+    equal(c:send(frame(0x81, "raw bytes")):receive "\141%?", "\129\4?\196\141?")
     local long = ("x"):rep(70000)
     equal(#c:send(frame(0x81, long, "\255\0\0\0\0\0\1\17\112")):receive(long), 70010)
     equal(c:send(frame(0x81, "push")):receive "asked", "\129\6pushed\129\5asked")

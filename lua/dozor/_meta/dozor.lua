@@ -749,14 +749,15 @@ function log.error(text, fields) end
 ---@field empty_array table each access returns a new list, which is encoded as `[]` while it is empty
 local json = {}
 
----Encodes a value as JSON. Raises `bad_argument` for a function, userdata, a coroutine or a cycle. The error
----includes the path of the offending value. Also raises `bad_argument` if the result would exceed 64 MiB.
+---Encodes a value as JSON. Raises `bad_argument` for a function, userdata, a coroutine, a cycle, or a string
+---that is not valid UTF-8 (RFC 8259, section 8.1). The error includes the path of the offending value. Also
+---raises `bad_argument` if the result would exceed 64 MiB.
 ---@param value any
 ---@return string
 function json.encode(value) end
 
 ---Decodes JSON. Decoded arrays are marked as lists, as if by `json.list`. Invalid JSON raises `bad_argument`,
----with the line and column.
+---with the line and column. Strings keep their bytes, and are not checked for valid UTF-8.
 ---@param text string
 ---@return any
 function json.decode(text) end

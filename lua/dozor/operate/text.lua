@@ -1,5 +1,7 @@
 --- text.lua - how the command line writes numbers, times and columns.
 
+local core = require "dozor.core"
+
 local M = {}
 
 --- 10211 -> "10,211"
@@ -101,7 +103,7 @@ local WIDE = {
 ---@param is_json? boolean
 ---@return string
 function M.printable(text, is_json)
-  local function escape(byte) return is_json and "\u{fffd}" or ("\\x%02x"):format(byte:byte()) end
+  local function escape(byte) return ("\\x%02x"):format(byte:byte()) end
   return (
     text:gsub("[^\t\n -~][\x80-\xbf]*", function(bytes)
       if is_json and (bytes == "\x7f" or bytes:find "^\xc2[\x80-\x9f]$") then
@@ -117,9 +119,9 @@ function M.printable(text, is_json)
   )
 end
 
---- The value as a line of JSON for strict parsers: bytes that are not UTF-8 become U+FFFD.
+--- The value as a line of JSON. Bytes that are not UTF-8 become U+FFFD.
 ---@param value any
-function M.json(value) return M.printable(require("dozor.json").encode(value), true) .. "\n" end
+function M.json(value) return M.printable(core.json_encode_lossy(value), true) .. "\n" end
 
 --- A name within a line.
 ---@param name any
@@ -170,7 +172,7 @@ function M.reason(reason)
   if type(reason) ~= "table" then return tostring(reason) end
   if reason.message or reason.code then return tostring(reason.message or reason.code) end
   if reason.cause ~= nil then return M.reason(reason.cause) end
-  local ok, shown = pcall(require("dozor.json").encode, reason)
+  local ok, shown = pcall(core.json_encode_lossy, reason)
   return ok and shown or "?"
 end
 

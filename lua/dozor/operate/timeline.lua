@@ -1,5 +1,6 @@
 --- timeline.lua - events as lines for people: when, where, what.
 
+local core = require "dozor.core"
 local text = require "dozor.operate.text"
 
 local M = {}
@@ -82,7 +83,7 @@ local SILENT = { node_failure_detected = true }
 local function describe(event)
   if SILENT[event.type] then return end
   local say = SAY[event.type]
-  if not say then return event.type, text.line(require("dozor.json").encode(event), 120) end
+  if not say then return event.type, text.line(core.json_encode_lossy(event), 120) end
   return say(event)
 end
 

@@ -61,6 +61,7 @@ static void values_round_trip(void **state)
     check_round("1e3", "1000");
     check_round("-0", "-0");
     check_round("1e999", "null");
+    check_round("\"\xc5\xbd\xff\\n\xc5\"", "\"\xc5\xbd\xef\xbf\xbd\\n\xef\xbf\xbd\"");
     check_round("\"\\u00e4\\ud83d\\ude00\\ud83d\\/\"", "\"\xc3\xa4\xf0\x9f\x98\x80\xef\xbf\xbd/\"");
 }
 

@@ -23,12 +23,12 @@ static void numbers_round_trip(void **state)
         "'[null,null,\"5\",\"18446744073709551615\"]')\n");
 }
 
-static void strings_with_any_content_round_trip(void **state)
+static void valid_strings_round_trip(void **state)
 {
     (void)state;
     machine_test(
         "local json = dozor.json\n"
-        "for i = 0, 255 do local s = 'a' .. string.char(i) .. 'b' eq(json.decode(json.encode(s)), s) end\n"
+        "for i = 0, 127 do local s = 'a' .. string.char(i) .. 'b' eq(json.decode(json.encode(s)), s) end\n"
         "eq(json.encode 'a/b\\n\\1\"\\\\', '\"a/b\\\\n\\\\u0001\\\\\"\\\\\\\\\"')\n"
         "eq(json.decode '\"\\\\u00e9\\\\u20ac\\\\ud83d\\\\ude00\\\\/\"', "
         "'\\195\\169\\226\\130\\172\\240\\159\\152\\128/')\n"
@@ -73,6 +73,8 @@ static void unencodable_value_is_named_in_the_error(void **state)
         "bad({ a = { 1, print } }, 'value.a[2]: a function cannot be encoded as JSON')\n"
         "local t = { list = {} } t.list[1] = t\n"
         "bad(t, 'value.list[1]: a table that contains itself cannot be encoded as JSON')\n"
+        "bad({ name = 'a\\197' }, 'value.name: a string that is not valid UTF-8 cannot be encoded as JSON')\n"
+        "for i = 128, 255 do fails('bad_argument', json.encode, { ['a' .. string.char(i) .. 'b'] = 1 }) end\n"
         "bad({ [{}] = 1 }, 'value[a table]: a table cannot be used as a key')\n"
         "local deep = {} for i = 1, 2000 do deep = { deep } end fails('bad_argument', json.encode, deep)\n"
         "local long = ('x'):rep(2^25 + 1)\n"
@@ -88,6 +90,7 @@ static void invalid_json_is_reported_with_its_position(void **state)
                  "end\n"
                  "bad('', 'line 1, column 1 (end of input): expected a value')\n"
                  "bad('{\"a\":1\\n \"b\":2}', \"line 2, column 2: expected ',' or '}'\")\n"
+                 "bad('{\"a\" 1}', \"column 6: expected ':'\")\n"
                  "bad('[1,]', 'column 4') bad('[01]', 'column 3') bad('1 2', 'unexpected text after the "
                  "value') bad('tru', 'a "
                  "value')\n"
@@ -102,7 +105,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(numbers_round_trip),
-        cmocka_unit_test(strings_with_any_content_round_trip),
+        cmocka_unit_test(valid_strings_round_trip),
         cmocka_unit_test(null_and_empty_lists_round_trip_through_messages),
         cmocka_unit_test(tables_become_lists_or_objects),
         cmocka_unit_test(unencodable_value_is_named_in_the_error),

@@ -71,6 +71,18 @@ for name, make in pairs { TCP = pair, TLS = tls_pair } do
       contains(select(2, pcall(a.receive, a, "*x")), "invalid receive pattern")
     end)
 
+    it("receives 0 bytes only once there is input, and otherwise reports why not", function()
+      local a, b = make()
+      a:settimeout(0)
+      equal({ a:receive(0) }, { nil, TIMEOUT, "" })
+      a:settimeout(nil)
+      b:send "x"
+      b:close()
+      equal({ a:receive(0), (a:receive(1)) }, { "", "x" })
+      equal({ a:receive(0) }, { nil, "closed", "" })
+      equal({ b:receive(0) }, { nil, "closed", "" })
+    end)
+
     it("returns partial results after a timeout and at the end", function()
       local a, b = make()
       b:send "par"

@@ -237,7 +237,8 @@ local function receiving(receive)
     local size, is_line = read_pattern(pattern)
     local got, is_first = prefix and #tostring(prefix) or 0, true
     local pieces = got > 0 and { prefix } or nil -- most results are a single piece, and need no table
-    while got < size do
+    -- As in LuaSocket, receive(0) waits for input without consuming it, and so detects a closed connection.
+    while got < size or got == 0 do
       local err = state.input == "" and fill(receive, sock, state, began, is_first)
       if err == "closed" and size == huge and not is_line and not is_first then break end
       if err then return nil, err, concat(pieces or {}) end

@@ -148,37 +148,66 @@ local function branch(node, segment)
   return node[kind]
 end
 
+--- The name of the parameter that a segment of a route stands for; nil for literal text.
+local function parameter_of(route, segment, is_last)
+  if segment == "*" and is_last then return "rest" end
+  if segment:find "%*" then check.fail("route", "a path in which * is the whole last segment", route) end
+  if segment:find "%?" then check.fail("route", "a path without a query (see request.query)", route) end
+  if segment == ":" then check.fail("route", "a path with a name after each :", route) end
+  return segment:match "^:(.+)$"
+end
+
 local function add(root, route, handler)
-  check.func(("routes['%s']"):format(route), handler)
-  local method, path = route:match "^(%u+) (/.*)$"
+  local method, path = tostring(route):match "^(%u+) (/.*)$"
   if not method then check.fail("route", 'a method and a path, as in "GET /meters/:id"', route) end
-  local node, names = root, {}
-  for segment in path:gmatch "/([^/]*)" do
-    node = branch(node, segment)
-    if segment:sub(1, 1) == ":" or segment == "*" then
-      names[#names + 1] = segment == "*" and "rest" or segment:sub(2)
+  check.func(("routes['%s']"):format(route), handler)
+  local node, names, is_used = root, {}, {}
+  for segment, after in path:gmatch "/([^/]*)()" do
+    local name = parameter_of(route, segment, after > #path)
+    if name then
+      if is_used[name] then check.fail("route", "a path whose parameters have different names", route) end
+      is_used[name] = true
+      names[#names + 1] = name
     end
+    node = branch(node, segment)
   end
   node.methods = node.methods or {}
+  local other = node.methods[method]
+  if other then
+    check.fail("route", ('different from "%s" in more than its parameter names'):format(other.pattern), route)
+  end
   node.methods[method] = { handler = handler, names = names, pattern = route }
 end
 
 local function char_of(hex) return string.char(tonumber(hex, 16)) end
 local function unescaped(text) return (text:gsub("%%(%x%x)", char_of)) end
 
---- The route node of a path, with the values of `:name` parts in `found`. A literal part wins over `:name`,
---- and that over `*`. A raw path is split before its escapes are resolved: %2F is a slash inside a segment.
-local function find(node, path, at, found, is_raw)
-  if at > #path then return node.methods and node end
+--- The node's route for the method. If it has only routes for other methods, adds those to `found.allowed`.
+local function route_of(node, method, found)
+  local methods = node.methods
+  if not methods then return nil end
+  if methods[method] then return methods[method] end
+  if method == "HEAD" and methods.GET then return methods.GET end
+  found.allowed = found.allowed or {}
+  for other in pairs(methods) do
+    found.allowed[other] = true
+  end
+end
+
+--- The route for a method and a path, with the values of `:name` parts in `found`. A literal part wins over
+--- `:name`, and that over `*`. A raw path is split before its escapes are resolved: %2F is a slash inside a
+--- segment.
+local function find(node, method, path, at, found, is_raw)
+  if at > #path then return route_of(node, method, found) end
   local stop = path:find("/", at + 1, true) or #path + 1
   local segment, count = path:sub(at + 1, stop - 1), #found
   if is_raw then segment = unescaped(segment) end
   local text = node.texts[segment]
-  local hit = text and find(text, path, stop, found, is_raw)
+  local hit = text and find(text, method, path, stop, found, is_raw)
   if hit then return hit end
   if node.any and segment ~= "" then
     found[count + 1] = segment
-    hit = find(node.any, path, stop, found, is_raw)
+    hit = find(node.any, method, path, stop, found, is_raw)
     if hit then return hit end
   end
   for i = #found, count + 1, -1 do
@@ -186,16 +215,18 @@ local function find(node, path, at, found, is_raw)
   end
   if not node.rest then return nil end
   found[count + 1] = is_raw and unescaped(path:sub(at + 1)) or path:sub(at + 1)
-  return node.rest
+  return route_of(node.rest, method, found)
 end
 
-local function allowed(methods)
+local function no_route(allowed)
+  if not allowed then return M.response { status = 404, body = "Not Found\n" } end
   local list = {}
-  for method in pairs(methods) do
+  for method in pairs(allowed) do
     list[#list + 1] = method
   end
   table.sort(list)
-  return table.concat(list, ", ")
+  local headers = { allow = table.concat(list, ", ") }
+  return M.response { status = 405, headers = headers, body = "Method Not Allowed" }
 end
 
 --- Makes a handle_call of routes: { ["GET /meters/:id"] = function(request, state, from) ... end }. `:id` is
@@ -225,16 +256,8 @@ function M.routes(routes)
     local found = {}
     -- a wrapper may have changed the path
     local is_raw = request.raw_path and unescaped(request.raw_path) == request.path
-    local node = find(root, is_raw and request.raw_path or request.path, 1, found, is_raw)
-    if not node then return M.response { status = 404, body = "Not Found\n" } end
-    local route = node.methods[request.method] or request.method == "HEAD" and node.methods.GET
-    if not route then
-      return M.response {
-        status = 405,
-        headers = { allow = allowed(node.methods) },
-        body = "Method Not Allowed",
-      }
-    end
+    local route = find(root, request.method, is_raw and request.raw_path or request.path, 1, found, is_raw)
+    if not route then return no_route(found.allowed) end
     name_route(route.pattern)
     request.params = {}
     for i, name in ipairs(route.names) do

@@ -230,6 +230,25 @@ describe("http_server", function()
     stop(server)
   end)
 
+  it("chooses among the routes for the request's method, and allows the methods of all matching routes", function()
+    local function say(text) return function(request) return text .. " " .. tostring(request.params.id or request.params.rest) end end
+    local route = dozor.http.routes {
+      ["GET /users/:id"] = say "profile", ["POST /users/search"] = say "results", ["PUT /users/*"] = say "upload",
+    }
+    local function ask(method) return route { method = method, path = "/users/search" } end
+    equal({ ask "GET", ask "HEAD", ask "POST", ask "PUT" }, { "profile search", "profile search", "results nil", "upload search" })
+    equal({ ask("DELETE").status, ask("DELETE").headers.allow }, { 405, "GET, POST, PUT" })
+  end)
+
+  it("refuses routes that are ambiguous or cannot mean what they say", function()
+    for _, route in ipairs { "GET /a/*/b", "GET /a/*.css", "GET /a/*name", "GET /:", "GET /:a/:a", "GET /:rest/*", "GET /a?b=:b", 1 } do
+      equal(raises("bad_argument", dozor.http.routes, { [route] = print }).argument, "route")
+    end
+    local message = raises("bad_argument", dozor.http.routes, { ["GET /u/:id"] = print, ["GET /u/:name"] = print }).message
+    contains(message, "GET /u/:id")
+    contains(message, "GET /u/:name")
+  end)
+
   it("writes statuses, headers and bodies as they are given", function()
     local server, port = start()
     local c = client.connect(port)

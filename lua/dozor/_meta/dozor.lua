@@ -597,6 +597,10 @@ local http = {}
 ---stored in `request.params.rest`. Parameters are percent-decoded, so they may contain any byte, including a
 ---slash.
 ---
+---If several routes for the request's method match, a literal segment takes precedence over a parameter, and
+---a parameter over `*`, from left to right. Raises `bad_argument` for a `*` anywhere else, a `?`, a parameter
+---name that is empty or repeated, and two routes that differ only in the names of their parameters.
+---
 ---A HEAD request uses the GET route. The response is 404 if no route matches the path, and 405 if no route
 ---for that path matches the method. Request counts and durations are recorded per route, labelled with the
 ---route's key.

@@ -114,6 +114,8 @@ struct proc_kind {
     /* If set, receives every message on arrival in place of process_deliver. NULL for most kinds of
      * process. */
     void (*deliver)(struct thread *t, struct proc *p, struct msg *msg);
+    /* If set, returns true for a process that decodes the JSON bodies of HTTP requests itself. */
+    bool (*decodes_json)(const struct proc *p);
 };
 
 struct proc {

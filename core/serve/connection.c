@@ -346,12 +346,24 @@ static bool may_ask(const struct connection *c)
     return c->phase == PHASE_OPEN && c->asked - c->answered < c->options->max_pending;
 }
 
+/* A router decodes a JSON body only after it has found a route, so other requests cost it nothing. */
+static bool handler_decodes_json(const struct connection *c)
+{
+    const struct slot *slot = rt_slot(thread_of(c)->rt, c->handler);
+    /* acquire: pairs with the release in table_reserve. */
+    bool is_here = slot && atomic_load_explicit(&slot->thread, memory_order_acquire) == thread_of(c)->index;
+    const struct proc *p = is_here ? slot->proc : NULL;
+    return p && p->kind->decodes_json && p->kind->decodes_json(p);
+}
+
 /* Passes complete messages to the handler while there is room. Returns the bytes used. */
 static size_t parse_messages(struct connection *c, const uint8_t *data, size_t len)
 {
     size_t at = 0, used = 1;
     struct buf room;
     buf_init(&room);
+    if (c->options->framing == FRAMING_HTTP && !c->stream.skips_json)
+        c->stream.skips_json = handler_decodes_json(c);
     while (at < len && used > 0 && may_ask(c)) {
         used = parse_message(c, data + at, len - at, &room);
         at += used;

@@ -37,7 +37,7 @@ struct http {
     struct buf chunks; /* the body, if it came in chunks */
     const char *wrong; /* why the request is refused, or NULL */
     int status;        /* of that refusal */
-    bool after_cr, in_name, has_head, is_chunked, complete, keeps_alive, told_to_go_on;
+    bool after_cr, in_name, has_head, is_chunked, complete, keeps_alive, told_to_go_on, skips_json;
     uint32_t count;
     struct field fields[FIELDS];
 };
@@ -452,7 +452,7 @@ static void build_message(struct build *b, const struct http *h, struct found *o
     const char *body = chunked ? (const char *)h->chunks.data : text_of(h, h->body);
     size_t len = chunked ? h->chunks.len : h->body.len, at, begin = b->buf->len;
     const char *why;
-    bool json = len > 0 && is_json(h);
+    bool json = len > 0 && !h->skips_json && is_json(h);
     struct target target = split_target(text_of(h, h->target), h->target.len);
     build_map(b, 5u + json + target.is_escaped);
     build_kstring(b, "method", llhttp_method_name(h->parser.method));
@@ -576,8 +576,8 @@ static bool keep(struct http **request, const struct http *h)
     return true;
 }
 
-bool http_read(struct http **request, const struct serve_options *o, const uint8_t *data, size_t len,
-               struct build *value, struct found *out, struct websocket **upgrade)
+bool http_read(struct http **request, const struct serve_options *o, bool skips_json, const uint8_t *data,
+               size_t len, struct build *value, struct found *out, struct websocket **upgrade)
 {
     static const char go_on[] = "HTTP/1.1 100 Continue\r\n\r\n";
     struct http fresh, *h = *request ? *request : &fresh;
@@ -585,6 +585,7 @@ bool http_read(struct http **request, const struct serve_options *o, const uint8
         return false; /* nothing new */
     if (h == &fresh)
         init(h);
+    h->skips_json = skips_json;
     parse(h, o, data, len);
     if (!h->wrong && !h->complete) {
         bool waits =

@@ -12,10 +12,10 @@
 struct http;
 struct websocket;
 
-/* Like stream_read. The message is { method=, path=, query=, headers=, body= [, json=] }. Sets *upgrade if
- * the request asks for a WebSocket upgrade. */
-bool http_read(struct http **request, const struct serve_options *o, const uint8_t *data, size_t len,
-               struct build *value, struct found *out, struct websocket **upgrade);
+/* Like stream_read. The message is { method=, path=, query=, headers=, body= [, json=] }. `json` is
+ * omitted if `skips_json` is true. Sets *upgrade if the request asks for a WebSocket upgrade. */
+bool http_read(struct http **request, const struct serve_options *o, bool skips_json, const uint8_t *data,
+               size_t len, struct build *value, struct found *out, struct websocket **upgrade);
 /* Returns true if `s` is a valid method or header name (RFC 9110, section 5.6.2). */
 bool http_is_token(const char *s, size_t len);
 void http_free(struct http *request); /* accepts NULL */

@@ -106,7 +106,7 @@ bool stream_read(struct stream *f, const struct serve_options *o, const uint8_t 
     case FRAMING_HTTP:
         if (f->websocket) /* until it is known whether it is one, nothing is read */
             return f->websocket->open && websocket_read(f->websocket, o, data, len, value, out);
-        return http_read(&f->http, o, data, len, value, out, &f->websocket);
+        return http_read(&f->http, o, f->skips_json, data, len, value, out, &f->websocket);
     default:
         build_string(value, (const char *)data, len);
         out->used = len;

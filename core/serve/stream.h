@@ -24,6 +24,7 @@ struct stream {
     struct http *http;           /* the request being parsed, or NULL */
     struct websocket *websocket; /* NULL until the client requests an upgrade */
     struct body body;            /* the body of a streamed response */
+    bool skips_json;             /* the handler decodes the JSON bodies of HTTP requests itself */
 };
 
 /* Parses the message at the start of `data` and adds the parsed value to `value`. Returns false if more bytes

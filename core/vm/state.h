@@ -163,6 +163,7 @@ struct handlers {
     int handle_owner; /* handles messages whose `code` is an enum owner_code */
     bool local;       /* the behaviour belongs to this Lua state and cannot be spawned on another worker */
     bool wants_from;  /* handle_call has a third parameter */
+    bool routes;      /* handle_call was made by dozor.http.routes */
     bool counts_args; /* init can distinguish a nil argument from a missing argument */
     bool forgotten;   /* replaced by a newer behaviour of the same name; freed when its last process exits */
     bool warned;      /* a warning about a state that is not a table has been logged */

@@ -733,5 +733,16 @@ static void describe(struct thread *t, struct proc *p, const char **behavior, si
         *memory += sizeof(struct co);
 }
 
-const struct proc_kind vm_kind = {
-    "lua", run, ending_dispose, describe, .no_requests = true, .answer = activity_answer};
+static bool decodes_json(const struct proc *p)
+{
+    const struct handlers *h = p->kind_state;
+    return h && h->routes;
+}
+
+const struct proc_kind vm_kind = {"lua",
+                                  run,
+                                  ending_dispose,
+                                  describe,
+                                  .no_requests = true,
+                                  .answer = activity_answer,
+                                  .decodes_json = decodes_json};

@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local http_json = require "dozor.runtime.http_json"
 
 local M = {}
 
@@ -229,6 +230,20 @@ local function no_route(allowed)
   return M.response { status = 405, headers = headers, body = "Method Not Allowed" }
 end
 
+--- Sets `request.json` if the body is JSON and has not been decoded yet. Returns a response if it is invalid.
+local function decode_body(request)
+  local body, headers = request.body, request.headers
+  if not body or body == "" or request.json ~= nil then return nil end
+  if not (headers and http_json.is_json(headers["content-type"])) then return nil end
+  local ok, result = pcall(core.json_decode, body)
+  if ok then
+    request.json = result
+    return nil
+  end
+  if result.code ~= "bad_argument" then error(result, 0) end
+  return M.response { status = 400, body = ("the request body has %s\n"):format(result.message) }
+end
+
 --- Makes a handle_call of routes: { ["GET /meters/:id"] = function(request, state, from) ... end }. `:id` is
 --- any text between two slashes, found in request.params.id; `*` at the end is all the rest, in
 --- request.params.rest. HEAD uses the route of GET. Their escapes are resolved, so they may hold any byte, a
@@ -247,7 +262,7 @@ function M.routes(routes)
       check.func("routes.message", handler)
     end
   end
-  return function(request, state, from)
+  local function router(request, state, from)
     if type(request) == "string" or request[KIND] then
       if not on_message then return end
       if type(request) == "string" then return on_message(request, state, from, "text") end
@@ -259,12 +274,16 @@ function M.routes(routes)
     local route = find(root, request.method, is_raw and request.raw_path or request.path, 1, found, is_raw)
     if not route then return no_route(found.allowed) end
     name_route(route.pattern)
+    local refusal = decode_body(request)
+    if refusal then return refusal end
     request.params = {}
     for i, name in ipairs(route.names) do
       request.params[name] = found[i]
     end
     return route.handler(request, state, from)
   end
+  http_json.routers[router] = true
+  return router
 end
 
 -- ------------------------------------------------------------------------------------------------- client --

@@ -603,7 +603,7 @@ local http = {}
 ---
 ---A HEAD request uses the GET route. The response is 404 if no route matches the path, and 405 if no route
 ---for that path matches the method. Request counts and durations are recorded per route, labelled with the
----route's key.
+---route's key. A JSON body is decoded after the route is found, and the response is 400 if it is invalid.
 ---
 ---The optional `message` entry is a function `(data, state, from, type)` that handles WebSocket messages. A
 ---route must first accept the WebSocket by responding with status 101. `type` is "text" or "binary".

@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
+local http_json = require "dozor.runtime.http_json"
 local ports = require "dozor.runtime.ports"
 
 local M = {}
@@ -68,7 +69,8 @@ end
 local function bind_value(name, value, is_local, is_unit)
   behaviors.assert_behavior(("behaviour '%s'"):format(name), value)
   local run = (is_unit or value.durable ~= nil) and ports.owner.wrap(name, value, is_unit) or value
-  core.behavior_bind(name, 0, run, wants_from(value), is_local, counts_args(value.init), is_unit)
+  local routes = http_json.routers[value.handle_call]
+  core.behavior_bind(name, 0, run, wants_from(value), is_local, counts_args(value.init), is_unit, routes)
 end
 
 --- Makes the named behaviour known to the core; or returns what the first turn has to do instead.

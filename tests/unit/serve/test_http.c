@@ -32,10 +32,10 @@ static void request_parses_the_same_with_any_fragmentation(void **state)
         struct build b;
         buf_init(&term);
         build_init(&b, &term);
-        assert_false(cut && http_read(&h, o, (const uint8_t *)request, cut, &b, &frame, &upgrade));
+        assert_false(cut && http_read(&h, o, false, (const uint8_t *)request, cut, &b, &frame, &upgrade));
         uint8_t *moved = test_malloc(sizeof request - 1); /* what was kept may lie elsewhere by now */
         memcpy(moved, request, sizeof request - 1);
-        assert_true(http_read(&h, o, moved, sizeof request - 1, &b, &frame, &upgrade));
+        assert_true(http_read(&h, o, false, moved, sizeof request - 1, &b, &frame, &upgrade));
         test_free(moved);
         assert_null(h);
         assert_int_equal(frame.err, 0);
@@ -70,8 +70,8 @@ static void mutated_requests_are_parsed_safely(void **state)
             text[check_random(&seed) % len] = (uint8_t)check_random(&seed);
         buf_init(&term);
         build_init(&b, &term);
-        if ((first == 0 || !http_read(&h, o, text, first, &b, &frame, &upgrade)) &&
-            http_read(&h, o, text, len, &b, &frame, &upgrade)) {
+        if ((first == 0 || !http_read(&h, o, false, text, first, &b, &frame, &upgrade)) &&
+            http_read(&h, o, false, text, len, &b, &frame, &upgrade)) {
             assert_true(frame.used <= len);
             assert_true(frame.err || term_check(term.data, term.len, 0) == 0);
         }

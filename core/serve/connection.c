@@ -17,6 +17,7 @@
 #include "serve/timing.h"
 
 #define READ_BYTES   65536u /* one buffer for each read: an idle connection holds none */
+#define SMALL_INPUT  16384u /* a connection may buffer this much, whatever the others hold */
 #define NUMBER_SHIFT 8      /* a question's number lies above its flags */
 #define START_REF    UINT64_MAX
 #define STOP_MS      5000u /* for the handler to end in */
@@ -64,6 +65,7 @@ struct connection {
     struct pushes *pushes; /* NULL until one has to wait */
     struct timings *timings;
     size_t held; /* bytes that wait for the client, as the server has counted them */
+    size_t input; /* bytes of buffered input, as the server has counted them */
     struct timer timer;
     uint64_t active_ns; /* the last message or answer, or the first byte of a message under way */
     uint64_t sent_ns;   /* when the client last took something */
@@ -376,6 +378,17 @@ static size_t parse_messages(struct connection *c, const uint8_t *data, size_t l
     return c->phase == PHASE_OPEN ? at : len;
 }
 
+/* Frees the room of a large message that has been parsed, which count_input no longer counts. */
+static void shrink_input(struct connection *c)
+{
+    struct buf rest;
+    buf_init(&rest);
+    if (c->in.cap <= SMALL_INPUT || c->in.len > c->in.cap / 2 || buf_append(&rest, c->in.data, c->in.len))
+        return;
+    buf_fini(&c->in);
+    c->in = rest;
+}
+
 /* Reads on in the kept input, once there is room for questions or more bytes have come. */
 static void parse_buffered(struct connection *c)
 {
@@ -383,10 +396,49 @@ static void parse_buffered(struct connection *c)
         return;
     size_t used = parse_messages(c, c->in.data, c->in.len);
     buf_consume(&c->in, used);
-    if (c->in.len == 0)
+    if (c->in.len == 0) {
         buf_fini(&c->in);
-    else if (used > 0)
+    } else if (used > 0) {
+        shrink_input(c);
         watch(c);
+    }
+}
+
+/* Sets this connection's share of the server's buffered input. Returns the sum for all connections. */
+static uint64_t set_input(struct connection *c, size_t bytes)
+{
+    uint64_t change = (uint64_t)bytes - c->input;
+    c->input = bytes;
+    /* relaxed: a sum, which orders nothing. */
+    return atomic_fetch_add_explicit(&c->options->input, change, memory_order_relaxed) + change;
+}
+
+/* The incomplete message gets an error, which is the last answer on the connection. */
+static void refuse_input(struct connection *c)
+{
+    struct found found = {.flags = FOUND_LAST, .err = ERR_OVERLOADED, .why = "the server is overloaded"};
+    log_limit(c, TOPIC_INPUT_TOTAL,
+              "the incomplete messages of all connections exceed max_input_total_bytes");
+    ask(c, NULL, &found);
+    enter(c, PHASE_ANSWERING);
+}
+
+/* Counts the input held in memory for this client. As in count_held, a connection may hold as much as all
+ * together leave free, so the largest messages are refused first. */
+static void count_input(struct connection *c)
+{
+    size_t bytes = c->in.len + stream_buffered(&c->stream);
+    if (bytes == 0 && c->input == 0)
+        return;
+    bool grows = bytes > c->input && bytes > SMALL_INPUT;
+    uint64_t all = set_input(c, bytes);
+    if (c->phase == PHASE_OPEN && grows && all + bytes > c->options->max_input_total_bytes)
+        refuse_input(c);
+    if (c->phase == PHASE_OPEN)
+        return;
+    buf_fini(&c->in);
+    stream_drop_input(&c->stream);
+    set_input(c, 0);
 }
 
 static void on_input(struct connection *c, const uint8_t *data, size_t len)
@@ -401,6 +453,7 @@ static void on_input(struct connection *c, const uint8_t *data, size_t len)
         c->active_ns = thread_of(c)->now_ns; /* the first byte of a message */
         watch(c);
     }
+    count_input(c);
 }
 
 static void get_buffer(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
@@ -863,6 +916,7 @@ static bool has_more_output(const struct connection *c)
 static void go_on(struct connection *c)
 {
     parse_buffered(c);
+    count_input(c);
     if (c->phase == PHASE_ANSWERING && !has_more_output(c))
         close_output(c);
     send_out(c);
@@ -925,6 +979,7 @@ static void dispose(struct thread *t, struct proc *p)
     struct worker *w = worker_of_thread(t);
     int fd;
     atomic_fetch_sub_explicit(&c->options->unsent, c->held, memory_order_relaxed); /* as in count_held */
+    set_input(c, 0);
     if (section_is_closed(&w->section)) { /* a lost worker's memory stays, and so does its loop */
         if (uv_fileno((uv_handle_t *)&c->tcp, &fd) == 0)
             shutdown(fd, SHUT_RDWR);

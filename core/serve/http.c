@@ -474,6 +474,11 @@ static void build_message(struct build *b, const struct http *h, struct found *o
 
 /* --- reading --- */
 
+size_t http_buffered(const struct http *h)
+{
+    return h ? h->chunks.len : 0;
+}
+
 void http_free(struct http *h)
 {
     if (h)

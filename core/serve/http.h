@@ -18,6 +18,8 @@ bool http_read(struct http **request, const struct serve_options *o, bool skips_
                size_t len, struct build *value, struct found *out, struct websocket **upgrade);
 /* Returns true if `s` is a valid method or header name (RFC 9110, section 5.6.2). */
 bool http_is_token(const char *s, size_t len);
+/* Returns the size of the chunks that are buffered for a partially received request. Accepts NULL. */
+size_t http_buffered(const struct http *request);
 void http_free(struct http *request); /* accepts NULL */
 
 #endif

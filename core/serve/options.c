@@ -25,13 +25,14 @@ static int read_framing(const uint8_t *map, size_t len, enum framing *out)
 /* Numbers; a time without an end is not among the keys. */
 static int read_numbers(const uint8_t *map, size_t len, struct serve_options *o)
 {
-    int64_t port, thread, connections, pending, message, unsent, total;
+    int64_t port, thread, connections, pending, message, input, unsent, total;
     int64_t idle = INT64_MAX, begun = INT64_MAX, write = INT64_MAX;
     if (!read_find_int(map, len, "port", &port) || port < 0 || port > UINT16_MAX ||
         !read_find_int(map, len, "thread", &thread) || thread < 0 || thread >= THREADS_MAX ||
         !read_find_int(map, len, "max_connections", &connections) || connections < 1 ||
         !read_find_int(map, len, "max_pending", &pending) || pending < 1 ||
         !read_find_int(map, len, "max_message_bytes", &message) || message < 1 ||
+        !read_find_int(map, len, "max_input_total_bytes", &input) || input < 1 ||
         !read_find_int(map, len, "max_unsent_bytes", &unsent) || unsent < 1 ||
         !read_find_int(map, len, "max_unsent_total_bytes", &total) || total < 1)
         return ERR_FORMAT;
@@ -43,6 +44,7 @@ static int read_numbers(const uint8_t *map, size_t len, struct serve_options *o)
     o->max_connections = connections < UINT32_MAX ? (uint32_t)connections : UINT32_MAX;
     o->max_pending = pending < UINT32_MAX ? (uint32_t)pending : UINT32_MAX;
     o->max_message_bytes = (uint64_t)message;
+    o->max_input_total_bytes = (uint64_t)input;
     o->max_unsent_bytes = (uint64_t)unsent;
     o->max_unsent_total_bytes = (uint64_t)total;
     o->idle_timeout_ms = (uint64_t)idle;

@@ -1,7 +1,7 @@
 /* options.h - the options of a listener, shared with its connections.
  * Owns:    the strings and terms in the options.
- * Threads: any; reference-counted. Immutable once the listener is running, except for `unsent` and
- *          `logged_s`.
+ * Threads: any; reference-counted. Immutable once the listener is running, except for `unsent`, `input`
+ *          and `logged_s`.
  * Fails:   ERR_FORMAT, ERR_NOMEM. */
 #ifndef SERVE_OPTIONS_H
 #define SERVE_OPTIONS_H
@@ -30,6 +30,7 @@ enum serve_topic {
     TOPIC_MESSAGE_TIMEOUT,
     TOPIC_WRITE_TIMEOUT,
     TOPIC_MESSAGE_SIZE,
+    TOPIC_INPUT_TOTAL,
     TOPIC_UNSENT,
     TOPIC_UNSENT_TOTAL,
     TOPIC_RESPONSE, /* this and the following topics are mistakes in the behaviour, and are logged once */
@@ -41,6 +42,7 @@ enum serve_topic {
 struct serve_options {
     _Atomic uint32_t refs;
     _Atomic uint64_t unsent;                /* output bytes buffered for all clients */
+    _Atomic uint64_t input;                 /* input bytes buffered for all clients */
     _Atomic uint32_t logged_s[TOPIC_COUNT]; /* time of the last log line (monotonic); 0: never */
     char address[PEER_TEXT];                /* the listening address */
     struct metric *requests;                /* NULL: requests are not timed */
@@ -56,6 +58,7 @@ struct serve_options {
     uint32_t max_connections;
     uint32_t max_pending; /* per-connection limit on messages that are awaiting a reply */
     uint64_t max_message_bytes;
+    uint64_t max_input_total_bytes; /* limit on the incomplete messages of all connections combined */
     uint64_t max_unsent_bytes;
     uint64_t max_unsent_total_bytes; /* limit for all connections combined */
     uint64_t idle_timeout_ms;        /* time allowed without a message */

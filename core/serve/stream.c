@@ -272,6 +272,19 @@ int stream_end(struct stream *s, enum stream_ending why, struct buf *out)
     return response_end(&s->body, why == ENDING_NORMAL || (why == ENDING_AWAY && s->body.is_events), out);
 }
 
+size_t stream_buffered(const struct stream *s)
+{
+    return s->websocket ? s->websocket->message.len : http_buffered(s->http);
+}
+
+void stream_drop_input(struct stream *s)
+{
+    http_free(s->http);
+    s->http = NULL;
+    if (s->websocket)
+        buf_fini(&s->websocket->message);
+}
+
 void stream_fini(struct stream *s)
 {
     http_free(s->http);

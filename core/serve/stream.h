@@ -51,7 +51,10 @@ bool stream_can_announce_close(const struct stream *s, const struct serve_option
 bool stream_ping(struct stream *s, struct buf *out);
 /* Appends the framing's closing sequence, if it has one. */
 int stream_end(struct stream *s, enum stream_ending why, struct buf *out);
-/* Discards the partially received message. */
+/* Returns the number of bytes that the stream has copied from a partially received message. */
+size_t stream_buffered(const struct stream *s);
+/* Discards the partially received message. Afterwards the stream can only be written to. */
+void stream_drop_input(struct stream *s);
 void stream_fini(struct stream *f);
 
 #endif

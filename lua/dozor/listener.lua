@@ -17,6 +17,7 @@ local LIMITS = {
   max_connections = 10000,
   max_pending = 64,
   max_message_bytes = 2 ^ 20,
+  max_input_total_bytes = 128 * 2 ^ 20,
   max_unsent_bytes = 16 * 2 ^ 20,
   max_unsent_total_bytes = 256 * 2 ^ 20,
   idle_timeout_ms = 600000,

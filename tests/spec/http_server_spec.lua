@@ -378,6 +378,46 @@ describe("http_server", function()
     stop(server)
   end)
 
+  it("limits the unfinished bodies of all clients together, and still serves small requests", function()
+    local server, port = start { max_input_total_bytes = 250000 }
+    local head, data = "POST /echo HTTP/1.1\r\nHost: spec\r\n", ("x"):rep(50000)
+    for _, case in ipairs {
+      { begun = head .. "Content-Length: 100001\r\n\r\n" .. data .. data, rest = "x" },
+      { begun = head .. "Transfer-Encoding: chunked\r\n\r\nc351\r\n" .. data, rest = "x\r\n0\r\n\r\n" },
+    } do
+      local clients = {}
+      for i = 1, 4 do clients[i] = client.connect(port):send(case.begun) end
+      wait_until(function()
+        local refused = 0
+        for _, c in ipairs(clients) do refused = refused + (c.text ~= "" and 1 or 0) end
+        return refused >= 3
+      end)
+      local small = client.connect(port):send(head .. "Expect: 100-continue\r\nContent-Length: 2\r\n\r\n")
+      truthy(small:receive "100 Continue\r\n\r\n")
+      equal((receive(small:send "ok")), 200)
+      for _, c in ipairs(clients) do
+        if c.text ~= "" then equal({ receive(c) == 503, c:ended() }, { true, "" }) end
+        c:close()
+      end
+      small:close()
+      wait_until(function() return http_server.stats(server).connections == 0 end)
+      local c = client.connect(port):send(case.begun .. case.rest)
+      equal((receive(c)), 200) -- the memory is free again
+      c:close()
+    end
+    stop(server)
+  end)
+
+  it("counts the fragments of a WebSocket message as unfinished input", function()
+    local server, port = start { max_input_total_bytes = 100000 }
+    local c = client.connect(port)
+    c:send "GET /live HTTP/1.1\r\nHost: spec\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+    equal((receive(c:send "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n", true)), 101)
+    local fragment = "\228\0\0\0\0" .. ("x"):rep(100)
+    equal(c:send("\1" .. fragment .. ("\0" .. fragment):rep(600)):ended(), "\136\2\3\243")
+    stop(server)
+  end)
+
   it("disconnects a client that sends its request too slowly", function()
     local server, port = start { message_timeout_ms = 200 }
     local c = client.connect(port)

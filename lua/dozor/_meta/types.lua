@@ -397,6 +397,10 @@
 ---@field framing? "lines"|"json"|"length"|"raw" how `tcp_server` splits input into messages; default "lines"
 ---@field max_connections? integer default 10000; further clients wait until a connection closes
 ---@field max_message_bytes? integer default 1 MiB; a longer message closes its connection
+---The limit on incomplete messages for all clients combined; default 128 MiB. A message of more than 16 KiB
+---is refused once it is larger than the part of the limit that is still free. Its connection is closed, after
+---a 503 response in HTTP.
+---@field max_input_total_bytes? integer
 ---The server stops reading from a connection while the connection has this many unanswered messages. The
 ---default is 64.
 ---@field max_pending? integer

@@ -19,7 +19,7 @@ static inline void test_options_build(struct buf *out, const struct test_options
     buf_init(out);
     build_init(&b, out);
     build_array(&b, 1);
-    build_map(&b, 12);
+    build_map(&b, 13);
     build_kstring(&b, "host", "127.0.0.1");
     build_kint(&b, "port", o->port);
     build_kstring(&b, "framing", o->framing);
@@ -31,6 +31,7 @@ static inline void test_options_build(struct buf *out, const struct test_options
     build_kint(&b, "max_connections", o->max_connections);
     build_kint(&b, "max_pending", o->max_pending);
     build_kint(&b, "max_message_bytes", o->max_message_bytes);
+    build_kint(&b, "max_input_total_bytes", INT32_MAX);
     build_kint(&b, "max_unsent_bytes", o->max_unsent_bytes);
     build_kint(&b, "max_unsent_total_bytes", INT32_MAX);
     build_kint(&b, "idle_timeout_ms", o->idle_timeout_ms);

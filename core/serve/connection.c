@@ -1,6 +1,8 @@
 #include "serve/connection.h"
 
 #include <arpa/inet.h>
+#include <limits.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -25,6 +27,7 @@
 #define GRACE_MS                                                                                             \
     1000u /* while draining: how long after its last activity a client may still send a request */
 #define KEEPALIVE_S  60u
+#define HEARTBEAT_MS 15000u /* of silence on an event stream, as the HTML standard suggests (section 9.2.7) */
 #define ANSWER_BYTES 512u /* room for a usual one */
 
 /* A connection's phase only moves forward. */
@@ -98,6 +101,11 @@ static bool has_pending_calls(const struct connection *c)
 static bool is_streaming(const struct connection *c)
 {
     return c->stream.body.framing != BODY_NONE;
+}
+
+static bool sends_heartbeats(const struct connection *c)
+{
+    return is_streaming(c) && c->stream.body.takes_comments;
 }
 
 static void enter(struct connection *c, enum phase phase)
@@ -186,6 +194,8 @@ static uint64_t due_ns(const struct connection *c)
         ms = c->draining ? GRACE_MS : LINGER_MS;
     else if (c->sending)
         ms = o->write_timeout_ms;
+    else if (sends_heartbeats(c))
+        ms = o->idle_timeout_ms < HEARTBEAT_MS ? o->idle_timeout_ms : HEARTBEAT_MS;
     else if (is_streaming(c))
         ms = TIME_FOREVER;
     else if (has_pending_calls(c)) /* a client that has closed its side may wait for the answer, or be gone */
@@ -257,6 +267,11 @@ static void on_time(struct thread *t, struct timer *timer)
     }
     if (c->phase == PHASE_OPEN && !c->sending && !c->asked_back && stream_ping(&c->stream, &c->out)) {
         c->asked_back = true;
+        c->active_ns = t->now_ns;
+        watch(c);
+    } else if (!c->sending && sends_heartbeats(c)) {
+        if (response_heartbeat(&c->stream.body, &c->out))
+            enter(c, PHASE_CUT);
         c->active_ns = t->now_ns;
         watch(c);
     } else if (c->draining && c->phase == PHASE_OPEN && c->in.len == 0 && read_arrived(c)) {
@@ -695,11 +710,24 @@ static void drop_pushes(struct connection *c)
 
 /* --- answers --- */
 
+/* TCP sends no keepalives while data is unacknowledged, and by default retransmits a heartbeat for 15 minutes. */
+static void limit_retransmissions(struct connection *c)
+{
+    uint64_t ms = c->options->write_timeout_ms;
+    int fd, limit_ms = ms < INT_MAX ? (int)ms : 0; /* 0: the system's default */
+    if (uv_fileno((uv_handle_t *)&c->tcp, &fd) == 0)
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &limit_ms, sizeof limit_ms);
+}
+
 /* A streamed response is the last on its connection. It has no idle timeout, so TCP watches the client. */
 static void begin_streaming(struct connection *c)
 {
     enter(c, PHASE_ANSWERING);
     (void)uv_tcp_keepalive(&c->tcp, 1, KEEPALIVE_S);
+    if (sends_heartbeats(c)) {
+        limit_retransmissions(c);
+        watch(c);
+    }
 }
 
 static void write_answer(struct connection *c, struct msg *m)
@@ -870,7 +898,7 @@ static void on_message(struct thread *t, struct connection *c, struct msg *m)
     case MSG_SEND:
     case MSG_CAST:
     case MSG_CALL:
-        if (c->heard_all) /* if the client is gone, this write will tell */
+        if (c->heard_all || sends_heartbeats(c)) /* if the client is gone, this write will tell */
             c->active_ns = t->now_ns;
         push(c, m);
         return;

@@ -16,7 +16,7 @@
 /* What the behaviour's own headers mean for the rest of the response. */
 struct given {
     uint64_t length; /* or NO_LENGTH */
-    bool has_type, is_events, closes;
+    bool has_type, is_events, is_encoded, closes;
 };
 
 /* --- the behaviour's headers --- */
@@ -93,6 +93,7 @@ static int write_headers(struct buf *out, const struct answer *a, struct given *
             given->has_type = true;
             given->is_events = begins_with(r, "text/event-stream");
         }
+        given->is_encoded |= is(&name, "content-encoding");
         if (is(&name, "content-length") || is(&name, "transfer-encoding") || is(&name, "connection")) {
             given->closes |= is(&name, "connection") && begins_with(r, "close");
             err = is(&name, "content-length") ? read_length(r, &given->length) : 0;
@@ -211,6 +212,19 @@ static int write_date(struct buf *out, uint64_t now_s)
 
 /* --- streamed bodies --- */
 
+static int write_chunk(const struct body *body, const char *s, size_t len, struct buf *out)
+{
+    int err = body->framing == BODY_CHUNKED ? buf_printf(out, "%zx\r\n", len) : 0;
+    err = err ? err : buf_append(out, s, len);
+    return err || body->framing != BODY_CHUNKED ? err : buf_append(out, "\r\n", 2);
+}
+
+int response_heartbeat(const struct body *body, struct buf *out)
+{
+    ASSERT(body->takes_comments);
+    return body->is_mid_line ? 0 : write_chunk(body, ":\n", 2, out);
+}
+
 int response_push(struct body *body, const struct answer *chunk, struct buf *out, struct written *written)
 {
     struct buf text;
@@ -226,9 +240,8 @@ int response_push(struct body *body, const struct answer *chunk, struct buf *out
     if (!err && body->framing == BODY_SIZED && len > body->left)
         err = ERR_TOOLARGE;
     if (!err && len > 0) { /* an empty chunk would end the body */
-        err = body->framing == BODY_CHUNKED ? buf_printf(out, "%zx\r\n", len) : 0;
-        err = err ? err : buf_append(out, s, len);
-        err = err || body->framing != BODY_CHUNKED ? err : buf_append(out, "\r\n", 2);
+        err = write_chunk(body, s, len, out);
+        body->is_mid_line = s[len - 1] != '\n';
     }
     if (!err && body->framing == BODY_SIZED) {
         body->left -= len;
@@ -298,6 +311,7 @@ static int write_stream(const struct answer *a, const struct response_to *to, st
     opened.framing = given.length != NO_LENGTH ? BODY_SIZED
                      : to->flags & FOUND_OLD   ? BODY_PLAIN
                                                : BODY_CHUNKED;
+    opened.takes_comments = given.is_events && !given.is_encoded && opened.framing != BODY_SIZED;
     if (!err && opened.framing == BODY_SIZED)
         err = write_length(out, given.length);
     if (!err && opened.framing == BODY_CHUNKED)

@@ -20,6 +20,8 @@ struct body {
     uint64_t left; /* BODY_SIZED: bytes remaining */
     enum body_framing framing;
     bool is_events; /* server-sent events; the stream may end at any point, because the client reconnects */
+    bool takes_comments; /* server-sent events that have no fixed length and are not compressed */
+    bool is_mid_line;    /* the last byte written was not a line feed */
 };
 
 struct websocket;
@@ -36,6 +38,9 @@ int response_write(const struct msg *reply, const struct response_to *to, struct
                    struct written *written);
 /* Appends a chunk to an open body. Returns ERR_TOOLARGE if the chunk would exceed the Content-Length. */
 int response_push(struct body *body, const struct answer *chunk, struct buf *out, struct written *written);
+/* Appends an empty comment line, which clients ignore (HTML standard, section 9.2.6). Appends nothing in the middle
+ * of a line. Requires `takes_comments`. */
+int response_heartbeat(const struct body *body, struct buf *out);
 /* Closes the body. If `complete` is false, the body ends in a way that lets the client detect the
  * truncation. */
 int response_end(struct body *body, bool complete, struct buf *out);

@@ -3,6 +3,7 @@
 ---   receive(pattern)        waits until what has come matches: takes and returns it up to the end of the match; nil: closed
 ---   ended()                 waits until the other side has closed; returns what was left
 ---   finish()                closes this side for sending
+---   vanish()                drops all incoming packets from now on, like a machine that has lost power
 ---   close()
 
 local dozor = require "dozor"
@@ -72,6 +73,15 @@ end
 function Connection:finish()
   self.socket:shutdown()
   return self
+end
+
+function Connection:vanish()
+  local ffi = require "ffi"
+  local SOL_SOCKET, SO_ATTACH_FILTER, BPF_RET = 1, 26, 6
+  ffi.cdef 'int spec_setsockopt(int, int, int, const void *, unsigned) __asm__("setsockopt");'
+  self.drop = ffi.new("struct { uint16_t code; uint8_t jt, jf; uint32_t k; }", { code = BPF_RET })
+  local filter = ffi.new("struct { unsigned short count; void *code; }", 1, self.drop)
+  assert(ffi.C.spec_setsockopt(self.socket:fileno(), SOL_SOCKET, SO_ATTACH_FILTER, filter, ffi.sizeof(filter)) == 0)
 end
 
 function Connection:close()

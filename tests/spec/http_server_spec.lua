@@ -611,6 +611,18 @@ describe("a streamed response", function()
     stop(server)
   end)
 
+  it("of events gets heartbeats between lines, which detect a client that has vanished", function()
+    local server, port = start { idle_timeout_ms = 200, write_timeout_ms = 300 }
+    local c, pids = open(port, GET:format "/stream?events")
+    equal(client.connect(port):ended(), "") -- a heartbeat was due, in the middle of a line
+    dozor.cast(pids.connection, "\n")
+    equal(c:receive ":\n\r\n", "5\r\nearly\r\n1\r\n\n\r\n2\r\n:\n\r\n")
+    equal(c:receive ":\n\r\n", "2\r\n:\n\r\n")
+    c:vanish()
+    wait_until(function() return not dozor.alive(pids.handler) end)
+    stop(server)
+  end)
+
   it("carries server-sent events, and ends when the server stops", function()
     local server, port = start()
     local c, _, headers = open(port, GET:format "/stream?events")

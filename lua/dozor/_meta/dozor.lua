@@ -625,7 +625,9 @@ function http.routes(routes) end
 function http.response(fields) end
 
 ---Creates a streamed response for server-sent events (HTML standard, section 9.2). To send an event, cast the
----result of `http.event` to the connection.
+---result of `http.event` to the connection. After 15 s without an event, or after the server's
+---`idle_timeout_ms` if that is shorter, the server sends a comment line as a heartbeat. The connection is
+---closed if the client's machine acknowledges nothing for `write_timeout_ms`.
 ---@param headers? table<string, string|number|string[]> additional headers
 ---@return dozor.Response
 function http.event_stream(headers) end

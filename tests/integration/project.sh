@@ -41,6 +41,7 @@ enter_project() {
 }
 
 greets() { curl -s "$url/news?visitor=Ann" | grep -q "Hello ANN, you are visitor $1 of news"; }
+visit() { curl -s -w '%{http_code}' -H "$2" "$url/news?visitor=$1"; }
 answers() { [ "$(curl -s -o /dev/null -w '%{http_code}' "$url/$1")" = "$2" ]; }
 
 new_project_survives_a_crash_and_runs_until_stopped() {
@@ -52,6 +53,12 @@ new_project_survives_a_crash_and_runs_until_stopped() {
   for _ in $(seq 20); do answers news 500 || fail "the page has not crashed"; done
   greets 3 || fail "it does not count on after bad requests"
   expect shop "attempt to index field 'visitor'"
+  [[ "$(visit Ann 'Idempotency-Key: 1')" == *"ANN, you are visitor 4"* ]] || fail "a visit with a key is not counted"
+  [[ "$(visit Eve 'Idempotency-Key: 1')" == *"EVE, you are visitor 5"* ]] || fail "visitors share their keys"
+  [[ "$(visit Ann 'Idempotency-Key: 1')" == *"ANN, you are visitor 4"* ]] || fail "a repeated visit is counted again"
+  [[ "$(visit Ann 'Idempotency-Key;')" == *400 ]] || fail "an empty key is not refused"
+  [[ "$(visit Ann "Idempotency-Key: $(printf %0300d 0)")" == *400 ]] || fail "a long key is not refused"
+  answers "news?visitor=$(printf %015000d 0)" 400 || fail "a long name is not refused"
   kill -TERM "$started"
   wait "$started" || fail "exit code $?"
 }

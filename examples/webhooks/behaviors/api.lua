@@ -4,14 +4,17 @@ local dozor = require "dozor"
 local http = dozor.http
 
 local MAX_EVENT_BYTES = 4096
-local STATUS_OF = { no_endpoint = 404, outbox_full = 429 }
+local STATUS_OF = { no_endpoint = 404, id_conflict = 422, outbox_full = 429 }
 
 local function problem(status, message) return http.response { status = status, body = { error = message } } end
+
+local function is_name(name) return #name <= 64 and not name:find "[^%w_-]" end
+local function bad_name() return problem(400, "a name has 1 to 64 of A-Z a-z 0-9 _ -") end
 
 --- Calls the customer in the path. With an id, the call is safe to repeat if the customer's node is lost.
 local function ask(request, msg, options, status)
   local name = request.params.customer
-  if #name > 64 or name:find "[^%w_-]" then return problem(400, "a name has 1 to 64 of A-Z a-z 0-9 _ -") end
+  if not is_name(name) then return bad_name() end
   local ok, reply = pcall(dozor.call, dozor.address("customers", name), msg, options)
   if ok then return http.response { status = status, body = reply } end
   return problem(STATUS_OF[reply.code] or error(reply), reply.message)
@@ -41,6 +44,7 @@ M.handle_call = http.routes {
   end,
 
   ["GET /customers/:customer/feed"] = function(request)
+    if not is_name(request.params.customer) then return bad_name() end
     dozor.groups.join("feed/" .. request.params.customer)
     return http.event_stream()
   end,

@@ -32,21 +32,27 @@ local function send(dest, message, timeout_ms, has_id, by_address)
   return result(dest, timeout_ms), true
 end
 
+--- The errors that promise that the call was not handled.
+local NOT_HANDLED = { deadlock = true, overloaded = true }
+
 --- Raises the error of an attempt, unless the call may be sent again. `repeats` is how often it may still be,
---- or false if it is not safe to repeat; the new number is returned. The limit keeps a call that kills nodes
---- from killing all of them. No call causes the loss of a lease, so `fenced` is not counted.
-local function after_failure(err, address, timeout_ms, repeats)
+--- or false if it is not safe to repeat. The limit keeps a call that kills nodes from killing all of them. No
+--- call causes the loss of a lease, so `fenced` is not counted.
+---@param may_have_run? boolean an earlier attempt was interrupted
+---@return integer|false repeats
+---@return boolean? may_have_run
+local function after_failure(err, address, timeout_ms, repeats, may_have_run)
   if type(err) ~= "table" then error(err, 0) end
   if core.is_refusal(err) then -- from the handler or the router, so its code says nothing about this call
     err.dest = address
     error(err, 0)
   end
-  if err.code == "noproc" then return repeats end -- no process has begun to handle it
+  if err.code == "noproc" then return repeats, may_have_run end -- no process has begun to handle it
   if err.code == "timeout" then fail_timeout(address, timeout_ms) end
   local is_lost = err.code == "noconnection"
   local is_interrupted = is_lost or err.interrupted or err.code == "call_failed" and STOPPED[err.reason]
-  if repeats and err.interrupted == "fenced" then return repeats end
-  if is_interrupted and repeats and repeats > 0 then return repeats - 1 end
+  if repeats and err.interrupted == "fenced" then return repeats, true end
+  if is_interrupted and repeats and repeats > 0 then return repeats - 1, true end
   if is_lost then
     fail(
       "call_failed",
@@ -55,23 +61,29 @@ local function after_failure(err, address, timeout_ms, repeats)
       { reason = "noconnection" }
     )
   end
+  if may_have_run and NOT_HANDLED[err.code] then
+    local message = "the call was interrupted, and its retry failed: " .. err.message
+    fail("call_failed", message, address, { reason = err })
+  end
   err.dest = address
   error(err, 0)
 end
 
 --- Asks the router for the route, and calls it, until there is a reply. `gone` is a pid that has not replied.
-local function call_slowly(address, message, timeout_ms, deadline, has_id, repeats)
+local function call_slowly(address, message, timeout_ms, deadline, has_id, repeats, may_have_run)
   local gone
   while true do
     local question = { address = address, gone = gone, deadline = deadline }
     core.describe_wait("route", address)
     local is_found, pid = pcall(send, core.router(), question, math.max(deadline - now(), 0))
-    if not is_found then after_failure(pid, address, timeout_ms, false) end
+    if not is_found then after_failure(pid, address, timeout_ms, false, may_have_run) end
     if now() >= deadline and timeout_ms > 0 then fail_timeout(address, timeout_ms) end
     if is_found then
       local ok, reply, given = pcall(send, pid, message, math.max(deadline - now(), 0), has_id, true)
       if ok and given then return reply end
-      if not ok then repeats = after_failure(reply, address, timeout_ms, repeats) end
+      if not ok then
+        repeats, may_have_run = after_failure(reply, address, timeout_ms, repeats, may_have_run)
+      end
       gone = not ok and reply.code ~= "noconnection" and pid or nil -- a process that is cut off may live on
     end
   end
@@ -111,8 +123,11 @@ function M.call(dest, message, options)
   local deadline = now() + timeout_ms
   local ok, reply, given = pcall(send, dest, message, timeout_ms, has_id, true)
   if ok and given then return reply end
-  if not ok then repeats = after_failure(reply, dest, timeout_ms, repeats) end
-  return call_slowly(dest, message, timeout_ms, deadline, has_id, repeats)
+  local may_have_run
+  if not ok then
+    repeats, may_have_run = after_failure(reply, dest, timeout_ms, repeats)
+  end
+  return call_slowly(dest, message, timeout_ms, deadline, has_id, repeats, may_have_run)
 end
 
 --- `dozor.call` to an address when the core has sent the call, and its wait is over.

@@ -27,6 +27,7 @@ local BATCH_COUNT = location.url() and operations.PAGE or 200
 local encode, remove = buffer.encode, table.remove
 local self, call, result = core.self, core.call, core.result
 local await_token, await_park, await_wake = core.await_token, core.await_park, core.await_wake
+local describe_wait = core.describe_wait
 
 -- --------------------------------------------------------------------------------------- the host's store --
 
@@ -323,6 +324,7 @@ local function submit(queue, name, a, b, c, d, e, f, g, request_id, reply)
   while not batch.results do
     if batch.err then return nil, batch.err end
     if queue.late > 0 then core.give_way(true) end -- a stop of this process need not wait for the store
+    describe_wait "store"
     await_park(token, "infinity")
     result()
     core.give_way(false)
@@ -339,6 +341,7 @@ local function outwait_lock(name, key, ...)
   log.warn(LOCKED .. "; the process that owns it is waiting", { record = key })
   while true do
     core.give_way(true)
+    describe_wait "store"
     core.sleep(LOCKED_PAUSE_MS)
     result()
     local value, err = submit(asking, name, key, ...)

@@ -96,7 +96,7 @@ end
 ---@param name any
 ---@return dozor.failover.Shared?
 function M.find(name)
-  if type(name) ~= "string" or name:byte() == 60 then return nil end
+  if type(name) ~= "string" or core.is_pid(name) then return nil end
   if not keeper.runs() and not core.is_clustered() then return nil end
   local shared = keeper.ask("describe", name)
   if shared then shared.name = name end

@@ -372,7 +372,7 @@ local function run_in_part(unit, want, with)
   end
   unit.is_placed = false
   local cause = declining_cause(reply)
-  if cause then return { declined = true, cause = cause, load_error = cause.path and reply } end
+  if cause then return { declined = true, cause = cause, load_error = cause.is_load_error and reply } end
   if unit.is_gone or unit.lease ~= me.lease or me.shares[unit.name] ~= unit.share then return {} end
   if reply.code == "timeout" then
     M.fail(want, "child_start_failed", "failed to start: init did not return within start_timeout", reply)

@@ -22,12 +22,13 @@ local function run_errand(msg)
 end
 function M.handle_call(msg, s)
   if msg == "alarm" then dozor.set_alarm("close", 3600000) return true end
+  if msg == "remind" then dozor.set_alarm("remind", 0) return true end
   if msg == "pid" then return dozor.uv.os_getpid() end
   if type(msg) == "table" then return run_errand(msg) end
   s.n = s.n + msg
   return s.n
 end
-function M.handle_info() end
+function M.handle_info() assert(not dozor.uv.fs_stat "$work/broken-mail", "no mail server") end
 return M
 LUA
 write behaviors/rooms.lua <<<'return { name = "rooms", child_template = { behavior = "room" }, idle_timeout = 100 }'
@@ -122,7 +123,7 @@ waits_deadlocks_and_log_lines_name_the_child() {
   answers 0 j-1 0
   answers true rooms/a%2Fb '{ log = "card refused" }'
   run 1 "$dozor" call rooms/a%2Fb '{ raise = "no stock" }'
-  sees "sleeping" why rooms/a%2Fb
+  sees "rooms/a%2Fb  " why rooms/a%2Fb
   run 2 "$dozor" why rooms/a/b
   expect err "if 'a/b' is one id, write rooms/a%2Fb"
   run 2 "$dozor" state show rooms/a/b
@@ -139,7 +140,8 @@ waits_deadlocks_and_log_lines_name_the_child() {
 sleeping_child_can_be_inspected_woken_stopped_and_forgotten() {
   start_cluster
   run 0 "$dozor" why rooms/tea
-  expect out "it has no saved state; the next message will wake it"
+  expect out "rooms/tea  absent"
+  expect out "it has no process and no saved state; the next message will start it"
   answers 2 rooms/tea 2
   answers true rooms/tea alarm
   sees "rooms/tea  sleeping" why tea
@@ -177,6 +179,30 @@ child_that_cannot_start_is_shown_as_missing_with_the_cause() {
   lua a 'dozor.supervisor.ensure { name = "lost", children = { { id = "x", behavior = "nowhere" } } }'
   sees "lost  1 missing: a@127.0.0.1:$port has no behaviour 'nowhere'" status
   sees "has no behaviour 'nowhere'" why lost/x
+}
+
+alarms_and_starts_that_keep_failing_are_reported_until_they_succeed() {
+  start_cluster
+  touch "$work/broken-mail"
+  answers true rooms/tea remind
+  sees "rooms/tea  alarm remind has failed" status
+  run 1 "$dozor" status
+  expect out "no mail server"
+  [ "$(grep -c "alarm remind" "$work/out.log")" = 1 ] || fail "the alarm should be listed once"
+  for n in 3 4 5; do curl -s "127.0.0.1:$((port + n))/metrics"; done >"$work/out.log"
+  grep -qE '^dozor_failing\{.*kind="alarm"\} 1$' "$work/out.log" || fail "no node has the metric"
+  rm "$work/broken-mail"
+  sees "fine" status
+
+  touch "$work/broken-mate"
+  run 2 "$dozor" call rooms/mate 0
+  run 2 "$dozor" call rooms/mate 0
+  sees "rooms/mate  its start has failed" status
+  expect out "no database"
+  sees "no database" why rooms/mate
+  rm "$work/broken-mate"
+  wait_until 20 "$dozor" call rooms/mate '{ sleep = 1 }' >/dev/null 2>&1 || fail "it does not start"
+  sees "fine" status
 }
 
 many_failed_starts_do_not_flood_the_log() {
@@ -383,6 +409,7 @@ run_tests \
   sleeping_child_can_be_inspected_woken_stopped_and_forgotten \
   child_that_cannot_start_is_shown_as_missing_with_the_cause \
   always_on_children_are_shown_as_missing_until_they_restart \
+  alarms_and_starts_that_keep_failing_are_reported_until_they_succeed \
   many_failed_starts_do_not_flood_the_log \
   commands_answer_while_the_store_hangs \
   without_a_shared_store_the_tree_moves_as_a_whole \

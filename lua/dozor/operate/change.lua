@@ -177,8 +177,8 @@ local function start_ended(ask, word)
   return true
 end
 
-local function tell_sleeping(ask, target)
-  ask.out(("%s  is sleeping; the next message will wake it\n"):format(target.path))
+local function tell_at_rest(ask, target)
+  ask.out(("%s  is %s; the next message will start it\n"):format(target.path, target.child.status))
   return 0
 end
 
@@ -193,7 +193,7 @@ function M.restart(ask)
   if ask.options.fresh then
     return patiently(ask, target.path, function() return restart_fresh(ask, target) end)
   end
-  if target.child and target.child.status == "sleeping" then return tell_sleeping(ask, target) end
+  if target.child and shared.is_at_rest(target.child) then return tell_at_rest(ask, target) end
   ask.note("restart", target.path)
   return patiently(ask, target.path, function()
     if target.parts then return restart_units(ask, target) end
@@ -251,7 +251,7 @@ function M.start(ask)
     ask.out(("%s  is already running\n"):format(target.path))
     return 0
   end
-  if target.child.status == "sleeping" then return tell_sleeping(ask, target) end
+  if shared.is_at_rest(target.child) then return tell_at_rest(ask, target) end
   ask.note("start", target.path)
   return patiently(ask, target.path, function() return restart_child(ask, target) and 0 or 1 end)
 end

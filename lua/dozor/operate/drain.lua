@@ -234,8 +234,8 @@ function M.move(ask)
   if target.child.status == "stopped" then
     serve.refuse("%s is stopped; start it first: dozor start %s", target.path, text.quoted(target.path))
   end
-  if target.child.status == "sleeping" then
-    serve.refuse("%s is sleeping, so there is nothing to move; the next message will wake it", target.path)
+  if shared.is_at_rest(target.child) then
+    serve.refuse("%s is %s, so there is nothing to move", target.path, target.child.status)
   end
   if node.status ~= "up" then serve.refuse("%s is %s and cannot accept children", node.name, node.status) end
   if target.child.node == node.id and target.pid then

@@ -196,6 +196,17 @@ local function supervisor_families(add)
   add("dozor_restarts_left", "gauge", "Restarts remaining before a supervisor gives up.", left)
 end
 
+local function failing_family(add)
+  local failing = shared.failing()
+  if not failing then return end
+  local alarms = 0
+  for _, failure in ipairs(failing) do
+    if failure.alarm then alarms = alarms + 1 end
+  end
+  local samples = { { alarms, "kind", "alarm" }, { #failing - alarms, "kind", "start" } }
+  add("dozor_failing", "gauge", "Alarms and starts of children that keep failing on this node.", samples)
+end
+
 local function behavior_families(add)
   local sums, names = node.behaviors(), {}
   for name in pairs(sums) do
@@ -268,6 +279,7 @@ function M.text(node_id, plain)
   )
   add("dozor_messages_sent", "counter", "Messages sent to other nodes.", { { host.cluster.messages_out } })
   supervisor_families(add)
+  failing_family(add)
   behavior_families(add)
   recorded_families(add)
   out[#out + 1] = "# EOF\n"

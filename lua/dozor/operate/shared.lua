@@ -89,7 +89,17 @@ local function read_store(shares)
   return true
 end
 
---- This node's lease and its share of each supervisor. `is_complete` is false if something could not be read.
+--- The starts and alarms that keep failing on this node; nil if the keeper or the store does not answer.
+---@return dozor.failover.Failure[]?
+function M.failing()
+  if not keeper.runs() then return {} end
+  local ok, failing = pcall(keeper.ask, "failing", nil, STORE_MS)
+  return ok and failing or nil
+end
+
+--- This node's lease, its share of each supervisor, and the work that keeps failing on it. `refused` has the
+--- error of each supervisor that this node may not run. `is_complete` is false if something could not be
+--- read.
 ---@param trouble? string why the store does not work
 function M.report(trouble)
   local status = M.status()
@@ -101,7 +111,14 @@ function M.report(trouble)
     share.is_running = share.kind ~= "units" and core.global_whereis(name) ~= nil or nil
   end
   local is_complete = not next(status.shares) or not trouble and read_store(status.shares)
-  return { lease = M.lease(status), shares = status.shares, is_complete = is_complete }
+  local failing = not trouble and M.failing() or nil
+  return {
+    lease = M.lease(status),
+    shares = status.shares,
+    refused = status.refused,
+    failing = failing,
+    is_complete = is_complete and (failing ~= nil or trouble ~= nil),
+  }
 end
 
 ---@class dozor.operate.Unit a child of a shared supervisor, or a whole shared tree
@@ -174,12 +191,40 @@ function M.absent_child(unit, answered)
   elseif unit.mark == "always" or unit.is_listed and not unit.is_temporary then
     child.status = "missing"
   elseif unit.has_template or unit.is_listed then
-    child.status = "sleeping"
+    local is_known = unit.has_record or unit.is_listed
+    child.status = unit.failure and "failing" or is_known and "sleeping" or "absent"
   end
   if unit.failure then
     child.last_failure, child.retry_in_ms = unit.failure.cause, unit.failure.retry_in_ms
   end
   return child.status and child
+end
+
+--- Whether the child has no process because nothing needs one.
+---@param child dozor.ChildRecord
+function M.is_at_rest(child) return child.status == "sleeping" or child.status == "absent" end
+
+--- The work that keeps failing on any node, by path. Several nodes may have tried the same work.
+---@param answers { value: { shared: table } }[]
+---@return dozor.failover.Failure[]
+function M.merge_failing(answers)
+  local by_key, list = {}, {}
+  for _, answer in ipairs(answers) do
+    for _, failure in ipairs(answer.value.shared.failing or {}) do
+      local key = failure.path .. (failure.alarm and "\0" .. failure.alarm or "")
+      local all = by_key[key]
+      if not all then
+        all = { key = key, path = failure.path, alarm = failure.alarm, count = 0, since = failure.since }
+        by_key[key] = all
+        list[#list + 1] = all
+      end
+      all.count = math.max(all.count, failure.count)
+      all.since = math.min(all.since, failure.since)
+      all.cause = all.cause or failure.cause
+    end
+  end
+  table.sort(list, function(a, b) return a.key < b.key end)
+  return list
 end
 
 local function add_missing(all, missing)

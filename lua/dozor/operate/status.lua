@@ -12,7 +12,7 @@ local LINES = 15
 
 --- The weights of findings. One below DEGRADED is shown, and the state stays fine.
 local NODE_SILENT, GAVE_UP, PENDING, RESTARTING, WORKER_LOST = 100, 90, 80, 70, 60
-local NO_LEASE, WORKER_BLOCKED = 85, 65
+local NO_LEASE, FAILING, WORKER_BLOCKED = 85, 75, 65
 local MAILBOX_FULL, NEAR_LIMIT, DEGRADED, DRAINING, STOPPED = 55, 50, 40, 20, 10
 
 local MANY, TOO_MANY = 10000, 100000 -- messages that wait for one process
@@ -228,6 +228,14 @@ local function tell_shared(add, all)
   end
 end
 
+---@param failure dozor.failover.Failure
+local function tell_failing(add, failure)
+  local what = failure.alarm and "alarm " .. text.name(failure.alarm) or "its start"
+  local cause = failure.cause ~= nil and ": " .. text.line(text.cause(failure.cause), 80) or ""
+  local line = ("%s has failed %s%s"):format(what, text.plural(failure.count, "time"), cause)
+  add(FAILING, failure.path, line, hint_about("why", failure.path), failure.since)
+end
+
 local function merge_group(total, group)
   if not total or not group then return total or group end
   total.count = total.count + group.count
@@ -324,6 +332,9 @@ local function collect(answers, silent, outside, telling, all_shared)
     end
     local problem = shared.lease_problem(found.shared.lease)
     if problem then add(NO_LEASE, text.short(answer.node), text.line(problem, 120), "dozor logs lease") end
+    for _, err in pairs(found.shared.refused or {}) do
+      add(GAVE_UP, text.short(answer.node), text.line(err.message, 160), "dozor logs")
+    end
     tell_mailbox(add, found.fullest)
   end
   for _, sup in ipairs(telling) do
@@ -334,6 +345,9 @@ local function collect(answers, silent, outside, telling, all_shared)
   end
   for _, all in ipairs(all_shared) do
     tell_shared(add, all)
+  end
+  for _, failure in ipairs(shared.merge_failing(answers)) do
+    tell_failing(add, failure)
   end
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if node.status == "draining" and not seen[node.id] then

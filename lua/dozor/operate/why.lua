@@ -182,6 +182,10 @@ local function explain_unit(target)
   if status == "sleeping" then
     local saved = unit.has_record and "" or "it has no saved state; "
     return saved .. (unit.alarms and "the next message or alarm" or "the next message") .. " will wake it"
+  elseif status == "absent" then
+    return "it has no process and no saved state; the next message will start it"
+  elseif status == "failing" then
+    return "it has no process, because it failed to start; the next message will try again"
   elseif status == "stopped" then
     return "the child has finished or was stopped; calls to it will fail until you run: dozor start "
       .. text.quoted(target.path)

@@ -22,7 +22,7 @@ const OF_STATE = {
   up: 'fine', suspect: 'warn', draining: 'move', silent: 'warn', lost: 'bad',
   note: 'note',
   running: 'fine', starting: 'start', restarting: 'turn', stopping: 'stop', stopped: 'stop', pending: 'wait',
-  sleeping: 'sleep', missing: 'wait', unreachable: 'bad', unknown: 'warn',
+  sleeping: 'sleep', absent: 'sleep', failing: 'bad', missing: 'wait', unreachable: 'bad', unknown: 'warn',
   node_up: 'fine', node_down: 'bad', supervisor_started: 'start', supervisor_stopped: 'stop', child_started: 'start', child_stopped: 'stop',
   child_restarted: 'turn', child_migrated: 'move', child_pending: 'wait', process_crashed: 'bad', mailbox_overflow: 'warn',
   long_turn: 'warn', worker_stuck: 'bad', store_unavailable: 'bad', operator: 'hand'

@@ -85,7 +85,7 @@ async function perform(action, render) {
 function actions(found, render) {
   const running = found.inner || found.child?.status === 'running'
   const waits = found.child && found.child.status !== 'stopped'
-  const sleeps = found.child?.status === 'sleeping'
+  const sleeps = ['sleeping', 'absent'].includes(found.child?.status)
   const names = found.parts ? ['restart'] : sleeps ? ['stop'] : running ? ['restart', 'stop', 'kill'] : waits ? ['start', 'stop'] : found.pid && !found.child ? ['stop', 'kill'] : ['start']
   const buttons = view.sure
     ? [h('span', {}, DOES[view.sure]), h('button', { key: 'yes', class: 'yes', onclick: () => perform(view.sure, render) }, `Yes, ${view.sure}`),

@@ -12,7 +12,8 @@
 ---     call ANYTHING   -> the member's reply, or its error: `call_failed` if it crashes, `unhandled_call`
 ---
 --- Calls are served in order, and are never retried. A queued call is dropped if its caller has timed out or
---- ended. A pool does not accept casts. In these functions, `pool` is dozor.behaviors.get "pool":
+--- ended. If that happens during the call, the member is killed and replaced, which cancels its work. A pool
+--- does not accept casts. In these functions, `pool` is dozor.behaviors.get "pool":
 ---
 ---     pool.with(pid, function(member) ... end, timeout_ms)   reserves one member for several calls
 ---     pool.stats(pid)   -> { size = 10, free = 7, queued = 0, restarts = 2 }

@@ -63,6 +63,8 @@ enum proc_role {
     ROLE_LEAVING = 8,   /* `handover` is set (handover.h) */
     ROLE_HELPER = 16,   /* makes one of the calls of a callback's `call_all` (vm/activity.h) */
     ROLE_FINDABLE = 32, /* is stalled in `init`, and has a name for the deadlock detector (vm/activity.h) */
+    /* When a caller stops waiting for its reply, the process gets the INFO { type = "abandoned", from = }. */
+    ROLE_WATCHES_CALLERS = 64,
 };
 
 /* The kinds of wait. A process has at most one wait at a time. The code that runs the process fills

@@ -274,8 +274,30 @@ static void on_request(struct thread *t, struct proc *p, struct msg *m)
     msg_free(m);
 }
 
+/* The call may still be in the mailbox. The notice is queued after it, so the process sees the call first. */
+static void mail_abandoned(struct thread *t, struct proc *p, struct ref from)
+{
+    char text[PID_TEXT_MAX];
+    struct buf buf;
+    struct build b;
+    buf_init(&buf);
+    build_init(&b, &buf);
+    build_map(&b, 2);
+    build_kstring(&b, "type", "abandoned");
+    build_key(&b, "from");
+    build_ref(&b, text, ref_format(&t->rt->nodes, from, text));
+    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_INFO, buf.data, buf.len);
+    buf_fini(&buf);
+    if (!m) /* without memory, the process merely finishes work that nobody needs */
+        return;
+    m->to = p->pid;
+    process_mail(t, p, m);
+}
+
 static void on_answered(struct thread *t, struct proc *p, struct msg *m)
 {
+    if (p->role & ROLE_WATCHES_CALLERS)
+        mail_abandoned(t, p, (struct ref){m->from, m->ref});
     struct msg *question = calls_remove(&p->calls, m->from, m->ref);
     if (question && question->kind == MSG_SPAWN) {
         calls_add(&p->calls, question); /* answered at the end, which the spawner may wait for */

@@ -418,6 +418,21 @@ static int awaits(lua_State *L)
     return 1;
 }
 
+/* watch_callers(): see ROLE_WATCHES_CALLERS. The notice also comes if another process has replied. */
+static int watch_callers(lua_State *L)
+{
+    vm_self(L)->role |= ROLE_WATCHES_CALLERS;
+    return 0;
+}
+
+/* handles_notice() -> whether the running handle_info got its message from the core, not from dozor.send */
+static int handles_notice(lua_State *L)
+{
+    const struct co *co = vm_state(L)->running;
+    lua_pushboolean(L, co && co->phase == PHASE_INFO && co->msg->kind != MSG_SEND);
+    return 1;
+}
+
 /* own_info() -> the table of dozor.info of the running process. */
 static int own_info(lua_State *L)
 {
@@ -481,6 +496,8 @@ const luaL_Reg lib_process[] = {
     {"alive_local", alive_local},
     {"awaits", awaits},
     {"exit_as", exit_as},
+    {"watch_callers", watch_callers},
+    {"handles_notice", handles_notice},
     {"own_info", own_info},
     {"state_of", state_of},
     {"processes", processes},

@@ -4,7 +4,11 @@
 --- Each member of the pool has a keeper: a process that is linked to both, starts the member and waits for
 --- its replies. So the pool itself never waits, and its members end with it. Keepers run in the pool's Lua
 --- state.
+---
+--- A member's slot is "starting", "free", "calling" (its keeper waits for a reply), "lent" (by `with`),
+--- "retiring" (killed, but not gone yet) or "waiting" (for the next attempt to start a member).
 
+local core = require "dozor.core"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
@@ -15,7 +19,13 @@ local M = {}
 local OPTIONS = { "behavior", "args", "size", "max_queue", "queue_timeout_ms", "own_worker" }
 local SIZE, MAX_QUEUE = 10, 1000
 local FIRST_DELAY_MS, LAST_DELAY_MS = 100, 5000 -- before the restart of a member that keeps failing
-local OP = "$pool" -- the key of messages that are for the pool itself
+
+--- The key of the pool's own messages. Decoded JSON never has it, so a client's data cannot be a command.
+local OP = true
+
+local function op_of(msg)
+  if type(msg) == "table" then return msg[OP] end
+end
 
 -- ------------------------------------------------------------------------------------------------ keepers --
 
@@ -23,62 +33,83 @@ local function start_member(options)
   return process.spawn(options.behavior, options.args, { link = true, own_worker = options.own_worker })
 end
 
-local function wait_for_checkin(member)
-  local msg = process.receive()
-  if msg == "checkin" then return end
-  if msg == "abandoned" then process.kill(member) end -- its holder has left it in an unknown state
-  process.exit(msg.reason or "killed")
-end
-
 --- Ends when its member does.
 local function keep(pool, options, slot)
   local ok, member = pcall(start_member, options)
   if not ok then process.exit(member) end
   slot.member = member
-  process.monitor(member) -- a link ignores a normal exit
+  local monitor = process.monitor(member) -- a link ignores a normal exit
+  local function is_down(msg) return type(msg) == "table" and msg.ref == monitor end
   while true do
-    process.send(pool, { free = slot.index })
+    process.send(pool, { [OP] = "pool.ready", index = slot.index })
     local msg = process.receive()
     if msg ~= "job" then process.exit(msg.reason) end
     local job = slot.job
-    if job.holder then
-      wait_for_checkin(member)
-    else
-      job.ok, job.result = pcall(process.call, member, job.msg, "infinity")
+    job.ok, job.result = pcall(process.call, member, job.msg, "infinity")
+    if not job.ok then
+      local down = process.receive(0, is_down)
+      if down then process.exit(down.reason) end
     end
   end
 end
 
 local function start_keeper(state, slot)
   local pool = process.self()
-  slot.member, slot.started_ms = nil, process.now()
+  slot.status = "starting"
+  slot.started_ms = process.now()
   slot.keeper = process.spawn(function() keep(pool, state.options, slot) end, {}, { link = true })
   state.slot_of[slot.keeper] = slot
 end
 
--- -------------------------------------------------------------------------------------------------- queue --
+-- --------------------------------------------------------------------------------------------------- jobs --
+
+--- A job is a call, or a lease of `with`. `state.jobs` finds it by its `from`, its lease and its monitor.
+local function remember(state, job)
+  state.jobs[job.from] = job
+  if job.lease then state.jobs[job.lease] = job end
+  local caller = core.caller_of(job.from)
+  -- The core reports a caller that stops waiting, but not the loss of its node, nor the end of a holder.
+  if job.lease or process.node_of(caller) ~= core.node() then
+    job.monitor = process.monitor(caller)
+    state.jobs[job.monitor] = job
+  end
+end
+
+local function forget(state, job)
+  state.jobs[job.from] = nil
+  if job.lease then state.jobs[job.lease] = nil end
+  if job.monitor then
+    state.jobs[job.monitor] = nil
+    process.demonitor(job.monitor)
+  end
+end
 
 local function answer(job)
-  local ok, err = job.ok, job.result
-  if ok then
-    ok, err = pcall(process.reply, job.from, job.result)
-  end
+  local reply = job.ok and process.reply or process.reply_error
+  local ok, err = pcall(reply, job.from, job.result)
   if not ok then process.reply_error(job.from, err) end
 end
 
+-- -------------------------------------------------------------------------------------------------- queue --
+
 local function leave_queue(state, job)
-  if not state.queue[job.position] then return end
-  state.queue[job.position], state.queued = nil, state.queued - 1
+  state.queue[job.position] = nil
+  state.queued = state.queued - 1
   if job.timer then process.cancel_timer(job.timer) end
-  if job.lease then state.leases[job.lease] = nil end
 end
 
---- The oldest call whose caller is still waiting. Those before it are dropped.
+local function drop(state, job)
+  leave_queue(state, job)
+  forget(state, job)
+end
+
+--- The oldest call whose caller is still waiting. Those before it are dropped: their notices may not have
+--- been handled yet.
 local function first_in_queue(state)
   while state.queued > 0 do
     local job = state.queue[state.first]
     if job and process.awaits(job.from) then return job end
-    if job then leave_queue(state, job) end
+    if job then drop(state, job) end
     state.first = state.first + 1
   end
 end
@@ -89,12 +120,14 @@ local function dispatch(state)
     if not job then return end
     leave_queue(state, job)
     local slot = table.remove(state.free)
-    slot.job, job.keeper = job, slot.keeper
-    process.send(slot.keeper, "job")
+    slot.job = job
+    job.slot = slot
     if job.lease then
-      job.monitor = process.monitor(job.holder) -- by the pool, so that a checkin arrives before the notice
-      state.leases[job.lease], state.leases[job.monitor] = job, job
+      slot.status = "lent"
       process.reply(job.from, slot.member)
+    else
+      slot.status = "calling"
+      process.send(slot.keeper, "job")
     end
   end
 end
@@ -111,44 +144,69 @@ local function enqueue(state, job)
   end
   state.last, state.queued = state.last + 1, state.queued + 1
   job.position, state.queue[state.last] = state.last, job
-  if job.lease then state.leases[job.lease] = job end
+  remember(state, job)
   if not state.free[1] and state.options.queue_timeout_ms then
-    job.timer = process.send_after(state.options.queue_timeout_ms, process.self(), { late = job.position })
+    local late = { [OP] = "pool.late", position = job.position }
+    job.timer = process.send_after(state.options.queue_timeout_ms, process.self(), late)
   end
   dispatch(state)
 end
 
 local function on_late(state, job)
   if not job then return end
-  leave_queue(state, job)
+  drop(state, job)
   local message = ("no pool member became available within %g ms"):format(state.options.queue_timeout_ms)
   process.reply_error(job.from, { code = "timeout", message = message })
 end
 
 -- ------------------------------------------------------------------------------------------------ members --
 
---- Tells the keeper that its member is no longer lent.
-local function end_lease(state, job, how)
-  if not state.leases[job.lease] then return end
-  state.leases[job.lease], state.leases[job.monitor] = nil, nil
-  process.demonitor(job.monitor)
-  process.send(job.keeper, how)
-end
-
 local function end_job(state, slot)
   local job = slot.job
+  if not job then return end
   slot.job = nil
-  if job and job.lease then
-    end_lease(state, job, "abandoned")
-  elseif job then
-    answer(job)
+  forget(state, job)
+  if not job.lease then answer(job) end
+end
+
+--- The most recently used members are used first, so that a light load needs few connections. The member that
+--- has just replied goes second, because it may still be cleaning up after the call.
+local function set_free(state, slot)
+  end_job(state, slot)
+  slot.status = "free"
+  table.insert(state.free, math.max(1, #state.free), slot)
+  dispatch(state)
+end
+
+--- Kills a member that was left in an unknown state. It is replaced once it is gone, so a member that is
+--- blocked in C code still counts towards `size`.
+local function retire(slot, reason)
+  if slot.status == "retiring" then return end
+  log.warn("replacing a pool member", { member = slot.member, reason = reason })
+  slot.status = "retiring"
+  core.kill(slot.member)
+end
+
+local function on_caller_gone(state, job)
+  if not job then return end
+  if not job.slot then
+    drop(state, job)
+  elseif job.lease then
+    retire(job.slot, "its holder ended inside pool.with")
+  elseif job.ok == nil then
+    retire(job.slot, "its caller timed out or ended during the call")
   end
 end
 
-local function on_free(state, slot)
-  end_job(state, slot)
-  table.insert(state.free, slot)
-  dispatch(state)
+local function on_checkin(state, job, is_dirty)
+  if not job then return end
+  if not job.slot then
+    drop(state, job)
+  elseif is_dirty then
+    retire(job.slot, "the function of pool.with raised an error")
+  elseif job.slot.status == "lent" then
+    set_free(state, job.slot)
+  end
 end
 
 --- A member that has ended in a call is replaced at once: the callers limit how often that happens. One that
@@ -164,16 +222,29 @@ local function on_exit(state, slot, reason)
     if free == slot then table.remove(state.free, i) end
   end
   state.slot_of[slot.keeper], state.restarts = nil, state.restarts + 1
-  if not slot.member then
-    log.warn("a pool member failed to start", { reason = errors.reason_text(reason) })
-  end
-  if slot.member and (job or not is_young) then
+  local member = slot.member
+  slot.member = nil
+  if not member then log.warn("a pool member failed to start", { reason = errors.reason_text(reason) }) end
+  if member and (job or not is_young) then
     slot.delay_ms = nil
     return start_keeper(state, slot)
   end
-  slot.member, slot.delay_ms =
-    nil, math.min(LAST_DELAY_MS, slot.delay_ms and 2 * slot.delay_ms or FIRST_DELAY_MS)
-  process.send_after(slot.delay_ms, process.self(), { restart = slot.index })
+  slot.status = "waiting"
+  slot.delay_ms = math.min(LAST_DELAY_MS, slot.delay_ms and 2 * slot.delay_ms or FIRST_DELAY_MS)
+  process.send_after(slot.delay_ms, process.self(), { [OP] = "pool.restart", index = slot.index })
+end
+
+local function on_notice(state, notice)
+  if notice.type == "abandoned" then
+    local job = state.jobs[notice.from]
+    if job and not job.lease then on_caller_gone(state, job) end -- `with` checks in also after a timeout
+  elseif notice.type == "down" then
+    on_caller_gone(state, state.jobs[notice.ref])
+  elseif notice.type == "exit" and state.slot_of[notice.pid] then
+    on_exit(state, state.slot_of[notice.pid], notice.reason)
+  elseif notice.type == "exit" and notice.reason ~= "normal" then
+    process.exit(notice.reason) -- another link, as if exits were not trapped
+  end
 end
 
 -- ---------------------------------------------------------------------------------------------- callbacks --
@@ -186,61 +257,65 @@ local function count(name, value, least, default)
   return value
 end
 
-local function is_from_keeper(msg) return type(msg) == "table" and (msg.free or msg.type == "exit") end
-
 function M.init(options)
   options = check.options("options", options, OPTIONS)
   if type(options.behavior) ~= "table" then check.text("behavior", options.behavior) end
   if options.queue_timeout_ms ~= nil then check.positive("queue_timeout_ms", options.queue_timeout_ms) end
-  local state = { options = options, slots = {}, slot_of = {}, free = {}, leases = {}, restarts = 0 }
+  local state = { options = options, slots = {}, slot_of = {}, free = {}, jobs = {}, restarts = 0 }
   state.queue, state.first, state.last, state.queued = {}, 1, 0, 0
   state.max_queue = count("max_queue", options.max_queue, 0, MAX_QUEUE)
   process.trap_exit(true)
+  core.watch_callers()
   for index = 1, count("size", options.size, 1, SIZE) do
     state.slots[index] = { index = index }
     start_keeper(state, state.slots[index])
   end
+  local function is_from_keeper(msg)
+    if type(msg) ~= "table" then return false end
+    return msg[OP] == "pool.ready" or msg.type == "exit" and state.slot_of[msg.pid]
+  end
   while #state.free < #state.slots do
     local msg = process.receive(nil, is_from_keeper)
     if msg.type == "exit" then error(msg.reason, 0) end
-    table.insert(state.free, state.slots[msg.free])
+    set_free(state, state.slots[msg.index])
   end
   return state
 end
 
 function M.handle_call(msg, state, from)
-  local op = type(msg) == "table" and msg[OP]
-  if op == "stats" then
+  local op = op_of(msg)
+  if op == "pool.stats" then
     return { size = #state.slots, free = #state.free, queued = state.queued, restarts = state.restarts }
+  elseif op == "pool.checkout" then
+    enqueue(state, { from = from, lease = msg.lease })
+  else
+    enqueue(state, { from = from, msg = msg })
   end
-  enqueue(state, op and { from = from, holder = msg.holder, lease = msg.lease } or { from = from, msg = msg })
   return process.NOREPLY
 end
 
 function M.handle_cast(msg, state)
-  if type(msg) ~= "table" or msg[OP] ~= "checkin" then
-    return log.warn(
-      "a pool dropped a cast; use a call instead, so that the pool can tell when a member has finished the "
-        .. "request"
-    )
-  end
-  local job = state.leases[msg.lease]
-  if job and job.keeper then
-    end_lease(state, job, "checkin")
-  elseif job then
-    leave_queue(state, job)
-  end
+  if op_of(msg) == "pool.checkin" then return on_checkin(state, state.jobs[msg.lease], msg.is_dirty) end
+  log.warn(
+    "a pool dropped a cast; use a call instead, so that the pool can tell when a member has finished the "
+      .. "request"
+  )
 end
 
 function M.handle_info(msg, state)
-  if type(msg) ~= "table" then return end
-  if msg.free then return on_free(state, state.slots[msg.free]) end
-  if msg.late then return on_late(state, state.queue[msg.late]) end
-  if msg.restart then return start_keeper(state, state.slots[msg.restart]) end
-  if state.leases[msg.ref] then return end_lease(state, state.leases[msg.ref], "abandoned") end
-  if msg.type ~= "exit" then return end
-  if state.slot_of[msg.pid] then return on_exit(state, state.slot_of[msg.pid], msg.reason) end
-  if msg.reason ~= "normal" then process.exit(msg.reason) end -- another link, as if exits were not trapped
+  local op = op_of(msg)
+  if op == "pool.ready" then
+    local slot = state.slots[msg.index]
+    if slot.status ~= "retiring" then set_free(state, slot) end
+  elseif op == "pool.late" then
+    on_late(state, state.queue[msg.position])
+  elseif op == "pool.restart" then
+    start_keeper(state, state.slots[msg.index])
+  elseif core.handles_notice() then
+    on_notice(state, msg)
+  else
+    log.warn "a pool dropped a message from dozor.send; use a call instead"
+  end
 end
 
 --- Members finish their current call, whose reply is still delivered, and run their `terminate`.
@@ -257,18 +332,14 @@ end
 local leases = 0
 
 local function check_in(pool, lease, ok, ...)
-  process.cast(pool, { [OP] = "checkin", lease = lease })
+  process.cast(pool, { [OP] = "pool.checkin", lease = lease, is_dirty = not ok })
   if not ok then error((...), 0) end
   return ...
 end
 
-local function with_member(pool, lease, fn, timeout_ms)
-  return fn(process.call(pool, { [OP] = "checkout", holder = process.self(), lease = lease }, timeout_ms))
-end
-
 --- Calls `fn(member)` in the calling process, which has that member to itself meanwhile, and returns its
---- results. If the caller ends inside `fn`, the member is killed and replaced. Waits. Raises `overloaded`,
---- `timeout` and the errors of `fn`.
+--- results. If `fn` raises an error or the caller ends inside `fn`, the member is killed and replaced. Waits.
+--- Raises `overloaded`, `timeout` and the errors of `fn`.
 ---@param pool dozor.Dest
 ---@param fn fun(member: dozor.Pid): ...
 ---@param timeout_ms? number|"infinity" for a member to be free; default 5000
@@ -276,12 +347,17 @@ function M.with(pool, fn, timeout_ms)
   check.func("fn", fn)
   leases = leases + 1
   local lease = process.self() .. leases
-  return check_in(pool, lease, pcall(with_member, pool, lease, fn, timeout_ms))
+  local ok, result = pcall(process.call, pool, { [OP] = "pool.checkout", lease = lease }, timeout_ms)
+  if not ok then
+    process.cast(pool, { [OP] = "pool.checkin", lease = lease }) -- a member may have been lent just too late
+    error(result, 0)
+  end
+  return check_in(pool, lease, pcall(fn, result))
 end
 
 --- Waits.
 ---@param pool dozor.Dest
 ---@return { size: integer, free: integer, queued: integer, restarts: integer }
-function M.stats(pool) return process.call(pool, { [OP] = "stats" }) end
+function M.stats(pool) return process.call(pool, { [OP] = "pool.stats" }) end
 
 return M

@@ -109,8 +109,6 @@ describe("pool", function()
       return member, "second"
     end)
     equal({ dozor.call(pid, "who").pid, second }, { lent, "second" })
-    equal(select(2, pcall(pool.with, pid, function() error("inside", 0) end)), "inside")
-    equal(dozor.call(pid, "who").pid, lent)
     for _ = 1, 10 do -- holders that end right after they have returned it
       dozor.spawn(function() pool.with(pid, dozor.alive) end)
     end
@@ -122,6 +120,88 @@ describe("pool", function()
     dozor.kill(holder)
     truthy(dozor.call(pid, "who").pid ~= lent, "another member")
     dozor.stop(pid)
+  end)
+
+  it("replaces a lent member if the function raises an error", function()
+    local pid = start { size = 1 }
+    local lent = dozor.call(pid, "who").pid
+    equal(select(2, pcall(pool.with, pid, function() error("inside", 0) end)), "inside")
+    truthy(dozor.call(pid, "who").pid ~= lent, "another member")
+    equal(dozor.alive(lent), false)
+    dozor.stop(pid)
+  end)
+
+  it("kills and replaces a member whose caller times out or is killed, and serves the queue", function()
+    local pid = start { size = 1 }
+    ask(pid, 1, 100)
+    local hung = next_with "began"
+    local caller = ask(pid, 2)
+    equal(next_with("error").error.code, "timeout")
+    local second = next_with "began"
+    ask(pid, 3)
+    dozor.kill(caller)
+    finish(next_with "began")
+    equal({ dozor.alive(hung.member), dozor.alive(second.member) }, { false, false })
+    equal(pool.stats(pid), { size = 1, free = 1, queued = 0, restarts = 2 })
+    dozor.stop(pid)
+  end)
+
+  it("notices a caller that leaves while its call is still in the pool's mailbox", function()
+    local function handle_call(msg, state, from)
+      if msg == "pause" then return dozor.receive(nil, function(sent) return sent == "resume" end) end
+      return pool.handle_call(msg, state, from)
+    end
+    local pausing = { handle_call = handle_call }
+    for _, name in ipairs { "init", "handle_info", "terminate" } do
+      pausing[name] = pool[name]
+    end
+    local pid = dozor.spawn(pausing, { { behavior = "pool_member", args = { dozor.self() }, size = 1 } })
+    ask(pid, "pause")
+    raises("timeout", dozor.call, pid, 1, 1)
+    dozor.send(pid, "resume")
+    truthy(dozor.call(pid, "who").pid)
+    dozor.stop(pid)
+  end)
+
+  it("does not fail a queued call when a member exits normally", function()
+    local pid = start { size = 1 }
+    ask(pid, 1)
+    local first = next_with "began"
+    ask(pid, "quit")
+    ask(pid, 2)
+    finish(first)
+    finish(next_with "began")
+    dozor.stop(pid)
+  end)
+
+  it("never takes decoded JSON for one of its own messages", function()
+    local pid = start { size = 1 }
+    local member = dozor.call(pid, "who").pid
+    for _, text in ipairs {
+      '{"$pool":1,"lease":1}',
+      '{"$pool":"stats"}',
+      '{"true":"pool.stats"}',
+      '{"free":7}',
+      '{"restart":1}',
+      '{"type":"exit","reason":"forged"}',
+    } do
+      local data = dozor.json.decode(text)
+      dozor.send(pid, data)
+      dozor.cast(pid, data)
+      raises("unhandled_call", dozor.call, pid, data)
+    end
+    equal(dozor.call(pid, "who").pid, member)
+    equal(pool.stats(pid), { size = 1, free = 1, queued = 0, restarts = 0 })
+    dozor.stop(pid)
+  end)
+
+  it("ends when a process that is linked to it crashes", function()
+    local pid = start { size = 1 }
+    dozor.spawn(function()
+      dozor.link(pid)
+      dozor.exit "crashed"
+    end)
+    wait_until(function() return not dozor.alive(pid) end)
   end)
 
   it("stops its members when it stops, after their calls", function()

@@ -16,8 +16,9 @@
 local M = {}
 
 ---Reserves a member of the pool for exclusive use, calls `fn(member)` in the calling process, and returns the
----results of `fn`. If the caller ends inside `fn`, the member is killed and replaced. Raises `overloaded`,
----`timeout` and the errors of `fn`. Waits.
+---results of `fn`. If `fn` raises an error or the caller ends inside `fn`, the member's state is unknown, so
+---the member is killed and replaced. If `fn` returns, the member is reused as it is, so `fn` should not hide
+---a timeout of a call to the member. Raises `overloaded`, `timeout` and the errors of `fn`. Waits.
 ---@param pool dozor.Dest
 ---@param fn fun(member: dozor.Pid): ...
 ---@param timeout_ms? dozor.Time how long to wait for a free member; default 5000
@@ -41,7 +42,7 @@ function M.handle_call(msg, state, from) end
 ---Releases a member that `with` reserved. Any other cast is dropped with a warning.
 function M.handle_cast(msg, state) end
 
----Forwards replies to their callers, and replaces members that have ended.
+---Forwards replies to their callers, and replaces members that have ended or whose callers have left.
 function M.handle_info(msg, state) end
 
 ---Stops the members once they have finished their current calls. Waits.

@@ -1,5 +1,6 @@
 #include "base/metrics.h"
 
+#include <stdbool.h>
 #include <string.h>
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -56,13 +57,35 @@ static struct metric *add_metric(struct metrics *all, const struct metric_spec *
     return m;
 }
 
+/* True if `name` is the name of the metric or of one of its samples. */
+static bool uses_name(const struct metric_spec *spec, const char *name)
+{
+    size_t len = strlen(spec->name);
+    if (strncmp(name, spec->name, len) != 0)
+        return false;
+    for (const char *const *suffix = spec->suffixes; suffix && *suffix; suffix++)
+        if (strcmp(name + len, *suffix) == 0)
+            return true;
+    return name[len] == '\0';
+}
+
+static struct metric *find_metric(struct metrics *all, const struct metric_spec *spec)
+{
+    struct metric *clash = NULL;
+    for (struct metric *m = atomic_load_explicit(&all->first, memory_order_relaxed); m; m = m->next) {
+        if (strcmp(m->spec.name, spec->name) == 0)
+            return m;
+        if (uses_name(&m->spec, spec->name) || uses_name(spec, m->spec.name))
+            clash = m;
+    }
+    return clash;
+}
+
 struct metric *metrics_define(struct metrics *all, const struct metric_spec *spec)
 {
     ASSERT(spec->cells > 0);
     pthread_mutex_lock(&all->lock);
-    struct metric *m = atomic_load_explicit(&all->first, memory_order_relaxed);
-    while (m && strcmp(m->spec.name, spec->name) != 0)
-        m = m->next;
+    struct metric *m = find_metric(all, spec);
     m = m ? m : add_metric(all, spec);
     pthread_mutex_unlock(&all->lock);
     return m;

@@ -29,6 +29,9 @@ struct metric_spec {
     const char *about; /* the metric's type, labels and other metadata, as JSON */
     uint32_t cells;
     uint32_t max_series;
+    /* What is appended to the name in the metric's samples, such as "_sum": a static list that ends with
+     * NULL. May be NULL. */
+    const char *const *suffixes;
 };
 
 struct metric {
@@ -49,7 +52,8 @@ struct metrics {
 void metrics_init(struct metrics *all);
 void metrics_fini(struct metrics *all);
 /* Returns the metric named in `spec`, creating it if necessary. The first definition takes precedence:
- * compare the result's `spec` to detect a conflict. */
+ * compare the result's `spec` to detect a conflict. The result has a different name if one of the two metrics
+ * is named like a sample of the other. */
 struct metric *metrics_define(struct metrics *all, const struct metric_spec *spec);
 /* Returns the series with this key, creating it if necessary. */
 struct series *metrics_series(struct metric *m, const char *key, size_t len);

@@ -15,17 +15,22 @@ static void *check_pointer(lua_State *L, int idx)
     return lua_touserdata(L, idx);
 }
 
-/* metric_define(name, about, cells, max_series) -> metric, the `about` of its first definition; nothing at the limit */
+/* metric_define(name, about, cells, max_series [, type]) -> metric, the `about` and the name of its first
+ * definition; nothing at the limit */
 static int metric_define(lua_State *L)
 {
+    static const char *const types[] = {"gauge", "counter", "histogram", NULL};
+    static const char *const suffixes[][4] = {{NULL}, {"_total", NULL}, {"_bucket", "_count", "_sum", NULL}};
     struct metric_spec spec = {luaL_checkstring(L, 1), luaL_checkstring(L, 2),
-                               (uint32_t)luaL_checkinteger(L, 3), (uint32_t)luaL_checkinteger(L, 4)};
+                               (uint32_t)luaL_checkinteger(L, 3), (uint32_t)luaL_checkinteger(L, 4),
+                               suffixes[luaL_checkoption(L, 5, "gauge", types)]};
     struct metric *m = metrics_define(vm_state(L)->shared->metrics, &spec);
     if (!m)
         return 0;
     lua_pushlightuserdata(L, m);
     lua_pushstring(L, m->spec.about);
-    return 2;
+    lua_pushstring(L, m->spec.name);
+    return 3;
 }
 
 /* metric_series(metric, key) -> series; or nil, and how often a series of this metric was refused */

@@ -135,6 +135,27 @@ describe("the service's metrics", function()
     contains(text, 'size_bucket{le="1"} 1\nsize_bucket{le="10"} 2\nsize_bucket{le="+Inf"} 3\nsize_count{} 3\nsize_sum{} 33\n')
   end)
 
+  it("refuse a name that the samples of another metric use, in either order", function()
+    metrics.histogram "euros"
+    metrics.counter "sales"
+    metrics.gauge "load_sum"
+    contains(raises("bad_argument", metrics.gauge, "euros_count").message, 'the histogram "euros"')
+    raises("bad_argument", metrics.counter, "euros_bucket")
+    raises("bad_argument", metrics.gauge, "sales_total")
+    contains(raises("bad_argument", metrics.histogram, "load").message, 'the gauge "load_sum"')
+    metrics.gauge "sales_count"
+    metrics.gauge "load"
+    equal(page():find "\nload_count", nil)
+  end)
+
+  it("list label values that are escaped alike as one series", function()
+    local items = metrics.histogram("items", { labels = { "name" }, buckets = { 1 } })
+    items:observe(1, { name = "\255" })
+    items:observe(2, { name = "%FF" })
+    local series = 'items_bucket{name="%FF",le="1"} 1\nitems_bucket{name="%FF",le="+Inf"} 2\n'
+    contains(page(), "items\n" .. series .. 'items_count{name="%FF"} 2\nitems_sum{name="%FF"} 3\n#')
+  end)
+
   it("drop and count the values beyond max_series", function()
     local users = metrics.counter("users", { labels = { "id" }, max_series = 2 })
     for _, id in ipairs { 1, 2, 3, 4, 1 } do users:inc { id = id } end

@@ -697,6 +697,7 @@ function http.request(request) end
 ---Application metrics, which appear at /metrics and on the dashboard. A metric belongs to the host: all
 ---workers that define the same name update the same values. Redefining a metric with a different type, labels
 ---or buckets raises `bad_argument`. So does using the prefix "dozor_" or defining more than 1000 metrics.
+---A counter also reserves the name NAME_total, and a histogram NAME_bucket, NAME_count and NAME_sum.
 ---None of these functions waits.
 ---@class dozor.metrics
 local metrics = {}

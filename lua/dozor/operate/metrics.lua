@@ -44,24 +44,26 @@ local function escape(value)
   return (valid:gsub("\\", "\\\\"):gsub('"', '\\"'):gsub("\n", "\\n"))
 end
 
---- A family: { name, type, help, samples }, each sample { value, label, its value, ..., suffix = }.
+--- A family: { name, type, help, samples }, each sample { value, label, its value, ..., suffix = }. Samples
+--- whose labels are equal after escaping are added together, because a series may appear only once.
 local function write_family(out, family, node_id, plain)
   local name, kind, help, samples = unpack(family)
   local sample_name = kind == "counter" and name .. "_total" or name
   if plain then name = sample_name end
   help = plain and escape(help):gsub('\\"', '"') or escape(help)
   out[#out + 1] = ("# TYPE %s %s\n# HELP %s %s\n"):format(name, kind, name, help)
+  local order, sums = {}, {}
   for _, sample in ipairs(samples) do
     local labels = { ('node="%s"'):format(escape(node_id)) }
     for i = 2, #sample, 2 do
       labels[#labels + 1] = ('%s="%s"'):format(sample[i], escape(sample[i + 1]))
     end
-    out[#out + 1] = ("%s%s{%s} %.17g\n"):format(
-      sample_name,
-      sample.suffix or "",
-      table.concat(labels, ","),
-      sample[1]
-    )
+    local series = ("%s%s{%s}"):format(sample_name, sample.suffix or "", table.concat(labels, ","))
+    if not sums[series] then order[#order + 1] = series end
+    sums[series] = (sums[series] or 0) + sample[1]
+  end
+  for _, series in ipairs(order) do
+    out[#out + 1] = ("%s %.17g\n"):format(series, sums[series])
   end
 end
 

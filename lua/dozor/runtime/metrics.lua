@@ -186,12 +186,17 @@ function M.define(kind, name, options)
   end
   if kind == "counter" then name = name:gsub("(.)_total$", "%1") end
   local about = { type = kind, help = options.help, labels = labels, buckets = buckets }
-  local handle, first =
-    core.metric_define(name, core.json_encode(about), kind == "histogram" and #buckets + 2 or 1, most)
+  local cells = kind == "histogram" and #buckets + 2 or 1
+  local handle, first, first_name = core.metric_define(name, core.json_encode(about), cells, most, kind)
   if not handle then
     check.fail("name", "the name of an existing metric (the limit of 1000 metrics has been reached)", name)
   end
   first = core.json_decode(first)
+  if first_name ~= name then
+    local expected = 'a name that does not clash with the %s "%s" (a %s)'
+    local rule = "counter also uses NAME_total, and a histogram NAME_bucket, NAME_count and NAME_sum"
+    check.fail("name", expected:format(first.type, first_name, rule), name)
+  end
   if signature(first) ~= signature(about) then
     check.fail("the metric " .. name, signature(first) .. ", as it was first defined", kind)
   end

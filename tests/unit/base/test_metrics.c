@@ -3,7 +3,7 @@
 
 #include "base/metrics.h"
 
-static const struct metric_spec spec = {"name", "about", 2, 2};
+static const struct metric_spec spec = {"name", "about", 2, 2, NULL};
 
 static void *count(void *all)
 {

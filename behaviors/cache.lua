@@ -16,11 +16,15 @@
 ---
 --- Keys can be strings, numbers, booleans or pids. An expired entry is never returned, even if the periodic
 --- sweep has not removed it yet.
+---
+--- An invalid call raises `bad_argument`, and an invalid cast is logged and dropped.
 
 local dozor = require "dozor"
 local check = dozor.check
 
 local M = { version = 1 }
+
+local SWEEP = { [true] = "sweep" } -- decoded JSON never has this key
 
 -- Entries form a ring through `head` in the order of their last use: head.next is the newest, head.prev the
 -- oldest.
@@ -51,7 +55,9 @@ end
 
 local function lifetime(ms)
   if ms == nil or ms == "infinity" then return math.huge end
-  return assert(tonumber(ms), 'ttl_ms must be a number or "infinity"')
+  local number = tonumber(ms)
+  if not number or number ~= number then check.fail("ttl_ms", 'a number or "infinity"', ms) end
+  return number
 end
 
 local ops = {}
@@ -69,10 +75,10 @@ function ops.get(state, msg)
 end
 
 function ops.put(state, msg)
-  assert(msg.key ~= nil, "put: key must not be nil")
+  check.key("key", msg.key)
+  local ttl = msg.ttl_ms ~= nil and lifetime(msg.ttl_ms) or state.ttl
   local old = state.by_key[msg.key]
   if old then remove(state, old) end
-  local ttl = msg.ttl_ms ~= nil and lifetime(msg.ttl_ms) or state.ttl
   local entry = { key = msg.key, value = msg.value, expires = dozor.now() + ttl }
   state.by_key[msg.key] = entry
   link_first(state.head, entry)
@@ -97,6 +103,12 @@ function ops.clear(state)
   return count
 end
 
+local function apply(op, state, msg)
+  local ok, result = pcall(op, state, msg)
+  if not ok then return dozor.reject(result) end
+  return result
+end
+
 function M.init(options)
   options = check.options("options", options, { "max_entries", "ttl_ms", "sweep_ms" })
   if options.max_entries ~= nil then check.positive("max_entries", options.max_entries) end
@@ -114,7 +126,7 @@ function M.init(options)
     evicted = 0,
     expired = 0,
   }
-  dozor.send_after(state.sweep_ms, dozor.self(), "sweep")
+  dozor.send_after(state.sweep_ms, dozor.self(), SWEEP)
   return state
 end
 
@@ -129,16 +141,16 @@ function M.handle_call(msg, state)
     }
   end
   local op = type(msg) == "table" and ops[msg.op]
-  if op then return (op(state, msg)) end
+  if op then return apply(op, state, msg) end
 end
 
 function M.handle_cast(msg, state)
   local op = type(msg) == "table" and ops[msg.op]
-  if op then op(state, msg) end
+  if op then apply(op, state, msg) end
 end
 
 function M.handle_info(msg, state)
-  if msg ~= "sweep" then return end
+  if type(msg) ~= "table" or msg[true] ~= "sweep" then return end
   local now = dozor.now()
   local entry = state.head.prev
   while entry ~= state.head do
@@ -149,7 +161,7 @@ function M.handle_info(msg, state)
     end
     entry = newer
   end
-  dozor.send_after(state.sweep_ms, dozor.self(), "sweep")
+  dozor.send_after(state.sweep_ms, dozor.self(), SWEEP)
 end
 
 -- ------------------------------------------------------------------------------------------------ clients --
@@ -165,7 +177,6 @@ function M.get(cache, key) return dozor.call(cache, { op = "get", key = key }) e
 ---@param ttl_ms? dozor.Time default: the cache's `ttl_ms`
 function M.put(cache, key, value, ttl_ms)
   check.key("key", key)
-  lifetime(ttl_ms)
   return dozor.call(cache, { op = "put", key = key, value = value, ttl_ms = ttl_ms })
 end
 

@@ -13,8 +13,10 @@
 --- A topic is a string of dot-separated words. A subscription to "orders.*" matches every topic that begins
 --- with "orders.", and "*" matches all topics. A process gets each message once, even if the message matches
 --- several of the process's subscriptions. When a subscriber ends, its subscriptions are removed.
+--- An invalid call raises `bad_argument`, and an invalid cast is logged and dropped.
 
 local dozor = require "dozor"
+local check = dozor.check
 
 local M = { version = 1 }
 
@@ -23,11 +25,15 @@ local function matches(pattern, topic)
   return pattern:sub(-2) == ".*" and topic:sub(1, #pattern - 1) == pattern:sub(1, -2)
 end
 
+local function check_topic(topic)
+  if type(topic) ~= "string" then check.fail("topic", "a string", topic) end
+end
+
 local ops = {}
 
 function ops.subscribe(state, msg)
-  assert(type(msg.topic) == "string", "subscribe: topic must be a string")
-  assert(msg.pid ~= nil, "subscribe: pid must be the subscriber's pid")
+  check_topic(msg.topic)
+  check.text("pid", msg.pid)
   local subscriber = state.subscribers[msg.pid]
   if not subscriber then
     subscriber = { topics = {}, watch = dozor.monitor(msg.pid) }
@@ -56,6 +62,7 @@ function ops.unsubscribe(state, msg)
   local subscriber = state.subscribers[msg.pid]
   if not subscriber then return false end
   if msg.topic == nil then return forget(state, msg.pid) end
+  check_topic(msg.topic)
   local had = subscriber.topics[msg.topic] == true
   subscriber.topics[msg.topic] = nil
   if next(subscriber.topics) == nil then forget(state, msg.pid) end
@@ -63,7 +70,7 @@ function ops.unsubscribe(state, msg)
 end
 
 function ops.publish(state, msg)
-  assert(type(msg.topic) == "string", "publish: topic must be a string")
+  check_topic(msg.topic)
   local count = 0
   local message = { type = "bus", topic = msg.topic, data = msg.data }
   for _, pid in ipairs(state.order) do
@@ -78,40 +85,49 @@ function ops.publish(state, msg)
   return count
 end
 
+--- Replies itself, so that a reply that is too large fails only the call.
+local function list_topics(state, from)
+  local topics = {}
+  for _, subscriber in pairs(state.subscribers) do
+    for topic in pairs(subscriber.topics) do
+      topics[topic] = (topics[topic] or 0) + 1
+    end
+  end
+  dozor.reply(from, topics)
+  return dozor.NOREPLY
+end
+
+local function apply(op, ...)
+  local ok, result = pcall(op, ...)
+  if not ok then return dozor.reject(result) end
+  return result
+end
+
 function M.init() return { subscribers = {}, order = {} } end
 
-function M.handle_call(msg, state)
-  if msg == "topics" then
-    local topics = {}
-    for _, subscriber in pairs(state.subscribers) do
-      for topic in pairs(subscriber.topics) do
-        topics[topic] = (topics[topic] or 0) + 1
-      end
-    end
-    return topics
-  end
+function M.handle_call(msg, state, from)
+  if msg == "topics" then return apply(list_topics, state, from) end
   local op = type(msg) == "table" and ops[msg.op]
-  if op then return (op(state, msg)) end
+  if op then return apply(op, state, msg) end
 end
 
 function M.handle_cast(msg, state)
   local op = type(msg) == "table" and ops[msg.op]
-  if op then op(state, msg) end
+  if op then apply(op, state, msg) end
 end
 
 function M.handle_info(msg, state)
-  if type(msg) == "table" and msg.type == "down" then forget(state, msg.pid) end
+  if type(msg) ~= "table" or msg.type ~= "down" then return end
+  local subscriber = state.subscribers[msg.pid]
+  if subscriber and subscriber.watch == msg.ref then forget(state, msg.pid) end
 end
 
 -- ------------------------------------------------------------------------------------------------ clients --
-
-local function check_topic(topic) assert(type(topic) == "string", "topic must be a string") end
 
 ---@param bus dozor.Dest
 ---@param topic string
 ---@param pid? dozor.Pid default: the calling process
 function M.subscribe(bus, topic, pid)
-  check_topic(topic)
   return dozor.call(bus, { op = "subscribe", topic = topic, pid = pid or dozor.self() })
 end
 

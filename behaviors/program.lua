@@ -397,7 +397,7 @@ function M.handle_call(msg, program)
 end
 
 function M.handle_info(msg, program)
-  if msg ~= "program_ended" then return end
+  if msg ~= "program_ended" or not program.ended then return end
   kill_group(program)
   local reason = reason_of(program)
   if reason ~= "normal" then

@@ -24,6 +24,8 @@ local check = dozor.check
 
 local M = { version = 1 }
 
+local OP = true -- the key of the limiter's own messages, which decoded JSON never has
+
 local function bucket_of(state, key)
   if key == nil then key = "" end
   local bucket = state.buckets[key]
@@ -63,8 +65,10 @@ local function serve(state, bucket)
     first = bucket.waiting[1]
   end
   if bucket.timer then dozor.cancel_timer(bucket.timer) end
-  bucket.timer = first
-    and dozor.send_after(delay_for(state, bucket, first.tokens), dozor.self(), { serve = bucket.key })
+  bucket.timer = nil
+  if not first then return end
+  local delay_ms = delay_for(state, bucket, first.tokens)
+  bucket.timer = dozor.send_after(delay_ms, dozor.self(), { [OP] = "serve", key = bucket.key })
 end
 
 function M.init(options)
@@ -80,7 +84,7 @@ function M.init(options)
     idle_ms = options.idle_ms or 60000,
     buckets = {},
   }
-  dozor.send_after(state.idle_ms, dozor.self(), "sweep")
+  dozor.send_after(state.idle_ms, dozor.self(), { [OP] = "sweep" })
   return state
 end
 
@@ -107,6 +111,8 @@ end
 
 function M.handle_cast(msg, state)
   if type(msg) == "table" and msg.op == "reset" then
+    local ok, err = pcall(check_question, state, msg)
+    if not ok then return dozor.reject(err) end
     local bucket = bucket_of(state, msg.key)
     bucket.tokens = state.burst
     serve(state, bucket)
@@ -114,9 +120,10 @@ function M.handle_cast(msg, state)
 end
 
 function M.handle_info(msg, state)
-  if type(msg) == "table" and msg.serve ~= nil then
-    serve(state, bucket_of(state, msg.serve))
-  elseif msg == "sweep" then
+  if type(msg) ~= "table" then return end
+  if msg[OP] == "serve" then
+    serve(state, bucket_of(state, msg.key))
+  elseif msg[OP] == "sweep" then
     local now = dozor.now()
     for key, bucket in pairs(state.buckets) do
       local unused_ms = now - bucket.at
@@ -128,7 +135,7 @@ function M.handle_info(msg, state)
         state.buckets[key] = nil
       end
     end
-    dozor.send_after(state.idle_ms, dozor.self(), "sweep")
+    dozor.send_after(state.idle_ms, dozor.self(), { [OP] = "sweep" })
   end
 end
 

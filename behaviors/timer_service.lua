@@ -13,15 +13,18 @@
 ---     timers.cancel(pid, id)  timers.list(pid)
 ---
 --- The receiver gets `message` unchanged, as if by dozor.send. When a process ends, all timers addressed to
---- that process are cancelled.
+--- that process are cancelled. An invalid call raises `bad_argument`.
 
 local dozor = require "dozor"
+local check = dozor.check
 
 local M = { version = 1 }
 
+local FIRE = true -- the key of the service's own messages, which decoded JSON never has
+
 local function arm(timer)
   local delay = math.max(0, timer.due - dozor.now())
-  timer.handle = dozor.send_after(delay, dozor.self(), { fire = timer.id })
+  timer.handle = dozor.send_after(delay, dozor.self(), { [FIRE] = timer.id })
 end
 
 local function watch(state, pid)
@@ -44,9 +47,13 @@ local function forget(state, timer)
 end
 
 local function add(state, msg)
-  assert(type(msg.ms) == "number" and msg.ms >= 0, "ms must be a number of milliseconds")
-  assert(msg.op == "after" or msg.ms >= 1, "every: the interval must be at least 1 ms")
-  assert(msg.to ~= nil, "`to` must be the process that receives the timer's message")
+  local least = msg.op == "every" and 1 or 0
+  local is_valid = type(msg.ms) == "number" and msg.ms >= least
+  if not is_valid then check.fail("ms", ("milliseconds (a number >= %d)"):format(least), msg.ms) end
+  if type(msg.to) ~= "string" and type(msg.to) ~= "table" then
+    check.fail("to", "the process that receives the timer's message", msg.to)
+  end
+  watch(state, msg.to)
   state.last_id = state.last_id + 1
   local timer = {
     id = state.last_id,
@@ -58,7 +65,6 @@ local function add(state, msg)
     fired = 0,
   }
   state.timers[timer.id] = timer
-  watch(state, timer.to)
   arm(timer)
   return timer.id
 end
@@ -71,7 +77,8 @@ local function cancel(state, id)
   return true
 end
 
-local function list(state)
+--- Replies itself, so that a reply that is too large fails only the call.
+local function list(state, from)
   local rows = {}
   for id, timer in pairs(state.timers) do
     rows[#rows + 1] = {
@@ -84,7 +91,8 @@ local function list(state)
     }
   end
   table.sort(rows, function(a, b) return a.id < b.id end)
-  return rows
+  dozor.reply(from, rows)
+  return dozor.NOREPLY
 end
 
 local function fire(state, timer)
@@ -101,21 +109,28 @@ local function fire(state, timer)
   arm(timer)
 end
 
+local function apply(op, ...)
+  local ok, result = pcall(op, ...)
+  if not ok then return dozor.reject(result) end
+  return result
+end
+
 function M.init() return { timers = {}, watched = {}, last_id = 0 } end
 
-function M.handle_call(msg, state)
-  if msg == "list" then return list(state) end
+function M.handle_call(msg, state, from)
+  if msg == "list" then return apply(list, state, from) end
   if type(msg) ~= "table" then return end
-  if msg.op == "after" or msg.op == "every" then return add(state, msg) end
+  if msg.op == "after" or msg.op == "every" then return apply(add, state, msg) end
   if msg.op == "cancel" then return cancel(state, msg.id) end
 end
 
 function M.handle_info(msg, state)
   if type(msg) ~= "table" then return end
-  if msg.fire then
-    local timer = state.timers[msg.fire]
+  local watched = state.watched[msg.pid]
+  if msg[FIRE] then
+    local timer = state.timers[msg[FIRE]]
     if timer then fire(state, timer) end
-  elseif msg.type == "down" then
+  elseif msg.type == "down" and watched and watched.ref == msg.ref then
     for _, timer in pairs(state.timers) do
       if timer.to == msg.pid then
         dozor.cancel_timer(timer.handle)
@@ -129,7 +144,6 @@ end
 -- ------------------------------------------------------------------------------------------------ clients --
 
 local function ask(service, op, ms, message, to)
-  assert(type(ms) == "number" and ms >= 0, "ms must be a number of milliseconds")
   return dozor.call(service, { op = op, ms = ms, message = message, to = to or dozor.self() })
 end
 
@@ -145,10 +159,7 @@ function M.after(service, ms, message, to) return ask(service, "after", ms, mess
 ---@param message any
 ---@param to? dozor.Pid default: the calling process
 ---@return integer id
-function M.every(service, ms, message, to)
-  assert(type(ms) == "number" and ms >= 1, "every: the interval must be at least 1 ms")
-  return ask(service, "every", ms, message, to)
-end
+function M.every(service, ms, message, to) return ask(service, "every", ms, message, to) end
 
 ---@param service dozor.Dest
 ---@param id integer

@@ -41,6 +41,8 @@ static void value(struct encoder *e, tvalue v, const struct level *at);
 
 /* --- paths and errors --- */
 
+#define PATH_KEY_MAX 256u
+
 static bool is_identifier(const char *s, size_t len)
 {
     for (size_t i = 0; i < len; i++) {
@@ -58,7 +60,10 @@ static void push_step(lua_State *L, tvalue key)
     int type = lua_type(L, -1);
     if (type == LUA_TSTRING) {
         const char *s = lua_tolstring(L, -1, &len);
-        lua_pushfstring(L, is_identifier(s, len) ? ".%s" : "[\"%s\"]", s);
+        if (len > PATH_KEY_MAX) /* the error must itself fit into a message */
+            lua_pushfstring(L, "[a key of %d bytes]", (int)len);
+        else
+            lua_pushfstring(L, is_identifier(s, len) ? ".%s" : "[\"%s\"]", s);
     } else if (type == LUA_TNUMBER) {
         lua_pushfstring(L, "[%f]", lua_tonumber(L, -1));
     } else if (type == LUA_TBOOLEAN) {

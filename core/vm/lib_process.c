@@ -433,6 +433,16 @@ static int handles_notice(lua_State *L)
     return 1;
 }
 
+/* handled_from() -> the `from` of the call that the running handler was given; nothing in other callbacks */
+static int handled_from(lua_State *L)
+{
+    const struct co *co = vm_state(L)->running;
+    if (!co || co->phase != PHASE_CALL)
+        return 0;
+    vm_push_ref(L, (struct ref){co->from, co->ref});
+    return 1;
+}
+
 /* own_info() -> the table of dozor.info of the running process. */
 static int own_info(lua_State *L)
 {
@@ -498,6 +508,7 @@ const luaL_Reg lib_process[] = {
     {"exit_as", exit_as},
     {"watch_callers", watch_callers},
     {"handles_notice", handles_notice},
+    {"handled_from", handled_from},
     {"own_info", own_info},
     {"state_of", state_of},
     {"processes", processes},

@@ -5,6 +5,7 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local behaviors = require "dozor.runtime.behaviors"
+local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
@@ -164,6 +165,16 @@ function M.reply_error(from, err, extra)
   if call then call:on_reply(false, err) end
   core.reply_error(from, err)
   return core.NOREPLY
+end
+
+--- Rejects the message that the running handler was given. See `dozor.reject` in _meta/dozor.lua.
+---@param err any
+---@return any
+function M.reject(err)
+  if type(err) ~= "table" then error(err, 0) end
+  local from = core.handled_from()
+  if from then return M.reply_error(from, err) end
+  log.warn("an invalid message was dropped", { reason = err.message })
 end
 
 --- True while the caller still waits for the answer: false after a timeout, an answer, or its end. Only the

@@ -201,6 +201,76 @@ describe("rate_limiter", function()
   end)
 end)
 
+describe("a built-in behaviour", function()
+  local OPS = { "add", "set", "get", "put", "delete", "subscribe", "unsubscribe", "publish", "acquire", "peek", "reset",
+    "after", "every", "cancel", "signal" }
+  local FIELDS = { "by", "to", "key", "ttl_ms", "topic", "pid", "tokens", "ms", "id", "signal", "serve", "fire", "ref" }
+  local VALUES = { "", "x", "<x", "<a@127.0.0.1:1/1.1.1>", "sigKILL", 0, -1, 0 / 0, math.huge, false, true, {}, { name = 1 },
+    { name = "x", node = "y" }, dozor.json.null }
+
+  --- Each operation without fields, and with each value in one field while the other fields are valid.
+  local function hostile_messages(receiver)
+    local list = { "sweep", "program_ended", { type = "down" }, { type = "exit" }, unpack(VALUES) }
+    for _, op in ipairs(OPS) do
+      list[#list + 1] = { op = op }
+      for _, field in ipairs(FIELDS) do
+        for _, value in ipairs(VALUES) do
+          local msg = { op = op, type = "down", to = receiver, pid = receiver, key = "k", topic = "t", ms = 0 }
+          msg[field] = value
+          list[#list + 1] = msg
+        end
+      end
+    end
+    return list
+  end
+
+  for _, name in ipairs { "cache", "counter", "event_bus", "program", "rate_limiter", "timer_service", "worker" } do
+    it("survives any message: " .. name, function()
+      local receiver = dozor.spawn(server { handle_info = function() end })
+      local pid = dozor.spawn(name, { name == "program" and { command = { "sleep", "60" } } or nil })
+      for _, msg in ipairs(hostile_messages(receiver)) do
+        dozor.send(pid, msg)
+        dozor.cast(pid, msg)
+        local ok, err = pcall(dozor.call, pid, msg)
+        if not ok and err.code ~= "bad_argument" and err.code ~= "unhandled_call" and err.code ~= "invalid_node_id" then
+          error(("%s after %s"):format(tostring(err), dozor.json.encode(msg)))
+        end
+      end
+      dozor.kill(pid)
+      dozor.stop(receiver)
+    end)
+  end
+
+  it("names the invalid field of a call, and keeps its state", function()
+    local counter, cache = dozor.spawn("counter", { 5 }), dozor.spawn "cache"
+    equal(raises("bad_argument", dozor.call, counter, { op = "add", by = "many" }).argument, "by")
+    equal(dozor.call(counter, "get"), 5)
+    dozor.call(cache, { op = "put", key = "k", value = 1 })
+    equal(raises("bad_argument", dozor.call, cache, { op = "put", key = "k", ttl_ms = {} }).argument, "ttl_ms")
+    equal(dozor.call(cache, { op = "get", key = "k" }), 1)
+    dozor.stop(counter)
+    dozor.stop(cache)
+  end)
+
+  it("fails only the call whose reply is too large", function()
+    local bus = dozor.spawn "event_bus"
+    for i = 1, 2 do dozor.call(bus, { op = "subscribe", topic = tostring(i):rep(9e6), pid = dozor.self() }) end
+    raises("bad_message", dozor.call, bus, "topics")
+    truthy(dozor.alive(bus))
+    dozor.stop(bus)
+  end)
+end)
+
+describe("dozor.reject", function()
+  it("fails a call, drops a cast, and raises a Lua error again", function()
+    local function reject(err) return dozor.reject(err) end
+    local pid, sold_out = dozor.spawn(server { handle_call = reject, handle_cast = reject }), { code = "sold_out", message = "none left" }
+    dozor.cast(pid, sold_out)
+    raises("sold_out", dozor.call, pid, sold_out)
+    equal(raises("call_failed", dozor.call, pid, "a bug").reason.message, "a bug")
+  end)
+end)
+
 describe("the client functions of built-in behaviours", function()
   it("are fields of the behaviour's table", function()
     local all = dozor.behaviors

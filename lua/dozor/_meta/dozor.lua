@@ -183,6 +183,14 @@ function dozor.reply(from, value) end
 ---@return any NOREPLY
 function dozor.reply_error(from, err) end
 
+---Rejects the message that the running handler was given, and the process keeps running. Write
+---`return dozor.reject(err)`. In `handle_call`, the call raises `err`, as with `reply_error`. In
+---`handle_cast` and `handle_info`, the error is logged as a warning. An `err` that is not a table is raised
+---again, so a Lua error that `pcall` has caught still crashes the process. Does not wait.
+---@param err { code: string, message: string } such as an error of `dozor.check`
+---@return any NOREPLY in `handle_call`, otherwise nothing
+function dozor.reject(err) end
+
 ---Removes the oldest message from the mailbox and returns it. If `match` is given, removes the first message
 ---for which `match` returns true. The other messages stay in the mailbox. `receive` returns messages from
 ---`send` and timers, and `down`, `exit` and `name_conflict` messages. In a behaviour, `receive` never returns

@@ -231,14 +231,12 @@ static lua_State *open_thread(void)
     return L;
 }
 
-/* open_uv(run, lose, threads) -> luv's module, not wrapped. Called once a state, when `dozor.uv` is
- * first used. */
+/* open_uv(run, lose, threads) -> luv's module, not wrapped, and true if the worker runs an event loop. Without
+ * one, only synchronous file functions may be called. Called once a state, when `dozor.uv` is first used. */
 static int open_uv(lua_State *L)
 {
     static const char *const keys[] = {&threads_key, &lose_key, &run_key};
     struct thread *t = vm_thread(L);
-    if (vm_shared_of(L)->simulation || !t->sched)
-        return vm_raise(L, ERR_SIMULATION, "luv is not available under the simulator");
     /* luv runs callbacks on the coroutine that opened it: the main one, which never ends. */
     lua_State *home = vm_state(L)->L;
     luv_set_loop(home, &worker_of_thread(t)->loop);
@@ -248,6 +246,8 @@ static int open_uv(lua_State *L)
     lua_xmove(home, L, 1);
     if (status)
         return lua_error(L);
+    if (vm_shared_of(L)->simulation || vm_shared_of(L)->hostless || !t->sched)
+        return 1;
     luv_set_thread_cb(open_thread, lua_close);
     lua_insert(L, 1);
     lua_settop(L, 4);
@@ -260,7 +260,8 @@ static int open_uv(lua_State *L)
     lua_newthread(L);
     registry_set(L, &helper_key);
     release_know_luv(L);
-    return 1;
+    lua_pushboolean(L, true);
+    return 2;
 }
 
 /* --- the store's agent. libuv would take SIGCHLD away from a program that embeds the host. --- */

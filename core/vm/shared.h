@@ -118,9 +118,10 @@ struct vm_shared {
     const uint8_t *ensure;    /* a cluster config's `ensure`, as a term that outlives the host; NULL: none */
     size_t ensure_len;
     const char *agent; /* the program that provides the `agent` command; NULL: `dozor` on the PATH */
-    /* If not NULL: the JIT is off, the time is read from struct env, luv is unavailable, and runaway code is
-     * detected by counting instructions. */
+    /* If not NULL: the JIT is off, the time is read from struct env, luv has no event loop, and runaway code
+     * is detected by counting instructions. */
     const struct vm_simulation *simulation;
+    bool hostless;      /* the state only evaluates a file (eval.h): no process and no event loop ever runs */
     uint64_t memory_mb; /* soft memory limit of each Lua state; 0: no limit */
     /* Timers of lost workers; used only by the system thread; empty when zeroed. */
     struct map inherited_timers;

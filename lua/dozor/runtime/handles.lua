@@ -207,7 +207,31 @@ local function refuse(name)
   end
 end
 
-luv = core.open_uv(run, lose, threads)
+--- No event loop runs in a simulation or under `dozor check`. A file may still require the module at its top,
+--- and use luv's constants and its synchronous file functions.
+local function without_loop(name, fn)
+  local is_file_function = name:find "^fs_" and not name:find "^fs_event" and not name:find "^fs_poll"
+  return function(...)
+    local has_callback = false
+    for i = 1, select("#", ...) do
+      if type((select(i, ...))) == "function" then has_callback = true end
+    end
+    if is_file_function and not has_callback then return fn(...) end
+    local message = ("uv.%s needs an event loop"):format(name)
+    if not core.simulated then error(message .. ", so it cannot be called without a host", 2) end
+    error(core.make_error("not_in_simulation", message .. "; use dozor test --real-time"), 0)
+  end
+end
+
+local has_loop
+luv, has_loop = core.open_uv(run, lose, threads)
+if not has_loop then
+  M.uv = { kill_at_end = kill_at_end }
+  for name, value in pairs(luv) do
+    M.uv[name] = type(value) == "function" and without_loop(name, value) or value
+  end
+  return M
+end
 M.uv = wrap_all(luv, {})
 M.uv.kill_at_end = kill_at_end
 for _, name in ipairs { "run", "stop", "walk", "loop_close", "loop_configure" } do

@@ -7,8 +7,9 @@ local function refused(what, fn, ...)
   assert(not ok and type(err) == "table" and err.code == "not_in_simulation", what .. " is not refused")
 end
 
-refused("dozor.uv", function() return dozor.uv end)
-refused("luv", require, "luv")
+refused("a timer of dozor.uv", dozor.uv.new_timer)
+refused("a socket of luv", require("luv").new_tcp)
+refused("an asynchronous file function", dozor.uv.fs_stat, ".", print)
 refused("io.popen", io.popen, "true")
 refused("os.execute", os.execute, "true")
 assert(not jit.status(), "code is compiled")

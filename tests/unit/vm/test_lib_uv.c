@@ -24,13 +24,15 @@ static void luv_is_one_module_without_loop_control_functions(void **state)
                  "local ok, err = uv.fs_stat('/nowhere at all') eq(ok, nil) assert(err:find('ENOENT'))\n");
 }
 
-static void simulated_host_has_no_luv(void **state)
+static void simulated_host_has_only_synchronous_file_functions(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
     m->shared.simulation = &(struct vm_simulation){.seed = 1};
-    machine_run(m, "fails('not_in_simulation', core.open_uv)\n"
-                   "local ok, e = pcall(require, 'luv') eq(ok, false) eq(e.code, 'not_in_simulation')");
+    machine_run(m, "local uv = require 'luv' eq(uv.fs_stat('/').type, 'directory')\n"
+                   "core.simulated = true\n" /* the Lua state is older than the simulation */
+                   "fails('not_in_simulation', uv.new_timer)\n"
+                   "fails('not_in_simulation', uv.fs_stat, '/', print)");
     machine_delete(m);
 }
 
@@ -264,7 +266,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(luv_is_one_module_without_loop_control_functions),
-        cmocka_unit_test(simulated_host_has_no_luv),
+        cmocka_unit_test(simulated_host_has_only_synchronous_file_functions),
         cmocka_unit_test(a_callback_runs_as_the_process_that_passed_it_and_may_not_wait),
         cmocka_unit_test(callback_error_ends_only_its_own_process),
         cmocka_unit_test(handles_close_with_the_process_that_created_them),

@@ -15,11 +15,6 @@
 #include "term/read.h"
 #include "vm/eval.h"
 
-static int bad(const char *path, const char *what)
-{
-    return cli_fail(EXIT_FAILED, "%s: %s", path, what);
-}
-
 static int good(const char *path, const char *what)
 {
     printf("%s: ok (%s)\n", path, what);
@@ -222,18 +217,8 @@ static bool can_be_ensured(const struct buf *value)
     return false;
 }
 
-static int check_value(const char *path, const struct buf *value)
+static int check_spec_file(const char *path, const struct buf *value)
 {
-    struct read r;
-    uint32_t count;
-    read_init(&r, value->data, value->len);
-    if (read_map(&r, &count))
-        return bad(path, "the file must return a table with named fields (a behaviour, a supervisor spec or "
-                         "a cluster config)");
-    if (!read_find(value->data, value->len, "children", &r) &&
-        !read_find(value->data, value->len, "child_template", &r))
-        return bad(path, "the file must return a behaviour (with init, handle_call, ...), a supervisor spec "
-                         "(with children or child_template) or a cluster config (with nodes)");
     int code = can_be_ensured(value) ? 0 : check_spec(&(struct place){.path = path}, value->data, value->len);
     return code ? code : good(path, "supervisor spec");
 }
@@ -250,8 +235,10 @@ static int check_kind(const char *path, enum eval_kind kind, const struct buf *v
             path, "function that returns a supervisor spec; the spec is checked when the supervisor starts");
     case EVAL_SCRIPT:
         return good(path, "script; compiled but not run");
+    case EVAL_MODULE:
+        return good(path, "module; loaded, but not a behaviour, a supervisor spec or a cluster config");
     default:
-        return check_value(path, value);
+        return check_spec_file(path, value);
     }
 }
 
@@ -288,9 +275,8 @@ const struct cli_command cli_check = {
     .name = "check",
     .usage = "check FILE.lua...",
     .summary = "check files for errors without running them",
-    .help = "Validates a behaviour, a supervisor spec or a cluster config without starting it. Any other "
-            "file is\n"
-            "treated as a script: it is compiled but not run.",
+    .help = "Validates a behaviour, a supervisor spec or a cluster config without starting it. A file that\n"
+            "returns any other value is loaded as a module. A script is compiled but not run.",
     .options = check_options,
     .main = check_main,
 };

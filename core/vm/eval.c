@@ -1,12 +1,15 @@
 #include "vm/eval.h"
 
+#include <limits.h>
 #include <lualib.h>
 #include <luv/luv.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/metrics.h"
 #include "sched/sched.h"
 #include "term/read.h"
 #include "vm/encode.h"
@@ -20,10 +23,11 @@ struct reader {
     struct log log;
     struct rt rt;
     struct behaviors behaviors;
+    struct metrics metrics;
     struct sched sched;
     struct sched_hooks hooks;
     struct vm_shared shared;
-    char dir[4096]; /* modules beside the file are found first */
+    char dir[PATH_MAX]; /* stands in for the script's directory */
     const char *path;
     const char *text;
     size_t len;
@@ -37,16 +41,17 @@ static const struct {
     const char *name;
     unsigned flags;
 } kinds[] = {
-    [EVAL_VALUE] = {"value", ENCODE_FUNCTIONS},
+    [EVAL_SPEC] = {"spec", ENCODE_FUNCTIONS},
     [EVAL_CONFIG] = {"config", 0},
     [EVAL_BEHAVIOR] = {"behavior", 0},
     [EVAL_FUNCTION] = {"function", 0},
+    [EVAL_MODULE] = {"module", 0},
     [EVAL_SCRIPT] = {"script", 0},
 };
 
 static enum eval_kind kind_of(const char *name)
 {
-    enum eval_kind kind = EVAL_VALUE;
+    enum eval_kind kind = EVAL_SPEC;
     while (strcmp(kinds[kind].name, name) != 0)
         kind++;
     return kind;
@@ -123,14 +128,41 @@ static int run(struct reader *r)
     return err;
 }
 
+/* The directory in which a host would run the script: the one that contains `behaviors` if the file is
+ * behaviors/NAME.lua or behaviors/NAME/init.lua, and otherwise the file's own directory. */
+static void find_project(const char *path, char dir[PATH_MAX])
+{
+    char real[PATH_MAX];
+    const char *slash = path ? strrchr(path, '/') : NULL;
+    snprintf(dir, PATH_MAX, "%.*s", slash ? (int)(slash - path) : 1, slash ? path : ".");
+    if (!path || !realpath(dir, real))
+        return;
+    int levels = strcmp(slash ? slash + 1 : path, "init.lua") == 0 ? 2 : 1;
+    for (char *last; levels-- > 0 && (last = strrchr(real, '/')) != NULL;) {
+        *last = '\0';
+        if (strcmp(last + 1, "behaviors") == 0) {
+            memcpy(dir, real, sizeof real);
+            return;
+        }
+    }
+}
+
+/* The same directories as `dozor run` searches. */
+static int add_behaviors(struct reader *r)
+{
+    char dir[sizeof r->dir + sizeof "/behaviors"];
+    snprintf(dir, sizeof dir, "%s/behaviors", r->dir);
+    int err = behaviors_add_dir(&r->behaviors, dir);
+    return err ? err : behaviors_add_dir(&r->behaviors, "behaviors");
+}
+
 static int evaluate(const char *path, const char *text, size_t len, enum eval_kind *kind, struct buf *out,
                     struct buf *message)
 {
     struct reader *r = mem_zalloc(1, sizeof *r);
     if (!r)
         return ERR_NOMEM;
-    const char *slash = path ? strrchr(path, '/') : NULL;
-    snprintf(r->dir, sizeof r->dir, "%.*s", slash ? (int)(slash - path) : 1, slash ? path : ".");
+    find_project(path, r->dir);
     r->path = path;
     r->text = text;
     r->len = len;
@@ -138,16 +170,23 @@ static int evaluate(const char *path, const char *text, size_t len, enum eval_ki
     r->message = message;
     r->log = (struct log){ignore, NULL, LOG_ERROR};
     r->hooks = (struct sched_hooks){.ctx = r, .thread_start = thread_start, .thread_stop = thread_stop};
-    r->shared = (struct vm_shared){
-        .rt = &r->rt, .sched = &r->sched, .behaviors = &r->behaviors, .script_dir = r->dir};
+    r->shared = (struct vm_shared){.rt = &r->rt,
+                                   .sched = &r->sched,
+                                   .metrics = &r->metrics,
+                                   .behaviors = &r->behaviors,
+                                   .script_dir = r->dir,
+                                   .hostless = true};
+    metrics_init(&r->metrics);
     env_system(&r->env);
     int err = rt_init(&r->rt, &r->env, &r->log);
     if (!err) {
         err = behaviors_init(&r->behaviors);
+        err = err ? err : add_behaviors(r);
         err = err ? err : run(r);
         behaviors_fini(&r->behaviors);
         rt_fini(&r->rt);
     }
+    metrics_fini(&r->metrics);
     if (kind)
         *kind = r->kind;
     mem_free(r);

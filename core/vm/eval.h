@@ -13,12 +13,13 @@
 #include "base/buf.h"
 
 enum eval_kind {
-    EVAL_VALUE,  /* `out` receives the value; its function references belong to no Lua state */
+    EVAL_SPEC,   /* `out` receives the supervisor spec; its function references belong to no Lua state */
     EVAL_CONFIG, /* a table with a `nodes` field; `out` receives the value */
     /* A table that has `init` or a handler, and no spec fields. `out` receives a list of strings that
      * describe the problems found in the table. */
     EVAL_BEHAVIOR,
     EVAL_FUNCTION, /* `out` receives nil */
+    EVAL_MODULE,   /* any other value that a file returns; `out` receives nil */
     EVAL_SCRIPT,   /* the file returns no value, so it was compiled but not run; `out` receives nil */
 };
 

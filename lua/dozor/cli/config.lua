@@ -1,38 +1,33 @@
 --- config.lua - evaluates a cluster config, a supervisor spec or a behaviour before there is a host. The code
 --- may use those functions of dozor that need no host.
 
-local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
+local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local spec = require "dozor.runtime.spec"
 
 local M = {}
 
+--- The functions and modules that need no host. `http`, `metrics` and `uv` are loaded later, and are not
+--- restricted: those of their functions that need a process raise an error themselves.
 local PURE = {
+  address = true,
+  behaviors = true,
   check = true,
-  now = true,
-  node = true,
   json = true,
   log = true,
-  http = true,
-  ["behaviors.register"] = true,
-  ["selectors.register"] = true,
+  node = true,
+  now = true,
+  selectors = true,
+  sim = true,
+  unique_id = true,
 }
 
-local function refuse(name)
-  return function()
-    error(("dozor.%s cannot be called while the cluster config is being loaded"):format(name), 2)
-  end
-end
+local REFUSAL = "dozor.%s needs a running host, so it cannot be called while a file is being checked or read "
+  .. "as a cluster config"
 
---- Stands in for behaviors.get. A ready behaviour needs no host to be found, and files commonly get one at
---- their top for its client functions.
-local function get_ready(name)
-  local source = core.embedded("behaviors/" .. tostring(name))
-  if not source then
-    error("dozor.behaviors.get cannot be called while the cluster config is being loaded", 2)
-  end
-  return assert(loadstring(source, ("=[builtin]/%s.lua"):format(name)))()
+local function refuse(name)
+  return function() error(REFUSAL:format(name), 2) end
 end
 
 --- Functions that need a host raise; values can be read.
@@ -41,7 +36,7 @@ local function restrict(module, path)
     local field = path .. name
     if not PURE[field] then
       if type(value) == "function" then
-        module[name] = field == "behaviors.get" and get_ready or refuse(field)
+        module[name] = refuse(field)
       elseif type(value) == "table" then
         restrict(value, field .. ".")
       end
@@ -78,13 +73,34 @@ end
 --- Does the text return no value? Then more could stand behind it.
 local function is_script(text) return loadstring(text:gsub("^#", "--#") .. "\nlocal _\n") ~= nil end
 
-local SPEC = { "children", "child_template", "strategy", "nodes" }
-local BEHAVIOR = { "init", "handle_call", "handle_cast", "handle_info", "terminate" }
+local SPEC = { "children", "child_template" }
+local HANDLERS = { "handle_call", "handle_cast", "handle_info" }
 
-local function has_any(value, fields)
-  for _, name in ipairs(fields) do
-    if value[name] ~= nil then return true end
+--- True if the table has one of these fields with a value of this type, even if the name is misspelt.
+local function has_field(value, names, kind)
+  for key, field in pairs(value) do
+    if type(key) == "string" and type(field) == kind and select(2, check.nearest(key, names)) <= 2 then
+      return true
+    end
   end
+  return false
+end
+
+--- A module may have a function named `nodes` or `children`.
+local function is_data(field) return field ~= nil and type(field) ~= "function" end
+
+local function kind_of(value)
+  if type(value) == "function" then return "function" end
+  if type(value) ~= "table" then return "module" end
+  if is_data(rawget(value, "nodes")) then return "config" end
+  if is_data(rawget(value, "children")) or is_data(rawget(value, "child_template")) then return "spec" end
+  for _, name in ipairs(behaviors.CALLBACKS) do
+    local ok, callback = pcall(function() return value[name] end) -- it may be inherited, or `value` be strict
+    if ok and callback ~= nil then return "behavior" end
+  end
+  if has_field(value, HANDLERS, "function") then return "behavior" end
+  if has_field(value, SPEC, "table") then return "spec" end
+  return "module"
 end
 
 --- The problems of a behaviour's table, one text each.
@@ -94,8 +110,8 @@ local function problems_of(path, value)
   return problems
 end
 
---- Reads a file. Returns its kind ("script", which is not run, "config", "behavior", "function" or "value")
---- and its value, for a behaviour the list of its errors; or nil and why it cannot be read.
+--- Reads a file. Returns its kind ("script", which is not run, "config", "behavior", "function", "spec" or
+--- "module") and its value, for a behaviour the list of its errors; or nil and why it cannot be read.
 ---@param path string
 ---@param text string
 ---@return string? kind
@@ -105,19 +121,17 @@ function M.file(path, text)
   if not chunk then return nil, err end
   if is_script(text) then return "script" end
   local globals, written = environment()
-  local ok, value = xpcall(setfenv(chunk, globals), trace)
+  local ok, value = xpcall(setfenv(chunk, globals), trace, path:match "([^/]*)%.lua$")
   if not ok then return nil, value end
-  local is_table = type(value) == "table"
-  if is_table and value.nodes ~= nil then return "config", value end
+  local kind = kind_of(value)
+  if kind == "config" then return kind, value end
+  if kind == "module" then return kind end
   if written() then return nil, written() end
-  if type(value) == "function" then return "function" end
-  if is_table and has_any(value, BEHAVIOR) and not has_any(value, SPEC) then
-    return "behavior", problems_of(path, value)
-  end
-  if not is_table or value.children == nil and value.child_template == nil then return "value", value end
+  if kind == "function" then return kind end
+  if kind == "behavior" then return kind, problems_of(path, value) end
   ok, value = pcall(spec.prepare, value)
   if not ok then return nil, ("%s: %s"):format(path, tostring(value)) end
-  return "value", value
+  return kind, value
 end
 
 --- The value of an expression, or of a chunk that returns one. A text that begins like a table is read as an

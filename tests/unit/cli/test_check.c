@@ -123,14 +123,30 @@ static void config_errors_that_up_would_reject_are_reported(void **state)
         " supervisors = { { children = { { id = 'x', start = print } } } } }",
         "start: a function cannot be sent");
     bad(c, "require('dozor').spawn 'x' return { nodes = { { id = 'a@127.0.0.1:1' } } }",
-        "dozor.spawn cannot be called while the cluster config is being loaded");
+        "dozor.spawn needs a running host");
 }
 
-static void value_of_an_unknown_kind_is_rejected(void **state)
+static void any_other_value_is_a_module(void **state)
 {
     struct command *c = *state;
-    bad(c, "return 5", "must return a table");
-    bad(c, "return { x = 1 }", "must return a behaviour");
+    good(c, "return 5", "ok (module");
+    good(c, "assert(... == 'file') return { x = 1, out = io.stdout }", "ok (module");
+    good(c, "local M = {} M.__index = M function M.nodes() end function M.children() end return M",
+         "ok (module");
+    good(c, "legacy = {} return legacy", "ok (module");
+    good(c, "return setmetatable({}, { __index = error })", "ok (module");
+}
+
+static void misspelt_field_does_not_make_a_file_a_module(void **state)
+{
+    struct command *c = *state;
+    bad(c, "return { childern = {} }", "did you mean 'children'?");
+    bad(c, "return { handel_call = print }", "did you mean 'handle_call'?");
+}
+
+static void spec_that_cannot_be_encoded_is_rejected(void **state)
+{
+    struct command *c = *state;
     bad(c, "return { children = coroutine.create(function() end) }", "a coroutine cannot be sent");
     bad(c, "local t = {} t.children = { t } return t", "contains itself");
 }
@@ -154,7 +170,7 @@ static void all_files_are_checked_and_any_error_fails_the_command(void **state)
 {
     struct command *c = *state;
     files_write(&c->files, "good.lua", "return { init = function() end }");
-    files_write(&c->files, "bad.lua", "return 1");
+    files_write(&c->files, "bad.lua", "return { init = 1 }");
     expect_run(c, "~/bad.lua ~/good.lua ~/bad.lua", EXIT_FAILED);
     expect_text(c->captured.out, "good.lua: ok (behaviour)");
 }
@@ -218,7 +234,9 @@ int main(void)
         TEST(functions_are_accepted_where_a_spec_allows_them),
         TEST(a_config_is_checked_with_its_supervisors),
         TEST(config_errors_that_up_would_reject_are_reported),
-        TEST(value_of_an_unknown_kind_is_rejected),
+        TEST(any_other_value_is_a_module),
+        TEST(misspelt_field_does_not_make_a_file_a_module),
+        TEST(spec_that_cannot_be_encoded_is_rejected),
         TEST(error_in_the_file_is_reported_with_its_line),
         TEST(missing_file_is_named_in_the_error),
         TEST(all_files_are_checked_and_any_error_fails_the_command),

@@ -14,7 +14,7 @@ struct result {
 /* Evaluates the text as a file of its own. */
 static struct result eval(const char *text)
 {
-    struct result r = {.kind = EVAL_VALUE};
+    struct result r = {.kind = EVAL_SPEC};
     struct buf out, message;
     char path[] = "/tmp/dozor-eval-XXXXXX";
     int fd = mkstemp(path);
@@ -36,13 +36,17 @@ static struct result eval(const char *text)
     return r;
 }
 
-static void gives(const char *text, const char *value)
+/* The value is placed in a cluster config, which is encoded as it is. */
+static void gives(const char *code, const char *value)
 {
+    char text[256], expected[256];
+    snprintf(text, sizeof text, "return { nodes = %s }", code);
+    snprintf(expected, sizeof expected, "{nodes = %s}", value);
     struct result r = eval(text);
     assert_string_equal(r.message, "");
     assert_int_equal(r.err, 0);
-    assert_int_equal(r.kind, EVAL_VALUE);
-    assert_string_equal(r.value, value);
+    assert_int_equal(r.kind, EVAL_CONFIG);
+    assert_string_equal(r.value, expected);
 }
 
 static void refuses(const char *text, int err, const char *message)
@@ -56,13 +60,12 @@ static void refuses(const char *text, int err, const char *message)
 static void plain_values_become_terms(void **state)
 {
     (void)state;
-    gives("return 5", "5");
-    gives("return 'text'", "\"text\"");
-    gives("return { 1, 2.5, true }", "{1, 2.5, true}");
-    gives("return { a = { b = { 1 } } }", "{a = {b = {1}}}");
-    gives("return { [3] = 'x' }", "{[3] = \"x\"}");
-    gives("return", "nil");
-    gives("return {}", "{}");
+    gives("5", "5");
+    gives("'text'", "\"text\"");
+    gives("{ 1, 2.5, true }", "{1, 2.5, true}");
+    gives("{ a = { b = { 1 } } }", "{a = {b = {1}}}");
+    gives("{ [3] = 'x' }", "{[3] = \"x\"}");
+    gives("{}", "{}");
 }
 
 static void behavior_is_recognized_by_its_callbacks_and_its_problems_are_listed(void **state)
@@ -75,7 +78,7 @@ static void behavior_is_recognized_by_its_callbacks_and_its_problems_are_listed(
     assert_int_equal(r.kind, EVAL_BEHAVIOR);
     assert_non_null(strstr(r.value, "handle_cast must be a function, got a number"));
     assert_non_null(strstr(r.value, "init must be a function, got no value"));
-    assert_int_equal(eval("return { terminate = 1, children = {} }").kind, EVAL_VALUE);
+    assert_int_equal(eval("return { terminate = 1, children = {} }").kind, EVAL_SPEC);
     r = eval("return function() end");
     assert_int_equal(r.kind, EVAL_FUNCTION);
     assert_string_equal(r.value, "nil");
@@ -126,10 +129,13 @@ static void functions_are_references_in_specs_and_refused_in_configs(void **stat
 static void unencodable_value_is_reported_with_its_path(void **state)
 {
     (void)state;
-    refuses("return { a = { b = { 1, io.stdout } } }", ERR_MESSAGE, "value.a.b[2]: userdata cannot be sent");
-    refuses("return coroutine.create(print)", ERR_MESSAGE, "value: a coroutine cannot be sent");
-    refuses("return { x = { [{}] = 1 } }", ERR_MESSAGE, "value.x[a table]: a table cannot be used as a key");
-    refuses("local t = {} t[1] = t return t", ERR_MESSAGE, "value[1]: a table that contains itself");
+    refuses("return { nodes = { b = { 1, io.stdout } } }", ERR_MESSAGE,
+            "value.nodes.b[2]: userdata cannot be sent");
+    refuses("return { nodes = coroutine.create(print) }", ERR_MESSAGE,
+            "value.nodes: a coroutine cannot be sent");
+    refuses("return { nodes = { [{}] = 1 } }", ERR_MESSAGE,
+            "value.nodes[a table]: a table cannot be used as a key");
+    refuses("local t = {} t.nodes = t return t", ERR_MESSAGE, "value.nodes: a table that contains itself");
 }
 
 static void failing_script_reports_the_location(void **state)
@@ -167,7 +173,7 @@ static void file_can_call_only_host_independent_dozor_functions(void **state)
     assert_string_equal(r.message, "");
     assert_int_equal(r.kind, EVAL_BEHAVIOR);
     refuses("require('dozor').supervisor.start {} return {}", ERR_SCRIPT,
-            ":1: dozor.supervisor.start cannot be called while the cluster config is being loaded");
+            ":1: dozor.supervisor.start needs a running host");
     assert_int_equal(eval("local d = require 'dozor' return { nodes = { d.node() } }").kind, EVAL_CONFIG);
 }
 
@@ -189,7 +195,8 @@ static void cycle_between_specs_is_reported(void **state)
 static void a_value_too_large_for_a_term_is_refused(void **state)
 {
     (void)state;
-    refuses("return { ('x'):rep(17 * 2^20) }", ERR_MESSAGE, "value[1]: the value is larger than 16 MiB");
+    refuses("return { nodes = ('x'):rep(17 * 2^20) }", ERR_MESSAGE,
+            "value.nodes: the value is larger than 16 MiB");
 }
 
 static void modules_beside_the_file_are_found(void **state)
@@ -202,7 +209,7 @@ static void modules_beside_the_file_are_found(void **state)
     snprintf(path, sizeof path, "%s/main.lua", dir);
     snprintf(module, sizeof module, "%s/beside.lua", dir);
     FILE *f = fopen(path, "w");
-    fputs("return require('beside').n", f);
+    fputs("return { nodes = require('beside').n }", f);
     fclose(f);
     f = fopen(module, "w");
     fputs("return { n = 7 }", f);
@@ -210,7 +217,7 @@ static void modules_beside_the_file_are_found(void **state)
     buf_init(&out);
     buf_init(&message);
     assert_int_equal(eval_file(path, &kind, &out, &message), 0);
-    assert_int_equal(out.data[0], 7);
+    assert_int_equal(out.data[out.len - 1], 7);
     buf_fini(&out);
     buf_fini(&message);
     unlink(path);

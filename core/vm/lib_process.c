@@ -425,11 +425,19 @@ static int watch_callers(lua_State *L)
     return 0;
 }
 
+/* is_remote_call(from) -> whether the caller is on another node */
+static int is_remote_call(lua_State *L)
+{
+    struct ref from;
+    lua_pushboolean(L, vm_to_ref(L, 1, &from) && !nodes_is_self(&vm_rt(L)->nodes, from.owner.node));
+    return 1;
+}
+
 /* handles_notice() -> whether the running handle_info got its message from the core, not from dozor.send */
 static int handles_notice(lua_State *L)
 {
     const struct co *co = vm_state(L)->running;
-    lua_pushboolean(L, co && co->phase == PHASE_INFO && co->msg->kind != MSG_SEND);
+    lua_pushboolean(L, co && co->phase == PHASE_INFO && co->msg && co->msg->kind != MSG_SEND);
     return 1;
 }
 
@@ -507,6 +515,7 @@ const luaL_Reg lib_process[] = {
     {"awaits", awaits},
     {"exit_as", exit_as},
     {"watch_callers", watch_callers},
+    {"is_remote_call", is_remote_call},
     {"handles_notice", handles_notice},
     {"handled_from", handled_from},
     {"own_info", own_info},

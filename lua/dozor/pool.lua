@@ -40,8 +40,9 @@ local function keep(pool, options, slot)
   slot.member = member
   local monitor = process.monitor(member) -- a link ignores a normal exit
   local function is_down(msg) return type(msg) == "table" and msg.ref == monitor end
+  local ready = { [OP] = "pool.ready", index = slot.index }
   while true do
-    process.send(pool, { [OP] = "pool.ready", index = slot.index })
+    process.send(pool, ready)
     local msg = process.receive()
     if msg ~= "job" then process.exit(msg.reason) end
     local job = slot.job
@@ -67,10 +68,9 @@ end
 local function remember(state, job)
   state.jobs[job.from] = job
   if job.lease then state.jobs[job.lease] = job end
-  local caller = core.caller_of(job.from)
   -- The core reports a caller that stops waiting, but not the loss of its node, nor the end of a holder.
-  if job.lease or process.node_of(caller) ~= core.node() then
-    job.monitor = process.monitor(caller)
+  if job.lease or core.is_remote_call(job.from) then
+    job.monitor = process.monitor(core.caller_of(job.from))
     state.jobs[job.monitor] = job
   end
 end

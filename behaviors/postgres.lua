@@ -12,26 +12,36 @@
 ---     local rows, count = postgres.query(db, "SELECT id, name FROM users WHERE age > $1", 30)
 ---     postgres.transaction(db, function(tx) postgres.query(tx, "UPDATE ...") end)
 ---
---- Parameters: nil and dozor.json.null become NULL, a table becomes JSON, and postgres.bytes(string) becomes
---- bytea.
+--- Parameters: nil and dozor.json.null become NULL, and postgres.bytes(string) becomes bytea. A list becomes
+--- an array where the statement expects one, as in `id = ANY($1)`. Any other table becomes JSON. A list costs
+--- an extra round trip, which asks the server for the parameter's type.
 ---
 --- Results: a row is a table keyed by column name; NULL columns are absent. Booleans, numbers, json, jsonb
---- and bytea become Lua values. All other types are returned as strings. A bigint or numeric value is also
---- returned as a string if a Lua number cannot represent all of its digits.
+--- and bytea become Lua values, and arrays become lists with dozor.json.null for NULL. All other types are
+--- returned as strings. So is a bigint, a numeric or an integer inside JSON if a Lua number cannot represent
+--- all of its digits, and JSON that is nested more than 60 levels deep. Fractions inside JSON are rounded.
+---
+--- Sessions: a connection is reset after each `query` outside a transaction, and after each transaction.
+--- Settings, advisory locks, temporary tables, cursors and prepared statements last only until then. If the
+--- caller ends during a statement, the connection is closed, and the server cancels the statement within
+--- 50 ms (PostgreSQL 14 and later). A statement that finishes before that is still committed.
 ---
 --- Errors: `sql_error` has the fields sqlstate, detail, hint and constraint. After `connect_failed` or
 --- `overloaded`, the statement has not been executed. After `connection_lost`, `timeout` or `too_large` (more
 --- than 12 MB of rows), the statement may have been executed. A statement is never retried. After a
---- connection is lost, the next statement opens a new connection.
+--- connection is lost, or the server has refused a write because it is read-only (sqlstate 25006), the next
+--- statement opens a new connection.
 
 local dozor = require "dozor"
 local pg = require "dozor.pg"
 local pool = require "dozor.pool"
 local check = dozor.check
 
+--- The key of the behaviour's messages. Decoded JSON never has it, so a client's data cannot be a statement.
+local OP = true
+
 local M = {
   version = 1,
-  handle_call = pool.handle_call,
   handle_cast = pool.handle_cast,
   handle_info = pool.handle_info,
   terminate = pool.terminate,
@@ -43,7 +53,9 @@ local M = {
 
 local member = {}
 
-function member.init(url, timeout_ms) return { connection = pg.new(url), timeout_ms = timeout_ms } end
+function member.init(url, timeout_ms, owner)
+  return { connection = pg.new(url), timeout_ms = timeout_ms, pool = owner }
+end
 
 --- `msg.inside` is true for a statement that belongs to a transaction, and `msg.stays` if that goes on after
 --- it.
@@ -56,16 +68,29 @@ local function execute(msg, state)
   if not msg.stays and connection:in_transaction() then
     check.fail("sql", "a statement that leaves no transaction open (see postgres.transaction)", msg.sql)
   end
-  return { rows = rows, count = count, command = command }
+  return { rows = rows, count = count, command = command, pool = state.pool }
 end
 
+--- Decoded rows can be larger than their text, so they may not fit into a message after all.
+local function reply(from, ok, result)
+  if not ok and type(result) ~= "table" then error(result, 0) end
+  local is_sent, err = pcall(ok and dozor.reply or dozor.reply_error, from, result)
+  if is_sent then return end
+  local message = "PostgreSQL: the result does not fit into a message; use LIMIT or a cursor: " .. err.message
+  dozor.reply_error(from, { code = "too_large", message = message })
+end
+
+--- The reset follows the reply, so that the caller does not wait for it.
 function member.handle_call(msg, state, from)
-  if type(msg) ~= "table" then return end
-  local ok, result = pcall(execute, msg, state)
-  if ok then return result end
-  if not msg.stays and state.connection:in_transaction() then state.connection:close() end
-  if type(result) ~= "table" then error(result, 0) end
-  return dozor.reply_error(from, result)
+  if type(msg) ~= "table" or msg[OP] ~= "postgres.query" then return end
+  reply(from, pcall(execute, msg, state))
+  if not msg.stays then state.connection:reset(state.timeout_ms) end
+  return dozor.NOREPLY
+end
+
+function M.handle_call(msg, state, from)
+  if type(msg) == "table" and msg[OP] == "postgres.pid" then return dozor.self() end
+  return pool.handle_call(msg, state, from)
 end
 
 function M.init(options)
@@ -74,7 +99,7 @@ function M.init(options)
   check.positive("timeout_ms", timeout_ms)
   return pool.init {
     behavior = member,
-    args = { options.url, timeout_ms },
+    args = { options.url, timeout_ms, dozor.self() },
     size = options.size,
     max_queue = options.max_queue,
     queue_timeout_ms = timeout_ms,
@@ -84,29 +109,50 @@ end
 -- ------------------------------------------------------------------------------------------------ clients --
 
 local Transaction = {}
-local open = setmetatable({}, { __mode = "v" }) -- by caller and pool; a killed caller's entry is collected
 
-local function key_of(db)
-  return dozor.self() .. (type(db) == "table" and tostring(db.name) .. tostring(db.node) or tostring(db))
+--- The set of open transactions of each process. Only those transactions refer to the set, so the entry of a
+--- killed process is collected.
+local open = setmetatable({}, { __mode = "v" })
+
+local function is_same_dest(a, b)
+  if type(a) ~= "table" or type(b) ~= "table" then return a == b end
+  return a == b or a.name ~= nil and a.name == b.name and a.node == b.node
 end
 
---- The transaction that `db` stands for: itself, or the one that this process has open on that pool.
+--- The transaction that `db` stands for: itself, or the one that this process has open on that pool. A pool
+--- can be named in several ways, so it is asked for its pid. If a transaction's pool has ended, `db` may be
+--- its replacement, and the statement must fail with the transaction.
 local function transaction_of(db)
-  if getmetatable(db) ~= Transaction then return open[key_of(db)] end
-  if not db.member then check.fail("db", "an open transaction", db) end
-  return db
+  if getmetatable(db) == Transaction then
+    if not db.member then check.fail("db", "an open transaction", db) end
+    return db
+  end
+  local transactions = open[dozor.self()]
+  if not transactions or not next(transactions) then return nil end
+  for tx in pairs(transactions) do
+    if is_same_dest(tx.db, db) then return tx end
+  end
+  local pid = dozor.call(db, { [OP] = "postgres.pid" }, "infinity")
+  local orphan
+  for tx in pairs(transactions) do
+    if tx.pool == pid then return tx end
+    if not dozor.alive(tx.pool) then orphan = tx end
+  end
+  return orphan
+end
+
+local function send(dest, statement)
+  statement[OP] = "postgres.query"
+  return dozor.call(dest, statement, "infinity")
 end
 
 local function in_transaction(tx, sql, parameters)
-  return dozor.call(
-    tx.member,
-    { sql = sql, parameters = parameters, inside = true, stays = true },
-    "infinity"
-  )
+  return send(tx.member, { sql = sql, parameters = parameters, inside = true, stays = true })
 end
 
 --- Runs a statement and waits for its result. SQL without parameters may contain several statements. Inside
---- `transaction`, passing the pool as `db` is the same as passing the transaction.
+--- `transaction`, passing the pool as `db`, by any of its names, is the same as passing the transaction.
+--- That applies only to the process that called `transaction`.
 ---@param db dozor.Dest|table the pool, or a transaction
 ---@param sql string with $1, $2, ... for the parameters
 ---@return table[] rows
@@ -114,8 +160,12 @@ end
 function M.query(db, sql, ...)
   check.text("sql", sql)
   local tx, parameters = transaction_of(db), { n = select("#", ...), ... }
-  local result = tx and in_transaction(tx, sql, parameters)
-    or dozor.call(db, { sql = sql, parameters = parameters }, "infinity")
+  local result
+  if tx then
+    result = in_transaction(tx, sql, parameters)
+  else
+    result = send(db, { sql = sql, parameters = parameters })
+  end
   return result.rows, result.count
 end
 
@@ -128,18 +178,35 @@ local function end_savepoint(tx, ok, ...)
   error((...), 0)
 end
 
-local function end_transaction(tx, key, ok, ...)
+local function end_transaction(tx, ok, ...)
   local connection = tx.member
-  open[key], tx.member = nil, nil
+  tx.member = nil
+  tx.siblings[tx] = nil
   local ending = { sql = ok and "COMMIT" or "ROLLBACK", inside = true }
   if not ok then
-    pcall(dozor.call, connection, ending, "infinity") -- if it fails, the connection is closed
+    pcall(send, connection, ending) -- if it fails, the connection is closed
     error((...), 0)
   end
-  if dozor.call(connection, ending, "infinity").command ~= "COMMIT" then
+  if send(connection, ending).command ~= "COMMIT" then
     local message = "PostgreSQL: the transaction was rolled back because one of its statements failed"
     error({ code = "sql_error", sqlstate = "25P02", message = message }, 0)
   end
+  return ...
+end
+
+local function run_transaction(db, connection, fn)
+  local begun = send(connection, { sql = "BEGIN", stays = true })
+  local me = dozor.self()
+  local siblings = open[me] or {}
+  local tx = { db = db, pool = begun.pool, member = connection, siblings = siblings }
+  setmetatable(tx, Transaction)
+  open[me] = siblings
+  siblings[tx] = true
+  return end_transaction(tx, pcall(fn, tx))
+end
+
+local function raise_or_return(ok, ...)
+  if not ok then error((...), 0) end
   return ...
 end
 
@@ -156,12 +223,9 @@ function M.transaction(db, fn)
     in_transaction(outer, "SAVEPOINT dozor")
     return end_savepoint(outer, pcall(fn, outer))
   end
-  return pool.with(db, function(connection)
-    dozor.call(connection, { sql = "BEGIN", stays = true }, "infinity")
-    local tx, key = setmetatable({ member = connection }, Transaction), key_of(db)
-    open[key] = tx
-    return end_transaction(tx, key, pcall(fn, tx))
-  end, "infinity")
+  -- An error is raised outside `with`, which would replace a connection that the rollback has cleaned.
+  local function run(connection) return pcall(run_transaction, db, connection, fn) end
+  return raise_or_return(pool.with(db, run, "infinity"))
 end
 
 Transaction.__index = { query = M.query }

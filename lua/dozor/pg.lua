@@ -10,12 +10,14 @@ local ffi = require "ffi"
 local io = require "dozor.runtime.io"
 local json = require "dozor.json"
 local libpq = require "dozor.runtime.libpq"
+local values = require "dozor.pg.values"
 
-local M = {}
+local M = { bytes = values.bytes }
 
 local POLLING_FAILED, POLLING_READING, POLLING_OK = 0, 1, 3
 local EMPTY_QUERY, FATAL_ERROR, SINGLE_TUPLE = 0, 7, 9
 local TRANSACTION_IDLE = 0
+local READ_ONLY_TRANSACTION = "25006"
 local ERROR_FIELDS = { sqlstate = "C", detail = "D", hint = "H", constraint = "n" }
 local MAX_RESULT_BYTES = 12 * 1024 * 1024 -- so that the rows fit into a message
 local ROWS_PER_TURN = 256
@@ -23,11 +25,18 @@ local ROWS_PER_TURN = 256
 --- Settings that the URL can override. Without keepalives, an idle connection to a lost machine looks fine.
 local DEFAULTS = { client_encoding = "UTF8", fallback_application_name = "dozor", keepalives_idle = "30" }
 
---- libpq would print notices to stderr. The check (PostgreSQL 14 and later) makes the server cancel a
---- statement whose connection we have closed.
-local SETUP = [[SELECT set_config(name, value, false) FROM pg_settings JOIN (VALUES
-  ('client_min_messages', 'error'), ('bytea_output', 'hex'), ('client_connection_check_interval', '250')
-) AS wanted (name, value) USING (name)]]
+--- libpq would print notices to stderr.
+local SETUP = "SET client_min_messages = error; SET bytea_output = hex;"
+--- Makes the server cancel a statement whose connection we have closed. Servers before version 14, and those
+--- on Windows, refuse it.
+local CANCEL_ON_CLOSE = "SET client_connection_check_interval = 50;"
+
+--- The steps of DISCARD ALL, except for DISCARD PLANS. DISCARD ALL itself cannot share a query with SETUP.
+local RESET = "CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ALL; DEALLOCATE ALL; UNLISTEN *;"
+  .. "SELECT pg_catalog.pg_advisory_unlock_all(); DISCARD TEMP; DISCARD SEQUENCES;"
+
+local TYPE_QUERY = [[SELECT typbasetype AS base, typelem AS element, typdelim::text AS delimiter,
+  typoutput = 'pg_catalog.array_out'::regproc AS is_array FROM pg_catalog.pg_type WHERE oid = $1]]
 
 local lib ---@type ffi.namespace*
 
@@ -41,68 +50,15 @@ local function text_of(pointer) return pointer ~= nil and ffi.string(pointer) or
 
 local function one_line(text) return (text:gsub("%s+", " "):gsub(" $", "")) end
 
--- ------------------------------------------------------------------------------------------------- values --
-
-local TO_HEX, FROM_HEX = {}, {}
-for byte = 0, 255 do
-  local char, hex = string.char(byte), ("%02x"):format(byte)
-  TO_HEX[char], FROM_HEX[hex] = hex, char
-end
-
---- The parameter for a column of type bytea. A plain string is read as text, with backslash escapes.
----@param bytes string
----@return string
-function M.bytes(bytes)
-  if type(bytes) ~= "string" then check.fail("bytes", "a string", bytes) end
-  return "\\x" .. bytes:gsub(".", TO_HEX)
-end
-
-local function number_text(value)
-  if value % 1 == 0 and math.abs(value) < 2 ^ 63 then return ("%.0f"):format(value) end
-  local short = ("%.15g"):format(value)
-  return tonumber(short) == value and short or ("%.17g"):format(value)
-end
-
-local function parameter_text(value, position)
-  local kind = type(value)
-  if value == nil or kind == "userdata" and value == json.null then return nil end
-  if kind == "number" then return number_text(value) end
-  if kind == "boolean" then return tostring(value) end
-  if kind == "table" then return json.encode(value) end
-  if kind == "cdata" then return (tostring(value):gsub("U?LL$", "")) end
-  if kind ~= "string" or value:find("\0", 1, true) then
-    check.fail("parameter $" .. position, "a value with no NUL bytes (use postgres.bytes for bytea)", value)
-  end
-  return value
-end
-
---- A number if a double holds all of its digits, otherwise the string.
-local function exact_number(text)
-  local value = tonumber(text)
-  if not text:find(".", 1, true) then return math.abs(value) < 2 ^ 53 and value or text end
-  return #text:gsub("0+$", ""):gsub("%D", ""):gsub("^0+", "") <= 15 and value or text
-end
-
-local DECODERS = { -- by the type's OID in pg_type
-  [16] = function(text) return text == "t" end,
-  [17] = function(text) return (text:sub(3):gsub("..", FROM_HEX)) end,
-  [20] = exact_number,
-  [21] = tonumber,
-  [23] = tonumber,
-  [26] = tonumber,
-  [114] = json.decode,
-  [700] = tonumber,
-  [701] = tonumber,
-  [1700] = exact_number,
-  [3802] = json.decode,
-}
-
 -- --------------------------------------------------------------------------------------------- connecting --
 
 ---@class dozor.pg.Connection
 ---@field private settings table<string, string>
 ---@field private handle? ffi.cdata* while it is open
 ---@field private result? ffi.cdata* the PGresult that is being read
+---@field private setup string the statements that configure a new or reset session
+---@field private types table<integer, dozor.pg.Type> the server's types that have been needed, by OID
+---@field private is_demoted? boolean the server has refused a write, so another one may be the primary now
 local Connection = {}
 Connection.__index = Connection
 
@@ -110,7 +66,7 @@ Connection.__index = Connection
 function Connection:close()
   if self.result then lib.PQclear(self.result) end
   if self.handle then lib.PQfinish(self.handle) end
-  self.handle, self.result = nil, nil
+  self.handle, self.result, self.is_demoted = nil, nil, nil
 end
 
 local function last_error(self) return one_line(ffi.string(lib.PQerrorMessage(self.handle))) end
@@ -130,11 +86,11 @@ end
 
 --- Connects to one address. Returns nil, or why it has failed.
 local function try_address(self, target, deadline)
-  local names, values = {}, {}
+  local names, texts = {}, {}
   for name, value in pairs(self.settings) do
-    names[#names + 1], values[#values + 1] = name, target[name] or value
+    names[#names + 1], texts[#texts + 1] = name, target[name] or value
   end
-  self.handle = lib.PQconnectStartParams(libpq.strings(names), libpq.strings(values), 0)
+  self.handle = lib.PQconnectStartParams(libpq.strings(names), libpq.strings(texts), 0)
   local state = lib.PQsocket(self.handle) < 0 and POLLING_FAILED
   while state ~= POLLING_OK and state ~= POLLING_FAILED do
     if not wait(self, state == POLLING_READING and io.READ or io.WRITE, deadline) then break end
@@ -186,20 +142,58 @@ local function exchange(self, events, deadline)
   return lib.PQconsumeInput(handle) == 1 and (lib.PQisBusy(handle) == 0 or lib.PQconsumeInput(handle) == 1)
 end
 
-local function send(self, sql, texts, count, deadline)
-  local handle, values = self.handle, ffi.new("const char *[?]", count + 1)
-  for position, text in pairs(texts) do
-    values[position - 1] = text
-  end
-  local sent = count == 0 and lib.PQsendQuery(handle, sql)
-    or lib.PQsendQueryParams(handle, sql, count, nil, values, nil, nil, 0)
-  if sent == 0 then fail_lost(self) end
-  lib.PQsetSingleRowMode(handle) -- libpq would otherwise collect a result of any size
+local function fail_too_large()
+  error(failure("too_large", "the result is larger than 12 MB; use LIMIT or a cursor"), 0)
+end
+
+local function flush(self, deadline)
   while true do
-    local left = lib.PQflush(handle)
+    local left = lib.PQflush(self.handle)
     if left == 0 then return end
     if left < 0 or not exchange(self, io.READ + io.WRITE, deadline) then fail_lost(self) end
   end
+end
+
+local function send(self, sql, texts, count, deadline)
+  local handle, pointers = self.handle, ffi.new("const char *[?]", count + 1)
+  for position, text in pairs(texts) do
+    pointers[position - 1] = text
+  end
+  local sent = count == 0 and lib.PQsendQuery(handle, sql)
+    or lib.PQsendQueryParams(handle, sql, count, nil, pointers, nil, nil, 0)
+  if sent == 0 then fail_lost(self) end
+  lib.PQsetSingleRowMode(handle) -- libpq would otherwise collect a result of any size
+  flush(self, deadline)
+end
+
+--- Waits until the next result has arrived. Returns false if the connection is lost. libpq would buffer a row
+--- of any size, so the input is measured when one read was not enough.
+local function await_result(self, deadline)
+  local handle, reads, received = self.handle, 0, nil
+  while lib.PQstatus(handle) == libpq.CONNECTION_OK do
+    if lib.PQisBusy(handle) == 0 then return true end
+    if reads == 1 then
+      received = io.input_meter(lib.PQsocket(handle))
+    elseif reads > 1 and received() > MAX_RESULT_BYTES then
+      fail_too_large()
+    end
+    if not exchange(self, io.READ, deadline) then return false end
+    reads = reads + 1
+  end
+  return false
+end
+
+--- Calls `take(outcome, result, types)` for each result of one query.
+local function read_results(self, outcome, take, deadline)
+  while await_result(self, deadline) do
+    local result = lib.PQgetResult(self.handle)
+    if result == nil then return end
+    self.result = result
+    take(outcome, result, self.types)
+    lib.PQclear(result)
+    self.result = nil
+  end
+  fail_lost(self, outcome.error and outcome.error.message:gsub("^PostgreSQL: ", ""))
 end
 
 local function error_of(result)
@@ -211,34 +205,41 @@ local function error_of(result)
   return message and failure("sql_error", message, fields)
 end
 
-local function add_row(outcome, result)
+--- A value of a type that has not been looked up yet stays a string, and is noted in `outcome.undecoded`.
+local function add_row(outcome, result, types)
   local row = {}
+  outcome.bytes = outcome.bytes + 8
   for column = 0, lib.PQnfields(result) - 1 do
     if lib.PQgetisnull(result, 0, column) == 0 then
-      local name, decode = ffi.string(lib.PQfname(result, column)), DECODERS[lib.PQftype(result, column)]
-      local value = ffi.string(lib.PQgetvalue(result, 0, column), lib.PQgetlength(result, 0, column))
-      outcome.bytes = outcome.bytes + #name + #value + 8
-      if decode then value = decode(value) end
+      local name, length = ffi.string(lib.PQfname(result, column)), lib.PQgetlength(result, 0, column)
+      outcome.bytes = outcome.bytes + #name + length + 8
+      if outcome.bytes > MAX_RESULT_BYTES then fail_too_large() end
+      local oid, value = lib.PQftype(result, column), ffi.string(lib.PQgetvalue(result, 0, column), length)
+      local known = types[oid]
+      if not known then
+        table.insert(outcome.undecoded, { row = row, name = name, text = value, oid = oid })
+      elseif known.decode then
+        value = known.decode(value)
+      end
       row[name] = value
     end
   end
-  outcome.rows[#outcome.rows + 1], outcome.bytes = row, outcome.bytes + 8
-  if outcome.bytes > MAX_RESULT_BYTES then
-    error(failure("too_large", "the result is larger than 12 MB; use LIMIT or a cursor"), 0)
-  end
+  if outcome.bytes > MAX_RESULT_BYTES then fail_too_large() end
+  outcome.rows[#outcome.rows + 1] = row
   if #outcome.rows % ROWS_PER_TURN == 0 then io.sleep(0) end
 end
 
-local function take_result(outcome, result)
+local function take_error(outcome, result)
+  if lib.PQresultStatus(result) == FATAL_ERROR then outcome.error = outcome.error or error_of(result) end
+end
+
+local function take_result(outcome, result, types)
   local status = lib.PQresultStatus(result)
-  if status == FATAL_ERROR then
-    outcome.error = outcome.error or error_of(result)
-    return
-  end
+  if status == FATAL_ERROR then return take_error(outcome, result) end
   if outcome.command then -- the rows so far were those of an earlier statement
-    outcome.rows, outcome.bytes, outcome.command = json.list(), 0, nil
+    outcome.rows, outcome.undecoded, outcome.bytes, outcome.command = json.list(), {}, 0, nil
   end
-  if status == SINGLE_TUPLE then return add_row(outcome, result) end
+  if status == SINGLE_TUPLE then return add_row(outcome, result, types) end
   if status ~= libpq.COMMAND_OK and status ~= libpq.TUPLES_OK and status ~= EMPTY_QUERY then
     error(failure("bad_argument", "COPY to or from the client is not supported"), 0)
   end
@@ -248,23 +249,69 @@ end
 
 --- Raises an error only if the connection cannot be used any more.
 local function execute(self, sql, texts, count, deadline)
-  local handle, outcome = self.handle, { rows = json.list(), bytes = 0 }
+  local outcome = { rows = json.list(), undecoded = {}, bytes = 0 }
   send(self, sql, texts, count, deadline)
-  while lib.PQstatus(handle) == libpq.CONNECTION_OK do
-    if lib.PQisBusy(handle) == 1 then
-      if not exchange(self, io.READ, deadline) then break end
-    else
-      local result = lib.PQgetResult(handle)
-      if result == nil and (outcome.error or outcome.command) then return outcome end
-      if result == nil then break end
-      self.result = result
-      take_result(outcome, result)
-      lib.PQclear(result)
-      self.result = nil
-    end
-  end
-  fail_lost(self, outcome.error and outcome.error.message:gsub("^PostgreSQL: ", ""))
+  read_results(self, outcome, take_result, deadline)
+  if not outcome.error and not outcome.command then fail_lost(self) end
+  return outcome
 end
+
+-- -------------------------------------------------------------------------------------------------- types --
+
+--- Arrays of enums, domains and the types of extensions have OIDs of their own in each database.
+local function type_of(self, oid, deadline)
+  if self.types[oid] then return self.types[oid] end
+  local outcome = execute(self, TYPE_QUERY, { ("%.0f"):format(oid) }, 1, deadline)
+  if outcome.error then fail_lost(self, "cannot read pg_type: " .. outcome.error.message) end
+  local row = outcome.rows[1]
+  if row and row.base ~= 0 then
+    self.types[oid] = type_of(self, row.base, deadline)
+  elseif row and row.is_array then
+    self.types[oid] = values.array_of(type_of(self, row.element, deadline), row.delimiter)
+  else
+    self.types[oid] = values.TEXT
+  end
+  return self.types[oid]
+end
+
+local function decode_rest(self, outcome, deadline)
+  for i, field in ipairs(outcome.undecoded) do
+    local decode = type_of(self, field.oid, deadline).decode
+    local is_replaced = field.row[field.name] ~= field.text -- by a later column of the same name
+    if decode and not is_replaced then field.row[field.name] = decode(field.text) end
+    if i % ROWS_PER_TURN == 0 then io.sleep(0) end
+  end
+end
+
+local function take_description(outcome, result)
+  take_error(outcome, result)
+  for position = 1, lib.PQnparams(result) do
+    outcome.oids[position] = lib.PQparamtype(result, position - 1)
+  end
+end
+
+--- Asks the server for the types of the parameters at these positions, without executing the statement. The
+--- pipeline takes one round trip, and keeps both steps on one server connection of a proxy such as PgBouncer.
+local function describe(self, sql, positions, deadline)
+  local handle, outcome = self.handle, { oids = {}, types = {} }
+  local is_sent = lib.PQenterPipelineMode(handle) == 1
+    and lib.PQsendPrepare(handle, "", sql, 0, nil) == 1
+    and lib.PQsendDescribePrepared(handle, "") == 1
+    and lib.PQpipelineSync(handle) == 1
+  if not is_sent then fail_lost(self) end
+  flush(self, deadline)
+  for _ = 1, 3 do -- the results of the prepare, the describe and the sync
+    read_results(self, outcome, take_description, deadline)
+  end
+  if lib.PQexitPipelineMode(handle) == 0 then fail_lost(self) end
+  for _, position in ipairs(positions) do
+    local oid = outcome.oids[position]
+    if oid then outcome.types[position] = type_of(self, oid, deadline) end
+  end
+  return outcome
+end
+
+-- ----------------------------------------------------------------------------------------------- sessions --
 
 --- True between BEGIN and the end of the transaction, or of the connection.
 ---@return boolean
@@ -272,23 +319,84 @@ function Connection:in_transaction()
   return self.handle ~= nil and lib.PQtransactionStatus(self.handle) ~= TRANSACTION_IDLE
 end
 
+--- Runs statements whose results are not needed. Returns false if the server reports an error.
+local function configure(self, sql, deadline)
+  local outcome = {}
+  send(self, sql, {}, 0, deadline)
+  read_results(self, outcome, take_error, deadline)
+  return not outcome.error
+end
+
+local function set_up(self, deadline)
+  self.types = setmetatable({}, { __index = values.TYPES })
+  self.setup = SETUP .. CANCEL_ON_CLOSE
+  if configure(self, self.setup, deadline) then return end
+  self.setup = SETUP
+  configure(self, self.setup, deadline)
+end
+
 --- A server that sends something to an idle connection is about to close it. Nothing has been sent yet, so it
 --- is safe to connect again, unless a transaction would be lost.
-local function run(self, sql, texts, count, deadline)
-  if
-    self.handle
-    and not self:in_transaction()
-    and next(io.poll({ [lib.PQsocket(self.handle)] = io.READ }, 0))
-  then
+local function open(self, deadline)
+  if self.handle and not self:in_transaction() then
+    if self.is_demoted or next(io.poll({ [lib.PQsocket(self.handle)] = io.READ }, 0)) then self:close() end
+  end
+  if self.handle then return end
+  io.resources()[self] = self.close
+  connect(self, deadline)
+  local ok, err = pcall(set_up, self, deadline)
+  if not ok then error(failure("connect_failed", "cannot set up the new connection: " .. err.code), 0) end
+end
+
+local function open_and_describe(self, sql, positions, deadline)
+  open(self, deadline)
+  return describe(self, sql, positions, deadline)
+end
+
+local function open_and_execute(self, sql, texts, count, deadline)
+  open(self, deadline)
+  local outcome = execute(self, sql, texts, count, deadline)
+  if not outcome.error then decode_rest(self, outcome, deadline) end
+  return outcome
+end
+
+--- Returns the outcome of `step`, or raises its error. An error that `step` raises closes the connection.
+local function attempt(self, step, ...)
+  local ok, outcome = pcall(step, self, ...)
+  if not ok then
     self:close()
+    error(outcome, 0)
   end
-  if not self.handle then
-    io.resources()[self] = self.close
-    connect(self, deadline)
-    local ok, err = pcall(execute, self, SETUP, {}, 0, deadline)
-    if not ok then error(failure("connect_failed", "cannot set up the new connection: " .. err.code), 0) end
+  if not outcome.error then return outcome end
+  if outcome.error.sqlstate == READ_ONLY_TRANSACTION then self.is_demoted = true end
+  error(outcome.error, 0)
+end
+
+local function encode_parameters(self, sql, parameters, count, deadline)
+  local texts, lists = {}, {}
+  for position = 1, count do
+    if values.is_list(parameters[position]) then
+      lists[#lists + 1] = position
+    else
+      texts[position] = values.encode(position, parameters[position])
+    end
   end
-  return execute(self, sql, texts, count, deadline)
+  if #lists == 0 then return texts end
+  local types = attempt(self, open_and_describe, sql, lists, deadline).types
+  for _, position in ipairs(lists) do
+    texts[position] = values.encode(position, parameters[position], types[position])
+  end
+  return texts
+end
+
+--- Returns the session to its initial state, and waits for that. Closes the connection if it is in a
+--- transaction or cannot be reset, so this never raises an error.
+---@param timeout_ms? number default 30000
+function Connection:reset(timeout_ms)
+  if self:in_transaction() then self:close() end
+  if not self.handle then return end
+  local ok, is_reset = pcall(configure, self, RESET .. self.setup, core.now() + (timeout_ms or 30000))
+  if not ok or not is_reset then self:close() end
 end
 
 --- Runs a statement once, and waits for its result. SQL without parameters may have several statements; the
@@ -310,14 +418,11 @@ function Connection:query(sql, parameters, timeout_ms)
       'replace the queries with test.stub("postgres", { query = ... }), or run dozor test --real-time'
     error(failure("not_in_simulation", "tests and simulations have no network; " .. how), 0)
   end
-  local count, texts = parameters and (parameters.n or #parameters) or 0, {}
+  local count = parameters and (parameters.n or #parameters) or 0
   if count > 65535 then check.fail("parameters", "at most 65535 values", count) end
-  for position = 1, count do
-    texts[position] = parameter_text(parameters[position], position)
-  end
-  local ok, outcome = pcall(run, self, sql, texts, count, core.now() + (timeout_ms or 30000))
-  if not ok then self:close() end
-  if not ok or outcome.error then error(ok and outcome.error or outcome, 0) end
+  local deadline = core.now() + (timeout_ms or 30000)
+  local texts = encode_parameters(self, sql, parameters, count, deadline)
+  local outcome = attempt(self, open_and_execute, sql, texts, count, deadline)
   return outcome.rows, outcome.count or #outcome.rows, outcome.command
 end
 

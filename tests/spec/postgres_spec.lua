@@ -58,6 +58,111 @@ describe("a query", function()
     contains(raises("bad_argument", back, "a\0b", "text").message, "postgres.bytes")
   end)
 
+  with_pool("takes and returns arrays as lists, also of the database's own types", { size = 1 }, function(db)
+    local function back(value, kind) return query(db, ("SELECT $1::%s AS v"):format(kind), value)[1].v end
+    local null = dozor.json.null
+    query(db, "CREATE TYPE mood AS ENUM ('so so', 'good'); CREATE DOMAIN ids AS int[]")
+    for _, case in ipairs {
+      { { 1, null, -3 }, "int[]" },
+      { { { 1.5, 2 }, { 3, 4 } }, "float8[]" },
+      { { true, false }, "bool[]" },
+      { { 7, "9007199254740993" }, "bigint[]" },
+      { { "", "NULL", 'a"b\\', "{x,y}", " ü " }, "text[]" },
+      { { { a = 1 }, { 1, 2 } }, "jsonb[]" },
+      { { "(2,2),(1,1)", "(4,4),(3,3)" }, "box[]" },
+      { { "so so", "good" }, "mood[]" },
+      { { 1, 2 }, "ids" },
+      { { 1, 2 }, "jsonb" },
+    } do
+      equal(back(case[1], case[2]), case[1])
+    end
+    equal(dozor.json.encode(back({}, "int[]")), "[]")
+    equal(back({ postgres.bytes "\0\\" }, "bytea[]"), { "\0\\" })
+    equal(back("[0:1]={5,6}", "int[]"), { 5, 6 })
+    equal(back({ 1, 2 }, "text"), "[1,2]")
+    equal(query(db, "SELECT count(*) WHERE $1 = ANY($2)", 2, { 1, 2, 3 })[1].count, 1)
+    equal(raises("sql_error", back, { 1 }, "no_such_type").sqlstate, "42704")
+    transaction(db, function()
+      contains(raises("bad_argument", back, { 1, nil, 3 }, "int[]").message, "dozor.json.null")
+      equal(back({ 1 }, "int[]"), { 1 })
+    end)
+  end)
+
+  with_pool("returns as a string what JSON in Lua cannot represent", {}, function(db)
+    local function back(text) return query(db, "SELECT $1::json AS v", text)[1].v end
+    local text = [=[[1234567890123456789, -9007199254740993, 9007199254740991, 0.30000000000000004,
+      "\" 1234567890123456789\\", 1234567890123456789e0]]=]
+    local id = "1234567890123456789"
+    equal(back(text), { id, "-9007199254740993", 2 ^ 53 - 1, 0.1 + 0.2, '" ' .. id .. "\\", tonumber(id) })
+    local deep = ("["):rep(61) .. ("]"):rep(61)
+    equal({ back(deep), dozor.json.encode(back(deep:sub(2, -2))) }, { deep, deep:sub(2, -2) })
+  end)
+
+  with_pool("refuses a result that is too large, before it has arrived", { size = 1 }, function(db)
+    local function peak_mb()
+      local file = assert(io.open "/proc/self/status")
+      local kb = file:read("*a"):match "VmHWM:%s*(%d+)"
+      file:close()
+      return kb / 1024
+    end
+    local before = peak_mb()
+    raises("too_large", query, db, "SELECT repeat(repeat('x', 1000), 150000)")
+    truthy(peak_mb() - before < 140, "less memory than the value")
+    raises("too_large", query, db, "SELECT ('[' || repeat('0.5,', 2000000) || '1]')::json")
+    equal(postgres.stats(db).restarts, 0)
+  end)
+
+  with_pool("cannot be made of a client's JSON", {}, function(db)
+    raises("unhandled_call", dozor.call, db, dozor.json.decode '{"sql":"INSERT INTO t VALUES (1)"}')
+    equal(ids(db), {})
+  end)
+
+  with_pool("is cancelled when its caller is killed", { size = 1 }, function(db, other)
+    local caller = dozor.spawn(function() query(db, "INSERT INTO t SELECT 1 FROM pg_sleep(60)") end)
+    wait_until(function() return #backends(other, "wait_event = 'PgSleep'") == 1 end)
+    dozor.kill(caller)
+    wait_until(function() return #backends(other) == 0 end)
+    equal(ids(db), {})
+  end)
+
+  with_pool("leaves no session state, and neither does a transaction", { size = 1 }, function(db, other)
+    local DIRTY = [[SET app.tenant = a; SET bytea_output = escape; SELECT pg_advisory_lock(1); LISTEN news;
+      CREATE TEMP TABLE scratch (); PREPARE p AS SELECT 1; DECLARE c CURSOR WITH HOLD FOR SELECT 1;
+      SET ROLE pg_monitor]]
+    local STATE = [[SELECT pg_backend_pid(), current_user, coalesce(current_setting('app.tenant', true), ''),
+      current_setting('client_connection_check_interval'), to_regclass('scratch'), '\x00'::bytea,
+      (SELECT count(*) FROM pg_listening_channels()) AS channels]]
+    local function is_unlocked() return #query(other, "SELECT FROM pg_locks WHERE locktype = 'advisory'") == 0 end
+    local clean = query(db, STATE)
+    for _, dirty in ipairs {
+      function() query(db, DIRTY) end,
+      function() raises("sql_error", query, db, "SELECT pg_advisory_lock(1); SELECT 1 / 0") end,
+      function()
+        transaction(db, function()
+          query(db, DIRTY)
+          equal(query(db, STATE)[1].coalesce, "a")
+        end)
+      end,
+      function() raises("sql_error", transaction, db, function() query(db, DIRTY .. "; SELECT 1 / 0") end) end,
+    } do
+      dirty()
+      wait_until(is_unlocked)
+      equal(query(db, STATE), clean)
+    end
+  end)
+
+  with_pool("gets a new connection after the server has refused a write", { size = 1 }, function(db)
+    local function backend() return query(db, "SELECT pg_backend_pid() AS pid")[1].pid end
+    local write, first = "SET TRANSACTION READ ONLY; INSERT INTO t VALUES (1)", backend()
+    equal(raises("sql_error", query, db, write).sqlstate, "25006")
+    local second = backend()
+    transaction(db, function()
+      raises("sql_error", transaction, db, function() query(db, write) end)
+      equal(backend(), second)
+    end)
+    truthy(second ~= first and backend() ~= second, "three connections")
+  end)
+
   with_pool("returns the count, and the result of the last statement", {}, function(db)
     equal({ query(db, "INSERT INTO t SELECT generate_series(1, $1)", 1000) }, { {}, 1000 })
     equal(
@@ -142,6 +247,27 @@ describe("a transaction", function()
     equal(ids(db), {})
   end)
 
+  with_pool("includes statements that name its pool in another way", {}, function(db, other)
+    local named = dozor.spawn("postgres", { { url = URL } }, { name = "spec_db" })
+    local names = { named, "spec_db", { name = "spec_db", node = dozor.node() } }
+    for i, outer in ipairs(names) do
+      pcall(transaction, outer, function()
+        for j, inner in ipairs(names) do
+          query(inner, "INSERT INTO t VALUES ($1)", j)
+        end
+        query(other, "INSERT INTO t VALUES ($1)", 10 * i)
+        error "undo"
+      end)
+    end
+    raises("noproc", transaction, named, function()
+      dozor.kill(named)
+      named = dozor.spawn("postgres", { { url = URL } }, { name = "spec_db" })
+      query("spec_db", "INSERT INTO t VALUES (4)")
+    end)
+    equal(ids(db), { 10, 20, 30 })
+    dozor.stop(named)
+  end)
+
   with_pool("inside another is a savepoint", { size = 1 }, function(db)
     transaction(db, function()
       transaction(db, function() query(db, "INSERT INTO t VALUES (1)") end)
@@ -155,6 +281,7 @@ describe("a transaction", function()
     { size = 1 },
     function(db, other)
       ids(db)
+      ids(other) -- the second of the two connections that consecutive queries use
       local before = peers.sockets()
       for _, rest in ipairs {
         function() dozor.sleep "infinity" end,
@@ -200,6 +327,15 @@ describe("a bad server gives an error and leaks no descriptor", function()
   it("no response", function() fails(peers.silent()) end)
   it("a reset", function() fails(peers.resetting()) end)
   it("an endless response", function() fails(peers.endless("N", ("R"):rep(65536))) end)
+
+  it("a row of 1 GB is refused while it arrives over TCP", function()
+    local authenticated, ready, row = "R\0\0\0\8\0\0\0\0", "Z\0\0\0\5I", "D\64\0\0\0"
+    local port = peers.endless(authenticated .. ready .. row, ("x"):rep(2 ^ 20), 10)
+    local url = ("host=127.0.0.1 port=%d sslmode=disable gssencmode=disable"):format(port)
+    local db = dozor.spawn("postgres", { { url = url, timeout_ms = 5000 } })
+    contains(raises("connect_failed", query, db, "SELECT 1").message, "too_large")
+    dozor.stop(db)
+  end)
 
   it("and the next host of the URL is tried", function()
     local url = ("host=127.0.0.1,%s port=%d,5432 user=dozor dbname=postgres"):format(

@@ -27,6 +27,12 @@ function Connection:query(sql, parameters, timeout_ms) end
 ---@return boolean
 function Connection:in_transaction() end
 
+---Returns the session to its initial state, as DISCARD ALL does: settings, the role, advisory locks,
+---temporary tables, cursors, prepared statements and LISTEN are gone afterwards. Closes the connection
+---instead if it is in a transaction or the reset fails. Raises no errors. Waits.
+---@param timeout_ms? number default 30000
+function Connection:reset(timeout_ms) end
+
 ---Closes the connection, which rolls back an open transaction. The next query reopens the connection. Does
 ---not wait.
 function Connection:close() end

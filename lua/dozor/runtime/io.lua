@@ -8,6 +8,9 @@ ffi.cdef [[
 typedef struct { int fd; short events, revents; } dozor_pollfd;
 int dozor_poll(dozor_pollfd *, unsigned long, int) __asm__("poll");
 int dozor_close(int) __asm__("close");
+int dozor_io_getsockopt(int, int, int, void *, unsigned *) __asm__("getsockopt");
+int dozor_io_setsockopt(int, int, int, const void *, unsigned) __asm__("setsockopt");
+typedef struct { uint8_t earlier[128]; uint64_t bytes_received; } dozor_tcp_info;
 int dozor_inet_pton(int, const char *, void *) __asm__("inet_pton");
 ]]
 
@@ -18,6 +21,7 @@ M.READ, M.WRITE = 1, 4
 
 local AF_INET, AF_INET6 = 2, 10
 local EINTR = 4
+local SOL_SOCKET, SO_PEEK_OFF, IPPROTO_TCP, TCP_INFO = 1, 42, 6, 11
 local WEAK_KEYS = { __mode = "k" }
 
 local C, huge = ffi.C, math.huge
@@ -54,6 +58,35 @@ end
 --- Closes a descriptor. It needs no running process, so a `release` function can use it.
 ---@param fd integer
 function M.close(fd) C.dozor_close(fd) end
+
+-- ------------------------------------------------------------------------------------------------ sockets --
+
+local function socket_option(fd, level, name, ctype)
+  local value = ffi.new(ctype)
+  local size = ffi.new("unsigned[1]", ffi.sizeof(value))
+  if C.dozor_io_getsockopt(fd, level, name, value, size) == 0 then return value end
+end
+
+--- Measures the input of a socket that a C library reads. TCP has a counter. A Unix socket has none, but each
+--- read lowers its peek offset (socket(7)).
+---@param fd integer
+---@return fun(): number bytes received from now on, up to 2 GB; 0 if the kernel does not tell
+function M.input_meter(fd)
+  local function tcp_bytes()
+    local info = socket_option(fd, IPPROTO_TCP, TCP_INFO, "dozor_tcp_info[1]")
+    return info and tonumber(info[0].bytes_received)
+  end
+  local before = tcp_bytes()
+  if before then
+    return function() return (tcp_bytes() or before) - before end
+  end
+  local offset = 2 ^ 31 - 1
+  C.dozor_io_setsockopt(fd, SOL_SOCKET, SO_PEEK_OFF, ffi.new("int[1]", offset), ffi.sizeof "int")
+  return function()
+    local left = socket_option(fd, SOL_SOCKET, SO_PEEK_OFF, "int[1]")
+    return left and offset - left[0] or 0
+  end
+end
 
 -- ------------------------------------------------------------------------------------------------ waiting --
 

@@ -18,6 +18,10 @@ int PQsendQueryPrepared(PGconn *, const char *, int, const char *const *, const 
 int PQsendQueryParams(PGconn *, const char *, int, const unsigned *, const char *const *, const int *,
   const int *, int);
 int PQenterPipelineMode(PGconn *);
+int PQexitPipelineMode(PGconn *);
+int PQsendDescribePrepared(PGconn *, const char *);
+int PQnparams(const PGresult *);
+unsigned PQparamtype(const PGresult *, int);
 int PQpipelineSync(PGconn *);
 PGresult *PQgetResult(PGconn *);
 int PQresultStatus(const PGresult *);

@@ -1,0 +1,197 @@
+--- values.lua - converts between Lua values and PostgreSQL's text format. behaviors/postgres.lua documents
+--- the conversions.
+
+local check = require "dozor.check"
+local json = require "dozor.json"
+
+local M = {}
+
+local MAX_DIMENSIONS = 6 -- PostgreSQL's limit
+
+---@class dozor.pg.Type
+---@field decode? fun(text: string): any without it, the text is the value
+---@field element? dozor.pg.Type for an array
+---@field delimiter? string for an array
+
+local TO_HEX, FROM_HEX = {}, {}
+for byte = 0, 255 do
+  local char, hex = string.char(byte), ("%02x"):format(byte)
+  TO_HEX[char], FROM_HEX[hex] = hex, char
+end
+
+-- ------------------------------------------------------------------------------------------------ results --
+
+--- A number if a double holds all of its digits, otherwise the string.
+local function exact_number(text)
+  local value = tonumber(text)
+  if not text:find(".", 1, true) then return math.abs(value) < 2 ^ 53 and value or text end
+  return #text:gsub("0+$", ""):gsub("%D", ""):gsub("^0+", "") <= 15 and value or text
+end
+
+--- The position of the quote that closes the string that opens at `at`. A backslash escapes one character.
+local function closing_quote(text, at)
+  at = text:find('["\\]', at + 1)
+  while text:sub(at, at) == "\\" do
+    at = text:find('["\\]', at + 2)
+  end
+  return at
+end
+
+local LONG_DIGITS = ("%d"):rep(16) -- 2^53 has 16 digits
+
+--- Turns the integers that a double would round into strings. The server has validated the JSON text.
+local function quote_big_integers(text)
+  if not text:find(LONG_DIGITS) then return text end
+  local parts, copied = {}, 0
+  local first = text:find '["%d-]'
+  while first do
+    local last
+    if text:sub(first, first) == '"' then
+      last = closing_quote(text, first)
+    else
+      local number = text:match("^[%d.eE+-]+", first)
+      last = first + #number - 1
+      if number:find "^%-?%d+$" and exact_number(number) == number then
+        parts[#parts + 1] = ('%s"%s"'):format(text:sub(copied + 1, first - 1), number)
+        copied = last
+      end
+    end
+    first = text:find('["%d-]', last + 1)
+  end
+  return table.concat(parts) .. text:sub(copied + 1)
+end
+
+--- The server allows deeper nesting than dozor.json does. Such a value stays a string, as a long number does.
+local function decode_json(text)
+  local ok, result = pcall(json.decode, quote_big_integers(text))
+  if ok then return result end
+  if type(result) ~= "table" or result.code ~= "bad_argument" then error(result, 0) end
+  return text
+end
+
+local NUMBER, EXACT, JSON = { decode = tonumber }, { decode = exact_number }, { decode = decode_json }
+
+--- The type of values that stay strings.
+M.TEXT = {}
+
+--- The types that need no lookup, by their OID in pg_type.
+---@type table<integer, dozor.pg.Type>
+M.TYPES = {
+  [16] = { decode = function(text) return text == "t" end },
+  [17] = { decode = function(text) return (text:sub(3):gsub("..", FROM_HEX)) end },
+  [20] = EXACT,
+  [21] = NUMBER,
+  [23] = NUMBER,
+  [25] = M.TEXT,
+  [26] = NUMBER,
+  [114] = JSON,
+  [700] = NUMBER,
+  [701] = NUMBER,
+  [1700] = EXACT,
+  [3802] = JSON,
+}
+
+--- Reads the element or inner array at `at`. Returns its value and the position after it. The format is in
+--- the PostgreSQL manual, "Array Input and Output Syntax".
+local function read_element(array, text, at)
+  local first = text:sub(at, at)
+  local value
+  if first == "{" then
+    local list = json.list()
+    if text:sub(at + 1, at + 1) == "}" then return list, at + 2 end
+    repeat
+      list[#list + 1], at = read_element(array, text, at + 1)
+    until text:sub(at, at) == "}"
+    return list, at + 1
+  elseif first == '"' then
+    local last = closing_quote(text, at)
+    value = text:sub(at + 1, last - 1):gsub("\\(.)", "%1")
+    at = last + 1
+  else
+    value = text:match(array.unquoted, at)
+    at = at + #value
+    if value == "NULL" then return json.null, at end
+  end
+  if array.element.decode then value = array.element.decode(value) end
+  return value, at
+end
+
+---@param element dozor.pg.Type
+---@param delimiter string pg_type's typdelim
+---@return dozor.pg.Type
+function M.array_of(element, delimiter)
+  local array = { element = element, delimiter = delimiter }
+  array.unquoted = "^[^}" .. delimiter:gsub("%p", "%%%0") .. "]+"
+  function array.decode(text)
+    local start = text:find("{", 1, true) -- after any bounds, such as [0:2]=
+    return (read_element(array, text, start))
+  end
+  return array
+end
+
+-- --------------------------------------------------------------------------------------------- parameters --
+
+--- The parameter for a column of type bytea. A plain string is read as text, with backslash escapes.
+---@param bytes string
+---@return string
+function M.bytes(bytes)
+  if type(bytes) ~= "string" then check.fail("bytes", "a string", bytes) end
+  return "\\x" .. bytes:gsub(".", TO_HEX)
+end
+
+local function number_text(value)
+  if value % 1 == 0 and math.abs(value) < 2 ^ 63 then return ("%.0f"):format(value) end
+  local short = ("%.15g"):format(value)
+  return tonumber(short) == value and short or ("%.17g"):format(value)
+end
+
+local function scalar_text(argument, value)
+  local kind = type(value)
+  if value == nil or kind == "userdata" and value == json.null then return nil end
+  if kind == "number" then return number_text(value) end
+  if kind == "boolean" then return tostring(value) end
+  if kind == "table" then return json.encode(value) end
+  if kind == "cdata" then return (tostring(value):gsub("U?LL$", "")) end
+  if kind ~= "string" or value:find("\0", 1, true) then
+    check.fail(argument, "a value with no NUL bytes (use postgres.bytes for bytea)", value)
+  end
+  return value
+end
+
+local function array_text(argument, list, array, dimension)
+  if dimension > MAX_DIMENSIONS then check.fail(argument, "an array of at most 6 dimensions", list) end
+  local items = {}
+  for _ in pairs(list) do
+    local position = #items + 1
+    local value = list[position]
+    if value == nil then
+      check.fail(argument, "a list without gaps or named keys (use dozor.json.null for NULL)", list)
+    elseif type(value) == "table" and array.element ~= JSON then
+      items[position] = array_text(argument, value, array, dimension + 1)
+    else
+      local text = scalar_text(argument, value)
+      items[position] = text and '"' .. text:gsub('["\\]', "\\%0") .. '"' or "NULL"
+    end
+  end
+  return "{" .. table.concat(items, array.delimiter) .. "}"
+end
+
+--- True if the parameter is written as an array or as JSON, depending on the type that the statement expects.
+---@param value any
+function M.is_list(value)
+  if type(value) ~= "table" then return false end
+  return next(value) == nil or table.maxn(value) > 0
+end
+
+--- The text of a parameter, or nil for NULL. Raises `bad_argument`.
+---@param position integer
+---@param value any
+---@param expected? dozor.pg.Type the parameter's type in the statement; needed only for a list
+---@return string?
+function M.encode(position, value, expected)
+  local argument = "parameter $" .. position
+  if expected and expected.element then return array_text(argument, value, expected, 1) end
+  return scalar_text(argument, value)
+end
+
+return M

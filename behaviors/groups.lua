@@ -12,10 +12,12 @@
 --- memberships of that node.
 
 local dozor = require "dozor"
+local check = dozor.check
 
 local M = { version = 1 }
 
 local NAME = "dozor.groups"
+local EVENT = true -- the key of a forwarded event, which decoded JSON never has
 local FIRST_ANSWERS_MS = 1000 -- how long a new process waits for the members of other nodes
 
 local function add(state, group, pid, node)
@@ -84,6 +86,8 @@ end
 local ops = {}
 
 function ops.join(state, msg)
+  check.key("group", msg.group)
+  check.text("pid", msg.pid)
   local member = state.here[msg.pid]
   if not member then
     member = { groups = {}, watch = dozor.monitor(msg.pid) }
@@ -115,6 +119,8 @@ end
 local news = {}
 
 function news.changed(state, msg)
+  check.key("group", msg.group)
+  check.text("pid", msg.pid)
   if msg.joined then
     add(state, msg.group, msg.pid, msg.node)
   else
@@ -123,8 +129,11 @@ function news.changed(state, msg)
 end
 
 function news.all(state, msg)
+  check.text("node", msg.node)
+  if type(msg.groups) ~= "table" then check.fail("groups", "a table of lists", msg.groups) end
   forget_node(state, msg.node)
   for group, pids in pairs(msg.groups) do
+    if type(pids) ~= "table" then check.fail("groups", "a table of lists", pids) end
     for _, pid in ipairs(pids) do
       add(state, group, pid, msg.node)
     end
@@ -161,7 +170,8 @@ end
 
 function M.init()
   local me = dozor.self()
-  dozor.on_event(function(event) dozor.send(me, event) end, { types = { "node_up", "node_down" } })
+  local function forward(event) dozor.send(me, { [EVENT] = event.type, node_id = event.node_id }) end
+  dozor.on_event(forward, { types = { "node_up", "node_down" } })
   local state = { groups = {}, here = {} } -- here: pid -> { groups, watch }
   ask_others(state)
   return state
@@ -169,21 +179,26 @@ end
 
 function M.handle_call(msg, state, from)
   local op = type(msg) == "table" and ops[msg.op]
-  if op then return (op(state, msg, from)) end
+  if not op then return end
+  local ok, result = pcall(op, state, msg, from)
+  if not ok then return dozor.reject(result) end
+  return result
 end
 
 function M.handle_cast(msg, state)
   local op = type(msg) == "table" and news[msg.op]
-  if op then op(state, msg) end
+  if not op then return end
+  local ok, err = pcall(op, state, msg)
+  if not ok then return dozor.reject(err) end
 end
 
 function M.handle_info(msg, state)
   if type(msg) ~= "table" then return end
-  if msg.type == "node_up" then
+  if msg[EVENT] == "node_up" then
     introduce(state, msg.node_id, true)
-  elseif msg.type == "node_down" then
+  elseif msg[EVENT] == "node_down" then
     forget_node(state, msg.node_id)
-  elseif msg.type == "down" and state.here[msg.pid] then
+  elseif msg.type == "down" and state.here[msg.pid] and state.here[msg.pid].watch == msg.ref then
     local groups = {}
     for group in pairs(state.here[msg.pid].groups) do
       groups[#groups + 1] = group

@@ -195,8 +195,9 @@ alarms_and_starts_that_keep_failing_are_reported_until_they_succeed() {
   sees "fine" status
 
   touch "$work/broken-mate"
-  run 2 "$dozor" call rooms/mate 0
-  run 2 "$dozor" call rooms/mate 0
+  run 1 "$dozor" call rooms/mate 0
+  expect err "no database"
+  run 1 "$dozor" call rooms/mate 0
   sees "rooms/mate  its start has failed" status
   expect out "no database"
   sees "no database" why rooms/mate

@@ -78,6 +78,13 @@ local function show(value, indent, told)
 end
 M.show = show
 
+local function failure_text(err)
+  local code = type(err) == "table" and err.code
+  if code == "call_failed" and err.reason ~= nil then return " exited: " .. text.reason(err.reason) end
+  if code == "child_start_failed" and err.cause ~= nil then return " failed to start: " .. text.cause(err) end
+  return ": " .. text.reason(err)
+end
+
 ---@param ask dozor.operate.Ask
 function M.call(ask)
   local target = find.one(ask.words[1], ask.options.node)
@@ -90,13 +97,7 @@ function M.call(ask)
   end
   local ok, reply = pcall(process.call, dest, message)
   if not ok then
-    local crashed = type(reply) == "table" and reply.code == "call_failed" and reply.reason ~= nil
-    ask.err(
-      ("dozor: %s\n"):format(
-        crashed and target.path .. " exited: " .. text.reason(reply.reason)
-          or target.path .. ": " .. text.reason(reply)
-      )
-    )
+    ask.err(("dozor: %s%s\n"):format(target.path, failure_text(reply)))
     return 1
   end
   if ask.options.json then

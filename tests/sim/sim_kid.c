@@ -105,7 +105,7 @@ static void take(struct thread *t, struct kid *k, struct msg *m)
 {
     struct sim_message value;
     if (m->kind == MSG_STOP) {
-        struct blob *reason = blob_new(m->data, m->len);
+        struct blob *reason = m->blob ? blob_ref(m->blob) : blob_new(m->data, m->len);
         calls_add(&k->proc.calls, m);
         process_begin_exit(t, &k->proc, reason, 0);
         blob_unref(reason);

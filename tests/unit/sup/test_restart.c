@@ -371,12 +371,7 @@ static void group_restart_of_a_significant_child_does_not_trigger_auto_shutdown(
 
 static void supersede(struct world *w, const char *id)
 {
-    struct world_proc *p = world_find(w, id);
-    struct buf reason = literal("\"superseded\"");
-    p->live = false;
-    sup_exited(w->sup, w->now, p->pid, reason.data, reason.len, SUP_SUPERSEDED);
-    world_run(w);
-    buf_fini(&reason);
+    world_end_as(w, id, "\"superseded\"", SUP_SUPERSEDED);
 }
 
 #define PATIENT ", backoff = { initial_ms = 50, jitter = 0 }"
@@ -563,8 +558,7 @@ static void a_fenced_child_is_restarted_and_never_counted(void **state)
     (void)state;
     struct world *w = world_started("{ restart_intensity = { max_restarts = 0 }, children = { "
                                     "{ id = \"a\", behavior = \"w\", restart = \"transient\" } } }");
-    world_end(w, "a", "\"fenced\"");
-    world_run(w);
+    world_end_as(w, "a", "\"fenced\"", SUP_FENCED);
     world_expect(w, "start a@0\n+ restarted a 1 fenced\n");
     world_delete(w);
 }

@@ -97,10 +97,10 @@ static void idle_fenced_superseded_and_saved_by_newer_end_even_a_permanent_child
     (void)state;
     static const char *const reasons[] = {"\"idle\"", "\"fenced\"", "\"superseded\"",
                                           "{ code = \"saved_by_newer\" }"};
+    static const unsigned hows[] = {SUP_IDLE, SUP_FENCED, SUP_SUPERSEDED, SUP_EXITED};
     for (int i = 0; i < 4; i++) {
         struct world *w = two_rooms(ROOMS(""));
-        world_end(w, "a", reasons[i]);
-        world_run(w);
+        world_end_as(w, "a", reasons[i], hows[i]);
         buf_append_u8(&w->trace, 0);
         assert_non_null(strstr((const char *)w->trace.data, "unit a ended "));
         world_expect_children(w, "b:running");

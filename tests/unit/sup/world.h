@@ -490,6 +490,18 @@ static inline void world_end(struct world *w, const char *id, const char *reason
     world_gone(w, p, reason);
 }
 
+/* `how` is a set of enum sup_how. */
+static inline void world_end_as(struct world *w, const char *id, const char *reason, unsigned how)
+{
+    struct world_proc *p = world_find(w, id);
+    struct buf term = literal(reason);
+    assert_non_null(p);
+    p->live = false;
+    sup_exited(w->sup, w->now, p->pid, term.data, term.len, how);
+    world_run(w);
+    buf_fini(&term);
+}
+
 static inline void world_crash(struct world *w, const char *id)
 {
     world_end(w, id, "{ code = \"error\", message = \"boom\" }");

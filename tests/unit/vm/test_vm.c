@@ -112,7 +112,7 @@ static void simulated_lua_state_has_no_external_inputs(void **state)
            "local t = os.clock() dozor.sleep(500) eq(os.clock() - t, 0.5)\n"
            "assert(not pcall(os.time, { year = 2000, month = 1, day = 1 }))\n"
            "fails('not_in_simulation', os.execute, 'true') fails('not_in_simulation', io.popen, 'true')\n"
-           "fails('not_in_simulation', core.open_uv)\n"
+           "local _, has_loop = core.open_uv() eq(has_loop, nil)\n"
            "\n");
     machine_delete(m);
 }

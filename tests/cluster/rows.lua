@@ -206,6 +206,8 @@ row("database-switchover", 4000, function(w)
   w.standby:promote()
   w:measure "abc"
   w:await_ready "abc"
+  local lowest = w.standby:sql "SELECT min(token) FROM dozor_record WHERE lease IN (SELECT id FROM dozor_lease)"
+  assert(tonumber(lowest) > 2 ^ 40, "a token is not in the range of the new timeline: " .. lowest)
 end, { has_standby = true })
 
 --- Both servers accept writes, and only the node that restarts finds the new one by itself. Changes that the

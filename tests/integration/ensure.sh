@@ -12,6 +12,19 @@ LUA
 write behaviors/lamp.lua <<'LUA'
 return { init = function() return {} end, handle_call = function() return require("dozor").node():match "^%a+" end }
 LUA
+write behaviors/ticker.lua <<LUA
+local dozor = require "dozor"
+local function tick() local file = io.open("$work/ticks", "a") file:write(dozor.node(), "\n") file:close() end
+local M = {}
+function M.init()
+  dozor.spawn(function() dozor.sleep "infinity" end, {}, { link = true, name = "helper" })
+  dozor.send(dozor.self(), "tick")
+  return {}
+end
+function M.handle_info() tick() dozor.send_after(20, dozor.self(), "tick") end
+function M.handle_call(ms) print "sleeping" dozor.sleep(ms) return true end
+return M
+LUA
 write main.lua <<'LUA'
 local dozor = require "dozor"
 dozor.supervisor.ensure(assert(loadstring("return " .. arg[1]))())
@@ -88,6 +101,73 @@ joining_node_with_a_different_store_reports_it_and_releases_its_lease() {
   done
 }
 
+ticks_on() { grep -qs "^$1@" "$work/ticks"; }
+
+a_node_with_another_strategy_gives_way_when_it_meets_the_cluster() {
+  port="$(free_port 2)"
+  local listed='children = { { id = "t", behavior = "ticker" } }'
+  node a "{ name = 'site', $listed }" --store "$POSTGRES" --store-prefix kinds
+  ensured a
+  rm -f "$work/ticks"
+  node b "{ name = 'site', strategy = 'rest_for_one', $listed }" --store "$POSTGRES" --store-prefix kinds
+  wait_until 20 says b "runs this supervisor with per-child failover" || fail "b does not name the conflict"
+  wait_until 20 ticks_on a || fail "the child no longer runs on a"
+  ! ticks_on b || fail "a second copy has run"
+}
+
+a_frozen_node_does_not_resume_a_child_that_its_tree_has_replaced() {
+  port="$(free_port 2)"
+  rm -f "$work/ticks"
+  local last='function(nodes) table.sort(nodes, function(x, y) return x.id < y.id end) return nodes[#nodes].id end'
+  local tree="{ name = 'site', strategy = 'rest_for_one', children = { { id = 't', behavior = 'ticker', node_selector = $last } } }"
+  node a "$tree" --store "$POSTGRES" --store-prefix guest
+  ensured a
+  node b "$tree" --store "$POSTGRES" --store-prefix guest
+  local b="$started"
+  ensured b
+  moves_to_b() { "$dozor" restart --node a site/t >/dev/null 2>&1; ticks_on b; }
+  wait_until 20 moves_to_b || fail "the child does not run on b"
+  kill -STOP "$b"
+  rm "$work/ticks"
+  wait_until 20 ticks_on a || fail "the child is not replaced"
+  kill -CONT "$b"
+  wait_until 20 yields b "dozor.whereis 'helper'" nil || fail "the old copy does not end"
+  ! ticks_on b || fail "the old copy has handled a message"
+}
+
+a_node_that_loses_the_database_and_its_peer_ends_its_children_and_their_helpers() {
+  port="$(free_port 2)"
+  local site='{ name = "site", children = { { id = "t", behavior = "ticker" } } }'
+  node a "$site" --store "$POSTGRES" --store-prefix isolated
+  ensured a
+  node b "$site" --store "$POSTGRES" --store-prefix isolated
+  local b="$started"
+  ensured b
+  wait_until 20 yields a "#dozor.cluster.nodes() == 2 and dozor.whereis 'helper' ~= nil" true || fail "no helper"
+  kill -STOP "$b"
+  start locker psql -qAt "$POSTGRES" -c "LOCK isolated_lease; SELECT pg_sleep(60)"
+  wait_until 20 yields a "dozor.whereis 'helper'" nil || fail "the helper is still running"
+}
+
+a_long_handler_does_not_delay_the_next_lease() {
+  port="$(free_port 1)"
+  local slow='{ id = "t", behavior = "ticker", shutdown_timeout = 120000 }'
+  node a "{ name = 'site', children = { { id = 'm', behavior = 'meter' }, $slow } }" --store "$POSTGRES" --store-prefix slow
+  ensured a
+  answers a m 1 1 || fail "no first change"
+  start caller "$dozor" call site/t 120000
+  wait_until 20 says a sleeping || fail "the handler has not begun"
+  psql -qAt "$POSTGRES" -c "DELETE FROM slow_lease"
+  wait_until 20 says a "lost its lease" || fail "the lease is not lost"
+  answers a m 1 2 || fail "the other child does not answer"
+}
+
+a_node_named_local_is_part_of_a_cluster_too() {
+  start a "$dozor" run --node "local@127.0.0.1:$(free_port 1)" --store "$work/local" "$work/main.lua" \
+    '{ name = "site", children = { { id = "m", behavior = "meter" } } }'
+  wait_until 20 says a "Configure a shared store" || fail "an unpinned durable child is accepted"
+}
+
 without_a_shared_store_a_durable_child_must_be_pinned() {
   port="$(free_port 1)"
   node a '{ name = "site", children = { { id = "m", behavior = "meter" } } }' --store "$work/own"
@@ -153,6 +233,11 @@ run_tests \
   seedless_first_node_finds_its_peers_and_their_state_after_a_restart \
   a_node_that_leaves_reports_every_child_that_it_has_moved \
   joining_node_with_a_different_store_reports_it_and_releases_its_lease \
+  a_node_with_another_strategy_gives_way_when_it_meets_the_cluster \
+  a_frozen_node_does_not_resume_a_child_that_its_tree_has_replaced \
+  a_node_that_loses_the_database_and_its_peer_ends_its_children_and_their_helpers \
+  a_long_handler_does_not_delay_the_next_lease \
+  a_node_named_local_is_part_of_a_cluster_too \
   without_a_shared_store_a_durable_child_must_be_pinned \
   without_a_shared_store_another_node_starts_the_whole_tree \
   a_node_is_not_ready_before_its_script_has_started_the_server_after_a_slow_ensure

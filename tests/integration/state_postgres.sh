@@ -64,6 +64,15 @@ locked_table_is_reported_as_the_cause_of_an_outage() {
   counted_without_gaps count
 }
 
+a_slow_statement_gets_through() {
+  counting slow
+  ask "CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(5.5); RETURN NULL; END';
+    CREATE TRIGGER pause AFTER UPDATE ON slow_record FOR EACH ROW EXECUTE FUNCTION pause()"
+  wait_until 20 says counting store_unavailable || fail "the delay is not logged"
+  wait_until 30 has_counted counting $(($(count_of counting count) + 1)) count || fail "the slow save is never committed"
+  counted_without_gaps count
+}
+
 has_said() { [ "$(grep -c "$1" "$work/counting.log")" -ge "$2" ]; }
 is_read_only() { ask "ALTER ROLE dozor SET default_transaction_read_only = $1"; }
 
@@ -201,6 +210,7 @@ run_tests \
   a_lease_is_not_renewed_on_another_timeline \
   locked_row_blocks_only_its_own_process_even_with_a_new_agent \
   locked_table_is_reported_as_the_cause_of_an_outage \
+  a_slow_statement_gets_through \
   old_and_new_agents_wait_for_a_read_only_server \
   node_is_not_ready_until_its_database_is_available \
   a_url_may_list_a_standby_first \

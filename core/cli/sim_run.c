@@ -23,7 +23,7 @@
 
 void sim_run_fail(struct sim_run *run, const char *format, ...)
 {
-    char text[1200];
+    char text[4096];
     va_list ap;
     va_start(ap, format);
     vsnprintf(text, sizeof text, format, ap);
@@ -264,6 +264,7 @@ static int make_host(struct sim_node *n)
         return err;
     n->host->core.on_finished = finished;
     n->host->core.on_finished_ctx = n;
+    n->host->core.vm_shared.crashes = &n->run->crashes;
     n->host->core.vm_shared.ensure = n->run->options.up->ensure.data;
     n->host->core.vm_shared.ensure_len = n->run->options.up->ensure.len;
     err = add_dirs(n);
@@ -485,12 +486,24 @@ static void look_at_end(struct sim_run *run, struct sim_node *n)
 static void switch_nodes(struct sim_run *run)
 {
     for (int i = 0; i < (int)run->options.up->node_count; i++) {
-        if (run->switched_off >> i & 1u && run->nodes[i])
+        if (run->switched_off >> i & 1u && run->nodes[i]) {
+            run->crashes.has_faults = true;
             crash(run, i, false);
+        }
         if (run->switched_on >> i & 1u && !run->nodes[i])
             start(run, i);
     }
     run->switched_on = run->switched_off = 0;
+}
+
+/* Under `dozor test`, the test runner takes the crashes instead. */
+static void check_crashes(struct sim_run *run, const struct sim_node *n)
+{
+    const struct buf *report = &run->crashes.first;
+    if (run->crashes.count == 0 || run->phase == SIM_ALONE)
+        return;
+    sim_run_fail(run, "%s: unexpected crash (see test.expect_crash): %.*s", n->config->id, (int)report->len,
+                 (const char *)report->data);
 }
 
 static void run_turn(struct sim_run *run, struct turn turn)
@@ -500,6 +513,7 @@ static void run_turn(struct sim_run *run, struct turn turn)
         return;
     }
     sim_node_step(turn.node, turn.thread);
+    check_crashes(run, turn.node);
     if (turn.node->finished)
         look_at_end(run, turn.node);
     if (run->switched_on | run->switched_off)
@@ -565,6 +579,7 @@ static void check_all_stopped(struct sim_run *run)
 
 static void play(struct sim_run *run)
 {
+    run->crashes.has_faults = run->options.kinds & ~(1u << SIM_DRIFT);
     for (size_t i = 0; i < run->options.up->node_count; i++)
         run->nodes[i] = sim_node_new(run, (int)i);
     go_on(run, SIM_STORM, run->options.storm_ms);
@@ -572,12 +587,14 @@ static void play(struct sim_run *run)
     sim_faults_heal(&run->faults);
     go_on(run, SIM_CALM, run->options.calm_ms);
     sim_trace_note(&run->trace, "settled");
+    run->crashes.has_faults = false;
     go_on(run, SIM_SETTLED, SETTLED_MS);
     if (!run->failed)
         check_all_looked_at(run);
     if (run->failed)
         return;
     run->phase = SIM_END;
+    run->crashes.has_faults = true; /* each node loses the others */
     stop_all(run);
     go_on(run, SIM_END, END_MS);
     check_all_stopped(run);
@@ -595,6 +612,7 @@ static void begin(struct sim_run *run, const struct sim_options *options)
     run->rand.state = options->seed;
     sim_trace_init(&run->trace, options->trace, &run->now_ns);
     run->net = sim_net_new(&run->rand, &run->now_ns);
+    crashes_init(&run->crashes);
     begin_faults(run);
 }
 

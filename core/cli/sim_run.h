@@ -15,6 +15,7 @@
 #include "sim/sim_disk.h"
 #include "sim/sim_env.h"
 #include "sim/sim_faults.h"
+#include "vm/crashes.h"
 
 /* The default length of the calm phase. This is long enough to detect failures, to reconnect (attempts are up
  * to 30 s apart), and to stop superseded copies. */
@@ -64,6 +65,7 @@ struct sim_run {
     enum sim_phase phase;
     struct sim_checked *checked;
     uint32_t checked_count;
+    struct crash_tally crashes;
     bool failed;
     /* For `dozor test`: bit masks of the nodes to switch on or off after the current step, and the log output
      * since the last read. */

@@ -153,11 +153,15 @@ static int run_real(const struct tests *t)
 {
     dz_host_options options;
     dz_host *host = NULL;
+    struct crash_tally crashes;
+    crashes_init(&crashes);
     dz_host_options_init(&options);
     options.behaviors = (const char *const *)t->behaviors.items;
     options.behavior_count = t->behaviors.count;
     options.store = "memory";
     int err = dz_host_new(&host, &options);
+    if (!err)
+        host->core.vm_shared.crashes = &crashes;
     err = err ? err : host_set_script_dir(&host->core, t->dir);
     err = err ? err : dz_host_start(host);
     err = err ? err
@@ -165,6 +169,7 @@ static int run_real(const struct tests *t)
                                  (const char *const *)t->args.items);
     int code = err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : judge(dz_host_wait(host));
     dz_host_free(host);
+    crashes_fini(&crashes);
     return code;
 }
 

@@ -101,6 +101,8 @@ void ending_crash(struct vm *vm, struct co *co)
     bool starting = !(p->flags & PROC_STARTED);
     if (!decided && !starting)
         report_crash(vm, co, reason);
+    else if (!decided && phase == PHASE_INIT && !pid_is_none(p->parent)) /* else dozor.spawn raises it */
+        report_to_test(vm, p, "init", reason);
     if (!decided && (phase == PHASE_CALL || (co->msg && (co->msg->flags & MSG_ADDRESSED))))
         p->exit_how = EXIT_BY_MESSAGE;
     if (starting) {

@@ -2,6 +2,8 @@
  * Owns:    nothing.
  * Threads: the worker's own.
  * Fails:   never but by misuse, which sim.lua has looked for. */
+#include "vm/crashes.h"
+#include "vm/encode.h"
 #include "vm/lib.h"
 #include "vm/state.h"
 
@@ -94,6 +96,43 @@ static int sim_logged(lua_State *L)
     return 1;
 }
 
+/* expect_crash(text) -> false outside of `dozor test` and `dozor sim` */
+static int expect_crash(lua_State *L)
+{
+    struct crash_tally *crashes = vm_shared_of(L)->crashes;
+    const char *text = luaL_checkstring(L, 1);
+    if (crashes)
+        crashes_expect(crashes, text);
+    lua_pushboolean(L, crashes != NULL);
+    return 1;
+}
+
+/* count_crash(err, text): counts an error that ends no process against the test or the simulation */
+static int count_crash(lua_State *L)
+{
+    struct crash_tally *crashes = vm_shared_of(L)->crashes;
+    struct log_field field = {"reason", luaL_checkstring(L, 2), false};
+    if (!crashes)
+        return 0;
+    struct blob *reason = encode_blob(L, 1, "reason", ENCODE_LOSSY);
+    crashes_add(crashes, reason, &field, 1);
+    blob_unref(reason);
+    return 0;
+}
+
+/* take_crashes() -> the number of unexpected crashes since the last call, and the report of the first */
+static int take_crashes(lua_State *L)
+{
+    struct crash_tally *crashes = vm_shared_of(L)->crashes;
+    struct buf report;
+    if (!crashes)
+        return 0;
+    lua_pushnumber(L, crashes_take(crashes, &report));
+    lua_pushlstring(L, report.len ? (const char *)report.data : "", report.len);
+    buf_fini(&report);
+    return 2;
+}
+
 static const char *const files[] = {"store", "leases", "deaths", "will",
                                     "notes", "stubs",  NULL}; /* enum vm_file */
 
@@ -134,4 +173,7 @@ const luaL_Reg lib_sim[] = {{"sim_phase", sim_phase},
                             {"sim_logged", sim_logged},
                             {"sim_read", sim_read},
                             {"sim_write", sim_write},
+                            {"expect_crash", expect_crash},
+                            {"count_crash", count_crash},
+                            {"take_crashes", take_crashes},
                             {NULL, NULL}};

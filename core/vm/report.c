@@ -13,6 +13,7 @@
 #include "term/read.h"
 #include "term/term.h"
 #include "vm/activity.h"
+#include "vm/crashes.h"
 #include "vm/state.h"
 
 static const char *name_of(const struct handlers *h)
@@ -112,14 +113,14 @@ void vm_source_line(const char *traceback, char *out, size_t cap)
     snprintf(out, cap, "%s", text + strspn(text, " \t"));
 }
 
-/* Fields without a value are left out. */
-static void write_line(const struct log *log, struct log_field *fields, size_t count)
+/* Removes the fields without a value, and returns the number of the others. */
+static size_t drop_empty(struct log_field *fields, size_t count)
 {
     size_t n = 0;
     for (size_t i = 0; i < count; i++)
         if (fields[i].value[0])
             fields[n++] = fields[i];
-    log_write(log, LOG_ERROR, "process crashed", fields, n);
+    return n;
 }
 
 /* Keeps the report as an event, for `dozor why`. */
@@ -149,7 +150,7 @@ static void keep(struct vm *vm, const struct proc *p, const struct log_field *fi
 }
 
 static void report(struct vm *vm, struct proc *p, const char *where, const char *message,
-                   const struct blob *reason)
+                   const struct blob *reason, bool may_log)
 {
     struct rt *rt = vm->shared->rt;
     struct handlers *h = p->kind_state ? p->kind_state : &vm->plain;
@@ -158,9 +159,10 @@ static void report(struct vm *vm, struct proc *p, const char *where, const char 
     bool saves = p->flags & PROC_TERMINATING;
     /* The host reports the end of its script itself. While it stops, a wait that fails because the other
      * process has stopped is no news, except in `terminate`. */
-    if ((p->flags & PROC_SCRIPT) ||
-        (atomic_load(&rt->is_stopping) && !saves && term_is_by_shutdown(reason->data, reason->len)) ||
-        !admit(vm, h))
+    if (atomic_load(&rt->is_stopping) && !saves && term_is_by_shutdown(reason->data, reason->len))
+        return;
+    bool logs = may_log && !(p->flags & PROC_SCRIPT) && admit(vm, h);
+    if (!logs && !vm->shared->crashes)
         return;
     pid[pid_format(&rt->nodes, p->pid, pid)] = '\0';
     process_describe_child(&rt->nodes, p, parent, attempt);
@@ -182,8 +184,12 @@ static void report(struct vm *vm, struct proc *p, const char *where, const char 
         {"attempt", attempt, true},
         {"traceback", traceback, false},
     };
-    keep(vm, p, fields, sizeof fields / sizeof fields[0]);
-    write_line(rt->log, fields, sizeof fields / sizeof fields[0]);
+    if (logs)
+        keep(vm, p, fields, sizeof fields / sizeof fields[0]);
+    size_t count = drop_empty(fields, sizeof fields / sizeof fields[0]);
+    if (logs)
+        log_write(rt->log, LOG_ERROR, "process crashed", fields, count);
+    crashes_add(vm->shared->crashes, reason, fields, count);
 }
 
 void report_lost_state(struct vm *vm, struct co *co, const char *type)
@@ -219,10 +225,15 @@ void report_crash(struct vm *vm, struct co *co, const struct blob *reason)
     char message[512];
     print_message(co, message, sizeof message);
     bool is_internal = co->phase == PHASE_CAST && co->msg && co->msg->code;
-    report(vm, co->proc, place_of(co), is_internal ? "" : message, reason);
+    report(vm, co->proc, place_of(co), is_internal ? "" : message, reason, true);
 }
 
 void report_callback(struct vm *vm, struct proc *p, const struct blob *reason)
 {
-    report(vm, p, "a callback", "", reason);
+    report(vm, p, "a callback", "", reason, true);
+}
+
+void report_to_test(struct vm *vm, struct proc *p, const char *where, const struct blob *reason)
+{
+    report(vm, p, where, "", reason, false);
 }

@@ -25,6 +25,9 @@ void report_lost_state(struct vm *vm, struct co *co, const char *type);
 void report_dropped(struct vm *vm, const struct proc *p, const struct msg *m);
 void report_crash(struct vm *vm, struct co *co, const struct blob *reason);
 void report_callback(struct vm *vm, struct proc *p, const struct blob *reason);
+/* Counts a crash against the running test or simulation (crashes.h) without logging it. This is for failures
+ * that a supervisor or the watchdog logs. */
+void report_to_test(struct vm *vm, struct proc *p, const char *where, const struct blob *reason);
 
 /* Copies to `out` the source line at the traceback's first location. Writes "" if there is no such line. Any
  * thread. */

@@ -121,6 +121,7 @@ struct vm_shared {
     /* If not NULL: the JIT is off, the time is read from struct env, luv has no event loop, and runaway code
      * is detected by counting instructions. */
     const struct vm_simulation *simulation;
+    struct crash_tally *crashes; /* has its own lock; NULL except under `dozor test` and `dozor sim` */
     bool hostless;      /* the state only evaluates a file (eval.h): no process and no event loop ever runs */
     uint64_t memory_mb; /* soft memory limit of each Lua state; 0: no limit */
     /* Timers of lost workers; used only by the system thread; empty when zeroed. */

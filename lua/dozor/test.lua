@@ -132,6 +132,17 @@ function M.eventually(fn, timeout_ms)
   end
 end
 
+--- Allows the crashes whose error contains this text, on all nodes, until the test or the run ends.
+---@param text string
+function M.expect_crash(text)
+  check.text("text", text)
+  if not core.expect_crash(text) then
+    error("expect_crash works only under `dozor test` and `dozor sim`", 2)
+  end
+  local runner = package.loaded["dozor.operate.test_runner"]
+  if runner then runner.note_expected_crash(text) end
+end
+
 -- -------------------------------------------------------------------------------------------- other nodes --
 
 local function record(number)

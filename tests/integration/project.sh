@@ -220,7 +220,67 @@ LUA
   expect out "1 passed, 1 failed"
 }
 
+write_crashing_order() {
+  mkdir -p "$work/orders/behaviors"
+  write orders/behaviors/order.lua <<'LUA'
+local dozor = require "dozor"
+return {
+  durable = { "status" },
+  init = function(id) return { id = assert(id ~= "bad" and id, "a bad id") } end,
+  handle_call = function() dozor.set_alarm("tidy", 10) return true end,
+  handle_info = function() error "untidy" end,
+}
+LUA
+  write orders/pay.lua <<'LUA'
+local dozor = require "dozor"
+if os.getenv "EXPECTED" then require("dozor.test").expect_crash(os.getenv "EXPECTED") end
+dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" } }
+pcall(dozor.call, dozor.address("orders", os.getenv "ID" or "1"), "pay")
+LUA
+}
+
+an_unexpected_crash_fails_its_test_and_no_other() {
+  write_crashing_order
+  write orders/order_test.lua <<'LUA'
+local dozor, test = require "dozor", require "dozor.test"
+local function crash(err) dozor.spawn(function() error(err) end, {}, { monitor = true }) dozor.receive() end
+test.expect_crash "in every test"
+test("expected", function() test.expect_crash "planned" crash "as planned" crash "in every test" end)
+test("no longer expected", function() crash "as planned" crash "as planned" end)
+test("a timeout without a fault", function() crash { code = "timeout" } end)
+test("no crashes", function()
+  dozor.kill(dozor.spawn(function() dozor.receive() end))
+  dozor.spawn(function() dozor.exit "on purpose" end)
+  test.raises("a bad id", dozor.spawn, "order", { "bad" })
+  crash "in every test"
+end)
+LUA
+  for clock in "" --real-time; do
+    run 1 "$dozor" test $clock "$work/orders"
+    expect out "FAIL no longer expected"
+    expect out "2 unexpected crashes"
+    expect out "FAIL a timeout without a fault"
+    expect out "2 passed, 2 failed"
+  done
+}
+
+an_unexpected_crash_fails_a_simulation() {
+  write_crashing_order
+  local sim=("$dozor" sim --nodes 1 --seeds 1 --time 2000 --calm 2000 "$work/orders/pay.lua")
+  run 1 "${sim[@]}"
+  expect out "unexpected crash"
+  expect out "order.lua:6: untidy"
+  ID=bad run 1 "${sim[@]}"
+  expect out "a bad id"
+  EXPECTED=untidy run 0 "${sim[@]}"
+  write orders/behaviors/order.lua <<<"return {"
+  run 1 "${sim[@]}"
+  expect out "failed to load"
+}
+
 run_tests \
+  an_unexpected_crash_fails_its_test_and_no_other \
+  an_unexpected_crash_fails_a_simulation \
   a_check_that_fails_in_another_process_fails_the_test \
   a_new_project_is_valid_and_its_tests_pass \
   invalid_name_and_existing_directory_are_rejected \

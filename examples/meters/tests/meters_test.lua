@@ -16,6 +16,7 @@ end)
 test("a bad telegram restarts one meter, which keeps its payments", function()
   dozor.supervisor.ensure("meters", { 100 })
   dozor.call(meter "c-17", { pay = 100 })
+  test.expect_crash "attempt to perform arithmetic"
   dozor.cast(meter "c-17", { telegram = "#!?" })
   test.equal(dozor.call(meter "c-17", "read").paid, 100)
   test.equal(dozor.supervisor.stats("meters").total_restarts, 1)

@@ -4,7 +4,7 @@
 --- a test starts are stopped when the test ends.
 
 ---@class dozor.test
----@overload fun(name: string, fn: fun()) defines a test, which fails if `fn` raises an error.
+---@overload fun(name: string, fn: fun()) defines a test, which fails if `fn` raises or a process crashes.
 local test = {}
 
 ---Fails the test unless the two values are equal. Tables are compared by their contents.
@@ -25,6 +25,13 @@ function test.raises(expected, fn, ...) end
 ---@param timeout_ms? number default 60000
 ---@return any
 function test.eventually(fn, timeout_ms) end
+
+---Allows crashes whose error contains `text`, such as a message or an error code. Any other crash on any node
+---fails the test, or the run of `dozor sim`. Call this function before the crash. It applies until the test
+---or the run ends, and the crash does not have to happen. If it is called outside a test, it applies to every
+---test in the file.
+---@param text string
+function test.expect_crash(text) end
 
 ---Starts another node with the same behaviours, and waits until the new node has joined the cluster. A test
 ---can start at most 7 nodes. Not available with `--real-time`. Waits.

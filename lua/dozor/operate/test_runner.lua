@@ -98,6 +98,7 @@ end
 
 local loading_from
 local stubs_of = {} -- file -> the stubs that it has made while it was loaded
+local expected_by = {} -- file -> the crashes that it has expected while it was loaded
 local ensured_by = {} -- file -> the supervisors that it has ensured while it was loaded
 
 --- Registers a test of the file.
@@ -127,14 +128,32 @@ local function describe_load_error(err)
   return { text = debug.traceback(tostring(err)), needs_real_time = needs_real_time(err) }
 end
 
+--- A crash that is expected outside a test is expected in each test of its file.
+---@param text string
+function M.note_expected_crash(text)
+  if loading_from then table.insert(expected_by[loading_from], text) end
+end
+
+--- Returns the failure for the unexpected crashes since the last call, if there were any.
+local function take_crashes()
+  local count, report = core.take_crashes()
+  if count == 0 then return nil end
+  local heading = count == 1 and "an unexpected crash" or count .. " unexpected crashes"
+  return { text = ("%s (see test.expect_crash):\n%s"):format(heading, report) }
+end
+
 local function load_tests(path)
   loading_from, stubs_of[path] = path, {}
+  expected_by[path] = {}
+  take_crashes() -- cleaning up after the previous file may have caused some
   local chunk, why = loadfile(path)
   local ok, problem = chunk ~= nil, { text = why }
   if chunk then
     ok, problem = xpcall(chunk, describe_load_error)
   end
-  if not ok then tests[#tests + 1] = { file = path, name = "the file can be loaded", problem = problem } end
+  local crash = take_crashes()
+  if ok then problem = crash end
+  if problem then tests[#tests + 1] = { file = path, name = "the file can be loaded", problem = problem } end
   loading_from, ensured_by[path] = nil, ensured
   stop_shared()
   if store.are_used() then store.ask "clear" end
@@ -270,8 +289,12 @@ function M.run(filter, ...)
       for _, stub in ipairs(stubs_of[file]) do
         stubs.set(stub.name, stub.value)
       end
+      take_crashes() -- cleaning up after the previous test may have caused some
+      for _, text in ipairs(expected_by[file]) do
+        core.expect_crash(text)
+      end
       local known = standing()
-      local problem = test.problem or run(test)
+      local problem = test.problem or run(test) or take_crashes()
       print((problem and "  FAIL " or "  ok   ") .. test.name)
       if problem then tell_failure(problem, core.sim_logged()) end
       end_what_is_new(known)

@@ -118,7 +118,9 @@ local function load_failed(name, path, err)
   reason.behavior, reason.path = reason.behavior or name, reason.path or path
   reason.is_load_error = true
   reason.declined = true -- another node may have a good copy of the file, or a module that is missing here
-  error(core.make_error("init_failed", text, { behavior = name, path = path, reason = reason }), 0)
+  local failure = core.make_error("init_failed", text, { behavior = name, path = path, reason = reason })
+  core.count_crash(failure, text)
+  error(failure, 0)
 end
 
 local function compile(name, source, path)

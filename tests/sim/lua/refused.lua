@@ -21,6 +21,7 @@ dozor.sleep(20000)
 assert(os.clock() - before >= 19.8 and os.clock() - before < 21, "os.clock does not follow the simulated clock")
 assert(os.time() - wall >= 19, "os.time does not follow the simulated clock")
 
+require("dozor.test").expect_crash "runaway"
 local _, ref = dozor.spawn(function() while true do pcall(string.len, "again") end end, nil, { monitor = true })
 local ended = dozor.receive(10000, function(msg) return msg.ref == ref end)
 assert(ended.reason == "runaway", "a loop without end ends with " .. tostring(ended.reason))

@@ -4,6 +4,8 @@
 local dozor = require "dozor"
 local verdict = require "verdict"
 
+require("dozor.test").expect_crash "a crash "
+
 local remember, remembered = dozor.sim.remember, dozor.sim.remembered
 
 local M = { durable = { "count", "applied", "alarms" } }

@@ -15,6 +15,7 @@ end)
 test("a page keeps its count when it crashes", function()
   dozor.supervisor.ensure "pages"
   dozor.call(news, { visitor = "Ann" })
+  test.expect_crash "behaviors/page.lua" -- a crash that is not expected fails the test
   test.raises("call_failed", dozor.call, news, "nonsense")
   test.equal(dozor.call(news, "count"), 1)
 end)

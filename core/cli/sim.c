@@ -264,6 +264,7 @@ static int run_here(struct sim *sim)
     sim->run.up = &sim->up;
     sim->run.behaviors = &sim->behaviors;
     sim->run.dir = sim->dir;
+    setvbuf(stdout, NULL, _IOLBF, 0); /* a pipe gets each line at once, also from a run that is aborted */
     int failed = sim_run_once(&sim->run, &hash);
     fflush(stdout);
     int written = dprintf(HASH_FD, "%016" PRIx64, hash);

@@ -278,7 +278,20 @@ an_unexpected_crash_fails_a_simulation() {
   expect out "failed to load"
 }
 
+a_simulation_writes_each_line_at_once() {
+  write blocked.lua <<'LUA'
+require("dozor").sim.note "before the pipe"
+io.open(os.getenv "FIFO"):close() -- blocks until the test opens the other end
+LUA
+  mkfifo "$work/fifo"
+  FIFO="$work/fifo" start blocked "$dozor" sim --seed 1 --trace --faults none --nodes 1 "$work/blocked.lua"
+  wait_until 10 says blocked "before the pipe" || fail "the line was held back"
+  : >"$work/fifo"
+  wait "$started" || fail "the simulation failed"
+}
+
 run_tests \
+  a_simulation_writes_each_line_at_once \
   an_unexpected_crash_fails_its_test_and_no_other \
   an_unexpected_crash_fails_a_simulation \
   a_check_that_fails_in_another_process_fails_the_test \

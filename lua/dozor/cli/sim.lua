@@ -18,6 +18,7 @@ local M = {}
 ---@field stop boolean at the first failure
 
 local FAILED = 1
+local PROGRESS_NS = 2e9 -- the least time between two lines of progress
 local NO_HASH = ("0"):rep(16)
 
 --- Options that a replay does not repeat, and whether each takes a value.
@@ -106,11 +107,19 @@ end
 
 local function run_many(plan)
   local began, started, failures = uv.hrtime(), 0, 0
+  local finished, reported_at = 0, began
+  local function report_progress()
+    if uv.hrtime() - reported_at < PROGRESS_NS or finished == plan.seeds then return end
+    reported_at = uv.hrtime()
+    say("seeds run: %d of %d; failed so far: %d", finished, plan.seeds, failures)
+  end
   local function start_next()
     if started == plan.seeds or plan.stop and failures > 0 then return end
     started = started + 1
     start(plan, nth_seed(plan, started), function(passed)
       if not passed then failures = failures + 1 end
+      finished = finished + 1
+      report_progress()
       start_next()
     end)
   end

@@ -2,7 +2,7 @@
 
 local dozor = require "dozor"
 
-local url = assert(os.getenv "DATABASE_URL", "set DATABASE_URL to postgresql://USER@HOST/DATABASE")
+local url = os.getenv "DATABASE_URL" or "postgresql:///webhooks"
 local port = tonumber(arg[1] or 8080)
 
 -- Each node has its own connections and its own server. Customers and jobs are shared by all nodes.

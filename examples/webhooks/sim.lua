@@ -16,7 +16,7 @@ test.stub(
   { query = function(_, _, name, id) sim.remember(("audited %s/%d"):format(name, id), true) end }
 )
 
-dozor.supervisor.ensure "customers"
+require "main"
 
 sim.check("every acknowledged event is delivered and audited", function()
   local notes, count = sim.remembered(), 0

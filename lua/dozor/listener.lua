@@ -71,6 +71,16 @@ local function check_args(args)
   end
 end
 
+--- The listener of a simulated host. The simulator has no sockets, so no client ever connects.
+local simulated = {}
+
+function simulated.init(host, port)
+  if host:find ":" then host = "[" .. host .. "]" end
+  return { address = ("%s:%d"):format(host, port), connections = 0, accepted = 0 }
+end
+
+function simulated.handle_call(_, stats) return stats end
+
 --- Starts a listener that is linked to the calling process. Raises address_in_use and its like with the
 --- system's reason.
 ---@param options dozor.TcpServerOptions
@@ -102,6 +112,7 @@ function M.start(options, defaults)
   end
   local thread = thread_of(o.behavior)
   o.thread = defaults and defaults.thread or thread
+  if core.simulated then return spawn.hidden(simulated, { o.host, o.port }, { link = true }) end
   return spawn.hidden("@listener", { o }, { link = true })
 end
 

@@ -30,6 +30,7 @@ if(TARGET dozor-bin)
   endif()
   math(EXPR few "${runs} / 3") # of those with a store
   add_test(NAME sim/lua_refused COMMAND dozor-bin sim --seed 1 --faults none --nodes 1 ${lua}/refused.lua)
+  add_test(NAME sim/lua_servers COMMAND dozor-bin sim --seeds 2 --faults stop --nodes 2 ${lua}/servers.lua)
   add_test(NAME sim/lua_tree COMMAND dozor-bin sim --seeds ${runs} ${lua}/tree.lua)
   add_test(NAME sim/lua_replay COMMAND dozor-bin sim --seed 11 --replay ${bank}/bank_careful.lua)
   add_test(NAME sim/lua_watch COMMAND dozor-bin sim --seeds ${runs} --nodes 3 ${lua}/watch.lua)
@@ -44,7 +45,7 @@ if(TARGET dozor-bin)
   add_test(NAME sim/lua_lapses COMMAND dozor-bin sim --seed 1 --time ${few}0000 --nodes 2 ${lua}/lapses.lua)
   add_test(NAME sim/lua_broken COMMAND dozor-bin sim --seed 1 --faults none --nodes 2 ${lua}/broken.lua)
   add_test(NAME sim/lua_stuck COMMAND dozor-bin sim --seed 1 --faults none --nodes 1 ${lua}/stuck.lua)
-  set(tests sim/lua_refused sim/lua_tree sim/lua_replay sim/lua_watch sim/lua_bank_careful sim/lua_bank sim/lua_ledgers sim/lua_rooms
+  set(tests sim/lua_refused sim/lua_servers sim/lua_tree sim/lua_replay sim/lua_watch sim/lua_bank_careful sim/lua_bank sim/lua_ledgers sim/lua_rooms
     sim/lua_failover sim/lua_failover_replay sim/lua_rolling sim/lua_lapses sim/lua_broken sim/lua_stuck)
   set_tests_properties(${tests} PROPERTIES LABELS sim TIMEOUT 300)
   # The planted mistakes: what is said of them, and that the run can be played again.

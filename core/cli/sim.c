@@ -29,6 +29,7 @@ struct sim {
     uint64_t seeds, first, nodes, jobs;
     bool single; /* --seed */
     bool replay;
+    bool swarm;
     bool stop; /* at the first run that fails */
     bool here; /* --one: this process is that of one run */
     int argc;
@@ -149,6 +150,13 @@ static int parse_stop(void *ctx, const char *value, struct buf *why)
     return OK;
 }
 
+static int parse_swarm(void *ctx, const char *value, struct buf *why)
+{
+    (void)value, (void)why;
+    ((struct sim *)ctx)->swarm = true;
+    return OK;
+}
+
 static int parse_one(void *ctx, const char *value, struct buf *why)
 {
     struct sim *sim = ctx;
@@ -169,6 +177,7 @@ static const struct cli_option sim_options[] = {
      "faults to inject: cut, stall, partition, freeze, crash, slow, power, store, tangle, stop, drift or "
      "none (default: all)",
      parse_faults},
+    {"--swarm", NULL, "let each seed choose its own subset of the faults", parse_swarm},
     {"--nodes", "N", "treat the file as a script and run it on this many nodes", parse_nodes},
     {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)", parse_behaviors},
     {"--jobs", "N", "number of parallel runs (default: one per core)", parse_jobs},
@@ -264,6 +273,8 @@ static int run_here(struct sim *sim)
     sim->run.up = &sim->up;
     sim->run.behaviors = &sim->behaviors;
     sim->run.dir = sim->dir;
+    if (sim->swarm)
+        sim->run.kinds = sim_faults_subset(sim->run.kinds, sim->run.seed);
     setvbuf(stdout, NULL, _IOLBF, 0); /* a pipe gets each line at once, also from a run that is aborted */
     int failed = sim_run_once(&sim->run, &hash);
     fflush(stdout);

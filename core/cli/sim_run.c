@@ -209,6 +209,7 @@ static void set_up(struct sim_node *n)
         n->own.clock.ppm = ((int64_t)sim_rand_below(&n->run->rand, 5) - 2) * DRIFT_PPM / 2;
     n->simulation = (struct vm_simulation){.ctx = n,
                                            .seed = n->run->options.seed,
+                                           .faults = n->run->fault_names,
                                            .phase = phase,
                                            .check = check,
                                            .held = held,
@@ -439,6 +440,11 @@ static void begin_faults(struct sim_run *run)
                               .stop = stop,
                               .troubled = troubled};
     sim_faults_init(&run->faults, &world);
+    size_t len = 0;
+    for (unsigned kind = 0; kind < SIM_FAULTS; kind++)
+        if (world.kinds >> kind & 1u)
+            len += (size_t)snprintf(run->fault_names + len, sizeof run->fault_names - len, "%s ",
+                                    sim_fault_name(kind));
 }
 
 /* --- time --- */
@@ -579,6 +585,7 @@ static void check_all_stopped(struct sim_run *run)
 
 static void play(struct sim_run *run)
 {
+    sim_trace_note(&run->trace, "faults: %s", *run->fault_names ? run->fault_names : "none");
     run->crashes.has_faults = run->options.kinds & ~(1u << SIM_DRIFT);
     for (size_t i = 0; i < run->options.up->node_count; i++)
         run->nodes[i] = sim_node_new(run, (int)i);

@@ -53,6 +53,7 @@ struct sim_run {
     struct sim_trace trace;
     struct sim_net *net;
     struct sim_faults faults;
+    char fault_names[128];                 /* see vm_simulation.faults */
     struct sim_node *nodes[SIM_HOSTS_MAX]; /* NULL: the node is down */
     struct sim_disk disks[SIM_HOSTS_MAX];  /* with a shared database, all hosts use element 0 */
     struct sim_disk leases[SIM_HOSTS_MAX]; /* indexed like `disks` */

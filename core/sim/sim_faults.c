@@ -18,6 +18,15 @@ const char *sim_fault_name(unsigned fault)
     return fault < SIM_FAULTS ? names[fault] : NULL;
 }
 
+unsigned sim_faults_subset(unsigned kinds, uint64_t seed)
+{
+    struct sim_rand rand = {.state = ~seed}; /* independent of the run's own numbers */
+    unsigned chosen = (unsigned)sim_rand_next(&rand);
+    if (seed % 3 == 1)
+        chosen = (chosen & (1u << SIM_SLOW | 1u << SIM_DRIFT)) | 1u << SIM_STOP;
+    return kinds & chosen;
+}
+
 static struct sim_rand *chance(const struct sim_faults *f)
 {
     return f->world.rand;

@@ -30,6 +30,10 @@ enum sim_fault {
 /* Returns the name of a fault, such as "cut", or NULL if `fault` is out of range. */
 const char *sim_fault_name(unsigned fault);
 
+/* Returns the subset of `kinds` that a run with this seed uses in swarm testing. Every third seed, starting
+ * with 1, gets only faults that lose nothing: graceful stops, and perhaps latency and drift. */
+unsigned sim_faults_subset(unsigned kinds, uint64_t seed);
+
 /* The interface through which faults act on the hosts. */
 struct sim_world {
     void *ctx;

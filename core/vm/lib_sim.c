@@ -32,6 +32,16 @@ static int sim_seed(lua_State *L)
     return 1;
 }
 
+/* sim_faults() -> the names of this run's faults, such as "cut crash " */
+static int sim_faults(lua_State *L)
+{
+    const struct vm_simulation *s = simulation_of(L);
+    if (!s)
+        return 0;
+    lua_pushstring(L, s->faults);
+    return 1;
+}
+
 /* sim_check(name) -> its number */
 static int sim_check(lua_State *L)
 {
@@ -165,6 +175,7 @@ static int sim_write(lua_State *L)
 
 const luaL_Reg lib_sim[] = {{"sim_phase", sim_phase},
                             {"sim_seed", sim_seed},
+                            {"sim_faults", sim_faults},
                             {"sim_check", sim_check},
                             {"sim_held", sim_held},
                             {"sim_failed", sim_failed},

@@ -37,6 +37,7 @@ enum vm_file { VM_FILE_STORE, VM_FILE_LEASES, VM_FILE_DEATHS, VM_FILE_WILL, VM_F
 struct vm_simulation {
     void *ctx;
     uint64_t seed;
+    const char *faults; /* the names of the faults that the run injects, each followed by a space */
     /* Returns the phase of the run as a static string: "storm" (faults are being injected), "calm" (all
      * faults have been repaired) or "settled" (the cluster has had time to recover). Returns NULL in a run
      * without faults. */

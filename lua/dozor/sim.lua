@@ -21,6 +21,16 @@ function M.phase() return core.sim_phase() end
 ---@return integer|nil
 function M.seed() return core.sim_seed() end
 
+--- The kinds of faults that this run injects, as a set; empty outside of a simulator.
+---@return table<string, true>
+function M.faults()
+  local faults = {}
+  for name in (core.sim_faults() or ""):gmatch "%S+" do
+    faults[name] = true
+  end
+  return faults
+end
+
 --- A line in the trace (`dozor sim --trace`); nothing outside of a simulator.
 ---@param text string
 function M.note(text) core.sim_note(tostring(text)) end

@@ -796,6 +796,11 @@ function sim.phase() end
 ---@return integer|nil
 function sim.seed() end
 
+---Returns the kinds of faults that this run injects, such as `{ crash = true, stop = true }`. With `--swarm`,
+---they depend on the seed. The table is empty outside the simulator.
+---@return table<string, true>
+function sim.faults() end
+
 ---Adds a line to the output of `dozor sim --trace`.
 ---@param text any
 function sim.note(text) end

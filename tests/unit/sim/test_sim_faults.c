@@ -244,6 +244,21 @@ static void same_seed_produces_the_same_faults(void **state)
     assert_true(hashes[0] != hashes[2]);
 }
 
+static void a_swarm_has_graceful_runs_and_runs_with_and_without_each_fault(void **state)
+{
+    (void)state;
+    unsigned graceful = 1u << SIM_STOP | 1u << SIM_SLOW | 1u << SIM_DRIFT, some = 0, all = SIM_ALL_FAULTS;
+    for (uint64_t seed = 1; seed <= 30; seed++) {
+        unsigned kinds = sim_faults_subset(SIM_ALL_FAULTS, seed);
+        some |= kinds;
+        all &= kinds;
+        assert_true(seed % 3 != 1 || (kinds & ~graceful) == 0);
+        assert_int_equal(sim_faults_subset(1u << SIM_CUT, seed), kinds & 1u << SIM_CUT);
+    }
+    assert_int_equal(some, SIM_ALL_FAULTS);
+    assert_int_equal(all, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -253,6 +268,7 @@ int main(void)
         cmocka_unit_test(power_is_cut_for_one_host_or_for_all),
         cmocka_unit_test(hosts_are_stopped_one_at_a_time),
         cmocka_unit_test(blocked_paths_reopen_after_their_duration),
+        cmocka_unit_test(a_swarm_has_graceful_runs_and_runs_with_and_without_each_fault),
         cmocka_unit_test(same_seed_produces_the_same_faults),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -3,6 +3,7 @@
  * Threads: the main thread.
  * Fails:   misuse: 2; a run in which something was not true: 1. */
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,6 +24,9 @@
 struct sim {
     struct sim_options run;
     struct up_settings up;
+    const char *old_dir; /* --upgrade */
+    struct up_settings old_up;
+    struct sim_code old_code, new_code;
     struct cli_host host;
     struct string_list behaviors;
     char dir[PATH_BYTES];
@@ -30,8 +34,9 @@ struct sim {
     bool single; /* --seed */
     bool replay;
     bool swarm;
-    bool stop; /* at the first run that fails */
-    bool here; /* --one: this process is that of one run */
+    bool has_faults; /* --faults */
+    bool stop;       /* at the first run that fails */
+    bool here;       /* --one: this process is that of one run */
     int argc;
     char **argv;
 };
@@ -101,6 +106,7 @@ static int parse_faults(void *ctx, const char *value, struct buf *why)
 {
     struct sim *sim = ctx;
     unsigned kind;
+    sim->has_faults = true;
     sim->run.kinds = 0;
     if (strcmp(value, "none") == 0)
         return OK;
@@ -127,6 +133,17 @@ static int parse_behaviors(void *ctx, const char *value, struct buf *why)
         return ERR_CONFIG;
     }
     return string_list_push(&((struct sim *)ctx)->behaviors, value, strlen(value));
+}
+
+static int parse_upgrade(void *ctx, const char *value, struct buf *why)
+{
+    struct stat st;
+    if (stat(value, &st) != 0 || !S_ISDIR(st.st_mode)) {
+        buf_printf(why, "%s is not a directory; expected a checkout of the old version", value);
+        return ERR_CONFIG;
+    }
+    ((struct sim *)ctx)->old_dir = value;
+    return OK;
 }
 
 static int parse_trace(void *ctx, const char *value, struct buf *why)
@@ -178,6 +195,9 @@ static const struct cli_option sim_options[] = {
      "none (default: all)",
      parse_faults},
     {"--swarm", NULL, "let each seed choose its own subset of the faults", parse_swarm},
+    {"--upgrade", "OLD_DIR",
+     "start with the code in OLD_DIR, upgrade each node to the current directory's code, and roll back",
+     parse_upgrade},
     {"--nodes", "N", "treat the file as a script and run it on this many nodes", parse_nodes},
     {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)", parse_behaviors},
     {"--jobs", "N", "number of parallel runs (default: one per core)", parse_jobs},
@@ -226,13 +246,13 @@ static int complete(const struct sim *sim, char **path)
     return OK;
 }
 
-static int complete_all(struct sim *sim)
+static int complete_all(const struct sim *sim, struct up_settings *up)
 {
     int err = OK;
-    for (size_t i = 0; i < sim->up.behaviors.count && !err; i++)
-        err = complete(sim, &sim->up.behaviors.items[i]);
-    for (size_t i = 0; i < sim->up.node_count && !err; i++) {
-        struct up_node *n = &sim->up.nodes[i];
+    for (size_t i = 0; i < up->behaviors.count && !err; i++)
+        err = complete(sim, &up->behaviors.items[i]);
+    for (size_t i = 0; i < up->node_count && !err; i++) {
+        struct up_node *n = &up->nodes[i];
         if (n->script)
             err = complete(sim, &n->script);
         for (size_t k = 0; k < n->behaviors.count && !err; k++)
@@ -241,28 +261,86 @@ static int complete_all(struct sim *sim)
     return err;
 }
 
+static int read_nodes(const struct sim *sim, const char *path, struct up_settings *up)
+{
+    struct buf value;
+    buf_init(&value);
+    int code = sim->nodes ? make_config(path, sim->nodes, up)
+                          : cli_read_config(path, "; use --nodes N to run a script on N nodes", up, &value);
+    buf_fini(&value);
+    if (code)
+        return code;
+    if (up->node_count > SIM_HOSTS_MAX)
+        return cli_fail(EXIT_FAILED, "%s: cannot simulate more than %d nodes", path, SIM_HOSTS_MAX);
+    int err = sim->nodes ? OK : complete_all(sim, up);
+    return err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : 0;
+}
+
 static int read_cluster(struct sim *sim, const char *path)
 {
     char beside[PATH_BYTES + 16];
     const char *slash = strrchr(path, '/');
     snprintf(sim->dir, sizeof sim->dir, "%.*s", slash ? (int)(slash - path) + (slash == path) : 1,
              slash ? path : ".");
-    struct buf value;
-    buf_init(&value);
-    int code = sim->nodes
-                   ? make_config(path, sim->nodes, &sim->up)
-                   : cli_read_config(path, "; use --nodes N to run a script on N nodes", &sim->up, &value);
-    buf_fini(&value);
+    int code = read_nodes(sim, path, &sim->up);
     if (code)
         return code;
-    if (sim->up.node_count > SIM_HOSTS_MAX)
-        return cli_fail(EXIT_FAILED, "%s: cannot simulate more than %d nodes", path, SIM_HOSTS_MAX);
-    int err = sim->nodes ? OK : complete_all(sim);
     snprintf(beside, sizeof beside, "%s/behaviors", sim->dir);
-    err = err ? err : string_list_push(&sim->behaviors, beside, strlen(beside));
+    int err = string_list_push(&sim->behaviors, beside, strlen(beside));
     if (!err && strcmp(sim->dir, ".") != 0)
         err = string_list_push(&sim->behaviors, "behaviors", strlen("behaviors"));
     return err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : 0;
+}
+
+/* --- the old version --- */
+
+static bool is_same_cluster(const struct up_settings *a, const struct up_settings *b)
+{
+    bool same = a->node_count == b->node_count && strcmp(a->host.store, b->host.store) == 0;
+    for (size_t i = 0; same && i < a->node_count; i++)
+        same = strcmp(a->nodes[i].id, b->nodes[i].id) == 0;
+    return same;
+}
+
+/* The working directory is the old version's. */
+static int read_old_cluster(struct sim *sim, const char *path)
+{
+    struct stat old_dir, new_dir;
+    if (stat(sim->dir, &old_dir) != 0 || access(path, R_OK) != 0)
+        return cli_fail(EXIT_FAILED, "--upgrade: %s/%s: %s; both versions need this file", sim->old_dir, path,
+                        strerror(errno));
+    if (fstatat(sim->new_code.dir_fd, sim->dir, &new_dir, 0) == 0 && old_dir.st_dev == new_dir.st_dev &&
+        old_dir.st_ino == new_dir.st_ino)
+        return cli_fail(
+            EXIT_USAGE,
+            "--upgrade: %s/%s is the new version's own file; expected a checkout of the old version",
+            sim->old_dir, path);
+    if (read_nodes(sim, path, &sim->old_up))
+        return cli_fail(EXIT_FAILED, "--upgrade: cannot use the config in %s", sim->old_dir);
+    if (!is_same_cluster(&sim->up, &sim->old_up))
+        return cli_fail(EXIT_FAILED, "--upgrade: %s/%s must have the same node ids and the same store as %s",
+                        sim->old_dir, path, path);
+    return 0;
+}
+
+static int prepare_upgrade(struct sim *sim, const char *path)
+{
+    const int flags = O_RDONLY | O_DIRECTORY | O_CLOEXEC;
+    if (path[0] == '/')
+        return cli_fail(EXIT_USAGE, "--upgrade: %s must be a relative path, because it is also read in %s",
+                        path, sim->old_dir);
+    sim->old_code = (struct sim_code){"old", open(sim->old_dir, flags), &sim->old_up};
+    sim->new_code = (struct sim_code){"new", open(".", flags), &sim->up};
+    sim->run.old_code = &sim->old_code;
+    sim->run.new_code = &sim->new_code;
+    sim->run.kinds &= ~(1u << SIM_STOP); /* the deployment stops the nodes */
+    sim->swarm |= !sim->has_faults;      /* so that some runs have no fault that explains a failed call */
+    if (sim->new_code.dir_fd < 0 || sim->old_code.dir_fd < 0 || fchdir(sim->old_code.dir_fd) != 0)
+        return cli_fail(EXIT_FAILED, "--upgrade: %s: %s", sim->old_dir, strerror(errno));
+    int code = read_old_cluster(sim, path);
+    if (fchdir(sim->new_code.dir_fd) != 0)
+        return cli_fail(EXIT_FAILED, "cannot return to the current directory: %s", strerror(errno));
+    return code;
 }
 
 /* --- one run, in this process --- */
@@ -321,6 +399,8 @@ static int begin(struct sim *sim, const char *path)
     if (access(path, R_OK) != 0)
         return cli_fail(EXIT_FAILED, "%s: %s", path, strerror(errno));
     code = read_cluster(sim, path);
+    if (!code && sim->old_dir)
+        code = prepare_upgrade(sim, path);
     if (!code && sim->here)
         return run_here(sim);
     return code ? code : run_all(sim);
@@ -348,6 +428,11 @@ static int sim_main(int argc, char **argv)
         code = cli_fail(EXIT_USAGE, "unexpected argument %s; expected only one file", argv[first + 1]);
     if (!code)
         code = begin(&sim, argv[first]);
+    if (sim.run.old_code) {
+        close(sim.old_code.dir_fd);
+        close(sim.new_code.dir_fd);
+    }
+    up_settings_fini(&sim.old_up);
     up_settings_fini(&sim.up);
     string_list_fini(&sim.behaviors);
     string_list_fini(&sim.host.given);

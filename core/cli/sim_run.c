@@ -5,13 +5,15 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 #include "api/values.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
 
-#define SETTLED_MS 20000u
-#define END_MS     60000u
+#define SETTLED_MS   20000u
+#define END_MS       60000u
+#define ROLL_STEP_MS 100u
 /* A node that ended by itself in the storm comes back, as under a service manager. */
 #define RETURN_MS     1000u
 #define FOREVER_MS    UINT64_C(3153600000000) /* 100 years */
@@ -32,6 +34,19 @@ void sim_run_fail(struct sim_run *run, const char *format, ...)
     if (!run->failed)
         printf("seed %" PRIu64 " at %.3f ms: %s\n", run->options.seed, (double)run->now_ns / 1e6, text);
     run->failed = true;
+}
+
+/* Fails the run for a problem that a node has found. */
+static void fail_on(const struct sim_node *n, const char *problem, const char *details, size_t len)
+{
+    char when[64] = "";
+    if (n->code)
+        snprintf(when, sizeof when, " (%s code, %s the %s)", n->code->name,
+                 !n->run->deployment          ? "before"
+                 : n->run->phase == SIM_STORM ? "during"
+                                              : "after",
+                 n->run->deployment ? n->run->deployment : "upgrade");
+    sim_run_fail(n->run, "%s%s: %s: %.*s", n->config->id, when, problem, (int)len, details);
 }
 
 /* --- the network: a station on the simulated network --- */
@@ -91,6 +106,11 @@ static const char *phase(void *ctx)
     return names[((struct sim_node *)ctx)->run->phase];
 }
 
+static bool is_deploying(void *ctx)
+{
+    return ((struct sim_node *)ctx)->run->deployment != NULL;
+}
+
 static uint32_t check(void *ctx, const char *name, size_t len)
 {
     struct sim_node *n = ctx;
@@ -114,8 +134,7 @@ static void failed(void *ctx, uint32_t number, const char *why, size_t len)
     struct sim_node *n = ctx;
     ASSERT(number < n->run->checked_count);
     if (n->run->phase < SIM_END)
-        sim_run_fail(n->run, "%s: %s: %.*s", n->config->id, n->run->checked[number].name,
-                     (int)(len < 600 ? len : 600), why);
+        fail_on(n, n->run->checked[number].name, why, len < 600 ? len : 600);
 }
 
 static void note(void *ctx, const char *text, size_t len)
@@ -217,6 +236,8 @@ static void set_up(struct sim_node *n)
                                            .note = note,
                                            .read = read_file,
                                            .write = write_file};
+    if (n->code)
+        n->simulation.is_deploying = is_deploying;
     if (n->run->phase != SIM_ALONE)
         return;
     n->simulation.note = say;
@@ -228,7 +249,7 @@ static void set_up(struct sim_node *n)
 static int add_dirs(struct sim_node *n)
 {
     const struct sim_options *o = &n->run->options;
-    const struct string_list *lists[] = {o->behaviors, &o->up->behaviors, &n->config->behaviors};
+    const struct string_list *lists[] = {o->behaviors, &n->up->behaviors, &n->config->behaviors};
     int err = host_set_script_dir(&n->host->core, o->dir);
     for (size_t k = 0; k < 3; k++)
         for (size_t i = 0; i < lists[k]->count && !err; i++)
@@ -248,7 +269,7 @@ static int make_host(struct sim_node *n)
     struct host_settings settings;
     struct host_drive drive = {
         .env = sim_env_of(&n->own),
-        .log = sim_env_log(&n->own, (enum log_level)n->run->options.up->host.log_level),
+        .log = sim_env_log(&n->own, (enum log_level)n->up->host.log_level),
         .network = &network,
         .network_ctx = n,
         .simulation = &n->simulation,
@@ -257,8 +278,8 @@ static int make_host(struct sim_node *n)
         drive.log = (struct log){.sink = keep_line, .ctx = n, .level = LOG_INFO};
     host_settings_init(&settings);
     settings.workers = WORKERS;
-    settings.shutdown_timeout_ms = n->run->options.up->host.shutdown_timeout_ms;
-    settings.store_flush = n->run->options.up->host.store_flush;
+    settings.shutdown_timeout_ms = n->up->host.shutdown_timeout_ms;
+    settings.store_flush = n->up->host.store_flush;
     snprintf(settings.store, sizeof settings.store, "%s", store_of(n->run));
     int err = host_new_with(&n->host, &settings, &drive);
     if (err)
@@ -266,8 +287,8 @@ static int make_host(struct sim_node *n)
     n->host->core.on_finished = finished;
     n->host->core.on_finished_ctx = n;
     n->host->core.vm_shared.crashes = &n->run->crashes;
-    n->host->core.vm_shared.ensure = n->run->options.up->ensure.data;
-    n->host->core.vm_shared.ensure_len = n->run->options.up->ensure.len;
+    n->host->core.vm_shared.ensure = n->up->ensure.data;
+    n->host->core.vm_shared.ensure_len = n->up->ensure.len;
     err = add_dirs(n);
     return err ? err : dz_host_start(n->host);
 }
@@ -299,7 +320,7 @@ static int join(struct sim_node *n)
 {
     struct buf bytes;
     buf_init(&bytes);
-    int err = boot_write(&bytes, n->run->options.up, (size_t)n->index);
+    int err = boot_write(&bytes, n->up, (size_t)n->index);
     err = err ? err : boot_take(&n->boot, &bytes);
     buf_fini(&bytes);
     dz_builder *config = err ? NULL : dz_builder_new();
@@ -320,12 +341,24 @@ static int run_code(struct sim_node *n)
                             (const char *const *)o->args->items);
 }
 
+static void enter_directory(const struct sim_node *n)
+{
+    if (n->run->entered == n->code)
+        return;
+    n->run->entered = n->code;
+    if (fchdir(n->code->dir_fd) != 0)
+        sim_run_fail(n->run, "cannot enter the directory of the %s code", n->code->name);
+}
+
 struct sim_node *sim_node_new(struct sim_run *run, int index)
 {
     struct sim_node *n = zalloc_must(1, sizeof *n);
     n->run = run;
     n->index = index;
-    n->config = &run->options.up->nodes[index];
+    n->code = run->installed[index];
+    n->up = n->code ? n->code->up : run->options.up;
+    n->config = &n->up->nodes[index];
+    enter_directory(n);
     run->lives++;
     set_up(n);
     sim_trace_note(&run->trace, "%s starting, clock drift %+lld ppm", n->config->id,
@@ -365,6 +398,7 @@ uint64_t sim_node_next(struct sim_node *n, uint32_t *thread)
 void sim_node_step(struct sim_node *n, uint32_t thread)
 {
     sim_trace_step(&n->run->trace, n->run->now_ns ^ (uint64_t)n->index << 56 ^ (uint64_t)thread << 48);
+    enter_directory(n);
     if (thread == THREAD_SYSTEM && n->station)
         sim_station_step(n->station);
     sim_env_step(&n->own, sched_worker(&n->host->core.sched, thread), &n->run->rand);
@@ -508,8 +542,10 @@ static void check_crashes(struct sim_run *run, const struct sim_node *n)
     const struct buf *report = &run->crashes.first;
     if (run->crashes.count == 0 || run->phase == SIM_ALONE)
         return;
-    sim_run_fail(run, "%s: unexpected crash (see test.expect_crash): %.*s", n->config->id, (int)report->len,
-                 (const char *)report->data);
+    fail_on(n,
+            run->crashes.is_unreadable ? "a record cannot be read"
+                                       : "unexpected crash (see test.expect_crash)",
+            (const char *)report->data, report->len);
 }
 
 static void run_turn(struct sim_run *run, struct turn turn)
@@ -583,13 +619,58 @@ static void check_all_stopped(struct sim_run *run)
             sim_run_fail(run, "%s did not shut down", run->nodes[i]->config->id);
 }
 
+/* Restarts a host with other code, as a deployment does. If the host is down, it starts with that code when
+ * its fault ends. */
+static void replace_code(struct sim_run *run, int host, const struct sim_code *code)
+{
+    uint64_t deadline_ns = run->now_ns + END_MS * SIM_MS;
+    sim_trace_note(&run->trace, "%s: h%d gets the %s code", run->deployment, host, code->name);
+    run->installed[host] = code;
+    while (!run->failed && !(run->nodes[host] && run->nodes[host]->code == code)) {
+        const struct sim_node *n = run->nodes[host];
+        if (n && n->finished) { /* its script has ended */
+            crash(run, host, false);
+            start(run, host);
+        } else if (n && run->now_ns > deadline_ns) {
+            sim_run_fail(run, "%s did not shut down for the %s", n->config->id, run->deployment);
+        } else {
+            sim_faults_stop(&run->faults, host);
+            go_on(run, SIM_STORM, ROLL_STEP_MS);
+        }
+    }
+}
+
+static void deploy(struct sim_run *run, const char *name, const struct sim_code *code, uint64_t pause_ms)
+{
+    run->deployment = name;
+    run->crashes.has_faults = true; /* calls to the pids of a node that stops fail */
+    for (size_t i = 0; i < run->options.up->node_count; i++) {
+        replace_code(run, (int)i, code);
+        go_on(run, SIM_STORM, pause_ms);
+    }
+}
+
+/* The time of the storm is divided evenly among the combinations of old and new nodes. */
+static void upgrade_and_roll_back(struct sim_run *run)
+{
+    uint64_t pause_ms = run->options.storm_ms / (2 * run->options.up->node_count + 1);
+    go_on(run, SIM_STORM, pause_ms);
+    deploy(run, "upgrade", run->options.new_code, pause_ms);
+    deploy(run, "rollback", run->options.old_code, pause_ms);
+}
+
 static void play(struct sim_run *run)
 {
     sim_trace_note(&run->trace, "faults: %s", *run->fault_names ? run->fault_names : "none");
     run->crashes.has_faults = run->options.kinds & ~(1u << SIM_DRIFT);
-    for (size_t i = 0; i < run->options.up->node_count; i++)
+    for (size_t i = 0; i < run->options.up->node_count; i++) {
+        run->installed[i] = run->options.old_code;
         run->nodes[i] = sim_node_new(run, (int)i);
-    go_on(run, SIM_STORM, run->options.storm_ms);
+    }
+    if (run->options.old_code)
+        upgrade_and_roll_back(run);
+    else
+        go_on(run, SIM_STORM, run->options.storm_ms);
     sim_trace_note(&run->trace, "calm");
     sim_faults_heal(&run->faults);
     go_on(run, SIM_CALM, run->options.calm_ms);

@@ -4,7 +4,8 @@
  * Threads: one.
  * Fails:   if a check is violated, the run fails with a message.
  * A run has four phases: storm (faults are injected), calm (the faults have healed), settled (the checks of
- * dozor.sim must pass) and end (every host is stopped gracefully). */
+ * dozor.sim must pass) and end (every host is stopped gracefully). With --upgrade, the storm includes a
+ * rolling upgrade and its rollback. */
 #ifndef CLI_SIM_RUN_H
 #define CLI_SIM_RUN_H
 
@@ -21,6 +22,14 @@
  * to 30 s apart), and to stop superseded copies. */
 #define SIM_CALM_MS 60000u
 
+/* One version of the code for `dozor sim --upgrade`. Its nodes run with `dir_fd` as the working directory, so
+ * all relative paths lead to that version's files. */
+struct sim_code {
+    const char *name; /* "old" or "new" */
+    int dir_fd;
+    const struct up_settings *up;
+};
+
 struct sim_options {
     uint64_t seed;
     uint64_t storm_ms;
@@ -29,7 +38,8 @@ struct sim_options {
     bool trace;
     const struct up_settings *up; /* the cluster config, with its paths resolved */
     const struct string_list *behaviors;
-    const char *dir; /* the directory of the script or of the config */
+    const char *dir;                            /* the directory of the script or of the config */
+    const struct sim_code *old_code, *new_code; /* NULL without --upgrade; both list the same nodes */
     /* For sim_run_alone: */
     const char *code;
     const struct string_list *args;
@@ -60,8 +70,11 @@ struct sim_run {
     struct sim_disk deaths[SIM_HOSTS_MAX]; /* indexed like `disks` */
     struct sim_disk wills[SIM_HOSTS_MAX];  /* one for each host */
     uint64_t store_broken_until_ns[SIM_HOSTS_MAX];
-    struct sim_disk notes; /* values given to dozor.sim.remember */
-    struct sim_disk stubs; /* stubs installed by test.stub and test.http */
+    struct sim_disk notes;                           /* values given to dozor.sim.remember */
+    struct sim_disk stubs;                           /* stubs installed by test.stub and test.http */
+    const struct sim_code *installed[SIM_HOSTS_MAX]; /* the code that each host runs at its next start */
+    const struct sim_code *entered;                  /* the code whose directory is the working directory */
+    const char *deployment;                          /* "upgrade" or "rollback"; NULL before the upgrade */
     uint32_t lives;
     enum sim_phase phase;
     struct sim_checked *checked;
@@ -78,6 +91,8 @@ struct sim_run {
 struct sim_node {
     struct sim_run *run;
     int index;
+    const struct sim_code *code; /* NULL without --upgrade */
+    const struct up_settings *up;
     const struct up_node *config;
     struct sim_env own;
     struct vm_simulation simulation;

@@ -165,15 +165,18 @@ static void break_store(struct sim_faults *f)
     }
 }
 
-/* One host at a time, and not before the last one has started again. */
-static void stop(struct sim_faults *f)
+void sim_faults_stop(struct sim_faults *f, int host)
 {
-    int host = any_host(f);
     if (f->stopping >= 0 || !f->world.is_up(f->world.ctx, host))
         return;
     sim_trace_note(f->world.trace, "fault: h%d is asked to stop", host);
     f->stopping = host;
     f->world.stop(f->world.ctx, host);
+}
+
+static void stop(struct sim_faults *f)
+{
+    sim_faults_stop(f, any_host(f));
 }
 
 static void slow_down(struct sim_faults *f)

@@ -70,8 +70,11 @@ static inline uint64_t sim_faults_next(const struct sim_faults *f)
 void sim_faults_step(struct sim_faults *f);
 /* Schedules a host that exited on its own to restart at `at_ns`. */
 void sim_faults_bring_back(struct sim_faults *f, int host, uint64_t at_ns);
-/* Call this function when a host has stopped. Returns true if SIM_STOP requested the stop; the host then
- * restarts after a delay. */
+/* Stops a host gracefully, as SIM_STOP does. Does nothing if the host is down, or if a host is still stopping
+ * or has not started again. */
+void sim_faults_stop(struct sim_faults *f, int host);
+/* Call this function when a host has stopped. Returns true if sim_faults_stop requested the stop; the host
+ * then restarts after a delay. */
 bool sim_faults_stopped(struct sim_faults *f, int host);
 /* Ends all faults and injects no new ones. */
 void sim_faults_heal(struct sim_faults *f);

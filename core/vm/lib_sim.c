@@ -42,6 +42,16 @@ static int sim_faults(lua_State *L)
     return 1;
 }
 
+/* sim_is_deploying() -> whether the upgrade has begun; nothing without `dozor sim --upgrade` */
+static int sim_is_deploying(lua_State *L)
+{
+    const struct vm_simulation *s = simulation_of(L);
+    if (!s || !s->is_deploying)
+        return 0;
+    lua_pushboolean(L, s->is_deploying(s->ctx));
+    return 1;
+}
+
 /* sim_check(name) -> its number */
 static int sim_check(lua_State *L)
 {
@@ -176,6 +186,7 @@ static int sim_write(lua_State *L)
 const luaL_Reg lib_sim[] = {{"sim_phase", sim_phase},
                             {"sim_seed", sim_seed},
                             {"sim_faults", sim_faults},
+                            {"sim_is_deploying", sim_is_deploying},
                             {"sim_check", sim_check},
                             {"sim_held", sim_held},
                             {"sim_failed", sim_failed},

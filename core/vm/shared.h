@@ -42,6 +42,9 @@ struct vm_simulation {
      * faults have been repaired) or "settled" (the cluster has had time to recover). Returns NULL in a run
      * without faults. */
     const char *(*phase)(void *ctx);
+    /* With `dozor sim --upgrade`, returns true once the first node has been asked to stop for its upgrade.
+     * Otherwise NULL. */
+    bool (*is_deploying)(void *ctx);
     /* Registers a check and returns its number. The text is copied. */
     uint32_t (*check)(void *ctx, const char *name, size_t len);
     /* Reports that the check passed this time. */

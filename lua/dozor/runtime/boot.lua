@@ -258,6 +258,7 @@ if core.simulated then
   end
   os.execute = refuse "os.execute"
   io.popen = refuse "io.popen"
+  if core.sim_is_deploying() ~= nil then ports.provide("address", "dozor.operate.upgrade_calls") end
 end
 
 require("dozor.runtime.entry_points")(M.internals)

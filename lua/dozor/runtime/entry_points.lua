@@ -56,6 +56,12 @@ local function open_store()
   if directory or core.store then require("dozor.store.client").open_for_host() end
 end
 
+--- Registers the checks of `dozor sim --upgrade`. They must share the script's Lua state, which may have
+--- registered behaviours of its own.
+local function check_upgrade()
+  if core.sim_is_deploying() ~= nil then require("dozor.operate.upgrade_records").check() end
+end
+
 --- Ensures the supervisors that a cluster config lists for every node. A wrong spec ends the host.
 ---@return boolean ok
 local function ensure_configured()
@@ -77,6 +83,7 @@ return function(internals)
     local chunk, err = load_script(script)
     if not chunk then error(err, 0) end
     open_store()
+    check_upgrade()
     if not ensure_configured() then return end
     tell_of_unused(chunk(...))
     wait_for_handles()
@@ -85,6 +92,7 @@ return function(internals)
   --- Prepares a node that has no script.
   function internals.store()
     open_store()
+    check_upgrade()
     ensure_configured()
   end
 

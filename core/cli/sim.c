@@ -115,7 +115,7 @@ static int parse_faults(void *ctx, const char *value, struct buf *why)
         if (!find_fault(value, len, &kind)) {
             buf_printf(why,
                        "unknown fault '%.*s'; expected cut, stall, partition, freeze, crash, slow, power, "
-                       "store, tangle, stop, drift or none",
+                       "store, tangle, stop, drift, hang or none",
                        (int)len, value);
             return ERR_CONFIG;
         }
@@ -191,8 +191,8 @@ static const struct cli_option sim_options[] = {
     {"--time", "MS", "simulated time during which faults are injected (default 30000)", parse_time},
     {"--calm", "MS", "simulated time allowed for recovery before the checks run (default 60000)", parse_calm},
     {"--faults", "KIND,...",
-     "faults to inject: cut, stall, partition, freeze, crash, slow, power, store, tangle, stop, drift or "
-     "none (default: all)",
+     "faults to inject: cut, stall, partition, freeze, crash, slow, power, store, tangle, stop, drift, "
+     "hang or none (default: all)",
      parse_faults},
     {"--swarm", NULL, "let each seed choose its own subset of the faults", parse_swarm},
     {"--upgrade", "OLD_DIR",

@@ -150,10 +150,15 @@ static const char *store_of(const struct sim_run *run)
     return *given ? given : DATABASE;
 }
 
+static bool has_database(const struct sim_run *run)
+{
+    return strstr(store_of(run), "://") != NULL;
+}
+
 /* Each machine has a disk of its own, and a database is another machine. */
 static struct sim_disk *disk_of(struct sim_run *run, int host, enum vm_file file)
 {
-    int machine = strstr(store_of(run), "://") ? 0 : host;
+    int machine = has_database(run) ? 0 : host;
     struct sim_disk *files[] = {[VM_FILE_STORE] = &run->disks[machine],
                                 [VM_FILE_LEASES] = &run->leases[machine],
                                 [VM_FILE_DEATHS] = &run->deaths[machine],
@@ -188,6 +193,13 @@ static bool write_file(void *ctx, enum vm_file file, size_t at, const void *data
     if (flush)
         sim_disk_flush(disk);
     return ok;
+}
+
+static uint32_t hangs(void *ctx, bool *all)
+{
+    const struct sim_node *n = ctx;
+    *all = n->run->now_ns < n->run->store_hung_until_ns[n->index];
+    return n->run->hung_connections[n->index];
 }
 
 static void power(void *ctx, uint32_t host, bool on)
@@ -235,7 +247,8 @@ static void set_up(struct sim_node *n)
                                            .failed = failed,
                                            .note = note,
                                            .read = read_file,
-                                           .write = write_file};
+                                           .write = write_file,
+                                           .hangs = hangs};
     if (n->code)
         n->simulation.is_deploying = is_deploying;
     if (n->run->phase != SIM_ALONE)
@@ -442,6 +455,16 @@ static void break_store(void *ctx, int host, uint64_t until_ns)
     ((struct sim_run *)ctx)->store_broken_until_ns[host] = until_ns;
 }
 
+static void hang_connection(void *ctx, int host)
+{
+    ((struct sim_run *)ctx)->hung_connections[host]++;
+}
+
+static void hang_store(void *ctx, int host, uint64_t until_ns)
+{
+    ((struct sim_run *)ctx)->store_hung_until_ns[host] = until_ns;
+}
+
 static void stop(void *ctx, int host)
 {
     struct sim_node *n = ((struct sim_run *)ctx)->nodes[host];
@@ -458,10 +481,14 @@ static void troubled(void *ctx)
 
 static void begin_faults(struct sim_run *run)
 {
+    unsigned kinds = run->options.kinds;
+    if (run->options.up->node_count == 1)
+        kinds &= ~SIM_PAIR_FAULTS;
+    if (!has_database(run))
+        kinds &= ~(1u << SIM_HANG);
     struct sim_world world = {.ctx = run,
                               .hosts = (unsigned)run->options.up->node_count,
-                              .kinds = run->options.kinds &
-                                       ~(run->options.up->node_count > 1 ? 0 : SIM_PAIR_FAULTS),
+                              .kinds = kinds,
                               .now_ns = &run->now_ns,
                               .rand = &run->rand,
                               .net = run->net,
@@ -471,6 +498,8 @@ static void begin_faults(struct sim_run *run)
                               .crash = crash,
                               .start = start,
                               .break_store = break_store,
+                              .hang_connection = hang_connection,
+                              .hang_store = hang_store,
                               .stop = stop,
                               .troubled = troubled};
     sim_faults_init(&run->faults, &world);

@@ -70,6 +70,8 @@ struct sim_run {
     struct sim_disk deaths[SIM_HOSTS_MAX]; /* indexed like `disks` */
     struct sim_disk wills[SIM_HOSTS_MAX];  /* one for each host */
     uint64_t store_broken_until_ns[SIM_HOSTS_MAX];
+    uint64_t store_hung_until_ns[SIM_HOSTS_MAX];
+    uint32_t hung_connections[SIM_HOSTS_MAX];        /* see vm_simulation.hangs */
     struct sim_disk notes;                           /* values given to dozor.sim.remember */
     struct sim_disk stubs;                           /* stubs installed by test.stub and test.http */
     const struct sim_code *installed[SIM_HOSTS_MAX]; /* the code that each host runs at its next start */

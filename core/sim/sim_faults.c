@@ -9,12 +9,12 @@
 /* The more often a kind stands here, the more often it comes. */
 static const enum sim_fault deck[] = {SIM_CUT,    SIM_CUT,   SIM_STALL, SIM_PARTITION, SIM_PARTITION,
                                       SIM_FREEZE, SIM_CRASH, SIM_SLOW,  SIM_POWER,     SIM_STORE,
-                                      SIM_TANGLE, SIM_STOP,  SIM_STOP};
+                                      SIM_TANGLE, SIM_STOP,  SIM_STOP,  SIM_HANG};
 
 const char *sim_fault_name(unsigned fault)
 {
     static const char *const names[] = {"cut",   "stall", "partition", "freeze", "crash", "slow",
-                                        "power", "store", "tangle",    "stop",   "drift"};
+                                        "power", "store", "tangle",    "stop",   "drift", "hang"};
     return fault < SIM_FAULTS ? names[fault] : NULL;
 }
 
@@ -165,6 +165,20 @@ static void break_store(struct sim_faults *f)
     }
 }
 
+static void hang(struct sim_faults *f)
+{
+    int host = any_host(f);
+    uint64_t ns = some_time(f);
+    if (sim_rand_percent(chance(f), 50)) {
+        sim_trace_note(f->world.trace, "fault: h%d's connection for records hangs", host);
+        f->world.hang_connection(f->world.ctx, host);
+        return;
+    }
+    sim_trace_note(f->world.trace, "fault: all h%d's connections for records hang for %llu ms", host,
+                   (unsigned long long)(ns / SIM_MS));
+    f->world.hang_store(f->world.ctx, host, now(f) + ns);
+}
+
 void sim_faults_stop(struct sim_faults *f, int host)
 {
     if (f->stopping >= 0 || !f->world.is_up(f->world.ctx, host))
@@ -207,7 +221,7 @@ static void cause_trouble(struct sim_faults *f)
     static void (*const troubles[SIM_FAULTS])(struct sim_faults *) = {
         [SIM_CUT] = cut,       [SIM_STALL] = stall,    [SIM_PARTITION] = partition, [SIM_FREEZE] = freeze,
         [SIM_CRASH] = crash,   [SIM_SLOW] = slow_down, [SIM_POWER] = cut_power,     [SIM_STORE] = break_store,
-        [SIM_TANGLE] = tangle, [SIM_STOP] = stop,
+        [SIM_TANGLE] = tangle, [SIM_STOP] = stop,      [SIM_HANG] = hang,
     };
     troubles[draw(f)](f);
     f->world.troubled(f->world.ctx);
@@ -306,6 +320,8 @@ void sim_faults_heal(struct sim_faults *f)
             f->world.freeze(f->world.ctx, i, now(f));
         if (f->world.break_store)
             f->world.break_store(f->world.ctx, i, now(f));
+        if (f->world.hang_store)
+            f->world.hang_store(f->world.ctx, i, now(f));
     }
     f->world.troubled(f->world.ctx);
     find_soonest(f);

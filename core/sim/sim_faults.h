@@ -19,6 +19,7 @@ enum sim_fault {
     SIM_TANGLE,    /* each direction between two hosts is blocked or left open at random */
     SIM_STOP,      /* a host stops gracefully and starts again, as in a rolling restart */
     SIM_DRIFT,     /* clocks run up to 5 % too fast or too slow; applied when a host starts */
+    SIM_HANG,      /* a host's connection for records hangs, while its connection for the lease works */
     SIM_FAULTS
 };
 #define SIM_ALL_FAULTS  ((1u << SIM_FAULTS) - 1)
@@ -48,6 +49,10 @@ struct sim_world {
     void (*crash)(void *ctx, int host, bool power_cut);
     void (*start)(void *ctx, int host);
     void (*break_store)(void *ctx, int host, uint64_t until_ns); /* NULL without SIM_STORE */
+    /* Hangs the host's present connection for records for ever. NULL without SIM_HANG. */
+    void (*hang_connection)(void *ctx, int host);
+    /* Hangs all the host's connections for records, also new ones, until then. NULL without SIM_HANG. */
+    void (*hang_store)(void *ctx, int host, uint64_t until_ns);
     void (*stop)(void *ctx, int host); /* NULL without SIM_STOP; must later call sim_faults_stopped */
     void (*troubled)(void *ctx);       /* called when a fault begins or ends */
 };

@@ -183,6 +183,18 @@ static int sim_write(lua_State *L)
     return 1;
 }
 
+/* sim_hangs() -> the number of connections for records that have hung, and whether all hang now */
+static int sim_hangs(lua_State *L)
+{
+    const struct vm_simulation *s = simulation_of(L);
+    bool all = false;
+    if (!s)
+        return 0;
+    lua_pushnumber(L, s->hangs(s->ctx, &all));
+    lua_pushboolean(L, all);
+    return 2;
+}
+
 const luaL_Reg lib_sim[] = {{"sim_phase", sim_phase},
                             {"sim_seed", sim_seed},
                             {"sim_faults", sim_faults},
@@ -195,6 +207,7 @@ const luaL_Reg lib_sim[] = {{"sim_phase", sim_phase},
                             {"sim_logged", sim_logged},
                             {"sim_read", sim_read},
                             {"sim_write", sim_write},
+                            {"sim_hangs", sim_hangs},
                             {"expect_crash", expect_crash},
                             {"count_crash", count_crash},
                             {"take_crashes", take_crashes},

@@ -59,6 +59,9 @@ struct vm_simulation {
     /* Writes at offset `at` and discards the previous contents from there on. Returns false if the write
      * failed or its outcome is unknown. */
     bool (*write)(void *ctx, enum vm_file file, size_t at, const void *data, size_t len, bool flush);
+    /* Returns how often this host's connection for records has hung; a connection that was opened before the
+     * number changed never answers again. Sets *all to whether all such connections hang at the moment. */
+    uint32_t (*hangs)(void *ctx, bool *all);
     /* Starts or crashes another node once the calling process yields. NULL except in `dozor test`. */
     void (*power)(void *ctx, uint32_t host, bool on);
     /* Returns the log output since the buffer was last emptied. NULL except in `dozor test`. */

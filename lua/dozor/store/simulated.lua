@@ -1,5 +1,5 @@
 --- simulated.lua - the agent of a simulated host: a process that runs the agent's own loop, with a disk of
---- the simulator below it. In the storm commits take their time, and fail while the simulator says so.
+--- the simulator below it. In the storm commits take their time, and the simulator makes them fail or hang.
 
 local core = require "dozor.core"
 local agent = require "dozor.store.agent"
@@ -16,6 +16,8 @@ local M = {}
 local COMMIT_MS, LATE_MS = 2, 600 -- at most, each way
 local ONE_IN = 50 -- commits that are late
 local KILLED_ONE_IN = 8 -- failures
+local HUNG_COMMIT_MS = 20000 -- at most, until the database applies a batch whose connection hangs
+local HUNG_STEP_MS = 100
 
 local function take_time()
   if core.sim_phase() ~= "storm" then return end
@@ -56,6 +58,12 @@ function M.lease(operation)
   return is_written and results or { message = BROKEN }
 end
 
+local function wait_while_all_hang()
+  while select(2, core.sim_hangs()) do
+    process.sleep(HUNG_STEP_MS)
+  end
+end
+
 --- Opens an engine for agent.lua. Its file is a log of the batches that change records, each with the leases
 --- of that moment, and every host replays it.
 local function open()
@@ -75,10 +83,29 @@ local function open()
     return file:is_writable() and apply(entry)
   end
   local engine = { maintain = function() file:flush() end }
+  local hangs_at_open = core.sim_hangs()
+  local function is_hung() return core.sim_hangs() ~= hangs_at_open end
+  --- Never returns. The batch is lost, applied at once, or applied late, even after the agent was replaced.
+  local function hang_with(batch)
+    local fate = math.random(3)
+    if fate == 1 then
+      attempt(batch)
+    elseif fate == 2 then
+      spawn.hidden(function()
+        process.sleep(math.random(HUNG_COMMIT_MS))
+        attempt(batch)
+      end)
+    end
+    process.sleep "infinity"
+  end
   function engine.commit(_, batch)
     take_time()
+    if is_hung() then hang_with(batch) end
+    wait_while_all_hang()
     local results = attempt(batch)
     take_time()
+    if is_hung() then process.sleep "infinity" end
+    wait_while_all_hang()
     if results then return results end
     if math.random(KILLED_ONE_IN) == 1 then process.exit "killed" end
     error({ message = BROKEN, fatal = false }, 0)

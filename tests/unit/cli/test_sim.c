@@ -40,7 +40,7 @@ static void numeric_options_are_range_checked(void **state)
         {"--jobs 65 a.lua", "from 1 to 64, got '65'"},
         {"--faults cut,crush a.lua",
          "unknown fault 'crush'; expected cut, stall, partition, freeze, crash, slow, power, "
-         "store, tangle, stop, drift or none"},
+         "store, tangle, stop, drift, hang or none"},
         {"--behaviors ~/nowhere a.lua", "/nowhere is not a directory"},
     };
     for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {

@@ -11,7 +11,7 @@ struct scene {
     struct sim_trace trace;
     struct sim_faults faults;
     bool up[SIM_HOSTS_MAX];
-    unsigned freezes, crashes, power_cuts, starts, breaks, stops, troubles;
+    unsigned freezes, crashes, power_cuts, starts, breaks, stops, troubles, hung_connections, hung_stores;
 };
 
 static bool is_up(void *ctx, int host)
@@ -39,6 +39,19 @@ static void break_store(void *ctx, int host, uint64_t until_ns)
 {
     struct scene *s = ctx;
     s->breaks += until_ns > s->now; /* else it works again */
+    assert_in_range(host, 0, 3);
+}
+
+static void hang_connection(void *ctx, int host)
+{
+    ((struct scene *)ctx)->hung_connections++;
+    assert_in_range(host, 0, 3);
+}
+
+static void hang_store(void *ctx, int host, uint64_t until_ns)
+{
+    struct scene *s = ctx;
+    s->hung_stores += until_ns > s->now; /* else it works again */
     assert_in_range(host, 0, 3);
 }
 
@@ -83,6 +96,8 @@ static void scene_init(struct scene *s, unsigned kinds, uint64_t seed)
                               .crash = crash,
                               .start = start,
                               .break_store = break_store,
+                              .hang_connection = hang_connection,
+                              .hang_store = hang_store,
                               .stop = stop,
                               .troubled = troubled};
     sim_faults_init(&s->faults, &world);
@@ -244,6 +259,17 @@ static void same_seed_produces_the_same_faults(void **state)
     assert_true(hashes[0] != hashes[2]);
 }
 
+static void one_connection_hangs_or_all_of_a_host(void **state)
+{
+    (void)state;
+    struct scene s;
+    scene_init(&s, 1u << SIM_HANG, 5);
+    scene_run(&s, 40);
+    assert_true(s.hung_connections > 5 && s.hung_stores > 5);
+    assert_int_equal(s.breaks + s.crashes + blocked(&s), 0);
+    scene_fini(&s);
+}
+
 static void a_swarm_has_graceful_runs_and_runs_with_and_without_each_fault(void **state)
 {
     (void)state;
@@ -268,6 +294,7 @@ int main(void)
         cmocka_unit_test(power_is_cut_for_one_host_or_for_all),
         cmocka_unit_test(hosts_are_stopped_one_at_a_time),
         cmocka_unit_test(blocked_paths_reopen_after_their_duration),
+        cmocka_unit_test(one_connection_hangs_or_all_of_a_host),
         cmocka_unit_test(a_swarm_has_graceful_runs_and_runs_with_and_without_each_fault),
         cmocka_unit_test(same_seed_produces_the_same_faults),
     };

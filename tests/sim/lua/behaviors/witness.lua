@@ -1,18 +1,55 @@
---- The owner in the failover simulations. At the start of each turn it checks the guarantees that an owner can see, against
---- the notes of the whole run.
+--- The durable child of the failover simulations. Each message says what its handler does. At the start of each turn, the child
+--- checks the guarantees that an owner can see, against the notes of the whole run.
 
 local dozor = require "dozor"
 local verdict = require "verdict"
 
-require("dozor.test").expect_crash "a crash "
+local remember, remembered, random = dozor.sim.remember, dozor.sim.remembered, math.random
 
-local remember, remembered = dozor.sim.remember, dozor.sim.remembered
+local UNSAVED = "a failed handler's change is saved"
 
-local M = { durable = { "count", "applied", "alarms" } }
+--- `violation` is set only in a state that must not be saved, and names the guarantee.
+local M = { durable = { "count", "applied", "alarms", "violation" } }
 
----@param name string its supervisor
+local function is_storm() return dozor.sim.phase() == "storm" end
+
+-- -------------------------------------------------------------------------------------------------------------------- starts --
+
+local function fail_once(key)
+  local fails = is_storm() and not remembered()["failed " .. key] and random(3) == 1
+  remember("failed " .. key, fails)
+  if fails then error "a planned crash in init" end
+end
+
+--- Sets an alarm at the start of a process. The first call records it in `alarms`, unless it has fired by then.
+local function set_start_alarm(state, name)
+  dozor.set_alarm(name, 2000)
+  state.start_alarms[name] = true
+end
+
+---@param options { supervisor: string, [string]: boolean } the features of swarm/mix.lua that concern the start
 ---@param id string
-function M.init(name, id) return { key = name .. "/" .. id, count = 0, applied = {}, alarms = {} } end
+function M.init(options, id)
+  local key = options.supervisor .. "/" .. id
+  local state = { key = key, options = options, count = 0, applied = {}, alarms = {}, start_alarms = {} }
+  if options.slow_init and is_storm() then dozor.sleep(random(1500)) end
+  if options.failing_init then fail_once(key) end
+  if options.alarm_in_init and is_storm() then set_start_alarm(state, "init") end
+  return state
+end
+
+--- The alarm may be the one that has woken the child. If `restored` replaced it, the child would fall asleep before it fires.
+function M.restored(state)
+  if state.options.alarm_in_restored and (is_storm() or state.alarms.restored) then set_start_alarm(state, "restored") end
+end
+
+function M.terminate(reason, state)
+  if reason == "idle" and state.helper and dozor.alive(state.helper) then
+    verdict.fail("a child sleeps while its helper works", "%s", state.key)
+  end
+end
+
+-- --------------------------------------------------------------------------------------------------------------------- turns --
 
 local function begin_turn(state)
   local notes, token, key = remembered(), dozor.fencing_token(), state.key
@@ -27,45 +64,115 @@ local function begin_turn(state)
   if state.count < acknowledged then
     verdict.fail("a change is lost", "%s begins a turn with %d, and %d was acknowledged", key, state.count, acknowledged)
   end
+  if state.violation then verdict.fail(state.violation, "%s", key) end
 end
 
-function M.handle_call(message, state)
+local function work(state, ms)
+  dozor.sleep(ms)
+  local last = remembered()["token " .. state.key]
+  if state.token < last then
+    verdict.fail("two owners", "%s resumes a turn with token %d after one with %d", state.key, state.token, last)
+  end
+end
+
+local function set_alarm(state, name, delay_ms)
+  dozor.set_alarm(name, delay_ms)
+  state.alarms[name] = true
+end
+
+--- The ways in which a call can end, other than by returning the count.
+local endings = {}
+
+function endings.early_reply(state, _, from)
+  dozor.reply(from, state.count)
+  work(state, random(500))
+  if random(3) == 1 then error "a planned crash after a reply" end
+  return dozor.NOREPLY
+end
+
+function endings.deferred_reply(_, _, from)
+  dozor.send_after(random(2500), dozor.self(), { type = "reply", from = from })
+  return dozor.NOREPLY
+end
+
+function endings.no_reply() end
+
+function endings.forwarded_error(_, _, from) return dozor.reply_error(from, select(2, pcall(dozor.call, "nobody", "hello"))) end
+
+function endings.returned_state(state)
+  local other = { violation = "a returned state replaces the record" }
+  return state.count, setmetatable(other, { __index = state })
+end
+
+function endings.monitor_before_raise(state, message)
+  state.violation = UNSAVED
+  dozor.cast(message.observer, state.key)
+  dozor.monitor(message.observer)
+  error "a planned crash after a monitor"
+end
+
+function endings.group_before_raise(state)
+  state.violation = UNSAVED
+  dozor.groups.send("observers", state.key)
+  dozor.groups.send("nobody", state.key)
+  error "a planned crash after a broadcast"
+end
+
+function endings.alarms(state) return state.alarms end
+
+function M.handle_call(message, state, from)
   begin_turn(state)
+  for name in pairs(state.start_alarms) do
+    if is_storm() then state.alarms[name] = true end
+  end
+  if message.once then
+    if remembered()["ran " .. message.once] then verdict.fail("a call without retry runs twice", "%s", state.key) end
+    remember("ran " .. message.once, true)
+  end
   if message.client then
     if message.number <= (state.applied[message.client] or 0) then
       verdict.fail("an id is applied twice", "%s has applied %d of %s before", state.key, message.number, message.client)
     end
     state.applied[message.client] = message.number
   end
-  if message.alarm then
-    dozor.set_alarm(message.alarm, message.delay_ms)
-    state.alarms[message.alarm] = true
-  end
+  if message.alarm then set_alarm(state, message.alarm, message.delay_ms) end
+  if message.helper_ms then state.helper = dozor.spawn(dozor.sleep, { message.helper_ms }, { link = true }) end
   if message.add then state.count = state.count + 1 end
-  if message.wait_ms then
-    dozor.sleep(message.wait_ms)
-    local last = remembered()["token " .. state.key]
-    if state.token < last then verdict.fail("two owners", "%s resumes a turn with token %d after one with %d", state.key, state.token, last) end
-  end
-  return message.alarms and state.alarms or state.count
+  if message.work_ms then work(state, message.work_ms) end
+  if message.ending then return endings[message.ending](state, message, from) end
+  return state.count
 end
 
 function M.handle_cast(message, state)
   begin_turn(state)
-  local stream = ("cast %s %s"):format(state.key, message.sender)
-  local last = remembered()[stream] or 0
+  local stream = state.key .. " " .. message.sender
+  local last, done = remembered()["cast " .. stream] or 0, remembered()["done " .. stream] or 0
   if message.number <= last then verdict.fail("casts are out of order", "%s: %d after %d", stream, message.number, last) end
-  if message.is_lossless and message.number > last + 1 then verdict.fail("a cast is lost", "%s: %d after %d", stream, message.number, last) end
-  remember(stream, message.number)
-  if message.crash then error "a crash on request" end
+  if message.is_lossless and message.number > done + 1 then
+    verdict.fail("a cast is lost", "%s: %d after %d", stream, message.number, done)
+  end
+  remember("cast " .. stream, message.number)
+  if message.work_ms then work(state, message.work_ms) end
+  if message.alarm then set_alarm(state, message.alarm, message.delay_ms) end
+  remember("done " .. stream, message.number)
+  if message.crash then error "a planned crash in a cast" end
+end
+
+local function on_alarm(state, name)
+  if not state.alarms[name] and name ~= "init" and name ~= "restored" then
+    verdict.fail("an alarm comes twice", "%s has handled %s", state.key, name)
+  end
+  if state.options.may_crash and random(10) == 1 and is_storm() then error "a planned crash in an alarm" end
+  state.alarms[name] = nil
+  state.start_alarms[name] = nil
+  if state.options.alarm_in_info and random(2) == 1 and is_storm() then set_alarm(state, name .. "+", random(3000)) end
+  remember(("rang %s %s"):format(state.key, name), true)
 end
 
 function M.handle_info(message, state)
   begin_turn(state)
-  if not state.alarms[message.name] then verdict.fail("an alarm comes twice", "%s has handled %s", state.key, message.name) end
-  if math.random(10) == 1 and dozor.sim.phase() == "storm" then error "a crash in an alarm" end
-  state.alarms[message.name] = nil
-  remember(("rang %s %s"):format(state.key, message.name), true)
+  if message.type == "alarm" then on_alarm(state, message.name) end
+  if message.type == "reply" then dozor.reply(message.from, state.count) end
 end
 
 return M

@@ -1,0 +1,104 @@
+--- The promises under State and Failover in docs/guarantees.md, with a different mix of features and limits for each seed.
+--- Run it with --swarm --nodes 3 --time 20000 --calm 40000. swarm/mix.lua chooses the features, and --trace prints them.
+--- The children and the clients check most promises while they run. This file checks the rest after the cluster has settled.
+
+local clients = require "swarm.clients"
+local dozor = require "dozor"
+local keeper = require "dozor.failover.keeper"
+local mix = require "swarm.mix"
+local specs = require "swarm.specs"
+local store = require "dozor.store.client"
+local test = require "dozor.test"
+local verdict = require "verdict"
+
+local remembered = dozor.sim.remembered
+
+local function expect(is_true, guarantee, subject)
+  if not is_true then verdict.fail(guarantee, "%s", subject) end
+end
+
+--- Calls `fn(rest)` for each note whose key begins with the word, in the order of the keys.
+local function each_note(word, fn)
+  local found = {}
+  for key in pairs(remembered()) do found[#found + 1] = key:match("^" .. word .. " (.*)") end
+  table.sort(found)
+  for _, rest in ipairs(found) do fn(rest) end
+end
+
+local function check_running(key)
+  local ok, result = pcall(dozor.whereis, clients.address_of(key))
+  expect(ok and result, "an always-on child does not run", ok and key or ("%s: %s"):format(key, result))
+end
+
+--- Wakes the child, and returns its pending alarms.
+local function wake(key)
+  local alarms, err = clients.call(key, { ending = "alarms" })
+  while err and err.code == "overloaded" do -- another room must fall asleep first
+    dozor.sleep(500)
+    alarms, err = clients.call(key, { ending = "alarms" })
+  end
+  expect(alarms, "a child does not reply", ("%s: %s"):format(key, err))
+  return alarms or {}
+end
+
+local function check_witness(key)
+  local alarm = next(wake(key))
+  expect(not alarm, "an alarm is lost", ("%s %s"):format(key, alarm))
+end
+
+--- If max_children has prevented a start, the next attempt may come a minute later.
+local function wake_rooms()
+  for i = 1, 4 do wake("rooms/" .. i) end
+  dozor.sleep(3000)
+end
+
+--- A crash leaves an empty record until the next pruning, and a request id keeps one until the id expires.
+local function check_ghosts()
+  for _, row in ipairs(store.ask("list", "ghosts/", "ghosts0")) do
+    local may_be_empty = not mix.is_graceful or row.key:find "with id"
+    expect(may_be_empty and not row.value, "a read has left a record", row.key)
+  end
+end
+
+--- The checks that wake no child come first.
+local function check_cluster()
+  for _, key in ipairs(specs.always_on) do check_running(key) end
+  each_note("on", check_running)
+  if mix.max_children then wake_rooms() end
+  each_note("alarm", function(alarm) expect(remembered()["rang " .. alarm], "an alarm is lost", alarm) end)
+  for _, key in ipairs(specs.witnesses) do check_witness(key) end
+  each_note("order", function(key) expect(clients.call(key, "audit"), "old code has dropped an alarm", key) end)
+  check_ghosts()
+  dozor.sleep(1000)
+  for _, key in ipairs(specs.tickers) do expect(remembered()["ticks " .. key], "an always-on child does not run", key) end
+end
+
+local function check_node()
+  expect(keeper.ask("status").lease.state == "valid", "a node has no lease", dozor.node())
+  expect(clients.running == 0, "a call has no outcome", "a client still waits")
+  for stream, number in pairs(clients.sent) do expect(remembered()["done " .. stream] == number, "a cast is lost", stream) end
+  clients.check_invariants()
+  for _, pid in ipairs(dozor.processes()) do
+    if (dozor.info(pid) or {}).behavior == "witness" then -- a second process of an owner would notice that in its turn
+      expect(pcall(dozor.call, pid, {}) or not dozor.alive(pid), "a child lives and does not reply", pid)
+    end
+  end
+end
+
+local function check_once(name, fn)
+  local is_done = false
+  dozor.sim.check(name, function()
+    if not is_done then fn() end
+    is_done = true
+  end)
+end
+
+dozor.sim.note("features: " .. table.concat(mix.names, ","))
+test.expect_crash "a planned crash"
+if mix.returned_state then test.expect_crash "can only be changed in place" end
+if mix.old_code then test.expect_crash "handle_info" end
+
+specs.start()
+clients.start()
+check_once("this node has recovered", check_node)
+if dozor.node():find "^n1@" then check_once("the cluster has recovered", check_cluster) end

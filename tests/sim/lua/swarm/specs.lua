@@ -1,0 +1,104 @@
+--- The supervisors of swarm.lua, as this node's version of the service defines them. n1 has the newest specs.
+
+local dozor = require "dozor"
+local mix = require "swarm.mix"
+
+local S = dozor.supervisor
+
+local TOLERANT = { max_restarts = 1000, within_ms = 1000 }
+local is_newest = dozor.node():find "^n1@" ~= nil
+
+local M = {
+  witnesses = { "jobs/a", "jobs/b", "tree/a", "tree/b", "rooms/1", "rooms/2", "rooms/3", "rooms/4" },
+  always_on = { "jobs/a", "jobs/b", "tree/a", "tree/b" },
+  tickers = {},
+}
+
+--- A crash in a tree stops the siblings as in OTP, which may fail their calls.
+function M.may_crash(supervisor) return not (mix.is_graceful and supervisor == "tree") end
+
+local function witness(supervisor, id)
+  local options = { supervisor = supervisor, may_crash = M.may_crash(supervisor) }
+  for _, feature in ipairs { "alarm_in_init", "alarm_in_restored", "alarm_in_info", "slow_init" } do options[feature] = mix[feature] end
+  options.failing_init = mix.failing_init and supervisor == "rooms"
+  return { id = id, behavior = "witness", args = { options, id }, mailbox_limit = mix.small_mailbox and 4 or nil }
+end
+
+local function ticker(supervisor, id)
+  local key = supervisor .. "/" .. id
+  table.insert(M.tickers, key)
+  return { id = id, behavior = "ticker", args = { key, mix.ticking_helper and supervisor == "jobs" } }
+end
+
+local function ensure_witnesses()
+  local idle_timeouts = mix.max_children and { 20, 300 } or { 20, 300, 2000, "infinity" }
+  S.ensure {
+    name = "rooms",
+    child_template = witness "rooms",
+    idle_timeout = mix.choose("idle_timeout", idle_timeouts),
+    max_children = mix.max_children and 1 or nil,
+    rebalance = mix.choose("rebalance", { true, false }),
+    restart_intensity = TOLERANT,
+  }
+
+  local jobs = { witness("jobs", "a"), witness("jobs", "b") }
+  if mix.ticking_helper then table.insert(jobs, ticker("jobs", "poller")) end
+  if mix.new_child and is_newest then
+    table.insert(jobs, witness("jobs", "new"))
+    table.insert(M.witnesses, "jobs/new")
+    table.insert(M.always_on, "jobs/new")
+  end
+  local selector = mix.choose("selector", { "hash", "least_loaded", "round_robin" })
+  S.ensure { name = "jobs", children = jobs, node_selector = selector, restart_intensity = TOLERANT }
+
+  local tree = { witness("tree", "a"), witness("tree", "b") }
+  selector = mix.spread_tree and "random" or "local_first"
+  S.ensure { name = "tree", strategy = "one_for_all", children = tree, node_selector = selector, restart_intensity = TOLERANT }
+end
+
+--- Unlike a durable child, a ticker has no record of its own that would fence it.
+local function ensure_spread_tickers()
+  local children = { ticker("spread", "a"), ticker("spread", "b"), ticker("spread", "c") }
+  S.ensure { name = "spread", strategy = "rest_for_one", children = children, node_selector = "round_robin", restart_intensity = TOLERANT }
+end
+
+--- A node may be refused while another one runs the supervisor with the other strategy.
+local function ensure_changed_strategy()
+  local spec = { name = "changed", strategy = is_newest and "rest_for_one" or "one_for_one", children = { ticker("changed", "a") } }
+  dozor.spawn(function()
+    while not pcall(S.ensure, spec) do dozor.sleep(2000) end
+  end)
+end
+
+--- Every node competes for this supervisor, so that in a partition two copies want the same records.
+local function compete()
+  local children = { witness("plain", "a"), witness("plain", "b") }
+  local spec = { name = "plain", children = children, node_selector = "random", restart_intensity = TOLERANT }
+  while dozor.sim.phase() ~= "settled" do
+    if not dozor.whereis "plain" then pcall(S.start, spec) end
+    dozor.sleep(2000)
+  end
+end
+
+function M.start()
+  ensure_witnesses()
+  S.ensure { name = "ghosts", child_template = { behavior = "witness", args = { { supervisor = "ghosts" } } }, idle_timeout = 20 }
+  if mix.start_timeout then
+    local template = { behavior = "witness", args = { { supervisor = "sluggish", slow_init = true } }, start_timeout = 300 }
+    S.ensure { name = "sluggish", child_template = template, idle_timeout = 20 }
+  end
+  if mix.old_code then S.ensure { name = "orders", child_template = { behavior = "order", args = { "orders" } }, idle_timeout = 1000 } end
+  if mix.alarm_in_nested_child then
+    local orders = { strategy = "simple_one_for_one", child_template = { behavior = "order", args = { "shop/orders" } } }
+    S.ensure { name = "shop", children = { { id = "orders", supervisor = orders } }, restart_intensity = TOLERANT }
+  end
+  if mix.spread_tree then ensure_spread_tickers() end
+  if mix.changed_strategy then ensure_changed_strategy() end
+  if mix.rival_supervisors and not mix.is_graceful then
+    table.insert(M.witnesses, "plain/a")
+    table.insert(M.witnesses, "plain/b")
+    dozor.spawn(compete)
+  end
+end
+
+return M

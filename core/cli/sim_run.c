@@ -424,9 +424,13 @@ static bool is_up(void *ctx, int host)
     return ((struct sim_run *)ctx)->nodes[host] != NULL;
 }
 
+/* The threads resume in a random order, so a worker may run before the system thread has noticed anything. */
 static void freeze(void *ctx, int host, uint64_t until_ns)
 {
-    ((struct sim_run *)ctx)->nodes[host]->own.frozen_until_ns = until_ns;
+    struct sim_run *run = ctx;
+    struct sim_env *env = &run->nodes[host]->own;
+    env->frozen_until_ns = until_ns;
+    env->busy_until_ns[THREAD_SYSTEM] = until_ns + sim_rand_below(&run->rand, 2) * SIM_MS;
 }
 
 static void crash(void *ctx, int host, bool power_cut)

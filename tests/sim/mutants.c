@@ -151,7 +151,7 @@ static const struct replacement {
     /* A lease is valid from the reply to its renewal, however late that is. */
     {"valid_from_reply", "dozor.failover.lease", "sent.at + M.VALID_MS", "now + M.VALID_MS"},
     /* A lease is ended while its holder still trusts it. */
-    {"early_expiry", "dozor.failover.lease", "M.EXPIRE_MS = 3000", "M.EXPIRE_MS = 1500"},
+    {"early_expiry", "dozor.failover.lease", "or M.EXPIRE_MS", "or 1500"},
     /* A claim does not compare the token. */
     {"blind_claim", "dozor.store.memory", "if (record and record.token or 0) ~= token_seen then",
      "if false then"},

@@ -306,10 +306,12 @@ static void restart_outcome(struct sup *s, struct sup_child *c, enum sup_outcome
                             const struct sup_failure *failure)
 {
     struct sup_child *next = children_next(s, c);
+    bool lacks_node =
+        outcome == OUTCOME_NO_NODE || (outcome == OUTCOME_FAILED && (failure->refused || failure->declined));
     if (outcome == OUTCOME_UP) {
         report_pid(s, s->op.requester, c);
-    } else if (outcome == OUTCOME_NO_NODE && s->op.was_active && c->spec->restart != TEMPORARY) {
-        /* Its new node has gone or begun to drain since it was chosen. That must not stop the child for good. */
+    } else if (lacks_node && s->op.was_active && c->spec->restart != TEMPORARY) {
+        /* Its new node is lost, is draining or has declined it. That must not stop the child for good. */
         report_start_failed(s, s->op.requester, c, failure);
         restart_wait_for_node(s, c, failure);
     } else {

@@ -243,6 +243,8 @@ end
 ---@param share dozor.failover.Share
 ---@return boolean
 function M.ensure(share)
+  if me.shares[share.name] then return false end
+  tenure.await_holders(ENSURE_MS) -- one of them may run this supervisor in another way
   greet_owner(share.name)
   if me.shares[share.name] then return false end
   check_name(share)

@@ -363,6 +363,17 @@ function M.await_lost_leases()
   end
 end
 
+--- Waits while this node has a lease, but may be cut off from another node that has one. A node without a
+--- lease meets all those nodes before it gets one.
+---@param timeout_ms number
+function M.await_holders(timeout_ms)
+  local deadline = core.now() + timeout_ms
+  while state.id and not M.is_alone() and core.now() < deadline do
+    if state.valid_until > core.boot_ms() and #lease.cut(state, is_connected) == 0 then return end
+    tasks.wait(renewed, deadline - core.now())
+  end
+end
+
 --- Whether another node's lease existed when this node last read the leases.
 ---@param id integer
 ---@return boolean

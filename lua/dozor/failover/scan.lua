@@ -42,7 +42,9 @@ end
 
 local function back_off(key, cause)
   local before = backoffs[key]
-  local pause_ms = before and math.min(2 * before.pause_ms, LONGEST_PAUSE_MS) or FIRST_PAUSE_MS
+  local pause_ms = before and before.pause_ms or FIRST_PAUSE_MS
+  local has_waited = before and before.retry_at > 0 -- see `wake`
+  if has_waited then pause_ms = math.min(2 * pause_ms, LONGEST_PAUSE_MS) end
   backoffs[key] = { pause_ms = pause_ms, retry_at = core.now() + pause_ms, cause = cause }
   failures.note_start(key, cause)
 end

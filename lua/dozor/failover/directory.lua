@@ -222,8 +222,9 @@ local function locate_child(want)
   end
   if not sup and peers.kinds[want.name] == "tree" and not want.only_if_running then
     local is_started, tree = pcall(locate_unit, "start", { name = want.name, id = false })
-    if not is_started and tree.code ~= "no_available_node" then error(tree, 0) end
-    if not is_started then return { retry_in_ms = M.ROUND_MS, cause = tree } end -- no node takes a child yet
+    local lacks_node = not is_started and (tree.code == "no_available_node" or tree.code == "noconnection")
+    if lacks_node then return { retry_in_ms = M.ROUND_MS, cause = tree } end -- for one of the tree's children
+    if not is_started then error(tree, 0) end
     return tree.pid and {} or tree
   end
   if not sup then return { is_absent = want.only_if_running } end

@@ -144,6 +144,8 @@ a_node_that_loses_the_database_and_its_peer_ends_its_children_and_their_helpers(
   local b="$started"
   ensured b
   wait_until 20 yields a "#dozor.cluster.nodes() == 2 and dozor.whereis 'helper' ~= nil" true || fail "no helper"
+  have_seen_each_other() { [ "$(psql -qAt "$POSTGRES" -c "SELECT count(*) FROM isolated_lease WHERE beat > 3")" = 2 ]; }
+  wait_until 20 have_seen_each_other || fail "the nodes do not renew their leases"
   kill -STOP "$b"
   start locker psql -qAt "$POSTGRES" -c "LOCK isolated_lease; SELECT pg_sleep(60)"
   wait_until 20 yields a "dozor.whereis 'helper'" nil || fail "the helper is still running"

@@ -52,7 +52,9 @@ local function ensure_witnesses()
   S.ensure { name = "jobs", children = jobs, node_selector = selector, restart_intensity = TOLERANT }
 
   local tree = { witness("tree", "a"), witness("tree", "b") }
-  selector = mix.spread_tree and "random" or "local_first"
+  -- When a node with one of a tree's children stops, the siblings are stopped as in OTP, which may interrupt busy ones.
+  local may_be_busy = mix.long_handler or mix.deferred_reply or mix.backlog
+  selector = mix.spread_tree and not (mix.is_graceful and may_be_busy) and "random" or "local_first"
   S.ensure { name = "tree", strategy = "one_for_all", children = tree, node_selector = selector, restart_intensity = TOLERANT }
 end
 

@@ -127,9 +127,11 @@ end
 
 --- Exchanges profiles with a node. One without a keeper greets this node when it starts one.
 ---@param node string
+---@return boolean has_replied
 function M.greet(node)
   local ok, profile = pcall(process.call, { name = keeper.NAME, node = node }, { "greet", M.me }, "infinity")
   if ok then keeper.ask("profile", profile) end
+  return ok
 end
 
 --- Greets every node, and waits a moment for their replies.

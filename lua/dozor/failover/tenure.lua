@@ -15,6 +15,7 @@ local M = {}
 
 local WATCH_EVERY_MS, WATCH_FOR_MS = 20, 1000 -- after a node is lost, whose agent is about to end its lease
 local COMPLAIN_AFTER_MS = 1000
+local GREETING_MS = 1000
 --- How long a node keeps its lease while only its connection for records fails. The time doubles whenever it
 --- has run out within the last hour, so that a very slow statement does not make every node give up in turn.
 local OUTAGE_TOLERANCE_MS, TOLERANCE_KEPT_MS = 10000, 3600000
@@ -197,6 +198,20 @@ local function dial(holder)
   end
 end
 
+--- Exchanges profiles with the connected nodes that hold a lease, because a connection may have broken
+--- unnoticed. Returns a node that has not replied in time, if there is one.
+local function greet_holders()
+  local nodes, has_replied = {}, {}
+  for _, row in pairs(state.others) do
+    if is_connected(row.holder) then nodes[#nodes + 1] = lease.node_of(row.holder) end
+  end
+  table.sort(nodes)
+  tasks.each(nodes, function(node) has_replied[node] = peers.greet(node) end, nil, GREETING_MS)
+  for _, node in ipairs(nodes) do
+    if not has_replied[node] then return node end
+  end
+end
+
 --- Returns true if this node has a new lease, which must be renewed at once.
 local function try_to_enter(unreachable)
   local problem = check_store() or outage and outage.has_cost_the_lease and NO_RECORDS
@@ -207,6 +222,8 @@ local function try_to_enter(unreachable)
     end
   end
   if problem then return wait_for(problem) end
+  local silent = greet_holders()
+  if silent then return wait_for(silent .. " holds a lease in the same store, but does not reply") end
   local id = core.random_id()
   if not client.lease("enter", id, me.holder, false) then return end
   if obstacle and obstacle.is_logged then log.info "this node has acquired a lease" end
@@ -363,13 +380,14 @@ function M.await_lost_leases()
   end
 end
 
---- Waits while this node has a lease, but may be cut off from another node that has one. A node without a
---- lease meets all those nodes before it gets one.
+--- Waits until this node has exchanged profiles with every other node that holds a lease. Returns at once
+--- without a lease, because the exchange then comes before the next lease.
 ---@param timeout_ms number
 function M.await_holders(timeout_ms)
   local deadline = core.now() + timeout_ms
   while state.id and not M.is_alone() and core.now() < deadline do
-    if state.valid_until > core.boot_ms() and #lease.cut(state, is_connected) == 0 then return end
+    local sees_all = state.valid_until > core.boot_ms() and #lease.cut(state, is_connected) == 0
+    if sees_all and not greet_holders() then return end
     tasks.wait(renewed, deadline - core.now())
   end
 end

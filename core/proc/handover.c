@@ -1,11 +1,13 @@
 #include "proc/handover.h"
 
+#include <string.h>
 #include "base/alloc.h"
 #include "base/err.h"
 #include "proc/request.h"
 #include "proc/send.h"
+#include "term/read.h"
 
-enum handover_state { HANDOVER_SERVING, HANDOVER_HOLDING, HANDOVER_READY };
+enum handover_state { HANDOVER_SERVING, HANDOVER_HOLDING, HANDOVER_READY, HANDOVER_STOPPING };
 
 struct handover {
     enum handover_state state;
@@ -13,6 +15,9 @@ struct handover {
     const struct msg *marker; /* in the mailbox, after the messages that came before the handover; or NULL */
     struct pid requester;     /* waits for the reply; or PID_NONE */
     uint64_t ref;
+    uint64_t group;     /* the `parent` of the slots at the top of the moving group; 0 if there is no group */
+    struct ref urgent;  /* the call of a group member that is handled next; the ref is 0 if there is none */
+    uint32_t gone_node; /* the last sender's node that was found to be gone */
 };
 
 static void reply_true(struct thread *t, const struct proc *p, struct pid to, uint64_t ref)
@@ -41,36 +46,77 @@ static void restore(struct proc *p)
     mailbox_init(aside);
 }
 
-static bool must_handle(const struct proc *p, const struct msg *m)
+/* A cast to the address that cannot be returned, because its sender's node is gone. */
+static bool is_orphan(const struct rt *rt, const struct msg *m)
+{
+    return msg_is_addressed(m) && m->kind != MSG_CALL && !nodes_is_connected(&rt->nodes, m->from.node);
+}
+
+static bool is_call_of_member(const struct rt *rt, const struct handover *h, const struct msg *m)
+{
+    return m->kind == MSG_CALL && h->group && nodes_is_self(&rt->nodes, m->from.node) &&
+           table_is_below(&rt->table, m->from, h->group);
+}
+
+static bool is_sent_by(const struct msg *m, struct pid pid)
+{
+    return m->from.node == pid.node && table_key(m->from) == table_key(pid);
+}
+
+static bool must_handle(const struct rt *rt, const struct proc *p, const struct msg *m)
 {
     const struct handover *h = p->handover;
-    if (m->kind == MSG_STOP)
+    if (m->kind == MSG_STOP || is_orphan(rt, m) || is_call_of_member(rt, h, m))
+        return true;
+    /* The member may have sent it before its call. A cast to the address does not name its sender. */
+    if (h->urgent.num && m->kind != MSG_CALL && (msg_is_addressed(m) || is_sent_by(m, h->urgent.owner)))
         return true;
     if (h->state == HANDOVER_READY)
         return false;
     if (msg_is_addressed(m))
         return h->state == HANDOVER_SERVING && p->calls.count > 0;
+    if (h->state == HANDOVER_STOPPING && (m->kind == MSG_CALL || m->kind == MSG_CAST))
+        return true;
     return h->marker || p->calls.count > 0;
+}
+
+/* Returns true if earlier messages of the same sender may have been set aside, and must be handled first. */
+static bool needs_earlier_messages(const struct rt *rt, struct handover *h, const struct msg *m)
+{
+    if (is_orphan(rt, m) && m->from.node != h->gone_node) {
+        h->gone_node = m->from.node;
+        return true;
+    }
+    if (!is_call_of_member(rt, h, m))
+        return false;
+    bool is_new = m->ref != h->urgent.num;
+    h->urgent = (struct ref){m->from, is_new ? m->ref : 0};
+    return is_new;
 }
 
 void handover_sift(struct thread *t, struct proc *p)
 {
     struct handover *h = p->handover;
     struct msg *m;
-    if (p->flags & PROC_STOP_MAILED && h->state == HANDOVER_SERVING)
-        h->state = HANDOVER_HOLDING;
+    if (p->flags & PROC_STOP_MAILED && h->state != HANDOVER_STOPPING) {
+        h->state = HANDOVER_STOPPING;
+        restore(p);
+    }
     if (h->state == HANDOVER_SERVING && p->calls.count > 0)
         restore(p);
     while ((m = mailbox_peek(&p->mail)) != NULL) {
         if (m == h->marker) {
             h->marker = NULL;
             msg_free(mailbox_pop(&p->mail));
-        } else if (must_handle(p, m)) {
+        } else if (needs_earlier_messages(t->rt, h, m)) {
+            restore(p);
+        } else if (must_handle(t->rt, p, m)) {
             return;
         } else {
             mailbox_push(&h->aside, mailbox_pop(&p->mail)); /* it keeps its room in the mailbox */
         }
     }
+    h->urgent.num = 0;
     if (p->calls.count > 0)
         return;
     h->state = HANDOVER_READY;
@@ -108,11 +154,29 @@ static int begin(struct proc *p)
     return OK;
 }
 
+static bool has_mode(const struct msg *m, const char *mode)
+{
+    const char *text;
+    size_t len;
+    return read_find_string(m->data, m->len, "mode", &text, &len) && len == strlen(mode) &&
+           memcmp(text, mode, len) == 0;
+}
+
+static uint64_t read_group(const struct rt *rt, const struct msg *m)
+{
+    struct read r;
+    struct pid root;
+    if (!read_find(m->data, m->len, "root", &r))
+        return 0;
+    bool is_here = read_pid_of(&r, &rt->nodes, &root) == OK && nodes_is_self(&rt->nodes, root.node);
+    return is_here ? table_key(root) : PARENT_REMOTE;
+}
+
 static int take_request(struct thread *t, struct proc *p, const struct msg *m)
 {
-    bool holds = reason_is(m->data, m->len, "hold");
-    bool cancels = reason_is(m->data, m->len, "cancel");
-    if (!holds && !cancels && !reason_is(m->data, m->len, "serve"))
+    bool holds = has_mode(m, "hold");
+    bool cancels = has_mode(m, "cancel");
+    if (!holds && !cancels && !has_mode(m, "serve"))
         return ERR_ARGUMENT;
     if (cancels || (p->flags & (PROC_PLAIN | PROC_EXITING))) {
         if (p->handover)
@@ -125,7 +189,8 @@ static int take_request(struct thread *t, struct proc *p, const struct msg *m)
     struct handover *h = p->handover;
     h->requester = m->from;
     h->ref = m->ref;
-    if (h->state != HANDOVER_READY)
+    h->group = read_group(t->rt, m);
+    if (h->state == HANDOVER_SERVING || h->state == HANDOVER_HOLDING)
         h->state = holds ? HANDOVER_HOLDING : HANDOVER_SERVING;
     return OK;
 }

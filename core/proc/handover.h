@@ -5,14 +5,21 @@
  * Fails:   REQ_HAND_OVER fails with out_of_memory or bad_argument.
  *
  * A process is ready when it is between two turns, has answered every call that it has taken, and has handled
- * the messages that were sent to its pid before the handover began. From then on it takes only a STOP.
- * Messages that were sent to its address are set aside, and return to their senders when the process exits.
+ * the messages that were sent to its pid before the handover began. Messages that were sent to its address are
+ * set aside, and return to their senders when the process exits. A ready process handles only what cannot wait
+ * for its successor:
+ *  - casts to its address whose sender's node is gone;
+ *  - calls from the group that moves with it, which cannot get ready or stop without the replies;
+ *  - when it is told to stop, the calls and casts that were sent to its pid.
  *
- *   REQ_HAND_OVER "serve"    While the process has deferred calls, it goes on taking all messages, because a
- *                            reply may depend on one of them. The reply is true when the process is ready.
- *   REQ_HAND_OVER "hold"     The same, but it takes no messages for its address. Use this if new calls keep
- *                            arriving before the earlier ones are answered.
- *   REQ_HAND_OVER "cancel"   The process takes all messages again.
+ * REQ_HAND_OVER is { mode =, root = }. The group consists of the descendants of the supervisor `root`. If
+ * `root` is true or on another node, it consists of the processes that other nodes supervise.
+ *
+ *   "serve"    While the process has deferred calls, it goes on taking all messages, because a reply may
+ *              depend on one of them. The reply is true when the process is ready.
+ *   "hold"     The same, but it takes no messages for its address. Use this if new calls keep arriving before
+ *              the earlier ones are answered.
+ *   "cancel"   The process takes all messages again.
  *
  * A later request replaces an earlier one. A process that runs a function has no turns, so it is always ready.
  * A supervisor replies false. */

@@ -118,16 +118,26 @@ bool table_set_parent_of(struct table *t, struct pid pid, uint64_t parent)
     return done;
 }
 
-struct pid table_branch(const struct table *t, struct pid pid, struct pid above)
+static struct pid find_branch(const struct table *t, struct pid pid, uint64_t above)
 {
     const struct slot *s;
     while ((s = table_find(t, pid)) != NULL) {
         uint64_t parent = atomic_load_explicit(&s->parent, memory_order_relaxed);
-        if (parent == table_key(above))
+        if (parent == above)
             return pid;
         pid = (struct pid){pid.node, (uint32_t)(parent >> 32), (uint32_t)parent};
     }
     return PID_NONE;
+}
+
+struct pid table_branch(const struct table *t, struct pid pid, struct pid above)
+{
+    return find_branch(t, pid, table_key(above));
+}
+
+bool table_is_below(const struct table *t, struct pid pid, uint64_t parent)
+{
+    return !pid_is_none(find_branch(t, pid, parent));
 }
 
 void table_set_limits(struct slot *s, uint32_t messages, uint64_t bytes)

@@ -130,6 +130,8 @@ bool table_set_parent_of(struct table *t, struct pid pid, uint64_t parent);
  * descendant of `above`. Only processes on this host are considered. Any thread; the result may be stale
  * immediately. */
 struct pid table_branch(const struct table *t, struct pid pid, struct pid above);
+/* Returns true if `pid` or one of its ancestors has this parent, which is a table_key or PARENT_REMOTE. */
+bool table_is_below(const struct table *t, struct pid pid, uint64_t parent);
 
 /* Sets the mailbox limits; 0 selects the default. */
 void table_set_limits(struct slot *s, uint32_t messages, uint64_t bytes);

@@ -17,20 +17,22 @@ local LAST_ROUND_MS = 100 -- a process that is asked at the deadline still has t
 
 ---@class dozor.failover.Handover
 ---@field deadline number on the clock of `core.now`
+---@field root dozor.Pid|true the processes below it move together; true: those that other nodes supervise
 ---@field pids dozor.Pid[] the processes that have been asked to prepare
 
 local function time_left(handover) return math.max(handover.deadline - core.now(), 0) end
 
 --- Returns "ready", "busy" or "supervisor". A process that has exited is ready.
-local function ask(pid, mode, timeout_ms)
-  local ok, reply = pcall(request.ask, pid, request.HAND_OVER, mode, timeout_ms)
+local function ask(handover, pid, mode, timeout_ms)
+  local question = { mode = mode, root = handover.root }
+  local ok, reply = pcall(request.ask, pid, request.HAND_OVER, question, timeout_ms)
   if ok then return reply and "ready" or "supervisor" end
   return reply.code == "timeout" and "busy" or "ready"
 end
 
 --- Asks the process and its descendants, and returns the first one that is not ready after `round_ms`.
 local function find_busy(handover, pid, mode, round_ms)
-  local state = ask(pid, mode, math.min(round_ms, math.max(time_left(handover), LAST_ROUND_MS)))
+  local state = ask(handover, pid, mode, math.min(round_ms, math.max(time_left(handover), LAST_ROUND_MS)))
   if state ~= "supervisor" then
     table.insert(handover.pids, pid)
     return state == "busy" and pid or nil
@@ -47,7 +49,7 @@ local function cancel(handover, except)
   local pids = handover.pids
   handover.pids = {}
   for _, pid in ipairs(pids) do
-    if pid ~= except then ask(pid, "cancel", SERVE_MS) end
+    if pid ~= except then ask(handover, pid, "cancel", SERVE_MS) end
   end
 end
 
@@ -58,10 +60,11 @@ function M.cancel(handover) cancel(handover, nil) end
 --- Prepares a process, or a supervisor's whole tree. Waits until it is ready, or until the deadline.
 ---@param pid dozor.Pid
 ---@param deadline number on the clock of `core.now`
+---@param with_guests? boolean all processes that other nodes supervise are leaving this node too
 ---@return dozor.failover.Handover
 ---@return boolean is_ready
-function M.prepare(pid, deadline)
-  local handover = { deadline = deadline, pids = {} }
+function M.prepare(pid, deadline, with_guests)
+  local handover = { deadline = deadline, root = with_guests or pid, pids = {} }
   local mode, hold_ms = "serve", FIRST_HOLD_MS
   local busy = find_busy(handover, pid, mode, SERVE_MS)
   while busy and time_left(handover) > 0 do

@@ -23,6 +23,10 @@ function M.handle_call(message, room, from)
   if message.post then answer_polls(room) end
   if message.sleep then dozor.sleep(message.sleep) end
   if message.ask then dozor.call(message.ask, {}) end
+  if message.tell then
+    for _ = 1, message.times do dozor.cast(message.tell, message.news) end
+  end
+  room.heir = message.heir or room.heir
   if message.alarm then dozor.set_alarm("ring", message.alarm) end
   room.n = room.n + (message.add or 0)
   return { n = room.n, node = dozor.node(), rang_on = room.rang_on, token = dozor.fencing_token() }
@@ -36,6 +40,12 @@ end
 function M.handle_info(message, room)
   if message.from then return dozor.reply(message.from, "late") end
   room.rang_on = dozor.node()
+end
+
+function M.terminate(_, room)
+  if not room.heir then return end
+  dozor.cast(room.heir, 1)
+  dozor.call(room.heir, { add = 5 })
 end
 
 return M

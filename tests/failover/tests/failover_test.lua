@@ -251,6 +251,45 @@ test("a tree moves when all its children are ready, also if they call each other
   test.equal({ long().node, where "first", where "second" }, { b, dozor.node(), dozor.node() })
 end)
 
+test("a child of a moving tree can reach an earlier sibling from terminate, in order", function()
+  local b = test.start_node()
+  tree_on(b, "local_first")
+  keeper.ask("unit", { "restart", { name = "rooms", id = false, to = b } })
+  dozor.call(room "second", { heir = room "first" })
+  shut_down(b)
+  test.equal(dozor.call(room "first", {}).n, 6)
+end)
+
+for _, is_spread in ipairs { false, true } do
+  test("siblings that keep calling each other move at once, " .. (is_spread and "as guests" or "as a tree"), function()
+    local b = test.start_node()
+    tree_on(b, not is_spread and "local_first" or nil)
+    keeper.ask("unit", { "restart", { name = "rooms", id = false, to = is_spread and dozor.node() or b } })
+    for _, id in ipairs(is_spread and { "first", "second" } or {}) do S.restart_child("rooms", id, b) end
+    local slowest, where_now = 0, b
+    dozor.spawn(function()
+      while where_now == b do
+        local began = dozor.now()
+        local node = dozor.call(room "first", { sleep = 100, ask = room "second" }).node
+        slowest, where_now = math.max(slowest, dozor.now() - began), node
+      end
+    end)
+    dozor.sleep(250)
+    shut_down(b)
+    test.eventually(function() return where_now ~= b end)
+    test.equal(slowest < 900, true)
+  end)
+end
+
+test("a move does not lose the queued casts of a node that has left", function()
+  local b, c = three_nodes()
+  local receiver, sender = id_on(b), id_on(c)
+  dozor.call(room(sender), { tell = room(receiver), news = { add = 1, sleep = 100 }, times = 100 })
+  shut_down(c)
+  shut_down(b)
+  test.equal(dozor.call(room(receiver), {}, 60000).n, 100)
+end)
+
 test("a tree's child finishes its handler before its node shuts down", function()
   local b = test.start_node()
   tree_on(b)

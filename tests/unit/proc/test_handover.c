@@ -21,9 +21,15 @@ static void scene_init(struct scene *s)
 /* Makes 'k' send the request, in place of any that it is still waiting for. */
 static void ask(struct scene *s, const char *mode)
 {
-    struct blob *text = blob_new_string(mode);
-    struct msg *m = msg_new_blob(MSG_REQUEST, text);
-    blob_unref(text);
+    struct buf buf;
+    struct build b;
+    buf_init(&buf);
+    build_init(&b, &buf);
+    build_map(&b, 1);
+    build_kstring(&b, "mode", mode);
+    assert_int_equal(build_done(&b), 0);
+    struct msg *m = msg_new_copy(MSG_REQUEST, buf.data, buf.len);
+    buf_fini(&buf);
     m->code = REQ_HAND_OVER;
     m->from = s->k->proc.pid;
     m->to = s->a->proc.pid;

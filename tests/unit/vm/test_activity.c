@@ -51,7 +51,8 @@ static void a_call_that_a_handover_has_set_aside_can_be_refused(void **state)
     machine_test(PRELUDE
                  "local outcome\n"
                  "jobs = { ask = function() outcome = select(2, pcall(dozor.call, b, 'ask')) end }\n"
-                 "eq(request.ask(b, request.HAND_OVER, 'hold'), true) dozor.cast(a, 'ask') dozor.sleep(10)\n"
+                 "eq(request.ask(b, request.HAND_OVER, { mode = 'hold' }), true)\n"
+                 "dozor.cast(a, 'ask') dozor.sleep(10)\n"
                  "local call = activity(a).call eq(activity(b, call).progress, 'queued')\n"
                  "eq(request.ask(b, request.REFUSE_CALL, { call = call, error = { code = 'no' } }), true)\n"
                  "dozor.sleep(10) eq({ outcome.code, dozor.info(b).mailbox }, { 'no', 0 })\n");

@@ -23,6 +23,7 @@ void sup_new(struct sup **out, struct sup_spec **spec, const struct sup_options 
     s->spec = *spec;
     *spec = NULL;
     s->random = options->seed;
+    s->is_shared = options->is_shared;
     s->now_ms = s->born_ms = options->now_ms;
     s->born_wall_ms = options->wall_ms;
     s->announced_deadline = TIME_INFINITY;

@@ -41,6 +41,7 @@ struct sup_options {
      * that generates the host's refs, so each token can also serve as the ref of its request. */
     _Atomic uint64_t *tokens;
     struct sup_nodes *nodes;
+    bool is_shared; /* part of a shared tree, whose children must keep running even if a move fails */
 };
 
 /* Takes ownership of the spec. The supervisor does nothing until sup_start is called. */

@@ -306,12 +306,12 @@ static void restart_outcome(struct sup *s, struct sup_child *c, enum sup_outcome
                             const struct sup_failure *failure)
 {
     struct sup_child *next = children_next(s, c);
-    bool lacks_node =
-        outcome == OUTCOME_NO_NODE || (outcome == OUTCOME_FAILED && (failure->refused || failure->declined));
+    bool tries_again = outcome == OUTCOME_NO_NODE ||
+                       (outcome == OUTCOME_FAILED && (failure->refused || failure->declined || s->is_shared));
     if (outcome == OUTCOME_UP) {
         report_pid(s, s->op.requester, c);
-    } else if (lacks_node && s->op.was_active && c->spec->restart != TEMPORARY) {
-        /* Its new node is lost, is draining or has declined it. That must not stop the child for good. */
+    } else if (tries_again && s->op.was_active && c->spec->restart != TEMPORARY) {
+        /* Trouble with its new node, or with the store, must not stop the child for good. */
         report_start_failed(s, s->op.requester, c, failure);
         restart_wait_for_node(s, c, failure);
     } else {

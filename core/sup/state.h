@@ -267,6 +267,7 @@ struct sup {
     struct intensity intensity;
 
     struct list queue;
+    bool is_shared; /* see sup_options */
     bool node_up_queued;
     bool holds_starts; /* see sup_hold_starts */
     struct sup_op op;

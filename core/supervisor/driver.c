@@ -247,7 +247,8 @@ static struct supervisor *supervisor_new(struct driver *d, const struct spawn *s
                                   .now_ms = env_now_ms(d->rt->env),
                                   .wall_ms = env_wall_ms(d->rt->env),
                                   .tokens = &d->rt->next_ref,
-                                  .nodes = &d->nodes};
+                                  .nodes = &d->nodes,
+                                  .is_shared = s->guarded};
     sup_new(&s->sup, spec, &options);
     return s;
 }

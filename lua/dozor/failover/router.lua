@@ -220,9 +220,22 @@ local function check()
   assert(messages == held_count and unresolved == resolving, "the totals must equal the sums over all routes")
 end
 
+--- Logs the messages that are lost because this node stops before it could deliver them.
+local function on_stop(from)
+  if held_count > 0 then
+    local fields = { dropped = held_count, cause = "this node is stopping, and their child is not running" }
+    for address, route in pairs(routes) do
+      if route.held or route.returned then fields.address = address end
+    end
+    log.warn("dropped messages sent to an address", fields)
+  end
+  process.reply(from, true)
+end
+
 function handlers.call(call)
   local question = call.message
   if question.leaving then return on_leaving(question.leaving, call.from) end
+  if question.stop then return on_stop(call.from) end
   if question.check then return process.reply(call.from, select(2, pcall(check)) or false) end
   if question.flush then return on_flush(question.flush, call.from) end
   local route, err = route_of(question.address)
@@ -307,7 +320,8 @@ function handlers.down(message)
   local route = by_monitor[message.ref]
   if not route then return end
   by_monitor[message.ref], route.monitor = nil, nil
-  if message.reason == "noconnection" then return detach(route) end
+  -- A child of another node's supervisor exits with this reason too when its node shuts down.
+  if message.reason == "noconnection" and not core.is_connected(route.pid) then return detach(route) end
   set_state(route, "draining")
   send_marker(route)
 end

@@ -311,7 +311,7 @@ end
 --- The children of other nodes' supervisors stop when this node leaves the cluster.
 local function prepare_guests(deadline)
   tasks.each(request.ask(core.system(), request.GUESTS), function(pid)
-    local _, is_ready = handover.prepare(pid, deadline)
+    local _, is_ready = handover.prepare(pid, deadline, true)
     if not is_ready then handover.report_interruption { process = pid } end
   end)
 end
@@ -343,6 +343,7 @@ local function end_lease(deadline)
   me.is_leaving = true
   peers.announce()
   tasks.each(peers.list(), function(peer) peers.ask(peer, "leaving", core.node()) end, nil, FLUSH_MS)
+  tasks.each(routers, function(router) pcall(process.call, router, { stop = true }, FLUSH_MS) end)
   if not claims.are_in_use() then tenure.stop() end
 end
 

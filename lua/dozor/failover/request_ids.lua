@@ -18,6 +18,7 @@ local REPLY_NOT_SAVED = {
 }
 
 local FIRST_SWEEP_AT = 64
+local ABANDONED_MS = 600000 -- a call is kept this long even if its caller has left, who may try again
 
 ---@class dozor.failover.IdentifiedCall
 ---@field owner dozor.failover.Owner
@@ -30,7 +31,7 @@ local Call = {}
 Call.__index = Call
 
 ---@class dozor.failover.Deferred an owner's calls whose handlers have returned without a reply
----@field calls table<dozor.failover.IdentifiedCall, true>
+---@field calls table<dozor.failover.IdentifiedCall, number> when each was deferred
 ---@field count integer
 ---@field sweep_at integer the count at which the calls of callers that have left are removed
 
@@ -51,8 +52,8 @@ function Call:on_reply(ok, value)
 end
 
 local function sweep(deferred)
-  for call in pairs(deferred.calls) do
-    if not core.awaits(call.from) then
+  for call, deferred_at in pairs(deferred.calls) do
+    if core.now() - deferred_at > ABANDONED_MS and not core.awaits(call.from) then
       deferred.calls[call] = nil
       deferred.count = deferred.count - 1
     end
@@ -66,7 +67,7 @@ function Call:defer()
   local deferred = self.owner.deferred or { calls = {}, count = 0, sweep_at = FIRST_SWEEP_AT }
   self.owner.deferred = deferred
   if deferred.count >= deferred.sweep_at then sweep(deferred) end
-  deferred.calls[self] = true
+  deferred.calls[self] = core.now()
   deferred.count = deferred.count + 1
   return pack { false, REPLY_NOT_SAVED, self.digest }
 end

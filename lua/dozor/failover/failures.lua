@@ -12,7 +12,7 @@ local tasks = require "dozor.failover.tasks"
 local M = {}
 
 local MAX_ENTRIES = 1000
-local REPORT_AFTER = 2 -- failures in a row
+local REPORT_ALARM_AFTER = 2 -- failures in a row; a crash of its node also costs an alarm one attempt
 local START_KEPT_MS = 300000 -- after the last attempt
 local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
 
@@ -91,7 +91,7 @@ local function is_over(entry, is_running)
     local record, err = client.try("read", entry.path)
     if err then return false end
     local alarm = record and record.alarms and core.unpack(record.alarms)[entry.alarm]
-    return not alarm or not alarm.tries or record.mark == "stopped"
+    return not alarm or (alarm.tries or 0) < entry.count or record.mark == "stopped"
   end
   if core.now() - entry.last_at > START_KEPT_MS then return true end
   local seen = client.try("look_up", entry.path)
@@ -114,7 +114,9 @@ function M.report(is_running)
   end)
   for _, key in ipairs(keys) do
     local entry = entries[key]
-    if entry and entry.count >= REPORT_AFTER then failing[#failing + 1] = entry end
+    if entry and (not entry.alarm or entry.count >= REPORT_ALARM_AFTER) then
+      failing[#failing + 1] = entry
+    end
   end
   return failing
 end

@@ -168,7 +168,7 @@ function M.find(word, id)
   end, STORE_MS)
   for _, want in ipairs(wanted) do
     local unit = want.entry and want.entry.unit
-    if unit and (id or unit.is_listed or unit.has_record or want.entry.child) then
+    if unit and (id or unit.is_listed or unit.has_record or unit.failure or want.entry.child) then
       found[#found + 1] = want.entry
     end
   end
@@ -218,7 +218,7 @@ function M.merge_failing(answers)
         by_key[key] = all
         list[#list + 1] = all
       end
-      all.count = math.max(all.count, failure.count)
+      all.count = failure.alarm and math.max(all.count, failure.count) or all.count + failure.count
       all.since = math.min(all.since, failure.since)
       all.cause = all.cause or failure.cause
     end

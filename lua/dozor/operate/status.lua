@@ -391,9 +391,13 @@ local function add_up(answers, silent, outside)
       known[node.node] = true
     end
   end
+  local has_answered = {}
+  for _, answer in ipairs(answers) do
+    has_answered[answer.node] = true
+  end
   for _, line in ipairs(outside) do
     local name = line:match "^%S+"
-    if not known[name] then
+    if not known[name] and not has_answered[name] then
       sum.nodes, known[name] = sum.nodes + 1, true
     end
   end

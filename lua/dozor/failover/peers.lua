@@ -179,7 +179,7 @@ function M.nodes_with(name, accepts)
   return nodes
 end
 
---- A connected node that has ensured the name of this node's share as another kind of supervisor. The two
+--- A node, even a suspect one, that has ensured the share's name as another kind of supervisor. The two
 --- would use different records for the same children.
 ---@param share dozor.failover.Share
 ---@return dozor.failover.Profile?
@@ -187,7 +187,7 @@ function M.rival_of(share)
   local rival
   for _, peer in pairs(M.others) do
     local theirs = peer.shares[share.name]
-    local is_rival = theirs and theirs.kind ~= share.kind and M.is_connected(peer)
+    local is_rival = theirs and theirs.kind ~= share.kind
     if is_rival and (not rival or M.is_senior(peer, rival, share.name)) then rival = peer end
   end
   return rival

@@ -144,6 +144,17 @@ enum exit_how process_exit_how(const struct rt *rt, const struct proc *p)
     return exhausted ? EXIT_BY_ITSELF : p->exit_how;
 }
 
+static void empty_mailbox(struct thread *t, struct proc *p)
+{
+    struct msg *m;
+    while ((m = mailbox_pop(&p->mail)) != NULL) {
+        if (msg_is_addressed(m))
+            send_back(t, m);
+        else
+            fail_call(t, p, m);
+    }
+}
+
 void process_finish(struct thread *t, struct proc *p)
 {
     struct rt *rt = t->rt;
@@ -161,18 +172,14 @@ void process_finish(struct thread *t, struct proc *p)
     if ((p->flags & PROC_GLOBAL) && rt->ports.global_end)
         rt->ports.global_end(rt->ports.remote, t, p->pid);
     names_end(&rt->names, &rt->table, p->slot);
+    if (p->exit_how == EXIT_NODE_LOST) /* after this exit reason, a router expects no more returned messages */
+        empty_mailbox(t, p);
     links_break_all(t, p, p->exit, p->exit_how);
     for (struct msg *m = calls_take_all(&p->calls), *next; m; m = next) {
         next = msg_next(m);
         fail_call(t, p, m);
     }
-    struct msg *m;
-    while ((m = mailbox_pop(&p->mail)) != NULL) {
-        if (msg_is_addressed(m))
-            send_back(t, m);
-        else
-            fail_call(t, p, m);
-    }
+    empty_mailbox(t, p);
     blob_unref(p->exit);
     p->exit = NULL;
     char *path = p->path; /* `dispose` runs callbacks, which may log */

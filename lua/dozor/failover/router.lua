@@ -320,8 +320,7 @@ function handlers.down(message)
   local route = by_monitor[message.ref]
   if not route then return end
   by_monitor[message.ref], route.monitor = nil, nil
-  -- A child of another node's supervisor exits with this reason too when its node shuts down.
-  if message.reason == "noconnection" and not core.is_connected(route.pid) then return detach(route) end
+  if message.reason == "noconnection" then return detach(route) end
   set_state(route, "draining")
   send_marker(route)
 end

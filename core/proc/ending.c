@@ -172,7 +172,8 @@ void process_finish(struct thread *t, struct proc *p)
     if ((p->flags & PROC_GLOBAL) && rt->ports.global_end)
         rt->ports.global_end(rt->ports.remote, t, p->pid);
     names_end(&rt->names, &rt->table, p->slot);
-    if (p->exit_how == EXIT_NODE_LOST) /* after this exit reason, a router expects no more returned messages */
+    if (p->exit_how ==
+        EXIT_NODE_LOST) /* after this exit reason, a router expects no more returned messages */
         empty_mailbox(t, p);
     links_break_all(t, p, p->exit, p->exit_how);
     for (struct msg *m = calls_take_all(&p->calls), *next; m; m = next) {

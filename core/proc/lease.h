@@ -42,7 +42,8 @@ static inline bool lease_allows(const struct rt *rt, const struct proc *p)
 {
     if (__builtin_expect(!(p->role & ROLE_GUARDED), 1) || (p->flags & PROC_EXITING))
         return true;
-    return lease_is_valid(rt) && !lease_is_lost(rt, p); /* in this order, because a new lease follows the fence */
+    return lease_is_valid(rt) &&
+           !lease_is_lost(rt, p); /* in this order, because a new lease follows the fence */
 }
 
 /* Pauses a running process after lease_allows has returned false for it. The process becomes ready again when

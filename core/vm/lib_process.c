@@ -214,7 +214,8 @@ static int spawn(lua_State *L)
     s.max_bytes = (uint64_t)lua_tonumber(L, ARG_BYTES);
     bool remote = lua_type(L, ARG_NODE) == LUA_TSTRING;
     if (!remote && vm->running->phase == PHASE_START && (vm->current->role & ROLE_GUARDED))
-        s.flags |= SPAWN_GUARDED | (vm->current->role & ROLE_GUEST ? SPAWN_GUEST : 0); /* it makes the child */
+        s.flags |=
+            SPAWN_GUARDED | (vm->current->role & ROLE_GUEST ? SPAWN_GUEST : 0); /* it makes the child */
     if (!remote && vm->running->phase == PHASE_START && vm->current->path)
         s.made_for = (struct str){vm->current->path, strlen(vm->current->path)};
     if (remote) {

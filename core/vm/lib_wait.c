@@ -558,20 +558,13 @@ static int await_wake(lua_State *L)
 }
 
 const luaL_Reg lib_wait[] = {
-    {"result", wait_result},
-    {"is_refusal", is_refusal},
-    {"refuse_wait", refuse_wait},
-    {"take", take},
-    {"result_sender", result_sender},
-    {"look", look},
-    {"take_seen", take_seen},
-    {"wait_message", wait_message},
-    {"received", received},
-    {"sleep", sleep_},
-    {"await_token", await_token},
-    {"await_park", await_park},
-    {"await_wake", await_wake},
-    {NULL, NULL},
+    {"result", wait_result},          {"is_refusal", is_refusal},
+    {"refuse_wait", refuse_wait},     {"take", take},
+    {"result_sender", result_sender}, {"look", look},
+    {"take_seen", take_seen},         {"wait_message", wait_message},
+    {"received", received},           {"sleep", sleep_},
+    {"await_token", await_token},     {"await_park", await_park},
+    {"await_wake", await_wake},       {NULL, NULL},
 };
 
 INSIDE_FUNCTION(receive)

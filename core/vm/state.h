@@ -108,8 +108,8 @@ struct co {
     bool ended;          /* the coroutine will never be resumed, because its process is exiting */
     bool read_again;     /* in PHASE_PREPARE: the behaviour's file has been checked for changes */
     bool withholds;      /* outgoing messages are held in `withheld` until the state change is saved */
-    bool must_let_go;    /* the messages in `withheld`, except replies, must be sent before the process waits */
-    bool retains;        /* a wait does not release the messages in `withheld` */
+    bool must_let_go; /* the messages in `withheld`, except replies, must be sent before the process waits */
+    bool retains;     /* a wait does not release the messages in `withheld` */
     bool known;          /* the process obtained this coroutine from coroutine.running() and may resume it */
     int asked;           /* stack index of a request that is not encoded yet; 0: none */
     uint32_t turns_left; /* turns (messages) left in the process's time slice */

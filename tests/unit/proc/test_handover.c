@@ -65,7 +65,8 @@ static void a_process_handles_what_was_sent_to_its_pid_and_returns_the_rest(void
     cast(&s, 3, MSG_ADDRESSED);
     rig_turn(&s.rig);
     rig_expect(&s.rig, "a cast 2;k reply true;");
-    proc_send_stop(&s.rig.threads[1], PID_NONE, s.a->proc.pid, s.rig.rt.reasons[REASON_SHUTDOWN], TIME_FOREVER);
+    proc_send_stop(&s.rig.threads[1], PID_NONE, s.a->proc.pid, s.rig.rt.reasons[REASON_SHUTDOWN],
+                   TIME_FOREVER);
     rig_turn(&s.rig);
     rig_expect(&s.rig, "a stop shutdown;a terminate shutdown;a gone;c info 1;c info 3;");
     rig_fini(&s.rig);

@@ -21,8 +21,8 @@ static void children_placed_by_round_robin_move_when_their_node_is_lost(void **s
 static void held_starts_begin_only_when_they_are_resumed(void **state)
 {
     (void)state;
-    struct world *w =
-        world_cluster("{ node_selector = \"round_robin\", children = { " ON("a", "") ", " ON("b", "") " } }", 3);
+    struct world *w = world_cluster(
+        "{ node_selector = \"round_robin\", children = { " ON("a", "") ", " ON("b", "") " } }", 3);
     assert_false(sup_hold_starts(w->sup, 2));
     assert_true(sup_hold_starts(w->sup, 1));
     world_lose_node(w, 1);

@@ -48,12 +48,13 @@ function M.is_alone()
   return not client.shared() or IS_TEST and not next(peers.others) and not next(state.others)
 end
 
-local function is_connected(holder)
+local function connected_peer(holder)
   for _, peer in pairs(peers.others) do
-    if peer.holder == holder and peers.is_connected(peer) then return true end
+    if peer.holder == holder and peers.is_connected(peer) then return peer end
   end
-  return false
 end
+
+local function is_connected(holder) return connected_peer(holder) ~= nil end
 
 local function publish()
   lease.check(state)
@@ -203,7 +204,8 @@ end
 local function greet_holders()
   local nodes, has_replied = {}, {}
   for _, row in pairs(state.others) do
-    if is_connected(row.holder) then nodes[#nodes + 1] = lease.node_of(row.holder) end
+    local peer = connected_peer(row.holder)
+    if peer then nodes[#nodes + 1] = peer.node end
   end
   table.sort(nodes)
   tasks.each(nodes, function(node) has_replied[node] = peers.greet(node) end, nil, GREETING_MS)

@@ -343,11 +343,13 @@ local function collect(answers, silent, outside, telling, all_shared)
     tell_limit(add, sup)
     tell_held(add, sup)
   end
+  local is_told = {}
   for _, all in ipairs(all_shared) do
     tell_shared(add, all)
+    if all.first_missing then is_told[all.first_missing.path] = true end
   end
   for _, failure in ipairs(shared.merge_failing(answers)) do
-    tell_failing(add, failure)
+    if failure.alarm or not is_told[failure.path] then tell_failing(add, failure) end
   end
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if node.status == "draining" and not seen[node.id] then

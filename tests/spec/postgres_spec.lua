@@ -106,8 +106,8 @@ describe("a query", function()
       return kb / 1024
     end
     local before = peak_mb()
-    raises("too_large", query, db, "SELECT repeat(repeat('x', 1000), 150000)")
-    truthy(peak_mb() - before < 140, "less memory than the value")
+    raises("too_large", query, db, "SELECT repeat(repeat('x', 1000), 500000)")
+    truthy(peak_mb() - before < 470, "less memory than the value")
     raises("too_large", query, db, "SELECT ('[' || repeat('0.5,', 2000000) || '1]')::json")
     equal(postgres.stats(db).restarts, 0)
   end)

@@ -128,7 +128,11 @@ end
 
 --- Releases the record of a unit without a process, and forgets the unit.
 function M.release(unit)
-  if has_record(unit) then client.ask("release", unit.key, unit.lease, unit.token) end
+  if has_record(unit) then
+    local token = unit.token
+    unit.token = nil -- a `grant` that is still waiting must not claim the record again
+    client.ask("release", unit.key, unit.lease, token)
+  end
   remove(unit)
   M.released = M.released + 1
   tasks.wake(M.on_release)

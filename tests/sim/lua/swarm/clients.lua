@@ -235,7 +235,8 @@ end
 local operations = {}
 
 function operations.drain()
-  if mix.is_graceful and remembered().draining then return end -- with all nodes draining, no child could start
+  -- If no node is left to take a child, its calls may fail.
+  if mix.is_graceful and (remembered().draining or #dozor.cluster.nodes() < 3) then return end
   remember("draining", true)
   request.ask(core.system(), request.DRAIN, true)
   keeper.ask("drain", true)

@@ -148,10 +148,10 @@ struct rt {
      * the subscriber continues, so the subscriber misses no later event. The count is written with release
      * ordering, and emitters read it with acquire ordering. */
     _Atomic uint32_t event_listeners;
-    _Atomic uint64_t next_ref;       /* the next ref number; ref numbers are unique within this host */
-    _Atomic uint64_t lease_until_ns; /* see lease.h */
+    _Atomic uint64_t next_ref;        /* the next ref number; ref numbers are unique within this host */
+    _Atomic uint64_t lease_until_ns;  /* see lease.h */
     _Atomic uint8_t lease_generation; /* see lease.h */
-    atomic_bool is_stopping;         /* the host's graceful shutdown has begun */
+    atomic_bool is_stopping;          /* the host's graceful shutdown has begun */
     atomic_bool
         /* A system call made by user code is still running in libuv's thread pool, and the host's shutdown is
          * waiting for that call. */

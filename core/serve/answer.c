@@ -5,8 +5,10 @@
 
 #define MAX_FIELDS 8u /* a larger table is data, and is not searched for the mark */
 
-static const char *const kinds[] = {
-    [ANSWER_RESPONSE] = "response", [ANSWER_TEXT] = "text", [ANSWER_BINARY] = "binary", [ANSWER_CLOSE] = "close"};
+static const char *const kinds[] = {[ANSWER_RESPONSE] = "response",
+                                    [ANSWER_TEXT] = "text",
+                                    [ANSWER_BINARY] = "binary",
+                                    [ANSWER_CLOSE] = "close"};
 
 static inline bool is_word(const struct value *v, const char *word)
 {
@@ -60,8 +62,10 @@ void answer_read(const uint8_t *value, size_t len, struct answer *out)
     }
     bool is_nil = len == 1 && value[0] == 0xc0;
     if (out->kind == ANSWER_DATA)
-        *out = (struct answer){
-            .resembles_response = out->resembles_response, .status = 200, .body = value, .body_len = is_nil ? 0 : len};
+        *out = (struct answer){.resembles_response = out->resembles_response,
+                               .status = 200,
+                               .body = value,
+                               .body_len = is_nil ? 0 : len};
     else
         out->resembles_response = false;
 }

@@ -28,7 +28,7 @@
     1000u /* while draining: how long after its last activity a client may still send a request */
 #define KEEPALIVE_S  60u
 #define HEARTBEAT_MS 15000u /* of silence on an event stream, as the HTML standard suggests (section 9.2.7) */
-#define ANSWER_BYTES 512u /* room for a usual one */
+#define ANSWER_BYTES 512u   /* room for a usual one */
 
 /* A connection's phase only moves forward. */
 enum phase {
@@ -67,7 +67,7 @@ struct connection {
     struct sending *sending;
     struct pushes *pushes; /* NULL until one has to wait */
     struct timings *timings;
-    size_t held; /* bytes that wait for the client, as the server has counted them */
+    size_t held;  /* bytes that wait for the client, as the server has counted them */
     size_t input; /* bytes of buffered input, as the server has counted them */
     struct timer timer;
     uint64_t active_ns; /* the last message or answer, or the first byte of a message under way */

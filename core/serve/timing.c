@@ -71,7 +71,8 @@ static void grow(struct timings **t, uint64_t oldest, uint64_t number)
     *t = larger;
 }
 
-void timing_begin(struct timings **t, uint64_t oldest, uint64_t number, struct series *series, uint64_t now_ns)
+void timing_begin(struct timings **t, uint64_t oldest, uint64_t number, struct series *series,
+                  uint64_t now_ns)
 {
     if (!*t || (*t)->size <= number - oldest)
         grow(t, oldest, number);

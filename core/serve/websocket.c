@@ -218,7 +218,8 @@ static int write_close(struct websocket *w, uint16_t code, const char *reason, s
     return write_frame(out, OP_CLOSE, body, 2 + len);
 }
 
-int websocket_push(struct websocket *w, const struct answer *a, bool binary, struct buf *out, struct written *written)
+int websocket_push(struct websocket *w, const struct answer *a, bool binary, struct buf *out,
+                   struct written *written)
 {
     const char *s = "";
     size_t len = 0;

@@ -38,11 +38,11 @@ struct supervisor {
     bool is_guest;   /* the supervisor was started with SPAWN_GUEST */
     bool is_dynamic; /* the supervisor was started with SPAWN_DYNAMIC */
     bool ready;
-    bool gave_up;      /* the supervisor exceeded its restart intensity */
-    bool root;         /* the supervisor had no parent supervisor when it exited */
-    uint64_t name_ref; /* the ref of the request that registers the cluster-wide name */
+    bool gave_up;        /* the supervisor exceeded its restart intensity */
+    bool root;           /* the supervisor had no parent supervisor when it exited */
+    uint64_t name_ref;   /* the ref of the request that registers the cluster-wide name */
     uint64_t leases_ref; /* the ref of the call to the keeper that the starts are waiting for, or 0 */
-    char *id;          /* the name, or sup_<n>@<node id> */
+    char *id;            /* the name, or sup_<n>@<node id> */
     struct buf path;
     struct buf epoch;
     struct mailbox early; /* exit messages that arrived before the process's start reply (starts.c) */

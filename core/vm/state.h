@@ -98,20 +98,20 @@ struct unsent {
 /* A coroutine that is either in the pool or assigned to a process. */
 struct co {
     lua_State *L;
-    uint32_t anchor;     /* number in vm.threads, which keeps L alive; 0: none */
-    uint8_t phase;       /* enum phase */
-    uint8_t stage;       /* enum stage */
-    bool self_ending;    /* the wait ends without core.result() */
-    uint8_t wants;       /* enum wants */
-    bool refused;        /* the coroutine cannot yield across a C frame, so result() raises cannot_wait */
-    bool given;          /* the reply is on top of the coroutine's stack */
-    bool ended;          /* the coroutine will never be resumed, because its process is exiting */
-    bool read_again;     /* in PHASE_PREPARE: the behaviour's file has been checked for changes */
-    bool withholds;      /* outgoing messages are held in `withheld` until the state change is saved */
+    uint32_t anchor;  /* number in vm.threads, which keeps L alive; 0: none */
+    uint8_t phase;    /* enum phase */
+    uint8_t stage;    /* enum stage */
+    bool self_ending; /* the wait ends without core.result() */
+    uint8_t wants;    /* enum wants */
+    bool refused;     /* the coroutine cannot yield across a C frame, so result() raises cannot_wait */
+    bool given;       /* the reply is on top of the coroutine's stack */
+    bool ended;       /* the coroutine will never be resumed, because its process is exiting */
+    bool read_again;  /* in PHASE_PREPARE: the behaviour's file has been checked for changes */
+    bool withholds;   /* outgoing messages are held in `withheld` until the state change is saved */
     bool must_let_go; /* the messages in `withheld`, except replies, must be sent before the process waits */
     bool retains;     /* a wait does not release the messages in `withheld` */
-    bool known;          /* the process obtained this coroutine from coroutine.running() and may resume it */
-    int asked;           /* stack index of a request that is not encoded yet; 0: none */
+    bool known;       /* the process obtained this coroutine from coroutine.running() and may resume it */
+    int asked;        /* stack index of a request that is not encoded yet; 0: none */
     uint32_t turns_left; /* turns (messages) left in the process's time slice */
     uint32_t sent;       /* messages sent since the process last started running */
     struct proc *proc;   /* the process that the coroutine runs; NULL while it is in the pool */

@@ -114,9 +114,7 @@ function M.report(is_running)
   end)
   for _, key in ipairs(keys) do
     local entry = entries[key]
-    if entry and (not entry.alarm or entry.count >= REPORT_ALARM_AFTER) then
-      failing[#failing + 1] = entry
-    end
+    if entry and (not entry.alarm or entry.count >= REPORT_ALARM_AFTER) then failing[#failing + 1] = entry end
   end
   return failing
 end

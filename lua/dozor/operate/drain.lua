@@ -185,11 +185,8 @@ function M.drain(ask)
     ask.out(
       (
         "%s  may still be running children whose supervisors are on the nodes that did not respond; "
-          .. "retry: dozor drain %s\n"
-      ):format(
-        node.name,
-        node.name
-      )
+        .. "retry: dozor drain %s\n"
+      ):format(node.name, node.name)
     )
     return 1
   end

@@ -75,10 +75,8 @@ local function tell_missing(write, found)
     write(
       (
         "dozor: some processes are not listed because a long-running callback is blocking %s; "
-          .. "see dozor dump\n"
-      ):format(
-        text.plural(found.busy, "worker")
-      )
+        .. "see dozor dump\n"
+      ):format(text.plural(found.busy, "worker"))
     )
   end
 end

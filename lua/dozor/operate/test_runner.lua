@@ -36,9 +36,8 @@ local started = {} -- the ids of the nodes that it has started
 
 local function ensure_remotely(node, entry)
   if not pcall(core.pack, entry) then
-    local text =
-      "this spec contains functions or behaviour tables, so supervisor.ensure can use it only on the node "
-        .. "that runs the test"
+    local text = "this spec contains functions or behaviour tables, so supervisor.ensure can use it only on the node "
+      .. "that runs the test"
     return log.warn(text, { supervisor = entry.name })
   end
   local err = process.call(spawn.hidden("@ensure_for_test", {}, { node = node }), entry, "infinity")
@@ -257,9 +256,7 @@ local function tell_failure(problem, logged)
   local source = problem.at and source_line(problem.at)
   if problem.at then print(indented(problem.at .. (source and ":  " .. source or ""))) end
   print(indented(problem.text))
-  if problem.needs_real_time then
-    print(indented "To use the real clock, run: dozor test --real-time")
-  end
+  if problem.needs_real_time then print(indented "To use the real clock, run: dozor test --real-time") end
   if problem.trace and select(2, problem.trace:gsub("\n", "")) > 1 then print(indented(problem.trace)) end
   local lines = {}
   for line in (logged or ""):gmatch "[^\n]+" do

@@ -5,9 +5,7 @@
 
 local M = { durable = { "count" } } -- this field is saved before each reply
 
-function M.init(name)
-  return { name = name, count = 0 }
-end
+function M.init(name) return { name = name, count = 0 } end
 
 function M.handle_call(msg, page)
   if msg == "count" then return page.count end

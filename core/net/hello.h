@@ -24,7 +24,8 @@
 #include "base/buf.h"
 #include "net/transport.h"
 
-#define NET_VERSION 4u
+/* Increment this when the frames change, or the messages that lua/dozor exchanges between nodes. */
+#define NET_VERSION 5u
 
 struct node_identity {
     char id[NET_MAX_NODE_ID + 1];

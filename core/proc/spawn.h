@@ -27,7 +27,7 @@ enum spawn_flag {
     /* The process is a unit (a child of a shared supervisor, or that supervisor's whole tree). Units are
      * started even on a draining node. */
     SPAWN_UNIT = 64,
-    /* Used with `keeper`: the spec describes a whole tree, which becomes the new supervisor's only child. */
+    /* Used with `coordinator`: the spec describes a whole tree, which becomes the new supervisor's only child. */
     SPAWN_TREE_PART = 128,
     SPAWN_PROBE = 256, /* for spawn_remote: starts nothing, and replies nil if the node has the behaviour */
     /* Sets ROLE_GUARDED; used for a unit of a shared supervisor and for its descendants. */
@@ -71,7 +71,7 @@ struct spawn {
     uint64_t shutdown_ms; /* time a child has to exit once its supervisor is gone; 0: unknown */
     /* For SPAWN_SUPERVISOR, on this host only. If set, the new supervisor is a part (one node's share of a
      * shared supervisor) and reports to this process. */
-    struct pid keeper;
+    struct pid coordinator;
     /* On this host only: the path of the child whose start function spawns the process, or absent. */
     struct str made_for;
 };

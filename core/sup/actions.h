@@ -73,7 +73,7 @@ enum sup_action_type {
     SUP_REPLY,
     SUP_EVENT,
     SUP_RELEASE, /* a child was removed, so Lua states may release the functions passed to its start_child */
-    SUP_UNIT,    /* report the status of a failover unit to the node's keeper process (see units.h) */
+    SUP_UNIT,    /* report the status of a failover unit to the node's coordinator process (see units.h) */
     SUP_TROUBLE, /* a problem to be logged */
     SUP_EXIT,    /* the supervisor is exiting; only REPLY actions follow */
 };

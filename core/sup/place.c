@@ -129,7 +129,7 @@ static void begin_start(struct sup *s, struct sup_child *c)
     give_token(s, c);
 }
 
-/* A part starts its children on its own node, and its keeper limits how many start at once. */
+/* A part starts its children on its own node, and its coordinator limits how many start at once. */
 static void start_here(struct sup *s, struct sup_child *c)
 {
     const struct candidate *nodes;

@@ -23,7 +23,7 @@ void report_child_stopped(struct sup *s, struct sup_child *c);
 void report_pending(struct sup *s, struct sup_child *c, const struct sup_failure *failure);
 struct sup_trouble *report_trouble(struct sup *s, enum sup_trouble_type type, const struct sup_child *c,
                                    const struct sup_blob *reason);
-/* Reports the status of a failover unit to the node's keeper process (see units.h). `reason` is NULL for
+/* Reports the status of a failover unit to the node's coordinator process (see units.h). `reason` is NULL for
  * UNIT_RUNNING. */
 struct sup_unit *report_unit(struct sup *s, const struct sup_child *c, enum sup_unit_status status,
                              const struct sup_blob *reason);

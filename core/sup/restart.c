@@ -133,7 +133,7 @@ bool restart_count(struct sup *s, struct sup_child *c, const struct sup_blob *ca
     return false;
 }
 
-/* True if a unit leaves its part after this exit. Its keeper then decides what follows. */
+/* True if a unit leaves its part after this exit. Its coordinator then decides what follows. */
 static bool leaves_part(const struct sup_child *c, unsigned how)
 {
     return (how & (SUP_IDLE | SUP_FENCED | SUP_SUPERSEDED)) ||

@@ -212,7 +212,7 @@ void units_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
         restart_child_outcome(s, c, outcome, failure);
         return;
     }
-    /* The keeper learns that the record is gone before the requester has its error. */
+    /* The coordinator learns that the record is gone before the requester has its error. */
     if (outcome == OUTCOME_BROKEN) {
         children_end_terminate(s, c);
     } else {

@@ -2,12 +2,12 @@
  * supervisor.
  * Owns:    the request in progress for each child, and the requests that are queued behind it.
  *
- * A *unit* is a child, or a supervision tree, that fails over as a whole. The *keeper* (lua/dozor/failover)
- * is the process that holds the node's lease. The keeper claims a unit in the store, then asks the part to
+ * A *unit* is a child, or a supervision tree, that fails over as a whole. The *coordinator* (lua/dozor/failover)
+ * is the process that holds the node's lease. The coordinator claims a unit in the store, then asks the part to
  * start the unit. A part differs from other supervisors in these ways:
  *  - A part starts children only on request, and only on the local node.
  *  - No operation blocks the request queue. A request waits only for earlier requests for the same child.
- *  - When a child has ended, its record is removed. Restarts and exits are reported to the keeper (SUP_UNIT).
+ *  - When a child has ended, its record is removed. Restarts and exits are reported to the coordinator (SUP_UNIT).
  *  - A part keeps running even when its restart intensity is exceeded. */
 #ifndef SUP_UNITS_H
 #define SUP_UNITS_H

@@ -227,7 +227,7 @@ static struct supervisor *supervisor_new(struct driver *d, const struct spawn *s
         return NULL;
     s->driver = d;
     s->starter = m->from;
-    s->keeper = spawn->keeper;
+    s->coordinator = spawn->coordinator;
     s->guarded = spawn->flags & SPAWN_GUARDED;
     s->is_guest = spawn->flags & SPAWN_GUEST;
     s->is_dynamic = spawn->flags & SPAWN_DYNAMIC;
@@ -299,7 +299,7 @@ static void refuse_level(struct thread *t, struct slot *slot, struct msg *m, con
 
 static enum sup_role role_of(const struct spawn *spawn)
 {
-    if (!pid_is_none(spawn->keeper))
+    if (!pid_is_none(spawn->coordinator))
         return spawn->flags & SPAWN_TREE_PART ? ROLE_TREE_PART : ROLE_UNITS;
     return (spawn->flags & SPAWN_UNIT) && levels_of(&spawn->path) == 1 ? ROLE_TREE : ROLE_PLAIN;
 }
@@ -399,7 +399,7 @@ bool driver_is_part(struct rt *rt, struct pid pid)
 {
     pthread_mutex_lock(&rt->system_processes_lock);
     const struct supervisor *s = find(rt, pid);
-    bool is_part = s && !pid_is_none(s->keeper);
+    bool is_part = s && !pid_is_none(s->coordinator);
     pthread_mutex_unlock(&rt->system_processes_lock);
     return is_part;
 }

@@ -512,7 +512,7 @@ void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *e
     buf_fini(&buf);
 }
 
-void info_tell_keeper(struct thread *t, struct supervisor *s, const struct sup_unit *u)
+void info_tell_coordinator(struct thread *t, struct supervisor *s, const struct sup_unit *u)
 {
     static const char *const names[] = {
         [UNIT_RUNNING] = "running", [UNIT_RESTARTING] = "restarting", [UNIT_ENDED] = "ended"};
@@ -544,7 +544,7 @@ void info_tell_keeper(struct thread *t, struct supervisor *s, const struct sup_u
     memcpy(m->bytes, buf.data, buf.len);
     buf_fini(&buf);
     m->from = supervisor_pid(s);
-    m->to = s->keeper;
+    m->to = s->coordinator;
     proc_send_must(t, m);
 }
 

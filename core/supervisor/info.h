@@ -7,8 +7,8 @@
 /* Replies to a query. Returns false if the request is not a query. */
 bool info_answer(struct thread *t, struct supervisor *s, const struct msg *m);
 void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *event);
-/* Sends { type = "unit", name =, id =, status =, ... } to the node's keeper process (see sup/units.h). */
-void info_tell_keeper(struct thread *t, struct supervisor *s, const struct sup_unit *unit);
+/* Sends { type = "unit", name =, id =, status =, ... } to the node's coordinator process (see sup/units.h). */
+void info_tell_coordinator(struct thread *t, struct supervisor *s, const struct sup_unit *unit);
 /* Reports a root supervisor's exit to the event hub. The report includes the spec, so that an operator can
  * restart the supervisor. */
 void info_report_end(struct thread *t, struct supervisor *s, const struct sup_exit *exit);

@@ -242,7 +242,7 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
         release(t, s, &a->as.release);
         break;
     case SUP_UNIT:
-        info_tell_keeper(t, s, &a->as.unit);
+        info_tell_coordinator(t, s, &a->as.unit);
         break;
     case SUP_TROUBLE:
         info_log_trouble(s, &a->as.trouble);
@@ -480,9 +480,9 @@ static void on_stop(struct thread *t, struct supervisor *s, const struct msg *m,
     sup_stop(s->sup, now, question, m->data, m->len);
 }
 
-/* Calls the node's keeper (lua/dozor/failover/service.lua), which replies when every node that still has a
+/* Calls the node's coordinator (lua/dozor/failover/coordinator_process.lua), which replies when every node that still has a
  * lease is connected. */
-static void await_lost_leases(struct thread *t, struct supervisor *s, struct pid keeper)
+static void await_lost_leases(struct thread *t, struct supervisor *s, struct pid coordinator)
 {
     static const uint8_t operation[] = "\x91\xb1"
                                        "await_lost_leases";
@@ -490,22 +490,22 @@ static void await_lost_leases(struct thread *t, struct supervisor *s, struct pid
     memcpy(m->bytes, operation, m->len);
     s->leases_ref = rt_next_ref(t->rt);
     m->from = supervisor_pid(s);
-    m->to = keeper;
+    m->to = coordinator;
     m->ref = s->leases_ref;
     int err = proc_send(t, &m);
     if (err)
-        proc_send_error(t, keeper, supervisor_pid(s), s->leases_ref, err, NULL);
+        proc_send_error(t, coordinator, supervisor_pid(s), s->leases_ref, err, NULL);
     msg_free(m);
 }
 
 /* A guest may run for as long as its node has a lease (proc/lease.h), so it is replaced only after that. */
 static void on_node_lost(struct thread *t, struct supervisor *s, uint32_t node, uint64_t now)
 {
-    static const char name[] = "$keeper";
+    static const char name[] = "$coordinator";
     bool has_guests = s->guarded && lease_is_needed(t->rt);
-    struct pid keeper = has_guests ? rt_whereis_local(t->rt, name, sizeof name - 1) : PID_NONE;
-    if (!pid_is_none(keeper) && sup_hold_starts(s->sup, node))
-        await_lost_leases(t, s, keeper);
+    struct pid coordinator = has_guests ? rt_whereis_local(t->rt, name, sizeof name - 1) : PID_NONE;
+    if (!pid_is_none(coordinator) && sup_hold_starts(s->sup, node))
+        await_lost_leases(t, s, coordinator);
     sup_node_lost(s->sup, now, node);
 }
 

@@ -31,7 +31,8 @@ struct supervisor {
     struct sup *sup;
     enum supervisor_phase phase;
     struct pid starter; /* the process that sent this supervisor's SPAWN */
-    struct pid keeper;  /* for a shared supervisor, the node's keeper process (sup/units.h); else PID_NONE */
+    struct pid
+        coordinator; /* for a shared supervisor, the node's coordinator process (sup/units.h); else PID_NONE */
     /* True if the supervisor is a failover unit (sup/units.h), or a descendant of one. The children of such a
      * supervisor are paused while their node's lease is invalid (proc/lease.h). */
     bool guarded;
@@ -41,7 +42,7 @@ struct supervisor {
     bool gave_up;        /* the supervisor exceeded its restart intensity */
     bool root;           /* the supervisor had no parent supervisor when it exited */
     uint64_t name_ref;   /* the ref of the request that registers the cluster-wide name */
-    uint64_t leases_ref; /* the ref of the call to the keeper that the starts are waiting for, or 0 */
+    uint64_t leases_ref; /* the ref of the call to the coordinator that the starts are waiting for, or 0 */
     char *id;            /* the name, or sup_<n>@<node id> */
     struct buf path;
     struct buf epoch;

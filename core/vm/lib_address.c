@@ -88,7 +88,7 @@ struct msg *address_forward(lua_State *L, struct vm *vm, int idx, enum msg_kind 
     return m;
 }
 
-/* --- for the router and the keeper --- */
+/* --- for the router and the coordinator --- */
 
 static struct pid check_pid(lua_State *L, int idx)
 {

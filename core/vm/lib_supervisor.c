@@ -15,7 +15,7 @@
 #include "vm/state.h"
 
 /* Spawns a supervisor with the spec at index 1. */
-static int spawn_with_spec(lua_State *L, struct pid keeper, uint32_t flags)
+static int spawn_with_spec(lua_State *L, struct pid coordinator, uint32_t flags)
 {
     struct msg *spec = encode_message(L, vm_thread(L), 1, "spec", ENCODE_FUNCTIONS, MSG_SEND);
     struct spawn s = {.what = SPAWN_SUPERVISOR,
@@ -23,7 +23,7 @@ static int spawn_with_spec(lua_State *L, struct pid keeper, uint32_t flags)
                       .timeout_ms = TIME_FOREVER,
                       .spec = spec->data,
                       .spec_len = spec->len,
-                      .keeper = keeper};
+                      .coordinator = coordinator};
     struct msg *m = spawn_hold(&s);
     msg_free(spec);
     return start_on_this_worker(L, m);
@@ -36,15 +36,15 @@ static int spawn_supervisor(lua_State *L)
     return spawn_with_spec(L, PID_NONE, 0);
 }
 
-/* spawn_part(spec, keeper, "units" | "tree"): the same for a part (sup/units.h). */
+/* spawn_part(spec, coordinator, "units" | "tree"): the same for a part (sup/units.h). */
 static int spawn_part(lua_State *L)
 {
     static const char *const modes[] = {"units", "tree", NULL};
-    struct pid keeper;
+    struct pid coordinator;
     vm_check_wait(L, "supervisor.ensure");
-    if (!vm_to_pid(L, 2, &keeper))
-        return vm_raise_argument(L, "keeper", "a pid", 2);
-    return spawn_with_spec(L, keeper, luaL_checkoption(L, 3, NULL, modes) == 1 ? SPAWN_TREE_PART : 0);
+    if (!vm_to_pid(L, 2, &coordinator))
+        return vm_raise_argument(L, "coordinator", "a pid", 2);
+    return spawn_with_spec(L, coordinator, luaL_checkoption(L, 3, NULL, modes) == 1 ? SPAWN_TREE_PART : 0);
 }
 
 /* rendezvous(key, nodes) -> the id that the selector "hash" chooses for the key; nil for an empty list. */

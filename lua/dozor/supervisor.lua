@@ -154,7 +154,7 @@ function M.start(spec, args)
   end
   spec = specs.prepare(spec, name)
   local global = spec.name or spec.global
-  if type(global) == "string" and core.whereis_dest "$keeper" and as_shared(global) then
+  if type(global) == "string" and core.whereis_dest "$coordinator" and as_shared(global) then
     local text = ("the name %s is already in use by a shared supervisor (supervisor.ensure)"):format(global)
     error(core.make_error("name_taken", text, { name = global }), 0)
   end

@@ -1,12 +1,12 @@
---- Parts: the local supervisors that run the units of supervisor.ensure. Each test plays the keeper.
+--- Parts: the local supervisors that run the units of supervisor.ensure. Each test plays the coordinator.
 local core = require "dozor.core"
 local dozor = require "dozor"
 local request = require "dozor.runtime.request"
 local specs = require "dozor.runtime.spec"
 local supervisor = dozor.supervisor
 
--- A unit's behaviour asks the keeper for its record and runs only under a lease. Here it has both at once.
-require("dozor.failover.keeper").ask = function() return { lease = 1, token = 1, version = 0 } end
+-- A unit's behaviour asks the coordinator for its record and runs only under a lease. Here it has both at once.
+require("dozor.failover.coordinator").ask = function() return { lease = 1, token = 1, version = 0 } end
 core.set_lease "infinity"
 
 local function ask(dest, code, value)
@@ -34,7 +34,7 @@ end
 local ended = {} -- by id: the reason that `terminate` got
 
 local room = {
-  init = function(id, keeper) return { id = id, sibling = keeper and dozor.call(keeper, "start a sibling") } end,
+  init = function(id, coordinator) return { id = id, sibling = coordinator and dozor.call(coordinator, "start a sibling") } end,
   handle_call = function(message, state)
     if message == "raise" then error "bad request" end
     return state
@@ -75,10 +75,10 @@ describe("a part of units", function()
 
   it("lets an init start a sibling through another process", function()
     local part = new_part(rooms())
-    local keeper = dozor.spawn { init = function() end, handle_call = function() return start(part, "b") end }
-    local a = start(part, "a", { with = { "a", keeper }, token = 1 })
+    local coordinator = dozor.spawn { init = function() end, handle_call = function() return start(part, "b") end }
+    local a = start(part, "a", { with = { "a", coordinator }, token = 1 })
     equal(dozor.call(a, "state").sibling, supervisor.child(part, "b").pid)
-    dozor.stop(keeper)
+    dozor.stop(coordinator)
     supervisor.stop(part)
   end)
 

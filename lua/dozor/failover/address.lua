@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
-local keeper = require "dozor.failover.keeper"
+local coordinator = require "dozor.failover.coordinator"
 local path = require "dozor.runtime.path"
 
 local M = {}
@@ -145,7 +145,7 @@ end
 function M.whereis(address)
   local name, id = path.parse_address(address)
   if not name then check.fail("name", "an address returned by dozor.address", address) end
-  return keeper.ask("whereis", { name = name, id = id }, TIMEOUT_MS)
+  return coordinator.ask("whereis", { name = name, id = id }, TIMEOUT_MS)
 end
 
 return M

@@ -179,7 +179,7 @@ function M.edit(key, fn)
   return result
 end
 
---- Monitors the process of a record. It runs in the keeper's own process.
+--- Monitors the process of a record. It runs in the coordinator's own process.
 function M.watch(key)
   local entry = held[key]
   if not entry or entry.is_watched then return end

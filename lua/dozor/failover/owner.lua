@@ -9,7 +9,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
-local keeper = require "dozor.failover.keeper"
+local coordinator = require "dozor.failover.coordinator"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
@@ -190,7 +190,7 @@ local NO_HANDLER = "this node's code of the behaviour has no handle_info"
 
 local function report_alarm(self, name, count, cause)
   local failure = { path = self.key, alarm = name, count = count, cause = cause }
-  if self.key then process.cast(keeper.NAME, { "alarm_failed", failure }) end
+  if self.key then process.cast(coordinator.NAME, { "alarm_failed", failure }) end
 end
 
 --- The alarm is put off in the store before its turn, so that it comes again after a pause if the turn fails
@@ -242,9 +242,9 @@ local function claim(self)
   core.give_way(true)
   local ok, grant
   if self.is_unit then
-    ok, grant = pcall(keeper.ask, "grant_unit", self.key)
+    ok, grant = pcall(coordinator.ask, "grant_unit", self.key)
   else
-    ok, grant = pcall(keeper.ask, "grant", { key = self.key, pid = core.self() })
+    ok, grant = pcall(coordinator.ask, "grant", { key = self.key, pid = core.self() })
   end
   core.give_way(false)
   if not ok and (grant.code == "fenced" or grant.code == "superseded") then core.exit_as(grant.code) end
@@ -314,7 +314,7 @@ end
 
 --- Reads the record's value without claiming it. Gives up if the store is slow.
 local function peek(key)
-  local ok, value = pcall(keeper.ask, "peek", key, PEEK_MS)
+  local ok, value = pcall(coordinator.ask, "peek", key, PEEK_MS)
   return ok and value or nil
 end
 

@@ -1,9 +1,9 @@
---- peers.lua - what the keepers of a cluster know about each other. Each keeper sends its profile to all the
+--- peers.lua - what the coordinators of a cluster know about each other. Each coordinator sends its profile to all the
 --- others whenever it changes.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
-local keeper = require "dozor.failover.keeper"
+local coordinator = require "dozor.failover.coordinator"
 local process = require "dozor.process"
 local tasks = require "dozor.failover.tasks"
 
@@ -33,7 +33,7 @@ local GREETING_MS = 1000
 
 ---@class dozor.failover.Profile
 ---@field node string
----@field pid dozor.Pid its keeper
+---@field pid dozor.Pid its coordinator
 ---@field serial integer grows with every change
 ---@field shares table<string, dozor.failover.Share> by name
 ---@field holder? string what it writes into its lease, if its store is shared
@@ -52,7 +52,7 @@ local GREETING_MS = 1000
 ---@type dozor.failover.Profile
 M.me = { serial = 0, shares = {} }
 
---- The other keepers, by node id.
+--- The other coordinators, by node id.
 ---@type table<string, dozor.failover.Profile>
 M.others = {}
 
@@ -75,7 +75,7 @@ local function note(profile)
   M.notify()
 end
 
---- The other keepers in the order of their node ids, whether connected or suspect.
+--- The other coordinators in the order of their node ids, whether connected or suspect.
 ---@return dozor.failover.Profile[]
 function M.list()
   local list = {}
@@ -86,7 +86,7 @@ function M.list()
   return list
 end
 
---- Sends an operation to all other keepers, and does not wait.
+--- Sends an operation to all other coordinators, and does not wait.
 function M.broadcast(operation, argument)
   for _, peer in ipairs(M.list()) do
     pcall(process.cast, peer.pid, { operation, argument })
@@ -95,12 +95,12 @@ end
 
 --- Publishes a change of `me`.
 function M.announce()
-  M.me.node, M.me.pid, M.me.serial = core.node(), keeper.pid(), M.me.serial + 1
+  M.me.node, M.me.pid, M.me.serial = core.node(), coordinator.pid(), M.me.serial + 1
   note(M.me)
   M.broadcast("profile", M.me)
 end
 
---- Stores a peer's profile. It runs in the keeper's own process, which monitors the peer.
+--- Stores a peer's profile. It runs in the coordinator's own process, which monitors the peer.
 ---@param profile dozor.failover.Profile
 function M.learn(profile)
   local known = M.others[profile.node]
@@ -125,12 +125,17 @@ function M.on_down(ref)
   return true
 end
 
---- Exchanges profiles with a node. One without a keeper greets this node when it starts one.
+--- Exchanges profiles with a node. One without a coordinator greets this node when it starts one.
 ---@param node string
 ---@return boolean has_replied
 function M.greet(node)
-  local ok, profile = pcall(process.call, { name = keeper.NAME, node = node }, { "greet", M.me }, "infinity")
-  if ok then keeper.ask("profile", profile) end
+  local ok, profile = pcall(
+    process.call,
+    { name = coordinator.NAME, node = node },
+    { "greet", M.me },
+    "infinity"
+  )
+  if ok then coordinator.ask("profile", profile) end
   return ok
 end
 
@@ -209,7 +214,7 @@ local function call(pid, message)
   return reply
 end
 
---- Runs an operation in a peer's keeper. Raises the operation's error. Returns nil if the peer is not
+--- Runs an operation in a peer's coordinator. Raises the operation's error. Returns nil if the peer is not
 --- connected, or loses its session or its lease before it replies.
 ---@param peer dozor.failover.Profile
 ---@return any

@@ -1,4 +1,4 @@
---- records.lua - the keeper's operations behind `dozor state mv` and `adopt`. A record is claimed before it
+--- records.lua - the coordinator's operations behind `dozor state mv` and `adopt`. A record is claimed before it
 --- is changed, so each of them raises `owned_elsewhere` while a process holds it.
 
 local claims = require "dozor.failover.claims"

@@ -1,7 +1,7 @@
 --- router.lua - a worker's router: it knows which process each address leads to, and holds messages while an
 --- address has none. A process stays on its worker, so this keeps each sender's messages in order.
 ---
----     resolving --the keeper finds a process--> open --a message comes back, or the lease ends--> closing
+---     resolving --the coordinator finds a process--> open --a message comes back, or the lease ends--> closing
 ---     resolving --the start fails--> retrying --a pause, or a call--> resolving
 ---     open, closing --the process has ended--> draining --the marker comes back--> resolving, or forgotten
 ---
@@ -11,7 +11,7 @@
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
-local keeper = require "dozor.failover.keeper"
+local coordinator = require "dozor.failover.coordinator"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
@@ -25,7 +25,7 @@ local STALLED_MS, ROUND_MS = 20, 1000
 local REPORT_EVERY_MS = 5000
 local FIRST_RETRY_MS, LONGEST_RETRY_MS, RETRY_FOR_MS = 100, 10000, 600000
 
-local cache, keeper_pid, me
+local cache, coordinator_pid, me
 local routes, by_pid, by_monitor = {}, {}, {}
 local stalled, is_stall_timer_set = {}, false -- routes that wait for a suspect node or a full link
 local held_count, held_bytes, resolving = 0, 0, 0
@@ -82,7 +82,7 @@ local function set_state(route, state)
   route.state, cache[route.address] = state, nil
 end
 
---- Asks the keeper for the route, or forgets the route if nothing waits for it.
+--- Asks the coordinator for the route, or forgets the route if nothing waits for it.
 local function resolve(route)
   if route.paused then route.paused = nil end
   if route.state then sift_callers(route) end
@@ -92,7 +92,7 @@ local function resolve(route)
     return settle(route)
   end
   set_state(route, "resolving")
-  process.cast(keeper_pid, { "route", { route.address, me } })
+  process.cast(coordinator_pid, { "route", { route.address, me } })
 end
 
 --- Sends what an open route holds, and then lets its callers go on.
@@ -373,8 +373,8 @@ end
 
 --- The body of the router's process.
 function M.run()
-  me, keeper_pid = core.self(), keeper.pid()
-  process.cast(keeper_pid, { "add_router", core.self() })
+  me, coordinator_pid = core.self(), coordinator.pid()
+  process.cast(coordinator_pid, { "add_router", core.self() })
   cache, routes, by_pid, by_monitor = core.routes(), {}, {}, {}
   stalled, is_stall_timer_set, held_count, held_bytes, resolving = {}, false, 0, 0, 0
   while true do

@@ -1,10 +1,10 @@
 --- shared.lua - the functions of `dozor.supervisor` for a supervisor that nodes share by `supervisor.ensure`.
---- They run in the caller. Queries ask every part and merge the replies; changes go through the keeper.
+--- They run in the caller. Queries ask every part and merge the replies; changes go through the coordinator.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
 local client = require "dozor.store.client"
-local keeper = require "dozor.failover.keeper"
+local coordinator = require "dozor.failover.coordinator"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
@@ -72,13 +72,13 @@ function M.ensure(spec)
   if name == nil then
     invalid("name", "supervisor.ensure requires a name, which identifies the supervisor on all nodes")
   end
-  local keeper_pid = keeper.pid()
-  if keeper.ask("is_ensured", name) then return name end
+  local coordinator_pid = coordinator.pid()
+  if coordinator.ask("is_ensured", name) then return name end
   local kind = kind_of(spec)
   if kind ~= "units" then default_to_per_child(spec) end
-  core.spawn_part(spec, keeper_pid, kind == "units" and "units" or "tree")
+  core.spawn_part(spec, coordinator_pid, kind == "units" and "units" or "tree")
   local part = core.result()
-  local ok, is_new = pcall(keeper.ask, "ensure", share_of(spec, name, kind, part))
+  local ok, is_new = pcall(coordinator.ask, "ensure", share_of(spec, name, kind, part))
   if not ok or not is_new then process.stop(part, "normal", "infinity") end
   if not ok then error(is_new, 0) end
   return name
@@ -97,8 +97,8 @@ end
 ---@return dozor.failover.Shared?
 function M.find(name)
   if type(name) ~= "string" or core.is_pid(name) then return nil end
-  if not keeper.runs() and not core.is_clustered() then return nil end
-  local shared = keeper.ask("describe", name)
+  if not coordinator.runs() and not core.is_clustered() then return nil end
+  local shared = coordinator.ask("describe", name)
   if shared then shared.name = name end
   return shared
 end
@@ -183,7 +183,7 @@ local function is_id(id) return type(id) == "string" and #id >= 1 and #id <= 255
 local function on_unit(operation, shared, id, want)
   if id and not is_id(id) then check.fail("id", ID, id) end
   want.name, want.id = shared.name, id
-  return keeper.ask("unit", { operation, want })
+  return coordinator.ask("unit", { operation, want })
 end
 
 --- Starts a child that is always on, unless it runs.
@@ -226,7 +226,7 @@ end
 function M.change_child(shared, id, change)
   on_unit("change", shared, id, { change = change })
   if change == "forget" then
-    keeper.ask("erase", { path = path.join(path.escape(shared.name), id), is_unit = true })
+    coordinator.ask("erase", { path = path.join(path.escape(shared.name), id), is_unit = true })
   end
 end
 
@@ -241,12 +241,12 @@ end
 ---@param node string the node whose store has them, unless the store is shared
 function M.erase(child_path, node)
   if client.shared() or node == core.node() then
-    if client.may_exist() then keeper.ask("erase", { path = child_path }) end
+    if client.may_exist() then coordinator.ask("erase", { path = child_path }) end
   else
-    process.call(keeper.pid(node), { "erase", { path = child_path } }, "infinity")
+    process.call(coordinator.pid(node), { "erase", { path = child_path } }, "infinity")
   end
 end
 
-function M.stop(shared) keeper.ask("stop", shared.name) end
+function M.stop(shared) coordinator.ask("stop", shared.name) end
 
 return M

@@ -73,7 +73,7 @@ function M.stop_everywhere(name)
   peers.broadcast("forget_share", name)
 end
 
---- Monitors a part. It runs in the keeper's own process.
+--- Monitors a part. It runs in the coordinator's own process.
 function M.watch(name)
   local share = me.shares[name]
   if share then by_monitor[process.monitor(share.part)] = share end
@@ -119,7 +119,7 @@ local function keep_named_tree(share)
       if (reason == "normal" or reason == "shutdown") and not core.is_stopping() then
         return M.stop(share.name)
       end
-      if reason == "noconnection" then tasks.wait(peers.changed, 1) end -- the keeper learns of the loss
+      if reason == "noconnection" then tasks.wait(peers.changed, 1) end -- the coordinator learns of the loss
     else
       local failure = start_once(share, false, function() end)
       if failure and not core.whereis_dest(share.name) then

@@ -1,5 +1,5 @@
---- tasks.lua - concurrency inside the keeper. A task is a hidden process on the keeper's worker, so all tasks
---- share the keeper's tables, and only a wait lets another task run. A condition is a plain table of waiters.
+--- tasks.lua - concurrency inside the coordinator. A task is a hidden process on the coordinator's worker, so all tasks
+--- share the coordinator's tables, and only a wait lets another task run. A condition is a plain table of waiters.
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"

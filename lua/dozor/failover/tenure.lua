@@ -35,7 +35,7 @@ local obstacle -- { text, since, is_logged }: why this node has no lease
 local outage -- { since, has_cost_the_lease }, from the store's failure until it answers a read of the records
 local tolerance = { ms = OUTAGE_TOLERANCE_MS, at = -math.huge }
 
---- Set by service.lua. `fence()` begins to stop all owners. `ended(id, node)` reports another
+--- Set by coordinator_process.lua. `fence()` begins to stop all owners. `ended(id, node)` reports another
 --- node's lease.
 M.hooks = {}
 

@@ -1,4 +1,4 @@
---- units.lua - the units that this node holds. The keeper claims a unit's record, asks its part to run it,
+--- units.lua - the units that this node holds. The coordinator claims a unit's record, asks its part to run it,
 --- and releases the record when the unit has ended.
 ---
 --- A unit is in `units` from before its claim until after its release. While it is busy, one task is

@@ -84,12 +84,12 @@ local function move_all(ask, sup, ids, node)
   return pinned, #ids - moved - pinned
 end
 
---- Runs an operation in a node's keeper, however long it takes.
-local function ask_keeper(keeper, operation, argument)
-  return process.call(keeper, { operation, argument }, "infinity")
+--- Runs an operation in a node's coordinator, however long it takes.
+local function ask_coordinator(coordinator, operation, argument)
+  return process.call(coordinator, { operation, argument }, "infinity")
 end
 
---- Groups a keeper's moves by supervisor and `key_of(move)`, in their order. Each group is a list.
+--- Groups a coordinator's moves by supervisor and `key_of(move)`, in their order. Each group is a list.
 local function group(moves, key_of)
   local groups, by_key = {}, {}
   for _, move in ipairs(moves) do
@@ -124,13 +124,13 @@ local function outcome_of(move)
     or "left"
 end
 
---- Has the node's keeper move its units. Returns how many are pinned, and how many others stay or fail.
-local function drain_units(ask, keeper, node)
+--- Has the node's coordinator move its units. Returns how many are pinned, and how many others stay or fail.
+local function drain_units(ask, coordinator, node)
   local began, pinned, stays = core.now(), 0, 0
   local all = change.patiently(
     ask,
     node.name,
-    function() return ask_keeper(keeper, "drain", true) end,
+    function() return ask_coordinator(coordinator, "drain", true) end,
     "dozor status"
   )
   for _, moves in ipairs(group(all, outcome_of)) do
@@ -160,11 +160,11 @@ end
 ---@param ask dozor.operate.Ask
 function M.drain(ask)
   local node, pinned, stays = node_named(ask.words[1]), 0, 0
-  local keeper = nodes.ask_one("drain", true, node.id)
+  local coordinator = nodes.ask_one("drain", true, node.id)
   ask.note("drain", node.id)
   ask.out(("%s  no longer accepting new children\n"):format(node.name))
-  if keeper then
-    pinned, stays = drain_units(ask, keeper, node)
+  if coordinator then
+    pinned, stays = drain_units(ask, coordinator, node)
   end
   local answers, silent = nodes.ask("supervisors_of", node.id)
   for _, answer in ipairs(answers) do
@@ -207,8 +207,8 @@ end
 ---@param ask dozor.operate.Ask
 function M.undrain(ask)
   local node = node_named(ask.words[1])
-  local keeper = nodes.ask_one("drain", false, node.id)
-  if keeper then ask_keeper(keeper, "drain", false) end
+  local coordinator = nodes.ask_one("drain", false, node.id)
+  if coordinator then ask_coordinator(coordinator, "drain", false) end
   ask.note("undrain", node.id)
   ask.out(
     ("%s  accepting new children again; children that were moved will not move back\n"):format(node.name)
@@ -285,12 +285,12 @@ end
 function M.rebalance(ask)
   local name, dry_run = ask.words[1], ask.options["dry-run"]
   if name then must_be_shared(name) end
-  local answers, silent = nodes.ask "keeper"
+  local answers, silent = nodes.ask "coordinator"
   if not dry_run then ask.note("rebalance", name) end
   local verb, arrived, moved, failed = dry_run and "would move" or "moved", {}, 0, 0
   for _, answer in ipairs(answers) do
     local options = { name = name, dry_run = dry_run, except = arrived[answer.node] }
-    local moves = answer.value and ask_keeper(answer.value, "rebalance", options) or {}
+    local moves = answer.value and ask_coordinator(answer.value, "rebalance", options) or {}
     for _, move in ipairs(moves) do
       if move.to then
         arrived[move.to] = arrived[move.to] or {}

@@ -4,7 +4,7 @@
 
 local core = require "dozor.core"
 local is_named = require("dozor.runtime.path").is_named
-local keeper = require "dozor.failover.keeper"
+local coordinator = require "dozor.failover.coordinator"
 local node = require "dozor.operate.queries"
 local request = require "dozor.runtime.request"
 local shared = require "dozor.operate.shared"
@@ -292,7 +292,8 @@ end
 --- `supervisor.ensure`, which may wait for seconds before the script gets to its servers.
 local function is_starting(host)
   if not host.script_runs then return false end
-  return host.uptime_ms < STARTED_MS or keeper.runs() and keeper.ask("has_ensured_within", STARTED_MS)
+  return host.uptime_ms < STARTED_MS
+    or coordinator.runs() and coordinator.ask("has_ensured_within", STARTED_MS)
 end
 
 --- The reason why this node is not ready; nil when it is.

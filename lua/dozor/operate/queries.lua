@@ -2,7 +2,7 @@
 
 local core = require "dozor.core"
 local find = require "dozor.operate.find"
-local keeper = require "dozor.failover.keeper"
+local coordinator = require "dozor.failover.coordinator"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local records = require "dozor.operate.records"
@@ -431,7 +431,7 @@ end
 
 function M.pulse(server) return require("dozor.operate.pulse").keep(server) end
 
---- The supervisors that have children on the node, except parts: their keeper moves their children.
+--- The supervisors that have children on the node, except parts: their coordinator moves their children.
 ---@param node string
 function M.supervisors_of(node)
   local list = {}
@@ -479,15 +479,15 @@ function M.start_ended(path)
   return supervisor.start(spec)
 end
 
---- This node's keeper, if it has one.
+--- This node's coordinator, if it has one.
 ---@return dozor.Pid?
-function M.keeper() return keeper.runs() and keeper.pid() or nil end
+function M.coordinator() return coordinator.runs() and coordinator.pid() or nil end
 
---- Returns the keeper, which has to be told, too. One that starts later sees the node's status.
+--- Returns the coordinator, which has to be told, too. One that starts later sees the node's status.
 ---@param on boolean
 function M.drain(on)
   request.ask(core.system(), request.DRAIN, on)
-  return M.keeper()
+  return M.coordinator()
 end
 
 -- --------------------------------------------------------------------------------------------- behaviours --

@@ -1,11 +1,11 @@
 --- shared.lua - shared supervisors, as commands see them. Each node reports on its lease and its parts, and
---- the command merges those reports, so that operators see one supervisor. Reporting starts no keeper, and
+--- the command merges those reports, so that operators see one supervisor. Reporting starts no coordinator, and
 --- does not wait long for the store.
 
 local core = require "dozor.core"
 local failover = require "dozor.failover.shared"
 local handover = require "dozor.failover.handover"
-local keeper = require "dozor.failover.keeper"
+local coordinator = require "dozor.failover.coordinator"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
 local records = require "dozor.operate.records"
@@ -15,16 +15,16 @@ local text = require "dozor.operate.text"
 
 local M = {}
 
-local KEEPER_MS, STORE_MS = 500, 800
+local COORDINATOR_MS, STORE_MS = 500, 800
 local EXAMPLES = 20 -- stopped children that are named
 local LARGE_BYTES, LARGE_KEPT_MS = 256 * 1024, 30000 -- a count that reads so much is not repeated at once
 
 -- ---------------------------------------------------------------------------------------------- this node --
 
---- The keeper's `status`; nil if this node has no keeper, or it is too busy to reply.
+--- The coordinator's `status`; nil if this node has no coordinator, or it is too busy to reply.
 function M.status()
-  if not keeper.runs() then return end
-  local ok, status = pcall(keeper.ask, "status", nil, KEEPER_MS)
+  if not coordinator.runs() then return end
+  local ok, status = pcall(coordinator.ask, "status", nil, COORDINATOR_MS)
   return ok and status or nil
 end
 
@@ -66,7 +66,7 @@ local function read_store(shares)
     if share.kind ~= "named_tree" then
       jobs[1] = jobs[1]
         or function()
-          for its_name, missing in pairs(keeper.ask("missing", nil, STORE_MS)) do
+          for its_name, missing in pairs(coordinator.ask("missing", nil, STORE_MS)) do
             (shares[its_name] or {}).missing = missing
           end
         end
@@ -89,11 +89,11 @@ local function read_store(shares)
   return true
 end
 
---- The starts and alarms that keep failing on this node; nil if the keeper or the store does not answer.
+--- The starts and alarms that keep failing on this node; nil if the coordinator or the store does not answer.
 ---@return dozor.failover.Failure[]?
 function M.failing()
-  if not keeper.runs() then return {} end
-  local ok, failing = pcall(keeper.ask, "failing", nil, STORE_MS)
+  if not coordinator.runs() then return {} end
+  local ok, failing = pcall(coordinator.ask, "failing", nil, STORE_MS)
   return ok and failing or nil
 end
 
@@ -103,9 +103,9 @@ end
 ---@param trouble? string why the store does not work
 function M.report(trouble)
   local status = M.status()
-  if not status then return { shares = {}, is_complete = not keeper.runs() } end
+  if not status then return { shares = {}, is_complete = not coordinator.runs() } end
   for name, share in pairs(status.shares) do
-    local ok, tree = pcall(request.ask, share.part, request.CHILD, name, KEEPER_MS)
+    local ok, tree = pcall(request.ask, share.part, request.CHILD, name, COORDINATOR_MS)
     share.tree = share.kind ~= "units" and ok and tree or nil
     if share.tree then tree.spec = nil end
     share.is_running = share.kind ~= "units" and core.global_whereis(name) ~= nil or nil
@@ -156,7 +156,7 @@ function M.find(word, id)
     end
   end
   nodes.at_once(wanted, function(want)
-    local root, unit = paths.escape(want.name), keeper.ask("describe_unit", want, KEEPER_MS)
+    local root, unit = paths.escape(want.name), coordinator.ask("describe_unit", want, COORDINATOR_MS)
     local holders = unit.holders
     want.entry = { path = want.id and paths.join(root, want.id) or root, sup = want.part, unit = unit }
     want.entry.child = request.ask(want.part, request.CHILD, want.id or want.name)

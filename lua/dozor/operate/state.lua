@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local client = require "dozor.store.client"
 local find = require "dozor.operate.find"
-local keeper = require "dozor.failover.keeper"
+local coordinator = require "dozor.failover.coordinator"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
@@ -193,9 +193,9 @@ end
 
 local REFUSALS = { not_saved = true, in_use = true, owned_elsewhere = true }
 
---- Runs an operation in the keeper of the node whose store has the record.
+--- Runs an operation in the coordinator of the node whose store has the record.
 local function change(record, operation, job)
-  local ok, result = pcall(process.call, keeper.pid(record.node), { operation, job }, "infinity")
+  local ok, result = pcall(process.call, coordinator.pid(record.node), { operation, job }, "infinity")
   if ok then return result end
   if REFUSALS[result.code] then serve.refuse("%s", result.message) end
   error(result, 0)

@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
 local errors = require "dozor.runtime.errors"
-local keeper = require "dozor.failover.keeper"
+local coordinator = require "dozor.failover.coordinator"
 local log = require "dozor.log"
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
@@ -44,7 +44,7 @@ local function ensure_remotely(node, entry)
   if err then error(err, 0) end
 end
 
-local function is_shared(name) return keeper.runs() and keeper.ask("is_ensured", name) end
+local function is_shared(name) return coordinator.runs() and coordinator.ask("is_ensured", name) end
 
 --- Makes a node that the test has started ensure the test's supervisors, now and from now on.
 ---@param node string
@@ -70,12 +70,12 @@ end
 
 local function stop_shared()
   local names = {}
-  for name in pairs(keeper.runs() and keeper.ask("status").shares or {}) do
+  for name in pairs(coordinator.runs() and coordinator.ask("status").shares or {}) do
     names[#names + 1] = name
   end
   table.sort(names)
   for _, name in ipairs(names) do
-    keeper.ask("stop", name)
+    coordinator.ask("stop", name)
   end
   ensured, started = {}, {}
 end

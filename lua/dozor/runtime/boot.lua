@@ -11,7 +11,7 @@ local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
 
 ports.provide("address", "dozor.failover.address")
-ports.provide("keeper", "dozor.failover.keeper")
+ports.provide("coordinator", "dozor.failover.coordinator")
 ports.provide("native", "dozor.failover.native")
 ports.provide("owner", "dozor.failover.owner")
 ports.provide("stubs", "dozor.operate.stubs")
@@ -60,7 +60,7 @@ function M.steps.release()
 end
 
 function M.steps.lease()
-  ports.keeper.ask "hold_lease"
+  ports.coordinator.ask "hold_lease"
   return enter(prepare())
 end
 

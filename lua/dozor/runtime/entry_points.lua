@@ -97,9 +97,9 @@ return function(internals)
   end
 
   --- Holds the node's lease and its records.
-  function internals.keeper() require("dozor.failover.service").run() end
+  function internals.coordinator() require("dozor.failover.coordinator_process").run() end
 
-  --- Runs one of the keeper's tasks.
+  --- Runs one of the coordinator's tasks.
   function internals.task() require("dozor.failover.tasks").run() end
 
   --- Routes a worker's messages to addresses.

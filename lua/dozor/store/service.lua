@@ -153,7 +153,7 @@ local function on_silence(s, why)
   probe(s)
 end
 
---- The agent reports its server's timeline, and the keeper reports that the cluster's has changed.
+--- The agent reports its server's timeline, and the coordinator reports that the cluster's has changed.
 local function compare_timelines(s, timeline)
   if timeline then
     s.timeline = timeline

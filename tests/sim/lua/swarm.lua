@@ -4,7 +4,7 @@
 
 local clients = require "swarm.clients"
 local dozor = require "dozor"
-local keeper = require "dozor.failover.keeper"
+local coordinator = require "dozor.failover.coordinator"
 local mix = require "swarm.mix"
 local specs = require "swarm.specs"
 local store = require "dozor.store.client"
@@ -74,7 +74,7 @@ local function check_cluster()
 end
 
 local function check_node()
-  expect(keeper.ask("status").lease.state == "valid", "a node has no lease", dozor.node())
+  expect(coordinator.ask("status").lease.state == "valid", "a node has no lease", dozor.node())
   expect(clients.running == 0, "a call has no outcome", "a client still waits")
   for stream, number in pairs(clients.sent) do expect(remembered()["done " .. stream] == number, "a cast is lost", stream) end
   clients.check_invariants()

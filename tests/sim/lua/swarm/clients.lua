@@ -2,7 +2,7 @@
 
 local core = require "dozor.core"
 local dozor = require "dozor"
-local keeper = require "dozor.failover.keeper"
+local coordinator = require "dozor.failover.coordinator"
 local mix = require "swarm.mix"
 local request = require "dozor.runtime.request"
 local specs = require "swarm.specs"
@@ -239,14 +239,14 @@ function operations.drain()
   if mix.is_graceful and (remembered().draining or #dozor.cluster.nodes() < 3) then return end
   remember("draining", true)
   request.ask(core.system(), request.DRAIN, true)
-  keeper.ask("drain", true)
+  coordinator.ask("drain", true)
   dozor.sleep(random(2000))
   request.ask(core.system(), request.DRAIN, false)
-  keeper.ask("drain", false)
+  coordinator.ask("drain", false)
   remember("draining", false)
 end
 
-function operations.rebalance() keeper.ask("rebalance", {}) end
+function operations.rebalance() coordinator.ask("rebalance", {}) end
 
 --- Inside a tree, or if the child is on that node already, this is a restart as in OTP, which may interrupt a busy child.
 function operations.move()
@@ -270,7 +270,7 @@ function operations.kill()
 end
 
 function M.check_invariants()
-  local ok, err = pcall(keeper.ask, "check")
+  local ok, err = pcall(coordinator.ask, "check")
   if not ok and not is_stopping then verdict.fail("an invariant", "%s", tostring(err)) end
 end
 

@@ -1,26 +1,26 @@
---- keeper.lua - how other processes reach the keeper: the process that holds this node's lease, claims its
---- records and runs its share of each shared supervisor. service.lua lists its operations.
+--- coordinator.lua - how other processes reach the coordinator: the process that holds this node's lease, claims its
+--- records and runs its share of each shared supervisor. coordinator_process.lua lists its operations.
 
 local core = require "dozor.core"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
 
-local M = { NAME = "$keeper" }
+local M = { NAME = "$coordinator" }
 
---- Whether this node has a keeper. It has none until it ensures a supervisor, uses an address or starts a
+--- Whether this node has a coordinator. It has none until it ensures a supervisor, uses an address or starts a
 --- durable process.
 ---@return boolean
 function M.runs() return core.alive_local(M.NAME) end
 
---- The keeper's pid. Starts it if need be. It has a worker of its own, so that no user code delays a renewal.
+--- The coordinator's pid. Starts it if need be. It has a worker of its own, so that no user code delays a renewal.
 ---@param node? string default: this node
 ---@return dozor.Pid
 function M.pid(node)
   local pid = (not node or node == core.node()) and core.whereis_dest(M.NAME)
   if pid then return pid end
   local options = { name = M.NAME, node = node, own_worker = not core.simulated, timeout_ms = "infinity" }
-  local ok, result = pcall(spawn.hidden, "@keeper", nil, options)
+  local ok, result = pcall(spawn.hidden, "@coordinator", nil, options)
   if ok then return result end
   if result.code == "name_taken" then return result.owner end
   error(result, 0)
@@ -30,7 +30,7 @@ local function ask(message, timeout_ms)
   return process.call(M.runs() and M.NAME or M.pid(), message, timeout_ms)
 end
 
---- Runs an operation in this node's keeper and waits for its result. Raises the operation's error.
+--- Runs an operation in this node's coordinator and waits for its result. Raises the operation's error.
 ---@param operation string
 ---@param argument? any
 ---@param timeout_ms? number|"infinity" default infinity

@@ -1,5 +1,5 @@
---- service.lua - the keeper's process, and the operations that it takes from this node and from other
---- keepers. A message is { operation, argument }. Immediate operations run in the keeper's own process and
+--- coordinator_process.lua - the coordinator's process, and the operations that it takes from this node and from other
+--- coordinators. A message is { operation, argument }. Immediate operations run in the coordinator's own process and
 --- never wait. The others run in a task each.
 
 local core = require "dozor.core"
@@ -402,7 +402,7 @@ local function start()
   end)
 end
 
---- The body of the keeper's process.
+--- The body of the coordinator's process.
 function M.run()
   start()
   while true do

@@ -8,7 +8,7 @@ local request = require "dozor.runtime.request"
 
 local M = {}
 
-local function ask(code, value) return request.ask(core.system(), code, value, "infinity") end
+local function ask(code, value) return request.call(core.system(), code, value, "infinity") end
 
 --- Joins the cluster (or begins one). Returns after the first exchange with every seed that answers, at most
 --- about 2 s, so that a supervisor started on the next line sees those nodes. Seeds that are not up are

@@ -40,7 +40,7 @@ local function is_call(msg) return type(msg) == "table" and msg.type == "call" e
 --- The body of the hidden process. Subscriptions of the script outlive its process, which ends when the
 --- script returns. `sub` is shared with the unsubscribe function: both live in this Lua state.
 local function run(sub, handler, filter)
-  request.ask(core.events(), request.SUBSCRIBE, filter)
+  request.call(core.events(), request.SUBSCRIBE, filter)
   local watch = process.monitor(sub.subscriber)
   local call = process.receive("infinity", is_call)
   process.reply(call.from, true)
@@ -94,7 +94,7 @@ end
 function M.on_shutdown(fn)
   check.func("fn", fn)
   local hook = spawn.hidden(function()
-    request.ask(core.system(), request.ON_SHUTDOWN, nil, "infinity")
+    request.call(core.system(), request.ON_SHUTDOWN, nil, "infinity")
     local question = process.receive("infinity", is_call)
     process.reply(question.from, true)
     process.receive("infinity", function(msg) return type(msg) == "table" and msg.type == "shutdown" end)

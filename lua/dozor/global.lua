@@ -12,7 +12,7 @@ local M = {}
 
 local REMOTE_MS = 10000
 
-local function ask(code, value) return request.ask(core.system(), code, value, "infinity") end
+local function ask(code, value) return request.call(core.system(), code, value, "infinity") end
 
 --- A name is given by the host its process lives on: a process there asks for it.
 local function register_there(name, pid, node)

@@ -387,7 +387,7 @@ end
 
 --- A supervisor answers at once, also while it stops its children; each of those has its own time, so it has
 --- none.
-local function is_supervisor(pid) return (pcall(request.ask, pid, request.IS_SUPERVISOR, nil, 500)) end
+local function is_supervisor(pid) return (pcall(request.call, pid, request.IS_SUPERVISOR, nil, 500)) end
 
 --- Ends a process in order: behind the messages sent before, and its `terminate` runs. Returns when it is
 --- gone, at once if it was; after timeout_ms it is killed.
@@ -431,7 +431,7 @@ end
 
 local function global_name(pid)
   local first
-  for name, owner in pairs(request.ask(core.system(), request.GLOBAL_NAMES, nil, 5000)) do
+  for name, owner in pairs(request.call(core.system(), request.GLOBAL_NAMES, nil, 5000)) do
     if owner == pid and (not first or name < first) then first = name end
   end
   return first

@@ -68,7 +68,7 @@ end
 local GONE = { noproc = true, unhandled_call = true }
 
 local function question(sup, code, value, functions)
-  return request.ask(sup, code, value, "infinity", functions)
+  return request.call(sup, code, value, "infinity", functions)
 end
 
 local function not_found(sup)
@@ -457,6 +457,6 @@ end
 
 --- The pids of this node's supervisors, in the order they were started.
 ---@return dozor.Pid[]
-function M.list() return request.ask(core.system(), request.SUPERVISORS) end
+function M.list() return request.call(core.system(), request.SUPERVISORS) end
 
 return M

@@ -169,13 +169,13 @@ for i = 1, left do
   dozor.spawn(function()
     for round = 1, 40 do
       local key = "key" .. (i + round) % 5
-      local seen = store.ask("look_up", key).token
-      local token = store.ask("claim", key, lease, seen)
+      local seen = store.call("look_up", key).token
+      local token = store.call("claim", key, lease, seen)
       if token then
         print(("%s %d %d"):format(key, seen, token))
-        if round % 3 == 0 then store.ask("release", key, lease, token) end
+        if round % 3 == 0 then store.call("release", key, lease, token) end
       end
-      if round % 10 == 0 then store.ask("prune", 86400000, 0) end
+      if round % 10 == 0 then store.call("prune", 86400000, 0) end
     end
     left = left - 1
     if left == 0 then dozor.shutdown() end

@@ -12,10 +12,10 @@ local left = math.max(#keys, 1)
 for i = 1, left do
   dozor.spawn(function()
     local key, token = keys[i] or "count", nil
-    repeat token = store.ask("claim", key, 1, store.ask("look_up", key).token) until token
-    local first = store.ask("read", key).version + 1
+    repeat token = store.call("claim", key, 1, store.call("look_up", key).token) until token
+    local first = store.call("read", key).version + 1
     for n = first, first + tonumber(arg[1]) - 1 do
-      assert(store.ask("save", key, 1, token, n, "value", false, false, false, false))
+      assert(store.call("save", key, 1, token, n, "value", false, false, false, false))
       print(key .. " " .. n)
       dozor.sleep(2)
     end

@@ -571,7 +571,7 @@ it("a claim that was abandoned before it was sent is not sent when the store rec
   for _, operation in ipairs { "first", "second", "claim", "save" } do
     dozor.spawn(function() dozor.call(me, { operation, 1, operation == "claim" }) end)
     local call = expect_message()
-    connection:ask(call.message, call.from)
+    connection:call(call.message, call.from)
   end
   connection:heard { message = "the disk is full" }
   for _ = 1, 3 do connection:heard { true } end

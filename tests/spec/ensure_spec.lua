@@ -292,7 +292,7 @@ describe("marks", function()
       dozor.call(address "old", { "alarm", { "later", 3600000 } })
       S.stop(name)
       S.ensure { name = name, children = {} }
-      local cause = wait_until(function() return (coordinator.ask("missing")[name] or { first = { {} } }).first[1].cause end)
+      local cause = wait_until(function() return (coordinator.call("missing")[name] or { first = { {} } }).first[1].cause end)
       contains(cause.message, "no connected node has it in its spec")
       equal({ mark_of(key), store.run("read", key).alarm_at > 0 }, { "always", true })
       S.terminate_child(name, "old")

@@ -4,7 +4,7 @@ local dozor = require "dozor"
 local core = require "dozor.core"
 local store = require "dozor.store.client"
 
-local ask = store.ask
+local call = store.call
 local DAY_MS = 24 * 3600 * 1000
 local counter = 0
 
@@ -35,11 +35,11 @@ local function new_key() return new_folder() .. "\0\255'" end
 
 local function claimed(holder, key)
   key = key or new_key()
-  return key, assert(ask("claim", key, holder, ask("look_up", key).token))
+  return key, assert(call("claim", key, holder, call("look_up", key).token))
 end
 
 local function save(key, holder, token, version, value, id, reply)
-  return ask("save", key, holder, token, version, value, false, false, id or false, reply or false)
+  return call("save", key, holder, token, version, value, false, false, id or false, reply or false)
 end
 
 --- Runs fn(1) to fn(count) in processes of their own, and returns their results.
@@ -61,7 +61,7 @@ local function at_once(count, fn)
 end
 
 local function prune_all(age_ms, now_ms)
-  while ask("prune", age_ms, now_ms or core.wall_ms()) > 0 do end
+  while call("prune", age_ms, now_ms or core.wall_ms()) > 0 do end
 end
 
 local function lease_row(id)
@@ -73,12 +73,12 @@ end
 describe("a claim", function()
   it("inserts a record that does not exist", function()
     local holder, key = new_lease(), new_key()
-    equal(ask("look_up", key), { token = 0, lease = false, mark = false })
-    equal(ask("read", key), false)
-    local token = ask("claim", key, holder, 0)
+    equal(call("look_up", key), { token = 0, lease = false, mark = false })
+    equal(call("read", key), false)
+    local token = call("claim", key, holder, 0)
     truthy(token > 0)
-    equal(ask("look_up", key), { token = token, lease = holder, last_lease = holder, mark = false })
-    equal(ask("read", key), {
+    equal(call("look_up", key), { token = token, lease = holder, last_lease = holder, mark = false })
+    equal(call("read", key), {
       lease = holder, token = token, version = 0, value = false, alarms = false, alarm_at = false, mark = false, args = false,
     })
   end)
@@ -86,29 +86,29 @@ describe("a claim", function()
   it("compares only the token", function()
     local first, second = new_lease(), new_lease()
     local key, token = claimed(first)
-    equal(ask("claim", key, second, 0), false)
-    equal(ask("claim", key, second, token + 1), false)
-    equal(ask("claim", new_key(), second, token), false)
-    truthy(ask("claim", key, second, token) > token)
-    equal(ask("claim", key, first, token), false)
-    equal(ask("look_up", key).lease, second)
+    equal(call("claim", key, second, 0), false)
+    equal(call("claim", key, second, token + 1), false)
+    equal(call("claim", new_key(), second, token), false)
+    truthy(call("claim", key, second, token) > token)
+    equal(call("claim", key, first, token), false)
+    equal(call("look_up", key).lease, second)
   end)
 
   it("gets a greater token after the record was deleted", function()
     local holder = new_lease()
     local key, token = claimed(holder)
-    equal(ask("erase", key, holder, token), true)
-    truthy(ask("claim", key, holder, 0) > token)
+    equal(call("erase", key, holder, token), true)
+    truthy(call("claim", key, holder, 0) > token)
   end)
 
   it("has one winner among many in one batch", function()
     local holder, key = new_lease(), new_key()
     for _ = 1, 2 do
-      local seen, winners = ask("look_up", key).token, {}
-      for i, token in ipairs(at_once(20, function(i) return ask("claim", key, holder - i, seen) end)) do
+      local seen, winners = call("look_up", key).token, {}
+      for i, token in ipairs(at_once(20, function(i) return call("claim", key, holder - i, seen) end)) do
         if token then winners[#winners + 1] = { holder - i, token } end
       end
-      local record = ask("read", key)
+      local record = call("read", key)
       equal(winners, { { record.lease, record.token } })
     end
   end)
@@ -118,8 +118,8 @@ describe("a claim", function()
     at_once(2500, function(i)
       local key, token = claimed(holder, folder .. i)
       equal(save(key, holder, token, 1, "value " .. i), true)
-      equal(ask("read", key).value, "value " .. i)
-      equal(ask("erase", key, holder, token), true)
+      equal(call("read", key).value, "value " .. i)
+      equal(call("erase", key, holder, token), true)
     end)
   end)
 end)
@@ -128,11 +128,11 @@ describe("a save", function()
   it("stores bytes, empty strings and absent fields as they are", function()
     local holder = new_lease()
     local key, token = claimed(holder)
-    equal(ask("save", key, holder, token, 1, "\0\255", "", 2 ^ 52 + 1, false, false), true)
-    local record = ask("read", key)
+    equal(call("save", key, holder, token, 1, "\0\255", "", 2 ^ 52 + 1, false, false), true)
+    local record = call("read", key)
     equal({ record.version, record.value, record.alarms, record.alarm_at }, { 1, "\0\255", "", 2 ^ 52 + 1 })
     equal(save(key, holder, token, 2, false), true)
-    record = ask("read", key)
+    record = call("read", key)
     equal({ record.version, record.value, record.alarms, record.alarm_at }, { 2, false, false, false })
   end)
 
@@ -143,19 +143,19 @@ describe("a save", function()
     equal(save(key, holder, token + 1, 1, "x", "a", "x"), false)
     equal(save(key, holder, token, 2, "x", "a", "x"), false)
     equal(save(new_key(), holder, token, 1, "x"), false)
-    equal(ask("find_request", key, "a"), false)
+    equal(call("find_request", key, "a"), false)
     equal(save(key, holder, token, 1, "one"), true)
     equal(save(key, holder, token, 1, "one"), true)
     equal(save(key, holder, token, 2, "two"), true)
     equal(save(key, holder, token, 1, "one"), false)
-    equal(ask("read", key).value, "two")
+    equal(call("read", key).value, "two")
   end)
 
   it("is refused after a release", function()
     local holder = new_lease()
     local key, token = claimed(holder)
     save(key, holder, token, 1, "one")
-    ask("release", key, holder, token)
+    call("release", key, holder, token)
     equal(save(key, holder, token, 2, "two"), false)
   end)
 
@@ -166,16 +166,16 @@ describe("a save", function()
       for _ = 1, 2 do equal(save(key, holder, token, 1, "v", i % 2 == 0 and "id\0", "reply " .. i), true) end
       return key
     end)
-    equal(at_once(4, function(i) return ask("find_request", keys[i], "id\0") end), { false, "reply 2", false, "reply 4" })
-    equal(ask("find_request", keys[2], "id"), false)
+    equal(at_once(4, function(i) return call("find_request", keys[i], "id\0") end), { false, "reply 2", false, "reply 4" })
+    equal(call("find_request", keys[2], "id"), false)
   end)
 
   it("can have its reply replaced later", function()
     local holder = new_lease()
     local key, token = claimed(holder)
     for version, id in ipairs { "a", "b", "c" } do save(key, holder, token, version, "v", id, "old") end
-    store.ask_all { { "set_reply", key, "a", "new a" }, { "set_reply", key, "b", "new b" }, { "set_reply", key, "d", "new d" } }
-    equal(at_once(4, function(i) return ask("find_request", key, ("abcd"):sub(i, i)) end), { "new a", "new b", "old", false })
+    store.call_all { { "set_reply", key, "a", "new a" }, { "set_reply", key, "b", "new b" }, { "set_reply", key, "d", "new d" } }
+    equal(at_once(4, function(i) return call("find_request", key, ("abcd"):sub(i, i)) end), { "new a", "new b", "old", false })
   end)
 
   it("of large values can be read and listed, although they exceed one message", function()
@@ -186,10 +186,10 @@ describe("a save", function()
       equal(save(key, holder, token, 1, value), true)
       return token
     end)
-    equal(#ask("list", folder, after), 18)
+    equal(#call("list", folder, after), 18)
     at_once(18, function(i)
-      truthy(ask("read", folder .. i).value == value)
-      ask("erase", folder .. i, holder, tokens[i])
+      truthy(call("read", folder .. i).value == value)
+      call("erase", folder .. i, holder, tokens[i])
     end)
   end)
 end)
@@ -198,16 +198,16 @@ describe("a mark", function()
   it("leaves version and value alone, and clears the alarms if asked to", function()
     local holder = new_lease()
     local key, token = claimed(holder)
-    ask("save", key, holder, token, 1, "v", "alarms", 5, false, false)
-    equal(ask("mark", key, holder, token + 1, "always", false, true), false)
-    equal(ask("mark", key, holder - 1, token, "always", false, true), false)
-    equal(ask("mark", key, holder, token, "always", "args", false), true)
+    call("save", key, holder, token, 1, "v", "alarms", 5, false, false)
+    equal(call("mark", key, holder, token + 1, "always", false, true), false)
+    equal(call("mark", key, holder - 1, token, "always", false, true), false)
+    equal(call("mark", key, holder, token, "always", "args", false), true)
     local record = { lease = holder, token = token, version = 1, value = "v", alarms = "alarms", alarm_at = 5, mark = "always", args = "args" }
-    equal(ask("read", key), record)
-    equal(ask("look_up", key).mark, "always")
-    equal(ask("mark", key, holder, token, false, false, true), true)
+    equal(call("read", key), record)
+    equal(call("look_up", key).mark, "always")
+    equal(call("mark", key, holder, token, false, false, true), true)
     record.alarms, record.alarm_at, record.mark, record.args = false, false, false, false
-    equal(ask("read", key), record)
+    equal(call("read", key), record)
   end)
 end)
 
@@ -215,11 +215,11 @@ describe("a release", function()
   it("deletes an empty record, and only its own", function()
     local holder = new_lease()
     local key, token = claimed(holder)
-    equal(ask("release", key, holder, token + 1), true)
-    equal(ask("release", key, holder - 1, token), true)
-    equal(ask("look_up", key).lease, holder)
-    equal(ask("release", key, holder, token), true)
-    equal(ask("read", key), false)
+    equal(call("release", key, holder, token + 1), true)
+    equal(call("release", key, holder - 1, token), true)
+    equal(call("look_up", key).lease, holder)
+    equal(call("release", key, holder, token), true)
+    equal(call("read", key), false)
   end)
 
   it("keeps a record with a value, alarms, a mark or a request id", function()
@@ -232,9 +232,9 @@ describe("a release", function()
     }
     at_once(#fills, function(i)
       local key, token = claimed(holder)
-      equal(ask(fills[i][1], key, holder, token, unpack(fills[i], 2)), true)
-      ask("release", key, holder, token)
-      local record = ask("read", key)
+      equal(call(fills[i][1], key, holder, token, unpack(fills[i], 2)), true)
+      call("release", key, holder, token)
+      local record = call("read", key)
       equal({ record.lease, record.token }, { false, token })
     end)
   end)
@@ -245,12 +245,12 @@ describe("erase", function()
     local holder = new_lease()
     local key, token = claimed(holder)
     save(key, holder, token, 1, "v", "id", "reply")
-    equal(ask("erase", key, holder, token + 1), false)
-    equal(ask("erase", key, holder - 1, token), false)
-    equal(ask("find_request", key, "id"), "reply")
-    for _ = 1, 2 do equal(ask("erase", key, holder, token), true) end
-    equal(ask("read", key), false)
-    equal(ask("find_request", key, "id"), false)
+    equal(call("erase", key, holder, token + 1), false)
+    equal(call("erase", key, holder - 1, token), false)
+    equal(call("find_request", key, "id"), "reply")
+    for _ = 1, 2 do equal(call("erase", key, holder, token), true) end
+    equal(call("read", key), false)
+    equal(call("find_request", key, "id"), false)
   end)
 end)
 
@@ -260,8 +260,8 @@ describe("due and list", function()
     local folder, after = new_folder()
     local function add(name, holder, mark, alarm_at)
       local key, token = claimed(holder, folder .. name)
-      ask("save", key, holder, token, 1, name, alarm_at and "alarms", alarm_at, false, false)
-      ask("mark", key, holder, token, mark, "args", false)
+      call("save", key, holder, token, 1, name, alarm_at and "alarms", alarm_at, false, false)
+      call("mark", key, holder, token, mark, "args", false)
     end
     add("a", ended, false, 100)
     add("b", ended, "always", 500)
@@ -269,18 +269,18 @@ describe("due and list", function()
     add("d", ended, false, 101)
     add("e", living, "always", 100)
     add("f", ended, false, false)
-    equal(ask("due", 100, folder), {})
+    equal(call("due", 100, folder), {})
     lease("leave", ended)
-    equal(ask("due", 100, folder), { { key = folder .. "a", mark = false }, { key = folder .. "b", mark = "always" } })
-    equal(ask("due", 101, folder .. "b"), { { key = folder .. "d", mark = false } })
-    equal(ask("list", folder .. "c", folder .. "f"), {
+    equal(call("due", 100, folder), { { key = folder .. "a", mark = false }, { key = folder .. "b", mark = "always" } })
+    equal(call("due", 101, folder .. "b"), { { key = folder .. "d", mark = false } })
+    equal(call("list", folder .. "c", folder .. "f"), {
       { key = folder .. "d", lease = false, mark = false, alarm_at = 101, value = "d", args = "args" },
       { key = folder .. "e", lease = living, mark = "always", alarm_at = 100, value = "e", args = "args" },
     })
-    equal(#ask("list", folder, after), 6)
-    local seen = ask("look_up", folder .. "a")
+    equal(#call("list", folder, after), 6)
+    local seen = call("look_up", folder .. "a")
     equal({ seen.lease, seen.last_lease }, { false, ended })
-    equal(ask("read", folder .. "a").lease, ended)
+    equal(call("read", folder .. "a").lease, ended)
   end)
 
   it("return pages of 1,000 in byte order", function()
@@ -288,9 +288,9 @@ describe("due and list", function()
     local function key_of(i) return folder .. string.char(math.floor(i / 256), i % 256) end
     at_once(1100, function(i)
       local key, token = claimed(1, key_of(i))
-      ask("mark", key, 1, token, "always", false, false)
+      call("mark", key, 1, token, "always", false, false)
     end)
-    for _, page in ipairs { function(from) return ask("due", 0, from) end, function(from) return ask("list", from, after) end } do
+    for _, page in ipairs { function(from) return call("due", 0, from) end, function(from) return call("list", from, after) end } do
       local first = page(folder)
       equal(#first, 1000)
       for i, row in ipairs(first) do equal(row.key, key_of(i)) end
@@ -306,12 +306,12 @@ describe("prune", function()
     save(saved, ended, token, 1, "v", "id", "reply")
     lease("leave", ended)
     prune_all(DAY_MS)
-    equal(ask("read", abandoned), false)
-    equal(ask("look_up", held).lease, living)
-    equal(ask("find_request", saved, "id"), "reply")
+    equal(call("read", abandoned), false)
+    equal(call("look_up", held).lease, living)
+    equal(call("find_request", saved, "id"), "reply")
     prune_all(-2)
-    equal(ask("find_request", saved, "id"), false)
-    equal(ask("read", saved).value, "v")
+    equal(call("find_request", saved, "id"), false)
+    equal(call("read", saved).value, "v")
   end)
 
   it("uses the server's clock with PostgreSQL, and the caller's otherwise", function()
@@ -319,7 +319,7 @@ describe("prune", function()
     local key, token = claimed(holder)
     save(key, holder, token, 1, "v", "id", "reply")
     prune_all(DAY_MS, core.wall_ms() + 2 * DAY_MS)
-    equal(ask("find_request", key, "id"), require("dozor.store.location").url() and "reply" or false)
+    equal(call("find_request", key, "id"), require("dozor.store.location").url() and "reply" or false)
   end)
 end)
 
@@ -356,7 +356,7 @@ describe("a lease", function()
 end)
 
 describe("the store", function()
-  it("has an id, and answers `try` like `ask`", function()
+  it("has an id, and answers `try` like `call`", function()
     truthy(#store.store_id() > 8)
     equal({ store.try "store_id" }, { store.store_id() })
     equal({ store.try("read", new_key()) }, { false })

@@ -6,10 +6,10 @@ local specs = require "dozor.runtime.spec"
 local supervisor = dozor.supervisor
 
 -- A unit's behaviour asks the coordinator for its record and runs only under a lease. Here it has both at once.
-require("dozor.failover.coordinator").ask = function() return { lease = 1, token = 1, version = 0 } end
+require("dozor.failover.coordinator").call = function() return { lease = 1, token = 1, version = 0 } end
 core.set_lease "infinity"
 
-local function ask(dest, code, value)
+local function call(dest, code, value)
   core.request(dest, code, value, "infinity", true)
   return core.result()
 end
@@ -22,7 +22,7 @@ end
 local function start(part, id, fields)
   fields = fields or { with = { id }, token = 1 }
   fields.ensure = id
-  return ask(part, request.START_CHILD, fields)[1]
+  return call(part, request.START_CHILD, fields)[1]
 end
 
 local function report(id, status)
@@ -103,7 +103,7 @@ describe("a part of units", function()
     dozor.cast(start(part, "sleeper"), { exit_as = "idle" })
     equal(report("sleeper", "ended").reason, "idle")
     equal(supervisor.children(part), {})
-    for _, event in ipairs(ask(core.events(), request.HISTORY, { since = 0 })) do
+    for _, event in ipairs(call(core.events(), request.HISTORY, { since = 0 })) do
       truthy(event.child_id ~= "sleeper")
     end
     supervisor.stop(part)
@@ -112,7 +112,7 @@ describe("a part of units", function()
   it("passes the reason fenced down through a nested supervisor", function()
     local part = new_part { name = "jobs", children = { { id = "inner", supervisor = tree() } } }
     start(part, "inner", { token = 1 })
-    ask(part, request.TERMINATE_CHILD, { id = "inner", reason = "fenced" })
+    call(part, request.TERMINATE_CHILD, { id = "inner", reason = "fenced" })
     equal({ ended.a, report("inner", "ended").reason }, { "fenced", "fenced" })
     supervisor.stop(part)
   end)
@@ -140,10 +140,10 @@ describe("a part of units", function()
   end)
 
   it("starts children while the node is draining", function()
-    ask(core.system(), request.DRAIN, true)
+    call(core.system(), request.DRAIN, true)
     local part = new_part(rooms())
     local ok, err = pcall(start, part, "a")
-    ask(core.system(), request.DRAIN, false)
+    call(core.system(), request.DRAIN, false)
     truthy(ok, err)
     supervisor.stop(part)
   end)
@@ -152,11 +152,11 @@ describe("a part of units", function()
     local part = new_part(rooms())
     local a, b =
       start(part, "a", { with = { "a" }, token = 4 }), start(part, "b", { with = { "b" }, token = 5 })
-    ask(core.system(), request.SUPERSEDE, { path = "rooms", token = 5 })
+    call(core.system(), request.SUPERSEDE, { path = "rooms", token = 5 })
     equal({ dozor.alive(a), dozor.alive(b), ended.a }, { false, true, "superseded" })
-    ask(core.system(), request.SUPERSEDE, { path = "rooms/b", token = 6 })
+    call(core.system(), request.SUPERSEDE, { path = "rooms/b", token = 6 })
     equal(dozor.alive(b), false)
-    raises("bad_argument", ask, core.system(), request.SUPERSEDE, { path = "rooms" })
+    raises("bad_argument", call, core.system(), request.SUPERSEDE, { path = "rooms" })
     supervisor.stop(part)
   end)
 end)
@@ -198,7 +198,7 @@ describe("choosing a node for a unit", function()
   local NODES = { "c@h:3", "a@h:1", "b@h:2" }
 
   local function choose(part, id, origin, with)
-    return ask(part, request.SELECT_NODE, { id = id, nodes = NODES, origin = origin, with = with })
+    return call(part, request.SELECT_NODE, { id = id, nodes = NODES, origin = origin, with = with })
   end
 
   it("uses the rendezvous hash by default, which moves only the keys of a node that leaves", function()

@@ -145,7 +145,7 @@ end
 function M.whereis(address)
   local name, id = path.parse_address(address)
   if not name then check.fail("name", "an address returned by dozor.address", address) end
-  return coordinator.ask("whereis", { name = name, id = id }, TIMEOUT_MS)
+  return coordinator.call("whereis", { name = name, id = id }, TIMEOUT_MS)
 end
 
 return M

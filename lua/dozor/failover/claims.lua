@@ -26,20 +26,20 @@ local me = peers.me
 function M.acquire(key, lease, token)
   while true do
     if not token then
-      local seen = client.ask("look_up", key)
+      local seen = client.call("look_up", key)
       if seen.lease and seen.lease ~= lease then return nil, seen.lease end
       token = seen.token
     end
     local is_new = token == 0
-    token = client.ask("claim", key, lease, token)
+    token = client.call("claim", key, lease, token)
     if token then return token, nil, is_new end
   end
 end
 
 --- Asks this node's supervisors to try their pending children now.
 function M.retry_pending()
-  for _, sup in ipairs(request.ask(core.system(), request.SUPERVISORS)) do
-    pcall(request.ask, sup, request.RETRY_PENDING)
+  for _, sup in ipairs(request.call(core.system(), request.SUPERVISORS)) do
+    pcall(request.call, sup, request.RETRY_PENDING)
   end
 end
 
@@ -57,7 +57,7 @@ local function fail_unavailable(cause)
   if not awaits_store then
     awaits_store = true
     tasks.start(function()
-      client.ask("look_up", "")
+      client.call("look_up", "")
       while not me.is_ready do
         tasks.wait(peers.changed)
       end
@@ -95,7 +95,7 @@ local function release(key, entry)
   end
   if held[key] ~= entry then return end
   entry.is_busy = true
-  if entry.token and entry.lease == me.lease then client.ask("release", key, entry.lease, entry.token) end
+  if entry.token and entry.lease == me.lease then client.call("release", key, entry.lease, entry.token) end
   remove(key, entry)
 end
 
@@ -128,10 +128,10 @@ local function claim_for(key, entry)
   local is_free = not seen.lease or seen.lease == entry.lease
   local token, other = M.acquire(key, entry.lease, is_free and seen.token or nil)
   local holder = other and peers.holder_of(other)
-  if holder and peers.ask(holder, "await_release", key) then token = M.acquire(key, entry.lease) end
+  if holder and peers.call(holder, "await_release", key) then token = M.acquire(key, entry.lease) end
   if not token then fail_owned(key, holder and holder.node) end
   entry.token = token
-  return client.ask("read", key)
+  return client.call("read", key)
 end
 
 --- Claims and reads a record for the process `pid`. Returns its entry, and what pcall returns for the claim.

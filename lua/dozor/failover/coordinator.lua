@@ -26,7 +26,7 @@ function M.pid(node)
   error(result, 0)
 end
 
-local function ask(message, timeout_ms)
+local function send_and_wait(message, timeout_ms)
   return process.call(M.runs() and M.NAME or M.pid(), message, timeout_ms)
 end
 
@@ -35,8 +35,8 @@ end
 ---@param argument? any
 ---@param timeout_ms? number|"infinity" default infinity
 ---@return any
-function M.ask(operation, argument, timeout_ms)
-  return request.without_flush(ask, { operation, argument }, timeout_ms or "infinity")
+function M.call(operation, argument, timeout_ms)
+  return request.without_flush(send_and_wait, { operation, argument }, timeout_ms or "infinity")
 end
 
 return M

@@ -120,7 +120,7 @@ waiting.await_release, waiting.stop_share = claims.await_release, shares.stop
 function waiting.locate(job) return directory.locate(job[1], job[2]) end
 
 function waiting.supersede(older)
-  request.ask(core.system(), request.SUPERSEDE, older)
+  request.call(core.system(), request.SUPERSEDE, older)
   return true
 end
 
@@ -164,7 +164,7 @@ function waiting.peek(key)
 end
 
 local function erase(key)
-  claims.edit(key, function(lease, token) client.ask("erase", key, lease, token) end)
+  claims.edit(key, function(lease, token) client.call("erase", key, lease, token) end)
 end
 
 --- Deletes the record at a path, unless that is a unit's, and the records below it. Their processes have
@@ -173,7 +173,7 @@ function waiting.erase(job)
   await_greeting()
   local keys, after = { not job.is_unit and job.path or nil }, job.path .. "/"
   repeat
-    local rows = client.ask("list", after, job.path .. "0") -- "0" follows "/"
+    local rows = client.call("list", after, job.path .. "0") -- "0" follows "/"
     for _, row in ipairs(rows) do
       keys[#keys + 1], after = row.key, row.key
     end
@@ -295,7 +295,7 @@ local PATIENCE = 0.8
 --- Runs `fn(deadline)` at a stage of the host's shutdown, which waits for it. See core/host/shutdown.h.
 local function at_shutdown(stage, fn)
   tasks.start(function()
-    if not pcall(request.ask, core.system(), request.ON_SHUTDOWN, stage) then return end
+    if not pcall(request.call, core.system(), request.ON_SHUTDOWN, stage) then return end
     local time_left_ms = process.receive().time_left_ms or 0
     local ok, err = pcall(fn, core.now() + PATIENCE * time_left_ms)
     if not ok then log.error("a shutdown step failed", { cause = tostring(err) }) end
@@ -310,7 +310,7 @@ end
 
 --- The children of other nodes' supervisors stop when this node leaves the cluster.
 local function prepare_guests(deadline)
-  tasks.each(request.ask(core.system(), request.GUESTS), function(pid)
+  tasks.each(request.call(core.system(), request.GUESTS), function(pid)
     local _, is_ready = handover.prepare(pid, deadline, true)
     if not is_ready then handover.report_interruption { process = pid } end
   end)
@@ -331,7 +331,7 @@ local function evacuate(deadline)
   end
   waiting.flush()
   if me.lease then
-    tasks.each(peers.list(), function(peer) peers.ask(peer, "flush", me.lease) end, nil, FLUSH_MS)
+    tasks.each(peers.list(), function(peer) peers.call(peer, "flush", me.lease) end, nil, FLUSH_MS)
     level "shutdown: no more messages are in flight to this node"
   end
 end
@@ -342,7 +342,7 @@ local function end_lease(deadline)
   waiting.flush()
   me.is_leaving = true
   peers.announce()
-  tasks.each(peers.list(), function(peer) peers.ask(peer, "leaving", core.node()) end, nil, FLUSH_MS)
+  tasks.each(peers.list(), function(peer) peers.call(peer, "leaving", core.node()) end, nil, FLUSH_MS)
   tasks.each(routers, function(router) pcall(process.call, router, { stop = true }, FLUSH_MS) end)
   if not claims.are_in_use() then tenure.stop() end
 end

@@ -39,7 +39,7 @@ M.at_holder = { start = units.start, change = units.change }
 
 local function ask(profile, operation, want)
   if profile == me then return M.at_holder[operation](want) end
-  return peers.ask(profile, operation, want) or {}
+  return peers.call(profile, operation, want) or {}
 end
 
 -- ---------------------------------------------------------------------------------------- choosing a node --
@@ -60,7 +60,7 @@ local function select_among(nodes, want)
   if not want.id or child and child.is_hashed then return core.rendezvous(want.id or want.name, nodes) end
   local question =
     { id = want.id, with = not child and want.with or nil, nodes = nodes, origin = want.origin }
-  local ok, node = pcall(request.ask, share.part, request.SELECT_NODE, question)
+  local ok, node = pcall(request.call, share.part, request.SELECT_NODE, question)
   if ok then return node end
   if node.code == "invalid_spec" then error(node, 0) end
   return nil, node
@@ -125,7 +125,7 @@ local function delegate(operation, want, nodes)
   local node = not want.is_delegated and core.rendezvous(want.id or want.name, nodes)
   if not node then return {} end
   want.is_delegated = true
-  local ok, outcome = pcall(peers.ask, peers.get(node), "locate", { operation, want })
+  local ok, outcome = pcall(peers.call, peers.get(node), "locate", { operation, want })
   want.is_delegated = nil
   if not ok then error(outcome, 0) end
   return outcome or {}
@@ -136,7 +136,7 @@ end
 local function locate_unlisted(operation, want)
   local listing = peers.nodes_with(want.name, function(_, share) return share.children[want.id] end)
   if #listing > 0 then return delegate(operation, want, listing) end
-  local record = not want.with and client.ask("read", units.key(want.name, want.id))
+  local record = not want.with and client.call("read", units.key(want.name, want.id))
   want.with = want.with or record and record.args and core.unpack(record.args) or nil
   want.is_dynamic = want.with ~= nil
 end
@@ -151,7 +151,7 @@ local function locate_unit(operation, want)
     return delegate(operation, want, peers.nodes_with(want.name, is_directory))
   end
   if share.kind == "named_tree" then return place(want) end
-  local seen = client.ask("look_up", units.key(want.name, want.id))
+  local seen = client.call("look_up", units.key(want.name, want.id))
   want.token = nil
   if seen.lease then
     local holder = peers.holder_of(seen.lease)
@@ -196,15 +196,15 @@ local SUPERVISOR_GONE =
   { noproc = true, noconnection = true, call_failed = true, supervisor_not_found = true }
 
 local function ask_supervisor(sup, want)
-  local child, share = request.ask(sup, request.CHILD, want.id), tree_share(want.name)
+  local child, share = request.call(sup, request.CHILD, want.id), tree_share(want.name)
   if want.only_if_running then return child and child.pid and { pid = child.pid } or { is_absent = true } end
   if not child and share and share.template then
-    local ok, reply = pcall(request.ask, sup, request.START_CHILD, { ensure = want.id, with = { want.id } })
+    local ok, reply = pcall(request.call, sup, request.START_CHILD, { ensure = want.id, with = { want.id } })
     if not ok and reply.code ~= "duplicate_child" then error(reply, 0) end
     return { has_moved = true }
   end
   if not child or child.status == "stopped" then
-    if not request.ask(sup, request.STAYS_STOPPED, want.id) then return {} end
+    if not request.call(sup, request.STAYS_STOPPED, want.id) then return {} end
     if not child then units.fail(want, "child_not_found", "is not a child of its supervisor") end
     units.fail(want, "noproc", "is stopped")
   end

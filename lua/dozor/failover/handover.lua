@@ -25,7 +25,7 @@ local function time_left(handover) return math.max(handover.deadline - core.now(
 --- Returns "ready", "busy" or "supervisor". A process that has exited is ready.
 local function ask(handover, pid, mode, timeout_ms)
   local question = { mode = mode, root = handover.root }
-  local ok, reply = pcall(request.ask, pid, request.HAND_OVER, question, timeout_ms)
+  local ok, reply = pcall(request.call, pid, request.HAND_OVER, question, timeout_ms)
   if ok then return reply and "ready" or "supervisor" end
   return reply.code == "timeout" and "busy" or "ready"
 end
@@ -37,7 +37,7 @@ local function find_busy(handover, pid, mode, round_ms)
     table.insert(handover.pids, pid)
     return state == "busy" and pid or nil
   end
-  local ok, children = pcall(request.ask, pid, request.CHILDREN, nil, SERVE_MS)
+  local ok, children = pcall(request.call, pid, request.CHILDREN, nil, SERVE_MS)
   if not ok then return end
   for i = #children, 1, -1 do
     local busy = children[i].pid and find_busy(handover, children[i].pid, mode, round_ms)

@@ -24,7 +24,7 @@ local MOVED = { code = "shutdown", cause = "moved" }
 
 --- Returns true if the peer would start the unit, or false and the cause.
 local function accepts(peer, want)
-  local reply = peer and peers.ask(peer, "refusal", want)
+  local reply = peer and peers.call(peer, "refusal", want)
   if not reply then return false end
   return reply.cause == nil, reply.cause
 end
@@ -83,7 +83,7 @@ end
 local function hand_over(unit, want, node)
   want.token = units.stop(unit, not unit.id and MOVED or nil)
   local peer = peers.get(node)
-  local ok, outcome = pcall(function() return peer and peers.ask(peer, "start", want) end)
+  local ok, outcome = pcall(function() return peer and peers.call(peer, "start", want) end)
   units.release(unit)
   if ok and outcome and outcome.pid then return outcome end
   want.to = nil

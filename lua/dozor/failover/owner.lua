@@ -69,8 +69,8 @@ local STAYS = { local_first = true, ["local"] = true }
 --- A shared tree has no node of its own.
 local function stays_here(sup, child_path)
   local id = path.last(child_path)
-  local child = request.ask(sup, request.CHILD, id)
-  local selector = child and child.spec.node_selector or request.ask(sup, request.STATS).node_selector
+  local child = request.call(sup, request.CHILD, id)
+  local selector = child and child.spec.node_selector or request.call(sup, request.STATS).node_selector
   local stays
   if type(selector) == "table" then
     stays = selector.node == core.node()
@@ -78,7 +78,7 @@ local function stays_here(sup, child_path)
     local above = child_path:match "^(.*)/"
     stays = not above:find "/" or stays_here(process.info(sup).supervisor, above)
   end
-  if stays then request.ask(sup, request.PIN_CHILD, id) end -- so that `dozor drain` leaves it running
+  if stays then request.call(sup, request.PIN_CHILD, id) end -- so that `dozor drain` leaves it running
   return stays
 end
 
@@ -130,7 +130,7 @@ local function save(self, value, id, receipt)
     local saved = not stays_blank and value
     retain_outgoing(true)
     local key, lease, token = self.key, self.lease, self.token
-    if not client.ask("save", key, lease, token, version, saved, alarms, alarm_at or false, id, receipt) then
+    if not client.call("save", key, lease, token, version, saved, alarms, alarm_at or false, id, receipt) then
       log.warn("a save was rejected: another node or program has changed the record", { record = self.key })
       core.exit_as "superseded"
     end
@@ -242,9 +242,9 @@ local function claim(self)
   core.give_way(true)
   local ok, grant
   if self.is_unit then
-    ok, grant = pcall(coordinator.ask, "grant_unit", self.key)
+    ok, grant = pcall(coordinator.call, "grant_unit", self.key)
   else
-    ok, grant = pcall(coordinator.ask, "grant", { key = self.key, pid = core.self() })
+    ok, grant = pcall(coordinator.call, "grant", { key = self.key, pid = core.self() })
   end
   core.give_way(false)
   if not ok and (grant.code == "fenced" or grant.code == "superseded") then core.exit_as(grant.code) end
@@ -314,7 +314,7 @@ end
 
 --- Reads the record's value without claiming it. Gives up if the store is slow.
 local function peek(key)
-  local ok, value = pcall(coordinator.ask, "peek", key, PEEK_MS)
+  local ok, value = pcall(coordinator.call, "peek", key, PEEK_MS)
   return ok and value or nil
 end
 

@@ -135,7 +135,7 @@ function M.greet(node)
     { "greet", M.me },
     "infinity"
   )
-  if ok then coordinator.ask("profile", profile) end
+  if ok then coordinator.call("profile", profile) end
   return ok
 end
 
@@ -218,7 +218,7 @@ end
 --- connected, or loses its session or its lease before it replies.
 ---@param peer dozor.failover.Profile
 ---@return any
-function M.ask(peer, operation, argument)
+function M.call(peer, operation, argument)
   local ok, reply = pcall(call, peer.pid, { operation, argument })
   if not ok and (core.is_refusal(reply) or not LOST[reply.code]) then error(reply, 0) end
   if ok then return reply end

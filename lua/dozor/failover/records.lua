@@ -19,7 +19,7 @@ local function edit(key, fn)
     if not record then fail_fenced() end
     return fn(record, function(new)
       local value, alarms, alarm_at = new.value or false, new.alarms or false, new.alarm_at or false
-      if not client.ask("save", key, lease, token, record.version + 1, value, alarms, alarm_at) then
+      if not client.call("save", key, lease, token, record.version + 1, value, alarms, alarm_at) then
         fail_fenced()
       end
     end)

@@ -94,7 +94,7 @@ end
 ---@return any value
 function M.begin(owner, id, message, from)
   local digest = core.digest(message)
-  local receipt = owner.key and client.ask("find_request", owner.key, id)
+  local receipt = owner.key and client.call("find_request", owner.key, id)
   if receipt then return nil, replay(receipt, digest, owner.key, id) end
   local call = { owner = owner, id = id, digest = digest, from = from, receipt = nil, is_error = nil }
   identified_calls[from] = setmetatable(call, Call)
@@ -106,7 +106,7 @@ end
 function M.save_late_receipts(owner)
   local operations = owner.late_receipts
   owner.late_receipts = nil
-  if owner.key then client.ask_all(operations) end
+  if owner.key then client.call_all(operations) end
 end
 
 return M

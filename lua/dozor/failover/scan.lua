@@ -73,7 +73,7 @@ end
 local function each_due(time, visit)
   local after = ""
   repeat
-    local rows = client.ask("due", time, after)
+    local rows = client.call("due", time, after)
     for _, row in ipairs(rows) do
       visit(row.key, row.mark)
       after = row.key
@@ -114,13 +114,13 @@ local function prune()
     if peer.store == me.store and peer.is_ready and peer.node < core.node() then return end
   end
   repeat
-  until client.ask("prune", KEEP_IDS_MS, core.wall_ms()) == 0
+  until client.call("prune", KEEP_IDS_MS, core.wall_ms()) == 0
 end
 
 --- Without other nodes, a record can become due only after this node has released it.
 local function pause()
   local released = units.released
-  local is_idle = tenure.is_alone() and #client.ask("due", core.wall_ms() + HORIZON_MS, "") == 0
+  local is_idle = tenure.is_alone() and #client.call("due", core.wall_ms() + HORIZON_MS, "") == 0
   if is_idle and not is_due and released == units.released then
     tasks.wait(units.on_release, HORIZON_MS - EVERY_MS)
   end
@@ -179,7 +179,7 @@ function M.missing()
   end
   table.sort(keys)
   tasks.each(keys, function(key)
-    local seen = client.ask("look_up", key)
+    local seen = client.call("look_up", key)
     if not seen.lease and not seen.mark then add(key) end
   end, operations.PAGE)
   return missing

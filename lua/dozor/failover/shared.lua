@@ -73,12 +73,12 @@ function M.ensure(spec)
     invalid("name", "supervisor.ensure requires a name, which identifies the supervisor on all nodes")
   end
   local coordinator_pid = coordinator.pid()
-  if coordinator.ask("is_ensured", name) then return name end
+  if coordinator.call("is_ensured", name) then return name end
   local kind = kind_of(spec)
   if kind ~= "units" then default_to_per_child(spec) end
   core.spawn_part(spec, coordinator_pid, kind == "units" and "units" or "tree")
   local part = core.result()
-  local ok, is_new = pcall(coordinator.ask, "ensure", share_of(spec, name, kind, part))
+  local ok, is_new = pcall(coordinator.call, "ensure", share_of(spec, name, kind, part))
   if not ok or not is_new then process.stop(part, "normal", "infinity") end
   if not ok then error(is_new, 0) end
   return name
@@ -98,7 +98,7 @@ end
 function M.find(name)
   if type(name) ~= "string" or core.is_pid(name) then return nil end
   if not coordinator.runs() and not core.is_clustered() then return nil end
-  local shared = coordinator.ask("describe", name)
+  local shared = coordinator.call("describe", name)
   if shared then shared.name = name end
   return shared
 end
@@ -117,7 +117,7 @@ local function ask_parts(shared, ask)
 end
 
 local function ask_each(shared, code, value)
-  return ask_parts(shared, function(part) return request.ask(part, code, value) end)
+  return ask_parts(shared, function(part) return request.call(part, code, value) end)
 end
 
 --- The children of all parts by id, because units have no start order.
@@ -183,7 +183,7 @@ local function is_id(id) return type(id) == "string" and #id >= 1 and #id <= 255
 local function on_unit(operation, shared, id, want)
   if id and not is_id(id) then check.fail("id", ID, id) end
   want.name, want.id = shared.name, id
-  return coordinator.ask("unit", { operation, want })
+  return coordinator.call("unit", { operation, want })
 end
 
 --- Starts a child that is always on, unless it runs.
@@ -226,7 +226,7 @@ end
 function M.change_child(shared, id, change)
   on_unit("change", shared, id, { change = change })
   if change == "forget" then
-    coordinator.ask("erase", { path = path.join(path.escape(shared.name), id), is_unit = true })
+    coordinator.call("erase", { path = path.join(path.escape(shared.name), id), is_unit = true })
   end
 end
 
@@ -241,12 +241,12 @@ end
 ---@param node string the node whose store has them, unless the store is shared
 function M.erase(child_path, node)
   if client.shared() or node == core.node() then
-    if client.may_exist() then coordinator.ask("erase", { path = child_path }) end
+    if client.may_exist() then coordinator.call("erase", { path = child_path }) end
   else
     process.call(coordinator.pid(node), { "erase", { path = child_path } }, "infinity")
   end
 end
 
-function M.stop(shared) coordinator.ask("stop", shared.name) end
+function M.stop(shared) coordinator.call("stop", shared.name) end
 
 return M

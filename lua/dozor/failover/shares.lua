@@ -64,7 +64,7 @@ end
 function M.stop_everywhere(name)
   local function stop_on(profile)
     if profile == me then return M.stop(name) end
-    peers.ask(profile, "stop_share", name)
+    peers.call(profile, "stop_share", name)
   end
   local profiles = peers.list()
   profiles[#profiles + 1] = me

@@ -176,7 +176,7 @@ function M.on_store_unavailable()
   me.has_store_outage = true
   peers.announce()
   tasks.start(function()
-    pcall(client.ask, "look_up", "")
+    pcall(client.call, "look_up", "")
     outage = nil
     me.has_store_outage = nil
     peers.announce()
@@ -195,7 +195,7 @@ end
 local function dial(holder)
   local id, incarnation = holder:match "^(%S+) (%d+)"
   if id and tonumber(incarnation) > 0 then
-    request.ask(core.system(), request.CLUSTER_DIAL, { id = id, incarnation = tonumber(incarnation) })
+    request.call(core.system(), request.CLUSTER_DIAL, { id = id, incarnation = tonumber(incarnation) })
   end
 end
 

@@ -117,7 +117,7 @@ local function set_mark(unit, mark, args, clears_alarms)
   if unit.mark == mark and unit.args == args and not clears_alarms then return true end
   while has_record(unit) do
     local token = unit.token
-    if client.ask("mark", unit.key, unit.lease, token, mark, args, clears_alarms or false) then
+    if client.call("mark", unit.key, unit.lease, token, mark, args, clears_alarms or false) then
       unit.mark, unit.args = mark, args
       return true
     end
@@ -131,7 +131,7 @@ function M.release(unit)
   if has_record(unit) then
     local token = unit.token
     unit.token = nil -- a `grant` that is still waiting must not claim the record again
-    client.ask("release", unit.key, unit.lease, token)
+    client.call("release", unit.key, unit.lease, token)
   end
   remove(unit)
   M.released = M.released + 1
@@ -143,7 +143,7 @@ local function claim(unit, token)
   local claimed, _, is_new = claims.acquire(unit.key, unit.lease, token)
   unit.token = claimed
   local record = is_new and { version = 0, value = false, alarms = false, mark = false, args = false }
-    or has_record(unit) and client.ask("read", unit.key)
+    or has_record(unit) and client.call("read", unit.key)
   if not record or not has_record(unit) then return end
   unit.mark, unit.args = record.mark, record.args
   record.lease, record.token = unit.lease, unit.token
@@ -164,14 +164,14 @@ function M.grant(key)
     local token = claims.acquire(key, unit.lease, unit.token)
     unit.token, unit.is_reclaiming = token, false
     tasks.wake(unit.changed)
-    record = token and client.ask("read", key)
+    record = token and client.call("read", key)
     if record then
       record.lease, record.token = unit.lease, token
     end
   end
   if not record then
     if unit then
-      pcall(request.ask, unit.share.part, request.TERMINATE_CHILD, { id = unit.id, reason = "superseded" })
+      pcall(request.call, unit.share.part, request.TERMINATE_CHILD, { id = unit.id, reason = "superseded" })
     end
     error({ code = "superseded", message = ("this node no longer owns %s"):format(key) }, 0)
   end
@@ -200,7 +200,7 @@ local function has_finished(unit)
   local code = type(reason) == "table" and reason.code or reason
   if INTERRUPTED[code] then return false end
   if unit.mark == "always" and code ~= "normal" and code ~= "shutdown" then return false end
-  local ok, runs = pcall(request.ask, unit.share.part, request.IS_SUPERVISOR)
+  local ok, runs = pcall(request.call, unit.share.part, request.IS_SUPERVISOR)
   return ok and runs and me.shares[unit.name] == unit.share and not unit.share.is_stopping
 end
 
@@ -255,7 +255,12 @@ function M.on_part_down(share)
 end
 
 local function terminate(unit, reason)
-  pcall(request.ask, unit.share.part, request.TERMINATE_CHILD, { id = unit.id or unit.name, reason = reason })
+  pcall(
+    request.call,
+    unit.share.part,
+    request.TERMINATE_CHILD,
+    { id = unit.id or unit.name, reason = reason }
+  )
 end
 
 --- Stops the process of a locked unit, and waits until it has ended. The record stays claimed.
@@ -339,12 +344,12 @@ end
 --- stopped those children or lost its lease.
 local function end_older_copies(unit)
   local older = { path = unit.key, token = unit.token }
-  request.ask(core.system(), request.SUPERSEDE, older)
+  request.call(core.system(), request.SUPERSEDE, older)
   repeat
     tenure.await_lost_leases()
     local has_missed_one = false
     tasks.each(peers.list(), function(peer)
-      if not peers.ask(peer, "supersede", older) and peer.lease and tenure.exists(peer.lease) then
+      if not peers.call(peer, "supersede", older) and peer.lease and tenure.exists(peer.lease) then
         has_missed_one = true
       end
     end)
@@ -360,7 +365,7 @@ local function run_in_part(unit, want, with)
   end
   unit.is_placed = true
   local from_node = want.from_node ~= core.node() and want.from_node or nil
-  local ok, reply = pcall(request.ask, unit.share.part, request.START_CHILD, {
+  local ok, reply = pcall(request.call, unit.share.part, request.START_CHILD, {
     ensure = unit.id or unit.name,
     with = with,
     token = unit.token,
@@ -490,7 +495,7 @@ function changes.stop(unit) return set_mark(unit, "stopped", unit.args) end
 
 --- A static child stays stopped until it is started by hand, and then begins with `init`.
 function changes.forget(unit)
-  if not has_record(unit) or not client.ask("erase", unit.key, unit.lease, unit.token) then return false end
+  if not has_record(unit) or not client.call("erase", unit.key, unit.lease, unit.token) then return false end
   unit.token = nil
   return not is_static(unit) or claim(unit) and set_mark(unit, "stopped", false)
 end
@@ -512,7 +517,7 @@ end
 
 --- Restarts a locked unit in place. If that fails, its mark stays, as it does when a move fails.
 ---@return dozor.Pid
-function M.restart(unit) return request.ask(unit.share.part, request.RESTART_CHILD, unit.id or unit.name) end
+function M.restart(unit) return request.call(unit.share.part, request.RESTART_CHILD, unit.id or unit.name) end
 
 --- Whether the unit would be lost if it were stopped here: a temporary child is never started again.
 function M.is_temporary(unit)

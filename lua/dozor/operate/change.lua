@@ -60,7 +60,7 @@ M.why_no_node = why_no_node
 ---@param id string
 ---@return string?
 function M.obstacle(sup, id)
-  local ok, err = pcall(request.ask, sup, request.RESTART_CHILD, { id = id, dry_run = true })
+  local ok, err = pcall(request.call, sup, request.RESTART_CHILD, { id = id, dry_run = true })
   if not ok and err.code == "no_available_node" then return why_no_node(err) end
 end
 

@@ -85,7 +85,7 @@ local function move_all(ask, sup, ids, node)
 end
 
 --- Runs an operation in a node's coordinator, however long it takes.
-local function ask_coordinator(coordinator, operation, argument)
+local function call_coordinator(coordinator, operation, argument)
   return process.call(coordinator, { operation, argument }, "infinity")
 end
 
@@ -130,7 +130,7 @@ local function drain_units(ask, coordinator, node)
   local all = change.patiently(
     ask,
     node.name,
-    function() return ask_coordinator(coordinator, "drain", true) end,
+    function() return call_coordinator(coordinator, "drain", true) end,
     "dozor status"
   )
   for _, moves in ipairs(group(all, outcome_of)) do
@@ -208,7 +208,7 @@ end
 function M.undrain(ask)
   local node = node_named(ask.words[1])
   local coordinator = nodes.ask_one("drain", false, node.id)
-  if coordinator then ask_coordinator(coordinator, "drain", false) end
+  if coordinator then call_coordinator(coordinator, "drain", false) end
   ask.note("undrain", node.id)
   ask.out(
     ("%s  accepting new children again; children that were moved will not move back\n"):format(node.name)
@@ -290,7 +290,7 @@ function M.rebalance(ask)
   local verb, arrived, moved, failed = dry_run and "would move" or "moved", {}, 0, 0
   for _, answer in ipairs(answers) do
     local options = { name = name, dry_run = dry_run, except = arrived[answer.node] }
-    local moves = answer.value and ask_coordinator(answer.value, "rebalance", options) or {}
+    local moves = answer.value and call_coordinator(answer.value, "rebalance", options) or {}
     for _, move in ipairs(moves) do
       if move.to then
         arrived[move.to] = arrived[move.to] or {}

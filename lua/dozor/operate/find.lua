@@ -139,7 +139,7 @@ local function descend(path)
     id, rest = rest:match "^([^/]+)/?(.*)$"
     if not id then return end
     if rest == "" then rest = nil end
-    local ok, child = pcall(request.ask, sup, request.CHILD, id_in(id), nodes.LIMIT_MS)
+    local ok, child = pcall(request.call, sup, request.CHILD, id_in(id), nodes.LIMIT_MS)
     if not ok or not child then return end
     child = M.plain(child)
     target = { path = path, sup = sup, child = child, pid = child.pid }

@@ -152,7 +152,7 @@ end
 local function follow_one(ask, node)
   local me, hub = process.self(), nodes.ask_one("event_hub", nil, node)
   local watch = process.monitor(hub)
-  request.ask(hub, request.SUBSCRIBE, {})
+  request.call(hub, request.SUBSCRIBE, {})
   if node ~= core.node() then -- node_up and node_down are not forwarded between nodes
     require("dozor.events").on_event(
       function(event) process.send(me, event) end,

@@ -242,7 +242,7 @@ end
 ---@param plain? boolean in Prometheus' text format, where a counter is called as its samples are
 ---@return string
 function M.text(node_id, plain)
-  local host, out = request.ask(core.system(), request.STATS_HOST), {}
+  local host, out = request.call(core.system(), request.STATS_HOST), {}
   local lua_bytes, nodes = 0, {}
   for _, worker in ipairs(host.workers) do
     lua_bytes = lua_bytes + worker.memory_bytes
@@ -293,13 +293,13 @@ end
 local function is_starting(host)
   if not host.script_runs then return false end
   return host.uptime_ms < STARTED_MS
-    or coordinator.runs() and coordinator.ask("has_ensured_within", STARTED_MS)
+    or coordinator.runs() and coordinator.call("has_ensured_within", STARTED_MS)
 end
 
 --- The reason why this node is not ready; nil when it is.
 ---@return string?
 function M.missing()
-  local host = request.ask(core.system(), request.STATS_HOST)
+  local host = request.call(core.system(), request.STATS_HOST)
   if host.cluster.awaits_seeds then
     return "the node has not joined the cluster: no seed node has been reached"
   end

@@ -35,11 +35,11 @@ end
 --- Asks each worker for its fullest mailbox, which it answers between two turns. One without a process of the
 --- program does not count.
 local function probe(ring)
-  nodes.at_once(request.ask(core.system(), request.STATS_HOST).workers, function(worker)
+  nodes.at_once(request.call(core.system(), request.STATS_HOST).workers, function(worker)
     local began = core.now()
     local ok, found = pcall(
       function()
-        return request.ask(
+        return request.call(
           core.system(),
           request.PROCESSES,
           { thread = worker.index, by = "mailbox", limit = 1 },

@@ -18,7 +18,7 @@ local LOOK_MS = 1400 -- how long one answer may take
 local EXAMPLES = 3 -- children named of those in one state
 
 local function history(types, since)
-  return request.ask(core.events(), request.HISTORY, { types = types, since = since })
+  return request.call(core.events(), request.HISTORY, { types = types, since = since })
 end
 
 --- The last event of this type, or an empty table.
@@ -52,11 +52,11 @@ local NAME_MS = 300 -- how long supervisors may take to say whose child one is
 
 --- The top processes of each thread, asked for in parallel. A thread that is stuck in a turn is left out.
 local function rank(args, marks)
-  local threads = request.ask(core.system(), request.STATS_HOST).workers
+  local threads = request.call(core.system(), request.STATS_HOST).workers
   local results = nodes.at_once(
     threads,
     function(thread)
-      return request.ask(
+      return request.call(
         core.system(),
         request.PROCESSES,
         { thread = thread.index, by = args.by, limit = args.limit, marks = marks and marks[thread.index] },
@@ -84,11 +84,11 @@ end
 --- Totals of the processes of each behaviour.
 ---@return table<string, { processes: integer, messages: integer, bytes: integer }>
 function M.behaviors()
-  local host = request.ask(core.system(), request.STATS_HOST)
+  local host = request.call(core.system(), request.STATS_HOST)
   local results = nodes.at_once(
     host.workers,
     function(thread)
-      return request.ask(
+      return request.call(
         core.system(),
         request.PROCESSES,
         { thread = thread.index, by = "behavior", limit = 1 },
@@ -115,7 +115,7 @@ local function sample()
   local looks, seen = 0, {}
   local until_ms = core.now() + BUSY_MS
   while core.now() < until_ms do
-    for _, pid in ipairs(request.ask(core.system(), request.RUNNING)) do
+    for _, pid in ipairs(request.call(core.system(), request.RUNNING)) do
       seen[pid] = (seen[pid] or 0) + 1
     end
     looks = looks + 1
@@ -152,7 +152,7 @@ local function name_children(list)
       process_info.child = found and found.path or nil
       return
     end
-    local child = request.ask(sup, request.CHILD, pid, NAME_MS)
+    local child = request.call(sup, request.CHILD, pid, NAME_MS)
     if child then process_info.child = child_path(supervisor.stats(sup).path, child.id) end
   end, NAME_MS)
 end
@@ -268,7 +268,7 @@ end
 --- The records of this node's root supervisors that have ended and do not run again on any node.
 local function ended_roots()
   local list, shares = {}, nil
-  for _, root in ipairs(request.ask(core.events(), request.ENDED_ROOTS)) do
+  for _, root in ipairs(request.call(core.events(), request.ENDED_ROOTS)) do
     shares = shares or (shared.status() or { shares = {} }).shares
     local name = root.named and last_id(root.path)
     if not (name and (shares[name] or core.global_whereis(name))) then list[#list + 1] = root end
@@ -307,7 +307,7 @@ end
 --- Totals, and the supervisors that have something to tell.
 function M.summary()
   local deadline = core.now() + LOOK_MS
-  local host = request.ask(core.system(), request.STATS_HOST)
+  local host = request.call(core.system(), request.STATS_HOST)
   local found = {
     processes = host.processes,
     uptime_ms = host.uptime_ms,
@@ -362,7 +362,7 @@ end
 
 --- What `dozor nodes` shows of this node.
 function M.node()
-  local host = request.ask(core.system(), request.STATS_HOST)
+  local host = request.call(core.system(), request.STATS_HOST)
   return {
     processes = host.processes,
     memory_bytes = host.memory_bytes,
@@ -405,7 +405,7 @@ function M.trees(args) return { trees = trees_of(args), shared = M.shared().shar
 
 --- Both at once, with the restarts and moves of the last day, for the dashboard.
 function M.board(args)
-  local counts = request.ask(
+  local counts = request.call(
     core.events(),
     request.HISTORY,
     { counts = true, since = math.floor(core.wall_ms() - DAY_MS) }
@@ -475,7 +475,7 @@ end
 
 ---@param path string
 function M.start_ended(path)
-  local spec = request.ask(core.events(), request.ENDED_ROOTS, path)
+  local spec = request.call(core.events(), request.ENDED_ROOTS, path)
   return supervisor.start(spec)
 end
 
@@ -486,7 +486,7 @@ function M.coordinator() return coordinator.runs() and coordinator.pid() or nil 
 --- Returns the coordinator, which has to be told, too. One that starts later sees the node's status.
 ---@param on boolean
 function M.drain(on)
-  request.ask(core.system(), request.DRAIN, on)
+  request.call(core.system(), request.DRAIN, on)
   return M.coordinator()
 end
 
@@ -560,8 +560,8 @@ function M.find(args)
       known[sup] = true
       found[#found + 1] = { path = stats.path, sup = sup, is_supervisor = true, is_part = stats.part }
     end
-    local child = request.ask(sup, request.CHILD, word, "infinity")
-    if not child and pid then child = request.ask(sup, request.CHILD, pid, "infinity") end
+    local child = request.call(sup, request.CHILD, word, "infinity")
+    if not child and pid then child = request.call(sup, request.CHILD, pid, "infinity") end
     if child then
       if child.pid then known[child.pid] = true end
       found[#found + 1] = { path = child_path(stats.path, child.id), sup = sup, child = find.plain(child) }
@@ -641,7 +641,7 @@ local TRACE_MS = 300 -- how long a thread may take to say where it is
 --- The state of every thread, with tracebacks of the running turns.
 function M.dump()
   local began = core.wall_ms()
-  local found = { text = request.ask(core.system(), request.DUMP), turns = {} }
+  local found = { text = request.call(core.system(), request.DUMP), turns = {} }
   process.sleep(TRACE_MS)
   for _, event in ipairs(history({ "long_turn" }, began)) do
     if event.pid ~= core.self() then
@@ -757,7 +757,7 @@ end
 function M.log(args)
   local host = tostring(core.system())
   local answer, all, lines, times =
-    request.ask(core.system(), request.LOG_LINES, args.after and args.after[host] or 0), {}, {}, {}
+    request.call(core.system(), request.LOG_LINES, args.after and args.after[host] or 0), {}, {}, {}
   for line in answer.text:gmatch "[^\n]+" do
     all[#all + 1] = line
   end

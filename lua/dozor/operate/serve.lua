@@ -127,7 +127,7 @@ end
 
 --- Records an operator's command on the time line.
 function M.note(user, command, target)
-  request.ask(
+  request.call(
     core.events(),
     request.EVENT,
     { type = "operator", user = user, command = command, target = target }

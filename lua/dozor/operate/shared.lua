@@ -24,7 +24,7 @@ local LARGE_BYTES, LARGE_KEPT_MS = 256 * 1024, 30000 -- a count that reads so mu
 --- The coordinator's `status`; nil if this node has no coordinator, or it is too busy to reply.
 function M.status()
   if not coordinator.runs() then return end
-  local ok, status = pcall(coordinator.ask, "status", nil, COORDINATOR_MS)
+  local ok, status = pcall(coordinator.call, "status", nil, COORDINATOR_MS)
   return ok and status or nil
 end
 
@@ -66,7 +66,7 @@ local function read_store(shares)
     if share.kind ~= "named_tree" then
       jobs[1] = jobs[1]
         or function()
-          for its_name, missing in pairs(coordinator.ask("missing", nil, STORE_MS)) do
+          for its_name, missing in pairs(coordinator.call("missing", nil, STORE_MS)) do
             (shares[its_name] or {}).missing = missing
           end
         end
@@ -93,7 +93,7 @@ end
 ---@return dozor.failover.Failure[]?
 function M.failing()
   if not coordinator.runs() then return {} end
-  local ok, failing = pcall(coordinator.ask, "failing", nil, STORE_MS)
+  local ok, failing = pcall(coordinator.call, "failing", nil, STORE_MS)
   return ok and failing or nil
 end
 
@@ -105,7 +105,7 @@ function M.report(trouble)
   local status = M.status()
   if not status then return { shares = {}, is_complete = not coordinator.runs() } end
   for name, share in pairs(status.shares) do
-    local ok, tree = pcall(request.ask, share.part, request.CHILD, name, COORDINATOR_MS)
+    local ok, tree = pcall(request.call, share.part, request.CHILD, name, COORDINATOR_MS)
     share.tree = share.kind ~= "units" and ok and tree or nil
     if share.tree then tree.spec = nil end
     share.is_running = share.kind ~= "units" and core.global_whereis(name) ~= nil or nil
@@ -156,10 +156,10 @@ function M.find(word, id)
     end
   end
   nodes.at_once(wanted, function(want)
-    local root, unit = paths.escape(want.name), coordinator.ask("describe_unit", want, COORDINATOR_MS)
+    local root, unit = paths.escape(want.name), coordinator.call("describe_unit", want, COORDINATOR_MS)
     local holders = unit.holders
     want.entry = { path = want.id and paths.join(root, want.id) or root, sup = want.part, unit = unit }
-    want.entry.child = request.ask(want.part, request.CHILD, want.id or want.name)
+    want.entry.child = request.call(want.part, request.CHILD, want.id or want.name)
     unit.holders = nil
     if unit.kind == "named_tree" then return end
     unit.trouble = "the store is not responding"

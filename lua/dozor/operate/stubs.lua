@@ -231,7 +231,7 @@ end
 ---@param all? boolean
 function M.refresh(all)
   settings.catch_up()
-  for _, worker in ipairs(all and request.ask(core.system(), request.STATS_HOST).workers or {}) do
+  for _, worker in ipairs(all and request.call(core.system(), request.STATS_HOST).workers or {}) do
     pcall(spawn.hidden, "@stubs", {}, { worker = worker.index }) -- an extra worker may have ended meanwhile
   end
 end

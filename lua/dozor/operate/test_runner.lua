@@ -44,7 +44,7 @@ local function ensure_remotely(node, entry)
   if err then error(err, 0) end
 end
 
-local function is_shared(name) return coordinator.runs() and coordinator.ask("is_ensured", name) end
+local function is_shared(name) return coordinator.runs() and coordinator.call("is_ensured", name) end
 
 --- Makes a node that the test has started ensure the test's supervisors, now and from now on.
 ---@param node string
@@ -70,12 +70,12 @@ end
 
 local function stop_shared()
   local names = {}
-  for name in pairs(coordinator.runs() and coordinator.ask("status").shares or {}) do
+  for name in pairs(coordinator.runs() and coordinator.call("status").shares or {}) do
     names[#names + 1] = name
   end
   table.sort(names)
   for _, name in ipairs(names) do
-    coordinator.ask("stop", name)
+    coordinator.call("stop", name)
   end
   ensured, started = {}, {}
 end
@@ -155,7 +155,7 @@ local function load_tests(path)
   if problem then tests[#tests + 1] = { file = path, name = "the file can be loaded", problem = problem } end
   loading_from, ensured_by[path] = nil, ensured
   stop_shared()
-  if store.are_used() then store.ask "clear" end
+  if store.are_used() then store.call "clear" end
   stubs.clear()
 end
 
@@ -198,7 +198,7 @@ local function end_what_is_new(known)
   for _, pid in ipairs(process.processes()) do
     if not known[pid] and pid ~= process.self() then process.kill(pid) end
   end
-  if store.are_used() then store.ask "clear" end
+  if store.are_used() then store.call "clear" end
   while process.receive(0) do
   end
 end

@@ -57,7 +57,7 @@ end
 local function check_records()
   local after = ""
   repeat
-    local rows, monitors = client.ask("list", after, "\255"), 0
+    local rows, monitors = client.call("list", after, "\255"), 0
     for _, row in ipairs(rows) do
       if row.mark ~= "stopped" and (row.value or row.alarm_at) then
         process.spawn(check_record, { row }, { monitor = true })

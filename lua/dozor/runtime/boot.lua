@@ -60,7 +60,7 @@ function M.steps.release()
 end
 
 function M.steps.lease()
-  ports.coordinator.ask "hold_lease"
+  ports.coordinator.call "hold_lease"
   return enter(prepare())
 end
 
@@ -87,7 +87,7 @@ function M.steps.wait(owner)
 end
 
 function M.steps.global(name)
-  request.ask(core.system(), request.GLOBAL_REGISTER, { name = name, pid = core.self() })
+  request.call(core.system(), request.GLOBAL_REGISTER, { name = name, pid = core.self() })
   return enter(prepare())
 end
 

@@ -42,7 +42,7 @@ local WARN = 2 -- enum log_level
 ---@param timeout_ms? number
 ---@return dozor.runtime.Activity?
 function M.activity(dest, call, timeout_ms)
-  local ok, activity = pcall(request.ask, dest, request.ACTIVITY, { call = call }, timeout_ms or ASK_MS)
+  local ok, activity = pcall(request.call, dest, request.ACTIVITY, { call = call }, timeout_ms or ASK_MS)
   return ok and activity or nil
 end
 
@@ -58,7 +58,7 @@ local function key_of(dest) return type(dest) == "table" and dest.node .. " " ..
 ---@return dozor.Dest[]
 function M.starting_dests(child_path)
   local dests, name = {}, core.starting_name(child_path)
-  for i, node in ipairs(request.ask(core.system(), request.CLUSTER_NODES)) do
+  for i, node in ipairs(request.call(core.system(), request.CLUSTER_NODES)) do
     dests[i] = { name = name, node = node.id }
   end
   return dests
@@ -148,7 +148,7 @@ local function refuse(cycle, i)
   local message = "the call was not handled, because it is part of a cycle of calls: " .. text
   local refusal = { call = victim.call, error = { code = "deadlock", message = message, cycle = names } }
   local holder = victim.waits_for == "route" and victim or after(cycle, i)
-  local ok, is_refused = pcall(request.ask, holder.pid, request.REFUSE_CALL, refusal, ASK_MS)
+  local ok, is_refused = pcall(request.call, holder.pid, request.REFUSE_CALL, refusal, ASK_MS)
   if ok and is_refused then
     core.log(WARN, "a call was refused to break a deadlock", { "child", "cycle" }, { names[1], text })
   end

@@ -3,7 +3,7 @@
 --- is loaded on first use, so a host pays only for what it uses. Reading a port may wait, as `require` does.
 ---
 ---     address calls by address that cannot take the core's fast path, and `whereis` of an address
----     coordinator  ask(operation) runs an operation in the process that holds the node's lease
+---     coordinator  call(operation) runs an operation in the process that holds the node's lease
 ---     native  wrap(name, is_unit) returns the callbacks of a C behaviour that is durable or a unit
 ---     owner   check(what, behavior) validates a behaviour's `durable` field; wrap(name, behavior, is_unit)
 ---             returns the callbacks that load and save its record; alarms and the fencing token

@@ -35,7 +35,7 @@ local FLUSHES = {
   [M.STOP_CHILD] = true,
 }
 
-local function ask(dest, code, value, timeout_ms, with_functions)
+local function send_and_wait(dest, code, value, timeout_ms, with_functions)
   core.request(dest, code, value, timeout_ms, with_functions)
   return core.result()
 end
@@ -48,9 +48,9 @@ end
 ---@param timeout_ms? number|"infinity" default infinity
 ---@param with_functions? boolean the value may contain functions, if the receiver is on this node
 ---@return any reply
-function M.ask(dest, code, value, timeout_ms, with_functions)
-  if FLUSHES[code] then return ask(dest, code, value, timeout_ms, with_functions) end
-  return M.without_flush(ask, dest, code, value, timeout_ms, with_functions)
+function M.call(dest, code, value, timeout_ms, with_functions)
+  if FLUSHES[code] then return send_and_wait(dest, code, value, timeout_ms, with_functions) end
+  return M.without_flush(send_and_wait, dest, code, value, timeout_ms, with_functions)
 end
 
 return M

@@ -41,7 +41,7 @@ M.TROUBLE = "?"
 --- The cause while "$store" waits for its agent's first answer. It answers nobody until then.
 M.OPENING = "the store has not been opened yet"
 
-local function ask(dest, message, timeout_ms)
+local function send_and_wait(dest, message, timeout_ms)
   local answer, given = call(dest, message, timeout_ms)
   if given then return answer end
   return result()
@@ -70,7 +70,7 @@ end
 --- it may still be opening the file.
 local function start()
   local found = the_one("dozor.store.service", "$store", not core.simulated)
-  if has_agent then ask(found, M.TROUBLE, "infinity") end
+  if has_agent then send_and_wait(found, M.TROUBLE, "infinity") end
   the_one(opened, "$store/opened")
   if not has_agent then return found end
   return the_one(connection.behavior, "$store/" .. core.own_info().worker)
@@ -131,7 +131,7 @@ end
 ---@return string?
 function M.trouble()
   if not core.whereis_dest "$store" then return end
-  local ok, answer = pcall(ask, "$store", M.TROUBLE, 500)
+  local ok, answer = pcall(send_and_wait, "$store", M.TROUBLE, 500)
   if not ok then return M.OPENING end
   return answer or nil
 end
@@ -140,7 +140,7 @@ end
 local function fetch_pieces(dest, count)
   local bytes = buffer.new()
   for i = 1, count do
-    bytes:put(ask(dest, { piece = i, pid = self() }, "infinity"))
+    bytes:put(send_and_wait(dest, { piece = i, pid = self() }, "infinity"))
   end
   return bytes:decode()
 end
@@ -148,7 +148,7 @@ end
 local function send_batch(message)
   local dest = store or start()
   store = dest
-  local answer = ask(dest, message, "infinity")
+  local answer = send_and_wait(dest, message, "infinity")
   return answer.pieces and fetch_pieces(dest, answer.pieces) or answer
 end
 
@@ -170,12 +170,12 @@ end
 
 --- A process adds its operation to the last batch of a queue and waits, so it can be stopped or killed at any
 --- moment. Carriers are processes that send the batches. `try` has a queue of its own, because the carriers
---- of `ask` wait while the store does not work.
+--- of `call` wait while the store does not work.
 local function new_queue(gives_up)
   return { waiting = {}, sent = {}, idle = {}, bytes = buffer.new(), late = 0, gives_up = gives_up }
 end
 
-local asking, trying = new_queue(false), new_queue(true)
+local patient, impatient = new_queue(false), new_queue(true)
 local has_carriers = false
 local watcher -- { pid =, token = } while it waits for a batch to be sent
 
@@ -194,7 +194,7 @@ end
 
 local function report_backlog()
   local count = 0
-  for _, batches in ipairs { asking.waiting, asking.sent, trying.waiting, trying.sent } do
+  for _, batches in ipairs { patient.waiting, patient.sent, impatient.waiting, impatient.sent } do
     for _, batch in ipairs(batches) do
       count = count + batch.count
     end
@@ -239,15 +239,15 @@ end
 --- This process wakes those that wait for a late batch, or behind one, so that they become stoppable.
 local function watch_batches()
   while true do
-    if #asking.sent + #trying.sent == 0 then
+    if #patient.sent + #impatient.sent == 0 then
       watcher = { pid = self(), token = await_token() }
       await_park(watcher.token, "infinity")
       result()
     end
     core.sleep(PATIENCE_MS)
     result()
-    age_batches(asking)
-    age_batches(trying)
+    age_batches(patient)
+    age_batches(impatient)
     report_backlog()
   end
 end
@@ -290,7 +290,7 @@ local function start_carriers()
   local ok, err = pcall(spawn.hidden, function()
     define_metrics()
     spawn.hidden(watch_batches)
-    for _, queue in ipairs { asking, asking, trying, trying } do -- one sends while the other wakes
+    for _, queue in ipairs { patient, patient, impatient, impatient } do -- one sends while the other wakes
       spawn.hidden(function() run_carrier(queue) end)
     end
   end)
@@ -344,7 +344,7 @@ local function outwait_lock(name, key, ...)
     describe_wait "store"
     core.sleep(LOCKED_PAUSE_MS)
     result()
-    local value, err = submit(asking, name, key, ...)
+    local value, err = submit(patient, name, key, ...)
     if not is_locked(name, value) then return value, err end
   end
 end
@@ -354,8 +354,8 @@ end
 --- if the store cannot be opened.
 ---@param name string
 ---@return any
-function M.ask(name, a, b, c, d, e, f, g, h, i)
-  local value, err = submit(asking, name, a, b, c, d, e, f, g, h, i)
+function M.call(name, a, b, c, d, e, f, g, h, i)
+  local value, err = submit(patient, name, a, b, c, d, e, f, g, h, i)
   if is_locked(name, value) then
     value, err = outwait_lock(name, a, b, c, d, e, f, g, h, i)
   end
@@ -363,32 +363,32 @@ function M.ask(name, a, b, c, d, e, f, g, h, i)
   return value
 end
 
---- Like `ask` for a list of operations, which share their round trips. Their results are ignored.
+--- Like `call` for a list of operations, which share their round trips. Their results are ignored.
 ---@param list any[][] at least one operation
-function M.ask_all(list)
+function M.call_all(list)
   if not has_carriers then start_carriers() end
   for i = 1, #list - 1 do
-    enqueue(asking, list[i], false, 0)
+    enqueue(patient, list[i], false, 0)
   end
-  M.ask(unpack(list[#list])) -- batches are committed in order
+  M.call(unpack(list[#list])) -- batches are committed in order
 end
 
---- Like `ask`, but returns nil and the error `store_unavailable` while the store is known not to work. The
+--- Like `call`, but returns nil and the error `store_unavailable` while the store is known not to work. The
 --- operation may still be committed later.
 ---@param name string
 ---@param ... any
 ---@return any
 ---@return { code: string, message: string }?
 function M.try(name, ...)
-  local value, err = submit(trying, name, ...)
+  local value, err = submit(impatient, name, ...)
   if is_locked(name, value) then return nil, { code = "store_unavailable", message = LOCKED } end
   if err and err.code ~= "store_unavailable" then error(err, 0) end
   return value, err
 end
 
---- The store's random id. Waits like `ask`.
+--- The store's random id. Waits like `call`.
 ---@return string
-function M.store_id() return M.ask "store_id" end
+function M.store_id() return M.call "store_id" end
 
 -- ------------------------------------------------------------------------------------------------- leases --
 
@@ -413,10 +413,14 @@ local function run_lease_operation(operation)
   end
   if not M.shared() then
     store = store or start()
-    return ask(store, { encode(operation), 1, true }, LEASE_MS)
+    return send_and_wait(store, { encode(operation), 1, true }, LEASE_MS)
   end
   local name = "$store/leases"
-  return ask(core.whereis_dest(name) and name or the_one("dozor.store.leases", name), operation, 2 * LEASE_MS)
+  return send_and_wait(
+    core.whereis_dest(name) and name or the_one("dozor.store.leases", name),
+    operation,
+    2 * LEASE_MS
+  )
 end
 
 --- Makes one attempt at a lease operation, and waits 2 s at most. It never raises. Only one process of a host

@@ -109,7 +109,7 @@ end
 ---@param message any[] the encoded operations, how many there are, whether the asker gives up while the store
 --- does not work, and the asker's pid
 ---@param from dozor.From
-function M:ask(message, from)
+function M:call(message, from)
   local operations, count, gives_up = message[1], message[2], message[3]
   if self.cause and gives_up then return { cause = self.cause } end
   self.askers[#self.askers + 1] =
@@ -169,7 +169,7 @@ end
 
 function M.behavior.handle_call(message, self, from)
   if message.piece then return M.piece(message) end
-  return self:ask(message, from)
+  return self:call(message, from)
 end
 
 function M.behavior.handle_info(_, self) self:check() end

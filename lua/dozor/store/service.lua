@@ -173,7 +173,7 @@ function M.handle_cast(cause, s)
     if cause.timeline ~= nil then return compare_timelines(s, cause.timeline) end
     return on_silence(s, cause)
   end
-  request.ask(
+  request.call(
     core.events(),
     request.EVENT,
     { type = "store_unavailable", node_id = core.node(), cause = cause }
@@ -200,7 +200,7 @@ function M.handle_call(message, s, from)
   if message == client.TROUBLE then return s.cause or false end
   if message.connection then return pass(s, message.connection, message.pid) end
   if message.piece then return connection.piece(message) end
-  if not s.memory then return s.connection:ask(message, from) end
+  if not s.memory then return s.connection:call(message, from) end
   connection.reply(from, message[4], s.memory:commit(frame.values(message[1])))
   return process.NOREPLY
 end

@@ -16,13 +16,13 @@ local function on(node, ...)
   return result[2]
 end
 
-local function ask_coordinator(node, operation, argument)
+local function call_coordinator(node, operation, argument)
   return dozor.call({ name = coordinator.NAME, node = node }, { operation, argument }, 60000)
 end
 
 local function wait_for_lease(node)
   test.eventually(function()
-    local ok, status = pcall(ask_coordinator, node, "status")
+    local ok, status = pcall(call_coordinator, node, "status")
     return ok and status.shares.rooms and status.lease.state == "valid"
   end)
   dozor.sleep(100) -- simulated time, in which the node's profile arrives
@@ -177,7 +177,7 @@ local function shut_down(node) dozor.cast(dozor.spawn("agent", {}, { node = node
 
 local MOVES = {
   shutdown = function(node) shut_down(node) end,
-  drain = function(node) dozor.spawn(ask_coordinator, { node, "drain", true }) end,
+  drain = function(node) dozor.spawn(call_coordinator, { node, "drain", true }) end,
   restart_child = function(_, id) dozor.spawn(S.restart_child, { "rooms", id, dozor.node() }) end,
 }
 
@@ -231,7 +231,7 @@ test("a rebalance skips a child that stays busy", function()
   local id = id_on(dozor.node())
   S.restart_child("rooms", id, b)
   local long = begin_call(room(id), { sleep = 8000 })
-  test.equal(ask_coordinator(b, "rebalance", {})[1].is_busy, true)
+  test.equal(call_coordinator(b, "rebalance", {})[1].is_busy, true)
   test.equal({ long().node, where(id) }, { b, b })
 end)
 
@@ -245,7 +245,7 @@ end
 test("a tree moves when all its children are ready, also if they call each other", function()
   local b = test.start_node()
   tree_on(b, "local_first")
-  coordinator.ask("unit", { "restart", { name = "rooms", id = false, to = b } })
+  coordinator.call("unit", { "restart", { name = "rooms", id = false, to = b } })
   local long = begin_call(room "first", { sleep = 8000, ask = room "second" })
   shut_down(b)
   test.equal({ long().node, where "first", where "second" }, { b, dozor.node(), dozor.node() })
@@ -254,7 +254,7 @@ end)
 test("a child of a moving tree can reach an earlier sibling from terminate, in order", function()
   local b = test.start_node()
   tree_on(b, "local_first")
-  coordinator.ask("unit", { "restart", { name = "rooms", id = false, to = b } })
+  coordinator.call("unit", { "restart", { name = "rooms", id = false, to = b } })
   dozor.call(room "second", { heir = room "first" })
   shut_down(b)
   test.equal(dozor.call(room "first", {}).n, 6)
@@ -264,7 +264,7 @@ for _, is_spread in ipairs { false, true } do
   test("siblings that keep calling each other move at once, " .. (is_spread and "as guests" or "as a tree"), function()
     local b = test.start_node()
     tree_on(b, not is_spread and "local_first" or nil)
-    coordinator.ask("unit", { "restart", { name = "rooms", id = false, to = is_spread and dozor.node() or b } })
+    coordinator.call("unit", { "restart", { name = "rooms", id = false, to = is_spread and dozor.node() or b } })
     for _, id in ipairs(is_spread and { "first", "second" } or {}) do S.restart_child("rooms", id, b) end
     local slowest, where_now = 0, b
     dozor.spawn(function()
@@ -294,7 +294,7 @@ end)
 test("a tree's child finishes its handler before its node shuts down", function()
   local b = test.start_node()
   tree_on(b)
-  coordinator.ask("unit", { "restart", { name = "rooms", id = false, to = dozor.node() } })
+  coordinator.call("unit", { "restart", { name = "rooms", id = false, to = dozor.node() } })
   S.restart_child("rooms", "second", b)
   local long = begin_call(room "second", { sleep = 8000 })
   shut_down(b)
@@ -307,7 +307,7 @@ test("a drain moves unpinned children and leaves a pinned child running", functi
   S.ensure { name = "rooms", children = children }
   local pid = S.restart_child("rooms", "pinned")
   S.restart_child("rooms", "free", b)
-  local moves = ask_coordinator(b, "drain", true)
+  local moves = call_coordinator(b, "drain", true)
   test.equal({ moves[1].to, moves[2].cause.code, dozor.whereis(room "pinned") }, { dozor.node(), "no_available_node", pid })
 end)
 
@@ -328,7 +328,7 @@ test("a tree starts again on another node, after its old children have ended", f
   local children = {}
   for i = 1, 3 do children[i] = { id = "r" .. i, behavior = "room" } end
   local b = three_nodes { strategy = "one_for_all", node_selector = "round_robin", children = children }
-  coordinator.ask("unit", { "restart", { name = "rooms", id = false, to = b } })
+  coordinator.call("unit", { "restart", { name = "rooms", id = false, to = b } })
   local pids = {}
   for i = 1, 3 do
     dozor.call(room("r" .. i), { add = i })

@@ -402,7 +402,7 @@ local function a_request_with_a_function(w)
   local sup = b:run "return dozor.supervisor.start { name = 'moved', children = {} }"
   for _, dest in ipairs { sup, { name = "moved", node = b.id } } do
     a:raises("bad_message", [[local request = require 'dozor.runtime.request'
-      request.ask(..., request.START_CHILD, { id = 'f', behavior = 'probe', args = { print } }, 5000, true)]], dest)
+      request.call(..., request.START_CHILD, { id = 'f', behavior = 'probe', args = { print } }, 5000, true)]], dest)
   end
   w:equal(a:run("return dozor.supervisor.count_children(...)", sup).specs, 0)
   w:ok(a:run("return dozor.alive(S.watch)"), "the session has lasted")

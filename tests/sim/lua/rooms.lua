@@ -45,7 +45,7 @@ dozor.sim.check("each room is in the state that was acknowledged", function()
     local room = house .. " " .. i
     local known, address = dozor.sim.remembered()[room], dozor.address("rooms", room)
     local pid = dozor.whereis(address)
-    if known == "gone" and require("dozor.store.client").ask("read", "rooms/" .. room) then return false, room .. " was forgotten and has a record" end
+    if known == "gone" and require("dozor.store.client").call("read", "rooms/" .. room) then return false, room .. " was forgotten and has a record" end
     if known == "closed" and pcall(dozor.call, address, 0) then return false, room .. " was closed and replies" end
     if type(known) == "number" then
       if not pid then return false, room .. " is always on and does not run" end

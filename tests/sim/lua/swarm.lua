@@ -54,7 +54,7 @@ end
 
 --- A crash leaves an empty record until the next pruning, and a request id keeps one until the id expires.
 local function check_ghosts()
-  for _, row in ipairs(store.ask("list", "ghosts/", "ghosts0")) do
+  for _, row in ipairs(store.call("list", "ghosts/", "ghosts0")) do
     local may_be_empty = not mix.is_graceful or row.key:find "with id"
     expect(may_be_empty and not row.value, "a read has left a record", row.key)
   end
@@ -74,7 +74,7 @@ local function check_cluster()
 end
 
 local function check_node()
-  expect(coordinator.ask("status").lease.state == "valid", "a node has no lease", dozor.node())
+  expect(coordinator.call("status").lease.state == "valid", "a node has no lease", dozor.node())
   expect(clients.running == 0, "a call has no outcome", "a client still waits")
   for stream, number in pairs(clients.sent) do expect(remembered()["done " .. stream] == number, "a cast is lost", stream) end
   clients.check_invariants()

@@ -176,11 +176,11 @@ static void old_record_is_upgraded_and_newer_record_is_rejected(void **state)
     hosted_run_script(f,
                       "local store, durable = require 'dozor.store.client', require 'dozor.store.durable'\n"
                       "for key, version in pairs { ['v/old'] = 1, ['v/new'] = 3 } do\n"
-                      "  local token = store.ask('claim', key, 7, store.ask('look_up', key).token)\n"
+                      "  local token = store.call('claim', key, 7, store.call('look_up', key).token)\n"
                       "  local saved = { behavior = 'second', version = version, known = { 'tens' } }\n"
                       "  saved.fields = { tens = 4 }\n"
                       "  local value = durable.encode(saved)\n"
-                      "  assert(store.ask('save', key, 7, token, 1, value, false, false, false, false))\n"
+                      "  assert(store.call('save', key, 7, token, 1, value, false, false, false, false))\n"
                       "end\n"
                       "require('dozor').cast('ear', 'written')");
     seen_await(&f->heard, 1);
@@ -197,7 +197,7 @@ static void reading_a_new_child_leaves_no_record(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(call_number(f, A, "{}"), 0);
-    hosted_run_script(f, "local record = require('dozor.store.client').ask('read', 'ledgers/a')\n"
+    hosted_run_script(f, "local record = require('dozor.store.client').call('read', 'ledgers/a')\n"
                          "require('dozor').cast('ear', record.version)");
     seen_await(&f->heard, 1);
     assert_string_equal(f->heard.last, "0");

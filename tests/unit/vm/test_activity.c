@@ -3,7 +3,7 @@
 
 #define PRELUDE                                                                                              \
     "local request = require 'dozor.runtime.request'\n"                                                      \
-    "local function activity(pid, call) return request.ask(pid, request.ACTIVITY, { call = call }) end\n"    \
+    "local function activity(pid, call) return request.call(pid, request.ACTIVITY, { call = call }) end\n"   \
     "local runs = { init = function() return {} end, handle_cast = function(f) jobs[f]() end,\n"             \
     "  handle_call = function(f) return jobs[f]() end }\n"                                                   \
     "local a, b = dozor.spawn(runs), dozor.spawn(runs)\n"
@@ -30,19 +30,19 @@ static void a_process_reports_its_callback_and_its_wait(void **state)
 static void only_a_call_that_no_handler_has_seen_can_be_refused(void **state)
 {
     (void)state;
-    machine_test(
-        PRELUDE
-        "local outcome, handled = nil, 0\n"
-        "jobs = { nap = function() handled = handled + 1 dozor.sleep(100) return 'done' end,\n"
-        "  ask = function() outcome = select(2, pcall(dozor.call, b, 'nap')) end }\n"
-        "local function refuse()\n"
-        "  return request.ask(b, request.REFUSE_CALL, { call = activity(a).call, error = { code = 'no' } })\n"
-        "end\n"
-        "dozor.cast(a, 'ask') dozor.sleep(10) eq(refuse(), false)\n"
-        "dozor.sleep(100) eq(outcome, 'done')\n"
-        "dozor.cast(b, 'nap') dozor.cast(a, 'ask') dozor.sleep(10) eq(refuse(), true)\n"
-        "eq(dozor.info(b).mailbox, 0) dozor.sleep(300) eq({ outcome.code, handled }, { 'no', 2 })\n"
-        "eq(request.ask(b, request.REFUSE_CALL, { call = 5 }), false)\n");
+    machine_test(PRELUDE
+                 "local outcome, handled = nil, 0\n"
+                 "jobs = { nap = function() handled = handled + 1 dozor.sleep(100) return 'done' end,\n"
+                 "  ask = function() outcome = select(2, pcall(dozor.call, b, 'nap')) end }\n"
+                 "local function refuse()\n"
+                 "  return request.call(b, request.REFUSE_CALL, { call = activity(a).call, error = { code = "
+                 "'no' } })\n"
+                 "end\n"
+                 "dozor.cast(a, 'ask') dozor.sleep(10) eq(refuse(), false)\n"
+                 "dozor.sleep(100) eq(outcome, 'done')\n"
+                 "dozor.cast(b, 'nap') dozor.cast(a, 'ask') dozor.sleep(10) eq(refuse(), true)\n"
+                 "eq(dozor.info(b).mailbox, 0) dozor.sleep(300) eq({ outcome.code, handled }, { 'no', 2 })\n"
+                 "eq(request.call(b, request.REFUSE_CALL, { call = 5 }), false)\n");
 }
 
 static void a_call_that_a_handover_has_set_aside_can_be_refused(void **state)
@@ -51,10 +51,10 @@ static void a_call_that_a_handover_has_set_aside_can_be_refused(void **state)
     machine_test(PRELUDE
                  "local outcome\n"
                  "jobs = { ask = function() outcome = select(2, pcall(dozor.call, b, 'ask')) end }\n"
-                 "eq(request.ask(b, request.HAND_OVER, { mode = 'hold' }), true)\n"
+                 "eq(request.call(b, request.HAND_OVER, { mode = 'hold' }), true)\n"
                  "dozor.cast(a, 'ask') dozor.sleep(10)\n"
                  "local call = activity(a).call eq(activity(b, call).progress, 'queued')\n"
-                 "eq(request.ask(b, request.REFUSE_CALL, { call = call, error = { code = 'no' } }), true)\n"
+                 "eq(request.call(b, request.REFUSE_CALL, { call = call, error = { code = 'no' } }), true)\n"
                  "dozor.sleep(10) eq({ outcome.code, dozor.info(b).mailbox }, { 'no', 0 })\n");
 }
 

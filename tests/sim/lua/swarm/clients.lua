@@ -238,15 +238,15 @@ function operations.drain()
   -- If no node is left to take a child, its calls may fail.
   if mix.is_graceful and (remembered().draining or #dozor.cluster.nodes() < 3) then return end
   remember("draining", true)
-  request.ask(core.system(), request.DRAIN, true)
-  coordinator.ask("drain", true)
+  request.call(core.system(), request.DRAIN, true)
+  coordinator.call("drain", true)
   dozor.sleep(random(2000))
-  request.ask(core.system(), request.DRAIN, false)
-  coordinator.ask("drain", false)
+  request.call(core.system(), request.DRAIN, false)
+  coordinator.call("drain", false)
   remember("draining", false)
 end
 
-function operations.rebalance() coordinator.ask("rebalance", {}) end
+function operations.rebalance() coordinator.call("rebalance", {}) end
 
 --- Inside a tree, or if the child is on that node already, this is a restart as in OTP, which may interrupt a busy child.
 function operations.move()
@@ -270,7 +270,7 @@ function operations.kill()
 end
 
 function M.check_invariants()
-  local ok, err = pcall(coordinator.ask, "check")
+  local ok, err = pcall(coordinator.call, "check")
   if not ok and not is_stopping then verdict.fail("an invariant", "%s", tostring(err)) end
 end
 

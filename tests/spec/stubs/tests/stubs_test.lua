@@ -15,7 +15,7 @@ end
 local function callers()
   local core, host = require "dozor.core", require "dozor.runtime.request"
   local pids = {}
-  for i, worker in ipairs(host.ask(core.system(), host.STATS_HOST).workers) do
+  for i, worker in ipairs(host.call(core.system(), host.STATS_HOST).workers) do
     pids[i] = require("dozor.runtime.spawn").start("caller", {}, { worker = worker.index }, 5000)
   end
   return pids

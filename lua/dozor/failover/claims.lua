@@ -70,8 +70,8 @@ end
 
 --- Waits on a condition for a while. Raises `store_unavailable` if the store is the reason for the wait.
 local function wait_for_store(condition)
-  local trouble = not tasks.wait(condition, STORE_CHECK_MS) and client.trouble()
-  if trouble and trouble ~= client.OPENING then fail_unavailable(trouble) end
+  local err = not tasks.wait(condition, STORE_CHECK_MS) and client.current_error()
+  if err and err ~= client.OPENING then fail_unavailable(err) end
 end
 
 --- Waits until this node has a valid lease, and returns it. Raises `store_unavailable`.
@@ -123,8 +123,8 @@ local function fail_owned(key, node)
 end
 
 local function claim_for(key, entry)
-  local seen, trouble = client.try("look_up", key)
-  if not seen then fail_unavailable(trouble.message) end
+  local seen, err = client.try("look_up", key)
+  if not seen then fail_unavailable(err.message) end
   local is_free = not seen.lease or seen.lease == entry.lease
   local token, other = M.acquire(key, entry.lease, is_free and seen.token or nil)
   local holder = other and peers.holder_of(other)

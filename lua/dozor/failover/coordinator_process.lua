@@ -44,7 +44,7 @@ local routers = {} -- pids
 
 function immediate.add_router(pid) routers[#routers + 1] = pid end
 
-local function tell_routers(message)
+local function notify_routers(message)
   for i = #routers, 1, -1 do
     if not core.alive_local(routers[i]) then table.remove(routers, i) end
   end
@@ -358,7 +358,7 @@ function tenure.hooks.ended(lease, node)
   local peer = peers.others[node]
   if peer and peer.lease == lease then core.abandon_calls(peer.pid) end
   directory.note_holder(lease, node)
-  tell_routers { type = "lease_ended", lease = lease }
+  notify_routers { type = "lease_ended", lease = lease }
   scan.wake()
   tasks.start(claims.retry_pending)
 end
@@ -366,7 +366,7 @@ end
 local function on_event(event)
   if event.type == "store_unavailable" then return tenure.on_store_unavailable() end
   if event.type == "node_up" then return tasks.start(peers.greet, event.node_id) end
-  tell_routers { type = "node_down", node = event.node_id }
+  notify_routers { type = "node_down", node = event.node_id }
   tenure.watch()
 end
 

@@ -254,19 +254,19 @@ local function renew()
   local timeline = follow_timeline()
   local cut = lease.cut(state, is_connected)
   local sent = { id = state.id or false, holder = me.holder, cut = cut, at = core.boot_ms() }
-  local reply, trouble = client.lease("renew", sent.id, cut, timeline)
+  local reply, cause = client.lease("renew", sent.id, cut, timeline)
   if reply and reply.timeline and reply.timeline ~= me.timeline then
     me.timeline = reply.timeline
     peers.announce()
   end
   if reply and reply.timeline and reply.timeline < follow_timeline() then
     reply = nil
-    trouble = "the server is on an earlier timeline than the cluster"
+    cause = "the server is on an earlier timeline than the cluster"
   end
   if not reply then
     lease.failed(state)
     if outage then outage.since = core.now() end -- the whole database is down
-    if not state.id then wait_for("the store is unavailable: " .. trouble) end
+    if not state.id then wait_for("the store is unavailable: " .. cause) end
     return publish()
   end
   local decision = lease.step(state, sent, reply, core.boot_ms(), is_connected)

@@ -300,7 +300,7 @@ function M.missed_roots()
 end
 
 local function store_trouble()
-  local ok, trouble = pcall(require("dozor.store.client").trouble)
+  local ok, trouble = pcall(require("dozor.store.client").current_error)
   return ok and trouble or nil
 end
 

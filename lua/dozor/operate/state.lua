@@ -304,7 +304,7 @@ function M.state(ask)
   if ask.words[1] ~= "ls" and not ask.words[2] then
     serve.refuse("missing path; usage: dozor state %s PATH", ask.words[1])
   end
-  local trouble = action ~= actions.show and client.trouble()
+  local trouble = action ~= actions.show and client.current_error()
   if trouble then
     error(("the store of %s is not responding: %s"):format(text.short(core.node()), text.line(trouble)), 0)
   end

@@ -41,7 +41,7 @@ end
 local sockets = { { fd = 3, input = buffer.new() } }
 local watched -- the sockets, then host_fd and signal_fd
 local askers = {} -- the socket of each batch that is not answered
-local is_in_trouble = false
+local is_failing = false
 local host_pid, host_fd, signal_fd
 local host_is_gone = false
 
@@ -87,7 +87,7 @@ local WORKS = frame.wrap(buffer.encode {})
 
 --- The first socket comes last: its process has pending children started, whose workers must know by then
 --- that the store works.
-local function tell_all(bytes)
+local function notify_all(bytes)
   for i = #sockets, 1, -1 do
     write_to(sockets[i], bytes)
   end
@@ -98,13 +98,13 @@ end
 local function write(value)
   local bytes = frame.wrap(buffer.encode(value))
   if value.message then
-    tell_all(bytes)
+    notify_all(bytes)
     poll(0) -- while the agent waits for the store it does not read, and would miss the host's end
   else
-    if is_in_trouble then tell_all(WORKS) end
+    if is_failing then notify_all(WORKS) end
     write_to(table.remove(askers, 1), bytes)
   end
-  is_in_trouble = value.message ~= nil
+  is_failing = value.message ~= nil
   return not host_is_gone
 end
 
@@ -132,8 +132,8 @@ local function take_socket()
     sockets[#sockets + 1] = socket
     watch()
     write_to(socket, WORKS)
-  elseif n > 0 and not is_in_trouble then
-    tell_all(WORKS)
+  elseif n > 0 and not is_failing then
+    notify_all(WORKS)
   end
   return n > 0 or n < 0 and ffi.errno() == EINTR
 end

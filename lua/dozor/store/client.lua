@@ -37,7 +37,7 @@ local store -- the pid to ask: this worker's connection to the agent, or the hos
 M.directory, M.file_name, M.shared = location.directory, location.file_name, location.shared
 
 --- The message that asks "$store" why it does not work.
-M.TROUBLE = "?"
+M.GET_ERROR = "?"
 --- The cause while "$store" waits for its agent's first answer. It answers nobody until then.
 M.OPENING = "the store has not been opened yet"
 
@@ -70,7 +70,7 @@ end
 --- it may still be opening the file.
 local function start()
   local found = the_one("dozor.store.service", "$store", not core.simulated)
-  if has_agent then send_and_wait(found, M.TROUBLE, "infinity") end
+  if has_agent then send_and_wait(found, M.GET_ERROR, "infinity") end
   the_one(opened, "$store/opened")
   if not has_agent then return found end
   return the_one(connection.behavior, "$store/" .. core.own_info().worker)
@@ -129,9 +129,9 @@ end
 
 --- Why the store does not work; nil: it does, or there is none.
 ---@return string?
-function M.trouble()
+function M.current_error()
   if not core.whereis_dest "$store" then return end
-  local ok, answer = pcall(send_and_wait, "$store", M.TROUBLE, 500)
+  local ok, answer = pcall(send_and_wait, "$store", M.GET_ERROR, 500)
   if not ok then return M.OPENING end
   return answer or nil
 end

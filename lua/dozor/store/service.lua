@@ -195,9 +195,9 @@ local function pass(s, fd, pid)
   return s.cause or false
 end
 
---- Takes records.TROUBLE; { connection = descriptor, pid = }; or operations, see connection.lua.
+--- Takes client.GET_ERROR; { connection = descriptor, pid = }; or operations, see connection.lua.
 function M.handle_call(message, s, from)
-  if message == client.TROUBLE then return s.cause or false end
+  if message == client.GET_ERROR then return s.cause or false end
   if message.connection then return pass(s, message.connection, message.pid) end
   if message.piece then return connection.piece(message) end
   if not s.memory then return s.connection:call(message, from) end

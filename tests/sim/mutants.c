@@ -160,7 +160,7 @@ static const struct replacement {
      "if not record or record.version ~= version - 1 and record.version ~= version then",
      "record = self.records[key] if not record then"},
     /* Owners take turns while the lease has lapsed. */
-    {"no_guard", "dozor.failover.tenure", "\"infinity\" or state.valid_until)",
+    {"no_guard", "dozor.failover.lease_driver", "\"infinity\" or state.valid_until)",
      "\"infinity\" or state.id and \"infinity\" or 0)"},
     /* Request ids do not outlive the process that saved them. */
     {"lost_ids", "dozor.store.memory", "self.token = self.token + 1",

@@ -7,7 +7,7 @@ local peers = require "dozor.failover.peers"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local tasks = require "dozor.failover.tasks"
-local tenure = require "dozor.failover.tenure"
+local lease_driver = require "dozor.failover.lease_driver"
 
 local M = {}
 
@@ -77,7 +77,7 @@ end
 --- Waits until this node has a valid lease, and returns it. Raises `store_unavailable`.
 ---@return integer
 function M.await_lease()
-  tenure.start()
+  lease_driver.start()
   while not me.is_ready do
     wait_for_store(peers.changed)
   end

@@ -20,7 +20,7 @@ local request = require "dozor.runtime.request"
 local scan = require "dozor.failover.scan"
 local shares = require "dozor.failover.shares"
 local tasks = require "dozor.failover.tasks"
-local tenure = require "dozor.failover.tenure"
+local lease_driver = require "dozor.failover.lease_driver"
 local units = require "dozor.failover.units"
 
 local M = {}
@@ -94,7 +94,7 @@ function immediate.profile(profile)
   peers.learn(profile)
   if profile.lease then directory.note_holder(profile.lease, profile.node) end
   shares.compare_kinds()
-  tenure.retry()
+  lease_driver.retry()
   local has_news = not before or before.is_ready ~= profile.is_ready or before.is_closed ~= profile.is_closed
   for name in pairs(profile.shares) do
     has_news = has_news or not before.shares[name]
@@ -108,7 +108,7 @@ function immediate.greet(profile)
   return me
 end
 
-immediate.lease_ended = tenure.on_ended
+immediate.lease_ended = lease_driver.on_ended
 
 function immediate.forget_share(name) peers.kinds[name] = me.shares[name] and peers.kinds[name] end
 
@@ -125,7 +125,7 @@ function waiting.supersede(older)
 end
 
 --- core/supervisor/process.c calls this before it replaces the children of a lost node.
-waiting.await_lost_leases = tenure.await_lost_leases
+waiting.await_lost_leases = lease_driver.await_lost_leases
 
 --- A child of another node's shared tree calls this before it starts, if this node has no lease so far.
 function waiting.hold_lease()
@@ -251,7 +251,7 @@ end
 --- This node's lease, and its share of each supervisor. `is_first`: no connected node with a lower id shares
 --- it. See `units.count_starting` for `starting` and `queued`.
 function immediate.status()
-  local status, starting, queued = { lease = tenure.status(), shares = {} }, units.count_starting()
+  local status, starting, queued = { lease = lease_driver.status(), shares = {} }, units.count_starting()
   status.refused = shares.refused
   for name, share in pairs(me.shares) do
     status.shares[name] = {
@@ -344,17 +344,17 @@ local function end_lease(deadline)
   peers.announce()
   tasks.each(peers.list(), function(peer) peers.call(peer, "leaving", core.node()) end, nil, FLUSH_MS)
   tasks.each(routers, function(router) pcall(process.call, router, { stop = true }, FLUSH_MS) end)
-  if not claims.are_in_use() then tenure.stop() end
+  if not claims.are_in_use() then lease_driver.stop() end
 end
 
 -- ------------------------------------------------------------------------------------------------ process --
 
-function tenure.hooks.fence()
+function lease_driver.hooks.fence()
   units.fence()
   claims.fence()
 end
 
-function tenure.hooks.ended(lease, node)
+function lease_driver.hooks.ended(lease, node)
   local peer = peers.others[node]
   if peer and peer.lease == lease then core.abandon_calls(peer.pid) end
   directory.note_holder(lease, node)
@@ -364,10 +364,10 @@ function tenure.hooks.ended(lease, node)
 end
 
 local function on_event(event)
-  if event.type == "store_unavailable" then return tenure.on_store_unavailable() end
+  if event.type == "store_unavailable" then return lease_driver.on_store_unavailable() end
   if event.type == "node_up" then return tasks.start(peers.greet, event.node_id) end
   notify_routers { type = "node_down", node = event.node_id }
-  tenure.watch()
+  lease_driver.watch()
 end
 
 local function serve(operation, argument, from)

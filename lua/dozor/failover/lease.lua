@@ -1,5 +1,5 @@
 --- lease.lua - the rules of a node's lease, as a pure state machine: replies from the store and the time go
---- in, decisions come out. tenure.lua drives it.
+--- in, decisions come out. lease_driver.lua drives it.
 ---
 --- A lease is a row with a random id, its holder and a counter that each renewal increments. No node compares
 --- its clock with another's. The holder trusts its lease for VALID_MS from the moment it sent a renewal, and

@@ -10,7 +10,7 @@ local operations = require "dozor.store.operations"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
 local tasks = require "dozor.failover.tasks"
-local tenure = require "dozor.failover.tenure"
+local lease_driver = require "dozor.failover.lease_driver"
 local units = require "dozor.failover.units"
 
 local M = {}
@@ -120,7 +120,7 @@ end
 --- Without other nodes, a record can become due only after this node has released it.
 local function pause()
   local released = units.released
-  local is_idle = tenure.is_alone() and #client.call("due", core.wall_ms() + HORIZON_MS, "") == 0
+  local is_idle = lease_driver.is_alone() and #client.call("due", core.wall_ms() + HORIZON_MS, "") == 0
   if is_idle and not is_due and released == units.released then
     tasks.wait(units.on_release, HORIZON_MS - EVERY_MS)
   end

@@ -10,7 +10,7 @@ local peers = require "dozor.failover.peers"
 local process = require "dozor.process"
 local scan = require "dozor.failover.scan"
 local tasks = require "dozor.failover.tasks"
-local tenure = require "dozor.failover.tenure"
+local lease_driver = require "dozor.failover.lease_driver"
 local units = require "dozor.failover.units"
 
 local M = {}
@@ -244,7 +244,7 @@ end
 ---@return boolean
 function M.ensure(share)
   if me.shares[share.name] then return false end
-  tenure.await_holders(ENSURE_MS) -- one of them may run this supervisor in another way
+  lease_driver.await_holders(ENSURE_MS) -- one of them may run this supervisor in another way
   greet_owner(share.name)
   if me.shares[share.name] then return false end
   check_name(share)
@@ -254,7 +254,7 @@ function M.ensure(share)
   peers.announce()
   process.cast(me.pid, { "watch_part", share.name })
   if share.kind ~= "named_tree" then
-    tenure.start()
+    lease_driver.start()
     scan.wake()
   elseif not has_warned then
     has_warned = true

@@ -13,7 +13,7 @@ local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
 local request = require "dozor.runtime.request"
 local tasks = require "dozor.failover.tasks"
-local tenure = require "dozor.failover.tenure"
+local lease_driver = require "dozor.failover.lease_driver"
 
 local table_new = require "table.new"
 
@@ -346,10 +346,10 @@ local function end_older_copies(unit)
   local older = { path = unit.key, token = unit.token }
   request.call(core.system(), request.SUPERSEDE, older)
   repeat
-    tenure.await_lost_leases()
+    lease_driver.await_lost_leases()
     local has_missed_one = false
     tasks.each(peers.list(), function(peer)
-      if not peers.call(peer, "supersede", older) and peer.lease and tenure.exists(peer.lease) then
+      if not peers.call(peer, "supersede", older) and peer.lease and lease_driver.exists(peer.lease) then
         has_missed_one = true
       end
     end)

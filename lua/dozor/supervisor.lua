@@ -129,7 +129,7 @@ end
 --- supervisor is not a process, so a name that a process has needs no further look.
 local function as_shared(sup)
   if type(sup) ~= "string" or core.is_pid(sup) or core.whereis_dest(sup) then return end
-  local module = require "dozor.failover.shared"
+  local module = require "dozor.failover.shared_supervisor"
   local found = module.find(sup)
   if found and found.kind == "units" then return module, found end
 end
@@ -180,7 +180,7 @@ function M.ensure(spec, args)
   if type(spec) ~= "table" then
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
-  local ok, result = pcall(require("dozor.failover.shared").ensure, specs.prepare(spec, name))
+  local ok, result = pcall(require("dozor.failover.shared_supervisor").ensure, specs.prepare(spec, name))
   if ok then return result end
   raise(result)
 end
@@ -197,8 +197,8 @@ function M.stop(sup, reason)
   if is_plain(sup) then not_found(sup) end
   if type(sup) == "string" and not core.is_pid(sup) then
     local info = process.info(sup)
-    local found = (not info or info.supervisor) and require("dozor.failover.shared").find(sup)
-    if found then return require("dozor.failover.shared").stop(found) end
+    local found = (not info or info.supervisor) and require("dozor.failover.shared_supervisor").find(sup)
+    if found then return require("dozor.failover.shared_supervisor").stop(found) end
   end
   process.stop(sup, reason, "infinity")
 end
@@ -355,7 +355,7 @@ function M.forget_child(sup, id)
   local ok, err = pcall(ask, sup, request.TERMINATE_CHILD, id)
   if not ok and err.code ~= "child_not_found" then error(err, 0) end
   local node = child and child.node_id or (process.info(sup) or not_found(sup)).node_id
-  require("dozor.failover.shared").erase(path.join(stats.path, id), node)
+  require("dozor.failover.shared_supervisor").erase(path.join(stats.path, id), node)
 end
 
 local function is_whole(value, least)

@@ -15,7 +15,7 @@ local mover = require "dozor.failover.mover"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
 local process = require "dozor.process"
-local records = require "dozor.failover.records"
+local record_edits = require "dozor.failover.record_edits"
 local request = require "dozor.runtime.request"
 local scan = require "dozor.failover.scan"
 local shares = require "dozor.failover.shares"
@@ -227,16 +227,16 @@ end
 
 waiting.rebalance, waiting.missing = mover.rebalance, scan.missing
 waiting.failing = scan.failing
-immediate.retry_starts = records.retry_starts
+immediate.retry_starts = record_edits.retry_starts
 
 function waiting.move_record(job)
   await_greeting()
-  return records.move(job)
+  return record_edits.move(job)
 end
 
 function waiting.adopt(job)
   await_greeting()
-  return records.adopt(job)
+  return record_edits.adopt(job)
 end
 
 --- Raises if an invariant of this node's units or routes does not hold. Simulations call it.

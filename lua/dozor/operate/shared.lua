@@ -3,7 +3,7 @@
 --- does not wait long for the store.
 
 local core = require "dozor.core"
-local failover = require "dozor.failover.shared"
+local failover = require "dozor.failover.shared_supervisor"
 local handover = require "dozor.failover.handover"
 local coordinator = require "dozor.failover.coordinator"
 local nodes = require "dozor.operate.nodes"

@@ -1,4 +1,4 @@
---- shared.lua - the functions of `dozor.supervisor` for a supervisor that nodes share by `supervisor.ensure`.
+--- shared_supervisor.lua - the functions of `dozor.supervisor` for a supervisor that nodes share by `supervisor.ensure`.
 --- They run in the caller. Queries ask every part and merge the replies; changes go through the coordinator.
 
 local core = require "dozor.core"

@@ -45,7 +45,8 @@ enum proc_flag {
     PROC_SYSTEM = 64,
     PROC_GLOBAL = 128, /* has cluster-wide names */
     PROC_HIDDEN = 256,
-    PROC_GIVES_WAY = 512, /* a STOP interrupts the process's current wait, which might otherwise never end */
+    PROC_INTERRUPTIBLE =
+        512, /* a STOP interrupts the process's current wait, which might otherwise never end */
     PROC_STOP_MAILED = 1024, /* a STOP is queued in the mailbox */
     PROC_ADOPTED = 2048,     /* `parent` did not spawn the process, and detects its exit through a monitor */
     PROC_ORPHAN = 4096,      /* the supervisor is gone; the process is killed if it takes too long to exit */
@@ -151,7 +152,7 @@ struct proc {
 static inline bool process_must_heed_stop(const struct proc *p)
 {
     return (p->flags & PROC_STOP_MAILED) &&
-           ((p->flags & (PROC_PLAIN | PROC_GIVES_WAY)) || !(p->flags & PROC_STARTED));
+           ((p->flags & (PROC_PLAIN | PROC_INTERRUPTIBLE)) || !(p->flags & PROC_STARTED));
 }
 static inline void process_enqueue(struct thread *t, struct proc *p)
 {

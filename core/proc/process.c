@@ -243,8 +243,8 @@ static void on_stop(struct thread *t, struct proc *p, struct msg *m)
     }
     bool started = p->flags & PROC_STARTED;
     bool unborn = !started && p->state == PROC_READY && !p->wait;
-    bool gives_way = plain || !started || (p->flags & PROC_GIVES_WAY) || lease_is_lost(t->rt, p);
-    bool waits = p->state == PROC_WAITING && gives_way;
+    bool is_interruptible = plain || !started || (p->flags & PROC_INTERRUPTIBLE) || lease_is_lost(t->rt, p);
+    bool waits = p->state == PROC_WAITING && is_interruptible;
     if (unborn || waits || (p->flags & PROC_EXITING) || (p->role & ROLE_PAUSED)) {
         process_stop(t, p, m);
         return;

@@ -69,10 +69,10 @@ static int set_flag(lua_State *L, enum proc_flag flag)
     return 0;
 }
 
-/* give_way(on): may a STOP end this process while it waits, although its handler has not returned? */
-static int give_way(lua_State *L)
+/* set_interruptible(on): may a STOP end this process while it waits, although its handler has not returned? */
+static int set_interruptible(lua_State *L)
 {
-    return set_flag(L, PROC_GIVES_WAY);
+    return set_flag(L, PROC_INTERRUPTIBLE);
 }
 
 /* pause_after_crash(on): should it crash, does its supervisor wait before it starts it again, and not count that? */
@@ -187,7 +187,7 @@ const luaL_Reg lib_durable[] = {{"guard", guard},
                                 {"unpack", unpack},
                                 {"digest", digest},
                                 {"start_path", start_path},
-                                {"give_way", give_way},
+                                {"set_interruptible", set_interruptible},
                                 {"pause_after_crash", pause_after_crash},
                                 {"mark_durable", mark_durable},
                                 {NULL, NULL}};

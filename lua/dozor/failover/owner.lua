@@ -239,14 +239,14 @@ local function give_up(self, err)
 end
 
 local function claim(self)
-  core.give_way(true)
+  core.set_interruptible(true)
   local ok, grant
   if self.is_unit then
     ok, grant = pcall(coordinator.call, "grant_unit", self.key)
   else
     ok, grant = pcall(coordinator.call, "grant", { key = self.key, pid = core.self() })
   end
-  core.give_way(false)
+  core.set_interruptible(false)
   if not ok and (grant.code == "fenced" or grant.code == "superseded") then core.exit_as(grant.code) end
   if not ok then give_up(self, grant) end
   if not self.is_unit then core.guard(grant.generation) end -- a unit is guarded from its start

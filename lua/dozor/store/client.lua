@@ -323,11 +323,11 @@ local function submit(queue, name, a, b, c, d, e, f, g, request_id, reply)
   local batch, place = enqueue(queue, o, self(), token)
   while not batch.results do
     if batch.err then return nil, batch.err end
-    if queue.late > 0 then core.give_way(true) end -- a stop of this process need not wait for the store
+    if queue.late > 0 then core.set_interruptible(true) end -- a stop of this process need not wait for the store
     describe_wait "store"
     await_park(token, "infinity")
     result()
-    core.give_way(false)
+    core.set_interruptible(false)
   end
   return batch.results[place]
 end
@@ -340,7 +340,7 @@ local function is_locked(name, value) return value == operations.LOCKED and oper
 local function outwait_lock(name, key, ...)
   log.warn(LOCKED .. "; the process that owns it is waiting", { record = key })
   while true do
-    core.give_way(true)
+    core.set_interruptible(true)
     describe_wait "store"
     core.sleep(LOCKED_PAUSE_MS)
     result()

@@ -1,5 +1,6 @@
---- coordinator.lua - how other processes reach the coordinator: the process that holds this node's lease, claims its
---- records and runs its share of each shared supervisor. coordinator_process.lua lists its operations.
+--- coordinator.lua - how other processes reach the coordinator: the process that holds this node's lease,
+--- claims its records and runs its registration of each shared supervisor. coordinator_process.lua lists its
+--- operations.
 
 local core = require "dozor.core"
 local process = require "dozor.process"
@@ -8,12 +9,13 @@ local spawn = require "dozor.runtime.spawn"
 
 local M = { NAME = "$coordinator" }
 
---- Whether this node has a coordinator. It has none until it ensures a supervisor, uses an address or starts a
---- durable process.
+--- Whether this node has a coordinator. It has none until it ensures a supervisor, uses an address or starts
+--- a durable process.
 ---@return boolean
 function M.runs() return core.alive_local(M.NAME) end
 
---- The coordinator's pid. Starts it if need be. It has a worker of its own, so that no user code delays a renewal.
+--- The coordinator's pid. Starts it if need be. It has a worker of its own, so that no user code delays a
+--- renewal.
 ---@param node? string default: this node
 ---@return dozor.Pid
 function M.pid(node)

@@ -1,6 +1,6 @@
---- coordinator_process.lua - the coordinator's process, and the operations that it takes from this node and from other
---- coordinators. A message is { operation, argument }. Immediate operations run in the coordinator's own process and
---- never wait. The others run in a task each.
+--- coordinator_process.lua - the coordinator's process, and the operations that it takes from this node and
+--- from other coordinators. A message is { operation, argument }. Immediate operations run in the
+--- coordinator's own process and never wait. The others run in a task each.
 
 local core = require "dozor.core"
 local claims = require "dozor.failover.claims"
@@ -18,7 +18,7 @@ local process = require "dozor.process"
 local record_edits = require "dozor.failover.record_edits"
 local request = require "dozor.runtime.request"
 local scan = require "dozor.failover.scan"
-local shares = require "dozor.failover.shares"
+local registrations = require "dozor.failover.registrations"
 local tasks = require "dozor.failover.tasks"
 local lease_driver = require "dozor.failover.lease_driver"
 local units = require "dozor.failover.units"
@@ -93,11 +93,11 @@ function immediate.profile(profile)
   local before = peers.others[profile.node]
   peers.learn(profile)
   if profile.lease then directory.note_holder(profile.lease, profile.node) end
-  shares.compare_kinds()
+  registrations.compare_kinds()
   lease_driver.retry()
   local has_news = not before or before.is_ready ~= profile.is_ready or before.is_closed ~= profile.is_closed
-  for name in pairs(profile.shares) do
-    has_news = has_news or not before.shares[name]
+  for name in pairs(profile.registrations) do
+    has_news = has_news or not before.registrations[name]
   end
   if has_news and me.lease then scan.wake() end
   if has_news and profile.is_ready then tasks.start(claims.retry_pending) end
@@ -110,12 +110,12 @@ end
 
 immediate.lease_ended = lease_driver.on_ended
 
-function immediate.forget_share(name) peers.kinds[name] = me.shares[name] and peers.kinds[name] end
+function immediate.forget_registration(name) peers.kinds[name] = me.registrations[name] and peers.kinds[name] end
 
 function immediate.refusal(want) return { cause = units.refusal(want) } end
 
 waiting.start, waiting.change, waiting.restart = units.start, units.change, mover.restart
-waiting.await_release, waiting.stop_share = claims.await_release, shares.stop
+waiting.await_release, waiting.stop_registration = claims.await_release, registrations.stop
 
 function waiting.locate(job) return directory.locate(job[1], job[2]) end
 
@@ -135,7 +135,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------- owners --
 
-immediate.watch_owner, immediate.watch_part = claims.watch, shares.watch
+immediate.watch_owner, immediate.watch_part = claims.watch, registrations.watch
 immediate.alarm_failed = failures.note_alarm
 
 ---@class dozor.failover.Grant a record that its process may now use
@@ -188,21 +188,21 @@ end
 
 -- -------------------------------------------------------------------------------------------- supervisors --
 
-function waiting.ensure(share)
+function waiting.ensure(registration)
   await_greeting()
-  return shares.ensure(share)
+  return registrations.ensure(registration)
 end
 
-function immediate.is_ensured(name) return me.shares[name] ~= nil end
+function immediate.is_ensured(name) return me.registrations[name] ~= nil end
 
-immediate.has_ensured_within = shares.has_ensured_within
+immediate.has_ensured_within = registrations.has_ensured_within
 
 function waiting.describe(name)
   await_greeting()
-  return shares.describe(name)
+  return registrations.describe(name)
 end
 
-waiting.stop = shares.stop_everywhere
+waiting.stop = registrations.stop_everywhere
 
 --- A supervisor function's request for a unit: { operation, want }.
 function waiting.unit(job)
@@ -248,16 +248,17 @@ function waiting.check()
   end
 end
 
---- This node's lease, and its share of each supervisor. `is_first`: no connected node with a lower id shares
---- it. See `units.count_starting` for `starting` and `queued`.
+--- This node's lease, and its registration of each supervisor. `is_first`: no connected node with a lower id
+--- shares it. See `units.count_starting` for `starting` and `queued`.
 function immediate.status()
-  local status, starting, queued = { lease = lease_driver.status(), shares = {} }, units.count_starting()
-  status.refused = shares.refused
-  for name, share in pairs(me.shares) do
-    status.shares[name] = {
-      kind = share.kind,
-      part = share.part,
-      has_template = share.template ~= nil,
+  local status, starting, queued =
+    { lease = lease_driver.status(), registrations = {} }, units.count_starting()
+  status.refused = registrations.refused
+  for name, registration in pairs(me.registrations) do
+    status.registrations[name] = {
+      kind = registration.kind,
+      part = registration.part,
+      has_template = registration.template ~= nil,
       is_first = peers.nodes_with(name, function() return true end)[1] == core.node(),
       units = units.count(name),
       starting = starting[name] or 0,
@@ -269,19 +270,19 @@ end
 
 --- What this node's spec says of a unit, its last failed start, and the known nodes by their leases.
 function immediate.describe_unit(want)
-  local share = me.shares[want.name]
+  local registration = me.registrations[want.name]
     or units.fail(want, "supervisor_not_found", "has no supervisor on this node")
-  local child, holders = share.children[want.id], { [me.lease or 0] = core.node() }
+  local child, holders = registration.children[want.id], { [me.lease or 0] = core.node() }
   for node, peer in pairs(peers.others) do
     holders[peer.lease or 0] = node
   end
   return {
     name = want.name,
     id = want.id,
-    kind = share.kind,
+    kind = registration.kind,
     is_listed = not want.id or child ~= nil,
     is_temporary = child and child.is_temporary,
-    has_template = share.template ~= nil,
+    has_template = registration.template ~= nil,
     failure = scan.failure(units.key(want.name, want.id)),
     holders = holders,
   }
@@ -413,7 +414,9 @@ function M.run()
     elseif kind == "unit" then
       units.on_report(message)
     elseif kind == "down" then
-      local _ = claims.on_down(message.ref) or peers.on_down(message.ref) or shares.on_down(message.ref)
+      local _ = claims.on_down(message.ref)
+        or peers.on_down(message.ref)
+        or registrations.on_down(message.ref)
     else
       dispatch(message)
     end

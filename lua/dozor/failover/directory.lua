@@ -44,23 +44,23 @@ end
 
 -- ---------------------------------------------------------------------------------------- choosing a node --
 
-local function knows(share, want)
-  return not want.id or share.template or share.children[want.id] or want.is_dynamic
+local function knows(registration, want)
+  return not want.id or registration.template or registration.children[want.id] or want.is_dynamic
 end
 
-local function can_start(profile, share, want, excluded)
-  local has_lease = profile.is_ready or share.kind == "named_tree"
-  return has_lease and not profile.is_closed and not excluded[profile.node] and knows(share, want)
+local function can_start(profile, registration, want, excluded)
+  local has_lease = profile.is_ready or registration.kind == "named_tree"
+  return has_lease and not profile.is_closed and not excluded[profile.node] and knows(registration, want)
 end
 
 local function select_among(nodes, want)
-  local share = me.shares[want.name]
-  local child = want.id and (share.children[want.id] or share.template)
+  local registration = me.registrations[want.name]
+  local child = want.id and (registration.children[want.id] or registration.template)
   if #nodes == 0 then return nil end
   if not want.id or child and child.is_hashed then return core.rendezvous(want.id or want.name, nodes) end
   local question =
     { id = want.id, with = not child and want.with or nil, nodes = nodes, origin = want.origin }
-  local ok, node = pcall(request.call, share.part, request.SELECT_NODE, question)
+  local ok, node = pcall(request.call, registration.part, request.SELECT_NODE, question)
   if ok then return node end
   if node.code == "invalid_spec" then error(node, 0) end
   return nil, node
@@ -74,10 +74,10 @@ end
 ---@return dozor.Error? cause
 function M.choose(want, excluded)
   local function candidates(with_stopping)
-    return peers.nodes_with(want.name, function(profile, share)
+    return peers.nodes_with(want.name, function(profile, registration)
       local is_open = not profile.is_draining and (with_stopping or not profile.is_stopping)
       return is_open
-        and can_start(profile, share, want, excluded)
+        and can_start(profile, registration, want, excluded)
         and (want.to or profile.node) == profile.node
     end)
   end
@@ -97,7 +97,7 @@ end
 
 local function place(want)
   local declined, cause, load_error = {}, nil, nil
-  while me.shares[want.name] do
+  while me.registrations[want.name] do
     local node, why = M.choose(want, declined)
     local profile = node and peers.get(node)
     if not profile then
@@ -134,7 +134,10 @@ end
 --- A child that is not in this node's spec: it may be in a newer one, or have been added by `start_child`.
 --- Returns an outcome if another node has dealt with it.
 local function locate_unlisted(operation, want)
-  local listing = peers.nodes_with(want.name, function(_, share) return share.children[want.id] end)
+  local listing = peers.nodes_with(
+    want.name,
+    function(_, registration) return registration.children[want.id] end
+  )
   if #listing > 0 then return delegate(operation, want, listing) end
   local record = not want.with and client.call("read", units.key(want.name, want.id))
   want.with = want.with or record and record.args and core.unpack(record.args) or nil
@@ -142,15 +145,15 @@ local function locate_unlisted(operation, want)
 end
 
 local function locate_unit(operation, want)
-  local share = me.shares[want.name]
+  local registration = me.registrations[want.name]
   if units.find(want) then return ask(me, operation, want) end
-  if not share or not me.is_ready and share.kind ~= "named_tree" then
+  if not registration or not me.is_ready and registration.kind ~= "named_tree" then
     local function is_directory(profile, theirs)
       return profile ~= me and (profile.is_ready or theirs.kind == "named_tree")
     end
     return delegate(operation, want, peers.nodes_with(want.name, is_directory))
   end
-  if share.kind == "named_tree" then return place(want) end
+  if registration.kind == "named_tree" then return place(want) end
   local seen = client.call("look_up", units.key(want.name, want.id))
   want.token = nil
   if seen.lease then
@@ -160,10 +163,10 @@ local function locate_unit(operation, want)
     return outcome.declined and {} or outcome
   end
   if want.only_if_running then return { is_absent = true } end
-  local outcome = not knows(share, want) and locate_unlisted(operation, want)
+  local outcome = not knows(registration, want) and locate_unlisted(operation, want)
   if outcome then return outcome end
-  local is_listed = not want.id or share.children[want.id]
-  local exists = is_listed or knows(share, want) and (operation == "start" or seen.token > 0)
+  local is_listed = not want.id or registration.children[want.id]
+  local exists = is_listed or knows(registration, want) and (operation == "start" or seen.token > 0)
   local is_removable = want.change == "forget" or operation == "change" and seen.mark
   if not exists and not is_removable then
     units.fail(want, "child_not_found", "is not a child of its supervisor")
@@ -180,9 +183,9 @@ end
 
 -- -------------------------------------------------------------------------- children of other supervisors --
 
-local function tree_share(name)
+local function tree_registration(name)
   local nodes = peers.nodes_with(name, function() return true end)
-  return nodes[1] and peers.get(nodes[1]).shares[name]
+  return nodes[1] and peers.get(nodes[1]).registrations[name]
 end
 
 local function route_to(pid)
@@ -196,9 +199,9 @@ local SUPERVISOR_GONE =
   { noproc = true, noconnection = true, call_failed = true, supervisor_not_found = true }
 
 local function ask_supervisor(sup, want)
-  local child, share = request.call(sup, request.CHILD, want.id), tree_share(want.name)
+  local child, registration = request.call(sup, request.CHILD, want.id), tree_registration(want.name)
   if want.only_if_running then return child and child.pid and { pid = child.pid } or { is_absent = true } end
-  if not child and share and share.template then
+  if not child and registration and registration.template then
     local ok, reply = pcall(request.call, sup, request.START_CHILD, { ensure = want.id, with = { want.id } })
     if not ok and reply.code ~= "duplicate_child" then error(reply, 0) end
     return { has_moved = true }

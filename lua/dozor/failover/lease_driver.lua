@@ -1,5 +1,5 @@
---- lease_driver.lua - takes, renews and gives up this node's lease, by the rules of lease.lua. The lease's id is
---- `peers.me.lease`. With a store that is not shared, the lock on its file is the lease, and it is always
+--- lease_driver.lua - takes, renews and gives up this node's lease, by the rules of lease.lua. The lease's id
+--- is `peers.me.lease`. With a store that is not shared, the lock on its file is the lease, and it is always
 --- valid.
 
 local core = require "dozor.core"

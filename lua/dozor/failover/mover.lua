@@ -36,7 +36,7 @@ local function destination(unit, want, excluded)
     return nil, { code = "no_available_node", message = "a temporary child is never restarted" }
   end
   local cause
-  while me.shares[unit.name] == unit.share do
+  while me.registrations[unit.name] == unit.registration do
     local node, why = directory.choose(want, excluded)
     local peer = node and peers.get(node)
     if not peer then
@@ -98,9 +98,10 @@ end
 
 --- Whether the unit's selector names this node.
 local function is_pinned(unit)
-  local share, selector = unit.share, unit.with and unit.with.node_selector
+  local registration, selector = unit.registration, unit.with and unit.with.node_selector
   if selector then return type(selector) == "table" and selector.node == core.node() end
-  return unit.id and (share.children[unit.id] or share.template or share).pinned_to == core.node()
+  return unit.id
+    and (registration.children[unit.id] or registration.template or registration).pinned_to == core.node()
 end
 
 ---@class dozor.failover.Move
@@ -223,29 +224,29 @@ end
 
 M.restart = directory.at_holder.restart
 
-local function log_rebalanced(share, moves)
+local function log_rebalanced(registration, moves)
   local busy = 0
   for _, one in ipairs(moves) do
     if one.is_busy then busy = busy + 1 end
   end
-  log.info("rebalanced children", { supervisor = share.name, moved = #moves - busy, too_busy = busy })
+  log.info("rebalanced children", { supervisor = registration.name, moved = #moves - busy, too_busy = busy })
 end
 
 --- For `rebalance = true`: rebalances whenever the nodes that share the supervisor have changed, and have
 --- then stayed the same for STABLE_MS.
----@param share dozor.failover.Share
-function M.keep_balanced(share)
+---@param registration dozor.failover.Registration
+function M.keep_balanced(registration)
   local function is_open(node) return node.is_ready and not (node.is_draining or node.is_stopping) end
   local seen, since, is_balanced = core.node(), core.now(), true
-  while me.shares[share.name] == share do
-    local nodes = table.concat(peers.nodes_with(share.name, is_open), " ")
+  while me.registrations[registration.name] == registration do
+    local nodes = table.concat(peers.nodes_with(registration.name, is_open), " ")
     if nodes ~= seen then
       seen, since, is_balanced = nodes, core.now(), false
     end
     if not is_balanced and core.now() - since >= STABLE_MS then
       is_balanced = true
-      local moves = is_open(me) and M.rebalance { name = share.name } or {}
-      if #moves > 0 then log_rebalanced(share, moves) end
+      local moves = is_open(me) and M.rebalance { name = registration.name } or {}
+      if #moves > 0 then log_rebalanced(registration, moves) end
     else
       tasks.wait(peers.changed, not is_balanced and since + STABLE_MS - core.now() or nil)
     end

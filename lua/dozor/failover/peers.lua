@@ -1,5 +1,5 @@
---- peers.lua - what the coordinators of a cluster know about each other. Each coordinator sends its profile to all the
---- others whenever it changes.
+--- peers.lua - what the coordinators of a cluster know about each other. Each coordinator sends its profile
+--- to all the others whenever it changes.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
@@ -11,7 +11,7 @@ local M = {}
 
 local GREETING_MS = 1000
 
----@class dozor.failover.Share a supervisor, as one node has ensured it
+---@class dozor.failover.Registration a supervisor, as one node has ensured it
 ---@field name string
 ---@field kind "units"|"tree"|"named_tree" the unit: each child; the tree; the tree, without a record
 ---@field part dozor.Pid the supervisor that runs this node's units
@@ -35,7 +35,7 @@ local GREETING_MS = 1000
 ---@field node string
 ---@field pid dozor.Pid its coordinator
 ---@field serial integer grows with every change
----@field shares table<string, dozor.failover.Share> by name
+---@field registrations table<string, dozor.failover.Registration> by name
 ---@field holder? string what it writes into its lease, if its store is shared
 ---@field store? string the id of that store
 ---@field store_since? number when this node opened it, in milliseconds since 1970
@@ -50,7 +50,7 @@ local GREETING_MS = 1000
 
 --- This node's profile. Call `announce` after changing it.
 ---@type dozor.failover.Profile
-M.me = { serial = 0, shares = {} }
+M.me = { serial = 0, registrations = {} }
 
 --- The other coordinators, by node id.
 ---@type table<string, dozor.failover.Profile>
@@ -69,8 +69,8 @@ local monitors = {} -- monitor -> node id
 function M.notify() tasks.wake(M.changed) end
 
 local function note(profile)
-  for name, share in pairs(profile.shares) do
-    if not M.me.shares[name] or profile == M.me then M.kinds[name] = share.kind end
+  for name, registration in pairs(profile.registrations) do
+    if not M.me.registrations[name] or profile == M.me then M.kinds[name] = registration.kind end
   end
   M.notify()
 end
@@ -169,14 +169,19 @@ end
 
 --- The sorted ids of the connected nodes, this one included, that have ensured the name and pass the test.
 ---@param name string
----@param accepts fun(profile: dozor.failover.Profile, share: dozor.failover.Share): any
+---@param accepts fun(profile: dozor.failover.Profile, registration: dozor.failover.Registration): any
 ---@return string[]
 function M.nodes_with(name, accepts)
   local nodes = {}
-  if M.me.shares[name] and accepts(M.me, M.me.shares[name]) then nodes[1] = core.node() end
+  if M.me.registrations[name] and accepts(M.me, M.me.registrations[name]) then nodes[1] = core.node() end
   for node, peer in pairs(M.others) do
-    local share = peer.shares[name]
-    if share and share.kind == M.kinds[name] and accepts(peer, share) and M.is_connected(peer) then
+    local registration = peer.registrations[name]
+    if
+      registration
+      and registration.kind == M.kinds[name]
+      and accepts(peer, registration)
+      and M.is_connected(peer)
+    then
       nodes[#nodes + 1] = node
     end
   end
@@ -184,16 +189,16 @@ function M.nodes_with(name, accepts)
   return nodes
 end
 
---- A node, even a suspect one, that has ensured the share's name as another kind of supervisor. The two
---- would use different records for the same children.
----@param share dozor.failover.Share
+--- A node, even a suspect one, that has ensured the registration's name as another kind of supervisor. The
+--- two would use different records for the same children.
+---@param registration dozor.failover.Registration
 ---@return dozor.failover.Profile?
-function M.rival_of(share)
+function M.rival_of(registration)
   local rival
   for _, peer in pairs(M.others) do
-    local theirs = peer.shares[share.name]
-    local is_rival = theirs and theirs.kind ~= share.kind
-    if is_rival and (not rival or M.is_senior(peer, rival, share.name)) then rival = peer end
+    local theirs = peer.registrations[registration.name]
+    local is_rival = theirs and theirs.kind ~= registration.kind
+    if is_rival and (not rival or M.is_senior(peer, rival, registration.name)) then rival = peer end
   end
   return rival
 end
@@ -201,7 +206,7 @@ end
 --- Whether node `a` ensured the name before node `b`. All nodes come to the same verdict.
 ---@return boolean
 function M.is_senior(a, b, name)
-  local a_since, b_since = a.shares[name].since, b.shares[name].since
+  local a_since, b_since = a.registrations[name].since, b.registrations[name].since
   if a_since ~= b_since then return a_since < b_since end
   return a.node < b.node
 end

@@ -1,5 +1,5 @@
---- record_edits.lua - the coordinator's operations behind `dozor state mv` and `adopt`. A record is claimed before it
---- is changed, so each of them raises `owned_elsewhere` while a process holds it.
+--- record_edits.lua - the coordinator's operations behind `dozor state mv` and `adopt`. A record is claimed
+--- before it is changed, so each of them raises `owned_elsewhere` while a process holds it.
 
 local claims = require "dozor.failover.claims"
 local client = require "dozor.store.client"

@@ -64,7 +64,7 @@ local function start(key, want)
   local ok, outcome = pcall(directory.locate, "start", want)
   starting[key] = nil
   if ok and not outcome.retry_in_ms then return end_backoff(key) end
-  if not me.shares[want.name] or me.is_closed then return end
+  if not me.registrations[want.name] or me.is_closed then return end
   if ok then return back_off(key, outcome.cause) end
   back_off(key, outcome.code == "child_not_found" and unlisted(key) or outcome)
 end
@@ -85,7 +85,7 @@ local function scan()
   local directories, still_failing = {}, {}
   each_due(core.wall_ms(), function(key)
     local want = want_of(key)
-    if not want or not me.shares[want.name] then return end
+    if not want or not me.registrations[want.name] then return end
     directories[want.name] = directories[want.name] or peers.nodes_with(want.name, is_ready)
     if core.rendezvous(want.id or want.name, directories[want.name]) ~= core.node() then return end
     still_failing[key] = true
@@ -134,7 +134,7 @@ local function run()
       tasks.wait(peers.changed)
     end
     is_due = false
-    if next(me.shares) then scan() end
+    if next(me.registrations) then scan() end
     if core.now() >= prune_at then
       prune_at = core.now() + PRUNE_EVERY_MS
       tasks.start(prune)

@@ -1,5 +1,6 @@
---- shared_supervisor.lua - the functions of `dozor.supervisor` for a supervisor that nodes share by `supervisor.ensure`.
---- They run in the caller. Queries ask every part and merge the replies; changes go through the coordinator.
+--- shared_supervisor.lua - the functions of `dozor.supervisor` for a supervisor that nodes share by
+--- `supervisor.ensure`. They run in the caller. Queries ask every part and merge the replies; changes go
+--- through the coordinator.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -44,20 +45,20 @@ local function default_to_per_child(spec)
   end
 end
 
-local function share_of(spec, name, kind, part)
-  local share = { name = name, kind = kind, part = part, children = {}, order = {} }
-  share.since = core.wall_ms()
+local function registration_of(spec, name, kind, part)
+  local registration = { name = name, kind = kind, part = part, children = {}, order = {} }
+  registration.since = core.wall_ms()
   for i, child in ipairs(spec.children or {}) do
-    share.order[i], share.children[child.id] = child.id, child_info(spec, child)
+    registration.order[i], registration.children[child.id] = child.id, child_info(spec, child)
   end
-  share.pinned_to = child_info(spec, {}).pinned_to
-  share.template = spec.child_template and child_info(spec, spec.child_template)
-  share.idle_timeout = spec.idle_timeout ~= "infinity"
+  registration.pinned_to = child_info(spec, {}).pinned_to
+  registration.template = spec.child_template and child_info(spec, spec.child_template)
+  registration.idle_timeout = spec.idle_timeout ~= "infinity"
       and spec.idle_timeout ~= math.huge
       and spec.idle_timeout
     or nil
-  share.max_children, share.rebalance = spec.max_children, spec.rebalance
-  return share
+  registration.max_children, registration.rebalance = spec.max_children, spec.rebalance
+  return registration
 end
 
 local function invalid(field, text)
@@ -78,7 +79,7 @@ function M.ensure(spec)
   if kind ~= "units" then default_to_per_child(spec) end
   core.spawn_part(spec, coordinator_pid, kind == "units" and "units" or "tree")
   local part = core.result()
-  local ok, is_new = pcall(coordinator.call, "ensure", share_of(spec, name, kind, part))
+  local ok, is_new = pcall(coordinator.call, "ensure", registration_of(spec, name, kind, part))
   if not ok or not is_new then process.stop(part, "normal", "infinity") end
   if not ok then error(is_new, 0) end
   return name

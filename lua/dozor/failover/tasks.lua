@@ -1,5 +1,6 @@
---- tasks.lua - concurrency inside the coordinator. A task is a hidden process on the coordinator's worker, so all tasks
---- share the coordinator's tables, and only a wait lets another task run. A condition is a plain table of waiters.
+--- tasks.lua - concurrency inside the coordinator. A task is a hidden process on the coordinator's worker, so
+--- all tasks share the coordinator's tables, and only a wait lets another task run. A condition is a plain
+--- table of waiters.
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"

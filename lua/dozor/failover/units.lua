@@ -1,5 +1,5 @@
---- units.lua - the units that this node holds. The coordinator claims a unit's record, asks its part to run it,
---- and releases the record when the unit has ended.
+--- units.lua - the units that this node holds. The coordinator claims a unit's record, asks its part to run
+--- it, and releases the record when the unit has ended.
 ---
 --- A unit is in `units` from before its claim until after its release. While it is busy, one task is
 --- starting, changing or ending it, and other tasks wait.
@@ -87,10 +87,11 @@ end
 
 -- --------------------------------------------------------------------------------------------- the record --
 
-local function add(want, share)
+local function add(want, registration)
   local key = M.key(want.name, want.id)
   local unit = table_new(0, 16)
-  unit.key, unit.name, unit.id, unit.share, unit.lease = key, want.name, want.id, share, me.lease
+  unit.key, unit.name, unit.id, unit.registration, unit.lease =
+    key, want.name, want.id, registration, me.lease
   unit.is_busy, unit.changed = true, {}
   units[key], counts[want.name] = unit, (counts[want.name] or 0) + 1
   return unit
@@ -150,7 +151,7 @@ local function claim(unit, token)
   return record
 end
 
-local function is_static(unit) return not unit.id or unit.share.children[unit.id] ~= nil end
+local function is_static(unit) return not unit.id or unit.registration.children[unit.id] ~= nil end
 
 --- Gives a unit's process its record: the one that was read for its start, or after a crash a new claim, so
 --- that a late save of the crashed process is refused.
@@ -171,13 +172,18 @@ function M.grant(key)
   end
   if not record then
     if unit then
-      pcall(request.call, unit.share.part, request.TERMINATE_CHILD, { id = unit.id, reason = "superseded" })
+      pcall(
+        request.call,
+        unit.registration.part,
+        request.TERMINATE_CHILD,
+        { id = unit.id, reason = "superseded" }
+      )
     end
     error({ code = "superseded", message = ("this node no longer owns %s"):format(key) }, 0)
   end
   unit.record, unit.is_wrapped = nil, true
   local sleeps = not is_static(unit) and unit.mark ~= "always" and not unit.args and not unit.is_always_on
-  local idle_ms = sleeps and unit.share.idle_timeout or nil
+  local idle_ms = sleeps and unit.registration.idle_timeout or nil
   return {
     lease = record.lease,
     token = record.token,
@@ -200,8 +206,11 @@ local function has_finished(unit)
   local code = type(reason) == "table" and reason.code or reason
   if INTERRUPTED[code] then return false end
   if unit.mark == "always" and code ~= "normal" and code ~= "shutdown" then return false end
-  local ok, runs = pcall(request.call, unit.share.part, request.IS_SUPERVISOR)
-  return ok and runs and me.shares[unit.name] == unit.share and not unit.share.is_stopping
+  local ok, runs = pcall(request.call, unit.registration.part, request.IS_SUPERVISOR)
+  return ok
+    and runs
+    and me.registrations[unit.name] == unit.registration
+    and not unit.registration.is_stopping
 end
 
 local function clean_up(unit)
@@ -248,16 +257,16 @@ function M.on_report(report)
 end
 
 --- A part has ended, and its children with it.
-function M.on_part_down(share)
-  for _, unit in ipairs(M.list(share.name)) do
-    if unit.share == share then on_ended(unit, "shutdown") end
+function M.on_part_down(registration)
+  for _, unit in ipairs(M.list(registration.name)) do
+    if unit.registration == registration then on_ended(unit, "shutdown") end
   end
 end
 
 local function terminate(unit, reason)
   pcall(
     request.call,
-    unit.share.part,
+    unit.registration.part,
     request.TERMINATE_CHILD,
     { id = unit.id or unit.name, reason = reason }
   )
@@ -283,7 +292,7 @@ end
 --- until its process has ended, so that it is not started twice on this node.
 function M.fence()
   for _, unit in ipairs(M.list()) do
-    if unit.share.kind ~= "named_tree" then tasks.start(end_fenced, unit) end
+    if unit.registration.kind ~= "named_tree" then tasks.start(end_fenced, unit) end
   end
 end
 
@@ -303,24 +312,24 @@ local function refuse(code, text) return { code = code, message = ("%s %s"):form
 ---@param want dozor.failover.Want
 ---@return dozor.Error?
 function M.refusal(want)
-  local share = me.shares[want.name]
-  if not share then
+  local registration = me.registrations[want.name]
+  if not registration then
     return refuse("supervisor_not_found", "has not called supervisor.ensure for " .. want.name)
   end
-  if not me.is_ready and share.kind ~= "named_tree" then
+  if not me.is_ready and registration.kind ~= "named_tree" then
     return refuse("no_available_node", "has no valid lease")
   end
-  if peers.rival_of(share) then
+  if peers.rival_of(registration) then
     return refuse("no_available_node", "disagrees with another node about the strategy of " .. want.name)
   end
   if me.is_closed or (me.is_draining or core.is_stopping()) and not want.is_last_resort then
     return refuse("no_available_node", "is draining")
   end
-  local child = want.id and (share.children[want.id] or share.template)
+  local child = want.id and (registration.children[want.id] or registration.template)
   if child and child.behavior and not has_behavior(child.behavior) then
     return refuse("behavior_not_found", ("has no behaviour '%s'"):format(child.behavior))
   end
-  local most = share.template and want.id and (share.max_children or MAX_CHILDREN)
+  local most = registration.template and want.id and (registration.max_children or MAX_CHILDREN)
   if most and (counts[want.name] or 0) >= most then
     return refuse(
       "overloaded",
@@ -365,7 +374,7 @@ local function run_in_part(unit, want, with)
   end
   unit.is_placed = true
   local from_node = want.from_node ~= core.node() and want.from_node or nil
-  local ok, reply = pcall(request.call, unit.share.part, request.START_CHILD, {
+  local ok, reply = pcall(request.call, unit.registration.part, request.START_CHILD, {
     ensure = unit.id or unit.name,
     with = with,
     token = unit.token,
@@ -382,7 +391,9 @@ local function run_in_part(unit, want, with)
   unit.is_placed = false
   local cause = declining_cause(reply)
   if cause then return { declined = true, cause = cause, load_error = cause.is_load_error and reply } end
-  if unit.is_gone or unit.lease ~= me.lease or me.shares[unit.name] ~= unit.share then return {} end
+  if unit.is_gone or unit.lease ~= me.lease or me.registrations[unit.name] ~= unit.registration then
+    return {}
+  end
   if reply.code == "timeout" then
     M.fail(want, "child_start_failed", "failed to start: init did not return within start_timeout", reply)
   end
@@ -392,7 +403,7 @@ end
 --- The mark and the saved arguments that a request asks for.
 local function wanted_mark(unit, want)
   local args = not is_static(unit) and want.always_on and want.with and core.pack(want.with) or unit.args
-  local child = unit.id and (unit.share.children[unit.id] or unit.share.template)
+  local child = unit.id and (unit.registration.children[unit.id] or unit.registration.template)
   local is_temporary = child and child.is_temporary
     or not child and want.with and want.with.restart == "temporary"
   if is_temporary then return false, false end
@@ -400,7 +411,7 @@ local function wanted_mark(unit, want)
 end
 
 local function claim_and_run(unit, want)
-  if unit.share.kind == "named_tree" then return run_in_part(unit, want) end
+  if unit.registration.kind == "named_tree" then return run_in_part(unit, want) end
   local record = claim(unit, want.token)
   if not record then return { has_moved = true } end
   if record.mark == "stopped" and not want.by_hand then M.fail(want, "noproc", "is stopped") end
@@ -408,9 +419,9 @@ local function claim_and_run(unit, want)
   if is_static(unit) then
     set_mark(unit, wanted_mark(unit, want))
   else
-    with = want.with or record.args and core.unpack(record.args) or unit.share.template and { unit.id }
+    with = want.with or record.args and core.unpack(record.args) or unit.registration.template and { unit.id }
     if not with then M.fail(want, "child_not_found", "is not a child of its supervisor") end
-    unit.is_always_on, unit.with = want.always_on, not unit.share.template and with or nil
+    unit.is_always_on, unit.with = want.always_on, not unit.registration.template and with or nil
   end
   unit.record = record
   local outcome = run_in_part(unit, want, with)
@@ -448,7 +459,13 @@ end
 local function await(unit, want)
   while true do
     local route = not unit.is_busy and route_to(unit)
-    if route and want.always_on and not unit.mark and not unit.is_always_on and unit.share.template then
+    if
+      route
+      and want.always_on
+      and not unit.mark
+      and not unit.is_always_on
+      and unit.registration.template
+    then
       unit.is_always_on = true
       keep_on(unit, want)
     elseif route then
@@ -477,7 +494,7 @@ function M.start(want)
   if claims.is_held(M.key(want.name, want.id)) then return {} end
   local refusal = M.refusal(want)
   if refusal then return { declined = true, cause = refusal } end
-  unit = add(want, me.shares[want.name])
+  unit = add(want, me.registrations[want.name])
   tasks.start(begin, unit, want) -- the store may hang, and a fence must still answer this request
   local outcome = await(unit, want)
   if outcome.pid then outcome.created = true end
@@ -504,12 +521,12 @@ end
 ---@param want dozor.failover.Want|{ change: "terminate"|"stop"|"forget" }
 ---@return dozor.failover.Outcome|{ is_done: true }
 function M.change(want)
-  local unit, share = M.find(want), me.shares[want.name]
-  if not unit and (not share or not me.is_ready or claims.is_held(M.key(want.name, want.id))) then
+  local unit, registration = M.find(want), me.registrations[want.name]
+  if not unit and (not registration or not me.is_ready or claims.is_held(M.key(want.name, want.id))) then
     return {}
   end
   if unit and not M.lock(unit) then return { has_moved = true } end
-  unit = unit or add(want, share)
+  unit = unit or add(want, registration)
   local is_done = (unit.is_placed or claim(unit)) and M.stop(unit) and changes[want.change](unit)
   M.release(unit)
   return is_done and { is_done = true } or { has_moved = true }
@@ -517,7 +534,9 @@ end
 
 --- Restarts a locked unit in place. If that fails, its mark stays, as it does when a move fails.
 ---@return dozor.Pid
-function M.restart(unit) return request.call(unit.share.part, request.RESTART_CHILD, unit.id or unit.name) end
+function M.restart(unit)
+  return request.call(unit.registration.part, request.RESTART_CHILD, unit.id or unit.name)
+end
 
 --- Whether the unit would be lost if it were stopped here: a temporary child is never started again.
 function M.is_temporary(unit)

@@ -267,11 +267,11 @@ end
 
 --- The records of this node's root supervisors that have ended and do not run again on any node.
 local function ended_roots()
-  local list, shares = {}, nil
+  local list, registrations = {}, nil
   for _, root in ipairs(request.call(core.events(), request.ENDED_ROOTS)) do
-    shares = shares or (shared.status() or { shares = {} }).shares
+    registrations = registrations or (shared.status() or { registrations = {} }).registrations
     local name = root.named and last_id(root.path)
-    if not (name and (shares[name] or core.global_whereis(name))) then list[#list + 1] = root end
+    if not (name and (registrations[name] or core.global_whereis(name))) then list[#list + 1] = root end
   end
   return list
 end
@@ -456,9 +456,9 @@ function M.roots_reaching_out()
       if node ~= core.node() then reaches_out[root] = true end
     end
   end)
-  local paths, shares = {}, (shared.status() or { shares = {} }).shares
+  local paths, registrations = {}, (shared.status() or { registrations = {} }).registrations
   for _, root in ipairs(roots) do
-    if reaches_out[root] and not shares[last_id(root)] then paths[#paths + 1] = root end
+    if reaches_out[root] and not registrations[last_id(root)] then paths[#paths + 1] = root end
   end
   return paths
 end

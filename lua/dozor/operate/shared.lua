@@ -1,6 +1,6 @@
 --- shared.lua - shared supervisors, as commands see them. Each node reports on its lease and its parts, and
---- the command merges those reports, so that operators see one supervisor. Reporting starts no coordinator, and
---- does not wait long for the store.
+--- the command merges those reports, so that operators see one supervisor. Reporting starts no coordinator,
+--- and does not wait long for the store.
 
 local core = require "dozor.core"
 local failover = require "dozor.failover.shared_supervisor"
@@ -60,23 +60,23 @@ local function count_resting(name)
 end
 
 --- Adds what only the store knows. Of the nodes that share a supervisor, the first one counts its records.
-local function read_store(shares)
+local function read_store(registrations)
   local jobs = {}
-  for name, share in pairs(shares) do
-    if share.kind ~= "named_tree" then
+  for name, registration in pairs(registrations) do
+    if registration.kind ~= "named_tree" then
       jobs[1] = jobs[1]
         or function()
           for its_name, missing in pairs(coordinator.call("missing", nil, STORE_MS)) do
-            (shares[its_name] or {}).missing = missing
+            (registrations[its_name] or {}).missing = missing
           end
         end
-      jobs[#jobs + 1] = share.is_first
+      jobs[#jobs + 1] = registration.is_first
           and function()
-            if share.kind == "tree" then
-              share.is_stopped = (records.read(paths.escape(name)) or {}).mark == "stopped"
+            if registration.kind == "tree" then
+              registration.is_stopped = (records.read(paths.escape(name)) or {}).mark == "stopped"
             else
-              share.resting = count_resting(name)
-              share.resting.sleeping = share.has_template and share.resting.sleeping or 0
+              registration.resting = count_resting(name)
+              registration.resting.sleeping = registration.has_template and registration.resting.sleeping or 0
             end
           end
         or nil
@@ -97,24 +97,24 @@ function M.failing()
   return ok and failing or nil
 end
 
---- This node's lease, its share of each supervisor, and the work that keeps failing on it. `refused` has the
---- error of each supervisor that this node may not run. `is_complete` is false if something could not be
---- read.
+--- This node's lease, its registration of each supervisor, and the work that keeps failing on it. `refused`
+--- has the error of each supervisor that this node may not run. `is_complete` is false if something could not
+--- be read.
 ---@param trouble? string why the store does not work
 function M.report(trouble)
   local status = M.status()
-  if not status then return { shares = {}, is_complete = not coordinator.runs() } end
-  for name, share in pairs(status.shares) do
-    local ok, tree = pcall(request.call, share.part, request.CHILD, name, COORDINATOR_MS)
-    share.tree = share.kind ~= "units" and ok and tree or nil
-    if share.tree then tree.spec = nil end
-    share.is_running = share.kind ~= "units" and core.global_whereis(name) ~= nil or nil
+  if not status then return { registrations = {}, is_complete = not coordinator.runs() } end
+  for name, registration in pairs(status.registrations) do
+    local ok, tree = pcall(request.call, registration.part, request.CHILD, name, COORDINATOR_MS)
+    registration.tree = registration.kind ~= "units" and ok and tree or nil
+    if registration.tree then tree.spec = nil end
+    registration.is_running = registration.kind ~= "units" and core.global_whereis(name) ~= nil or nil
   end
-  local is_complete = not next(status.shares) or not trouble and read_store(status.shares)
+  local is_complete = not next(status.registrations) or not trouble and read_store(status.registrations)
   local failing = not trouble and M.failing() or nil
   return {
     lease = M.lease(status),
-    shares = status.shares,
+    registrations = status.registrations,
     refused = status.refused,
     failing = failing,
     is_complete = is_complete and (failing ~= nil or trouble ~= nil),
@@ -124,7 +124,7 @@ end
 ---@class dozor.operate.Unit a child of a shared supervisor, or a whole shared tree
 ---@field name string the supervisor
 ---@field id string|false false: the whole tree
----@field kind string see dozor.failover.Share
+---@field kind string see dozor.failover.Registration
 ---@field is_listed? boolean it is in the spec
 ---@field is_temporary? boolean
 ---@field has_template? boolean
@@ -149,10 +149,10 @@ end
 ---@return { path: string, sup: dozor.Pid, unit: dozor.operate.Unit, child: dozor.ChildRecord? }[]
 function M.find(word, id)
   local wanted, found = {}, {}
-  for name, share in pairs((M.status() or { shares = {} }).shares) do
-    local is_tree = share.kind ~= "units"
+  for name, registration in pairs((M.status() or { registrations = {} }).registrations) do
+    local is_tree = registration.kind ~= "units"
     if name == word and (is_tree or id) or not is_tree and not id then
-      wanted[#wanted + 1] = { name = name, id = not is_tree and (id or word), part = share.part }
+      wanted[#wanted + 1] = { name = name, id = not is_tree and (id or word), part = registration.part }
     end
   end
   nodes.at_once(wanted, function(want)
@@ -256,19 +256,20 @@ end
 function M.merge(answers)
   local by_name, list = {}, {}
   for _, answer in ipairs(answers) do
-    for name, share in pairs(answer.value.shared.shares) do
+    for name, registration in pairs(answer.value.shared.registrations) do
       local all = by_name[name]
       if not all then
-        all = { name = name, path = paths.escape(name), kind = share.kind, nodes = {}, stopped_ids = {} }
+        all =
+          { name = name, path = paths.escape(name), kind = registration.kind, nodes = {}, stopped_ids = {} }
         all.missing, all.unlisted, all.unclaimed, all.sleeping, all.stopped = 0, 0, 0, 0, 0
         by_name[name], list[#list + 1] = all, all
       end
       all.nodes[#all.nodes + 1] = answer.node
-      all.missing, all.unlisted = all.missing + share.starting, all.unlisted + share.queued
-      all.tree, all.is_stopped = all.tree or share.tree, all.is_stopped or share.is_stopped
-      all.is_running = all.is_running or share.is_running
-      if share.missing then add_missing(all, share.missing) end
-      for field, value in pairs(share.resting or {}) do
+      all.missing, all.unlisted = all.missing + registration.starting, all.unlisted + registration.queued
+      all.tree, all.is_stopped = all.tree or registration.tree, all.is_stopped or registration.is_stopped
+      all.is_running = all.is_running or registration.is_running
+      if registration.missing then add_missing(all, registration.missing) end
+      for field, value in pairs(registration.resting or {}) do
         all[field] = value
       end
     end

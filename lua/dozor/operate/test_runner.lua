@@ -70,7 +70,7 @@ end
 
 local function stop_shared()
   local names = {}
-  for name in pairs(coordinator.runs() and coordinator.call("status").shares or {}) do
+  for name in pairs(coordinator.runs() and coordinator.call("status").registrations or {}) do
     names[#names + 1] = name
   end
   table.sort(names)

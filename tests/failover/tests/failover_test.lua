@@ -23,7 +23,7 @@ end
 local function wait_for_lease(node)
   test.eventually(function()
     local ok, status = pcall(call_coordinator, node, "status")
-    return ok and status.shares.rooms and status.lease.state == "valid"
+    return ok and status.registrations.rooms and status.lease.state == "valid"
   end)
   dozor.sleep(100) -- simulated time, in which the node's profile arrives
 end

@@ -1,4 +1,5 @@
---- shares.lua - the supervisors that this node has ensured, from `supervisor.ensure` to `supervisor.stop`.
+--- registrations.lua - the supervisors that this node has ensured, from `supervisor.ensure` to
+--- `supervisor.stop`.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
@@ -26,23 +27,25 @@ local ensuring, ensured_at = 0, -math.huge
 --- The supervisors that this node has given up because an older node runs them in another way: name -> error.
 M.refused = {}
 
---- Removes the share from this node's profile.
-local function withdraw(share)
-  if me.shares[share.name] ~= share then return end
-  me.shares[share.name] = nil
-  peers.kinds[share.name] = nil
+--- Removes the registration from this node's profile.
+local function withdraw(registration)
+  if me.registrations[registration.name] ~= registration then return end
+  me.registrations[registration.name] = nil
+  peers.kinds[registration.name] = nil
   for _, peer in ipairs(peers.list()) do
-    if peer.shares[share.name] then peers.kinds[share.name] = peer.shares[share.name].kind end
+    if peer.registrations[registration.name] then
+      peers.kinds[registration.name] = peer.registrations[registration.name].kind
+    end
   end
   peers.announce()
 end
 
-local function stop_part(share)
-  share.is_stopping = true
-  process.stop(share.part, "normal", "infinity")
-  units.on_part_down(share)
-  tasks.each(units.list(share.name), function(unit)
-    while unit.share == share and not unit.is_gone do
+local function stop_part(registration)
+  registration.is_stopping = true
+  process.stop(registration.part, "normal", "infinity")
+  units.on_part_down(registration)
+  tasks.each(units.list(registration.name), function(unit)
+    while unit.registration == registration and not unit.is_gone do
       tasks.wait(unit.changed)
     end
   end)
@@ -51,50 +54,50 @@ end
 --- Stops this node's part of a supervisor, and waits until its records are released. Their marks stay.
 ---@param name string
 function M.stop(name)
-  local share = me.shares[name]
-  if share then
-    withdraw(share)
-    stop_part(share)
+  local registration = me.registrations[name]
+  if registration then
+    withdraw(registration)
+    stop_part(registration)
   end
   M.refused[name] = nil
-  peers.kinds[name] = me.shares[name] and peers.kinds[name]
+  peers.kinds[name] = me.registrations[name] and peers.kinds[name]
 end
 
 --- Stops a supervisor on all connected nodes.
 function M.stop_everywhere(name)
   local function stop_on(profile)
     if profile == me then return M.stop(name) end
-    peers.call(profile, "stop_share", name)
+    peers.call(profile, "stop_registration", name)
   end
   local profiles = peers.list()
   profiles[#profiles + 1] = me
   tasks.each(profiles, stop_on)
-  peers.kinds[name] = me.shares[name] and peers.kinds[name]
-  peers.broadcast("forget_share", name)
+  peers.kinds[name] = me.registrations[name] and peers.kinds[name]
+  peers.broadcast("forget_registration", name)
 end
 
 --- Monitors a part. It runs in the coordinator's own process.
 function M.watch(name)
-  local share = me.shares[name]
-  if share then by_monitor[process.monitor(share.part)] = share end
+  local registration = me.registrations[name]
+  if registration then by_monitor[process.monitor(registration.part)] = registration end
 end
 
 --- Handles a monitor's message. Returns true if it was about a part.
 function M.on_down(ref)
-  local share = by_monitor[ref]
-  if not share then return false end
+  local registration = by_monitor[ref]
+  if not registration then return false end
   by_monitor[ref] = nil
-  withdraw(share)
-  units.on_part_down(share)
+  withdraw(registration)
+  units.on_part_down(registration)
   return true
 end
 
 --- Asks for a unit until it runs or has failed once. Returns the error of that failure. From then on the
 --- record's mark has the unit started again.
-local function start_once(share, id, on_pause)
-  local key, failure = units.key(share.name, id), nil
-  while me.shares[share.name] == share and not me.is_closed do
-    local ok, outcome = pcall(directory.locate, "start", { name = share.name, id = id })
+local function start_once(registration, id, on_pause)
+  local key, failure = units.key(registration.name, id), nil
+  while me.registrations[registration.name] == registration and not me.is_closed do
+    local ok, outcome = pcall(directory.locate, "start", { name = registration.name, id = id })
     failure = not ok and outcome.code ~= "noproc" and outcome or nil
     if not ok or outcome.pid then break end
     scan.unstarted[key] = { cause = outcome.cause }
@@ -108,25 +111,28 @@ local function start_once(share, id, on_pause)
 end
 
 --- Without a shared store, whoever has a tree's cluster-wide name holds it. Every node watches that name.
-local function keep_named_tree(share)
+local function keep_named_tree(registration)
   local pause_ms = FIRST_PAUSE_MS
-  while me.shares[share.name] == share and not me.is_closed do
-    local holder = core.whereis_dest(share.name)
+  while me.registrations[registration.name] == registration and not me.is_closed do
+    local holder = core.whereis_dest(registration.name)
     if holder then
       pause_ms = FIRST_PAUSE_MS
       process.monitor(holder)
       local reason = process.receive().reason
       if (reason == "normal" or reason == "shutdown") and not core.is_stopping() then
-        return M.stop(share.name)
+        return M.stop(registration.name)
       end
       if reason == "noconnection" then tasks.wait(peers.changed, 1) end -- the coordinator learns of the loss
     else
-      local failure = start_once(share, false, function() end)
-      if failure and not core.whereis_dest(share.name) then
-        log.error("a supervisor failed to start", { supervisor = share.name, cause = tostring(failure) })
+      local failure = start_once(registration, false, function() end)
+      if failure and not core.whereis_dest(registration.name) then
+        log.error(
+          "a supervisor failed to start",
+          { supervisor = registration.name, cause = tostring(failure) }
+        )
         tasks.wait({}, pause_ms)
         pause_ms = math.min(2 * pause_ms, LONGEST_PAUSE_MS)
-      elseif not core.whereis_dest(share.name) then
+      elseif not core.whereis_dest(registration.name) then
         tasks.wait(peers.changed, 10) -- its name is on the way here
       end
     end
@@ -151,44 +157,46 @@ local function greet_owner(name)
   if node and node ~= core.node() then tasks.each({ node }, peers.greet, nil, ENSURE_MS) end
 end
 
-local function kind_conflict(share, rival)
+local function kind_conflict(registration, rival)
   local text = "%s runs this supervisor %s, but this node would run it %s"
-  local theirs = rival.shares[share.name]
-  return name_taken(share.name, text:format(rival.node, KINDS[theirs.kind], KINDS[share.kind]))
+  local theirs = rival.registrations[registration.name]
+  return name_taken(registration.name, text:format(rival.node, KINDS[theirs.kind], KINDS[registration.kind]))
 end
 
-local function check_name(share)
-  local rival = peers.rival_of(share)
-  if rival then error(kind_conflict(share, rival), 0) end
-  local owner = core.whereis_dest(share.name)
-  local is_shared_tree = share.kind ~= "units" and peers.nodes_with(share.name, function() return true end)[1]
+local function check_name(registration)
+  local rival = peers.rival_of(registration)
+  if rival then error(kind_conflict(registration, rival), 0) end
+  local owner = core.whereis_dest(registration.name)
+  local is_shared_tree = registration.kind ~= "units"
+    and peers.nodes_with(registration.name, function() return true end)[1]
   if owner and core.is_connected(owner) and not is_shared_tree then
     local text = "a process on %s registered it without using supervisor.ensure"
-    error(name_taken(share.name, text:format(core.node_of(owner))), 0)
+    error(name_taken(registration.name, text:format(core.node_of(owner))), 0)
   end
 end
 
---- The share stays in this node's profile until its children have ended, so the rival starts none meanwhile.
-local function give_way(share)
-  log.error("a shared supervisor cannot run on this node", { cause = M.refused[share.name].message })
-  stop_part(share)
-  withdraw(share)
+--- The registration stays in this node's profile until its children have ended, so the rival starts none
+--- meanwhile.
+local function give_way(registration)
+  log.error("a shared supervisor cannot run on this node", { cause = M.refused[registration.name].message })
+  stop_part(registration)
+  withdraw(registration)
 end
 
 --- Compares this node's supervisors with those of its peers. A node can ensure a supervisor before it has met
 --- the other nodes, so call this whenever a profile arrives. Does not wait.
 function M.compare_kinds()
-  for name, share in pairs(me.shares) do
-    local rival = peers.rival_of(share)
+  for name, registration in pairs(me.registrations) do
+    local rival = peers.rival_of(registration)
     if rival and peers.is_senior(rival, me, name) and not M.refused[name] then
-      M.refused[name] = kind_conflict(share, rival)
-      tasks.start(give_way, share)
+      M.refused[name] = kind_conflict(registration, rival)
+      tasks.start(give_way, registration)
     end
   end
 end
 
 --- A missing behaviour is not an error, because another node may have it.
-local function warn_of_missing_behaviors(share)
+local function warn_of_missing_behaviors(registration)
   local seen = {}
   local function check(child)
     local name = child and child.behavior
@@ -196,11 +204,11 @@ local function warn_of_missing_behaviors(share)
     seen[name] = true
     if behaviors.has(name) then return end
     local text = "this node has no behaviour '%s'; children that use it can start only on other nodes"
-    log.warn(text:format(name), { supervisor = share.name })
+    log.warn(text:format(name), { supervisor = registration.name })
   end
-  check(share.template)
-  for _, id in ipairs(share.order) do
-    check(share.children[id])
+  check(registration.template)
+  for _, id in ipairs(registration.order) do
+    check(registration.children[id])
   end
 end
 
@@ -213,8 +221,8 @@ end
 
 --- Starts the static units, and waits until each runs or has failed once. Returns an `invalid_spec` error
 --- that one of them has raised.
-local function start_static(share)
-  local ids = share.kind == "units" and share.order or { false }
+local function start_static(registration)
+  local ids = registration.kind == "units" and registration.order or { false }
   local left, done, spec_error = #ids, {}, nil
   for _, id in ipairs(ids) do
     tasks.start(function()
@@ -222,17 +230,17 @@ local function start_static(share)
       local function count(failure)
         if is_counted then return end
         is_counted, left, spec_error = true, left - 1, spec_error or spec_error_in(failure)
-        if failure and not spec_error then failures.note_start(units.key(share.name, id), failure) end
+        if failure and not spec_error then failures.note_start(units.key(registration.name, id), failure) end
         if left == 0 then tasks.wake(done) end
       end
-      local is_running = share.kind == "named_tree" and core.whereis_dest(share.name)
-      count(not is_running and start_once(share, id, count) or nil)
-      if share.kind == "named_tree" and not spec_error then keep_named_tree(share) end
+      local is_running = registration.kind == "named_tree" and core.whereis_dest(registration.name)
+      count(not is_running and start_once(registration, id, count) or nil)
+      if registration.kind == "named_tree" and not spec_error then keep_named_tree(registration) end
     end)
   end
   local deadline = core.now() + ENSURE_MS
   if left > 0 then tasks.wait(done, ENSURE_MS) end
-  while share.kind ~= "named_tree" and not me.is_ready and core.now() < deadline do
+  while registration.kind ~= "named_tree" and not me.is_ready and core.now() < deadline do
     tasks.wait(peers.changed, deadline - core.now())
   end
   return spec_error
@@ -240,20 +248,20 @@ end
 
 --- Adds a supervisor to this node's profile, and starts its static units. Returns false if the node has
 --- ensured that name already. Raises `name_taken` and `invalid_spec`.
----@param share dozor.failover.Share
+---@param registration dozor.failover.Registration
 ---@return boolean
-function M.ensure(share)
-  if me.shares[share.name] then return false end
+function M.ensure(registration)
+  if me.registrations[registration.name] then return false end
   lease_driver.await_holders(ENSURE_MS) -- one of them may run this supervisor in another way
-  greet_owner(share.name)
-  if me.shares[share.name] then return false end
-  check_name(share)
-  warn_of_missing_behaviors(share)
-  M.refused[share.name] = nil
-  me.shares[share.name] = share
+  greet_owner(registration.name)
+  if me.registrations[registration.name] then return false end
+  check_name(registration)
+  warn_of_missing_behaviors(registration)
+  M.refused[registration.name] = nil
+  me.registrations[registration.name] = registration
   peers.announce()
-  process.cast(me.pid, { "watch_part", share.name })
-  if share.kind ~= "named_tree" then
+  process.cast(me.pid, { "watch_part", registration.name })
+  if registration.kind ~= "named_tree" then
     lease_driver.start()
     scan.wake()
   elseif not has_warned then
@@ -261,16 +269,18 @@ function M.ensure(share)
     log.warn(
       "the nodes have no shared store, so this supervisor and all its children will restart if their node "
         .. "is lost. During a network partition, the supervisor may run on both sides",
-      { supervisor = share.name }
+      { supervisor = registration.name }
     )
   end
-  if share.rebalance and share.kind == "units" then tasks.start(mover.keep_balanced, share) end
+  if registration.rebalance and registration.kind == "units" then
+    tasks.start(mover.keep_balanced, registration)
+  end
   ensuring = ensuring + 1
-  local spec_error = start_static(share)
+  local spec_error = start_static(registration)
   ensuring, ensured_at = ensuring - 1, core.now()
-  if M.refused[share.name] then error(M.refused[share.name], 0) end
+  if M.refused[registration.name] then error(M.refused[registration.name], 0) end
   if not spec_error then return true end
-  M.stop(share.name)
+  M.stop(registration.name)
   error(spec_error, 0)
 end
 
@@ -285,8 +295,8 @@ function M.has_ensured_within(ms) return ensuring > 0 or core.now() - ensured_at
 function M.describe(name)
   local parts, has_template = {}, false
   for i, node in ipairs(peers.nodes_with(name, function() return true end)) do
-    local share = peers.get(node).shares[name]
-    parts[i], has_template = share.part, share.template ~= nil
+    local registration = peers.get(node).registrations[name]
+    parts[i], has_template = registration.part, registration.template ~= nil
   end
   return parts[1] and { kind = peers.kinds[name], parts = parts, has_template = has_template }
 end

@@ -135,7 +135,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------- owners --
 
-immediate.watch_owner, immediate.watch_part = claims.watch, registrations.watch
+immediate.watch_owner, immediate.watch_supervisor = claims.watch, registrations.watch
 immediate.alarm_failed = failures.note_alarm
 
 ---@class dozor.failover.Grant a record that its process may now use
@@ -257,7 +257,7 @@ function immediate.status()
   for name, registration in pairs(me.registrations) do
     status.registrations[name] = {
       kind = registration.kind,
-      part = registration.part,
+      supervisor = registration.supervisor,
       has_template = registration.template ~= nil,
       is_first = peers.nodes_with(name, function() return true end)[1] == core.node(),
       units = units.count(name),

@@ -60,7 +60,7 @@ local function select_among(nodes, want)
   if not want.id or child and child.is_hashed then return core.rendezvous(want.id or want.name, nodes) end
   local question =
     { id = want.id, with = not child and want.with or nil, nodes = nodes, origin = want.origin }
-  local ok, node = pcall(request.call, registration.part, request.SELECT_NODE, question)
+  local ok, node = pcall(request.call, registration.supervisor, request.SELECT_NODE, question)
   if ok then return node end
   if node.code == "invalid_spec" then error(node, 0) end
   return nil, node

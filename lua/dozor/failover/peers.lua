@@ -14,14 +14,14 @@ local GREETING_MS = 1000
 ---@class dozor.failover.Registration a supervisor, as one node has ensured it
 ---@field name string
 ---@field kind "units"|"tree"|"named_tree" the unit: each child; the tree; the tree, without a record
----@field part dozor.Pid the supervisor that runs this node's units
+---@field supervisor dozor.Pid the supervisor that runs this node's units
 ---@field children table<string, dozor.failover.ChildInfo> the static children, by id
 ---@field order string[] their ids
 ---@field template? dozor.failover.ChildInfo
 ---@field idle_timeout? number
 ---@field max_children? integer
 ---@field rebalance? boolean
----@field is_stopping? boolean the node is stopping its part
+---@field is_stopping? boolean the node is stopping its local supervisor
 ---@field since number when the node ensured it, in milliseconds since 1970
 ---@field pinned_to? string the node of the supervisor's own selector, if that is { node = }
 

@@ -40,10 +40,10 @@ local function withdraw(registration)
   peers.announce()
 end
 
-local function stop_part(registration)
+local function stop_supervisor(registration)
   registration.is_stopping = true
-  process.stop(registration.part, "normal", "infinity")
-  units.on_part_down(registration)
+  process.stop(registration.supervisor, "normal", "infinity")
+  units.on_supervisor_down(registration)
   tasks.each(units.list(registration.name), function(unit)
     while unit.registration == registration and not unit.is_gone do
       tasks.wait(unit.changed)
@@ -51,13 +51,13 @@ local function stop_part(registration)
   end)
 end
 
---- Stops this node's part of a supervisor, and waits until its records are released. Their marks stay.
+--- Stops a local supervisor, and waits until its records are released. Their marks stay.
 ---@param name string
 function M.stop(name)
   local registration = me.registrations[name]
   if registration then
     withdraw(registration)
-    stop_part(registration)
+    stop_supervisor(registration)
   end
   M.refused[name] = nil
   peers.kinds[name] = me.registrations[name] and peers.kinds[name]
@@ -76,19 +76,19 @@ function M.stop_everywhere(name)
   peers.broadcast("forget_registration", name)
 end
 
---- Monitors a part. It runs in the coordinator's own process.
+--- Monitors a local supervisor. It runs in the coordinator's own process.
 function M.watch(name)
   local registration = me.registrations[name]
-  if registration then by_monitor[process.monitor(registration.part)] = registration end
+  if registration then by_monitor[process.monitor(registration.supervisor)] = registration end
 end
 
---- Handles a monitor's message. Returns true if it was about a part.
+--- Handles a monitor's message. Returns true if it was about a local supervisor.
 function M.on_down(ref)
   local registration = by_monitor[ref]
   if not registration then return false end
   by_monitor[ref] = nil
   withdraw(registration)
-  units.on_part_down(registration)
+  units.on_supervisor_down(registration)
   return true
 end
 
@@ -179,7 +179,7 @@ end
 --- meanwhile.
 local function give_way(registration)
   log.error("a shared supervisor cannot run on this node", { cause = M.refused[registration.name].message })
-  stop_part(registration)
+  stop_supervisor(registration)
   withdraw(registration)
 end
 
@@ -260,7 +260,7 @@ function M.ensure(registration)
   M.refused[registration.name] = nil
   me.registrations[registration.name] = registration
   peers.announce()
-  process.cast(me.pid, { "watch_part", registration.name })
+  process.cast(me.pid, { "watch_supervisor", registration.name })
   if registration.kind ~= "named_tree" then
     lease_driver.start()
     scan.wake()
@@ -289,16 +289,18 @@ end
 ---@return boolean
 function M.has_ensured_within(ms) return ensuring > 0 or core.now() - ensured_at < ms end
 
---- The kind of a shared supervisor and its parts on the connected nodes; nil if no such node has ensured it.
+--- The kind of a shared supervisor and its local supervisors on the connected nodes; nil if no such node has
+--- ensured it.
 ---@param name string
----@return { kind: string, parts: dozor.Pid[], has_template: boolean }?
+---@return { kind: string, supervisors: dozor.Pid[], has_template: boolean }?
 function M.describe(name)
-  local parts, has_template = {}, false
+  local supervisors, has_template = {}, false
   for i, node in ipairs(peers.nodes_with(name, function() return true end)) do
     local registration = peers.get(node).registrations[name]
-    parts[i], has_template = registration.part, registration.template ~= nil
+    supervisors[i], has_template = registration.supervisor, registration.template ~= nil
   end
-  return parts[1] and { kind = peers.kinds[name], parts = parts, has_template = has_template }
+  return supervisors[1]
+    and { kind = peers.kinds[name], supervisors = supervisors, has_template = has_template }
 end
 
 return M

@@ -1,6 +1,6 @@
 --- shared_supervisor.lua - the functions of `dozor.supervisor` for a supervisor that nodes share by
---- `supervisor.ensure`. They run in the caller. Queries ask every part and merge the replies; changes go
---- through the coordinator.
+--- `supervisor.ensure`. They run in the caller. Queries call every local supervisor and merge the replies;
+--- changes go through the coordinator.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -45,8 +45,8 @@ local function default_to_per_child(spec)
   end
 end
 
-local function registration_of(spec, name, kind, part)
-  local registration = { name = name, kind = kind, part = part, children = {}, order = {} }
+local function registration_of(spec, name, kind, supervisor)
+  local registration = { name = name, kind = kind, supervisor = supervisor, children = {}, order = {} }
   registration.since = core.wall_ms()
   for i, child in ipairs(spec.children or {}) do
     registration.order[i], registration.children[child.id] = child.id, child_info(spec, child)
@@ -78,9 +78,9 @@ function M.ensure(spec)
   local kind = kind_of(spec)
   if kind ~= "units" then default_to_per_child(spec) end
   core.spawn_part(spec, coordinator_pid, kind == "units" and "units" or "tree")
-  local part = core.result()
-  local ok, is_new = pcall(coordinator.call, "ensure", registration_of(spec, name, kind, part))
-  if not ok or not is_new then process.stop(part, "normal", "infinity") end
+  local supervisor = core.result()
+  local ok, is_new = pcall(coordinator.call, "ensure", registration_of(spec, name, kind, supervisor))
+  if not ok or not is_new then process.stop(supervisor, "normal", "infinity") end
   if not ok then error(is_new, 0) end
   return name
 end
@@ -90,7 +90,7 @@ end
 ---@class dozor.failover.Shared
 ---@field name string
 ---@field kind string
----@field parts dozor.Pid[]
+---@field supervisors dozor.Pid[]
 ---@field has_template boolean
 
 --- The shared supervisor of that name; nil if no connected node has ensured it.
@@ -106,27 +106,27 @@ end
 
 local GONE = { noproc = true, noconnection = true, call_failed = true }
 
---- The replies of the parts that are still there.
-local function ask_parts(shared, ask)
+--- The replies of the local supervisors that are still there.
+local function call_supervisors(shared, ask)
   local replies = {}
-  for _, part in ipairs(shared.parts) do
-    local ok, reply = pcall(ask, part)
+  for _, supervisor in ipairs(shared.supervisors) do
+    local ok, reply = pcall(ask, supervisor)
     if not ok and not GONE[reply.code] and reply.code ~= "supervisor_not_found" then error(reply, 0) end
     if ok then replies[#replies + 1] = reply end
   end
   return replies
 end
 
-local function ask_each(shared, code, value)
-  return ask_parts(shared, function(part) return request.call(part, code, value) end)
+local function call_each(shared, code, value)
+  return call_supervisors(shared, function(supervisor) return request.call(supervisor, code, value) end)
 end
 
---- The children of all parts by id, because units have no start order.
----@param children_of fun(part: dozor.Pid): dozor.ChildRecord[]
+--- The children of all local supervisors by id, because units have no start order.
+---@param children_of fun(supervisor: dozor.Pid): dozor.ChildRecord[]
 ---@return dozor.ChildRecord[]
 function M.children(shared, children_of)
   local all = {}
-  for _, children in ipairs(ask_parts(shared, children_of)) do
+  for _, children in ipairs(call_supervisors(shared, children_of)) do
     for _, child in ipairs(children) do
       all[#all + 1] = child
     end
@@ -136,7 +136,7 @@ function M.children(shared, children_of)
 end
 
 ---@return dozor.ChildRecord?
-function M.child(shared, id) return ask_each(shared, request.CHILD, id)[1] end
+function M.child(shared, id) return call_each(shared, request.CHILD, id)[1] end
 
 local function add(total, numbers)
   for key, value in pairs(numbers) do
@@ -147,14 +147,14 @@ end
 
 function M.count_children(shared)
   local total = { specs = 0, active = 0, supervisors = 0, workers = 0 }
-  for _, counts in ipairs(ask_each(shared, request.COUNT_CHILDREN)) do
+  for _, counts in ipairs(call_each(shared, request.COUNT_CHILDREN)) do
     add(total, counts)
   end
-  if shared.has_template then total.specs = 1 end -- every part has the same one
+  if shared.has_template then total.specs = 1 end -- every local supervisor has the same one
   return total
 end
 
---- The statistics of several parts as one supervisor's.
+--- The statistics of several local supervisors as one supervisor's.
 ---@param all dozor.SupervisorStats[]
 ---@return dozor.SupervisorStats?
 function M.merge_stats(all)
@@ -172,7 +172,7 @@ function M.merge_stats(all)
   return total
 end
 
-function M.stats(shared) return M.merge_stats(ask_each(shared, request.STATS)) end
+function M.stats(shared) return M.merge_stats(call_each(shared, request.STATS)) end
 
 -- ------------------------------------------------------------------------------------------------ changes --
 

@@ -1,5 +1,5 @@
---- units.lua - the units that this node holds. The coordinator claims a unit's record, asks its part to run
---- it, and releases the record when the unit has ended.
+--- units.lua - the units that this node holds. The coordinator claims a unit's record, asks its local
+--- supervisor to run it, and releases the record when the unit has ended.
 ---
 --- A unit is in `units` from before its claim until after its release. While it is busy, one task is
 --- starting, changing or ending it, and other tasks wait.
@@ -174,7 +174,7 @@ function M.grant(key)
     if unit then
       pcall(
         request.call,
-        unit.registration.part,
+        unit.registration.supervisor,
         request.TERMINATE_CHILD,
         { id = unit.id, reason = "superseded" }
       )
@@ -206,7 +206,7 @@ local function has_finished(unit)
   local code = type(reason) == "table" and reason.code or reason
   if INTERRUPTED[code] then return false end
   if unit.mark == "always" and code ~= "normal" and code ~= "shutdown" then return false end
-  local ok, runs = pcall(request.call, unit.registration.part, request.IS_SUPERVISOR)
+  local ok, runs = pcall(request.call, unit.registration.supervisor, request.IS_SUPERVISOR)
   return ok
     and runs
     and me.registrations[unit.name] == unit.registration
@@ -246,7 +246,7 @@ local function on_ended(unit, reason)
   tasks.start(clean_up, unit)
 end
 
---- Takes a part's report about one of its children. It does not wait.
+--- Takes a local supervisor's report about one of its children. It does not wait.
 function M.on_report(report)
   local unit = units[M.key(report.name, report.id)] or units[M.key(report.name, false)]
   if not unit then return end
@@ -256,8 +256,8 @@ function M.on_report(report)
   tasks.wake(unit.changed)
 end
 
---- A part has ended, and its children with it.
-function M.on_part_down(registration)
+--- A local supervisor has ended, and its children with it.
+function M.on_supervisor_down(registration)
   for _, unit in ipairs(M.list(registration.name)) do
     if unit.registration == registration then on_ended(unit, "shutdown") end
   end
@@ -266,7 +266,7 @@ end
 local function terminate(unit, reason)
   pcall(
     request.call,
-    unit.registration.part,
+    unit.registration.supervisor,
     request.TERMINATE_CHILD,
     { id = unit.id or unit.name, reason = reason }
   )
@@ -365,7 +365,7 @@ local function end_older_copies(unit)
   until not has_missed_one or not has_record(unit)
 end
 
-local function run_in_part(unit, want, with)
+local function run_in_supervisor(unit, want, with)
   if not unit.id and unit.token then end_older_copies(unit) end
   admission.enter()
   if unit.is_gone or unit.token and not has_record(unit) then
@@ -374,7 +374,7 @@ local function run_in_part(unit, want, with)
   end
   unit.is_placed = true
   local from_node = want.from_node ~= core.node() and want.from_node or nil
-  local ok, reply = pcall(request.call, unit.registration.part, request.START_CHILD, {
+  local ok, reply = pcall(request.call, unit.registration.supervisor, request.START_CHILD, {
     ensure = unit.id or unit.name,
     with = with,
     token = unit.token,
@@ -411,7 +411,7 @@ local function wanted_mark(unit, want)
 end
 
 local function claim_and_run(unit, want)
-  if unit.registration.kind == "named_tree" then return run_in_part(unit, want) end
+  if unit.registration.kind == "named_tree" then return run_in_supervisor(unit, want) end
   local record = claim(unit, want.token)
   if not record then return { has_moved = true } end
   if record.mark == "stopped" and not want.by_hand then M.fail(want, "noproc", "is stopped") end
@@ -424,7 +424,7 @@ local function claim_and_run(unit, want)
     unit.is_always_on, unit.with = want.always_on, not unit.registration.template and with or nil
   end
   unit.record = record
-  local outcome = run_in_part(unit, want, with)
+  local outcome = run_in_supervisor(unit, want, with)
   if outcome.created and not is_static(unit) then
     if want.always_on then want.with = with end
     set_mark(unit, wanted_mark(unit, want))
@@ -535,7 +535,7 @@ end
 --- Restarts a locked unit in place. If that fails, its mark stays, as it does when a move fails.
 ---@return dozor.Pid
 function M.restart(unit)
-  return request.call(unit.registration.part, request.RESTART_CHILD, unit.id or unit.name)
+  return request.call(unit.registration.supervisor, request.RESTART_CHILD, unit.id or unit.name)
 end
 
 --- Whether the unit would be lost if it were stopped here: a temporary child is never started again.
@@ -562,7 +562,7 @@ function M.check()
 end
 
 --- How many always-on units this node has claimed that have not run yet, and how many of those it has not
---- given to their part yet. Both are tables by supervisor name.
+--- given to their local supervisor yet. Both are tables by supervisor name.
 function M.count_starting()
   local starting, queued = {}, {}
   for _, unit in pairs(units) do

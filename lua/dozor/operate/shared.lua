@@ -105,7 +105,7 @@ function M.report(trouble)
   local status = M.status()
   if not status then return { registrations = {}, is_complete = not coordinator.runs() } end
   for name, registration in pairs(status.registrations) do
-    local ok, tree = pcall(request.call, registration.part, request.CHILD, name, COORDINATOR_MS)
+    local ok, tree = pcall(request.call, registration.supervisor, request.CHILD, name, COORDINATOR_MS)
     registration.tree = registration.kind ~= "units" and ok and tree or nil
     if registration.tree then tree.spec = nil end
     registration.is_running = registration.kind ~= "units" and core.global_whereis(name) ~= nil or nil
@@ -152,14 +152,15 @@ function M.find(word, id)
   for name, registration in pairs((M.status() or { registrations = {} }).registrations) do
     local is_tree = registration.kind ~= "units"
     if name == word and (is_tree or id) or not is_tree and not id then
-      wanted[#wanted + 1] = { name = name, id = not is_tree and (id or word), part = registration.part }
+      wanted[#wanted + 1] =
+        { name = name, id = not is_tree and (id or word), supervisor = registration.supervisor }
     end
   end
   nodes.at_once(wanted, function(want)
     local root, unit = paths.escape(want.name), coordinator.call("describe_unit", want, COORDINATOR_MS)
     local holders = unit.holders
-    want.entry = { path = want.id and paths.join(root, want.id) or root, sup = want.part, unit = unit }
-    want.entry.child = request.call(want.part, request.CHILD, want.id or want.name)
+    want.entry = { path = want.id and paths.join(root, want.id) or root, sup = want.supervisor, unit = unit }
+    want.entry.child = request.call(want.supervisor, request.CHILD, want.id or want.name)
     unit.holders = nil
     if unit.kind == "named_tree" then return end
     unit.trouble = "the store is not responding"

@@ -36,8 +36,8 @@ static int spawn_supervisor(lua_State *L)
     return spawn_with_spec(L, PID_NONE, 0);
 }
 
-/* spawn_part(spec, coordinator, "units" | "tree"): the same for a part (sup/units.h). */
-static int spawn_part(lua_State *L)
+/* spawn_local_supervisor(spec, coordinator, "units" | "tree"): the same for a part (sup/units.h). */
+static int spawn_local_supervisor(lua_State *L)
 {
     static const char *const modes[] = {"units", "tree", NULL};
     struct pid coordinator;
@@ -95,7 +95,7 @@ static int register_selector(lua_State *L)
 
 const luaL_Reg lib_supervisor[] = {
     {"spawn_supervisor", spawn_supervisor},
-    {"spawn_part", spawn_part},
+    {"spawn_local_supervisor", spawn_local_supervisor},
     {"rendezvous", rendezvous},
     {"behavior_reference", function_for_table},
     {"register_selector", register_selector},

@@ -15,7 +15,7 @@ local function call(dest, code, value)
 end
 
 local function new_part(spec, mode)
-  core.spawn_part(specs.prepare(spec), dozor.self(), mode or "units")
+  core.spawn_local_supervisor(specs.prepare(spec), dozor.self(), mode or "units")
   return core.result()
 end
 

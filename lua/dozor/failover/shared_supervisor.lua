@@ -77,7 +77,7 @@ function M.ensure(spec)
   if coordinator.call("is_ensured", name) then return name end
   local kind = kind_of(spec)
   if kind ~= "units" then default_to_per_child(spec) end
-  core.spawn_part(spec, coordinator_pid, kind == "units" and "units" or "tree")
+  core.spawn_local_supervisor(spec, coordinator_pid, kind == "units" and "units" or "tree")
   local supervisor = core.result()
   local ok, is_new = pcall(coordinator.call, "ensure", registration_of(spec, name, kind, supervisor))
   if not ok or not is_new then process.stop(supervisor, "normal", "infinity") end

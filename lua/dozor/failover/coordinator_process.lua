@@ -16,7 +16,7 @@ local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
 local process = require "dozor.process"
 local record_edits = require "dozor.failover.record_edits"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local scan = require "dozor.failover.scan"
 local registrations = require "dozor.failover.registrations"
 local tasks = require "dozor.failover.tasks"
@@ -112,7 +112,7 @@ immediate.lease_ended = lease_driver.on_ended
 
 function immediate.forget_registration(name) peers.kinds[name] = me.registrations[name] and peers.kinds[name] end
 
-function immediate.refusal(want) return { cause = units.refusal(want) } end
+function immediate.refusal(request) return { cause = units.refusal(request) } end
 
 waiting.start, waiting.change, waiting.restart = units.start, units.change, mover.restart
 waiting.await_release, waiting.stop_registration = claims.await_release, registrations.stop
@@ -120,7 +120,7 @@ waiting.await_release, waiting.stop_registration = claims.await_release, registr
 function waiting.locate(job) return directory.locate(job[1], job[2]) end
 
 function waiting.supersede(older)
-  request.call(core.system(), request.SUPERSEDE, older)
+  core_request.call(core.system(), core_request.SUPERSEDE, older)
   return true
 end
 
@@ -204,16 +204,16 @@ end
 
 waiting.stop = registrations.stop_everywhere
 
---- A supervisor function's request for a unit: { operation, want }.
+--- A supervisor function's request for a unit: { operation, request }.
 function waiting.unit(job)
   job[2].origin = core.node()
   return directory.insist(job[1], job[2], REQUEST_MS)
 end
 
-function waiting.whereis(want)
+function waiting.whereis(request)
   await_greeting()
-  want.only_if_running = true
-  return directory.locate("start", want).pid
+  request.only_if_running = true
+  return directory.locate("start", request).pid
 end
 
 -- ---------------------------------------------------------------------------------------------- operators --
@@ -269,21 +269,21 @@ function immediate.status()
 end
 
 --- What this node's spec says of a unit, its last failed start, and the known nodes by their leases.
-function immediate.describe_unit(want)
-  local registration = me.registrations[want.name]
-    or units.fail(want, "supervisor_not_found", "has no supervisor on this node")
-  local child, holders = registration.children[want.id], { [me.lease or 0] = core.node() }
+function immediate.describe_unit(request)
+  local registration = me.registrations[request.name]
+    or units.fail(request, "supervisor_not_found", "has no supervisor on this node")
+  local child, holders = registration.children[request.id], { [me.lease or 0] = core.node() }
   for node, peer in pairs(peers.others) do
     holders[peer.lease or 0] = node
   end
   return {
-    name = want.name,
-    id = want.id,
+    name = request.name,
+    id = request.id,
     kind = registration.kind,
-    is_listed = not want.id or child ~= nil,
+    is_listed = not request.id or child ~= nil,
     is_temporary = child and child.is_temporary,
     has_template = registration.template ~= nil,
-    failure = scan.failure(units.key(want.name, want.id)),
+    failure = scan.failure(units.key(request.name, request.id)),
     holders = holders,
   }
 end
@@ -296,7 +296,7 @@ local PATIENCE = 0.8
 --- Runs `fn(deadline)` at a stage of the host's shutdown, which waits for it. See core/host/shutdown.h.
 local function at_shutdown(stage, fn)
   tasks.start(function()
-    if not pcall(request.call, core.system(), request.ON_SHUTDOWN, stage) then return end
+    if not pcall(core_request.call, core.system(), core_request.ON_SHUTDOWN, stage) then return end
     local time_left_ms = process.receive().time_left_ms or 0
     local ok, err = pcall(fn, core.now() + PATIENCE * time_left_ms)
     if not ok then log.error("a shutdown step failed", { cause = tostring(err) }) end
@@ -311,7 +311,7 @@ end
 
 --- The children of other nodes' supervisors stop when this node leaves the cluster.
 local function prepare_guests(deadline)
-  tasks.each(request.call(core.system(), request.GUESTS), function(pid)
+  tasks.each(core_request.call(core.system(), core_request.GUESTS), function(pid)
     local _, is_ready = handover.prepare(pid, deadline, true)
     if not is_ready then handover.report_interruption { process = pid } end
   end)

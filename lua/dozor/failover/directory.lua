@@ -9,7 +9,7 @@ local client = require "dozor.store.client"
 local errors = require "dozor.runtime.errors"
 local peers = require "dozor.failover.peers"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local tasks = require "dozor.failover.tasks"
 local units = require "dozor.failover.units"
 
@@ -37,30 +37,32 @@ end
 --- The operations that run on the node that holds a unit. mover.lua adds `restart`.
 M.at_holder = { start = units.start, change = units.change }
 
-local function ask(profile, operation, want)
-  if profile == me then return M.at_holder[operation](want) end
-  return peers.call(profile, operation, want) or {}
+local function ask(profile, operation, request)
+  if profile == me then return M.at_holder[operation](request) end
+  return peers.call(profile, operation, request) or {}
 end
 
 -- ---------------------------------------------------------------------------------------- choosing a node --
 
-local function knows(registration, want)
-  return not want.id or registration.template or registration.children[want.id] or want.is_dynamic
+local function knows(registration, request)
+  return not request.id or registration.template or registration.children[request.id] or request.is_dynamic
 end
 
-local function can_start(profile, registration, want, excluded)
+local function can_start(profile, registration, request, excluded)
   local has_lease = profile.is_ready or registration.kind == "named_tree"
-  return has_lease and not profile.is_closed and not excluded[profile.node] and knows(registration, want)
+  return has_lease and not profile.is_closed and not excluded[profile.node] and knows(registration, request)
 end
 
-local function select_among(nodes, want)
-  local registration = me.registrations[want.name]
-  local child = want.id and (registration.children[want.id] or registration.template)
+local function select_among(nodes, request)
+  local registration = me.registrations[request.name]
+  local child = request.id and (registration.children[request.id] or registration.template)
   if #nodes == 0 then return nil end
-  if not want.id or child and child.is_hashed then return core.rendezvous(want.id or want.name, nodes) end
+  if not request.id or child and child.is_hashed then
+    return core.rendezvous(request.id or request.name, nodes)
+  end
   local question =
-    { id = want.id, with = not child and want.with or nil, nodes = nodes, origin = want.origin }
-  local ok, node = pcall(request.call, registration.supervisor, request.SELECT_NODE, question)
+    { id = request.id, with = not child and request.with or nil, nodes = nodes, origin = request.origin }
+  local ok, node = pcall(core_request.call, registration.supervisor, core_request.SELECT_NODE, question)
   if ok then return node end
   if node.code == "invalid_spec" then error(node, 0) end
   return nil, node
@@ -68,52 +70,52 @@ end
 
 --- Runs the unit's selector over the nodes that can take it. A node that is shutting down is chosen only if
 --- no other one fits.
----@param want dozor.failover.Want
+---@param request dozor.failover.Request
 ---@param excluded table<string, any> by node id
 ---@return string? node
 ---@return dozor.Error? cause
-function M.choose(want, excluded)
+function M.choose(request, excluded)
   local function candidates(with_stopping)
-    return peers.nodes_with(want.name, function(profile, registration)
+    return peers.nodes_with(request.name, function(profile, registration)
       local is_open = not profile.is_draining and (with_stopping or not profile.is_stopping)
       return is_open
-        and can_start(profile, registration, want, excluded)
-        and (want.to or profile.node) == profile.node
+        and can_start(profile, registration, request, excluded)
+        and (request.to or profile.node) == profile.node
     end)
   end
   local function pick(nodes)
-    if want.to then return nodes[1] end
-    return select_among(nodes, want)
+    if request.to then return nodes[1] end
+    return select_among(nodes, request)
   end
   local open = candidates(false)
   local node, cause = pick(open)
-  want.is_last_resort = nil
+  request.is_last_resort = nil
   if node then return node end
   local all = candidates(true)
   if #all == #open then return nil, cause end
-  want.is_last_resort = true
+  request.is_last_resort = true
   return pick(all)
 end
 
-local function place(want)
+local function place(request)
   local declined, cause, load_error = {}, nil, nil
-  while me.registrations[want.name] do
-    local node, why = M.choose(want, declined)
+  while me.registrations[request.name] do
+    local node, why = M.choose(request, declined)
     local profile = node and peers.get(node)
     if not profile then
       cause = cause or why
       break
     end
-    local outcome = ask(profile, "start", want)
+    local outcome = ask(profile, "start", request)
     if not outcome.declined then return outcome end
     declined[node], load_error = true, load_error or outcome.load_error
-    want.token = nil -- it may have claimed the record before it declined
+    request.token = nil -- it may have claimed the record before it declined
     if outcome.cause.code ~= "no_available_node" then cause = outcome.cause end
   end
   if cause and cause.code == "overloaded" then error(cause, 0) end
   if load_error then error(load_error, 0) end
   if me.is_closed and not next(peers.others) then
-    units.fail(want, "noproc", "cannot start: the host is shutting down")
+    units.fail(request, "noproc", "cannot start: the host is shutting down")
   end
   if cause then return { retry_in_ms = M.ROUND_MS, cause = cause, is_unplaced = true } end
   return { cause = { code = "no_available_node", message = "no connected node can start the child" } }
@@ -121,64 +123,64 @@ end
 
 -- -------------------------------------------------------------------------------------------------- units --
 
-local function delegate(operation, want, nodes)
-  local node = not want.is_delegated and core.rendezvous(want.id or want.name, nodes)
+local function delegate(operation, request, nodes)
+  local node = not request.is_delegated and core.rendezvous(request.id or request.name, nodes)
   if not node then return {} end
-  want.is_delegated = true
-  local ok, outcome = pcall(peers.call, peers.get(node), "locate", { operation, want })
-  want.is_delegated = nil
+  request.is_delegated = true
+  local ok, outcome = pcall(peers.call, peers.get(node), "locate", { operation, request })
+  request.is_delegated = nil
   if not ok then error(outcome, 0) end
   return outcome or {}
 end
 
 --- A child that is not in this node's spec: it may be in a newer one, or have been added by `start_child`.
 --- Returns an outcome if another node has dealt with it.
-local function locate_unlisted(operation, want)
+local function locate_unlisted(operation, request)
   local listing = peers.nodes_with(
-    want.name,
-    function(_, registration) return registration.children[want.id] end
+    request.name,
+    function(_, registration) return registration.children[request.id] end
   )
-  if #listing > 0 then return delegate(operation, want, listing) end
-  local record = not want.with and client.call("read", units.key(want.name, want.id))
-  want.with = want.with or record and record.args and core.unpack(record.args) or nil
-  want.is_dynamic = want.with ~= nil
+  if #listing > 0 then return delegate(operation, request, listing) end
+  local record = not request.with and client.call("read", units.key(request.name, request.id))
+  request.with = request.with or record and record.args and core.unpack(record.args) or nil
+  request.is_dynamic = request.with ~= nil
 end
 
-local function locate_unit(operation, want)
-  local registration = me.registrations[want.name]
-  if units.find(want) then return ask(me, operation, want) end
+local function locate_unit(operation, request)
+  local registration = me.registrations[request.name]
+  if units.find(request) then return ask(me, operation, request) end
   if not registration or not me.is_ready and registration.kind ~= "named_tree" then
     local function is_directory(profile, theirs)
       return profile ~= me and (profile.is_ready or theirs.kind == "named_tree")
     end
-    return delegate(operation, want, peers.nodes_with(want.name, is_directory))
+    return delegate(operation, request, peers.nodes_with(request.name, is_directory))
   end
-  if registration.kind == "named_tree" then return place(want) end
-  local seen = client.call("look_up", units.key(want.name, want.id))
-  want.token = nil
+  if registration.kind == "named_tree" then return place(request) end
+  local seen = client.call("look_up", units.key(request.name, request.id))
+  request.token = nil
   if seen.lease then
     local holder = peers.holder_of(seen.lease)
-    if not holder then return { is_absent = want.only_if_running } end
-    local outcome = ask(holder, operation, want)
+    if not holder then return { is_absent = request.only_if_running } end
+    local outcome = ask(holder, operation, request)
     return outcome.declined and {} or outcome
   end
-  if want.only_if_running then return { is_absent = true } end
-  local outcome = not knows(registration, want) and locate_unlisted(operation, want)
+  if request.only_if_running then return { is_absent = true } end
+  local outcome = not knows(registration, request) and locate_unlisted(operation, request)
   if outcome then return outcome end
-  local is_listed = not want.id or registration.children[want.id]
-  local exists = is_listed or knows(registration, want) and (operation == "start" or seen.token > 0)
-  local is_removable = want.change == "forget" or operation == "change" and seen.mark
+  local is_listed = not request.id or registration.children[request.id]
+  local exists = is_listed or knows(registration, request) and (operation == "start" or seen.token > 0)
+  local is_removable = request.change == "forget" or operation == "change" and seen.mark
   if not exists and not is_removable then
-    units.fail(want, "child_not_found", "is not a child of its supervisor")
+    units.fail(request, "child_not_found", "is not a child of its supervisor")
   end
-  if operation == "change" then return ask(me, operation, want) end
-  if seen.mark == "stopped" and not want.by_hand then units.fail(want, "noproc", "is stopped") end
-  want.token = seen.token
+  if operation == "change" then return ask(me, operation, request) end
+  if seen.mark == "stopped" and not request.by_hand then units.fail(request, "noproc", "is stopped") end
+  request.token = seen.token
   local lost_node = holders[seen.last_lease or false]
   if lost_node then
-    want.from_node, want.cause = lost_node, "node_down"
+    request.from_node, request.cause = lost_node, "node_down"
   end
-  return place(want)
+  return place(request)
 end
 
 -- -------------------------------------------------------------------------- children of other supervisors --
@@ -198,18 +200,22 @@ end
 local SUPERVISOR_GONE =
   { noproc = true, noconnection = true, call_failed = true, supervisor_not_found = true }
 
-local function ask_supervisor(sup, want)
-  local child, registration = request.call(sup, request.CHILD, want.id), tree_registration(want.name)
-  if want.only_if_running then return child and child.pid and { pid = child.pid } or { is_absent = true } end
+local function ask_supervisor(sup, request)
+  local child, registration =
+    core_request.call(sup, core_request.CHILD, request.id), tree_registration(request.name)
+  if request.only_if_running then
+    return child and child.pid and { pid = child.pid } or { is_absent = true }
+  end
   if not child and registration and registration.template then
-    local ok, reply = pcall(request.call, sup, request.START_CHILD, { ensure = want.id, with = { want.id } })
+    local ok, reply =
+      pcall(core_request.call, sup, core_request.START_CHILD, { ensure = request.id, with = { request.id } })
     if not ok and reply.code ~= "duplicate_child" then error(reply, 0) end
     return { has_moved = true }
   end
   if not child or child.status == "stopped" then
-    if not request.call(sup, request.STAYS_STOPPED, want.id) then return {} end
-    if not child then units.fail(want, "child_not_found", "is not a child of its supervisor") end
-    units.fail(want, "noproc", "is stopped")
+    if not core_request.call(sup, core_request.STAYS_STOPPED, request.id) then return {} end
+    if not child then units.fail(request, "child_not_found", "is not a child of its supervisor") end
+    units.fail(request, "noproc", "is stopped")
   end
   if child.status == "pending" then return { retry_in_ms = 0, cause = child.last_failure } end
   if child.retry_in_ms then
@@ -218,26 +224,26 @@ local function ask_supervisor(sup, want)
   return child.status == "running" and route_to(child.pid) or {}
 end
 
-local function locate_child(want)
-  local sup = core.whereis_dest(want.name)
-  if not sup and not peers.kinds[want.name] and not want.only_if_running then
-    error({ code = "supervisor_not_found", message = "no such supervisor: " .. want.name }, 0)
+local function locate_child(request)
+  local sup = core.whereis_dest(request.name)
+  if not sup and not peers.kinds[request.name] and not request.only_if_running then
+    error({ code = "supervisor_not_found", message = "no such supervisor: " .. request.name }, 0)
   end
-  if not sup and peers.kinds[want.name] == "tree" and not want.only_if_running then
-    local is_started, tree = pcall(locate_unit, "start", { name = want.name, id = false })
+  if not sup and peers.kinds[request.name] == "tree" and not request.only_if_running then
+    local is_started, tree = pcall(locate_unit, "start", { name = request.name, id = false })
     local lacks_node = not is_started and (tree.code == "no_available_node" or tree.code == "noconnection")
     if lacks_node then return { retry_in_ms = M.ROUND_MS, cause = tree } end -- for one of the tree's children
     if not is_started then error(tree, 0) end
     return tree.pid and {} or tree
   end
-  if not sup then return { is_absent = want.only_if_running } end
-  local ok, outcome = pcall(ask_supervisor, sup, want)
+  if not sup then return { is_absent = request.only_if_running } end
+  local ok, outcome = pcall(ask_supervisor, sup, request)
   if ok then return outcome end
   if outcome.code == "unhandled_call" then
-    error({ code = "supervisor_not_found", message = want.name .. " is not a supervisor" }, 0)
+    error({ code = "supervisor_not_found", message = request.name .. " is not a supervisor" }, 0)
   end
   if SUPERVISOR_GONE[outcome.code] and not outcome.child_id then
-    return { is_absent = want.only_if_running }
+    return { is_absent = request.only_if_running }
   end
   error(outcome, 0)
 end
@@ -249,13 +255,13 @@ end
 --- again. Raises `child_not_found`, `supervisor_not_found`, `noproc`, `overloaded` and the error of a failed
 --- start.
 ---@param operation "start"|"change"|"restart"
----@param want dozor.failover.Want
+---@param request dozor.failover.Request
 ---@return dozor.failover.Outcome
-function M.locate(operation, want)
+function M.locate(operation, request)
   local deadline, pause_ms = core.now() + M.ROUND_MS, SUPERVISOR_RECHECK_MS
   while true do
-    local is_unit = not want.id or peers.kinds[want.name] == "units"
-    local outcome = is_unit and locate_unit(operation, want) or locate_child(want)
+    local is_unit = not request.id or peers.kinds[request.name] == "units"
+    local outcome = is_unit and locate_unit(operation, request) or locate_child(request)
     local is_paused = outcome.retry_in_ms and outcome.retry_in_ms > 0
     if outcome.pid or outcome.is_done or outcome.is_absent or is_paused or core.now() >= deadline then
       return outcome
@@ -271,17 +277,17 @@ end
 --- known, else `timeout`.
 ---@param timeout_ms number
 ---@return dozor.failover.Outcome
-function M.insist(operation, want, timeout_ms)
+function M.insist(operation, request, timeout_ms)
   local deadline = core.now() + timeout_ms
   while true do
-    local outcome = M.locate(operation, want)
+    local outcome = M.locate(operation, request)
     if outcome.pid or outcome.is_done then return outcome end
     local pause_ms = outcome.retry_in_ms or 0
     if core.now() + pause_ms >= deadline then
       local cause = outcome.cause
-      if not cause then units.fail(want, "timeout", "is owned by a node that is not connected") end
+      if not cause then units.fail(request, "timeout", "is owned by a node that is not connected") end
       local text = errors.reason_text(cause)
-      units.fail(want, "child_start_failed", "is not running: " .. text, cause)
+      units.fail(request, "child_start_failed", "is not running: " .. text, cause)
     end
     if pause_ms > 0 then tasks.wait(peers.changed, pause_ms) end
   end

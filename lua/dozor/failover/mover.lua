@@ -23,28 +23,28 @@ local me = peers.me
 local MOVED = { code = "shutdown", cause = "moved" }
 
 --- Returns true if the peer would start the unit, or false and the cause.
-local function accepts(peer, want)
-  local reply = peer and peers.call(peer, "refusal", want)
+local function accepts(peer, request)
+  local reply = peer and peers.call(peer, "refusal", request)
   if not reply then return false end
   return reply.cause == nil, reply.cause
 end
 
 --- The node that the unit's selector picks among those that would start it; nil and the cause if there is
 --- none.
-local function destination(unit, want, excluded)
+local function destination(unit, request, excluded)
   if units.is_temporary(unit) then
     return nil, { code = "no_available_node", message = "a temporary child is never restarted" }
   end
   local cause
   while me.registrations[unit.name] == unit.registration do
-    local node, why = directory.choose(want, excluded)
+    local node, why = directory.choose(request, excluded)
     local peer = node and peers.get(node)
     if not peer then
       cause = cause or why
       break
     end
     if peer == me then return node end
-    local is_accepted, refusal = accepts(peer, want)
+    local is_accepted, refusal = accepts(peer, request)
     if is_accepted then return node end
     excluded[node] = true
     cause = refusal or cause
@@ -57,7 +57,7 @@ end
 --- node no longer accepts it.
 ---@param how dozor.failover.MoveOptions
 ---@return "ready"|"busy"|"changed"
-local function await_ready(unit, want, node, how)
+local function await_ready(unit, request, node, how)
   local pid, began = unit.pid, core.now()
   if not pid then return "ready" end
   units.unlock(unit)
@@ -66,7 +66,7 @@ local function await_ready(unit, want, node, how)
   local state = "changed"
   if not is_ready and not how.deadline then
     state = "busy"
-  elseif core.now() - began < RECHECK_AFTER_MS or accepts(peers.get(node), want) then
+  elseif core.now() - began < RECHECK_AFTER_MS or accepts(peers.get(node), request) then
     local is_locked = units.lock(unit)
     if is_locked and (unit.pid == pid or core.now() >= deadline) then
       if not is_ready then handover.report_interruption { child = unit.key } end
@@ -80,20 +80,20 @@ end
 
 --- Stops a locked unit, and lets the other node claim its record with the present token. The record is never
 --- free in between, so no third node starts the unit.
-local function hand_over(unit, want, node)
-  want.token = units.stop(unit, not unit.id and MOVED or nil)
+local function hand_over(unit, request, node)
+  request.token = units.stop(unit, not unit.id and MOVED or nil)
   local peer = peers.get(node)
-  local ok, outcome = pcall(function() return peer and peers.call(peer, "start", want) end)
+  local ok, outcome = pcall(function() return peer and peers.call(peer, "start", request) end)
   units.release(unit)
   if ok and outcome and outcome.pid then return outcome end
-  want.to = nil
-  return directory.insist("start", want, directory.ROUND_MS)
+  request.to = nil
+  return directory.insist("start", request, directory.ROUND_MS)
 end
 
-local function want_of(unit, cause, to)
-  local want = { name = unit.name, id = unit.id, with = unit.with, is_dynamic = unit.with ~= nil }
-  want.from_node, want.cause, want.to = core.node(), cause, to
-  return want
+local function request_for(unit, cause, to)
+  local request = { name = unit.name, id = unit.id, with = unit.with, is_dynamic = unit.with ~= nil }
+  request.from_node, request.cause, request.to = core.node(), cause, to
+  return request
 end
 
 --- Whether the unit's selector names this node.
@@ -127,8 +127,8 @@ end
 ---@return dozor.failover.Move?
 local function move(unit, how)
   if not units.lock(unit) then return end
-  local want, result = want_of(unit, how.cause), { path = unit.key, from = core.node() }
-  local ok, node, cause = pcall(destination, unit, want, { [core.node()] = how.leaves })
+  local request, result = request_for(unit, how.cause), { path = unit.key, from = core.node() }
+  local ok, node, cause = pcall(destination, unit, request, { [core.node()] = how.leaves })
   if not ok then
     node, cause = nil, node
   end
@@ -141,10 +141,10 @@ local function move(unit, how)
     units.unlock(unit)
     return (how.leaves or node and node ~= core.node()) and result or nil
   end
-  local state = await_ready(unit, want, node, how)
+  local state = await_ready(unit, request, node, how)
   if state == "changed" then return move(unit, how) end
   if state == "busy" then return { path = unit.key, from = core.node(), is_busy = true } end
-  local is_started, outcome = pcall(hand_over, unit, want, node)
+  local is_started, outcome = pcall(hand_over, unit, request, node)
   if is_started then
     result.to = core.node_of(outcome.pid)
   else
@@ -200,13 +200,13 @@ function M.rebalance(options)
 end
 
 --- `restart_child` on the node that holds the unit.
----@param want dozor.failover.Want|{ to: string? }
+---@param request dozor.failover.Request|{ to: string? }
 ---@return dozor.failover.Outcome
-function directory.at_holder.restart(want)
-  local unit = units.find(want)
-  if not unit then return units.start(want) end
+function directory.at_holder.restart(request)
+  local unit = units.find(request)
+  if not unit then return units.start(request) end
   if not units.lock(unit) then return { has_moved = true } end
-  local moving = want_of(unit, "restart_child", want.to)
+  local moving = request_for(unit, "restart_child", request.to)
   local ok, node, cause = pcall(destination, unit, moving, {})
   if ok and node and node ~= core.node() then
     local how = { cause = "restart_child", deadline = core.now() + core.shutdown_timeout_ms }
@@ -214,7 +214,7 @@ function directory.at_holder.restart(want)
     return hand_over(unit, moving, node)
   end
   local is_restarted, pid = false, ok and cause or node
-  if ok and (node or not want.to and not me.is_draining) then
+  if ok and (node or not request.to and not me.is_draining) then
     is_restarted, pid = pcall(units.restart, unit)
   end
   units.unlock(unit)

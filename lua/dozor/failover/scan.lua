@@ -32,7 +32,7 @@ M.unstarted = {}
 local function is_ready(profile) return profile.is_ready and not profile.is_closed end
 
 --- The request for the unit with this key; nil if the key is not a unit's.
-local function want_of(key)
+local function request_for(key)
   local ids = path.split(key)
   local kind = peers.kinds[ids[1]]
   if kind == "units" and #ids == 2 or kind == "tree" and #ids == 1 then
@@ -60,11 +60,11 @@ local function unlisted(key)
   return { code = "child_not_found", message = text:format(key) }
 end
 
-local function start(key, want)
-  local ok, outcome = pcall(directory.locate, "start", want)
+local function start(key, request)
+  local ok, outcome = pcall(directory.locate, "start", request)
   starting[key] = nil
   if ok and not outcome.retry_in_ms then return end_backoff(key) end
-  if not me.registrations[want.name] or me.is_closed then return end
+  if not me.registrations[request.name] or me.is_closed then return end
   if ok then return back_off(key, outcome.cause) end
   back_off(key, outcome.code == "child_not_found" and unlisted(key) or outcome)
 end
@@ -84,14 +84,14 @@ end
 local function scan()
   local directories, still_failing = {}, {}
   each_due(core.wall_ms(), function(key)
-    local want = want_of(key)
-    if not want or not me.registrations[want.name] then return end
-    directories[want.name] = directories[want.name] or peers.nodes_with(want.name, is_ready)
-    if core.rendezvous(want.id or want.name, directories[want.name]) ~= core.node() then return end
+    local request = request_for(key)
+    if not request or not me.registrations[request.name] then return end
+    directories[request.name] = directories[request.name] or peers.nodes_with(request.name, is_ready)
+    if core.rendezvous(request.id or request.name, directories[request.name]) ~= core.node() then return end
     still_failing[key] = true
     if starting[key] or backoffs[key] and backoffs[key].retry_at > core.now() then return end
     starting[key] = true
-    tasks.start(start, key, want)
+    tasks.start(start, key, request)
   end)
   for key in pairs(backoffs) do
     if not still_failing[key] and not starting[key] then end_backoff(key) end
@@ -99,10 +99,10 @@ local function scan()
 end
 
 local function is_running(key)
-  local want = want_of(key)
-  if not want then return false end
-  want.only_if_running = true
-  return directory.locate("start", want).pid ~= nil
+  local request = request_for(key)
+  if not request then return false end
+  request.only_if_running = true
+  return directory.locate("start", request).pid ~= nil
 end
 
 --- The starts and alarms that keep failing on this node. Waits for the store.
@@ -162,10 +162,10 @@ end
 function M.missing()
   local missing = {}
   local function add(key)
-    local want = want_of(key)
-    if not want then return end
-    local entry = missing[want.name] or { count = 0, first = {} }
-    missing[want.name], entry.count = entry, entry.count + 1
+    local request = request_for(key)
+    if not request then return end
+    local entry = missing[request.name] or { count = 0, first = {} }
+    missing[request.name], entry.count = entry, entry.count + 1
     if entry.count <= 20 then
       entry.first[entry.count] = { path = key, cause = (M.failure(key) or {}).cause }
     end

@@ -8,7 +8,7 @@ local client = require "dozor.store.client"
 local coordinator = require "dozor.failover.coordinator"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 
 local M = {}
 
@@ -118,7 +118,7 @@ local function call_supervisors(shared, ask)
 end
 
 local function call_each(shared, code, value)
-  return call_supervisors(shared, function(supervisor) return request.call(supervisor, code, value) end)
+  return call_supervisors(shared, function(supervisor) return core_request.call(supervisor, code, value) end)
 end
 
 --- The children of all local supervisors by id, because units have no start order.
@@ -136,7 +136,7 @@ function M.children(shared, children_of)
 end
 
 ---@return dozor.ChildRecord?
-function M.child(shared, id) return call_each(shared, request.CHILD, id)[1] end
+function M.child(shared, id) return call_each(shared, core_request.CHILD, id)[1] end
 
 local function add(total, numbers)
   for key, value in pairs(numbers) do
@@ -147,7 +147,7 @@ end
 
 function M.count_children(shared)
   local total = { specs = 0, active = 0, supervisors = 0, workers = 0 }
-  for _, counts in ipairs(call_each(shared, request.COUNT_CHILDREN)) do
+  for _, counts in ipairs(call_each(shared, core_request.COUNT_CHILDREN)) do
     add(total, counts)
   end
   if shared.has_template then total.specs = 1 end -- every local supervisor has the same one
@@ -172,7 +172,7 @@ function M.merge_stats(all)
   return total
 end
 
-function M.stats(shared) return M.merge_stats(call_each(shared, request.STATS)) end
+function M.stats(shared) return M.merge_stats(call_each(shared, core_request.STATS)) end
 
 -- ------------------------------------------------------------------------------------------------ changes --
 
@@ -181,10 +181,10 @@ local ID = "a string of 1 to 255 bytes with no NUL bytes"
 local function is_id(id) return type(id) == "string" and #id >= 1 and #id <= 255 and not id:find "%z" end
 
 --- The id becomes part of a key, and a database may refuse a long key for the whole statement.
-local function on_unit(operation, shared, id, want)
+local function on_unit(operation, shared, id, request)
   if id and not is_id(id) then check.fail("id", ID, id) end
-  want.name, want.id = shared.name, id
-  return coordinator.call("unit", { operation, want })
+  request.name, request.id = shared.name, id
+  return coordinator.call("unit", { operation, request })
 end
 
 --- Starts a child that is always on, unless it runs.

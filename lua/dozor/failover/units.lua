@@ -11,7 +11,7 @@ local claims = require "dozor.failover.claims"
 local client = require "dozor.store.client"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local tasks = require "dozor.failover.tasks"
 local lease_driver = require "dozor.failover.lease_driver"
 
@@ -23,7 +23,7 @@ local MAX_CHILDREN = 100000
 local OWNER_STAY = 4 -- enum owner_code
 local me = peers.me
 
----@class dozor.failover.Want a request for a unit
+---@class dozor.failover.Request a request for a unit
 ---@field name string the supervisor
 ---@field id string|false the child; false: the whole tree
 ---@field token? integer the record's token, if the record is free or is being handed over
@@ -62,7 +62,7 @@ M.released, M.on_release = 0, {}
 function M.key(name, id) return id and path.join(path.escape(name), id) or path.escape(name) end
 
 ---@return table? unit
-function M.find(want) return units[M.key(want.name, want.id)] end
+function M.find(request) return units[M.key(request.name, request.id)] end
 
 --- This node's units in the order of their keys, of one supervisor or of all.
 ---@param name? string
@@ -77,23 +77,23 @@ function M.list(name)
 end
 
 --- Raises an error about a child.
-function M.fail(want, code, message, cause)
-  local text = ("%s %s"):format(M.key(want.name, want.id), message)
+function M.fail(request, code, message, cause)
+  local text = ("%s %s"):format(M.key(request.name, request.id), message)
   error(
-    { code = code, message = text, supervisor_id = want.name, child_id = want.id or nil, cause = cause },
+    { code = code, message = text, supervisor_id = request.name, child_id = request.id or nil, cause = cause },
     0
   )
 end
 
 -- --------------------------------------------------------------------------------------------- the record --
 
-local function add(want, registration)
-  local key = M.key(want.name, want.id)
+local function add(request, registration)
+  local key = M.key(request.name, request.id)
   local unit = table_new(0, 16)
   unit.key, unit.name, unit.id, unit.registration, unit.lease =
-    key, want.name, want.id, registration, me.lease
+    key, request.name, request.id, registration, me.lease
   unit.is_busy, unit.changed = true, {}
-  units[key], counts[want.name] = unit, (counts[want.name] or 0) + 1
+  units[key], counts[request.name] = unit, (counts[request.name] or 0) + 1
   return unit
 end
 
@@ -173,9 +173,9 @@ function M.grant(key)
   if not record then
     if unit then
       pcall(
-        request.call,
+        core_request.call,
         unit.registration.supervisor,
-        request.TERMINATE_CHILD,
+        core_request.TERMINATE_CHILD,
         { id = unit.id, reason = "superseded" }
       )
     end
@@ -206,7 +206,7 @@ local function has_finished(unit)
   local code = type(reason) == "table" and reason.code or reason
   if INTERRUPTED[code] then return false end
   if unit.mark == "always" and code ~= "normal" and code ~= "shutdown" then return false end
-  local ok, runs = pcall(request.call, unit.registration.supervisor, request.IS_SUPERVISOR)
+  local ok, runs = pcall(core_request.call, unit.registration.supervisor, core_request.IS_SUPERVISOR)
   return ok
     and runs
     and me.registrations[unit.name] == unit.registration
@@ -265,9 +265,9 @@ end
 
 local function terminate(unit, reason)
   pcall(
-    request.call,
+    core_request.call,
     unit.registration.supervisor,
-    request.TERMINATE_CHILD,
+    core_request.TERMINATE_CHILD,
     { id = unit.id or unit.name, reason = reason }
   )
 end
@@ -309,31 +309,31 @@ end
 local function refuse(code, text) return { code = code, message = ("%s %s"):format(core.node(), text) } end
 
 --- Why this node cannot start the unit now; nil if it can.
----@param want dozor.failover.Want
+---@param request dozor.failover.Request
 ---@return dozor.Error?
-function M.refusal(want)
-  local registration = me.registrations[want.name]
+function M.refusal(request)
+  local registration = me.registrations[request.name]
   if not registration then
-    return refuse("supervisor_not_found", "has not called supervisor.ensure for " .. want.name)
+    return refuse("supervisor_not_found", "has not called supervisor.ensure for " .. request.name)
   end
   if not me.is_ready and registration.kind ~= "named_tree" then
     return refuse("no_available_node", "has no valid lease")
   end
   if peers.rival_of(registration) then
-    return refuse("no_available_node", "disagrees with another node about the strategy of " .. want.name)
+    return refuse("no_available_node", "disagrees with another node about the strategy of " .. request.name)
   end
-  if me.is_closed or (me.is_draining or core.is_stopping()) and not want.is_last_resort then
+  if me.is_closed or (me.is_draining or core.is_stopping()) and not request.is_last_resort then
     return refuse("no_available_node", "is draining")
   end
-  local child = want.id and (registration.children[want.id] or registration.template)
+  local child = request.id and (registration.children[request.id] or registration.template)
   if child and child.behavior and not has_behavior(child.behavior) then
     return refuse("behavior_not_found", ("has no behaviour '%s'"):format(child.behavior))
   end
-  local most = registration.template and want.id and (registration.max_children or MAX_CHILDREN)
-  if most and (counts[want.name] or 0) >= most then
+  local most = registration.template and request.id and (registration.max_children or MAX_CHILDREN)
+  if most and (counts[request.name] or 0) >= most then
     return refuse(
       "overloaded",
-      ("is already running %d children of %s (max_children)"):format(most, want.name)
+      ("is already running %d children of %s (max_children)"):format(most, request.name)
     )
   end
 end
@@ -353,7 +353,7 @@ end
 --- stopped those children or lost its lease.
 local function end_older_copies(unit)
   local older = { path = unit.key, token = unit.token }
-  request.call(core.system(), request.SUPERSEDE, older)
+  core_request.call(core.system(), core_request.SUPERSEDE, older)
   repeat
     lease_driver.await_lost_leases()
     local has_missed_one = false
@@ -365,7 +365,7 @@ local function end_older_copies(unit)
   until not has_missed_one or not has_record(unit)
 end
 
-local function run_in_supervisor(unit, want, with)
+local function run_in_supervisor(unit, request, with)
   if not unit.id and unit.token then end_older_copies(unit) end
   admission.enter()
   if unit.is_gone or unit.token and not has_record(unit) then
@@ -373,14 +373,14 @@ local function run_in_supervisor(unit, want, with)
     return {}
   end
   unit.is_placed = true
-  local from_node = want.from_node ~= core.node() and want.from_node or nil
-  local ok, reply = pcall(request.call, unit.registration.supervisor, request.START_CHILD, {
+  local from_node = request.from_node ~= core.node() and request.from_node or nil
+  local ok, reply = pcall(core_request.call, unit.registration.supervisor, core_request.START_CHILD, {
     ensure = unit.id or unit.name,
     with = with,
     token = unit.token,
-    always_on = want.always_on or unit.mark == "always" or nil,
+    always_on = request.always_on or unit.mark == "always" or nil,
     from_node = from_node,
-    cause = from_node and want.cause,
+    cause = from_node and request.cause,
   })
   admission.leave()
   unit.record = nil
@@ -395,45 +395,48 @@ local function run_in_supervisor(unit, want, with)
     return {}
   end
   if reply.code == "timeout" then
-    M.fail(want, "child_start_failed", "failed to start: init did not return within start_timeout", reply)
+    M.fail(request, "child_start_failed", "failed to start: init did not return within start_timeout", reply)
   end
   error(reply, 0)
 end
 
 --- The mark and the saved arguments that a request asks for.
-local function wanted_mark(unit, want)
-  local args = not is_static(unit) and want.always_on and want.with and core.pack(want.with) or unit.args
+local function requested_mark(unit, request)
+  local args = not is_static(unit) and request.always_on and request.with and core.pack(request.with)
+    or unit.args
   local child = unit.id and (unit.registration.children[unit.id] or unit.registration.template)
   local is_temporary = child and child.is_temporary
-    or not child and want.with and want.with.restart == "temporary"
+    or not child and request.with and request.with.restart == "temporary"
   if is_temporary then return false, false end
   return (is_static(unit) or args) and "always" or false, args
 end
 
-local function claim_and_run(unit, want)
-  if unit.registration.kind == "named_tree" then return run_in_supervisor(unit, want) end
-  local record = claim(unit, want.token)
+local function claim_and_run(unit, request)
+  if unit.registration.kind == "named_tree" then return run_in_supervisor(unit, request) end
+  local record = claim(unit, request.token)
   if not record then return { has_moved = true } end
-  if record.mark == "stopped" and not want.by_hand then M.fail(want, "noproc", "is stopped") end
+  if record.mark == "stopped" and not request.by_hand then M.fail(request, "noproc", "is stopped") end
   local with
   if is_static(unit) then
-    set_mark(unit, wanted_mark(unit, want))
+    set_mark(unit, requested_mark(unit, request))
   else
-    with = want.with or record.args and core.unpack(record.args) or unit.registration.template and { unit.id }
-    if not with then M.fail(want, "child_not_found", "is not a child of its supervisor") end
-    unit.is_always_on, unit.with = want.always_on, not unit.registration.template and with or nil
+    with = request.with
+      or record.args and core.unpack(record.args)
+      or unit.registration.template and { unit.id }
+    if not with then M.fail(request, "child_not_found", "is not a child of its supervisor") end
+    unit.is_always_on, unit.with = request.always_on, not unit.registration.template and with or nil
   end
   unit.record = record
-  local outcome = run_in_supervisor(unit, want, with)
+  local outcome = run_in_supervisor(unit, request, with)
   if outcome.created and not is_static(unit) then
-    if want.always_on then want.with = with end
-    set_mark(unit, wanted_mark(unit, want))
+    if request.always_on then request.with = with end
+    set_mark(unit, requested_mark(unit, request))
   end
   return outcome
 end
 
-local function begin(unit, want)
-  local ok, result = pcall(claim_and_run, unit, want)
+local function begin(unit, request)
+  local ok, result = pcall(claim_and_run, unit, request)
   if ok and unit.is_placed then return M.unlock(unit) end
   unit[ok and "outcome" or "failure"] = result
   if unit.is_placed then return M.unlock(unit) end
@@ -441,10 +444,10 @@ local function begin(unit, want)
 end
 
 --- Makes a running child of a template always on.
-local function keep_on(unit, want)
+local function keep_on(unit, request)
   if not M.lock(unit) then return end
-  want.with = want.with or { unit.id }
-  set_mark(unit, wanted_mark(unit, want))
+  request.with = request.with or { unit.id }
+  set_mark(unit, requested_mark(unit, request))
   if unit.is_wrapped and unit.pid then core.notify_owner(unit.pid, OWNER_STAY) end
   M.unlock(unit)
 end
@@ -456,24 +459,24 @@ local function route_to(unit)
 end
 
 --- Waits until the unit runs, pauses or is gone.
-local function await(unit, want)
+local function await(unit, request)
   while true do
     local route = not unit.is_busy and route_to(unit)
     if
       route
-      and want.always_on
+      and request.always_on
       and not unit.mark
       and not unit.is_always_on
       and unit.registration.template
     then
       unit.is_always_on = true
-      keep_on(unit, want)
+      keep_on(unit, request)
     elseif route then
       return route
     elseif unit.is_gone then
       if unit.failure then error(unit.failure, 0) end
       return unit.outcome and not unit.outcome.created and unit.outcome or { has_moved = true }
-    elseif want.only_if_running and not unit.pid then
+    elseif request.only_if_running and not unit.pid then
       return { is_absent = true }
     elseif unit.retry_at and unit.retry_at > core.now() then
       return { retry_in_ms = unit.retry_at - core.now(), cause = unit.cause }
@@ -485,18 +488,18 @@ end
 
 --- Returns the unit's process, and starts the unit on this node if no node holds it. Raises the error of a
 --- failed start. An empty outcome means: try again after a change.
----@param want dozor.failover.Want
+---@param request dozor.failover.Request
 ---@return dozor.failover.Outcome
-function M.start(want)
-  local unit = M.find(want)
-  if unit then return await(unit, want) end
-  if want.only_if_running then return { is_absent = true } end
-  if claims.is_held(M.key(want.name, want.id)) then return {} end
-  local refusal = M.refusal(want)
+function M.start(request)
+  local unit = M.find(request)
+  if unit then return await(unit, request) end
+  if request.only_if_running then return { is_absent = true } end
+  if claims.is_held(M.key(request.name, request.id)) then return {} end
+  local refusal = M.refusal(request)
   if refusal then return { declined = true, cause = refusal } end
-  unit = add(want, me.registrations[want.name])
-  tasks.start(begin, unit, want) -- the store may hang, and a fence must still answer this request
-  local outcome = await(unit, want)
+  unit = add(request, me.registrations[request.name])
+  tasks.start(begin, unit, request) -- the store may hang, and a fence must still answer this request
+  local outcome = await(unit, request)
   if outcome.pid then outcome.created = true end
   return outcome
 end
@@ -518,16 +521,18 @@ function changes.forget(unit)
 end
 
 --- Stops a unit and changes its record. If no node holds the record, this node claims it for that.
----@param want dozor.failover.Want|{ change: "terminate"|"stop"|"forget" }
+---@param request dozor.failover.Request|{ change: "terminate"|"stop"|"forget" }
 ---@return dozor.failover.Outcome|{ is_done: true }
-function M.change(want)
-  local unit, registration = M.find(want), me.registrations[want.name]
-  if not unit and (not registration or not me.is_ready or claims.is_held(M.key(want.name, want.id))) then
+function M.change(request)
+  local unit, registration = M.find(request), me.registrations[request.name]
+  if
+    not unit and (not registration or not me.is_ready or claims.is_held(M.key(request.name, request.id)))
+  then
     return {}
   end
   if unit and not M.lock(unit) then return { has_moved = true } end
-  unit = unit or add(want, registration)
-  local is_done = (unit.is_placed or claim(unit)) and M.stop(unit) and changes[want.change](unit)
+  unit = unit or add(request, registration)
+  local is_done = (unit.is_placed or claim(unit)) and M.stop(unit) and changes[request.change](unit)
   M.release(unit)
   return is_done and { is_done = true } or { has_moved = true }
 end
@@ -535,7 +540,7 @@ end
 --- Restarts a locked unit in place. If that fails, its mark stays, as it does when a move fails.
 ---@return dozor.Pid
 function M.restart(unit)
-  return request.call(unit.registration.supervisor, request.RESTART_CHILD, unit.id or unit.name)
+  return core_request.call(unit.registration.supervisor, core_request.RESTART_CHILD, unit.id or unit.name)
 end
 
 --- Whether the unit would be lost if it were stopped here: a temporary child is never started again.

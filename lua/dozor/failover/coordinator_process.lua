@@ -110,7 +110,9 @@ end
 
 immediate.lease_ended = lease_driver.on_ended
 
-function immediate.forget_registration(name) peers.kinds[name] = me.registrations[name] and peers.kinds[name] end
+function immediate.forget_registration(name)
+  if not me.registrations[name] then peers.kinds[name] = nil end
+end
 
 function immediate.refusal(request) return { cause = units.refusal(request) } end
 

@@ -33,7 +33,7 @@ local function finish_step(result, value, ...)
 end
 
 --- Runs a C callback. Returns its result and the value that it built; raises if it has failed.
-local function run(step, argument, token, extra) return finish_step(run_native(step, argument, token, extra)) end
+local function run(step, value, token, extra) return finish_step(run_native(step, value, token, extra)) end
 
 local function behavior_of(name, native, is_unit)
   local token = owner.fencing_token

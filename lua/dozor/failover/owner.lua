@@ -371,7 +371,10 @@ local function answer(self, ...)
   if reply ~= nil or select("#", ...) > 0 then return reply end
 end
 
-local function has_changes(self) return self.has_new_alarms or value_of(self.layout, self.state) ~= self.value end
+local function has_changes(self)
+  if self.has_new_alarms then return true end
+  return value_of(self.layout, self.state) ~= self.value
+end
 
 --- Commits a turn together with its request id. A call that fails without a change does not use up its id, so
 --- it can be tried again.

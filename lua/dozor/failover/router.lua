@@ -1,7 +1,7 @@
 --- router.lua - a worker's router: it knows which process each address leads to, and holds messages while an
 --- address has none. A process stays on its worker, so this keeps each sender's messages in order.
 ---
----     resolving --the coordinator finds a process--> open --a message comes back, or the lease ends--> closing
+---     resolving --a process is found--> open --a message comes back, or the lease ends--> closing
 ---     resolving --the start fails--> retrying --a pause, or a call--> resolving
 ---     open, closing --the process has ended--> draining --the marker comes back--> resolving, or forgotten
 ---

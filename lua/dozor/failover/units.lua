@@ -79,10 +79,8 @@ end
 --- Raises an error about a child.
 function M.fail(request, code, message, cause)
   local text = ("%s %s"):format(M.key(request.name, request.id), message)
-  error(
-    { code = code, message = text, supervisor_id = request.name, child_id = request.id or nil, cause = cause },
-    0
-  )
+  local id = request.id or nil
+  error({ code = code, message = text, supervisor_id = request.name, child_id = id, cause = cause }, 0)
 end
 
 -- --------------------------------------------------------------------------------------------- the record --

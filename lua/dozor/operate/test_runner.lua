@@ -36,8 +36,8 @@ local started = {} -- the ids of the nodes that it has started
 
 local function ensure_remotely(node, entry)
   if not pcall(core.pack, entry) then
-    local text = "this spec contains functions or behaviour tables, so supervisor.ensure can use it only on the node "
-      .. "that runs the test"
+    local text = "this spec contains functions or behaviour tables, so supervisor.ensure can use it only "
+      .. "on the node that runs the test"
     return log.warn(text, { supervisor = entry.name })
   end
   local err = process.call(spawn.hidden("@ensure_for_test", {}, { node = node }), entry, "infinity")

@@ -323,7 +323,7 @@ local function submit(queue, name, a, b, c, d, e, f, g, request_id, reply)
   local batch, place = enqueue(queue, o, self(), token)
   while not batch.results do
     if batch.err then return nil, batch.err end
-    if queue.late > 0 then core.set_interruptible(true) end -- a stop of this process need not wait for the store
+    if queue.late > 0 then core.set_interruptible(true) end -- a stop need not wait for the store
     describe_wait "store"
     await_park(token, "infinity")
     result()

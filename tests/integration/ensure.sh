@@ -167,38 +167,31 @@ a_long_handler_does_not_delay_the_next_lease() {
 a_node_named_local_is_part_of_a_cluster_too() {
   start a "$dozor" run --node "local@127.0.0.1:$(free_port 1)" --store "$work/local" "$work/main.lua" \
     '{ name = "site", children = { { id = "m", behavior = "meter" } } }'
-  wait_until 20 says a "Configure a shared store" || fail "an unpinned durable child is accepted"
+  wait_until 20 says a "requires a store that all nodes share" || fail "ensure is accepted"
 }
 
-without_a_shared_store_a_durable_child_must_be_pinned() {
+a_cluster_without_a_shared_store_refuses_ensure_and_names_the_remedies() {
   port="$(free_port 1)"
-  node a '{ name = "site", children = { { id = "m", behavior = "meter" } } }' --store "$work/own"
+  node a '{ name = "site", children = { { id = "l", behavior = "lamp" } } }' --store "$work/own"
   wait "$started" && fail "it has started"
   expect a "invalid_spec"
-  expect a "Configure a shared store"
-  node a "{ name = 'site', children = { { id = 'm', behavior = 'meter', node_selector = { node = '$(id_of a)' } } } }" --store "$work/own"
-  ensured a
-  answers a m 5 5 || fail "the pinned meter does not run"
+  expect a "--store postgresql://..., or start the cluster with dozor up"
 }
 
-without_a_shared_store_another_node_starts_the_whole_tree() {
-  local signal a lamps='{ name = "site", children = { { id = "l", behavior = "lamp" } } }'
-  for signal in KILL TERM; do
-    port="$(free_port 2)"
-    node a "$lamps" --store "$work/a"
-    a="$started"
-    ensured a
-    node b "$lamps" --store "$work/b" --seeds "$(id_of a)"
-    ensured b
-    wait_until 20 yields b "#dozor.cluster.nodes()" 2 || fail "the nodes do not meet"
-    answers b l 0 a || fail "the tree does not stay on a"
-    kill "-$signal" "$a"
-    wait "$a" 2>/dev/null
-    answers b l 0 b || fail "b has not taken over after SIG$signal"
-    [ "$(grep -c "no shared store" "$work/b.log")" = 1 ] || fail "the log does not say once that there is no guarantee"
-    kill -TERM "$started"
-    wait "$started"
-  done
+a_host_with_its_own_store_gives_up_its_supervisor_when_it_joins_another_that_runs_it() {
+  port="$(free_port 2)"
+  write joins.lua <<'LUA'
+local dozor = require "dozor"
+dozor.supervisor.ensure { name = "site", children = { { id = "l", behavior = "lamp" } } }
+dozor.cluster.start { node_name = arg[1], host = "127.0.0.1", port = tonumber(arg[2]), seeds = { arg[3] } }
+print "ensured"
+LUA
+  start a "$dozor" run --store "$work/a" "$work/joins.lua" a "$port"
+  ensured a
+  start b "$dozor" run --store "$work/b" "$work/joins.lua" b "$((port + 1))" "$(id_of a)"
+  wait_until 20 says b "runs this supervisor, and the nodes share no store" || fail "both hosts run the supervisor"
+  wait_until 20 yields b "#dozor.supervisor.list()" 0 || fail "b has not stopped its supervisor"
+  answers b l 0 a || fail "the child does not run on a"
 }
 
 a_node_is_not_ready_before_its_script_has_started_the_server_after_a_slow_ensure() {
@@ -240,6 +233,6 @@ run_tests \
   a_node_that_loses_the_database_and_its_peer_ends_its_children_and_their_helpers \
   a_long_handler_does_not_delay_the_next_lease \
   a_node_named_local_is_part_of_a_cluster_too \
-  without_a_shared_store_a_durable_child_must_be_pinned \
-  without_a_shared_store_another_node_starts_the_whole_tree \
+  a_cluster_without_a_shared_store_refuses_ensure_and_names_the_remedies \
+  a_host_with_its_own_store_gives_up_its_supervisor_when_it_joins_another_that_runs_it \
   a_node_is_not_ready_before_its_script_has_started_the_server_after_a_slow_ensure

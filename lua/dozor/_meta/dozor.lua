@@ -386,14 +386,14 @@ function supervisor.start(spec, args) end
 ---
 ---Under `one_for_one` and `simple_one_for_one` without `auto_shutdown`, each child is a *unit*. A unit
 ---starts, restarts and moves independently of its siblings, in no particular order. With any other spec, the
----whole tree is one unit. In a cluster without a shared store the whole tree always moves as one unit. In
----such a cluster, the tree may run on both sides of a network partition.
+---whole tree is one unit.
 ---
 ---Waits until every child in the spec either is running on some node or has failed once. The wait is limited
 ---to 10 s. A second call with the same name has no effect. An invalid spec raises the same errors as in
 ---`supervisor.start`. Raises `name_taken` if a connected node uses that name with `supervisor.start`. The
 ---same error is raised if a connected node divides the supervisor into units differently, such as one unit
----per child instead of one for the whole tree.
+---per child instead of one for the whole tree. In a cluster whose nodes do not share a store, raises
+---`invalid_spec` with the `field` "store".
 ---@param spec dozor.SupervisorSpec|string a spec with a `name`, or the name of a registered one
 ---@param args? any[] the arguments to pass if the registered spec is a function
 ---@return string name pass this name to the other functions of `supervisor`, and to `dozor.address`

@@ -49,8 +49,10 @@ local function knows(registration, request)
 end
 
 local function can_start(profile, registration, request, excluded)
-  local has_lease = profile.is_ready or registration.kind == "named_tree"
-  return has_lease and not profile.is_closed and not excluded[profile.node] and knows(registration, request)
+  return profile.is_ready
+    and not profile.is_closed
+    and not excluded[profile.node]
+    and knows(registration, request)
 end
 
 local function select_among(nodes, request)
@@ -149,13 +151,10 @@ end
 local function locate_unit(operation, request)
   local registration = me.registrations[request.name]
   if units.find(request) then return ask(me, operation, request) end
-  if not registration or not me.is_ready and registration.kind ~= "named_tree" then
-    local function is_directory(profile, theirs)
-      return profile ~= me and (profile.is_ready or theirs.kind == "named_tree")
-    end
+  if not registration or not me.is_ready then
+    local function is_directory(profile) return profile ~= me and profile.is_ready end
     return delegate(operation, request, peers.nodes_with(request.name, is_directory))
   end
-  if registration.kind == "named_tree" then return place(request) end
   local seen = client.call("look_up", units.key(request.name, request.id))
   request.token = nil
   if seen.lease then

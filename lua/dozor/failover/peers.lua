@@ -13,7 +13,7 @@ local GREETING_MS = 1000
 
 ---@class dozor.failover.Registration a supervisor, as one node has ensured it
 ---@field name string
----@field kind "units"|"tree"|"named_tree" the unit: each child; the tree; the tree, without a record
+---@field kind "units"|"tree" whether each child is a unit, or the whole tree
 ---@field supervisor dozor.Pid the supervisor that runs this node's units
 ---@field children table<string, dozor.failover.ChildInfo> the static children, by id
 ---@field order string[] their ids
@@ -22,6 +22,7 @@ local GREETING_MS = 1000
 ---@field max_children? integer
 ---@field rebalance? boolean
 ---@field is_stopping? boolean the node is stopping its local supervisor
+---@field has_shared_store boolean false for a host that ensured the supervisor before it joined a cluster
 ---@field since number when the node ensured it, in milliseconds since 1970
 ---@field pinned_to? string the node of the supervisor's own selector, if that is { node = }
 
@@ -189,25 +190,29 @@ function M.nodes_with(name, accepts)
   return nodes
 end
 
---- A node, even a suspect one, that has ensured the registration's name as another kind of supervisor. The
---- two would use different records for the same children.
+local function is_compatible(a, b) return a.kind == b.kind and a.has_shared_store and b.has_shared_store end
+
+--- Returns a node, even a suspect one, that has ensured the same name but would use different records for the
+--- children: it has another kind of supervisor, or the two nodes do not share a store.
 ---@param registration dozor.failover.Registration
 ---@return dozor.failover.Profile?
 function M.rival_of(registration)
   local rival
   for _, peer in pairs(M.others) do
     local theirs = peer.registrations[registration.name]
-    local is_rival = theirs and theirs.kind ~= registration.kind
+    local is_rival = theirs and not is_compatible(theirs, registration)
     if is_rival and (not rival or M.is_senior(peer, rival, registration.name)) then rival = peer end
   end
   return rival
 end
 
---- Whether node `a` ensured the name before node `b`. All nodes come to the same verdict.
+--- Whether node `a` takes precedence over its rival `b`: it has a shared store, or else it ensured the name
+--- first. All nodes come to the same verdict.
 ---@return boolean
 function M.is_senior(a, b, name)
-  local a_since, b_since = a.registrations[name].since, b.registrations[name].since
-  if a_since ~= b_since then return a_since < b_since end
+  local first, second = a.registrations[name], b.registrations[name]
+  if first.has_shared_store ~= second.has_shared_store then return first.has_shared_store end
+  if first.since ~= second.since then return first.since < second.since end
   return a.node < b.node
 end
 

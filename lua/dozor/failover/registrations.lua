@@ -17,11 +17,9 @@ local units = require "dozor.failover.units"
 local M = {}
 
 local ENSURE_MS = 10000
-local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
 local me = peers.me
 
 local by_monitor = {}
-local has_warned = false
 local ensuring, ensured_at = 0, -math.huge
 
 --- The supervisors that this node has given up because an older node runs them in another way: name -> error.
@@ -110,45 +108,12 @@ local function start_once(registration, id, on_pause)
   return failure
 end
 
---- Without a shared store, whoever has a tree's cluster-wide name holds it. Every node watches that name.
-local function keep_named_tree(registration)
-  local pause_ms = FIRST_PAUSE_MS
-  while me.registrations[registration.name] == registration and not me.is_closed do
-    local holder = core.whereis_dest(registration.name)
-    if holder then
-      pause_ms = FIRST_PAUSE_MS
-      process.monitor(holder)
-      local reason = process.receive().reason
-      if (reason == "normal" or reason == "shutdown") and not core.is_stopping() then
-        return M.stop(registration.name)
-      end
-      if reason == "noconnection" then tasks.wait(peers.changed, 1) end -- the coordinator learns of the loss
-    else
-      local failure = start_once(registration, false, function() end)
-      if failure and not core.whereis_dest(registration.name) then
-        log.error(
-          "a supervisor failed to start",
-          { supervisor = registration.name, cause = tostring(failure) }
-        )
-        tasks.wait({}, pause_ms)
-        pause_ms = math.min(2 * pause_ms, LONGEST_PAUSE_MS)
-      elseif not core.whereis_dest(registration.name) then
-        tasks.wait(peers.changed, 10) -- its name is on the way here
-      end
-    end
-  end
-end
-
 local function name_taken(name, text)
   local message = ("the name %s is already in use: %s"):format(name, text)
   return { code = "name_taken", name = name, message = message }
 end
 
-local KINDS = {
-  units = "with per-child failover",
-  tree = "as a single tree with a shared store",
-  named_tree = "as a single tree without a shared store",
-}
+local KINDS = { units = "with per-child failover", tree = "as a single tree" }
 
 --- A cluster-wide name can arrive here before the profile of the node that has it.
 local function greet_owner(name)
@@ -158,8 +123,11 @@ local function greet_owner(name)
 end
 
 local function kind_conflict(registration, rival)
-  local text = "%s runs this supervisor %s, but this node would run it %s"
   local theirs = rival.registrations[registration.name]
+  if theirs.kind == registration.kind then
+    return name_taken(registration.name, rival.node .. " runs this supervisor, and the nodes share no store")
+  end
+  local text = "%s runs this supervisor %s, but this node would run it %s"
   return name_taken(registration.name, text:format(rival.node, KINDS[theirs.kind], KINDS[registration.kind]))
 end
 
@@ -233,14 +201,12 @@ local function start_static(registration)
         if failure and not spec_error then failures.note_start(units.key(registration.name, id), failure) end
         if left == 0 then tasks.wake(done) end
       end
-      local is_running = registration.kind == "named_tree" and core.whereis_dest(registration.name)
-      count(not is_running and start_once(registration, id, count) or nil)
-      if registration.kind == "named_tree" and not spec_error then keep_named_tree(registration) end
+      count(start_once(registration, id, count))
     end)
   end
   local deadline = core.now() + ENSURE_MS
   if left > 0 then tasks.wait(done, ENSURE_MS) end
-  while registration.kind ~= "named_tree" and not me.is_ready and core.now() < deadline do
+  while not me.is_ready and core.now() < deadline do
     tasks.wait(peers.changed, deadline - core.now())
   end
   return spec_error
@@ -261,17 +227,8 @@ function M.ensure(registration)
   me.registrations[registration.name] = registration
   peers.announce()
   process.cast(me.pid, { "watch_supervisor", registration.name })
-  if registration.kind ~= "named_tree" then
-    lease_driver.start()
-    scan.wake()
-  elseif not has_warned then
-    has_warned = true
-    log.warn(
-      "the nodes have no shared store, so this supervisor and all its children will restart if their node "
-        .. "is lost. During a network partition, the supervisor may run on both sides",
-      { supervisor = registration.name }
-    )
-  end
+  lease_driver.start()
+  scan.wake()
   if registration.rebalance and registration.kind == "units" then
     tasks.start(mover.keep_balanced, registration)
   end

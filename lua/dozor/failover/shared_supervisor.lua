@@ -31,7 +31,6 @@ local function is_independent(spec)
 end
 
 local function kind_of(spec)
-  if core.is_clustered() and not client.shared() then return "named_tree" end
   return is_independent(spec) and (spec.auto_shutdown or "never") == "never" and "units" or "tree"
 end
 
@@ -47,6 +46,7 @@ end
 
 local function registration_of(spec, name, kind, supervisor)
   local registration = { name = name, kind = kind, supervisor = supervisor, children = {}, order = {} }
+  registration.has_shared_store = client.shared()
   registration.since = core.wall_ms()
   for i, child in ipairs(spec.children or {}) do
     registration.order[i], registration.children[child.id] = child.id, child_info(spec, child)
@@ -72,6 +72,13 @@ function M.ensure(spec)
   local name = spec.name or spec.global
   if name == nil then
     invalid("name", "supervisor.ensure requires a name, which identifies the supervisor on all nodes")
+  end
+  if core.is_clustered() and not client.shared() then
+    invalid(
+      "store",
+      "in a cluster, supervisor.ensure requires a store that all nodes share. Start every node with "
+        .. "--store postgresql://..., or start the cluster with dozor up, or use supervisor.start instead"
+    )
   end
   local coordinator_pid = coordinator.pid()
   if coordinator.call("is_ensured", name) then return name end

@@ -290,7 +290,7 @@ end
 --- until its process has ended, so that it is not started twice on this node.
 function M.fence()
   for _, unit in ipairs(M.list()) do
-    if unit.registration.kind ~= "named_tree" then tasks.start(end_fenced, unit) end
+    tasks.start(end_fenced, unit)
   end
 end
 
@@ -314,9 +314,7 @@ function M.refusal(request)
   if not registration then
     return refuse("supervisor_not_found", "has not called supervisor.ensure for " .. request.name)
   end
-  if not me.is_ready and registration.kind ~= "named_tree" then
-    return refuse("no_available_node", "has no valid lease")
-  end
+  if not me.is_ready then return refuse("no_available_node", "has no valid lease") end
   if peers.rival_of(registration) then
     return refuse("no_available_node", "disagrees with another node about the strategy of " .. request.name)
   end
@@ -410,7 +408,6 @@ local function requested_mark(unit, request)
 end
 
 local function claim_and_run(unit, request)
-  if unit.registration.kind == "named_tree" then return run_in_supervisor(unit, request) end
   local record = claim(unit, request.token)
   if not record then return { has_moved = true } end
   if record.mark == "stopped" and not request.by_hand then M.fail(request, "noproc", "is stopped") end

@@ -1,5 +1,5 @@
---- A cluster without a shared store: each node has a disk of its own. A shared supervisor then moves as a whole, and its durable
---- children are pinned to their disks.
+--- A cluster without a shared store: each node has a disk of its own. Two nodes each supervise a durable ledger, and all
+--- nodes call both ledgers.
 
 local nodes = {}
 for i, name in ipairs { "a", "b", "c" } do

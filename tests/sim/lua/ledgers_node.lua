@@ -1,16 +1,17 @@
---- One node of ledgers.lua: two shared supervisors, a client for each ledger, a process that kills ledgers, and the checks.
+--- One node of ledgers.lua: its own ledger, a client for each ledger, a process that kills ledgers, and the checks.
 
 local dozor = require "dozor"
 
 local LEDGERS = { "a@127.0.0.1:4501", "b@127.0.0.1:4502" }
 local TOLERANT = { max_restarts = 1000, within_ms = 1000 }
 
-local ledgers = {}
-for i, node in ipairs(LEDGERS) do ledgers[i] = { id = node, behavior = "ledger", node_selector = { node = node } } end
-dozor.supervisor.ensure { name = "ledgers", children = ledgers, restart_intensity = TOLERANT }
-dozor.supervisor.ensure { name = "clerks", children = { { id = "a", behavior = "clerk" }, { id = "b", behavior = "clerk" } }, node_selector = "random" }
+for _, node in ipairs(LEDGERS) do
+  if node == dozor.node() then
+    dozor.supervisor.start { name = node, children = { { id = "ledger", behavior = "ledger" } }, restart_intensity = TOLERANT }
+  end
+end
 
-local function call(ledger, message, options) return dozor.call(dozor.address("ledgers", ledger), message, options) end
+local function call(ledger, message, options) return dozor.call(dozor.address(ledger, "ledger"), message, options) end
 
 --- Sends each number until it is acknowledged.
 local function be_client(ledger)
@@ -26,7 +27,7 @@ end
 
 local function kill_ledgers()
   while dozor.sim.phase() == "storm" do
-    local ok, pid = pcall(dozor.whereis, dozor.address("ledgers", LEDGERS[math.random(#LEDGERS)]))
+    local ok, pid = pcall(dozor.whereis, dozor.address(LEDGERS[math.random(#LEDGERS)], "ledger"))
     if ok and pid then dozor.kill(pid) end
     dozor.sleep(math.random(4000))
   end
@@ -42,12 +43,5 @@ dozor.sim.check("a ledger has each acknowledged entry once", function()
     local ledger, client = key:match "^(%S+) (.+)$"
     local count = entries[ledger][client] or 0 -- the entry after the last acknowledged one may be there too
     if count ~= number and count ~= number + 1 then return false, ("%s: %d were acknowledged, and it has %d"):format(key, number, count) end
-  end
-end)
-
-dozor.sim.check("exactly one copy of each clerk runs", function()
-  local found = { [dozor.call(dozor.address("clerks", "a"), "pid")] = true, [dozor.call(dozor.address("clerks", "b"), "pid")] = true }
-  for _, pid in ipairs(dozor.processes()) do
-    if (dozor.info(pid) or {}).behavior == "clerk" and not found[pid] then return false, "a second copy lives: " .. pid end
   end
 end)

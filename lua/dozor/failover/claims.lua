@@ -1,221 +1,203 @@
---- claims.lua - claims records for this node, and releases those of durable processes that are not units when
---- they end.
+--- claims.lua - the table of the records that this node has claimed, and the store operations that claim,
+--- mark, erase and release them. A key is in the table from before its claim until after its release, so this
+--- node never runs two processes for one record. lifecycle.lua defines the states of an entry.
+---
+--- The operations on one record run one at a time, because a claim replaces the token that the others need.
 
-local core = require "dozor.core"
 local client = require "dozor.store.client"
+local lifecycle = require "dozor.failover.lifecycle"
 local peers = require "dozor.failover.peers"
-local process = require "dozor.process"
-local request = require "dozor.runtime.request"
 local tasks = require "dozor.failover.tasks"
-local lease_driver = require "dozor.failover.lease_driver"
 
 local M = {}
 
-local STORE_CHECK_MS = 250
-local STOP_MS = 5000
 local me = peers.me
 
---- Claims a record that names no existing lease, or this node's. The caller guarantees that no process on
---- this node runs for it. The claim compares the token alone, and the state is read afterwards.
+---@type table<string, dozor.failover.Claim>
+local claims = {}
+local unit_counts = {} -- by supervisor name
+
+--- How many entries have been removed so far.
+M.removed = 0
+--- A condition that is signalled whenever an entry is removed.
+M.on_remove = {}
+
+-- ---------------------------------------------------------------------------------------------- the table --
+
+local function count_unit(claim, change)
+  if claim.kind ~= "unit" then return end
+  local name = claim.registration.name
+  unit_counts[name] = (unit_counts[name] or 0) + change
+end
+
+--- Adds a new entry. No other entry may have its key.
+---@param claim dozor.failover.Claim
+function M.add(claim)
+  assert(not claims[claim.key], "a record must not be claimed twice")
+  claims[claim.key] = claim
+  count_unit(claim, 1)
+end
+
+local function remove(claim)
+  claims[claim.key] = nil
+  count_unit(claim, -1)
+  M.removed = M.removed + 1
+  tasks.wake(M.on_remove)
+end
+
 ---@param key string
----@param lease integer
----@param token? integer the token that the record had when it was seen to be free
----@return integer? token
----@return integer? holder the lease of the node that has the record instead
----@return boolean? is_new the claim has created the record, so it is empty
-function M.acquire(key, lease, token)
-  while true do
-    if not token then
-      local seen = client.call("look_up", key)
-      if seen.lease and seen.lease ~= lease then return nil, seen.lease end
-      token = seen.token
-    end
-    local is_new = token == 0
-    token = client.call("claim", key, lease, token)
-    if token then return token, nil, is_new end
+---@return dozor.failover.Claim?
+function M.get(key) return claims[key] end
+
+--- Iterates over the keys and their entries, in no particular order.
+function M.each() return next, claims end
+
+--- Returns the entries that pass the test, sorted by key.
+---@param accepts fun(claim: any): any
+---@return any[]
+function M.list(accepts)
+  local list = {}
+  for _, claim in pairs(claims) do
+    if accepts(claim) then list[#list + 1] = claim end
   end
+  table.sort(list, function(a, b) return a.key < b.key end)
+  return list
 end
 
---- Asks this node's supervisors to try their pending children now.
-function M.retry_pending()
-  for _, sup in ipairs(request.call(core.system(), request.SUPERVISORS)) do
-    pcall(request.call, sup, request.RETRY_PENDING)
-  end
-end
-
---- key -> { pid, lease, token, is_busy, changed }. An entry exists from the claim until the release.
-local held = {}
-local by_monitor = {}
-
---- The units of units.lua, by key. A key is never in both tables.
-M.units = {}
-local awaits_store = false
-
-local function fail(code, message) error({ code = code, message = message }, 0) end
-
-local function fail_unavailable(cause)
-  if not awaits_store then
-    awaits_store = true
-    tasks.start(function()
-      client.call("look_up", "")
-      while not me.is_ready do
-        tasks.wait(peers.changed)
-      end
-      awaits_store = false
-      M.retry_pending()
-    end)
-  end
-  fail("store_unavailable", cause)
-end
-
---- Waits on a condition for a while. Raises `store_unavailable` if the store is the reason for the wait.
-local function wait_for_store(condition)
-  local err = not tasks.wait(condition, STORE_CHECK_MS) and client.current_error()
-  if err and err ~= client.OPENING then fail_unavailable(err) end
-end
-
---- Waits until this node has a valid lease, and returns it. Raises `store_unavailable`.
+--- Returns how many units of a supervisor are in the table.
+---@param name string
 ---@return integer
-function M.await_lease()
-  lease_driver.start()
-  while not me.is_ready do
-    wait_for_store(peers.changed)
+function M.count_units(name) return unit_counts[name] or 0 end
+
+--- Like `lifecycle.step`. It also wakes the tasks that wait for the entry, and removes an entry that is gone.
+---@param claim dozor.failover.Claim
+---@param event dozor.failover.Event
+---@param value? any
+---@return boolean is_applied
+---@return boolean? must_clean_up
+function M.step(claim, event, value)
+  local is_applied, must_clean_up = lifecycle.step(claim, event, value)
+  if not is_applied then return false end
+  if claim.state == "gone" then remove(claim) end
+  tasks.wake(claim.changed)
+  return true, must_clean_up
+end
+
+--- Raises if an invariant of the table or of an entry does not hold.
+function M.check()
+  local counted = {}
+  for key, claim in pairs(claims) do
+    lifecycle.check(claim)
+    assert(claim.key == key and claim.state ~= "gone", "an entry must be indexed by its key until it is gone")
+    if claim.kind == "unit" then
+      local name = claim.registration.name
+      counted[name] = (counted[name] or 0) + 1
+    end
   end
-  return me.lease
-end
-
-local function remove(key, entry)
-  if held[key] == entry then held[key] = nil end
-  tasks.wake(entry.changed)
-end
-
-local function release(key, entry)
-  while entry.is_busy and held[key] == entry do
-    tasks.wait(entry.changed)
+  for name, count in pairs(unit_counts) do
+    assert(count == (counted[name] or 0), "a supervisor's count must equal its number of units")
   end
-  if held[key] ~= entry then return end
-  entry.is_busy = true
-  if entry.token and entry.lease == me.lease then client.call("release", key, entry.lease, entry.token) end
-  remove(key, entry)
 end
 
---- Whether a process that is not a unit holds the record, or has only just ended.
----@param key string
+-- ---------------------------------------------------------------------------------------------- the store --
+
+--- Whether the lease under which the entry was added is still this node's lease.
+---@param claim dozor.failover.Claim
 ---@return boolean
-function M.is_held(key) return held[key] ~= nil end
+function M.has_lease(claim) return claim.lease == me.lease end
 
---- Waits until the record is released, if its process here has ended. Returns false if that process lives.
----@param key string
+--- Waits until no operation is changing the record, and returns whether this node then owns it.
+---@param claim dozor.failover.Claim
 ---@return boolean
-function M.await_release(key)
-  while held[key] do
-    if core.alive_local(held[key].pid) then return false end
-    wait_for_store(held[key].changed)
+function M.owns(claim)
+  while claim.write and claim.token do
+    tasks.wait(claim.changed)
   end
-  return true
+  return claim.token ~= nil and M.has_lease(claim)
 end
 
-local function fail_owned(key, node)
-  fail(
-    "owned_elsewhere",
-    ("the store record of %s is owned by %s"):format(key, node or "a node that is not connected")
-  )
-end
-
-local function claim_for(key, entry)
-  local seen, err = client.try("look_up", key)
-  if not seen then fail_unavailable(err.message) end
-  local is_free = not seen.lease or seen.lease == entry.lease
-  local token, other = M.acquire(key, entry.lease, is_free and seen.token or nil)
-  local holder = other and peers.holder_of(other)
-  if holder and peers.call(holder, "await_release", key) then token = M.acquire(key, entry.lease) end
-  if not token then fail_owned(key, holder and holder.node) end
-  entry.token = token
-  return client.call("read", key)
-end
-
---- Claims and reads a record for the process `pid`. Returns its entry, and what pcall returns for the claim.
-local function hold(key, pid)
-  local lease = M.await_lease()
-  if not M.await_release(key) or M.units[key] then fail_owned(key, "another process on this node") end
-  local entry = { pid = pid, lease = lease, is_busy = true, changed = {} }
-  held[key] = entry
-  local ok, record = pcall(claim_for, key, entry)
-  entry.is_busy = false
-  tasks.wake(entry.changed)
-  if ok and (not record or entry.lease ~= me.lease) then
-    return entry, false, { code = "fenced", message = "this node has lost its lease" }
-  end
-  return entry, ok, record
-end
-
---- Claims and reads the record of a durable process on this node. It is released when that process ends.
---- Raises `store_unavailable` and `owned_elsewhere`.
----@param claim { key: string, pid: dozor.Pid }
----@return dozor.failover.Grant
-function M.grant(claim)
-  local entry, ok, record = hold(claim.key, claim.pid)
-  if ok then
-    record.lease = entry.lease
-    record.token = entry.token
-    record.generation = core.lease_generation()
-  end
-  process.cast(me.pid, { "watch_owner", claim.key })
-  if not ok then error(record, 0) end
-  return record
-end
-
---- Runs `fn(lease, token, record)` on a record that no process holds, and then releases it. Raises
---- `store_unavailable` and `owned_elsewhere`.
----@param key string
----@param fn fun(lease: integer, token: integer, record: table): any
-function M.edit(key, fn)
-  local entry, ok, result = hold(key, me.pid)
-  if ok then
-    ok, result = pcall(fn, entry.lease, entry.token, result)
-  end
-  release(key, entry)
-  if not ok then error(result, 0) end
+local function write(claim, operation, ...)
+  claim.write = operation
+  local result = client.call(operation, claim.key, claim.lease, ...)
+  claim.write = nil
+  tasks.wake(claim.changed) -- the waiting tasks run only when the caller waits again
   return result
 end
 
---- Monitors the process of a record. It runs in the coordinator's own process.
-function M.watch(key)
-  local entry = held[key]
-  if not entry or entry.is_watched then return end
-  entry.is_watched = true
-  by_monitor[process.monitor(entry.pid)] = { key, entry }
-end
-
---- Handles a monitor's message. Returns true if it was about a record's process.
-function M.on_down(ref)
-  local watched = by_monitor[ref]
-  if not watched then return false end
-  by_monitor[ref] = nil
-  tasks.start(release, watched[1], watched[2])
-  return true
-end
-
---- Stops every durable process that holds a record. Does not wait. An entry stays until its process ends.
-function M.fence()
-  local pids = {}
-  for key, entry in pairs(held) do
-    if entry.pid ~= me.pid then pids[#pids + 1] = entry.pid end
-    if not entry.is_watched then remove(key, entry) end
-  end
-  table.sort(pids)
-  for _, pid in ipairs(pids) do
-    tasks.start(process.stop, pid, "fenced", STOP_MS)
+--- Returns the new token and whether the record is new; or nil, false and the lease that has the record.
+local function compare_and_set(claim, seen_token)
+  while M.has_lease(claim) do
+    if not seen_token then
+      local seen = client.call("look_up", claim.key)
+      if seen.lease and seen.lease ~= claim.lease then return nil, false, seen.lease end
+      seen_token = seen.token
+    end
+    local token = client.call("claim", claim.key, claim.lease, seen_token)
+    if token then return token, seen_token == 0 end
+    seen_token = nil
   end
 end
 
---- Whether a durable process on this node still holds a record.
+--- Claims a record that names no existing lease, or this node's lease, and then reads it. Each claim gives
+--- the record a new token, so the store rejects the late saves of any earlier process.
+---@param claim dozor.failover.Claim
+---@param seen_token? integer the record's token when it was last seen to be free, or handed to this node
+---@return dozor.store.Record? record nil if another node has the record, or this node has lost its lease
+---@return integer? holder the lease of that other node
+function M.acquire(claim, seen_token)
+  claim.write = "claim"
+  local token, is_new, holder = compare_and_set(claim, seen_token)
+  claim.write = nil
+  tasks.wake(claim.changed)
+  if not token or not M.has_lease(claim) then
+    claim.token = nil
+    return nil, holder
+  end
+  if not M.step(claim, "claim", token) then claim.token = token end -- it has been claimed before
+  local record
+  if is_new then
+    record = { version = 0, value = false, alarms = false, mark = false, args = false }
+  else
+    record = client.call("read", claim.key)
+  end
+  if not record or not claim.token then return nil end
+  record.lease = claim.lease
+  record.token = token
+  return record
+end
+
+--- Writes the record's mark and saved arguments. Returns false if this node has lost the record.
+---@param claim dozor.failover.Claim
+---@param mark dozor.store.Mark
+---@param args string|false
+---@param clears_alarms boolean
 ---@return boolean
-function M.are_in_use()
-  for _, entry in pairs(held) do
-    if core.alive_local(entry.pid) then return true end
-  end
+function M.mark(claim, mark, args, clears_alarms)
+  if not M.owns(claim) then return false end
+  if write(claim, "mark", claim.token, mark, args, clears_alarms) then return true end
+  claim.token = nil
   return false
+end
+
+--- Deletes the record and its request ids. Returns false if this node has lost the record.
+---@param claim dozor.failover.Claim
+---@return boolean
+function M.erase(claim)
+  if not M.owns(claim) then return false end
+  local is_erased = write(claim, "erase", claim.token)
+  claim.token = nil
+  return is_erased
+end
+
+--- Ends the job of an entry without a process: releases the record if this node owns it, and removes the
+--- entry.
+---@param claim dozor.failover.Claim
+function M.release(claim)
+  assert(not lifecycle.has_process(claim), "a record must not be released while it has a process")
+  local token = M.owns(claim) and claim.token
+  M.step(claim, "release")
+  if token then write(claim, "release", token) end
+  M.step(claim, "released")
 end
 
 return M

@@ -15,6 +15,7 @@ local mover = require "dozor.failover.mover"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
 local process = require "dozor.process"
+local process_claims = require "dozor.failover.process_claims"
 local record_edits = require "dozor.failover.record_edits"
 local core_request = require "dozor.runtime.request"
 local scan = require "dozor.failover.scan"
@@ -69,21 +70,23 @@ end
 --- The errors of a start that another attempt would not change. `noproc` means that the child is stopped.
 local NO_SUCH_CHILD = { supervisor_not_found = true, child_not_found = true, noproc = true }
 
---- A router's request for a route: { address, router }. The router gets the outcome, or
---- { error =, is_final = }.
+--- Handles a router's request for a route, which is { address, router }. See router.lua for the reply.
 function waiting.route(route)
   local address, router = route[1], route[2]
   local name, id = path.parse_address(address)
   await_greeting()
-  local ok, outcome =
-    pcall(directory.locate, "start", { name = name, id = id, origin = me.node, token = false })
-  if not ok then outcome = { error = outcome, is_final = NO_SUCH_CHILD[outcome.code] } end
-  if outcome.pid then
-    failures.clear_start(units.key(name, id))
-  elseif outcome.is_unplaced or outcome.error and not outcome.is_final then
-    failures.note_start(units.key(name, id), outcome.error or outcome.cause)
+  local request = { name = name, id = id, origin = me.node, token = nil }
+  local ok, outcome = pcall(directory.locate, "start", request)
+  if not ok then
+    outcome = { kind = NO_SUCH_CHILD[outcome.code] and "no_child" or "failed", cause = outcome }
   end
-  outcome.type, outcome.address = "route", address
+  if outcome.kind == "running" then
+    failures.clear_start(units.key(name, id))
+  elseif outcome.kind == "unplaced" or outcome.kind == "failed" then
+    failures.note_start(units.key(name, id), outcome.cause)
+  end
+  outcome.type = "route"
+  outcome.address = address
   process.send(router, outcome)
 end
 
@@ -100,7 +103,7 @@ function immediate.profile(profile)
     has_news = has_news or not before.registrations[name]
   end
   if has_news and me.lease then scan.wake() end
-  if has_news and profile.is_ready then tasks.start(claims.retry_pending) end
+  if has_news and profile.is_ready then tasks.start(process_claims.retry_pending) end
 end
 
 function immediate.greet(profile)
@@ -117,7 +120,7 @@ end
 function immediate.refusal(request) return { cause = units.refusal(request) } end
 
 waiting.start, waiting.change, waiting.restart = units.start, units.change, mover.restart
-waiting.await_release, waiting.stop_registration = claims.await_release, registrations.stop
+waiting.await_release, waiting.stop_registration = process_claims.await_release, registrations.stop
 
 function waiting.locate(job) return directory.locate(job[1], job[2]) end
 
@@ -132,12 +135,12 @@ waiting.await_lost_leases = lease_driver.await_lost_leases
 --- A child of another node's shared tree calls this before it starts, if this node has no lease so far.
 function waiting.hold_lease()
   await_greeting()
-  if client.shared() then claims.await_lease() end
+  if client.shared() then process_claims.await_lease() end
 end
 
 -- ------------------------------------------------------------------------------------------------- owners --
 
-immediate.watch_owner, immediate.watch_supervisor = claims.watch, registrations.watch
+immediate.watch_owner, immediate.watch_supervisor = process_claims.watch, registrations.watch
 immediate.alarm_failed = failures.note_alarm
 
 ---@class dozor.failover.Grant a record that its process may now use
@@ -156,17 +159,13 @@ waiting.grant_unit = units.grant
 function waiting.grant(claim)
   await_greeting()
   scan.wake()
-  return claims.grant(claim)
+  return process_claims.grant(claim)
 end
 
 --- A record's value, without claiming it.
 function waiting.peek(key)
   local record = client.try("read", key)
   return record and record.value
-end
-
-local function erase(key)
-  claims.edit(key, function(lease, token) client.call("erase", key, lease, token) end)
 end
 
 --- Deletes the record at a path, unless that is a unit's, and the records below it. Their processes have
@@ -182,7 +181,7 @@ function waiting.erase(job)
   until #rows == 0
   local failure
   tasks.each(keys, function(key)
-    local ok, err = pcall(erase, key)
+    local ok, err = pcall(process_claims.edit, key, claims.erase)
     failure = failure or not ok and err
   end, 1000)
   if failure then error(failure, 0) end
@@ -209,7 +208,7 @@ waiting.stop = registrations.stop_everywhere
 --- A supervisor function's request for a unit: { operation, request }.
 function waiting.unit(job)
   job[2].origin = core.node()
-  return directory.insist(job[1], job[2], REQUEST_MS)
+  return directory.locate_until(job[1], job[2], REQUEST_MS)
 end
 
 function waiting.whereis(request)
@@ -243,7 +242,7 @@ end
 
 --- Raises if an invariant of this node's units or routes does not hold. Simulations call it.
 function waiting.check()
-  units.check()
+  claims.check()
   for _, router in ipairs { unpack(routers) } do
     local violation = process.call(router, { check = true }, "infinity")
     if violation then error(violation, 0) end
@@ -261,8 +260,8 @@ function immediate.status()
       kind = registration.kind,
       supervisor = registration.supervisor,
       has_template = registration.template ~= nil,
-      is_first = peers.nodes_with(name, function() return true end)[1] == core.node(),
-      units = units.count(name),
+      is_first = peers.nodes_with(name)[1] == core.node(),
+      units = claims.count_units(name),
       starting = starting[name] or 0,
       queued = queued[name] or 0,
     }
@@ -347,14 +346,14 @@ local function end_lease(deadline)
   peers.announce()
   tasks.each(peers.list(), function(peer) peers.call(peer, "leaving", core.node()) end, nil, FLUSH_MS)
   tasks.each(routers, function(router) pcall(process.call, router, { stop = true }, FLUSH_MS) end)
-  if not claims.are_in_use() then lease_driver.stop() end
+  if not process_claims.are_in_use() then lease_driver.stop() end
 end
 
 -- ------------------------------------------------------------------------------------------------ process --
 
 function lease_driver.hooks.fence()
   units.fence()
-  claims.fence()
+  process_claims.fence()
 end
 
 function lease_driver.hooks.ended(lease, node)
@@ -363,7 +362,7 @@ function lease_driver.hooks.ended(lease, node)
   directory.note_holder(lease, node)
   notify_routers { type = "lease_ended", lease = lease }
   scan.wake()
-  tasks.start(claims.retry_pending)
+  tasks.start(process_claims.retry_pending)
 end
 
 local function on_event(event)
@@ -416,7 +415,7 @@ function M.run()
     elseif kind == "unit" then
       units.on_report(message)
     elseif kind == "down" then
-      local _ = claims.on_down(message.ref)
+      local _ = process_claims.on_down(message.ref, message.reason)
         or peers.on_down(message.ref)
         or registrations.on_down(message.ref)
     else

@@ -3,6 +3,7 @@
 --- back to their senders, which send them again.
 
 local core = require "dozor.core"
+local claims = require "dozor.failover.claims"
 local directory = require "dozor.failover.directory"
 local handover = require "dozor.failover.handover"
 local log = require "dozor.log"
@@ -32,11 +33,11 @@ end
 --- The node that the unit's selector picks among those that would start it; nil and the cause if there is
 --- none.
 local function destination(unit, request, excluded)
-  if units.is_temporary(unit) then
+  if unit.mode == "temporary" then
     return nil, { code = "no_available_node", message = "a temporary child is never restarted" }
   end
   local cause
-  while me.registrations[unit.name] == unit.registration do
+  while units.is_registered(unit) do
     local node, why = directory.choose(request, excluded)
     local peer = node and peers.get(node)
     if not peer then
@@ -60,19 +61,19 @@ end
 local function await_ready(unit, request, node, how)
   local pid, began = unit.pid, core.now()
   if not pid then return "ready" end
-  units.unlock(unit)
+  units.end_job(unit)
   local deadline = how.deadline or began + REBALANCE_PATIENCE_MS
   local prepared, is_ready = handover.prepare(pid, deadline)
   local state = "changed"
   if not is_ready and not how.deadline then
     state = "busy"
   elseif core.now() - began < RECHECK_AFTER_MS or accepts(peers.get(node), request) then
-    local is_locked = units.lock(unit)
+    local is_locked = units.begin_job(unit, "move")
     if is_locked and (unit.pid == pid or core.now() >= deadline) then
       if not is_ready then handover.report_interruption { child = unit.key } end
       return "ready"
     end
-    if is_locked then units.unlock(unit) end
+    if is_locked then units.end_job(unit) end
   end
   handover.cancel(prepared)
   return state
@@ -84,21 +85,22 @@ local function hand_over(unit, request, node)
   request.token = units.stop(unit, not unit.id and MOVED or nil)
   local peer = peers.get(node)
   local ok, outcome = pcall(function() return peer and peers.call(peer, "start", request) end)
-  units.release(unit)
-  if ok and outcome and outcome.pid then return outcome end
+  claims.release(unit)
+  if ok and outcome and outcome.kind == "running" then return outcome end
   request.to = nil
-  return directory.insist("start", request, directory.ROUND_MS)
+  return directory.locate_until("start", request, directory.ROUND_MS)
 end
 
 local function request_for(unit, cause, to)
-  local request = { name = unit.name, id = unit.id, with = unit.with, is_dynamic = unit.with ~= nil }
+  local request =
+    { name = unit.registration.name, id = unit.id, with = unit.spec, is_dynamic = unit.spec ~= nil }
   request.from_node, request.cause, request.to = core.node(), cause, to
   return request
 end
 
 --- Whether the unit's selector names this node.
 local function is_pinned(unit)
-  local registration, selector = unit.registration, unit.with and unit.with.node_selector
+  local registration, selector = unit.registration, unit.spec and unit.spec.node_selector
   if selector then return type(selector) == "table" and selector.node == core.node() end
   return unit.id
     and (registration.children[unit.id] or registration.template or registration).pinned_to == core.node()
@@ -126,7 +128,7 @@ end
 ---@param how dozor.failover.MoveOptions
 ---@return dozor.failover.Move?
 local function move(unit, how)
-  if not units.lock(unit) then return end
+  if not units.begin_job(unit, "move") then return end
   local request, result = request_for(unit, how.cause), { path = unit.key, from = core.node() }
   local ok, node, cause = pcall(destination, unit, request, { [core.node()] = how.leaves })
   if not ok then
@@ -134,11 +136,11 @@ local function move(unit, how)
   end
   if not node and how.must_stop then
     units.stop(unit, not unit.id and MOVED or nil)
-    return units.release(unit)
+    return claims.release(unit)
   end
   result.to, result.cause, result.is_pinned = node, cause, not node and is_pinned(unit) or nil
   if not node or node == core.node() or how.dry_run then
-    units.unlock(unit)
+    units.end_job(unit)
     return (how.leaves or node and node ~= core.node()) and result or nil
   end
   local state = await_ready(unit, request, node, how)
@@ -205,21 +207,21 @@ end
 function directory.at_holder.restart(request)
   local unit = units.find(request)
   if not unit then return units.start(request) end
-  if not units.lock(unit) then return { has_moved = true } end
+  if not units.begin_job(unit, "restart") then return { kind = "retry_now" } end
   local moving = request_for(unit, "restart_child", request.to)
   local ok, node, cause = pcall(destination, unit, moving, {})
   if ok and node and node ~= core.node() then
     local how = { cause = "restart_child", deadline = core.now() + core.shutdown_timeout_ms }
-    if await_ready(unit, moving, node, how) == "changed" then return { has_moved = true } end
+    if await_ready(unit, moving, node, how) == "changed" then return { kind = "retry_now" } end
     return hand_over(unit, moving, node)
   end
   local is_restarted, pid = false, ok and cause or node
   if ok and (node or not request.to and not me.is_draining) then
     is_restarted, pid = pcall(units.restart, unit)
   end
-  units.unlock(unit)
+  units.end_job(unit)
   if not is_restarted then error(pid, 0) end
-  return { pid = pid }
+  return { kind = "running", pid = pid }
 end
 
 M.restart = directory.at_holder.restart

@@ -168,11 +168,14 @@ function M.holder_of(lease)
   end
 end
 
+local function accepts_all() return true end
+
 --- The sorted ids of the connected nodes, this one included, that have ensured the name and pass the test.
 ---@param name string
----@param accepts fun(profile: dozor.failover.Profile, registration: dozor.failover.Registration): any
+---@param accepts? fun(profile: dozor.failover.Profile, registration: dozor.failover.Registration): any
 ---@return string[]
 function M.nodes_with(name, accepts)
+  accepts = accepts or accepts_all
   local nodes = {}
   if M.me.registrations[name] and accepts(M.me, M.me.registrations[name]) then nodes[1] = core.node() end
   for node, peer in pairs(M.others) do

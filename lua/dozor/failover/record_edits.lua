@@ -1,10 +1,10 @@
 --- record_edits.lua - the coordinator's operations behind `dozor state mv` and `adopt`. A record is claimed
 --- before it is changed, so each of them raises `owned_elsewhere` while a process holds it.
 
-local claims = require "dozor.failover.claims"
 local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
 local peers = require "dozor.failover.peers"
+local process_claims = require "dozor.failover.process_claims"
 local scan = require "dozor.failover.scan"
 local tasks = require "dozor.failover.tasks"
 
@@ -14,13 +14,13 @@ local function fail(code, text, ...) error({ code = code, message = text:format(
 
 --- Runs `fn(record, save)` on a claimed record. `save(contents)` replaces its value and its alarms.
 local function edit(key, fn)
-  return claims.edit(key, function(lease, token, record)
-    local function fail_fenced() fail("fenced", "this node has lost its lease; %s was not changed", key) end
-    if not record then fail_fenced() end
+  return process_claims.edit(key, function(_, record)
     return fn(record, function(new)
       local value, alarms, alarm_at = new.value or false, new.alarms or false, new.alarm_at or false
-      if not client.call("save", key, lease, token, record.version + 1, value, alarms, alarm_at) then
-        fail_fenced()
+      if
+        not client.call("save", key, record.lease, record.token, record.version + 1, value, alarms, alarm_at)
+      then
+        fail("fenced", "this node has lost its lease; %s was not changed", key)
       end
     end)
   end)
@@ -29,7 +29,7 @@ end
 --- Tries at once to start this node's children that have failed on their records.
 function M.retry_starts()
   scan.wake()
-  tasks.start(claims.retry_pending)
+  tasks.start(process_claims.retry_pending)
 end
 
 local function retry_everywhere()

@@ -43,7 +43,7 @@ local function stop_supervisor(registration)
   process.stop(registration.supervisor, "normal", "infinity")
   units.on_supervisor_down(registration)
   tasks.each(units.list(registration.name), function(unit)
-    while unit.registration == registration and not unit.is_gone do
+    while unit.registration == registration and unit.state ~= "gone" do
       tasks.wait(unit.changed)
     end
   end)
@@ -97,7 +97,7 @@ local function start_once(registration, id, on_pause)
   while me.registrations[registration.name] == registration and not me.is_closed do
     local ok, outcome = pcall(directory.locate, "start", { name = registration.name, id = id })
     failure = not ok and outcome.code ~= "noproc" and outcome or nil
-    if not ok or outcome.pid then break end
+    if not ok or outcome.kind == "running" then break end
     scan.unstarted[key] = { cause = outcome.cause }
     if outcome.retry_in_ms then
       on_pause(outcome.cause)
@@ -135,8 +135,7 @@ local function check_name(registration)
   local rival = peers.rival_of(registration)
   if rival then error(kind_conflict(registration, rival), 0) end
   local owner = core.whereis_dest(registration.name)
-  local is_shared_tree = registration.kind ~= "units"
-    and peers.nodes_with(registration.name, function() return true end)[1]
+  local is_shared_tree = registration.kind ~= "units" and peers.nodes_with(registration.name)[1]
   if owner and core.is_connected(owner) and not is_shared_tree then
     local text = "a process on %s registered it without using supervisor.ensure"
     error(name_taken(registration.name, text:format(core.node_of(owner))), 0)
@@ -252,7 +251,7 @@ function M.has_ensured_within(ms) return ensuring > 0 or core.now() - ensured_at
 ---@return { kind: string, supervisors: dozor.Pid[], has_template: boolean }?
 function M.describe(name)
   local supervisors, has_template = {}, false
-  for i, node in ipairs(peers.nodes_with(name, function() return true end)) do
+  for i, node in ipairs(peers.nodes_with(name)) do
     local registration = peers.get(node).registrations[name]
     supervisors[i], has_template = registration.supervisor, registration.template ~= nil
   end

@@ -285,8 +285,9 @@ end
 
 function handlers.route(outcome)
   local route = routes[outcome.address]
-  if outcome.error then return on_failure(route, outcome.error, outcome.is_final) end
-  if outcome.pid then
+  if outcome.kind == "failed" then return on_failure(route, outcome.cause, false) end
+  if outcome.kind == "no_child" then return on_failure(route, outcome.cause, true) end
+  if outcome.kind == "running" then
     route.retry = nil
     route.pid, route.worker, route.lease = outcome.pid, outcome.worker, outcome.lease
     route.monitor = process.monitor(route.pid)

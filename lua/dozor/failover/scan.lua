@@ -3,6 +3,7 @@
 --- and starts those whose directory node it is.
 
 local core = require "dozor.core"
+local claims = require "dozor.failover.claims"
 local client = require "dozor.store.client"
 local directory = require "dozor.failover.directory"
 local failures = require "dozor.failover.failures"
@@ -11,7 +12,6 @@ local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
 local tasks = require "dozor.failover.tasks"
 local lease_driver = require "dozor.failover.lease_driver"
-local units = require "dozor.failover.units"
 
 local M = {}
 
@@ -119,10 +119,10 @@ end
 
 --- Without other nodes, a record can become due only after this node has released it.
 local function pause()
-  local released = units.released
+  local removed = claims.removed
   local is_idle = lease_driver.is_alone() and #client.call("due", core.wall_ms() + HORIZON_MS, "") == 0
-  if is_idle and not is_due and released == units.released then
-    tasks.wait(units.on_release, HORIZON_MS - EVERY_MS)
+  if is_idle and not is_due and removed == claims.removed then
+    tasks.wait(claims.on_remove, HORIZON_MS - EVERY_MS)
   end
   if not is_due then tasks.wait(due, EVERY_MS) end
 end
@@ -151,7 +151,7 @@ function M.wake()
     backoff.retry_at = 0
   end
   tasks.wake(due)
-  tasks.wake(units.on_release)
+  tasks.wake(claims.on_remove)
   if not is_started then tasks.start(run) end
   is_started = true
 end

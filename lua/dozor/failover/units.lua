@@ -1,21 +1,17 @@
---- units.lua - the units that this node holds. The coordinator claims a unit's record, asks its local
---- supervisor to run it, and releases the record when the unit has ended.
----
---- A unit is in `units` from before its claim until after its release. While it is busy, one task is
---- starting, changing or ending it, and other tasks wait.
+--- units.lua - runs the units of shared supervisors on this node. The coordinator claims a unit's record,
+--- asks the local supervisor for a process, and releases the record when that process has exited for good.
+--- lifecycle.lua defines a unit's states and jobs.
 
 local core = require "dozor.core"
 local admission = require "dozor.failover.admission"
 local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.failover.claims"
-local client = require "dozor.store.client"
+local core_request = require "dozor.runtime.request"
+local lease_driver = require "dozor.failover.lease_driver"
+local lifecycle = require "dozor.failover.lifecycle"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
-local core_request = require "dozor.runtime.request"
 local tasks = require "dozor.failover.tasks"
-local lease_driver = require "dozor.failover.lease_driver"
-
-local table_new = require "table.new"
 
 local M = {}
 
@@ -23,274 +19,273 @@ local MAX_CHILDREN = 100000
 local OWNER_STAY = 4 -- enum owner_code
 local me = peers.me
 
----@class dozor.failover.Request a request for a unit
+---@class dozor.failover.Unit: dozor.failover.Claim
+---@field id string|false the child's id, or false for a whole tree
+---@field registration dozor.failover.Registration
+---A unit that is on demand may sleep. A temporary unit never sleeps, and is never started again.
+---@field mode? "on_demand"|"always_on"|"temporary"
+---@field mark? dozor.store.Mark the record's mark
+---@field args? string|false the record's saved arguments
+---@field spec? dozor.ChildSpec of a child that was added at run time to a supervisor without a template
+---@field record? dozor.store.Record read for the start, and kept until the first process asks for it
+---@field idle_ms? number the idle timeout that the process was given
+---@field outcome? dozor.failover.Outcome why the start has failed, for all requests that waited for it
+
+---@class dozor.failover.Request a request to find, start, restart or change a unit
 ---@field name string the supervisor
----@field id string|false the child; false: the whole tree
+---@field id string|false the child's id, or false for a whole tree
 ---@field token? integer the record's token, if the record is free or is being handed over
 ---@field always_on? boolean mark the record, so that the unit runs without being called
----@field with? any[]|dozor.ChildSpec what a dynamic child is started from
----@field by_hand? boolean start it even if it is marked as stopped
----@field is_last_resort? boolean no other node can take it
----@field only_if_running? boolean start nothing
----@field origin? string the node that asked
----@field from_node? string where it ran before
----@field cause? string why it left that node
+---@field with? any[]|dozor.ChildSpec the arguments or the spec of a child that is added at run time
+---@field by_hand? boolean start the unit even if it is marked as stopped
+---@field only_if_running? boolean do not start the unit
+---@field change? "terminate"|"stop"|"forget" for the operation "change"
+---@field to? string the only node that may start the unit
+---@field origin? string the node that made the request
+---@field from_node? string the node on which the unit ran before
+---@field cause? string why the unit left that node
+---@field is_last_resort? boolean only nodes that are shutting down can take the unit
+---@field is_dynamic? boolean the child was added at run time, so any node can start it from `with`
+---@field is_delegated? boolean another node has passed the request on, so it must not be passed on again
+
+---@alias dozor.failover.OutcomeKind
+---| "running" the unit has a process: `pid`, `worker`, `lease` and `created`
+---| "done" the change has been made
+---| "absent" the unit is not running, and the request was not to start it
+---| "declined" this node cannot run the unit, but another node might: `cause` and `load_error`
+---| "paused" the unit is waiting for its next restart: `retry_in_ms` and `cause`
+---| "unplaced" every node has declined the unit: `retry_in_ms` and `cause`
+---| "retry_now" the record has changed hands, so look it up again
+---| "retry_later" try again when a node or a lease has changed; `cause` if it is known
+---| "failed" the start has raised `cause`
+---| "no_child" like "failed", but the child does not exist or is stopped, so another attempt is pointless
 
 ---@class dozor.failover.Outcome
----@field pid? dozor.Pid the unit runs
+---@field kind dozor.failover.OutcomeKind
+---@field pid? dozor.Pid
 ---@field worker? integer
 ---@field lease? integer
----@field created? boolean this request started it
----@field declined? boolean this node cannot run it
----@field retry_in_ms? number it is paused for so long
----@field is_unplaced? boolean the pause is because no node accepts it
----@field cause? any why it is declined or paused
+---@field created? boolean this request has started the unit
+---@field retry_in_ms? number
+---@field cause? any
 ---@field load_error? dozor.Error the behaviour's file does not load; raised if no other node starts the unit
----@field is_absent? boolean it does not run, and was not to be started
----@field has_moved? boolean the record has changed hands: look again at once
 
-local units = claims.units
-local counts = {} -- by supervisor name
-
---- How many records have been released, and a condition that is signalled with each.
-M.released, M.on_release = 0, {}
-
---- The key of a unit's record, which is its path.
+--- Returns the key of a unit's record, which is the unit's path.
 ---@param name string
 ---@param id string|false
 ---@return string
-function M.key(name, id) return id and path.join(path.escape(name), id) or path.escape(name) end
-
----@return table? unit
-function M.find(request) return units[M.key(request.name, request.id)] end
-
---- This node's units in the order of their keys, of one supervisor or of all.
----@param name? string
----@return table[]
-function M.list(name)
-  local list = {}
-  for _, unit in pairs(units) do
-    if not name or unit.name == name then list[#list + 1] = unit end
-  end
-  table.sort(list, function(a, b) return a.key < b.key end)
-  return list
+function M.key(name, id)
+  if not id then return path.escape(name) end
+  return path.join(path.escape(name), id)
 end
 
---- Raises an error about a child.
+---@return dozor.failover.Unit?
+local function get(key)
+  local claim = claims.get(key) --[[@as dozor.failover.Unit?]]
+  if claim and claim.kind == "unit" then return claim end
+end
+
+--- Returns the requested unit, if this node has it.
+---@param request dozor.failover.Request
+---@return dozor.failover.Unit?
+function M.find(request) return get(M.key(request.name, request.id)) end
+
+--- Returns this node's units, sorted by key.
+---@param name? string only the units of this supervisor
+---@return dozor.failover.Unit[]
+function M.list(name)
+  return claims.list(function(claim)
+    if claim.kind ~= "unit" then return false end
+    return not name or claim.registration.name == name
+  end)
+end
+
+--- Raises an error about the requested unit.
+---@param request dozor.failover.Request
 function M.fail(request, code, message, cause)
   local text = ("%s %s"):format(M.key(request.name, request.id), message)
   local id = request.id or nil
   error({ code = code, message = text, supervisor_id = request.name, child_id = id, cause = cause }, 0)
 end
 
+--- Whether the unit's supervisor is still registered on this node, and has not been ensured anew.
+---@param unit dozor.failover.Unit
+---@return boolean
+function M.is_registered(unit) return me.registrations[unit.registration.name] == unit.registration end
+
+--- Whether the unit is listed in its supervisor's spec, or is a whole tree.
+local function is_static(unit) return not unit.id or unit.registration.children[unit.id] ~= nil end
+
+local function call_supervisor(unit, code, value)
+  return core_request.call(unit.registration.supervisor, code, value)
+end
+
+--- Returns the id under which the local supervisor knows the unit.
+local function child_id(unit) return unit.id or unit.registration.name end
+
 -- --------------------------------------------------------------------------------------------- the record --
 
-local function add(request, registration)
-  local key = M.key(request.name, request.id)
-  local unit = table_new(0, 16)
-  unit.key, unit.name, unit.id, unit.registration, unit.lease =
-    key, request.name, request.id, registration, me.lease
-  unit.is_busy, unit.changed = true, {}
-  units[key], counts[request.name] = unit, (counts[request.name] or 0) + 1
+---@return dozor.failover.Unit
+local function add(key, request, job)
+  local unit = lifecycle.new(key, "unit", me.lease, job) --[[@as dozor.failover.Unit]]
+  unit.id = request.id
+  unit.registration = me.registrations[request.name]
+  claims.add(unit)
   return unit
 end
 
-local function remove(unit)
-  if unit.is_gone then return end
-  unit.is_gone, unit.is_busy = true, false
-  units[unit.key], counts[unit.name] = nil, counts[unit.name] - 1
-  tasks.wake(unit.changed)
-end
-
---- A restart gives the record a new token. This waits until the token is settled, and returns false if the
---- unit has no record to write to.
-local function has_record(unit)
-  while unit.is_reclaiming do
-    tasks.wait(unit.changed)
-  end
-  return unit.token ~= nil and not unit.is_gone and unit.lease == me.lease
-end
-
---- Writes the mark, unless the record has it. Returns false if this node has lost the record.
-local function set_mark(unit, mark, args, clears_alarms)
-  if unit.mark == mark and unit.args == args and not clears_alarms then return true end
-  while has_record(unit) do
-    local token = unit.token
-    if client.call("mark", unit.key, unit.lease, token, mark, args, clears_alarms or false) then
-      unit.mark, unit.args = mark, args
-      return true
-    end
-    if has_record(unit) and unit.token == token then break end
-  end
-  return false
-end
-
---- Releases the record of a unit without a process, and forgets the unit.
-function M.release(unit)
-  if has_record(unit) then
-    local token = unit.token
-    unit.token = nil -- a `grant` that is still waiting must not claim the record again
-    client.call("release", unit.key, unit.lease, token)
-  end
-  remove(unit)
-  M.released = M.released + 1
-  tasks.wake(M.on_release)
-end
-
---- Returns the record, or nil if another node has it.
-local function claim(unit, token)
-  local claimed, _, is_new = claims.acquire(unit.key, unit.lease, token)
-  unit.token = claimed
-  local record = is_new and { version = 0, value = false, alarms = false, mark = false, args = false }
-    or has_record(unit) and client.call("read", unit.key)
-  if not record or not has_record(unit) then return end
-  unit.mark, unit.args = record.mark, record.args
-  record.lease, record.token = unit.lease, unit.token
+--- Claims and reads the record. Returns nil if another node has it.
+local function acquire(unit, seen_token)
+  local record = claims.acquire(unit, seen_token)
+  if not record then return nil end
+  unit.mark = record.mark
+  unit.args = record.args
   return record
 end
 
-local function is_static(unit) return not unit.id or unit.registration.children[unit.id] ~= nil end
+--- Writes the mark and the arguments, unless the record has them. Returns false if the record is lost.
+local function set_mark(unit, mark, args, clears_alarms)
+  local is_unchanged = unit.mark == mark and unit.args == args
+  if is_unchanged and not clears_alarms then return true end
+  if not claims.mark(unit, mark, args, clears_alarms or false) then return false end
+  unit.mark = mark
+  unit.args = args
+  return true
+end
 
---- Gives a unit's process its record: the one that was read for its start, or after a crash a new claim, so
---- that a late save of the crashed process is refused.
+--- Marks the record so that nothing starts the unit again by itself.
+local function mark_finished(unit, clears_alarms)
+  return set_mark(unit, is_static(unit) and "stopped", false, clears_alarms)
+end
+
+local function terminate(unit, reason)
+  pcall(call_supervisor, unit, core_request.TERMINATE_CHILD, { id = child_id(unit), reason = reason })
+end
+
+--- The first process gets the record that was read for the start. After a crash the record is claimed again,
+--- so that the store rejects a late save of the crashed process.
+local function record_for_process(unit)
+  local record = unit.record
+  if record then
+    unit.record = nil
+    return record
+  end
+  if claims.owns(unit) and lifecycle.has_process(unit) then return claims.acquire(unit, unit.token) end
+end
+
+--- Gives a unit's process its record. Raises `superseded` if this node has lost the record.
 ---@param key string
 ---@return dozor.failover.Grant
 function M.grant(key)
-  local unit = units[key]
-  local record = unit and unit.record
-  if unit and not record and has_record(unit) then
-    unit.is_reclaiming = true
-    local token = claims.acquire(key, unit.lease, unit.token)
-    unit.token, unit.is_reclaiming = token, false
-    tasks.wake(unit.changed)
-    record = token and client.call("read", key)
-    if record then
-      record.lease, record.token = unit.lease, token
-    end
-  end
-  if not record then
-    if unit then
-      pcall(
-        core_request.call,
-        unit.registration.supervisor,
-        core_request.TERMINATE_CHILD,
-        { id = unit.id, reason = "superseded" }
-      )
-    end
+  local unit = get(key)
+  local record = unit and record_for_process(unit)
+  if not unit or not record then
+    if unit then terminate(unit, "superseded") end
     error({ code = "superseded", message = ("this node no longer owns %s"):format(key) }, 0)
   end
-  unit.record, unit.is_wrapped = nil, true
-  local sleeps = not is_static(unit) and unit.mark ~= "always" and not unit.args and not unit.is_always_on
-  local idle_ms = sleeps and unit.registration.idle_timeout or nil
+  unit.idle_ms = unit.mode == "on_demand" and unit.registration.idle_timeout or nil
   return {
     lease = record.lease,
     token = record.token,
     version = record.version,
     value = record.value,
     alarms = record.alarms,
-    idle_ms = idle_ms,
+    idle_ms = unit.idle_ms,
   }
 end
 
--- ------------------------------------------------------------------------------------------------- ending --
+-- ----------------------------------------------------------------------------------------------- stopping --
 
-local INTERRUPTED = { idle = true, fenced = true, superseded = true }
-INTERRUPTED.saved_by_newer, INTERRUPTED.max_restarts_exceeded = true, true
+--- The exit reasons that do not end a unit's work.
+local INTERRUPTIONS =
+  { idle = true, fenced = true, superseded = true, saved_by_newer = true, max_restarts_exceeded = true }
+local NORMAL_EXITS = { normal = true, shutdown = true }
 
---- Whether the unit ended because its work is done, so that it must not be started again. One that is
---- always on finishes only with a normal reason: any other means that its restart has failed.
+--- Whether the process exited because its work is done, so that the unit must not be started again. An
+--- always-on unit finishes only with a normal reason; any other reason means that its restart has failed.
 local function has_finished(unit)
-  local reason = unit.exit_reason
-  local code = type(reason) == "table" and reason.code or reason
-  if INTERRUPTED[code] then return false end
-  if unit.mark == "always" and code ~= "normal" and code ~= "shutdown" then return false end
-  local ok, runs = pcall(core_request.call, unit.registration.supervisor, core_request.IS_SUPERVISOR)
-  return ok
-    and runs
-    and me.registrations[unit.name] == unit.registration
-    and not unit.registration.is_stopping
+  local code = type(unit.reason) == "table" and unit.reason.code or unit.reason
+  if INTERRUPTIONS[code] then return false end
+  if unit.mark == "always" and not NORMAL_EXITS[code] then return false end
+  local is_supervisor_alive = pcall(call_supervisor, unit, core_request.IS_SUPERVISOR)
+  return is_supervisor_alive and M.is_registered(unit) and not unit.registration.is_stopping
 end
 
+--- The job that follows an exit which no other job has asked for, for example when the child goes to sleep.
 local function clean_up(unit)
-  local is_marked = is_static(unit) or unit.mark
-  if is_marked and unit.token and has_finished(unit) then
-    set_mark(unit, is_static(unit) and "stopped", false)
-  end
-  M.release(unit)
+  local has_mark_to_change = is_static(unit) or unit.mark
+  if has_mark_to_change and has_finished(unit) then mark_finished(unit) end
+  claims.release(unit)
 end
 
---- Ends a task's exclusive use of a unit.
-function M.unlock(unit)
-  if unit.is_gone then return end
-  if unit.has_ended then return clean_up(unit) end
-  unit.is_busy = false
-  tasks.wake(unit.changed)
+local function on_exit(unit, reason)
+  local _, must_clean_up = claims.step(unit, "exit", reason)
+  if must_clean_up then tasks.start(clean_up, unit) end
 end
 
---- Waits for exclusive use of a unit. Returns false if it is gone by then.
-function M.lock(unit)
-  while unit.is_busy do
+--- Waits until the unit has no job, and then begins this one. Returns false if the unit is gone by then.
+---@param unit dozor.failover.Unit
+---@param job dozor.failover.Job
+---@return boolean
+function M.begin_job(unit, job)
+  while not lifecycle.begin_job(unit, job) do
+    if unit.state == "gone" then return false end
     tasks.wait(unit.changed)
   end
-  unit.is_busy = not unit.is_gone
-  return unit.is_busy
+  return true
 end
 
-local function on_ended(unit, reason)
-  if unit.has_ended then return end
-  unit.has_ended, unit.exit_reason, unit.pid = true, reason, nil
-  if unit.is_busy then return tasks.wake(unit.changed) end
-  unit.is_busy = true
-  tasks.start(clean_up, unit)
-end
-
---- Takes a local supervisor's report about one of its children. It does not wait.
-function M.on_report(report)
-  local unit = units[M.key(report.name, report.id)] or units[M.key(report.name, false)]
-  if not unit then return end
-  if report.status == "ended" then return on_ended(unit, report.reason) end
-  unit.pid, unit.cause = report.pid, report.reason
-  unit.retry_at = report.status == "restarting" and core.now() + (report.retry_in_ms or 0) or nil
+--- Ends a job that leaves the unit on this node. Any other job ends with `claims.release`.
+---@param unit dozor.failover.Unit
+function M.end_job(unit)
+  if lifecycle.end_job(unit) then tasks.start(clean_up, unit) end
   tasks.wake(unit.changed)
 end
 
---- A local supervisor has ended, and its children with it.
+--- Handles a local supervisor's report about one of its children. Does not wait.
+---@param report table see core/supervisor/info.h
+function M.on_report(report)
+  local unit = get(M.key(report.name, report.id)) or get(M.key(report.name, false))
+  if not unit then return end
+  if report.status == "running" then
+    claims.step(unit, "restart", report.pid)
+  elseif report.status == "restarting" then
+    claims.step(unit, "crash", { reason = report.reason, retry_at = core.now() + report.retry_in_ms })
+  else
+    on_exit(unit, report.reason)
+  end
+end
+
+--- Handles the exit of a local supervisor, whose children have exited with it. Does not wait.
+---@param registration dozor.failover.Registration
 function M.on_supervisor_down(registration)
   for _, unit in ipairs(M.list(registration.name)) do
-    if unit.registration == registration then on_ended(unit, "shutdown") end
+    if unit.registration == registration then on_exit(unit, "shutdown") end
   end
 end
 
-local function terminate(unit, reason)
-  pcall(
-    core_request.call,
-    unit.registration.supervisor,
-    core_request.TERMINATE_CHILD,
-    { id = unit.id or unit.name, reason = reason }
-  )
-end
-
---- Stops the process of a locked unit, and waits until it has ended. The record stays claimed.
+--- Stops the unit's process during a job, and waits until it has exited. The record stays claimed.
+---@param unit dozor.failover.Unit
 ---@param reason? any default "shutdown"
----@return integer? token of the record
+---@return integer? token nil if this node has lost the record
 function M.stop(unit, reason)
-  if unit.is_placed then terminate(unit, reason or "shutdown") end
-  while unit.is_placed and not unit.has_ended and not unit.is_gone do
+  if claims.step(unit, "stop") then terminate(unit, reason or "shutdown") end
+  while lifecycle.has_process(unit) do
     tasks.wait(unit.changed)
   end
-  return has_record(unit) and unit.token or nil
+  if claims.owns(unit) then return unit.token end
 end
 
-local function end_fenced(unit)
-  if unit.is_placed and not unit.has_ended then terminate(unit, "fenced") end
-  remove(unit)
+local function terminate_fenced(unit)
+  terminate(unit, "fenced")
+  on_exit(unit, "fenced")
 end
 
---- Stops every unit that has a record, without touching the store. Does not wait. A unit stays in the table
---- until its process has ended, so that it is not started twice on this node.
+--- Stops every unit without using the store, because this node has lost its lease. Does not wait.
 function M.fence()
   for _, unit in ipairs(M.list()) do
-    tasks.start(end_fenced, unit)
+    local is_newly_fenced = claims.step(unit, "fence")
+    if is_newly_fenced and lifecycle.has_process(unit) then tasks.start(terminate_fenced, unit) end
   end
 end
 
@@ -298,283 +293,285 @@ end
 
 local known_behaviors = {}
 
---- Remembers a yes, because looking a behaviour up copies its source.
+--- Remembers the behaviours that exist, because looking one up copies its source.
 local function has_behavior(name)
   known_behaviors[name] = known_behaviors[name] or behaviors.has(name)
   return known_behaviors[name]
 end
 
-local function refuse(code, text) return { code = code, message = ("%s %s"):format(core.node(), text) } end
+local function is_draining_for(request)
+  if me.is_closed then return true end
+  if request.is_last_resort then return false end
+  return me.is_draining or core.is_stopping()
+end
 
---- Why this node cannot start the unit now; nil if it can.
+local function refuse(code, text, ...)
+  return { code = code, message = ("%s %s"):format(core.node(), text:format(...)) }
+end
+
+--- Returns why this node cannot start the unit now, or nil if it can.
 ---@param request dozor.failover.Request
 ---@return dozor.Error?
 function M.refusal(request)
-  local registration = me.registrations[request.name]
+  local name = request.name
+  local registration = me.registrations[name]
   if not registration then
-    return refuse("supervisor_not_found", "has not called supervisor.ensure for " .. request.name)
+    return refuse("supervisor_not_found", "has not called supervisor.ensure for %s", name)
   end
   if not me.is_ready then return refuse("no_available_node", "has no valid lease") end
   if peers.rival_of(registration) then
-    return refuse("no_available_node", "disagrees with another node about the strategy of " .. request.name)
+    return refuse("no_available_node", "disagrees with another node about the strategy of %s", name)
   end
-  if me.is_closed or (me.is_draining or core.is_stopping()) and not request.is_last_resort then
-    return refuse("no_available_node", "is draining")
-  end
-  local child = request.id and (registration.children[request.id] or registration.template)
+  if is_draining_for(request) then return refuse("no_available_node", "is draining") end
+  if not request.id then return nil end
+  local child = registration.children[request.id] or registration.template
   if child and child.behavior and not has_behavior(child.behavior) then
-    return refuse("behavior_not_found", ("has no behaviour '%s'"):format(child.behavior))
+    return refuse("behavior_not_found", "has no behaviour '%s'", child.behavior)
   end
-  local most = registration.template and request.id and (registration.max_children or MAX_CHILDREN)
-  if most and (counts[request.name] or 0) >= most then
-    return refuse(
-      "overloaded",
-      ("is already running %d children of %s (max_children)"):format(most, request.name)
-    )
+  local limit = registration.max_children or MAX_CHILDREN
+  if registration.template and claims.count_units(name) >= limit then
+    return refuse("overloaded", "is already running %d children of %s (max_children)", limit, name)
   end
 end
 
---- The cause of a failed start, if it means that another node might succeed.
+--- Returns the cause of a failed start, if that cause means that another node might succeed.
 local function declining_cause(err)
-  local cause = err
-  while type(cause) == "table" do
-    if cause.declined or cause.code == "behavior_not_found" or cause.code == "saved_by_newer" then
-      return cause
-    end
-    cause = cause.cause or cause.reason
+  while type(err) == "table" do
+    if err.declined or err.code == "behavior_not_found" or err.code == "saved_by_newer" then return err end
+    err = err.cause or err.reason
   end
 end
 
---- A tree's children on other nodes may outlive its holder. Before the tree starts again, each node must have
+--- A tree's children on other nodes may outlive the tree. Before the tree starts again, each node must have
 --- stopped those children or lost its lease.
-local function end_older_copies(unit)
+local function stop_older_copies(unit)
   local older = { path = unit.key, token = unit.token }
   core_request.call(core.system(), core_request.SUPERSEDE, older)
   repeat
     lease_driver.await_lost_leases()
     local has_missed_one = false
     tasks.each(peers.list(), function(peer)
-      if not peers.call(peer, "supersede", older) and peer.lease and lease_driver.exists(peer.lease) then
-        has_missed_one = true
-      end
+      if peers.call(peer, "supersede", older) then return end
+      if peer.lease and lease_driver.exists(peer.lease) then has_missed_one = true end
     end)
-  until not has_missed_one or not has_record(unit)
+  until not has_missed_one or not claims.owns(unit)
 end
 
-local function run_in_supervisor(unit, request, with)
-  if not unit.id and unit.token then end_older_copies(unit) end
+--- Returns the outcome of a start that the local supervisor has refused or failed, or raises its error.
+local function outcome_of_error(unit, request, err)
+  local cause = declining_cause(err)
+  if cause then return { kind = "declined", cause = cause, load_error = cause.is_load_error and err } end
+  if not claims.has_lease(unit) or not M.is_registered(unit) then return { kind = "retry_later" } end
+  if err.code == "timeout" then
+    M.fail(request, "child_start_failed", "failed to start: init did not return within start_timeout", err)
+  end
+  error(err, 0)
+end
+
+--- Asks the local supervisor for a process. Returns an outcome only if the start has not succeeded.
+local function submit(unit, request, with)
+  if not unit.id then stop_older_copies(unit) end
   admission.enter()
-  if unit.is_gone or unit.token and not has_record(unit) then
+  if not claims.owns(unit) then
     admission.leave()
-    return {}
+    return { kind = "retry_later" }
   end
-  unit.is_placed = true
-  local from_node = request.from_node ~= core.node() and request.from_node or nil
-  local ok, reply = pcall(core_request.call, unit.registration.supervisor, core_request.START_CHILD, {
-    ensure = unit.id or unit.name,
-    with = with,
-    token = unit.token,
-    always_on = request.always_on or unit.mark == "always" or nil,
-    from_node = from_node,
-    cause = from_node and request.cause,
-  })
+  claims.step(unit, "submit")
+  local start = { ensure = child_id(unit), with = with, token = unit.token }
+  if request.always_on or unit.mark == "always" then start.always_on = true end
+  if request.from_node and request.from_node ~= core.node() then
+    start.from_node = request.from_node
+    start.cause = request.cause
+  end
+  local ok, reply = pcall(call_supervisor, unit, core_request.START_CHILD, start)
   admission.leave()
-  unit.record = nil
+  unit.record = nil -- a child that is a function or a tree never asks for it
   if ok then
-    if not unit.has_ended and not unit.retry_at then unit.pid = unit.pid or reply[1] end
-    return { created = true }
+    claims.step(unit, "start", reply[1])
+    return nil
   end
-  unit.is_placed = false
-  local cause = declining_cause(reply)
-  if cause then return { declined = true, cause = cause, load_error = cause.is_load_error and reply } end
-  if unit.is_gone or unit.lease ~= me.lease or me.registrations[unit.name] ~= unit.registration then
-    return {}
-  end
-  if reply.code == "timeout" then
-    M.fail(request, "child_start_failed", "failed to start: init did not return within start_timeout", reply)
-  end
-  error(reply, 0)
+  claims.step(unit, "exit", reply)
+  return outcome_of_error(unit, request, reply)
 end
 
---- The mark and the saved arguments that a request asks for.
-local function requested_mark(unit, request)
-  local args = not is_static(unit) and request.always_on and request.with and core.pack(request.with)
-    or unit.args
+local function is_temporary(unit)
+  if unit.spec then return unit.spec.restart == "temporary" end
   local child = unit.id and (unit.registration.children[unit.id] or unit.registration.template)
-  local is_temporary = child and child.is_temporary
-    or not child and request.with and request.with.restart == "temporary"
-  if is_temporary then return false, false end
-  return (is_static(unit) or args) and "always" or false, args
+  return child and child.is_temporary
 end
 
-local function claim_and_run(unit, request)
-  local record = claim(unit, request.token)
-  if not record then return { has_moved = true } end
+local function mode_of(unit, request)
+  if not (is_static(unit) or request.always_on or unit.args) then return "on_demand" end
+  return is_temporary(unit) and "temporary" or "always_on"
+end
+
+--- Writes the unit's mode into its record. `with` is saved if the request makes a dynamic child always on.
+local function save_mode(unit, request, with)
+  if unit.mode ~= "always_on" then return set_mark(unit, false, false) end
+  local args = unit.args
+  if request.always_on and with then args = core.pack(with) end
+  return set_mark(unit, "always", args)
+end
+
+--- Returns the arguments or the spec from which a child that is not in its supervisor's spec is started.
+local function dynamic_start_value(unit, request)
+  if request.with then return request.with end
+  if unit.args then return core.unpack(unit.args) end
+  if unit.registration.template then return { unit.id } end
+  M.fail(request, "child_not_found", "is not a child of its supervisor")
+end
+
+--- Returns an outcome only if the start has not succeeded. A static unit is marked before its start, so that
+--- a failed start is retried. A dynamic child is marked afterwards, so that a failed start leaves no trace.
+local function claim_and_start(unit, request)
+  local record = acquire(unit, request.token)
+  if not record then return { kind = "retry_now" } end
   if record.mark == "stopped" and not request.by_hand then M.fail(request, "noproc", "is stopped") end
-  local with
-  if is_static(unit) then
-    set_mark(unit, requested_mark(unit, request))
-  else
-    with = request.with
-      or record.args and core.unpack(record.args)
-      or unit.registration.template and { unit.id }
-    if not with then M.fail(request, "child_not_found", "is not a child of its supervisor") end
-    unit.is_always_on, unit.with = request.always_on, not unit.registration.template and with or nil
-  end
   unit.record = record
-  local outcome = run_in_supervisor(unit, request, with)
-  if outcome.created and not is_static(unit) then
-    if request.always_on then request.with = with end
-    set_mark(unit, requested_mark(unit, request))
+  if is_static(unit) then
+    unit.mode = mode_of(unit, request)
+    save_mode(unit, request)
+    return submit(unit, request)
   end
+  local with = dynamic_start_value(unit, request)
+  if not unit.registration.template then unit.spec = with end
+  unit.mode = mode_of(unit, request)
+  local outcome = submit(unit, request, with)
+  if not outcome then save_mode(unit, request, with) end
   return outcome
 end
 
-local function begin(unit, request)
-  local ok, result = pcall(claim_and_run, unit, request)
-  if ok and unit.is_placed then return M.unlock(unit) end
-  unit[ok and "outcome" or "failure"] = result
-  if unit.is_placed then return M.unlock(unit) end
-  M.release(unit)
+--- The job `start`.
+local function run_start(unit, request)
+  local ok, outcome = pcall(claim_and_start, unit, request)
+  if not ok then outcome = { kind = "failed", cause = outcome } end
+  if not outcome or lifecycle.has_process(unit) then return M.end_job(unit) end
+  unit.outcome = outcome
+  claims.release(unit)
 end
 
---- Makes a running child of a template always on.
-local function keep_on(unit, request)
-  if not M.lock(unit) then return end
-  request.with = request.with or { unit.id }
-  set_mark(unit, requested_mark(unit, request))
-  if unit.is_wrapped and unit.pid then core.notify_owner(unit.pid, OWNER_STAY) end
-  M.unlock(unit)
+--- The job `mark`, which makes a running child of a template always on.
+local function make_always_on(unit, request)
+  M.begin_job(unit, "mark")
+  unit.mode = mode_of(unit, request)
+  save_mode(unit, request, request.with or { unit.id })
+  if unit.idle_ms and unit.pid then core.notify_owner(unit.pid, OWNER_STAY) end
+  M.end_job(unit)
 end
 
+--- Returns the outcome for a unit that is running and has no job, or nil.
 local function route_to(unit)
-  local is_fenced = unit.token and unit.lease ~= me.lease
-  local worker = not unit.is_gone and not is_fenced and unit.pid and core.worker_of(unit.pid)
-  return worker and { pid = unit.pid, worker = worker, lease = unit.token and unit.lease }
+  if unit.state ~= "running" or unit.job then return nil end
+  local worker = core.worker_of(unit.pid) -- nil if the report of an exit is still on its way
+  if worker then return { kind = "running", pid = unit.pid, worker = worker, lease = unit.lease } end
 end
 
---- Waits until the unit runs, pauses or is gone.
-local function await(unit, request)
-  while true do
-    local route = not unit.is_busy and route_to(unit)
-    if
-      route
-      and request.always_on
-      and not unit.mark
-      and not unit.is_always_on
-      and unit.registration.template
-    then
-      unit.is_always_on = true
-      keep_on(unit, request)
+local function must_become_always_on(unit, request)
+  return request.always_on and unit.mode == "on_demand" and unit.registration.template
+end
+
+--- Waits until the unit is running, paused or gone.
+---@return dozor.failover.Outcome
+local function await_outcome(unit, request)
+  while unit.state ~= "gone" do
+    local route = route_to(unit)
+    if route and must_become_always_on(unit, request) then
+      make_always_on(unit, request)
     elseif route then
       return route
-    elseif unit.is_gone then
-      if unit.failure then error(unit.failure, 0) end
-      return unit.outcome and not unit.outcome.created and unit.outcome or { has_moved = true }
     elseif request.only_if_running and not unit.pid then
-      return { is_absent = true }
-    elseif unit.retry_at and unit.retry_at > core.now() then
-      return { retry_in_ms = unit.retry_at - core.now(), cause = unit.cause }
+      return { kind = "absent" }
+    elseif unit.state == "restarting" and unit.retry_at > core.now() then
+      return { kind = "paused", retry_in_ms = unit.retry_at - core.now(), cause = unit.reason }
     else
       tasks.wait(unit.changed)
     end
   end
+  local outcome = unit.outcome or { kind = "retry_now" }
+  if outcome.kind == "failed" then error(outcome.cause, 0) end
+  return outcome
 end
 
---- Returns the unit's process, and starts the unit on this node if no node holds it. Raises the error of a
---- failed start. An empty outcome means: try again after a change.
+--- Returns the unit's process, and first starts the unit on this node if no node has it. Raises the error of
+--- a failed start.
 ---@param request dozor.failover.Request
 ---@return dozor.failover.Outcome
 function M.start(request)
-  local unit = M.find(request)
-  if unit then return await(unit, request) end
-  if request.only_if_running then return { is_absent = true } end
-  if claims.is_held(M.key(request.name, request.id)) then return {} end
+  local key = M.key(request.name, request.id)
+  local unit = get(key)
+  if unit then return await_outcome(unit, request) end
+  if request.only_if_running then return { kind = "absent" } end
+  if claims.get(key) then return { kind = "retry_later" } end
   local refusal = M.refusal(request)
-  if refusal then return { declined = true, cause = refusal } end
-  unit = add(request, me.registrations[request.name])
-  tasks.start(begin, unit, request) -- the store may hang, and a fence must still answer this request
-  local outcome = await(unit, request)
-  if outcome.pid then outcome.created = true end
+  if refusal then return { kind = "declined", cause = refusal } end
+  unit = add(key, request, "start")
+  tasks.start(run_start, unit, request) -- the store may hang, and a fence must still end this request
+  local outcome = await_outcome(unit, request)
+  if outcome.kind == "running" then outcome.created = true end
   return outcome
 end
 
 -- ----------------------------------------------------------------------------------------------- changing --
 
+--- Each function changes the record of a unit without a process, and returns false if the record is lost.
 local changes = {}
 
---- The alarms go too, or they would start the child again.
-function changes.terminate(unit) return set_mark(unit, is_static(unit) and "stopped", false, true) end
+--- Also deletes the alarms, which would start the child again.
+function changes.terminate(unit) return mark_finished(unit, true) end
 
 function changes.stop(unit) return set_mark(unit, "stopped", unit.args) end
 
 --- A static child stays stopped until it is started by hand, and then begins with `init`.
 function changes.forget(unit)
-  if not has_record(unit) or not client.call("erase", unit.key, unit.lease, unit.token) then return false end
-  unit.token = nil
-  return not is_static(unit) or claim(unit) and set_mark(unit, "stopped", false)
+  if not claims.erase(unit) then return false end
+  if not is_static(unit) then return true end
+  if not acquire(unit) then return false end
+  return mark_finished(unit)
 end
 
---- Stops a unit and changes its record. If no node holds the record, this node claims it for that.
----@param request dozor.failover.Request|{ change: "terminate"|"stop"|"forget" }
----@return dozor.failover.Outcome|{ is_done: true }
+local function apply_change(unit, change)
+  if unit.state == "claiming" and not acquire(unit) then return false end
+  if not M.stop(unit) then return false end -- the record was lost while the child stopped
+  return changes[change](unit)
+end
+
+--- Stops a unit and changes its record. If no node has the record, this node claims it for the change.
+---@param request dozor.failover.Request
+---@return dozor.failover.Outcome
 function M.change(request)
-  local unit, registration = M.find(request), me.registrations[request.name]
-  if
-    not unit and (not registration or not me.is_ready or claims.is_held(M.key(request.name, request.id)))
-  then
-    return {}
+  local key = M.key(request.name, request.id)
+  local unit = get(key)
+  if unit then
+    if not M.begin_job(unit, "change") then return { kind = "retry_now" } end
+  elseif me.registrations[request.name] and me.is_ready and not claims.get(key) then
+    unit = add(key, request, "change")
+  else
+    return { kind = "retry_later" }
   end
-  if unit and not M.lock(unit) then return { has_moved = true } end
-  unit = unit or add(request, registration)
-  local is_done = (unit.is_placed or claim(unit)) and M.stop(unit) and changes[request.change](unit)
-  M.release(unit)
-  return is_done and { is_done = true } or { has_moved = true }
+  local is_done = apply_change(unit, request.change)
+  claims.release(unit)
+  return { kind = is_done and "done" or "retry_now" }
 end
 
---- Restarts a locked unit in place. If that fails, its mark stays, as it does when a move fails.
+--- Restarts the unit on this node, during a job. If the restart fails, the record keeps its mark.
+---@param unit dozor.failover.Unit
 ---@return dozor.Pid
-function M.restart(unit)
-  return core_request.call(unit.registration.supervisor, core_request.RESTART_CHILD, unit.id or unit.name)
-end
+function M.restart(unit) return call_supervisor(unit, core_request.RESTART_CHILD, child_id(unit)) end
 
---- Whether the unit would be lost if it were stopped here: a temporary child is never started again.
-function M.is_temporary(unit)
-  return not unit.mark and (is_static(unit) and unit.token ~= nil or unit.is_always_on)
-end
-
---- Raises if an invariant of the table of units does not hold.
-function M.check()
-  local counted = {}
-  for key, unit in pairs(units) do
-    assert(unit.key == key and not unit.is_gone, "a unit must be indexed by its key until it is removed")
-    assert(not claims.is_held(key), "a record must not be owned by both a unit and another process")
-    assert(
-      unit.is_busy or unit.is_placed and not unit.has_ended,
-      "a unit must be running or in use by a task"
-    )
-    assert(not (unit.has_ended and unit.pid), "a unit that has exited must have no pid")
-    counted[unit.name] = (counted[unit.name] or 0) + 1
-  end
-  for name, count in pairs(counts) do
-    assert(count == (counted[name] or 0), "a supervisor's count must equal its number of units")
-  end
-end
-
---- How many always-on units this node has claimed that have not run yet, and how many of those it has not
---- given to their local supervisor yet. Both are tables by supervisor name.
+--- Counts the always-on units that this node has claimed and not started yet.
+---@return table<string, integer> starting all of them, by supervisor name
+---@return table<string, integer> queued those that the local supervisor does not know of yet
 function M.count_starting()
   local starting, queued = {}, {}
-  for _, unit in pairs(units) do
-    if unit.mark == "always" and not (unit.pid or unit.retry_at or unit.has_ended) then
-      starting[unit.name] = (starting[unit.name] or 0) + 1
-      if not unit.is_placed then queued[unit.name] = (queued[unit.name] or 0) + 1 end
+  for _, claim in claims.each() do
+    local state = claim.mark == "always" and claim.state
+    if state == "claimed" or state == "starting" then
+      local name = claim.registration.name
+      starting[name] = (starting[name] or 0) + 1
+      if state == "claimed" then queued[name] = (queued[name] or 0) + 1 end
     end
   end
   return starting, queued
 end
-
---- How many units of a supervisor this node holds.
-function M.count(name) return counts[name] or 0 end
 
 return M

@@ -46,6 +46,18 @@
 
 local M = {}
 
+---@alias dozor.store.Mark "always"|"stopped"|false
+
+---@class dozor.store.Record
+---@field lease integer|false
+---@field token integer
+---@field version integer
+---@field value string|false
+---@field alarms string|false
+---@field alarm_at integer|false
+---@field mark dozor.store.Mark
+---@field args string|false
+
 --- The format of the tables. An engine refuses a store with another number.
 M.FORMAT = 1
 

@@ -5,6 +5,7 @@
 local core = require "dozor.core"
 local owner = require "dozor.failover.owner"
 local process = require "dozor.process"
+local request_ids = require "dozor.failover.request_ids"
 
 local M = {}
 
@@ -12,7 +13,6 @@ local M = {}
 local INIT, CALL, CAST, INFO, TERMINATE, SAVE, RESTORE, UPGRADE = 0, 1, 2, 3, 4, 5, 6, 7
 local END_TURN, AWAITS_REPLY = 8, 9
 local NO_REPLY, UNHANDLED = 1, 2 -- DZ_NO_REPLY, DZ_UNHANDLED
-local UNHANDLED_CALL = { code = "unhandled_call", message = "the behaviour did not handle the call" }
 
 local run_native = core.run_native
 
@@ -55,7 +55,7 @@ local function behavior_of(name, native, is_unit)
     local state = save()
     if result == UNHANDLED then
       if state == nil then return end
-      process.reply_error(from, UNHANDLED_CALL)
+      process.reply_error(from, request_ids.UNHANDLED_CALL)
     end
     if result == NO_REPLY or result == UNHANDLED then reply = core.NOREPLY end
     return reply, state

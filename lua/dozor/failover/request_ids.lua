@@ -1,17 +1,20 @@
 --- request_ids.lua - calls with a request id. The store keeps a *receipt* for each id: the packed list
---- { ok, reply or error, digest of the message }. owner.lua saves it in the same statement as the state.
+--- { ok, reply or error, digest of the message }. commit.lua saves it in the same statement as the state.
 ---
 --- The receipt of a call whose reply is deferred contains an error at first. It is replaced when the reply is
 --- sent.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
+local commit = require "dozor.failover.commit"
 local identified_calls = require("dozor.runtime.request").identified_calls
+local process = require "dozor.process"
 
 local M = {}
 
 local pack = core.pack
 
+M.UNHANDLED_CALL = { code = "unhandled_call", message = "the behaviour did not handle the call" }
 local REPLY_NOT_SAVED = {
   code = "call_failed",
   message = "a call with this request id was already handled, but its reply was deferred and is not saved",
@@ -72,41 +75,65 @@ function Call:defer()
   return pack { false, REPLY_NOT_SAVED, self.digest }
 end
 
---- Returns the outcome that a repeated call gets: true and the reply, or false and an error.
-local function replay(receipt, digest, key, id)
+local function refuse(from, err)
+  core.reply_error(from, err)
+  return core.NOREPLY
+end
+
+--- Returns the saved reply to a repeated call, or fails the call with the saved error.
+local function replay(receipt, digest, key, id, from)
   local ok, value, saved_digest = unpack(core.unpack(receipt), 1, 3)
   if saved_digest and saved_digest ~= digest then -- version 0.1.0 saved no digest
     local text = "the request id %q was already used for a different message to %s"
-    return false, { code = "id_conflict", message = text:format(id, key), id = id }
+    return refuse(from, { code = "id_conflict", message = text:format(id, key), id = id })
   end
-  if ok then return true, value end
-  return false, value or REPLY_NOT_SAVED
+  if ok then return value end
+  return refuse(from, value or REPLY_NOT_SAVED)
 end
 
---- Looks the id up, and waits for the store. Returns the call if its handler must run. Otherwise returns nil
---- and the outcome: true and the saved reply, or false and an error.
+--- Commits a turn together with its request id. A call that fails without a change does not use up its id, so
+--- it can be tried again.
+---@param call dozor.failover.IdentifiedCall
+---@param ... any the results of `handle_call`
+local function finish(call, ...)
+  local owner = call.owner
+  local reply, state = ...
+  if state ~= nil then commit.take_state(owner, state, "handle_call") end
+  if call.receipt then
+    reply = core.NOREPLY
+  elseif select("#", ...) == 0 then
+    reply = process.reply_error(call.from, M.UNHANDLED_CALL)
+  elseif reply ~= core.NOREPLY then
+    call:on_reply(true, reply)
+  end
+  if call.is_error and not commit.has_changes(owner) then
+    commit.end_turn(owner)
+  else
+    commit.end_turn(owner, call.id, call.receipt or call:defer())
+  end
+  return reply
+end
+
+--- Runs the turn for a call with a request id, unless the store has a receipt for that id. Returns the reply.
 ---@param owner dozor.failover.Owner
 ---@param id string
 ---@param message any
 ---@param from dozor.From
----@return dozor.failover.IdentifiedCall?
----@return boolean? ok
----@return any value
-function M.begin(owner, id, message, from)
+function M.handle_call(owner, id, message, from)
+  if not owner.layout then
+    local text = "options.id: the called process is not durable, so it cannot remember request ids"
+    return refuse(from, { code = "bad_argument", message = text })
+  end
   local digest = core.digest(message)
   local receipt = owner.key and client.call("find_request", owner.key, id)
-  if receipt then return nil, replay(receipt, digest, owner.key, id) end
+  if receipt then
+    if owner.idle_ms then owner.used_at = core.now() end
+    return replay(receipt, digest, owner.key, id, from)
+  end
   local call = { owner = owner, id = id, digest = digest, from = from, receipt = nil, is_error = nil }
   identified_calls[from] = setmetatable(call, Call)
-  return call
-end
-
---- Saves the replies that the owner has sent to its deferred calls, and waits for the store.
----@param owner dozor.failover.Owner
-function M.save_late_receipts(owner)
-  local operations = owner.late_receipts
-  owner.late_receipts = nil
-  if owner.key then client.call_all(operations) end
+  core.hold_outgoing()
+  return finish(call, owner.class.behavior.handle_call(message, owner.state, from))
 end
 
 return M

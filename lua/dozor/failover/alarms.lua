@@ -1,0 +1,195 @@
+--- alarms.lua - the alarms and the idle timeout of an owner (owner.lua). Both share one timer of the process.
+--- Alarms are part of the record, so commit.lua saves them with the state.
+
+local core = require "dozor.core"
+local check = require "dozor.check"
+local commit = require "dozor.failover.commit"
+local coordinator = require "dozor.failover.coordinator"
+local log = require "dozor.log"
+local process = require "dozor.process"
+
+local M = {}
+
+local TIMER = 3 -- enum owner_code
+local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 3600000 -- before a failed alarm fires again
+local LONGEST_TIMER_MS = 600000 -- so that an alarm follows a change of the wall clock
+local NO_HANDLER = "this node's code of the behaviour has no handle_info"
+local now = core.now
+
+---@class dozor.failover.Alarm
+---@field at number when it fires, in milliseconds since 1970
+---@field tries? integer how often it has fired without being handled
+
+--- Returns the name and the time of the alarm that fires next.
+local function next_alarm(owner)
+  if not owner.alarms then return nil end
+  local first, at = nil, math.huge
+  for name, alarm in pairs(owner.alarms) do
+    if alarm.at < at or alarm.at == at and name < first then
+      first, at = name, alarm.at
+    end
+  end
+  return first, at
+end
+
+--- Sets the timer for the next alarm or the idle timeout, unless the timer is set for an earlier time.
+---@param owner dozor.failover.Owner
+function M.set_timer(owner)
+  local name, at = next_alarm(owner)
+  local delay_ms = math.huge
+  if name then delay_ms = math.min(at - core.wall_ms(), LONGEST_TIMER_MS) end
+  if owner.idle_ms then delay_ms = math.min(delay_ms, owner.used_at + owner.idle_ms - now()) end
+  if delay_ms == math.huge then return end
+  delay_ms = math.max(delay_ms, 0)
+  if owner.timer then
+    if owner.timer_at <= now() + delay_ms then return end
+    core.cancel_timer(owner.timer)
+  end
+  owner.timer = core.notify_owner(core.self(), TIMER, delay_ms)
+  owner.timer_at = now() + delay_ms
+end
+
+local function report_failure(owner, name, count, cause)
+  local failure = { path = owner.key, alarm = name, count = count, cause = cause }
+  if owner.key then process.cast(coordinator.NAME, { "alarm_failed", failure }) end
+end
+
+--- Postpones the alarm in the store before its turn, so that it fires again if the turn fails in any way. The
+--- commit of the turn removes the alarm.
+local function fire(owner, name)
+  local alarm = owner.alarms[name]
+  local tries = alarm.tries or 0
+  alarm.at = core.wall_ms() + math.min(FIRST_PAUSE_MS * 2 ^ tries, LONGEST_PAUSE_MS)
+  alarm.tries = tries + 1
+  owner.has_new_alarms = true
+  commit.end_turn(owner)
+  local handle_info = owner.class.behavior.handle_info
+  if not handle_info then -- newer code has set the alarm, and must receive it
+    log.warn("an alarm was postponed", { alarm = name, cause = NO_HANDLER })
+    return report_failure(owner, name, alarm.tries, NO_HANDLER)
+  end
+  owner.alarms[name] = nil
+  owner.has_new_alarms = true
+  owner.firing = { name = name, tries = alarm.tries }
+  if owner.layout then core.hold_outgoing() end
+  local state = handle_info({ type = "alarm", name = name }, owner.state)
+  if state ~= nil then commit.take_state(owner, state, "handle_info") end
+  commit.end_turn(owner)
+  owner.firing = nil
+end
+
+local function sleep_unless_busy(owner)
+  local is_busy = owner.class.is_busy
+  if core.is_quiet() and not (is_busy and is_busy()) then core.exit_as "idle" end
+  owner.used_at = now()
+end
+
+--- Handles the timer: fires an alarm that is due, or ends a process that has been idle for long enough.
+---@param owner dozor.failover.Owner
+function M.on_timer(owner)
+  owner.timer = nil
+  local name, at = next_alarm(owner)
+  if name and at <= core.wall_ms() then
+    fire(owner, name)
+  elseif owner.has_new_alarms then
+    commit.end_turn(owner)
+  elseif owner.idle_ms and owner.used_at + owner.idle_ms <= now() then
+    sleep_unless_busy(owner)
+  end
+  M.set_timer(owner)
+end
+
+--- Cancels the timer of a process that is exiting, and reports an alarm whose turn the exit has interrupted.
+---@param owner dozor.failover.Owner
+---@param reason any
+function M.on_exit(owner, reason)
+  if owner.timer then core.cancel_timer(owner.timer) end
+  if owner.firing then report_failure(owner, owner.firing.name, owner.firing.tries, reason) end
+end
+
+--- Adds the record's alarms. A saved alarm takes precedence over one that `init` has set.
+---@param owner dozor.failover.Owner
+---@param saved table<string, dozor.failover.Alarm>
+function M.restore(owner, saved)
+  for name, alarm in pairs(saved) do
+    if alarm.tries then report_failure(owner, name, alarm.tries) end
+  end
+  owner.has_new_alarms = nil
+  for name, alarm in pairs(owner.alarms or {}) do
+    if not saved[name] then
+      saved[name] = alarm
+      owner.has_new_alarms = true
+    end
+  end
+  owner.alarms = saved
+end
+
+-- ------------------------------------------------------------------------------ set_alarm and cancel_alarm
+-- --
+
+--- Raises `bad_argument` unless the value can name an alarm.
+function M.check_name(name)
+  if type(name) ~= "string" or #name < 1 or #name > 255 then
+    check.fail("name", "a string of 1 to 255 bytes", name)
+  end
+end
+
+local function is_time(ms) return type(ms) == "number" and math.abs(ms) < 2 ^ 50 end
+
+--- Converts the argument `when` of `dozor.set_alarm` to milliseconds since 1970. Raises `bad_argument`.
+---@return number
+function M.time_of(when)
+  if type(when) == "table" then
+    local at = check.options("when", when, { "at" }).at
+    if not is_time(at) then check.fail("when.at", "milliseconds since 1970", at) end
+    return at
+  end
+  if not is_time(when) then
+    check.fail("when", "a delay in milliseconds, or { at = milliseconds since 1970 }", when)
+  end
+  return core.wall_ms() + when
+end
+
+local function refuse(text)
+  error(core.make_error("bad_argument", "dozor.set_alarm: " .. text, { call = "set_alarm" }), 0)
+end
+
+--- Raises unless an alarm that this process sets now will be saved, and will fire.
+local function check_can_fire(owner)
+  if not owner.class.behavior.handle_info then
+    local subject = ("the behaviour '%s'"):format(owner.class.name)
+    check.fail(subject, "one that defines handle_info, which receives the alarm", nil)
+  end
+  if owner.phase == "terminating" then refuse "an alarm that is set in terminate would not be saved" end
+  if owner.is_forgettable then
+    local text = "nothing would start %s for its alarm after a restart, because the child or a supervisor "
+      .. "above it was added at run time. List it in its supervisor's children, or make it a child of "
+      .. "supervisor.ensure { child_template = ... }"
+    refuse(text:format(owner.key))
+  end
+end
+
+---@param owner dozor.failover.Owner
+---@param name string
+---@param at number milliseconds since 1970
+function M.set(owner, name, at)
+  check_can_fire(owner)
+  owner.alarms = owner.alarms or {}
+  if owner.phase == "restoring" and owner.alarms[name] then return end -- this alarm may have woken the child
+  owner.alarms[name] = { at = math.max(math.ceil(at), 0) }
+  owner.has_new_alarms = true
+  if owner.is_loaded then M.set_timer(owner) end
+end
+
+--- Returns true if the alarm was set.
+---@param owner dozor.failover.Owner
+---@param name string
+---@return boolean
+function M.cancel(owner, name)
+  if not owner.alarms or not owner.alarms[name] then return false end
+  owner.alarms[name] = nil
+  owner.has_new_alarms = true
+  return true
+end
+
+return M

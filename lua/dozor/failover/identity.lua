@@ -1,0 +1,63 @@
+--- identity.lua - decides which record a starting durable process uses. The key of a record is the child's
+--- path, so that path must be the same at every start, and every start must see the same store.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local log = require "dozor.log"
+local path = require "dozor.runtime.path"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+
+local M = {}
+
+local has_warned = {} -- by behaviour name
+
+local function invalid(name, field, text)
+  local fields = { field = field, durable = true, declined = field == "store" or nil }
+  error(core.make_error("invalid_spec", ("durable behaviour '%s': %s"):format(name, text), fields), 0)
+end
+
+local STAYS = { local_first = true, ["local"] = true }
+
+--- Whether the child always starts on this node: its selector says so, and those of the supervisors above it.
+local function stays_here(sup, child_path)
+  local id = path.last(child_path)
+  local child = request.call(sup, request.CHILD, id)
+  local selector = child and child.spec.node_selector or request.call(sup, request.STATS).node_selector
+  local stays
+  if type(selector) == "table" then
+    stays = selector.node == core.node()
+  elseif STAYS[selector or "local_first"] and core.node_of(sup) == core.node() and not core.is_guarded() then
+    local above = child_path:match "^(.*)/"
+    stays = not above:find "/" or stays_here(process.info(sup).supervisor, above)
+  end
+  if stays then request.call(sup, request.PIN_CHILD, id) end -- so that `dozor drain` leaves it running
+  return stays
+end
+
+local function warn_of_missing_supervisor(name)
+  if has_warned[name] or core.simulated then return end
+  has_warned[name] = true
+  log.warn("a durable process has no supervisor, so its state will not be saved", { behavior = name })
+end
+
+--- Raises `invalid_spec` unless the starting process, which is not a unit, can use its path as its key. A
+--- process without a path gets a warning instead, and saves nothing.
+---@param name string the behaviour
+---@param key string? the path
+---@param has_generated_id boolean?
+function M.check_key(name, key, has_generated_id)
+  if not key then return warn_of_missing_supervisor(name) end
+  if not path.is_named(key) then invalid(name, "name", "the root supervisor must have a name") end
+  if has_generated_id then
+    invalid(name, "id", "the child must have an explicit id; start it with supervisor.ensure_child")
+  end
+  if client.shared() or not core.is_clustered() then return end
+  if not stays_here(core.own_info().supervisor, key) then
+    local text = "the child could start on %s without its saved state. Configure a shared store "
+      .. "(postgresql://...), or pin the child with node_selector = { node = ... }"
+    invalid(name, "store", text:format(core.node()))
+  end
+end
+
+return M

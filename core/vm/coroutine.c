@@ -68,9 +68,9 @@ void co_clear(struct co *co)
     co->withholds = false;
     co->must_let_go = false;
     co->retains = false;
-    if (co->made) {
-        mem_free(co->made);
-        co->made = NULL;
+    if (co->spawns) {
+        mem_free(co->spawns);
+        co->spawns = NULL;
     }
     co->seen = NULL;
     co->sent = 0;

@@ -8,7 +8,7 @@
 #include "vm/function.h"
 #include "vm/handlers.h"
 #include "vm/interrupt.h"
-#include "vm/made.h"
+#include "vm/start_spawns.h"
 #include "vm/report.h"
 #include "vm/start.h"
 #include "vm/traceback.h"
@@ -26,7 +26,7 @@ struct co *ending_begin(struct vm *vm, struct proc *p)
 {
     ASSERT(p->flags & PROC_EXITING);
     if (!(p->flags & PROC_STARTED))
-        made_abandon(vm, p);
+        start_spawns_abandon(vm, p);
     if (p->wait)
         process_unwait(vm->thread, p);
     if (p->kind_data)
@@ -106,7 +106,7 @@ void ending_crash(struct vm *vm, struct co *co)
     if (!decided && (phase == PHASE_CALL || (co->msg && (co->msg->flags & MSG_ADDRESSED))))
         p->exit_how = EXIT_BY_MESSAGE;
     if (starting) {
-        made_abandon(vm, p);
+        start_spawns_abandon(vm, p);
         vm_start_failed(vm, p, phase != PHASE_INIT, reason);
     }
     if (p->wait)

@@ -12,7 +12,7 @@
 #include "vm/ident.h"
 #include "vm/lib.h"
 #include "vm/lib_wait.h"
-#include "vm/made.h"
+#include "vm/start_spawns.h"
 #include "vm/start.h"
 #include "vm/state.h"
 #include "vm/turn.h"
@@ -100,7 +100,7 @@ static int spawn_remote(lua_State *L, struct vm *vm, struct msg **take, uint64_t
     const char *node = lua_tolstring(L, ARG_NODE, &len);
     (*take)->from = vm->current->pid;
     (*take)->ref = vm_wait_reply(L, PID_NONE, timeout);
-    made_expect(vm->running, (*take)->ref);
+    start_spawns_expect(vm->running, (*take)->ref);
     int err = ports->spawn_remote ? ports->spawn_remote(ports->remote, vm->thread, node, len, take, &cancel)
                                   : ERR_NOCONNECTION;
     if (!err) {
@@ -174,7 +174,7 @@ static int spawn_local(lua_State *L, struct vm *vm, const struct spawn *s, struc
     uint32_t thread = (uint32_t)lua_tonumber(L, ARG_THREAD);
     (*take)->from = vm->current->pid;
     (*take)->ref = vm_wait_reply(L, PID_NONE, timeout);
-    made_expect(vm->running, (*take)->ref);
+    start_spawns_expect(vm->running, (*take)->ref);
     int err = spawn_send(vm->thread, thread, take, &co->wait.target);
     assign_worker(vm, s, thread, err ? PID_NONE : co->wait.target);
     if (!err)
@@ -229,7 +229,7 @@ static int spawn(lua_State *L)
     encode_args(L, ARG_ARGS, "args", 0, args);
     s.args = args->data;
     s.args_len = args->len;
-    made_reserve(L, vm); /* before there is a message: it may raise */
+    start_spawns_reserve(L, vm); /* before there is a message: it may raise */
     if (!remote)
         lua_pushnumber(L, choose(L, vm, &s)); /* so may this */
     struct msg *m = remote ? spawn_pack(&vm->shared->rt->nodes, &s) : spawn_hold(&s);
@@ -264,8 +264,8 @@ static void push_started(lua_State *L, struct vm *vm, struct co *co, struct proc
     struct value v;
     co->wait.reply = NULL;
     process_unwait(vm->thread, p);
-    if (co->made)
-        made_on_reply(vm, co, m);
+    if (co->spawns)
+        start_spawns_on_reply(vm, co, m);
     msg_free(co->held);
     co->held = m; /* pushing may raise */
     read_init(&r, m->data, m->len);

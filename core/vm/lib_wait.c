@@ -12,7 +12,7 @@
 #include "vm/function.h"
 #include "vm/ident.h"
 #include "vm/lib.h"
-#include "vm/made.h"
+#include "vm/start_spawns.h"
 #include "vm/unsent.h"
 #include "vm/wait.h"
 
@@ -47,7 +47,7 @@ int vm_ask_spawn(lua_State *L, uint32_t thread, struct msg **take, uint64_t time
     struct pid slot = PID_NONE;
     (*take)->from = vm->current->pid;
     (*take)->ref = vm_wait_reply(L, PID_NONE, timeout_ns);
-    made_expect(vm->running, (*take)->ref);
+    start_spawns_expect(vm->running, (*take)->ref);
     int err = spawn_send(vm->thread, thread, take, &slot);
     if (err)
         return wait_not_sent(L, take, err);
@@ -133,8 +133,8 @@ static int take_reply(lua_State *L, struct vm *vm, struct co *co, struct proc *p
     process_unwait(vm->thread, p);
     if (!m)
         return raise_timeout(L);
-    if (co->made)
-        made_on_reply(vm, co, m);
+    if (co->spawns)
+        start_spawns_on_reply(vm, co, m);
     msg_free(co->held);
     co->held = m;
     if (m->flags & MSG_FAILED)

@@ -25,7 +25,7 @@
 #include "vm/ident.h"
 #include "vm/lib.h"
 #include "vm/lib_wait.h"
-#include "vm/made.h"
+#include "vm/start_spawns.h"
 #include "vm/release.h"
 #include "vm/state.h"
 
@@ -410,10 +410,10 @@ static void fail_function(struct vm *vm, struct proc *p, struct pid pid, const c
 /* Makes the other processes that the start function has spawned dependents of the child. */
 static void give_to_child(struct vm *vm, struct co *co, struct pid child, uint64_t shutdown_ms)
 {
-    struct made *made = co->made;
-    for (uint32_t i = 0; made && i < made->count; i++)
-        if (!pid_eq(made->pids[i], child))
-            dependent_give(vm->thread, co->proc, child, made->pids[i], shutdown_ms);
+    struct start_spawns *spawns = co->spawns;
+    for (uint32_t i = 0; spawns && i < spawns->count; i++)
+        if (!pid_eq(spawns->pids[i], child))
+            dependent_give(vm->thread, co->proc, child, spawns->pids[i], shutdown_ms);
 }
 
 /* True: the function has returned a child, and `value` is its pid. Else its process ends for the reason why not,
@@ -424,7 +424,7 @@ static bool returned_child(lua_State *L, struct vm *vm, struct co *co, const str
     const char *why = vm_to_pid(L, 1, &pid) ? refuses(vm->shared->rt, co->proc->pid, s->parent, pid) : "";
     if (why) {
         fail_function(vm, co->proc, pid, why);
-        made_abandon(vm, co->proc);
+        start_spawns_abandon(vm, co->proc);
         return false;
     }
     give_to_child(vm, co, pid, s->shutdown_ms);
@@ -439,8 +439,8 @@ void start_function_returned(lua_State *L, struct vm *vm, struct co *co)
     bool child = unpack(vm, co->proc, &s) && !pid_is_none(s.parent);
     if (child && s.what == SPAWN_START && !returned_child(L, vm, co, &s))
         return;
-    mem_free(co->made); /* the coroutine may go on with another process */
-    co->made = NULL;
+    mem_free(co->spawns); /* the coroutine may go on with another process */
+    co->spawns = NULL;
     if (co->stage == STAGE_PASSED_ON) {
         relay_reply(co->proc, value->data, value->len);
         return;
@@ -501,7 +501,7 @@ int start_on_this_worker(lua_State *L, struct msg *spawn)
 {
     if (!spawn)
         return vm_raise(L, ERR_NOMEM, "out of memory");
-    made_reserve(L, vm_state(L));
+    start_spawns_reserve(L, vm_state(L));
     return vm_ask_spawn(L, vm_thread(L)->index, &spawn, TIME_FOREVER);
 }
 

@@ -77,7 +77,7 @@ enum about {
 };
 
 /* The processes that a child's start function has spawned. The list exists until the function returns. */
-struct made {
+struct start_spawns {
     uint64_t ref; /* the ref of the latest spawn, whose reply will contain the next pid */
     uint32_t count;
     uint32_t cap;
@@ -126,7 +126,8 @@ struct co {
     struct unsent *withheld; /* messages held back until the state change is saved, oldest first */
     struct unsent *withheld_last;
     struct list timers; /* send_after timers that start when the state change is saved */
-    struct made *made;  /* in PHASE_START: the processes that the start function has spawned, or NULL */
+    struct start_spawns
+        *spawns;        /* in PHASE_START: the processes that the start function has spawned, or NULL */
     uint64_t token;     /* identifies the current WAIT_EVENT wait */
     uint64_t called_ns; /* when the process's last call to an address began */
     struct wait wait;

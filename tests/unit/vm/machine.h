@@ -34,7 +34,7 @@
 #include "vm/lib_timer.h"
 #include "vm/lib_uv.h"
 #include "vm/lib_wait.h"
-#include "vm/made.h"
+#include "vm/start_spawns.h"
 #include "vm/memory.h"
 #include "vm/named.h"
 #include "vm/open.h"

@@ -1,4 +1,4 @@
-#include "vm/made.h"
+#include "vm/start_spawns.h"
 
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -12,28 +12,28 @@ static bool is_start_function(const struct co *co)
     return co->phase == PHASE_START && co->stage < STAGE_PASSED_ON;
 }
 
-void made_reserve(lua_State *L, struct vm *vm)
+void start_spawns_reserve(lua_State *L, struct vm *vm)
 {
     struct co *co = vm->running;
-    struct made *made = co->made;
+    struct start_spawns *spawns = co->spawns;
     if (!is_start_function(co))
         return;
-    if (!made || made->count == made->cap) {
-        uint32_t cap = made ? made->cap * 2 : 4;
-        struct made *grown = mem_realloc(made, sizeof *grown + cap * sizeof grown->pids[0]);
+    if (!spawns || spawns->count == spawns->cap) {
+        uint32_t cap = spawns ? spawns->cap * 2 : 4;
+        struct start_spawns *grown = mem_realloc(spawns, sizeof *grown + cap * sizeof grown->pids[0]);
         if (!grown)
             vm_raise(L, ERR_NOMEM, "out of memory");
-        if (!made)
-            *grown = (struct made){0};
+        if (!spawns)
+            *grown = (struct start_spawns){0};
         grown->cap = cap;
-        co->made = grown;
+        co->spawns = grown;
     }
 }
 
-void made_expect(struct co *co, uint64_t ref)
+void start_spawns_expect(struct co *co, uint64_t ref)
 {
-    if (co->made && is_start_function(co))
-        co->made->ref = ref;
+    if (co->spawns && is_start_function(co))
+        co->spawns->ref = ref;
 }
 
 /* The process that an answer to a spawn names. */
@@ -47,14 +47,14 @@ static struct pid named_in(struct vm *vm, const struct msg *m)
     return read_pid_of(&r, &vm->shared->rt->nodes, &pid) ? PID_NONE : pid;
 }
 
-void made_on_reply(struct vm *vm, struct co *co, const struct msg *m)
+void start_spawns_on_reply(struct vm *vm, struct co *co, const struct msg *m)
 {
-    struct made *made = co->made;
-    struct pid pid = made && m->ref == made->ref ? named_in(vm, m) : PID_NONE;
+    struct start_spawns *spawns = co->spawns;
+    struct pid pid = spawns && m->ref == spawns->ref ? named_in(vm, m) : PID_NONE;
     if (pid_is_none(pid))
         return;
-    ASSERT(made->count < made->cap);
-    made->pids[made->count++] = pid;
+    ASSERT(spawns->count < spawns->cap);
+    spawns->pids[spawns->count++] = pid;
 }
 
 /* The process whose start the wait is for: under way, or answered and not read yet. */
@@ -65,17 +65,18 @@ static struct pid asked_for(struct vm *vm, const struct wait *w)
     return nodes_is_self(&vm->shared->rt->nodes, w->target.node) ? w->target : PID_NONE;
 }
 
-void made_abandon(struct vm *vm, struct proc *p)
+void start_spawns_abandon(struct vm *vm, struct proc *p)
 {
     struct co *co = p->kind_data;
-    struct made *made = co ? co->made : NULL;
+    struct start_spawns *spawns = co ? co->spawns : NULL;
     struct spawn s = {.what = SPAWN_START};
-    if (!made)
+    if (!spawns)
         return;
-    co->made = NULL;
-    if (p->wait && p->wait->kind == WAIT_REPLY && p->wait->ref == made->ref && made->count < made->cap) {
+    co->spawns = NULL;
+    if (p->wait && p->wait->kind == WAIT_REPLY && p->wait->ref == spawns->ref &&
+        spawns->count < spawns->cap) {
         struct pid pid = asked_for(vm, p->wait);
-        made->pids[made->count++] = pid;
+        spawns->pids[spawns->count++] = pid;
         const struct slot *slot = table_find(&vm->shared->rt->table, pid);
         if (slot && slot_is_system(slot))
             p->wait->target =
@@ -84,8 +85,8 @@ void made_abandon(struct vm *vm, struct proc *p)
     const struct msg *spawn = calls_find_kind(&p->calls, MSG_SPAWN);
     if (!spawn || spawn_unpack(&vm->shared->rt->nodes, spawn, &s))
         s.shutdown_ms = 0;
-    for (uint32_t i = 0; i < made->count; i++)
-        if (!pid_is_none(made->pids[i]))
-            dependent_add(vm->thread, p, made->pids[i], s.shutdown_ms);
-    mem_free(made);
+    for (uint32_t i = 0; i < spawns->count; i++)
+        if (!pid_is_none(spawns->pids[i]))
+            dependent_add(vm->thread, p, spawns->pids[i], s.shutdown_ms);
+    mem_free(spawns);
 }

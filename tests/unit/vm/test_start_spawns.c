@@ -1,4 +1,4 @@
-/* test_made.c - what a start function has spawned ends with it, unless it returns. */
+/* test_start_spawns.c - what a start function has spawned ends with it, unless it returns. */
 #include "machine.h"
 
 /* Runs the global function F as a start function. */

@@ -6,7 +6,7 @@
 #include "api/values.h"
 #include "base/alloc.h"
 #include "base/err.h"
-#include "vm/surroundings.h"
+#include "vm/restrictions.h"
 
 /* A module with a function that opens it, or a function. */
 struct c_module {

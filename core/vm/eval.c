@@ -14,7 +14,7 @@
 #include "term/read.h"
 #include "vm/encode.h"
 #include "vm/lib_error.h"
-#include "vm/surroundings.h"
+#include "vm/restrictions.h"
 #include "vm/vm.h"
 
 /* A host's worker without threads, of which only the Lua state is used. */

@@ -26,7 +26,7 @@
 #include "vm/release.h"
 #include "vm/report.h"
 #include "vm/state.h"
-#include "vm/surroundings.h"
+#include "vm/restrictions.h"
 #include "vm/traceback.h"
 #include "vm/turn.h"
 

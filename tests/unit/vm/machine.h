@@ -42,7 +42,7 @@
 #include "vm/report.h"
 #include "vm/start.h"
 #include "vm/state.h"
-#include "vm/surroundings.h"
+#include "vm/restrictions.h"
 #include "vm/table_copy.h"
 #include "vm/traceback.h"
 #include "vm/turn.h"

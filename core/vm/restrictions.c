@@ -1,4 +1,4 @@
-#include "vm/surroundings.h"
+#include "vm/restrictions.h"
 
 #include <dlfcn.h>
 #include <lauxlib.h>

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# surroundings.sh DOZOR - what a program inherits from whoever starts it, and what a machine may lack.
+# environment.sh DOZOR - what a program inherits from whoever starts it, and what a machine may lack.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 

@@ -1,8 +1,8 @@
-/* surroundings.h - checks for restrictions that the system and the embedding program place on a Lua state.
+/* restrictions.h - checks for restrictions that the system and the embedding program place on a Lua state.
  * Threads: the thread of the Lua state only.
  * Fails:   only vm_check_module_name fails; the other checks disable the unavailable feature. */
-#ifndef VM_SURROUNDINGS_H
-#define VM_SURROUNDINGS_H
+#ifndef VM_RESTRICTIONS_H
+#define VM_RESTRICTIONS_H
 
 #include <lua.h>
 #include <stdbool.h>

@@ -9,7 +9,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/send.h"
-#include "vm/ending.h"
+#include "vm/exit.h"
 #include "vm/interrupt.h"
 
 struct owned_instance {

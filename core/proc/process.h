@@ -4,7 +4,7 @@
 #ifndef PROC_PROCESS_H
 #define PROC_PROCESS_H
 
-#include "proc/ending.h"
+#include "proc/exit.h"
 #include "proc/proc.h"
 #include "proc/wait.h"
 

@@ -14,7 +14,7 @@ add_custom_command(OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
 dz_layer(vm
   SOURCES crashes.c release.c restrictions.c lib_wait.c start_spawns.c named.c unsent.c
     vm.c open.c encode.c pages.c decode.c
-    error.c ident.c function.c table_copy.c coroutine.c turn.c start.c ending.c report.c traceback.c
+    error.c ident.c function.c table_copy.c coroutine.c turn.c start.c exit.c report.c traceback.c
     handlers.c behavior.c eval.c interrupt.c lib_json.c memory.c pack.c
     lib_process.c lib_message.c lib_metrics.c wait.c lib_link.c lib_name.c lib_timer.c lib_behavior.c
     lib_error.c lib_supervisor.c lib_events.c lib_cluster.c lib_log.c lib_output.c lib_sim.c lib_uv.c lib_program.c

@@ -13,7 +13,7 @@
 #include "net/http_client.h"
 #include "net/lookup.h"
 #include "sched/sched.h"
-#include "vm/ending.h"
+#include "vm/exit.h"
 #include "vm/error.h"
 #include "vm/ident.h"
 #include "vm/lib.h"

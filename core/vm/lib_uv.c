@@ -18,7 +18,7 @@
 #include "base/err.h"
 #include "base/log.h"
 #include "sched/sched.h"
-#include "vm/ending.h"
+#include "vm/exit.h"
 #include "vm/error.h"
 #include "vm/ident.h"
 #include "vm/interrupt.h"
@@ -79,7 +79,7 @@ void vm_leave(struct vm *vm, struct vm_frame *frame, lua_State *L, bool failed)
     ASSERT(vm->current == p);
     vm->current = frame->previous;
     if (failed) {
-        struct blob *reason = ending_reason(vm, L, true);
+        struct blob *reason = vm_exit_reason(vm, L, true);
         if (runs(p))
             report_callback(vm, p, reason);
         process_begin_exit(vm->thread, p, reason, 0);

@@ -247,7 +247,7 @@ struct vm {
     uint32_t unused_count;
     struct list forgotten; /* replaced behaviours that still have processes */
     struct map timers;     /* number -> struct timer of lib_timer.c */
-    struct map at_end;     /* slot -> hooks to run when that process exits (ending.c) */
+    struct map at_end;     /* slot -> hooks to run when that process exits (exit.c) */
     /* Stands for processes that have no behaviour; used only to rate-limit their crash reports. */
     struct handlers plain;
     struct pages states;    /* the state values of processes */

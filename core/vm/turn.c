@@ -14,7 +14,7 @@
 #include "vm/coroutine.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
-#include "vm/ending.h"
+#include "vm/exit.h"
 #include "vm/error.h"
 #include "vm/ident.h"
 #include "vm/interrupt.h"
@@ -550,7 +550,7 @@ static void resume(struct vm *vm, struct co *co, int values)
     if (status != LUA_YIELD) {
         if (vm->asker && co->phase == PHASE_CALL)
             write_question(vm, co->proc, co->from, co->ref);
-        ending_crash(vm, co);
+        vm_exit_crash(vm, co);
         return;
     }
     if (co->proc)
@@ -571,7 +571,7 @@ static void turn(struct vm *vm, struct proc *p)
     bool idle = false; /* its coroutine is about to ask for a turn */
     bool terminating = (p->flags & PROC_TERMINATING) && !(p->flags & PROC_NO_TERMINATE);
     if ((p->flags & PROC_EXITING) && !terminating) {
-        co = ending_begin(vm, p);
+        co = vm_exit_begin(vm, p);
         if (!co)
             return;
     } else if (!co) {
@@ -718,7 +718,7 @@ bool turn_start(struct vm *vm, struct proc *p)
     struct proc *failed = vm->pending;
     if (failed && !(failed->flags & PROC_STARTED)) {
         vm->pending = NULL;
-        struct co *ending = ending_begin(vm, failed);
+        struct co *ending = vm_exit_begin(vm, failed);
         ASSERT(!ending);
     }
     return end_nested(vm, asker, around);
@@ -741,7 +741,7 @@ static bool decodes_json(const struct proc *p)
 
 const struct proc_kind vm_kind = {"lua",
                                   run,
-                                  ending_dispose,
+                                  vm_exit_dispose,
                                   describe,
                                   .no_requests = true,
                                   .answer = activity_answer,

@@ -14,7 +14,7 @@
 #include "vm/activity.h"
 #include "vm/coroutine.h"
 #include "vm/embed.h"
-#include "vm/ending.h"
+#include "vm/exit.h"
 #include "vm/function.h"
 #include "vm/handlers.h"
 #include "vm/interrupt.h"
@@ -355,7 +355,7 @@ void vm_free(struct vm *vm)
     }
     free_coroutines(vm);
     lib_timer_free(vm);
-    ending_free_hooks(vm);
+    vm_exit_free_hooks(vm);
     handlers_free_all(vm);
     function_free_all(vm);
     vm->closing = true;

@@ -22,7 +22,7 @@
 #include "vm/coroutine.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
-#include "vm/ending.h"
+#include "vm/exit.h"
 #include "vm/error.h"
 #include "vm/eval.h"
 #include "vm/function.h"

@@ -1,8 +1,8 @@
-/* ending.h - handles the exit of a process, and messages that are sent to a process that has exited.
+/* exit.h - handles the exit of a process, and messages that are sent to a process that has exited.
  * Threads: the thread of the process.
  * Fails:   never. */
-#ifndef PROC_ENDING_H
-#define PROC_ENDING_H
+#ifndef PROC_EXIT_H
+#define PROC_EXIT_H
 
 #include "proc/proc.h"
 

@@ -1,4 +1,4 @@
-/* test_ending.c - how a process ends: terminate and its state, reasons made of errors, and what closes with
+/* test_exit.c - how a process ends: terminate and its state, reasons made of errors, and what closes with
  * it. */
 #include "machine.h"
 #include "vm/state.h"

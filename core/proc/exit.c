@@ -1,4 +1,4 @@
-#include "proc/ending.h"
+#include "proc/exit.h"
 
 #include <string.h>
 #include "base/alloc.h"

@@ -1,4 +1,4 @@
-/* test_ending.c - how a process ends, who hears of it, and what is said of one that has ended. */
+/* test_exit.c - how a process ends, who hears of it, and what is said of one that has ended. */
 #include "rig.h"
 
 static void first_exit_reason_wins(void **state)

@@ -1,4 +1,4 @@
-#include "vm/ending.h"
+#include "vm/exit.h"
 
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -22,7 +22,7 @@ static bool has_terminate(const struct proc *p)
     return (p->flags & PROC_STARTED) && !(p->flags & not_now) && h && h->terminate != LUA_NOREF;
 }
 
-struct co *ending_begin(struct vm *vm, struct proc *p)
+struct co *vm_exit_begin(struct vm *vm, struct proc *p)
 {
     ASSERT(p->flags & PROC_EXITING);
     if (!(p->flags & PROC_STARTED))
@@ -77,7 +77,7 @@ static int build_reason(lua_State *L)
     return 0;
 }
 
-struct blob *ending_reason(struct vm *vm, lua_State *L1, bool traced)
+struct blob *vm_exit_reason(struct vm *vm, lua_State *L1, bool traced)
 {
     struct crash c = {L1, traced, false, NULL};
     ASSERT(L1 != vm->L || !traced);
@@ -90,14 +90,14 @@ struct blob *ending_reason(struct vm *vm, lua_State *L1, bool traced)
     return c.reason ? c.reason : blob_ref(vm->shared->rt->reasons[REASON_OUT_OF_MEMORY]);
 }
 
-void ending_crash(struct vm *vm, struct co *co)
+void vm_exit_crash(struct vm *vm, struct co *co)
 {
     struct proc *p = co->proc;
     enum phase phase = co->phase;
     ASSERT(p);
     bool killed = p->flags & PROC_NO_TERMINATE;
     bool decided = killed || ((p->flags & PROC_EXITING) && phase != PHASE_TERMINATE);
-    struct blob *reason = decided ? blob_ref(p->exit) : ending_reason(vm, co->L, false);
+    struct blob *reason = decided ? blob_ref(p->exit) : vm_exit_reason(vm, co->L, false);
     bool starting = !(p->flags & PROC_STARTED);
     if (!decided && !starting)
         report_crash(vm, co, reason);
@@ -181,13 +181,13 @@ static void run_hooks(struct vm *vm, uint32_t slot)
     mem_free(list);
 }
 
-void ending_free_hooks(struct vm *vm)
+void vm_exit_free_hooks(struct vm *vm)
 {
     ASSERT(vm->at_end.count == 0 || !vm->L);
     map_fini(&vm->at_end);
 }
 
-void ending_dispose(struct thread *t, struct proc *p)
+void vm_exit_dispose(struct thread *t, struct proc *p)
 {
     struct vm *vm = t->vm;
     if (vm_is_lost(vm)) { /* on the system thread: the Lua state is left as it is */

@@ -12,7 +12,7 @@ add_custom_command(OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
   VERBATIM)
 
 dz_layer(vm
-  SOURCES crashes.c release.c restrictions.c lib_wait.c start_spawns.c named.c unsent.c
+  SOURCES crashes.c release.c restrictions.c lib_wait.c start_spawns.c named_dest.c unsent.c
     vm.c open.c encode.c pages.c decode.c
     error.c ident.c function.c table_copy.c coroutine.c turn.c start.c exit.c report.c traceback.c
     handlers.c behavior.c eval.c interrupt.c lib_json.c memory.c pack.c

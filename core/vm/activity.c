@@ -83,7 +83,7 @@ static void describe(struct co *co, enum about about, struct blob *detail)
     co->about_wait = co->waits + 1;
 }
 
-void activity_describe_name(struct vm *vm, const struct named *n)
+void activity_describe_name(struct vm *vm, const struct named_dest *n)
 {
     struct build b;
     build_init(&b, encode_scratch(vm));

@@ -27,7 +27,7 @@ static inline void activity_note_call(struct vm *vm, struct co *co, bool address
         activity_watch(vm, co);
 }
 /* Records that the next wait of the running process is a call to this name on another node. */
-void activity_describe_name(struct vm *vm, const struct named *n);
+void activity_describe_name(struct vm *vm, const struct named_dest *n);
 /* Starts the detector for this process without waiting for a sweep. */
 void activity_examine(struct vm *vm, const struct proc *p);
 /* Call when `init` has returned and the process has ROLE_FINDABLE. */

@@ -175,7 +175,7 @@ bool vm_check_dest(lua_State *L, int idx, const char *argument, struct pid *pid)
     return !pid_is_none(*pid);
 }
 
-bool vm_check_named(lua_State *L, int idx, const char *argument, struct named *n)
+bool vm_check_named(lua_State *L, int idx, const char *argument, struct named_dest *n)
 {
     const char *why;
     if (!lua_istable(L, idx))

@@ -18,7 +18,7 @@ bool vm_to_ref(lua_State *L, int idx, struct ref *ref);
 bool vm_check_dest(lua_State *L, int idx, const char *argument, struct pid *pid);
 /* Returns true if the value at idx is a table. In that case, leaves the table's `name` and `node` strings on
  * the stack. Raises an error if the table is not a valid { name =, node = }. */
-bool vm_check_named(lua_State *L, int idx, const char *argument, struct named *n);
+bool vm_check_named(lua_State *L, int idx, const char *argument, struct named_dest *n);
 /* Converts the milliseconds at idx to nanoseconds. The value must be a number >= 0, "infinity" or nil.
  * "infinity" and math.huge give TIME_FOREVER, and nil gives `absent_ns`. */
 uint64_t vm_check_time(lua_State *L, int idx, const char *argument, uint64_t absent_ns);

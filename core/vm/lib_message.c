@@ -71,7 +71,8 @@ static int flush_outgoing(lua_State *L)
 
 /* Resolves the dest of a one-way message; false: there is no such process. *remote: it is a name on another
  * node. */
-static bool find_target(lua_State *L, struct vm *vm, int idx, struct pid *pid, struct named *n, bool *remote)
+static bool find_target(lua_State *L, struct vm *vm, int idx, struct pid *pid, struct named_dest *n,
+                        bool *remote)
 {
     *pid = PID_NONE;
     *remote = vm_check_named(L, idx, "dest", n);
@@ -82,14 +83,14 @@ static bool find_target(lua_State *L, struct vm *vm, int idx, struct pid *pid, s
         return known;
     }
     struct rt *rt = vm->shared->rt;
-    if (!named_is_local(n, rt))
+    if (!named_dest_is_local(n, rt))
         return true;
     *remote = false;
     *pid = rt_whereis_local(rt, n->name, n->name_len);
     return !pid_is_none(*pid);
 }
 
-static inline bool check_target(lua_State *L, struct vm *vm, int idx, struct pid *pid, struct named *n,
+static inline bool check_target(lua_State *L, struct vm *vm, int idx, struct pid *pid, struct named_dest *n,
                                 bool *remote)
 {
     *remote = false;
@@ -147,7 +148,7 @@ static int one_way(lua_State *L, enum msg_kind kind)
 {
     struct vm *vm = vm_state(L);
     struct pid to;
-    struct named n;
+    struct named_dest n;
     bool remote = false;
     const struct proc *self = vm->current ? vm->current : vm_self(L);
     vm_check_count(L, kind == MSG_CAST ? "cast(dest, msg)" : "send(dest, msg)", 2);
@@ -169,7 +170,7 @@ static int one_way(lua_State *L, enum msg_kind kind)
     if (slot)
         return one_way_local(L, vm, slot, m);
     bool abroad = remote || !nodes_is_self(&vm->shared->rt->nodes, to.node);
-    int err = remote ? named_send(&n, vm->thread, &m) : proc_send(vm->thread, &m);
+    int err = remote ? named_dest_send(&n, vm->thread, &m) : proc_send(vm->thread, &m);
     if (err == ERR_OVERLOADED && abroad && vm->running && lua_isyieldable(L))
         return unsent_park(L, &m, remote ? &n : NULL);
     if (err)
@@ -215,17 +216,17 @@ static int raise_unreachable(lua_State *L, int idx)
 }
 
 /* Asks the name on another node and parks. */
-static int ask_named(lua_State *L, const struct named *n, struct msg **take, uint64_t timeout)
+static int ask_named(lua_State *L, const struct named_dest *n, struct msg **take, uint64_t timeout)
 {
     struct vm *vm = vm_state(L);
     struct msg *m = *take;
     m->from = vm->current->pid;
     if (m->kind == MSG_CALL)
         activity_describe_name(vm, n);
-    m->ref = vm_wait_reply(L, named_someone(n, &vm->shared->rt->nodes), timeout);
+    m->ref = vm_wait_reply(L, named_dest_placeholder(n, &vm->shared->rt->nodes), timeout);
     if (m->kind == MSG_CALL)
         activity_note_call(vm, vm->running, false);
-    int err = named_send(n, vm->thread, take);
+    int err = named_dest_send(n, vm->thread, take);
     if (!err)
         return wait_park(L);
     if (err == ERR_OVERLOADED && m->kind == MSG_CALL)
@@ -304,7 +305,7 @@ static int ask_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t ti
 }
 
 /* Calls `to`, or the name `named` on another node. `flags`: MSG_ADDRESSED or 0. `code`: OWNER_REQUEST or 0. */
-static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const struct named *named,
+static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const struct named_dest *named,
                             uint64_t timeout, uint8_t flags, uint16_t code)
 {
     struct proc *idle = !named && !code && L == vm->running->L ? turn_idle(vm, to) : NULL;
@@ -333,7 +334,7 @@ static int call(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct pid to;
-    struct named n;
+    struct named_dest n;
     bool remote = false;
     if (!wait_allowed(L, vm))
         vm_check_wait(L, "call");
@@ -361,7 +362,7 @@ static int call_with(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct pid to;
-    struct named n;
+    struct named_dest n;
     bool remote = false;
     vm_check_wait(L, "call");
     uint64_t timeout = vm_check_time(L, 3, "timeout_ms", CALL_TIMEOUT_NS);
@@ -380,7 +381,7 @@ static int ask(lua_State *L)
 {
     static const char *const kinds[] = {"stop", "info", NULL};
     struct pid to;
-    struct named n;
+    struct named_dest n;
     bool remote;
     enum msg_kind kind = luaL_checkoption(L, 1, NULL, kinds) == 0 ? MSG_STOP : MSG_GET_INFO;
     vm_check_wait(L, kinds[kind == MSG_GET_INFO]);
@@ -514,7 +515,7 @@ static const char *call_of(uint16_t code)
 static int request(lua_State *L)
 {
     struct pid to;
-    struct named n;
+    struct named_dest n;
     bool remote;
     uint16_t code = (uint16_t)luaL_checkint(L, 2);
     vm_check_wait(L, call_of(code));

@@ -18,7 +18,7 @@ struct send_timer {
     struct map *owner; /* number -> timer: of the vm, or of the host for those of lost workers */
     uint64_t num;
     struct msg *msg;
-    struct named
+    struct named_dest
         to;      /* name_len 0: msg->to is known; node_len 0: the name is looked up here and cluster-wide */
     char text[]; /* of `to` */
 };
@@ -37,14 +37,14 @@ static bool is_here(const struct send_timer *timer, const struct rt *rt)
 {
     if (timer->to.node_len == 0)
         return nodes_is_self(&rt->nodes, timer->msg->to.node);
-    return named_is_local(&timer->to, rt);
+    return named_dest_is_local(&timer->to, rt);
 }
 
 /* A full mailbox drops it like any send. */
 static int send_due(struct send_timer *timer, struct thread *t)
 {
     if (timer->to.node_len)
-        return named_send(&timer->to, t, &timer->msg);
+        return named_dest_send(&timer->to, t, &timer->msg);
     if (timer->to.name_len)
         timer->msg->to = rt_whereis(t->rt, timer->to.name, timer->to.name_len);
     return pid_is_none(timer->msg->to) ? OK : proc_send(t, &timer->msg);
@@ -61,7 +61,7 @@ static void fire(struct thread *t, struct timer *base)
 }
 
 /* The message at idx + 1 for the dest at idx. A name is stored in *n, and looked up when the timer fires. */
-static struct msg *message_for(lua_State *L, int idx, struct named *n)
+static struct msg *message_for(lua_State *L, int idx, struct named_dest *n)
 {
     struct pid to = PID_NONE;
     if (address_is(L, idx))
@@ -77,7 +77,7 @@ static struct msg *message_for(lua_State *L, int idx, struct named *n)
 }
 
 /* A timer with room for the text of the name. Takes the message, also when it raises. */
-static struct send_timer *make(lua_State *L, struct msg *m, struct named n)
+static struct send_timer *make(lua_State *L, struct msg *m, struct named_dest n)
 {
     struct send_timer *timer = mem_zalloc(1, sizeof *timer + n.name_len + n.node_len);
     if (!timer) {
@@ -86,7 +86,7 @@ static struct send_timer *make(lua_State *L, struct msg *m, struct named n)
         return NULL;
     }
     timer->msg = m;
-    timer->to = named_copy(&n, timer->text);
+    timer->to = named_dest_copy(&n, timer->text);
     return timer;
 }
 
@@ -137,7 +137,7 @@ static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool wi
 static int send_after(lua_State *L)
 {
     const struct co *co = vm_state(L)->running;
-    struct named n = {0};
+    struct named_dest n = {0};
     (void)vm_self(L);
     vm_check_count(L, "send_after(ms, dest, msg)", 3);
     if (lua_isnoneornil(L, 1))
@@ -164,7 +164,7 @@ static int notify_owner(lua_State *L)
     m->code = code;
     m->flags |= code == OWNER_TIMER ? MSG_ADDRESSED : 0;
     if (!lua_isnoneornil(L, 3))
-        return begin(L, make(L, m, (struct named){0}), delay, false);
+        return begin(L, make(L, m, (struct named_dest){0}), delay, false);
     (void)proc_send(vm_thread(L), &m);
     msg_free(m);
     return 0;

@@ -16,7 +16,7 @@
 #include "proc/process.h"
 #include "proc/send.h"
 #include "proc/spawn.h"
-#include "vm/named.h"
+#include "vm/named_dest.h"
 #include "vm/pack.h"
 #include "vm/pages.h"
 #include "vm/shared.h"
@@ -88,11 +88,11 @@ struct start_spawns {
  * sent. */
 struct unsent {
     struct msg *msg;
-    uint64_t until_ns;   /* for a CALL: the time at which the call times out */
-    struct unsent *next; /* the next message in co.withheld */
-    bool of_another;     /* a REPLY to a call that another process received */
-    struct named to;     /* if node_len is 0, msg->to is the destination */
-    char text[];         /* storage for the strings of `to` */
+    uint64_t until_ns;    /* for a CALL: the time at which the call times out */
+    struct unsent *next;  /* the next message in co.withheld */
+    bool of_another;      /* a REPLY to a call that another process received */
+    struct named_dest to; /* if node_len is 0, msg->to is the destination */
+    char text[];          /* storage for the strings of `to` */
 };
 
 /* A coroutine that is either in the pool or assigned to a process. */

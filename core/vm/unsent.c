@@ -16,7 +16,7 @@ void unsent_free(struct co *co)
 }
 
 /* Takes the message, also when it raises. */
-static struct unsent *new_unsent(lua_State *L, struct msg **take, const struct named *n)
+static struct unsent *new_unsent(lua_State *L, struct msg **take, const struct named_dest *n)
 {
     struct unsent *u = mem_alloc(sizeof *u + (n ? n->node_len + n->name_len : 0));
     if (!u) {
@@ -26,12 +26,12 @@ static struct unsent *new_unsent(lua_State *L, struct msg **take, const struct n
     }
     *u = (struct unsent){.msg = *take};
     if (n)
-        u->to = named_copy(n, u->text);
+        u->to = named_dest_copy(n, u->text);
     *take = NULL;
     return u;
 }
 
-static int park(lua_State *L, struct msg **take, const struct named *n, uint64_t until_ns)
+static int park(lua_State *L, struct msg **take, const struct named_dest *n, uint64_t until_ns)
 {
     struct vm *vm = vm_state(L);
     vm->running->unsent = new_unsent(L, take, n);
@@ -40,7 +40,7 @@ static int park(lua_State *L, struct msg **take, const struct named *n, uint64_t
     return wait_park(L);
 }
 
-int unsent_park(lua_State *L, struct msg **take, const struct named *to)
+int unsent_park(lua_State *L, struct msg **take, const struct named_dest *to)
 {
     return park(L, take, to, TIME_FOREVER);
 }
@@ -98,7 +98,7 @@ void unsent_give_up(struct vm *vm, struct co *co)
     unsent_free(co);
 }
 
-int unsent_park_question(lua_State *L, struct msg **take, const struct named *to, uint64_t timeout_ns)
+int unsent_park_question(lua_State *L, struct msg **take, const struct named_dest *to, uint64_t timeout_ns)
 {
     uint64_t now = env_now_ns(vm_rt(L)->env);
     vm_wait_abandon(L);
@@ -107,7 +107,7 @@ int unsent_park_question(lua_State *L, struct msg **take, const struct named *to
 
 static int send_unsent(struct vm *vm, struct unsent *u)
 {
-    return u->to.node_len ? named_send(&u->to, vm->thread, &u->msg) : proc_send(vm->thread, &u->msg);
+    return u->to.node_len ? named_dest_send(&u->to, vm->thread, &u->msg) : proc_send(vm->thread, &u->msg);
 }
 
 /* Sends the call again. The wait begins first, for the answer may come at once. A lasting failure becomes
@@ -117,7 +117,7 @@ static void ask_again(struct vm *vm, struct co *co)
     struct unsent *u = co->unsent;
     struct proc *p = co->proc;
     struct rt *rt = vm->shared->rt;
-    struct pid target = u->to.node_len ? named_someone(&u->to, &rt->nodes) : u->msg->to;
+    struct pid target = u->to.node_len ? named_dest_placeholder(&u->to, &rt->nodes) : u->msg->to;
     uint64_t ref = u->msg->ref, now = env_now_ns(rt->env);
     uint64_t left = u->until_ns == TIME_FOREVER ? TIME_FOREVER : u->until_ns > now ? u->until_ns - now : 0;
     wait_begin(vm, WAIT_REPLY, ref, left ? target : PID_NONE, left)->wants = WANTS_REPLY;
@@ -197,7 +197,7 @@ void withheld_retain(struct co *co, bool on)
     co->must_let_go = !on && (co->withheld || !list_empty(&co->timers));
 }
 
-int withheld_add(lua_State *L, struct co *co, struct msg **take, const struct named *n)
+int withheld_add(lua_State *L, struct co *co, struct msg **take, const struct named_dest *n)
 {
     append_withheld(co, new_unsent(L, take, n));
     return 0;

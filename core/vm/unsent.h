@@ -7,16 +7,16 @@
 #define VM_UNSENT_H
 
 #include "vm/state.h"
-#include "vm/named.h"
+#include "vm/named_dest.h"
 
 /* --- when a link is full, the sender waits instead of losing the message --- */
 
 /* Takes ownership of the message and suspends the process. The destination is `to`, or msg->to if `to` is
  * NULL. The calling C function must return the result to Lua. */
-int unsent_park(lua_State *L, struct msg **take, const struct named *to);
+int unsent_park(lua_State *L, struct msg **take, const struct named_dest *to);
 /* Like unsent_park, but for a request. The process waits for room on the link and then for the reply. One
  * timeout covers both waits. The wait for the reply must already have begun. */
-int unsent_park_question(lua_State *L, struct msg **take, const struct named *to, uint64_t timeout_ns);
+int unsent_park_question(lua_State *L, struct msg **take, const struct named_dest *to, uint64_t timeout_ns);
 /* Sends the reply and returns false, or holds the reply back and returns true. If the reply is held back, the
  * process must wait with unsent_wait. Takes ownership of the message. */
 bool unsent_reply(struct vm *vm, struct co *co, struct msg *m);
@@ -34,7 +34,7 @@ void unsent_push_refused(lua_State *L);
 /* --- messages that a durable process sends before its state change is saved --- */
 
 /* Takes ownership of the message and holds it back. Returns 0. */
-int withheld_add(lua_State *L, struct co *co, struct msg **take, const struct named *to);
+int withheld_add(lua_State *L, struct co *co, struct msg **take, const struct named_dest *to);
 /* True while the running process's outgoing messages are being held back. */
 static inline bool withheld_is_on(const struct vm *vm)
 {

@@ -36,7 +36,7 @@
 #include "vm/lib_wait.h"
 #include "vm/start_spawns.h"
 #include "vm/memory.h"
-#include "vm/named.h"
+#include "vm/named_dest.h"
 #include "vm/open.h"
 #include "vm/release.h"
 #include "vm/report.h"

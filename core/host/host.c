@@ -363,7 +363,7 @@ static void on_worker_lost(void *ctx, struct worker *w)
     vm_inherit_timers(w->thread.vm, &sched_worker(&host->sched, THREAD_SYSTEM)->thread);
 }
 
-static void on_guard_failed(void *ctx, struct thread *t, const char *why)
+static void on_watchdog_failed(void *ctx, struct thread *t, const char *why)
 {
     struct host *host = ctx;
     log_error(t->rt->log, "shutting down after a fatal error", "why", why, NULL);
@@ -379,11 +379,11 @@ static int init_sched(struct host *host)
     };
     struct sched_hooks hooks = {
         .ctx = host, .thread_start = thread_start, .thread_stop = thread_stop, .idle = idle};
-    struct guard_hooks guard = {
-        .ctx = host, .interrupt = interrupt, .take = on_worker_lost, .failed = on_guard_failed};
+    struct watchdog_hooks watchdog = {
+        .ctx = host, .interrupt = interrupt, .take = on_worker_lost, .failed = on_watchdog_failed};
     int err = sched_init(&host->sched, &host->rt, &options, &hooks);
     if (!err && !host->driven)
-        guard_enable(&host->sched, host->settings.max_turn_ms, &guard);
+        watchdog_driver_enable(&host->sched, host->settings.max_turn_ms, &watchdog);
     return err;
 }
 

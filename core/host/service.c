@@ -273,7 +273,7 @@ static void build_cluster_figures(struct service_parts *host, struct build *b)
 /* The turn that the watchdog has seen on this worker for too long, or nil. */
 static void build_long_turn(struct worker *w, struct build *b)
 {
-    const struct guarded *d = &w->guarded;
+    const struct watched *d = &w->watched;
     struct rt *rt = w->sched->rt;
     struct pid pid = worker_running(w);
     uint64_t age_ms = d->watch.age_ns / 1000000u;
@@ -317,7 +317,7 @@ static int figures(struct service_parts *host, struct service_request *q)
     uv_resident_set_memory(&rss);
     build_map(b, 8);
     build_kbool(b, "script_runs", host_shutdown_script_runs(host->shutdown));
-    build_kint(b, "workers_lost", host->sched->guard.lost_count);
+    build_kint(b, "workers_lost", host->sched->watchdog.lost_count);
     build_kstring(b, "node_id", nodes_self_id(&rt->nodes));
     build_kint(b, "processes", atomic_load_explicit(&rt->table.count, memory_order_relaxed));
     build_kint(b, "uptime_ms", (int64_t)((env_now_ns(rt->env) - host->started_ns) / 1000000u));

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "sched/guard.h"
+#include "sched/watchdog_driver.h"
 #include "sched/round.h"
 
 #define NS_PER_MS 1000000u
@@ -59,7 +59,7 @@ void sched_dump(struct sched *s, struct buf *out)
     uint32_t count = atomic_load_explicit(&s->count, memory_order_acquire);
     for (uint32_t i = 0; i < count; i++) {
         dump_worker(sched_worker(s, i), i, out);
-        guard_trace(sched_worker(s, i));
+        watchdog_driver_trace(sched_worker(s, i));
     }
     DIR *tasks = opendir("/proc/self/task");
     for (struct dirent *e; tasks && (e = readdir(tasks)) != NULL;)

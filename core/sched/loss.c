@@ -160,9 +160,9 @@ static int put_fresh(struct sched *s, struct worker *old)
 static void replace(struct worker *system, struct worker *w)
 {
     struct sched *s = w->sched;
-    struct guard *g = &s->guard;
+    struct watchdog_driver *g = &s->watchdog;
     pthread_mutex_lock(&s->lock);
-    w->guarded.lost = true;
+    w->watched.lost = true;
     bool stopping = s->stopped;
     int err = stopping ? 0 : put_fresh(s, w);
     if (!stopping && !err)
@@ -180,9 +180,9 @@ void loss_of_worker(struct worker *system, struct worker *w)
 {
     struct thread *t =
         &w->thread; /* in the place of its own thread: messages and timers of its processes belong to it */
-    enum reason reason = w->guarded.reason;
+    enum reason reason = w->watched.reason;
     struct loss l = {.reason = t->rt->reasons[reason]};
-    ASSERT(w->guarded.given_up && !w->guarded.lost);
+    ASSERT(w->watched.given_up && !w->watched.lost);
     l.running = worker_running(w);
     map_init(&l.batches);
     t->in_turn = false;

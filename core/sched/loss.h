@@ -1,7 +1,7 @@
 /* loss.h - handles a lost worker: ends its processes and starts a replacement worker.
  * Owns:    nothing.
  * Threads: the system thread.
- * Fails:   if no replacement can be created, the host is asked to exit (guard_hooks.failed). */
+ * Fails:   if no replacement can be created, the host is asked to exit (watchdog_hooks.failed). */
 #ifndef SCHED_LOSS_H
 #define SCHED_LOSS_H
 
@@ -14,7 +14,7 @@
 /* Ends the processes of `w` (reason worker_stuck or out_of_memory), notifies each supervisor once, and
  * replaces the worker unless the scheduler is stopping. The old worker is not freed, because its thread may
  * still be running. The section of `w` (section.h) must be closed and empty, so that the worker's thread can
- * no longer access the core. The caller must hold the guard's lock for this worker. */
+ * no longer access the core. The caller must hold the watchdog's lock for this worker. */
 void loss_of_worker(struct worker *system, struct worker *w);
 
 #endif

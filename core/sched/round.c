@@ -108,10 +108,10 @@ static void flush(struct worker *w)
         ports->flush(ports->remote, &w->thread);
 }
 
-/* Makes the guard's timer due if another thread has called for the guard. */
-static void hurry_guard(struct worker *system, uint64_t now)
+/* Makes the watchdog's timer due if another thread has called for the watchdog. */
+static void hurry_watchdog(struct worker *system, uint64_t now)
 {
-    struct guard *g = &system->sched->guard;
+    struct watchdog_driver *g = &system->sched->watchdog;
     /* relaxed, the common case; the exchange is what synchronises. */
     if (!atomic_load_explicit(&g->called, memory_order_relaxed))
         return;
@@ -124,7 +124,7 @@ bool sched_step(struct worker *w)
     uint64_t now = worker_read_clock(w);
     bool any = drain_inbox(w);
     if (worker_is_system(w))
-        hurry_guard(w, now);
+        hurry_watchdog(w, now);
     any |= timers_run(&w->thread, now) > 0;
     any |= run_processes(w);
     look_at_loop(w);
@@ -161,7 +161,7 @@ bool worker_has_work(struct worker *w)
 {
     return !mpsc_empty(&w->inbox->queue) || atomic_load_explicit(&w->stopping, memory_order_seq_cst) ||
            !list_empty(&w->thread.runq) || w->thread.unflushed || section_is_closed(&w->section) ||
-           (worker_is_system(w) && atomic_load_explicit(&w->sched->guard.called, memory_order_seq_cst));
+           (worker_is_system(w) && atomic_load_explicit(&w->sched->watchdog.called, memory_order_seq_cst));
 }
 
 void worker_wake(struct worker *w)

@@ -37,7 +37,7 @@ static void post(void *ctx, struct thread *from, uint32_t thread, struct msg *ms
     if (must_wake(from, thread, sched_worker(s, thread)))
         worker_wake(sched_worker(s, thread));
     if (kill)
-        guard_note_kill(sched_worker(s, thread), target);
+        watchdog_driver_note_kill(sched_worker(s, thread), target);
 }
 
 static uint32_t thread_count(const void *sched)

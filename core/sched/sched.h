@@ -9,7 +9,7 @@
 
 #include "proc/send.h"
 #include "proc/system_process.h"
-#include "sched/guard.h"
+#include "sched/watchdog_driver.h"
 #include "sched/round.h"
 
 /* Sets rt->ports.post, deliver, choose_thread and sched. On failure, everything allocated is freed. */

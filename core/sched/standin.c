@@ -144,7 +144,7 @@ static bool visit(struct worker *w, bool loop)
     struct worker *system = sched_worker(w->sched, THREAD_SYSTEM);
     if (!pass(s, ROUNDS_LENT, ROUNDS_TAKEN))
         return false;
-    bool allowed = !w->guarded.given_up, more = false;
+    bool allowed = !w->watched.given_up, more = false;
     if (allowed) {
         atomic_store_explicit(&w->asleep, 0, memory_order_seq_cst); /* awake: producers need not signal */
         more = run_rounds(system, loop);

@@ -1,5 +1,5 @@
 /* state.h - the data structures of a scheduler and its threads. The following files share these structures,
- * and each file may call only those listed after it: sched, guard, loss, worker, standin, round.
+ * and each file may call only those listed after it: sched, watchdog_driver, loss, worker, standin, round.
  * Threads: documented per struct. */
 #ifndef SCHED_STATE_H
 #define SCHED_STATE_H
@@ -16,13 +16,13 @@
 
 struct worker;
 
-/* --- the guard (guard.h) --- */
+/* --- the watchdog (watchdog_driver.h) --- */
 
 /* Except for `failed`, the hooks are called on the system thread, and only while the worker's thread is known
  * to be running its scheduler loop. */
-struct guard_hooks {
+struct watchdog_hooks {
     void *ctx;
-    /* Interrupts the thread, which then sets w->guarded.heard and acts on w->guarded.asks. */
+    /* Interrupts the thread, which then sets w->watched.heard and acts on w->watched.asks. */
     void (*interrupt)(void *ctx, struct worker *w);
     /* Called when the worker is lost, which means that its thread can never reenter the core. The calling
      * thread is about to end the worker's processes through w->thread. Memory that the user's code may still
@@ -33,14 +33,14 @@ struct guard_hooks {
     void (*failed)(void *ctx, struct thread *t, const char *why);
 };
 
-enum guard_ask {
+enum watchdog_request {
     ASK_REPORT = 1, /* report a traceback of the running process */
     ASK_END = 2,    /* end the running process, with reason `killed` after a kill and `runaway` otherwise */
 };
 
-/* The state that the guard (guard.h) keeps for one worker. */
-struct guarded {
-    /* Held while the guard operates on the worker, and also held by the worker's thread during startup and
+/* The state that the watchdog (watchdog_driver.h) keeps for one worker. */
+struct watched {
+    /* Held while the watchdog operates on the worker, and also held by the worker's thread during startup and
      * shutdown. */
     pthread_mutex_t lock;
     bool on; /* the worker is running its scheduler loop; protected by `lock` */
@@ -49,17 +49,17 @@ struct guarded {
     bool lost;     /* the system thread has ended the worker's processes */
     uint64_t given_up_ns;
     enum reason reason;
-    _Atomic bool exhausted; /* out of memory; see guard_exhausted */
+    _Atomic bool exhausted; /* out of memory; see watchdog_driver_exhausted */
     /* Requests to the worker's thread, which clears them: */
-    _Atomic uint32_t asks;       /* enum guard_ask */
+    _Atomic uint32_t asks;       /* enum watchdog_request */
     _Atomic uint64_t asked_turn; /* the number of the turn that the requests apply to */
     _Atomic uint64_t age_ms;     /* how long that turn had been running */
     _Atomic bool heard;          /* set by the thread when it receives the interruption */
 };
 
-struct guard {
+struct watchdog_driver {
     bool enabled;
-    struct guard_hooks hooks;
+    struct watchdog_hooks hooks;
     struct watchdog_limits limits;
     struct timer timer;
     _Atomic bool called; /* another thread has requested an immediate check */
@@ -140,7 +140,7 @@ struct worker {
     uint64_t idle_ns;       /* when the thread became idle */
     uint64_t idle_turns;    /* the value of `turns` at `idle_ns` */
     uint64_t trimmed_turns; /* the value of `turns` when free memory was last released */
-    struct guarded guarded;
+    struct watched watched;
     struct standin_watch watch;
     /* For exclusive workers, under the scheduler's lock: */
     struct pid owner; /* the process that has exclusive use of this worker until it exits */
@@ -185,7 +185,7 @@ struct sched {
     pthread_mutex_t lock;         /* held while adding, replacing or stopping workers */
     bool started;
     bool stopped;
-    struct guard guard;
+    struct watchdog_driver watchdog;
     struct standin standin;
 };
 

@@ -167,34 +167,34 @@ static void name_thread(uint32_t index)
     (void)pthread_setname_np(pthread_self(), name);
 }
 
-/* From now on the guard watches this worker. The system thread starts the guard's timer instead. */
-static void begin_guarded(struct worker *w)
+/* From now on the watchdog watches this worker. The system thread starts the watchdog's timer instead. */
+static void begin_watched(struct worker *w)
 {
-    struct guard *g = &w->sched->guard;
+    struct watchdog_driver *g = &w->sched->watchdog;
     if (!g->enabled)
         return;
     if (w->thread.index == THREAD_SYSTEM) {
         timer_start_must(&w->thread, &g->timer, w->thread.now_ns + g->limits.every_ns);
         return;
     }
-    pthread_mutex_lock(&w->guarded.lock);
-    w->guarded.on = true;
-    pthread_mutex_unlock(&w->guarded.lock);
+    pthread_mutex_lock(&w->watched.lock);
+    w->watched.on = true;
+    pthread_mutex_unlock(&w->watched.lock);
 }
 
-/* Once this has returned, the guard's hooks are not called for the worker any more. */
-static void end_guarded(struct worker *w)
+/* Once this has returned, the watchdog's hooks are not called for the worker any more. */
+static void end_watched(struct worker *w)
 {
-    struct guard *g = &w->sched->guard;
+    struct watchdog_driver *g = &w->sched->watchdog;
     if (g->enabled && w->thread.index == THREAD_SYSTEM) {
         timer_stop(&w->thread, &g->timer);
         return;
     }
-    pthread_mutex_lock(&w->guarded.lock);
-    bool given_up = w->guarded.given_up;
-    w->guarded.on = given_up;
-    pthread_mutex_unlock(&w->guarded.lock);
-    if (given_up) /* the guard ends its processes, and says that it has ended */
+    pthread_mutex_lock(&w->watched.lock);
+    bool given_up = w->watched.given_up;
+    w->watched.on = given_up;
+    pthread_mutex_unlock(&w->watched.lock);
+    if (given_up) /* the watchdog ends its processes, and says that it has ended */
         section_stand_still(&w->section);
 }
 
@@ -208,10 +208,10 @@ static void thread_main(void *arg)
     int err = hooks->thread_start ? hooks->thread_start(hooks->ctx, w) : 0;
     w->start_error = err;
     if (!err)
-        begin_guarded(w);
+        begin_watched(w);
     else if (w->replaces)
-        w->sched->guard.hooks.failed(w->sched->guard.hooks.ctx, &w->thread,
-                                     "the replacement worker failed to start");
+        w->sched->watchdog.hooks.failed(w->sched->watchdog.hooks.ctx, &w->thread,
+                                        "the replacement worker failed to start");
     uv_sem_post(&w->started);
     if (err) {
         uv_sem_post(&w->ended);
@@ -225,7 +225,7 @@ static void thread_main(void *arg)
         if (!worker_has_work(w))
             wait_for_work(w);
     }
-    end_guarded(w);
+    end_watched(w);
     if (hooks->thread_stop)
         hooks->thread_stop(hooks->ctx, w);
     uv_sem_post(&w->ended);
@@ -279,7 +279,7 @@ void worker_join(struct worker *w)
 {
     if (w->running) {
         uv_sem_wait(&w->ended);
-        if (w->guarded.lost)
+        if (w->watched.lost)
             pthread_detach(w->id);
         else
             uv_thread_join(&w->id);
@@ -349,7 +349,7 @@ int worker_new(struct sched *s, uint32_t index, struct inbox *inbox, struct work
     w->inbox = made;
     if (!inbox)
         mpsc_init(&made->queue);
-    pthread_mutex_init(&w->guarded.lock, NULL);
+    pthread_mutex_init(&w->watched.lock, NULL);
     spin_init(&w->spin, (uint64_t)s->options.spin_us * 1000u);
     worker_read_clock(w);
     *out = w;
@@ -364,12 +364,12 @@ void worker_delete(struct worker *w)
         msg_free(container_of(node, struct msg, node));
     ASSERT(mpsc_empty(&w->inbox->queue));
     mem_free(w->inbox);
-    if (w->guarded.lost) /* its thread may still use the rest */
+    if (w->watched.lost) /* its thread may still use the rest */
         return;
     if (!close_loop(w))
         return;
-    ASSERT(!w->guarded.on);
-    pthread_mutex_destroy(&w->guarded.lock);
+    ASSERT(!w->watched.on);
+    pthread_mutex_destroy(&w->watched.lock);
     uv_sem_destroy(&w->started);
     uv_sem_destroy(&w->ended);
     delay_drop_all(&w->thread);

@@ -113,7 +113,7 @@ static bool is_over(const struct proc *p)
 
 static void report(lua_State *L, struct vm *vm, struct pid pid)
 {
-    uint64_t age_ms = atomic_load_explicit(&worker_of(vm)->guarded.age_ms, memory_order_relaxed);
+    uint64_t age_ms = atomic_load_explicit(&worker_of(vm)->watched.age_ms, memory_order_relaxed);
     traceback_push(L, L, NULL, 0);
     alarm_long_turn(vm->thread, vm->thread->index, pid, age_ms, lua_tostring(L, -1));
     lua_pop(L, 1);
@@ -140,10 +140,10 @@ static void heed(lua_State *L, struct vm *vm)
 {
     struct worker *w = worker_of(vm);
     struct proc *p = vm->current;
-    /* acq_rel: pairs with ask in guard.c. */
-    uint32_t asks = atomic_exchange_explicit(&w->guarded.asks, 0, memory_order_acq_rel);
+    /* acq_rel: pairs with ask in watchdog_driver.c. */
+    uint32_t asks = atomic_exchange_explicit(&w->watched.asks, 0, memory_order_acq_rel);
     uint64_t turn = atomic_load_explicit(&w->turn, memory_order_relaxed);
-    if (!p || atomic_load_explicit(&w->guarded.asked_turn, memory_order_relaxed) != turn)
+    if (!p || atomic_load_explicit(&w->watched.asked_turn, memory_order_relaxed) != turn)
         asks = 0;
     luaL_checkstack(L, 4, "interrupt");
     if (asks & ASK_REPORT)
@@ -194,8 +194,8 @@ static void count(lua_State *L, lua_Debug *ar)
         vm->interrupt.counted_turn = turn;
         return;
     }
-    atomic_store_explicit(&w->guarded.asked_turn, turn, memory_order_relaxed);
-    atomic_store_explicit(&w->guarded.asks, ASK_END, memory_order_relaxed);
+    atomic_store_explicit(&w->watched.asked_turn, turn, memory_order_relaxed);
+    atomic_store_explicit(&w->watched.asks, ASK_END, memory_order_relaxed);
     interrupt_arm(vm);
     hook(L, ar);
 }
@@ -232,8 +232,8 @@ static void on_signal(int signal, siginfo_t *info, void *context)
         return;
     struct vm *vm = info->si_value.sival_ptr;
     struct worker *w = worker_of(vm);
-    atomic_store_explicit(&w->guarded.heard, true, memory_order_relaxed);
-    if (atomic_load_explicit(&w->guarded.asked_turn, memory_order_relaxed) ==
+    atomic_store_explicit(&w->watched.heard, true, memory_order_relaxed);
+    if (atomic_load_explicit(&w->watched.asked_turn, memory_order_relaxed) ==
         atomic_load_explicit(&w->turn, memory_order_relaxed)) {
         if (vm->interrupt.hooked && !vm->interrupt.hooking)
             allow_hook(vm);

@@ -140,7 +140,7 @@ static void alert(struct vm *vm, size_t used)
 {
     struct memory *h = &vm->memory;
     if (used > h->hard) {
-        guard_exhausted(worker_of_thread(vm->thread));
+        watchdog_driver_exhausted(worker_of_thread(vm->thread));
         return;
     }
     h->asked = true;

@@ -4,7 +4,7 @@
  * Fails:   the allocator returns NULL only when the system is out of memory. It never returns NULL because of
  *          a limit, since a failed allocation may crash compiled code.
  * Above the soft limit, the next interpreted instruction triggers a garbage collection and ends the process
- * that is using too much memory. At the hard limit the worker is abandoned (sched/guard.h). */
+ * that is using too much memory. At the hard limit the worker is abandoned (sched/watchdog_driver.h). */
 #ifndef VM_MEMORY_H
 #define VM_MEMORY_H
 

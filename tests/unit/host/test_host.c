@@ -53,11 +53,11 @@ static void system_processes_exist_only_while_the_host_is_running(void **state)
     assert_false(atomic_load(&f->host->core.interruptible));
 }
 
-/* As if the guard had lost too many workers. */
-static void host_exits_with_70_when_the_guard_gives_up(void **state)
+/* As if the watchdog had lost too many workers. */
+static void host_exits_with_70_when_the_watchdog_gives_up(void **state)
 {
     struct hosted *f = *state;
-    const struct guard_hooks *hooks = &f->host->core.sched.guard.hooks;
+    const struct watchdog_hooks *hooks = &f->host->core.sched.watchdog.hooks;
     hooks->failed(hooks->ctx, &f->thread, "as an example");
     assert_int_equal(dz_host_wait(f->host), 70);
     expect_text(hosted_log(f), "as an example");
@@ -92,7 +92,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         HOSTED(each_thread_blocks_sigpipe_and_each_worker_has_a_lua_state),
         HOSTED(system_processes_exist_only_while_the_host_is_running),
-        HOSTED(host_exits_with_70_when_the_guard_gives_up),
+        HOSTED(host_exits_with_70_when_the_watchdog_gives_up),
         cmocka_unit_test(allocation_failure_at_startup_is_reported_without_leaks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -11,7 +11,7 @@
 
 #include "proc/links.h"
 #include "proc/request.h"
-#include "sched/guard.h"
+#include "sched/watchdog_driver.h"
 #include "sched/loss.h"
 #include "world.h"
 
@@ -20,7 +20,7 @@
 struct scene {
     struct world world;
     struct pid stuck, neighbour, watcher, parent;
-    /* Counts of the guard's requests: */
+    /* Counts of the watchdog's requests: */
     _Atomic int64_t reports, ends, taken, failed;
     _Atomic int64_t blocked; /* the process has become stuck */
     _Atomic bool inside;     /* the stuck process stays inside the core until this becomes false */
@@ -38,7 +38,7 @@ struct scene {
 static inline void interrupt(void *ctx, struct worker *w)
 {
     struct scene *s = ctx;
-    struct guarded *d = &w->guarded;
+    struct watched *d = &w->watched;
     assert_true(w->thread.index == 1 && atomic_load(&d->asked_turn) != 0);
     uint32_t asks = atomic_load(&d->asks);
     atomic_fetch_add(asks & ASK_END ? &s->ends : &s->reports, 1);
@@ -75,7 +75,7 @@ static inline void victim_message(struct thread *t, struct actor *a, struct msg 
     if (block)
         section_leave(section, false);
     if (block && atomic_load(&s->exhausts))
-        guard_exhausted(worker_of_thread(t));
+        watchdog_driver_exhausted(worker_of_thread(t));
     while (block)
         pause();
 }
@@ -189,12 +189,12 @@ static inline void count_task(struct thread *t, void *arg)
 static inline struct scene *scene_new(uint64_t limit_ms)
 {
     struct scene *s = zalloc_must(1, sizeof *s);
-    struct guard_hooks hooks = {s, interrupt, take, failed};
+    struct watchdog_hooks hooks = {s, interrupt, take, failed};
     s->world.setup = setup;
     world_init(&s->world, 2, true);
     assert_int_equal(
         system_process_new(&s->world.foreign, &parent_ops, s, true, NULL, &s->parent, NULL, NULL), 0);
-    guard_enable(&s->world.sched, limit_ms, &hooks);
+    watchdog_driver_enable(&s->world.sched, limit_ms, &hooks);
     assert_int_equal(sched_start(&s->world.sched), 0);
     assert_int_equal(thread_post(&s->world.foreign, 2, make_watcher, s), 0);
     assert_true(world_reaches(&s->tasks, 1));

@@ -47,7 +47,7 @@ static void pass(struct dog *d, uint64_t ns)
     d->seen.cpu_ns += ns * d->computes / 100;
 }
 
-/* Looks at the guard's pace until `until_ms`, the same turn all the time. */
+/* Looks at the watchdog's pace until `until_ms`, the same turn all the time. */
 static void stay(struct dog *d, uint64_t turn, uint64_t until_ms)
 {
     while (d->seen.now_ns < until_ms * MS && d->watch.last != WATCHDOG_LOSE) {

@@ -5,15 +5,15 @@
 #include "vm/interrupt.h"
 #include "vm/state.h"
 
-/* interrupt("report" | "end" | "stale"): as the guard would about this very turn, or about an earlier one. */
+/* interrupt("report" | "end" | "stale"): as the watchdog would about this very turn, or about an earlier one. */
 static int interrupt(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct worker *w = worker_of_thread(vm->thread);
     static const char *const names[] = {"report", "end", "stale", NULL};
     int which = luaL_checkoption(L, 1, NULL, names);
-    atomic_store(&w->guarded.asked_turn, atomic_load(&w->turn) - (which == 2));
-    atomic_store(&w->guarded.asks, which ? ASK_END : ASK_REPORT);
+    atomic_store(&w->watched.asked_turn, atomic_load(&w->turn) - (which == 2));
+    atomic_store(&w->watched.asks, which ? ASK_END : ASK_REPORT);
     interrupt_signal(vm);
     return 0;
 }
@@ -63,8 +63,8 @@ static void report_interrupt_logs_the_location_and_the_turn_continues(void **sta
     machine_run(
         m, "jit.off() local function here() interrupt('report') for i = 1, 1000 do end end here() jit.on()");
     assert_non_null(strstr(m->logged, "in function 'here'"));
-    assert_int_equal(atomic_load(&m->sched.workers[1]->guarded.asks), 0);
-    assert_true(atomic_load(&m->sched.workers[1]->guarded.heard));
+    assert_int_equal(atomic_load(&m->sched.workers[1]->watched.asks), 0);
+    assert_true(atomic_load(&m->sched.workers[1]->watched.heard));
     machine_delete(m);
 }
 

@@ -1,4 +1,4 @@
-#include "sched/guard.h"
+#include "sched/watchdog_driver.h"
 
 #include <time.h>
 
@@ -7,12 +7,13 @@
 #include "sched/loss.h"
 #include "sched/round.h"
 
-#define GUARD_SECTION_MS 10000u /* a thread that stays in the core this long is stuck in C code of a user */
-#define NS_PER_MS        1000000u
-#define SOON_NS          (10 * NS_PER_MS) /* the next look at a turn that is to end */
-#define AT_ONCE_NS       NS_PER_MS        /* the next look at a thread that is to leave the core */
+#define WATCHDOG_SECTION_MS                                                                                  \
+    10000u /* a thread that stays in the core this long is stuck in C code of a user */
+#define NS_PER_MS  1000000u
+#define SOON_NS    (10 * NS_PER_MS) /* the next look at a turn that is to end */
+#define AT_ONCE_NS NS_PER_MS        /* the next look at a thread that is to leave the core */
 
-static void look_again_in(struct guard *g, uint64_t ns)
+static void look_again_in(struct watchdog_driver *g, uint64_t ns)
 {
     g->next_ns = ns < g->next_ns ? ns : g->next_ns;
 }
@@ -21,7 +22,7 @@ static void look_again_in(struct guard *g, uint64_t ns)
 
 static void give_up(struct worker *w, enum reason reason, uint64_t now)
 {
-    struct guarded *d = &w->guarded;
+    struct watched *d = &w->watched;
     d->given_up = true;
     d->given_up_ns = now;
     d->reason = reason;
@@ -31,15 +32,15 @@ static void give_up(struct worker *w, enum reason reason, uint64_t now)
 
 static void go_on_losing(struct worker *system, struct worker *w, uint64_t now)
 {
-    struct guard *g = &w->sched->guard;
-    struct guarded *d = &w->guarded;
+    struct watchdog_driver *g = &w->sched->watchdog;
+    struct watched *d = &w->watched;
     if (section_is_empty(&w->section)) {
         g->hooks.take(g->hooks.ctx, w);
         loss_of_worker(system, w);
         return;
     }
     look_again_in(g, AT_ONCE_NS);
-    if (now - d->given_up_ns < GUARD_SECTION_MS * (uint64_t)NS_PER_MS)
+    if (now - d->given_up_ns < WATCHDOG_SECTION_MS * (uint64_t)NS_PER_MS)
         return;
     d->given_up_ns = now;
     g->hooks.failed(g->hooks.ctx, &system->thread,
@@ -53,13 +54,13 @@ static uint64_t computed_by(const struct worker *w)
     clockid_t clock;
     struct timespec time;
     if (pthread_getcpuclockid(w->id, &clock) || clock_gettime(clock, &time))
-        return w->guarded.watch.cpu_ns;
+        return w->watched.watch.cpu_ns;
     return (uint64_t)time.tv_sec * 1000000000u + (uint64_t)time.tv_nsec;
 }
 
 static struct watchdog_sight see(struct worker *w, uint64_t now)
 {
-    struct guarded *d = &w->guarded;
+    struct watched *d = &w->watched;
     struct watchdog_sight seen = {.now_ns = now, .cpu_ns = d->watch.cpu_ns};
     /* acquire: pairs with the release in sched_turn_begin and _end. */
     seen.turn = atomic_load_explicit(&w->turn, memory_order_acquire);
@@ -72,10 +73,10 @@ static struct watchdog_sight see(struct worker *w, uint64_t now)
     return seen;
 }
 
-static void ask(struct worker *w, uint64_t turn, uint64_t age_ns, enum guard_ask what)
+static void ask(struct worker *w, uint64_t turn, uint64_t age_ns, enum watchdog_request what)
 {
-    struct guard *g = &w->sched->guard;
-    struct guarded *d = &w->guarded;
+    struct watchdog_driver *g = &w->sched->watchdog;
+    struct watched *d = &w->watched;
     atomic_store_explicit(&d->asked_turn, turn, memory_order_relaxed);
     atomic_store_explicit(&d->age_ms, age_ns / NS_PER_MS, memory_order_relaxed);
     /* release: pairs with the exchange of the thread that heeds it. */
@@ -86,7 +87,7 @@ static void ask(struct worker *w, uint64_t turn, uint64_t age_ns, enum guard_ask
 /* Reports the turn without a traceback, unless its thread was asked for one and has given it. */
 static void report_turn(struct worker *system, struct worker *w, bool asked)
 {
-    struct guarded *d = &w->guarded;
+    struct watched *d = &w->watched;
     uint32_t asks = atomic_fetch_and_explicit(&d->asks, (uint32_t)~ASK_REPORT, memory_order_acq_rel);
     if (!asked || (asks & ASK_REPORT))
         alarm_long_turn(&system->thread, w->thread.index, worker_running(w), d->watch.age_ns / NS_PER_MS,
@@ -95,8 +96,8 @@ static void report_turn(struct worker *system, struct worker *w, bool asked)
 
 static void judge(struct worker *system, struct worker *w, uint64_t now)
 {
-    struct guard *g = &w->sched->guard;
-    struct watchdog *watch = &w->guarded.watch;
+    struct watchdog_driver *g = &w->sched->watchdog;
+    struct watchdog *watch = &w->watched.watch;
     struct watchdog_sight seen = see(w, now);
     bool asked = watch->last == WATCHDOG_REPORT;
     enum watchdog_verdict verdict = watchdog_look(watch, &g->limits, &seen);
@@ -114,7 +115,7 @@ static void judge(struct worker *system, struct worker *w, uint64_t now)
 
 static void look_at(struct worker *system, struct worker *w, uint64_t now)
 {
-    struct guarded *d = &w->guarded;
+    struct watched *d = &w->watched;
     if (!d->given_up && atomic_load_explicit(&d->exhausted, memory_order_acquire))
         give_up(w, REASON_OUT_OF_MEMORY, now);
     if (!d->given_up)
@@ -128,15 +129,15 @@ static void look(struct worker *system)
     struct sched *s = system->sched;
     uint64_t now = env_now_ns(s->rt->env);
     uint32_t count = atomic_load_explicit(&s->count, memory_order_acquire);
-    s->guard.next_ns = s->guard.limits.every_ns;
+    s->watchdog.next_ns = s->watchdog.limits.every_ns;
     for (uint32_t i = THREAD_WORKER; i < count; i++) {
         struct worker *w = sched_worker(s, i);
-        pthread_mutex_lock(&w->guarded.lock);
-        if (w->guarded.on)
+        pthread_mutex_lock(&w->watched.lock);
+        if (w->watched.on)
             look_at(system, w, now);
-        pthread_mutex_unlock(&w->guarded.lock);
+        pthread_mutex_unlock(&w->watched.lock);
     }
-    timer_start_must(&system->thread, &s->guard.timer, now + s->guard.next_ns);
+    timer_start_must(&system->thread, &s->watchdog.timer, now + s->watchdog.next_ns);
 }
 
 static void on_timer(struct thread *t, struct timer *timer)
@@ -145,20 +146,20 @@ static void on_timer(struct thread *t, struct timer *timer)
     look(worker_of_thread(t));
 }
 
-void guard_enable(struct sched *s, uint64_t max_turn_ms, const struct guard_hooks *hooks)
+void watchdog_driver_enable(struct sched *s, uint64_t max_turn_ms, const struct watchdog_hooks *hooks)
 {
     ASSERT(!s->started);
-    s->guard.enabled = s->options.threads;
-    s->guard.hooks = *hooks;
-    watchdog_set_limits(&s->guard.limits, max_turn_ms);
-    timer_init(&s->guard.timer, on_timer);
+    s->watchdog.enabled = s->options.threads;
+    s->watchdog.hooks = *hooks;
+    watchdog_set_limits(&s->watchdog.limits, max_turn_ms);
+    timer_init(&s->watchdog.timer, on_timer);
     section_prepare();
 }
 
-void guard_trace(struct worker *w)
+void watchdog_driver_trace(struct worker *w)
 {
-    struct guarded *d = &w->guarded;
-    if (!w->sched->guard.enabled || pthread_mutex_trylock(&d->lock))
+    struct watched *d = &w->watched;
+    if (!w->sched->watchdog.enabled || pthread_mutex_trylock(&d->lock))
         return;
     /* acquire: pairs with the release in sched_turn_begin. */
     uint64_t turn = atomic_load_explicit(&w->turn, memory_order_acquire);
@@ -171,25 +172,25 @@ void guard_trace(struct worker *w)
 
 /* --- the worker's side --- */
 
-static void call_guard(struct sched *s)
+static void wake_watchdog(struct sched *s)
 {
-    atomic_store_explicit(&s->guard.called, true, memory_order_seq_cst);
+    atomic_store_explicit(&s->watchdog.called, true, memory_order_seq_cst);
     worker_wake(sched_worker(s, THREAD_SYSTEM));
 }
 
-void guard_note_kill(struct worker *w, struct pid target)
+void watchdog_driver_note_kill(struct worker *w, struct pid target)
 {
     table_set_killed(&w->thread.rt->table, target);
     if (pid_eq(worker_running(w), target))
-        call_guard(w->sched);
+        wake_watchdog(w->sched);
 }
 
-void guard_exhausted(struct worker *w)
+void watchdog_driver_exhausted(struct worker *w)
 {
-    if (!w->guarded.on) /* not watched; only this thread changes `on` */
+    if (!w->watched.on) /* not watched; only this thread changes `on` */
         return;
-    if (!atomic_exchange_explicit(&w->guarded.exhausted, true, memory_order_acq_rel))
-        call_guard(w->sched);
+    if (!atomic_exchange_explicit(&w->watched.exhausted, true, memory_order_acq_rel))
+        wake_watchdog(w->sched);
     if (section_is_empty(&w->section))
         section_stand_still(&w->section);
 }

@@ -1,7 +1,7 @@
 /* A worker that does not come back: found, interrupted, given up. */
 #include "scene.h"
 
-static void guard_waits_for_a_thread_inside_the_core(void **state)
+static void watchdog_waits_for_a_thread_inside_the_core(void **state)
 {
     (void)state;
     struct scene *s = scene_new(LIMIT_MS);
@@ -44,14 +44,14 @@ static void exhausted_worker_is_abandoned_immediately(void **state)
 static void exhaust(struct thread *t, void *arg)
 {
     (void)arg;
-    guard_exhausted(worker_of_thread(t));
+    watchdog_driver_exhausted(worker_of_thread(t));
 }
 
 static void hold_until_it_sleeps(struct thread *t, void *arg)
 {
     struct worker *w = arg;
     (void)t;
-    while (!atomic_load(&w->guarded.exhausted) || !atomic_load(&w->asleep))
+    while (!atomic_load(&w->watched.exhausted) || !atomic_load(&w->asleep))
         sched_yield();
 }
 
@@ -107,7 +107,7 @@ static void shutdown_does_not_wait_for_a_stuck_worker(void **state)
     scene_block(s);
     proc_send_signal(&s->world.foreign, MSG_STOP, PID_NONE, s->parent, 0, NULL);
     assert_true(world_reaches(&s->world.done, 1));
-    world_stop(&s->world); /* returns once the guard has given it up */
+    world_stop(&s->world); /* returns once the watchdog has given it up */
     assert_int_equal(atomic_load(&s->fresh), 0);
     assert_int_equal(atomic_load(&s->how_stuck), EXIT_WORKER_STUCK);
     mem_free(s);
@@ -130,7 +130,7 @@ static void process_with_a_dedicated_worker_may_block(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(guard_waits_for_a_thread_inside_the_core),
+        cmocka_unit_test(watchdog_waits_for_a_thread_inside_the_core),
         cmocka_unit_test(thread_that_ignores_signals_is_also_abandoned),
         cmocka_unit_test(exhausted_worker_is_abandoned_immediately),
         cmocka_unit_test(sleeping_exhausted_worker_is_also_abandoned),

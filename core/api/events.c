@@ -8,7 +8,7 @@
 #include <signal.h>
 #include <string.h>
 
-#include "api/ask.h"
+#include "api/request.h"
 #include "base/alloc.h"
 #include "base/err.h"
 #include "host/events.h"
@@ -24,16 +24,16 @@
 
 static int ask(struct dz_host *host, uint16_t code, const dz_builder *value, dz_done done, void *ctx)
 {
-    int err = ask_check(host, value, done, ctx);
+    int err = api_request_check(host, value, done, ctx);
     if (err)
-        return ask_refuse(done, ctx, err);
-    return ask_request(host, host->core.rt.system, code, value, ASK_PLAIN, done, ctx);
+        return api_request_refuse(done, ctx, err);
+    return api_request_send(host, host->core.rt.system, code, value, API_REPLY_PLAIN, done, ctx);
 }
 
 int dz_host_cluster_start(dz_host *host, const dz_builder *config, dz_done done, void *ctx)
 {
     if (!config)
-        return ask_refuse(done, ctx, ERR_NOMEM);
+        return api_request_refuse(done, ctx, ERR_NOMEM);
     return ask(host, REQ_CLUSTER_START, config, done, ctx);
 }
 

@@ -1,6 +1,6 @@
 /* supervisor.c - dozor.h's section "supervisors": specs to start, and requests that a supervisor answers. These have no
  * deadline: a supervisor does one thing at a time, and ends each. */
-#include "api/ask.h"
+#include "api/request.h"
 #include "api/values.h"
 #include "base/assert.h"
 #include "base/err.h"
@@ -8,23 +8,24 @@
 
 int dz_host_start_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx)
 {
-    int err = ask_check(host, spec, done, ctx);
+    int err = api_request_check(host, spec, done, ctx);
     err = err || spec ? err : ERR_NOMEM;
     if (err)
-        return ask_refuse(done, ctx, err);
+        return api_request_refuse(done, ctx, err);
     struct spawn s = {
         .what = SPAWN_SUPERVISOR,
         .spec = spec->buf.data,
         .spec_len = spec->buf.len,
         .timeout_ms = TIME_FOREVER,
     };
-    return ask_spawn(host, &s, NULL, done, ctx);
+    return api_request_spawn(host, &s, NULL, done, ctx);
 }
 
 int dz_host_ensure_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx)
 {
     struct gateway_request request = {.operation = GATEWAY_ENSURE, .value = spec, .timeout_ms = TIME_FOREVER};
-    return spec ? ask_gateway(host, &request, ASK_PLAIN, done, ctx) : ask_refuse(done, ctx, ERR_NOMEM);
+    return spec ? api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx)
+                : api_request_refuse(done, ctx, ERR_NOMEM);
 }
 
 static enum gateway_operation operation_of(uint16_t code)
@@ -50,25 +51,25 @@ static int ask(struct dz_host *host, dz_process supervisor, uint16_t code, const
                dz_done done, void *ctx)
 {
     struct pid pid;
-    enum ask_kind kind = code == REQ_START_CHILD ? ASK_NEW_CHILD : ASK_SUPERVISOR;
+    enum api_reply_kind kind = code == REQ_START_CHILD ? API_REPLY_NEW_CHILD : API_REPLY_SUPERVISOR;
     const char *name = gateway_supervisor_name(host, supervisor);
     if (name) {
         struct gateway_request request = {operation_of(code), name, value, TIME_FOREVER, NULL};
-        return ask_gateway(host, &request, kind, done, ctx);
+        return api_request_gateway(host, &request, kind, done, ctx);
     }
-    int err = ask_check(host, value, done, ctx);
+    int err = api_request_check(host, value, done, ctx);
     err = err ? err : process_resolve(host, supervisor, &pid);
     if (err)
-        return ask_refuse(done, ctx, err == ERR_NOPROC ? ERR_NOSUPERVISOR : err);
-    return ask_request(host, pid, code, value, kind, done, ctx);
+        return api_request_refuse(done, ctx, err == ERR_NOPROC ? ERR_NOSUPERVISOR : err);
+    return api_request_send(host, pid, code, value, kind, done, ctx);
 }
 
-static int ask_about_child(struct dz_host *host, dz_process supervisor, uint16_t code, const char *id,
-                           dz_done done, void *ctx)
+static int request_for_child(struct dz_host *host, dz_process supervisor, uint16_t code, const char *id,
+                             dz_done done, void *ctx)
 {
     struct dz_builder b;
     if (!api_is_name(id))
-        return ask_refuse(done, ctx, ERR_ARGUMENT);
+        return api_request_refuse(done, ctx, ERR_ARGUMENT);
     builder_init(&b);
     dz_builder_string(&b, id);
     int err = ask(host, supervisor, code, &b, done, ctx);
@@ -80,18 +81,18 @@ int dz_host_start_child(dz_host *host, dz_process supervisor, const dz_builder *
                         void *ctx)
 {
     if (!child)
-        return ask_refuse(done, ctx, ERR_NOMEM);
+        return api_request_refuse(done, ctx, ERR_NOMEM);
     return ask(host, supervisor, REQ_START_CHILD, child, done, ctx);
 }
 
 int dz_host_terminate_child(dz_host *host, dz_process supervisor, const char *id, dz_done done, void *ctx)
 {
-    return ask_about_child(host, supervisor, REQ_TERMINATE_CHILD, id, done, ctx);
+    return request_for_child(host, supervisor, REQ_TERMINATE_CHILD, id, done, ctx);
 }
 
 int dz_host_restart_child(dz_host *host, dz_process supervisor, const char *id, dz_done done, void *ctx)
 {
-    return ask_about_child(host, supervisor, REQ_RESTART_CHILD, id, done, ctx);
+    return request_for_child(host, supervisor, REQ_RESTART_CHILD, id, done, ctx);
 }
 
 int dz_host_children(dz_host *host, dz_process supervisor, dz_done done, void *ctx)
@@ -101,7 +102,7 @@ int dz_host_children(dz_host *host, dz_process supervisor, dz_done done, void *c
 
 int dz_host_child(dz_host *host, dz_process supervisor, const char *id, dz_done done, void *ctx)
 {
-    return ask_about_child(host, supervisor, REQ_CHILD, id, done, ctx);
+    return request_for_child(host, supervisor, REQ_CHILD, id, done, ctx);
 }
 
 int dz_host_stats(dz_host *host, dz_process supervisor, dz_done done, void *ctx)

@@ -7,7 +7,7 @@
 
 #include "base/alloc.h"
 #include "base/err.h"
-#include "api/ask.h"
+#include "api/request.h"
 #include "term/build.h"
 #include "term/read.h"
 
@@ -138,7 +138,7 @@ int boot_open_store(struct dz_host *host)
 {
     struct spawn s = {
         .what = SPAWN_BEHAVIOR, .flags = SPAWN_HIDDEN, .name = {"@store", 6}, .timeout_ms = TIME_FOREVER};
-    return ask_spawn(host, &s, NULL, NULL, NULL);
+    return api_request_spawn(host, &s, NULL, NULL, NULL);
 }
 
 /* The process "@boot" is written in lua/dozor/runtime/entry_points.lua. */
@@ -160,7 +160,7 @@ int boot_begin(const struct boot *boot, struct dz_host *host)
                       .args_len = args.len,
                       .timeout_ms = TIME_FOREVER};
     int err = build_done(&b);
-    err = err ? err : ask_spawn(host, &s, NULL, NULL, NULL);
+    err = err ? err : api_request_spawn(host, &s, NULL, NULL, NULL);
     buf_fini(&args);
     return err;
 }

@@ -1,4 +1,4 @@
-/* test_ask.c - calls, casts, starts and monitors from a program; several hosts in it. */
+/* test_request.c - calls, casts, starts and monitors from a program; several hosts in it. */
 #include "keeper.h"
 
 /* --- a host for each test --- */

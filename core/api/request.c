@@ -1,6 +1,6 @@
-/* ask.c - dozor.h's section "asking": requests whose answer comes to a callback.
- * Owns:    one struct ask for each request, freed with its answer. */
-#include "api/ask.h"
+/* request.c - dozor.h's section "asking": requests whose answer comes to a callback.
+ * Owns:    one struct api_request for each request, freed with its answer. */
+#include "api/request.h"
 
 #include <string.h>
 
@@ -15,9 +15,9 @@
 #define SPAWN_LOCAL_MS  5000u
 #define SPAWN_REMOTE_MS 10000u
 
-struct ask {
+struct api_request {
     struct dz_host *host;
-    enum ask_kind kind;
+    enum api_reply_kind kind;
     dz_done done;
     void *ctx;
     uint64_t number;   /* of the dz_answer that ctx is, if it is one */
@@ -25,7 +25,7 @@ struct ask {
 };
 
 /* `value` NULL: the request was not made. */
-static void finish(struct ask *a, int err, const dz_reader *value)
+static void finish(struct api_request *a, int err, const dz_reader *value)
 {
     if (!a)
         return;
@@ -36,7 +36,7 @@ static void finish(struct ask *a, int err, const dz_reader *value)
     mem_free(a);
 }
 
-static void finish_without_supervisor(struct ask *a)
+static void finish_without_supervisor(struct api_request *a)
 {
     struct buf buf;
     struct build b;
@@ -48,40 +48,41 @@ static void finish_without_supervisor(struct ask *a)
     buf_fini(&buf);
 }
 
-static void answered(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
-    struct ask *a = ctx;
+    struct api_request *a = ctx;
     dz_reader reader = {data, data + len, a->host};
     if (err == ERR_TIMEOUT && !pid_is_none(a->target))
         proc_send_signal(t, MSG_KILL, PID_NONE, a->target, 0, t->rt->reasons[REASON_KILLED]);
-    if (a->kind != ASK_PLAIN && (err == ERR_NOPROC || err == ERR_UNHANDLED)) {
+    if (a->kind != API_REPLY_PLAIN && (err == ERR_NOPROC || err == ERR_UNHANDLED)) {
         finish_without_supervisor(a);
         return;
     }
-    if (!err && a->kind == ASK_NEW_CHILD)
+    if (!err && a->kind == API_REPLY_NEW_CHILD)
         dz_reader_array(&reader, NULL);
     finish(a, err, &reader);
 }
 
-static struct ask *ask_new(struct dz_host *host, enum ask_kind kind, dz_done done, void *ctx)
+static struct api_request *api_request_new(struct dz_host *host, enum api_reply_kind kind, dz_done done,
+                                           void *ctx)
 {
-    struct ask *a = mem_zalloc(1, sizeof *a);
+    struct api_request *a = mem_zalloc(1, sizeof *a);
     if (!a)
         return NULL;
-    *a = (struct ask){.host = host, .kind = kind, .done = done, .ctx = ctx};
+    *a = (struct api_request){.host = host, .kind = kind, .done = done, .ctx = ctx};
     if (done == dz_answer_done)
         a->number = answer_begin(ctx, host);
     return a;
 }
 
-int ask_check(const dz_host *host, const dz_builder *value, dz_done done, const void *ctx)
+int api_request_check(const dz_host *host, const dz_builder *value, dz_done done, const void *ctx)
 {
     if (done == dz_answer_done && !ctx)
         return ERR_NOMEM; /* dz_answer_new found none */
     return !host ? ERR_ARGUMENT : value ? dz_builder_error(value) : OK;
 }
 
-int ask_refuse(dz_done done, void *ctx, int err)
+int api_request_refuse(dz_done done, void *ctx, int err)
 {
     if (done == dz_answer_done)
         dz_answer_done(ctx, err, NULL);
@@ -89,7 +90,7 @@ int ask_refuse(dz_done done, void *ctx, int err)
 }
 
 /* Takes both in any case. */
-static int send_ask(struct ask *a, struct msg *m, struct pid to, uint64_t timeout_ms)
+static int send_request(struct api_request *a, struct msg *m, struct pid to, uint64_t timeout_ms)
 {
     struct thread t;
     int err = a && m ? OK : ERR_NOMEM;
@@ -98,7 +99,7 @@ static int send_ask(struct ask *a, struct msg *m, struct pid to, uint64_t timeou
     if (!err) {
         host_thread(&a->host->core, &t);
         m->to = to;
-        err = requests_send(&a->host->core.requests, &t, &m, timeout_ms, answered, a);
+        err = requests_send(&a->host->core.requests, &t, &m, timeout_ms, on_reply, a);
     }
     if (err)
         finish(a, err, NULL);
@@ -111,44 +112,46 @@ static struct msg *message_of(enum msg_kind kind, const dz_builder *value)
     return msg_new_copy(kind, value->buf.data, value->buf.len);
 }
 
-int ask_request(dz_host *host, struct pid to, uint16_t code, const dz_builder *value, enum ask_kind kind,
-                dz_done done, void *ctx)
+int api_request_send(dz_host *host, struct pid to, uint16_t code, const dz_builder *value,
+                     enum api_reply_kind kind, dz_done done, void *ctx)
 {
     static const uint8_t nil[] = {0xc0};
     struct msg *m = value ? message_of(MSG_REQUEST, value) : msg_new_copy(MSG_REQUEST, nil, sizeof nil);
     if (m)
         m->code = code;
-    return send_ask(ask_new(host, kind, done, ctx), m, to, TIME_FOREVER);
+    return send_request(api_request_new(host, kind, done, ctx), m, to, TIME_FOREVER);
 }
 
 int dz_host_call(dz_host *host, dz_process to, const dz_builder *message, uint64_t timeout_ms, dz_done done,
                  void *ctx)
 {
     struct pid pid;
-    int err = ask_check(host, message, done, ctx);
+    int err = api_request_check(host, message, done, ctx);
     err = err || message ? err : ERR_NOMEM;
     err = err ? err : process_resolve(host, to, &pid);
     if (err)
-        return ask_refuse(done, ctx, err);
-    return send_ask(ask_new(host, ASK_PLAIN, done, ctx), message_of(MSG_CALL, message), pid, timeout_ms);
+        return api_request_refuse(done, ctx, err);
+    return send_request(api_request_new(host, API_REPLY_PLAIN, done, ctx), message_of(MSG_CALL, message), pid,
+                        timeout_ms);
 }
 
-int ask_gateway(dz_host *host, const struct gateway_request *request, enum ask_kind kind, dz_done done,
-                void *ctx)
+int api_request_gateway(dz_host *host, const struct gateway_request *request, enum api_reply_kind kind,
+                        dz_done done, void *ctx)
 {
     struct msg *m;
-    int err = ask_check(host, request->value, done, ctx);
+    int err = api_request_check(host, request->value, done, ctx);
     err = err ? err : gateway_message(host, request, &m);
     if (err)
-        return ask_refuse(done, ctx, err);
-    return send_ask(ask_new(host, kind, done, ctx), m, m->to, request->timeout_ms);
+        return api_request_refuse(done, ctx, err);
+    return send_request(api_request_new(host, kind, done, ctx), m, m->to, request->timeout_ms);
 }
 
 int dz_host_call_address(dz_host *host, const char *address, const dz_builder *message, uint64_t timeout_ms,
                          const dz_call_options *options, dz_done done, void *ctx)
 {
     struct gateway_request request = {GATEWAY_CALL, address, message, timeout_ms, options};
-    return message ? ask_gateway(host, &request, ASK_PLAIN, done, ctx) : ask_refuse(done, ctx, ERR_NOMEM);
+    return message ? api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx)
+                   : api_request_refuse(done, ctx, ERR_NOMEM);
 }
 
 int dz_host_end(dz_host *host, dz_process process, const dz_builder *reason, uint64_t timeout_ms,
@@ -158,20 +161,20 @@ int dz_host_end(dz_host *host, dz_process process, const dz_builder *reason, uin
     const char *name = gateway_supervisor_name(host, process);
     if (name) {
         struct gateway_request request = {GATEWAY_STOP, name, reason, timeout_ms, NULL};
-        return ask_gateway(host, &request, ASK_PLAIN, done, ctx);
+        return api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx);
     }
-    int err = ask_check(host, reason, done, ctx);
+    int err = api_request_check(host, reason, done, ctx);
     err = err ? err : process_resolve(host, process, &pid);
     if (err)
-        return ask_refuse(done, ctx, err);
+        return api_request_refuse(done, ctx, err);
     struct msg *m =
         reason ? message_of(MSG_STOP, reason) : msg_new_blob(MSG_STOP, host->core.rt.reasons[REASON_NORMAL]);
     if (m)
         m->code = stop_code(timeout_ms);
-    struct ask *a = ask_new(host, ASK_PLAIN, done, ctx);
+    struct api_request *a = api_request_new(host, API_REPLY_PLAIN, done, ctx);
     if (a)
         a->target = pid;
-    return send_ask(a, m, pid, timeout_ms);
+    return send_request(a, m, pid, timeout_ms);
 }
 
 /* --- sending --- */
@@ -266,20 +269,20 @@ static int spawn_local(struct host *host, struct thread *t, const struct spawn *
     return err;
 }
 
-int ask_spawn(dz_host *host, const struct spawn *s, const char *node, dz_done done, void *ctx)
+int api_request_spawn(dz_host *host, const struct spawn *s, const char *node, dz_done done, void *ctx)
 {
     struct host *core = &host->core;
     struct thread t;
     struct pid pid = PID_NONE;
     uint64_t ref;
     if (!host_is_running(core))
-        return ask_refuse(done, ctx, ERR_CLOSED);
+        return api_request_refuse(done, ctx, ERR_CLOSED);
     if (node && strcmp(node, nodes_self_id(&core->rt.nodes)) == 0)
         node = NULL;
     struct msg *m = node ? spawn_pack(&core->rt.nodes, s) : spawn_hold(s);
-    struct ask *a = ask_new(host, ASK_PLAIN, done, ctx);
+    struct api_request *a = api_request_new(host, API_REPLY_PLAIN, done, ctx);
     host_thread(core, &t);
-    int err = a && m ? requests_open(&core->requests, &t, s->timeout_ms, answered, a, &ref) : ERR_NOMEM;
+    int err = a && m ? requests_open(&core->requests, &t, s->timeout_ms, on_reply, a, &ref) : ERR_NOMEM;
     bool open = !err;
     if (open) {
         m->from = core->requests.pid;
@@ -308,7 +311,7 @@ int dz_host_spawn(dz_host *host, const char *behavior, const dz_builder *args,
     static const dz_spawn_options none = {0};
     const dz_spawn_options *o = options ? options : &none;
     dz_reader reader = dz_builder_read(args);
-    int err = ask_check(host, args, done, ctx);
+    int err = api_request_check(host, args, done, ctx);
     if (!err &&
         (!api_is_name(behavior) || (o->name && !api_is_name(o->name)) ||
          (o->global && !api_is_name(o->global)) || (args && dz_reader_type(&reader) != DZ_TYPE_ARRAY)))
@@ -316,7 +319,7 @@ int dz_host_spawn(dz_host *host, const char *behavior, const dz_builder *args,
     if (!err && o->node && node_id_parse(o->node, strlen(o->node), NULL, NULL, NULL, NULL))
         err = ERR_NODEID;
     if (err)
-        return ask_refuse(done, ctx, err);
+        return api_request_refuse(done, ctx, err);
     struct spawn s = {
         .what = SPAWN_BEHAVIOR,
         .flags = o->own_worker ? SPAWN_OWN_WORKER : 0,
@@ -331,7 +334,7 @@ int dz_host_spawn(dz_host *host, const char *behavior, const dz_builder *args,
                       : o->node     ? SPAWN_REMOTE_MS
                                     : SPAWN_LOCAL_MS,
     };
-    return ask_spawn(host, &s, o->node, done, ctx);
+    return api_request_spawn(host, &s, o->node, done, ctx);
 }
 
 /* --- monitors --- */

@@ -28,12 +28,12 @@
     1000u /* while draining: how long after its last activity a client may still send a request */
 #define KEEPALIVE_S  60u
 #define HEARTBEAT_MS 15000u /* of silence on an event stream, as the HTML standard suggests (section 9.2.7) */
-#define ANSWER_BYTES 512u   /* room for a usual one */
+#define REPLY_BYTES  512u   /* room for a usual one */
 
 /* A connection's phase only moves forward. */
 enum phase {
     PHASE_OPEN,
-    PHASE_ANSWERING, /* no more questions are taken */
+    PHASE_REPLYING,  /* no more questions are taken */
     PHASE_CLOSING,   /* no more answers will come; the output is being sent */
     PHASE_LINGERING, /* the client knows, and has a moment to close */
     PHASE_CUT,       /* it is over */
@@ -57,10 +57,10 @@ struct connection {
     struct proc proc;
     uv_tcp_t tcp;
     struct serve_options *options;
-    struct pid handler; /* none once it has ended */
-    uint64_t asked;     /* number of the last question, */
-    uint64_t answered;  /* number of the last question whose answer is written */
-    struct msg *early;  /* answers that wait for one before theirs */
+    struct pid handler;   /* none once it has ended */
+    uint64_t call_count;  /* number of the last question, */
+    uint64_t reply_count; /* number of the last question whose answer is written */
+    struct msg *early;    /* answers that wait for one before theirs */
     struct stream stream;
     struct buf in;  /* a message that has not come as a whole, or waits for answers before it */
     struct buf out; /* to be sent at the end of the turn */
@@ -95,7 +95,7 @@ static struct thread *thread_of(const struct connection *c)
 
 static bool has_pending_calls(const struct connection *c)
 {
-    return c->asked != c->answered;
+    return c->call_count != c->reply_count;
 }
 
 static bool is_streaming(const struct connection *c)
@@ -288,7 +288,7 @@ static void on_time(struct thread *t, struct timer *timer)
 static void keep_reading(struct connection *c);
 static void wrote(struct connection *c, int err);
 
-static struct msg *new_question(struct thread *t, const struct buf *value)
+static struct msg *new_call(struct thread *t, const struct buf *value)
 {
     if (value->len > MSG_SMALL_ROOM)
         return msg_new_copy(MSG_CALL, value->data, value->len);
@@ -301,24 +301,25 @@ static struct msg *new_question(struct thread *t, const struct buf *value)
 }
 
 /* Sends the question to the handler. If that fails, the error is the answer. */
-static void ask(struct connection *c, const struct buf *value, const struct found *found)
+static void make_call(struct connection *c, const struct buf *value, const struct found *found)
 {
     struct thread *t = thread_of(c);
     struct pid self = c->proc.pid;
-    uint64_t ref = ++c->asked << NUMBER_SHIFT | found->flags;
+    uint64_t ref = ++c->call_count << NUMBER_SHIFT | found->flags;
     if (c->options->requests)
-        timing_begin(&c->timings, c->answered + 1, c->asked, c->options->unrouted, env_now_ns(t->rt->env));
+        timing_begin(&c->timings, c->reply_count + 1, c->call_count, c->options->unrouted,
+                     env_now_ns(t->rt->env));
     if (found->limit)
         log_limit(c, TOPIC_MESSAGE_SIZE, found->limit);
     if (found->err) {
         proc_send_error(t, self, self, ref, found->err, found->why);
         return;
     }
-    if (found->is_answer) {
+    if (found->is_reply) {
         proc_send_small_reply(t, self, self, ref, value->data, value->len);
         return;
     }
-    struct msg *m = new_question(t, value);
+    struct msg *m = new_call(t, value);
     if (!m) {
         enter(c, PHASE_CUT);
         return;
@@ -346,7 +347,7 @@ static size_t parse_message(struct connection *c, const uint8_t *data, size_t le
         snprintf(found.why, sizeof found.why, "%s", err_text(found.err));
     }
     if (whole && !found.empty)
-        ask(c, room, &found);
+        make_call(c, room, &found);
     if (found.interim && (found.empty || !has_pending_calls(c))) {
         wrote(c, buf_append(&c->out, found.interim, found.interim_len));
         wake(c);
@@ -354,13 +355,13 @@ static size_t parse_message(struct connection *c, const uint8_t *data, size_t le
     if (whole && c->draining)
         c->owed -= found.used < c->owed ? found.used : c->owed;
     if (whole && (found.flags & FOUND_LAST || (c->draining && c->owed == 0)))
-        enter(c, PHASE_ANSWERING);
+        enter(c, PHASE_REPLYING);
     return whole ? found.used : 0;
 }
 
-static bool may_ask(const struct connection *c)
+static bool may_call(const struct connection *c)
 {
-    return c->phase == PHASE_OPEN && c->asked - c->answered < c->options->max_pending;
+    return c->phase == PHASE_OPEN && c->call_count - c->reply_count < c->options->max_pending;
 }
 
 /* A router decodes a JSON body only after it has found a route, so other requests cost it nothing. */
@@ -381,7 +382,7 @@ static size_t parse_messages(struct connection *c, const uint8_t *data, size_t l
     buf_init(&room);
     if (c->options->framing == FRAMING_HTTP && !c->stream.skips_json)
         c->stream.skips_json = handler_decodes_json(c);
-    while (at < len && used > 0 && may_ask(c)) {
+    while (at < len && used > 0 && may_call(c)) {
         used = parse_message(c, data + at, len - at, &room);
         at += used;
     }
@@ -434,8 +435,8 @@ static void refuse_input(struct connection *c)
     struct found found = {.flags = FOUND_LAST, .err = ERR_OVERLOADED, .why = "the server is overloaded"};
     log_limit(c, TOPIC_INPUT_TOTAL,
               "the incomplete messages of all connections exceed max_input_total_bytes");
-    ask(c, NULL, &found);
-    enter(c, PHASE_ANSWERING);
+    make_call(c, NULL, &found);
+    enter(c, PHASE_REPLYING);
 }
 
 /* Counts the input held in memory for this client. As in count_held, a connection may hold as much as all
@@ -489,7 +490,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
         uv_read_stop(stream);
         c->reading = false;
         c->heard_all = true;
-        enter(c, n == UV_EOF && c->phase < PHASE_LINGERING ? PHASE_ANSWERING : PHASE_CUT);
+        enter(c, n == UV_EOF && c->phase < PHASE_LINGERING ? PHASE_REPLYING : PHASE_CUT);
     }
     if (c->phase != PHASE_OPEN)
         wake(c);
@@ -503,7 +504,7 @@ static void keep_reading(struct connection *c)
 {
     uv_stream_t *stream = (uv_stream_t *)&c->tcp;
     bool thrown_away = c->phase != PHASE_OPEN && c->phase != PHASE_CUT;
-    bool wanted = !c->heard_all && (thrown_away || (may_ask(c) && !c->sending && !stream_waits(&c->stream)));
+    bool wanted = !c->heard_all && (thrown_away || (may_call(c) && !c->sending && !stream_waits(&c->stream)));
     if (wanted == c->reading)
         return;
     int err = wanted ? uv_read_start(stream, get_buffer, on_read) : uv_read_stop(stream);
@@ -690,7 +691,7 @@ static void push_early(struct connection *c)
         push(c, m);
 }
 
-static void answer_calls(struct connection *c)
+static void reply_to_calls(struct connection *c)
 {
     struct msg *m;
     if (c->phase == PHASE_CUT || c->sending || c->out.len > 0)
@@ -722,7 +723,7 @@ static void limit_retransmissions(struct connection *c)
 /* A streamed response is the last on its connection. It has no idle timeout, so TCP watches the client. */
 static void begin_streaming(struct connection *c)
 {
-    enter(c, PHASE_ANSWERING);
+    enter(c, PHASE_REPLYING);
     (void)uv_tcp_keepalive(&c->tcp, 1, KEEPALIVE_S);
     if (sends_heartbeats(c)) {
         limit_retransmissions(c);
@@ -730,24 +731,24 @@ static void begin_streaming(struct connection *c)
     }
 }
 
-static void write_answer(struct connection *c, struct msg *m)
+static void write_reply(struct connection *c, struct msg *m)
 {
     struct thread *t = thread_of(c);
-    c->answered++;
+    c->reply_count++;
     c->active_ns = t->now_ns;
     if (c->phase < PHASE_CLOSING) {
         struct written written = {0};
         uint64_t now_s = c->options->framing == FRAMING_HTTP ? env_wall_ms(t->rt->env) / 1000 : 0;
         unsigned flags = (unsigned)m->ref & FOUND_FLAGS;
-        if (c->draining && c->phase == PHASE_ANSWERING && !has_pending_calls(c) &&
+        if (c->draining && c->phase == PHASE_REPLYING && !has_pending_calls(c) &&
             stream_can_announce_close(&c->stream, c->options))
             flags |= FOUND_LAST;
-        int err = c->out.cap ? 0 : buf_reserve(&c->out, ANSWER_BYTES);
+        int err = c->out.cap ? 0 : buf_reserve(&c->out, REPLY_BYTES);
         err = err ? err : stream_write(&c->stream, c->options, m, flags, now_s, &c->out, &written);
         if (written.last && m->flags & MSG_FAILED && !pid_is_none(c->handler))
             c->ending = ENDING_FAILED;
         if (written.status && c->timings)
-            timing_end(c->timings, c->answered, written.status, t->index, env_now_ns(t->rt->env));
+            timing_end(c->timings, c->reply_count, written.status, t->index, env_now_ns(t->rt->env));
         if (written.status && is_streaming(c))
             begin_streaming(c);
         after_writing(c, err, &written);
@@ -761,7 +762,7 @@ static void write_answer(struct connection *c, struct msg *m)
 static struct msg *take_early(struct connection *c)
 {
     for (struct msg *prev = NULL, *m = c->early; m; prev = m, m = msg_next(m)) {
-        if (m->ref >> NUMBER_SHIFT != c->answered + 1)
+        if (m->ref >> NUMBER_SHIFT != c->reply_count + 1)
             continue;
         if (prev)
             msg_set_next(prev, msg_next(m));
@@ -773,18 +774,18 @@ static struct msg *take_early(struct connection *c)
 }
 
 /* Answers come in any order, from anybody, and are written in the order of their questions. Takes the message. */
-static void on_answer(struct thread *t, struct connection *c, struct msg *m)
+static void on_reply(struct thread *t, struct connection *c, struct msg *m)
 {
     uint64_t number = m->ref >> NUMBER_SHIFT;
     process_end_call(t, c->proc.pid, c->handler, m->ref, m->from);
-    if (number <= c->answered || number > c->asked) {
+    if (number <= c->reply_count || number > c->call_count) {
         msg_free(m);
-    } else if (number != c->answered + 1) {
+    } else if (number != c->reply_count + 1) {
         msg_set_next(m, c->early);
         c->early = m;
     } else {
         while (m) {
-            write_answer(c, m);
+            write_reply(c, m);
             m = take_early(c);
         }
     }
@@ -852,7 +853,7 @@ static void on_started(struct thread *t, struct connection *c, struct msg *m)
         if (!(c->proc.flags & PROC_EXITING))
             log_no_start(t, c, m);
         c->handler = PID_NONE;
-        enter(c, PHASE_ANSWERING);
+        enter(c, PHASE_REPLYING);
     }
     msg_free(m);
 }
@@ -870,9 +871,9 @@ static void drain(struct connection *c)
     read_arrived(c);
     c->owed = c->in.len;
     bool expects_one =
-        !has_pending_calls(c) && (c->asked == 0 || stream_can_announce_close(&c->stream, c->options));
+        !has_pending_calls(c) && (c->call_count == 0 || stream_can_announce_close(&c->stream, c->options));
     if (c->owed == 0 && !expects_one)
-        enter(c, PHASE_ANSWERING);
+        enter(c, PHASE_REPLYING);
     watch(c);
     wake(c);
 }
@@ -886,7 +887,7 @@ static void on_message(struct thread *t, struct connection *c, struct msg *m)
         if (m->ref == START_REF)
             on_started(t, c, m);
         else
-            on_answer(t, c, m);
+            on_reply(t, c, m);
         return;
     case MSG_STOP:
         process_stop(t, &c->proc, m);
@@ -907,7 +908,7 @@ static void on_message(struct thread *t, struct connection *c, struct msg *m)
         c->ending = reason_is(m->data, m->len, "normal")     ? ENDING_NORMAL
                     : reason_is(m->data, m->len, "shutdown") ? ENDING_AWAY
                                                              : ENDING_FAILED;
-        enter(c, PHASE_ANSWERING);
+        enter(c, PHASE_REPLYING);
         break;
     default:
         break;
@@ -945,11 +946,11 @@ static void go_on(struct connection *c)
 {
     parse_buffered(c);
     count_input(c);
-    if (c->phase == PHASE_ANSWERING && !has_more_output(c))
+    if (c->phase == PHASE_REPLYING && !has_more_output(c))
         close_output(c);
     send_out(c);
     if (c->pushes)
-        answer_calls(c);
+        reply_to_calls(c);
     if (c->phase == PHASE_CLOSING && !c->sending && c->out.len == 0)
         linger(c);
     keep_reading(c);

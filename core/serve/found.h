@@ -21,7 +21,7 @@ struct found {
     size_t used;       /* input bytes consumed */
     unsigned flags;    /* enum found_flag */
     bool empty;        /* the input produced no message for the handler */
-    bool is_answer;    /* the value is the reply, not a message for the handler */
+    bool is_reply;     /* the value is the reply, not a message for the handler */
     int err;           /* if set, the message is not handled and this error is the reply */
     char why[160];     /* the error message for `err` */
     const char *limit; /* the limit that the message exceeded, for the log; or NULL */

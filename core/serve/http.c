@@ -6,7 +6,7 @@
 #include "base/ascii.h"
 #include "base/alloc.h"
 #include "base/err.h"
-#include "serve/answer.h"
+#include "serve/reply.h"
 #include "serve/websocket.h"
 #include "term/json.h"
 #include "term/read.h"
@@ -440,8 +440,8 @@ static void build_refusal(struct build *b, int status, const char *why, struct f
 {
     char line[sizeof out->why + 1];
     snprintf(line, sizeof line, "%s\n", why);
-    out->is_answer = true;
-    answer_build(b, ANSWER_RESPONSE, 2);
+    out->is_reply = true;
+    reply_build(b, REPLY_RESPONSE, 2);
     build_kint(b, "status", status);
     build_kstring(b, "body", line);
 }
@@ -565,7 +565,7 @@ static void finish(struct http *h, struct build *value, struct found *out, struc
     out->flags = (h->keeps_alive ? 0u : FOUND_LAST) | (h->parser.method == HTTP_HEAD ? FOUND_HEAD : 0u) |
                  (h->parser.http_minor == 0 ? FOUND_OLD : 0u);
     build_message(value, h, out);
-    *upgrade = out->is_answer || !h->parser.upgrade ? NULL : find_upgrade(h);
+    *upgrade = out->is_reply || !h->parser.upgrade ? NULL : find_upgrade(h);
     out->flags |= *upgrade ? FOUND_UPGRADE : 0u;
 }
 

@@ -37,8 +37,8 @@ struct listener {
     struct list in_all;
     struct timer pause;
     struct timer handshakes;
-    struct pid asker; /* of REQ_DRAIN_SERVER, or none */
-    uint64_t asker_ref;
+    struct pid caller; /* of REQ_DRAIN_SERVER, or none */
+    uint64_t caller_ref;
     uint64_t accepted;
     uint32_t next; /* worker, in turn */
     bool polling;
@@ -269,7 +269,8 @@ static void finish_draining(struct thread *t, struct listener *l)
 {
     if (!l->ends || l->connections.count > 0)
         return;
-    struct msg *request = pid_is_none(l->asker) ? NULL : calls_remove(&l->proc.calls, l->asker, l->asker_ref);
+    struct msg *request =
+        pid_is_none(l->caller) ? NULL : calls_remove(&l->proc.calls, l->caller, l->caller_ref);
     if (request)
         proc_send_small_reply(t, l->proc.pid, request->from, request->ref, NULL, 0);
     msg_free(request);
@@ -325,8 +326,8 @@ static void on_message(struct thread *t, struct listener *l, struct msg *m)
     if (m->kind == MSG_STOP || (m->kind == MSG_REQUEST && m->code == REQ_DRAIN_SERVER)) {
         l->stops |= m->kind == MSG_STOP;
         if (m->kind == MSG_REQUEST) {
-            l->asker = m->from;
-            l->asker_ref = m->ref;
+            l->caller = m->from;
+            l->caller_ref = m->ref;
         }
         calls_add(&l->proc.calls, m);
         drain(t, l);

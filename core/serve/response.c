@@ -80,7 +80,7 @@ static int read_length(struct read value, uint64_t *out)
 }
 
 /* The headers that frame the message are not copied: the server writes them itself. */
-static int write_headers(struct buf *out, const struct answer *a, struct given *given)
+static int write_headers(struct buf *out, const struct reply *a, struct given *given)
 {
     struct read r = a->headers;
     int err = 0;
@@ -225,15 +225,15 @@ int response_heartbeat(const struct body *body, struct buf *out)
     return body->is_mid_line ? 0 : write_chunk(body, ":\n", 2, out);
 }
 
-int response_push(struct body *body, const struct answer *chunk, struct buf *out, struct written *written)
+int response_push(struct body *body, const struct reply *chunk, struct buf *out, struct written *written)
 {
     struct buf text;
     const char *s;
     size_t len;
     int err = 0;
     buf_init(&text);
-    if (!answer_string(chunk, &s, &len)) {
-        err = answer_write_body(chunk, &text);
+    if (!reply_string(chunk, &s, &len)) {
+        err = reply_write_body(chunk, &text);
         s = (const char *)text.data;
         len = text.len;
     }
@@ -260,13 +260,13 @@ int response_end(struct body *body, bool complete, struct buf *out)
 
 /* --- responses --- */
 
-static bool has_body(const struct answer *a)
+static bool has_body(const struct reply *a)
 {
     return a->status != 204 && a->status != 304;
 }
 
 /* Everything but the headers that frame the message. */
-static int write_head(const struct answer *a, uint64_t now_s, struct buf *out, struct given *given)
+static int write_head(const struct reply *a, uint64_t now_s, struct buf *out, struct given *given)
 {
     const char *s;
     size_t len;
@@ -275,18 +275,18 @@ static int write_head(const struct answer *a, uint64_t now_s, struct buf *out, s
     err = err ? err : write_headers(out, a, given);
     if (err || given->has_type || !has_body(a) || (a->body_len == 0 && !a->stream))
         return err;
-    bool is_text = a->body_len == 0 || answer_string(a, &s, &len);
+    bool is_text = a->body_len == 0 || reply_string(a, &s, &len);
     return write_line(out, "Content-Type: ", is_text ? "text/plain; charset=utf-8" : "application/json");
 }
 
-static int write_whole(const struct answer *a, const struct response_to *to, struct buf *out,
+static int write_whole(const struct reply *a, const struct response_to *to, struct buf *out,
                        struct written *written)
 {
     struct given given = {.length = NO_LENGTH};
     struct buf text;
     bool is_head = to->flags & FOUND_HEAD;
     buf_init(&text);
-    int err = has_body(a) ? answer_write_body(a, &text) : 0;
+    int err = has_body(a) ? reply_write_body(a, &text) : 0;
     err = err ? err : write_head(a, to->now_s, out, &given);
     written->last |= given.closes;
     /* A route for HEAD states the length that GET would have (RFC 9110, section 8.6). */
@@ -302,7 +302,7 @@ static int write_whole(const struct answer *a, const struct response_to *to, str
     return err;
 }
 
-static int write_stream(const struct answer *a, const struct response_to *to, struct body *body,
+static int write_stream(const struct reply *a, const struct response_to *to, struct body *body,
                         struct buf *out, struct written *written)
 {
     struct given given = {.length = NO_LENGTH};
@@ -327,7 +327,7 @@ static int write_stream(const struct answer *a, const struct response_to *to, st
 }
 
 /* Writes the response that accepts a WebSocket. Frames follow from then on. */
-static int write_upgrade(const struct answer *a, struct websocket *upgrade, struct buf *out)
+static int write_upgrade(const struct reply *a, struct websocket *upgrade, struct buf *out)
 {
     struct given given = {.length = NO_LENGTH};
     int err = buf_printf(out,
@@ -349,7 +349,7 @@ static int write_plain(int status, const struct response_to *to, struct buf *out
     text[0] = (uint8_t)(0xa0 | len); /* a string of up to 31 bytes */
     written->status = status;
     written->last |= status >= 500; /* the process is gone, or does not keep up */
-    return write_whole(&(struct answer){.status = status, .body = text, .body_len = len + 1}, to, out,
+    return write_whole(&(struct reply){.status = status, .body = text, .body_len = len + 1}, to, out,
                        written);
 }
 
@@ -367,13 +367,13 @@ static int status_of_failure(const struct msg *reply)
 static int write_any(const struct msg *reply, const struct response_to *to, struct body *body,
                      struct buf *out, struct written *written)
 {
-    struct answer a;
+    struct reply a;
     if (reply->flags & MSG_FAILED)
         return write_plain(status_of_failure(reply), to, out, written);
-    answer_read(reply->data, reply->len, &a);
-    if (a.kind == ANSWER_DATA && a.body_len == 0)
+    reply_read(reply->data, reply->len, &a);
+    if (a.kind == REPLY_DATA && a.body_len == 0)
         return write_plain(404, to, out, written);
-    if (a.kind == ANSWER_CLOSE || (a.status < 200 && a.status != 101) || a.status > 999)
+    if (a.kind == REPLY_CLOSE || (a.status < 200 && a.status != 101) || a.status > 999)
         return ERR_ARGUMENT;
     if (a.resembles_response)
         written->warning = "a table with a `status` or `headers` field was sent as JSON with status 200; to "

@@ -6,7 +6,7 @@
 #define SERVE_RESPONSE_H
 
 #include "proc/message.h"
-#include "serve/answer.h"
+#include "serve/reply.h"
 
 enum body_framing {
     BODY_NONE, /* no response is being streamed */
@@ -37,7 +37,7 @@ struct response_to {
 int response_write(const struct msg *reply, const struct response_to *to, struct body *body, struct buf *out,
                    struct written *written);
 /* Appends a chunk to an open body. Returns ERR_TOOLARGE if the chunk would exceed the Content-Length. */
-int response_push(struct body *body, const struct answer *chunk, struct buf *out, struct written *written);
+int response_push(struct body *body, const struct reply *chunk, struct buf *out, struct written *written);
 /* Appends an empty comment line, which clients ignore (HTML standard, section 9.2.6). Appends nothing in the middle
  * of a line. Requires `takes_comments`. */
 int response_heartbeat(const struct body *body, struct buf *out);

@@ -94,7 +94,7 @@ bool stream_read(struct stream *f, const struct serve_options *o, const uint8_t 
     out->flags = 0;
     out->err = 0;
     out->empty = false;
-    out->is_answer = false;
+    out->is_reply = false;
     out->limit = NULL;
     out->interim = NULL;
     switch (o->framing) {
@@ -150,25 +150,25 @@ static int write_value(const struct serve_options *o, const uint8_t *value, size
     return err || o->framing == FRAMING_RAW ? err : buf_append_u8(out, '\n');
 }
 
-static bool has_code(const struct msg *answer, int err)
+static bool has_code(const struct msg *reply, int err)
 {
     const char *code;
     size_t len;
-    return read_find_string(answer->data, answer->len, "code", &code, &len) && len == strlen(err_name(err)) &&
+    return read_find_string(reply->data, reply->len, "code", &code, &len) && len == strlen(err_name(err)) &&
            memcmp(code, err_name(err), len) == 0;
 }
 
 /* An unhandled message gets no answer, and invalid JSON gets an error. Any other failure ends the
  * connection: the process is gone, or does not keep up. */
-static int write_failure(const struct serve_options *o, const struct msg *answer, struct buf *out, bool *last)
+static int write_failure(const struct serve_options *o, const struct msg *reply, struct buf *out, bool *last)
 {
-    if (has_code(answer, ERR_UNHANDLED))
+    if (has_code(reply, ERR_UNHANDLED))
         return 0;
     const char *why;
     size_t len;
-    bool told = o->framing == FRAMING_JSON && !has_code(answer, ERR_CALLFAILED) &&
-                read_find_string(answer->data, answer->len, "message", &why, &len);
-    *last = *last || !(has_code(answer, ERR_FORMAT) || has_code(answer, ERR_TOODEEP));
+    bool told = o->framing == FRAMING_JSON && !has_code(reply, ERR_CALLFAILED) &&
+                read_find_string(reply->data, reply->len, "message", &why, &len);
+    *last = *last || !(has_code(reply, ERR_FORMAT) || has_code(reply, ERR_TOODEEP));
     if (!told)
         return 0;
     struct buf text;
@@ -207,24 +207,24 @@ bool stream_can_push(const struct stream *s, const struct serve_options *o)
 int stream_push(struct stream *s, const struct serve_options *o, const uint8_t *value, size_t len,
                 struct buf *out, struct written *written)
 {
-    struct answer a;
+    struct reply a;
     ASSERT(stream_can_push(s, o));
     if (o->framing != FRAMING_HTTP)
         return write_value(o, value, len, out);
-    answer_read(value, len, &a);
+    reply_read(value, len, &a);
     if (speaks_frames(s))
         return websocket_push(s->websocket, &a, false, out, written);
-    if (a.kind != ANSWER_CLOSE)
+    if (a.kind != REPLY_CLOSE)
         return response_push(&s->body, &a, out, written);
     written->last = true;
     return response_end(&s->body, true, out);
 }
 
-static int write_response(struct stream *s, const struct msg *answer, unsigned flags, uint64_t now_s,
+static int write_response(struct stream *s, const struct msg *reply, unsigned flags, uint64_t now_s,
                           struct buf *out, struct written *written)
 {
     struct response_to to = {flags, flags & FOUND_UPGRADE ? s->websocket : NULL, now_s};
-    int err = response_write(answer, &to, &s->body, out, written);
+    int err = response_write(reply, &to, &s->body, out, written);
     if (to.upgrade && !to.upgrade->open) { /* refused: it stays with HTTP */
         websocket_free(to.upgrade);
         s->websocket = NULL;
@@ -232,30 +232,30 @@ static int write_response(struct stream *s, const struct msg *answer, unsigned f
     return err;
 }
 
-static int write_message(struct stream *s, const struct msg *answer, unsigned flags, struct buf *out,
+static int write_message(struct stream *s, const struct msg *reply, unsigned flags, struct buf *out,
                          struct written *written)
 {
-    struct answer a;
-    if (answer->flags & MSG_FAILED) {
-        written->last |= !has_code(answer, ERR_UNHANDLED);
+    struct reply a;
+    if (reply->flags & MSG_FAILED) {
+        written->last |= !has_code(reply, ERR_UNHANDLED);
         return 0;
     }
-    answer_read(answer->data, answer->len, &a);
+    reply_read(reply->data, reply->len, &a);
     return websocket_push(s->websocket, &a, flags & FOUND_BINARY, out, written);
 }
 
-int stream_write(struct stream *s, const struct serve_options *o, const struct msg *answer, unsigned flags,
+int stream_write(struct stream *s, const struct serve_options *o, const struct msg *reply, unsigned flags,
                  uint64_t now_s, struct buf *out, struct written *written)
 {
     if (s->body.framing != BODY_NONE) /* requests that were pipelined after a streamed response get none */
         return 0;
     written->last = flags & FOUND_LAST;
     if (speaks_frames(s))
-        return write_message(s, answer, flags, out, written);
+        return write_message(s, reply, flags, out, written);
     if (o->framing == FRAMING_HTTP)
-        return write_response(s, answer, flags, now_s, out, written);
-    return answer->flags & MSG_FAILED ? write_failure(o, answer, out, &written->last)
-                                      : write_value(o, answer->data, answer->len, out);
+        return write_response(s, reply, flags, now_s, out, written);
+    return reply->flags & MSG_FAILED ? write_failure(o, reply, out, &written->last)
+                                     : write_value(o, reply->data, reply->len, out);
 }
 
 bool stream_ping(struct stream *s, struct buf *out)

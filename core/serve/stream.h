@@ -32,7 +32,7 @@ struct stream {
 bool stream_read(struct stream *f, const struct serve_options *o, const uint8_t *data, size_t len,
                  struct build *value, struct found *out);
 /* Appends a REPLY in the stream's framing. `now_s` is Unix time. */
-int stream_write(struct stream *s, const struct serve_options *o, const struct msg *answer, unsigned flags,
+int stream_write(struct stream *s, const struct serve_options *o, const struct msg *reply, unsigned flags,
                  uint64_t now_s, struct buf *out, struct written *written);
 /* Returns true if values can be pushed to the client. An HTTP connection allows this only while a WebSocket
  * or a streamed response is open. */

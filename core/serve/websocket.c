@@ -166,7 +166,7 @@ static bool on_data(struct websocket *w, const struct frame_head *h, const uint8
         return refuse(w, out->used, ERR_FORMAT, CLOSE_NO_TEXT, out);
     if (!w->is_text) {
         out->flags = FOUND_BINARY;
-        answer_build(value, ANSWER_BINARY, 1);
+        reply_build(value, REPLY_BINARY, 1);
         build_key(value, "body");
     }
     build_string(value, (const char *)w->message.data, w->message.len);
@@ -218,24 +218,24 @@ static int write_close(struct websocket *w, uint16_t code, const char *reason, s
     return write_frame(out, OP_CLOSE, body, 2 + len);
 }
 
-int websocket_push(struct websocket *w, const struct answer *a, bool binary, struct buf *out,
+int websocket_push(struct websocket *w, const struct reply *a, bool binary, struct buf *out,
                    struct written *written)
 {
     const char *s = "";
     size_t len = 0;
-    bool is_string = answer_string(a, &s, &len);
-    if (a->kind == ANSWER_CLOSE) {
+    bool is_string = reply_string(a, &s, &len);
+    if (a->kind == REPLY_CLOSE) {
         written->last = true;
         return write_close(w, (uint16_t)a->status, s, len, out);
     }
     if (w->closed || a->body_len == 0)
         return 0;
-    binary = a->kind == ANSWER_BINARY || (binary && is_string && a->kind != ANSWER_TEXT);
+    binary = a->kind == REPLY_BINARY || (binary && is_string && a->kind != REPLY_TEXT);
     if (is_string && (binary || utf8_is_valid((const uint8_t *)s, len)))
         return write_frame(out, binary ? OP_BINARY : OP_TEXT, (const uint8_t *)s, len);
     struct buf text;
     buf_init(&text);
-    int err = answer_write_body(a, &text);
+    int err = reply_write_body(a, &text);
     make_utf8(text.data, text.len, written);
     err = err ? err : write_frame(out, OP_TEXT, text.data, text.len);
     buf_fini(&text);

@@ -6,7 +6,7 @@
 #ifndef SERVE_WEBSOCKET_H
 #define SERVE_WEBSOCKET_H
 
-#include "serve/answer.h"
+#include "serve/reply.h"
 #include "serve/found.h"
 #include "serve/options.h"
 #include "term/build.h"
@@ -35,12 +35,12 @@ struct websocket {
 struct websocket *websocket_new(const char *key, size_t len);
 void websocket_free(struct websocket *w); /* accepts NULL */
 
-/* Like stream_read. A text message becomes a string, and a binary message becomes an ANSWER_BINARY value. */
+/* Like stream_read. A text message becomes a string, and a binary message becomes an REPLY_BINARY value. */
 bool websocket_read(struct websocket *w, const struct serve_options *o, const uint8_t *data, size_t len,
                     struct build *value, struct found *out);
 /* Appends a message or a close frame. A plain string is sent as a binary message if `binary` is true, and
  * otherwise as a text message. */
-int websocket_push(struct websocket *w, const struct answer *a, bool binary, struct buf *out,
+int websocket_push(struct websocket *w, const struct reply *a, bool binary, struct buf *out,
                    struct written *written);
 /* Appends a ping frame. */
 int websocket_ping(struct buf *out);

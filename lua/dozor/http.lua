@@ -7,7 +7,7 @@ local http_json = require "dozor.runtime.http_json"
 
 local M = {}
 
---- The key that marks the values of this module for core/serve/answer.c. It survives messages, and decoded
+--- The key that marks the values of this module for core/serve/reply.c. It survives messages, and decoded
 --- JSON never has it.
 local KIND = true
 local REASON_BYTES = 123 -- RFC 6455, section 5.5

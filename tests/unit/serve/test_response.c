@@ -48,11 +48,11 @@ static void a_chunk_beyond_the_content_length_is_not_written(void **state)
 {
     (void)state;
     struct buf out;
-    struct answer chunk;
+    struct reply chunk;
     struct body body = {.framing = BODY_SIZED, .left = 3};
     struct written written = {0};
     buf_init(&out);
-    answer_read((const uint8_t *)"\xa2hi", 3, &chunk);
+    reply_read((const uint8_t *)"\xa2hi", 3, &chunk);
     assert_int_equal(response_push(&body, &chunk, &out, &written), 0);
     assert_int_equal(response_push(&body, &chunk, &out, &written), ERR_TOOLARGE);
     assert_int_equal(out.len, 2);

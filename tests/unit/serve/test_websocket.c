@@ -56,8 +56,8 @@ static void message_parses_the_same_with_any_fragmentation(void **state)
 
 static int push(struct websocket *w, const uint8_t *value, size_t len, struct buf *out)
 {
-    struct answer a;
-    answer_read(value, len, &a);
+    struct reply a;
+    reply_read(value, len, &a);
     return websocket_push(w, &a, false, out, &(struct written){0});
 }
 

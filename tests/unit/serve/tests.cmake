@@ -1,1 +1,1 @@
-dz_unit_test(serve options answer timing stream http response websocket connection listener)
+dz_unit_test(serve options reply timing stream http response websocket connection listener)

@@ -1,14 +1,12 @@
-#include "serve/answer.h"
+#include "serve/reply.h"
 
 #include <string.h>
 #include "term/json.h"
 
 #define MAX_FIELDS 8u /* a larger table is data, and is not searched for the mark */
 
-static const char *const kinds[] = {[ANSWER_RESPONSE] = "response",
-                                    [ANSWER_TEXT] = "text",
-                                    [ANSWER_BINARY] = "binary",
-                                    [ANSWER_CLOSE] = "close"};
+static const char *const kinds[] = {
+    [REPLY_RESPONSE] = "response", [REPLY_TEXT] = "text", [REPLY_BINARY] = "binary", [REPLY_CLOSE] = "close"};
 
 static inline bool is_word(const struct value *v, const char *word)
 {
@@ -16,19 +14,19 @@ static inline bool is_word(const struct value *v, const char *word)
            memcmp(v->as.str.bytes, word, strlen(word)) == 0;
 }
 
-static enum answer_kind read_kind(struct read r)
+static enum reply_kind read_kind(struct read r)
 {
     struct value v;
     if (read_next(&r, &v))
-        return ANSWER_DATA;
-    for (enum answer_kind kind = ANSWER_RESPONSE; kind <= ANSWER_CLOSE; kind++)
+        return REPLY_DATA;
+    for (enum reply_kind kind = REPLY_RESPONSE; kind <= REPLY_CLOSE; kind++)
         if (is_word(&v, kinds[kind]))
             return kind;
-    return ANSWER_DATA;
+    return REPLY_DATA;
 }
 
 /* `r` is at the key's value. */
-static void read_field(const struct value *key, struct read r, struct answer *a)
+static void read_field(const struct value *key, struct read r, struct reply *a)
 {
     if (key->type == TERM_BOOL && key->as.boolean) {
         a->kind = read_kind(r);
@@ -46,12 +44,12 @@ static void read_field(const struct value *key, struct read r, struct answer *a)
     }
 }
 
-void answer_read(const uint8_t *value, size_t len, struct answer *out)
+void reply_read(const uint8_t *value, size_t len, struct reply *out)
 {
     struct read r;
     struct value key;
     uint32_t count;
-    *out = (struct answer){.status = 200};
+    *out = (struct reply){.status = 200};
     read_init(&r, value, len);
     if (read_map(&r, &count) || count > MAX_FIELDS)
         count = 0;
@@ -61,23 +59,23 @@ void answer_read(const uint8_t *value, size_t len, struct answer *out)
             (void)read_skip(&r, NULL, NULL);
     }
     bool is_nil = len == 1 && value[0] == 0xc0;
-    if (out->kind == ANSWER_DATA)
-        *out = (struct answer){.resembles_response = out->resembles_response,
-                               .status = 200,
-                               .body = value,
-                               .body_len = is_nil ? 0 : len};
+    if (out->kind == REPLY_DATA)
+        *out = (struct reply){.resembles_response = out->resembles_response,
+                              .status = 200,
+                              .body = value,
+                              .body_len = is_nil ? 0 : len};
     else
         out->resembles_response = false;
 }
 
-void answer_build(struct build *b, enum answer_kind kind, uint32_t fields)
+void reply_build(struct build *b, enum reply_kind kind, uint32_t fields)
 {
     build_map(b, fields + 1);
     build_bool(b, true);
     build_cstring(b, kinds[kind]);
 }
 
-bool answer_string(const struct answer *a, const char **s, size_t *len)
+bool reply_string(const struct reply *a, const char **s, size_t *len)
 {
     struct read r;
     if (a->body_len == 0)
@@ -86,11 +84,11 @@ bool answer_string(const struct answer *a, const char **s, size_t *len)
     return read_string(&r, s, len) == 0;
 }
 
-int answer_write_body(const struct answer *a, struct buf *out)
+int reply_write_body(const struct reply *a, struct buf *out)
 {
     const char *s;
     size_t len;
     if (a->body_len == 0)
         return 0;
-    return answer_string(a, &s, &len) ? buf_append(out, s, len) : json_write(out, a->body, a->body_len);
+    return reply_string(a, &s, &len) ? buf_append(out, s, len) : json_write(out, a->body, a->body_len);
 }

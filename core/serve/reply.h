@@ -1,26 +1,26 @@
-/* answer.h - the values that a behaviour returns or casts to an HTTP connection. Each is either plain data or
+/* reply.h - the values that a behaviour returns or casts to an HTTP connection. Each is either plain data or
  * a value created by dozor.http.
- * Owns:    nothing; a struct answer points into the encoded value.
+ * Owns:    nothing; a struct reply points into the encoded value.
  * Threads: any; pure.
  * Fails:   never.
  * lua/dozor/http.lua tags each table that it creates by storing the table's kind under the boolean key
  * `true`. JSON objects have only string keys, so a client cannot forge a tagged table. */
-#ifndef SERVE_ANSWER_H
-#define SERVE_ANSWER_H
+#ifndef SERVE_REPLY_H
+#define SERVE_REPLY_H
 
 #include "term/build.h"
 #include "term/read.h"
 
-enum answer_kind {
-    ANSWER_DATA,     /* any untagged value, which is used as the body */
-    ANSWER_RESPONSE, /* { status =, headers =, body =, stream = } */
-    ANSWER_TEXT,     /* { body = }: a WebSocket message of this type */
-    ANSWER_BINARY,
-    ANSWER_CLOSE, /* { status = the close code, body = the reason } */
+enum reply_kind {
+    REPLY_DATA,     /* any untagged value, which is used as the body */
+    REPLY_RESPONSE, /* { status =, headers =, body =, stream = } */
+    REPLY_TEXT,     /* { body = }: a WebSocket message of this type */
+    REPLY_BINARY,
+    REPLY_CLOSE, /* { status = the close code, body = the reason } */
 };
 
-struct answer {
-    enum answer_kind kind;
+struct reply {
+    enum reply_kind kind;
     bool resembles_response; /* data that was probably meant as a response */
     bool stream;
     int64_t status;      /* 200 if absent, 0 if it is not an integer */
@@ -37,12 +37,12 @@ struct written {
     const char *warning; /* a static string that describes a likely mistake in the behaviour */
 };
 
-void answer_read(const uint8_t *value, size_t len, struct answer *out);
+void reply_read(const uint8_t *value, size_t len, struct reply *out);
 /* Begins a map that is tagged with `kind`. The caller must then add `fields` key-value pairs. */
-void answer_build(struct build *b, enum answer_kind kind, uint32_t fields);
+void reply_build(struct build *b, enum reply_kind kind, uint32_t fields);
 /* Gets the body as a string. Returns false if the body is not a string. */
-bool answer_string(const struct answer *a, const char **s, size_t *len);
+bool reply_string(const struct reply *a, const char **s, size_t *len);
 /* Appends the body to `out`. A string is appended unchanged, and any other value is encoded as JSON. */
-int answer_write_body(const struct answer *a, struct buf *out);
+int reply_write_body(const struct reply *a, struct buf *out);
 
 #endif

@@ -301,21 +301,21 @@ static struct msg *new_call(struct thread *t, const struct buf *value)
 }
 
 /* Sends the question to the handler. If that fails, the error is the answer. */
-static void make_call(struct connection *c, const struct buf *value, const struct found *found)
+static void make_call(struct connection *c, const struct buf *value, const struct parsed *parsed)
 {
     struct thread *t = thread_of(c);
     struct pid self = c->proc.pid;
-    uint64_t ref = ++c->call_count << NUMBER_SHIFT | found->flags;
+    uint64_t ref = ++c->call_count << NUMBER_SHIFT | parsed->flags;
     if (c->options->requests)
         timing_begin(&c->timings, c->reply_count + 1, c->call_count, c->options->unrouted,
                      env_now_ns(t->rt->env));
-    if (found->limit)
-        log_limit(c, TOPIC_MESSAGE_SIZE, found->limit);
-    if (found->err) {
-        proc_send_error(t, self, self, ref, found->err, found->why);
+    if (parsed->limit)
+        log_limit(c, TOPIC_MESSAGE_SIZE, parsed->limit);
+    if (parsed->err) {
+        proc_send_error(t, self, self, ref, parsed->err, parsed->why);
         return;
     }
-    if (found->is_reply) {
+    if (parsed->is_reply) {
         proc_send_small_reply(t, self, self, ref, value->data, value->len);
         return;
     }
@@ -338,25 +338,25 @@ static void make_call(struct connection *c, const struct buf *value, const struc
 static size_t parse_message(struct connection *c, const uint8_t *data, size_t len, struct buf *room)
 {
     struct build value;
-    struct found found;
+    struct parsed parsed;
     buf_clear(room);
     build_init(&value, room);
-    bool whole = stream_read(&c->stream, c->options, data, len, &value, &found);
+    bool whole = stream_read(&c->stream, c->options, data, len, &value, &parsed);
     if (whole && build_done(&value)) {
-        found = (struct found){.used = len, .flags = FOUND_LAST, .err = build_done(&value)};
-        snprintf(found.why, sizeof found.why, "%s", err_text(found.err));
+        parsed = (struct parsed){.used = len, .flags = PARSED_LAST, .err = build_done(&value)};
+        snprintf(parsed.why, sizeof parsed.why, "%s", err_text(parsed.err));
     }
-    if (whole && !found.empty)
-        make_call(c, room, &found);
-    if (found.interim && (found.empty || !has_pending_calls(c))) {
-        wrote(c, buf_append(&c->out, found.interim, found.interim_len));
+    if (whole && !parsed.empty)
+        make_call(c, room, &parsed);
+    if (parsed.interim && (parsed.empty || !has_pending_calls(c))) {
+        wrote(c, buf_append(&c->out, parsed.interim, parsed.interim_len));
         wake(c);
     }
     if (whole && c->draining)
-        c->owed -= found.used < c->owed ? found.used : c->owed;
-    if (whole && (found.flags & FOUND_LAST || (c->draining && c->owed == 0)))
+        c->owed -= parsed.used < c->owed ? parsed.used : c->owed;
+    if (whole && (parsed.flags & PARSED_LAST || (c->draining && c->owed == 0)))
         enter(c, PHASE_REPLYING);
-    return whole ? found.used : 0;
+    return whole ? parsed.used : 0;
 }
 
 static bool may_call(const struct connection *c)
@@ -432,10 +432,10 @@ static uint64_t set_input(struct connection *c, size_t bytes)
 /* The incomplete message gets an error, which is the last answer on the connection. */
 static void refuse_input(struct connection *c)
 {
-    struct found found = {.flags = FOUND_LAST, .err = ERR_OVERLOADED, .why = "the server is overloaded"};
+    struct parsed parsed = {.flags = PARSED_LAST, .err = ERR_OVERLOADED, .why = "the server is overloaded"};
     log_limit(c, TOPIC_INPUT_TOTAL,
               "the incomplete messages of all connections exceed max_input_total_bytes");
-    make_call(c, NULL, &found);
+    make_call(c, NULL, &parsed);
     enter(c, PHASE_REPLYING);
 }
 
@@ -739,10 +739,10 @@ static void write_reply(struct connection *c, struct msg *m)
     if (c->phase < PHASE_CLOSING) {
         struct written written = {0};
         uint64_t now_s = c->options->framing == FRAMING_HTTP ? env_wall_ms(t->rt->env) / 1000 : 0;
-        unsigned flags = (unsigned)m->ref & FOUND_FLAGS;
+        unsigned flags = (unsigned)m->ref & PARSED_FLAGS;
         if (c->draining && c->phase == PHASE_REPLYING && !has_pending_calls(c) &&
             stream_can_announce_close(&c->stream, c->options))
-            flags |= FOUND_LAST;
+            flags |= PARSED_LAST;
         int err = c->out.cap ? 0 : buf_reserve(&c->out, REPLY_BYTES);
         err = err ? err : stream_write(&c->stream, c->options, m, flags, now_s, &c->out, &written);
         if (written.last && m->flags & MSG_FAILED && !pid_is_none(c->handler))

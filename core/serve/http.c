@@ -436,7 +436,7 @@ static bool is_json(const struct http *h)
            (len > 5 && ascii_casecmp(type + len - 5, "+json", 5) == 0);
 }
 
-static void build_refusal(struct build *b, int status, const char *why, struct found *out)
+static void build_refusal(struct build *b, int status, const char *why, struct parsed *out)
 {
     char line[sizeof out->why + 1];
     snprintf(line, sizeof line, "%s\n", why);
@@ -446,7 +446,7 @@ static void build_refusal(struct build *b, int status, const char *why, struct f
     build_kstring(b, "body", line);
 }
 
-static void build_message(struct build *b, const struct http *h, struct found *out)
+static void build_message(struct build *b, const struct http *h, struct parsed *out)
 {
     bool chunked = h->is_chunked;
     const char *body = chunked ? (const char *)h->chunks.data : text_of(h, h->body);
@@ -559,14 +559,14 @@ static struct websocket *find_upgrade(const struct http *h)
                                                       : NULL;
 }
 
-static void finish(struct http *h, struct build *value, struct found *out, struct websocket **upgrade)
+static void finish(struct http *h, struct build *value, struct parsed *out, struct websocket **upgrade)
 {
     out->used = h->parsed;
-    out->flags = (h->keeps_alive ? 0u : FOUND_LAST) | (h->parser.method == HTTP_HEAD ? FOUND_HEAD : 0u) |
-                 (h->parser.http_minor == 0 ? FOUND_OLD : 0u);
+    out->flags = (h->keeps_alive ? 0u : PARSED_LAST) | (h->parser.method == HTTP_HEAD ? PARSED_HEAD : 0u) |
+                 (h->parser.http_minor == 0 ? PARSED_OLD : 0u);
     build_message(value, h, out);
     *upgrade = out->is_reply || !h->parser.upgrade ? NULL : find_upgrade(h);
-    out->flags |= *upgrade ? FOUND_UPGRADE : 0u;
+    out->flags |= *upgrade ? PARSED_UPGRADE : 0u;
 }
 
 /* Keeps the state of an incomplete request until the next read. */
@@ -582,7 +582,7 @@ static bool keep(struct http **request, const struct http *h)
 }
 
 bool http_read(struct http **request, const struct serve_options *o, bool skips_json, const uint8_t *data,
-               size_t len, struct build *value, struct found *out, struct websocket **upgrade)
+               size_t len, struct build *value, struct parsed *out, struct websocket **upgrade)
 {
     static const char go_on[] = "HTTP/1.1 100 Continue\r\n\r\n";
     struct http fresh, *h = *request ? *request : &fresh;
@@ -604,7 +604,7 @@ bool http_read(struct http **request, const struct serve_options *o, bool skips_
     }
     if (h->wrong) {
         out->used = len;
-        out->flags = FOUND_LAST;
+        out->flags = PARSED_LAST;
         bool is_limit = h->status == HTTP_STATUS_PAYLOAD_TOO_LARGE || h->status == HTTP_STATUS_URI_TOO_LONG ||
                         h->status == HTTP_STATUS_REQUEST_HEADER_FIELDS_TOO_LARGE;
         out->limit = is_limit ? h->wrong : NULL;

@@ -6,7 +6,7 @@
 #include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
-#include "serve/found.h"
+#include "serve/parsed.h"
 #include "serve/http.h"
 #include "serve/websocket.h"
 #include "term/json.h"
@@ -284,7 +284,7 @@ static int write_whole(const struct reply *a, const struct response_to *to, stru
 {
     struct given given = {.length = NO_LENGTH};
     struct buf text;
-    bool is_head = to->flags & FOUND_HEAD;
+    bool is_head = to->flags & PARSED_HEAD;
     buf_init(&text);
     int err = has_body(a) ? reply_write_body(a, &text) : 0;
     err = err ? err : write_head(a, to->now_s, out, &given);
@@ -293,7 +293,7 @@ static int write_whole(const struct reply *a, const struct response_to *to, stru
     if (!err && has_body(a))
         err = write_length(out,
                            is_head && text.len == 0 && given.length != NO_LENGTH ? given.length : text.len);
-    if (!err && (written->last || to->flags & FOUND_OLD))
+    if (!err && (written->last || to->flags & PARSED_OLD))
         err = write_line(out, "Connection: ", written->last ? "close" : "keep-alive");
     err = err ? err : buf_append(out, "\r\n", 2);
     if (!err && !is_head)
@@ -309,7 +309,7 @@ static int write_stream(const struct reply *a, const struct response_to *to, str
     int err = write_head(a, to->now_s, out, &given);
     struct body opened = {.left = given.length, .is_events = given.is_events};
     opened.framing = given.length != NO_LENGTH ? BODY_SIZED
-                     : to->flags & FOUND_OLD   ? BODY_PLAIN
+                     : to->flags & PARSED_OLD  ? BODY_PLAIN
                                                : BODY_CHUNKED;
     opened.takes_comments = given.is_events && !given.is_encoded && opened.framing != BODY_SIZED;
     if (!err && opened.framing == BODY_SIZED)
@@ -317,7 +317,7 @@ static int write_stream(const struct reply *a, const struct response_to *to, str
     if (!err && opened.framing == BODY_CHUNKED)
         err = write_line(out, "Transfer-Encoding: ", "chunked");
     err = err ? err : write_line(out, "Connection: close", "\r\n");
-    written->last = to->flags & FOUND_HEAD;
+    written->last = to->flags & PARSED_HEAD;
     if (err || written->last)
         return err;
     err = response_push(&opened, a, out, written);
@@ -389,7 +389,7 @@ int response_write(const struct msg *reply, const struct response_to *to, struct
                    struct written *written)
 {
     size_t begin = out->len;
-    written->last = to->flags & FOUND_LAST;
+    written->last = to->flags & PARSED_LAST;
     int err = write_any(reply, to, body, out, written);
     if (err) {
         out->len = begin;

@@ -28,7 +28,7 @@ struct websocket;
 
 /* The inputs, other than the reply itself, that are needed to write a response. */
 struct response_to {
-    unsigned flags;            /* the request's flags: enum found_flag */
+    unsigned flags;            /* the request's flags: enum parsed_flag */
     struct websocket *upgrade; /* set if the request asked for an upgrade; status 101 opens the WebSocket */
     uint64_t now_s;            /* Unix time, for the Date header */
 };

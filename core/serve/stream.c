@@ -13,7 +13,7 @@
 
 /* --- reading --- */
 
-static bool refuse(struct found *out, size_t used, int err, unsigned flags, const char *why)
+static bool refuse(struct parsed *out, size_t used, int err, unsigned flags, const char *why)
 {
     out->used = used;
     out->err = err;
@@ -22,10 +22,10 @@ static bool refuse(struct found *out, size_t used, int err, unsigned flags, cons
     return true;
 }
 
-static bool refuse_length(struct found *out, size_t len)
+static bool refuse_length(struct parsed *out, size_t len)
 {
     out->limit = "the message exceeds max_message_bytes";
-    return refuse(out, len, ERR_TOOLARGE, FOUND_LAST, out->limit);
+    return refuse(out, len, ERR_TOOLARGE, PARSED_LAST, out->limit);
 }
 
 static bool is_blank(const uint8_t *data, size_t len)
@@ -36,7 +36,7 @@ static bool is_blank(const uint8_t *data, size_t len)
     return true;
 }
 
-static bool read_json(const uint8_t *line, size_t len, struct build *value, struct found *out)
+static bool read_json(const uint8_t *line, size_t len, struct build *value, struct parsed *out)
 {
     const char *why;
     size_t at, begin = value->buf->len;
@@ -52,7 +52,7 @@ static bool read_json(const uint8_t *line, size_t len, struct build *value, stru
 }
 
 static bool read_line(struct stream *f, const struct serve_options *o, const uint8_t *data, size_t len,
-                      struct build *value, struct found *out)
+                      struct build *value, struct parsed *out)
 {
     const uint8_t *end = memchr(data + f->scanned, '\n', len - f->scanned);
     size_t line = end ? (size_t)(end - data) : len;
@@ -74,7 +74,7 @@ static bool read_line(struct stream *f, const struct serve_options *o, const uin
 }
 
 static bool read_length(const struct serve_options *o, const uint8_t *data, size_t len, struct build *value,
-                        struct found *out)
+                        struct parsed *out)
 {
     if (len < LENGTH_BYTES)
         return false;
@@ -89,7 +89,7 @@ static bool read_length(const struct serve_options *o, const uint8_t *data, size
 }
 
 bool stream_read(struct stream *f, const struct serve_options *o, const uint8_t *data, size_t len,
-                 struct build *value, struct found *out)
+                 struct build *value, struct parsed *out)
 {
     out->flags = 0;
     out->err = 0;
@@ -223,7 +223,7 @@ int stream_push(struct stream *s, const struct serve_options *o, const uint8_t *
 static int write_response(struct stream *s, const struct msg *reply, unsigned flags, uint64_t now_s,
                           struct buf *out, struct written *written)
 {
-    struct response_to to = {flags, flags & FOUND_UPGRADE ? s->websocket : NULL, now_s};
+    struct response_to to = {flags, flags & PARSED_UPGRADE ? s->websocket : NULL, now_s};
     int err = response_write(reply, &to, &s->body, out, written);
     if (to.upgrade && !to.upgrade->open) { /* refused: it stays with HTTP */
         websocket_free(to.upgrade);
@@ -241,7 +241,7 @@ static int write_message(struct stream *s, const struct msg *reply, unsigned fla
         return 0;
     }
     reply_read(reply->data, reply->len, &a);
-    return websocket_push(s->websocket, &a, flags & FOUND_BINARY, out, written);
+    return websocket_push(s->websocket, &a, flags & PARSED_BINARY, out, written);
 }
 
 int stream_write(struct stream *s, const struct serve_options *o, const struct msg *reply, unsigned flags,
@@ -249,7 +249,7 @@ int stream_write(struct stream *s, const struct serve_options *o, const struct m
 {
     if (s->body.framing != BODY_NONE) /* requests that were pipelined after a streamed response get none */
         return 0;
-    written->last = flags & FOUND_LAST;
+    written->last = flags & PARSED_LAST;
     if (speaks_frames(s))
         return write_message(s, reply, flags, out, written);
     if (o->framing == FRAMING_HTTP)

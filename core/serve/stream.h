@@ -7,7 +7,7 @@
 #define SERVE_STREAM_H
 
 #include "proc/message.h"
-#include "serve/found.h"
+#include "serve/parsed.h"
 #include "serve/options.h"
 #include "serve/response.h"
 #include "term/build.h"
@@ -30,7 +30,7 @@ struct stream {
 /* Parses the message at the start of `data` and adds the parsed value to `value`. Returns false if more bytes
  * are needed; the next call must pass the same bytes followed by the new ones. */
 bool stream_read(struct stream *f, const struct serve_options *o, const uint8_t *data, size_t len,
-                 struct build *value, struct found *out);
+                 struct build *value, struct parsed *out);
 /* Appends a REPLY in the stream's framing. `now_s` is Unix time. */
 int stream_write(struct stream *s, const struct serve_options *o, const struct msg *reply, unsigned flags,
                  uint64_t now_s, struct buf *out, struct written *written);

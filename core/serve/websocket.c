@@ -65,12 +65,12 @@ struct frame_head {
 };
 
 /* The connection ends with this code. */
-static bool refuse(struct websocket *w, size_t used, int err, unsigned code, struct found *out)
+static bool refuse(struct websocket *w, size_t used, int err, unsigned code, struct parsed *out)
 {
     w->code = (uint16_t)code;
     out->used = used;
     out->err = err;
-    out->flags = FOUND_LAST;
+    out->flags = PARSED_LAST;
     out->limit = err == ERR_TOOLARGE ? "the message exceeds max_message_bytes" : NULL;
     snprintf(out->why, sizeof out->why, "the WebSocket was closed with code %u", code);
     return true;
@@ -118,7 +118,7 @@ static bool is_close_code(unsigned code)
 }
 
 /* The client's code is sent back: a browser reports the code that it receives. */
-static bool on_close(struct websocket *w, const uint8_t *body, size_t len, struct found *out)
+static bool on_close(struct websocket *w, const uint8_t *body, size_t len, struct parsed *out)
 {
     if (len == 0)
         return refuse(w, out->used, ERR_CLOSED, CLOSE_NORMAL, out);
@@ -131,7 +131,7 @@ static bool on_close(struct websocket *w, const uint8_t *body, size_t len, struc
 }
 
 static bool on_control(struct websocket *w, const struct frame_head *h, const uint8_t *masked,
-                       struct found *out)
+                       struct parsed *out)
 {
     uint8_t body[CONTROL_BYTES];
     memcpy(body, masked, h->body);
@@ -150,7 +150,7 @@ static bool on_control(struct websocket *w, const struct frame_head *h, const ui
 }
 
 static bool on_data(struct websocket *w, const struct frame_head *h, const uint8_t *body, struct build *value,
-                    struct found *out)
+                    struct parsed *out)
 {
     size_t from = w->message.len;
     if (buf_append(&w->message, body, h->body))
@@ -165,7 +165,7 @@ static bool on_data(struct websocket *w, const struct frame_head *h, const uint8
     if (w->is_text && !utf8_is_valid(w->message.data, w->message.len))
         return refuse(w, out->used, ERR_FORMAT, CLOSE_NO_TEXT, out);
     if (!w->is_text) {
-        out->flags = FOUND_BINARY;
+        out->flags = PARSED_BINARY;
         reply_build(value, REPLY_BINARY, 1);
         build_key(value, "body");
     }
@@ -175,7 +175,7 @@ static bool on_data(struct websocket *w, const struct frame_head *h, const uint8
 }
 
 bool websocket_read(struct websocket *w, const struct serve_options *o, const uint8_t *data, size_t len,
-                    struct build *value, struct found *out)
+                    struct build *value, struct parsed *out)
 {
     struct frame_head h;
     if (!read_head(data, len, &h))

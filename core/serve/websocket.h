@@ -7,7 +7,7 @@
 #define SERVE_WEBSOCKET_H
 
 #include "serve/reply.h"
-#include "serve/found.h"
+#include "serve/parsed.h"
 #include "serve/options.h"
 #include "term/build.h"
 
@@ -37,7 +37,7 @@ void websocket_free(struct websocket *w); /* accepts NULL */
 
 /* Like stream_read. A text message becomes a string, and a binary message becomes an REPLY_BINARY value. */
 bool websocket_read(struct websocket *w, const struct serve_options *o, const uint8_t *data, size_t len,
-                    struct build *value, struct found *out);
+                    struct build *value, struct parsed *out);
 /* Appends a message or a close frame. A plain string is sent as a binary message if `binary` is true, and
  * otherwise as a text message. */
 int websocket_push(struct websocket *w, const struct reply *a, bool binary, struct buf *out,

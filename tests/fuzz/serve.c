@@ -23,7 +23,7 @@ static size_t read_all(struct stream *s, const struct serve_options *o, const ui
     while (at < len && !*last) {
         struct buf value;
         struct build b;
-        struct found found;
+        struct parsed found;
         buf_init(&value);
         build_init(&b, &value);
         bool whole = stream_read(s, o, data + at, len - at, &b, &found);
@@ -33,7 +33,7 @@ static size_t read_all(struct stream *s, const struct serve_options *o, const ui
         buf_fini(&value);
         if (!whole)
             break;
-        *last = found.flags & FOUND_LAST;
+        *last = found.flags & PARSED_LAST;
         at += found.used;
     }
     return at;

@@ -27,7 +27,7 @@ static void request_parses_the_same_with_any_fragmentation(void **state)
     for (size_t cut = 0; cut < sizeof request - 1; cut++) {
         struct http *h = NULL;
         struct websocket *upgrade = NULL;
-        struct found frame = {0};
+        struct parsed frame = {0};
         struct buf term;
         struct build b;
         buf_init(&term);
@@ -59,7 +59,7 @@ static void mutated_requests_are_parsed_safely(void **state)
     for (int i = 0; i < 20000; i++) {
         struct http *h = NULL;
         struct websocket *upgrade = NULL;
-        struct found frame = {0};
+        struct parsed frame = {0};
         struct buf term;
         struct build b;
         size_t len = sizeof request - 1, first = check_random(&seed) % len;

@@ -13,7 +13,7 @@ static size_t next(struct stream *f, const struct serve_options *o, const char *
     struct buf term;
     struct build b;
     struct read r;
-    struct found frame = {0};
+    struct parsed frame = {0};
     const char *s;
     size_t n;
     buf_init(&term);
@@ -22,7 +22,7 @@ static size_t next(struct stream *f, const struct serve_options *o, const char *
     out[0] = '\0';
     read_init(&r, term.data, term.len);
     if (found && frame.err)
-        sprintf(out, "!%s%s", err_name(frame.err), frame.flags & FOUND_LAST ? " and the end" : "");
+        sprintf(out, "!%s%s", err_name(frame.err), frame.flags & PARSED_LAST ? " and the end" : "");
     else if (found && !frame.empty && !read_string(&r, &s, &n))
         sprintf(out, "%.*s", (int)n, s);
     buf_fini(&term);

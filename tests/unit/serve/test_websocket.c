@@ -31,13 +31,13 @@ static void message_parses_the_same_with_any_fragmentation(void **state)
         buf_init(&pong);
         build_init(&b, &term);
         for (size_t end = cut; at < sizeof frames; end = sizeof frames) {
-            struct found found = {0};
+            struct parsed found = {0};
             while (at < end && websocket_read(w, o, frames + at, end - at, &b, &found)) {
                 assert_int_equal(found.err, 0);
                 at += found.used;
                 if (found.interim)
                     buf_append(&pong, found.interim, found.interim_len);
-                found = (struct found){0};
+                found = (struct parsed){0};
             }
         }
         assert_int_equal(term.len, 4);
@@ -108,9 +108,9 @@ static void a_close_is_answered_with_its_code_unless_it_is_malformed(void **stat
     struct serve_options *o = test_options_new(&usual_options);
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct websocket *w = websocket_new(key, sizeof key - 1);
-        struct found found = {0};
+        struct parsed found = {0};
         assert_true(websocket_read(w, o, cases[i].frame, cases[i].len, NULL, &found));
-        assert_int_equal(found.flags, FOUND_LAST);
+        assert_int_equal(found.flags, PARSED_LAST);
         assert_int_equal(w->code, cases[i].answer);
         websocket_free(w);
     }
@@ -123,7 +123,7 @@ static void ping_does_not_count_toward_the_size_of_a_fragmented_message(void **s
     static const uint8_t fragment[] = {0x01, 0x81, 0, 0, 0, 0, 'a'}, ping[] = {0x89, 0x81, 0, 0, 0, 0, 'p'};
     struct serve_options *o = test_options_new(&usual_options);
     struct websocket *w = websocket_new(key, sizeof key - 1);
-    struct found found = {0};
+    struct parsed found = {0};
     o->max_message_bytes = 1;
     assert_true(websocket_read(w, o, fragment, sizeof fragment, NULL, &found));
     assert_true(websocket_read(w, o, ping, sizeof ping, NULL, &found));

@@ -35,13 +35,13 @@ struct later {
 /* True while a durable process holds its messages back until its turn is committed. */
 static bool holds_messages(const dz_context *context)
 {
-    return context->c->owner && withheld_is_on(context->t->vm);
+    return context->c->owner && held_is_on(context->t->vm);
 }
 
 /* Sends the message, or holds it back. Takes it in any case. */
 static int emit(dz_context *context, struct msg *m)
 {
-    int err = holds_messages(context) ? withheld_try_add(context->t->vm, &m) : proc_send(context->t, &m);
+    int err = holds_messages(context) ? held_try_add(context->t->vm, &m) : proc_send(context->t, &m);
     msg_free(m);
     return err;
 }

@@ -63,10 +63,10 @@ void co_clear(struct co *co)
     }
     if (co->unsent)
         unsent_free(co);
-    if (co->withheld)
-        withheld_free(co);
-    co->withholds = false;
-    co->must_let_go = false;
+    if (co->held_msgs)
+        held_free(co);
+    co->holds_outgoing = false;
+    co->must_flush = false;
     co->retains = false;
     if (co->spawns) {
         mem_free(co->spawns);

@@ -31,8 +31,8 @@
 static int hold_outgoing(lua_State *L)
 {
     struct co *co = vm_state(L)->running;
-    co->withholds = true;
-    withheld_retain(co, false);
+    co->holds_outgoing = true;
+    held_retain(co, false);
     return 0;
 }
 
@@ -41,10 +41,10 @@ static int hold_outgoing(lua_State *L)
 static int retain_outgoing(lua_State *L)
 {
     struct vm *vm = vm_state(L);
-    if (!withheld_is_on(vm))
+    if (!held_is_on(vm))
         return 0;
     bool previous = vm->running->retains;
-    withheld_retain(vm->running, lua_toboolean(L, 1));
+    held_retain(vm->running, lua_toboolean(L, 1));
     lua_pushboolean(L, previous);
     return 1;
 }
@@ -55,14 +55,14 @@ static int flush_outgoing(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct co *co = vm->running;
-    co->withholds = false;
-    co->must_let_go = false;
-    if (withheld_send(vm, co)) {
+    co->holds_outgoing = false;
+    co->must_flush = false;
+    if (held_flush(vm, co)) {
         lua_pushboolean(L, true);
         return 1;
     }
-    co->unsent = co->withheld;
-    co->withheld = co->withheld->next;
+    co->unsent = co->held_msgs;
+    co->held_msgs = co->held_msgs->next;
     unsent_wait(vm);
     return wait_park(L);
 }
@@ -128,7 +128,7 @@ static int one_way_local(lua_State *L, struct vm *vm, struct slot *slot, struct 
 static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
 {
     struct pid to;
-    bool holds = vm->running && vm->running->withholds;
+    bool holds = vm->running && vm->running->holds_outgoing;
     if (!holds && address_route(L, vm, 1, &to)) {
         struct msg *m = encode_message(L, vm->thread, 2, "message", 0, kind);
         int err = address_post(vm, to, &m);
@@ -138,7 +138,7 @@ static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
     }
     struct msg *m = address_forward(L, vm, 1, kind);
     if (holds)
-        return withheld_add(L, vm->running, &m, NULL);
+        return held_add(L, vm->running, &m, NULL);
     (void)proc_send(vm->thread, &m);
     msg_free(m);
     return wait_after_send(L, vm, vm->router);
@@ -163,8 +163,8 @@ static int one_way(lua_State *L, enum msg_kind kind)
     }
     m->from = self->pid;
     m->to = to;
-    if (vm->running && vm->running->withholds)
-        return withheld_add(L, vm->running, &m, remote ? &n : NULL);
+    if (vm->running && vm->running->holds_outgoing)
+        return held_add(L, vm->running, &m, remote ? &n : NULL);
     struct rt *rt = vm->shared->rt;
     struct slot *slot = !remote && nodes_is_self(&rt->nodes, to.node) ? table_find(&rt->table, to) : NULL;
     if (slot)
@@ -413,8 +413,8 @@ static int send_reply(lua_State *L, bool failed)
         m->flags |= MSG_FAILED;
         m->code = REPLY_REFUSAL;
     }
-    if (vm->running && vm->running->withholds)
-        return withheld_add(L, vm->running, &m, NULL);
+    if (vm->running && vm->running->holds_outgoing)
+        return held_add(L, vm->running, &m, NULL);
     msg_free(calls_remove(&self->calls, from.owner, from.num));
     bool can_wait = vm->running && lua_isyieldable(L);
     if (!can_wait) {

@@ -13,7 +13,7 @@
 
 struct send_timer {
     struct timer timer;
-    struct list withheld; /* in co.timers, until it runs */
+    struct list held_msgs; /* in co.timers, until it runs */
     uint64_t due_ns;
     struct map *owner; /* number -> timer: of the vm, or of the host for those of lost workers */
     uint64_t num;
@@ -27,7 +27,7 @@ struct send_timer {
 static void delete (struct thread *t, struct send_timer *timer)
 {
     timer_stop(t, &timer->timer);
-    list_remove(&timer->withheld);
+    list_remove(&timer->held_msgs);
     map_remove(timer->owner, timer->num);
     msg_free(timer->msg);
     mem_free(timer);
@@ -95,11 +95,11 @@ static int run(struct vm *vm, struct send_timer *timer)
     return timer_start(vm->thread, &timer->timer, timer->due_ns);
 }
 
-void timers_let_go(struct vm *vm, struct co *co)
+void timers_start_held(struct vm *vm, struct co *co)
 {
     struct list *node;
     while ((node = list_pop_front(&co->timers)) != NULL) {
-        struct send_timer *timer = list_entry(node, struct send_timer, withheld);
+        struct send_timer *timer = list_entry(node, struct send_timer, held_msgs);
         if (run(vm, timer))
             delete (vm->thread, timer); /* no memory: as a full mailbox would drop it */
     }
@@ -108,26 +108,26 @@ void timers_let_go(struct vm *vm, struct co *co)
 void timers_forget(struct vm *vm, struct co *co)
 {
     while (!list_empty(&co->timers))
-        delete (vm->thread, list_entry(co->timers.next, struct send_timer, withheld));
+        delete (vm->thread, list_entry(co->timers.next, struct send_timer, held_msgs));
 }
 
-/* Starts the timer, or with `withholds` holds it back until the turn is saved. Pushes its reference. */
-static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool withholds)
+/* Starts the timer, or with `holds_outgoing` holds it back until the turn is saved. Pushes its reference. */
+static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool holds_outgoing)
 {
     struct vm *vm = vm_state(L);
     struct rt *rt = vm->shared->rt;
     timer->owner = &vm->timers;
     timer->num = rt_next_ref(rt);
     timer_init(&timer->timer, fire);
-    list_init(&timer->withheld);
+    list_init(&timer->held_msgs);
     timer->due_ns = delay == TIME_FOREVER ? TIME_FOREVER : env_now_ns(rt->env) + delay;
-    if (map_put(&vm->timers, timer->num, timer) || (!withholds && run(vm, timer))) {
+    if (map_put(&vm->timers, timer->num, timer) || (!holds_outgoing && run(vm, timer))) {
         delete (vm->thread, timer);
         return vm_raise(L, ERR_NOMEM, "out of memory");
     }
-    if (withholds) {
-        list_push_back(&vm->running->timers, &timer->withheld);
-        vm->running->must_let_go = !vm->running->retains;
+    if (holds_outgoing) {
+        list_push_back(&vm->running->timers, &timer->held_msgs);
+        vm->running->must_flush = !vm->running->retains;
     }
     vm_push_ref(L, (struct ref){vm->current->pid, timer->num});
     return 1;
@@ -144,7 +144,7 @@ static int send_after(lua_State *L)
         return vm_raise_argument(L, "ms", "milliseconds (a number >= 0) or \"infinity\"", 1);
     uint64_t delay = vm_check_time(L, 1, "ms", 0);
     struct msg *m = message_for(L, 2, &n);
-    return begin(L, make(L, m, n), delay, co && co->withholds);
+    return begin(L, make(L, m, n), delay, co && co->holds_outgoing);
 }
 
 /* notify_owner(pid, code [, delay_ms]) -> timer, with a delay. Sends a cast with that enum owner_code. OWNER_TIMER counts

@@ -12,8 +12,8 @@ struct vm;
 struct vm_shared;
 
 /* If a durable process sets a timer while handling a message, the timer does not start until the state change
- * is saved. timers_let_go starts these timers, and timers_forget discards them. */
-void timers_let_go(struct vm *vm, struct co *co);
+ * is saved. timers_start_held starts these timers, and timers_forget discards them. */
+void timers_start_held(struct vm *vm, struct co *co);
 void timers_forget(struct vm *vm, struct co *co);
 void lib_timer_free(struct vm *vm);
 /* Moves the timers of a lost worker to the system thread. Call this function before the worker's processes

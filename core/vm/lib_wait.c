@@ -21,7 +21,7 @@
 void vm_check_wait(lua_State *L, const char *call)
 {
     struct vm *vm = vm_state(L);
-    withheld_let_go(L, vm);
+    held_flush_before_wait(L, vm);
     if (wait_allowed(L, vm))
         return;
     vm_push_error(L, ERR_CANNOTWAIT, "%s needs to wait, but %s", call,

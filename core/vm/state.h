@@ -98,20 +98,20 @@ struct unsent {
 /* A coroutine that is either in the pool or assigned to a process. */
 struct co {
     lua_State *L;
-    uint32_t anchor;  /* number in vm.threads, which keeps L alive; 0: none */
-    uint8_t phase;    /* enum phase */
-    uint8_t stage;    /* enum stage */
-    bool self_ending; /* the wait ends without core.result() */
-    uint8_t wants;    /* enum wants */
-    bool refused;     /* the coroutine cannot yield across a C frame, so result() raises cannot_wait */
-    bool given;       /* the reply is on top of the coroutine's stack */
-    bool ended;       /* the coroutine will never be resumed, because its process is exiting */
-    bool read_again;  /* in PHASE_PREPARE: the behaviour's file has been checked for changes */
-    bool withholds;   /* outgoing messages are held in `withheld` until the state change is saved */
-    bool must_let_go; /* the messages in `withheld`, except replies, must be sent before the process waits */
-    bool retains;     /* a wait does not release the messages in `withheld` */
-    bool known;       /* the process obtained this coroutine from coroutine.running() and may resume it */
-    int asked;        /* stack index of a request that is not encoded yet; 0: none */
+    uint32_t anchor;     /* number in vm.threads, which keeps L alive; 0: none */
+    uint8_t phase;       /* enum phase */
+    uint8_t stage;       /* enum stage */
+    bool self_ending;    /* the wait ends without core.result() */
+    uint8_t wants;       /* enum wants */
+    bool refused;        /* the coroutine cannot yield across a C frame, so result() raises cannot_wait */
+    bool given;          /* the reply is on top of the coroutine's stack */
+    bool ended;          /* the coroutine will never be resumed, because its process is exiting */
+    bool read_again;     /* in PHASE_PREPARE: the behaviour's file has been checked for changes */
+    bool holds_outgoing; /* outgoing messages are held in `held_msgs` until the state change is saved */
+    bool must_flush; /* the messages in `held_msgs`, except replies, must be sent before the process waits */
+    bool retains;    /* a wait does not release the messages in `held_msgs` */
+    bool known;      /* the process obtained this coroutine from coroutine.running() and may resume it */
+    int asked;       /* stack index of a request that is not encoded yet; 0: none */
     uint32_t turns_left; /* turns (messages) left in the process's time slice */
     uint32_t sent;       /* messages sent since the process last started running */
     struct proc *proc;   /* the process that the coroutine runs; NULL while it is in the pool */
@@ -119,12 +119,12 @@ struct co {
     struct list all;
     struct pid from; /* the caller of the CALL being handled; `ref` is the call's ref */
     uint64_t ref;
-    struct msg *msg;         /* the CAST, SEND or notice being handled */
-    struct msg *held;        /* a message being decoded */
-    struct msg *seen;        /* for selective receive: the last message that was examined */
-    struct unsent *unsent;   /* the message that is waiting for room on a full link, or NULL */
-    struct unsent *withheld; /* messages held back until the state change is saved, oldest first */
-    struct unsent *withheld_last;
+    struct msg *msg;          /* the CAST, SEND or notice being handled */
+    struct msg *held;         /* a message being decoded */
+    struct msg *seen;         /* for selective receive: the last message that was examined */
+    struct unsent *unsent;    /* the message that is waiting for room on a full link, or NULL */
+    struct unsent *held_msgs; /* messages held back until the state change is saved, oldest first */
+    struct unsent *held_msgs_last;
     struct list timers; /* send_after timers that start when the state change is saved */
     struct start_spawns
         *spawns;        /* in PHASE_START: the processes that the start function has spawned, or NULL */

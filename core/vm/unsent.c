@@ -168,49 +168,49 @@ bool unsent_retry(struct vm *vm, struct co *co)
     return false;
 }
 
-void withheld_free(struct co *co)
+void held_free(struct co *co)
 {
     struct unsent *u;
-    while ((u = co->withheld) != NULL) {
-        co->withheld = u->next;
+    while ((u = co->held_msgs) != NULL) {
+        co->held_msgs = u->next;
         msg_free(u->msg);
         mem_free(u);
     }
 }
 
 /* A question stays pending while its answer is kept: should the process end first, the caller hears of that. */
-static void append_withheld(struct co *co, struct unsent *u)
+static void append_held(struct co *co, struct unsent *u)
 {
     const struct msg *m = u->msg;
     u->of_another = m->kind == MSG_REPLY && !calls_find(&co->proc->calls, m->to, m->ref);
-    if (co->withheld)
-        co->withheld_last->next = u;
+    if (co->held_msgs)
+        co->held_msgs_last->next = u;
     else
-        co->withheld = u;
-    co->withheld_last = u;
-    co->must_let_go = !co->retains;
+        co->held_msgs = u;
+    co->held_msgs_last = u;
+    co->must_flush = !co->retains;
 }
 
-void withheld_retain(struct co *co, bool on)
+void held_retain(struct co *co, bool on)
 {
     co->retains = on;
-    co->must_let_go = !on && (co->withheld || !list_empty(&co->timers));
+    co->must_flush = !on && (co->held_msgs || !list_empty(&co->timers));
 }
 
-int withheld_add(lua_State *L, struct co *co, struct msg **take, const struct named_dest *n)
+int held_add(lua_State *L, struct co *co, struct msg **take, const struct named_dest *n)
 {
-    append_withheld(co, new_unsent(L, take, n));
+    append_held(co, new_unsent(L, take, n));
     return 0;
 }
 
-int withheld_try_add(struct vm *vm, struct msg **take)
+int held_try_add(struct vm *vm, struct msg **take)
 {
     struct unsent *u = mem_zalloc(1, sizeof *u);
     if (!u)
         return ERR_NOMEM;
     u->msg = *take;
     *take = NULL;
-    append_withheld(vm->running, u);
+    append_held(vm->running, u);
     return OK;
 }
 
@@ -220,7 +220,7 @@ static bool is_remote(const struct vm *vm, const struct unsent *u)
 }
 
 /* Returns false if the message's link is full. A full mailbox drops the message, as it does any other. */
-static bool send_withheld(struct vm *vm, struct co *co, struct unsent *u)
+static bool send_held(struct vm *vm, struct co *co, struct unsent *u)
 {
     bool remote = is_remote(vm, u);
     int err = resend(vm, co, u);
@@ -231,34 +231,34 @@ static bool send_withheld(struct vm *vm, struct co *co, struct unsent *u)
     return err != ERR_OVERLOADED || !remote;
 }
 
-bool withheld_send(struct vm *vm, struct co *co)
+bool held_flush(struct vm *vm, struct co *co)
 {
     struct unsent *u;
-    while ((u = co->withheld) != NULL) {
-        if (!send_withheld(vm, co, u))
+    while ((u = co->held_msgs) != NULL) {
+        if (!send_held(vm, co, u))
             return false;
-        co->withheld = u->next;
+        co->held_msgs = u->next;
         msg_free(u->msg);
         mem_free(u);
     }
-    timers_let_go(vm, co);
+    timers_start_held(vm, co);
     return true;
 }
 
-void withheld_let_go(lua_State *L, struct vm *vm)
+void held_flush_before_wait(lua_State *L, struct vm *vm)
 {
     struct co *co = vm->running;
-    if (!co || !co->must_let_go)
+    if (!co || !co->must_flush)
         return;
-    co->must_let_go = false;
+    co->must_flush = false;
     bool has_room = true;
-    for (struct unsent **at = &co->withheld, *u; (u = *at) != NULL;) {
+    for (struct unsent **at = &co->held_msgs, *u; (u = *at) != NULL;) {
         if (u->msg->kind == MSG_REPLY) {
-            co->withheld_last = u;
+            co->held_msgs_last = u;
             at = &u->next;
             continue;
         }
-        has_room = has_room && send_withheld(vm, co, u);
+        has_room = has_room && send_held(vm, co, u);
         *at = u->next;
         msg_free(u->msg);
         mem_free(u);
@@ -267,5 +267,5 @@ void withheld_let_go(lua_State *L, struct vm *vm)
         unsent_push_refused(L);
         lua_error(L);
     }
-    timers_let_go(vm, co);
+    timers_start_held(vm, co);
 }

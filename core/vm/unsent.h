@@ -34,22 +34,22 @@ void unsent_push_refused(lua_State *L);
 /* --- messages that a durable process sends before its state change is saved --- */
 
 /* Takes ownership of the message and holds it back. Returns 0. */
-int withheld_add(lua_State *L, struct co *co, struct msg **take, const struct named_dest *to);
+int held_add(lua_State *L, struct co *co, struct msg **take, const struct named_dest *to);
 /* True while the running process's outgoing messages are being held back. */
-static inline bool withheld_is_on(const struct vm *vm)
+static inline bool held_is_on(const struct vm *vm)
 {
-    return vm->running && vm->running->withholds;
+    return vm->running && vm->running->holds_outgoing;
 }
-/* Like withheld_add, for C callbacks: returns ERR_NOMEM instead of raising an error. The message may also be
+/* Like held_add, for C callbacks: returns ERR_NOMEM instead of raising an error. The message may also be
  * the CALL of a request made by the callback. */
-int withheld_try_add(struct vm *vm, struct msg **take);
+int held_try_add(struct vm *vm, struct msg **take);
 /* Sends the withheld messages in order. Returns false if it stopped at a message whose link is full. */
-bool withheld_send(struct vm *vm, struct co *co);
+bool held_flush(struct vm *vm, struct co *co);
 /* Call before the running process waits. Sends the withheld messages, except replies: a reply acknowledges a
- * change, so only withheld_send sends it. If a link is full, drops the rest and raises `overloaded`. */
-void withheld_let_go(lua_State *L, struct vm *vm);
-/* While `on` is set, withheld_let_go sends nothing. */
-void withheld_retain(struct co *co, bool on);
-void withheld_free(struct co *co);
+ * change, so only held_flush sends it. If a link is full, drops the rest and raises `overloaded`. */
+void held_flush_before_wait(lua_State *L, struct vm *vm);
+/* While `on` is set, held_flush_before_wait sends nothing. */
+void held_retain(struct co *co, bool on);
+void held_free(struct co *co);
 
 #endif

@@ -31,7 +31,7 @@ int wait_not_sent(lua_State *L, struct msg **take, int err);
 /* True if the running code may wait immediately. */
 static inline bool wait_allowed(lua_State *L, const struct vm *vm)
 {
-    return vm->running && vm->current && !vm->running->must_let_go && lua_isyieldable(L);
+    return vm->running && vm->current && !vm->running->must_flush && lua_isyieldable(L);
 }
 /* Suspends the running coroutine. A wait must have begun, or the process must be exiting. The calling C
  * function must return the result to Lua. */

@@ -173,12 +173,12 @@ static void name_taken(struct thread *t, struct c_process *c, struct str name, s
 }
 
 /* A cluster-wide name is asked for before init runs; the process waits for the answer. */
-static int ask_global(struct thread *t, struct c_process *c, struct str name)
+static int request_global(struct thread *t, struct c_process *c, struct str name)
 {
     memset(&c->wait, 0, sizeof c->wait);
     c->wait.kind = WAIT_REPLY;
     c->wait.target = t->rt->system;
-    int err = spawn_ask_global(t, &c->proc, name, &c->wait.ref);
+    int err = spawn_request_global(t, &c->proc, name, &c->wait.ref);
     if (!err)
         process_wait(t, &c->proc, &c->wait, TIME_FOREVER);
     return err;
@@ -209,7 +209,7 @@ static void start(struct thread *t, struct c_process *c)
     } else if (c->global.s) {
         struct str name = c->global;
         c->global.s = NULL;
-        if (ask_global(t, c, name))
+        if (request_global(t, c, name))
             process_begin_exit(t, p, t->rt->reasons[REASON_OUT_OF_MEMORY], 0);
         return;
     }

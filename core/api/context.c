@@ -251,7 +251,7 @@ struct asked {
 };
 
 /* The reply goes to `info` in reserved room, so that a full mailbox does not lose it. */
-static void on_answer(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
     struct asked *a = ctx;
     struct buf buf;
@@ -282,7 +282,7 @@ static int ask(dz_context *context, struct msg *m, uint64_t timeout_ms, uint64_t
     uint64_t own = rt_next_ref(context->t->rt), ref;
     if (a)
         *a = (struct asked){c->pid, own};
-    int err = a ? requests_open(requests, context->t, timeout_ms, on_answer, a, &ref) : ERR_NOMEM;
+    int err = a ? requests_open(requests, context->t, timeout_ms, on_reply, a, &ref) : ERR_NOMEM;
     if (err) {
         msg_free(m);
         mem_free(a);

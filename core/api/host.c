@@ -147,7 +147,7 @@ static bool spawn(struct host *core, struct thread *t, struct slot *slot, const 
                   struct msg *msg)
 {
     struct dz_host *host = api_host(core);
-    return behavior_spawn(host, t, slot, s, msg) || selector_answer(host, t, slot, s, msg);
+    return behavior_spawn(host, t, slot, s, msg) || selector_handle_spawn(host, t, slot, s, msg);
 }
 
 static void worker_lost(struct thread *t)

@@ -171,8 +171,8 @@ static void describe(struct thread *t, struct proc *p, const char **behavior, si
 static const struct proc_kind selection_kind = {
     .name = "selector", .run = run, .dispose = dispose, .describe = describe, .no_requests = true};
 
-bool selector_answer(struct dz_host *host, struct thread *t, struct slot *slot, const struct spawn *spawn,
-                     struct msg *msg)
+bool selector_handle_spawn(struct dz_host *host, struct thread *t, struct slot *slot,
+                           const struct spawn *spawn, struct msg *msg)
 {
     struct c_selector selector;
     if (!find(host, spawn, &selector))

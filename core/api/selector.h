@@ -8,7 +8,7 @@
 
 /* If the SPAWN message is a request to run a C selector, takes ownership of the message and runs the selector
  * in a process on this thread. The selector's result is sent as the reply to the SPAWN. */
-bool selector_answer(struct dz_host *host, struct thread *t, struct slot *slot, const struct spawn *s,
-                     struct msg *msg);
+bool selector_handle_spawn(struct dz_host *host, struct thread *t, struct slot *slot, const struct spawn *s,
+                           struct msg *msg);
 
 #endif

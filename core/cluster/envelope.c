@@ -157,7 +157,7 @@ static bool is_allowed(uint8_t kind, bool has_payload)
     case MSG_UNLINK:
     case MSG_MONITOR:
     case MSG_DEMONITOR:
-    case MSG_ANSWERED:
+    case MSG_CALL_ENDED:
     case MSG_GET_INFO:
         return true;
     default:

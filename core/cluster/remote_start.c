@@ -121,7 +121,7 @@ static void send_cancel(struct remote_starts *r, struct pid cancel, unsigned kin
 
 void remote_start_cancel(struct remote_starts *r, struct msg *msg)
 {
-    if (msg->kind == MSG_KILL || msg->kind == MSG_ANSWERED)
+    if (msg->kind == MSG_KILL || msg->kind == MSG_CALL_ENDED)
         send_cancel(r, msg->to, msg->kind);
     msg_free(msg);
 }
@@ -214,7 +214,7 @@ static void fail_asks(struct remote_starts *r, uint32_t node, uint64_t now_ms, i
             return;
         const char *id = nodes_get(&r->rt->nodes, found->cancel.node)->id;
         if (err == ERR_TIMEOUT)
-            send_cancel(r, found->cancel, MSG_ANSWERED);
+            send_cancel(r, found->cancel, MSG_CALL_ENDED);
         remote_start_fail(r->system, found->cancel, found->from, found->ref, err, NULL, id);
         mem_free(found);
     }

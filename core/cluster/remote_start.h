@@ -24,7 +24,7 @@
 #define CANCEL_SLOT UINT32_MAX
 /* This bit is set in the ref of every start request, and in no other ref. */
 #define START_REF (UINT64_C(1) << 63)
-/* A CANCEL frame contains MSG_KILL, MSG_ANSWERED or START_CONFIRMED. START_CONFIRMED means that the reply has
+/* A CANCEL frame contains MSG_KILL, MSG_CALL_ENDED or START_CONFIRMED. START_CONFIRMED means that the reply has
  * arrived. */
 #define START_CONFIRMED 0u
 /* The remote node enforces a start's deadline. The requesting node waits this much longer before giving

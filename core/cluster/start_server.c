@@ -485,7 +485,7 @@ int start_receive_cancel(struct start_server *s, uint32_t node, const uint8_t *d
         refuse(s, was.asker, ERR_INITFAILED, "the start was cancelled");
     } else if (!was.answered) {
         kill_start(s->system, was.reserved);
-    } else if (kind == MSG_ANSWERED) { /* it has started, but the asking process had given up */
+    } else if (kind == MSG_CALL_ENDED) { /* it has started, but the asking process had given up */
         stop_unwanted(s, was.pid, REASON_SHUTDOWN);
     }
     return 0;

@@ -48,11 +48,11 @@ static void grow(struct calls *c)
     *c = more;
 }
 
-void calls_add_many(struct calls *c, struct msg *question)
+void calls_add_many(struct calls *c, struct msg *request)
 {
     if (c->count >= c->size * GROWTH)
         grow(c);
-    calls_append(list_of(c, question->ref), question);
+    calls_append(list_of(c, request->ref), request);
     c->count++;
 }
 

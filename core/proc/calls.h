@@ -23,22 +23,22 @@ struct calls {
     uint32_t size; /* number of lists; a power of two */
 };
 
-static inline void calls_append(struct msg **last, struct msg *question)
+static inline void calls_append(struct msg **last, struct msg *request)
 {
-    msg_set_next(question, *last ? msg_next(*last) : question);
+    msg_set_next(request, *last ? msg_next(*last) : request);
     if (*last)
-        msg_set_next(*last, question);
-    *last = question;
+        msg_set_next(*last, request);
+    *last = request;
 }
-void calls_add_many(struct calls *c, struct msg *question);
+void calls_add_many(struct calls *c, struct msg *request);
 /* Adds a pending call and takes ownership of the message. */
-static inline void calls_add(struct calls *c, struct msg *question)
+static inline void calls_add(struct calls *c, struct msg *request)
 {
     if (c->size != 0 || c->count >= CALLS_LISTED) {
-        calls_add_many(c, question);
+        calls_add_many(c, request);
         return;
     }
-    calls_append(&c->last, question);
+    calls_append(&c->last, request);
     c->count++;
 }
 struct msg *calls_remove_of_many(struct calls *c, struct pid from, uint64_t ref);

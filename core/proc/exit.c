@@ -34,7 +34,7 @@ void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, u
 
 /* Fails a request with {code=, message=, reason=<the exit reason>}. The field `interrupted` is added if the
  * process did nothing to cause its exit. */
-static void fail_with_reason(struct thread *t, struct proc *p, struct msg *question, int err)
+static void fail_with_reason(struct thread *t, struct proc *p, struct msg *request, int err)
 {
     struct buf buf;
     struct build b;
@@ -49,9 +49,9 @@ static void fail_with_reason(struct thread *t, struct proc *p, struct msg *quest
         build_kstring(&b, "interrupted", p->exit_how == EXIT_FENCED ? "fenced" : "superseded");
     build_kraw(&b, "reason", p->exit->data, p->exit->len);
     if (build_done(&b) == 0)
-        proc_send_failure(t, p->pid, question->from, question->ref, buf.data, buf.len);
+        proc_send_failure(t, p->pid, request->from, request->ref, buf.data, buf.len);
     else
-        proc_send_error(t, p->pid, question->from, question->ref, err, NULL);
+        proc_send_error(t, p->pid, request->from, request->ref, err, NULL);
     buf_fini(&buf);
 }
 
@@ -114,7 +114,7 @@ void process_fail_start(struct proc *p, const uint8_t *error, size_t len, int er
     calls_add(&p->calls, m);
 }
 
-void process_answer_ahead(struct thread *t, struct proc *p, struct msg *m)
+void process_fail_undelivered(struct thread *t, struct proc *p, struct msg *m)
 {
     ASSERT(m->kind == MSG_CALL && (p->flags & PROC_EXITING));
     fail_with_reason(t, p, m, ERR_CALLFAILED);

@@ -17,7 +17,7 @@ void process_finish(struct thread *t, struct proc *p);
 enum exit_how process_exit_how(const struct rt *rt, const struct proc *p);
 /* Fails an undelivered CALL because the process is exiting. The caller still owns the message, which no
  * longer needs a reply. */
-void process_answer_ahead(struct thread *t, struct proc *p, struct msg *m);
+void process_fail_undelivered(struct thread *t, struct proc *p, struct msg *m);
 /* Ends an orphan: a process whose supervisor is gone and did not stop it. The `terminate` callback runs.
  * `allowed_ms` is the process's shutdown_timeout, 0 if that is unknown, or TIME_FOREVER for no limit. */
 void process_end_orphan(struct thread *t, struct proc *p, struct blob *reason, uint64_t allowed_ms);

@@ -26,7 +26,7 @@ static void reply_true(struct thread *t, const struct proc *p, struct pid to, ui
     proc_send_small_reply(t, p->pid, to, ref, yes, sizeof yes);
 }
 
-static void answer_requester(struct thread *t, struct proc *p)
+static void reply_to_requester(struct thread *t, struct proc *p)
 {
     struct handover *h = p->handover;
     struct pid requester = h->requester;
@@ -120,13 +120,13 @@ void handover_sift(struct thread *t, struct proc *p)
     if (p->calls.count > 0)
         return;
     h->state = HANDOVER_READY;
-    answer_requester(t, p);
+    reply_to_requester(t, p);
 }
 
 void handover_end(struct thread *t, struct proc *p)
 {
     restore(p);
-    answer_requester(t, p);
+    reply_to_requester(t, p);
     mem_free(p->handover);
     p->handover = NULL;
     p->role &= (uint8_t)~ROLE_LEAVING;

@@ -9,7 +9,7 @@ static void deliver_to_thread(struct thread *t, struct msg *m)
 {
     if (m->kind == MSG_NODE_LOST) {
         loss_of_links(t, (uint32_t)m->ref, m->code != 0);
-        loss_of_answers(t, (uint32_t)m->ref);
+        loss_of_calls(t, (uint32_t)m->ref);
         msg_free(m);
     } else if (m->kind == MSG_TASK) {
         thread_run_task(t, m);
@@ -22,7 +22,7 @@ static void deliver_to_thread(struct thread *t, struct msg *m)
  * find the slot free. */
 static bool ends_a_start(const struct msg *m)
 {
-    return m->kind == MSG_KILL || m->kind == MSG_ANSWERED || m->kind == MSG_STOP ||
+    return m->kind == MSG_KILL || m->kind == MSG_CALL_ENDED || m->kind == MSG_STOP ||
            m->kind == MSG_PARENT_EXIT;
 }
 

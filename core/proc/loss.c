@@ -51,7 +51,7 @@ static void fail_calls(struct thread *t, uint32_t node, bool only_addressed)
     list_each_safe(&t->remote_waits, it)
     {
         struct wait *w = list_entry(it, struct wait, remote);
-        if (w->answered || (only_addressed && !w->addressed) ||
+        if (w->replied || (only_addressed && !w->addressed) ||
             nodes_resolve(&t->rt->nodes, w->target.node) != node)
             continue;
         struct msg *m = proc_send_make_error(w->target, w->proc->pid, w->ref, ERR_NOCONNECTION, NULL);
@@ -59,7 +59,7 @@ static void fail_calls(struct thread *t, uint32_t node, bool only_addressed)
     }
 }
 
-void loss_of_answers(struct thread *t, uint32_t node)
+void loss_of_calls(struct thread *t, uint32_t node)
 {
     fail_calls(t, node, false);
 }

@@ -10,7 +10,7 @@
  * have restarted their children elsewhere, so the copies on this node are superseded. */
 void loss_of_links(struct thread *t, uint32_t node, bool given_up);
 /* Fails the pending calls to processes on the lost node with `noconnection`. */
-void loss_of_answers(struct thread *t, uint32_t node);
+void loss_of_calls(struct thread *t, uint32_t node);
 /* Fails only the pending calls that were sent to addresses. Used when a peer has lost its lease but is still
  * connected to this node by a session. */
 void loss_of_addressed_calls(struct thread *t, uint32_t node);

@@ -50,7 +50,7 @@ enum msg_kind {
     MSG_DEMONITOR,
     /* The request `ref` of `from` is no longer pending: another process replied, or the request was
      * abandoned. */
-    MSG_ANSWERED,
+    MSG_CALL_ENDED,
     MSG_GET_INFO, /* requests the dozor.info table; the reply carries `ref` */
     MSG_SPAWN, /* sent to a reserved slot; data: a struct spawn, either encoded or copied as is (spawn.h) */
     /* The supervisor has exited without stopping its children. The recipient exits immediately, and its

@@ -80,7 +80,7 @@ enum wait_kind {
 
 struct wait {
     enum wait_kind kind;
-    bool answered; /* the reply has arrived (and may already have been consumed) */
+    bool replied; /* the reply has arrived (and may already have been consumed) */
     bool timed_out;
     bool woken;
     bool addressed; /* the wait is for a call that was sent to an address */
@@ -109,9 +109,10 @@ struct proc_kind {
     void (*dispose)(struct thread *t, struct proc *p);
     /* Supplies two fields of dozor.info: the behaviour's name (or NULL) and the memory use in bytes. */
     void (*describe)(struct thread *t, struct proc *p, const char **behavior, size_t *memory);
-    bool no_requests; /* processes of this kind reject a REQUEST on arrival, unless `answer` takes it */
+    bool
+        no_requests; /* processes of this kind reject a REQUEST on arrival, unless `handle_at_once` takes it */
     /* If set, answers REQ_ACTIVITY and REQ_REFUSE_CALL on arrival, and takes ownership of the message. */
-    void (*answer)(struct thread *t, struct proc *p, struct msg *request);
+    void (*handle_at_once)(struct thread *t, struct proc *p, struct msg *request);
     /* Processes of this kind never wait for a reply, so a REPLY is queued in the mailbox. */
     bool takes_replies;
     /* If set, receives every message on arrival in place of process_deliver. NULL for most kinds of

@@ -35,7 +35,7 @@ void process_init(struct thread *t, struct proc *p, const struct proc_kind *kind
 
 /* Replies to a SPAWN with the new pid. A SPAWN of this host has room for the reply, and becomes it. Takes
  * the SPAWN. */
-static void answer_started(struct thread *t, struct pid pid, struct msg *m)
+static void reply_started(struct thread *t, struct pid pid, struct msg *m)
 {
     struct buf room = {.data = m->bytes, .cap = m->len, .limit = m->len};
     struct build b;
@@ -64,7 +64,7 @@ void process_started(struct thread *t, struct proc *p)
     if (!spawn)
         return;
     if (spawn->ref)
-        answer_started(t, p->pid, spawn);
+        reply_started(t, p->pid, spawn);
     else
         msg_free(spawn);
 }
@@ -105,7 +105,7 @@ static __attribute__((noinline)) void fail_queued_calls(struct thread *t, struct
         }
         mailbox_take(&p->mail, prev, m);
         slot_give_back(p->slot, m);
-        process_answer_ahead(t, p, m);
+        process_fail_undelivered(t, p, m);
         msg_free(m);
     }
 }
@@ -261,8 +261,8 @@ static void on_request(struct thread *t, struct proc *p, struct msg *m)
         handover_request(t, p, m);
         return;
     }
-    if (p->kind->answer && (m->code == REQ_ACTIVITY || m->code == REQ_REFUSE_CALL)) {
-        p->kind->answer(t, p, m);
+    if (p->kind->handle_at_once && (m->code == REQ_ACTIVITY || m->code == REQ_REFUSE_CALL)) {
+        p->kind->handle_at_once(t, p, m);
         return;
     }
     if (!p->kind->no_requests) {
@@ -294,16 +294,16 @@ static void mail_abandoned(struct thread *t, struct proc *p, struct ref from)
     process_mail(t, p, m);
 }
 
-static void on_answered(struct thread *t, struct proc *p, struct msg *m)
+static void on_call_ended(struct thread *t, struct proc *p, struct msg *m)
 {
     if (p->role & ROLE_WATCHES_CALLERS)
         mail_abandoned(t, p, (struct ref){m->from, m->ref});
-    struct msg *question = calls_remove(&p->calls, m->from, m->ref);
-    if (question && question->kind == MSG_SPAWN) {
-        calls_add(&p->calls, question); /* answered at the end, which the spawner may wait for */
+    struct msg *request = calls_remove(&p->calls, m->from, m->ref);
+    if (request && request->kind == MSG_SPAWN) {
+        calls_add(&p->calls, request); /* answered at the end, which the spawner may wait for */
         process_begin_exit(t, p, t->rt->reasons[REASON_KILLED], PROC_NO_TERMINATE);
     } else {
-        msg_free(question);
+        msg_free(request);
     }
     msg_free(m);
     if ((p->role & ROLE_LEAVING) && p->state == PROC_IDLE)
@@ -377,7 +377,7 @@ static void on_parent_exit(struct thread *t, struct proc *p, struct msg *m)
     blob_unref(reason);
 }
 
-static void answer_info(struct thread *t, struct proc *p, struct msg *m)
+static void reply_info(struct thread *t, struct proc *p, struct msg *m)
 {
     struct buf buf;
     buf_init(&buf);
@@ -400,11 +400,11 @@ bool process_deliver_signal(struct thread *t, struct proc *p, struct msg *m)
     case MSG_DEMONITOR:
         on_link_signal(t, p, m);
         return true;
-    case MSG_ANSWERED:
-        on_answered(t, p, m);
+    case MSG_CALL_ENDED:
+        on_call_ended(t, p, m);
         return true;
     case MSG_GET_INFO:
-        answer_info(t, p, m);
+        reply_info(t, p, m);
         return true;
     case MSG_KILL:
         process_begin_exit(t, p, t->rt->reasons[REASON_KILLED], PROC_NO_TERMINATE);

@@ -63,9 +63,9 @@ static inline bool process_awaits(const struct proc *p, uint64_t ref)
     return w && w->kind == WAIT_REPLY && w->ref == ref && !w->woken && !(p->flags & PROC_EXITING);
 }
 /* Marks p's call as answered. Used when the reply is passed to p directly instead of in a message. */
-static inline void process_answer(struct proc *p)
+static inline void process_mark_replied(struct proc *p)
 {
-    p->wait->answered = p->wait->woken = true;
+    p->wait->replied = p->wait->woken = true;
 }
 /* Makes p RUNNING if its wait is over. Returns false and changes nothing if p is still waiting or is
  * exiting. */

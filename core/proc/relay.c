@@ -12,12 +12,12 @@ static void cancel_successor(struct thread *t, const struct proc *p)
     if (slot && slot_is_system(slot))
         proc_send_signal(t, MSG_STOP, p->pid, w->target, 0, t->rt->reasons[REASON_SHUTDOWN]);
     else
-        proc_send_signal(t, MSG_ANSWERED, p->pid, w->target, w->ref, NULL);
+        proc_send_signal(t, MSG_CALL_ENDED, p->pid, w->target, w->ref, NULL);
 }
 
 static bool abandons_spawn(const struct proc *p, const struct msg *m)
 {
-    const struct msg *call = m->kind == MSG_ANSWERED ? calls_find(&p->calls, m->from, m->ref) : NULL;
+    const struct msg *call = m->kind == MSG_CALL_ENDED ? calls_find(&p->calls, m->from, m->ref) : NULL;
     return call && call->kind == MSG_SPAWN;
 }
 

@@ -308,7 +308,7 @@ void spawn_build_name_taken(struct build *b, const struct nodes *nodes, struct s
     build_pid_of(b, nodes, owner);
 }
 
-int spawn_ask_global(struct thread *t, struct proc *p, struct str name, uint64_t *ref)
+int spawn_request_global(struct thread *t, struct proc *p, struct str name, uint64_t *ref)
 {
     struct buf buf;
     struct build b;

@@ -123,6 +123,6 @@ int spawn_apply(struct thread *t, struct proc *p, const struct spawn *s, struct 
 void spawn_build_name_taken(struct build *b, const struct nodes *nodes, struct str name, struct pid owner);
 /* Requests a cluster-wide name for p. The result arrives as a REPLY with the ref *ref. Returns 0 or
  * ERR_NOMEM. */
-int spawn_ask_global(struct thread *t, struct proc *p, struct str name, uint64_t *ref);
+int spawn_request_global(struct thread *t, struct proc *p, struct str name, uint64_t *ref);
 
 #endif

@@ -27,17 +27,17 @@ void process_unwait(struct thread *t, struct proc *p)
         timer_stop(t, &w->timer);
     if (w->listed)
         list_remove(&w->remote);
-    if (w->kind == WAIT_REPLY && !w->answered)
+    if (w->kind == WAIT_REPLY && !w->replied)
         process_end_call(t, p->pid, w->target, w->ref, PID_NONE);
     if (w->reply)
         msg_free(w->reply);
     w->reply = NULL;
 }
 
-void process_end_call(struct thread *t, struct pid asker, struct pid asked, uint64_t ref, struct pid by)
+void process_end_call(struct thread *t, struct pid caller, struct pid callee, uint64_t ref, struct pid by)
 {
-    if (!pid_same(&t->rt->nodes, asked, by))
-        proc_send_signal(t, MSG_ANSWERED, asker, asked, ref, NULL);
+    if (!pid_same(&t->rt->nodes, callee, by))
+        proc_send_signal(t, MSG_CALL_ENDED, caller, callee, ref, NULL);
 }
 
 /* The new process that a reply to a local SPAWN announces, or PID_NONE. */
@@ -64,11 +64,11 @@ void process_drop_late(struct thread *t, struct msg *reply)
 void process_on_reply(struct thread *t, struct proc *p, struct msg *m)
 {
     struct wait *w = p->wait;
-    if (!w || w->kind != WAIT_REPLY || w->ref != m->ref || w->answered || w->timed_out) {
+    if (!w || w->kind != WAIT_REPLY || w->ref != m->ref || w->replied || w->timed_out) {
         process_drop_late(t, m);
         return;
     }
-    w->answered = true;
+    w->replied = true;
     process_end_call(t, p->pid, w->target, w->ref, m->from);
     w->reply = m;
     process_wake(t, p);

@@ -30,10 +30,10 @@ void process_unwait(struct thread *t, struct proc *p);
 /* Ends the wait that this REPLY answers, or discards the reply if there is no such wait. Takes ownership of
  * the message. */
 void process_on_reply(struct thread *t, struct proc *p, struct msg *reply);
-/* Completes the request `ref` that `asker` sent to `asked`. `by` is the process that replied, or PID_NONE.
- * If the reply did not come from `asked`, then `asked` is notified that the request is no longer pending. The
+/* Completes the request `ref` that `caller` sent to `callee`. `by` is the process that replied, or PID_NONE.
+ * If the reply did not come from `callee`, then `callee` is notified that the request is no longer pending. The
  * notification cancels a start that is in progress. */
-void process_end_call(struct thread *t, struct pid asker, struct pid asked, uint64_t ref, struct pid by);
+void process_end_call(struct thread *t, struct pid caller, struct pid callee, uint64_t ref, struct pid by);
 /* Discards a REPLY that arrived too late. If the reply announces a new process, that process is stopped. */
 void process_drop_late(struct thread *t, struct msg *reply);
 

@@ -105,7 +105,7 @@ static void begin_exit(void *ctx, struct thread *t, struct proc *p)
 }
 
 /* Fails a call in the inbox with its receiver's exit reason. The next worker could only answer noproc. */
-static void answer_question(void *ctx, struct mpsc_node *node)
+static void fail_request(void *ctx, struct mpsc_node *node)
 {
     struct worker *w = ctx;
     struct msg *m = container_of(node, struct msg, node);
@@ -113,7 +113,7 @@ static void answer_question(void *ctx, struct mpsc_node *node)
     /* acquire: pairs with the release in table_reserve. */
     bool here = slot && atomic_load_explicit(&slot->thread, memory_order_acquire) == w->thread.index;
     if (here && slot->proc)
-        process_answer_ahead(&w->thread, slot->proc, m);
+        process_fail_undelivered(&w->thread, slot->proc, m);
 }
 
 static void finish(void *ctx, struct thread *t, struct proc *p)
@@ -189,7 +189,7 @@ void loss_of_worker(struct worker *system, struct worker *w)
     t->now_ns = env_now_ns(t->rt->env);
     uv_walk(&w->loop, close_socket, NULL);
     sched_each_process(w, begin_exit, &l);
-    mpsc_each(&w->inbox->queue, answer_question, w);
+    mpsc_each(&w->inbox->queue, fail_request, w);
     sched_each_process(w, finish, &l);
     notify_supervisors(&l, t);
     alarm_worker_lost(t, t->index, l.running, reason, l.count);

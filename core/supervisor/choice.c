@@ -242,7 +242,7 @@ static void cancel(struct thread *t, struct supervisor *s, uint64_t token, int c
     struct choice *c = map_remove(&s->choices, token);
     if (!c)
         return;
-    proc_send_signal(t, MSG_ANSWERED, supervisor_pid(s), c->helper, token, NULL);
+    proc_send_signal(t, MSG_CALL_ENDED, supervisor_pid(s), c->helper, token, NULL);
     reply_failure(t, s, c, code, cause);
     choice_delete(t, s, c);
 }

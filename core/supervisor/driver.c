@@ -103,7 +103,7 @@ static void begin(struct thread *t, struct supervisor *s, const struct spawn *sp
         return;
     }
     s->process->proc.flags |= PROC_GLOBAL;
-    int err = spawn_ask_global(t, &s->process->proc, (struct str){name, strlen(name)}, &s->name_ref);
+    int err = spawn_request_global(t, &s->process->proc, (struct str){name, strlen(name)}, &s->name_ref);
     if (err)
         fail_start(t, s, NULL, err);
 }

@@ -261,7 +261,7 @@ void starts_cancel(struct thread *t, struct supervisor *s, const struct sup_canc
     if (c->spec->supervisor && nodes_is_self(&t->rt->nodes, c->starter.node))
         proc_send_signal(t, MSG_STOP, supervisor_pid(s), c->starter, 0, t->rt->reasons[REASON_SHUTDOWN]);
     else
-        proc_send_signal(t, MSG_ANSWERED, supervisor_pid(s), c->starter, cancel->token, NULL);
+        proc_send_signal(t, MSG_CALL_ENDED, supervisor_pid(s), c->starter, cancel->token, NULL);
 }
 
 /* --- selector functions --- */

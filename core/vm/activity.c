@@ -326,7 +326,7 @@ static bool refuse_call(struct thread *t, struct proc *p, const struct msg *requ
     return true;
 }
 
-void activity_answer(struct thread *t, struct proc *p, struct msg *request)
+void activity_reply(struct thread *t, struct proc *p, struct msg *request)
 {
     struct buf buf;
     struct build b;

@@ -32,8 +32,8 @@ void activity_describe_name(struct vm *vm, const struct named_dest *n);
 void activity_examine(struct vm *vm, const struct proc *p);
 /* Call when `init` has returned and the process has ROLE_FINDABLE. */
 void activity_started(struct vm *vm, struct proc *p);
-/* Answers REQ_ACTIVITY and REQ_REFUSE_CALL; see `answer` in struct proc_kind. */
-void activity_answer(struct thread *t, struct proc *p, struct msg *request);
+/* Answers REQ_ACTIVITY and REQ_REFUSE_CALL; see `handle_at_once` in struct proc_kind. */
+void activity_reply(struct thread *t, struct proc *p, struct msg *request);
 /* Names the callback that the coroutine is running. Returns NULL if it runs none. */
 const char *activity_callback(const struct co *co);
 

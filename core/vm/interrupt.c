@@ -148,7 +148,7 @@ static void heed(lua_State *L, struct vm *vm)
     luaL_checkstack(L, 4, "interrupt");
     if (asks & ASK_REPORT)
         report(L, vm, p->pid);
-    if (vm->memory.asked)
+    if (vm->memory.hook_pending)
         memory_relieve(L, vm);
     if (asks & ASK_END)
         end_turn(L, vm, p);

@@ -216,7 +216,7 @@ static int raise_unreachable(lua_State *L, int idx)
 }
 
 /* Asks the name on another node and parks. */
-static int ask_named(lua_State *L, const struct named_dest *n, struct msg **take, uint64_t timeout)
+static int request_named(lua_State *L, const struct named_dest *n, struct msg **take, uint64_t timeout)
 {
     struct vm *vm = vm_state(L);
     struct msg *m = *take;
@@ -230,7 +230,7 @@ static int ask_named(lua_State *L, const struct named_dest *n, struct msg **take
     if (!err)
         return wait_park(L);
     if (err == ERR_OVERLOADED && m->kind == MSG_CALL)
-        return unsent_park_question(L, take, n, timeout);
+        return unsent_park_request(L, take, n, timeout);
     vm_wait_abandon(L);
     msg_free(*take);
     *take = NULL;
@@ -242,16 +242,16 @@ static int ask_named(lua_State *L, const struct named_dest *n, struct msg **take
 
 /* Lets the idle process answer within this turn. Where it does not, the wait is like any other from then
  * on. */
-static int ask_idle(lua_State *L, struct vm *vm, struct proc *idle, struct msg *m, bool shared,
-                    uint64_t timeout)
+static int run_direct_call(lua_State *L, struct vm *vm, struct proc *idle, struct msg *m, bool shared,
+                           uint64_t timeout)
 {
     bool addressed = m->flags & MSG_ADDRESSED;
     m->from = vm->current->pid;
     m->to = idle->pid;
     m->ref = thread_next_ref(vm->thread);
     struct co *co = wait_begin(vm, WAIT_REPLY, m->ref, m->to, TIME_FOREVER);
-    if (turn_ask(vm, idle, m, shared, 2))
-        return wait_answer(L, vm);
+    if (turn_call_direct(vm, idle, m, shared, 2))
+        return wait_take_reply(L, vm);
     if (vm->current->wait && !co->wait.woken) {
         process_time_wait(vm->thread, &co->wait, timeout);
         activity_note_call(vm, co, addressed);
@@ -269,7 +269,7 @@ static int call_idle(lua_State *L, struct vm *vm, struct proc *idle, uint64_t ti
     if (!m)
         return vm_raise(L, ERR_NOMEM, "out of memory");
     m->flags |= flags;
-    return ask_idle(L, vm, idle, m, shared, timeout);
+    return run_direct_call(L, vm, idle, m, shared, timeout);
 }
 
 static int not_sent(lua_State *L)
@@ -279,8 +279,8 @@ static int not_sent(lua_State *L)
     return 2;
 }
 
-/* vm_ask, but the answer may be the primitive's result. */
-static int ask_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t timeout)
+/* vm_request, but the answer may be the primitive's result. */
+static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t timeout)
 {
     struct msg *m = *take;
     bool addressed = m->flags & MSG_ADDRESSED;
@@ -295,7 +295,7 @@ static int ask_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t ti
     bool abroad = !nodes_is_self(&vm->shared->rt->nodes, m->to.node);
     int err = proc_send(vm->thread, take);
     if (err == ERR_OVERLOADED && abroad)
-        return unsent_park_question(L, take, NULL, timeout);
+        return unsent_park_request(L, take, NULL, timeout);
     if (err != ERR_NOCONNECTION || !addressed)
         return err ? wait_not_sent(L, take, err) : wait_park(L);
     co->wants = WANTS_NOTHING;
@@ -325,7 +325,7 @@ static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const st
     m->to = to;
     m->flags |= flags;
     m->code = code;
-    return named ? ask_named(L, named, &m, timeout) : ask_local(L, vm, &m, timeout);
+    return named ? request_named(L, named, &m, timeout) : call_local(L, vm, &m, timeout);
 }
 
 /* call(dest, message, timeout_ms) -> the reply, true; or nothing: then result(). nil, false: nothing was sent, because
@@ -395,7 +395,7 @@ static int ask(lua_State *L)
     m->to = to;
     if (kind == MSG_STOP)
         m->code = stop_code(timeout == TIME_FOREVER ? timeout : timeout / 1000000u);
-    return remote ? ask_named(L, &n, &m, timeout) : vm_ask(L, &m, timeout);
+    return remote ? request_named(L, &n, &m, timeout) : vm_request(L, &m, timeout);
 }
 
 static int send_reply(lua_State *L, bool failed)
@@ -533,7 +533,7 @@ static int request(lua_State *L)
     m->code = code;
     if (flags)
         function_hold(L, to);
-    return remote ? ask_named(L, &n, &m, timeout) : vm_ask(L, &m, timeout);
+    return remote ? request_named(L, &n, &m, timeout) : vm_request(L, &m, timeout);
 }
 
 const luaL_Reg lib_message[] = {

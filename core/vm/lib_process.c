@@ -187,7 +187,7 @@ static int spawn_local(lua_State *L, struct vm *vm, const struct spawn *s, struc
     if (!err)
         return wait_park(L);
     if (*take)
-        co->wait.answered = true; /* the start was never sent, so there is nothing to cancel */
+        co->wait.replied = true; /* the start was never sent, so there is nothing to cancel */
     drop_early(vm->current, co->wait.target, s->monitor_ref);
     process_unwait(vm->thread, vm->current);
     msg_free(*take);

@@ -32,7 +32,7 @@ void vm_check_wait(lua_State *L, const char *call)
     lua_error(L);
 }
 
-int vm_ask(lua_State *L, struct msg **take, uint64_t timeout_ns)
+int vm_request(lua_State *L, struct msg **take, uint64_t timeout_ns)
 {
     struct msg *m = *take;
     m->from = vm_current(L)->pid;
@@ -41,7 +41,7 @@ int vm_ask(lua_State *L, struct msg **take, uint64_t timeout_ns)
     return err ? wait_not_sent(L, take, err) : wait_park(L);
 }
 
-int vm_ask_spawn(lua_State *L, uint32_t thread, struct msg **take, uint64_t timeout_ns)
+int vm_request_spawn(lua_State *L, uint32_t thread, struct msg **take, uint64_t timeout_ns)
 {
     struct vm *vm = vm_state(L);
     struct pid slot = PID_NONE;
@@ -145,7 +145,7 @@ static int take_reply(lua_State *L, struct vm *vm, struct co *co, struct proc *p
     return 1;
 }
 
-int wait_answer(lua_State *L, struct vm *vm)
+int wait_take_reply(lua_State *L, struct vm *vm)
 {
     struct co *co = vm->running;
     if (co->given) {
@@ -267,7 +267,7 @@ static void push_notice(lua_State *L, struct proc *p, const struct msg *m)
     }
 }
 
-static void push_question(lua_State *L, const struct msg *m)
+static void push_request(lua_State *L, const struct msg *m)
 {
     lua_createtable(L, 0, 3);
     lua_pushliteral(L, "call");
@@ -304,7 +304,7 @@ void wait_push_message(lua_State *L, struct vm *vm, struct proc *p, struct msg *
     if (m->kind == MSG_DOWN || m->kind == MSG_EXIT)
         push_notice(L, p, m);
     else if (m->kind == MSG_CALL)
-        push_question(L, m);
+        push_request(L, m);
     else if (m->flags & MSG_ADDRESSED)
         push_returned(L, m);
     else

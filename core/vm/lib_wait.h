@@ -11,11 +11,11 @@
 void vm_check_wait(lua_State *L, const char *call);
 /* Sends a CALL, REQUEST, STOP or GET_INFO whose `to`, `kind` and `data` are set, and suspends the process.
  * The calling C function must return the result to Lua. Call vm_check_wait before this function and before
- * vm_ask_spawn. */
-int vm_ask(lua_State *L, struct msg **take, uint64_t timeout_ns);
-/* Like vm_ask, but sends an encoded SPAWN and reserves a slot on `thread`. The result is the pid or the start
+ * vm_request_spawn. */
+int vm_request(lua_State *L, struct msg **take, uint64_t timeout_ns);
+/* Like vm_request, but sends an encoded SPAWN and reserves a slot on `thread`. The result is the pid or the start
  * error. */
-int vm_ask_spawn(lua_State *L, uint32_t thread, struct msg **take, uint64_t timeout_ns);
+int vm_request_spawn(lua_State *L, uint32_t thread, struct msg **take, uint64_t timeout_ns);
 /* Ends an `await` if the process is still waiting for this token. Call it on the process's thread. */
 void vm_wake(struct vm *vm, struct pid pid, uint64_t token);
 
@@ -23,7 +23,7 @@ void vm_wake(struct vm *vm, struct pid pid, uint64_t token);
 int wait_result(lua_State *L);
 /* Call when the reply has arrived: ends the wait and pushes the value and true. If the reply is an error
  * for result() to raise, pushes nothing and leaves the wait unchanged. */
-int wait_answer(lua_State *L, struct vm *vm);
+int wait_take_reply(lua_State *L, struct vm *vm);
 /* Call when the process's wait is over, before its coroutine is resumed. If no Lua allocation is needed,
  * pushes the return values of the suspended C function (the value followed by true) and ends the wait.
  * Returns the number of values pushed. */

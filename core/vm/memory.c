@@ -143,7 +143,7 @@ static void alert(struct vm *vm, size_t used)
         watchdog_driver_exhausted(worker_of_thread(vm->thread));
         return;
     }
-    h->asked = true;
+    h->hook_pending = true;
     h->alarm = h->hard;
     lua_gc(vm->L, LUA_GCSETSTEPMUL, MEMORY_GC_HURRY);
     lua_gc(vm->L, LUA_GCRESTART, 0);
@@ -164,7 +164,7 @@ void *vm_alloc(void *ctx, void *p, size_t old_size, size_t new_size)
 
 void memory_note_collected(struct memory *h)
 {
-    if (!h->asked && h->used < h->soft)
+    if (!h->hook_pending && h->used < h->soft)
         h->alarm = h->soft;
 }
 
@@ -201,7 +201,7 @@ void memory_relieve(lua_State *L, struct vm *vm)
     lua_gc(L, LUA_GCSETSTEPMUL, MEMORY_GC_STEPMUL);
     if (h->turn_start > h->used) /* the collection does not count for the present turn */
         h->turn_start = h->used;
-    h->asked = false;
+    h->hook_pending = false;
     if (h->used > h->soft)
         end_eater(L, vm);
     size_t from = h->used > h->soft ? h->used : h->soft;

@@ -303,13 +303,13 @@ static bool answers_child_of(const struct vm *vm, struct pid supervisor)
 {
     const struct co *co = vm->running;
     while (co && co->phase == PHASE_CALL) {
-        const struct proc *asker = vm_process(vm, co->from);
-        if (!asker || !process_awaits(asker, co->ref))
+        const struct proc *caller = vm_process(vm, co->from);
+        if (!caller || !process_awaits(caller, co->ref))
             return false;
-        bool is_busy = !(asker->flags & PROC_STARTED) || (asker->flags & PROC_TERMINATING);
-        if (is_busy && pid_eq(asker->parent, supervisor))
+        bool is_busy = !(caller->flags & PROC_STARTED) || (caller->flags & PROC_TERMINATING);
+        if (is_busy && pid_eq(caller->parent, supervisor))
             return true;
-        co = asker->kind_data;
+        co = caller->kind_data;
     }
     return false;
 }
@@ -339,14 +339,14 @@ void start_check_request(lua_State *L, struct pid to, uint16_t code)
 /* --- the answers --- */
 
 /* Wakes the process in whose turn this one is nested, if it waits for this start. */
-static bool wake_asker(struct vm *vm, const struct proc *p, const struct msg *spawn)
+static bool wake_caller(struct vm *vm, const struct proc *p, const struct msg *spawn)
 {
-    struct co *asker = vm->asker;
-    if (!asker || !pid_eq(asker->proc->pid, spawn->from) || !process_awaits(asker->proc, spawn->ref) ||
-        !pid_eq(asker->wait.target, p->pid))
+    struct co *caller = vm->caller;
+    if (!caller || !pid_eq(caller->proc->pid, spawn->from) || !process_awaits(caller->proc, spawn->ref) ||
+        !pid_eq(caller->wait.target, p->pid))
         return false;
-    asker->given = true;
-    process_answer(asker->proc);
+    caller->given = true;
+    process_mark_replied(caller->proc);
     return true;
 }
 
@@ -358,7 +358,7 @@ void start_init_returned(lua_State *L, struct vm *vm, struct co *co)
         vm_raise(L, ERR_NOMEM, "out of memory");
     pages_set(L, &vm->states, p->kind_index);
     struct msg *spawn = start_spawn_of(p);
-    if (spawn && spawn->ref && wake_asker(vm, p, spawn))
+    if (spawn && spawn->ref && wake_caller(vm, p, spawn))
         spawn->ref = 0; /* answered */
     if (p->role & ROLE_FINDABLE)
         activity_started(vm, p);
@@ -456,8 +456,8 @@ void start_function_returned(lua_State *L, struct vm *vm, struct co *co)
     msg_free(spawn);
 }
 
-static void answer_init_failed(struct vm *vm, struct proc *p, const struct msg *spawn,
-                               const struct blob *reason)
+static void reply_init_failed(struct vm *vm, struct proc *p, const struct msg *spawn,
+                              const struct blob *reason)
 {
     struct buf buf;
     struct build b;
@@ -493,7 +493,7 @@ void vm_start_failed(struct vm *vm, struct proc *p, bool preparing, struct blob 
     }
     struct msg *spawn = calls_remove_kind(&p->calls, MSG_SPAWN);
     if (spawn && spawn->ref)
-        answer_init_failed(vm, p, spawn, reason);
+        reply_init_failed(vm, p, spawn, reason);
     msg_free(spawn);
 }
 
@@ -502,7 +502,7 @@ int start_on_this_worker(lua_State *L, struct msg *spawn)
     if (!spawn)
         return vm_raise(L, ERR_NOMEM, "out of memory");
     start_spawns_reserve(L, vm_state(L));
-    return vm_ask_spawn(L, vm_thread(L)->index, &spawn, TIME_FOREVER);
+    return vm_request_spawn(L, vm_thread(L)->index, &spawn, TIME_FOREVER);
 }
 
 /* --- a process that only starts another one --- */
@@ -566,7 +566,7 @@ static int start_other(lua_State *L)
     co->stage = STAGE_PASSED_ON;
     if (s.what == SPAWN_SUPERVISOR)
         notify_parent(vm, &s);
-    return vm_ask_spawn(L, thread ? thread : vm->thread->index, &m, TIME_FOREVER);
+    return vm_request_spawn(L, thread ? thread : vm->thread->index, &m, TIME_FOREVER);
 }
 
 /* --- the port --- */

@@ -111,7 +111,7 @@ struct co {
     bool must_flush; /* the messages in `held_msgs`, except replies, must be sent before the process waits */
     bool retains;    /* a wait does not release the messages in `held_msgs` */
     bool known;      /* the process obtained this coroutine from coroutine.running() and may resume it */
-    int asked;       /* stack index of a request that is not encoded yet; 0: none */
+    int request_idx; /* stack index of a request that is not encoded yet; 0: none */
     uint32_t turns_left; /* turns (messages) left in the process's time slice */
     uint32_t sent;       /* messages sent since the process last started running */
     struct proc *proc;   /* the process that the coroutine runs; NULL while it is in the pool */
@@ -200,7 +200,7 @@ struct memory {
     size_t soft, hard;          /* the limits in bytes; SIZE_MAX: no limit */
     size_t alarm;               /* the value of `used` that triggers the next action */
     void (*arm)(struct vm *vm); /* sets the Lua hook */
-    bool asked;                 /* the hook was set and has not run yet */
+    bool hook_pending;          /* the hook was set and has not run yet */
     size_t turn_start;          /* the value of `used` when the current process started running */
     struct eater eaters[MEMORY_EATERS];
 };
@@ -235,7 +235,7 @@ struct vm {
     struct proc *current; /* the process whose code is running */
     struct co *running;   /* the coroutine of `current`; NULL in callbacks */
     struct proc *pending; /* the RUNNING process that vm_kind.run will run next */
-    struct co *asker;     /* during a direct (nested) call: the caller's coroutine; otherwise NULL */
+    struct co *caller;    /* during a direct (nested) call: the caller's coroutine; otherwise NULL */
     uint32_t nested;      /* current depth of direct (nested) calls */
     struct co *pool;
     uint32_t pooled;

@@ -136,15 +136,15 @@ bool turn_share(lua_State *L, int idx)
 
 /* Moves the answer straight to the caller's stack, if this turn is nested in the caller's. False: it is
  * not, the caller no longer waits, or the value has to be encoded. */
-static bool answer_asker(lua_State *L, struct vm *vm, struct co *co)
+static bool reply_to_caller(lua_State *L, struct vm *vm, struct co *co)
 {
-    struct co *asker = vm->asker;
-    if (!asker || asker->wait.ref != co->ref || !process_awaits(asker->proc, co->ref) || !turn_share(L, 1))
+    struct co *caller = vm->caller;
+    if (!caller || caller->wait.ref != co->ref || !process_awaits(caller->proc, co->ref) || !turn_share(L, 1))
         return false;
     thread_free_message(vm->thread, calls_remove(&co->proc->calls, co->from, co->ref));
-    lua_xmove(L, asker->L, 1);
-    asker->given = true;
-    process_answer(asker->proc);
+    lua_xmove(L, caller->L, 1);
+    caller->given = true;
+    process_mark_replied(caller->proc);
     return true;
 }
 
@@ -154,7 +154,7 @@ static void call_returned(lua_State *L, struct vm *vm, struct co *co)
         refuse_call(vm, co->proc, co->from, co->ref);
         return;
     }
-    if (!answer_asker(L, vm, co) && lua_touserdata(L, 1) != vm_noreply())
+    if (!reply_to_caller(L, vm, co) && lua_touserdata(L, 1) != vm_noreply())
         reply(L, vm, co, 1);
     keep_state(L, vm, co, 2);
 }
@@ -502,14 +502,14 @@ static int write_bytes(lua_State *L)
 
 /* Encodes a pending call of `from` that was passed on the stack, so that a crash report can show it.
  * Without memory the call stays empty. */
-static void write_question(struct vm *vm, const struct proc *p, struct pid from, uint64_t ref)
+static void write_request(struct vm *vm, const struct proc *p, struct pid from, uint64_t ref)
 {
-    struct co *asker = vm->asker;
+    struct co *caller = vm->caller;
     struct msg *m = p ? calls_find(&p->calls, from, ref) : NULL;
-    if (!asker || !asker->asked || !m)
+    if (!caller || !caller->request_idx || !m)
         return;
-    struct writing w = {asker->L, asker->asked, m};
-    asker->asked = 0;
+    struct writing w = {caller->L, caller->request_idx, m};
+    caller->request_idx = 0;
     if (lua_cpcall(vm->L, write_bytes, &w))
         lua_pop(vm->L, 1);
 }
@@ -542,14 +542,14 @@ static void resume(struct vm *vm, struct co *co, int values)
     vm->running = NULL;
     vm->current = NULL;
     /* A look at the memory that this turn did not get to is left to the next. */
-    if (vm->interrupt.hooked && !vm->memory.asked)
+    if (vm->interrupt.hooked && !vm->memory.hook_pending)
         interrupt_disarm(vm);
     /* relaxed: a figure for others to read. */
     atomic_store_explicit(&vm->thread->lua_bytes, vm->memory.used, memory_order_relaxed);
     ASSERT(status != 0);
     if (status != LUA_YIELD) {
-        if (vm->asker && co->phase == PHASE_CALL)
-            write_question(vm, co->proc, co->from, co->ref);
+        if (vm->caller && co->phase == PHASE_CALL)
+            write_request(vm, co->proc, co->from, co->ref);
         vm_exit_crash(vm, co);
         return;
     }
@@ -638,7 +638,7 @@ bool turn_takes_shared(const struct proc *p)
 }
 
 /* Hands a call to the nested turn: from stack to stack, or through the mailbox. */
-static int give_question(struct vm *vm, struct co *co, struct proc *p, struct msg *m, bool shared)
+static int give_request(struct vm *vm, struct co *co, struct proc *p, struct msg *m, bool shared)
 {
     if (!shared) {
         mailbox_push(&p->mail, m);
@@ -646,7 +646,7 @@ static int give_question(struct vm *vm, struct co *co, struct proc *p, struct ms
     }
     p->handled++;
     push_function(co->L, vm, plain_handler(p->kind_state, MSG_CALL));
-    lua_xmove(vm->asker->L, co->L, 1);
+    lua_xmove(vm->caller->L, co->L, 1);
     return begin_given(vm, co, p, m);
 }
 
@@ -654,48 +654,48 @@ static int give_question(struct vm *vm, struct co *co, struct proc *p, struct ms
  * memory. */
 static struct co *begin_nested(struct vm *vm, struct proc *p)
 {
-    struct co *asker = vm->running;
-    asker->turns_left--;
-    asker->given = false;
-    asker->asked = 0;
-    process_end_turn(vm->thread, asker->proc);
-    memory_note_turn(&vm->memory, asker->proc->pid);
+    struct co *caller = vm->running;
+    caller->turns_left--;
+    caller->given = false;
+    caller->request_idx = 0;
+    process_end_turn(vm->thread, caller->proc);
+    memory_note_turn(&vm->memory, caller->proc->pid);
     process_begin(p);
-    vm->asker = asker;
+    vm->caller = caller;
     vm->nested++;
     return co_get(vm, p);
 }
 
 /* Ends a nested turn. True: the outer process's wait is over, and its turn goes on. */
-static bool end_nested(struct vm *vm, struct co *asker, struct co *around)
+static bool end_nested(struct vm *vm, struct co *caller, struct co *around)
 {
     vm->nested--;
-    vm->asker = around;
-    vm->running = asker;
-    vm->current = asker->proc;
+    vm->caller = around;
+    vm->running = caller;
+    vm->current = caller->proc;
     if (vm->pending) /* exiting: it ends in a turn of its own */
         process_end_turn(vm->thread, vm->pending);
     vm->pending = NULL;
-    sched_turn_begin(worker_of_thread(vm->thread), asker->proc);
-    return process_go_on(asker->proc);
+    sched_turn_begin(worker_of_thread(vm->thread), caller->proc);
+    return process_go_on(caller->proc);
 }
 
-bool turn_ask(struct vm *vm, struct proc *p, struct msg *call, bool shared, int idx)
+bool turn_call_direct(struct vm *vm, struct proc *p, struct msg *call, bool shared, int idx)
 {
-    struct co *asker = vm->running, *around = vm->asker;
-    struct proc *self = asker->proc;
+    struct co *caller = vm->running, *around = vm->caller;
+    struct proc *self = caller->proc;
     struct co *co = begin_nested(vm, p);
-    asker->asked = shared ? idx : 0;
+    caller->request_idx = shared ? idx : 0;
     if (co) {
         co->turns_left = 1;
-        resume(vm, co, give_question(vm, co, p, call, shared));
+        resume(vm, co, give_request(vm, co, p, call, shared));
     } else {
         calls_add(&p->calls, call);
         out_of_memory(vm, p);
     }
     if (!self->wait->woken)
-        write_question(vm, vm_process(vm, self->wait->target), self->pid, self->wait->ref);
-    return end_nested(vm, asker, around);
+        write_request(vm, vm_process(vm, self->wait->target), self->pid, self->wait->ref);
+    return end_nested(vm, caller, around);
 }
 
 bool turn_may_start(const struct vm *vm)
@@ -705,7 +705,7 @@ bool turn_may_start(const struct vm *vm)
 
 bool turn_start(struct vm *vm, struct proc *p)
 {
-    struct co *asker = vm->running, *around = vm->asker;
+    struct co *caller = vm->running, *around = vm->caller;
     struct co *co = begin_nested(vm, p);
     sched_turn_begin(worker_of_thread(vm->thread), p);
     if (co) {
@@ -721,7 +721,7 @@ bool turn_start(struct vm *vm, struct proc *p)
         struct co *ending = vm_exit_begin(vm, failed);
         ASSERT(!ending);
     }
-    return end_nested(vm, asker, around);
+    return end_nested(vm, caller, around);
 }
 
 static void describe(struct thread *t, struct proc *p, const char **behavior, size_t *memory)
@@ -744,5 +744,5 @@ const struct proc_kind vm_kind = {"lua",
                                   vm_exit_dispose,
                                   describe,
                                   .no_requests = true,
-                                  .answer = activity_answer,
+                                  .handle_at_once = activity_reply,
                                   .decodes_json = decodes_json};

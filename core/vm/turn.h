@@ -23,7 +23,7 @@ bool turn_takes_shared(const struct proc *p);
  * true, the original request is at idx, and a copy is popped from the caller's stack. Otherwise the request
  * is in the message. Returns true if the caller's wait is over. Returns false if the caller's turn has ended
  * and the caller must be suspended. Takes ownership of the message. */
-bool turn_ask(struct vm *vm, struct proc *idle, struct msg *call, bool shared, int idx);
+bool turn_call_direct(struct vm *vm, struct proc *idle, struct msg *call, bool shared, int idx);
 /* True if a process that was just spawned may start immediately, nested in the running process's turn. */
 bool turn_may_start(const struct vm *vm);
 /* Starts `p`, which is in the run queue, immediately. The start is nested in the spawner's turn, while the

@@ -49,15 +49,15 @@ int unsent_park(lua_State *L, struct msg **take, const struct named_dest *to)
 static bool park_reply(struct co *co, struct msg *m)
 {
     struct unsent *u = mem_zalloc(1, sizeof *u);
-    struct msg *question = u ? msg_new(MSG_CALL, 0) : NULL;
-    if (!question) {
+    struct msg *request = u ? msg_new(MSG_CALL, 0) : NULL;
+    if (!request) {
         mem_free(u);
         return false;
     }
-    question->from = m->to;
-    question->to = m->from;
-    question->ref = m->ref;
-    calls_add(&co->proc->calls, question);
+    request->from = m->to;
+    request->to = m->from;
+    request->ref = m->ref;
+    calls_add(&co->proc->calls, request);
     u->msg = m;
     co->unsent = u;
     return true;
@@ -76,14 +76,14 @@ bool unsent_reply(struct vm *vm, struct co *co, struct msg *m)
 
 static int resend_reply(struct vm *vm, struct co *co, struct unsent *u)
 {
-    struct msg *question = calls_remove(&co->proc->calls, u->msg->to, u->msg->ref);
-    if (!question && !u->of_another)
+    struct msg *request = calls_remove(&co->proc->calls, u->msg->to, u->msg->ref);
+    if (!request && !u->of_another)
         return 0; /* the caller has given up */
     int err = proc_send_patiently(vm->thread, &u->msg);
-    if (err && question)
-        calls_add(&co->proc->calls, question);
+    if (err && request)
+        calls_add(&co->proc->calls, request);
     else
-        msg_free(question);
+        msg_free(request);
     return err;
 }
 
@@ -98,7 +98,7 @@ void unsent_give_up(struct vm *vm, struct co *co)
     unsent_free(co);
 }
 
-int unsent_park_question(lua_State *L, struct msg **take, const struct named_dest *to, uint64_t timeout_ns)
+int unsent_park_request(lua_State *L, struct msg **take, const struct named_dest *to, uint64_t timeout_ns)
 {
     uint64_t now = env_now_ns(vm_rt(L)->env);
     vm_wait_abandon(L);
@@ -112,7 +112,7 @@ static int send_unsent(struct vm *vm, struct unsent *u)
 
 /* Sends the call again. The wait begins first, for the answer may come at once. A lasting failure becomes
  * the answer. */
-static void ask_again(struct vm *vm, struct co *co)
+static void resend_request(struct vm *vm, struct co *co)
 {
     struct unsent *u = co->unsent;
     struct proc *p = co->proc;
@@ -123,7 +123,7 @@ static void ask_again(struct vm *vm, struct co *co)
     wait_begin(vm, WAIT_REPLY, ref, left ? target : PID_NONE, left)->wants = WANTS_REPLY;
     int err = left ? send_unsent(vm, u) : 0;
     if (err == ERR_OVERLOADED) {
-        p->wait->answered = true; /* the question was not sent, so there is nothing to cancel */
+        p->wait->replied = true; /* the question was not sent, so there is nothing to cancel */
         unsent_wait(vm);
         return;
     }
@@ -159,7 +159,7 @@ bool unsent_retry(struct vm *vm, struct co *co)
     vm->running = co;
     vm->current = co->proc;
     if (asks)
-        ask_again(vm, co);
+        resend_request(vm, co);
     else
         unsent_wait(vm);
     vm->running = NULL;

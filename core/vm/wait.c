@@ -26,7 +26,7 @@ static inline struct co *begin(struct vm *vm, enum wait_kind kind, uint64_t ref,
     co->wait.ref = ref;
     co->wait.target = target;
     co->wait.reply = NULL;
-    co->wait.answered = co->wait.timed_out = false;
+    co->wait.replied = co->wait.timed_out = false;
     co->self_ending = co->refused = false;
     co->wants = WANTS_NOTHING;
     process_wait(vm->thread, p, &co->wait, timeout_ns);
@@ -76,7 +76,7 @@ uint64_t vm_wait_reply(lua_State *L, struct pid target, uint64_t timeout_ns)
 void vm_wait_abandon(lua_State *L)
 {
     struct vm *vm = vm_state(L);
-    vm->current->wait->answered = true;
+    vm->current->wait->replied = true;
     process_unwait(vm->thread, vm->current);
 }
 

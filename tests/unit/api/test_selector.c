@@ -175,7 +175,7 @@ static void reference_that_matches_no_c_selector_is_left_to_lua(void **state)
         term[15] = 'f';
         struct msg *m = spawn_message(f, term, sizeof term);
         assert_int_equal(spawn_unpack(&f->host->core.rt.nodes, m, &s), 0);
-        assert_false(selector_answer(f->host, &f->thread, NULL, &s, m));
+        assert_false(selector_handle_spawn(f->host, &f->thread, NULL, &s, m));
         msg_free(m);
     }
     assert_int_equal(asked.times, 0);

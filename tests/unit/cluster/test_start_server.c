@@ -46,7 +46,7 @@ static void start_cancelled_after_completion_is_stopped(void **state)
     struct pid cancel = spawn(&w, a, 1, &wish);
     world_settle(&w);
     host_expect(&w, 0, "A reply <b@127.0.0.1:4001/1001.1.1>;");
-    proc_send_signal(&w.hosts[0].rig.threads[1], MSG_ANSWERED, a->proc.pid, cancel, 0, NULL);
+    proc_send_signal(&w.hosts[0].rig.threads[1], MSG_CALL_ENDED, a->proc.pid, cancel, 0, NULL);
     world_settle(&w);
     host_expect(&w, 1, "n stop shutdown;n terminate shutdown;n gone;");
     cluster_stats(w.hosts[1].cluster, &stats);

@@ -36,10 +36,10 @@ static void node_loss_ends_only_waits_for_replies_from_that_node(void **state)
     actor_sleep(&rig.threads[1], b, 1000 * RIG_MS);
     rig_leave(&rig, 1, b);
     rig.len = 0;
-    loss_of_answers(&rig.threads[1], rig.remote + 1);
+    loss_of_calls(&rig.threads[1], rig.remote + 1);
     rig_turn(&rig);
     assert_int_equal(a->proc.state, PROC_WAITING);
-    loss_of_answers(&rig.threads[1], rig.remote);
+    loss_of_calls(&rig.threads[1], rig.remote);
     rig_turn(&rig);
     assert_non_null(strstr(rig.journal, "a failed noconnection;"));
     assert_int_equal(b->proc.state, PROC_WAITING);

@@ -415,7 +415,7 @@ static void a_call_to_a_lost_node_ends_with_noconnection(void **state)
     rig_call(&rig, a, 1, rig_remote_pid(&rig), 1, 0);
     rig_call(&rig, c, 1, b->proc.pid, -1, 0);
     rig.len = 0;
-    loss_of_answers(&rig.threads[1], rig.remote);
+    loss_of_calls(&rig.threads[1], rig.remote);
     rig_turn(&rig);
     rig_expect(&rig, "a failed noconnection;");
     assert_int_equal(c->proc.state, PROC_WAITING);

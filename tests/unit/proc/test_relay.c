@@ -31,7 +31,7 @@ static void cancellation_ends_the_successor_and_not_the_relay(void **state)
     (void)state;
     struct chain c;
     chain_init(&c);
-    rig_signal(&c.rig, MSG_ANSWERED, c.a->proc.pid, c.r->proc.pid, c.a->wait.ref);
+    rig_signal(&c.rig, MSG_CALL_ENDED, c.a->proc.pid, c.r->proc.pid, c.a->wait.ref);
     rig_expect(&c.rig, "s gone;r failed init_failed;");
     assert_non_null(calls_find_kind(&c.r->proc.calls, MSG_SPAWN));
     rig_fini(&c.rig);
@@ -52,7 +52,7 @@ static void cancellation_of_another_request_is_not_forwarded(void **state)
     (void)state;
     struct chain c;
     chain_init(&c);
-    rig_signal(&c.rig, MSG_ANSWERED, c.a->proc.pid, c.r->proc.pid, c.a->wait.ref + 1000);
+    rig_signal(&c.rig, MSG_CALL_ENDED, c.a->proc.pid, c.r->proc.pid, c.a->wait.ref + 1000);
     rig_expect(&c.rig, "");
     assert_true(relay_is_active(&c.r->proc));
     /* The kills of rig_fini need a relay that ends. */

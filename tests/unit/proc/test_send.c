@@ -79,7 +79,7 @@ static void requests_to_a_dead_process_fail_and_other_messages_are_dropped(void 
     actor_call(&rig.threads[1], a, dead, 1, TIME_FOREVER);
     rig_leave(&rig, 1, a);
     rig_expect(&rig, "a failed noproc;");
-    static const enum msg_kind silent[] = {MSG_KILL,   MSG_UNLINK,      MSG_DEMONITOR, MSG_ANSWERED,
+    static const enum msg_kind silent[] = {MSG_KILL,   MSG_UNLINK,      MSG_DEMONITOR, MSG_CALL_ENDED,
                                            MSG_REPLY,  MSG_DOWN,        MSG_EXIT,      MSG_INFO,
                                            MSG_NOTICE, MSG_PARENT_EXIT, MSG_CHILD_EXIT};
     for (size_t i = 0; i < sizeof silent / sizeof silent[0]; i++)

@@ -312,7 +312,7 @@ static void process_that_starts_after_the_caller_gave_up_is_ended(void **state)
     struct spawn s = {.what = SPAWN_BEHAVIOR, .name = str("x")};
     struct pid pid = start(&rig, a, &s);
     rig_leave(&rig, 1, a);
-    rig_signal(&rig, MSG_ANSWERED, a->proc.pid, pid, a->wait.ref);
+    rig_signal(&rig, MSG_CALL_ENDED, a->proc.pid, pid, a->wait.ref);
     rig_expect(&rig, "n gone;a failed init_failed;"); /* told once nothing of it is left */
     rig_fini(&rig);
 }

@@ -503,7 +503,7 @@ static inline int tree_wire(void *ctx, struct thread *t, struct msg **take)
     const char *kind = m->kind == MSG_STOP          ? "stop"
                        : m->kind == MSG_KILL        ? "kill"
                        : m->kind == MSG_PARENT_EXIT ? "parent_exit"
-                       : m->kind == MSG_ANSWERED    ? "cancel"
+                       : m->kind == MSG_CALL_ENDED  ? "cancel"
                                                     : "?";
     tree_note(w, "far %s %s", kind, f->id);
     if (cancel && !w->remote_disobeys)

@@ -159,7 +159,7 @@ static void exceed(void *ctx, enum log_level level, const char *text, const stru
 {
     struct vm *vm = machine_vm(ctx, 1);
     machine_log(ctx, level, text, fields, count);
-    vm->memory.asked = true;
+    vm->memory.hook_pending = true;
     interrupt_arm(vm);
 }
 
@@ -172,7 +172,7 @@ static void deferred_memory_check_runs_in_the_next_turn(void **state)
         m, "local pid = dozor.spawn { init = function() end } dozor.cast(pid, 1) dozor.sleep(1) jit.off()\n"
            "for i = 1, 100 do end jit.on()");
     assert_non_null(strstr(m->logged, "no handle_cast"));
-    assert_false(machine_vm(m, 1)->memory.asked);
+    assert_false(machine_vm(m, 1)->memory.hook_pending);
     assert_false(machine_vm(m, 1)->interrupt.hooked);
     machine_delete(m);
 }

@@ -176,7 +176,7 @@ static void reply_for_a_departed_caller_is_dropped(void **state)
     (void)state;
     from_afar(m, &w, MSG_CALL, "big", 1);
     let_pass(m, 10);
-    from_afar(m, &w, MSG_ANSWERED, "", 1);
+    from_afar(m, &w, MSG_CALL_ENDED, "", 1);
     let_pass(m, 10);
     unsigned refused = w.refused;
     let_pass(m, 20);

@@ -13,7 +13,7 @@
 #define LOOK_MS  100u
 #define READY_MS 2000u
 
-enum notify_answer { NOT_ASKED, ASKED, ANSWERED };
+enum notify_probe { PROBE_IDLE, PROBE_SENT, PROBE_REPLIED };
 
 /* A name that begins with @ is an abstract one. */
 static int connect_to(const char *name)
@@ -48,26 +48,26 @@ static uint64_t feeding_time(void)
     return strtoull(limit_us, NULL, 10) / 2000u;
 }
 
-static void answered(void *ctx, int err, const dz_reader *value)
+static void on_probe(void *ctx, int err, const dz_reader *value)
 {
     struct notify *n = ctx;
     (void)err;
     (void)value;
-    atomic_store(&n->answer, ANSWERED);
+    atomic_store(&n->probe, PROBE_REPLIED);
 }
 
 static void feed_watchdog(struct notify *n, uint64_t now_ms)
 {
     if (!n->feed_ms || now_ms < n->fed_ms + n->feed_ms)
         return;
-    if (atomic_load(&n->answer) == ANSWERED) {
+    if (atomic_load(&n->probe) == PROBE_REPLIED) {
         n->fed_ms = now_ms;
-        atomic_store(&n->answer, NOT_ASKED);
+        atomic_store(&n->probe, PROBE_IDLE);
         send_state(n, "WATCHDOG=1");
-    } else if (atomic_load(&n->answer) == NOT_ASKED) {
-        atomic_store(&n->answer, ASKED);
-        if (dz_host_cluster_nodes(n->host, answered, n))
-            atomic_store(&n->answer, NOT_ASKED);
+    } else if (atomic_load(&n->probe) == PROBE_IDLE) {
+        atomic_store(&n->probe, PROBE_SENT);
+        if (dz_host_cluster_nodes(n->host, on_probe, n))
+            atomic_store(&n->probe, PROBE_IDLE);
     }
 }
 

@@ -21,7 +21,7 @@ struct notify {
     uint64_t fed_ms;      /* when the last watchdog keep-alive was sent */
     uint64_t feed_ms;     /* keep-alive interval; 0: no watchdog */
     bool ready, stopping; /* whether each state has been reported to the service manager */
-    atomic_int answer;    /* state of the system thread's reply: enum notify_answer */
+    atomic_int probe;     /* state of the system thread's reply: enum notify_probe */
 };
 
 /* Removes $NOTIFY_SOCKET from the environment, so that programs started by scripts do not inherit the

@@ -194,7 +194,7 @@ static void lost(struct cluster *c, const struct membership_action *action)
     if (action->verdict)
         exchange_send_verdict(&c->exchange, n->id, action->incarnation, n->figures.returns);
     globals_node_lost(&c->globals, index, action->peer);
-    remote_starts_node_lost(&c->asked, index);
+    remote_starts_node_lost(&c->remote_starts, index);
     start_server_node_lost(&c->served, index);
     sessions_announce_loss(&c->sessions, index, action->given_up);
     if (!action->announce)
@@ -544,7 +544,7 @@ static void fire(struct thread *t, struct timer *timer)
     if (c->transport)
         tick_membership(c, now_ms > c->tick_ms ? now_ms - c->tick_ms : 0);
     globals_tick(&c->globals, now_ms);
-    remote_starts_tick(&c->asked, now_ms);
+    remote_starts_tick(&c->remote_starts, now_ms);
     start_server_tick(&c->served, now_ms);
     sessions_tick(&c->sessions, now_ms);
     routes_tick(&c->routes, now_ms);
@@ -593,7 +593,7 @@ int cluster_new(struct cluster **out, struct rt *rt, struct thread *system,
     view_init(&c->view, rt, &c->membership);
     placement_init(&c->placement, &(struct placement_ports){c, is_alive, is_lost, supersede});
     globals_init(&c->globals, rt, system, &c->routes, &c->placement);
-    remote_starts_init(&c->asked, rt, system, &c->routes);
+    remote_starts_init(&c->remote_starts, rt, system, &c->routes);
     start_server_init(&c->served, rt, system, &c->placement, &c->callbacks,
                       &(struct start_server_ports){c, takes_from_others, wake});
     sessions_init(&c->sessions, rt, system, &c->membership,
@@ -602,7 +602,7 @@ int cluster_new(struct cluster **out, struct rt *rt, struct thread *system,
                                 .system = system,
                                 .routes = &c->routes,
                                 .globals = &c->globals,
-                                .asked = &c->asked,
+                                .remote_starts = &c->remote_starts,
                                 .served = &c->served};
     c->exchange = (struct exchange){.rt = rt,
                                     .routes = &c->routes,
@@ -625,7 +625,7 @@ void cluster_delete(struct cluster *c)
     timer_stop(c->system, &c->timer);
     sessions_fini(&c->sessions);
     start_server_fini(&c->served);
-    remote_starts_fini(&c->asked);
+    remote_starts_fini(&c->remote_starts);
     globals_fini(&c->globals);
     placement_fini(&c->placement);
     view_fini(&c->view);

@@ -269,7 +269,7 @@ void exchange_probe(const struct exchange *x, uint64_t peer, const struct node *
     frame_send_urgent(&f, x->routes, peer);
 }
 
-static int answer_probe(const struct exchange *x, uint64_t peer, struct read *r)
+static int reply_to_probe(const struct exchange *x, uint64_t peer, struct read *r)
 {
     struct life life;
     uint64_t age_ms;
@@ -310,7 +310,7 @@ int exchange_receive_urgent(const struct exchange *x, uint64_t peer, const uint8
     case CLUSTER_NODES:
         return read_nodes(x, &r);
     case CLUSTER_PROBE:
-        return answer_probe(x, peer, &r);
+        return reply_to_probe(x, peer, &r);
     case CLUSTER_REACHED:
         return read_reached(x, &r);
     default:

@@ -12,7 +12,7 @@
 #define AGAIN_MS 50u
 
 /* A registration under way. */
-struct ask {
+struct name_request {
     struct list all;  /* globals.asks */
     struct buf frame; /* the ASK. Another first byte makes it the SET, which needs no memory then */
     struct pid from;
@@ -30,7 +30,7 @@ struct ask {
     char texts[];
 };
 
-static void ask_delete(struct ask *a)
+static void request_delete(struct name_request *a)
 {
     list_remove(&a->all);
     mem_free(a->peers);
@@ -48,13 +48,13 @@ void globals_init(struct globals *g, struct rt *rt, struct thread *system, struc
     g->placement = placement;
     pthread_mutex_init(&g->lock, NULL);
     registrations_init(&g->registrations, rt);
-    list_init(&g->asks);
+    list_init(&g->requests);
 }
 
 void globals_fini(struct globals *g)
 {
-    while (!list_empty(&g->asks))
-        ask_delete(list_entry(g->asks.next, struct ask, all));
+    while (!list_empty(&g->requests))
+        request_delete(list_entry(g->requests.next, struct name_request, all));
     registrations_fini(&g->registrations);
     pthread_mutex_destroy(&g->lock);
 }
@@ -193,11 +193,11 @@ static void notify_loser(struct globals *g, const struct registration *c)
 }
 
 /* True when the registration of a lost registration is still under way: its answer will tell the owner. */
-static bool is_asked_for(struct globals *g, const struct registration *c)
+static bool is_requested(struct globals *g, const struct registration *c)
 {
-    list_each(&g->asks, it)
+    list_each(&g->requests, it)
     {
-        struct ask *a = list_entry(it, struct ask, all);
+        struct name_request *a = list_entry(it, struct name_request, all);
         if (pid_eq(a->registration.pid, c->pid) && registration_same_name(&a->registration, c)) {
             a->outdone = true;
             return true;
@@ -228,7 +228,7 @@ static void notify_losers(struct globals *g, struct registration_entry *losers)
     while (losers) {
         struct registration_entry *e = losers;
         losers = e->rival;
-        if (!is_asked_for(g, &e->registration))
+        if (!is_requested(g, &e->registration))
             notify_loser(g, &e->registration);
         mem_free(e);
     }
@@ -384,22 +384,22 @@ static void reply_taken(struct globals *g, const struct registration *c, struct 
     buf_fini(&buf);
 }
 
-static void fail_taken(struct globals *g, struct ask *a, struct pid owner)
+static void fail_taken(struct globals *g, struct name_request *a, struct pid owner)
 {
     reply_taken(g, &a->registration, a->from, a->ref, owner);
-    ask_delete(a);
+    request_delete(a);
 }
 
-static void fail(struct globals *g, struct ask *a, int err, const char *text)
+static void fail(struct globals *g, struct name_request *a, int err, const char *text)
 {
     reply_error(g, a->from, a->ref, err, text);
-    ask_delete(a);
+    request_delete(a);
 }
 
-static void enter(struct globals *g, struct ask *a);
+static void enter(struct globals *g, struct name_request *a);
 
 /* Another registration may have won meanwhile; if its owner has ended as well, the name is entered again. */
-static void finish(struct globals *g, struct ask *a)
+static void finish(struct globals *g, struct name_request *a)
 {
     struct pid owner = owner_of(g, &a->registration, NULL);
     if (!pid_is_none(owner) && !pid_eq(owner, a->registration.pid)) {
@@ -411,20 +411,20 @@ static void finish(struct globals *g, struct ask *a)
     } else if (proc_send_reply(g->system, g->rt->system, a->from, a->ref, NULL, 0)) {
         fail(g, a, ERR_NOMEM, NULL);
     } else {
-        ask_delete(a);
+        request_delete(a);
     }
 }
 
 /* --- registration: the two rounds --- */
 
 /* Lists the nodes that have to answer what send_to_peers sends next. ERR_NOMEM. */
-static int list_peers(struct globals *g, struct ask *a)
+static int list_peers(struct globals *g, struct name_request *a)
 {
     mem_free(a->peers);
     return routes_list(g->routes, &a->peers, &a->peer_count);
 }
 
-static void send_to_peers(struct globals *g, struct ask *a, enum frame_kind kind)
+static void send_to_peers(struct globals *g, struct name_request *a, enum frame_kind kind)
 {
     a->frame.data[0] = (uint8_t)kind;
     routes_broadcast(g->routes, 0, CLUSTER_KEY, a->frame.data, a->frame.len);
@@ -458,7 +458,7 @@ static void check_later(struct globals *g, struct pid pid)
 }
 
 /* Puts the name into the table and tells the other nodes, unless another registration has won meanwhile. */
-static void enter(struct globals *g, struct ask *a)
+static void enter(struct globals *g, struct name_request *a)
 {
     const struct registration *c = &a->registration;
     struct registration_entry *losers = NULL;
@@ -487,7 +487,7 @@ static void enter(struct globals *g, struct ask *a)
     }
 }
 
-static void next_round(struct globals *g, struct ask *a)
+static void next_round(struct globals *g, struct name_request *a)
 {
     if (a->entered)
         finish(g, a);
@@ -495,25 +495,26 @@ static void next_round(struct globals *g, struct ask *a)
         enter(g, a);
 }
 
-static void ask_peers(struct globals *g, struct ask *a)
+static void request_from_peers(struct globals *g, struct name_request *a)
 {
-    send_to_peers(g, a, CLUSTER_GLOBAL_ASK);
+    send_to_peers(g, a, CLUSTER_GLOBAL_REQUEST);
     if (a->peer_count == 0)
         enter(g, a);
 }
 
-static struct ask *ask_new(struct globals *g, const struct registration *c, struct pid from, uint64_t ref)
+static struct name_request *request_new(struct globals *g, const struct registration *c, struct pid from,
+                                        uint64_t ref)
 {
     struct frame_out f;
-    struct ask *a = mem_zalloc(1, sizeof *a + registration_room(c));
+    struct name_request *a = mem_zalloc(1, sizeof *a + registration_room(c));
     if (!a)
         return NULL;
     registration_copy(&a->registration, c, a->texts);
     a->from = from;
     a->ref = ref;
-    a->number = ++g->next_ask;
+    a->number = ++g->next_request;
     list_init(&a->all);
-    frame_begin(&f, CLUSTER_GLOBAL_ASK);
+    frame_begin(&f, CLUSTER_GLOBAL_REQUEST);
     build_array(&f.build, 2);
     build_uint(&f.build, a->number);
     build_registration(g, &f.build, c);
@@ -521,7 +522,7 @@ static struct ask *ask_new(struct globals *g, const struct registration *c, stru
     a->frame = f.buf;
     if (!err && list_peers(g, a) == 0)
         return a;
-    ask_delete(a);
+    request_delete(a);
     return NULL;
 }
 
@@ -529,10 +530,10 @@ static struct ask *ask_new(struct globals *g, const struct registration *c, stru
  * process. */
 static bool give_way(struct globals *g, const struct registration *theirs, struct pid *ours)
 {
-    struct ask *same = NULL;
-    list_each(&g->asks, it)
+    struct name_request *same = NULL;
+    list_each(&g->requests, it)
     {
-        struct ask *a = list_entry(it, struct ask, all);
+        struct name_request *a = list_entry(it, struct name_request, all);
         if (!same && !a->entered && registration_same_name(&a->registration, theirs))
             same = a;
     }
@@ -580,22 +581,22 @@ void globals_register(struct globals *g, const char *name, size_t len, struct pi
         return;
     }
     c.number = ++g->number;
-    struct ask *a = ask_new(g, &c, from, ref);
+    struct name_request *a = request_new(g, &c, from, ref);
     if (!a) {
         reply_error(g, from, ref, ERR_NOMEM, NULL);
         return;
     }
     a->deadline_ms = env_now_ms(g->rt->env) + GLOBALS_REGISTER_MS;
-    list_push_back(&g->asks, &a->all);
+    list_push_back(&g->requests, &a->all);
     if (has_token(g, &a->registration))
         enter(g, a);
     else
-        ask_peers(g, a);
+        request_from_peers(g, a);
 }
 
 /* --- frames --- */
 
-static int receive_ask(struct globals *g, uint64_t peer, uint64_t number, struct read *r)
+static int receive_request(struct globals *g, uint64_t peer, uint64_t number, struct read *r)
 {
     struct frame_out f;
     struct registration c;
@@ -608,7 +609,7 @@ static int receive_ask(struct globals *g, uint64_t peer, uint64_t number, struct
         owner = PID_NONE;
     if (pid_is_none(owner))
         (void)give_way(g, &c, &owner);
-    frame_begin(&f, CLUSTER_GLOBAL_ANSWER);
+    frame_begin(&f, CLUSTER_GLOBAL_REPLY);
     build_array(&f.build, 2);
     build_uint(&f.build, number);
     build_pid_of(&f.build, &g->rt->nodes, owner);
@@ -633,11 +634,11 @@ static int receive_set(struct globals *g, uint64_t peer, uint64_t number, struct
     return 0;
 }
 
-static struct ask *find_ask(struct globals *g, uint64_t number)
+static struct name_request *find_request(struct globals *g, uint64_t number)
 {
-    list_each(&g->asks, it)
+    list_each(&g->requests, it)
     {
-        struct ask *a = list_entry(it, struct ask, all);
+        struct name_request *a = list_entry(it, struct name_request, all);
         if (a->number == number)
             return a;
     }
@@ -645,7 +646,7 @@ static struct ask *find_ask(struct globals *g, uint64_t number)
 }
 
 /* A node has answered. When all have, the next round begins. */
-static void peer_answered(struct globals *g, struct ask *a, uint64_t peer)
+static void peer_replied(struct globals *g, struct name_request *a, uint64_t peer)
 {
     uint32_t kept = 0;
     bool found = false;
@@ -668,15 +669,15 @@ static bool answers_itself(struct globals *g, uint64_t peer, struct pid owner)
     return nodes_is_self(&g->rt->nodes, owner.node) || (route && route != peer);
 }
 
-static int receive_answer(struct globals *g, uint64_t peer, uint64_t number, struct read *r)
+static int receive_reply(struct globals *g, uint64_t peer, uint64_t number, struct read *r)
 {
     struct pid owner;
     int err = read_pid_of(r, &g->rt->nodes, &owner);
-    struct ask *a = find_ask(g, number);
+    struct name_request *a = find_request(g, number);
     if (err || !a || a->entered)
         return err;
     if (pid_is_none(owner) || answers_itself(g, peer, owner)) {
-        peer_answered(g, a, peer);
+        peer_replied(g, a, peer);
     } else if (owner.node != NODE_UNKNOWN && !routes_get(g->routes, owner.node)) {
         a->owner = owner;
         a->again_ms = env_now_ms(g->rt->env) + AGAIN_MS;
@@ -715,16 +716,16 @@ int globals_receive(struct globals *g, enum frame_kind kind, uint64_t peer, cons
     if (err)
         return err;
     switch (kind) {
-    case CLUSTER_GLOBAL_ASK:
-        return receive_ask(g, peer, number, &r);
-    case CLUSTER_GLOBAL_ANSWER:
-        return receive_answer(g, peer, number, &r);
+    case CLUSTER_GLOBAL_REQUEST:
+        return receive_request(g, peer, number, &r);
+    case CLUSTER_GLOBAL_REPLY:
+        return receive_reply(g, peer, number, &r);
     case CLUSTER_GLOBAL_SET:
         return receive_set(g, peer, number, &r);
     case CLUSTER_GLOBAL_SEEN: {
-        struct ask *a = find_ask(g, number);
+        struct name_request *a = find_request(g, number);
         if (a && a->entered)
-            peer_answered(g, a, peer);
+            peer_replied(g, a, peer);
         return 0;
     }
     default:
@@ -737,14 +738,14 @@ int globals_receive(struct globals *g, enum frame_kind kind, uint64_t peer, cons
 void globals_node_lost(struct globals *g, uint32_t index, uint64_t peer)
 {
     forget_node(g, index);
-    list_each_safe(&g->asks, it) peer_answered(g, list_entry(it, struct ask, all), peer);
+    list_each_safe(&g->requests, it) peer_replied(g, list_entry(it, struct name_request, all), peer);
 }
 
 void globals_tick(struct globals *g, uint64_t now_ms)
 {
-    list_each_safe(&g->asks, it)
+    list_each_safe(&g->requests, it)
     {
-        struct ask *a = list_entry(it, struct ask, all);
+        struct name_request *a = list_entry(it, struct name_request, all);
         if (now_ms >= a->deadline_ms && !a->entered && !pid_is_none(a->owner)) {
             fail_taken(g, a, a->owner);
         } else if (now_ms >= a->deadline_ms) {
@@ -752,7 +753,7 @@ void globals_tick(struct globals *g, uint64_t now_ms)
         } else if (a->again_ms && now_ms >= a->again_ms) {
             a->again_ms = 0;
             if (list_peers(g, a) == 0) /* without memory it ends at its deadline */
-                ask_peers(g, a);
+                request_from_peers(g, a);
         }
     }
 }
@@ -760,9 +761,9 @@ void globals_tick(struct globals *g, uint64_t now_ms)
 uint64_t globals_next(const struct globals *g)
 {
     uint64_t next = TIME_FOREVER;
-    list_each(&g->asks, it)
+    list_each(&g->requests, it)
     {
-        const struct ask *a = list_entry(it, struct ask, all);
+        const struct name_request *a = list_entry(it, struct name_request, all);
         uint64_t due_ms = a->again_ms ? a->again_ms : a->deadline_ms;
         next = due_ms < next ? due_ms : next;
     }
@@ -771,9 +772,9 @@ uint64_t globals_next(const struct globals *g)
 
 void globals_leave(struct globals *g)
 {
-    list_each_safe(&g->asks, it)
+    list_each_safe(&g->requests, it)
     {
-        struct ask *a = list_entry(it, struct ask, all);
+        struct name_request *a = list_entry(it, struct name_request, all);
         if (!a->entered)
             fail(g, a, ERR_NOCONNECTION, "this node left the cluster before the other nodes replied");
     }

@@ -32,8 +32,8 @@ struct globals {
     struct registrations registrations;
     _Atomic uint32_t count; /* number of names in the table */
     uint64_t number;        /* the highest known registration number */
-    uint64_t next_ask;
-    struct list asks;
+    uint64_t next_request;
+    struct list requests;
 };
 
 void globals_init(struct globals *g, struct rt *rt, struct thread *system, struct routes *routes,

@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "proc/send.h"
 
-struct ask {
+struct start_request {
     struct pid from;
     struct pid cancel;
     uint64_t ref; /* of the call */
@@ -22,7 +22,7 @@ void remote_starts_init(struct remote_starts *r, struct rt *rt, struct thread *s
     r->system = system;
     r->routes = routes;
     pthread_mutex_init(&r->lock, NULL);
-    map_init(&r->asked);
+    map_init(&r->pending);
     atomic_init(&r->next_request, 1);
 }
 
@@ -31,21 +31,21 @@ void remote_starts_fini(struct remote_starts *r)
     uint32_t it = 0;
     uint64_t key;
     void *value;
-    while (map_next(&r->asked, &it, &key, &value))
+    while (map_next(&r->pending, &it, &key, &value))
         mem_free(value);
-    map_fini(&r->asked);
+    map_fini(&r->pending);
     pthread_mutex_destroy(&r->lock);
 }
 
 static int remember(struct remote_starts *r, const struct msg *m, struct pid cancel)
 {
     struct spawn spawn;
-    struct ask *a = mem_zalloc(1, sizeof *a);
+    struct start_request *a = mem_zalloc(1, sizeof *a);
     if (!a)
         return ERR_NOMEM;
     int err = spawn_unpack(&r->rt->nodes, m, &spawn);
     ASSERT(!err && m->ref); /* this host has packed it */
-    *a = (struct ask){
+    *a = (struct start_request){
         .from = m->from,
         .cancel = cancel,
         .ref = m->ref,
@@ -53,7 +53,7 @@ static int remember(struct remote_starts *r, const struct msg *m, struct pid can
         .confirm = pid_is_none(spawn.parent),
     };
     pthread_mutex_lock(&r->lock);
-    err = map_put(&r->asked, cancel.gen, a);
+    err = map_put(&r->pending, cancel.gen, a);
     pthread_mutex_unlock(&r->lock);
     if (err)
         mem_free(a);
@@ -61,10 +61,10 @@ static int remember(struct remote_starts *r, const struct msg *m, struct pid can
 }
 
 /* The caller owns the result. */
-static struct ask *forget(struct remote_starts *r, uint32_t request)
+static struct start_request *forget(struct remote_starts *r, uint32_t request)
 {
     pthread_mutex_lock(&r->lock);
-    struct ask *a = map_remove(&r->asked, request);
+    struct start_request *a = map_remove(&r->pending, request);
     pthread_mutex_unlock(&r->lock);
     return a;
 }
@@ -81,8 +81,8 @@ static int send_spawn(struct remote_starts *r, struct thread *from, uint32_t nod
     return err;
 }
 
-int remote_start_ask(struct remote_starts *r, struct thread *from, uint32_t node, struct msg **take,
-                     struct pid *cancel)
+int remote_start_request(struct remote_starts *r, struct thread *from, uint32_t node, struct msg **take,
+                         struct pid *cancel)
 {
     struct msg *m = *take;
     uint32_t request = atomic_fetch_add_explicit(&r->next_request, 1, memory_order_relaxed);
@@ -94,7 +94,7 @@ int remote_start_ask(struct remote_starts *r, struct thread *from, uint32_t node
     m->ref = START_REF | request;
     err = send_spawn(r, from, node, m);
     if (err) {
-        struct ask *a = forget(r, request);
+        struct start_request *a = forget(r, request);
         mem_free(a);
         m->ref = ref;
         /* No record: the node was lost meanwhile, and its cleanup already answered this request. */
@@ -154,7 +154,7 @@ struct msg *remote_start_receive_reply(struct remote_starts *r, struct msg *msg)
 {
     if (!(msg->ref & START_REF))
         return msg;
-    struct ask *a = forget(r, (uint32_t)msg->ref);
+    struct start_request *a = forget(r, (uint32_t)msg->ref);
     if (!a) {
         msg_free(msg);
         return NULL;
@@ -196,18 +196,18 @@ void remote_start_fail(struct thread *t, struct pid by, struct pid to, uint64_t 
 }
 
 /* Answers every start on the node with the error; NODE_UNKNOWN: every start past its deadline. */
-static void fail_asks(struct remote_starts *r, uint32_t node, uint64_t now_ms, int err)
+static void fail_requests(struct remote_starts *r, uint32_t node, uint64_t now_ms, int err)
 {
     uint32_t it = 0;
     uint64_t request;
     void *value;
     for (;;) {
-        struct ask *found = NULL;
+        struct start_request *found = NULL;
         pthread_mutex_lock(&r->lock);
-        while (!found && map_next(&r->asked, &it, &request, &value)) {
-            struct ask *a = value;
+        while (!found && map_next(&r->pending, &it, &request, &value)) {
+            struct start_request *a = value;
             if (node == NODE_UNKNOWN ? now_ms >= a->deadline_ms : a->cancel.node == node)
-                found = map_remove(&r->asked, request);
+                found = map_remove(&r->pending, request);
         }
         pthread_mutex_unlock(&r->lock);
         if (!found)
@@ -222,12 +222,12 @@ static void fail_asks(struct remote_starts *r, uint32_t node, uint64_t now_ms, i
 
 void remote_starts_node_lost(struct remote_starts *r, uint32_t node)
 {
-    fail_asks(r, node, 0, ERR_NOCONNECTION);
+    fail_requests(r, node, 0, ERR_NOCONNECTION);
 }
 
 void remote_starts_tick(struct remote_starts *r, uint64_t now_ms)
 {
-    fail_asks(r, NODE_UNKNOWN, now_ms, ERR_TIMEOUT);
+    fail_requests(r, NODE_UNKNOWN, now_ms, ERR_TIMEOUT);
 }
 
 uint32_t remote_starts_stranded(struct remote_starts *r)
@@ -236,8 +236,8 @@ uint32_t remote_starts_stranded(struct remote_starts *r)
     uint64_t request;
     void *value;
     pthread_mutex_lock(&r->lock);
-    while (map_next(&r->asked, &it, &request, &value))
-        count += !routes_get(r->routes, ((const struct ask *)value)->cancel.node);
+    while (map_next(&r->pending, &it, &request, &value))
+        count += !routes_get(r->routes, ((const struct start_request *)value)->cancel.node);
     pthread_mutex_unlock(&r->lock);
     return count;
 }

@@ -1,6 +1,6 @@
 /* remote_start.h - asks other nodes to start processes.
  * Owns:    the start requests that are awaiting a reply.
- * Threads: any thread may call remote_start_ask, remote_start_cancel and remote_start_receive_reply; all
+ * Threads: any thread may call remote_start_request, remote_start_cancel and remote_start_receive_reply; all
  *          other functions run on the system thread.
  * Fails:   a start request always gets a reply, normally from the new process or from the remote node. If the
  *          remote node is lost or misses the deadline, this node generates the reply. A `node` field is added
@@ -35,8 +35,8 @@ struct remote_starts {
     struct rt *rt;
     struct thread *system;
     struct routes *routes;
-    pthread_mutex_t lock; /* protects `asked` */
-    struct map asked;     /* request number -> struct ask */
+    pthread_mutex_t lock; /* protects `pending` */
+    struct map pending;   /* request number -> struct start_request */
     _Atomic uint32_t next_request;
 };
 
@@ -46,8 +46,8 @@ void remote_starts_fini(struct remote_starts *r);
 
 /* Sends a start request to a node. Errors: ERR_NOCONNECTION, ERR_NOMEM, ERR_OVERLOADED. On error, the caller
  * still owns the message. */
-int remote_start_ask(struct remote_starts *r, struct thread *from, uint32_t node, struct msg **take,
-                     struct pid *cancel);
+int remote_start_request(struct remote_starts *r, struct thread *from, uint32_t node, struct msg **take,
+                         struct pid *cancel);
 /* Handles a message sent to a cancel pid, and takes ownership of the message. */
 void remote_start_cancel(struct remote_starts *r, struct msg *msg);
 /* Handles a REPLY from another node. If the message replies to a start request, its ref and sender are

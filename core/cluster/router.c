@@ -21,7 +21,7 @@ static bool is_refusable(const struct msg *m)
 }
 
 /* True when its sender waits for an answer. */
-static bool wants_answer(const struct msg *m)
+static bool expects_reply(const struct msg *m)
 {
     return m->kind == MSG_CALL || m->kind == MSG_REQUEST || m->kind == MSG_GET_INFO;
 }
@@ -29,7 +29,7 @@ static bool wants_answer(const struct msg *m)
 /* True for signals and answers: nobody would notice their loss. */
 static bool may_not_fail(const struct msg *m)
 {
-    return !is_refusable(m) && !wants_answer(m) && m->len <= RESERVED_MAX;
+    return !is_refusable(m) && !expects_reply(m) && m->len <= RESERVED_MAX;
 }
 
 static void replace(struct msg **take, struct msg *by)
@@ -111,7 +111,7 @@ static int send_to(struct router *r, struct thread *from, const struct envelope_
                    const char *name, size_t name_len)
 {
     uint64_t peer = routes_get(r->routes, ends->peer);
-    if (!peer || (wants_answer(*take) && routes_is_unreachable(r->routes, ends->peer)))
+    if (!peer || (expects_reply(*take) && routes_is_unreachable(r->routes, ends->peer)))
         return ERR_NOCONNECTION;
     if (((*take)->flags & MSG_ADDRESSED) && (*take)->kind <= MSG_CALL &&
         !nodes_is_connected(ends->nodes, ends->peer))
@@ -155,7 +155,7 @@ int router_send(struct router *r, struct thread *from, struct msg **take)
     struct envelope_ends ends = {&r->rt->nodes, node};
     if (m->to.slot == CANCEL_SLOT) {
         *take = NULL;
-        remote_start_cancel(r->asked, m);
+        remote_start_cancel(r->remote_starts, m);
         return 0;
     }
     if (m->kind == MSG_REPLY)
@@ -206,7 +206,7 @@ int router_start(struct router *r, struct thread *from, const char *node_id, siz
     int err = routes_find(r->routes, node_id, node_len, &node);
     if (!err && routes_is_unreachable(r->routes, node))
         err = ERR_NOCONNECTION;
-    return err ? err : remote_start_ask(r->asked, from, node, take, cancel);
+    return err ? err : remote_start_request(r->remote_starts, from, node, take, cancel);
 }
 
 /* --- in --- */
@@ -234,7 +234,7 @@ static void deliver(struct router *r, struct msg *m)
     if (tells_an_end(m))
         globals_forget(r->globals, m->from);
     if (m->kind == MSG_REPLY)
-        m = remote_start_receive_reply(r->asked, m);
+        m = remote_start_receive_reply(r->remote_starts, m);
     int err = m ? proc_send(r->system, &m) : 0;
     if (err)
         turned_away(r, m, err);

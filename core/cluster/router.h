@@ -13,7 +13,7 @@ struct router {
     struct thread *system;
     struct routes *routes;
     struct globals *globals;
-    struct remote_starts *asked;
+    struct remote_starts *remote_starts;
     struct start_server *served;
     _Atomic uint64_t received;
     /* Counts messages addressed to a previous incarnation of this host, or to unregistered names. */

@@ -10,7 +10,7 @@
 #include "proc/send.h"
 
 /* The process that asked for the start, and the ref of its call. */
-struct asker {
+struct caller {
     struct pid pid;
     uint64_t ref;
 };
@@ -19,12 +19,12 @@ struct served {
     struct list all;  /* start_server.all */
     struct list held; /* start_server.held, while it waits for older copies */
     uint32_t node;    /* of the asker; 0: this host */
-    struct asker asker;
+    struct caller caller;
     struct pid reserved;  /* of the process that is starting */
     struct pid pid;       /* of the started process */
     struct msg *spawn;    /* while it waits for older copies */
     uint64_t deadline_ms; /* of the start; after the answer, until when it is kept */
-    bool answered;
+    bool replied;
     bool
         confirmed; /* the asker has the answer; true from the start for children, which end with their supervisor */
 };
@@ -80,7 +80,7 @@ static void set_deadline(struct start_server *s, struct served *r, uint64_t at_m
 static void detach(struct start_server *s, struct served *r, struct list *to)
 {
     if (r->node)
-        map_remove(&s->served, key_of(r->node, r->asker.ref));
+        map_remove(&s->served, key_of(r->node, r->caller.ref));
     list_remove(&r->all);
     list_remove(&r->held);
     list_push_back(to, &r->all);
@@ -105,16 +105,16 @@ static void remove_record(struct start_server *s, struct served *r)
 }
 
 /* `held`: the SPAWN, if it has to wait for older copies; else NULL. Returns NULL without memory. */
-static struct served *add_record(struct start_server *s, uint32_t node, struct asker asker, struct msg *held,
-                                 uint64_t deadline_ms)
+static struct served *add_record(struct start_server *s, uint32_t node, struct caller caller,
+                                 struct msg *held, uint64_t deadline_ms)
 {
     struct served *r = mem_zalloc(1, sizeof *r);
-    if (!r || (node && map_put(&s->served, key_of(node, asker.ref), r))) {
+    if (!r || (node && map_put(&s->served, key_of(node, caller.ref), r))) {
         mem_free(r);
         return NULL;
     }
     r->node = node;
-    r->asker = asker;
+    r->caller = caller;
     r->spawn = held;
     set_deadline(s, r, deadline_ms);
     list_push_back(&s->all, &r->all);
@@ -158,10 +158,10 @@ static void kill_start(struct thread *t, struct pid reserved)
 }
 
 /* Answers the asker with an error. */
-static void refuse(struct start_server *s, struct asker asker, int err, const char *message)
+static void refuse(struct start_server *s, struct caller caller, int err, const char *message)
 {
-    struct pid by = {0, CANCEL_SLOT, (uint32_t)asker.ref};
-    remote_start_fail(s->system, by, asker.pid, asker.ref, err, message, nodes_self_id(&s->rt->nodes));
+    struct pid by = {0, CANCEL_SLOT, (uint32_t)caller.ref};
+    remote_start_fail(s->system, by, caller.pid, caller.ref, err, message, nodes_self_id(&s->rt->nodes));
 }
 
 /* --- starting --- */
@@ -288,23 +288,23 @@ static int check_place(struct start_server *s, const struct spawn *spawn, uint32
     return err ? err : placement_supersede(s->placement, &key, false, older);
 }
 
-static void answer_probe(struct start_server *s, struct asker asker, const struct str *name)
+static void reply_to_probe(struct start_server *s, struct caller caller, const struct str *name)
 {
     char message[256 + NODE_ID_MAX + 40];
     if (name->s && (!s->host->has_behavior || s->host->has_behavior(s->host->ctx, name->s, name->len))) {
-        struct pid by = {0, CANCEL_SLOT, (uint32_t)asker.ref};
-        proc_send_small_reply(s->system, by, asker.pid, asker.ref, NULL, 0);
+        struct pid by = {0, CANCEL_SLOT, (uint32_t)caller.ref};
+        proc_send_small_reply(s->system, by, caller.pid, caller.ref, NULL, 0);
         return;
     }
     snprintf(message, sizeof message, "there is no behaviour '%.*s' on %s",
              name->len < 255 ? (int)name->len : 255, name->s ? name->s : "", nodes_self_id(&s->rt->nodes));
-    refuse(s, asker, ERR_NOBEHAVIOR, message);
+    refuse(s, caller, ERR_NOBEHAVIOR, message);
 }
 
 /* The guest could not run here (proc/lease.h), so its supervisor chooses another node. */
-static void decline_guest(struct start_server *s, struct asker asker)
+static void decline_guest(struct start_server *s, struct caller caller)
 {
-    struct pid by = {0, CANCEL_SLOT, (uint32_t)asker.ref};
+    struct pid by = {0, CANCEL_SLOT, (uint32_t)caller.ref};
     char message[NODE_ID_MAX + 32];
     struct buf buf;
     struct build b;
@@ -316,9 +316,9 @@ static void decline_guest(struct start_server *s, struct asker asker)
     build_kstring(&b, "message", message);
     build_kbool(&b, "declined", true);
     if (build_done(&b))
-        refuse(s, asker, ERR_NONODE, message);
+        refuse(s, caller, ERR_NONODE, message);
     else
-        proc_send_failure(s->system, by, asker.pid, asker.ref, buf.data, buf.len);
+        proc_send_failure(s->system, by, caller.pid, caller.ref, buf.data, buf.len);
     buf_fini(&buf);
 }
 
@@ -327,27 +327,27 @@ static int serve(struct start_server *s, uint32_t node, struct msg *m)
 {
     struct spawn spawn;
     struct served *r = NULL;
-    struct asker asker = {m->from, m->ref};
+    struct caller caller = {m->from, m->ref};
     uint32_t older = 0;
     const char *message = NULL;
     int err = spawn_unpack(&s->rt->nodes, m, &spawn);
     if (!err && !s->ports.takes(s->ports.ctx, &spawn))
         err = ERR_NONODE;
     if (!err && (spawn.flags & SPAWN_GUEST) && !lease_is_valid(s->rt)) {
-        decline_guest(s, asker);
+        decline_guest(s, caller);
         msg_free(m);
         return 0;
     }
     err = err ? err : check_version(s, node, &spawn, &message);
     if (!err && (spawn.flags & SPAWN_PROBE)) {
-        answer_probe(s, asker, &spawn.name);
+        reply_to_probe(s, caller, &spawn.name);
         msg_free(m);
         return 0;
     }
     err = err ? err : check_place(s, &spawn, &older);
     if (!err) {
         pthread_mutex_lock(&s->lock);
-        r = add_record(s, node, asker, older ? m : NULL, start_deadline(now_ms(s), spawn.timeout_ms, 0));
+        r = add_record(s, node, caller, older ? m : NULL, start_deadline(now_ms(s), spawn.timeout_ms, 0));
         if (r)
             r->confirmed = !pid_is_none(spawn.parent);
         pthread_mutex_unlock(&s->lock);
@@ -363,7 +363,7 @@ static int serve(struct start_server *s, uint32_t node, struct msg *m)
     msg_free(m);
     if (err == ERR_FORMAT)
         return err;
-    refuse(s, asker, err, message);
+    refuse(s, caller, err, message);
     return 0;
 }
 
@@ -380,7 +380,7 @@ int start_receive_spawn(struct start_server *s, const struct envelope_ends *ends
     if (sound && !again && !err)
         return serve(s, ends->peer, e.msg);
     if (sound && !again)
-        refuse(s, (struct asker){m->from, m->ref}, err, NULL);
+        refuse(s, (struct caller){m->from, m->ref}, err, NULL);
     msg_free(e.msg);
     return sound ? 0 : ERR_FORMAT; /* a repeated request is ignored */
 }
@@ -389,7 +389,7 @@ int start_receive_spawn(struct start_server *s, const struct envelope_ends *ends
 static int hold_own(struct start_server *s, struct thread *from, struct msg **take, struct pid *reserved)
 {
     pthread_mutex_lock(&s->lock);
-    struct served *r = add_record(s, 0, (struct asker){(*take)->from, (*take)->ref}, *take, TIME_FOREVER);
+    struct served *r = add_record(s, 0, (struct caller){(*take)->from, (*take)->ref}, *take, TIME_FOREVER);
     if (r)
         r->reserved = *reserved;
     pthread_mutex_unlock(&s->lock);
@@ -412,7 +412,7 @@ int start_local(struct start_server *s, struct thread *from, struct msg **take, 
     int err = spawn_unpack(&s->rt->nodes, m, &spawn);
     ASSERT(!err);                    /* this host has packed it */
     if (spawn.flags & SPAWN_PROBE) { /* from a supervisor, so on the system thread */
-        answer_probe(s, (struct asker){m->from, m->ref}, &spawn.name);
+        reply_to_probe(s, (struct caller){m->from, m->ref}, &spawn.name);
         msg_free(m);
         *take = NULL;
         return 0;
@@ -451,8 +451,8 @@ void start_note_reply(struct start_server *s, const struct msg *msg)
     uint64_t key = key_of(nodes_resolve(&s->rt->nodes, msg->to.node), msg->ref);
     pthread_mutex_lock(&s->lock);
     struct served *r = map_get(&s->served, key);
-    if (r && !r->answered && pid_eq(r->asker.pid, msg->to)) {
-        r->answered = true;
+    if (r && !r->replied && pid_eq(r->caller.pid, msg->to)) {
+        r->replied = true;
         r->pid = pid_in(s, msg);
         r->confirmed = r->confirmed || pid_is_none(r->pid);
         set_deadline(s, r, r->confirmed ? remembered_until(s) : TIME_FOREVER);
@@ -472,8 +472,8 @@ int start_receive_cancel(struct start_server *s, uint32_t node, const uint8_t *d
         return ERR_FORMAT;
     pthread_mutex_lock(&s->lock);
     struct served *r = map_get(&s->served, key_of(node, request));
-    struct served was = r ? *r : (struct served){.answered = true, .confirmed = true};
-    if (kind == START_CONFIRMED && was.answered && !was.confirmed) {
+    struct served was = r ? *r : (struct served){.replied = true, .confirmed = true};
+    if (kind == START_CONFIRMED && was.replied && !was.confirmed) {
         r->confirmed = true;
         set_deadline(s, r, remembered_until(s));
     }
@@ -482,8 +482,8 @@ int start_receive_cancel(struct start_server *s, uint32_t node, const uint8_t *d
         return 0;
     if (was.spawn) { /* it never starts */
         remove_record(s, r);
-        refuse(s, was.asker, ERR_INITFAILED, "the start was cancelled");
-    } else if (!was.answered) {
+        refuse(s, was.caller, ERR_INITFAILED, "the start was cancelled");
+    } else if (!was.replied) {
         kill_start(s->system, was.reserved);
     } else if (kind == MSG_CALL_ENDED) { /* it has started, but the asking process had given up */
         stop_unwanted(s, was.pid, REASON_SHUTDOWN);
@@ -521,7 +521,7 @@ static bool is_outdone(struct start_server *s, const struct place_key *key)
 static void try_held(struct start_server *s, struct served *r)
 {
     struct spawn spawn;
-    struct asker asker = r->asker;
+    struct caller caller = r->caller;
     int err = spawn_unpack(&s->rt->nodes, r->spawn, &spawn);
     ASSERT(!err); /* it was unpacked before */
     struct place_key key = place_of(&spawn);
@@ -542,7 +542,7 @@ static void try_held(struct start_server *s, struct served *r)
         kill_start(s->system, r->reserved);
     remove_record(s, r);
     if (err)
-        refuse(s, asker, err, NULL);
+        refuse(s, caller, err, NULL);
     msg_free(m);
 }
 
@@ -573,7 +573,7 @@ void start_server_node_lost(struct start_server *s, uint32_t node)
     pthread_mutex_unlock(&s->lock);
     while ((it_lost = list_pop_front(&lost)) != NULL) {
         struct served *r = list_entry(it_lost, struct served, all);
-        if (!r->answered && !r->spawn)
+        if (!r->replied && !r->spawn)
             kill_start(s->system, r->reserved);
         else if (!r->confirmed)
             stop_unwanted(s, r->pid, REASON_NOCONNECTION);
@@ -590,7 +590,7 @@ static void take_due(struct start_server *s, uint64_t at_ms, struct list *due)
         list_each_safe(&s->all, it)
         {
             struct served *r = list_entry(it, struct served, all);
-            bool spare = s->served.count > START_KEEP_MAX && r->answered && r->confirmed;
+            bool spare = s->served.count > START_KEEP_MAX && r->replied && r->confirmed;
             if (at_ms >= r->deadline_ms || spare)
                 detach(s, r, due);
             else
@@ -611,8 +611,8 @@ void start_server_tick(struct start_server *s, uint64_t at_ms)
     take_due(s, at_ms, &due);
     while ((it = list_pop_front(&due)) != NULL) {
         struct served *r = list_entry(it, struct served, all);
-        if (!r->answered) { /* the answer has to come before the process ends */
-            refuse(s, r->asker, ERR_TIMEOUT, NULL);
+        if (!r->replied) { /* the answer has to come before the process ends */
+            refuse(s, r->caller, ERR_TIMEOUT, NULL);
             kill_start(s->system, r->reserved);
         }
         free_record(r);

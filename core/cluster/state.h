@@ -28,7 +28,7 @@ struct cluster {
     struct view view;
     struct placement placement;
     struct globals globals;
-    struct remote_starts asked;
+    struct remote_starts remote_starts;
     struct start_server served;
     struct router router;
     struct sessions sessions;

@@ -49,8 +49,8 @@ bool host_cluster_is_on(const struct host_cluster *c)
 
 /* --- answers --- */
 
-static void answer_error(struct thread *t, const struct msg *m, int code, const char *field,
-                         const char *message)
+static void reply_error(struct thread *t, const struct msg *m, int code, const char *field,
+                        const char *message)
 {
     struct buf buf;
     struct build b;
@@ -68,7 +68,7 @@ static void answer_error(struct thread *t, const struct msg *m, int code, const 
     buf_fini(&buf);
 }
 
-static void answer_node_id(struct host_cluster *c, struct thread *t)
+static void reply_node_id(struct host_cluster *c, struct thread *t)
 {
     struct buf buf;
     struct build b;
@@ -76,17 +76,19 @@ static void answer_node_id(struct host_cluster *c, struct thread *t)
     build_init(&b, &buf);
     build_cstring(&b, c->node_id);
     if (build_done(&b) == OK)
-        proc_send_reply(t, c->asked->to, c->asked->from, c->asked->ref, buf.data, buf.len);
+        proc_send_reply(t, c->start_request->to, c->start_request->from, c->start_request->ref, buf.data,
+                        buf.len);
     else
-        proc_send_error(t, c->asked->to, c->asked->from, c->asked->ref, ERR_NOMEM, NULL);
+        proc_send_error(t, c->start_request->to, c->start_request->from, c->start_request->ref, ERR_NOMEM,
+                        NULL);
     buf_fini(&buf);
-    msg_free(c->asked);
-    c->asked = NULL;
+    msg_free(c->start_request);
+    c->start_request = NULL;
 }
 
 /* --- starting --- */
 
-static void answer_leavers(struct host_cluster *c)
+static void reply_to_leavers(struct host_cluster *c)
 {
     struct list *node;
     while ((node = list_pop_front(&c->leaving)) != NULL) {
@@ -104,11 +106,11 @@ static void transport_closed(void *ctx)
     c->transport = NULL;
     c->state = CLUSTER_OFF;
     cluster_settings_fini(&c->settings);
-    if (c->asked)
-        answer_error(system_thread(c), c->asked, c->failure, NULL, c->why);
-    msg_free(c->asked);
-    c->asked = NULL;
-    answer_leavers(c);
+    if (c->start_request)
+        reply_error(system_thread(c), c->start_request, c->failure, NULL, c->why);
+    msg_free(c->start_request);
+    c->start_request = NULL;
+    reply_to_leavers(c);
 }
 
 /* Answers the start. When that was cancelled meanwhile, transport_closed answers it. */
@@ -118,7 +120,7 @@ static void first_exchange_done(void *ctx)
     if (c->state != CLUSTER_JOINING)
         return;
     c->state = CLUSTER_ON;
-    answer_node_id(c, system_thread(c));
+    reply_node_id(c, system_thread(c));
 }
 
 /* The address to listen at: `listen`, else the node's own host and port. */
@@ -228,13 +230,13 @@ static void start_with(struct host_cluster *c, struct thread *t, struct msg *msg
     listen_address(s, host, sizeof host, &port);
     int err = new_transport(c, s, host, port);
     if (err) {
-        answer_error(t, msg, err, s->tls_cert ? "tls" : NULL, c->why[0] ? c->why : err_text(err));
+        reply_error(t, msg, err, s->tls_cert ? "tls" : NULL, c->why[0] ? c->why : err_text(err));
         msg_free(msg);
         cluster_settings_fini(&c->settings);
         return;
     }
     c->state = CLUSTER_JOINING;
-    c->asked = msg;
+    c->start_request = msg;
     c->network->open(c->transport, opened, c);
 }
 
@@ -244,14 +246,14 @@ void host_cluster_start(struct host_cluster *c, struct thread *t, struct msg *ms
     char text[NODE_ID_MAX + 64];
     if (c->state != CLUSTER_OFF) {
         snprintf(text, sizeof text, "this host is already running as node %s", nodes_self_id(&t->rt->nodes));
-        answer_error(t, msg, ERR_STARTED, NULL, text);
+        reply_error(t, msg, ERR_STARTED, NULL, text);
         msg_free(msg);
         return;
     }
     cluster_settings_init(&c->settings);
     int err = cluster_settings_read(&c->settings, msg->data, msg->len, "", &error);
     if (err) {
-        answer_error(t, msg, err, error.field, error.message);
+        reply_error(t, msg, err, error.field, error.message);
         msg_free(msg);
         cluster_settings_fini(&c->settings);
     } else {
@@ -402,7 +404,7 @@ static void leave(struct thread *t, void *arg)
     struct host_cluster *c = l->cluster;
     list_push_back(&c->leaving, &l->all);
     if (c->state == CLUSTER_OFF) {
-        answer_leavers(c);
+        reply_to_leavers(c);
     } else if (c->state != CLUSTER_LEAVING) {
         c->state = CLUSTER_LEAVING;
         c->failure = ERR_SHUTDOWN;

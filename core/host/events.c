@@ -315,7 +315,7 @@ static bool wants_event(const void *filter, const char *type, size_t len)
     return wants(filter, type, len);
 }
 
-static void answer_history(struct thread *t, struct hub *h, const struct msg *m)
+static void reply_history(struct thread *t, struct hub *h, const struct msg *m)
 {
     struct pid self = h->process->proc.pid;
     struct subscriber *filter = mem_zalloc(1, sizeof *filter);
@@ -344,7 +344,7 @@ static void answer_history(struct thread *t, struct hub *h, const struct msg *m)
     buf_fini(&buf);
 }
 
-static void answer_ended_roots(struct thread *t, struct hub *h, const struct msg *m)
+static void reply_ended_roots(struct thread *t, struct hub *h, const struct msg *m)
 {
     struct pid self = h->process->proc.pid;
     const char *path;
@@ -383,10 +383,10 @@ static void on_request(struct thread *t, struct hub *h, const struct msg *m)
     } else if (m->code == REQ_EVENT) {
         err = on_event(t, h, m, EVENT_TELL_AND_KEEP);
     } else if (m->code == REQ_HISTORY) {
-        answer_history(t, h, m);
+        reply_history(t, h, m);
         return;
     } else if (m->code == REQ_ENDED_ROOTS) {
-        answer_ended_roots(t, h, m);
+        reply_ended_roots(t, h, m);
         return;
     }
     if (err)

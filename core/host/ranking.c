@@ -152,7 +152,7 @@ static int build_sums(const struct ranking *r, struct buf *out)
     return build_done(&b);
 }
 
-static int build_answer(struct ranking *r, struct thread *t, struct buf *out)
+static int build_reply(struct ranking *r, struct thread *t, struct buf *out)
 {
     struct build b;
     build_init(&b, out);
@@ -180,7 +180,7 @@ static int build_answer(struct ranking *r, struct thread *t, struct buf *out)
 /* The request, followed by `marks_len` bytes. It is copied into the task, so that nothing leaks if the thread
  * stops before it runs the task. */
 struct job {
-    struct pid asker, service;
+    struct pid caller, service;
     uint64_t ref;
     enum key by;
     uint32_t limit;
@@ -209,17 +209,17 @@ static void rank(struct thread *t, void *arg)
     memcpy(&job, arg, sizeof job);
     struct ranking *r = ranking_new(&job, (const uint8_t *)arg + sizeof job);
     if (!r) {
-        proc_send_error(t, job.service, job.asker, job.ref, ERR_NOMEM, NULL);
+        proc_send_error(t, job.service, job.caller, job.ref, ERR_NOMEM, NULL);
         return;
     }
     struct buf out;
     buf_init(&out);
     sched_each_process(worker_of_thread(t), visit, r);
-    int err = r->by == BY_BEHAVIOR ? build_sums(r, &out) : build_answer(r, t, &out);
+    int err = r->by == BY_BEHAVIOR ? build_sums(r, &out) : build_reply(r, t, &out);
     if (err)
-        proc_send_error(t, job.service, job.asker, job.ref, err, NULL);
+        proc_send_error(t, job.service, job.caller, job.ref, err, NULL);
     else
-        proc_send_reply(t, job.service, job.asker, job.ref, out.data, out.len);
+        proc_send_reply(t, job.service, job.caller, job.ref, out.data, out.len);
     buf_fini(&out);
     ranking_delete(r);
 }
@@ -235,7 +235,7 @@ static enum key key_named(const struct msg *m)
     return BY_MAILBOX;
 }
 
-void ranking_ask(struct sched *s, struct thread *t, const struct msg *m)
+void ranking_request(struct sched *s, struct thread *t, const struct msg *m)
 {
     int64_t threads = atomic_load_explicit(&s->count, memory_order_acquire);
     int64_t thread = 0, limit = 0;

@@ -16,7 +16,7 @@
  * messages handled since that reply. If `by` is "behavior", the result is a map with the totals of each
  * behaviour, such as { meter = { processes =, messages =, bytes = } }; `messages` counts queued messages.
  * A thread that is running a long handler replies after the handler returns. */
-void ranking_ask(struct sched *s, struct thread *t, const struct msg *m);
+void ranking_request(struct sched *s, struct thread *t, const struct msg *m);
 /* Writes the list of the processes that are handling a message right now, at most one per thread. */
 void ranking_running(struct sched *s, struct build *b);
 

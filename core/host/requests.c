@@ -138,7 +138,7 @@ static void answer(struct thread *t, struct open_request *q, int err, const uint
     mem_free(q);
 }
 
-static void answer_error(struct thread *t, struct open_request *q, int err)
+static void reply_error(struct thread *t, struct open_request *q, int err)
 {
     struct buf buf;
     struct build b;
@@ -189,7 +189,7 @@ static void end_all(struct thread *t, struct open_request *first, int err)
     while (first) {
         struct open_request *q = first;
         first = q->next;
-        answer_error(t, q, err);
+        reply_error(t, q, err);
     }
 }
 
@@ -213,7 +213,7 @@ static void tick(struct requests *r, struct thread *t)
     struct open_request *q;
     while ((q = take_due(r, now_ms)) != NULL) {
         process_end_call(t, r->pid, q->target, q->ref, PID_NONE);
-        answer_error(t, q, ERR_TIMEOUT);
+        reply_error(t, q, ERR_TIMEOUT);
     }
     pthread_mutex_lock(&r->lock);
     r->armed_ms = TIME_FOREVER;

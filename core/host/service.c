@@ -32,7 +32,7 @@ struct service_request {
     struct thread *t;
     struct pid from;
     struct read value;
-    struct build answer;
+    struct build reply;
     const char *why; /* of a refusal, where the error's own text does not do; or NULL */
 };
 
@@ -71,7 +71,7 @@ static int node_record(struct service_parts *host, struct service_request *q)
         q->why = "a node id must be a string like name@host:port";
         return ERR_ARGUMENT;
     }
-    cluster_node(host->cluster->cluster, &q->answer, id, len);
+    cluster_node(host->cluster->cluster, &q->reply, id, len);
     return OK;
 }
 
@@ -85,19 +85,19 @@ static int dial(struct service_parts *host, struct service_request *q)
     if (!read_find_string(data, len, "id", &id, &id_len) || !read_find(data, len, "incarnation", &r) ||
         read_uint(&r, &incarnation))
         return ERR_ARGUMENT;
-    build_nil(&q->answer);
+    build_nil(&q->reply);
     return cluster_dial(host->cluster->cluster, id, id_len, incarnation);
 }
 
 static int node_records(struct service_parts *host, struct service_request *q)
 {
-    cluster_nodes(host->cluster->cluster, &q->answer);
+    cluster_nodes(host->cluster->cluster, &q->reply);
     return OK;
 }
 
 static int status(struct service_parts *host, struct service_request *q)
 {
-    build_cstring(&q->answer, cluster_status_name(cluster_status(host->cluster->cluster)));
+    build_cstring(&q->reply, cluster_status_name(cluster_status(host->cluster->cluster)));
     return OK;
 }
 
@@ -123,13 +123,13 @@ static int unregister_name(struct service_parts *host, struct service_request *q
     size_t len;
     bool had =
         read_string(&q->value, &s, &len) == OK && cluster_global_unregister(host->cluster->cluster, s, len);
-    build_bool(&q->answer, had);
+    build_bool(&q->reply, had);
     return OK;
 }
 
 static int names(struct service_parts *host, struct service_request *q)
 {
-    cluster_global_names(host->cluster->cluster, &q->answer);
+    cluster_global_names(host->cluster->cluster, &q->reply);
     return OK;
 }
 
@@ -208,9 +208,9 @@ static int supervisors(struct service_parts *host, struct service_request *q)
     size_t count = pids ? driver_list(host->driver, false, pids, cap) : 0;
     if (count > cap)
         count = cap;
-    build_array(&q->answer, (uint32_t)count);
+    build_array(&q->reply, (uint32_t)count);
     for (size_t i = 0; i < count; i++)
-        build_pid_of(&q->answer, &q->t->rt->nodes, pids[i]);
+        build_pid_of(&q->reply, &q->t->rt->nodes, pids[i]);
     mem_free(pids);
     return pids ? OK : ERR_NOMEM;
 }
@@ -219,9 +219,9 @@ static int guests(struct service_parts *host, struct service_request *q)
 {
     struct pid *pids;
     uint32_t count = cluster_guests(host->cluster->cluster, &pids);
-    build_array(&q->answer, count);
+    build_array(&q->reply, count);
     for (uint32_t i = 0; i < count; i++)
-        build_pid_of(&q->answer, &q->t->rt->nodes, pids[i]);
+        build_pid_of(&q->reply, &q->t->rt->nodes, pids[i]);
     mem_free(pids);
     return OK;
 }
@@ -251,7 +251,7 @@ static int add_hook(struct service_parts *host, struct service_request *q)
         }
         step = units ? SHUTDOWN_UNITS : SHUTDOWN_LAST;
     }
-    build_nil(&q->answer);
+    build_nil(&q->reply);
     return host_shutdown_add_hook(host->shutdown, q->from, step);
 }
 
@@ -312,7 +312,7 @@ static void build_worker_figures(struct service_parts *host, struct build *b)
 static int figures(struct service_parts *host, struct service_request *q)
 {
     struct rt *rt = q->t->rt;
-    struct build *b = &q->answer;
+    struct build *b = &q->reply;
     size_t rss = 0;
     uv_resident_set_memory(&rss);
     build_map(b, 8);
@@ -337,10 +337,10 @@ static int log_lines(struct service_parts *host, struct service_request *q)
         after = 0;
     if (host->log)
         (void)log_queue_read(host->log, (uint64_t)after, &text, &total);
-    build_map(&q->answer, 2);
-    build_key(&q->answer, "text");
-    build_string(&q->answer, (const char *)text.data, text.len);
-    build_kint(&q->answer, "total", (int64_t)total);
+    build_map(&q->reply, 2);
+    build_key(&q->reply, "text");
+    build_string(&q->reply, (const char *)text.data, text.len);
+    build_kint(&q->reply, "total", (int64_t)total);
     buf_fini(&text);
     return OK;
 }
@@ -352,13 +352,13 @@ static int drain(struct service_parts *host, struct service_request *q)
     if (read_bool(&q->value, &on))
         return ERR_ARGUMENT;
     cluster_set_draining(host->cluster->cluster, q->t, on);
-    build_nil(&q->answer);
+    build_nil(&q->reply);
     return OK;
 }
 
 static int running(struct service_parts *host, struct service_request *q)
 {
-    ranking_running(host->sched, &q->answer);
+    ranking_running(host->sched, &q->reply);
     return OK;
 }
 
@@ -367,7 +367,7 @@ static int dump(struct service_parts *host, struct service_request *q)
     struct buf text;
     buf_init(&text);
     sched_dump(host->sched, &text);
-    build_string(&q->answer, (const char *)text.data, text.len);
+    build_string(&q->reply, (const char *)text.data, text.len);
     buf_fini(&text);
     return OK;
 }
@@ -397,10 +397,10 @@ static void answer(struct service_parts *host, struct thread *t, const struct ms
         .t = t, .from = m->from, .why = known ? NULL : "the host does not support this request"};
     struct buf buf;
     buf_init(&buf);
-    build_init(&q.answer, &buf);
+    build_init(&q.reply, &buf);
     read_init(&q.value, m->data, m->len);
     int err = known ? answerers[m->code](host, &q) : ERR_ARGUMENT;
-    err = err ? err : build_done(&q.answer);
+    err = err ? err : build_done(&q.reply);
     if (err)
         proc_send_error(t, m->to, m->from, m->ref, err, q.why);
     else
@@ -426,7 +426,7 @@ static void on_request(struct service_parts *host, struct thread *t, struct msg 
     else if (m->code == REQ_SUPERSEDE)
         supersede(host, t, m);
     else if (m->code == REQ_PROCESSES)
-        ranking_ask(host->sched, t, m);
+        ranking_request(host->sched, t, m);
     else if (m->code == REQ_SHUTDOWN)
         shut_down(host, t, m);
     else

@@ -159,7 +159,7 @@ void handshake_fail(struct conn *conn, enum refusal why, bool tell, uint64_t kno
     if (tell && conn->channel.open)
         queue_refusal(conn, why, known_incarnation);
     if (link && conn->ours)
-        link->unanswered = conn->phase == CONN_DIALLING && why != REFUSAL_CONNECT;
+        link->dial_got_no_reply = conn->phase == CONN_DIALLING && why != REFUSAL_CONNECT;
     if (link && conn->ours)
         link->inconclusive = link->lost && !conn->heard && why == REFUSAL_CLOSED ? link->inconclusive + 1 : 0;
     conn_leave(conn);
@@ -179,7 +179,7 @@ static int seal_hello(struct conn *conn, enum frame_type type)
     struct hub *hub = conn->hub;
     struct buf attributes, known, frame;
     int err = 0;
-    conn->asked_ms = env_now_ms(hub->config.env);
+    conn->hello_sent_ms = env_now_ms(hub->config.env);
     buf_init(&attributes);
     buf_init(&known);
     buf_init(&frame);
@@ -301,7 +301,7 @@ static void commit(struct conn *conn, const struct hello *hello, bool resumed)
     link->attempts = 0;
     link->told = REFUSAL_NONE;
     link->last_heard_ns = env_now_ns(hub->config.env);
-    link->round_trip_ms = (uint32_t)(env_now_ms(hub->config.env) - conn->asked_ms);
+    link->round_trip_ms = (uint32_t)(env_now_ms(hub->config.env) - conn->hello_sent_ms);
     hub_cancel(hub, &link->redial);
     hub_cancel(hub, &conn->deadline);
     if (conn->counted)

@@ -52,12 +52,12 @@ struct conn {
     bool resumes;      /* the offered session is the one that is already open */
     uint64_t since_ms; /* when the connection was accepted */
     atomic_bool attention;
-    struct link *link;  /* for an accepted connection, NULL until the HELLO arrives */
-    uint64_t dial;      /* the number of the dial */
-    uint64_t session;   /* the offered session */
-    uint64_t challenge; /* for an accepted connection, the value that the READY must echo */
-    uint64_t asked_ms;  /* when our HELLO or HELLO_ACK was written */
-    uint64_t number;    /* the peer number, while the connection is established */
+    struct link *link;      /* for an accepted connection, NULL until the HELLO arrives */
+    uint64_t dial;          /* the number of the dial */
+    uint64_t session;       /* the offered session */
+    uint64_t challenge;     /* for an accepted connection, the value that the READY must echo */
+    uint64_t hello_sent_ms; /* when our HELLO or HELLO_ACK was written */
+    uint64_t number;        /* the peer number, while the connection is established */
     struct channel channel;
     struct buf hello;         /* body of the peer's HELLO or HELLO_ACK */
     struct deadline deadline; /* the timeout of the handshake or of CONN_LEAVING */

@@ -42,7 +42,7 @@ int link_rename(struct link *l, const char *node_id)
     memcpy(l->peer.id, node_id, strlen(node_id) + 1);
     memcpy(l->host, host, sizeof(host));
     l->port = port;
-    l->wanted = l->lost = l->silent = l->unanswered = false;
+    l->wanted = l->lost = l->silent = l->dial_got_no_reply = false;
     l->round_trip_ms = 0;
     l->accepted_dial = l->tentative = 0;
     l->attempts = l->violations = 0;
@@ -400,7 +400,7 @@ uint32_t link_patience_ms(const struct link *l, uint32_t most_ms)
 
 uint64_t link_next_delay_ms(struct link *l, uint32_t base_ms, uint32_t max_ms, const struct env *env)
 {
-    if (l->open && l->unanswered) {
+    if (l->open && l->dial_got_no_reply) {
         uint64_t since = env_now_ms(env) - l->dialled_ms;
         return since < LINK_PATH_MS ? LINK_PATH_MS - since : 0;
     }

@@ -56,7 +56,7 @@ struct link {
     bool wanted;            /* keep dialling the node until there is a connection */
     bool lost;              /* the connection closed, and no redial has succeeded yet */
     bool silent;            /* the connection is silent, so the node is being redialled in parallel */
-    bool unanswered;        /* the last dial was neither accepted nor refused */
+    bool dial_got_no_reply; /* the last dial was neither accepted nor refused */
     uint64_t dialled_ms;    /* when the last dial began */
     uint32_t round_trip_ms; /* measured during the last handshake */
     uint64_t accepted_dial; /* the number of the last dial accepted from the peer */

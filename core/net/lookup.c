@@ -11,9 +11,9 @@
 
 struct lookup {
     pthread_mutex_t lock;
-    bool answered;
+    bool done;
     bool deleted;
-    void (*on_answer)(void *ctx);
+    void (*on_done)(void *ctx);
     void *ctx;
     struct addrinfo *list;
     const char *why;
@@ -52,17 +52,17 @@ static void *ask(void *arg)
     pthread_mutex_lock(&l->lock);
     l->list = err ? NULL : list;
     l->why = why;
-    l->answered = true;
+    l->done = true;
     bool deleted = l->deleted;
     if (!deleted)
-        l->on_answer(l->ctx); /* under the lock, so that lookup_delete waits for it */
+        l->on_done(l->ctx); /* under the lock, so that lookup_delete waits for it */
     pthread_mutex_unlock(&l->lock);
     if (deleted)
         free_lookup(l);
     return NULL;
 }
 
-static int start(struct lookup **out, const char *host, bool wants_name, void (*answered)(void *ctx),
+static int start(struct lookup **out, const char *host, bool wants_name, void (*on_done)(void *ctx),
                  void *ctx)
 {
     size_t size = strlen(host) + 1;
@@ -70,7 +70,7 @@ static int start(struct lookup **out, const char *host, bool wants_name, void (*
     if (!l)
         return ERR_NOMEM;
     pthread_mutex_init(&l->lock, NULL);
-    l->on_answer = answered;
+    l->on_done = on_done;
     l->ctx = ctx;
     l->wants_name = wants_name;
     memcpy(l->host, host, size);
@@ -84,14 +84,14 @@ static int start(struct lookup **out, const char *host, bool wants_name, void (*
     return 0;
 }
 
-int lookup_new(struct lookup **out, const char *host, void (*answered)(void *ctx), void *ctx)
+int lookup_new(struct lookup **out, const char *host, void (*on_done)(void *ctx), void *ctx)
 {
-    return start(out, host, false, answered, ctx);
+    return start(out, host, false, on_done, ctx);
 }
 
-int lookup_new_named(struct lookup **out, const char *host, void (*answered)(void *ctx), void *ctx)
+int lookup_new_named(struct lookup **out, const char *host, void (*on_done)(void *ctx), void *ctx)
 {
-    return start(out, host, true, answered, ctx);
+    return start(out, host, true, on_done, ctx);
 }
 
 void lookup_delete(struct lookup *l)
@@ -99,30 +99,30 @@ void lookup_delete(struct lookup *l)
     if (!l)
         return;
     pthread_mutex_lock(&l->lock);
-    bool answered = l->answered;
+    bool was_done = l->done;
     l->deleted = true;
     pthread_mutex_unlock(&l->lock);
-    if (answered)
+    if (was_done)
         free_lookup(l);
 }
 
-bool lookup_is_answered(struct lookup *l)
+bool lookup_is_done(struct lookup *l)
 {
     pthread_mutex_lock(&l->lock);
-    bool answered = l->answered;
+    bool was_done = l->done;
     pthread_mutex_unlock(&l->lock);
-    return answered;
+    return was_done;
 }
 
 const struct addrinfo *lookup_addresses(const struct lookup *l, const char **why)
 {
-    ASSERT(l->answered);
+    ASSERT(l->done);
     *why = l->why;
     return l->list;
 }
 
 const char *lookup_name(const struct lookup *l)
 {
-    ASSERT(l->answered);
+    ASSERT(l->done);
     return l->name[0] ? l->name : NULL;
 }

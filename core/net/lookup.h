@@ -13,17 +13,17 @@
 struct lookup;
 
 /* `answered` must not block or call any function declared in this header. */
-int lookup_new(struct lookup **out, const char *host, void (*answered)(void *ctx), void *ctx);
+int lookup_new(struct lookup **out, const char *host, void (*on_done)(void *ctx), void *ctx);
 /* Like lookup_new, but also finds the canonical name of the host: see lookup_name. */
-int lookup_new_named(struct lookup **out, const char *host, void (*answered)(void *ctx), void *ctx);
+int lookup_new_named(struct lookup **out, const char *host, void (*on_done)(void *ctx), void *ctx);
 /* May be called before the lookup has finished. */
 void lookup_delete(struct lookup *l);
-bool lookup_is_answered(struct lookup *l);
+bool lookup_is_done(struct lookup *l);
 /* Returns the addresses, without port numbers. If the lookup failed, returns NULL and sets *why to the
- * system's error message. lookup_is_answered must be true. */
+ * system's error message. lookup_is_done must be true. */
 const struct addrinfo *lookup_addresses(const struct lookup *l, const char **why);
 /* Returns the canonical name of the host, found by a reverse lookup if `host` was an address. Returns NULL if
- * the host has no name, or if the lookup was not created by lookup_new_named. lookup_is_answered must be
+ * the host has no name, or if the lookup was not created by lookup_new_named. lookup_is_done must be
  * true. */
 const char *lookup_name(const struct lookup *l);
 

@@ -48,7 +48,7 @@ struct transport_uv {
     void (*closed)(void *ctx);
     void *closed_ctx;
     struct list failed; /* connections whose failure has to be reported */
-    struct list questions;
+    struct list pending_lookups;
     uint8_t buffer[READ_BYTES];
 };
 
@@ -56,9 +56,9 @@ struct uv_conn {
     struct conn base;
     struct transport_uv *t;
     uv_tcp_t tcp;
-    struct list attempts;      /* dialling: the addresses that have not failed yet */
-    struct question *question; /* dialling: while the name is looked up */
-    int why;                   /* dialling: the most significant failure so far, a libuv code */
+    struct list attempts;                  /* dialling: the addresses that have not failed yet */
+    struct pending_lookup *pending_lookup; /* dialling: while the name is looked up */
+    int why;                               /* dialling: the most significant failure so far, a libuv code */
     uv_write_t write;
     uv_shutdown_t shutdown;
     struct buf out; /* being written */
@@ -78,7 +78,7 @@ struct attempt {
 
 /* A name that is looked up for a dial. A resolver may need more time than a dial has; then the next dial to that host
  * gets the answer. */
-struct question {
+struct pending_lookup {
     struct list all;
     struct lookup *lookup;
     struct uv_conn *conn;
@@ -168,10 +168,10 @@ static void end_attempts(struct uv_conn *c)
         end_attempt(list_entry(c->attempts.next, struct attempt, all));
 }
 
-static void end_question(struct question *q)
+static void end_lookup(struct pending_lookup *q)
 {
     if (q->conn)
-        q->conn->question = NULL;
+        q->conn->pending_lookup = NULL;
     lookup_delete(q->lookup);
     list_remove(&q->all);
     mem_free(q);
@@ -342,8 +342,8 @@ static void port_close(struct conn *base)
     struct uv_conn *c = conn_of(base);
     list_remove(&c->failed);
     end_attempts(c);
-    if (c->question)
-        c->question->conn = NULL;
+    if (c->pending_lookup)
+        c->pending_lookup->conn = NULL;
     uv_close((uv_handle_t *)&c->tcp, on_conn_closed);
 }
 
@@ -470,7 +470,7 @@ static bool is_numeric(const char *host, struct sockaddr_storage *address, struc
     return true;
 }
 
-static void on_answered(void *t)
+static void on_lookup_done(void *t)
 {
     uv_async_send(&((struct transport_uv *)t)->async);
 }
@@ -478,48 +478,48 @@ static void on_answered(void *t)
 static int ask(struct uv_conn *c, const char *host)
 {
     struct transport_uv *t = c->t;
-    list_each(&t->questions, it)
+    list_each(&t->pending_lookups, it)
     {
-        struct question *q = list_entry(it, struct question, all);
+        struct pending_lookup *q = list_entry(it, struct pending_lookup, all);
         if (q->conn || strcmp(q->host, host) != 0)
             continue;
         q->conn = c;
-        c->question = q;
-        on_answered(t); /* the answer may be there already */
+        c->pending_lookup = q;
+        on_lookup_done(t); /* the answer may be there already */
         return 0;
     }
-    struct question *q = mem_zalloc(1, sizeof(*q));
+    struct pending_lookup *q = mem_zalloc(1, sizeof(*q));
     if (!q)
         return UV_ENOMEM;
-    if (lookup_new(&q->lookup, host, on_answered, t)) {
+    if (lookup_new(&q->lookup, host, on_lookup_done, t)) {
         mem_free(q);
         return UV_ENOMEM;
     }
     snprintf(q->host, sizeof(q->host), "%s", host);
     q->conn = c;
-    c->question = q;
-    list_push_back(&t->questions, &q->all);
+    c->pending_lookup = q;
+    list_push_back(&t->pending_lookups, &q->all);
     return 0;
 }
 
-static struct question *answered_question(struct transport_uv *t)
+static struct pending_lookup *finished_lookup(struct transport_uv *t)
 {
-    list_each(&t->questions, it)
+    list_each(&t->pending_lookups, it)
     {
-        struct question *q = list_entry(it, struct question, all);
-        if (q->conn && lookup_is_answered(q->lookup))
+        struct pending_lookup *q = list_entry(it, struct pending_lookup, all);
+        if (q->conn && lookup_is_done(q->lookup))
             return q;
     }
     return NULL;
 }
 
-static void use_answer(struct question *q)
+static void use_lookup(struct pending_lookup *q)
 {
     struct uv_conn *c = q->conn;
     const char *why;
     const struct addrinfo *list = lookup_addresses(q->lookup, &why);
     bool goes_on = list && try_addresses(c, list);
-    end_question(q);
+    end_lookup(q);
     if (!list)
         conn_dial_failed(&c->base, REFUSAL_UNREACHABLE, why);
     else if (!goes_on)
@@ -712,10 +712,10 @@ static void on_async(uv_async_t *async)
         else
             conn_ended(&c->base, PEER_ERROR);
     }
-    struct question *q;
-    while (!t->hub.closed && (q = answered_question(t)))
-        use_answer(q);
-    if (!t->hub.closed && t->listen_lookup && lookup_is_answered(t->listen_lookup))
+    struct pending_lookup *q;
+    while (!t->hub.closed && (q = finished_lookup(t)))
+        use_lookup(q);
+    if (!t->hub.closed && t->listen_lookup && lookup_is_done(t->listen_lookup))
         found_listen_host(t);
     if (!t->hub.closed)
         hub_attention(&t->hub);
@@ -761,7 +761,7 @@ int transport_uv_new(struct transport_uv **out, const struct transport_uv_config
     t->why = config->why;
     t->why_size = config->why_size;
     list_init(&t->failed);
-    list_init(&t->questions);
+    list_init(&t->pending_lookups);
     heap_node_init(&t->pause.node);
     t->port = (struct port){.dial = port_dial,
                             .write = port_write,
@@ -812,7 +812,7 @@ void transport_uv_open(struct transport_uv *t, void (*opened)(void *ctx, int err
         return;
     }
     if (!err)
-        err = lookup_new(&t->listen_lookup, t->listen_host, on_answered, t);
+        err = lookup_new(&t->listen_lookup, t->listen_host, on_lookup_done, t);
     if (err)
         opened(ctx, err, 0);
 }
@@ -829,8 +829,8 @@ void transport_uv_close(struct transport_uv *t, void (*closed)(void *ctx), void 
     hub_close(&t->hub);
     t->closed = closed;
     t->closed_ctx = ctx;
-    while (!list_empty(&t->questions))
-        end_question(list_entry(t->questions.next, struct question, all));
+    while (!list_empty(&t->pending_lookups))
+        end_lookup(list_entry(t->pending_lookups.next, struct pending_lookup, all));
     lookup_delete(t->listen_lookup);
     t->listen_lookup = NULL;
     if (t->listening) {

@@ -174,11 +174,11 @@ void sched_fini(struct sched *s)
 static void stop_all(struct sched *s, uint32_t count)
 {
     for (uint32_t i = THREAD_WORKER; i < count; i++)
-        worker_ask_stop(sched_worker(s, i));
+        worker_request_stop(sched_worker(s, i));
     for (uint32_t i = THREAD_WORKER; i < count; i++)
         worker_join(sched_worker(s, i));
     if (count > THREAD_SYSTEM) {
-        worker_ask_stop(sched_worker(s, THREAD_SYSTEM));
+        worker_request_stop(sched_worker(s, THREAD_SYSTEM));
         worker_join(sched_worker(s, THREAD_SYSTEM));
     }
 }

@@ -22,7 +22,7 @@ struct worker;
  * to be running its scheduler loop. */
 struct watchdog_hooks {
     void *ctx;
-    /* Interrupts the thread, which then sets w->watched.heard and acts on w->watched.asks. */
+    /* Interrupts the thread, which then sets w->watched.heard and acts on w->watched.requests. */
     void (*interrupt)(void *ctx, struct worker *w);
     /* Called when the worker is lost, which means that its thread can never reenter the core. The calling
      * thread is about to end the worker's processes through w->thread. Memory that the user's code may still
@@ -34,8 +34,9 @@ struct watchdog_hooks {
 };
 
 enum watchdog_request {
-    ASK_REPORT = 1, /* report a traceback of the running process */
-    ASK_END = 2,    /* end the running process, with reason `killed` after a kill and `runaway` otherwise */
+    INTERRUPT_REPORT = 1, /* report a traceback of the running process */
+    INTERRUPT_END =
+        2, /* end the running process, with reason `killed` after a kill and `runaway` otherwise */
 };
 
 /* The state that the watchdog (watchdog_driver.h) keeps for one worker. */
@@ -51,10 +52,10 @@ struct watched {
     enum reason reason;
     _Atomic bool exhausted; /* out of memory; see watchdog_driver_exhausted */
     /* Requests to the worker's thread, which clears them: */
-    _Atomic uint32_t asks;       /* enum watchdog_request */
-    _Atomic uint64_t asked_turn; /* the number of the turn that the requests apply to */
-    _Atomic uint64_t age_ms;     /* how long that turn had been running */
-    _Atomic bool heard;          /* set by the thread when it receives the interruption */
+    _Atomic uint32_t requests;       /* enum watchdog_request */
+    _Atomic uint64_t requested_turn; /* the number of the turn that the requests apply to */
+    _Atomic uint64_t age_ms;         /* how long that turn had been running */
+    _Atomic bool heard;              /* set by the thread when it receives the interruption */
 };
 
 struct watchdog_driver {

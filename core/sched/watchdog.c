@@ -58,8 +58,8 @@ static enum watchdog_verdict judge(struct watchdog *d, const struct watchdog_lim
     uint64_t patience = (d->heard ? WATCHDOG_GRACE_MS : WATCHDOG_DEAF_MS) * (uint64_t)NS_PER_MS;
     if (d->waited_ns >= patience)
         return WATCHDOG_LOSE;
-    return seen->now_ns - d->asked_ns >= WATCHDOG_AGAIN_MS * (uint64_t)NS_PER_MS ? WATCHDOG_END
-                                                                                 : WATCHDOG_FINE;
+    return seen->now_ns - d->end_requested_ns >= WATCHDOG_AGAIN_MS * (uint64_t)NS_PER_MS ? WATCHDOG_END
+                                                                                         : WATCHDOG_FINE;
 }
 
 enum watchdog_verdict watchdog_look(struct watchdog *d, const struct watchdog_limits *l,
@@ -83,6 +83,6 @@ enum watchdog_verdict watchdog_look(struct watchdog *d, const struct watchdog_li
     if (verdict != WATCHDOG_FINE)
         d->last = verdict;
     if (verdict == WATCHDOG_END)
-        d->asked_ns = seen->now_ns;
+        d->end_requested_ns = seen->now_ns;
     return verdict;
 }

@@ -54,7 +54,7 @@ struct watchdog {
     uint64_t cpu_ns;
     uint64_t age_ns;
     enum watchdog_verdict last; /* the last verdict on this turn other than FINE */
-    uint64_t asked_ns;          /* time of the last END verdict */
+    uint64_t end_requested_ns;  /* time of the last END verdict */
     bool heard;                 /* the thread has received an interruption since the first END */
     /* Time since the thread received the interruption. If no interruption has been received, the time since
      * the first END verdict. */

@@ -73,23 +73,24 @@ static struct watchdog_sight see(struct worker *w, uint64_t now)
     return seen;
 }
 
-static void ask(struct worker *w, uint64_t turn, uint64_t age_ns, enum watchdog_request what)
+static void request_interrupt(struct worker *w, uint64_t turn, uint64_t age_ns, enum watchdog_request what)
 {
     struct watchdog_driver *g = &w->sched->watchdog;
     struct watched *d = &w->watched;
-    atomic_store_explicit(&d->asked_turn, turn, memory_order_relaxed);
+    atomic_store_explicit(&d->requested_turn, turn, memory_order_relaxed);
     atomic_store_explicit(&d->age_ms, age_ns / NS_PER_MS, memory_order_relaxed);
     /* release: pairs with the exchange of the thread that heeds it. */
-    atomic_fetch_or_explicit(&d->asks, (uint32_t)what, memory_order_release);
+    atomic_fetch_or_explicit(&d->requests, (uint32_t)what, memory_order_release);
     g->hooks.interrupt(g->hooks.ctx, w);
 }
 
 /* Reports the turn without a traceback, unless its thread was asked for one and has given it. */
-static void report_turn(struct worker *system, struct worker *w, bool asked)
+static void report_turn(struct worker *system, struct worker *w, bool requested)
 {
     struct watched *d = &w->watched;
-    uint32_t asks = atomic_fetch_and_explicit(&d->asks, (uint32_t)~ASK_REPORT, memory_order_acq_rel);
-    if (!asked || (asks & ASK_REPORT))
+    uint32_t requests =
+        atomic_fetch_and_explicit(&d->requests, (uint32_t)~INTERRUPT_REPORT, memory_order_acq_rel);
+    if (!requested || (requests & INTERRUPT_REPORT))
         alarm_long_turn(&system->thread, w->thread.index, worker_running(w), d->watch.age_ns / NS_PER_MS,
                         NULL);
 }
@@ -99,16 +100,16 @@ static void judge(struct worker *system, struct worker *w, uint64_t now)
     struct watchdog_driver *g = &w->sched->watchdog;
     struct watchdog *watch = &w->watched.watch;
     struct watchdog_sight seen = see(w, now);
-    bool asked = watch->last == WATCHDOG_REPORT;
+    bool requested = watch->last == WATCHDOG_REPORT;
     enum watchdog_verdict verdict = watchdog_look(watch, &g->limits, &seen);
     if (seen.killed || watch->last == WATCHDOG_END)
         look_again_in(g, SOON_NS);
     if (verdict == WATCHDOG_REPORT)
-        ask(w, seen.turn, watch->age_ns, ASK_REPORT);
+        request_interrupt(w, seen.turn, watch->age_ns, INTERRUPT_REPORT);
     else if (verdict == WATCHDOG_TELL)
-        report_turn(system, w, asked);
+        report_turn(system, w, requested);
     else if (verdict == WATCHDOG_END)
-        ask(w, seen.turn, watch->age_ns, ASK_END);
+        request_interrupt(w, seen.turn, watch->age_ns, INTERRUPT_END);
     else if (verdict == WATCHDOG_LOSE)
         give_up(w, REASON_WORKER_STUCK, now);
 }
@@ -166,7 +167,7 @@ void watchdog_driver_trace(struct worker *w)
     uint64_t started = atomic_load_explicit(&w->turn_started_ns, memory_order_relaxed);
     uint64_t now = env_now_ns(w->sched->rt->env);
     if (d->on && !d->given_up && turn)
-        ask(w, turn, now > started ? now - started : 0, ASK_REPORT);
+        request_interrupt(w, turn, now > started ? now - started : 0, INTERRUPT_REPORT);
     pthread_mutex_unlock(&d->lock);
 }
 

@@ -217,7 +217,7 @@ static void thread_main(void *arg)
         uv_sem_post(&w->ended);
         return;
     }
-    /* acquire: pairs with worker_ask_stop; the loop would see it a round later, too. */
+    /* acquire: pairs with worker_request_stop; the loop would see it a round later, too. */
     while (!atomic_load_explicit(&w->stopping, memory_order_acquire)) {
         section_enter(&w->section); /* blocks for ever if the worker was given up */
         sched_step(w);
@@ -268,7 +268,7 @@ int worker_await(struct worker *w)
     return w->start_error;
 }
 
-void worker_ask_stop(struct worker *w)
+void worker_request_stop(struct worker *w)
 {
     /* seq_cst: pairs with has_work, as worker_wake demands. */
     atomic_store_explicit(&w->stopping, true, memory_order_seq_cst);

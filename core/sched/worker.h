@@ -19,7 +19,7 @@ int worker_start(struct worker *w);
 /* Waits for thread_start to finish and returns its result. Call once for each successful worker_start. */
 int worker_await(struct worker *w);
 /* Asks the thread to stop after its current scheduler round. */
-void worker_ask_stop(struct worker *w);
+void worker_request_stop(struct worker *w);
 /* Waits for the thread to stop; without threads, calls thread_stop. Does nothing if the worker is not
  * running. */
 void worker_join(struct worker *w);

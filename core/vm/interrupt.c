@@ -140,17 +140,17 @@ static void heed(lua_State *L, struct vm *vm)
 {
     struct worker *w = worker_of(vm);
     struct proc *p = vm->current;
-    /* acq_rel: pairs with ask in watchdog_driver.c. */
-    uint32_t asks = atomic_exchange_explicit(&w->watched.asks, 0, memory_order_acq_rel);
+    /* acq_rel: pairs with request_interrupt in watchdog_driver.c. */
+    uint32_t requests = atomic_exchange_explicit(&w->watched.requests, 0, memory_order_acq_rel);
     uint64_t turn = atomic_load_explicit(&w->turn, memory_order_relaxed);
-    if (!p || atomic_load_explicit(&w->watched.asked_turn, memory_order_relaxed) != turn)
-        asks = 0;
+    if (!p || atomic_load_explicit(&w->watched.requested_turn, memory_order_relaxed) != turn)
+        requests = 0;
     luaL_checkstack(L, 4, "interrupt");
-    if (asks & ASK_REPORT)
+    if (requests & INTERRUPT_REPORT)
         report(L, vm, p->pid);
     if (vm->memory.hook_pending)
         memory_relieve(L, vm);
-    if (asks & ASK_END)
+    if (requests & INTERRUPT_END)
         end_turn(L, vm, p);
 }
 
@@ -194,8 +194,8 @@ static void count(lua_State *L, lua_Debug *ar)
         vm->interrupt.counted_turn = turn;
         return;
     }
-    atomic_store_explicit(&w->watched.asked_turn, turn, memory_order_relaxed);
-    atomic_store_explicit(&w->watched.asks, ASK_END, memory_order_relaxed);
+    atomic_store_explicit(&w->watched.requested_turn, turn, memory_order_relaxed);
+    atomic_store_explicit(&w->watched.requests, INTERRUPT_END, memory_order_relaxed);
     interrupt_arm(vm);
     hook(L, ar);
 }
@@ -233,7 +233,7 @@ static void on_signal(int signal, siginfo_t *info, void *context)
     struct vm *vm = info->si_value.sival_ptr;
     struct worker *w = worker_of(vm);
     atomic_store_explicit(&w->watched.heard, true, memory_order_relaxed);
-    if (atomic_load_explicit(&w->watched.asked_turn, memory_order_relaxed) ==
+    if (atomic_load_explicit(&w->watched.requested_turn, memory_order_relaxed) ==
         atomic_load_explicit(&w->turn, memory_order_relaxed)) {
         if (vm->interrupt.hooked && !vm->interrupt.hooking)
             allow_hook(vm);

@@ -262,7 +262,7 @@ static void check_asked(struct sim_check *c)
 {
     for (unsigned i = 0; i < c->sim->options.hosts; i++) {
         struct sim_life *l = c->sim->lives[i];
-        uint32_t stranded = l && l->cluster ? remote_starts_stranded(&l->cluster->asked) : 0;
+        uint32_t stranded = l && l->cluster ? remote_starts_stranded(&l->cluster->remote_starts) : 0;
         if (stranded)
             sim_fail(c->sim, "h%u waits for %u starts on lost nodes", i, stranded);
     }

@@ -429,7 +429,7 @@ static void a_name_has_1_to_255_bytes_and_belongs_to_a_process_of_this_node(void
     globals_register(g, "far", 3, remote, PID_NONE, 0);
     world_settle(&w);
     assert_true(has_name(&w, 0, "far", 1, NULL));
-    assert_true(list_empty(&g->asks));
+    assert_true(list_empty(&g->requests));
     world_fini(&w);
 }
 
@@ -460,7 +460,7 @@ static void process_that_exits_during_registration_leaves_no_name(void **state)
     world_run(&w, 1500);
     for (int i = 0; i < 2; i++)
         assert_true(has_name(&w, i, "n", 0, NULL));
-    assert_true(list_empty(&w.hosts[0].cluster->globals.asks));
+    assert_true(list_empty(&w.hosts[0].cluster->globals.requests));
     world_fini(&w);
 }
 
@@ -508,8 +508,8 @@ static void malformed_frames_are_refused_and_change_nothing(void **state)
     uint64_t peer = mem_net_peer(&w.net, 0, 1);
     for (size_t i = 0; i < sizeof malformed / sizeof malformed[0]; i++) {
         const uint8_t *data = (const uint8_t *)malformed[i].bytes;
-        assert_int_not_equal(globals_receive(g, CLUSTER_GLOBAL_ASK, peer, data, malformed[i].len), 0);
-        assert_int_not_equal(globals_receive(g, CLUSTER_GLOBAL_ANSWER, peer, data, malformed[i].len), 0);
+        assert_int_not_equal(globals_receive(g, CLUSTER_GLOBAL_REQUEST, peer, data, malformed[i].len), 0);
+        assert_int_not_equal(globals_receive(g, CLUSTER_GLOBAL_REPLY, peer, data, malformed[i].len), 0);
         assert_int_not_equal(globals_receive(g, CLUSTER_GLOBAL_SET, peer, data, malformed[i].len), 0);
         assert_int_not_equal(globals_receive(g, CLUSTER_GLOBAL_SEEN, peer, data, malformed[i].len), 0);
     }
@@ -525,19 +525,19 @@ static void unsolicited_replies_are_ignored(void **state)
     world_mesh(&w);
     struct globals *g = &w.hosts[0].cluster->globals;
     uint64_t peer = mem_net_peer(&w.net, 0, 1);
-    assert_int_equal(globals_receive(g, CLUSTER_GLOBAL_ANSWER, peer, (const uint8_t *)"\x92\x63\xc0", 3), 0);
+    assert_int_equal(globals_receive(g, CLUSTER_GLOBAL_REPLY, peer, (const uint8_t *)"\x92\x63\xc0", 3), 0);
     assert_int_equal(globals_receive(g, CLUSTER_GLOBAL_SEEN, peer, (const uint8_t *)"\x91\x63", 2), 0);
     mem_net_mute(&w.net, 0, 1, true);
     struct actor *a = host_actor(&w, 0, 'A');
     ask_name(&w, 0, a, "n");
     /* From somebody who was not asked, then before it is entered, then by the one who was. */
-    assert_int_equal(globals_receive(g, CLUSTER_GLOBAL_ANSWER, peer + 99, (const uint8_t *)"\x92\x01\xc0", 3),
+    assert_int_equal(globals_receive(g, CLUSTER_GLOBAL_REPLY, peer + 99, (const uint8_t *)"\x92\x01\xc0", 3),
                      0);
     assert_int_equal(globals_receive(g, CLUSTER_GLOBAL_SEEN, peer, (const uint8_t *)"\x91\x01", 2), 0);
     world_settle(&w);
     host_expect(&w, 0, "");
-    assert_int_equal(globals_receive(g, CLUSTER_GLOBAL_ANSWER, peer, (const uint8_t *)"\x92\x01\xc0", 3), 0);
-    assert_int_equal(globals_receive(g, CLUSTER_GLOBAL_ANSWER, peer, (const uint8_t *)"\x92\x01\xc0", 3), 0);
+    assert_int_equal(globals_receive(g, CLUSTER_GLOBAL_REPLY, peer, (const uint8_t *)"\x92\x01\xc0", 3), 0);
+    assert_int_equal(globals_receive(g, CLUSTER_GLOBAL_REPLY, peer, (const uint8_t *)"\x92\x01\xc0", 3), 0);
     host_expect(&w, 0, "");
     assert_int_equal(globals_receive(g, CLUSTER_GLOBAL_SEEN, peer, (const uint8_t *)"\x91\x01", 2), 0);
     world_settle(&w);

@@ -25,7 +25,7 @@ static void lookup_returns_addresses_or_an_error(void **state)
     sem_init(&answered, 0, 0);
     assert_int_equal(lookup_new(&l, "127.1", on_answer, &answered), 0);
     sem_wait(&answered);
-    assert_true(lookup_is_answered(l));
+    assert_true(lookup_is_done(l));
     const struct addrinfo *list = lookup_addresses(l, &why);
     assert_non_null(list);
     assert_int_equal(list->ai_family, AF_INET);
@@ -58,7 +58,7 @@ static void cancelled_lookup_gets_no_callback(void **state)
     for (size_t i = 0; i < sizeof(callers) / sizeof(callers[0]); i++) {
         struct lookup *l;
         assert_int_equal(lookup_new(&l, "127.1", on_late_answer, &callers[i]), 0);
-        while (i % 2 && !lookup_is_answered(l))
+        while (i % 2 && !lookup_is_done(l))
             ;
         lookup_delete(l);
         atomic_store(&callers[i].gone, true);

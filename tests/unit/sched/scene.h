@@ -39,9 +39,9 @@ static inline void interrupt(void *ctx, struct worker *w)
 {
     struct scene *s = ctx;
     struct watched *d = &w->watched;
-    assert_true(w->thread.index == 1 && atomic_load(&d->asked_turn) != 0);
-    uint32_t asks = atomic_load(&d->asks);
-    atomic_fetch_add(asks & ASK_END ? &s->ends : &s->reports, 1);
+    assert_true(w->thread.index == 1 && atomic_load(&d->requested_turn) != 0);
+    uint32_t requests = atomic_load(&d->requests);
+    atomic_fetch_add(requests & INTERRUPT_END ? &s->ends : &s->reports, 1);
     atomic_store(&d->heard, !atomic_load(&s->deaf));
 }
 

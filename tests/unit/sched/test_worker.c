@@ -251,7 +251,7 @@ static void threadless_worker_is_started_and_joined_manually(void **state)
     assert_int_equal(worker_await(w), 0);
     assert_int_equal(atomic_load(&world.started), 1);
     assert_false(sched_step(w));
-    worker_ask_stop(w);
+    worker_request_stop(w);
     worker_join(w);
     worker_join(w); /* a second time nothing happens */
     assert_int_equal(atomic_load(&world.stopped), 1);

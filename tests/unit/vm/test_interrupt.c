@@ -12,8 +12,8 @@ static int interrupt(lua_State *L)
     struct worker *w = worker_of_thread(vm->thread);
     static const char *const names[] = {"report", "end", "stale", NULL};
     int which = luaL_checkoption(L, 1, NULL, names);
-    atomic_store(&w->watched.asked_turn, atomic_load(&w->turn) - (which == 2));
-    atomic_store(&w->watched.asks, which ? ASK_END : ASK_REPORT);
+    atomic_store(&w->watched.requested_turn, atomic_load(&w->turn) - (which == 2));
+    atomic_store(&w->watched.requests, which ? INTERRUPT_END : INTERRUPT_REPORT);
     interrupt_signal(vm);
     return 0;
 }
@@ -63,7 +63,7 @@ static void report_interrupt_logs_the_location_and_the_turn_continues(void **sta
     machine_run(
         m, "jit.off() local function here() interrupt('report') for i = 1, 1000 do end end here() jit.on()");
     assert_non_null(strstr(m->logged, "in function 'here'"));
-    assert_int_equal(atomic_load(&m->sched.workers[1]->watched.asks), 0);
+    assert_int_equal(atomic_load(&m->sched.workers[1]->watched.requests), 0);
     assert_true(atomic_load(&m->sched.workers[1]->watched.heard));
     machine_delete(m);
 }

@@ -23,7 +23,7 @@ struct sup_started {
 };
 struct sup_failure {
     int code;
-    /* The cause of the failure as one encoded term, or NULL. If sup_code_was_not_asked(code) is true, the
+    /* The cause of the failure as one encoded term, or NULL. If sup_code_precedes_init(code) is true, the
      * term is an error table, and its fields are preserved. */
     const uint8_t *detail;
     size_t detail_len;
@@ -34,7 +34,7 @@ struct sup_failure {
     bool own;        /* the state machine detected this failure itself, so the error is raised unwrapped */
 };
 /* True if the error code means that the start failed before the child's own code ran. */
-static inline bool sup_code_was_not_asked(int code)
+static inline bool sup_code_precedes_init(int code)
 {
     return code == ERR_NOBEHAVIOR || code == ERR_NONODE || code == ERR_NAMETAKEN || code == ERR_TIMEOUT ||
            code == ERR_NOCONNECTION;
@@ -62,10 +62,10 @@ enum sup_status {
 /* --- actions --- */
 
 enum sup_action_type {
-    SUP_ASK,   /* run the selector function, then call sup_selected */
-    SUP_PROBE, /* ask a node whether it can start the child (as.start), then call sup_probed */
+    SUP_SELECT, /* run the selector function, then call sup_selected */
+    SUP_PROBE,  /* ask a node whether it can start the child (as.start), then call sup_probed */
     SUP_START,
-    SUP_CANCEL, /* an ASK or START is no longer needed: abort the selector function or the init */
+    SUP_CANCEL, /* a SELECT or START is no longer needed: abort the selector function or the init */
     SUP_STOP,
     SUP_KILL,  /* the process has not exited within its shutdown_timeout */
     SUP_TIMER, /* call sup_tick at the given time; replaces the previous timer */
@@ -208,7 +208,7 @@ struct sup_exit {
 struct sup_action {
     enum sup_action_type type;
     union {
-        struct sup_select ask;
+        struct sup_select select;
         struct sup_start start;
         struct sup_cancel cancel;
         struct sup_stop_action stop; /* for STOP and KILL */

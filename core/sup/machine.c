@@ -419,10 +419,12 @@ enum sup_wait sup_waits_for(const struct sup *s, uint64_t token)
     if (is_target_token(s, token))
         return s->op.target.probing ? WAITS_FOR_PROBE : WAITS_FOR_SELECTOR;
     const struct sup_child *c = map_get(&s->by_token, token);
-    return c == NULL ? WAITS_FOR_NOTHING : c->phase == IS_ASKING ? WAITS_FOR_SELECTOR : WAITS_FOR_START;
+    return c == NULL                          ? WAITS_FOR_NOTHING
+           : c->phase == IS_AWAITING_SELECTOR ? WAITS_FOR_SELECTOR
+                                              : WAITS_FOR_START;
 }
 
-bool sup_ask_query(const struct sup *s, uint64_t token, struct selector_query *query)
+bool sup_select_query(const struct sup *s, uint64_t token, struct selector_query *query)
 {
     const struct sup_child *c = map_get(&s->by_token, token);
     if (is_target_token(s, token))

@@ -85,7 +85,7 @@ void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t 
 
 /* Records the process to notify if the START or ASK with this token is cancelled. */
 void sup_sent(struct sup *s, uint64_t token, struct pid starter);
-/* Reports the result of an ASK action. `node_id` is the value that the selector function returned (NULL for
+/* Reports the result of a SELECT action. `node_id` is the value that the selector function returned (NULL for
  * nil). If the function raised an error or does not exist, `node_id` is NULL and `failure` is the cause, as
  * one term. */
 void sup_selected(struct sup *s, uint64_t now_ms, uint64_t token, const char *node_id, const uint8_t *failure,
@@ -127,9 +127,9 @@ const struct sup_action *sup_next_action(struct sup *s);
 
 enum sup_wait { WAITS_FOR_NOTHING, WAITS_FOR_SELECTOR, WAITS_FOR_PROBE, WAITS_FOR_START };
 enum sup_wait sup_waits_for(const struct sup *s, uint64_t token);
-/* Fills `query` with the candidate nodes to pass to the selector function of an ASK action. Returns false if
- * the ASK was cancelled. */
-bool sup_ask_query(const struct sup *s, uint64_t token, struct selector_query *query);
+/* Fills `query` with the candidate nodes to pass to the selector function of a SELECT action. Returns false if
+ * the SELECT was cancelled. */
+bool sup_select_query(const struct sup *s, uint64_t token, struct selector_query *query);
 /* Returns the child whose START or ASK action has the given token. */
 const struct sup_child *sup_starting(const struct sup *s, uint64_t token);
 

@@ -32,9 +32,9 @@ static void set_deadline(struct sup *s, struct sup_child *c, uint64_t timeout_ms
 
 static void ask(struct sup *s, struct sup_child *c)
 {
-    children_set_phase(s, c, IS_ASKING);
-    set_deadline(s, c, SUP_ASK_MS);
-    report_action(s, SUP_ASK)->as.ask =
+    children_set_phase(s, c, IS_AWAITING_SELECTOR);
+    set_deadline(s, c, SUP_SELECT_MS);
+    report_action(s, SUP_SELECT)->as.select =
         (struct sup_select){c->token, c->id, sup_spec_selector(s->spec, c->spec)};
 }
 
@@ -184,7 +184,7 @@ bool place_break_off(struct sup *s, struct sup_child *c)
     if (c->phase == IS_UNWANTED)
         return true;
     ASSERT(child_is_starting(c));
-    if (c->phase == IS_STARTING || c->phase == IS_ASKING)
+    if (c->phase == IS_STARTING || c->phase == IS_AWAITING_SELECTOR)
         cancel(s, c);
     if (c->phase < IS_STARTING) {
         give_up_start(s, c);
@@ -310,7 +310,7 @@ int place_check_node(const struct selector_query *q, uint64_t hash, size_t *at, 
     size_t i = 0;
     while (i < q->count && hash_id(q->nodes[i].id) != hash)
         i++;
-    return selector_check_answer(q, i < q->count ? q->nodes[i].id : "?", at, cause);
+    return selector_check_result(q, i < q->count ? q->nodes[i].id : "?", at, cause);
 }
 
 struct start_result place_select(struct sup *s)
@@ -325,7 +325,7 @@ struct start_result place_select(struct sup *s)
     if (verdict != OK && !(found && s->op.target.to != 0))
         verdict = selector_choose(sup_spec_selector(s->spec, c->spec), &q, &s->round_robin, sup_random(s),
                                   &at, &cause);
-    if (verdict == SELECTOR_ASK)
+    if (verdict == SELECTOR_MUST_CALL)
         ask(s, c);
     else if (verdict == OK)
         chosen(s, c, &q.nodes[at]);
@@ -340,12 +340,12 @@ struct start_result place_selected(struct sup *s, uint64_t token, const char *no
     struct sup_child *c = map_get(&s->by_token, token);
     const char *cause = NULL;
     size_t at = 0;
-    if (c == NULL || c->phase != IS_ASKING)
+    if (c == NULL || c->phase != IS_AWAITING_SELECTOR)
         return undecided;
     struct selector_query q = place_query(s, c, &c->declines);
     if (node_id == NULL && failure != NULL)
         return no_node(s, c, &q, ERR_NONODE, NULL, failure, failure_len);
-    int verdict = selector_check_answer(&q, node_id, &at, &cause);
+    int verdict = selector_check_result(&q, node_id, &at, &cause);
     if (verdict != OK)
         return no_node(s, c, &q, verdict, cause, NULL, 0);
     end_start(s, c); /* ends the request for the selector function; the child's start is another one */
@@ -435,9 +435,9 @@ struct start_result place_late_gone(struct sup *s, struct sup_child *c)
 struct start_result place_overdue(struct sup *s, struct sup_child *c)
 {
     cancel(s, c);
-    if (c->phase == IS_ASKING) {
+    if (c->phase == IS_AWAITING_SELECTOR) {
         struct selector_query q = place_query(s, c, &c->declines);
-        return no_node(s, c, &q, ERR_NONODE, SUP_ASK_OVERDUE, NULL, 0);
+        return no_node(s, c, &q, ERR_NONODE, SUP_SELECT_OVERDUE, NULL, 0);
     }
     c->late = &too_late;
     children_set_phase(s, c, IS_CANCELLED);

@@ -26,7 +26,7 @@ void place_resume(struct sup *s);
  * event. */
 struct selector_query place_query(const struct sup *s, const struct sup_child *c,
                                   const struct declines *declines);
-/* Like selector_check_answer, but identifies the node by the hash of its id. */
+/* Like selector_check_result, but identifies the node by the hash of its id. */
 int place_check_node(const struct selector_query *q, uint64_t hash, size_t *at, const char **cause);
 /* Builds the failure to report when no node could be selected. The cause is `term`, or `text` if `term` is
  * NULL. The result is valid until the action queue is empty. */

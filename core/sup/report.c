@@ -409,7 +409,7 @@ int report_start_error(struct sup *s, struct sup_child *c, const struct sup_fail
     struct buf buf;
     struct build b;
     const char *child_id = c ? c->id : NULL;
-    int code = f->own || sup_code_was_not_asked(f->code) ? f->code : ERR_CHILDSTART;
+    int code = f->own || sup_code_precedes_init(f->code) ? f->code : ERR_CHILDSTART;
     buf_init(&buf);
     build_init(&b, &buf);
     if (code != ERR_CHILDSTART) {

@@ -194,16 +194,16 @@ int selector_choose(const struct dz_selector *selector, const struct selector_qu
     case SELECT_FUNCTION:
         break;
     }
-    return count_fitting(query) == 0 ? verdict(NOBODY, none, chosen, cause) : SELECTOR_ASK;
+    return count_fitting(query) == 0 ? verdict(NOBODY, none, chosen, cause) : SELECTOR_MUST_CALL;
 }
 
-int selector_check_answer(const struct selector_query *query, const char *answer, size_t *chosen,
+int selector_check_result(const struct selector_query *query, const char *result, size_t *chosen,
                           const char **cause)
 {
     ASSERT(chosen != NULL && cause != NULL);
-    if (answer == NULL)
+    if (result == NULL)
         return verdict(NOBODY, "the selector returned nil", chosen, cause);
-    return choose_node(query, answer, chosen, cause);
+    return choose_node(query, result, chosen, cause);
 }
 
 void selector_explain(const struct selector_query *query, char *out, size_t size)

@@ -77,11 +77,11 @@ uint64_t selector_score(uint64_t key_hash, uint64_t node_hash);
 bool selector_fits(const struct selector_query *query, size_t i);
 
 /* An additional return value of selector_choose. */
-#define SELECTOR_ASK 1 /* a selector function must choose; see selector_check_answer */
+#define SELECTOR_MUST_CALL 1 /* a selector function must choose; see selector_check_result */
 
 /* Chooses a node. `counter` is the state of round_robin; `random` is 64 unpredictable bits. Returns:
  *  - OK: the chosen node is nodes[*chosen].
- *  - SELECTOR_ASK: a selector function must choose.
+ *  - SELECTOR_MUST_CALL: a selector function must choose.
  *  - ERR_NONODE: no node is eligible; *cause is the reason, as a static string.
  *  - ERR_SPEC: the chosen node is remote, but the spec contains functions, which cannot leave this host.
  *    *cause is set. */
@@ -89,7 +89,7 @@ int selector_choose(const struct dz_selector *selector, const struct selector_qu
                     uint64_t random, size_t *chosen, const char **cause);
 
 /* Like selector_choose, but checks the node id that a selector function returned (NULL for nil). */
-int selector_check_answer(const struct selector_query *query, const char *answer, size_t *chosen,
+int selector_check_result(const struct selector_query *query, const char *result, size_t *chosen,
                           const char **cause);
 
 /* Writes a string that explains why each node cannot run the child. The string is truncated to `size` bytes.

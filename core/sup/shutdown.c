@@ -152,7 +152,7 @@ static struct sup_child *starting_child(struct sup *s)
 
 /* Answers the requests that wait for a start under way. If the supervisor itself was starting, the error
  * has the reason of its end: its own supervisor has to recognise `superseded`. */
-static void answer_waiting(struct sup *s, const uint8_t *reason, size_t len)
+static void reply_to_waiting(struct sup *s, const uint8_t *reason, size_t len)
 {
     struct sup_failure own = *report_broken_off();
     struct sup_child *c = s->op.child;
@@ -168,7 +168,7 @@ static void answer_waiting(struct sup *s, const uint8_t *reason, size_t len)
 }
 
 /* The same in a part, where each child may have requests of its own. */
-static void answer_units(struct sup *s)
+static void reply_to_units(struct sup *s)
 {
     for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
         if (c->unit->job != JOB_NONE)
@@ -184,9 +184,9 @@ static bool begin(struct sup *s, const uint8_t *reason, size_t len)
     if (s->phase == PHASE_STOPPING || s->phase == PHASE_ENDED)
         return false;
     struct sup_child *waiting = s->op.waiting;
-    answer_waiting(s, reason, len);
+    reply_to_waiting(s, reason, len);
     if (sup_is_part(s))
-        answer_units(s);
+        reply_to_units(s);
     sup_reason_set(&s->exit_reason, reason, len);
     s->phase = PHASE_STOPPING;
     refuse_queue(s);

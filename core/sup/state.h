@@ -32,7 +32,7 @@ enum child_phase {
     IS_RETRYING,  /* another attempt to start the child is queued */
     IS_UNPLACED,  /* no node can run the child; placement will be retried */
     IS_SELECTING, /* queued for node selection */
-    IS_ASKING,    /* waiting for the selector function */
+    IS_AWAITING_SELECTOR, /* waiting for the selector function */
     IS_THROTTLED, /* waiting, because the chosen node has SUP_STARTS_PER_NODE starts, or starts are held */
     IS_STARTING,  /* a START is outstanding */
     IS_CANCELLED, /* a START is outstanding, and a CANCEL has been sent */

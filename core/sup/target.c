@@ -8,7 +8,7 @@
 
 static const struct start_result undecided;
 
-static uint64_t await_answer(struct sup *s, bool probing, uint64_t timeout_ms)
+static uint64_t await_selection(struct sup *s, bool probing, uint64_t timeout_ms)
 {
     s->op.target.probing = probing;
     s->op.target.token = atomic_fetch_add_explicit(s->tokens, 1, memory_order_relaxed);
@@ -56,7 +56,7 @@ static struct start_result chosen(struct sup *s, const struct candidate *node)
     target->node = node->node;
     if (!child_has_process(c) || c->spec->what == NULL || target->found == c->at.node_hash)
         return (struct start_result){c, OUTCOME_UP, NULL};
-    uint64_t token = await_answer(s, true, SUP_PROBE_MS);
+    uint64_t token = await_selection(s, true, SUP_PROBE_MS);
     report_action(s, SUP_PROBE)->as.start = (struct sup_start){
         .token = token, .child_id = c->id, .spec = c->spec, .node = node->node, .timeout_ms = SUP_PROBE_MS};
     return undecided;
@@ -72,10 +72,10 @@ static struct start_result choose(struct sup *s)
     int verdict = s->op.target.to
                       ? place_check_node(&q, s->op.target.to, &at, &cause)
                       : selector_choose(selector, &q, &s->round_robin, sup_random(s), &at, &cause);
-    if (verdict != SELECTOR_ASK)
+    if (verdict != SELECTOR_MUST_CALL)
         return verdict == OK ? chosen(s, &q.nodes[at]) : no_node(s, cause, NULL, 0);
-    uint64_t token = await_answer(s, false, SUP_ASK_MS);
-    report_action(s, SUP_ASK)->as.ask = (struct sup_select){token, c->id, selector};
+    uint64_t token = await_selection(s, false, SUP_SELECT_MS);
+    report_action(s, SUP_SELECT)->as.select = (struct sup_select){token, c->id, selector};
     return undecided;
 }
 
@@ -94,7 +94,7 @@ struct start_result target_selected(struct sup *s, const char *node_id, const ui
     end_wait(s);
     if (node_id == NULL && failure != NULL)
         return no_node(s, NULL, failure, failure_len);
-    if (selector_check_answer(&q, node_id, &at, &cause) != OK)
+    if (selector_check_result(&q, node_id, &at, &cause) != OK)
         return no_node(s, cause, NULL, 0);
     return chosen(s, &q.nodes[at]);
 }
@@ -113,5 +113,5 @@ struct start_result target_overdue(struct sup *s)
     if (s->op.target.probing)
         return target_probed(s, &(struct sup_failure){.code = ERR_TIMEOUT});
     target_cancel(s);
-    return no_node(s, SUP_ASK_OVERDUE, NULL, 0);
+    return no_node(s, SUP_SELECT_OVERDUE, NULL, 0);
 }

@@ -10,7 +10,7 @@
 #include "sup/state.h"
 
 /* Each function returns OUTCOME_UP if a node was found (see op.target.found), or OUTCOME_NO_NODE if no node
- * is available. While an ASK or PROBE is outstanding, the result's `child` is NULL. */
+ * is available. While a SELECT or PROBE is outstanding, the result's `child` is NULL. */
 struct start_result target_begin(struct sup *s);
 struct start_result target_selected(struct sup *s, const char *node_id, const uint8_t *failure,
                                     size_t failure_len);

@@ -32,8 +32,8 @@
 #define SUP_TOKEN_STEP UINT64_C(1024)
 #define SUP_TOKEN_MAX  (INT64_MAX / SUP_TOKEN_STEP)
 /* How long a selector function may take. */
-#define SUP_ASK_MS      1000u
-#define SUP_ASK_OVERDUE "the selector did not return within 1 s"
+#define SUP_SELECT_MS      1000u
+#define SUP_SELECT_OVERDUE "the selector did not return within 1 s"
 /* How long a node may take to report whether it has a behaviour. */
 #define SUP_PROBE_MS 5000u
 /* The maximum nesting depth of supervisors. Without a limit, specs defined by functions could nest endlessly.

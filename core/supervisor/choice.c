@@ -191,14 +191,14 @@ static bool choose(struct thread *t, struct supervisor *s, struct choice *c, con
         verdict = selector_choose(selector, &q, &s->sup->round_robin, sup_random(s->sup), &at, &cause);
     else if (!find_origin(c, m, &at))
         verdict = selector_choose(&by_hash, &q, NULL, 0, &at, &cause);
-    if (verdict != SELECTOR_ASK) {
+    if (verdict != SELECTOR_MUST_CALL) {
         reply_verdict(t, s, c, verdict, at, cause);
         return false;
     }
     uint64_t token = rt_next_ref(t->rt);
     map_put_must(&s->choices, token, c);
     c->helper = starts_run_selector(t, s, selector, &q, token);
-    delay_notice(t, supervisor_pid(s), REQ_TICK, token, SUP_ASK_MS);
+    delay_notice(t, supervisor_pid(s), REQ_TICK, token, SUP_SELECT_MS);
     return true;
 }
 
@@ -222,7 +222,7 @@ void choice_request(struct thread *t, struct supervisor *s, const struct msg *m)
         choice_delete(t, s, c);
 }
 
-bool choice_answered(struct thread *t, struct supervisor *s, const struct msg *m)
+bool choice_on_reply(struct thread *t, struct supervisor *s, const struct msg *m)
 {
     char text[STARTS_SELECTION_MAX];
     struct choice *c = s->choices.count > 0 ? map_remove(&s->choices, m->ref) : NULL;
@@ -231,7 +231,7 @@ bool choice_answered(struct thread *t, struct supervisor *s, const struct msg *m
     struct selector_query q = query_of(c);
     const char *cause = text;
     size_t at = 0;
-    int verdict = starts_read_selection(m, text) ? selector_check_answer(&q, text, &at, &cause) : ERR_NONODE;
+    int verdict = starts_read_selection(m, text) ? selector_check_result(&q, text, &at, &cause) : ERR_NONODE;
     reply_verdict(t, s, c, verdict, at, cause);
     choice_delete(t, s, c);
     return true;
@@ -249,7 +249,7 @@ static void cancel(struct thread *t, struct supervisor *s, uint64_t token, int c
 
 void choice_overdue(struct thread *t, struct supervisor *s, uint64_t token)
 {
-    cancel(t, s, token, ERR_NONODE, SUP_ASK_OVERDUE);
+    cancel(t, s, token, ERR_NONODE, SUP_SELECT_OVERDUE);
 }
 
 void choice_fail_all(struct thread *t, struct supervisor *s)

@@ -14,7 +14,7 @@
 void choice_request(struct thread *t, struct supervisor *s, const struct msg *request);
 /* Handles the REPLY of a selector function. Returns false if the reply does not belong to a REQ_SELECT_NODE
  * request. */
-bool choice_answered(struct thread *t, struct supervisor *s, const struct msg *reply);
+bool choice_on_reply(struct thread *t, struct supervisor *s, const struct msg *reply);
 /* Handles the timeout of the selector function with this token. */
 void choice_overdue(struct thread *t, struct supervisor *s, uint64_t token);
 /* Fails the pending requests of a supervisor that is exiting. */

@@ -294,7 +294,7 @@ static void put_stats(struct build *b, const struct supervisor *s)
     build_kint(b, "uptime_ms", wall > sup->born_wall_ms ? (int64_t)(wall - sup->born_wall_ms) : 0);
 }
 
-static bool put_answer(struct build *b, const struct supervisor *s, const struct msg *m)
+static bool put_reply(struct build *b, const struct supervisor *s, const struct msg *m)
 {
     switch (m->code) {
     case REQ_CHILDREN:
@@ -320,13 +320,13 @@ static bool put_answer(struct build *b, const struct supervisor *s, const struct
     }
 }
 
-bool info_answer(struct thread *t, struct supervisor *s, const struct msg *m)
+bool info_reply(struct thread *t, struct supervisor *s, const struct msg *m)
 {
     struct buf buf;
     struct build b;
     buf_init(&buf);
     build_init(&b, &buf);
-    bool is_query = put_answer(&b, s, m);
+    bool is_query = put_reply(&b, s, m);
     if (is_query) {
         int err = build_done(&b);
         if (!err)

@@ -5,7 +5,7 @@
 #include "supervisor/supervisor.h"
 
 /* Replies to a query. Returns false if the request is not a query. */
-bool info_answer(struct thread *t, struct supervisor *s, const struct msg *m);
+bool info_reply(struct thread *t, struct supervisor *s, const struct msg *m);
 void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *event);
 /* Sends { type = "unit", name =, id =, status =, ... } to the node's coordinator process (see sup/units.h). */
 void info_tell_coordinator(struct thread *t, struct supervisor *s, const struct sup_unit *unit);

@@ -118,7 +118,7 @@ static void refuse_to_wait(struct thread *t, struct supervisor *s, struct pid to
     proc_send_error(t, supervisor_pid(s), to, ref, ERR_CANNOTWAIT, why);
 }
 
-static void release_askers(struct thread *t, struct supervisor *s, struct pid child)
+static void release_callers(struct thread *t, struct supervisor *s, struct pid child)
 {
     list_each(&s->requests, it)
     {
@@ -145,7 +145,7 @@ static bool is_starting(const struct supervisor *s, struct pid pid)
 }
 
 /* True when the supervisor waits for a child that sent this request, or stands above its sender. */
-static bool waits_for_asker(const struct supervisor *s, const struct msg *m)
+static bool waits_for_caller(const struct supervisor *s, const struct msg *m)
 {
     struct pid pid = branch_of(s, m->from);
     const struct sup_child *c = children_by_pid(s->sup, pid);
@@ -203,8 +203,8 @@ static void look_at(struct thread *t, struct supervisor *s, uint64_t due_ms)
 static void perform(struct thread *t, struct supervisor *s, const struct sup_action *a)
 {
     switch (a->type) {
-    case SUP_ASK:
-        starts_ask(t, s, &a->as.ask);
+    case SUP_SELECT:
+        starts_select(t, s, &a->as.select);
         break;
     case SUP_PROBE:
         starts_probe(t, s, &a->as.start);
@@ -217,7 +217,7 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
         break;
     case SUP_STOP:
         if (!sup_is_part(s->sup))
-            release_askers(t, s, a->as.stop.pid);
+            release_callers(t, s, a->as.stop.pid);
         stop(t, s, &a->as.stop);
         break;
     case SUP_KILL:
@@ -375,7 +375,7 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
 {
     const char *id = NULL, *node = NULL;
     size_t len = 0, node_len = 0;
-    if (info_answer(t, s, m))
+    if (info_reply(t, s, m))
         return;
     if (m->code == REQ_RETRY_PENDING) {
         sup_node_up(s->sup, now);
@@ -396,7 +396,7 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         choice_request(t, s, m);
         return;
     }
-    if (!sup_is_part(s->sup) && waits_for_asker(s, m) && !breaks_off_start(s, m)) {
+    if (!sup_is_part(s->sup) && waits_for_caller(s, m) && !breaks_off_start(s, m)) {
         refuse_to_wait(t, s, m->from, m->ref);
         return;
     }
@@ -521,8 +521,8 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
     case MSG_REPLY:
         if (s->leases_ref != 0 && m->ref == s->leases_ref)
             sup_resume_starts(s->sup, now);
-        else if (!choice_answered(t, s, m))
-            starts_answered(t, s, m);
+        else if (!choice_on_reply(t, s, m))
+            starts_on_reply(t, s, m);
         break;
     case MSG_CHILD_EXIT:
         on_child_exit(s, m, now);

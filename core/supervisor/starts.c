@@ -267,7 +267,7 @@ void starts_cancel(struct thread *t, struct supervisor *s, const struct sup_canc
 /* --- selector functions --- */
 
 /* [nodes, child_id] */
-static int put_ask_args(struct supervisor *s, struct buf *buf, const struct selector_query *q)
+static int put_select_args(struct supervisor *s, struct buf *buf, const struct selector_query *q)
 {
     const struct place_ports *ports = &s->driver->ports;
     struct build b;
@@ -287,21 +287,21 @@ static int put_ask_args(struct supervisor *s, struct buf *buf, const struct sele
     return build_done(&b);
 }
 
-static int send_ask(struct thread *t, struct supervisor *s, const struct sup_function *f,
-                    const struct selector_query *q, uint64_t token, struct pid *helper)
+static int send_select(struct thread *t, struct supervisor *s, const struct sup_function *f,
+                       const struct selector_query *q, uint64_t token, struct pid *helper)
 {
     struct buf function, args;
     buf_init(&function);
     buf_init(&args);
     int err = put_function(&function, f);
-    err = err ? err : put_ask_args(s, &args, q);
+    err = err ? err : put_select_args(s, &args, q);
     struct spawn spawn = {.what = SPAWN_START,
                           .flags = SPAWN_HIDDEN,
                           .function = function.data,
                           .function_len = function.len,
                           .args = args.data,
                           .args_len = args.len,
-                          .timeout_ms = SUP_ASK_MS};
+                          .timeout_ms = SUP_SELECT_MS};
     struct msg *m = err ? NULL : spawn_hold(&spawn);
     err = m ? OK : ERR_NOMEM;
     if (m) {
@@ -325,16 +325,16 @@ struct pid starts_run_selector(struct thread *t, struct supervisor *s, const str
         char why[FIELD_MAX_NAME + 80];
         snprintf(why, sizeof why, "no selector \"%s\" is registered on the supervisor's node", name);
         fail_unsent(t, s, token, ERR_NONODE, why);
-    } else if (send_ask(t, s, &f, query, token, &helper)) {
+    } else if (send_select(t, s, &f, query, token, &helper)) {
         fail_unsent(t, s, token, ERR_NOMEM, NULL);
     }
     return helper;
 }
 
-void starts_ask(struct thread *t, struct supervisor *s, const struct sup_select *select)
+void starts_select(struct thread *t, struct supervisor *s, const struct sup_select *select)
 {
     struct selector_query q;
-    if (!sup_ask_query(s->sup, select->token, &q))
+    if (!sup_select_query(s->sup, select->token, &q))
         return;
     q.local_only = false; /* choosing another node for a spec with functions is an error that says so */
     sup_sent(s->sup, select->token, starts_run_selector(t, s, select->selector, &q, select->token));
@@ -364,7 +364,7 @@ bool starts_read_selection(const struct msg *m, char text[STARTS_SELECTION_MAX])
     return false;
 }
 
-static void ask_answered(struct supervisor *s, const struct msg *m)
+static void on_selected(struct supervisor *s, const struct msg *m)
 {
     char text[STARTS_SELECTION_MAX];
     struct buf cause;
@@ -481,7 +481,7 @@ static void start_failed(struct supervisor *s, const struct sup_child *c, const 
         failure.superseded = says(m, "code", "superseded") || says(m, "cause", "superseded") ||
                              read_find(m->data, m->len, "interrupted", &reason);
     }
-    if (!sup_code_was_not_asked(failure.code) && read_find(m->data, m->len, "reason", &reason)) {
+    if (!sup_code_precedes_init(failure.code) && read_find(m->data, m->len, "reason", &reason)) {
         failure.detail = reason.at;
         read_skip(&reason, NULL, NULL);
         failure.detail_len = (size_t)(reason.at - failure.detail);
@@ -587,14 +587,14 @@ static void start_succeeded(struct thread *t, struct supervisor *s, const struct
     sup_started(s->sup, supervisor_now(s), m->ref, &started);
 }
 
-void starts_answered(struct thread *t, struct supervisor *s, const struct msg *m)
+void starts_on_reply(struct thread *t, struct supervisor *s, const struct msg *m)
 {
     bool failed = m->flags & MSG_FAILED;
     switch (sup_waits_for(s->sup, m->ref)) {
     case WAITS_FOR_NOTHING:
         break;
     case WAITS_FOR_SELECTOR:
-        ask_answered(s, m);
+        on_selected(s, m);
         break;
     case WAITS_FOR_PROBE:
         sup_probed(s->sup, supervisor_now(s), m->ref,

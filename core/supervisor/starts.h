@@ -8,8 +8,8 @@
 void starts_start(struct thread *t, struct supervisor *s, const struct sup_start *start);
 /* Asks a node whether it has the behaviour. No process is started. */
 void starts_probe(struct thread *t, struct supervisor *s, const struct sup_start *probe);
-/* Performs an ASK action. The selector function runs in a process of its own. */
-void starts_ask(struct thread *t, struct supervisor *s, const struct sup_select *select);
+/* Performs a SELECT action. The selector function runs in a process of its own. */
+void starts_select(struct thread *t, struct supervisor *s, const struct sup_select *select);
 /* Runs a selector function on the eligible nodes. The result arrives as a REPLY whose ref is `token`. Returns
  * the pid of the function's process, or PID_NONE. */
 struct pid starts_run_selector(struct thread *t, struct supervisor *s, const struct dz_selector *selector,
@@ -20,7 +20,7 @@ struct pid starts_run_selector(struct thread *t, struct supervisor *s, const str
 bool starts_read_selection(const struct msg *m, char text[STARTS_SELECTION_MAX]);
 void starts_cancel(struct thread *t, struct supervisor *s, const struct sup_cancel *cancel);
 /* Handles the reply to a SPAWN. A reply is ignored if the supervisor is no longer waiting for it. */
-void starts_answered(struct thread *t, struct supervisor *s, const struct msg *m);
+void starts_on_reply(struct thread *t, struct supervisor *s, const struct msg *m);
 /* Saves the exit message of a process that is not yet known to be a child. The message is kept until every
  * start in progress has received its reply. */
 void starts_keep_early(struct supervisor *s, const struct msg *end);

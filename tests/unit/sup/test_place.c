@@ -243,7 +243,7 @@ static void selector_function_times_out_after_one_second(void **state)
     (void)state;
     struct world *w = world_started("{ node_selector = function }");
     world_start_child(w, 1, "{ id = \"a\", behavior = \"w\" }");
-    world_pass(w, SUP_ASK_MS - 1);
+    world_pass(w, SUP_SELECT_MS - 1);
     world_expect(w, "ask a\n");
     world_pass(w, 1);
     world_expect(w, "reply 1 no_available_node the selector did not return within 1 s\n");

@@ -123,12 +123,12 @@ static void selector_functions_are_called_and_their_results_validated(void **sta
     size_t at = 9;
     assert_int_equal(choose(&f, SELECT_FUNCTION, "", 0, &why), -2);
     assert_int_equal(choose(&f, SELECT_NAMED, "mine", 0, &why), -2);
-    assert_int_equal(selector_check_answer(&f.query, "c@h:3", &at, &why), OK);
+    assert_int_equal(selector_check_result(&f.query, "c@h:3", &at, &why), OK);
     assert_int_equal(at, 2);
     f.query.excluded = 2;
-    assert_int_equal(selector_check_answer(&f.query, "c@h:3", &at, &why), ERR_NONODE);
+    assert_int_equal(selector_check_result(&f.query, "c@h:3", &at, &why), ERR_NONODE);
     assert_string_equal(why, "the node is excluded");
-    assert_int_equal(selector_check_answer(&f.query, NULL, &at, &why), ERR_NONODE);
+    assert_int_equal(selector_check_result(&f.query, NULL, &at, &why), ERR_NONODE);
     assert_string_equal(why, "the selector returned nil");
 }
 

@@ -68,7 +68,7 @@ static void selector_function_is_called_once_while_the_child_is_running(void **s
     world_run(w);
     world_forget(w);
     world_restart_child(w, 1, "a");
-    world_pass(w, SUP_ASK_MS);
+    world_pass(w, SUP_SELECT_MS);
     world_expect(w, "ask a\nreply 1 no_available_node the selector did not return within 1 s\n");
     world_restart_child(w, 2, "a");
     sup_selected(w->sup, w->now, w->asked, "a@h:1", NULL, 0);

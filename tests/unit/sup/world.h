@@ -253,9 +253,9 @@ static inline void world_drain(struct world *w)
     while ((a = sup_next_action(w->sup)) != NULL) {
         assert_true(!w->exited || a->type == SUP_REPLY);
         switch (a->type) {
-        case SUP_ASK:
-            w->asked = a->as.ask.token;
-            world_line(w, "ask %s", a->as.ask.child_id);
+        case SUP_SELECT:
+            w->asked = a->as.select.token;
+            world_line(w, "ask %s", a->as.select.child_id);
             break;
         case SUP_PROBE:
             w->probed = a->as.start.token;

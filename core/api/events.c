@@ -62,7 +62,7 @@ struct dz_subscription {
     struct msg *last;
     size_t waiting;
     uint64_t began_ns; /* of the handler's call; 0: none is under way */
-    bool told;         /* the log knows of this call */
+    bool reported;     /* the log knows of this call */
     bool ended;        /* the process: nothing more will come */
     bool closed;       /* by the subscriber; queued events are dropped */
     unsigned refs;
@@ -90,9 +90,9 @@ static void unref(struct dz_subscription *s)
 /* Under the lock. Once a call of the handler. */
 static void warn_if_slow(struct dz_subscription *s)
 {
-    if (s->told || s->began_ns == 0 || env_now_ns(s->host->core.rt.env) - s->began_ns < PATIENCE_NS)
+    if (s->reported || s->began_ns == 0 || env_now_ns(s->host->core.rt.env) - s->began_ns < PATIENCE_NS)
         return;
-    s->told = true;
+    s->reported = true;
     log_warn(&s->host->core.log,
              "a C event handler is blocking, so later events for that handler are delayed", NULL);
 }
@@ -118,7 +118,7 @@ static void *run(void *arg)
     while ((m = next_event(s)) != NULL) {
         dz_reader reader = {m->data, m->data + m->len, s->host};
         s->began_ns = env_now_ns(s->host->core.rt.env);
-        s->told = false;
+        s->reported = false;
         pthread_mutex_unlock(&s->lock);
         s->handler(s->ctx, &reader);
         msg_free(m);

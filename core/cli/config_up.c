@@ -181,13 +181,14 @@ int up_settings_read(struct up_settings *s, const uint8_t *data, size_t len, str
     return read_up(&x, &r, s);
 }
 
-int up_settings_check(struct up_settings *s, const uint8_t *data, size_t len, field_report tell, void *ctx)
+int up_settings_check(struct up_settings *s, const uint8_t *data, size_t len, field_report on_error,
+                      void *ctx)
 {
     struct field_error error;
     struct fields x;
     struct read r, whole;
     fields_init(&x, &error, ERR_CONFIG, "");
-    x.tell = tell;
+    x.on_error = on_error;
     x.ctx = ctx;
     read_init(&r, data, len);
     whole = r;

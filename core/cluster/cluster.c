@@ -512,9 +512,9 @@ static void hear(struct cluster *c)
 {
     for (uint32_t i = 0; i < c->membership.count; i++) {
         uint64_t peer = c->membership.nodes[i]->peer;
-        uint64_t at_ns = peer ? c->transport->ops->last_heard(c->transport, peer) : 0;
+        uint64_t at_ns = peer ? c->transport->ops->last_received(c->transport, peer) : 0;
         if (at_ns)
-            membership_heard(&c->membership, peer, at_ns / 1000000u);
+            membership_received(&c->membership, peer, at_ns / 1000000u);
     }
 }
 

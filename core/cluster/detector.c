@@ -24,16 +24,16 @@ int detector_check(const struct detector_settings *s, const char **why)
 
 void detector_start(struct detector *d, uint64_t now_ms)
 {
-    *d = (struct detector){.told_ms = now_ms, .heard_ms = now_ms};
+    *d = (struct detector){.received_ms = now_ms, .adjusted_ms = now_ms};
 }
 
-void detector_heard(struct detector *d, uint64_t at_ms)
+void detector_received(struct detector *d, uint64_t at_ms)
 {
-    if (at_ms <= d->told_ms)
+    if (at_ms <= d->received_ms)
         return;
-    d->told_ms = at_ms;
-    if (at_ms > d->heard_ms)
-        d->heard_ms = at_ms;
+    d->received_ms = at_ms;
+    if (at_ms > d->adjusted_ms)
+        d->adjusted_ms = at_ms;
 }
 
 void detector_closed(struct detector *d, bool refused)
@@ -46,7 +46,7 @@ void detector_resumed(struct detector *d, uint64_t now_ms)
 {
     d->closed = false;
     d->refused = false;
-    detector_heard(d, now_ms);
+    detector_received(d, now_ms);
 }
 
 void detector_reached(struct detector *d, uint64_t at_ms)
@@ -57,7 +57,7 @@ void detector_reached(struct detector *d, uint64_t at_ms)
 
 bool detector_is_unreachable(const struct detector *d, const struct detector_settings *s)
 {
-    return d->suspect && d->reached_ms >= d->heard_ms + s->suspect_ms;
+    return d->suspect && d->reached_ms >= d->adjusted_ms + s->suspect_ms;
 }
 
 static uint64_t moved(uint64_t at_ms, uint64_t by_ms, uint64_t now_ms)
@@ -67,14 +67,14 @@ static uint64_t moved(uint64_t at_ms, uint64_t by_ms, uint64_t now_ms)
 
 void detector_stalled(struct detector *d, uint64_t stall_ms, uint64_t now_ms)
 {
-    d->heard_ms = moved(d->heard_ms, stall_ms, now_ms);
+    d->adjusted_ms = moved(d->adjusted_ms, stall_ms, now_ms);
     if (d->reached_ms)
         d->reached_ms = moved(d->reached_ms, stall_ms, now_ms);
 }
 
 static uint64_t last_sign(const struct detector *d)
 {
-    return d->reached_ms > d->heard_ms ? d->reached_ms : d->heard_ms;
+    return d->reached_ms > d->adjusted_ms ? d->reached_ms : d->adjusted_ms;
 }
 
 static bool older(uint64_t at_ms, uint64_t than_ms, uint64_t now_ms)
@@ -86,7 +86,7 @@ static enum detector_verdict judge(struct detector *d, const struct detector_set
 {
     if (older(last_sign(d), s->down_ms, now_ms))
         return DETECTOR_DOWN;
-    if (older(d->heard_ms, s->unreachable_ms, now_ms) && s->unreachable_ms > s->down_ms)
+    if (older(d->adjusted_ms, s->unreachable_ms, now_ms) && s->unreachable_ms > s->down_ms)
         return DETECTOR_UNREACHABLE;
     if (now_ms < d->probe_ms)
         return DETECTOR_NOTHING;
@@ -98,7 +98,7 @@ enum detector_verdict detector_tick(struct detector *d, const struct detector_se
 {
     if (d->refused)
         return DETECTOR_REFUSED;
-    bool silent = d->closed || older(d->heard_ms, s->suspect_ms, now_ms);
+    bool silent = d->closed || older(d->adjusted_ms, s->suspect_ms, now_ms);
     if (silent == d->suspect)
         return silent ? judge(d, s, now_ms) : DETECTOR_NOTHING;
     d->suspect = silent;
@@ -114,9 +114,9 @@ uint64_t detector_next(const struct detector *d, const struct detector_settings 
     if (d->refused || (d->closed && !d->suspect))
         return 0;
     if (!d->suspect)
-        return d->heard_ms + s->suspect_ms;
+        return d->adjusted_ms + s->suspect_ms;
     uint64_t next = last_sign(d) + s->down_ms;
-    if (s->unreachable_ms > s->down_ms && d->heard_ms + s->unreachable_ms < next)
-        next = d->heard_ms + s->unreachable_ms;
+    if (s->unreachable_ms > s->down_ms && d->adjusted_ms + s->unreachable_ms < next)
+        next = d->adjusted_ms + s->unreachable_ms;
     return d->probe_ms < next ? d->probe_ms : next;
 }

@@ -33,10 +33,10 @@ enum detector_verdict {
 };
 
 struct detector {
-    uint64_t told_ms;    /* when this host last heard from the node */
-    uint64_t heard_ms;   /* told_ms, plus the time for which this host was stalled */
-    uint64_t reached_ms; /* when another node last heard from the node; 0 if none has reported */
-    uint64_t probe_ms;   /* when to ask other nodes about the node again */
+    uint64_t received_ms; /* when this host last heard from the node */
+    uint64_t adjusted_ms; /* received_ms, plus the time for which this host was stalled */
+    uint64_t reached_ms;  /* when another node last heard from the node; 0 if none has reported */
+    uint64_t probe_ms;    /* when to ask other nodes about the node again */
     bool suspect;
     bool closed; /* the session currently has no connection */
     bool refused;
@@ -48,7 +48,7 @@ int detector_check(const struct detector_settings *s, const char **why);
 /* Resets the detector for a new session. The handshake counts as the first sign of life. */
 void detector_start(struct detector *d, uint64_t now_ms);
 /* Records that bytes arrived from the node at `at_ms`. */
-void detector_heard(struct detector *d, uint64_t at_ms);
+void detector_received(struct detector *d, uint64_t at_ms);
 void detector_closed(struct detector *d, bool refused);
 void detector_resumed(struct detector *d, uint64_t now_ms);
 /* Records that another node last heard from the node at `at_ms`. */

@@ -106,7 +106,7 @@ static int read_registration(struct globals *g, struct read *r, struct registrat
         return ERR_FORMAT;
     if (c->number > g->number)
         g->number = c->number;
-    return c->place.path ? placement_heard(g->placement, &c->place) : 0;
+    return c->place.path ? placement_record_remote(g->placement, &c->place) : 0;
 }
 
 static void broadcast_free(struct globals *g, const struct registration *c)
@@ -247,13 +247,13 @@ static int learn(struct globals *g, const struct registration *c)
 
 /* --- names that become free --- */
 
-/* Removes every registration of the process. `tell`: the other nodes are told. */
-static void free_names(struct globals *g, struct pid pid, bool tell)
+/* Removes every registration of the process. `must_notify`: the other nodes are told. */
+static void free_names(struct globals *g, struct pid pid, bool must_notify)
 {
     struct registration_entry *e;
     globals_hold(g);
     while ((e = registrations_of_pid(&g->registrations, pid)) != NULL) {
-        if (tell)
+        if (must_notify)
             broadcast_free(g, &e->registration);
         registrations_remove(&g->registrations, e);
     }

@@ -399,11 +399,11 @@ void membership_broken(struct membership *m, uint64_t peer, const char *reason, 
         lose_and_redial(m, n, reason, false, now_ms);
 }
 
-void membership_heard(struct membership *m, uint64_t peer, uint64_t at_ms)
+void membership_received(struct membership *m, uint64_t peer, uint64_t at_ms)
 {
     struct node *n = membership_of_peer(m, peer);
     if (n)
-        detector_heard(&n->detector, at_ms);
+        detector_received(&n->detector, at_ms);
 }
 
 void membership_figures(struct membership *m, uint64_t peer, const struct node_figures *figures,
@@ -429,7 +429,7 @@ int membership_probed(const struct membership *m, const char *id, size_t len, ui
     const struct node *n = find_life(m, id, len, incarnation);
     if (!n || n->detector.refused)
         return ERR_NONODE;
-    *age_ms = now_ms > n->detector.heard_ms ? now_ms - n->detector.heard_ms : 0;
+    *age_ms = now_ms > n->detector.adjusted_ms ? now_ms - n->detector.adjusted_ms : 0;
     return 0;
 }
 

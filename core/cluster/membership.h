@@ -126,7 +126,7 @@ void membership_closed(struct membership *m, uint64_t peer, enum peer_closed why
 /* Call when this host ends the session itself. `reason` is "protocol", "overloaded" or the name of an
  * error. */
 void membership_broken(struct membership *m, uint64_t peer, const char *reason, uint64_t now_ms);
-void membership_heard(struct membership *m, uint64_t peer, uint64_t at_ms);
+void membership_received(struct membership *m, uint64_t peer, uint64_t at_ms);
 void membership_figures(struct membership *m, uint64_t peer, const struct node_figures *figures,
                         uint64_t now_ms);
 /* Handles a probe from another node. *age_ms receives the time since this host last heard from the node.

@@ -98,7 +98,7 @@ void node_record_build(const struct node_record *r, struct build *b)
 void node_build(const struct node *n, struct build *b, uint64_t now_ms, uint64_t wall_ms)
 {
     bool met = node_is_met(n);
-    uint64_t silence = now_ms > n->detector.told_ms ? now_ms - n->detector.told_ms : 0;
+    uint64_t silence = now_ms > n->detector.received_ms ? now_ms - n->detector.received_ms : 0;
     struct node_record r = {
         .id = n->id,
         .status = node_status_text(n),

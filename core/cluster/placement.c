@@ -452,7 +452,7 @@ bool placement_has_token(struct placement *p, struct pid pid)
     return has_token;
 }
 
-int placement_heard(struct placement *p, const struct place_key *key)
+int placement_record_remote(struct placement *p, const struct place_key *key)
 {
     pthread_mutex_lock(&p->lock);
     int err = heard(p, key);

@@ -98,7 +98,7 @@ struct place_text {
 bool placement_of(struct placement *p, struct pid pid, struct place_key *key, struct place_text *text);
 /* Records a placement on another node, so that placement_next_root returns a higher number. Errors:
  * ERR_NOMEM. */
-int placement_heard(struct placement *p, const struct place_key *key);
+int placement_record_remote(struct placement *p, const struct place_key *key);
 /* Returns the first number of a new epoch for a root supervisor. The result is the smallest number that
  * exceeds all known ones and is congruent to `node` modulo PLACEMENT_NODES. Each node has a different
  * remainder, so disconnected nodes do not choose the same number. Returns 0 if out of memory. */

@@ -212,7 +212,7 @@ int router_start(struct router *r, struct thread *from, const char *node_id, siz
 /* --- in --- */
 
 /* True when the sender has ended: its names have to be free before anybody sees that. */
-static bool tells_an_end(const struct msg *m)
+static bool reports_an_exit(const struct msg *m)
 {
     return m->kind == MSG_DOWN || m->kind == MSG_EXIT || m->kind == MSG_CHILD_EXIT;
 }
@@ -231,7 +231,7 @@ static void deliver(struct router *r, struct msg *m)
         bounce(r, r->system, m, ERR_NOPROC); /* for a former life of this host */
         return;
     }
-    if (tells_an_end(m))
+    if (reports_an_exit(m))
         globals_forget(r->globals, m->from);
     if (m->kind == MSG_REPLY)
         m = remote_start_receive_reply(r->remote_starts, m);

@@ -39,7 +39,7 @@ void start_server_init(struct start_server *s, struct rt *rt, struct thread *sys
     s->placement = placement;
     s->host = host;
     s->ports = *ports;
-    smap_init(&s->told_hashes);
+    smap_init(&s->logged_mismatches);
     pthread_mutex_init(&s->lock, NULL);
     map_init(&s->served);
     list_init(&s->all);
@@ -129,7 +129,7 @@ void start_server_fini(struct start_server *s)
     while (!list_empty(&s->all))
         free_record(list_entry(s->all.next, struct served, all));
     map_fini(&s->served);
-    smap_fini(&s->told_hashes);
+    smap_fini(&s->logged_mismatches);
     pthread_mutex_destroy(&s->lock);
 }
 
@@ -246,9 +246,9 @@ static void log_difference(struct start_server *s, const struct str *name, const
 {
     char told[512], text[256];
     int len = snprintf(told, sizeof told, "%.*s@%s", name->len < 128 ? (int)name->len : 128, name->s, peer);
-    if (smap_get(&s->told_hashes, told, (size_t)len))
+    if (smap_get(&s->logged_mismatches, told, (size_t)len))
         return;
-    (void)smap_put(&s->told_hashes, told, (size_t)len, s);
+    (void)smap_put(&s->logged_mismatches, told, (size_t)len, s);
     snprintf(text, sizeof text, "%.*s", (int)(name->len < 255 ? name->len : 255), name->s);
     log_warn(s->rt->log,
              "another node asked to start a behaviour, but the two nodes have different versions of the "

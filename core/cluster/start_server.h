@@ -42,13 +42,13 @@ struct start_server {
     const struct cluster_callbacks *host;
     struct start_server_ports ports;
     bool strict_versions;
-    struct smap told_hashes; /* "name@node" of behaviours whose version mismatch was logged */
-    _Atomic uint64_t late;   /* processes stopped because their start had been abandoned */
-    pthread_mutex_t lock;    /* protects all fields below */
-    struct map served;       /* (requesting node, request number) -> struct served */
-    struct list all;         /* all requests, in order of arrival */
-    struct list held;        /* starts that are waiting for older copies to exit */
-    uint64_t due_ms;         /* a lower bound on the deadlines of all requests */
+    struct smap logged_mismatches; /* "name@node" of behaviours whose version mismatch was logged */
+    _Atomic uint64_t late;         /* processes stopped because their start had been abandoned */
+    pthread_mutex_t lock;          /* protects all fields below */
+    struct map served;             /* (requesting node, request number) -> struct served */
+    struct list all;               /* all requests, in order of arrival */
+    struct list held;              /* starts that are waiting for older copies to exit */
+    uint64_t due_ms;               /* a lower bound on the deadlines of all requests */
 };
 
 void start_server_init(struct start_server *s, struct rt *rt, struct thread *system,

@@ -106,7 +106,8 @@ struct up_settings {
 void up_settings_fini(struct up_settings *s);
 /* Reads the table that a cluster config file returns. `s` is zeroed or uninitialised memory. */
 int up_settings_read(struct up_settings *s, const uint8_t *data, size_t len, struct field_error *error);
-/* Reads the settings and reports every error through `tell`. Returns the code of the first error. */
-int up_settings_check(struct up_settings *s, const uint8_t *data, size_t len, field_report tell, void *ctx);
+/* Reads the settings and reports every error through `on_error`. Returns the code of the first error. */
+int up_settings_check(struct up_settings *s, const uint8_t *data, size_t len, field_report on_error,
+                      void *ctx);
 
 #endif

@@ -110,7 +110,7 @@ static int on_event(struct thread *t, struct hub *h, const struct msg *m, enum e
     if (type_len == 18 && memcmp(type, "supervisor_started", 18) == 0 &&
         read_find_string(m->data, m->len, "path", &path, &path_len))
         ended_roots_remove(&h->ended_roots, path, path_len);
-    if (use != EVENT_TELL)
+    if (use != EVENT_PUBLISH)
         history_add(&h->history, type, type_len, &event);
     if (use == EVENT_KEEP || list_empty(&h->subscribers))
         return OK;
@@ -381,7 +381,7 @@ static void on_request(struct thread *t, struct hub *h, const struct msg *m)
             drop_subscriber(t, h, s);
         err = OK;
     } else if (m->code == REQ_EVENT) {
-        err = on_event(t, h, m, EVENT_TELL_AND_KEEP);
+        err = on_event(t, h, m, EVENT_PUBLISH_AND_STORE);
     } else if (m->code == REQ_HISTORY) {
         reply_history(t, h, m);
         return;

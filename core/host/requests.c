@@ -312,9 +312,9 @@ static void end_monitor(struct requests *r, struct thread *t, struct monitor *m,
 {
     pthread_mutex_lock(&r->lock);
     map_remove(&r->monitors, m->ref);
-    bool tell = reason && !m->cancelled;
+    bool must_notify = reason && !m->cancelled;
     pthread_mutex_unlock(&r->lock);
-    if (tell)
+    if (must_notify)
         m->down(m->ctx, t, m->pid, reason, len);
     monitor_delete(m);
 }

@@ -6,7 +6,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 
-#define MAX_TOLD 256u /* remembered failures, so that each is reported once; a full table is emptied */
+#define MAX_REPORTED 256u /* remembered failures, so that each is reported once; a full table is emptied */
 
 /* --- dialling --- */
 
@@ -41,7 +41,7 @@ void dial_now(struct hub *hub, struct link *l)
  * connection no sooner than it reads the present one. */
 static bool path_is_good(const struct hub *hub, const struct link *l)
 {
-    uint64_t silent_ms = (env_now_ns(hub->config.env) - l->last_heard_ns) / 1000000;
+    uint64_t silent_ms = (env_now_ns(hub->config.env) - l->last_received_ns) / 1000000;
     return hub->port->acknowledged_ms && hub->port->acknowledged_ms(l->conn) < silent_ms / 2;
 }
 
@@ -73,7 +73,7 @@ void dial_stop(struct hub *hub, struct link *l)
     hub_cancel(hub, &l->redial);
 }
 
-void dial_heard(struct hub *hub, struct link *l)
+void dial_on_received(struct hub *hub, struct link *l)
 {
     l->silent = false;
     dial_stop(hub, l);
@@ -82,24 +82,24 @@ void dial_heard(struct hub *hub, struct link *l)
 /* --- failures --- */
 
 /* An accepted connection has no node id yet: its failures are reported once for each host. */
-static bool told_already(struct hub *hub, const struct conn *conn, enum refusal why)
+static bool already_reported(struct hub *hub, const struct conn *conn, enum refusal why)
 {
     char key[340];
     int len = snprintf(key, sizeof(key), "%.*s %d", (int)conn_host_len(conn), conn->address, (int)why);
-    if (smap_get(&hub->told, key, (size_t)len))
+    if (smap_get(&hub->reported, key, (size_t)len))
         return true;
-    if (hub->told.count >= MAX_TOLD) {
-        smap_fini(&hub->told);
-        smap_init(&hub->told);
+    if (hub->reported.count >= MAX_REPORTED) {
+        smap_fini(&hub->reported);
+        smap_init(&hub->reported);
     }
-    (void)smap_put(&hub->told, key, (size_t)len, hub); /* without memory it is reported again */
+    (void)smap_put(&hub->reported, key, (size_t)len, hub); /* without memory it is reported again */
     return false;
 }
 
 /* Two nodes that dial each other, and checks whether the port is open, are not counted. */
 static bool is_offence(const struct conn *conn, enum refusal why)
 {
-    return !conn->ours && why != REFUSAL_BUSY && (conn->heard || why != REFUSAL_CLOSED);
+    return !conn->ours && why != REFUSAL_BUSY && (conn->has_received || why != REFUSAL_CLOSED);
 }
 
 static void queue_refusal(struct conn *conn, enum refusal why, uint64_t known_incarnation)
@@ -121,7 +121,7 @@ static void queue_refusal(struct conn *conn, enum refusal why, uint64_t known_in
     buf_fini(&buf);
 }
 
-static bool worth_telling(struct conn *conn, enum refusal why)
+static bool worth_reporting(struct conn *conn, enum refusal why)
 {
     if (why == REFUSAL_BUSY)
         return false;
@@ -131,18 +131,18 @@ static bool worth_telling(struct conn *conn, enum refusal why)
     if (!conn->ours && why == REFUSAL_CLOSED)
         return false;
     if (!conn->ours)
-        return !told_already(conn->hub, conn, why);
-    bool new = conn->link->told != why;
-    conn->link->told = why;
+        return !already_reported(conn->hub, conn, why);
+    bool new = conn->link->reported != why;
+    conn->link->reported = why;
     return new;
 }
 
 /* Ends a connection whose handshake failed: first all state changes, then the events. */
-void handshake_fail(struct conn *conn, enum refusal why, bool tell, uint64_t known_incarnation)
+void handshake_fail(struct conn *conn, enum refusal why, bool must_notify, uint64_t known_incarnation)
 {
     struct hub *hub = conn->hub;
     struct link *link = conn->link;
-    bool report = worth_telling(conn, why);
+    bool report = worth_reporting(conn, why);
     uint64_t refused = 0;
     char address[sizeof(conn->address)], id[NET_MAX_NODE_ID + 1] = "", detail[sizeof(conn->detail)];
     memcpy(address, conn->address, sizeof(address));
@@ -156,12 +156,13 @@ void handshake_fail(struct conn *conn, enum refusal why, bool tell, uint64_t kno
         if (why == REFUSAL_SELF)
             link->wanted = false;
     }
-    if (tell && conn->channel.open)
+    if (must_notify && conn->channel.open)
         queue_refusal(conn, why, known_incarnation);
     if (link && conn->ours)
         link->dial_got_no_reply = conn->phase == CONN_DIALLING && why != REFUSAL_CONNECT;
     if (link && conn->ours)
-        link->inconclusive = link->lost && !conn->heard && why == REFUSAL_CLOSED ? link->inconclusive + 1 : 0;
+        link->inconclusive =
+            link->lost && !conn->has_received && why == REFUSAL_CLOSED ? link->inconclusive + 1 : 0;
     conn_leave(conn);
     if (link)
         dial_plan(hub, link);
@@ -169,7 +170,7 @@ void handshake_fail(struct conn *conn, enum refusal why, bool tell, uint64_t kno
         hub->config.events->peer_closed(hub->config.ctx, refused, PEER_REFUSED);
     if (report && !hub->closed)
         hub->config.events->handshake_failed(hub->config.ctx, id[0] ? id : NULL, address, why,
-                                             tell ? 0 : known_incarnation, detail);
+                                             must_notify ? 0 : known_incarnation, detail);
 }
 
 /* --- the handshake --- */
@@ -299,8 +300,8 @@ static void commit(struct conn *conn, const struct hello *hello, bool resumed)
     link->dialling = link->accepting = NULL;
     link->wanted = link->lost = false;
     link->attempts = 0;
-    link->told = REFUSAL_NONE;
-    link->last_heard_ns = env_now_ns(hub->config.env);
+    link->reported = REFUSAL_NONE;
+    link->last_received_ns = env_now_ns(hub->config.env);
     link->round_trip_ms = (uint32_t)(env_now_ms(hub->config.env) - conn->hello_sent_ms);
     hub_cancel(hub, &link->redial);
     hub_cancel(hub, &conn->deadline);
@@ -309,8 +310,8 @@ static void commit(struct conn *conn, const struct hello *hello, bool resumed)
     conn->counted = false;
     conn->phase = CONN_UP;
     if (!conn->ours) {
-        smap_fini(&hub->told);
-        smap_init(&hub->told);
+        smap_fini(&hub->reported);
+        smap_init(&hub->reported);
     }
     uint64_t number = link_peer_no(link);
     conn->number = number;
@@ -589,7 +590,7 @@ static enum refusal bad_proof(struct conn *conn)
 void handshake_bytes(struct conn *conn, const uint8_t *data, size_t len)
 {
     struct frame frame;
-    conn->heard = true;
+    conn->has_received = true;
     int got = channel_feed(&conn->channel, data, len);
     if (got) {
         enum refusal why = got == ERR_AUTH ? bad_proof(conn) : REFUSAL_GARBAGE;

@@ -13,7 +13,7 @@ void dial_now(struct hub *hub, struct link *link);
 void dial_plan(struct hub *hub, struct link *link);
 void dial_stop(struct hub *hub, struct link *link);
 /* Call when a silent connection turns out to be alive. Stops redialling the node. */
-void dial_heard(struct hub *hub, struct link *link);
+void dial_on_received(struct hub *hub, struct link *link);
 
 /* Called by the I/O backend when a dial has succeeded or failed. `detail` is the operating system's error
  * message. */
@@ -25,6 +25,6 @@ void conn_expect(struct conn *conn, uint32_t ms);
 /* Processes bytes received during the handshake. Afterwards the connection may be established, with more
  * frames waiting in its channel. */
 void handshake_bytes(struct conn *conn, const uint8_t *data, size_t len);
-void handshake_fail(struct conn *conn, enum refusal why, bool tell, uint64_t known_incarnation);
+void handshake_fail(struct conn *conn, enum refusal why, bool must_notify, uint64_t known_incarnation);
 
 #endif

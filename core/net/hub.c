@@ -28,7 +28,7 @@ int hub_init(struct hub *hub, const struct transport_ops *ops, const struct tran
     list_init(&hub->conns);
     heap_init(&hub->deadlines);
     smap_init(&hub->by_id);
-    smap_init(&hub->told);
+    smap_init(&hub->reported);
     heap_node_init(&hub->stop_at.node);
     heap_node_init(&hub->certificates.node);
     hub->slots = mem_zalloc(hub->config.max_peers, sizeof(hub->slots[0]));
@@ -45,7 +45,7 @@ void hub_fini(struct hub *hub)
     }
     mem_free(hub->slots);
     smap_fini(&hub->by_id);
-    smap_fini(&hub->told);
+    smap_fini(&hub->reported);
     tls_context_delete(hub->tls);
 }
 

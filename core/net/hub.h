@@ -46,7 +46,7 @@ struct conn {
     bool ours;         /* this node dialled the connection */
     bool reading;      /* a caller further up the stack is processing this connection's input */
     bool writing;      /* a write is in progress; set by the I/O backend */
-    bool heard;        /* at least one byte has been received */
+    bool has_received; /* at least one byte has been received */
     bool hello_sent;   /* our HELLO has been written */
     bool counted;      /* included in hub.handshakes */
     bool resumes;      /* the offered session is the one that is already open */
@@ -106,7 +106,7 @@ struct hub {
     uint64_t next_serial;
     uint64_t next_dial;
     /* Failures of incoming connections that were already reported, keyed by "address reason". */
-    struct smap told;
+    struct smap reported;
     struct deadline stop_at;
     struct deadline certificates; /* when to check the certificates again */
     uint32_t handshakes;          /* number of accepted connections that are still handshaking */

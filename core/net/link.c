@@ -46,7 +46,7 @@ int link_rename(struct link *l, const char *node_id)
     l->round_trip_ms = 0;
     l->accepted_dial = l->tentative = 0;
     l->attempts = l->violations = 0;
-    l->told = REFUSAL_NONE;
+    l->reported = REFUSAL_NONE;
     return 0;
 }
 

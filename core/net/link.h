@@ -63,8 +63,8 @@ struct link {
     uint64_t tentative;     /* the session offered in a HELLO_ACK that no READY has confirmed yet */
     uint32_t attempts;      /* dials since the last connection */
     uint32_t inconclusive;  /* consecutive dials that were accepted, then closed without any data */
-    enum refusal told;      /* the most recently reported failure; NONE after a success */
-    uint64_t last_heard_ns;
+    enum refusal reported;  /* the most recently reported failure; NONE after a success */
+    uint64_t last_received_ns;
     unsigned violations; /* malformed frames since the last valid message */
     void *accepting;     /* the incoming connection that has been offered a session, or NULL */
     void *dialling;      /* the outgoing connection attempt, or NULL */

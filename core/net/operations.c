@@ -122,9 +122,9 @@ static void receive_frames(struct conn *conn)
 
 static void receive(struct conn *conn, const uint8_t *data, size_t len)
 {
-    conn->link->last_heard_ns = env_now_ns(conn->hub->config.env);
+    conn->link->last_received_ns = env_now_ns(conn->hub->config.env);
     if (conn->link->silent)
-        dial_heard(conn->hub, conn->link);
+        dial_on_received(conn->hub, conn->link);
     int err = link_feed(conn->link, data, len);
     receive_frames(conn); /* frames decrypted before an error are good */
     if (err && (conn_is_up(conn)))
@@ -268,10 +268,10 @@ static int op_send_urgent(struct transport *t, uint64_t peer, const void *data, 
     return l ? link_send_urgent(l, peer, data, len) : ERR_NOCONNECTION;
 }
 
-static uint64_t op_last_heard(struct transport *t, uint64_t peer)
+static uint64_t op_last_received(struct transport *t, uint64_t peer)
 {
     const struct link *l = find_open(t, peer);
-    return l ? l->last_heard_ns : 0;
+    return l ? l->last_received_ns : 0;
 }
 
 static void end_peer(struct hub *hub, struct link *l, bool goodbye)
@@ -354,7 +354,7 @@ const struct transport_ops hub_operations = {
     .flush = op_flush,
     .has_room = op_has_room,
     .send_urgent = op_send_urgent,
-    .last_heard = op_last_heard,
+    .last_received = op_last_received,
     .close_peer = op_close_peer,
     .drain = op_drain,
     .set_incarnation = op_set_incarnation,

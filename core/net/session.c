@@ -75,7 +75,7 @@ const char *session_broken_invariant(const struct session *s)
 {
     INVARIANT(s->first_sent >= 1 && s->first_sent <= s->next_write && s->next_write <= s->next_number);
     INVARIANT(s->next_number - s->first_sent <= s->sent_cap && (s->sent_cap & (s->sent_cap - 1)) == 0);
-    INVARIANT(s->ack_told <= s->received);
+    INVARIANT(s->ack_sent <= s->received);
     INVARIANT((s->uncut == 0) == list_empty(&s->turns));
     return broken_count(s);
 }
@@ -271,12 +271,12 @@ bool session_ack_due(const struct session *s)
 
 bool session_ack_pending(const struct session *s)
 {
-    return s->ack_told < s->received;
+    return s->ack_sent < s->received;
 }
 
 uint64_t session_ack(struct session *s)
 {
-    s->ack_told = s->received;
+    s->ack_sent = s->received;
     s->unacked_bytes = 0;
     return s->received;
 }
@@ -293,7 +293,7 @@ void session_resume(struct session *s, uint64_t received)
     while (s->first_sent <= received)
         release_first(s);
     s->next_write = s->first_sent;
-    s->ack_told = 0;
+    s->ack_sent = 0;
     s->unacked_bytes = 0;
     check(s);
 }

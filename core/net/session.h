@@ -44,7 +44,7 @@ struct session {
     uint64_t next_number;
     uint64_t next_write;  /* the next frame to write; below next_number after a reconnect */
     uint64_t received;    /* the number of the last frame received */
-    uint64_t ack_told;    /* the last frame acknowledged on the current connection */
+    uint64_t ack_sent;    /* the last frame acknowledged on the current connection */
     size_t unacked_bytes; /* bytes received since the last acknowledgement */
     struct reassembly reassembly;
     bool checked; /* if true, the invariants are checked after every change */

@@ -157,7 +157,7 @@ struct transport_ops {
     int (*send_urgent)(struct transport *t, uint64_t peer, const void *data, size_t len);
     /* Returns the time (env_now_ns) at which data last arrived from the peer, or 0 if the session has
      * ended. */
-    uint64_t (*last_heard)(struct transport *t, uint64_t peer);
+    uint64_t (*last_received)(struct transport *t, uint64_t peer);
     /* Ends the session and stops dialling its node; the peer number is invalid when this returns. If
      * `goodbye` is true, the queued messages are written first (for at most 1 s), followed by a GOODBYE.
      * Otherwise the connection is closed at once. */

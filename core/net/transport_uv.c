@@ -20,7 +20,7 @@
 #define BACKLOG         128
 #define ADDRESSES_MAX   8u           /* of one name; more are not dialled */
 #define PAUSE_MS        250u         /* without accepting when there are no descriptors left */
-#define PAUSE_TOLD_MS   60000u       /* between two warnings about that */
+#define PAUSE_LOGGED_MS 60000u       /* between two warnings about that */
 #define LOOPBACK_BUFFER (128 * 1024) /* the kernel's buffer each way */
 #define UNSENT_BYTES    (256 * 1024) /* that the kernel may hold for another machine */
 #define READ_BYTES      65536u
@@ -33,7 +33,7 @@ struct transport_uv {
     int listen_fd;
     bool listening;
     struct deadline pause;
-    uint64_t pause_told_ms;
+    uint64_t pause_logged_ms;
     uv_async_t async;
     uv_timer_t timer;
     char listen_host[256];
@@ -576,8 +576,8 @@ static void accept_again(struct deadline *deadline)
 static void pause_accepting(struct transport_uv *t, int err)
 {
     uint64_t now = env_now_ms(t->hub.config.env);
-    if (!t->pause_told_ms || now - t->pause_told_ms >= PAUSE_TOLD_MS) {
-        t->pause_told_ms = now;
+    if (!t->pause_logged_ms || now - t->pause_logged_ms >= PAUSE_LOGGED_MS) {
+        t->pause_logged_ms = now;
         log_warn(t->hub.config.log, "cannot accept connections from other nodes", "reason", strerror(err),
                  NULL);
     }

@@ -94,9 +94,9 @@ enum request {
 
 /* How the event hub handles an event that it receives in a NOTICE. */
 enum event_use {
-    EVENT_TELL_AND_KEEP,
-    EVENT_TELL, /* published, but not stored in the history; used for frequent events */
-    EVENT_KEEP, /* stored in the history, but not published */
+    EVENT_PUBLISH_AND_STORE,
+    EVENT_PUBLISH, /* published, but not stored in the history; used for frequent events */
+    EVENT_KEEP,    /* stored in the history, but not published */
 };
 
 /* The types of events that can be subscribed to. */

@@ -22,7 +22,7 @@ struct worker;
  * to be running its scheduler loop. */
 struct watchdog_hooks {
     void *ctx;
-    /* Interrupts the thread, which then sets w->watched.heard and acts on w->watched.requests. */
+    /* Interrupts the thread, which then sets w->watched.received and acts on w->watched.requests. */
     void (*interrupt)(void *ctx, struct worker *w);
     /* Called when the worker is lost, which means that its thread can never reenter the core. The calling
      * thread is about to end the worker's processes through w->thread. Memory that the user's code may still
@@ -55,7 +55,7 @@ struct watched {
     _Atomic uint32_t requests;       /* enum watchdog_request */
     _Atomic uint64_t requested_turn; /* the number of the turn that the requests apply to */
     _Atomic uint64_t age_ms;         /* how long that turn had been running */
-    _Atomic bool heard;              /* set by the thread when it receives the interruption */
+    _Atomic bool received;           /* set by the thread when it receives the interruption */
 };
 
 struct watchdog_driver {

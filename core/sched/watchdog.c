@@ -30,7 +30,7 @@ static enum watchdog_verdict report(const struct watchdog *d, const struct watch
         return WATCHDOG_FINE;
     if (computed >= COMPUTES_NS)
         return WATCHDOG_REPORT;
-    return d->age_ns >= 2 * l->report_ns ? WATCHDOG_TELL : WATCHDOG_FINE;
+    return d->age_ns >= 2 * l->report_ns ? WATCHDOG_LOG : WATCHDOG_FINE;
 }
 
 static enum watchdog_verdict judge(struct watchdog *d, const struct watchdog_limits *l,
@@ -41,21 +41,21 @@ static enum watchdog_verdict judge(struct watchdog *d, const struct watchdog_lim
     case WATCHDOG_FINE:
         if (!over)
             return report(d, l, computed);
-        return seen->killed ? WATCHDOG_END : WATCHDOG_TELL;
+        return seen->killed ? WATCHDOG_END : WATCHDOG_LOG;
     case WATCHDOG_REPORT:
-        return over || seen->heard ? WATCHDOG_TELL : WATCHDOG_FINE;
-    case WATCHDOG_TELL:
+        return over || seen->received ? WATCHDOG_LOG : WATCHDOG_FINE;
+    case WATCHDOG_LOG:
         return over ? WATCHDOG_END : WATCHDOG_FINE;
     default:
         break;
     }
-    if (seen->heard && !d->heard) {
-        d->heard = true;
+    if (seen->received && !d->received) {
+        d->received = true;
         d->waited_ns = 0;
     } else {
         d->waited_ns += gap;
     }
-    uint64_t patience = (d->heard ? WATCHDOG_GRACE_MS : WATCHDOG_DEAF_MS) * (uint64_t)NS_PER_MS;
+    uint64_t patience = (d->received ? WATCHDOG_GRACE_MS : WATCHDOG_DEAF_MS) * (uint64_t)NS_PER_MS;
     if (d->waited_ns >= patience)
         return WATCHDOG_LOSE;
     return seen->now_ns - d->end_requested_ns >= WATCHDOG_AGAIN_MS * (uint64_t)NS_PER_MS ? WATCHDOG_END
@@ -72,7 +72,7 @@ enum watchdog_verdict watchdog_look(struct watchdog *d, const struct watchdog_li
     if (seen->turn == 0 || seen->turn != d->turn) {
         d->turn = seen->turn;
         d->age_ns = d->waited_ns = 0;
-        d->heard = false;
+        d->received = false;
         d->last = WATCHDOG_FINE;
         return WATCHDOG_FINE;
     }

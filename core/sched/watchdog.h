@@ -27,7 +27,7 @@ enum watchdog_verdict {
     WATCHDOG_REPORT, /* request a traceback from the thread; returned once per turn */
     /* Report the long-running process; returned once per turn. By now the thread has had time to supply a
      * traceback, or is blocked in a system call that should not be interrupted. */
-    WATCHDOG_TELL,
+    WATCHDOG_LOG,
     WATCHDOG_END,  /* interrupt the process; repeated until its turn ends or the worker is lost */
     WATCHDOG_LOSE, /* interruptions have had no effect, so the worker is abandoned */
 };
@@ -45,7 +45,7 @@ struct watchdog_sight {
     uint64_t cpu_ns; /* total CPU time of the worker's thread */
     bool may_block;  /* only CPU time counts towards the limit */
     bool killed;     /* the running process was sent a KILL */
-    bool heard;      /* the thread received an interruption since the last check */
+    bool received;   /* the thread received an interruption since the last check */
 };
 
 struct watchdog {
@@ -55,7 +55,7 @@ struct watchdog {
     uint64_t age_ns;
     enum watchdog_verdict last; /* the last verdict on this turn other than FINE */
     uint64_t end_requested_ns;  /* time of the last END verdict */
-    bool heard;                 /* the thread has received an interruption since the first END */
+    bool received;              /* the thread has received an interruption since the first END */
     /* Time since the thread received the interruption. If no interruption has been received, the time since
      * the first END verdict. */
     uint64_t waited_ns;

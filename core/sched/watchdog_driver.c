@@ -69,7 +69,7 @@ static struct watchdog_sight see(struct worker *w, uint64_t now)
     seen.cpu_ns = computed_by(w);
     seen.may_block = atomic_load_explicit(&w->may_block, memory_order_relaxed);
     seen.killed = table_is_killed(&w->thread.rt->table, worker_running(w));
-    seen.heard = atomic_exchange_explicit(&d->heard, false, memory_order_relaxed);
+    seen.received = atomic_exchange_explicit(&d->received, false, memory_order_relaxed);
     return seen;
 }
 
@@ -106,7 +106,7 @@ static void judge(struct worker *system, struct worker *w, uint64_t now)
         look_again_in(g, SOON_NS);
     if (verdict == WATCHDOG_REPORT)
         request_interrupt(w, seen.turn, watch->age_ns, INTERRUPT_REPORT);
-    else if (verdict == WATCHDOG_TELL)
+    else if (verdict == WATCHDOG_LOG)
         report_turn(system, w, requested);
     else if (verdict == WATCHDOG_END)
         request_interrupt(w, seen.turn, watch->age_ns, INTERRUPT_END);

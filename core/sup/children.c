@@ -84,7 +84,7 @@ struct sup_child *children_add(struct sup *s, const char *id, const struct child
     c->at = (struct child_place){.node = SUP_NO_NODE, .worker = SUP_ANY_WORKER};
     c->excluded = SUP_NO_NODE;
     c->epoch = s->spec->role == ROLE_TREE_PART ? 0 : s->epoch_floor;
-    c->end_told = true;
+    c->end_reported = true;
     c->is_supervisor = spec->kind == CHILD_SUPERVISOR;
     s->supervisors += c->is_supervisor;
     s->child_count++;
@@ -270,7 +270,7 @@ void children_detach(struct sup *s, struct sup_child *c, enum child_phase next, 
     sup_reason_set(&c->end, reason, len);
     if (s->now_ms - c->started_ms >= UP_MS)
         c->down_ms = s->now_ms;
-    c->end_told = false;
+    c->end_reported = false;
     c->backoff_step = backoff_step_after(&c->spec->backoff, c->backoff_step, s->now_ms - c->started_ms);
 }
 

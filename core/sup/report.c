@@ -167,7 +167,7 @@ void report_child_started(struct sup *s, struct sup_child *c, const struct sup_s
     if (c->unit != NULL)
         describe_unit(s, c->unit, e);
     c->ever_started = true;
-    c->end_told = true;
+    c->end_reported = true;
     c->lost = false;
     c->superseded = false;
     c->excluded = SUP_NO_NODE;
@@ -176,13 +176,13 @@ void report_child_started(struct sup *s, struct sup_child *c, const struct sup_s
 
 void report_child_stopped(struct sup *s, struct sup_child *c)
 {
-    if (c->end_told)
+    if (c->end_reported)
         return;
     const char *reason = reason_text(s, &c->end);
     struct sup_event *e = event(s, EVENT_CHILD_STOPPED, c);
     e->reason = reason;
     e->ended = c->pid;
-    c->end_told = true;
+    c->end_reported = true;
 }
 
 void report_pending(struct sup *s, struct sup_child *c, const struct sup_failure *failure)

@@ -750,19 +750,19 @@ int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct
     return sup_spec_read_as(out, ROLE_PLAIN, data, len, error);
 }
 
-int sup_spec_check(const uint8_t *data, size_t len, field_report tell, void *ctx)
+int sup_spec_check(const uint8_t *data, size_t len, field_report on_error, void *ctx)
 {
-    return sup_spec_check_as(ROLE_PLAIN, data, len, tell, ctx);
+    return sup_spec_check_as(ROLE_PLAIN, data, len, on_error, ctx);
 }
 
-int sup_spec_check_as(enum sup_role role, const uint8_t *data, size_t len, field_report tell, void *ctx)
+int sup_spec_check_as(enum sup_role role, const uint8_t *data, size_t len, field_report on_error, void *ctx)
 {
     struct sup_spec *s = NULL;
     struct field_error error;
     struct fields x;
     struct read r, whole;
     begin_reading(&x, &error);
-    x.tell = tell;
+    x.on_error = on_error;
     x.ctx = ctx;
     read_init(&r, data, len);
     whole = r;

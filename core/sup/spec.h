@@ -126,10 +126,10 @@ static inline const struct dz_selector *sup_spec_selector(const struct sup_spec 
 {
     return child->given & GIVEN_SELECTOR ? &child->selector : &spec->selector;
 }
-/* Reports every error in a spec through the `tell` callback. Returns the code of the first error. */
-int sup_spec_check(const uint8_t *data, size_t len, field_report tell, void *ctx);
+/* Reports every error in a spec through the `on_error` callback. Returns the code of the first error. */
+int sup_spec_check(const uint8_t *data, size_t len, field_report on_error, void *ctx);
 /* Like sup_spec_check, for ROLE_UNITS or ROLE_TREE. */
-int sup_spec_check_as(enum sup_role role, const uint8_t *data, size_t len, field_report tell, void *ctx);
+int sup_spec_check_as(enum sup_role role, const uint8_t *data, size_t len, field_report on_error, void *ctx);
 void sup_spec_delete(struct sup_spec *spec);
 
 /* Reads a child spec for start_child. The strategy of `parent` must not be simple_one_for_one. */

@@ -477,8 +477,8 @@ static enum event_use use_of(const struct sup_event *e)
                    (strcmp(e->reason, "normal") == 0 || strcmp(e->reason, "shutdown") == 0 ||
                     strcmp(e->reason, "idle") == 0);
     return orderly || e->type == EVENT_CHILD_STARTED || e->type == EVENT_NODE_FAILURE_DETECTED
-               ? EVENT_TELL
-               : EVENT_TELL_AND_KEEP;
+               ? EVENT_PUBLISH
+               : EVENT_PUBLISH_AND_STORE;
 }
 
 /* Without memory an event is lost, and supervision goes on. */
@@ -501,7 +501,7 @@ void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *e
     struct build b;
     enum event_use use = use_of(event);
     if (pid_is_none(t->rt->events) || s->sup->spec->role == ROLE_TREE_PART ||
-        (use == EVENT_TELL && atomic_load_explicit(&t->rt->event_listeners, memory_order_acquire) == 0))
+        (use == EVENT_PUBLISH && atomic_load_explicit(&t->rt->event_listeners, memory_order_acquire) == 0))
         return;
     buf_init(&buf);
     (void)buf_reserve(&buf, EVENT_BYTES); /* a failure shows in the build */
@@ -512,7 +512,7 @@ void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *e
     buf_fini(&buf);
 }
 
-void info_tell_coordinator(struct thread *t, struct supervisor *s, const struct sup_unit *u)
+void info_notify_coordinator(struct thread *t, struct supervisor *s, const struct sup_unit *u)
 {
     static const char *const names[] = {
         [UNIT_RUNNING] = "running", [UNIT_RESTARTING] = "restarting", [UNIT_ENDED] = "ended"};

@@ -8,7 +8,7 @@
 bool info_reply(struct thread *t, struct supervisor *s, const struct msg *m);
 void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *event);
 /* Sends { type = "unit", name =, id =, status =, ... } to the node's coordinator process (see sup/units.h). */
-void info_tell_coordinator(struct thread *t, struct supervisor *s, const struct sup_unit *unit);
+void info_notify_coordinator(struct thread *t, struct supervisor *s, const struct sup_unit *unit);
 /* Reports a root supervisor's exit to the event hub. The report includes the spec, so that an operator can
  * restart the supervisor. */
 void info_report_end(struct thread *t, struct supervisor *s, const struct sup_exit *exit);

@@ -242,7 +242,7 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
         release(t, s, &a->as.release);
         break;
     case SUP_UNIT:
-        info_tell_coordinator(t, s, &a->as.unit);
+        info_notify_coordinator(t, s, &a->as.unit);
         break;
     case SUP_TROUBLE:
         info_log_trouble(s, &a->as.trouble);

@@ -135,10 +135,10 @@ int fields_wrong(struct fields *x, const struct read *r, const char *expected)
 
 bool fields_go_on(struct fields *x, struct read *r, const struct read *value)
 {
-    if (!x->tell)
+    if (!x->on_error)
         return false;
     if (x->error->code != OK)
-        x->tell(x->ctx, x->error);
+        x->on_error(x->ctx, x->error);
     x->error->code = OK; /* told */
     *r = *value;
     return read_skip(r, NULL, NULL) == OK;

@@ -28,8 +28,8 @@ typedef void (*field_report)(void *ctx, const struct field_error *error);
 
 struct fields {
     struct field_error *error;
-    int code;          /* error code for an invalid value or an unknown key */
-    field_report tell; /* called for every error; if NULL, reading stops at the first error */
+    int code;              /* error code for an invalid value or an unknown key */
+    field_report on_error; /* called for every error; if NULL, reading stops at the first error */
     void *ctx;
     const char *whole; /* name of the top-level value (empty path) in messages; may be NULL */
     char path[sizeof(((struct field_error *)0)->field)];
@@ -101,7 +101,7 @@ int fields_no_memory(struct fields *x);
 /* Records the error "expected <expected>, got <the value at r>" with the code x->code. */
 int fields_wrong(struct fields *x, const struct read *r, const char *expected);
 /* Call this after an error in the value at `value`. Returns true if reading should continue. Reading
- * continues when x->tell is collecting all errors. `r` is then positioned after the invalid value. */
+ * continues when x->on_error is collecting all errors. `r` is then positioned after the invalid value. */
 bool fields_go_on(struct fields *x, struct read *r, const struct read *value);
 
 /* Reads all entries of the table at `r` into the record. Unknown and duplicate keys are errors. `given` (may

@@ -232,7 +232,7 @@ static void on_signal(int signal, siginfo_t *info, void *context)
         return;
     struct vm *vm = info->si_value.sival_ptr;
     struct worker *w = worker_of(vm);
-    atomic_store_explicit(&w->watched.heard, true, memory_order_relaxed);
+    atomic_store_explicit(&w->watched.received, true, memory_order_relaxed);
     if (atomic_load_explicit(&w->watched.requested_turn, memory_order_relaxed) ==
         atomic_load_explicit(&w->turn, memory_order_relaxed)) {
         if (vm->interrupt.hooked && !vm->interrupt.hooking)

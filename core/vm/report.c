@@ -46,10 +46,10 @@ void report_fini(struct vm *vm, struct handlers *h)
 static bool admit(struct vm *vm, struct handlers *h)
 {
     uint64_t over_ns;
-    bool told = crash_rate_admit(&h->crashes.rate, vm->thread->now_ns, &over_ns);
+    bool reported = crash_rate_admit(&h->crashes.rate, vm->thread->now_ns, &over_ns);
     if (over_ns) /* without memory for it, they are told with those of a later second */
         (void)timer_start(vm->thread, &h->crashes.timer, over_ns);
-    return told;
+    return reported;
 }
 
 static const char *place_of(const struct co *co)
@@ -208,10 +208,10 @@ void report_dropped(struct vm *vm, const struct proc *p, const struct msg *m)
 {
     struct handlers *h = p->kind_state;
     bool cast = m->kind == MSG_CAST;
-    bool *told = cast ? &h->told_casts : &h->told_sends;
-    if (*told || (!cast && m->kind != MSG_SEND))
+    bool *reported = cast ? &h->logged_casts : &h->logged_sends;
+    if (*reported || (!cast && m->kind != MSG_SEND))
         return; /* the core's own notices need no callback */
-    *told = true;
+    *reported = true;
     char pid[PID_TEXT_MAX];
     pid[pid_format(&vm->shared->rt->nodes, p->pid, pid)] = '\0';
     log_warn(vm->shared->rt->log,

@@ -161,15 +161,15 @@ struct handlers {
     int handle_cast;
     int handle_info;
     int terminate;
-    int handle_owner; /* handles messages whose `code` is an enum owner_code */
-    bool local;       /* the behaviour belongs to this Lua state and cannot be spawned on another worker */
-    bool wants_from;  /* handle_call has a third parameter */
-    bool routes;      /* handle_call was made by dozor.http.routes */
-    bool counts_args; /* init can distinguish a nil argument from a missing argument */
-    bool forgotten;   /* replaced by a newer behaviour of the same name; freed when its last process exits */
-    bool warned;      /* a warning about a state that is not a table has been logged */
-    bool told_casts;  /* a warning about casts without handle_cast has been logged */
-    bool told_sends;  /* a warning about `send` messages without handle_info has been logged */
+    int handle_owner;  /* handles messages whose `code` is an enum owner_code */
+    bool local;        /* the behaviour belongs to this Lua state and cannot be spawned on another worker */
+    bool wants_from;   /* handle_call has a third parameter */
+    bool routes;       /* handle_call was made by dozor.http.routes */
+    bool counts_args;  /* init can distinguish a nil argument from a missing argument */
+    bool forgotten;    /* replaced by a newer behaviour of the same name; freed when its last process exits */
+    bool warned;       /* a warning about a state that is not a table has been logged */
+    bool logged_casts; /* a warning about casts without handle_cast has been logged */
+    bool logged_sends; /* a warning about `send` messages without handle_info has been logged */
     struct crashes crashes;
 };
 

@@ -55,7 +55,7 @@ static void act(struct placement *p, struct fuzz_input *in, uint64_t *dead)
             FUZZ_CHECK(placement_of(p, pid, &found, &text) && found.path_len == key.path_len);
     }
     if ((what & 8) && !memchr(key.path, '@', key.path_len)) { /* a named root: what it had is remembered */
-        placement_heard(p, &key);
+        placement_record_remote(p, &key);
         uint64_t first = placement_next_root(p, key.path, key.path_len, 5);
         uint64_t second = placement_next_root(p, key.path, key.path_len, 5);
         FUZZ_CHECK(first < second);

@@ -158,7 +158,7 @@ static int op_send_urgent(struct transport *t, uint64_t peer, const void *data, 
     return put(h, other, 0, data, len, true);
 }
 
-static uint64_t op_last_heard(struct transport *t, uint64_t peer)
+static uint64_t op_last_received(struct transport *t, uint64_t peer)
 {
     struct mem_host *h = host_of(t);
     int other = find_peer(h, peer);
@@ -239,7 +239,7 @@ static const struct transport_ops ops = {
     .flush = op_flush,
     .has_room = op_has_room,
     .send_urgent = op_send_urgent,
-    .last_heard = op_last_heard,
+    .last_received = op_last_received,
     .close_peer = op_close_peer,
     .drain = op_drain,
     .set_incarnation = op_set_incarnation,

@@ -58,7 +58,7 @@ static void signs_of_life_keep_a_peer_up(void **state)
     (void)state;
     start(&t);
     for (uint64_t now = 1500; now < 20000; now += 500) {
-        detector_heard(&t.d, now);
+        detector_received(&t.d, now);
         tick(&t, now + 400);
     }
     assert_string_equal(t.text, "");
@@ -70,7 +70,7 @@ static void suspect_peer_recovers_when_heard_again(void **state)
     (void)state;
     start(&t);
     run(&t, 1000, 3200);
-    detector_heard(&t.d, 3300);
+    detector_received(&t.d, 3300);
     run(&t, 3300, 4700);
     assert_string_equal(t.text, "2500 suspect;2500 probe;3000 probe;3300 recovered;");
 }
@@ -145,11 +145,11 @@ static void an_older_sign_of_life_changes_nothing(void **state)
     struct trace t;
     (void)state;
     start(&t);
-    detector_heard(&t.d, 900);
-    assert_int_equal(t.d.told_ms, 1000);
+    detector_received(&t.d, 900);
+    assert_int_equal(t.d.received_ms, 1000);
     detector_stalled(&t.d, 500, 2000);
-    detector_heard(&t.d, 1200);
-    assert_int_equal(t.d.heard_ms, 1500);
+    detector_received(&t.d, 1200);
+    assert_int_equal(t.d.adjusted_ms, 1500);
 }
 
 static void inconsistent_timeouts_are_rejected(void **state)

@@ -165,8 +165,8 @@ static void suspect_is_probed_through_other_peers(void **state)
     up(&s, "c@h:3", 2, 7, 0);
     up(&s, "d@h:4", 3, 7, 0);
     for (uint64_t now = 100; now <= 1600; now += 100) {
-        membership_heard(&s.m, 2, now);
-        membership_heard(&s.m, 3, now);
+        membership_received(&s.m, 2, now);
+        membership_received(&s.m, 3, now);
         membership_tick(&s.m, now);
         take(&s);
     }
@@ -184,7 +184,7 @@ static void suspect_heard_only_by_others_is_unreachable_until_it_recovers(void *
     up(&s, "c@h:3", 2, 7, 0);
     struct node *b = membership_find(&s.m, "b@h:2", 5);
     for (uint64_t now = 100; now <= 2500; now += 100) {
-        membership_heard(&s.m, 2, now);
+        membership_received(&s.m, 2, now);
         membership_tick(&s.m, now);
         if (now >= 1500)
             membership_reached(&s.m, "b@h:2", 5, 7, now - 400, now);
@@ -195,7 +195,7 @@ static void suspect_heard_only_by_others_is_unreachable_until_it_recovers(void *
     membership_reached(&s.m, "b@h:2", 5, 7, 100, 2500);
     assert_true(b->unreachable);
     take(&s);
-    membership_heard(&s.m, 1, 2600);
+    membership_received(&s.m, 1, 2600);
     membership_tick(&s.m, 2600);
     take(&s);
     assert_false(b->unreachable);
@@ -294,13 +294,13 @@ static void connected_peers_get_heartbeats_and_periodic_member_lists(void **stat
     begin(&s);
     up(&s, "b@h:2", 1, 7, 0);
     s.quiet = false;
-    membership_heard(&s.m, 1, 500);
+    membership_received(&s.m, 1, 500);
     membership_tick(&s.m, 500);
     take(&s);
     membership_tick(&s.m, 600);
     expect(&s, "beat b;");
     for (uint64_t now = 1000; now <= 10000; now += 500) {
-        membership_heard(&s.m, 1, now);
+        membership_received(&s.m, 1, now);
         membership_tick(&s.m, now);
         take(&s);
     }
@@ -387,7 +387,7 @@ static void session_expiry_can_be_predicted_without_changing_state(void **state)
     assert_true(membership_would_judge(&s.m, 3500));
     expect(&s, "");
     assert_non_null(membership_of_peer(&s.m, 1));
-    membership_heard(&s.m, 1, 3400);
+    membership_received(&s.m, 1, 3400);
     assert_false(membership_would_judge(&s.m, 3500));
     end(&s);
 }

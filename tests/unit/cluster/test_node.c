@@ -48,7 +48,7 @@ static void down_node_reports_zero_load(void **state)
     n->status = NODE_DOWN;
     n->figures.processes = 9;
     n->incarnation = 5;
-    n->detector.told_ms = 100;
+    n->detector.received_ms = 100;
     buf_init(&buf);
     build_init(&b, &buf);
     node_build(n, &b, 400, 1000);

@@ -222,7 +222,7 @@ static void next_root_number_exceeds_every_known_one(void **state)
     (void)state;
     begin(&t);
     struct place_key heard = key("r/c", "6.1", epoch);
-    placement_heard(&t.p, &heard);
+    placement_record_remote(&t.p, &heard);
     assert_int_equal(placement_next_root(&t.p, "r", 1, 8), 8);
     assert_int_equal(placement_next_root(&t.p, "r", 1, 8), PLACEMENT_NODES + 8);
     assert_int_equal(placement_next_root(&t.p, "r", 1, 9), PLACEMENT_NODES + 9);
@@ -378,7 +378,7 @@ static void new_root_epoch_exceeds_every_known_one(void **state)
     world_init(&w, 1);
     struct cluster *c = w.hosts[0].cluster;
     struct place_key heard = key_of("r/c", epoch, 2, (uint8_t[]){200, 1});
-    placement_heard(&c->placement, &heard);
+    placement_record_remote(&c->placement, &heard);
     uint64_t number = root_epoch(c, "r", 1);
     assert_true(number > 200);
     assert_true(root_epoch(c, "r", 1) > number);

@@ -31,7 +31,7 @@ static void exchange(const char *secret)
     wait_until(&w, b.messages == 100 && a.messages == 100 && b.rumours == 1);
     assert_int_equal(a.disorder + b.disorder, 0);
     wait_until(&w, node_backlog(&a) == 0 && node_backlog(&b) == 0);
-    assert_true(a.base->ops->last_heard(a.base, a.peer) > 0);
+    assert_true(a.base->ops->last_received(a.base, a.peer) > 0);
     node_close(&a);
     node_close(&b);
     world_close(&w);

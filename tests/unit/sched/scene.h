@@ -42,7 +42,7 @@ static inline void interrupt(void *ctx, struct worker *w)
     assert_true(w->thread.index == 1 && atomic_load(&d->requested_turn) != 0);
     uint32_t requests = atomic_load(&d->requests);
     atomic_fetch_add(requests & INTERRUPT_END ? &s->ends : &s->reports, 1);
-    atomic_store(&d->heard, !atomic_load(&s->deaf));
+    atomic_store(&d->received, !atomic_load(&s->deaf));
 }
 
 static inline void take(void *ctx, struct worker *w)

@@ -33,7 +33,7 @@ static void look(struct dog *d, uint64_t turn)
     static const char *const names[] = {"", "report", "tell", "end", "lose"};
     enum watchdog_verdict last = d->watch.last;
     d->seen.turn = turn;
-    d->seen.heard = !d->deaf && (last == WATCHDOG_REPORT || last == WATCHDOG_END);
+    d->seen.received = !d->deaf && (last == WATCHDOG_REPORT || last == WATCHDOG_END);
     enum watchdog_verdict v = watchdog_look(&d->watch, &d->limits, &d->seen);
     size_t len = strlen(d->trace);
     if (v != WATCHDOG_FINE && v != last)

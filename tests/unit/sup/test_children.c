@@ -100,7 +100,7 @@ static void a_process_is_counted_on_its_node_until_it_is_gone(void **state)
     assert_int_equal(n->count, 2);
     assert_int_equal(s->active, 2);
     assert_memory_equal(b->end.data, "\xa4gone", b->end.len);
-    assert_false(b->end_told);
+    assert_false(b->end_reported);
     children_release_node(s, n);
     assert_ptr_equal(map_get(&s->nodes, 0), n); /* somebody runs there */
     n = children_node(s, 9);

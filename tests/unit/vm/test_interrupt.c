@@ -64,7 +64,7 @@ static void report_interrupt_logs_the_location_and_the_turn_continues(void **sta
         m, "jit.off() local function here() interrupt('report') for i = 1, 1000 do end end here() jit.on()");
     assert_non_null(strstr(m->logged, "in function 'here'"));
     assert_int_equal(atomic_load(&m->sched.workers[1]->watched.requests), 0);
-    assert_true(atomic_load(&m->sched.workers[1]->watched.heard));
+    assert_true(atomic_load(&m->sched.workers[1]->watched.received));
     machine_delete(m);
 }
 

@@ -68,7 +68,7 @@ static void wake(void *ctx, struct thread *from)
 
 /* --- what others see of this node, and this node of others --- */
 
-static void send_figures(struct thread *t, void *arg)
+static void send_stats(struct thread *t, void *arg)
 {
     struct cluster *c = arg;
     (void)t;
@@ -80,13 +80,13 @@ static void send_figures(struct thread *t, void *arg)
 void cluster_set_draining(struct cluster *c, struct thread *t, bool on)
 {
     view_set_draining(&c->view, on);
-    thread_post_must(t, THREAD_SYSTEM, send_figures, c);
+    thread_post_must(t, THREAD_SYSTEM, send_stats, c);
 }
 
 void cluster_begin_leaving(struct cluster *c)
 {
     c->view.leaving = true;
-    send_figures(c->system, c);
+    send_stats(c->system, c);
 }
 
 uint32_t cluster_guests(struct cluster *c, struct pid **pids)
@@ -192,7 +192,7 @@ static void lost(struct cluster *c, const struct membership_action *action)
     else if (strcmp(action->reason, "stopped") != 0) /* else this node is leaving, and the other is fine */
         log_info(c->rt->log, "node lost", "node", n->id, "reason", action->reason, NULL);
     if (action->verdict)
-        exchange_send_verdict(&c->exchange, n->id, action->incarnation, n->figures.returns);
+        exchange_send_verdict(&c->exchange, n->id, action->incarnation, n->stats.returns);
     globals_node_lost(&c->globals, index, action->peer);
     remote_starts_node_lost(&c->remote_starts, index);
     start_server_node_lost(&c->served, index);

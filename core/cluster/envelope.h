@@ -27,7 +27,7 @@ enum frame_kind {
     CLUSTER_GLOBAL_SEEN,
     CLUSTER_GLOBAL_FREE,
     /* The following frames are urgent: they overtake queued messages, and may be lost. */
-    CLUSTER_FIGURES,
+    CLUSTER_STATS,
     CLUSTER_NODES,
     CLUSTER_PROBE,
     CLUSTER_REACHED,

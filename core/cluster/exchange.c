@@ -75,26 +75,26 @@ int exchange_learn_names(const struct exchange *x, struct node *n, const struct 
 
 /* --- figures --- */
 
-static void build_figures(const struct exchange *x, struct build *b)
+static void build_stats(const struct exchange *x, struct build *b)
 {
-    struct node_figures figures = view_own_figures(x->view);
+    struct node_stats stats = view_own_stats(x->view);
     build_array(b, 4);
-    build_uint(b, figures.processes);
-    build_uint(b, figures.uptime_ms);
-    build_uint(b, figures.returns);
-    build_bool(b, figures.draining);
+    build_uint(b, stats.processes);
+    build_uint(b, stats.uptime_ms);
+    build_uint(b, stats.returns);
+    build_bool(b, stats.draining);
 }
 
-static int read_figures(const struct exchange *x, uint64_t peer, struct read *r)
+static int read_stats(const struct exchange *x, uint64_t peer, struct read *r)
 {
-    struct node_figures figures;
+    struct node_stats stats;
     int err = frame_read_array(r, 4);
-    err = err ? err : read_uint(r, &figures.processes);
-    err = err ? err : read_uint(r, &figures.uptime_ms);
-    err = err ? err : read_uint(r, &figures.returns);
-    err = err ? err : read_bool(r, &figures.draining);
+    err = err ? err : read_uint(r, &stats.processes);
+    err = err ? err : read_uint(r, &stats.uptime_ms);
+    err = err ? err : read_uint(r, &stats.returns);
+    err = err ? err : read_bool(r, &stats.draining);
     if (!err)
-        membership_figures(x->membership, peer, &figures, now_ms(x));
+        membership_stats(x->membership, peer, &stats, now_ms(x));
     return err;
 }
 
@@ -125,7 +125,7 @@ static bool send_part(struct parts *p, bool last)
     frame_begin(&f, CLUSTER_EXCHANGE);
     build_array(&f.build, 5);
     build_bool(&f.build, last && !more);
-    build_figures(x, &f.build);
+    build_stats(x, &f.build);
     if (p->begun)
         build_array(&f.build, 0);
     else
@@ -206,7 +206,7 @@ int exchange_receive(const struct exchange *x, uint64_t peer, const uint8_t *dat
     read_init(&r, data, len);
     int err = frame_read_array(&r, 5);
     err = err ? err : read_bool(&r, &last);
-    err = err ? err : read_figures(x, peer, &r);
+    err = err ? err : read_stats(x, peer, &r);
     err = err ? err : read_nodes(x, &r);
     err = err ? err : read_names(x, &r);
     err = err ? err : n ? read_places(x, n->id, &r) : 0;
@@ -246,8 +246,8 @@ int exchange_receive_verdict(const struct exchange *x, const uint8_t *data, size
 void exchange_heartbeat(const struct exchange *x, uint64_t peer)
 {
     struct frame_out f;
-    frame_begin(&f, CLUSTER_FIGURES);
-    build_figures(x, &f.build);
+    frame_begin(&f, CLUSTER_STATS);
+    build_stats(x, &f.build);
     frame_send_urgent(&f, x->routes, peer);
 }
 
@@ -305,8 +305,8 @@ int exchange_receive_urgent(const struct exchange *x, uint64_t peer, const uint8
         return err;
     read_init(&r, data + 1, len - 1);
     switch (data[0]) {
-    case CLUSTER_FIGURES:
-        return read_figures(x, peer, &r);
+    case CLUSTER_STATS:
+        return read_stats(x, peer, &r);
     case CLUSTER_NODES:
         return read_nodes(x, &r);
     case CLUSTER_PROBE:

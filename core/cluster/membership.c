@@ -223,10 +223,10 @@ static struct membership_action *lose(struct membership *m, struct node *n, cons
     n->peer = 0;
     if (a->announce)
         n->lost_incarnation = n->incarnation;
-    n->open = n->unreachable = n->figures.draining = false;
+    n->open = n->unreachable = n->stats.draining = false;
     buf_fini(&n->held);
     buf_init(&n->held);
-    n->figures.processes = n->placed_since = 0;
+    n->stats.processes = n->placed_since = 0;
     set_status(m, n, NODE_DOWN, reason, now_ms);
     return a;
 }
@@ -321,7 +321,7 @@ static void new_life(struct node *n, const struct peer_info *info)
     n->birth = info->birth;
     n->flaps = 0;
     n->quiet_ms = 0;
-    n->figures.returns = 0;
+    n->stats.returns = 0;
 }
 
 struct node *membership_session(struct membership *m, uint64_t peer, const struct peer_info *info,
@@ -406,14 +406,13 @@ void membership_received(struct membership *m, uint64_t peer, uint64_t at_ms)
         detector_received(&n->detector, at_ms);
 }
 
-void membership_figures(struct membership *m, uint64_t peer, const struct node_figures *figures,
-                        uint64_t now_ms)
+void membership_stats(struct membership *m, uint64_t peer, const struct node_stats *stats, uint64_t now_ms)
 {
     struct node *n = membership_of_peer(m, peer);
     if (!n)
         return;
-    n->figures = *figures;
-    n->figures_ms = now_ms;
+    n->stats = *stats;
+    n->stats_ms = now_ms;
     n->placed_since = 0;
 }
 
@@ -456,7 +455,7 @@ void membership_verdict(struct membership *m, const char *id, size_t len, uint64
                         uint64_t returns, uint64_t now_ms)
 {
     struct node *n = find_life(m, id, len, incarnation);
-    if (n && returns >= n->figures.returns && is_in_doubt(n))
+    if (n && returns >= n->stats.returns && is_in_doubt(n))
         lose_and_redial(m, n, "reported", true, now_ms);
 }
 

@@ -127,8 +127,7 @@ void membership_closed(struct membership *m, uint64_t peer, enum peer_closed why
  * error. */
 void membership_broken(struct membership *m, uint64_t peer, const char *reason, uint64_t now_ms);
 void membership_received(struct membership *m, uint64_t peer, uint64_t at_ms);
-void membership_figures(struct membership *m, uint64_t peer, const struct node_figures *figures,
-                        uint64_t now_ms);
+void membership_stats(struct membership *m, uint64_t peer, const struct node_stats *stats, uint64_t now_ms);
 /* Handles a probe from another node. *age_ms receives the time since this host last heard from the node.
  * Returns ERR_NONODE if there is no session with the node. */
 int membership_probed(const struct membership *m, const char *id, size_t len, uint64_t incarnation,

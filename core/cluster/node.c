@@ -59,7 +59,7 @@ const char *node_status_text(const struct node *n)
 {
     switch ((enum node_status)n->status) {
     case NODE_UP:
-        return n->figures.draining ? "draining" : "up";
+        return n->stats.draining ? "draining" : "up";
     case NODE_SUSPECT:
         return "suspect";
     case NODE_REFUSED:
@@ -102,8 +102,8 @@ void node_build(const struct node *n, struct build *b, uint64_t now_ms, uint64_t
     struct node_record r = {
         .id = n->id,
         .status = node_status_text(n),
-        .processes = met ? (uint32_t)n->figures.processes : 0,
-        .uptime_ms = met ? n->figures.uptime_ms + (now_ms - n->figures_ms) : 0,
+        .processes = met ? (uint32_t)n->stats.processes : 0,
+        .uptime_ms = met ? n->stats.uptime_ms + (now_ms - n->stats_ms) : 0,
         .last_heartbeat_at = n->incarnation && wall_ms > silence ? wall_ms - silence : 0,
         .incarnation = n->incarnation,
         .attributes = n->attributes,

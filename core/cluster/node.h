@@ -22,7 +22,7 @@ enum node_status {
 };
 
 /* The contents of a heartbeat. */
-struct node_figures {
+struct node_stats {
     uint64_t processes;
     uint64_t uptime_ms;
     uint64_t returns; /* number of times that this incarnation has rejoined after being declared lost */
@@ -46,12 +46,12 @@ struct node {
     uint32_t index;            /* the number that identifies the node's host (proc/pid.h) */
     uint64_t lost_incarnation; /* the node's incarnation when it last went down */
     struct detector detector;
-    uint64_t since_ms;           /* when the status last changed */
-    uint64_t dial_ms;            /* when to dial the node again; 0 if no dial is scheduled */
-    struct node_figures figures; /* the statistics from the latest heartbeat */
-    uint64_t figures_ms;         /* when that heartbeat arrived */
-    uint32_t placed_since;       /* processes started on the node since that heartbeat */
-    uint8_t *attributes;         /* one map term, or NULL */
+    uint64_t since_ms;       /* when the status last changed */
+    uint64_t dial_ms;        /* when to dial the node again; 0 if no dial is scheduled */
+    struct node_stats stats; /* the statistics from the latest heartbeat */
+    uint64_t stats_ms;       /* when that heartbeat arrived */
+    uint32_t placed_since;   /* processes started on the node since that heartbeat */
+    uint8_t *attributes;     /* one map term, or NULL */
     size_t attributes_len;
     uint32_t flaps;    /* number of times that the same incarnation was lost within the flap window */
     uint64_t flap_ms;  /* when the flap window began */

@@ -43,9 +43,9 @@ static uint32_t own_processes(const struct view *v)
     return atomic_load_explicit(&v->rt->table.count, memory_order_relaxed);
 }
 
-struct node_figures view_own_figures(const struct view *v)
+struct node_stats view_own_stats(const struct view *v)
 {
-    return (struct node_figures){
+    return (struct node_stats){
         .processes = own_processes(v),
         .uptime_ms = env_now_ms(v->rt->env) - v->started_ms,
         .returns = v->membership->returns,
@@ -77,8 +77,8 @@ static struct candidate candidate_of(const struct node *n)
         .node = n->index,
         .id = n->id,
         .connected = n->status == NODE_UP,
-        .draining = n->figures.draining,
-        .process_count = (uint32_t)n->figures.processes,
+        .draining = n->stats.draining,
+        .process_count = (uint32_t)n->stats.processes,
         .placed_since = n->placed_since,
         .down = !node_is_met(n),
     };

@@ -30,7 +30,7 @@ int view_set_self(struct view *v, const uint8_t *attributes, size_t len, uint64_
 void view_set_draining(struct view *v, bool draining);
 bool view_is_draining(const struct view *v);
 /* Returns this host's statistics for its next heartbeat. */
-struct node_figures view_own_figures(const struct view *v);
+struct node_stats view_own_stats(const struct view *v);
 
 /* Lists this host, then the nodes that are up or suspect, then the lost nodes. Writes at most `cap` entries
  * and returns the total number. The id strings are valid only until the calling process returns control to

@@ -255,7 +255,7 @@ static int add_hook(struct service_parts *host, struct service_request *q)
     return host_shutdown_add_hook(host->shutdown, q->from, step);
 }
 
-static void build_cluster_figures(struct service_parts *host, struct build *b)
+static void build_cluster_stats(struct service_parts *host, struct build *b)
 {
     struct cluster_stats s;
     cluster_stats(host->cluster->cluster, &s);
@@ -292,7 +292,7 @@ static void build_long_turn(struct worker *w, struct build *b)
     build_pid_of(b, &rt->nodes, pid);
 }
 
-static void build_worker_figures(struct service_parts *host, struct build *b)
+static void build_worker_stats(struct service_parts *host, struct build *b)
 {
     uint32_t count = atomic_load_explicit(&host->sched->count, memory_order_acquire);
     build_key(b, "workers");
@@ -309,7 +309,7 @@ static void build_worker_figures(struct service_parts *host, struct build *b)
     }
 }
 
-static int figures(struct service_parts *host, struct service_request *q)
+static int stats(struct service_parts *host, struct service_request *q)
 {
     struct rt *rt = q->t->rt;
     struct build *b = &q->reply;
@@ -322,8 +322,8 @@ static int figures(struct service_parts *host, struct service_request *q)
     build_kint(b, "processes", atomic_load_explicit(&rt->table.count, memory_order_relaxed));
     build_kint(b, "uptime_ms", (int64_t)((env_now_ns(rt->env) - host->started_ns) / 1000000u));
     build_kint(b, "memory_bytes", (int64_t)rss);
-    build_worker_figures(host, b);
-    build_cluster_figures(host, b);
+    build_worker_stats(host, b);
+    build_cluster_stats(host, b);
     return OK;
 }
 
@@ -384,7 +384,7 @@ static void answer(struct service_parts *host, struct thread *t, const struct ms
         [REQ_GLOBAL_UNREGISTER] = unregister_name,
         [REQ_GLOBAL_NAMES] = names,
         [REQ_SUPERVISORS] = supervisors,
-        [REQ_STATS_HOST] = figures,
+        [REQ_STATS_HOST] = stats,
         [REQ_ON_SHUTDOWN] = add_hook,
         [REQ_LOG_LINES] = log_lines,
         [REQ_DRAIN] = drain,

@@ -159,7 +159,7 @@ static void stale_node_down_notice_does_not_end_a_new_session(void **state)
     host_expect(&w, 0, "down b unreachable;up b healed;");
     struct membership *m = &w.hosts[0].cluster->membership;
     struct node *n = membership_find(m, w.hosts[1].id, strlen(w.hosts[1].id));
-    n->figures.returns = 1;
+    n->stats.returns = 1;
     membership_verdict(m, n->id, strlen(n->id), n->incarnation, 0, cluster_now(w.hosts[0].cluster));
     cluster_perform(w.hosts[0].cluster);
     host_expect(&w, 0, "");

@@ -239,11 +239,11 @@ static void flapping_incarnation_is_temporarily_refused(void **state)
 static void remote_down_notice_applies_unless_the_node_is_heard_or_has_rejoined(void **state)
 {
     struct script s;
-    struct node_figures figures = {.processes = 3, .returns = 2};
+    struct node_stats stats = {.processes = 3, .returns = 2};
     (void)state;
     begin(&s);
     up(&s, "b@h:2", 1, 7, 0);
-    membership_figures(&s.m, 1, &figures, 5);
+    membership_stats(&s.m, 1, &stats, 5);
     membership_verdict(&s.m, "b@h:2", 5, 7, 1, 10);
     membership_verdict(&s.m, "b@h:2", 5, 6, 9, 10);
     expect(&s, "");

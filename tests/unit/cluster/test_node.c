@@ -46,7 +46,7 @@ static void down_node_reports_zero_load(void **state)
     (void)state;
     assert_int_equal(node_new(&n, "a@h:1", 5), 0);
     n->status = NODE_DOWN;
-    n->figures.processes = 9;
+    n->stats.processes = 9;
     n->incarnation = 5;
     n->detector.received_ms = 100;
     buf_init(&buf);

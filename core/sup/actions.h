@@ -74,8 +74,8 @@ enum sup_action_type {
     SUP_EVENT,
     SUP_RELEASE, /* a child was removed, so Lua states may release the functions passed to its start_child */
     SUP_UNIT,    /* report the status of a failover unit to the node's coordinator process (see units.h) */
-    SUP_TROUBLE, /* a problem to be logged */
-    SUP_EXIT,    /* the supervisor is exiting; only REPLY actions follow */
+    SUP_LOG_ERROR, /* a problem to be logged */
+    SUP_EXIT,      /* the supervisor is exiting; only REPLY actions follow */
 };
 
 enum sup_event_type {
@@ -181,18 +181,18 @@ struct sup_unit {
 };
 
 /* These problems are logged, because no caller is waiting for a result. */
-enum sup_trouble_type {
-    TROUBLE_RESTART_FAILED,
-    TROUBLE_PAUSES,   /* the child has exceeded its own restart limit */
-    TROUBLE_GIVES_UP, /* the supervisor has exceeded its restart intensity */
+enum sup_error_type {
+    SUP_ERROR_RESTART_FAILED,
+    SUP_ERROR_PAUSES,   /* the child has exceeded its own restart limit */
+    SUP_ERROR_GIVES_UP, /* the supervisor has exceeded its restart intensity */
 };
-struct sup_trouble {
-    enum sup_trouble_type type;
+struct sup_logged_error {
+    enum sup_error_type type;
     const char *child_id;
     const uint8_t *reason; /* why the start failed, or the last exit reason, as one encoded term */
     size_t len;
     uint32_t restarts_left; /* restarts remaining before the supervisor gives up, or INTENSITY_UNLIMITED */
-    uint64_t pause_ms;      /* for TROUBLE_PAUSES: the length of the pause */
+    uint64_t pause_ms;      /* for SUP_ERROR_PAUSES: the length of the pause */
 };
 
 struct sup_exit {
@@ -217,7 +217,7 @@ struct sup_action {
         struct sup_event event;
         struct sup_release release;
         struct sup_unit unit;
-        struct sup_trouble trouble;
+        struct sup_logged_error logged_error;
         struct sup_exit exit;
     } as;
 };

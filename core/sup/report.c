@@ -207,15 +207,15 @@ void report_pending(struct sup *s, struct sup_child *c, const struct sup_failure
     e->nodes = nodes;
 }
 
-struct sup_trouble *report_trouble(struct sup *s, enum sup_trouble_type type, const struct sup_child *c,
-                                   const struct sup_blob *reason)
+struct sup_logged_error *report_logged_error(struct sup *s, enum sup_error_type type,
+                                             const struct sup_child *c, const struct sup_blob *reason)
 {
     struct sup_blob copy = {NULL, 0};
     sup_reason_set(&copy, reason->data, reason->len);
     uint32_t left = sup_counts_alone(s, c) ? INTENSITY_UNLIMITED : intensity_left(&s->intensity, s->now_ms);
-    struct sup_trouble *trouble = &report_action(s, SUP_TROUBLE)->as.trouble;
-    *trouble = (struct sup_trouble){type, c->id, report_own(s, copy.data), copy.len, left, 0};
-    return trouble;
+    struct sup_logged_error *logged_error = &report_action(s, SUP_LOG_ERROR)->as.logged_error;
+    *logged_error = (struct sup_logged_error){type, c->id, report_own(s, copy.data), copy.len, left, 0};
+    return logged_error;
 }
 
 struct sup_unit *report_unit(struct sup *s, const struct sup_child *c, enum sup_unit_status status,

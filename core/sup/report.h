@@ -21,8 +21,8 @@ void report_child_started(struct sup *s, struct sup_child *c, const struct sup_s
 /* Reports that the child remains stopped after its last exit. Each exit is reported only once. */
 void report_child_stopped(struct sup *s, struct sup_child *c);
 void report_pending(struct sup *s, struct sup_child *c, const struct sup_failure *failure);
-struct sup_trouble *report_trouble(struct sup *s, enum sup_trouble_type type, const struct sup_child *c,
-                                   const struct sup_blob *reason);
+struct sup_logged_error *report_logged_error(struct sup *s, enum sup_error_type type,
+                                             const struct sup_child *c, const struct sup_blob *reason);
 /* Reports the status of a failover unit to the node's coordinator process (see units.h). `reason` is NULL for
  * UNIT_RUNNING. */
 struct sup_unit *report_unit(struct sup *s, const struct sup_child *c, enum sup_unit_status status,

@@ -116,7 +116,7 @@ static uint64_t count_alone(struct sup *s, struct sup_child *c, const struct sup
         return 0;
     uint64_t pause_ms = backoff_delay(&pauses, limit->pause_step++, 0);
     limit->paused_ms += pause_ms;
-    report_trouble(s, TROUBLE_PAUSES, c, cause)->pause_ms = pause_ms;
+    report_logged_error(s, SUP_ERROR_PAUSES, c, cause)->pause_ms = pause_ms;
     return pause_ms;
 }
 
@@ -208,7 +208,7 @@ static void failed_attempt(struct sup *s, struct sup_child *c, const struct sup_
         stay_ended(s, c);
         return;
     }
-    report_trouble(s, TROUBLE_RESTART_FAILED, c, &c->failure);
+    report_logged_error(s, SUP_ERROR_RESTART_FAILED, c, &c->failure);
     uint64_t delay_ms = next_delay(s, c);
     /* As in OTP, an immediate retry is counted in its turn. A delayed one that would be one too many ends
      * the supervisor now. */

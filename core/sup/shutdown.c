@@ -262,7 +262,7 @@ static void give_up(struct sup *s, const struct sup_blob *reason)
 
 void shutdown_excess(struct sup *s, const struct sup_child *c, const struct sup_blob *cause)
 {
-    report_trouble(s, TROUBLE_GIVES_UP, c, cause);
+    report_logged_error(s, SUP_ERROR_GIVES_UP, c, cause);
     struct sup_blob reason = {NULL, 0};
     struct buf buf;
     struct build b;

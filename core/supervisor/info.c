@@ -618,7 +618,7 @@ static const char *path_for_log(const struct supervisor *s, const char *child_id
     return err ? child_id : out;
 }
 
-static void restart_failed(struct supervisor *s, const struct sup_trouble *t, const char *reason)
+static void restart_failed(struct supervisor *s, const struct sup_logged_error *t, const char *reason)
 {
     char traceback[2 * TEXT_MAX], child[TEXT_MAX], left[24];
     uint64_t over_ns;
@@ -631,7 +631,7 @@ static void restart_failed(struct supervisor *s, const struct sup_trouble *t, co
               "traceback", traceback, NULL);
 }
 
-static void child_pauses(struct supervisor *s, const struct sup_trouble *t, const char *reason)
+static void child_pauses(struct supervisor *s, const struct sup_logged_error *t, const char *reason)
 {
     char child[TEXT_MAX], pause[24];
     uint64_t over_ns;
@@ -643,16 +643,16 @@ static void child_pauses(struct supervisor *s, const struct sup_trouble *t, cons
              "cause", reason, NULL);
 }
 
-void info_log_trouble(struct supervisor *s, const struct sup_trouble *t)
+void info_log_error(struct supervisor *s, const struct sup_logged_error *t)
 {
     const struct sup_spec *spec = s->sup->spec;
     char reason[TEXT_MAX], child[TEXT_MAX], most[24], within[24];
     term_error_text(t->reason, t->len, reason, sizeof reason);
-    if (t->type == TROUBLE_PAUSES) {
+    if (t->type == SUP_ERROR_PAUSES) {
         child_pauses(s, t, reason);
         return;
     }
-    if (t->type == TROUBLE_RESTART_FAILED) {
+    if (t->type == SUP_ERROR_RESTART_FAILED) {
         restart_failed(s, t, reason);
         return;
     }

@@ -14,7 +14,7 @@ void info_notify_coordinator(struct thread *t, struct supervisor *s, const struc
 void info_report_end(struct thread *t, struct supervisor *s, const struct sup_exit *exit);
 
 void info_log_event(struct supervisor *s, const struct sup_event *event);
-void info_log_trouble(struct supervisor *s, const struct sup_trouble *trouble);
+void info_log_error(struct supervisor *s, const struct sup_logged_error *logged_error);
 /* Logs that a process is being killed because it did not exit in time. */
 void info_log_kill(struct supervisor *s, const struct sup_stop_action *kill);
 /* Logs how many log lines were suppressed, if any. */

@@ -244,8 +244,8 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
     case SUP_UNIT:
         info_notify_coordinator(t, s, &a->as.unit);
         break;
-    case SUP_TROUBLE:
-        info_log_trouble(s, &a->as.trouble);
+    case SUP_LOG_ERROR:
+        info_log_error(s, &a->as.logged_error);
         break;
     case SUP_EXIT:
         info_report_end(t, s, &a->as.exit);

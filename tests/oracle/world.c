@@ -336,7 +336,7 @@ static void take_actions(struct world *w, struct actor *sup)
             perform_reply(w, &a->as.reply);
         else if (a->type == SUP_EXIT)
             perform_exit(w, sup, &a->as.exit);
-        else if (a->type != SUP_EVENT && a->type != SUP_CANCEL && a->type != SUP_TROUBLE &&
+        else if (a->type != SUP_EVENT && a->type != SUP_CANCEL && a->type != SUP_LOG_ERROR &&
                  a->type != SUP_TIMER)
             note(w, "unexpected action %d", (int)a->type);
         ended = ended || a->type == SUP_EXIT;

@@ -293,7 +293,7 @@ static inline void world_drain(struct world *w)
         case SUP_UNIT:
             world_unit(w, &a->as.unit);
             break;
-        case SUP_TROUBLE:
+        case SUP_LOG_ERROR:
             break; /* affects only the log, which test_driver_log.c tests */
         case SUP_EXIT:
             world_exit(w, &a->as.exit);

@@ -528,7 +528,7 @@ static struct name_request *request_new(struct globals *g, const struct registra
 
 /* Another process wants a name that is being registered here. False: our registration wins, and *ours is its
  * process. */
-static bool give_way(struct globals *g, const struct registration *theirs, struct pid *ours)
+static bool yield_name_to_winner(struct globals *g, const struct registration *theirs, struct pid *ours)
 {
     struct name_request *same = NULL;
     list_each(&g->requests, it)
@@ -576,7 +576,7 @@ void globals_register(struct globals *g, const char *name, size_t len, struct pi
     (void)placement_of(g->placement, pid, &c.place, &text); /* most processes have no placement */
     struct pid owner = owner_of(g, &c, &takes_over);
     bool other = !pid_is_none(owner) && !pid_eq(owner, pid);
-    if ((other && !takes_over) || !give_way(g, &c, &owner)) {
+    if ((other && !takes_over) || !yield_name_to_winner(g, &c, &owner)) {
         reply_taken(g, &c, from, ref, owner);
         return;
     }
@@ -608,7 +608,7 @@ static int receive_request(struct globals *g, uint64_t peer, uint64_t number, st
     if (takes_over || pid_eq(owner, c.pid))
         owner = PID_NONE;
     if (pid_is_none(owner))
-        (void)give_way(g, &c, &owner);
+        (void)yield_name_to_winner(g, &c, &owner);
     frame_begin(&f, CLUSTER_GLOBAL_REPLY);
     build_array(&f.build, 2);
     build_uint(&f.build, number);

@@ -53,7 +53,7 @@ static void subscriber_delete(struct subscriber *s)
 
 /* --- handing on --- */
 
-static bool wants(const struct subscriber *s, const char *type, size_t len)
+static bool matches(const struct subscriber *s, const char *type, size_t len)
 {
     if (s->type_count == 0)
         return true;
@@ -81,7 +81,7 @@ static void hand_on(struct thread *t, struct hub *h, const uint8_t *event, size_
     list_each(&h->subscribers, it)
     {
         struct subscriber *s = list_entry(it, struct subscriber, all);
-        if ((from_peer && !s->cluster) || !wants(s, type, type_len))
+        if ((from_peer && !s->cluster) || !matches(s, type, type_len))
             continue;
         if (stays && !nodes_is_self(&t->rt->nodes, s->pid.node))
             continue;
@@ -310,9 +310,9 @@ static bool is_counted(const struct thread *t, const struct msg *m)
            read_bool(&r, &counted) == OK && counted;
 }
 
-static bool wants_event(const void *filter, const char *type, size_t len)
+static bool matches_event(const void *filter, const char *type, size_t len)
 {
-    return wants(filter, type, len);
+    return matches(filter, type, len);
 }
 
 static void reply_history(struct thread *t, struct hub *h, const struct msg *m)
@@ -332,7 +332,7 @@ static void reply_history(struct thread *t, struct hub *h, const struct msg *m)
         if (read_find(m->data, m->len, "counts", &r))
             history_build_counts(&h->history, &b, since_ms);
         else
-            history_build(&h->history, &b, since_ms, wants_event, filter);
+            history_build(&h->history, &b, since_ms, matches_event, filter);
         err = build_done(&b);
     }
     if (err)

@@ -112,28 +112,28 @@ void history_add(struct history *h, const char *type, size_t type_len, const str
 }
 
 static bool is_wanted(const struct history_event *e, uint64_t since_ms,
-                      bool (*wants)(const void *ctx, const char *type, size_t len), const void *ctx)
+                      bool (*matches)(const void *ctx, const char *type, size_t len), const void *ctx)
 {
     const char *type;
     size_t len;
     return e->event.at_ms >= since_ms &&
-           (!wants ||
-            (read_find_string(e->bytes, e->event.len, "type", &type, &len) && wants(ctx, type, len)));
+           (!matches ||
+            (read_find_string(e->bytes, e->event.len, "type", &type, &len) && matches(ctx, type, len)));
 }
 
 void history_build(const struct history *h, struct build *b, uint64_t since_ms,
-                   bool (*wants)(const void *ctx, const char *type, size_t len), const void *ctx)
+                   bool (*matches)(const void *ctx, const char *type, size_t len), const void *ctx)
 {
     const struct history_ring *rings[] = {&h->others, &h->children};
     uint32_t count = 0;
     for (unsigned k = 0; k < 2; k++)
         for (uint32_t i = 0; i < rings[k]->count; i++)
-            count += is_wanted(nth(rings[k], i), since_ms, wants, ctx);
+            count += is_wanted(nth(rings[k], i), since_ms, matches, ctx);
     build_array(b, count);
     for (unsigned k = 0; k < 2; k++)
         for (uint32_t i = 0; i < rings[k]->count; i++) {
             const struct history_event *e = nth(rings[k], i);
-            if (is_wanted(e, since_ms, wants, ctx))
+            if (is_wanted(e, since_ms, matches, ctx))
                 event_build(b, &e->event);
         }
 }

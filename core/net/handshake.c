@@ -48,7 +48,7 @@ static bool path_is_good(const struct hub *hub, const struct link *l)
 static void redial(struct deadline *deadline)
 {
     struct link *l = container_of(deadline, struct link, redial);
-    if (!link_wants_dial(l))
+    if (!link_should_dial(l))
         return;
     if (l->silent && path_is_good(l->hub, l))
         hub_set_deadline(l->hub, deadline, LINK_PATH_MS, redial); /* it may break yet */
@@ -58,7 +58,7 @@ static void redial(struct deadline *deadline)
 
 void dial_plan(struct hub *hub, struct link *l)
 {
-    if (hub->stopping || hub->closed || !link_wants_dial(l) || heap_holds(&l->redial.node))
+    if (hub->stopping || hub->closed || !link_should_dial(l) || heap_holds(&l->redial.node))
         return;
     uint64_t in =
         link_next_delay_ms(l, hub->config.redial_base_ms, hub->config.redial_max_ms, hub->config.env);

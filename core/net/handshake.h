@@ -7,7 +7,7 @@
 
 #include "net/hub.h"
 
-/* Dials the link's node immediately. link_wants_dial must be true. */
+/* Dials the link's node immediately. link_should_dial must be true. */
 void dial_now(struct hub *hub, struct link *link);
 /* Schedules the next dial, if the link needs one. */
 void dial_plan(struct hub *hub, struct link *link);

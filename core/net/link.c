@@ -386,7 +386,7 @@ void link_flush_acks(struct link *l)
         link_pump(l);
 }
 
-bool link_wants_dial(struct link *l)
+bool link_should_dial(struct link *l)
 {
     return (!l->conn || l->silent) && !l->dialling && !l->accepting &&
            (l->wanted || (l->open && !l->parting));

@@ -153,7 +153,7 @@ void link_flush_acks(struct link *l);
  * waiting for the path to recover, a new dial starts every LINK_PATH_MS. Each of these dials times out after
  * LINK_PATH_MS plus three round trips. */
 #define LINK_PATH_MS 500u
-bool link_wants_dial(struct link *l);
+bool link_should_dial(struct link *l);
 uint32_t link_patience_ms(const struct link *l, uint32_t most_ms);
 uint64_t link_next_delay_ms(struct link *l, uint32_t base_ms, uint32_t max_ms, const struct env *env);
 

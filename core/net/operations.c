@@ -212,7 +212,7 @@ static int op_dial(struct transport *t, const char *node_id)
     if (err)
         return err;
     l->wanted = !l->conn;
-    if (!link_wants_dial(l))
+    if (!link_should_dial(l))
         return 0;
     hub_cancel(hub, &l->redial);
     if (l->attempts == 0)

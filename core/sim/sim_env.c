@@ -30,7 +30,7 @@ static void sink(void *ctx, enum log_level level, const char *text, const struct
 {
     struct sim_env *e = ctx;
     char line[LINE_MAX_BYTES];
-    if (e->silent || !sim_trace_wants_notes(e->trace))
+    if (e->silent || !sim_trace_records_notes(e->trace))
         return;
     size_t n = (size_t)snprintf(line, sizeof line, "%s", text);
     for (size_t i = 0; i < count && n < sizeof line; i++)

@@ -12,7 +12,7 @@ void sim_trace_note(struct sim_trace *t, const char *format, ...)
 {
     char line[1024];
     va_list ap;
-    if (!sim_trace_wants_notes(t))
+    if (!sim_trace_records_notes(t))
         return;
     va_start(ap, format);
     vsnprintf(line, sizeof line, format, ap);

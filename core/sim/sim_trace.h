@@ -20,7 +20,7 @@ void sim_trace_init(struct sim_trace *t, bool print, const uint64_t *now_ns);
 void sim_trace_note(struct sim_trace *t, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /* True if trace notes are recorded. */
-static inline bool sim_trace_wants_notes(const struct sim_trace *t)
+static inline bool sim_trace_records_notes(const struct sim_trace *t)
 {
     return t->print || !t->silent;
 }

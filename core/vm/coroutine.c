@@ -77,7 +77,7 @@ void co_clear(struct co *co)
     co->phase = PHASE_NONE;
     co->stage = 0;
     co->self_ending = co->refused = co->given = co->ended = false;
-    co->wants = WANTS_NOTHING;
+    co->resume_with = RESUME_WITH_NOTHING;
 }
 
 void co_put(struct vm *vm, struct co *co)

@@ -59,13 +59,13 @@ static int behavior_places(lua_State *L)
     return 1;
 }
 
-/* behavior_bind(name or nil, number, table, wants_from, local, counts_args, as_unit, routes): the callbacks, for
+/* behavior_bind(name or nil, number, table, takes_from, local, counts_args, as_unit, routes): the callbacks, for
  * spawning by that name or reference. */
 static int behavior_bind(lua_State *L)
 {
     size_t len = 0;
     bool named = lua_type(L, 1) == LUA_TSTRING, as_unit = lua_toboolean(L, 7), routes = lua_toboolean(L, 8);
-    bool wants_from = lua_toboolean(L, 4), local = lua_toboolean(L, 5), counts_args = lua_toboolean(L, 6);
+    bool takes_from = lua_toboolean(L, 4), local = lua_toboolean(L, 5), counts_args = lua_toboolean(L, 6);
     uint32_t number = (uint32_t)lua_tonumber(L, 2) | (as_unit ? HANDLERS_UNIT_NUMBER : 0);
     luaL_checktype(L, 3, LUA_TTABLE);
     lua_settop(L, 3);
@@ -75,7 +75,7 @@ static int behavior_bind(lua_State *L)
     }
     const char *name = named ? lua_tolstring(L, 1, &len) : NULL;
     struct handlers *h = handlers_bind(L, vm_state(L), name, len, number);
-    h->wants_from = wants_from;
+    h->takes_from = takes_from;
     h->routes = routes;
     h->local = local;
     h->counts_args = counts_args;

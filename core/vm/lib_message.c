@@ -256,7 +256,7 @@ static int run_direct_call(lua_State *L, struct vm *vm, struct proc *idle, struc
         process_time_wait(vm->thread, &co->wait, timeout);
         activity_note_call(vm, co, addressed);
     }
-    co->wants = WANTS_REPLY;
+    co->resume_with = RESUME_WITH_REPLY;
     return wait_park(L);
 }
 
@@ -287,7 +287,7 @@ static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t t
     m->from = vm->current->pid;
     m->ref = thread_next_ref(vm->thread);
     struct co *co = wait_begin(vm, WAIT_REPLY, m->ref, m->to, timeout);
-    co->wants = WANTS_REPLY;
+    co->resume_with = RESUME_WITH_REPLY;
     co->wait.addressed = addressed;
     activity_note_call(vm, co, addressed);
     if (pid_eq(m->to, m->from))
@@ -298,7 +298,7 @@ static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t t
         return unsent_park_request(L, take, NULL, timeout);
     if (err != ERR_NOCONNECTION || !addressed)
         return err ? wait_not_sent(L, take, err) : wait_park(L);
-    co->wants = WANTS_NOTHING;
+    co->resume_with = RESUME_WITH_NOTHING;
     vm_wait_abandon(L);
     msg_free(*take);
     return not_sent(L);

@@ -200,11 +200,11 @@ static bool give_message(struct vm *vm, struct co *co, struct proc *p)
 
 int wait_give(struct vm *vm, struct co *co, struct proc *p)
 {
-    enum wants wants = co->wants;
-    co->wants = WANTS_NOTHING;
-    if (wants == WANTS_VALUES)
+    enum resume_with resume_with = co->resume_with;
+    co->resume_with = RESUME_WITH_NOTHING;
+    if (resume_with == RESUME_WITH_VALUES)
         return lua_gettop(co->L);
-    if (!p->wait || !(wants == WANTS_REPLY ? give_reply(vm, co, p) : give_message(vm, co, p)))
+    if (!p->wait || !(resume_with == RESUME_WITH_REPLY ? give_reply(vm, co, p) : give_message(vm, co, p)))
         return 0;
     stack_push(co->L, tvalue_of_boolean(true));
     return 2;
@@ -243,7 +243,7 @@ static int refuse_wait(lua_State *L)
     vm->running->refused = !handover || (unsent && unsent->msg->kind == MSG_CALL);
     bool lost = is_one_way(unsent);
     unsent_give_up(vm, vm->running);
-    vm->running->wants = WANTS_NOTHING;
+    vm->running->resume_with = RESUME_WITH_NOTHING;
     if (lost)
         unsent_push_refused(L);
     return lost;
@@ -495,7 +495,7 @@ static int receive(lua_State *L)
         lua_pushboolean(L, false);
         return 2;
     }
-    wait_begin(vm, WAIT_MESSAGE, 0, PID_NONE, timeout)->wants = WANTS_MESSAGE;
+    wait_begin(vm, WAIT_MESSAGE, 0, PID_NONE, timeout)->resume_with = RESUME_WITH_MESSAGE;
     return wait_park(L);
 }
 

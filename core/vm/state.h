@@ -59,11 +59,11 @@ enum stage { STAGE_RELEASE, STAGE_RESOLVE, STAGE_APPLY, STAGE_GLOBAL, STAGE_RUN,
 
 /* The result that a suspended C function returns when its wait ends. If the result is not readily available,
  * the C function returns nothing, and the function's Lua wrapper fetches the result. */
-enum wants {
-    WANTS_NOTHING,
-    WANTS_REPLY,
-    WANTS_MESSAGE,
-    WANTS_VALUES, /* the values passed to coroutine.resume, which are on the coroutine's stack */
+enum resume_with {
+    RESUME_WITH_NOTHING,
+    RESUME_WITH_REPLY,
+    RESUME_WITH_MESSAGE,
+    RESUME_WITH_VALUES, /* the values passed to coroutine.resume, which are on the coroutine's stack */
 };
 
 /* What a wait is for, where enum wait_kind does not say enough (activity.h). */
@@ -102,7 +102,7 @@ struct co {
     uint8_t phase;       /* enum phase */
     uint8_t stage;       /* enum stage */
     bool self_ending;    /* the wait ends without core.result() */
-    uint8_t wants;       /* enum wants */
+    uint8_t resume_with; /* enum resume_with */
     bool refused;        /* the coroutine cannot yield across a C frame, so result() raises cannot_wait */
     bool given;          /* the reply is on top of the coroutine's stack */
     bool ended;          /* the coroutine will never be resumed, because its process is exiting */
@@ -163,7 +163,7 @@ struct handlers {
     int terminate;
     int handle_owner;  /* handles messages whose `code` is an enum owner_code */
     bool local;        /* the behaviour belongs to this Lua state and cannot be spawned on another worker */
-    bool wants_from;   /* handle_call has a third parameter */
+    bool takes_from;   /* handle_call has a third parameter */
     bool routes;       /* handle_call was made by dozor.http.routes */
     bool counts_args;  /* init can distinguish a nil argument from a missing argument */
     bool forgotten;    /* replaced by a newer behaviour of the same name; freed when its last process exits */

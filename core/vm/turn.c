@@ -253,7 +253,7 @@ static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, 
     push_function(L, vm, h->handle_call);
     decode_message(L, vm, m->data, m->len);
     push_state(L, vm, p);
-    if (!h->wants_from)
+    if (!h->takes_from)
         return 3;
     vm_push_ref(L, from);
     return 4;
@@ -428,7 +428,7 @@ int turn_next(lua_State *L)
 static int plain_handler(const struct handlers *h, uint8_t kind)
 {
     if (kind == MSG_CALL)
-        return h->wants_from ? LUA_NOREF : h->handle_call;
+        return h->takes_from ? LUA_NOREF : h->handle_call;
     switch (kind) {
     case MSG_CAST:
         return h->handle_cast;
@@ -591,7 +591,7 @@ static void turn(struct vm *vm, struct proc *p)
             return;
     }
     co->turns_left = SLICE_TURNS;
-    resume(vm, co, co->wants ? wait_give(vm, co, p) : idle ? give_turn(vm, co, p) : 0);
+    resume(vm, co, co->resume_with ? wait_give(vm, co, p) : idle ? give_turn(vm, co, p) : 0);
 }
 
 static void run(struct thread *t, struct proc *p)

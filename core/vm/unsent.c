@@ -120,7 +120,7 @@ static void resend_request(struct vm *vm, struct co *co)
     struct pid target = u->to.node_len ? named_dest_placeholder(&u->to, &rt->nodes) : u->msg->to;
     uint64_t ref = u->msg->ref, now = env_now_ns(rt->env);
     uint64_t left = u->until_ns == TIME_FOREVER ? TIME_FOREVER : u->until_ns > now ? u->until_ns - now : 0;
-    wait_begin(vm, WAIT_REPLY, ref, left ? target : PID_NONE, left)->wants = WANTS_REPLY;
+    wait_begin(vm, WAIT_REPLY, ref, left ? target : PID_NONE, left)->resume_with = RESUME_WITH_REPLY;
     int err = left ? send_unsent(vm, u) : 0;
     if (err == ERR_OVERLOADED) {
         p->wait->replied = true; /* the question was not sent, so there is nothing to cancel */

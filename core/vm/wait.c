@@ -28,7 +28,7 @@ static inline struct co *begin(struct vm *vm, enum wait_kind kind, uint64_t ref,
     co->wait.reply = NULL;
     co->wait.replied = co->wait.timed_out = false;
     co->self_ending = co->refused = false;
-    co->wants = WANTS_NOTHING;
+    co->resume_with = RESUME_WITH_NOTHING;
     process_wait(vm->thread, p, &co->wait, timeout_ns);
     return co;
 }
@@ -147,7 +147,7 @@ bool yield_wait(struct vm *vm, struct co *co)
         return false;
     }
     wait_begin(vm, WAIT_EVENT, 0, PID_NONE, TIME_FOREVER)->self_ending = true;
-    co->wants = WANTS_VALUES;
+    co->resume_with = RESUME_WITH_VALUES;
     return true;
 }
 
@@ -178,7 +178,7 @@ static int resume_process(lua_State *L)
     int values = lua_gettop(L) - 1;
     if (!co || co->L != lua_tothread(L, 1))
         return refuse(L, "cannot resume a coroutine that has finished or belongs to another process");
-    if (co->wants != WANTS_VALUES || !p->wait || p->wait->woken)
+    if (co->resume_with != RESUME_WITH_VALUES || !p->wait || p->wait->woken)
         return refuse(L, "cannot resume non-suspended coroutine");
     if (values > VALUES_MAX)
         return refuse(L, "too many values to resume a process with");

@@ -55,7 +55,7 @@ uint64_t sim_simulated_ms(const struct sim_options *options);
 void sim_fail(struct sim *sim, const char *format, ...) __attribute__((format(printf, 2, 3)));
 #define sim_note(sim, ...)                                                                                   \
     do {                                                                                                     \
-        if (sim_trace_wants_notes(&(sim)->trace))                                                            \
+        if (sim_trace_records_notes(&(sim)->trace))                                                          \
             sim_trace_note(&(sim)->trace, __VA_ARGS__);                                                      \
     } while (0)
 

@@ -65,7 +65,7 @@ struct sim_path *sim_check_path(struct sim_check *c, const char *text, size_t le
 static void note(struct sim_check *c, const struct sim_kid_record *kid, const char *what)
 {
     char epoch[200] = "";
-    if (!sim_trace_wants_notes(&c->sim->trace))
+    if (!sim_trace_records_notes(&c->sim->trace))
         return;
     for (size_t i = 0; i + 8 <= kid->epoch_len; i += 8)
         snprintf(epoch + strlen(epoch), sizeof epoch - strlen(epoch), "%s%u", i ? "." : "",

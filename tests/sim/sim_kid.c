@@ -183,7 +183,7 @@ static void end(struct thread *t, struct kid *k)
         process_end_turn(t, p);
         return;
     }
-    if (!(p->flags & PROC_STARTED) && sim_trace_wants_notes(&k->life->sim->trace))
+    if (!(p->flags & PROC_STARTED) && sim_trace_records_notes(&k->life->sim->trace))
         note_failed_start(k);
     /* The loss of the supervisor's node comes as a stop as well. */
     k->record->stopped = was_stopped(p, true) && ends_with(k, REASON_SHUTDOWN);

@@ -102,7 +102,7 @@ static void handle_event(struct thread *t, struct system_process *n, struct msg 
     char line[800] = "";
     (void)t;
     if (m->kind == MSG_NOTICE && m->code == REQ_EVENT && !l->ending) {
-        for (size_t i = 0; i < sizeof keys / sizeof keys[0] && sim_trace_wants_notes(&l->sim->trace); i++)
+        for (size_t i = 0; i < sizeof keys / sizeof keys[0] && sim_trace_records_notes(&l->sim->trace); i++)
             put_field(m, keys[i], line, sizeof line);
         sim_note(l->sim, "h%d event%s", l->index, line);
         l->sim->check.events++;

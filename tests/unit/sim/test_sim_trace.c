@@ -60,14 +60,14 @@ static void silent_trace_records_notes_only_if_they_are_printed(void **state)
     uint64_t now = 5;
     struct sim_trace t;
     sim_trace_init(&t, false, &now);
-    assert_true(sim_trace_wants_notes(&t));
+    assert_true(sim_trace_records_notes(&t));
     t.silent = true;
     uint64_t hash = t.hash;
     sim_trace_note(&t, "h%d starts", 1);
-    assert_false(sim_trace_wants_notes(&t));
+    assert_false(sim_trace_records_notes(&t));
     assert_true(t.hash == hash && t.lines == 0);
     t.print = true;
-    assert_true(sim_trace_wants_notes(&t));
+    assert_true(sim_trace_records_notes(&t));
 }
 
 int main(void)

@@ -59,7 +59,7 @@ static void bound_callbacks_are_known_by_their_name(void **state)
     machine_run(m, "core.behavior_bind('b', 0, { init = print, handle_call = print }, true, true)");
     const struct handlers *h = smap_get(&machine_vm(m, 1)->handlers, "b", 1);
     assert_non_null(h);
-    assert_true(h->wants_from && h->local);
+    assert_true(h->takes_from && h->local);
     assert_int_not_equal(h->init, LUA_NOREF);
     assert_int_equal(h->terminate, LUA_NOREF);
     machine_delete(m);

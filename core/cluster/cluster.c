@@ -96,8 +96,8 @@ uint32_t cluster_guests(struct cluster *c, struct pid **pids)
 
 static bool takes(const struct cluster *c, const struct spawn *s)
 {
-    bool of_part = (s->flags & SPAWN_UNIT) || !pid_is_none(s->coordinator);
-    return !view_is_draining(&c->view) || of_part ||
+    bool is_coordinated = (s->flags & SPAWN_UNIT) || !pid_is_none(s->coordinator);
+    return !view_is_draining(&c->view) || is_coordinated ||
            (s->what != SPAWN_SUPERVISOR && !s->path.s && !(s->flags & SPAWN_PROBE));
 }
 

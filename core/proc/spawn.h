@@ -28,7 +28,7 @@ enum spawn_flag {
      * started even on a draining node. */
     SPAWN_UNIT = 64,
     /* Used with `coordinator`: the spec describes a whole tree, which becomes the new supervisor's only child. */
-    SPAWN_TREE_PART = 128,
+    SPAWN_TREE_AS_UNIT = 128,
     SPAWN_PROBE = 256, /* for spawn_remote: starts nothing, and replies nil if the node has the behaviour */
     /* Sets ROLE_GUARDED; used for a unit of a shared supervisor and for its descendants. */
     SPAWN_GUARDED = 512,

@@ -62,13 +62,13 @@ const char *child_status_name(enum sup_status status)
 
 struct sup_child *children_add(struct sup *s, const char *id, const struct child_spec *spec)
 {
-    struct sup_child *c = zalloc_must(1, sizeof *c + (sup_is_part(s) ? sizeof *c->unit : 0));
+    struct sup_child *c = zalloc_must(1, sizeof *c + (sup_is_local_supervisor(s) ? sizeof *c->unit : 0));
     if (smap_put(&s->by_id, id, strlen(id), c) != OK) {
         mem_free(c);
         return NULL;
     }
     c->id = strndup_must(id, strlen(id));
-    if (sup_is_part(s)) {
+    if (sup_is_local_supervisor(s)) {
         c->unit = (struct child_unit *)(c + 1);
         list_init(&c->unit->waiting);
     }
@@ -83,7 +83,7 @@ struct sup_child *children_add(struct sup *s, const char *id, const struct child
     s->by_status[CHILD_STOPPED]++;
     c->at = (struct child_place){.node = SUP_NO_NODE, .worker = SUP_ANY_WORKER};
     c->excluded = SUP_NO_NODE;
-    c->epoch = s->spec->role == ROLE_TREE_PART ? 0 : s->epoch_floor;
+    c->epoch = s->spec->role == ROLE_TREE_UNIT ? 0 : s->epoch_floor;
     c->end_reported = true;
     c->is_supervisor = spec->kind == CHILD_SUPERVISOR;
     s->supervisors += c->is_supervisor;

@@ -87,20 +87,20 @@ static void handle_entry(struct sup *s, struct sup_entry *e)
 {
     switch (e->type) {
     case ENTRY_START_CHILD:
-        if (sup_is_part(s))
+        if (sup_is_local_supervisor(s))
             units_handle_start(s, e);
         else
             requests_handle_start(s, e);
         break;
     case ENTRY_TERMINATE_CHILD:
     case ENTRY_STOP_CHILD:
-        if (sup_is_part(s))
+        if (sup_is_local_supervisor(s))
             units_handle_terminate(s, e);
         else
             requests_handle_terminate(s, e);
         break;
     case ENTRY_RESTART_CHILD:
-        if (sup_is_part(s))
+        if (sup_is_local_supervisor(s))
             units_handle_restart(s, e);
         else
             requests_handle_restart(s, e);
@@ -133,7 +133,7 @@ static void pump(struct sup *s)
 {
     while (s->phase == PHASE_READY && s->op.kind == OP_NONE && !list_empty(&s->queue)) {
         struct sup_entry *e = list_entry(list_pop_front(&s->queue), struct sup_entry, node);
-        if (sup_is_part(s) && units_defer(s, e))
+        if (sup_is_local_supervisor(s) && units_defer(s, e))
             continue;
         handle_entry(s, e);
         sup_entry_delete(e);
@@ -153,7 +153,7 @@ static bool enter(struct sup *s, uint64_t now_ms)
 static void boot_next(struct sup *s)
 {
     const struct sup_spec *spec = s->spec;
-    if (s->op.boot_index < spec->child_count && !sup_is_part(s)) {
+    if (s->op.boot_index < spec->child_count && !sup_is_local_supervisor(s)) {
         const struct child_spec *child = &spec->children[s->op.boot_index++];
         struct sup_child *c = children_add(s, child->id, child);
         if (c == NULL) {
@@ -339,7 +339,7 @@ static void end_child(struct sup *s, uint64_t requester, const char *id, size_t 
 {
     struct sup_child *c = children_find(s, id, id_len);
     bool starts = c != NULL && (child_is_starting(c) || c->late != NULL);
-    if (!starts || c->stop_reason != STOP_OWN || sup_is_part(s)) {
+    if (!starts || c->stop_reason != STOP_OWN || sup_is_local_supervisor(s)) {
         struct sup_entry *e =
             request_by_id(s, hold ? ENTRY_STOP_CHILD : ENTRY_TERMINATE_CHILD, requester, id, id_len);
         if (e != NULL && reason != NULL)

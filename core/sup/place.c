@@ -48,7 +48,7 @@ static void cancel(struct sup *s, struct sup_child *c)
 static uint64_t root_epoch_of(const struct sup *s, const struct sup_child *c)
 {
     uint64_t base = c->unit ? c->unit->root_epoch : 0;
-    if (base == 0 || s->spec->role != ROLE_TREE_PART)
+    if (base == 0 || s->spec->role != ROLE_TREE_UNIT)
         return base;
     return base + (c->epoch < SUP_TOKEN_STEP ? c->epoch : SUP_TOKEN_STEP - 1);
 }

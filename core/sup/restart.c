@@ -134,7 +134,7 @@ bool restart_count(struct sup *s, struct sup_child *c, const struct sup_blob *ca
 }
 
 /* True if a unit leaves its part after this exit. Its coordinator then decides what follows. */
-static bool leaves_part(const struct sup_child *c, unsigned how)
+static bool leaves_local_supervisor(const struct sup_child *c, unsigned how)
 {
     return (how & (SUP_IDLE | SUP_FENCED | SUP_SUPERSEDED)) ||
            strategy_reason_is_too_old(c->end.data, c->end.len);
@@ -159,7 +159,8 @@ void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how)
             wait_for_rival(s, c);
         return;
     }
-    if (!strategy_restarts(c->spec->restart, c->end.data, c->end.len) || (c->unit && leaves_part(c, how))) {
+    if (!strategy_restarts(c->spec->restart, c->end.data, c->end.len) ||
+        (c->unit && leaves_local_supervisor(c, how))) {
         stay_ended(s, c);
         shutdown_check_auto(s, c->spec);
         return;
@@ -271,7 +272,7 @@ void restart_begin(struct sup *s, bool serial)
     ASSERT(!list_empty(&s->op.todo));
     while (launch_next(s) && !serial) {
     }
-    if (sup_is_part(s)) /* a part does not wait for the results */
+    if (sup_is_local_supervisor(s)) /* a part does not wait for the results */
         sup_op_end(s);
 }
 

@@ -14,7 +14,7 @@
 
 static bool stops_all_at_once(const struct sup *s)
 {
-    return s->spec->strategy == SIMPLE_ONE_FOR_ONE || sup_is_part(s);
+    return s->spec->strategy == SIMPLE_ONE_FOR_ONE || sup_is_local_supervisor(s);
 }
 
 /* --- the end --- */
@@ -185,7 +185,7 @@ static bool begin(struct sup *s, const uint8_t *reason, size_t len)
         return false;
     struct sup_child *waiting = s->op.waiting;
     reply_to_waiting(s, reason, len);
-    if (sup_is_part(s))
+    if (sup_is_local_supervisor(s))
         reply_to_units(s);
     sup_reason_set(&s->exit_reason, reason, len);
     s->phase = PHASE_STOPPING;
@@ -249,7 +249,7 @@ void shutdown_boot_failed(struct sup *s, struct sup_child *c, const struct sup_f
 /* A part outlives its children: it ends them next, before any other entry of the queue. */
 static void give_up(struct sup *s, const struct sup_blob *reason)
 {
-    if (!sup_is_part(s)) {
+    if (!sup_is_local_supervisor(s)) {
         s->gave_up = true;
         shutdown_begin(s, reason->data, reason->len);
         return;

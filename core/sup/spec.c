@@ -266,10 +266,10 @@ static int fail_at(struct fields *x, const char *field, const char *message)
 }
 
 /* Checks a selector that places units. */
-static int check_unit_selector(struct fields *x, const struct sup_spec *part,
+static int check_unit_selector(struct fields *x, const struct sup_spec *parent,
                                const struct dz_selector *selector)
 {
-    if (part->role == ROLE_UNITS && selector->kind == SELECT_LOCAL)
+    if (parent->role == ROLE_UNITS && selector->kind == SELECT_LOCAL)
         return fail_at(x, "node_selector",
                        "\"local\" cannot be used with supervisor.ensure, which runs on every node; use "
                        "\"local_first\", { node = id } or another selector");
@@ -580,7 +580,7 @@ static int read_children(struct fields *x, struct read *r, struct sup_spec *s)
         err = err ? err : one;
         fields_leave(x, mark);
     }
-    if (!sup_spec_is_part(s)) { /* it was needed only to find duplicates */
+    if (!sup_spec_is_local_supervisor(s)) { /* it was needed only to find duplicates */
         smap_fini(&s->by_id);
         smap_init(&s->by_id);
     }
@@ -715,7 +715,7 @@ static int wrap_tree(struct fields *x, struct sup_spec *tree, struct sup_spec **
                              .source = tree->source,
                              .source_len = tree->source_len};
     fill_defaults(c);
-    *s = (struct sup_spec){.role = ROLE_TREE_PART,
+    *s = (struct sup_spec){.role = ROLE_TREE_UNIT,
                            .selector.kind = SELECT_HASH,
                            .children = c,
                            .child_count = 1,
@@ -739,7 +739,7 @@ int sup_spec_read_as(struct sup_spec **out, enum sup_role role, const uint8_t *d
     struct sup_spec *tree = NULL;
     begin_reading(&x, error);
     read_init(&r, data, len);
-    if (role != ROLE_TREE_PART)
+    if (role != ROLE_TREE_UNIT)
         return read_supervisor(&x, &r, role, out);
     int err = read_supervisor(&x, &r, ROLE_TREE, &tree);
     return err ? err : wrap_tree(&x, tree, out);

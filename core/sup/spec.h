@@ -29,8 +29,8 @@ enum auto_shutdown {
 enum sup_role {
     ROLE_PLAIN,     /* an ordinary supervisor, started by supervisor.start */
     ROLE_UNITS,     /* a part whose children fail over individually */
-    ROLE_TREE_PART, /* a part with a single child: the supervisor that the spec describes */
-    ROLE_TREE,      /* the child of a ROLE_TREE_PART; like ROLE_PLAIN, but accepts supervisor.ensure fields */
+    ROLE_TREE_UNIT, /* a part with a single child: the supervisor that the spec describes */
+    ROLE_TREE,      /* the child of a ROLE_TREE_UNIT; like ROLE_PLAIN, but accepts supervisor.ensure fields */
 };
 
 /* The values of the spec field restart_intensity.per_child. */
@@ -116,9 +116,9 @@ int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct
 /* Like sup_spec_read, for any role. */
 int sup_spec_read_as(struct sup_spec **out, enum sup_role role, const uint8_t *data, size_t len,
                      struct field_error *error);
-static inline bool sup_spec_is_part(const struct sup_spec *spec)
+static inline bool sup_spec_is_local_supervisor(const struct sup_spec *spec)
 {
-    return spec->role == ROLE_UNITS || spec->role == ROLE_TREE_PART;
+    return spec->role == ROLE_UNITS || spec->role == ROLE_TREE_UNIT;
 }
 /* Returns the selector that chooses this child's node. */
 static inline const struct dz_selector *sup_spec_selector(const struct sup_spec *spec,

@@ -304,9 +304,9 @@ struct sup {
     struct sup_scratch *scratch;
 };
 
-static inline bool sup_is_part(const struct sup *s)
+static inline bool sup_is_local_supervisor(const struct sup *s)
 {
-    return sup_spec_is_part(s->spec);
+    return sup_spec_is_local_supervisor(s->spec);
 }
 /* True if the child has a restart limit of its own. */
 static inline bool sup_counts_alone(const struct sup *s, const struct sup_child *c)

@@ -83,7 +83,7 @@ static struct sup_child *add(struct sup *s, const struct sup_entry *e)
     struct read r;
     uint64_t token = 0;
     if (!read_find_string(e->term.data, e->term.len, "ensure", &text, &len)) {
-        if (s->spec->role == ROLE_TREE_PART)
+        if (s->spec->role == ROLE_TREE_UNIT)
             return refuse(s, e->requester, "ensure", "the name of the supervision tree");
         return requests_add(s, e->requester, NULL, e->term.data, e->term.len);
     }

@@ -150,7 +150,7 @@ static const struct child_spec *find_spec(struct thread *t, struct supervisor *s
     size_t len;
     if (spec->child_template)
         return spec->child_template;
-    if (spec->role != ROLE_TREE_PART && read_find(m->data, m->len, "with", &with) &&
+    if (spec->role != ROLE_TREE_UNIT && read_find(m->data, m->len, "with", &with) &&
         read_skip(&with, &term, &len) == OK) {
         if (child_spec_read(&c->own_spec, spec, term, len, &error) != OK)
             reply_spec_error(t, s, c, &error);

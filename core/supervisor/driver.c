@@ -85,7 +85,7 @@ static bool apply_spawn(struct thread *t, struct supervisor *s, const struct spa
         fail_name_taken(t, s, spawn->local_name, owner);
         return false;
     }
-    if (!err && !sup_is_part(s->sup))
+    if (!err && !sup_is_local_supervisor(s->sup))
         err = ports->placed(ports->ctx, (const char *)s->path.data, s->path.len, (const char *)s->epoch.data,
                             s->epoch.len, p->pid);
     if (err)
@@ -98,7 +98,7 @@ static void begin(struct thread *t, struct supervisor *s, const struct spawn *sp
     const char *name = s->sup->spec->name;
     if (!apply_spawn(t, s, spawn))
         return;
-    if (!name || sup_is_part(s->sup)) {
+    if (!name || sup_is_local_supervisor(s->sup)) {
         start_machine(t, s);
         return;
     }
@@ -300,7 +300,7 @@ static void refuse_level(struct thread *t, struct slot *slot, struct msg *m, con
 static enum sup_role role_of(const struct spawn *spawn)
 {
     if (!pid_is_none(spawn->coordinator))
-        return spawn->flags & SPAWN_TREE_PART ? ROLE_TREE_PART : ROLE_UNITS;
+        return spawn->flags & SPAWN_TREE_AS_UNIT ? ROLE_TREE_UNIT : ROLE_UNITS;
     return (spawn->flags & SPAWN_UNIT) && levels_of(&spawn->path) == 1 ? ROLE_TREE : ROLE_PLAIN;
 }
 
@@ -343,7 +343,7 @@ static void add_to_list(void *ctx, struct thread *t, const struct system_process
     if (n->ops != &supervisor_ops ||
         (l->roots && atomic_load_explicit(&n->proc.slot->parent, memory_order_relaxed)))
         return;
-    if (!l->roots && ((const struct supervisor *)n->data)->sup->spec->role == ROLE_TREE_PART)
+    if (!l->roots && ((const struct supervisor *)n->data)->sup->spec->role == ROLE_TREE_UNIT)
         return;
     if (l->count < l->cap)
         l->out[l->count] = n->proc.pid;
@@ -395,13 +395,13 @@ static const struct supervisor *find(const struct rt *rt, struct pid pid)
     return n && n->ops == &supervisor_ops ? n->data : NULL;
 }
 
-bool driver_is_part(struct rt *rt, struct pid pid)
+bool driver_is_local_supervisor(struct rt *rt, struct pid pid)
 {
     pthread_mutex_lock(&rt->system_processes_lock);
     const struct supervisor *s = find(rt, pid);
-    bool is_part = s && !pid_is_none(s->coordinator);
+    bool is_local_supervisor = s && !pid_is_none(s->coordinator);
     pthread_mutex_unlock(&rt->system_processes_lock);
-    return is_part;
+    return is_local_supervisor;
 }
 
 /* A path names every supervisor above, also those on other nodes, up to one that was adopted. */

@@ -268,11 +268,11 @@ static void put_stats(struct build *b, const struct supervisor *s)
     uint64_t wall = env_wall_ms(s->driver->rt->env);
     bool selects = spec->selector_at > 0;
     bool per_child = spec->per_child == PER_CHILD_ALWAYS;
-    build_map(b, 10 + selects + per_child + sup_is_part(sup) +
+    build_map(b, 10 + selects + per_child + sup_is_local_supervisor(sup) +
                      (spec->max_restarts == INTENSITY_UNLIMITED ? 0 : 3));
     if (per_child)
         build_kbool(b, "per_child", true);
-    if (sup_is_part(sup))
+    if (sup_is_local_supervisor(sup))
         build_kbool(b, "part", true);
     if (selects) {
         read_init(&selector, spec->source + spec->selector_at, spec->source_len - spec->selector_at);
@@ -500,7 +500,7 @@ void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *e
     struct buf buf;
     struct build b;
     enum event_use use = use_of(event);
-    if (pid_is_none(t->rt->events) || s->sup->spec->role == ROLE_TREE_PART ||
+    if (pid_is_none(t->rt->events) || s->sup->spec->role == ROLE_TREE_UNIT ||
         (use == EVENT_PUBLISH && atomic_load_explicit(&t->rt->event_listeners, memory_order_acquire) == 0))
         return;
     buf_init(&buf);
@@ -555,7 +555,7 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     bool again = !spec->function_at && spec->source_len <= ENDED_SPEC_BYTES;
     struct buf buf;
     struct build b;
-    bool is_root = pid_is_none(s->process->proc.parent) && !sup_is_part(s->sup);
+    bool is_root = pid_is_none(s->process->proc.parent) && !sup_is_local_supervisor(s->sup);
     if (pid_is_none(t->rt->events) || !is_root ||
         e->start_failed) /* a failed start is raised to its caller */
         return;
@@ -609,7 +609,7 @@ static const char *path_for_log(const struct supervisor *s, const char *child_id
     struct buf path;
     if (!child_id)
         return "";
-    bool is_tree = s->sup->spec->role == ROLE_TREE_PART; /* its only child has the part's own path */
+    bool is_tree = s->sup->spec->role == ROLE_TREE_UNIT; /* its only child has the part's own path */
     buf_init(&path);
     int err = info_append_path(&path, &s->path, is_tree ? NULL : child_id);
     if (!err)

@@ -216,7 +216,7 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
         starts_cancel(t, s, &a->as.cancel);
         break;
     case SUP_STOP:
-        if (!sup_is_part(s->sup))
+        if (!sup_is_local_supervisor(s->sup))
             release_callers(t, s, a->as.stop.pid);
         stop(t, s, &a->as.stop);
         break;
@@ -396,7 +396,7 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         choice_request(t, s, m);
         return;
     }
-    if (!sup_is_part(s->sup) && waits_for_caller(s, m) && !breaks_off_start(s, m)) {
+    if (!sup_is_local_supervisor(s->sup) && waits_for_caller(s, m) && !breaks_off_start(s, m)) {
         refuse_to_wait(t, s, m->from, m->ref);
         return;
     }

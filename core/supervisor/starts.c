@@ -86,7 +86,7 @@ static int tree_path(struct supervisor *s, const struct sup_start *start, struct
 static int child_path(struct supervisor *s, const struct sup_start *start, struct buf *path,
                       struct buf *epoch)
 {
-    if (s->sup->spec->role == ROLE_TREE_PART)
+    if (s->sup->spec->role == ROLE_TREE_UNIT)
         return tree_path(s, start, path, epoch);
     size_t id_len = strlen(start->child_id);
     int err =
@@ -122,7 +122,7 @@ static int send_start(struct thread *t, struct supervisor *s, const struct sup_s
     struct place_ports *ports = &s->driver->ports;
     bool own = nodes_is_self(&rt->nodes, start->node);
     /* Workers of their own are found where starts of other nodes arrive. A root gets its token there, too. */
-    bool has_token = s->sup->spec->role == ROLE_TREE_PART && start->root_epoch != 0;
+    bool has_token = s->sup->spec->role == ROLE_TREE_UNIT && start->root_epoch != 0;
     bool local =
         own && !start->spec->own_worker && !has_token &&
         !ports->place_waits(ports->ctx, spawn->path.s, spawn->path.len, spawn->epoch.s, spawn->epoch.len);
@@ -154,7 +154,7 @@ static struct str hash_for(const struct supervisor *s, const struct sup_start *s
 
 static uint32_t flags_of(const struct supervisor *s, const struct sup_start *start)
 {
-    uint32_t flags = sup_is_part(s->sup) ? SPAWN_UNIT | SPAWN_GUARDED : 0u;
+    uint32_t flags = sup_is_local_supervisor(s->sup) ? SPAWN_UNIT | SPAWN_GUARDED : 0u;
     const struct rt *rt = s->driver->rt;
     bool is_local = nodes_is_self(&rt->nodes, start->node);
     if (s->is_guest || (s->guarded && !is_local && lease_is_needed(rt)))
@@ -489,7 +489,7 @@ static void start_failed(struct supervisor *s, const struct sup_child *c, const 
     failure.declined = failure.code == ERR_NOBEHAVIOR || is_declined(failure.detail, failure.detail_len);
     /* The node has a newer copy of this child, so there is a newer supervisor of this name, and this one
      * ends. A child that was superseded before only asks whether that copy still lives. */
-    if (failure.code == ERR_SUPERSEDED && !c->superseded && !sup_is_part(s->sup)) {
+    if (failure.code == ERR_SUPERSEDED && !c->superseded && !sup_is_local_supervisor(s->sup)) {
         const struct blob *superseded = s->driver->rt->reasons[REASON_SUPERSEDED];
         sup_exit_signal(s->sup, supervisor_now(s), superseded->data, superseded->len);
     }

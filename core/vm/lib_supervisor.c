@@ -44,7 +44,7 @@ static int spawn_local_supervisor(lua_State *L)
     vm_check_wait(L, "supervisor.ensure");
     if (!vm_to_pid(L, 2, &coordinator))
         return vm_raise_argument(L, "coordinator", "a pid", 2);
-    return spawn_with_spec(L, coordinator, luaL_checkoption(L, 3, NULL, modes) == 1 ? SPAWN_TREE_PART : 0);
+    return spawn_with_spec(L, coordinator, luaL_checkoption(L, 3, NULL, modes) == 1 ? SPAWN_TREE_AS_UNIT : 0);
 }
 
 /* rendezvous(key, nodes) -> the id that the selector "hash" chooses for the key; nil for an empty list. */

@@ -172,7 +172,7 @@ static void stopping_a_part_answers_every_request_and_stops_all_children_at_once
 static void tree_restarts_after_a_pause_with_an_epoch_below_the_next_token(void **state)
 {
     (void)state;
-    struct world *w = part(ROLE_TREE_PART, "{ name = \"t\", strategy = \"one_for_all\", children = {} }");
+    struct world *w = part(ROLE_TREE_UNIT, "{ name = \"t\", strategy = \"one_for_all\", children = {} }");
     world_start_child(w, 1, "{ ensure = \"t\", token = 5 }");
     world_forget(w);
     world_crash(w, "t");

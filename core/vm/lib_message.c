@@ -375,9 +375,9 @@ static int call_with(lua_State *L)
     return send_call(L, vm, to, remote ? &n : NULL, timeout, flags, code);
 }
 
-/* ask(kind, dest, value, timeout_ms): STOP and GET_INFO, then result(). An unknown name is answered false,
+/* send_control(kind, dest, value, timeout_ms): STOP and GET_INFO, then result(). An unknown name is answered false,
  * without waiting. */
-static int ask(lua_State *L)
+static int send_control(lua_State *L)
 {
     static const char *const kinds[] = {"stop", "info", NULL};
     struct pid to;
@@ -537,16 +537,11 @@ static int request(lua_State *L)
 }
 
 const luaL_Reg lib_message[] = {
-    {"ask", ask},
-    {"reply", reply},
-    {"reply_error", reply_error},
-    {"request", request},
-    {"request_codes", request_codes},
-    {"call_with", call_with},
-    {"hold_outgoing", hold_outgoing},
-    {"retain_outgoing", retain_outgoing},
-    {"flush_outgoing", flush_outgoing},
-    {NULL, NULL},
+    {"send_control", send_control},     {"reply", reply},
+    {"reply_error", reply_error},       {"request", request},
+    {"request_codes", request_codes},   {"call_with", call_with},
+    {"hold_outgoing", hold_outgoing},   {"retain_outgoing", retain_outgoing},
+    {"flush_outgoing", flush_outgoing}, {NULL, NULL},
 };
 
 INSIDE_FUNCTION(send_)

@@ -72,7 +72,7 @@ end
 local LATE_MS = 100
 
 local function raise_late(pid, timeout_ms)
-  if pid and core.alive_local(pid) and core.ask("stop", pid, "killed", LATE_MS) ~= false then
+  if pid and core.alive_local(pid) and core.send_control("stop", pid, "killed", LATE_MS) ~= false then
     pcall(result)
   end
   error(
@@ -365,7 +365,7 @@ local function resolve(dest, argument)
   if type(dest.name) ~= "string" or type(dest.node) ~= "string" then
     check.fail(argument, "a pid, a registered name or { name =, node = }", dest)
   end
-  if core.ask("info", dest, nil, 5000) == false then return nil end
+  if core.send_control("info", dest, nil, 5000) == false then return nil end
   return core.result_sender()
 end
 
@@ -378,7 +378,7 @@ local function resolve_reachable(dest)
 end
 
 local function wait_for_stop(dest, reason, timeout_ms)
-  if core.ask("stop", dest, reason, timeout_ms) == false then return true end
+  if core.send_control("stop", dest, reason, timeout_ms) == false then return true end
   local ok, err = pcall(result)
   if ok or err.code == "noproc" then return true end
   if err.code ~= "timeout" then error(err, 0) end
@@ -425,7 +425,7 @@ end
 -- ---------------------------------------------------------------------------------------------- questions --
 
 local function ask_info(dest)
-  if core.ask("info", dest, nil, 5000) == false then return nil end
+  if core.send_control("info", dest, nil, 5000) == false then return nil end
   return result()
 end
 

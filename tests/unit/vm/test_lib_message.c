@@ -201,9 +201,10 @@ static void lua_process_rejects_internal_requests(void **state)
 static void unknown_name_returns_false_without_waiting(void **state)
 {
     (void)state;
-    machine_test("eq(core.ask('stop', 'nobody'), false) eq(core.ask('info', { name = 'nobody', node = "
+    machine_test("eq(core.send_control('stop', 'nobody'), false) eq(core.send_control('info', { name = "
+                 "'nobody', node = "
                  "dozor.node() }), false)\n"
-                 "assert(not pcall(core.ask, 'else', 'nobody'))\n");
+                 "assert(not pcall(core.send_control, 'else', 'nobody'))\n");
 }
 
 static void a_full_mailbox_drops_casts_and_refuses_calls(void **state)

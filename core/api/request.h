@@ -1,5 +1,5 @@
-/* request.h - sends the requests made through the C API (dozor.h). The callback receives the reply exactly once,
- * unless the function returns an error.
+/* request.h - sends the requests made through the C API (dozor.h). The callback receives the reply exactly
+ * once, unless the function returns an error.
  * Threads: any. */
 #ifndef API_REQUEST_H
 #define API_REQUEST_H

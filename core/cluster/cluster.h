@@ -105,7 +105,7 @@ int cluster_supersede(struct cluster *c, const char *path, size_t len, uint64_t 
 int cluster_admit_spawn(struct cluster *c, const struct spawn *s, struct pid pid);
 /* Implements the `spawn_remote` callback (proc/rt.h); `cluster` is the struct cluster. If `node_id` is this
  * host's own id, the process starts locally. The start waits until older copies with the same path have
- * exited. To cancel the start, send KILL or ANSWERED to the pid returned in *cancel. Cancelling works even
+ * exited. To cancel the start, send KILL or CALL_ENDED to the pid returned in *cancel. Cancelling works even
  * after the reply has been sent; the new process is then stopped. Any thread. */
 int cluster_spawn_remote(void *cluster, struct thread *from, const char *node_id, size_t node_len,
                          struct msg **take, struct pid *cancel);

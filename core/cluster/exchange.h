@@ -5,7 +5,7 @@
  *
  *     EXCHANGE  [last, figures, nodes, [name registration ...], [[path, epoch] ...]]
  *     VERDICT   [node id, incarnation, returns]
- *     FIGURES   [processes, uptime ms, returns, draining]: the heartbeat
+ *     STATS     [processes, uptime ms, returns, draining]: the heartbeat
  *     NODES     [[node id, incarnation] ...]
  *     PROBE     [node id, incarnation]: asks when that node was last heard from
  *     REACHED   [node id, incarnation, age ms]: the reply to a PROBE

@@ -14,7 +14,7 @@
 /* A registration under way. */
 struct name_request {
     struct list all;  /* globals.asks */
-    struct buf frame; /* the ASK. Another first byte makes it the SET, which needs no memory then */
+    struct buf frame; /* the REQUEST. Another first byte makes it the SET, which needs no memory then */
     struct pid from;
     uint64_t ref;
     uint64_t number;

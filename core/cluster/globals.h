@@ -4,9 +4,10 @@
  *          the system thread.
  * Fails:   a registration request always gets a reply, which is ERR_NOMEM if memory runs out.
  *
- *     register -> ASK to every connected node -> ANSWERs -> entry here, SET to them -> SEEN from all -> reply
+ *     register -> REQUEST to every connected node -> REPLYs -> entry here, SET to them -> SEEN from all
+ *              -> reply to the caller
  *
- * By the time the reply is sent, every connected node knows the name. The waits for ANSWER and SEEN together
+ * By the time the reply is sent, every connected node knows the name. The waits for REPLY and SEEN together
  * take at most GLOBALS_REGISTER_MS. If two nodes request the same name simultaneously, the node with the
  * lower id wins. Each new registration gets a number higher than that of any known registration.
  *

@@ -7,7 +7,7 @@
  *          to error tables received from other nodes.
  *
  *     ask -> SPAWN frame -> remote start_server.h -> REPLY to the requesting process -> CONFIRMED
- *     KILL or ANSWERED to the cancel pid -> CANCEL frame -> the start is killed, or its process is stopped
+ *     KILL or CALL_ENDED to the cancel pid -> CANCEL frame -> the start is killed, or its process is stopped
  *
  * Each start has its own ref. The lower half of the ref is the request number, which also appears in CANCEL
  * frames and in the cancel pid. */
@@ -24,8 +24,8 @@
 #define CANCEL_SLOT UINT32_MAX
 /* This bit is set in the ref of every start request, and in no other ref. */
 #define START_REF (UINT64_C(1) << 63)
-/* A CANCEL frame contains MSG_KILL, MSG_CALL_ENDED or START_CONFIRMED. START_CONFIRMED means that the reply has
- * arrived. */
+/* A CANCEL frame contains MSG_KILL, MSG_CALL_ENDED or START_CONFIRMED. START_CONFIRMED means that the reply
+ * has arrived. */
 #define START_CONFIRMED 0u
 /* The remote node enforces a start's deadline. The requesting node waits this much longer before giving
  * up. */

@@ -54,9 +54,9 @@ struct history {
 void history_init(struct history *h);
 void history_fini(struct history *h);
 void history_add(struct history *h, const char *type, size_t type_len, const struct event *event);
-/* Writes the list of events at or after `since_ms` for which `matches` returns true. If `matches` is NULL, only
- * `since_ms` filters the events. Events from the same ring buffer are in chronological order, but the two
- * buffers are not merged. */
+/* Writes the list of events at or after `since_ms` for which `matches` returns true. If `matches` is NULL,
+ * only `since_ms` filters the events. Events from the same ring buffer are in chronological order, but the
+ * two buffers are not merged. */
 void history_build(const struct history *h, struct build *b, uint64_t since_ms,
                    bool (*matches)(const void *ctx, const char *type, size_t len), const void *ctx);
 /* Writes an unordered list of { at, restarts, moves } for the slots that have a nonzero count and begin at or

@@ -1,7 +1,7 @@
 /* lookup.h - resolves a host name on a dedicated thread. A name server can take a minute to respond, and that
  * delay must not block an event loop or the program's exit.
  * Owns:    the result, until lookup_delete.
- * Threads: all functions must be called from the same thread. `answered` runs on the lookup's own thread, at
+ * Threads: all functions must be called from the same thread. `on_done` runs on the lookup's own thread, at
  *          most once, and never after lookup_delete.
  * Fails:   ERR_NOMEM. An unknown name gives a result without addresses. */
 #ifndef NET_LOOKUP_H
@@ -12,7 +12,7 @@
 
 struct lookup;
 
-/* `answered` must not block or call any function declared in this header. */
+/* `on_done` must not block or call any function declared in this header. */
 int lookup_new(struct lookup **out, const char *host, void (*on_done)(void *ctx), void *ctx);
 /* Like lookup_new, but also finds the canonical name of the host: see lookup_name. */
 int lookup_new_named(struct lookup **out, const char *host, void (*on_done)(void *ctx), void *ctx);

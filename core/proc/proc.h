@@ -109,8 +109,8 @@ struct proc_kind {
     void (*dispose)(struct thread *t, struct proc *p);
     /* Supplies two fields of dozor.info: the behaviour's name (or NULL) and the memory use in bytes. */
     void (*describe)(struct thread *t, struct proc *p, const char **behavior, size_t *memory);
-    bool
-        no_requests; /* processes of this kind reject a REQUEST on arrival, unless `handle_at_once` takes it */
+    /* Processes of this kind reject a REQUEST on arrival, unless `handle_at_once` takes it. */
+    bool no_requests;
     /* If set, answers REQ_ACTIVITY and REQ_REFUSE_CALL on arrival, and takes ownership of the message. */
     void (*handle_at_once)(struct thread *t, struct proc *p, struct msg *request);
     /* Processes of this kind never wait for a reply, so a REPLY is queued in the mailbox. */

@@ -30,7 +30,7 @@ void process_heed_stop(struct thread *t, struct proc *p);
 /* Delivers a message or signal to p, which runs on t. Takes ownership of the message. */
 void process_deliver(struct thread *t, struct proc *p, struct msg *msg);
 /* The part of process_deliver that system processes also use. If the message is a LINK, UNLINK, MONITOR,
- * DEMONITOR, ANSWERED, GET_INFO or KILL, handles it and returns true. */
+ * DEMONITOR, CALL_ENDED, GET_INFO or KILL, handles it and returns true. */
 bool process_deliver_signal(struct thread *t, struct proc *p, struct msg *msg);
 /* True if this PARENT_EXIT was sent because this host is leaving the supervisor's cluster. In that case
  * the supervisor is notified. */

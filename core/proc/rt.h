@@ -96,7 +96,7 @@ struct ports {
     int (*wire_named)(void *remote, struct thread *from, const char *node_id, size_t node_len,
                       const char *name, size_t name_len, struct msg **take);
     /* Sends an encoded SPAWN, with `from` and `ref` set, to another node. The REPLY is delivered to `from`,
-     * as for a local spawn. If `cancel` is not NULL, *cancel receives a pid; sending a KILL or ANSWERED to
+     * as for a local spawn. If `cancel` is not NULL, *cancel receives a pid; sending a KILL or CALL_ENDED to
      * that pid cancels the start. */
     int (*spawn_remote)(void *remote, struct thread *from, const char *node_id, size_t node_len,
                         struct msg **take, struct pid *cancel);

@@ -24,15 +24,15 @@ static inline void process_wait(struct thread *t, struct proc *p, struct wait *w
 }
 /* Cleans up a finished wait after its result has been read. Stops the timer and unlinks the wait, so that the
  * caller can reuse the wait's memory. An unread reply is freed. If the request got no reply, the callee is
- * sent an ANSWERED. */
+ * sent a CALL_ENDED. */
 void process_unwait(struct thread *t, struct proc *p);
 
 /* Ends the wait that this REPLY answers, or discards the reply if there is no such wait. Takes ownership of
  * the message. */
 void process_on_reply(struct thread *t, struct proc *p, struct msg *reply);
 /* Completes the request `ref` that `caller` sent to `callee`. `by` is the process that replied, or PID_NONE.
- * If the reply did not come from `callee`, then `callee` is notified that the request is no longer pending. The
- * notification cancels a start that is in progress. */
+ * If the reply did not come from `callee`, then `callee` is notified that the request is no longer pending.
+ * The notification cancels a start that is in progress. */
 void process_end_call(struct thread *t, struct pid caller, struct pid callee, uint64_t ref, struct pid by);
 /* Discards a REPLY that arrived too late. If the reply announces a new process, that process is stopped. */
 void process_drop_late(struct thread *t, struct msg *reply);

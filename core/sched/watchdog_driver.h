@@ -1,8 +1,8 @@
-/* watchdog_driver.h - monitors the workers from the system thread. A process that runs too long without yielding is
- * first reported and then interrupted. If the process still keeps running, the worker is abandoned (loss.h).
- * The hooks implement the interruption.
- * Threads: watchdog_driver_enable before the scheduler starts; watchdog_driver_exhausted on the worker's own thread, even inside
- *          an allocator; the other functions on any thread. */
+/* watchdog_driver.h - monitors the workers from the system thread. A process that runs too long without
+ * yielding is first reported and then interrupted. If the process still keeps running, the worker is
+ * abandoned (loss.h). The hooks implement the interruption.
+ * Threads: watchdog_driver_enable before the scheduler starts; watchdog_driver_exhausted on the worker's own
+ *          thread, even inside an allocator; the other functions on any thread. */
 #ifndef SCHED_WATCHDOG_DRIVER_H
 #define SCHED_WATCHDOG_DRIVER_H
 
@@ -14,8 +14,8 @@ void watchdog_driver_enable(struct sched *s, uint64_t max_turn_ms, const struct 
  * because the thread will leave the core soon. Otherwise the function never returns. */
 void watchdog_driver_exhausted(struct worker *w);
 
-/* Notifies the watchdog that a KILL was posted to a process of this worker. If the process is currently running,
- * it is interrupted. */
+/* Notifies the watchdog that a KILL was posted to a process of this worker. If the process is currently
+ * running, it is interrupted. */
 void watchdog_driver_note_kill(struct worker *w, struct pid target);
 
 /* Reports the currently running process with its traceback, even if the process has only just begun to run.

@@ -83,7 +83,7 @@ void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t 
 
 /* --- events: results of node selection and starts, identified by the action's token --- */
 
-/* Records the process to notify if the START or ASK with this token is cancelled. */
+/* Records the process to notify if the START or SELECT with this token is cancelled. */
 void sup_sent(struct sup *s, uint64_t token, struct pid starter);
 /* Reports the result of a SELECT action. `node_id` is the value that the selector function returned (NULL for
  * nil). If the function raised an error or does not exist, `node_id` is NULL and `failure` is the cause, as
@@ -127,10 +127,10 @@ const struct sup_action *sup_next_action(struct sup *s);
 
 enum sup_wait { WAITS_FOR_NOTHING, WAITS_FOR_SELECTOR, WAITS_FOR_PROBE, WAITS_FOR_START };
 enum sup_wait sup_waits_for(const struct sup *s, uint64_t token);
-/* Fills `query` with the candidate nodes to pass to the selector function of a SELECT action. Returns false if
- * the SELECT was cancelled. */
+/* Fills `query` with the candidate nodes to pass to the selector function of a SELECT action. Returns false
+ * if the SELECT was cancelled. */
 bool sup_select_query(const struct sup *s, uint64_t token, struct selector_query *query);
-/* Returns the child whose START or ASK action has the given token. */
+/* Returns the child whose START or SELECT action has the given token. */
 const struct sup_child *sup_starting(const struct sup *s, uint64_t token);
 
 #endif

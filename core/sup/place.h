@@ -1,5 +1,5 @@
 /* place.h - starts a child: selects its node, throttles the starts on that node, and handles the result.
- * place_launch -> place_select [-> ASK -> place_selected] -> START -> place_started or place_failed.
+ * place_launch -> place_select [-> SELECT -> place_selected] -> START -> place_started or place_failed.
  * A restart on the child's previous node skips the selector. */
 #ifndef SUP_PLACE_H
 #define SUP_PLACE_H
@@ -43,7 +43,7 @@ struct start_result place_selected(struct sup *s, uint64_t token, const char *no
                                    size_t failure_len);
 struct start_result place_started(struct sup *s, uint64_t token, const struct sup_started *started);
 struct start_result place_failed(struct sup *s, uint64_t token, const struct sup_failure *failure);
-/* Handles a START or ASK that has timed out. */
+/* Handles a START or SELECT that has timed out. */
 struct start_result place_overdue(struct sup *s, struct sup_child *c);
 /* Handles the loss of the node on which the child was starting. */
 struct start_result place_lost(struct sup *s, struct sup_child *c);

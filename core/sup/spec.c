@@ -266,10 +266,10 @@ static int fail_at(struct fields *x, const char *field, const char *message)
 }
 
 /* Checks a selector that places units. */
-static int check_unit_selector(struct fields *x, const struct sup_spec *parent,
+static int check_unit_selector(struct fields *x, const struct sup_spec *spec,
                                const struct dz_selector *selector)
 {
-    if (parent->role == ROLE_UNITS && selector->kind == SELECT_LOCAL)
+    if (spec->role == ROLE_UNITS && selector->kind == SELECT_LOCAL)
         return fail_at(x, "node_selector",
                        "\"local\" cannot be used with supervisor.ensure, which runs on every node; use "
                        "\"local_first\", { node = id } or another selector");

@@ -217,7 +217,7 @@ struct sup_target {
     uint64_t to;    /* the hash of the requested node's id, or 0 to let the selector choose */
     uint64_t found; /* the hash of the chosen node */
     uint32_t node;  /* the node that is being probed */
-    uint64_t token; /* identifies the outstanding ASK or PROBE; 0 if there is none */
+    uint64_t token; /* identifies the outstanding SELECT or PROBE; 0 if there is none */
     bool probing;
     bool dry_run;
     uint64_t round_robin; /* the round-robin counter before the search */
@@ -271,7 +271,7 @@ struct sup {
     bool node_up_queued;
     bool holds_starts; /* see sup_hold_starts */
     struct sup_op op;
-    struct heap_node target_timer; /* in `timers`; the deadline of the outstanding ASK or PROBE */
+    struct heap_node target_timer; /* in `timers`; the deadline of the outstanding SELECT or PROBE */
     struct declines target_declines;
 
     uint64_t next_seq;

@@ -1,9 +1,9 @@
 /* target.h - finds the node for restart_child before the child is stopped.
  * Owns:    op.target, its timer, and the set of nodes that have declined the child.
  *
- * target_begin [-> ASK -> target_selected] [-> PROBE -> target_probed]. A running child is moved only after
- * the new node has confirmed that the child's behaviour is available there. If the node lacks the behaviour,
- * the selector chooses again from the remaining nodes. */
+ * target_begin [-> SELECT -> target_selected] [-> PROBE -> target_probed]. A running child is moved only
+ * after the new node has confirmed that the child's behaviour is available there. If the node lacks the
+ * behaviour, the selector chooses again from the remaining nodes. */
 #ifndef SUP_TARGET_H
 #define SUP_TARGET_H
 
@@ -18,7 +18,7 @@ struct start_result target_selected(struct sup *s, const char *node_id, const ui
 struct start_result target_probed(struct sup *s, const struct sup_failure *failure);
 struct start_result target_overdue(struct sup *s);
 
-/* Cancels the outstanding ASK or PROBE, if there is one. */
+/* Cancels the outstanding SELECT or PROBE, if there is one. */
 void target_cancel(struct sup *s);
 
 #endif

@@ -1,6 +1,6 @@
 /* exit.h - handles the exit of Lua processes: runs `terminate`, handles crashes and releases resources.
- * Threads: the thread of the Lua state. vm_exit_dispose also runs on the system thread, for the processes of a
- *          lost worker.
+ * Threads: the thread of the Lua state. vm_exit_dispose also runs on the system thread, for the processes of
+ *          a lost worker.
  * Fails:   an exit cannot fail; vm_at_end fails when out of memory. */
 #ifndef VM_EXIT_H
 #define VM_EXIT_H

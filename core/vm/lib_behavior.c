@@ -59,8 +59,8 @@ static int behavior_places(lua_State *L)
     return 1;
 }
 
-/* behavior_bind(name or nil, number, table, takes_from, local, counts_args, as_unit, routes): the callbacks, for
- * spawning by that name or reference. */
+/* behavior_bind(name or nil, number, table, takes_from, local, counts_args, as_unit, routes): the callbacks,
+ * for spawning by that name or reference. */
 static int behavior_bind(lua_State *L)
 {
     size_t len = 0;

@@ -375,8 +375,8 @@ static int call_with(lua_State *L)
     return send_call(L, vm, to, remote ? &n : NULL, timeout, flags, code);
 }
 
-/* send_control(kind, dest, value, timeout_ms): STOP and GET_INFO, then result(). An unknown name is answered false,
- * without waiting. */
+/* send_control(kind, dest, value, timeout_ms): STOP and GET_INFO, then result(). An unknown name is answered
+ * false, without waiting. */
 static int send_control(lua_State *L)
 {
     static const char *const kinds[] = {"stop", "info", NULL};

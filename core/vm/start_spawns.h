@@ -1,9 +1,9 @@
-/* start_spawns.h - the processes that a child's start function has spawned so far. These processes belong to the
- * start function until it returns. They then become dependents of the child.
+/* start_spawns.h - the processes that a child's start function has spawned so far. These processes belong to
+ * the start function until it returns. They then become dependents of the child.
  * Owns:    struct start_spawns of the function's coroutine.
  * Threads: the thread of the Lua state only.
- * Fails:   start_spawns_reserve may raise a Lua error; once start_spawns_reserve has succeeded, the other functions cannot
- *          fail. */
+ * Fails:   start_spawns_reserve may raise a Lua error; once start_spawns_reserve has succeeded, the other
+ *          functions cannot fail. */
 #ifndef VM_START_SPAWNS_H
 #define VM_START_SPAWNS_H
 

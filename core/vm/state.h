@@ -126,8 +126,8 @@ struct co {
     struct unsent *held_msgs; /* messages held back until the state change is saved, oldest first */
     struct unsent *held_msgs_last;
     struct list timers; /* send_after timers that start when the state change is saved */
-    struct start_spawns
-        *spawns;        /* in PHASE_START: the processes that the start function has spawned, or NULL */
+    /* In PHASE_START: the processes that the start function has spawned, or NULL. */
+    struct start_spawns *spawns;
     uint64_t token;     /* identifies the current WAIT_EVENT wait */
     uint64_t called_ns; /* when the process's last call to an address began */
     struct wait wait;

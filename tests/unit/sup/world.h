@@ -68,7 +68,7 @@ struct world {
     struct pid stops[WORLD_PROCS];
     uint32_t stop_count;
     uint32_t stop_next;
-    uint64_t asked; /* token of the last ASK */
+    uint64_t asked; /* token of the last SELECT */
     struct sup_nodes port;
     struct candidate nodes[WORLD_NODES];
     uint32_t node_count;

@@ -5,7 +5,8 @@
 #include "vm/interrupt.h"
 #include "vm/state.h"
 
-/* interrupt("report" | "end" | "stale"): as the watchdog would about this very turn, or about an earlier one. */
+/* interrupt("report" | "end" | "stale"): as the watchdog would about this very turn, or about an earlier
+ * one. */
 static int interrupt(lua_State *L)
 {
     struct vm *vm = vm_state(L);

@@ -503,11 +503,8 @@ static const struct field supervisor_fields[] = {
 #undef AT
 
 /* Checks a spec of supervisor.ensure, and fills in its defaults. */
-static int complete_ensured(struct fields *x, struct sup_spec *s, uint32_t given)
+static int complete_ensured(struct fields *x, struct sup_spec *s, uint32_t given, bool has_template)
 {
-    bool has_template = read_find(s->source, s->source_len, "child_template", &(struct read){0});
-    if (has_template && !(given & GIVEN_STRATEGY))
-        s->strategy = SIMPLE_ONE_FOR_ONE;
     if (s->name == NULL)
         return fail_at(x, "name", "supervisor.ensure requires a name, which must be the same on every node");
     if (!has_template && (given & (GIVEN_IDLE_TIMEOUT | GIVEN_MAX_CHILDREN)))
@@ -535,8 +532,11 @@ static int read_own_fields(struct fields *x, struct read *r, struct sup_spec *s)
 {
     uint32_t given = 0;
     int err = fields_read(x, r, supervisor_fields, COUNT(supervisor_fields), s, &given);
+    bool has_template = read_find(s->source, s->source_len, "child_template", &(struct read){0});
+    if (has_template && !(given & GIVEN_STRATEGY))
+        s->strategy = SIMPLE_ONE_FOR_ONE;
     if (err == OK && s->role != ROLE_PLAIN)
-        err = complete_ensured(x, s, given);
+        err = complete_ensured(x, s, given, has_template);
     if (err == OK && s->per_child != PER_CHILD_IF_DURABLE && strategy_scope_of(s->strategy) != SCOPE_SELF)
         err = fail_at(x, "restart_intensity.per_child",
                       "this field is valid only with strategy \"one_for_one\" or \"simple_one_for_one\"");

@@ -187,6 +187,9 @@ describe("a supervisor's field", function()
     refused({ strategy = "simple_one_for_one" }, "missing_child_template")
     taken { strategy = "simple_one_for_one", children = {}, child_template = { behavior = B } }
     refused({ strategy = "simple_one_for_one", children = { child() }, child_template = { behavior = B } }, "invalid_simple_one_for_one")
+    local pool = S.start { child_template = { behavior = B } }
+    equal({ S.stats(pool).strategy, (select(2, S.start_child(pool))) }, { "simple_one_for_one", "child_1" })
+    S.stop(pool)
     refused({ strategy = "one_for_one", child_template = { behavior = B } }, "invalid_spec", "child_template")
     refused({ strategy = "simple_one_for_one", child_template = 5 }, "invalid_spec", "child_template")
     refused({ strategy = "simple_one_for_one", child_template = { id = "x", behavior = B } }, "invalid_spec", "id")

@@ -170,7 +170,7 @@
 ---@class dozor.SupervisorSpec
 ---Which children restart when one fails, as in OTP: only that child (`one_for_one`, the default), all
 ---children (`one_for_all`), or that child and those after it (`rest_for_one`). `simple_one_for_one` is
----`one_for_one` for children that are created from `child_template`.
+---`one_for_one` for children that are created from `child_template`, and is the default if that field is set.
 ---@field strategy? "one_for_one"|"one_for_all"|"rest_for_one"|"simple_one_for_one"
 ---@field node_selector? dozor.Selector default "local_first", or "hash" for `supervisor.ensure`
 ---@field children? dozor.ChildSpec[] started in order, and stopped in reverse order

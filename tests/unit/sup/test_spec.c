@@ -193,8 +193,8 @@ static void structural_mistakes_have_specific_error_codes(void **state)
     expect_error("{ strategy = \"simple_one_for_one\" }", ERR_NOTEMPLATE, "", "child_template");
     expect_error("{ strategy = \"simple_one_for_one\", children = { { id = \"a\", behavior = \"w\" } } }",
                  ERR_SIMPLE, "", "instead");
-    expect_error("{ child_template = { behavior = \"w\" } }", ERR_SPEC, "child_template",
-                 "simple_one_for_one");
+    expect_error("{ strategy = \"one_for_one\", child_template = { behavior = \"w\" } }", ERR_SPEC,
+                 "child_template", "simple_one_for_one");
     expect_error("{ strategy = \"simple_one_for_one\", child_template = { id = \"x\", behavior = \"w\" } }",
                  ERR_SPEC, "child_template", "cannot have an id");
     struct sup_spec *s = read_spec(

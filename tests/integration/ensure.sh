@@ -175,7 +175,7 @@ a_cluster_without_a_shared_store_refuses_ensure_and_names_the_remedies() {
   node a '{ name = "site", children = { { id = "l", behavior = "lamp" } } }' --store "$work/own"
   wait "$started" && fail "it has started"
   expect a "invalid_spec"
-  expect a "--store postgresql://..., or start the cluster with dozor up"
+  expect a "PostgreSQL (--store postgresql://...), or the SQLite file of dozor up"
 }
 
 a_host_with_its_own_store_gives_up_its_supervisor_when_it_joins_another_that_runs_it() {

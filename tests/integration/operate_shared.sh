@@ -271,20 +271,20 @@ commands_answer_while_the_store_hangs() {
   sees "rooms/tea  sleeping" why rooms/tea --node "local-$started"
 }
 
-without_a_shared_store_the_tree_moves_as_a_whole() {
+a_tree_that_is_one_unit_moves_and_stops_as_a_whole() {
   port=$(free_port 2)
-  write private.lua <<LUA
-return { host = { store = "memory" }, nodes = { { id = "a@127.0.0.1:$port" }, { id = "b@127.0.0.1:$((port + 1))" } },
-  ensure = { { name = "shop", children = { { id = "till", behavior = "fragile" } } } } }
+  write whole.lua <<LUA
+return { nodes = { { id = "a@127.0.0.1:$port" }, { id = "b@127.0.0.1:$((port + 1))" } },
+  ensure = { { name = "shop", strategy = "one_for_all", children = { { id = "till", behavior = "fragile" } } } } }
 LUA
-  start up "$dozor" up "$work/private.lua"
+  start up "$dozor" up "$work/whole.lua"
   sees "shared by a, b" tree
   sees "fine  2 of 2 nodes up, 1 of 1 child running" status
   place shop b
   run 0 "$dozor" drain b
   sees "shop  running on a" why shop
   run 0 "$dozor" stop shop
-  sees "no supervisors" tree
+  sees "shop  stopped" why shop
 }
 
 a_node_that_waits_for_its_lease_is_not_ready() {
@@ -413,7 +413,7 @@ run_tests \
   alarms_and_starts_that_keep_failing_are_reported_until_they_succeed \
   many_failed_starts_do_not_flood_the_log \
   commands_answer_while_the_store_hangs \
-  without_a_shared_store_the_tree_moves_as_a_whole \
+  a_tree_that_is_one_unit_moves_and_stops_as_a_whole \
   why_names_the_frozen_node_that_owns_a_child \
   a_node_that_waits_for_its_lease_is_not_ready \
   a_shared_tree_moves_stops_and_starts_again_after_it_gave_up \

@@ -21,7 +21,6 @@ local function child_info(spec, child)
     behavior = behavior,
     is_hashed = selector == "hash",
     is_temporary = child.restart == "temporary",
-    pinned_to = type(selector) == "table" and selector.node or nil,
   }
 end
 
@@ -51,7 +50,6 @@ local function registration_of(spec, name, kind, supervisor)
   for i, child in ipairs(spec.children or {}) do
     registration.order[i], registration.children[child.id] = child.id, child_info(spec, child)
   end
-  registration.pinned_to = child_info(spec, {}).pinned_to
   registration.template = spec.child_template and child_info(spec, spec.child_template)
   registration.idle_timeout = spec.idle_timeout ~= "infinity"
       and spec.idle_timeout ~= math.huge
@@ -76,8 +74,8 @@ function M.ensure(spec)
   if core.is_clustered() and not client.shared() then
     invalid(
       "store",
-      "in a cluster, supervisor.ensure requires a store that all nodes share. Start every node with "
-        .. "--store postgresql://..., or start the cluster with dozor up, or use supervisor.start instead"
+      "in a cluster, supervisor.ensure requires a store that all nodes share: PostgreSQL "
+        .. "(--store postgresql://...), or the SQLite file of dozor up. Without one, use supervisor.start"
     )
   end
   local coordinator_pid = coordinator.pid()

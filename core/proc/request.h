@@ -20,6 +20,7 @@ enum request {
     REQ_SELECT_NODE,    /* { id=, with=, nodes=, origin= } -> node id: see supervisor/choice.h */
     REQ_PIN_CHILD,      /* id -> nil: records that the child's saved state exists only on its current node */
     REQ_STAYS_STOPPED,  /* id -> true if the child is not running and no start is scheduled */
+    REQ_PIN_OF,         /* id -> "node", "supervisor" or "none": see place_pin_of, with has_local_state */
 
     /* The one request that a Lua or C process takes. "serve", "hold" or "cancel" -> bool: see handover.h */
     REQ_HAND_OVER = 31,

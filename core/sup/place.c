@@ -134,7 +134,7 @@ static void start_here(struct sup *s, struct sup_child *c)
 {
     const struct candidate *nodes;
     s->candidates->get(s->candidates, &nodes);
-    c->target = (struct child_place){.node = nodes[0].node, .worker = c->at.worker, .local = true};
+    c->target = (struct child_place){nodes[0].node, c->at.worker, hash_id(nodes[0].id), true};
     start(s, c, children_node(s, c->target.node));
 }
 
@@ -220,16 +220,15 @@ static void build_function(struct build *b, const char *function_at)
     build_kstring(b, "field", function_at);
 }
 
-/* True if the child runs, and its spec or its saved state allow no other node. */
-static bool is_pinned(const struct sup *s, const struct sup_child *c)
+enum place_pin place_pin_of(const struct sup *s, const struct sup_child *c, bool has_local_state)
 {
     const struct dz_selector *selector = sup_spec_selector(s->spec, c->spec);
-    if (!child_has_process(c))
-        return false;
-    if (selector->kind == SELECT_NODE && hash_id(selector->name) == c->at.node_hash)
-        return true;
-    return c->pinned_to != 0 ||
-           (c->at.local && (selector->kind == SELECT_LOCAL || c->spec->function_at != NULL));
+    const struct child_place *place = child_has_process(c) ? &c->at : &c->target;
+    if (selector->kind == SELECT_NODE && hash_id(selector->name) == place->node_hash)
+        return PIN_TO_NODE;
+    bool stays =
+        has_local_state ? selector->kind == SELECT_LOCAL_FIRST : c->pinned_to != 0 || c->spec->function_at;
+    return place->local && (stays || selector->kind == SELECT_LOCAL) ? PIN_TO_SUPERVISOR : PIN_NONE;
 }
 
 /* The detail has the cause and each node's reason; for invalid_spec also where the function stands. */
@@ -240,7 +239,8 @@ const struct sup_failure *place_no_node(struct sup *s, const struct sup_child *c
     char nodes[NODES_TEXT];
     struct buf buf;
     struct build b;
-    bool stays = code == ERR_SPEC, pinned = is_pinned(s, c);
+    bool stays = code == ERR_SPEC;
+    bool pinned = child_has_process(c) && place_pin_of(s, c, false) != PIN_NONE;
     buf_init(&buf);
     build_init(&b, &buf);
     selector_explain(q, nodes, sizeof nodes);

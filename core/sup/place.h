@@ -26,6 +26,14 @@ void place_resume(struct sup *s);
  * event. */
 struct selector_query place_query(const struct sup *s, const struct sup_child *c,
                                   const struct declines *declines);
+enum place_pin {
+    PIN_NONE,
+    PIN_TO_NODE,       /* the child's selector names the node */
+    PIN_TO_SUPERVISOR, /* the child can run only on the node of its supervisor */
+};
+/* Returns what keeps a child on the node where it is running or starting. With `has_local_state`, the result
+ * is what its selector would guarantee after sup_pin_child. */
+enum place_pin place_pin_of(const struct sup *s, const struct sup_child *c, bool has_local_state);
 /* Like selector_check_result, but identifies the node by the hash of its id. */
 int place_check_node(const struct selector_query *q, uint64_t hash, size_t *at, const char **cause);
 /* Builds the failure to report when no node could be selected. The cause is `term`, or `text` if `term` is

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "proc/request.h"
 #include "proc/send.h"
+#include "sup/place.h"
 #include "supervisor/starts.h"
 
 #define TEXT_MAX 1024
@@ -181,13 +182,25 @@ static void put_one_child(struct build *b, const struct supervisor *s, const str
 }
 
 /* A child also has the status "stopped" for a moment while its supervisor starts, restarts or stops. */
-static bool stays_stopped(const struct sup *sup, const struct msg *m)
+/* Returns the child whose id is the request's value, or NULL. */
+static const struct sup_child *requested_child(const struct sup *sup, const struct msg *m)
 {
     struct read r;
     const char *id;
     size_t len;
     read_init(&r, m->data, m->len);
-    const struct sup_child *c = read_string(&r, &id, &len) == OK ? children_find(sup, id, len) : NULL;
+    return read_string(&r, &id, &len) == OK ? children_find(sup, id, len) : NULL;
+}
+
+static const char *pin_name(const struct sup *sup, const struct sup_child *c)
+{
+    static const char *const names[] = {
+        [PIN_NONE] = "none", [PIN_TO_NODE] = "node", [PIN_TO_SUPERVISOR] = "supervisor"};
+    return names[c ? place_pin_of(sup, c, true) : PIN_NONE];
+}
+
+static bool stays_stopped(const struct sup *sup, const struct sup_child *c)
+{
     return sup->phase == PHASE_READY &&
            (!c || c->phase == IS_HELD || (c->phase == IS_IDLE && sup->op.kind == OP_NONE));
 }
@@ -310,7 +323,10 @@ static bool put_reply(struct build *b, const struct supervisor *s, const struct 
         put_stats(b, s);
         return true;
     case REQ_STAYS_STOPPED:
-        build_bool(b, stays_stopped(s->sup, m));
+        build_bool(b, stays_stopped(s->sup, requested_child(s->sup, m)));
+        return true;
+    case REQ_PIN_OF:
+        build_cstring(b, pin_name(s->sup, requested_child(s->sup, m)));
         return true;
     case REQ_IS_SUPERVISOR:
         build_bool(b, (s->sup->phase == PHASE_READY));

@@ -128,13 +128,6 @@ static int fence(lua_State *L)
     return 0;
 }
 
-/* is_guarded() -> whether it is, by guard() or because a part supervises it or one of its supervisors */
-static int is_guarded(lua_State *L)
-{
-    lua_pushboolean(L, vm_self(L)->role & ROLE_GUARDED);
-    return 1;
-}
-
 /* boot_ms() -> the time on the clock that leases use */
 static int boot_ms(lua_State *L)
 {
@@ -177,7 +170,6 @@ static int random_id(lua_State *L)
 const luaL_Reg lib_durable[] = {{"guard", guard},
                                 {"lease_generation", current_generation},
                                 {"fence", fence},
-                                {"is_guarded", is_guarded},
                                 {"boot_ms", boot_ms},
                                 {"set_lease", set_lease},
                                 {"is_quiet", is_quiet},

@@ -460,6 +460,7 @@ static const struct {
     REQUEST(STOP_CHILD, "supervisor.stop_child"),
     REQUEST(SELECT_NODE, "selecting a node"),
     REQUEST(PIN_CHILD, "request"),
+    REQUEST(PIN_OF, "request"),
     REQUEST(STAYS_STOPPED, "request"),
     REQUEST(HAND_OVER, "request"),
     REQUEST(GUESTS, "request"),

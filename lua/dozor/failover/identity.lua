@@ -17,22 +17,17 @@ local function invalid(name, field, text)
   error(core.make_error("invalid_spec", ("durable behaviour '%s': %s"):format(name, text), fields), 0)
 end
 
-local STAYS = { local_first = true, ["local"] = true }
-
---- Whether the child always starts on this node: its selector says so, and those of the supervisors above it.
-local function stays_here(sup, child_path)
+--- Pins a child to its node, if the child would always start there. That depends on its selector, and for a
+--- child that follows its supervisor, on the selectors above it. Returns false if the child could move.
+local function pin(sup, child_path)
   local id = path.last(child_path)
-  local child = request.call(sup, request.CHILD, id)
-  local selector = child and child.spec.node_selector or request.call(sup, request.STATS).node_selector
-  local stays
-  if type(selector) == "table" then
-    stays = selector.node == core.node()
-  elseif STAYS[selector or "local_first"] and core.node_of(sup) == core.node() and not core.is_guarded() then
-    local above = child_path:match "^(.*)/"
-    stays = not above:find "/" or stays_here(process.info(sup).supervisor, above)
-  end
-  if stays then request.call(sup, request.PIN_CHILD, id) end -- so that `dozor drain` leaves it running
-  return stays
+  local pinned_to = request.call(sup, request.PIN_OF, id)
+  if pinned_to == "none" then return false end
+  local sup_path = child_path:match "^(.*)/"
+  local follows_movable_supervisor = pinned_to == "supervisor" and sup_path:find "/"
+  if follows_movable_supervisor and not pin(process.info(sup).supervisor, sup_path) then return false end
+  request.call(sup, request.PIN_CHILD, id)
+  return true
 end
 
 local function warn_of_missing_supervisor(name)
@@ -53,7 +48,7 @@ function M.check_key(name, key, has_generated_id)
     invalid(name, "id", "the child must have an explicit id; start it with supervisor.ensure_child")
   end
   if client.shared() or not core.is_clustered() then return end
-  if not stays_here(core.own_info().supervisor, key) then
+  if not pin(core.own_info().supervisor, key) then
     local text = "the child could start on %s without its saved state. Configure a shared store "
       .. "(postgresql://...), or pin the child with node_selector = { node = ... }"
     invalid(name, "store", text:format(core.node()))

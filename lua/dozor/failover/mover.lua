@@ -98,14 +98,6 @@ local function request_for(unit, cause, to)
   return request
 end
 
---- Whether the unit's selector names this node.
-local function is_pinned(unit)
-  local registration, selector = unit.registration, unit.spec and unit.spec.node_selector
-  if selector then return type(selector) == "table" and selector.node == core.node() end
-  return unit.id
-    and (registration.children[unit.id] or registration.template or registration).pinned_to == core.node()
-end
-
 ---@class dozor.failover.Move
 ---@field path string
 ---@field from string
@@ -138,7 +130,7 @@ local function move(unit, how)
     units.stop(unit, not unit.id and MOVED or nil)
     return claims.release(unit)
   end
-  result.to, result.cause, result.is_pinned = node, cause, not node and is_pinned(unit) or nil
+  result.to, result.cause, result.is_pinned = node, cause, not node and units.is_pinned(unit) or nil
   if not node or node == core.node() or how.dry_run then
     units.end_job(unit)
     return (how.leaves or node and node ~= core.node()) and result or nil

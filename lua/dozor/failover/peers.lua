@@ -24,13 +24,11 @@ local GREETING_MS = 1000
 ---@field is_stopping? boolean the node is stopping its local supervisor
 ---@field has_shared_store boolean false for a host that ensured the supervisor before it joined a cluster
 ---@field since number when the node ensured it, in milliseconds since 1970
----@field pinned_to? string the node of the supervisor's own selector, if that is { node = }
 
 ---@class dozor.failover.ChildInfo
 ---@field behavior? string
 ---@field is_hashed boolean its selector is "hash"
 ---@field is_temporary boolean
----@field pinned_to? string the node that its selector names
 
 ---@class dozor.failover.Profile
 ---@field node string

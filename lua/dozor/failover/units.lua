@@ -558,6 +558,15 @@ end
 ---@return dozor.Pid
 function M.restart(unit) return call_supervisor(unit, core_request.RESTART_CHILD, child_id(unit)) end
 
+--- Whether the unit's selector names this node.
+---@param unit dozor.failover.Unit
+---@return boolean
+function M.is_pinned(unit)
+  if not unit.id then return false end -- the selector of a tree places only its children
+  local ok, pinned_to = pcall(call_supervisor, unit, core_request.PIN_OF, unit.id)
+  return ok and pinned_to == "node"
+end
+
 --- Counts the always-on units that this node has claimed and not started yet.
 ---@return table<string, integer> starting all of them, by supervisor name
 ---@return table<string, integer> queued those that the local supervisor does not know of yet

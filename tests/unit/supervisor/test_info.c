@@ -164,6 +164,20 @@ static void stopping_supervisor_is_not_reported_as_running_but_answers_queries(v
     tree_fini(&w);
 }
 
+static void pin_of_reports_whether_the_selector_keeps_a_child_with_its_supervisor(void **state)
+{
+    (void)state;
+    struct tree w;
+    tree_init(&w);
+    tree_up(&w, "{ children = { { id = \"a\", behavior = \"ok\" }, "
+                "{ id = \"b\", behavior = \"ok\", node_selector = \"random\" } } }");
+    tree_ask(&w, REQ_PIN_OF, "\"a\"");
+    tree_ask(&w, REQ_PIN_OF, "\"b\"");
+    tree_ask(&w, REQ_PIN_OF, "\"unknown\"");
+    tree_expect(&w, "#2 supervisor;#3 none;#4 none;");
+    tree_fini(&w);
+}
+
 static void sink(void *ctx, enum log_level level, const char *text, const struct log_field *fields,
                  size_t count)
 {
@@ -277,6 +291,7 @@ int main(void)
         cmocka_unit_test(invalid_queries_still_get_a_reply),
         cmocka_unit_test(children_on_two_nodes_are_counted_by_node),
         cmocka_unit_test(without_an_event_hub_nothing_is_sent),
+        cmocka_unit_test(pin_of_reports_whether_the_selector_keeps_a_child_with_its_supervisor),
         cmocka_unit_test(stopping_supervisor_is_not_reported_as_running_but_answers_queries),
         cmocka_unit_test(failed_restarts_and_giving_up_are_logged),
         cmocka_unit_test(repeated_restart_failure_logs_are_rate_limited),

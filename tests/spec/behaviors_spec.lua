@@ -2,7 +2,7 @@ local dozor = require "dozor"
 
 describe("the registry of behaviours", function()
   it("finds the built-in ones by name", function()
-    for _, name in ipairs { "worker", "counter", "cache", "event_bus", "rate_limiter", "timer_service" } do
+    for _, name in ipairs { "worker", "counter", "cache" } do
       truthy(dozor.behaviors.has(name), name)
       equal(type(dozor.behaviors.get(name)), "table")
     end
@@ -130,81 +130,9 @@ describe("cache", function()
   end)
 end)
 
-describe("event_bus", function()
-  it("delivers by topic and removes subscribers that have ended", function()
-    local bus = dozor.spawn("event_bus")
-    dozor.call(bus, { op = "subscribe", topic = "orders.*", pid = dozor.self() })
-    dozor.call(bus, { op = "subscribe", topic = "orders.new", pid = dozor.self() })
-    local other = dozor.spawn(probe())
-    dozor.call(bus, { op = "subscribe", topic = "*", pid = other })
-    equal(dozor.call(bus, { op = "publish", topic = "orders.new", data = 7 }), 2)
-    equal(expect_message(), { type = "bus", topic = "orders.new", data = 7 })
-    expect_no_message()
-    equal(dozor.call(bus, { op = "publish", topic = "else" }), 1)
-    dozor.stop(other)
-    wait_until(function() return dozor.call(bus, { op = "publish", topic = "else" }) == 0 end)
-    equal(dozor.call(bus, { op = "unsubscribe", pid = dozor.self() }), true)
-    equal(dozor.call(bus, "topics"), {})
-    dozor.stop(bus)
-  end)
-end)
-
-describe("rate_limiter", function()
-  it("allows the burst, then makes callers wait", function()
-    local pid = dozor.spawn("rate_limiter", { { rate = 0.1, burst = 2 } })
-    equal(dozor.call(pid, { op = "acquire", key = "k", tokens = 2 }).allowed, true)
-    local answer = dozor.call(pid, { op = "acquire", key = "k", tokens = 2 })
-    equal(answer.allowed, false)
-    truthy(answer.retry_after_ms > 0)
-    equal(dozor.call(pid, { op = "acquire", key = "other" }).allowed, true)
-    dozor.stop(pid)
-
-    local before = dozor.now()
-    pid = dozor.spawn("rate_limiter", { { rate = 100, burst = 2 } })
-    for _ = 1, 4 do equal(dozor.call(pid, { op = "wait", key = "k", tokens = 2 }), true) end
-    truthy(dozor.now() - before >= 55, "the time of six tokens")
-    dozor.stop(pid)
-  end)
-
-  it("keeps a bucket that is not full, and survives invalid requests", function()
-    local limiter = dozor.behaviors.get "rate_limiter"
-    local pid = dozor.spawn("rate_limiter", { { rate = 0.001, idle_ms = 1 } })
-    equal(limiter.acquire(pid).allowed, true)
-    local handled = dozor.info(pid).handled
-    wait_until(function() return dozor.info(pid).handled > handled + 5 end) -- sweeps
-    contains(raises("bad_argument", limiter.acquire, pid, "k", 2).message, "(the burst size)")
-    raises("bad_argument", limiter.wait, pid, "k", 0)
-    raises("bad_argument", limiter.peek, pid, {})
-    equal(limiter.acquire(pid).allowed, false)
-    dozor.stop(pid)
-    contains(tostring(raises("init_failed", dozor.spawn, "rate_limiter", { { rat = 1 } })), "did you mean 'rate'")
-  end)
-
-  it("an abandoned wait for many tokens does not delay a wait for few", function()
-    local limiter = dozor.behaviors.get "rate_limiter"
-    local pid = dozor.spawn("rate_limiter", { { rate = 10, burst = 1000 } })
-    limiter.acquire(pid, "k", 1000)
-    raises("timeout", limiter.wait, pid, "k", 1000, 1)
-    equal(limiter.wait(pid, "k"), true)
-    dozor.stop(pid)
-  end)
-
-  it("a caller that has timed out takes no tokens", function()
-    local limiter = dozor.behaviors.get "rate_limiter"
-    local pid = dozor.spawn("rate_limiter", { { rate = 2, burst = 1 } })
-    equal(limiter.acquire(pid).allowed, true)
-    for _ = 1, 10 do raises("timeout", limiter.wait, pid, nil, 1, 1) end
-    local before = dozor.now()
-    equal(limiter.wait(pid), true)
-    truthy(dozor.now() - before < 4000, "the time of one token, not of eleven")
-    dozor.stop(pid)
-  end)
-end)
-
 describe("a built-in behaviour", function()
-  local OPS = { "add", "set", "get", "put", "delete", "subscribe", "unsubscribe", "publish", "acquire", "peek", "reset",
-    "after", "every", "cancel", "signal" }
-  local FIELDS = { "by", "to", "key", "ttl_ms", "topic", "pid", "tokens", "ms", "id", "signal", "serve", "fire", "ref" }
+  local OPS = { "add", "set", "get", "put", "delete", "signal" }
+  local FIELDS = { "by", "to", "key", "ttl_ms", "pid", "id", "signal", "ref" }
   local VALUES = { "", "x", "<x", "<a@127.0.0.1:1/1.1.1>", "sigKILL", 0, -1, 0 / 0, math.huge, false, true, {}, { name = 1 },
     { name = "x", node = "y" }, dozor.json.null }
 
@@ -215,7 +143,7 @@ describe("a built-in behaviour", function()
       list[#list + 1] = { op = op }
       for _, field in ipairs(FIELDS) do
         for _, value in ipairs(VALUES) do
-          local msg = { op = op, type = "down", to = receiver, pid = receiver, key = "k", topic = "t", ms = 0 }
+          local msg = { op = op, type = "down", to = receiver, pid = receiver, key = "k" }
           msg[field] = value
           list[#list + 1] = msg
         end
@@ -224,7 +152,7 @@ describe("a built-in behaviour", function()
     return list
   end
 
-  for _, name in ipairs { "cache", "counter", "event_bus", "program", "rate_limiter", "timer_service", "worker" } do
+  for _, name in ipairs { "cache", "counter", "program", "worker" } do
     it("survives any message: " .. name, function()
       local receiver = dozor.spawn(server { handle_info = function() end })
       local pid = dozor.spawn(name, { name == "program" and { command = { "sleep", "60" } } or nil })
@@ -250,14 +178,6 @@ describe("a built-in behaviour", function()
     equal(dozor.call(cache, { op = "get", key = "k" }), 1)
     dozor.stop(counter)
     dozor.stop(cache)
-  end)
-
-  it("fails only the call whose reply is too large", function()
-    local bus = dozor.spawn "event_bus"
-    for i = 1, 2 do dozor.call(bus, { op = "subscribe", topic = tostring(i):rep(9e6), pid = dozor.self() }) end
-    raises("bad_message", dozor.call, bus, "topics")
-    truthy(dozor.alive(bus))
-    dozor.stop(bus)
   end)
 end)
 
@@ -291,43 +211,6 @@ describe("the client functions of built-in behaviours", function()
     pid = dozor.spawn("worker")
     all.get("worker").work(pid)
     equal(all.get("worker").status(pid), 1)
-    dozor.stop(pid)
-
-    pid = dozor.spawn("event_bus")
-    local bus = all.get "event_bus"
-    bus.subscribe(pid, "orders.*")
-    equal(bus.topics(pid), { ["orders.*"] = 1 })
-    bus.publish(pid, "orders.new", 12)
-    equal(expect_message(), { type = "bus", topic = "orders.new", data = 12 })
-    equal({ bus.unsubscribe(pid), bus.unsubscribe(pid) }, { true, false })
-    dozor.stop(pid)
-
-    pid = dozor.spawn("timer_service")
-    local timers = all.get "timer_service"
-    timers.after(pid, 1, "once")
-    equal(expect_message(), "once")
-    local id = timers.every(pid, 1000, "tick")
-    equal(timers.list(pid)[1].id, id)
-    equal(timers.cancel(pid, id), true)
-    dozor.stop(pid)
-  end)
-end)
-
-describe("timer_service", function()
-  it("fires once or repeatedly, cancels, and drops the timers of receivers that have ended", function()
-    local pid = dozor.spawn("timer_service")
-    dozor.call(pid, { op = "after", ms = 5, to = dozor.self(), message = "once" })
-    equal(expect_message(), "once")
-    local id = dozor.call(pid, { op = "every", ms = 5, to = dozor.self(), message = "tick" })
-    expect_message()
-    expect_message()
-    equal(dozor.call(pid, { op = "cancel", id = id }), true)
-    equal(dozor.call(pid, { op = "cancel", id = id }), false)
-    local other = dozor.spawn(probe())
-    dozor.call(pid, { op = "every", ms = 1000, to = other, message = "x" })
-    equal(#dozor.call(pid, "list"), 1)
-    dozor.stop(other)
-    wait_until(function() return #dozor.call(pid, "list") == 0 end)
     dozor.stop(pid)
   end)
 end)

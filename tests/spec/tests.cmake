@@ -68,6 +68,12 @@ add_test(NAME example/meters_tests COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/
 add_test(NAME example/meters_sim COMMAND dozor-bin sim --seeds 5 ${PROJECT_SOURCE_DIR}/examples/meters/sim.lua)
 set_tests_properties(example/meters_tests example/meters_sim PROPERTIES TIMEOUT 90 LABELS example)
 
+add_test(NAME example/utilities COMMAND ${CMAKE_COMMAND} -DPROGRAM=$<TARGET_FILE:dozor-bin>
+  -DSCRIPT=${PROJECT_SOURCE_DIR}/examples/utilities/main.lua -DEXPECTED=${CMAKE_CURRENT_LIST_DIR}/expected/utilities.txt
+  -P ${CMAKE_CURRENT_LIST_DIR}/compare.cmake)
+add_test(NAME example/utilities_tests COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/examples/utilities)
+set_tests_properties(example/utilities example/utilities_tests PROPERTIES TIMEOUT 90 LABELS example)
+
 add_test(NAME example/webhooks_tests COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/examples/webhooks)
 add_test(NAME example/webhooks_sim COMMAND dozor-bin sim --nodes 3 --seeds 4 ${PROJECT_SOURCE_DIR}/examples/webhooks/sim.lua)
 add_test(NAME example/webhooks COMMAND ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh

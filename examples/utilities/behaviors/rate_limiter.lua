@@ -152,9 +152,7 @@ end
 ---@param key? any
 ---@param tokens? number default 1
 ---@return { allowed: boolean, remaining: integer, retry_after_ms: integer }
-function M.acquire(limiter, key, tokens)
-  return ask(limiter, { op = "acquire", key = key, tokens = tokens })
-end
+function M.acquire(limiter, key, tokens) return ask(limiter, { op = "acquire", key = key, tokens = tokens }) end
 
 ---Waits until the tokens are available. Raises `timeout` if the tokens do not become available in time.
 ---@param limiter dozor.Dest

@@ -6,6 +6,7 @@ local uv = require("dozor").uv
 local root = assert(..., "usage: dozor run tests/lint/planted.lua SOURCE_DIR")
 
 local function requiring(module) return ('return require "%s"\n'):format(module) end
+local function covering(path) return ("--- a_spec.lua\n--- Covers: %s\n"):format(path) end
 
 local CASES = {
   {
@@ -62,6 +63,31 @@ local CASES = {
     name = "a C layer that includes a higher one",
     finds = "core/base/a.h: base may not include vm",
     ["core/base/a.h"] = '#include "vm/state.h"\n',
+  },
+  { name = "a core file without tests", finds = "has no tests/unit/vm/test_a.c", ["core/vm/a.c"] = "" },
+  {
+    name = "a file of core/vm that a spec covers passes",
+    ["core/vm/a.c"] = "",
+    ["tests/spec/a_spec.lua"] = covering "core/vm/a.c",
+    ["tests/spec/tests.cmake"] = "foreach(spec a)\n",
+  },
+  {
+    name = "a covering spec that is never run",
+    finds = "tests/spec/a_spec.lua is not registered",
+    ["core/vm/a.c"] = "",
+    ["tests/spec/a_spec.lua"] = covering "core/vm/a.c",
+    ["tests/spec/tests.cmake"] = "foreach(spec b)\n",
+  },
+  {
+    name = "a spec that covers a file of another layer",
+    finds = "covers core/base/a.c, which is not a C file in core/vm",
+    ["core/base/a.c"] = "",
+    ["tests/spec/a_spec.lua"] = covering "core/base/a.c",
+  },
+  {
+    name = "a spec that covers a missing file",
+    finds = "covers core/vm/a.c, which is not a C file in core/vm",
+    ["tests/spec/a_spec.lua"] = covering "core/vm/a.c",
   },
   {
     name = "an include cycle",

@@ -3,6 +3,7 @@
 ---   - the modules of a folder include each other in a circle, or a file is named x_parts.h;
 ---   - x.h declares a function that another file than x.c defines: that would hide a circle;
 ---   - a file of the core has no unit tests: core/LAYER/FILE.c is mirrored by tests/unit/LAYER/test_FILE.c;
+---     a file of core/vm may instead be named in the `Covers:` line of a spec that ctest runs;
 ---   - a comment names an identifier that does not exist: it was renamed, the comment was not;
 ---   - the comment at the top of a file says no more than where else to look;
 ---   - the Lua modules break a rule of requires.lua;
@@ -159,13 +160,37 @@ end
 --- main.c is only main(); what the build's tool embed.c writes is looked at by test_vm.c.
 local UNTESTED = { ["cli/main"] = true, ["vm/embed"] = true }
 
-local function check_tests(path, exists)
+--- True if `word` occurs in the tests.cmake of a folder below tests/.
+local function is_registered(folder, word)
+  return read(("%s/tests/%s/tests.cmake"):format(root, folder)):find("%f[%w_]" .. word .. "%f[^%w_]") ~= nil
+end
+
+--- Returns the set of files that specs name in their `Covers:` lines. Only core/vm is called directly from Lua.
+local function covered_by_specs(sources, exists)
+  local covered = {}
+  for spec, text in pairs(sources) do
+    local name = spec:match("^tests/spec/([%w_]+)_spec%.lua$")
+    local paths = name and text:match("\n%-%-%- Covers: ([^\n]+)")
+    for path in (paths or ""):gmatch("%S+") do
+      if not (path:find("^core/vm/.*%.c$") and exists[path]) then
+        problem("%s covers %s, which is not a C file in core/vm", spec, path)
+      elseif not is_registered("spec", name) then
+        problem("%s is not registered in tests.cmake beside it", spec)
+      else
+        covered[path] = true
+      end
+    end
+  end
+  return covered
+end
+
+local function check_tests(path, exists, covered)
   local folder, name = path:match("^core/([%w_]+)/([%w_]+)%.c$")
   if not folder or UNTESTED[folder .. "/" .. name] then return end
   local test = ("tests/unit/%s/test_%s.c"):format(folder, name)
   if not exists[test] then
-    problem("%s has no %s", path, test)
-  elseif not read(("%s/tests/unit/%s/tests.cmake"):format(root, folder)):find("%f[%w_]" .. name .. "%f[^%w_]") then
+    if not covered[path] then problem("%s has no %s", path, test) end
+  elseif not is_registered("unit/" .. folder, name) then
     problem("%s is not registered in tests.cmake beside it", test)
   end
 end
@@ -218,9 +243,10 @@ for _, path in ipairs(list_files()) do
   known[path:match("([^/]+)%.%w+$") or path] = true
   exists[path] = true
 end
+local covered = covered_by_specs(sources, exists)
 for path, code in pairs(files) do
   check_includes(path, code)
-  check_tests(path, exists)
+  check_tests(path, exists, covered)
 end
 check_circles(files)
 check_declarations(files)

@@ -5,6 +5,13 @@ foreach(spec lease lifecycle values process links corners behaviors modules meta
   set_tests_properties(spec/${spec} PROPERTIES TIMEOUT 120 LABELS spec)
 endforeach()
 
+# What core/vm provides to Lua code. The tests that need C are in tests/unit/vm.
+foreach(spec json)
+  add_test(NAME spec/${spec}
+    COMMAND dozor-bin run --log-level off ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/${spec}_spec.lua)
+  set_tests_properties(spec/${spec} PROPERTIES TIMEOUT 120 LABELS spec)
+endforeach()
+
 # Clients, against real servers that each spec starts.
 foreach(spec http_client sockets pool)
   add_test(NAME spec/${spec}

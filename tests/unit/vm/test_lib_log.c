@@ -1,4 +1,4 @@
-/* test_lib_log.c - the host's log and lua-cjson as Lua code reaches them. */
+/* test_lib_log.c - the host's log as Lua code reaches it. */
 #include "machine.h"
 
 static void lines_have_their_level_their_text_and_their_fields(void **state)
@@ -77,14 +77,6 @@ static void invalid_log_arguments_are_rejected(void **state)
                  "eq(core.log(3, 'x', { 'a' }), true)\n");
 }
 
-static void cjson_module_is_built_in(void **state)
-{
-    (void)state;
-    machine_test("local cjson = require 'cjson'\n"
-                 "eq(cjson.decode('{\"a\":[1,true,null]}').a[2], true) eq(cjson.encode({ 1, 2 }), '[1,2]')\n"
-                 "eq(require 'cjson', cjson)\n");
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -93,7 +85,6 @@ int main(void)
         cmocka_unit_test(tables_with_any_content_can_be_logged),
         cmocka_unit_test(only_the_first_32_fields_are_written),
         cmocka_unit_test(invalid_log_arguments_are_rejected),
-        cmocka_unit_test(cjson_module_is_built_in),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

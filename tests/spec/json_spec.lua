@@ -1,0 +1,144 @@
+--- json_spec.lua - dozor.json: which text a value becomes, which value a text becomes, and what is refused.
+--- Covers: core/vm/lib_json.c
+
+local dozor = require "dozor"
+local json = dozor.json
+
+describe("a number", function()
+  it("is written with the digits that it needs", function()
+    for text, value in pairs {
+      ["0"] = 0,
+      ["-7"] = -7,
+      ["1766020516123456"] = 1766020516123456,
+      ["9007199254740991"] = 2 ^ 53 - 1,
+      ["-9223372036854775808"] = -2 ^ 63,
+      ["1.1805916207174113e+21"] = 2 ^ 70,
+      ["1e+300"] = 1e300,
+      ["0.1"] = 0.1,
+      ["-0.25"] = -0.25,
+      ["1.005"] = 1.005,
+      ["123456.789"] = 123456.789,
+      ["0.3333333333333333"] = 1 / 3,
+      ["0.30000000000000004"] = 0.1 + 0.2,
+      ["4.94065645841247e-324"] = 5e-324,
+    } do
+      equal(json.encode(value), text)
+      equal(json.decode(text), value)
+    end
+    equal(json.encode(-1 / math.huge), "-0")
+  end)
+
+  it("of any magnitude survives a round trip", function()
+    for i = 1, 20000 do
+      local value = (math.random() - 0.5) * 10 ^ math.random(-30, 30)
+      if i % 2 == 0 then value = math.floor(value * 1000) / 1000 end
+      equal(json.decode(json.encode(value)), value)
+    end
+  end)
+
+  it("that JSON cannot represent becomes null or a string", function()
+    equal(json.encode { 0 / 0, math.huge }, "[null,null]")
+    equal(json.encode { 5LL, 18446744073709551615ULL }, '["5","18446744073709551615"]')
+  end)
+end)
+
+describe("a string", function()
+  it("with any ASCII character survives a round trip", function()
+    for byte = 0, 127 do
+      local text = "a" .. string.char(byte) .. "b"
+      equal(json.decode(json.encode(text)), text)
+    end
+    equal(json.encode 'a/b\n\1"\\', [["a/b\n\u0001\"\\"]])
+  end)
+
+  it("has its escapes decoded to UTF-8, and a lone surrogate to U+FFFD", function()
+    equal(json.decode [["\u00e9\u20ac\ud83d\ude00\/"]], "\195\169\226\130\172\240\159\152\128/")
+    equal(json.decode [["\ud800x"]], "\239\191\189x")
+  end)
+end)
+
+describe("a table", function()
+  it("becomes a list or an object", function()
+    equal(json.encode { 1, nil, 3 }, "[1,null,3]")
+    equal(json.encode { [1000] = 1 }, '{"1000":1}')
+    equal(json.encode { [true] = 1 }, '{"true":1}')
+    equal(json.encode { [1.5] = 1 }, '{"1.5":1}')
+    equal(json.decode ' { "a" : [ 1 , { "b" : true } ] } ', { a = { 1, { b = true } } })
+  end)
+
+  it("can be an empty list", function()
+    local list = json.decode "[1]"
+    table.remove(list)
+    equal(json.encode(list), "[]")
+    equal(json.encode { a = json.empty_array }, '{"a":[]}')
+    equal(json.encode(json.list()), "[]")
+  end)
+
+  it("keeps its nulls and empty lists in a message", function()
+    truthy(json.null ~= nil)
+    equal(json.decode "null", json.null)
+    local echo = dozor.spawn(server { handle_call = function(msg) return msg end })
+    for _, text in ipairs { "[]", "{}", "null", '{"items":[]}', '{"phone":null}', "[[],{},null,[[]]]" } do
+      for _ = 1, 40 do -- a frequent shape of message takes a faster path
+        equal(json.encode(dozor.call(echo, json.decode(text))), text)
+        dozor.send(dozor.self(), json.decode(text))
+        equal(json.encode(dozor.receive()), text)
+      end
+    end
+    dozor.stop(echo)
+  end)
+end)
+
+describe("an error", function()
+  it("of encode names the value", function()
+    local function message(value) return raises("bad_argument", json.encode, value).message end
+    equal(message { a = { 1, print } }, "value.a[2]: a function cannot be encoded as JSON")
+    equal(message { [{}] = 1 }, "value[a table]: a table cannot be used as a key")
+    equal(message { s = "a\197" }, "value.s: a string that is not valid UTF-8 cannot be encoded as JSON")
+    for byte = 128, 255 do
+      raises("bad_argument", json.encode, { ["a" .. string.char(byte) .. "b"] = 1 })
+    end
+
+    local cycle = { list = {} }
+    cycle.list[1] = cycle
+    equal(message(cycle), "value.list[1]: a table that contains itself cannot be encoded as JSON")
+
+    local deep = {}
+    for _ = 1, 2000 do
+      deep = { deep }
+    end
+    raises("bad_argument", json.encode, deep)
+
+    local long = ("x"):rep(2 ^ 25 + 1)
+    equal(message { long, long, 1 }, "value[2]: the value is larger than 64 MiB")
+  end)
+
+  it("of decode gives the position", function()
+    for text, message in pairs {
+      [""] = "line 1, column 1 (end of input): expected a value",
+      ['{"a":1\n "b":2}'] = "line 2, column 2: expected ',' or '}'",
+      ['{"a" 1}'] = "column 6: expected ':'",
+      ["[1,]"] = "column 4",
+      ["[01]"] = "column 3",
+      ["1 2"] = "unexpected text after the value",
+      ["tru"] = "a value",
+      ["NaN"] = "a value",
+      ['"a\nb"'] = "column 3",
+      ['"abc'] = "(end of input): unterminated string",
+      ["{a:1}"] = "a quoted key",
+      ['"\\x"'] = "invalid escape sequence",
+      ["[1.]"] = "a digit",
+      ["-"] = "a digit",
+      [("["):rep(100000)] = "60 levels",
+    } do
+      contains(raises("bad_argument", json.decode, text).message, message)
+    end
+  end)
+end)
+
+it("lua-cjson is built in", function()
+  local cjson = require "cjson"
+  equal(cjson.decode('{"a":[1,true,null]}').a[2], true)
+  equal(cjson.encode { 1, 2 }, "[1,2]")
+  truthy(require "cjson" == cjson)
+end)

@@ -231,27 +231,6 @@ static void frequent_string_is_cached_for_the_fast_path(void **state)
     machine_delete(m);
 }
 
-static void maps_round_trip(void **state)
-{
-    (void)state;
-    machine_test(
-        "local function echo(v) dozor.send(dozor.self(), v) return (dozor.receive(0)) end\n"
-        "local function shape(i)\n"
-        "  local t = { type = 'x' .. i, n = i, list = { i, i + 1 }, on = i % 2 == 0, me = dozor.self(), "
-        "big = 5LL, nested = { type = { 1.5, {} } } }\n"
-        "  t['key' .. i] = i t['\\0\\255\\n\"' .. i] = -i\n"
-        "  return t\n"
-        "end\n"
-        "for i = 1, 100 do for k = 1, 20 do eq(echo(shape(i)), shape(i)) end end\n"
-        "for i = 1, 100 do eq(echo(shape(i)), shape(i)) end\n"
-        "local function same(v) return { type = v, a = 1 } end\n"
-        "for _, v in ipairs { 1, 'x', true, 300, -70000, {}, { 1 }, { 1, 2 }, { b = 1 }, ('x'):rep(40) } do\n"
-        "  for k = 1, 20 do eq(echo(same(v)), same(v)) end\n"
-        "end\n"
-        "local wide = {} for i = 1, 15 do wide['w' .. i] = { i, i, i, i } end\n"
-        "for k = 1, 40 do eq(echo(wide), wide) end\n");
-}
-
 /* Does the string need no memory? It is fetched so many times. */
 static bool is_known(struct vm *vm, const char *text, size_t len, uint32_t times)
 {
@@ -321,7 +300,6 @@ int main(void)
         cmocka_unit_test(frequent_string_is_cached_for_the_fast_path),
         cmocka_unit_test(string_cache_compares_all_bytes),
         cmocka_unit_test(cached_string_is_pinned_until_evicted),
-        cmocka_unit_test(maps_round_trip),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

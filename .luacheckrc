@@ -24,6 +24,6 @@ files["tests"] = { ignore = { "241", "311" } }
 files["tests/spec"] = {
   read_globals = {
     "collect_events", "contains", "describe", "equal", "expect_message", "expect_no_message", "it", "probe",
-    "raises", "server", "show", "truthy", "wait_until",
+    "raises", "rejects", "server", "show", "spawn_idle", "truthy", "wait_for_exit", "wait_until",
   },
 }

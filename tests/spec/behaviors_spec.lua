@@ -61,6 +61,7 @@ describe("the registry of behaviours", function()
     wrong("init", "a function", "no value", { handle_cast = print })
     wrong("handle_cast", "a function", "a number", { init = print, handle_cast = 7 })
     raises("bad_argument", dozor.behaviors.register, "<bad>", probe())
+    raises("bad_argument", dozor.behaviors.register, "", probe())
     raises("bad_argument", dozor.behaviors.register, "spec_bad", 7)
   end)
 

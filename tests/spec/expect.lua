@@ -57,6 +57,20 @@ function M.raises(code, fn, ...)
   return err
 end
 
+--- fn() must raise `bad_argument` with these fields, and the error must point to a line of fn.
+function M.rejects(argument, expected, got, fn)
+  local err = M.raises("bad_argument", fn)
+  local actual = { err.argument, err.expected, err.got }
+  if not same(actual, { argument, expected, got }) then
+    error(("expected %s, got %s"):format(show { argument, expected, got }, show(actual)), 2)
+  end
+  local source = debug.getinfo(fn, "S")
+  for line = source.linedefined, source.lastlinedefined do
+    if err.where == source.short_src .. ":" .. line then return err end
+  end
+  error(("the error points to %s instead of its caller"):format(show(err.where)), 2)
+end
+
 --- Waits until cond() gives something true and returns it; fails after deadline_ms (5000).
 function M.wait_until(cond, deadline_ms)
   local deadline = dozor.now() + (deadline_ms or 5000)
@@ -110,6 +124,20 @@ end
 function M.server(callbacks)
   callbacks.init = callbacks.init or function() return {} end
   return callbacks
+end
+
+--- Starts a plain process that ends with `reason` (default "normal") when it gets its first message.
+function M.spawn_idle(opts, reason)
+  return dozor.spawn(function()
+    dozor.receive()
+    dozor.exit(reason)
+  end, {}, opts)
+end
+
+--- Waits until the process has ended, without taking a message from the caller's mailbox. Returns `pid`.
+function M.wait_for_exit(pid)
+  M.wait_until(function() return not dozor.alive(pid) end)
+  return pid
 end
 
 --- Collects events of the given types in order; list() gives what came so far.

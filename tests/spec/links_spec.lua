@@ -1,3 +1,6 @@
+--- links_spec.lua - links, monitors, names, timers and await.
+--- Covers: core/vm/lib_link.c core/vm/lib_name.c
+
 local dozor = require "dozor"
 
 describe("links", function()
@@ -44,6 +47,66 @@ describe("links", function()
     dozor.link(pid)
     equal(expect_message(), { type = "exit", pid = pid, reason = "noproc" })
   end)
+
+  it("a process that does not trap exits ends when it links to a dead process", function()
+    local gone = wait_for_exit(dozor.spawn(function() end))
+    local pid, ref = dozor.spawn(function()
+      dozor.link(gone)
+      dozor.receive()
+    end, {}, { monitor = true })
+    equal(expect_message(), { type = "down", ref = ref, pid = pid, reason = "noproc" })
+  end)
+
+  it("a kill ends the linked process", function()
+    local a = spawn_idle()
+    local b = dozor.spawn(function()
+      dozor.link(a)
+      dozor.receive()
+    end)
+    wait_until(function() return #dozor.info(a).links == 1 end)
+    dozor.kill(a)
+    wait_for_exit(b)
+  end)
+
+  it("trap_exit returns the previous setting", function()
+    equal({ dozor.trap_exit(true), dozor.trap_exit(true), dozor.trap_exit(false) }, { false, true, true })
+  end)
+
+  it("a normal exit is trapped too", function()
+    dozor.trap_exit(true)
+    local pid = dozor.spawn(function() end, {}, { link = true })
+    equal(expect_message(), { type = "exit", pid = pid, reason = "normal" })
+  end)
+
+  it("unlink discards an exit message that is already queued", function()
+    dozor.trap_exit(true)
+    local a, b = spawn_idle({ link = true }, "a"), spawn_idle({ link = true }, "b")
+    for _, pid in ipairs { a, b } do
+      dozor.send(pid, "end")
+      wait_for_exit(pid)
+    end
+    dozor.unlink(a)
+    equal(dozor.receive(0), { type = "exit", pid = b, reason = "b" })
+    dozor.unlink(a)
+    dozor.unlink(b)
+    expect_no_message(0)
+  end)
+
+  it("unlink inside the match of a receive loses no other message", function()
+    dozor.trap_exit(true)
+    local pid = spawn_idle({ link = true }, "a")
+    dozor.send(pid, "end")
+    wait_for_exit(pid)
+    dozor.send(dozor.self(), 1)
+    dozor.send(dozor.self(), 2)
+    local function match(msg)
+      if type(msg) == "table" then dozor.unlink(pid) end
+      return msg == 2
+    end
+    equal(dozor.receive(0, match), 2)
+    equal(dozor.receive(0), 1)
+    expect_no_message(0)
+  end)
 end)
 
 describe("monitors", function()
@@ -78,6 +141,40 @@ describe("monitors", function()
     dozor.kill(pid)
     local seen = { [expect_message().ref] = true, [expect_message().ref] = true }
     truthy(seen[refs[1]] and seen[refs[2]])
+  end)
+
+  it("fire with noproc, and without a pid, for an unknown name", function()
+    local ref = dozor.monitor "nobody"
+    equal(expect_message(), { type = "down", ref = ref, reason = "noproc" })
+  end)
+
+  it("set by name follow the process, not the name", function()
+    local pid = spawn_idle { name = "spec_moved" }
+    local ref = dozor.monitor "spec_moved"
+    dozor.unregister "spec_moved"
+    dozor.register "spec_moved"
+    dozor.kill(pid)
+    equal(dozor.receive(0), { type = "down", ref = ref, pid = pid, reason = "killed" })
+  end)
+
+  it("fire once for a process that is killed twice", function()
+    local pid = spawn_idle { monitor = true }
+    dozor.kill(pid)
+    dozor.kill(pid)
+    equal(dozor.receive(0).reason, "killed")
+    expect_no_message(0)
+  end)
+
+  it("demonitor returns whether the monitor was active, and discards a queued notification", function()
+    local pid, first = spawn_idle { monitor = true }
+    local second = dozor.monitor(pid)
+    equal({ dozor.demonitor(first), dozor.demonitor(first) }, { true, false })
+    dozor.kill(pid)
+    equal(dozor.demonitor(second), false)
+    expect_no_message(0)
+    local foreign
+    wait_for_exit(dozor.spawn(function() foreign = dozor.monitor(dozor.self()) end))
+    equal(dozor.demonitor(foreign), false)
   end)
 end)
 
@@ -141,6 +238,41 @@ describe("names", function()
     equal(dozor.global.unregister("spec_global"), false)
     dozor.stop(other)
   end)
+
+  it("may have up to 255 bytes, including zeros", function()
+    for _, name in ipairs { ("x"):rep(255), "a\0b" } do
+      dozor.register(name)
+      equal({ dozor.whereis(name), dozor.whereis "a" }, { dozor.self() })
+      dozor.send(name, "by name")
+      equal(dozor.receive(0), "by name")
+      equal({ dozor.unregister(name), dozor.unregister(name) }, { true, false })
+    end
+  end)
+
+  it("cannot be given to a process that has ended", function()
+    local err = raises("noproc", dozor.register, "x", wait_for_exit(dozor.spawn(function() end)))
+    equal({ err.name, err.message, err.owner }, { "x", "cannot register x: no such process" })
+    equal(dozor.whereis "x", nil)
+  end)
+
+  it("are all freed when their process ends", function()
+    local before = dozor.registered()
+    local pid = spawn_idle()
+    for i = 1, 100 do
+      dozor.register("n" .. i, pid)
+    end
+    equal(#dozor.registered(), #before + 100)
+    dozor.kill(pid)
+    equal(dozor.registered(), before)
+    equal(dozor.whereis "n50", nil)
+  end)
+
+  it("that start with $ are found, but not listed", function()
+    local before = dozor.registered()
+    dozor.register "$spec"
+    equal(dozor.whereis "$spec", dozor.self())
+    equal(dozor.registered(), before)
+  end)
 end)
 
 describe("timers", function()
@@ -161,6 +293,23 @@ describe("timers", function()
     local before = dozor.now()
     dozor.sleep(15)
     truthy(dozor.now() - before >= 14)
+  end)
+
+  it("a name is looked up when the timer fires", function()
+    dozor.send_after(1, "spec_late", "a")
+    dozor.register "spec_late"
+    equal(expect_message(), "a")
+    dozor.send_after(1, "spec_late", "b")
+    dozor.unregister "spec_late"
+    dozor.send_after(2, dozor.self(), "c")
+    equal(expect_message(), "c")
+  end)
+
+  it("a timer fires after the process that set it has ended", function()
+    local me = dozor.self()
+    local pid = dozor.spawn(function() dozor.send_after(1, me, "from the dead") end)
+    equal(expect_message(), "from the dead")
+    equal(dozor.alive(pid), false)
   end)
 end)
 

@@ -80,13 +80,6 @@ static void unknown_name_is_reported_with_the_searched_paths(void **state)
     place_fini(&p);
 }
 
-static void built_in_behaviors_are_available(void **state)
-{
-    (void)state;
-    machine_test("for _, name in ipairs { 'counter', 'worker' } do\n"
-                 "  eq(dozor.alive(dozor.spawn(name)), true) end\n");
-}
-
 static void load_failure_reports_the_reason(void **state)
 {
     (void)state;
@@ -116,21 +109,6 @@ static void load_failure_reports_the_reason(void **state)
            "fails('init_failed', dozor.spawn, 'nothing')\n");
     machine_delete(m);
     place_fini(&p);
-}
-
-static void registering_a_name_with_a_different_value_is_rejected(void **state)
-{
-    (void)state;
-    machine_test("local b = { init = function() return 1 end, handle_call = function(_, s) return s end }\n"
-                 "dozor.behaviors.register('mine', b) dozor.behaviors.register('mine', b)\n"
-                 "eq(dozor.call(dozor.spawn('mine'), 1), 1) eq(dozor.behaviors.get('mine'), b)\n"
-                 "fails('name_taken', dozor.behaviors.register, 'mine', { init = function() end })\n"
-                 "fails('bad_argument', dozor.behaviors.register, 'x', { inti = function() end })\n"
-                 "fails('bad_argument', dozor.behaviors.register, 'x', 5) fails('bad_argument', "
-                 "dozor.behaviors.register, '', b)\n"
-                 "local up = 0\n"
-                 "dozor.behaviors.register('closure', { init = function() up = up + 1 end })\n"
-                 "dozor.spawn('closure') dozor.spawn('closure') eq(up, 2)\n");
 }
 
 static void module_table_is_identified_with_its_file(void **state)
@@ -279,9 +257,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(files_and_directories_of_the_path_are_found_by_name),
         TEST(unknown_name_is_reported_with_the_searched_paths),
-        TEST(built_in_behaviors_are_available),
         TEST(load_failure_reports_the_reason),
-        TEST(registering_a_name_with_a_different_value_is_rejected),
         TEST(module_table_is_identified_with_its_file),
         TEST(table_behavior_always_spawns_on_the_worker_that_owns_it),
         TEST(interpreted_behaviours_load),

@@ -3,32 +3,6 @@
 #include "machine.h"
 #include "vm/state.h"
 
-static void bad_arguments_are_named_at_the_callers_line(void **state)
-{
-    (void)state;
-    machine_test(
-        "local function where(fn) local ok, e = pcall(fn) assert(not ok) return e end\n"
-        "local e = where(function() dozor.call(dozor.self(), 1, -1) end)\n"
-        "eq(e.code, 'bad_argument') eq(e.argument, 'timeout_ms') eq(e.got, '-1')\n"
-        "assert(tostring(e):find('^body:2: bad_argument: timeout_ms must be milliseconds'), tostring(e))\n"
-        "e = where(function() dozor.spawn('counter', nil, { tiemout_ms = 1 }) end)\n"
-        "assert(e.message:find(\"did you mean 'timeout_ms'\"), e.message)\n"
-        "eq(where(function() dozor.call(dozor.self(), 1) end).argument, 'dest')\n"
-        "eq(where(function() dozor.send(12, 1) end).argument, 'dest')\n"
-        "eq(where(function() dozor.send('', 1) end).argument, 'dest')\n"
-        "eq(where(function() dozor.sleep() end).argument, 'ms')\n"
-        "eq(where(function() dozor.spawn(5) end).argument, 'what')\n"
-        "eq(where(function() dozor.spawn('counter', 5) end).argument, 'args')\n"
-        "eq(where(function() dozor.link('x') end).argument, 'pid')\n"
-        "eq(where(function() dozor.register('<x') end).argument, 'name')\n"
-        "eq(where(function() dozor.receive('soon') end).argument, 'timeout_ms')\n"
-        "eq(where(function() dozor.spawn('counter', nil, { node = 'nowhere' }) end).code, "
-        "'invalid_node_id')\n"
-        "eq(where(function() dozor.send({ name = 'x' }, 1) end).argument, 'dest')\n"
-        "eq(where(function() dozor.trap_exit(1) end).argument, 'on')\n"
-        "eq(where(function() dozor.spawn(print, nil, { own_worker = true }) end).argument, 'what')\n");
-}
-
 /* boom(kind, value): raises as the core does. */
 static int boom(lua_State *L)
 {
@@ -103,19 +77,6 @@ static void an_error_raised_outside_of_any_script_has_no_line(void **state)
     machine_delete(m);
 }
 
-static void error_from_another_process_gains_the_call_site_and_the_target(void **state)
-{
-    (void)state;
-    machine_test(
-        "local pid = dozor.spawn { init = function() end, handle_call = function() error { code = 'mine', "
-        "where = 'there:9' } end }\n"
-        "local e = fails('call_failed', function()\n"
-        "  dozor.call(pid, 1)\n"
-        "end)\n"
-        "eq(e.where, 'body:3') eq(e.dest, pid) eq(e.reason.code, 'mine') eq(e.reason.where, 'there:9')\n"
-        "assert(tostring(e):find('^body:3: call_failed: '), tostring(e))\n");
-}
-
 static void non_table_error_is_raised_unchanged(void **state)
 {
     (void)state;
@@ -146,11 +107,9 @@ static void non_table_error_is_raised_unchanged(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(bad_arguments_are_named_at_the_callers_line),
         cmocka_unit_test(an_error_has_a_code_a_message_and_the_callers_line),
         cmocka_unit_test(offending_value_is_shown_in_lua_syntax),
         cmocka_unit_test(an_error_raised_outside_of_any_script_has_no_line),
-        cmocka_unit_test(error_from_another_process_gains_the_call_site_and_the_target),
         cmocka_unit_test(non_table_error_is_raised_unchanged),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -3,9 +3,6 @@
 #include "machine.h"
 #include "vm/state.h"
 
-/* KiB in use after a full collection. */
-#define USED "local function used() collectgarbage() collectgarbage() return collectgarbage('count') end "
-
 static void a_value_keeps_its_reference_and_other_states_refuse_it(void **state)
 {
     (void)state;
@@ -25,46 +22,6 @@ static void a_value_keeps_its_reference_and_other_states_refuse_it(void **state)
     assert_int_equal(second[12], 't');
     lua_pop(a, 1);
     machine_delete(m);
-}
-
-static void closures_and_behavior_tables_are_released_with_their_processes(void **state)
-{
-    (void)state;
-    machine_test(
-        USED "local function round(n)\n"
-             "  for i = 1, n do dozor.spawn(function() return i end) end\n"
-             "  for i = 1, n / 10 do\n"
-             "    local t = { init = function() return i end }\n"
-             "    dozor.kill(dozor.spawn(t))\n"
-             "  end\n"
-             "  dozor.sleep(1)\n"
-             "end\n"
-             "round(2000)\n"
-             "local before = used()\n"
-             "round(100000)\n"
-             "local grown = used() - before\n"
-             "if grown > 1024 then error('grown by ' .. grown .. ' KiB') end"); /* kept, 110,000 of them take
-                                                                                   over 5 MiB; tables that
-                                                                                   resize take some 100 KiB */
-}
-
-static void start_retains_its_function_until_the_process_takes_it(void **state)
-{
-    (void)state;
-    machine_test("local got = {}\n"
-                 "local me = dozor.self()\n"
-                 "for i = 1, 200 do\n"
-                 "  local ok = dozor.spawn(function(n) collectgarbage() dozor.send(me, n + i) end, { i })\n"
-                 "  eq(dozor.receive(), 2 * i)\n"
-                 "end\n"
-                 "local t = setmetatable({}, { __mode = 'v' })\n"
-                 "do\n"
-                 "  local b = { init = function() return 1 end, handle_call = function(m, s) return m end }\n"
-                 "  t.p, t.b = dozor.spawn(b), b\n"
-                 "  got.p = t.p\n"
-                 "end\n"
-                 "collectgarbage() collectgarbage()\n"
-                 "eq(dozor.call(got.p, 5), 5)");
 }
 
 static void functions_in_a_spec_live_as_long_as_their_owner(void **state)
@@ -185,8 +142,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_value_keeps_its_reference_and_other_states_refuse_it),
-        cmocka_unit_test(closures_and_behavior_tables_are_released_with_their_processes),
-        cmocka_unit_test(start_retains_its_function_until_the_process_takes_it),
         cmocka_unit_test(functions_in_a_spec_live_as_long_as_their_owner),
         cmocka_unit_test(reference_with_a_wrong_length_generation_or_number_is_invalid),
         cmocka_unit_test(reused_slot_releases_the_functions_of_its_former_owner),

@@ -81,15 +81,6 @@ static void named_handlers_live_as_long_as_the_lua_state(void **state)
     machine_delete(m);
 }
 
-static void a_table_spawned_again_is_not_bound_again(void **state)
-{
-    (void)state;
-    machine_test("local b = { init = function() end, handle_call = function() return 'old' end }\n"
-                 "dozor.kill(dozor.spawn(b))\n"
-                 "b.handle_call = function() return 'new' end\n"
-                 "eq(dozor.call(dozor.spawn(b), 1), 'old')\n");
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -97,7 +88,6 @@ int main(void)
         cmocka_unit_test(interpreted_variant_is_shown_under_the_plain_name),
         cmocka_unit_test(table_handlers_live_while_a_process_uses_them),
         cmocka_unit_test(named_handlers_live_as_long_as_the_lua_state),
-        cmocka_unit_test(a_table_spawned_again_is_not_bound_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

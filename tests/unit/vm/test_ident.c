@@ -143,21 +143,6 @@ static void pid_of_an_unknown_host_stays_a_string_until_the_host_is_known(void *
     machine_delete(m);
 }
 
-static void messages_reach_their_recipient_regardless_of_cache_contents(void **state)
-{
-    (void)state;
-    machine_test(
-        "local pids, got = {}, {}\n"
-        "local b = { init = function(i) return i end, handle_cast = function(m, i) got[i] = m end }\n"
-        "for i = 1, 3000 do pids[i] = dozor.spawn(b, { i }) end\n"
-        "for round = 1, 2 do\n"
-        "  for i = 1, 3000 do dozor.cast(pids[i], round) end\n"
-        "  dozor.sleep(1)\n"
-        "  for i = 1, 3000 do assert(got[i] == round, i) end\n"
-        "  collectgarbage()\n"
-        "end\n");
-}
-
 static void a_time_is_a_number_infinity_or_absent(void **state)
 {
     (void)state;
@@ -174,15 +159,6 @@ static void a_time_is_a_number_infinity_or_absent(void **state)
                  "fails('bad_argument', dozor.sleep, 0/0)\n");
 }
 
-static void destination_name_is_limited_to_255_bytes(void **state)
-{
-    (void)state;
-    machine_test("local longest = ('n'):rep(255)\n"
-                 "dozor.register(longest) dozor.send(longest, 'x') eq(dozor.receive(0), 'x')\n"
-                 "wrong('dest', 'a pid or a registered name', 'a string', function() "
-                 "dozor.send(('n'):rep(256), 1) end)\n");
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -191,9 +167,7 @@ int main(void)
         cmocka_unit_test(pid_is_pushed_as_a_string_and_no_pid_as_nil),
         cmocka_unit_test(destination_stays_cached_until_evicted),
         cmocka_unit_test(pid_of_an_unknown_host_stays_a_string_until_the_host_is_known),
-        cmocka_unit_test(messages_reach_their_recipient_regardless_of_cache_contents),
         cmocka_unit_test(a_time_is_a_number_infinity_or_absent),
-        cmocka_unit_test(destination_name_is_limited_to_255_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

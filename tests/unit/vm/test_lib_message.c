@@ -1,5 +1,5 @@
-/* test_lib_message.c - send, cast, call, reply, request and notice: to pids, names, names on other nodes, and
- * to nobody. */
+/* test_lib_message.c - messages to other nodes, over a fake link. tests/spec/calls_spec.lua tests local
+ * messages. */
 #include "machine.h"
 
 /* A wire to "b@127.0.0.1:4000" that is full `full` times, and then takes what it gets. */
@@ -61,51 +61,6 @@ static struct machine *wired(struct wire *w)
 
 #define REMOTE "local far, there = '<b@127.0.0.1:4000/5.1.1>', { name = 'x', node = 'b@127.0.0.1:4000' }\n"
 
-static void a_behaviour_answers_calls_and_keeps_state(void **state)
-{
-    (void)state;
-    machine_test(SERVER "local pid = dozor.spawn(server, { 1, nil, 3 })\n"
-                        "eq(dozor.call(pid, 'get'), 0)\n"
-                        "eq(dozor.call(pid, 'inc'), 1)\n"
-                        "dozor.cast(pid, 'inc')\n"
-                        "eq(dozor.call(pid, 'get'), 2)\n"
-                        "eq(dozor.call(pid, 'nil'), nil)\n"
-                        "eq(dozor.call(pid, { reply = { 1, 2, { x = 'y' } } }), { 1, 2, { x = 'y' } })\n"
-                        "eq(dozor.call(pid, { reply = ('z'):rep(1000) }), ('z'):rep(1000))\n"
-                        "eq(dozor.call(pid, 'later'), 'late')\n"
-                        "eq(dozor.call(pid, 'sleep'), 'slept')\n"
-                        "local other = dozor.spawn(server, { 1, nil, 3 })\n"
-                        "eq(dozor.call(other, 'args'), { [1] = 1, [3] = 3 })\n"
-                        "for i = 1, 5000 do dozor.call(other, 'nil') end\n");
-}
-
-static void a_plain_process_gets_calls_as_messages(void **state)
-{
-    (void)state;
-    machine_test("local pid = dozor.spawn(function(a, b)\n"
-                 "  local q = dozor.receive('infinity')\n"
-                 "  dozor.reply(q.from, { q.type, q.message, a, b })\n"
-                 "  dozor.reply(dozor.receive().from, dozor.receive())\n"
-                 "end, { 1, 'two' })\n"
-                 "eq(dozor.call(pid, 'hello'), { 'call', 'hello', 1, 'two' })\n"
-                 "local asker = dozor.spawn(function() dozor.call(pid, 'x') end)\n"
-                 "dozor.sleep(1) dozor.cast(pid, 'bare') dozor.sleep(1)\n"
-                 "eq(dozor.alive(pid), false)\n");
-}
-
-static void calls_time_out_and_late_replies_are_dropped(void **state)
-{
-    (void)state;
-    machine_test(SERVER "local pid = dozor.spawn(server)\n"
-                        "fails('timeout', dozor.call, pid, 'sleep', 10)\n"
-                        "dozor.sleep(500)\n"
-                        "eq(dozor.receive(0), nil)\n"
-                        "eq(dozor.call(pid, 'get', 'infinity'), 0) eq(dozor.call(pid, 'get', math.huge), 0)\n"
-                        "fails('noproc', dozor.call, 'nobody', 1)\n"
-                        "dozor.send('nobody', 1) dozor.cast('nobody', 1) dozor.kill('nobody')\n"
-                        "eq(dozor.info('nobody'), nil) eq(dozor.alive('nobody'), false)\n");
-}
-
 static void without_a_cluster_other_nodes_are_not_connected(void **state)
 {
     (void)state;
@@ -119,70 +74,6 @@ static void without_a_cluster_other_nodes_are_not_connected(void **state)
                  "local ref = dozor.monitor(far) eq(dozor.receive(10).reason, 'noconnection')\n"
                  "fails('invalid_node_id', dozor.send, { name = 'x', node = 'b' }, 1)\n"
                  "fails('noproc', dozor.call, { name = 'x', node = dozor.node() }, 1)\n");
-}
-
-static void invalid_destination_is_rejected_at_the_call_site(void **state)
-{
-    (void)state;
-    machine_test("local dest = 'a pid, a registered name or { name =, node = }'\n"
-                 "for _, f in ipairs { dozor.send, dozor.cast, dozor.call } do\n"
-                 "  wrong('dest', dest, '12', function() f(12, 1) end)\n"
-                 "  wrong('dest', dest, 'nil', function() f(nil, 1) end)\n"
-                 "  wrong('dest', dest, 'a table', function() f({ name = 'x' }, 1) end)\n"
-                 "  wrong('dest', dest, 'a table', function() f({ name = 1, node = 'b@h:1' }, 1) end)\n"
-                 "  wrong('dest', 'a pid or a registered name', '\"\"', function() f('', 1) end)\n"
-                 "  wrong('dest', 'a pid or a registered name', '\"<pid>\"', function() f('<pid>', 1) end)\n"
-                 "  local e = fails('invalid_node_id', f, { name = 'x', node = 'b@h:99999' }, 1)\n"
-                 "  assert(e.message:find('^b@h:99999 is not a valid node id: '), e.message)\n"
-                 "end\n"
-                 "local time = 'milliseconds (a number >= 0) or \"infinity\"'\n"
-                 "wrong('timeout_ms', time, '-1', function() dozor.call('x', 1, -1) end)\n"
-                 "wrong('timeout_ms', time, '\"soon\"', function() dozor.call('x', 1, 'soon') end)\n"
-                 "fails('bad_argument', dozor.call, 'x', 1, 0/0)\n");
-}
-
-static void call_to_a_missing_process_names_the_destination(void **state)
-{
-    (void)state;
-    machine_test("local e = fails('noproc', dozor.call, 'nobody', 1)\n"
-                 "eq(e.dest, 'nobody') eq(e.message, 'no process is registered as nobody')\n"
-                 "e = fails('noproc', dozor.call, { name = 'nobody', node = dozor.node() }, 1)\n"
-                 "eq(e.dest.name, 'nobody')\n"
-                 "local gone = dozor.spawn(function() end) dozor.sleep(1)\n"
-                 "e = fails('noproc', dozor.call, gone, 1) eq(e.dest, gone)\n"
-                 "e = fails('timeout', dozor.call, dozor.spawn(function() dozor.receive() dozor.receive() "
-                 "end), 1, 10)\n"
-                 "eq(e.timeout_ms, 10)\n");
-}
-
-static void unsendable_value_is_not_delivered(void **state)
-{
-    (void)state;
-    machine_test(SERVER "local pid = dozor.spawn(server)\n"
-                        "eq(fails('bad_message', dozor.call, pid, { f = print }).path, 'message.f')\n"
-                        "eq(fails('bad_message', dozor.cast, pid, print).path, 'message')\n"
-                        "eq(fails('bad_message', dozor.send, 'nobody', print).path, 'message')\n"
-                        "eq(dozor.info(pid).handled, 0)\n");
-}
-
-static void reply_is_delivered_once_to_the_matching_call(void **state)
-{
-    (void)state;
-    machine_test(
-        SERVER
-        "local froms = {}\n"
-        "local pid = dozor.spawn { init = function() end,\n"
-        "  handle_call = function(msg, _, from) froms[#froms + 1] = from return dozor.NOREPLY end }\n"
-        "local got = {}\n"
-        "for i = 1, 2 do dozor.spawn(function() got[i] = dozor.call(pid, i) end) end\n"
-        "dozor.sleep(1)\n"
-        "dozor.reply(froms[2], 'second') dozor.reply(froms[1], 'first') dozor.reply(froms[1], 'again') "
-        "dozor.sleep(1)\n"
-        "eq(got, { 'first', 'second' }) eq((dozor.receive(0)), nil)\n"
-        "wrong('from', 'the `from` value of a call', '\"x\"', function() dozor.reply('x', 1) end)\n"
-        "wrong('from', 'the `from` value of a call', '\"' .. pid .. '\"', function() dozor.reply(pid, 1) "
-        "end)\n"
-        "eq(fails('bad_message', dozor.reply, froms[1], print).path, 'reply')\n");
 }
 
 static void lua_process_rejects_internal_requests(void **state)
@@ -205,17 +96,6 @@ static void unknown_name_returns_false_without_waiting(void **state)
                  "'nobody', node = "
                  "dozor.node() }), false)\n"
                  "assert(not pcall(core.send_control, 'else', 'nobody'))\n");
-}
-
-static void a_full_mailbox_drops_casts_and_refuses_calls(void **state)
-{
-    (void)state;
-    machine_test("local n = 0\n"
-                 "local pid = dozor.spawn({ init = function() end, handle_cast = function() n = n + 1 end,\n"
-                 "  handle_call = function() return n end }, nil, { mailbox_limit = 10 })\n"
-                 "for i = 1, 20 do dozor.cast(pid, i) end\n"
-                 "fails('overloaded', dozor.call, pid, 1)\n"
-                 "dozor.sleep(1) eq(dozor.call(pid, 1), 10)\n");
 }
 
 static void message_to_a_remote_name_is_sent_by_name(void **state)
@@ -306,17 +186,9 @@ static void a_call_by_name_that_cannot_be_sent_names_the_node(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_behaviour_answers_calls_and_keeps_state),
-        cmocka_unit_test(a_plain_process_gets_calls_as_messages),
-        cmocka_unit_test(calls_time_out_and_late_replies_are_dropped),
         cmocka_unit_test(without_a_cluster_other_nodes_are_not_connected),
-        cmocka_unit_test(invalid_destination_is_rejected_at_the_call_site),
-        cmocka_unit_test(call_to_a_missing_process_names_the_destination),
-        cmocka_unit_test(unsendable_value_is_not_delivered),
-        cmocka_unit_test(reply_is_delivered_once_to_the_matching_call),
         cmocka_unit_test(lua_process_rejects_internal_requests),
         cmocka_unit_test(unknown_name_returns_false_without_waiting),
-        cmocka_unit_test(a_full_mailbox_drops_casts_and_refuses_calls),
         cmocka_unit_test(message_to_a_remote_name_is_sent_by_name),
         cmocka_unit_test(a_sender_waits_while_the_link_is_full),
         cmocka_unit_test(full_link_is_an_error_where_waiting_is_impossible),

@@ -24,44 +24,6 @@ static void clocks_come_from_the_host(void **state)
                  "eq(core.wall_ms() - core.now(), 1700000000000)\n");
 }
 
-static void invalid_send_after_arguments_are_rejected_immediately(void **state)
-{
-    (void)state;
-    machine_test(
-        "local time, dest = 'milliseconds (a number >= 0) or \"infinity\"', 'a pid, a registered name or { "
-        "name =, node = }'\n"
-        "local me = dozor.self()\n"
-        "wrong('ms', time, '-1', function() dozor.send_after(-1, me, 1) end)\n"
-        "wrong('ms', time, 'nil', function() dozor.send_after(nil, me, 1) end)\n"
-        "wrong('ms', time, 'a table', function() dozor.send_after({}, me, 1) end)\n"
-        "wrong('dest', dest, '5', function() dozor.send_after(1, 5, 1) end)\n"
-        "wrong('dest', dest, '\"\"', function() dozor.send_after(1, '', 1) end)\n"
-        "wrong('dest', dest, 'a table', function() dozor.send_after(1, { name = 'x' }, 1) end)\n"
-        "wrong('dest', dest, 'a table', function() dozor.send_after(1, { node = 'b@h:1' }, 1) end)\n"
-        "wrong('timer', 'a timer returned by send_after', '\"x\"', function() dozor.cancel_timer('x') end)\n"
-        "wrong('timer', 'a timer returned by send_after', 'no value', function() dozor.cancel_timer() end)\n"
-        "eq(fails('bad_message', dozor.send_after, 1, me, print).path, 'message')\n"
-        "eq((dozor.receive(50)), nil)\n");
-}
-
-static void a_name_is_looked_up_when_the_timer_fires(void **state)
-{
-    (void)state;
-    machine_test(
-        "dozor.send_after(10, 'late', 'a') dozor.sleep(5) dozor.register('late')\n"
-        "eq(dozor.receive(100), 'a')\n"
-        "dozor.send_after(10, 'late', 'b') dozor.unregister('late') eq((dozor.receive(100)), nil)\n");
-}
-
-static void timer_fires_after_its_process_has_exited(void **state)
-{
-    (void)state;
-    machine_test("local me = dozor.self()\n"
-                 "local pid = dozor.spawn(function() dozor.send_after(20, me, 'from the dead') end)\n"
-                 "dozor.sleep(1) eq(dozor.alive(pid), false)\n"
-                 "eq(dozor.receive(100), 'from the dead')\n");
-}
-
 static void full_mailbox_drops_a_timer_message(void **state)
 {
     (void)state;
@@ -148,9 +110,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(timers_fire_once_and_can_be_cancelled),
         cmocka_unit_test(clocks_come_from_the_host),
-        cmocka_unit_test(invalid_send_after_arguments_are_rejected_immediately),
-        cmocka_unit_test(a_name_is_looked_up_when_the_timer_fires),
-        cmocka_unit_test(timer_fires_after_its_process_has_exited),
         cmocka_unit_test(full_mailbox_drops_a_timer_message),
         cmocka_unit_test(timer_for_a_remote_name_sends_over_the_network),
         cmocka_unit_test(timer_falls_back_to_a_global_name),

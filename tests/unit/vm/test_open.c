@@ -54,11 +54,26 @@ static void a_fresh_table_has_functions_and_three_tokens(void **state)
     machine_delete(m);
 }
 
+static void link_and_monitor_fail_outside_a_process(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    lua_State *L = vm_main(machine_vm(m, 1));
+    if (luaL_dostring(L, "for _, f in ipairs { core.link, core.unlink, core.monitor, core.demonitor, "
+                         "core.trap_exit, core.kill } do\n"
+                         "  fails('noproc', f, true)\n"
+                         "end\n"
+                         "\n"))
+        fail_msg("%s", lua_tostring(L, -1));
+    machine_delete(m);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_primitive_that_the_library_calls_exists),
         cmocka_unit_test(a_fresh_table_has_functions_and_three_tokens),
+        cmocka_unit_test(link_and_monitor_fail_outside_a_process),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

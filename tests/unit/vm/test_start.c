@@ -1,99 +1,6 @@
-/* test_start.c - the first turn of a process: its behaviour, its name, init, and the answer to who asked. */
+/* test_start.c - spawn messages that a script cannot send. tests/spec/spawn_spec.lua tests the rest. */
 #include "machine.h"
 #include "vm/state.h"
-
-static void init_may_refuse_and_time_out(void **state)
-{
-    (void)state;
-    machine_test("local e = fails('init_failed', dozor.spawn, { init = function() error('no') end })\n"
-                 "eq(e.reason.code, 'error') assert(e.reason.message:find('no'))\n"
-                 "e = fails('init_failed', dozor.spawn, { init = function() dozor.exit('gone') end })\n"
-                 "eq(e.reason, 'gone')\n"
-                 "local slow\n"
-                 "fails('timeout', dozor.spawn, { init = function() slow = dozor.self() dozor.sleep(1000) "
-                 "end }, nil,\n"
-                 "  { timeout_ms = 50, name = 'slow' })\n"
-                 "dozor.sleep(1) eq(dozor.alive(slow), false) eq(dozor.whereis('slow'), nil)\n"
-                 "local before = #dozor.processes()\n"
-                 "fails('init_failed', dozor.spawn, { init = function() error('no') end }, nil, { link = "
-                 "true, monitor = true })\n"
-                 "eq(dozor.receive(0), nil) eq(#dozor.processes(), before)\n");
-}
-
-static void an_init_may_wait(void **state)
-{
-    (void)state;
-    machine_test(
-        SERVER
-        "local pid = dozor.spawn(server)\n"
-        "local other = dozor.spawn({ init = function() dozor.sleep(20) return dozor.call(pid, 'inc') end,\n"
-        "  handle_call = function(_, n) return n end })\n"
-        "eq(dozor.call(other, 1), 1)\n");
-}
-
-static void name_is_registered_before_init_and_a_duplicate_fails_the_start(void **state)
-{
-    (void)state;
-    machine_test(
-        "local seen\n"
-        "local pid = dozor.spawn({ init = function() seen = dozor.whereis('n') == dozor.self() end "
-        "}, nil, { name = 'n' })\n"
-        "eq(seen, true)\n"
-        "local ran = false\n"
-        "local e = fails('name_taken', dozor.spawn, { init = function() ran = true end }, nil, { "
-        "name = 'n' })\n"
-        "eq(e.name, 'n') eq(e.owner, pid) eq(ran, false) eq(e.message, 'the name n is already registered')\n"
-        "e = fails('name_taken', dozor.spawn, function() ran = true end, nil, { name = 'n' }) "
-        "eq(ran, false)\n");
-}
-
-static void table_raised_by_init_is_passed_to_the_spawner(void **state)
-{
-    (void)state;
-    machine_test(
-        "local e = fails('init_failed', dozor.spawn, { init = function() error { code = 'mine', n = 7 } end "
-        "})\n"
-        "eq(e.reason.code, 'mine') eq(e.reason.n, 7) assert(e.message:find('^init raised an error: mine'), "
-        "e.message)\n"
-        "e = fails('init_failed', dozor.spawn, { init = function() dozor.exit { code = 'left' } end })\n"
-        "eq(e.reason, { code = 'left' })\n"
-        "e = fails('init_failed', dozor.spawn, { init = function() dozor.kill(dozor.self()) end }) "
-        "eq(e.reason, 'killed')\n");
-}
-
-static void plain_process_counts_as_started_once_runnable(void **state)
-{
-    (void)state;
-    machine_test(
-        "local order = {}\n"
-        "local pid = dozor.spawn(function(a, b) order[#order + 1] = 'ran' error('later') end, { 1 })\n"
-        "dozor.sleep(1) eq(order, { 'ran' }) eq(dozor.alive(pid), false)\n");
-}
-
-static void process_states_are_isolated_and_their_slots_reused(void **state)
-{
-    (void)state;
-    machine_test(
-        "local b = { init = function(i) return { i } end, handle_call = function(_, s) return s[1] end }\n"
-        "for round = 1, 3 do\n"
-        "  local pids = {}\n"
-        "  for i = 1, 700 do pids[i] = dozor.spawn(b, { i }) end\n"
-        "  for i = 1, 700 do eq(dozor.call(pids[i], 1), i) end\n"
-        "  for i = 1, 700, 2 do dozor.stop(pids[i]) end\n"
-        "  for i = 2, 700, 2 do eq(dozor.call(pids[i], 1), i) end\n"
-        "  for i = 2, 700, 2 do dozor.kill(pids[i]) end\n"
-        "end\n");
-}
-
-static void a_table_without_init_or_with_a_misspelled_callback_does_not_start(void **state)
-{
-    (void)state;
-    machine_test("fails('bad_argument', dozor.spawn, { handle_call = function() end })\n"
-                 "local e = fails('bad_argument', dozor.spawn, { init = function() end, handle_cal = "
-                 "function() end })\n"
-                 "assert(e.message:find(\"did you mean 'handle_call'\"), e.message)\n"
-                 "eq(#dozor.processes(), 1)\n");
-}
 
 static void start_args_and_start_other_are_only_for_first_turns(void **state)
 {
@@ -172,13 +79,6 @@ static void start_function_runs_once_and_its_process_exits(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(init_may_refuse_and_time_out),
-        cmocka_unit_test(an_init_may_wait),
-        cmocka_unit_test(name_is_registered_before_init_and_a_duplicate_fails_the_start),
-        cmocka_unit_test(table_raised_by_init_is_passed_to_the_spawner),
-        cmocka_unit_test(plain_process_counts_as_started_once_runnable),
-        cmocka_unit_test(process_states_are_isolated_and_their_slots_reused),
-        cmocka_unit_test(a_table_without_init_or_with_a_misspelled_callback_does_not_start),
         cmocka_unit_test(start_args_and_start_other_are_only_for_first_turns),
         cmocka_unit_test(released_function_is_not_run),
         cmocka_unit_test(worker_without_a_lua_state_refuses_spawns),

@@ -2,59 +2,7 @@
 #include "machine.h"
 #include "vm/state.h"
 
-static void sender_yields_after_a_thousand_messages(void **state)
-{
-    (void)state;
-    machine_test(
-        "local seen, sent = 0, 0\n"
-        "local sink = dozor.spawn { init = function() end, handle_cast = function() seen = seen + 1 end }\n"
-        "local other = 0\n"
-        "dozor.spawn(function() for i = 1, 5000 do dozor.cast(sink, i) sent = i other = math.max(other, sent "
-        "- seen) end end)\n"
-        "dozor.sleep(50) eq(seen, 5000) assert(other < 5000, other)\n");
-}
-
-static void waits_work_inside_user_coroutines(void **state)
-{
-    (void)state;
-    machine_test(SERVER
-                 "local pid = dozor.spawn(server)\n"
-                 "local co = coroutine.create(function(a)\n"
-                 "  local n = dozor.call(pid, 'inc') local b = coroutine.yield(a + n) dozor.sleep(5) return "
-                 "b, nil, nil end)\n"
-                 "local function count(...) return select('#', ...) end\n"
-                 "eq({ coroutine.resume(co, 10) }, { true, 11 }) eq(count(coroutine.resume(co, 'b')), 4)\n"
-                 "eq(coroutine.status(co), 'dead')\n"
-                 "local got = {} for v in coroutine.wrap(function() for i = 1, 3 do dozor.sleep(1) "
-                 "coroutine.yield(i) end end) do\n"
-                 "  got[#got + 1] = v end eq(got, { 1, 2, 3 })\n"
-                 "local ok, err = coroutine.resume(coroutine.create(function() error('in it') end))\n"
-                 "eq(ok, false) assert(err:find('in it'))\n"
-                 "local e = fails('timeout', coroutine.wrap(function() dozor.call(pid, 'sleep', 1) end))\n");
-}
-
 /* --- a process that yields by itself --- */
-
-static void unresumable_process_ends_with_an_error_that_gives_the_location(void **state)
-{
-    (void)state;
-    machine_test("local function ends_at_yield(what)\n"
-                 "  local pid, ref = dozor.spawn(what, {}, { monitor = true })\n"
-                 "  local down = dozor.receive(1000, function(m) return m.ref == ref end)\n"
-                 "  eq(down.reason.code, 'error') eq(dozor.alive(pid), false)\n"
-                 "  eq(down.reason.message, 'body:7: attempt to yield from outside a coroutine (nothing "
-                 "would resume this process)')\n"
-                 "end\n"
-                 "local function yields() coroutine.yield(1, 2) error 'goes on' end\n"
-                 "ends_at_yield(yields) ends_at_yield(function() pcall(yields) end)\n"
-                 "package.preload.quiet = function() end\n"
-                 "ends_at_yield(function() require 'quiet' yields() end)\n"
-                 "local server = { init = function() end, handle_call = yields, terminate = yields }\n"
-                 "local pid, ref = dozor.spawn(server, {}, { monitor = true })\n"
-                 "eq(fails('call_failed', dozor.call, pid, 1).reason.message:sub(1, 7), 'body:7:')\n"
-                 "eq(dozor.receive(1000).ref, ref)\n"
-                 "fails('init_failed', dozor.spawn, { init = yields })\n");
-}
 
 static void yield_in_terminate_is_reported_and_the_exit_continues(void **state)
 {
@@ -135,9 +83,6 @@ static void scripts_cannot_call_the_turn_loop(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(sender_yields_after_a_thousand_messages),
-        cmocka_unit_test(waits_work_inside_user_coroutines),
-        cmocka_unit_test(unresumable_process_ends_with_an_error_that_gives_the_location),
         cmocka_unit_test(yield_in_terminate_is_reported_and_the_exit_continues),
         cmocka_unit_test(a_callback_resumes_the_process_that_asked_for_its_coroutine),
         cmocka_unit_test(wait_swallowed_by_a_c_library_is_harmless),

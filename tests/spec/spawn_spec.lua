@@ -1,0 +1,219 @@
+--- spawn_spec.lua - the start of a process: its arguments, failed starts, and how long its code is retained.
+
+local dozor = require "dozor"
+
+local function with_init(init) return { init = init } end
+
+describe("a start", function()
+  it("passes the arguments up to the largest integer key, within a limit", function()
+    local function count(args)
+      local n
+      dozor.stop(dozor.spawn(with_init(function(...) n = select("#", ...) end), args))
+      return n
+    end
+    equal(
+      { count(nil), count {}, count { 1, nil, 3 }, count { [5] = 1 }, count { 1, x = 2 } },
+      { 0, 0, 3, 5, 1 }
+    )
+    local many = {}
+    for i = 1, 9000 do
+      many[i] = i
+    end
+    equal(count { unpack(many, 1, 3000) }, 3000)
+    equal(pcall(count, many), false)
+  end)
+
+  it("may call another process from init", function()
+    local other = dozor.spawn(probe())
+    local pid = dozor.spawn {
+      init = function() return dozor.call(other, { "echo", 1 }) end,
+      handle_call = function(_, state) return state end,
+    }
+    equal(dozor.call(pid, "get"), 1)
+    dozor.stop(pid)
+    dozor.stop(other)
+  end)
+
+  it("of a plain process succeeds even if the function raises an error at once", function()
+    local ran = false
+    wait_for_exit(dozor.spawn(function()
+      ran = true
+      error "later"
+    end))
+    equal(ran, true)
+  end)
+
+  it("on a worker of its own can be linked and monitored", function()
+    local pid, ref = dozor.spawn("counter", nil, { own_worker = true, link = true, monitor = true })
+    raises("unhandled_call", dozor.call, pid, "what?")
+    dozor.unlink(pid)
+    dozor.stop(pid)
+    equal(expect_message(), { type = "down", ref = ref, pid = pid, reason = "normal" })
+  end)
+end)
+
+describe("a failed start", function()
+  local function failure(init) return raises("init_failed", dozor.spawn, with_init(init)) end
+
+  it("reports the error or the exit reason of init", function()
+    equal(failure(function() error "no" end).reason.code, "error")
+    truthy(failure(function() error { code = "mine" } end).message:find "^init raised an error: mine")
+    equal(failure(function() dozor.exit "gone" end).reason, "gone")
+    equal(failure(function() dozor.exit { code = "left" } end).reason, { code = "left" })
+    equal(failure(function() dozor.kill(dozor.self()) end).reason, "killed")
+  end)
+
+  it("leaves no link, no monitor and no process", function()
+    dozor.trap_exit(true)
+    local before = #dozor.processes()
+    local opts = { link = true, monitor = true }
+    raises("init_failed", dozor.spawn, with_init(function() error "no" end), nil, opts)
+    equal(#dozor.processes(), before)
+    raises("behavior_not_found", dozor.spawn, "nothing", nil, opts)
+    opts.timeout_ms = 1
+    raises("timeout", dozor.spawn, with_init(function() dozor.sleep "infinity" end), nil, opts)
+    expect_no_message()
+    equal(dozor.info(dozor.self()).links, {})
+  end)
+
+  it("runs no code if the name is taken", function()
+    dozor.register "taken"
+    local ran = false
+    local function run() ran = true end
+    for _, what in ipairs { with_init(run), run } do
+      local err = raises("name_taken", dozor.spawn, what, nil, { name = "taken" })
+      equal({ err.name, err.owner }, { "taken", dozor.self() })
+      equal(err.message, "the name taken is already registered")
+    end
+    equal(ran, false)
+  end)
+
+  it("follows from a table without init, or with a misspelled callback", function()
+    raises("bad_argument", dozor.spawn, { handle_call = print })
+    local err = raises("bad_argument", dozor.spawn, { init = print, handle_cal = print })
+    contains(err.message, "did you mean 'handle_call'")
+  end)
+
+  it("follows from own_worker with a registered table or an unknown name", function()
+    dozor.behaviors.register("spec_table", server {})
+    dozor.stop(dozor.spawn "spec_table")
+    local err = raises("bad_argument", dozor.spawn, "spec_table", nil, { own_worker = true })
+    contains(err.message, "a behaviour table cannot be moved to another worker")
+    raises("behavior_not_found", dozor.spawn, "nothing", nil, { own_worker = true })
+  end)
+end)
+
+describe("a behaviour table or a function", function()
+  it("is read only at its first spawn", function()
+    local behavior = server { handle_call = function() return "old" end }
+    dozor.kill(dozor.spawn(behavior))
+    behavior.handle_call = function() return "new" end
+    local pid = dozor.spawn(behavior)
+    equal(dozor.call(pid, 1), "old")
+    dozor.stop(pid)
+  end)
+
+  it("is retained while its process needs it", function()
+    local me = dozor.self()
+    for i = 1, 200 do
+      dozor.spawn(function(n)
+        collectgarbage()
+        dozor.send(me, n + i)
+      end, { i })
+      equal(expect_message(), 2 * i)
+    end
+    local pid = dozor.spawn(server { handle_call = function(msg) return msg end })
+    collectgarbage()
+    collectgarbage()
+    equal(dozor.call(pid, 5), 5)
+    dozor.stop(pid)
+  end)
+
+  it("is released with its process", function()
+    local before = #dozor.processes()
+    local function kib_after(count)
+      for i = 1, count do
+        dozor.spawn(function() return i end)
+      end
+      for i = 1, count / 10 do
+        dozor.kill(dozor.spawn(with_init(function() return i end)))
+      end
+      wait_until(function() return #dozor.processes() == before end)
+      collectgarbage()
+      collectgarbage()
+      return collectgarbage "count"
+    end
+    local baseline = kib_after(2000)
+    -- If they were retained, 110,000 of them would take over 5 MiB. Tables that resize take about 100 KiB.
+    local growth = kib_after(100000) - baseline
+    truthy(growth <= 1024, ("less growth than %d KiB"):format(growth))
+  end)
+end)
+
+describe("many processes", function()
+  local holder = {
+    init = function(value) return { value = value } end,
+    handle_cast = function(value, state) state.value = value end,
+    handle_call = function(_, state) return state.value end,
+  }
+
+  it("have separate states, also in slots that are reused", function()
+    for _ = 1, 3 do
+      local pids = {}
+      for i = 1, 1000 do
+        pids[i] = dozor.spawn(holder, { i })
+      end
+      for i = 1, 1000, 2 do
+        equal(dozor.call(pids[i], "get"), i)
+        dozor.stop(pids[i])
+      end
+      for i = 2, 1000, 2 do
+        equal(dozor.call(pids[i], "get"), i)
+        dozor.kill(pids[i])
+      end
+    end
+  end)
+
+  it("get their own messages, although the cache of destinations cannot hold them all", function()
+    local pids = {}
+    for i = 1, 3000 do
+      pids[i] = dozor.spawn(holder)
+    end
+    for round = 1, 2 do
+      for i, pid in ipairs(pids) do
+        dozor.cast(pid, round * i)
+      end
+      for i, pid in ipairs(pids) do
+        equal(dozor.call(pid, "get"), round * i)
+      end
+      collectgarbage()
+    end
+    for _, pid in ipairs(pids) do
+      dozor.stop(pid)
+    end
+  end)
+end)
+
+describe("info", function()
+  it("shows the status, the behaviour and the links", function()
+    local me = dozor.self()
+    local pid = dozor.spawn(probe(), nil, { link = true })
+    local info = dozor.info(pid)
+    equal({ info.status, info.behavior, info.links }, { "idle", "(table)", { me } })
+    info = dozor.info(me)
+    equal({ info.status, info.links }, { "running", { pid } })
+    dozor.stop(pid)
+  end)
+
+  it("about the calling process matches what another process sees", function()
+    local me = dozor.self()
+    local observer = dozor.spawn(function()
+      dozor.receive()
+      dozor.send(me, dozor.info(me))
+    end)
+    dozor.send(observer, "look")
+    local seen, own = expect_message(), dozor.info(me)
+    equal({ seen.status, own.status }, { "waiting", "running" })
+    equal({ seen.node_id, seen.behavior, seen.started_at }, { own.node_id, own.behavior, own.started_at })
+  end)
+end)

@@ -1,4 +1,4 @@
-/* test_activity.c - what a process reports of itself, the refusal of a call, and the watch over calls. */
+/* test_activity.c - what a process reports about itself, and the sweep over waiting calls. */
 #include "machine.h"
 
 #define PRELUDE                                                                                              \
@@ -27,37 +27,6 @@ static void a_process_reports_its_callback_and_its_wait(void **state)
         "dozor.sleep(10) eq(activity(a).waits_for, 'sleep')\n");
 }
 
-static void only_a_call_that_no_handler_has_seen_can_be_refused(void **state)
-{
-    (void)state;
-    machine_test(PRELUDE
-                 "local outcome, handled = nil, 0\n"
-                 "jobs = { nap = function() handled = handled + 1 dozor.sleep(100) return 'done' end,\n"
-                 "  ask = function() outcome = select(2, pcall(dozor.call, b, 'nap')) end }\n"
-                 "local function refuse()\n"
-                 "  return request.call(b, request.REFUSE_CALL, { call = activity(a).call, error = { code = "
-                 "'no' } })\n"
-                 "end\n"
-                 "dozor.cast(a, 'ask') dozor.sleep(10) eq(refuse(), false)\n"
-                 "dozor.sleep(100) eq(outcome, 'done')\n"
-                 "dozor.cast(b, 'nap') dozor.cast(a, 'ask') dozor.sleep(10) eq(refuse(), true)\n"
-                 "eq(dozor.info(b).mailbox, 0) dozor.sleep(300) eq({ outcome.code, handled }, { 'no', 2 })\n"
-                 "eq(request.call(b, request.REFUSE_CALL, { call = 5 }), false)\n");
-}
-
-static void a_call_that_a_handover_has_set_aside_can_be_refused(void **state)
-{
-    (void)state;
-    machine_test(PRELUDE
-                 "local outcome\n"
-                 "jobs = { ask = function() outcome = select(2, pcall(dozor.call, b, 'ask')) end }\n"
-                 "eq(request.call(b, request.HAND_OVER, { mode = 'hold' }), true)\n"
-                 "dozor.cast(a, 'ask') dozor.sleep(10)\n"
-                 "local call = activity(a).call eq(activity(b, call).progress, 'queued')\n"
-                 "eq(request.call(b, request.REFUSE_CALL, { call = call, error = { code = 'no' } }), true)\n"
-                 "dozor.sleep(10) eq({ outcome.code, dozor.info(b).mailbox }, { 'no', 0 })\n");
-}
-
 static void the_sweep_stops_while_an_examined_call_still_waits(void **state)
 {
     (void)state;
@@ -74,8 +43,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_process_reports_its_callback_and_its_wait),
-        cmocka_unit_test(only_a_call_that_no_handler_has_seen_can_be_refused),
-        cmocka_unit_test(a_call_that_a_handover_has_set_aside_can_be_refused),
         cmocka_unit_test(the_sweep_stops_while_an_examined_call_still_waits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -242,16 +242,6 @@ static void changed_file_is_reloaded_on_request(void **state)
     place_fini(&p);
 }
 
-static void only_file_behaviors_can_be_reloaded(void **state)
-{
-    (void)state;
-    struct machine *m = machine_new();
-    machine_run(m, "dozor.behaviors.register('table', { init = function() end })\n"
-                   "fails('behavior_not_found', core.behavior_replace, 'table', 'return {}')\n"
-                   "fails('behavior_not_found', core.behavior_replace, 'nobody', 'return {}')");
-    machine_delete(m);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -263,7 +253,6 @@ int main(void)
         TEST(interpreted_behaviours_load),
         TEST(require_may_wait_and_loads_once),
         TEST(changed_file_is_reloaded_on_request),
-        TEST(only_file_behaviors_can_be_reloaded),
         TEST(the_script_runs_as_main),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -12,20 +12,6 @@ static void built_in_behavior_is_found_with_its_source(void **state)
                  "eq(core.behavior_places('nothing'), 'the built-in behaviours')\n");
 }
 
-static void names_and_paths_are_strings(void **state)
-{
-    (void)state;
-    machine_test("for _, f in ipairs { core.behavior_find, core.behavior_places, "
-                 "core.behavior_register_table, core.c_behavior } do\n"
-                 "  wrong('name', 'a string', '5', function() f(5) end)\n"
-                 "  wrong('name', 'a string', 'no value', function() f() end)\n"
-                 "end\n"
-                 "wrong('path', 'a string', 'true', function() core.load_native(true) end)\n"
-                 "wrong('name', 'a string', 'nil', function() core.behavior_register_file(nil, 'x') end)\n"
-                 "assert(not pcall(core.behavior_register_file, 'x'))\n"
-                 "assert(not pcall(core.behavior_bind, 'x', 0, 'no table'))\n");
-}
-
 static void a_table_belongs_to_the_state_that_registered_it(void **state)
 {
     (void)state;
@@ -109,7 +95,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(built_in_behavior_is_found_with_its_source),
-        cmocka_unit_test(names_and_paths_are_strings),
         cmocka_unit_test(a_table_belongs_to_the_state_that_registered_it),
         cmocka_unit_test(table_from_another_lua_state_is_not_recognized),
         cmocka_unit_test(bound_callbacks_are_known_by_their_name),

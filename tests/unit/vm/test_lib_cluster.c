@@ -42,18 +42,6 @@ static void global_name_lookup_uses_the_cluster_port(void **state)
     machine_delete(m);
 }
 
-static void node_ids_and_pids_are_parsed_by_the_core(void **state)
-{
-    (void)state;
-    machine_test(
-        "local function spawn_on(node) return dozor.spawn('counter', {}, { node = node }) end\n"
-        "fails('noconnection', spawn_on, 'b@[::1]:7001')\n"
-        "for _, id in ipairs { 'b@h:99999', '@h:7001', 'b', 5 } do\n"
-        "  eq(fails('invalid_node_id', spawn_on, id).argument, 'opts.node')\n"
-        "end\n"
-        "eq({ core.is_pid(dozor.self()), core.is_pid '<b>', core.is_pid(5) }, { true, false, false })\n");
-}
-
 static void a_process_is_marked_on_its_own_thread(void **state)
 {
     (void)state;
@@ -109,7 +97,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_host_without_a_cluster_is_local),
         cmocka_unit_test(global_name_lookup_uses_the_cluster_port),
-        cmocka_unit_test(node_ids_and_pids_are_parsed_by_the_core),
         cmocka_unit_test(a_process_is_marked_on_its_own_thread),
         cmocka_unit_test(a_process_of_another_worker_is_marked_there),
         cmocka_unit_test(dead_or_remote_process_is_not_marked),

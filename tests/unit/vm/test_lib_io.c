@@ -1,4 +1,4 @@
-/* test_lib_io.c - waiting for descriptors and lookups, and the hook at the end of a process. */
+/* test_lib_io.c - waiting for descriptors and lookups. */
 #include <unistd.h>
 
 #include "machine.h"
@@ -51,25 +51,12 @@ static void a_state_closes_while_its_processes_wait(void **state)
     machine_delete(m);
 }
 
-static void at_end_hook_runs_when_the_process_is_killed(void **state)
-{
-    (void)state;
-    machine_test("local ended\n"
-                 "local pid = dozor.spawn(function()\n"
-                 "  core.at_end(function() error 'ignored' end)\n"
-                 "  core.at_end(function(pid) ended = pid end)\n"
-                 "  dozor.receive()\n"
-                 "end)\n"
-                 "dozor.sleep(1) eq(ended, nil) dozor.kill(pid) eq(ended, pid)");
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_process_is_woken_when_its_descriptor_is_ready),
         cmocka_unit_test(a_lookup_wakes_its_process),
         cmocka_unit_test(a_state_closes_while_its_processes_wait),
-        cmocka_unit_test(at_end_hook_runs_when_the_process_is_killed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

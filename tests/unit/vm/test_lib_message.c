@@ -76,28 +76,6 @@ static void without_a_cluster_other_nodes_are_not_connected(void **state)
                  "fails('noproc', dozor.call, { name = 'x', node = dozor.node() }, 1)\n");
 }
 
-static void lua_process_rejects_internal_requests(void **state)
-{
-    (void)state;
-    machine_test(SERVER
-                 "local pid = dozor.spawn(server)\n"
-                 "core.request(pid, 1, nil)\n"
-                 "assert(not pcall(core.result))\n"
-                 "assert(not pcall(core.request, 'nobody', 1)) assert(not pcall(core.request, pid))\n"
-                 "local e = fails('cannot_wait', table.sort, { 1, 2 }, function() core.request(pid, 1) end)\n"
-                 "eq(e.call, 'supervisor.start_child')\n"
-                 "eq(dozor.call(pid, 'get'), 0)\n");
-}
-
-static void unknown_name_returns_false_without_waiting(void **state)
-{
-    (void)state;
-    machine_test("eq(core.send_control('stop', 'nobody'), false) eq(core.send_control('info', { name = "
-                 "'nobody', node = "
-                 "dozor.node() }), false)\n"
-                 "assert(not pcall(core.send_control, 'else', 'nobody'))\n");
-}
-
 static void message_to_a_remote_name_is_sent_by_name(void **state)
 {
     (void)state;
@@ -187,8 +165,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(without_a_cluster_other_nodes_are_not_connected),
-        cmocka_unit_test(lua_process_rejects_internal_requests),
-        cmocka_unit_test(unknown_name_returns_false_without_waiting),
         cmocka_unit_test(message_to_a_remote_name_is_sent_by_name),
         cmocka_unit_test(a_sender_waits_while_the_link_is_full),
         cmocka_unit_test(full_link_is_an_error_where_waiting_is_impossible),

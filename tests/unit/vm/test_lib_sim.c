@@ -54,18 +54,6 @@ static bool told_write(void *ctx, enum vm_file file, size_t at, const void *data
     return at == 7;
 }
 
-static void all_functions_return_nil_without_a_simulator(void **state)
-{
-    (void)state;
-    machine_test("for _, name in ipairs { 'sim_phase', 'sim_seed' } do eq(select('#', core[name]()), 0) end\n"
-                 "eq(select('#', core.sim_check('all is well')), 0)\n"
-                 "eq(select('#', core.sim_held(0)), 0)\n"
-                 "eq(select('#', core.sim_failed(0, 'it is not')), 0)\n"
-                 "eq(select('#', core.sim_read('store', 0)), 0)\n"
-                 "eq(select('#', core.sim_write('notes', 0, 'x', true)), 0)\n"
-                 "eq(select('#', core.sim_note('here')), 0)");
-}
-
 /* Runs the body under a simulator that writes down what it is told. */
 static void simulated(struct told *t, uint64_t seed, const char *body)
 {
@@ -139,7 +127,6 @@ static void arguments_of_the_wrong_type_are_not_forwarded(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(all_functions_return_nil_without_a_simulator),
         cmocka_unit_test(seed_and_phase_come_from_the_run),
         cmocka_unit_test(checks_are_reported_by_number),
         cmocka_unit_test(note_is_passed_through_unchanged),

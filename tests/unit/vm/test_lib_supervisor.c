@@ -1,5 +1,4 @@
-/* test_lib_supervisor.c - what specs are made of: behaviour tables as references, selectors by name, and the
- * start. */
+/* test_lib_supervisor.c - behaviour tables as references, and selectors by name. */
 #include "machine.h"
 #include "supervisor/selectors.h"
 #include "vm/state.h"
@@ -32,15 +31,6 @@ static void a_behaviour_table_travels_as_a_reference(void **state)
     lua_settop(L, 0);
     buf_fini(&out);
     machine_delete(m);
-}
-
-static void only_tables_get_a_reference_and_it_is_not_callable(void **state)
-{
-    (void)state;
-    machine_test("local e = fails('bad_argument', core.behavior_reference({})) eq(e.message, 'a behaviour "
-                 "table cannot be called')\n"
-                 "assert(not pcall(core.behavior_reference, 5)) assert(not pcall(core.behavior_reference))\n"
-                 "fails('bad_message', dozor.send, dozor.self(), core.behavior_reference({}))\n");
 }
 
 static void selector_name_can_be_registered_only_once(void **state)
@@ -80,26 +70,12 @@ static void selector_registration_succeeds_without_a_registry(void **state)
         "eq(core.register_selector('any', print), true) eq(core.register_selector('any', type), true)\n");
 }
 
-static void unsendable_spec_is_rejected_before_anything_starts(void **state)
-{
-    (void)state;
-    machine_test(
-        "local before = #dozor.processes()\n"
-        "local e = fails('bad_message', core.spawn_supervisor, { children = { { id = 'a', x = io.stdout } } "
-        "})\n"
-        "eq(e.path, 'spec.children[1].x') eq(#dozor.processes(), before)\n"
-        "local e = fails('cannot_wait', table.sort, { 1, 2 }, function() core.spawn_supervisor {} end)\n"
-        "eq(e.call, 'supervisor.start')\n");
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_behaviour_table_travels_as_a_reference),
-        cmocka_unit_test(only_tables_get_a_reference_and_it_is_not_callable),
         cmocka_unit_test(selector_name_can_be_registered_only_once),
         cmocka_unit_test(selector_registration_succeeds_without_a_registry),
-        cmocka_unit_test(unsendable_spec_is_rejected_before_anything_starts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

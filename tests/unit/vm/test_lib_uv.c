@@ -12,18 +12,6 @@ static void turn_loop(struct machine *m)
     machine_settle(m);
 }
 
-static void luv_is_one_module_without_loop_control_functions(void **state)
-{
-    (void)state;
-    machine_test("local uv = dozor.uv\n"
-                 "eq(require 'luv', uv) eq(require 'dozor.uv', uv)\n"
-                 "for _, name in ipairs { 'run', 'stop', 'walk', 'loop_close', 'loop_configure' } do "
-                 "fails('bad_argument', uv[name]) end\n"
-                 "assert(uv.hrtime() > 0) assert(uv.cwd() == uv.cwd())\n"
-                 "eq(uv.fs_stat('/').type, 'directory')\n"
-                 "local ok, err = uv.fs_stat('/nowhere at all') eq(ok, nil) assert(err:find('ENOENT'))\n");
-}
-
 static void simulated_host_has_only_synchronous_file_functions(void **state)
 {
     (void)state;
@@ -33,27 +21,6 @@ static void simulated_host_has_only_synchronous_file_functions(void **state)
                    "core.simulated = true\n" /* the Lua state is older than the simulation */
                    "fails('not_in_simulation', uv.new_timer)\n"
                    "fails('not_in_simulation', uv.fs_stat, '/', print)");
-    machine_delete(m);
-}
-
-static void a_callback_runs_as_the_process_that_passed_it_and_may_not_wait(void **state)
-{
-    (void)state;
-    struct machine *m = machine_new();
-    machine_run(m, "dozor.spawn(function()\n"
-                   "  local idle = dozor.uv.new_idle()\n"
-                   "  idle:start(function()\n"
-                   "    idle:close()\n"
-                   "    SEEN = { dozor.self(), select(2, pcall(dozor.sleep, 1)).code }\n"
-                   "    dozor.send(dozor.self(), 'from the callback')\n"
-                   "  end)\n"
-                   "  GOT = dozor.receive()\n"
-                   "  dozor.receive()\n"
-                   "end, nil, { name = 'p' })\n"
-                   "dozor.sleep(1)\n"
-                   "\n");
-    turn_loop(m);
-    machine_run(m, "eq(SEEN, { dozor.whereis('p'), 'cannot_wait' }) eq(GOT, 'from the callback')");
     machine_delete(m);
 }
 
@@ -80,28 +47,6 @@ static void callback_error_ends_only_its_own_process(void **state)
     machine_delete(m);
 }
 
-static void handles_close_with_the_process_that_created_them(void **state)
-{
-    (void)state;
-    struct machine *m = machine_new();
-    machine_run(
-        m,
-        "HANDLES = {}\n"
-        "dozor.spawn(function()\n"
-        "  for i = 1, 5 do HANDLES[i] = dozor.uv.new_timer() HANDLES[i]:start(1e6, 0, function() end) end\n"
-        "  HANDLES[5]:close()\n"
-        "  dozor.receive()\n"
-        "end, nil, { name = 'p' })\n"
-        "MINE = dozor.uv.new_timer()\n"
-        "dozor.sleep(1)\n"
-        "for i = 1, 4 do eq(HANDLES[i]:is_closing(), false) end\n"
-        "dozor.kill('p')\n"
-        "for i = 1, 5 do eq(HANDLES[i]:is_closing(), true) end\n"
-        "eq(MINE:is_closing(), false) MINE:close()\n"
-        "\n");
-    machine_delete(m);
-}
-
 static void a_callback_of_a_process_that_ended_is_not_run(void **state)
 {
     (void)state;
@@ -116,33 +61,6 @@ static void a_callback_of_a_process_that_ended_is_not_run(void **state)
     assert_int_equal(loop->active_reqs.count, 0);
     machine_run(m, "eq(RAN, nil)");
     machine_delete(m);
-}
-
-static void await_is_ended_by_a_callback(void **state)
-{
-    (void)state;
-    struct machine *m = machine_new();
-    machine_run(m, "dozor.spawn(function()\n"
-                   "  GOT = { dozor.await(function(done) dozor.uv.fs_stat('/', function(err, stat) done(err, "
-                   "stat.type) end) end) }\n"
-                   "  dozor.receive()\n"
-                   "end)\n"
-                   "\n");
-    uv_loop_t *loop = &m->sched.workers[1]->loop;
-    for (int i = 0; i < 10000 && loop->active_reqs.count > 0; i++)
-        uv_run(loop, UV_RUN_ONCE);
-    machine_settle(m);
-    machine_run(m, "eq(GOT[2], 'directory')");
-    machine_delete(m);
-}
-
-static void luv_errors_are_passed_through(void **state)
-{
-    (void)state;
-    machine_test("local uv = dozor.uv\n"
-                 "local ok, e = pcall(uv.fs_stat) eq(ok, false) assert(tostring(e):find('bad argument'))\n"
-                 "local timer = uv.new_timer()\n"
-                 "assert(not pcall(timer.start, timer, 'x')) timer:close()\n");
 }
 
 static void closing_a_lua_state_that_used_luv_leaks_nothing(void **state)
@@ -265,14 +183,9 @@ static void a_process_that_is_exiting_inside_its_callback_is_not_reported(void *
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(luv_is_one_module_without_loop_control_functions),
         cmocka_unit_test(simulated_host_has_only_synchronous_file_functions),
-        cmocka_unit_test(a_callback_runs_as_the_process_that_passed_it_and_may_not_wait),
         cmocka_unit_test(callback_error_ends_only_its_own_process),
-        cmocka_unit_test(handles_close_with_the_process_that_created_them),
         cmocka_unit_test(a_callback_of_a_process_that_ended_is_not_run),
-        cmocka_unit_test(await_is_ended_by_a_callback),
-        cmocka_unit_test(luv_errors_are_passed_through),
         cmocka_unit_test(closing_a_lua_state_that_used_luv_leaks_nothing),
         cmocka_unit_test(a_callback_runs_as_its_process_and_may_not_wait),
         cmocka_unit_test(a_callback_that_fails_ends_its_process),

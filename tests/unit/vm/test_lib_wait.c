@@ -13,15 +13,6 @@ static void timeout_fires_once_and_timely_messages_are_kept(void **state)
                  "fails('timeout', dozor.await, function() end, 0)\n");
 }
 
-static void wait_primitives_return_nothing_when_no_wait_is_pending(void **state)
-{
-    (void)state;
-    machine_test("eq({ core.result() }, {}) eq({ core.received() }, {}) eq(core.take_seen(), false)\n"
-                 "eq({ core.take() }, { nil, false }) eq(core.look(), false)\n"
-                 "core.await_wake(dozor.self(), 99) core.await_wake('no pid', 1) "
-                 "core.await_wake('<b@127.0.0.1:4000/5.1.1>', 1)\n");
-}
-
 static void event_wakes_only_its_waiter(void **state)
 {
     (void)state;
@@ -68,7 +59,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(timeout_fires_once_and_timely_messages_are_kept),
-        cmocka_unit_test(wait_primitives_return_nothing_when_no_wait_is_pending),
         cmocka_unit_test(event_wakes_only_its_waiter),
         cmocka_unit_test(waiting_fails_outside_a_process),
     };

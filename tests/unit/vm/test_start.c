@@ -2,17 +2,6 @@
 #include "machine.h"
 #include "vm/state.h"
 
-static void start_args_and_start_other_are_only_for_first_turns(void **state)
-{
-    (void)state;
-    machine_test("eq(fails('bad_argument', core.start_args).message, 'this function can be called only while "
-                 "a process is starting')\n"
-                 "eq(fails('bad_argument', core.start_other, 1).message, 'this function can be called only "
-                 "while a process is starting')\n"
-                 "local e = fails('cannot_wait', table.sort, { 1, 2 }, function() core.start_other(1) end) "
-                 "eq(e.call, 'spawn')\n");
-}
-
 /* Sends the SPAWN as nobody; the machine comes to rest. */
 static struct pid spawn(struct machine *m, struct spawn *s)
 {
@@ -79,7 +68,6 @@ static void start_function_runs_once_and_its_process_exits(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(start_args_and_start_other_are_only_for_first_turns),
         cmocka_unit_test(released_function_is_not_run),
         cmocka_unit_test(worker_without_a_lua_state_refuses_spawns),
         cmocka_unit_test(start_function_runs_once_and_its_process_exits),

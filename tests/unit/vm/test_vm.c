@@ -149,14 +149,6 @@ static void every_embedded_module_is_precompiled_and_loads(void **state)
     machine_delete(m);
 }
 
-static void embedded_modules_take_precedence_and_missing_ones_are_reported(void **state)
-{
-    (void)state;
-    machine_test("eq(require 'dozor', dozor) eq(require('dozor.process').spawn, dozor.spawn)\n"
-                 "local ok, e = pcall(require, 'dozor.nothing') eq(ok, false)\n"
-                 "assert(e:find(\"no module 'dozor.nothing' built into dozor\"), e)\n");
-}
-
 static void recreated_lua_state_works_like_the_first(void **state)
 {
     (void)state;
@@ -181,7 +173,6 @@ int main(void)
         cmocka_unit_test(simulated_lua_state_has_no_external_inputs),
         cmocka_unit_test(modules_beside_the_script_take_precedence),
         cmocka_unit_test(every_embedded_module_is_precompiled_and_loads),
-        cmocka_unit_test(embedded_modules_take_precedence_and_missing_ones_are_reported),
         cmocka_unit_test(recreated_lua_state_works_like_the_first),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

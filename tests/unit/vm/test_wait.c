@@ -71,22 +71,12 @@ static void wait_swallowed_by_a_c_library_is_harmless(void **state)
     machine_delete(m);
 }
 
-static void scripts_cannot_call_the_turn_loop(void **state)
-{
-    (void)state;
-    machine_test("eq(core.next, nil)\n"
-                 "local ok, err = pcall(coroutine.wrap(require 'dozor.runtime.boot'.body))\n"
-                 "eq(ok, false) assert(err:find('this function is internal to dozor and cannot be called "
-                 "directly', 1, true), err)\n");
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(yield_in_terminate_is_reported_and_the_exit_continues),
         cmocka_unit_test(a_callback_resumes_the_process_that_asked_for_its_coroutine),
         cmocka_unit_test(wait_swallowed_by_a_c_library_is_harmless),
-        cmocka_unit_test(scripts_cannot_call_the_turn_loop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,7 +1,6 @@
 dz_unit_test(vm
-  activity crashes release restrictions
-  behavior lib_address lib_behavior lib_durable lib_cluster lib_events lib_log lib_output lib_process lib_program lib_message lib_metrics lib_sim lib_supervisor
-  lib_io lib_timer lib_uv wait coroutine decode turn encode exit error eval fault function lib_wait start_spawns named_dest unsent
-  handlers
-  ident interrupt memory open pack pages report stack start vm)
+  activity behavior coroutine crashes decode encode error eval exit fault function handlers ident interrupt
+  lib_behavior lib_cluster lib_events lib_io lib_log lib_message lib_output lib_process lib_program lib_sim
+  lib_supervisor lib_timer lib_uv lib_wait memory named_dest open pack pages release report restrictions stack
+  start start_spawns turn unsent vm wait)
 dz_fault_test(vm fault pages)

@@ -284,24 +284,4 @@ static inline struct pid machine_waiting(struct machine *m)
     return pid;
 }
 
-/* A general-purpose server for tests. */
-#define SERVER                                                                                               \
-    "local server = { init = function(...) return { n = 0, args = { ... } } end }\n"                         \
-    "function server.handle_call(msg, state, from)\n"                                                        \
-    "  if msg == 'get' then return state.n end\n"                                                            \
-    "  if msg == 'args' then return state.args end\n"                                                        \
-    "  if msg == 'inc' then return state.n + 1, { n = state.n + 1 } end\n"                                   \
-    "  if msg == 'nil' then return nil end\n"                                                                \
-    "  if msg == 'later' then dozor.send_after(10, dozor.self(), from) return dozor.NOREPLY end\n"           \
-    "  if msg == 'crash' then error('boom') end\n"                                                           \
-    "  if msg == 'exit' then dozor.exit('bye') end\n"                                                        \
-    "  if msg == 'sleep' then dozor.sleep(100) return 'slept' end\n"                                         \
-    "  if type(msg) == 'table' then return msg.reply end\n"                                                  \
-    "end\n"                                                                                                  \
-    "function server.handle_cast(msg, state) if msg == 'inc' then return { n = state.n + 1 } end end\n"      \
-    "function server.handle_info(msg, state)\n"                                                              \
-    "  if type(msg) == 'string' and msg:find('^<ref') then dozor.reply(msg, 'late') end\n"                   \
-    "  if type(msg) == 'table' and msg.tell then dozor.send(msg.tell, { 'told', msg }) end\n"                \
-    "end\n"
-
 #endif

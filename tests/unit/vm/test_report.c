@@ -5,8 +5,9 @@ static void a_crash_is_logged_with_its_message(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
-    machine_run(m, SERVER "local pid = dozor.spawn(server) dozor.register('srv', pid)\n"
-                          "pcall(dozor.call, pid, 'crash') dozor.sleep(1)");
+    machine_run(m, "local server = { init = function() end, handle_call = function() error('boom') end }\n"
+                   "local pid = dozor.spawn(server) dozor.register('srv', pid)\n"
+                   "pcall(dozor.call, pid, 'crash') dozor.sleep(1)");
     assert_non_null(strstr(m->logged, "process crashed"));
     assert_non_null(strstr(m->logged, "name=srv"));
     assert_non_null(strstr(m->logged, "in=handle_call"));

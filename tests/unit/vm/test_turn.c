@@ -7,7 +7,7 @@ static void remaining_processes_are_freed_with_the_lua_state(void **state)
 {
     (void)state;
     machine_test(
-        SERVER
+        "local server = { init = function() end, handle_call = function() dozor.sleep(100) end }\n"
         "for i = 1, 10 do dozor.spawn(server) dozor.spawn(function() dozor.receive() end) end\n"
         "local pid = dozor.spawn(server) dozor.spawn(function() dozor.call(pid, 'sleep', 'infinity') end)\n"
         "dozor.send_after(1e9, pid, 'never')\n");
@@ -39,8 +39,6 @@ static void process_description_names_its_behavior(void **state)
     assert_string_equal(vm_kind.name, "lua");
     machine_delete(m);
 }
-
-/* --- turns inside turns: questions to idle neighbours --- */
 
 static void handler_error_ends_the_process_and_fails_the_call(void **state)
 {

@@ -2,8 +2,6 @@
 #include "machine.h"
 #include "vm/state.h"
 
-/* --- a process that yields by itself --- */
-
 static void yield_in_terminate_is_reported_and_the_exit_continues(void **state)
 {
     (void)state;

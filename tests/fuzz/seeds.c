@@ -12,7 +12,7 @@
 #include "fuzz.h"
 #include "net/channel.h"
 #include "net/hello.h"
-#include "wishes.h"
+#include "remote_spawns.h"
 
 static const char *root;
 
@@ -317,8 +317,8 @@ static void note(void *ctx, bool aside, const void *data, size_t len)
 
 static void let_it_live(struct world *w)
 {
-    struct wish plain = {0}, placed = {.path = "tree/x", .epoch = {1, 2}, .depth = 2},
-                newer = {.path = "tree/x", .epoch = {1, 3}, .depth = 2};
+    struct spawn_options plain = {0}, placed = {.path = "tree/x", .epoch = {1, 2}, .depth = 2},
+                         newer = {.path = "tree/x", .epoch = {1, 3}, .depth = 2};
     struct actor *a = host_actor(w, 0, 'A'), *b = host_actor(w, 1, 'B');
     struct thread *t = &w->hosts[0].rig.threads[1];
     struct pid remote = world_pid(w, 1, b->proc.pid, 0);

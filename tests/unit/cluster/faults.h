@@ -160,8 +160,8 @@ static inline void faults_ask(struct world *w, struct actor *a, struct pid to, e
         process_bounce_with(t, m, err);
 }
 
-static inline int faults_send_wish(struct world *w, const struct actor *a, const struct spawn *s,
-                                   struct pid *cancel, uint64_t ref)
+static inline int faults_send_spawn(struct world *w, const struct actor *a, const struct spawn *s,
+                                    struct pid *cancel, uint64_t ref)
 {
     struct host *h = &w->hosts[0];
     const char *id = w->hosts[1].id;
@@ -179,7 +179,7 @@ static inline void faults_spawn(struct world *w, struct actor *a, const struct s
 {
     struct pid cancel;
     uint64_t ref = rt_next_ref(&w->hosts[0].rig.rt);
-    int err = faults_send_wish(w, a, s, &cancel, ref);
+    int err = faults_send_spawn(w, a, s, &cancel, ref);
     if (err)
         faults_refused(w, a, err);
     else

@@ -1,7 +1,7 @@
 /* Every allocation of what it costs to know where a child lives fails once in turn: of two copies the newer
  * one remains, never both, and the next start is allowed. */
 #include "copies.h"
-#include "wishes.h"
+#include "remote_spawns.h"
 
 #include "faults.h"
 

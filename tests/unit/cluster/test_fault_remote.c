@@ -1,6 +1,6 @@
 /* Every allocation of what a node does with another one's processes fails once in turn: whoever asked is
  * told, once, and what lives on the other node is what the answer says. */
-#include "wishes.h"
+#include "remote_spawns.h"
 
 #include "faults.h"
 

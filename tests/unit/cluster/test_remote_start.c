@@ -1,13 +1,13 @@
-#include "wishes.h"
+#include "remote_spawns.h"
 
 static void a_process_starts_on_another_node(void **state)
 {
     struct world w;
-    struct wish wish = {0};
+    struct spawn_options options = {0};
     (void)state;
     begin(&w, 2);
     struct actor *a = host_actor(&w, 0, 'A');
-    spawn(&w, a, 1, &wish);
+    spawn(&w, a, 1, &options);
     world_settle(&w);
     assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 1);
     host_expect(&w, 0, "A reply <b@127.0.0.1:4001/1001.1.1>;");
@@ -17,12 +17,12 @@ static void a_process_starts_on_another_node(void **state)
 static void a_refused_start_names_the_node(void **state)
 {
     struct world w;
-    struct wish wish = {0};
+    struct spawn_options options = {0};
     (void)state;
     begin(&w, 2);
     w.hosts[1].rig.born = NULL;
     struct actor *a = host_actor(&w, 0, 'A');
-    spawn(&w, a, 1, &wish);
+    spawn(&w, a, 1, &options);
     /* The error as it is, not as the journal shortens it. */
     while (!a->wait.reply) {
         mem_net_step(&w.net, w.hosts[0].rig.now_ns);
@@ -41,12 +41,12 @@ static void a_refused_start_names_the_node(void **state)
 static void a_start_on_a_lost_node_fails_with_noconnection(void **state)
 {
     struct world w;
-    struct wish wish = {0};
+    struct spawn_options options = {0};
     (void)state;
     begin(&w, 2);
     w.hosts[1].rig.born = &slow_role;
     struct actor *a = host_actor(&w, 0, 'A');
-    spawn(&w, a, 1, &wish);
+    spawn(&w, a, 1, &options);
     world_run(&w, 20);
     mem_net_kill(&w.net, 1);
     world_run(&w, 20);

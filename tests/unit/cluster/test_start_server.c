@@ -1,7 +1,7 @@
 /* test_start_server.c - processes started for other nodes: answered, cancelled, too late, held back by older
  * copies. */
 #include "cluster/state.h"
-#include "wishes.h"
+#include "remote_spawns.h"
 
 static int spare_thread(void *ctx, const char *name, size_t len, bool hidden)
 {
@@ -20,12 +20,12 @@ static void owned(void *ctx, uint32_t thread, struct pid pid)
 static void a_cancelled_start_is_killed_and_answered(void **state)
 {
     struct world w;
-    struct wish wish = {0};
+    struct spawn_options options = {0};
     (void)state;
     begin(&w, 2);
     w.hosts[1].rig.born = &slow_role;
     struct actor *a = host_actor(&w, 0, 'A');
-    struct pid cancel = spawn(&w, a, 1, &wish);
+    struct pid cancel = spawn(&w, a, 1, &options);
     world_run(&w, 20);
     assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 1);
     proc_send_signal(&w.hosts[0].rig.threads[1], MSG_KILL, a->proc.pid, cancel, 0, NULL);
@@ -38,12 +38,12 @@ static void a_cancelled_start_is_killed_and_answered(void **state)
 static void start_cancelled_after_completion_is_stopped(void **state)
 {
     struct world w;
-    struct wish wish = {0};
+    struct spawn_options options = {0};
     struct cluster_stats stats;
     (void)state;
     begin(&w, 2);
     struct actor *a = host_actor(&w, 0, 'A');
-    struct pid cancel = spawn(&w, a, 1, &wish);
+    struct pid cancel = spawn(&w, a, 1, &options);
     world_settle(&w);
     host_expect(&w, 0, "A reply <b@127.0.0.1:4001/1001.1.1>;");
     proc_send_signal(&w.hosts[0].rig.threads[1], MSG_CALL_ENDED, a->proc.pid, cancel, 0, NULL);
@@ -57,12 +57,12 @@ static void start_cancelled_after_completion_is_stopped(void **state)
 static void start_that_times_out_is_ended_on_the_target_node(void **state)
 {
     struct world w;
-    struct wish wish = {.timeout_ms = 1000};
+    struct spawn_options options = {.timeout_ms = 1000};
     (void)state;
     begin(&w, 2);
     w.hosts[1].rig.born = &slow_role;
     struct actor *a = host_actor(&w, 0, 'A');
-    spawn(&w, a, 1, &wish);
+    spawn(&w, a, 1, &options);
     world_run(&w, 900);
     host_expect(&w, 0, "");
     world_run(&w, 200);
@@ -74,12 +74,12 @@ static void start_that_times_out_is_ended_on_the_target_node(void **state)
 static void starts_requested_by_a_lost_node_are_killed(void **state)
 {
     struct world w;
-    struct wish wish = {0};
+    struct spawn_options options = {0};
     (void)state;
     begin(&w, 2);
     w.hosts[1].rig.born = &slow_role;
     struct actor *a = host_actor(&w, 0, 'A');
-    spawn(&w, a, 1, &wish);
+    spawn(&w, a, 1, &options);
     world_run(&w, 20);
     mem_net_kill(&w.net, 0);
     world_run(&w, 20);
@@ -90,11 +90,11 @@ static void starts_requested_by_a_lost_node_are_killed(void **state)
 static void unconfirmed_process_is_stopped_when_the_session_ends(void **state)
 {
     struct world w;
-    struct wish wish = {0};
+    struct spawn_options options = {0};
     (void)state;
     begin(&w, 2);
     struct actor *a = host_actor(&w, 0, 'A');
-    spawn(&w, a, 1, &wish);
+    spawn(&w, a, 1, &options);
     mem_net_step(&w.net, w.hosts[0].rig.now_ns);
     mem_net_mute(&w.net, 0, 1, true);
     world_settle(&w);
@@ -111,11 +111,11 @@ static void unconfirmed_process_is_stopped_when_the_session_ends(void **state)
 static void confirmed_process_outlives_the_session(void **state)
 {
     struct world w;
-    struct wish wish = {0};
+    struct spawn_options options = {0};
     (void)state;
     begin(&w, 2);
     struct actor *a = host_actor(&w, 0, 'A');
-    spawn(&w, a, 1, &wish);
+    spawn(&w, a, 1, &options);
     world_settle(&w);
     host_expect(&w, 0, "A reply <b@127.0.0.1:4001/1001.1.1>;");
     world_run(&w, 2 * START_KEEP_MS);
@@ -129,12 +129,12 @@ static void confirmed_process_outlives_the_session(void **state)
 static void completed_starts_are_cleaned_up_in_a_batch(void **state)
 {
     struct world w;
-    struct wish wish = {0};
+    struct spawn_options options = {0};
     (void)state;
     begin(&w, 2);
     struct actor *a = host_actor(&w, 0, 'A');
     for (int i = 0; i < 6; i++) {
-        spawn(&w, a, 1, &wish);
+        spawn(&w, a, 1, &options);
         world_run(&w, 20);
     }
     struct start_server *server = &w.hosts[1].cluster->served;
@@ -152,19 +152,19 @@ static void completed_starts_are_cleaned_up_in_a_batch(void **state)
 static void remote_process_can_get_a_dedicated_worker(void **state)
 {
     struct world w;
-    struct wish wish = {.own_worker = true};
+    struct spawn_options options = {.own_worker = true};
     (void)state;
     begin(&w, 2);
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 0, 'B');
     w.hosts[1].cluster->callbacks.add_thread = spare_thread;
     w.hosts[1].cluster->callbacks.own_thread = owned;
-    spawn(&w, a, 1, &wish);
+    spawn(&w, a, 1, &options);
     world_settle(&w);
     host_expect(&w, 1, "add;own 2 1;");
     struct slot *slot = table_slot(&w.hosts[1].rig.rt.table, 1);
     assert_int_equal(atomic_load(&slot->thread), 2);
     w.hosts[1].cluster->callbacks.add_thread = NULL;
-    spawn(&w, b, 1, &wish);
+    spawn(&w, b, 1, &options);
     world_settle(&w);
     host_expect(&w, 0, "A reply <b@127.0.0.1:4001/1001.1.1>;B failed not_in_simulation;");
     world_fini(&w);
@@ -173,8 +173,8 @@ static void remote_process_can_get_a_dedicated_worker(void **state)
 static void a_newer_placement_waits_until_the_older_copy_is_gone(void **state)
 {
     struct world w;
-    struct wish first = {.path = "root/c", .epoch = {1, 1}, .depth = 2};
-    struct wish second = {.path = "root/c", .epoch = {1, 2}, .depth = 2};
+    struct spawn_options first = {.path = "root/c", .epoch = {1, 1}, .depth = 2};
+    struct spawn_options second = {.path = "root/c", .epoch = {1, 2}, .depth = 2};
     (void)state;
     begin(&w, 2);
     w.hosts[1].rig.born = &lingering_role;
@@ -196,7 +196,7 @@ static void draining_node_accepts_no_children_and_notifies_its_peers_immediately
 {
     (void)state;
     struct world w;
-    struct wish child = {.path = "root/c", .epoch = {1, 1}, .depth = 2};
+    struct spawn_options child = {.path = "root/c", .epoch = {1, 1}, .depth = 2};
     struct candidate seen[2];
     begin(&w, 2);
     struct actor *a = host_actor(&w, 0, 'A');
@@ -218,8 +218,8 @@ static void draining_node_accepts_no_children_and_notifies_its_peers_immediately
 static void an_older_placement_is_refused(void **state)
 {
     struct world w;
-    struct wish first = {.path = "root/c", .epoch = {2, 1}, .depth = 2};
-    struct wish second = {.path = "root/c", .epoch = {1, 9}, .depth = 2};
+    struct spawn_options first = {.path = "root/c", .epoch = {2, 1}, .depth = 2};
+    struct spawn_options second = {.path = "root/c", .epoch = {1, 9}, .depth = 2};
     (void)state;
     begin(&w, 2);
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 0, 'B');
@@ -235,8 +235,8 @@ static void an_older_placement_is_refused(void **state)
 static void local_start_also_waits_for_older_copies(void **state)
 {
     struct world w;
-    struct wish first = {.path = "root/c", .epoch = {1, 1}, .depth = 2};
-    struct wish second = {.path = "root/c", .epoch = {1, 2}, .depth = 2};
+    struct spawn_options first = {.path = "root/c", .epoch = {1, 1}, .depth = 2};
+    struct spawn_options second = {.path = "root/c", .epoch = {1, 2}, .depth = 2};
     char epoch[24];
     (void)state;
     begin(&w, 1);
@@ -258,17 +258,17 @@ static void local_start_also_waits_for_older_copies(void **state)
 static void a_different_behaviour_file_is_refused_only_when_strict(void **state)
 {
     struct world w;
-    struct wish wish = {.hashed = true};
+    struct spawn_options options = {.hashed = true};
     (void)state;
     begin(&w, 2);
     w.hosts[1].has_hash = true;
     w.hosts[1].hash[0] = 1;
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 0, 'B');
-    spawn(&w, a, 1, &wish);
+    spawn(&w, a, 1, &options);
     world_settle(&w);
     host_expect(&w, 0, "A reply <b@127.0.0.1:4001/1001.1.1>;");
     w.hosts[1].cluster->served.strict_versions = true;
-    spawn(&w, b, 1, &wish);
+    spawn(&w, b, 1, &options);
     world_settle(&w);
     host_expect(&w, 0, "B failed behavior_not_found;");
     world_fini(&w);
@@ -304,8 +304,8 @@ static void cancelled_deferred_start_never_runs(void **state)
 {
     (void)state;
     struct world w;
-    struct wish first = {.path = "root/c", .epoch = {1, 1}, .depth = 2};
-    struct wish second = {.path = "root/c", .epoch = {1, 2}, .depth = 2};
+    struct spawn_options first = {.path = "root/c", .epoch = {1, 1}, .depth = 2};
+    struct spawn_options second = {.path = "root/c", .epoch = {1, 2}, .depth = 2};
     begin(&w, 2);
     w.hosts[1].rig.born = &lingering_role;
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 0, 'B');
@@ -328,9 +328,9 @@ static void deferred_start_is_refused_if_a_newer_one_has_arrived(void **state)
 {
     (void)state;
     struct world w;
-    struct wish first = {.path = "root/c", .epoch = {1, 1}, .depth = 2};
-    struct wish second = {.path = "root/c", .epoch = {1, 2}, .depth = 2};
-    struct wish third = {.path = "root/c", .epoch = {1, 3}, .depth = 2};
+    struct spawn_options first = {.path = "root/c", .epoch = {1, 1}, .depth = 2};
+    struct spawn_options second = {.path = "root/c", .epoch = {1, 2}, .depth = 2};
+    struct spawn_options third = {.path = "root/c", .epoch = {1, 3}, .depth = 2};
     begin(&w, 2);
     w.hosts[1].rig.born = &lingering_role;
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 0, 'B'), *c = host_actor(&w, 0, 'C');

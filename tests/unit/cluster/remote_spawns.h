@@ -1,13 +1,13 @@
-/* wishes.h - processes on host 0 that spawn processes on other hosts.
+/* remote_spawns.h - processes on host 0 that spawn processes on other hosts.
  * Owns:    nothing.
  * Threads: one. */
-#ifndef TESTS_CLUSTER_WISHES_H
-#define TESTS_CLUSTER_WISHES_H
+#ifndef TESTS_CLUSTER_REMOTE_SPAWNS_H
+#define TESTS_CLUSTER_REMOTE_SPAWNS_H
 
 #include "world.h"
 
 /* The parameters of a spawn request. */
-struct wish {
+struct spawn_options {
     const char *path;
     uint64_t epoch[3];
     int depth;
@@ -16,31 +16,31 @@ struct wish {
     bool own_worker;
 };
 
-static inline size_t pack_epoch(const struct wish *wish, char *out)
+static inline size_t pack_epoch(const struct spawn_options *options, char *out)
 {
-    for (int i = 0; i < wish->depth; i++)
+    for (int i = 0; i < options->depth; i++)
         for (int k = 0; k < 8; k++)
-            out[i * 8 + k] = (char)(wish->epoch[i] >> (56 - 8 * k));
-    return (size_t)wish->depth * 8;
+            out[i * 8 + k] = (char)(options->epoch[i] >> (56 - 8 * k));
+    return (size_t)options->depth * 8;
 }
 
 /* Makes actor a on host 0 request a process from host `to`, and wait for the reply. */
-static inline struct pid spawn(struct world *w, struct actor *a, int to, const struct wish *wish)
+static inline struct pid spawn(struct world *w, struct actor *a, int to, const struct spawn_options *options)
 {
     struct host *h = &w->hosts[0];
     struct thread *t = &h->rig.threads[1];
     struct pid cancel = PID_NONE;
     char epoch[24];
     char hash[32] = {0};
-    struct spawn s = {.what = SPAWN_BEHAVIOR, .name = {"thing", 5}, .timeout_ms = wish->timeout_ms};
+    struct spawn s = {.what = SPAWN_BEHAVIOR, .name = {"thing", 5}, .timeout_ms = options->timeout_ms};
     if (!s.timeout_ms)
         s.timeout_ms = 10000;
-    if (wish->path) {
-        s.path = (struct str){wish->path, strlen(wish->path)};
-        s.epoch = (struct str){epoch, pack_epoch(wish, epoch)};
+    if (options->path) {
+        s.path = (struct str){options->path, strlen(options->path)};
+        s.epoch = (struct str){epoch, pack_epoch(options, epoch)};
     }
-    s.flags = wish->own_worker ? SPAWN_OWN_WORKER : 0;
-    if (wish->hashed)
+    s.flags = options->own_worker ? SPAWN_OWN_WORKER : 0;
+    if (options->hashed)
         s.hash = (struct str){hash, sizeof hash};
     struct msg *m = spawn_pack(&h->rig.rt.nodes, &s);
     m->from = a->proc.pid;

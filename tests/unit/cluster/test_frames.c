@@ -1,9 +1,9 @@
 /* test_frames.c - control frames: a byte and a term, sent to one peer or to all, and read with care. */
-#include "notebook.h"
+#include "recorded_routes.h"
 
 static void a_control_frame_is_a_byte_and_a_term(void **state)
 {
-    struct rig r;
+    struct recorded_routes r;
     struct frame_out f;
     struct read reader;
     const char *s;
@@ -24,14 +24,14 @@ static void a_control_frame_is_a_byte_and_a_term(void **state)
     assert_int_equal(frame_read_optional(&reader, 4, &s, &len), 0);
     assert_null(s);
     assert_int_equal(frame_send(&f, &r.routes, 5), 0);
-    assert_string_equal(r.notebook.text, "5/0/8!;");
+    assert_string_equal(r.transport.text, "5/0/8!;");
     end(&r);
 }
 
 static void broadcast_skips_one_peer_and_a_dropped_frame_is_not_sent(void **state)
 {
     (void)state;
-    struct rig r;
+    struct recorded_routes r;
     struct frame_out f;
     begin(&r);
     assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
@@ -39,29 +39,29 @@ static void broadcast_skips_one_peer_and_a_dropped_frame_is_not_sent(void **stat
     frame_begin(&f, CLUSTER_CANCEL);
     build_nil(&f.build);
     frame_broadcast(&f, &r.routes, 6);
-    assert_string_equal(r.notebook.text, "5/0/2!;");
+    assert_string_equal(r.transport.text, "5/0/2!;");
     frame_begin(&f, CLUSTER_CANCEL);
     build_cstring(&f.build, "never sent");
     frame_drop(&f);
-    assert_string_equal(r.notebook.text, "5/0/2!;");
+    assert_string_equal(r.transport.text, "5/0/2!;");
     end(&r);
 }
 
 static void failed_send_returns_the_error_without_leaks(void **state)
 {
     (void)state;
-    struct rig r;
+    struct recorded_routes r;
     struct frame_out f;
     begin(&r);
     assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
-    r.notebook.answer = ERR_OVERLOADED;
+    r.transport.answer = ERR_OVERLOADED;
     frame_begin(&f, CLUSTER_CANCEL);
     build_nil(&f.build);
     assert_int_equal(frame_send(&f, &r.routes, 5), ERR_OVERLOADED);
     frame_begin(&f, CLUSTER_CANCEL);
     f.build.err = ERR_NOMEM;
     assert_int_equal(frame_send(&f, &r.routes, 5), ERR_NOMEM);
-    assert_string_equal(r.notebook.text, "5/0/2!;");
+    assert_string_equal(r.transport.text, "5/0/2!;");
     assert_int_equal(routes_take_overrun(&r.routes), 5);
     assert_int_equal(routes_take_overrun(&r.routes), 0);
     routes_attach(&r.routes, NULL);

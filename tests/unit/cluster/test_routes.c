@@ -1,9 +1,9 @@
 #include "base/alloc.h"
-#include "notebook.h"
+#include "recorded_routes.h"
 
 static void route_is_found_by_node_id_and_by_every_host_number(void **state)
 {
-    struct rig r;
+    struct recorded_routes r;
     uint32_t found;
     (void)state;
     begin(&r);
@@ -23,7 +23,7 @@ static void route_is_found_by_node_id_and_by_every_host_number(void **state)
 
 static void end_of_an_older_incarnation_does_not_close_the_new_route(void **state)
 {
-    struct rig r;
+    struct recorded_routes r;
     uint32_t newer, found;
     (void)state;
     begin(&r);
@@ -38,7 +38,7 @@ static void end_of_an_older_incarnation_does_not_close_the_new_route(void **stat
 
 static void a_broadcast_reaches_every_route_but_one(void **state)
 {
-    struct rig r;
+    struct recorded_routes r;
     uint64_t *peers;
     uint32_t count;
     (void)state;
@@ -46,7 +46,7 @@ static void a_broadcast_reaches_every_route_but_one(void **state)
     assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
     assert_int_equal(routes_open(&r.routes, r.c, 6), 0);
     routes_broadcast(&r.routes, 5, 0, "xy", 2);
-    assert_string_equal(r.notebook.text, "6/0/2!;");
+    assert_string_equal(r.transport.text, "6/0/2!;");
     assert_int_equal(routes_list(&r.routes, &peers, &count), 0);
     assert_int_equal(count, 2);
     assert_int_equal(peers[0] + peers[1], 11);
@@ -56,12 +56,12 @@ static void a_broadcast_reaches_every_route_but_one(void **state)
 
 static void each_route_that_missed_a_broadcast_is_reported_once(void **state)
 {
-    struct rig r;
+    struct recorded_routes r;
     (void)state;
     begin(&r);
     assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
     assert_int_equal(routes_open(&r.routes, r.c, 6), 0);
-    r.notebook.answer = ERR_NOMEM;
+    r.transport.answer = ERR_NOMEM;
     routes_broadcast(&r.routes, 0, 0, "xy", 2);
     uint64_t first = routes_take_overrun(&r.routes);
     assert_int_equal(first + routes_take_overrun(&r.routes), 11);
@@ -74,7 +74,7 @@ static void each_route_that_missed_a_broadcast_is_reported_once(void **state)
 
 static void without_a_transport_nothing_is_sent(void **state)
 {
-    struct rig r;
+    struct recorded_routes r;
     (void)state;
     begin(&r);
     assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
@@ -82,11 +82,11 @@ static void without_a_transport_nothing_is_sent(void **state)
     routes_attach(&r.routes, NULL);
     assert_int_equal(routes_send(&r.routes, 5, 1, "x", 1, 0), ERR_NOCONNECTION);
     routes_broadcast(&r.routes, 0, 0, "x", 1);
-    assert_string_equal(r.notebook.text, "");
+    assert_string_equal(r.transport.text, "");
     end(&r);
 }
 
-static int gather(struct rig *r, struct thread *t, uint64_t peer, const char *text)
+static int gather(struct recorded_routes *r, struct thread *t, uint64_t peer, const char *text)
 {
     struct buf message;
     buf_init(&message);
@@ -99,7 +99,7 @@ static int gather(struct rig *r, struct thread *t, uint64_t peer, const char *te
 static void first_message_is_sent_immediately_and_later_ones_are_batched(void **state)
 {
     static struct thread t = {.index = 1};
-    struct rig r;
+    struct recorded_routes r;
     struct list other;
     (void)state;
     begin(&r);
@@ -113,20 +113,20 @@ static void first_message_is_sent_immediately_and_later_ones_are_batched(void **
     assert_int_equal(r.woken, 1);
     assert_int_equal(gather(&r, &t, 6, "x"), 0);
     routes_flush(&r.routes, &t);
-    assert_string_equal(r.notebook.text, "5/1/1;5/1/2...;5/1/3...;6/1/1;flush 5;");
-    r.notebook.text[0] = 0;
+    assert_string_equal(r.transport.text, "5/1/1;5/1/2...;5/1/3...;6/1/1;flush 5;");
+    r.transport.text[0] = 0;
     list_push_back(&t.runq, &other); /* somebody else is about to run */
     assert_int_equal(gather(&r, &t, 5, "x"), 0);
     list_remove(&other);
     routes_flush(&r.routes, &t);
-    assert_string_equal(r.notebook.text, "5/1/1...;flush 5;");
+    assert_string_equal(r.transport.text, "5/1/1...;flush 5;");
     end(&r);
 }
 
 static void batch_of_a_thread_in_a_long_turn_is_flushed_by_the_timer(void **state)
 {
     static struct thread t = {.index = 1, .now_ns = 5000000};
-    struct rig r;
+    struct recorded_routes r;
     (void)state;
     begin(&r);
     assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
@@ -136,9 +136,9 @@ static void batch_of_a_thread_in_a_long_turn_is_flushed_by_the_timer(void **stat
     assert_int_equal(gather(&r, &t, 5, "xy"), 0);
     assert_int_equal(routes_next(&r.routes), 5 + ROUTES_FLUSH_MS);
     routes_tick(&r.routes, 5);
-    assert_string_equal(r.notebook.text, "5/1/1;5/1/2...;");
+    assert_string_equal(r.transport.text, "5/1/1;5/1/2...;");
     routes_tick(&r.routes, 5 + ROUTES_FLUSH_MS);
-    assert_string_equal(r.notebook.text, "5/1/1;5/1/2...;flush 5;");
+    assert_string_equal(r.transport.text, "5/1/1;5/1/2...;flush 5;");
     assert_true(routes_next(&r.routes) == TIME_FOREVER);
     routes_note_overrun(&r.routes, 5);
     assert_int_equal(routes_next(&r.routes), 0);
@@ -148,15 +148,15 @@ static void batch_of_a_thread_in_a_long_turn_is_flushed_by_the_timer(void **stat
 static void thread_batches_messages_for_a_limited_number_of_nodes(void **state)
 {
     static struct thread t = {.index = 2};
-    struct rig r;
+    struct recorded_routes r;
     (void)state;
     begin(&r);
     list_init(&t.runq);
     for (uint64_t peer = 1; peer <= ROUTES_GATHERED + 1; peer++)
         assert_int_equal(gather(&r, &t, peer, "x"), 0);
-    r.notebook.text[0] = 0;
+    r.transport.text[0] = 0;
     assert_int_equal(gather(&r, &t, ROUTES_GATHERED + 1, "x"), 0);
-    assert_string_equal(r.notebook.text, "9/1/1;");
+    assert_string_equal(r.transport.text, "9/1/1;");
     end(&r);
 }
 

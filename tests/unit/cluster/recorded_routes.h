@@ -1,8 +1,8 @@
-/* notebook.h - routes over a fake transport that records the messages sent through it.
+/* recorded_routes.h - routes over a fake transport that records the messages sent through it.
  * Owns:    nothing.
  * Threads: one. */
-#ifndef TESTS_CLUSTER_NOTEBOOK_H
-#define TESTS_CLUSTER_NOTEBOOK_H
+#ifndef TESTS_CLUSTER_RECORDED_ROUTES_H
+#define TESTS_CLUSTER_RECORDED_ROUTES_H
 
 #include "../base/check.h"
 #include <stdio.h>
@@ -12,16 +12,16 @@
 #include "cluster/routes.h"
 
 /* A fake transport that records the messages sent through it. */
-struct notebook {
+struct recording_transport {
     struct transport base;
     char text[256];
     int answer;
 };
 
-static inline int note_send(struct transport *t, uint64_t peer, uint64_t key, const void *data, size_t len,
-                            unsigned flags)
+static inline int record_send(struct transport *t, uint64_t peer, uint64_t key, const void *data, size_t len,
+                              unsigned flags)
 {
-    struct notebook *n = (struct notebook *)(void *)t;
+    struct recording_transport *n = (struct recording_transport *)(void *)t;
     size_t at = strlen(n->text);
     (void)data;
     snprintf(n->text + at, sizeof n->text - at, "%u/%u/%u%s;", (unsigned)peer, (unsigned)key, (unsigned)len,
@@ -31,19 +31,19 @@ static inline int note_send(struct transport *t, uint64_t peer, uint64_t key, co
     return n->answer;
 }
 
-static inline void note_flush(struct transport *t, uint64_t peer)
+static inline void record_flush(struct transport *t, uint64_t peer)
 {
-    struct notebook *n = (struct notebook *)(void *)t;
+    struct recording_transport *n = (struct recording_transport *)(void *)t;
     size_t at = strlen(n->text);
     snprintf(n->text + at, sizeof n->text - at, "flush %u;", (unsigned)peer);
 }
 
-static const struct transport_ops ops = {.send = note_send, .flush = note_flush};
+static const struct transport_ops ops = {.send = record_send, .flush = record_flush};
 
-struct rig {
+struct recorded_routes {
     struct nodes nodes;
     struct routes routes;
-    struct notebook notebook;
+    struct recording_transport transport;
     uint32_t b, c;
     int woken;
 };
@@ -51,21 +51,21 @@ struct rig {
 static inline void woken(void *ctx, struct thread *from)
 {
     (void)from;
-    ((struct rig *)ctx)->woken++;
+    ((struct recorded_routes *)ctx)->woken++;
 }
 
-static inline void begin(struct rig *r)
+static inline void begin(struct recorded_routes *r)
 {
     memset(r, 0, sizeof *r);
     assert_int_equal(nodes_init(&r->nodes, 1), 0);
     routes_init(&r->routes, &r->nodes, woken, r);
-    r->notebook.base.ops = &ops;
-    routes_attach(&r->routes, &r->notebook.base);
+    r->transport.base.ops = &ops;
+    routes_attach(&r->routes, &r->transport.base);
     assert_int_equal(nodes_learn(&r->nodes, 7, "b@h:2", 5, &r->b), 0);
     assert_int_equal(nodes_learn(&r->nodes, 8, "c@h:3", 5, &r->c), 0);
 }
 
-static inline void end(struct rig *r)
+static inline void end(struct recorded_routes *r)
 {
     routes_fini(&r->routes);
     nodes_fini(&r->nodes);

@@ -1,15 +1,15 @@
 /* test_dump.c - what every thread does, while one of them hangs. */
-#include "scene.h"
+#include "stuck_worker.h"
 
 #include "sched/dump.h"
 
 static void dump_lists_each_thread_and_its_running_process(void **state)
 {
     (void)state;
-    struct scene *s = scene_new(LIMIT_MS);
+    struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
     struct buf text;
     buf_init(&text);
-    scene_block(s);
+    stuck_worker_block(s);
     sched_dump(&s->world.sched, &text);
     assert_int_equal(buf_append_u8(&text, 0), 0);
     assert_non_null(strstr((char *)text.data, "system 0  "));
@@ -19,7 +19,7 @@ static void dump_lists_each_thread_and_its_running_process(void **state)
     buf_fini(&text);
     assert_true(world_reaches(&s->fresh, 1));
     assert_true(world_reaches(&s->downs, 1));
-    scene_delete(s);
+    stuck_worker_delete(s);
 }
 
 int main(void)

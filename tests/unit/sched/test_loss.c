@@ -1,12 +1,12 @@
 /* test_loss.c - a worker that is lost: its processes end, their supervisors hear of it once, another takes
  * its place. */
-#include "scene.h"
+#include "stuck_worker.h"
 
 static void stuck_worker_loses_its_processes_and_a_new_worker_takes_its_inbox(void **state)
 {
     (void)state;
-    struct scene *s = scene_new(LIMIT_MS);
-    scene_block(s);
+    struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
+    stuck_worker_block(s);
     assert_int_equal(thread_post(&s->world.foreign, 1, count_task, s), 0); /* waits behind the stuck turn */
     assert_true(world_reaches(&s->fresh, 1));
     assert_true(world_reaches(&s->tasks, 2));
@@ -18,27 +18,27 @@ static void stuck_worker_loses_its_processes_and_a_new_worker_takes_its_inbox(vo
     assert_int_equal(atomic_load(&s->how_stuck), EXIT_WORKER_STUCK);
     assert_int_equal(atomic_load(&s->how_neighbour), EXIT_WORKER_LOST);
     assert_int_equal(atomic_load(&s->failed), 0);
-    scene_delete(s);
+    stuck_worker_delete(s);
 }
 
 static void supervisor_gets_one_notice_for_all_lost_children(void **state)
 {
     (void)state;
-    struct scene *s = scene_new(LIMIT_MS);
-    scene_block(s);
+    struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
+    stuck_worker_block(s);
     assert_true(world_reaches(&s->notices, 1));
     assert_int_equal(atomic_load(&s->told_pids), 2);
     assert_int_equal(atomic_load(&s->running_slot), s->stuck.slot);
     assert_true(world_reaches(&s->fresh, 1));
-    scene_delete(s);
+    stuck_worker_delete(s);
 }
 
 static void lost_worker_without_supervised_processes_is_replaced(void **state)
 {
     (void)state;
-    struct scene *s = scene_new(LIMIT_MS);
+    struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
     struct worker *before = sched_worker(&s->world.sched, 1);
-    scene_block(s);
+    stuck_worker_block(s);
     assert_true(world_reaches(&s->fresh, 1));
     struct worker *after = sched_worker(&s->world.sched, 1);
     assert_ptr_not_equal(before, after);
@@ -47,7 +47,7 @@ static void lost_worker_without_supervised_processes_is_replaced(void **state)
     assert_true(world_reaches(&s->downs, 1));
     assert_null(table_find(&s->world.rt.table, s->stuck));
     assert_null(table_find(&s->world.rt.table, s->neighbour));
-    scene_delete(s);
+    stuck_worker_delete(s);
 }
 
 int main(void)

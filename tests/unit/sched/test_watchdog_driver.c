@@ -1,13 +1,13 @@
 /* A worker that does not come back: found, interrupted, given up. */
-#include "scene.h"
+#include "stuck_worker.h"
 
 static void watchdog_waits_for_a_thread_inside_the_core(void **state)
 {
     (void)state;
-    struct scene *s = scene_new(LIMIT_MS);
+    struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
     struct worker *w = sched_worker(&s->world.sched, 1);
     atomic_store(&s->inside, true);
-    scene_block(s);
+    stuck_worker_block(s);
     while (!section_is_closed(&w->section))
         sched_yield();
     assert_int_equal(atomic_load(&s->taken), 0);
@@ -15,30 +15,30 @@ static void watchdog_waits_for_a_thread_inside_the_core(void **state)
     assert_true(world_reaches(&s->fresh, 1));
     assert_true(world_reaches(&s->downs, 1));
     assert_int_equal(atomic_load(&s->taken), 1);
-    scene_delete(s);
+    stuck_worker_delete(s);
 }
 
 static void thread_that_ignores_signals_is_also_abandoned(void **state)
 {
     (void)state;
-    struct scene *s = scene_new(LIMIT_MS);
+    struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
     atomic_store(&s->deaf, true);
-    scene_block(s);
+    stuck_worker_block(s);
     assert_true(world_reaches(&s->downs, 1));
     assert_true(atomic_load(&s->ends) > 1);
-    scene_delete(s);
+    stuck_worker_delete(s);
 }
 
 static void exhausted_worker_is_abandoned_immediately(void **state)
 {
     (void)state;
-    struct scene *s = scene_new(LIMIT_MS);
+    struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
     atomic_store(&s->exhausts, true);
-    scene_block(s);
+    stuck_worker_block(s);
     assert_true(world_reaches(&s->fresh, 1));
     assert_int_equal(atomic_load(&s->ends), 0);
     assert_int_equal(atomic_load(&s->downs), 0); /* another reason than worker_stuck */
-    scene_delete(s);
+    stuck_worker_delete(s);
 }
 
 static void exhaust(struct thread *t, void *arg)
@@ -58,16 +58,16 @@ static void hold_until_it_sleeps(struct thread *t, void *arg)
 static void sleeping_exhausted_worker_is_also_abandoned(void **state)
 {
     (void)state;
-    struct scene *s = scene_new(LIMIT_MS);
+    struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
     struct worker *w = sched_worker(&s->world.sched, 1);
     assert_int_equal(thread_post(&s->world.foreign, THREAD_SYSTEM, hold_until_it_sleeps, w), 0);
     assert_int_equal(thread_post(&s->world.foreign, 1, exhaust, NULL), 0);
     assert_true(world_reaches(&s->fresh, 1));
     assert_int_equal(atomic_load(&s->failed), 0);
-    scene_delete(s);
+    stuck_worker_delete(s);
 }
 
-static void scene_kill(struct scene *s, struct pid pid)
+static void stuck_worker_kill(struct stuck_worker *s, struct pid pid)
 {
     proc_send_signal(&s->world.foreign, MSG_KILL, PID_NONE, pid, 0, s->world.rt.reasons[REASON_KILLED]);
 }
@@ -75,36 +75,36 @@ static void scene_kill(struct scene *s, struct pid pid)
 static void kill_interrupts_a_turn_that_has_no_time_limit(void **state)
 {
     (void)state;
-    struct scene *s = scene_new(0);
-    scene_block(s);
-    scene_kill(s, s->stuck);
+    struct stuck_worker *s = stuck_worker_new(0);
+    stuck_worker_block(s);
+    stuck_worker_kill(s, s->stuck);
     assert_true(world_reaches(&s->fresh, 1));
     assert_true(world_reaches(&s->exits, 1));
     assert_true(atomic_load(&s->killed));
     assert_int_equal(atomic_load(&s->downs), 0);
     assert_true(atomic_load(&s->ends) > 1);
     assert_int_equal(atomic_load(&s->how_stuck), EXIT_WORKER_STUCK);
-    scene_delete(s);
+    stuck_worker_delete(s);
 }
 
 static void killing_a_queued_process_does_not_interrupt_the_current_turn(void **state)
 {
     (void)state;
-    struct scene *s = scene_new(0);
-    scene_block(s);
-    scene_kill(s, s->neighbour);
-    scene_kill(s, s->stuck);
+    struct stuck_worker *s = stuck_worker_new(0);
+    stuck_worker_block(s);
+    stuck_worker_kill(s, s->neighbour);
+    stuck_worker_kill(s, s->stuck);
     assert_true(world_reaches(&s->ends, 1)); /* none before */
     assert_int_equal(atomic_load(&s->taken), 0);
     assert_true(world_reaches(&s->fresh, 1));
-    scene_delete(s);
+    stuck_worker_delete(s);
 }
 
 static void shutdown_does_not_wait_for_a_stuck_worker(void **state)
 {
     (void)state;
-    struct scene *s = scene_new(LIMIT_MS);
-    scene_block(s);
+    struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
+    stuck_worker_block(s);
     proc_send_signal(&s->world.foreign, MSG_STOP, PID_NONE, s->parent, 0, NULL);
     assert_true(world_reaches(&s->world.done, 1));
     world_stop(&s->world); /* returns once the watchdog has given it up */
@@ -116,7 +116,7 @@ static void shutdown_does_not_wait_for_a_stuck_worker(void **state)
 static void process_with_a_dedicated_worker_may_block(void **state)
 {
     (void)state;
-    struct scene *s = scene_new(LIMIT_MS);
+    struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
     int index = sched_add_worker(&s->world.sched, false);
     assert_int_equal(index, 3);
     sched_own(&s->world.sched, 3, PID_NONE);
@@ -124,7 +124,7 @@ static void process_with_a_dedicated_worker_may_block(void **state)
     assert_int_equal(sched_add_worker(&s->world.sched, false), 4);
     sched_own(&s->world.sched, 3, s->stuck); /* while that lives it is not */
     assert_int_equal(sched_add_worker(&s->world.sched, false), 5);
-    scene_delete(s);
+    stuck_worker_delete(s);
 }
 
 int main(void)

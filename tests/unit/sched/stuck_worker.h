@@ -1,9 +1,10 @@
-/* scene.h - a scheduler with real threads and one stuck worker. The hooks that inspect the threads are fakes.
+/* stuck_worker.h - a scheduler with real threads and one stuck worker. The hooks that inspect the threads are
+ * fakes.
  * Owns:    the runtime, the stuck process, another process on the same worker, their supervisor, and a
  *          process that watches both.
  * Threads: the hooks run on the system thread; everything else runs on the test's thread. */
-#ifndef TESTS_SCHED_SCENE_H
-#define TESTS_SCHED_SCENE_H
+#ifndef TESTS_SCHED_STUCK_WORKER_H
+#define TESTS_SCHED_STUCK_WORKER_H
 
 #include <sched.h>
 #include <string.h>
@@ -17,7 +18,7 @@
 
 #define LIMIT_MS 100u
 
-struct scene {
+struct stuck_worker {
     struct world world;
     struct pid stuck, neighbour, watcher, parent;
     /* Counts of the watchdog's requests: */
@@ -37,7 +38,7 @@ struct scene {
 
 static inline void interrupt(void *ctx, struct worker *w)
 {
-    struct scene *s = ctx;
+    struct stuck_worker *s = ctx;
     struct watched *d = &w->watched;
     assert_true(w->thread.index == 1 && atomic_load(&d->requested_turn) != 0);
     uint32_t requests = atomic_load(&d->requests);
@@ -47,14 +48,14 @@ static inline void interrupt(void *ctx, struct worker *w)
 
 static inline void take(void *ctx, struct worker *w)
 {
-    struct scene *s = ctx;
+    struct stuck_worker *s = ctx;
     assert_true(section_is_closed(&w->section) && section_is_empty(&w->section));
     atomic_fetch_add(&s->taken, 1);
 }
 
 static inline void failed(void *ctx, struct thread *t, const char *why)
 {
-    struct scene *s = ctx;
+    struct stuck_worker *s = ctx;
     (void)t;
     assert_non_null(why);
     atomic_fetch_add(&s->failed, 1);
@@ -65,7 +66,7 @@ static inline void failed(void *ctx, struct thread *t, const char *why)
 /* On a CAST, blocks the worker forever. */
 static inline void victim_message(struct thread *t, struct actor *a, struct msg *m)
 {
-    struct scene *s = a->data;
+    struct stuck_worker *s = a->data;
     struct section *section = &worker_of_thread(t)->section;
     bool block = m->kind == MSG_CAST;
     msg_free(m);
@@ -82,7 +83,7 @@ static inline void victim_message(struct thread *t, struct actor *a, struct msg 
 
 static inline void victim_gone(struct thread *t, struct actor *a)
 {
-    struct scene *s = a->data;
+    struct stuck_worker *s = a->data;
     (void)t;
     if (a->name == 's')
         atomic_store(&s->how_stuck, a->proc.exit_how);
@@ -94,7 +95,7 @@ static const struct actor_role victim_role = {.message = victim_message, .gone =
 
 static inline void watcher_init(struct thread *t, struct actor *a)
 {
-    struct scene *s = a->data;
+    struct stuck_worker *s = a->data;
     uint64_t ref;
     assert_int_equal(process_monitor(t, &a->proc, s->stuck, &ref), 0);
     a->proc.flags |= PROC_TRAPS;
@@ -110,7 +111,7 @@ static inline bool says(struct thread *t, const struct msg *m, enum reason why)
 
 static inline void watcher_message(struct thread *t, struct actor *a, struct msg *m)
 {
-    struct scene *s = a->data;
+    struct stuck_worker *s = a->data;
     if (m->kind == MSG_DOWN && says(t, m, REASON_KILLED) && pid_eq(m->from, s->stuck))
         atomic_store(&s->killed, true);
     if (m->kind == MSG_DOWN && says(t, m, REASON_WORKER_STUCK) && pid_eq(m->from, s->stuck))
@@ -124,7 +125,7 @@ static const struct actor_role watcher_role = {.init = watcher_init, .message = 
 
 static inline void parent_handle(struct thread *t, struct system_process *n, struct msg *m)
 {
-    struct scene *s = n->data;
+    struct stuck_worker *s = n->data;
     assert_int_not_equal(m->kind, MSG_CHILD_EXIT);
     if (m->kind == MSG_STOP)
         system_process_finish(t, n, t->rt->reasons[REASON_SHUTDOWN]);
@@ -146,7 +147,7 @@ static inline void parent_handle(struct thread *t, struct system_process *n, str
 
 static inline void parent_end(struct thread *t, struct system_process *n)
 {
-    struct scene *s = n->data;
+    struct stuck_worker *s = n->data;
     (void)t;
     atomic_fetch_add(&s->world.done, 1);
 }
@@ -154,11 +155,11 @@ static inline void parent_end(struct thread *t, struct system_process *n)
 static const struct system_process_ops parent_ops = {
     .name = "parent", .handle = parent_handle, .end = parent_end};
 
-/* --- the scene --- */
+/* --- the fixture --- */
 
 static inline void setup(struct world *world, struct worker *w)
 {
-    struct scene *s = (struct scene *)(void *)world;
+    struct stuck_worker *s = (struct stuck_worker *)(void *)world;
     if (w->thread.index != 1)
         return;
     if (w->replaces) {
@@ -174,21 +175,21 @@ static inline void setup(struct world *world, struct worker *w)
 
 static inline void make_watcher(struct thread *t, void *arg)
 {
-    struct scene *s = arg;
+    struct stuck_worker *s = arg;
     s->watcher = actor_new(t, &watcher_role, 'w', s)->proc.pid;
 }
 
 static inline void count_task(struct thread *t, void *arg)
 {
-    struct scene *s = arg;
+    struct stuck_worker *s = arg;
     assert_int_equal(t->index, 1);
     assert_true(worker_of_thread(t)->replaces);
     atomic_fetch_add(&s->tasks, 1);
 }
 
-static inline struct scene *scene_new(uint64_t limit_ms)
+static inline struct stuck_worker *stuck_worker_new(uint64_t limit_ms)
 {
-    struct scene *s = zalloc_must(1, sizeof *s);
+    struct stuck_worker *s = zalloc_must(1, sizeof *s);
     struct watchdog_hooks hooks = {s, interrupt, take, failed};
     s->world.setup = setup;
     world_init(&s->world, 2, true);
@@ -201,14 +202,14 @@ static inline struct scene *scene_new(uint64_t limit_ms)
     return s;
 }
 
-static inline void scene_block(struct scene *s)
+static inline void stuck_worker_block(struct stuck_worker *s)
 {
     /* The watcher's monitor and link were sent earlier through the same inbox, so they arrive first. */
     assert_int_equal(actor_send(&s->world.foreign, MSG_CAST, PID_NONE, s->stuck, 0, 0), 0);
     assert_true(world_reaches(&s->blocked, 1));
 }
 
-static inline void scene_delete(struct scene *s)
+static inline void stuck_worker_delete(struct stuck_worker *s)
 {
     proc_send_signal(&s->world.foreign, MSG_STOP, PID_NONE, s->parent, 0, NULL);
     assert_true(world_reaches(&s->world.done, 1));

@@ -6,17 +6,17 @@
 
 /* Every allocation of each scenario fails once in turn: the caller is told, and nothing is left behind. */
 
-struct scene {
+struct fixture {
     struct rig rig;
     struct actor *a; /* on thread 1 */
     struct actor *b; /* on thread 2 */
 };
 
-typedef int (*scenario)(struct scene *s);
+typedef int (*scenario)(struct fixture *s);
 
 static int try_once(scenario play, size_t n, bool *failed)
 {
-    struct scene s;
+    struct fixture s;
     size_t blocks = fault_alloc_live();
     rig_init(&s.rig);
     s.a = rig_actor(&s.rig, 1, 'A');
@@ -47,24 +47,24 @@ static void each_allocation_fails(scenario play, bool spare)
 
 /* --- scenarios --- */
 
-static int monitor(struct scene *s)
+static int monitor(struct fixture *s)
 {
     uint64_t ref;
     return process_monitor(&s->rig.threads[1], &s->a->proc, s->b->proc.pid, &ref);
 }
 
-static int monitor_remote(struct scene *s)
+static int monitor_remote(struct fixture *s)
 {
     uint64_t ref;
     return process_monitor(&s->rig.threads[1], &s->a->proc, rig_remote_pid(&s->rig), &ref);
 }
 
-static int link_to(struct scene *s)
+static int link_to(struct fixture *s)
 {
     return process_link(&s->rig.threads[1], &s->a->proc, s->b->proc.pid);
 }
 
-static int link_many(struct scene *s)
+static int link_many(struct fixture *s)
 {
     int err = 0;
     for (int i = 0; i < 40 && !err; i++)
@@ -72,13 +72,13 @@ static int link_many(struct scene *s)
     return err ? err : link_to(s);
 }
 
-static int name(struct scene *s)
+static int name(struct fixture *s)
 {
     struct pid owner;
     return names_register(&s->rig.rt.names, &s->rig.rt.table, "server", 6, s->a->proc.pid, &owner);
 }
 
-static int send(struct scene *s)
+static int send(struct fixture *s)
 {
     static const uint8_t big[4096] = {0xc6, 0, 0, 0x0f, 0xfb};
     struct msg *m = msg_new_copy(MSG_CAST, big, sizeof big);
@@ -91,7 +91,7 @@ static int send(struct scene *s)
     return err;
 }
 
-static int spawn(struct scene *s)
+static int spawn(struct fixture *s)
 {
     struct spawn wish = {.what = SPAWN_BEHAVIOR, .name = {"worker", 6}, .timeout_ms = TIME_FOREVER};
     struct msg *m = spawn_pack(&s->rig.rt.nodes, &wish);
@@ -102,14 +102,14 @@ static int spawn(struct scene *s)
     return err;
 }
 
-static int meet(struct scene *s)
+static int meet(struct fixture *s)
 {
     static const char id[] = "other@10.0.0.9:4000";
     uint32_t host;
     return nodes_learn(&s->rig.rt.nodes, 77, id, sizeof id - 1, &host);
 }
 
-static int encode(struct scene *s)
+static int encode(struct fixture *s)
 {
     struct buf buf;
     struct build b;
@@ -131,7 +131,7 @@ static void do_nothing(struct thread *t, void *arg)
     (void)t, (void)arg;
 }
 
-static int post(struct scene *s)
+static int post(struct fixture *s)
 {
     return thread_post(&s->rig.threads[1], 2, do_nothing, NULL);
 }

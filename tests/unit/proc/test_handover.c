@@ -5,12 +5,12 @@
 #include "rig.h"
 
 /* 'a' is the process that moves. 'k' asks it to get ready, and 'c' calls it. */
-struct scene {
+struct fixture {
     struct rig rig;
     struct actor *a, *k, *c;
 };
 
-static void scene_init(struct scene *s)
+static void fixture_init(struct fixture *s)
 {
     rig_init(&s->rig);
     s->a = rig_actor(&s->rig, 1, 'a');
@@ -19,7 +19,7 @@ static void scene_init(struct scene *s)
 }
 
 /* Makes 'k' send the request, in place of any that it is still waiting for. */
-static void ask(struct scene *s, const char *mode)
+static void ask(struct fixture *s, const char *mode)
 {
     struct buf buf;
     struct build b;
@@ -44,7 +44,7 @@ static void ask(struct scene *s, const char *mode)
     rig_leave(&s->rig, 1, s->k);
 }
 
-static void cast(struct scene *s, uint8_t number, uint8_t flags)
+static void cast(struct fixture *s, uint8_t number, uint8_t flags)
 {
     struct msg *m = msg_new_copy(MSG_CAST, &number, 1);
     m->from = s->c->proc.pid;
@@ -57,8 +57,8 @@ static void cast(struct scene *s, uint8_t number, uint8_t flags)
 static void a_process_handles_what_was_sent_to_its_pid_and_returns_the_rest(void **state)
 {
     (void)state;
-    struct scene s;
-    scene_init(&s);
+    struct fixture s;
+    fixture_init(&s);
     cast(&s, 1, MSG_ADDRESSED);
     cast(&s, 2, 0);
     ask(&s, "serve");
@@ -75,8 +75,8 @@ static void a_process_handles_what_was_sent_to_its_pid_and_returns_the_rest(void
 static void a_cancelled_handover_keeps_the_order_of_the_messages(void **state)
 {
     (void)state;
-    struct scene s;
-    scene_init(&s);
+    struct fixture s;
+    fixture_init(&s);
     ask(&s, "serve");
     cast(&s, 1, MSG_ADDRESSED);
     cast(&s, 2, 0);
@@ -92,8 +92,8 @@ static void a_cancelled_handover_keeps_the_order_of_the_messages(void **state)
 static void a_process_with_a_deferred_call_serves_or_holds_until_the_caller_has_left(void **state)
 {
     (void)state;
-    struct scene s;
-    scene_init(&s);
+    struct fixture s;
+    fixture_init(&s);
     rig_call(&s.rig, s.c, 1, s.a->proc.pid, -1, 50);
     rig_turn(&s.rig);
     ask(&s, "hold");

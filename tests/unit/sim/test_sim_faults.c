@@ -4,7 +4,7 @@
 #include <string.h>
 #include "sim/sim_faults.h"
 
-struct scene {
+struct fixture {
     uint64_t now;
     struct sim_rand rand;
     struct sim_net *net;
@@ -16,19 +16,19 @@ struct scene {
 
 static bool is_up(void *ctx, int host)
 {
-    return ((struct scene *)ctx)->up[host];
+    return ((struct fixture *)ctx)->up[host];
 }
 
 static void freeze(void *ctx, int host, uint64_t until_ns)
 {
-    struct scene *s = ctx;
+    struct fixture *s = ctx;
     s->freezes += until_ns > s->now; /* else it thaws */
     assert_true(s->up[host] || until_ns <= s->now);
 }
 
 static void crash(void *ctx, int host, bool power_cut)
 {
-    struct scene *s = ctx;
+    struct fixture *s = ctx;
     assert_true(s->up[host]);
     s->up[host] = false;
     s->crashes++;
@@ -37,27 +37,27 @@ static void crash(void *ctx, int host, bool power_cut)
 
 static void break_store(void *ctx, int host, uint64_t until_ns)
 {
-    struct scene *s = ctx;
+    struct fixture *s = ctx;
     s->breaks += until_ns > s->now; /* else it works again */
     assert_in_range(host, 0, 3);
 }
 
 static void hang_connection(void *ctx, int host)
 {
-    ((struct scene *)ctx)->hung_connections++;
+    ((struct fixture *)ctx)->hung_connections++;
     assert_in_range(host, 0, 3);
 }
 
 static void hang_store(void *ctx, int host, uint64_t until_ns)
 {
-    struct scene *s = ctx;
+    struct fixture *s = ctx;
     s->hung_stores += until_ns > s->now; /* else it works again */
     assert_in_range(host, 0, 3);
 }
 
 static void start(void *ctx, int host)
 {
-    struct scene *s = ctx;
+    struct fixture *s = ctx;
     assert_false(s->up[host]);
     s->up[host] = true;
     s->starts++;
@@ -65,17 +65,17 @@ static void start(void *ctx, int host)
 
 static void stop(void *ctx, int host)
 {
-    struct scene *s = ctx;
+    struct fixture *s = ctx;
     assert_true(s->up[host]);
     s->stops++;
 }
 
 static void troubled(void *ctx)
 {
-    ((struct scene *)ctx)->troubles++;
+    ((struct fixture *)ctx)->troubles++;
 }
 
-static void scene_init(struct scene *s, unsigned kinds, uint64_t seed)
+static void fixture_init(struct fixture *s, unsigned kinds, uint64_t seed)
 {
     memset(s, 0, sizeof *s);
     s->now = SIM_MS;
@@ -103,7 +103,7 @@ static void scene_init(struct scene *s, unsigned kinds, uint64_t seed)
     sim_faults_init(&s->faults, &world);
 }
 
-static void scene_run(struct scene *s, unsigned steps)
+static void fixture_run(struct fixture *s, unsigned steps)
 {
     for (unsigned i = 0; i < steps && sim_faults_next(&s->faults) != SIM_NEVER; i++) {
         uint64_t next = sim_faults_next(&s->faults);
@@ -114,7 +114,7 @@ static void scene_run(struct scene *s, unsigned steps)
     }
 }
 
-static unsigned blocked(struct scene *s)
+static unsigned blocked(struct fixture *s)
 {
     unsigned n = 0;
     for (int a = 0; a < 4; a++)
@@ -123,7 +123,7 @@ static unsigned blocked(struct scene *s)
     return n;
 }
 
-static void scene_fini(struct scene *s)
+static void fixture_fini(struct fixture *s)
 {
     sim_faults_heal(&s->faults);
     assert_int_equal(blocked(s), 0);
@@ -148,79 +148,79 @@ static void every_kind_has_a_name(void **state)
 static void no_faults_occur_if_no_kinds_are_enabled(void **state)
 {
     (void)state;
-    struct scene s;
-    scene_init(&s, 0, 1);
+    struct fixture s;
+    fixture_init(&s, 0, 1);
     assert_true(sim_faults_next(&s.faults) == SIM_NEVER);
     assert_int_equal(s.troubles, 0);
-    scene_fini(&s);
+    fixture_fini(&s);
 }
 
 static void each_fault_kind_has_only_its_own_effect(void **state)
 {
     (void)state;
-    struct scene s;
-    scene_init(&s, 1u << SIM_FREEZE, 3);
-    scene_run(&s, 40);
+    struct fixture s;
+    fixture_init(&s, 1u << SIM_FREEZE, 3);
+    fixture_run(&s, 40);
     assert_true(s.freezes > 20);
     assert_int_equal(s.crashes, 0);
     assert_int_equal(blocked(&s), 0);
-    scene_fini(&s);
-    scene_init(&s, 1u << SIM_CRASH, 3);
-    scene_run(&s, 60);
+    fixture_fini(&s);
+    fixture_init(&s, 1u << SIM_CRASH, 3);
+    fixture_run(&s, 60);
     assert_true(s.crashes > 10);
     assert_true(s.starts > 5 && s.starts <= s.crashes);
     assert_int_equal(s.freezes, 0);
     assert_int_equal(s.power_cuts, 0);
-    scene_fini(&s);
+    fixture_fini(&s);
     assert_int_equal(s.starts, s.crashes);
-    scene_init(&s, 1u << SIM_SLOW, 3);
-    scene_run(&s, 40);
+    fixture_init(&s, 1u << SIM_SLOW, 3);
+    fixture_run(&s, 40);
     uint64_t slowest = 0;
     for (int a = 0; a < 4; a++)
         for (int b = 0; b < 4; b++)
             slowest =
                 sim_net_way(s.net, a, b)->delay_ns > slowest ? sim_net_way(s.net, a, b)->delay_ns : slowest;
     assert_true(slowest > 20 * SIM_MS);
-    scene_fini(&s);
-    scene_init(&s, 1u << SIM_STORE, 3);
-    scene_run(&s, 40);
+    fixture_fini(&s);
+    fixture_init(&s, 1u << SIM_STORE, 3);
+    fixture_run(&s, 40);
     assert_true(s.breaks > 20);
     assert_int_equal(s.crashes, 0);
-    scene_fini(&s);
+    fixture_fini(&s);
 }
 
 static void power_is_cut_for_one_host_or_for_all(void **state)
 {
     (void)state;
-    struct scene s;
+    struct fixture s;
     unsigned ones = 0, alls = 0;
-    scene_init(&s, 1u << SIM_POWER, 3);
+    fixture_init(&s, 1u << SIM_POWER, 3);
     for (int i = 0; i < 200; i++) {
         unsigned before = s.power_cuts;
-        scene_run(&s, 1);
+        fixture_run(&s, 1);
         ones += s.power_cuts == before + 1;
         alls += s.power_cuts == before + 4;
     }
     assert_true(ones > 10 && alls > 5);
     assert_int_equal(s.power_cuts, s.crashes);
-    scene_fini(&s);
+    fixture_fini(&s);
 }
 
 static void hosts_are_stopped_one_at_a_time(void **state)
 {
     (void)state;
-    struct scene s;
-    scene_init(&s, 1u << SIM_STOP, 3);
-    scene_run(&s, 20);
+    struct fixture s;
+    fixture_init(&s, 1u << SIM_STOP, 3);
+    fixture_run(&s, 20);
     assert_int_equal(s.stops, 1);
     int host = s.faults.stopping;
     assert_false(sim_faults_stopped(&s.faults, (host + 1) % 4));
     s.up[host] = false;
     assert_true(sim_faults_stopped(&s.faults, host));
-    scene_run(&s, 20);
+    fixture_run(&s, 20);
     assert_int_equal(s.starts, 1);
     assert_int_equal(s.stops, 2);
-    scene_fini(&s);
+    fixture_fini(&s);
 }
 
 static void blocked_paths_reopen_after_their_duration(void **state)
@@ -228,18 +228,18 @@ static void blocked_paths_reopen_after_their_duration(void **state)
     (void)state;
     static const enum sim_fault kinds[] = {SIM_STALL, SIM_PARTITION, SIM_TANGLE};
     for (unsigned kind = 0; kind < 3; kind++) {
-        struct scene s;
+        struct fixture s;
         unsigned most = 0, opened = 0;
-        scene_init(&s, 1u << kinds[kind], 5);
+        fixture_init(&s, 1u << kinds[kind], 5);
         for (int i = 0; i < 200; i++) {
             unsigned before = blocked(&s);
-            scene_run(&s, 1);
+            fixture_run(&s, 1);
             most = blocked(&s) > most ? blocked(&s) : most;
             opened += blocked(&s) < before;
         }
         assert_true(most > 0);
         assert_true(opened > 0);
-        scene_fini(&s);
+        fixture_fini(&s);
     }
 }
 
@@ -248,12 +248,12 @@ static void same_seed_produces_the_same_faults(void **state)
     (void)state;
     uint64_t hashes[3];
     for (int i = 0; i < 3; i++) {
-        struct scene s;
-        scene_init(&s, SIM_ALL_FAULTS, i < 2 ? 11 : 12);
-        scene_run(&s, 300);
+        struct fixture s;
+        fixture_init(&s, SIM_ALL_FAULTS, i < 2 ? 11 : 12);
+        fixture_run(&s, 300);
         hashes[i] = s.trace.hash;
         assert_true(s.trace.lines > 100);
-        scene_fini(&s);
+        fixture_fini(&s);
     }
     assert_true(hashes[0] == hashes[1]);
     assert_true(hashes[0] != hashes[2]);
@@ -262,12 +262,12 @@ static void same_seed_produces_the_same_faults(void **state)
 static void one_connection_hangs_or_all_of_a_host(void **state)
 {
     (void)state;
-    struct scene s;
-    scene_init(&s, 1u << SIM_HANG, 5);
-    scene_run(&s, 40);
+    struct fixture s;
+    fixture_init(&s, 1u << SIM_HANG, 5);
+    fixture_run(&s, 40);
     assert_true(s.hung_connections > 5 && s.hung_stores > 5);
     assert_int_equal(s.breaks + s.crashes + blocked(&s), 0);
-    scene_fini(&s);
+    fixture_fini(&s);
 }
 
 static void a_swarm_has_graceful_runs_and_runs_with_and_without_each_fault(void **state)

@@ -10,7 +10,7 @@
 #define STEPS        30000
 #define HIGH_ADDRESS ((uintptr_t)1 << 47)
 
-struct rig {
+struct fixture {
     struct slab_pool pool;
     struct pack pack;
     lua_State *L;
@@ -21,7 +21,7 @@ static void *alloc(void *ctx, void *p, size_t old_size, size_t new_size)
     return pack_alloc(ctx, p, old_size, new_size);
 }
 
-static void set_up(struct rig *r, bool simulated, uintptr_t top_address)
+static void set_up(struct fixture *r, bool simulated, uintptr_t top_address)
 {
     slab_pool_init(&r->pool);
     assert_true(pack_open(&r->pack, &r->pool, simulated, top_address));
@@ -29,14 +29,14 @@ static void set_up(struct rig *r, bool simulated, uintptr_t top_address)
     assert_non_null(r->L);
 }
 
-static void set_up_packed(struct rig *r)
+static void set_up_packed(struct fixture *r)
 {
     if (pack_top_address() >= HIGH_ADDRESS)
         skip();
     set_up(r, false, pack_top_address());
 }
 
-static size_t packed(const struct rig *r)
+static size_t packed(const struct fixture *r)
 {
     size_t count = 0;
     for (size_t i = 0; i < PACK_MAX / PACK_STEP; i++)
@@ -44,7 +44,7 @@ static size_t packed(const struct rig *r)
     return count;
 }
 
-static void tear_down(struct rig *r)
+static void tear_down(struct fixture *r)
 {
     lua_close(r->L);
     assert_int_equal(packed(r), 0);
@@ -63,7 +63,7 @@ static bool is_filled(const uint8_t *p, size_t size, uint8_t with)
 static void blocks_keep_their_bytes_when_they_grow_and_shrink(void **state)
 {
     (void)state;
-    struct rig r;
+    struct fixture r;
     uint8_t *blocks[BLOCKS] = {NULL};
     size_t sizes[BLOCKS] = {0};
     uint64_t seed = 11;
@@ -104,7 +104,7 @@ static const char script[] =
     "local p = newproxy(true) getmetatable(p).__gc = function() for i = 1, 100 do t[i] = { tostring(i) } end "
     "end";
 
-static void run_script(struct rig *r)
+static void run_script(struct fixture *r)
 {
     luaL_openlibs(r->L);
     if (luaL_dostring(r->L, script))
@@ -114,7 +114,7 @@ static void run_script(struct rig *r)
 static void lua_state_runs_and_closes_on_packed_blocks(void **state)
 {
     (void)state;
-    struct rig r;
+    struct fixture r;
     set_up_packed(&r);
     run_script(&r);
     assert_true(packed(&r) > 5000);
@@ -124,7 +124,7 @@ static void lua_state_runs_and_closes_on_packed_blocks(void **state)
 static void under_a_simulator_nothing_is_packed(void **state)
 {
     (void)state;
-    struct rig r;
+    struct fixture r;
     set_up(&r, true, pack_top_address());
     run_script(&r);
     assert_int_equal(packed(&r), 0);
@@ -134,7 +134,7 @@ static void under_a_simulator_nothing_is_packed(void **state)
 static void nothing_is_packed_where_addresses_need_48_bits(void **state)
 {
     (void)state;
-    struct rig r;
+    struct fixture r;
     assert_true(pack_top_address() > (uintptr_t)sbrk(0));
     set_up(&r, false, HIGH_ADDRESS);
     run_script(&r);

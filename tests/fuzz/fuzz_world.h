@@ -38,17 +38,17 @@ static inline void fuzz_hear(struct world *w, unsigned way, const uint8_t *data,
         h->events->urgent(h->ctx, peer, data, len);
     else
         h->events->message(h->ctx, peer, 1, data, len, NULL);
-    rig_turn(&w->hosts[0].rig);
+    stepped_turn(&w->hosts[0].runtime);
 }
 
 static inline void fuzz_open(struct world *w)
 {
     world_init(w, 2);
     for (int i = 0; i < 2; i++)
-        w->hosts[i].rig.born = &fuzz_role;
+        w->hosts[i].runtime.born = &fuzz_role;
     world_mesh(w);
     for (int i = 0; i < 2; i++)
-        (void)actor_new(&w->hosts[i].rig.threads[1], &fuzz_role, 'f', &w->hosts[i].rig);
+        (void)actor_new(&w->hosts[i].runtime.threads[1], &fuzz_role, 'f', &w->hosts[i].runtime);
     world_settle(w);
 }
 
@@ -57,7 +57,7 @@ static inline void fuzz_close(struct world *w)
 {
     struct candidate nodes[8];
     for (int i = 0; i < 2; i++)
-        w->hosts[i].rig.len = 0;
+        w->hosts[i].runtime.len = 0;
     world_run(w, 30);
     size_t count = view_candidates(&w->hosts[0].cluster->view, nodes, 8);
     FUZZ_CHECK(count >= 1 && nodes[0].local);
@@ -78,7 +78,7 @@ static inline void fuzz_world(const uint8_t *data, size_t len, bool beside_only)
             memcpy(copy, piece, piece_len);
         fuzz_hear(w, way, copy, piece_len);
         free(copy);
-        w->hosts[0].rig.len = 0;
+        w->hosts[0].runtime.len = 0;
     }
     fuzz_close(w);
     free(w);

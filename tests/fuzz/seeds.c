@@ -320,7 +320,7 @@ static void let_it_live(struct world *w)
     struct spawn_options plain = {0}, placed = {.path = "tree/x", .epoch = {1, 2}, .depth = 2},
                          newer = {.path = "tree/x", .epoch = {1, 3}, .depth = 2};
     struct actor *a = host_actor(w, 0, 'A'), *b = host_actor(w, 1, 'B');
-    struct thread *t = &w->hosts[0].rig.threads[1];
+    struct thread *t = &w->hosts[0].runtime.threads[1];
     struct pid remote = world_pid(w, 1, b->proc.pid, 0);
     uint64_t ref;
     spawn(w, a, 1, &plain);
@@ -331,7 +331,7 @@ static void let_it_live(struct world *w)
     world_run(w, 50);
     host_call(w, 0, a, remote, 3);
     FUZZ_CHECK(actor_send(t, MSG_CAST, a->proc.pid, remote, 0, 1) == 0);
-    rig_enter(a);
+    stepped_enter(a);
     FUZZ_CHECK(process_monitor(t, &a->proc, remote, &ref) == 0);
     FUZZ_CHECK(process_link(t, &a->proc, remote) == 0);
     process_end_turn(t, &a->proc);
@@ -339,7 +339,7 @@ static void let_it_live(struct world *w)
     world_run(w, 50);
     (void)cluster_global_unregister(w->hosts[1].cluster, "name", 4);
     world_run(w, 20);
-    proc_send_signal(t, MSG_STOP, a->proc.pid, remote, 0, w->hosts[0].rig.rt.reasons[REASON_SHUTDOWN]);
+    proc_send_signal(t, MSG_STOP, a->proc.pid, remote, 0, w->hosts[0].runtime.rt.reasons[REASON_SHUTDOWN]);
     world_run(w, 50);
 }
 

@@ -68,7 +68,7 @@ static inline void faults_each(const struct faults *f)
 static inline int faults_count(struct world *w, int i, const char *what)
 {
     int count = 0;
-    for (const char *at = w->hosts[i].rig.journal; *at; at = strchr(at, ';') + 1)
+    for (const char *at = w->hosts[i].runtime.journal; *at; at = strchr(at, ';') + 1)
         count += strncmp(at, what, strlen(what)) == 0;
     return count;
 }
@@ -92,7 +92,7 @@ static inline const char *faults_answer(struct world *w, int i, char name)
 {
     static char text[256];
     int answers = 0;
-    for (const char *at = w->hosts[i].rig.journal; *at; at = strchr(at, ';') + 1) {
+    for (const char *at = w->hosts[i].runtime.journal; *at; at = strchr(at, ';') + 1) {
         if (!faults_is_answer(at, name))
             continue;
         snprintf(text, sizeof text, "%.*s", (int)(strchr(at, ';') - at - 2), at + 2);
@@ -117,7 +117,7 @@ static inline bool faults_done(struct world *w, int i, char name)
 
 static inline struct thread *faults_thread(struct world *w, int i)
 {
-    return &w->hosts[i].rig.threads[1];
+    return &w->hosts[i].runtime.threads[1];
 }
 
 /* Returns host 0's pid for a process on host 1, without allocating memory. */
@@ -129,15 +129,15 @@ static inline struct pid faults_far(struct world *w, const struct actor *b)
 /* Records that the request could not be sent. */
 static inline void faults_refused(struct world *w, const struct actor *a, int err)
 {
-    rig_note(&w->hosts[0].rig, "%c failed %s", a->name, err_name(err));
+    stepped_note(&w->hosts[0].runtime, "%c failed %s", a->name, err_name(err));
 }
 
 static inline void faults_wait(struct world *w, struct actor *a, struct pid target, uint64_t ref,
                                uint64_t patience_ms)
 {
-    rig_enter(a);
+    stepped_enter(a);
     a->wait = (struct wait){.kind = WAIT_REPLY, .ref = ref, .target = target};
-    process_wait(faults_thread(w, 0), &a->proc, &a->wait, patience_ms * RIG_MS);
+    process_wait(faults_thread(w, 0), &a->proc, &a->wait, patience_ms * STEPPED_MS);
     process_end_turn(faults_thread(w, 0), &a->proc);
 }
 
@@ -165,7 +165,7 @@ static inline int faults_send_spawn(struct world *w, const struct actor *a, cons
 {
     struct host *h = &w->hosts[0];
     const char *id = w->hosts[1].id;
-    struct msg *m = spawn_pack(&h->rig.rt.nodes, s);
+    struct msg *m = spawn_pack(&h->runtime.rt.nodes, s);
     if (!m)
         return ERR_NOMEM;
     m->from = a->proc.pid;
@@ -178,7 +178,7 @@ static inline int faults_send_spawn(struct world *w, const struct actor *a, cons
 static inline void faults_spawn(struct world *w, struct actor *a, const struct spawn *s, uint64_t patience_ms)
 {
     struct pid cancel;
-    uint64_t ref = rt_next_ref(&w->hosts[0].rig.rt);
+    uint64_t ref = rt_next_ref(&w->hosts[0].runtime.rt);
     int err = faults_send_spawn(w, a, s, &cancel, ref);
     if (err)
         faults_refused(w, a, err);

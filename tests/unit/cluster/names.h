@@ -11,10 +11,10 @@
 static inline void ask_name(struct world *w, int i, struct actor *a, const char *name)
 {
     struct host *h = &w->hosts[i];
-    struct thread *t = &h->rig.threads[1];
-    uint64_t ref = rt_next_ref(&h->rig.rt);
+    struct thread *t = &h->runtime.threads[1];
+    uint64_t ref = rt_next_ref(&h->runtime.rt);
     a->proc.flags |= PROC_GLOBAL;
-    rig_enter(a);
+    stepped_enter(a);
     a->wait = (struct wait){.kind = WAIT_REPLY, .ref = ref};
     process_wait(t, &a->proc, &a->wait, TIME_FOREVER);
     process_end_turn(t, &a->proc);

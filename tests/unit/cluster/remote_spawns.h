@@ -28,7 +28,7 @@ static inline size_t pack_epoch(const struct spawn_options *options, char *out)
 static inline struct pid spawn(struct world *w, struct actor *a, int to, const struct spawn_options *options)
 {
     struct host *h = &w->hosts[0];
-    struct thread *t = &h->rig.threads[1];
+    struct thread *t = &h->runtime.threads[1];
     struct pid cancel = PID_NONE;
     char epoch[24];
     char hash[32] = {0};
@@ -42,11 +42,11 @@ static inline struct pid spawn(struct world *w, struct actor *a, int to, const s
     s.flags = options->own_worker ? SPAWN_OWN_WORKER : 0;
     if (options->hashed)
         s.hash = (struct str){hash, sizeof hash};
-    struct msg *m = spawn_pack(&h->rig.rt.nodes, &s);
+    struct msg *m = spawn_pack(&h->runtime.rt.nodes, &s);
     m->from = a->proc.pid;
-    m->ref = rt_next_ref(&h->rig.rt);
+    m->ref = rt_next_ref(&h->runtime.rt);
     uint64_t ref = m->ref;
-    rig_enter(a);
+    stepped_enter(a);
     const char *id = w->hosts[to].id;
     int err = cluster_spawn_remote(h->cluster, t, id, strlen(id), &m, &cancel);
     assert_int_equal(err, 0);
@@ -59,7 +59,7 @@ static inline struct pid spawn(struct world *w, struct actor *a, int to, const s
 
 static inline void slow_init(struct thread *t, struct actor *a)
 {
-    actor_sleep(t, a, 3000 * RIG_MS);
+    actor_sleep(t, a, 3000 * STEPPED_MS);
 }
 
 static inline void slow_resume(struct thread *t, struct actor *a)
@@ -69,24 +69,24 @@ static inline void slow_resume(struct thread *t, struct actor *a)
 
 static const struct actor_role slow_role = {
     .init = slow_init,
-    .message = rig_message,
+    .message = stepped_message,
     .resume = slow_resume,
-    .terminate = rig_terminate,
-    .gone = rig_gone,
+    .terminate = stepped_terminate,
+    .gone = stepped_gone,
 };
 
 /* A `terminate` callback that does not finish immediately. */
 static inline void lingering_terminate(struct thread *t, struct actor *a)
 {
-    rig_terminate(t, a);
-    actor_sleep(t, a, 500 * RIG_MS);
+    stepped_terminate(t, a);
+    actor_sleep(t, a, 500 * STEPPED_MS);
 }
 
 static const struct actor_role lingering_role = {
-    .message = rig_message,
+    .message = stepped_message,
     .resume = slow_resume,
     .terminate = lingering_terminate,
-    .gone = rig_gone,
+    .gone = stepped_gone,
 };
 
 static inline void begin(struct world *w, int count)

@@ -70,9 +70,9 @@ static void node_with_a_stale_incarnation_takes_a_later_one_even_after_joining(v
     uint64_t first = w.hosts[1].cluster->incarnation;
     struct pid seen = world_pid(&w, 1, b->proc.pid, 0);
     uint64_t ref;
-    rig_enter(a);
-    assert_int_equal(process_monitor(&w.hosts[0].rig.threads[1], &a->proc, seen, &ref), 0);
-    process_end_turn(&w.hosts[0].rig.threads[1], &a->proc);
+    stepped_enter(a);
+    assert_int_equal(process_monitor(&w.hosts[0].runtime.threads[1], &a->proc, seen, &ref), 0);
+    process_end_turn(&w.hosts[0].runtime.threads[1], &a->proc);
     world_run(&w, 10);
     host_expect(&w, 0, "up b joined;");
     host_expect(&w, 1, "up a joined;");
@@ -87,7 +87,7 @@ static void node_with_a_stale_incarnation_takes_a_later_one_even_after_joining(v
     host_expect(&w, 1, "down a new_incarnation;up a healed;up c joined;");
     host_expect(&w, 2, "up b joined;up a joined;");
     /* The pid of before leads to the same process. */
-    assert_int_equal(actor_send(&w.hosts[0].rig.threads[1], MSG_SEND, a->proc.pid, seen, 0, 5), 0);
+    assert_int_equal(actor_send(&w.hosts[0].runtime.threads[1], MSG_SEND, a->proc.pid, seen, 0, 5), 0);
     world_settle(&w);
     host_expect(&w, 1, "B send 5;");
     host_call(&w, 0, a, seen, 6);
@@ -168,7 +168,7 @@ static void local_pause_does_not_count_as_peer_silence(void **state)
     world_init(&w, 2);
     world_mesh(&w);
     for (int i = 0; i < 2; i++)
-        w.hosts[i].rig.now_ns += 20000 * RIG_MS;
+        w.hosts[i].runtime.now_ns += 20000 * STEPPED_MS;
     world_run(&w, 2000);
     host_expect(&w, 0, "");
     host_expect(&w, 1, "");
@@ -187,7 +187,7 @@ static void a_node_that_leaves_says_goodbye_and_may_come_back(void **state)
     assert_int_equal(w.hosts[1].stopped, 1);
     host_expect(&w, 0, "down b goodbye;");
     host_expect(&w, 1, "down a stopped;");
-    assert_string_equal(nodes_self_id(&w.hosts[1].rig.rt.nodes), LOCAL_NODE_ID);
+    assert_string_equal(nodes_self_id(&w.hosts[1].runtime.rt.nodes), LOCAL_NODE_ID);
     host_start(&w.hosts[1], seeds, 1);
     world_run(&w, 50);
     host_expect(&w, 0, "up b joined;");
@@ -238,7 +238,7 @@ static void every_port_function_is_set(void **state)
     struct place_ports p = ports_of(&w, 0);
     assert_true(p.candidates && p.node_record && p.count_placed && p.spread && p.root_epoch && p.placed &&
                 p.place_waits && p.behavior_hash);
-    const struct ports *remote = &w.hosts[0].rig.rt.ports;
+    const struct ports *remote = &w.hosts[0].runtime.rt.ports;
     assert_ptr_equal(remote->remote, w.hosts[0].cluster);
     assert_true(remote->wire && remote->wire_named && remote->spawn_remote && remote->flush &&
                 remote->reachable && remote->global_whereis && remote->global_end);
@@ -323,7 +323,7 @@ static void spread_port_chooses_a_worker_without_affinity(void **state)
     struct world w;
     world_init(&w, 1);
     struct place_ports p = ports_of(&w, 0);
-    w.hosts[0].rig.rt.ports.choose_thread = second_worker;
+    w.hosts[0].runtime.rt.ports.choose_thread = second_worker;
     assert_int_equal(p.spread(p.ctx), 2);
     world_fini(&w);
 }
@@ -378,7 +378,7 @@ static void brief_link_drop_emits_no_event(void **state)
     struct pid pid = world_pid(&w, 1, b->proc.pid, 0);
     mem_net_cut(&w.net, 0, 1, true);
     for (int i = 0; i < 3; i++)
-        assert_int_equal(actor_send(&w.hosts[0].rig.threads[1], MSG_SEND, a->proc.pid, pid, 0, i), 0);
+        assert_int_equal(actor_send(&w.hosts[0].runtime.threads[1], MSG_SEND, a->proc.pid, pid, 0, i), 0);
     world_run(&w, 300);
     host_expect(&w, 1, "");
     mem_net_cut(&w.net, 0, 1, false);
@@ -400,12 +400,12 @@ static void a_host_whose_clock_is_behind_takes_a_later_incarnation(void **state)
     world_run(&w, 20);
     host_expect(&w, 0, "down b refused;");
     host_fini(&w.hosts[1]);
-    w.hosts[1].rig.now_ns = 0;
+    w.hosts[1].runtime.now_ns = 0;
     host_init(&w, 1);
-    uint64_t now = w.hosts[0].rig.now_ns;
-    w.hosts[1].rig.now_ns = 500 * RIG_MS; /* its wall clock reads less than at its first start */
+    uint64_t now = w.hosts[0].runtime.now_ns;
+    w.hosts[1].runtime.now_ns = 500 * STEPPED_MS; /* its wall clock reads less than at its first start */
     host_start(&w.hosts[1], seeds, 1);
-    w.hosts[1].rig.now_ns = now;
+    w.hosts[1].runtime.now_ns = now;
     world_run(&w, 100);
     host_expect(&w, 0, "up b joined;");
     assert_int_equal(w.hosts[1].cluster->incarnation, first + 1);

@@ -96,7 +96,7 @@ static void many_placements_and_names_are_sent_in_batches(void **state)
     a->proc.flags |= PROC_GLOBAL;
     place(&w, 1, b, "r/c1299", 2, 1, 0, 0);
     world_mesh(&w);
-    assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 0);
+    assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 0);
     assert_false(pid_is_none(globals_whereis(&w.hosts[1].cluster->globals, "r/c1299", 7)));
     assert_false(pid_is_none(globals_whereis(&w.hosts[1].cluster->globals, "r/c0", 4)));
     world_fini(&w);
@@ -111,8 +111,8 @@ static void node_down_notice_arrives_before_the_messages_it_causes(void **state)
     world_mesh(&w);
     struct actor *s = host_actor(&w, 1, 'S'), *c = host_actor(&w, 2, 'C'), *a = host_actor(&w, 0, 'A');
     c->proc.parent = world_pid(&w, 1, s->proc.pid, 2);
-    assert_int_equal(links_add(&w.hosts[2].rig.threads[1], &c->proc, LINK_PARENT, c->proc.parent, 0, NULL),
-                     0);
+    assert_int_equal(
+        links_add(&w.hosts[2].runtime.threads[1], &c->proc, LINK_PARENT, c->proc.parent, 0, NULL), 0);
     place(&w, 2, c, "r/c", 2, 1, 1, 0);
     /* Host 2 itself has seen no more than that the link closed. */
     membership_broken(&w.hosts[0].cluster->membership, 0, "x", 0);
@@ -132,16 +132,16 @@ static void node_down_notice_arrives_before_the_messages_it_causes(void **state)
         .path = {"r/c", 3},
         .epoch = {epoch, make_epoch(epoch, 2, (uint8_t[]){1, 2})},
     };
-    struct msg *m = spawn_pack(&w.hosts[0].rig.rt.nodes, &spawn);
+    struct msg *m = spawn_pack(&w.hosts[0].runtime.rt.nodes, &spawn);
     m->from = a->proc.pid;
     m->ref = 77;
-    assert_int_equal(cluster_spawn_remote(w.hosts[0].cluster, &w.hosts[0].rig.threads[1], w.hosts[2].id,
+    assert_int_equal(cluster_spawn_remote(w.hosts[0].cluster, &w.hosts[0].runtime.threads[1], w.hosts[2].id,
                                           strlen(w.hosts[2].id), &m, NULL),
                      0);
     world_run(&w, 20);
     host_expect(&w, 0, "down b refused;");
     host_expect(&w, 2, "down b reported;C terminate noconnection;C gone;");
-    assert_int_equal(atomic_load(&w.hosts[2].rig.rt.table.count), 1);
+    assert_int_equal(atomic_load(&w.hosts[2].runtime.rt.table.count), 1);
     world_fini(&w);
 }
 

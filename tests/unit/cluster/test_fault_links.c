@@ -13,7 +13,7 @@ static uint8_t much[MUCH] = {0xda, (MUCH - 3) >> 8, (MUCH - 3) & 0xff};
 static void echo(struct thread *t, struct actor *self, struct msg *m)
 {
     if (m->kind != MSG_CALL) {
-        rig_message(t, self, m);
+        stepped_message(t, self, m);
         return;
     }
     int err = proc_send_reply(t, self->proc.pid, m->from, m->ref, m->data, m->len);
@@ -23,12 +23,12 @@ static void echo(struct thread *t, struct actor *self, struct msg *m)
 }
 
 static const struct actor_role echo_role = {
-    .message = echo, .resume = rig_resume, .terminate = rig_terminate, .gone = rig_gone};
+    .message = echo, .resume = stepped_resume, .terminate = stepped_terminate, .gone = stepped_gone};
 
 static void one_here_one_there(struct world *w)
 {
     a = host_actor(w, 0, 'A');
-    b = rig_actor_as(&w->hosts[1].rig, 1, 'B', &echo_role);
+    b = stepped_actor_as(&w->hosts[1].runtime, 1, 'B', &echo_role);
     a->proc.flags |= PROC_TRAPS;
 }
 
@@ -60,10 +60,10 @@ static int connect_a_b(struct world *w, bool link)
 {
     struct thread *t = faults_thread(w, 0);
     uint64_t ref;
-    rig_enter(a);
+    stepped_enter(a);
     int err = link ? process_link(t, &a->proc, faults_far(w, b))
                    : process_monitor(t, &a->proc, faults_far(w, b), &ref);
-    rig_leave(&w->hosts[0].rig, 1, a);
+    stepped_leave(&w->hosts[0].runtime, 1, a);
     world_settle(w);
     return err;
 }

@@ -27,7 +27,7 @@ static void start_last(struct world *w)
                                        "cache",
         .attributes_len = 12,
     };
-    uint64_t birth = nodes_get(&h->rig.rt.nodes, 0)->life;
+    uint64_t birth = nodes_get(&h->runtime.rt.nodes, 0)->life;
     struct transport *t =
         mem_net_start(h->net, h->index, h->id, config.incarnation, birth, cluster_events(), h->cluster);
     int err = cluster_start(h->cluster, t, &config, world_done, h);
@@ -66,9 +66,9 @@ static int losses(struct world *w, int i, char node)
     char up[] = "up ?", down[] = "down ?";
     int ups = 0, downs = 0;
     up[3] = down[5] = node;
-    for (const char *at = w->hosts[i].rig.journal; (at = strstr(at, up)) != NULL; at++)
+    for (const char *at = w->hosts[i].runtime.journal; (at = strstr(at, up)) != NULL; at++)
         ups++;
-    for (const char *at = w->hosts[i].rig.journal; (at = strstr(at, down)) != NULL; at++)
+    for (const char *at = w->hosts[i].runtime.journal; (at = strstr(at, down)) != NULL; at++)
         downs++;
     assert_int_equal(ups, downs);
     return downs;

@@ -72,7 +72,7 @@ static void unregistered_name_is_freed_on_all_nodes(void **state)
 
 static void kill_a(struct world *w)
 {
-    proc_send_signal(&w->hosts[0].rig.threads[0], MSG_KILL, PID_NONE, a->proc.pid, 0, NULL);
+    proc_send_signal(&w->hosts[0].runtime.threads[0], MSG_KILL, PID_NONE, a->proc.pid, 0, NULL);
 }
 
 static void b_can_have_it_too(struct world *w)
@@ -103,7 +103,7 @@ static void both_have_it(struct world *w)
 
 static void one_has_it_and_the_other_knows(struct world *w)
 {
-    const char *journal = w->hosts[1].rig.journal;
+    const char *journal = w->hosts[1].runtime.journal;
     assert_true(agreed_owner(w, "n", 0, a));
     const char *told = strstr(journal, "B info {type = \"name_conflict\"");
     assert_non_null(told);

@@ -11,7 +11,7 @@ static int copies_at(struct world *w, int i)
 {
     struct pid pid;
     int count = 0;
-    for (uint32_t index = 0; table_next(&w->hosts[i].rig.rt.table, &index, &pid);)
+    for (uint32_t index = 0; table_next(&w->hosts[i].runtime.rt.table, &index, &pid);)
         count += !pid_eq(pid, a->proc.pid) || i != 0;
     return count;
 }
@@ -34,7 +34,7 @@ static void ask_with_epoch(struct world *w, uint8_t number)
 static void an_older_copy_lives(struct world *w)
 {
     a = host_actor(w, 0, 'A');
-    w->hosts[1].rig.born = &lingering_role;
+    w->hosts[1].runtime.born = &lingering_role;
     ask_with_epoch(w, 1);
     world_run(w, 20);
     assert_int_equal(copies_at(w, 1), 1);
@@ -76,7 +76,7 @@ static void a_copy_on_each_side(struct world *w)
 static void only_a_lives(struct world *w)
 {
     assert_int_equal(copies_at(w, 1), 0);
-    assert_non_null(table_find(&w->hosts[0].rig.rt.table, a->proc.pid));
+    assert_non_null(table_find(&w->hosts[0].runtime.rt.table, a->proc.pid));
     assert_int_equal(faults_count(w, 1, "B terminate superseded"), 1);
 }
 

@@ -8,7 +8,7 @@ static struct actor *a, *b;
 
 static uint32_t processes(struct world *w, int i)
 {
-    return atomic_load(&w->hosts[i].rig.rt.table.count);
+    return atomic_load(&w->hosts[i].runtime.rt.table.count);
 }
 
 /* --- starts --- */
@@ -51,7 +51,7 @@ static void start_that_runs_out_of_memory_leaves_no_process(void **state)
 static void one_asks_for_slow(struct world *w)
 {
     one_asks(w);
-    w->hosts[1].rig.born = &slow_role;
+    w->hosts[1].runtime.born = &slow_role;
 }
 
 static void ask_without_patience(struct world *w)
@@ -82,7 +82,7 @@ static void one_here_one_there(struct world *w)
 
 static void stop_b(struct world *w)
 {
-    const struct blob *reason = w->hosts[0].rig.rt.reasons[REASON_SHUTDOWN];
+    const struct blob *reason = w->hosts[0].runtime.rt.reasons[REASON_SHUTDOWN];
     faults_ask(w, a, faults_far(w, b), MSG_STOP, reason->data, reason->len);
 }
 

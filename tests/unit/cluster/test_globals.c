@@ -11,7 +11,7 @@ static void a_name_is_local_without_a_cluster(void **state)
     take_name(&w, 0, b, "n");
     host_expect(&w, 0, "A reply nil;B failed name_taken;");
     assert_true(has_name(&w, 0, "n", 0, a));
-    rig_signal(&w.hosts[0].rig, MSG_KILL, PID_NONE, a->proc.pid, 0);
+    stepped_signal(&w.hosts[0].runtime, MSG_KILL, PID_NONE, a->proc.pid, 0);
     assert_true(has_name(&w, 0, "n", 0, NULL));
     world_fini(&w);
 }
@@ -25,16 +25,16 @@ static void name_is_freed_before_the_exit_of_its_owner_is_visible(void **state)
     world_mesh(&w);
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 1, 'B');
     take_name(&w, 1, b, "n");
-    rig_enter(a);
+    stepped_enter(a);
     struct pid pid = world_pid(&w, 1, b->proc.pid, 0);
-    assert_int_equal(process_monitor(&w.hosts[0].rig.threads[1], &a->proc, pid, &ref), 0);
-    rig_leave(&w.hosts[0].rig, 1, a);
+    assert_int_equal(process_monitor(&w.hosts[0].runtime.threads[1], &a->proc, pid, &ref), 0);
+    stepped_leave(&w.hosts[0].runtime, 1, a);
     world_settle(&w);
     assert_true(has_name(&w, 0, "n", 1, b));
-    rig_signal(&w.hosts[1].rig, MSG_KILL, PID_NONE, b->proc.pid, 0);
-    while (w.hosts[0].rig.len == 0) {
-        mem_net_step(&w.net, w.hosts[0].rig.now_ns);
-        rig_turn(&w.hosts[0].rig);
+    stepped_signal(&w.hosts[1].runtime, MSG_KILL, PID_NONE, b->proc.pid, 0);
+    while (w.hosts[0].runtime.len == 0) {
+        mem_net_step(&w.net, w.hosts[0].runtime.now_ns);
+        stepped_turn(&w.hosts[0].runtime);
     }
     host_expect(&w, 0, "A down killed;");
     assert_true(has_name(&w, 0, "n", 1, NULL));
@@ -168,12 +168,12 @@ static void pid_of_an_earlier_incarnation_is_treated_as_dead(void **state)
     world_mesh(&w);
     struct host *h = &w.hosts[0];
     struct actor *a = host_actor(&w, 0, 'A');
-    assert_int_equal(pid_parse(&h->rig.rt.nodes, text, sizeof text - 1, &pid), 0);
-    uint64_t ref = rt_next_ref(&h->rig.rt);
-    rig_enter(a);
+    assert_int_equal(pid_parse(&h->runtime.rt.nodes, text, sizeof text - 1, &pid), 0);
+    uint64_t ref = rt_next_ref(&h->runtime.rt);
+    stepped_enter(a);
     a->wait = (struct wait){.kind = WAIT_REPLY, .ref = ref};
-    process_wait(&h->rig.threads[1], &a->proc, &a->wait, TIME_FOREVER);
-    process_end_turn(&h->rig.threads[1], &a->proc);
+    process_wait(&h->runtime.threads[1], &a->proc, &a->wait, TIME_FOREVER);
+    process_end_turn(&h->runtime.threads[1], &a->proc);
     cluster_global_register(h->cluster, "n", 1, pid, a->proc.pid, ref);
     world_settle(&w);
     host_expect(&w, 0, "A failed noproc;");
@@ -200,10 +200,10 @@ static void when_register_returns_every_node_knows_the_name(void **state)
     (void)state;
     world_init(&w, 3);
     world_mesh(&w);
-    w.net.delay_ns = 20 * RIG_MS;
+    w.net.delay_ns = 20 * STEPPED_MS;
     struct actor *a = host_actor(&w, 0, 'A');
     ask_name(&w, 0, a, "n");
-    for (int i = 0; i < 40 && w.hosts[0].rig.len == 0; i++)
+    for (int i = 0; i < 40 && w.hosts[0].runtime.len == 0; i++)
         world_run(&w, 5);
     host_expect(&w, 0, "A reply nil;");
     for (int i = 0; i < 3; i++)
@@ -235,7 +235,7 @@ static void node_that_missed_the_owner_exit_does_not_block_the_name(void **state
     take_name(&w, 1, b, "n");
     struct pid owner = world_pid(&w, 1, b->proc.pid, 2);
     mem_net_mute(&w.net, 1, 2, true);
-    rig_signal(&w.hosts[1].rig, MSG_KILL, PID_NONE, b->proc.pid, 0);
+    stepped_signal(&w.hosts[1].runtime, MSG_KILL, PID_NONE, b->proc.pid, 0);
     world_settle(&w);
     assert_true(pid_eq(globals_whereis(&w.hosts[2].cluster->globals, "n", 1), owner));
     take_name(&w, 0, a, "n");
@@ -334,7 +334,7 @@ static void registration_that_loses_before_it_is_recorded_fails(void **state)
     take_name(&w, 1, b, "l");
     take_name(&w, 1, b, "m");
     take_name(&w, 1, b, "n");
-    w.hosts[0].rig.len = 0;
+    w.hosts[0].runtime.len = 0;
     mem_net_mute(&w.net, 0, 2, true);
     ask_name(&w, 0, a, "n");
     mem_net_cut(&w.net, 0, 1, false);
@@ -343,7 +343,7 @@ static void registration_that_loses_before_it_is_recorded_fails(void **state)
     mem_net_mute(&w.net, 0, 2, false);
     mem_net_cut(&w.net, 1, 2, false);
     world_run(&w, 3000);
-    rig_signal(&w.hosts[1].rig, MSG_KILL, PID_NONE, b->proc.pid, 0);
+    stepped_signal(&w.hosts[1].runtime, MSG_KILL, PID_NONE, b->proc.pid, 0);
     world_settle(&w);
     for (int i = 0; i < 3; i++)
         assert_true(has_name(&w, i, "n", 0, NULL));
@@ -363,7 +363,7 @@ static void registration_that_loses_before_its_reply_fails(void **state)
     take_name(&w, 1, b, "m");
     take_name(&w, 1, b, "n");
     world_forget(&w);
-    w.net.delay_ns = 100 * RIG_MS;
+    w.net.delay_ns = 100 * STEPPED_MS;
     ask_name(&w, 0, a, "n");
     world_run(&w, 250); /* entered here, and the third node has not told yet that it has seen it */
     assert_true(has_name(&w, 0, "n", 0, a));
@@ -371,8 +371,8 @@ static void registration_that_loses_before_its_reply_fails(void **state)
     world_run(&w, 130);
     assert_true(has_name(&w, 0, "n", 1, b));
     world_run(&w, 100);
-    assert_null(strstr(w.hosts[0].rig.journal, "name_conflict"));
-    assert_non_null(strstr(w.hosts[0].rig.journal, "A failed name_taken"));
+    assert_null(strstr(w.hosts[0].runtime.journal, "name_conflict"));
+    assert_non_null(strstr(w.hosts[0].runtime.journal, "A failed name_taken"));
     world_fini(&w);
 }
 
@@ -388,22 +388,22 @@ static void registration_succeeds_if_the_rival_owner_has_since_exited(void **sta
     take_name(&w, 1, b, "m");
     take_name(&w, 1, b, "n");
     world_forget(&w);
-    w.net.delay_ns = 100 * RIG_MS;
+    w.net.delay_ns = 100 * STEPPED_MS;
     ask_name(&w, 0, a, "n");
     world_run(&w, 250);
     assert_true(has_name(&w, 0, "n", 0, a));
     mem_net_mute(&w.net, 0, 2, true); /* it has seen the name, and does not get to say so */
-    w.net.delay_ns = RIG_MS;
+    w.net.delay_ns = STEPPED_MS;
     mem_net_cut(&w.net, 0, 1, false);
     world_run(&w, 50);
     assert_true(has_name(&w, 0, "n", 1, b));
-    rig_signal(&w.hosts[1].rig, MSG_KILL, PID_NONE, b->proc.pid, 0);
+    stepped_signal(&w.hosts[1].runtime, MSG_KILL, PID_NONE, b->proc.pid, 0);
     world_run(&w, 50);
     assert_true(has_name(&w, 0, "n", 0, NULL));
-    assert_null(strstr(w.hosts[0].rig.journal, "A "));
+    assert_null(strstr(w.hosts[0].runtime.journal, "A "));
     mem_net_mute(&w.net, 0, 2, false);
     world_run(&w, 1500);
-    assert_non_null(strstr(w.hosts[0].rig.journal, "A reply nil"));
+    assert_non_null(strstr(w.hosts[0].runtime.journal, "A reply nil"));
     for (int i = 0; i < 2; i++)
         assert_true(has_name(&w, i, "n", 0, a));
     world_fini(&w);
@@ -453,10 +453,10 @@ static void process_that_exits_during_registration_leaves_no_name(void **state)
     struct world w;
     world_init(&w, 2);
     world_mesh(&w);
-    w.net.delay_ns = 20 * RIG_MS;
+    w.net.delay_ns = 20 * STEPPED_MS;
     struct actor *a = host_actor(&w, 0, 'A');
     ask_name(&w, 0, a, "n");
-    rig_signal(&w.hosts[0].rig, MSG_KILL, PID_NONE, a->proc.pid, 0);
+    stepped_signal(&w.hosts[0].runtime, MSG_KILL, PID_NONE, a->proc.pid, 0);
     world_run(&w, 1500);
     for (int i = 0; i < 2; i++)
         assert_true(has_name(&w, i, "n", 0, NULL));
@@ -479,7 +479,7 @@ static void pending_registration_has_a_one_second_deadline_and_is_freed_with_the
     assert_int_equal(globals_next(g), cluster_now(w.hosts[0].cluster) + GLOBALS_REGISTER_MS);
     host_expect(&w, 0, "");
     mem_net_mute(&w.net, 0, 1, false);
-    rig_signal(&w.hosts[0].rig, MSG_KILL, PID_NONE, a->proc.pid, 0);
+    stepped_signal(&w.hosts[0].runtime, MSG_KILL, PID_NONE, a->proc.pid, 0);
     world_fini(&w);
 }
 

@@ -31,7 +31,7 @@ static void every_host_reports_a_dead_host_once(void **state)
     mem_net_kill(&w->net, 0);
     world_run(w, 100);
     for (int i = 1; i < w->count; i++) {
-        const char *journal = w->hosts[i].rig.journal;
+        const char *journal = w->hosts[i].runtime.journal;
         assert_non_null(strstr(journal, "down a "));
         assert_null(strstr(strstr(journal, "down") + 1, "down"));
         assert_null(strstr(journal, "up"));

@@ -348,7 +348,7 @@ static void many_old_copies_below_a_path_end_together(void **state)
     assert_int_equal(placement_supersede(&c->placement, &root, false, &olds), 0);
     assert_int_equal(olds, 40);
     world_run(&w, 10);
-    assert_int_equal(atomic_load(&w.hosts[0].rig.rt.table.count), 0);
+    assert_int_equal(atomic_load(&w.hosts[0].runtime.rt.table.count), 0);
     assert_int_equal(placement_supersede(&c->placement, &root, false, &olds), 0);
     assert_int_equal(olds, 0);
     world_fini(&w);

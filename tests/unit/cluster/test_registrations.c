@@ -18,7 +18,7 @@ static void freeing_a_name_reveals_the_shadowed_registration(void **state)
     world_run(&w, 2000);
     assert_true(has_name(&w, 2, "n", 0, a));
     assert_true(has_name(&w, 1, "n", 1, b));
-    rig_signal(&w.hosts[0].rig, MSG_KILL, PID_NONE, a->proc.pid, 0);
+    stepped_signal(&w.hosts[0].runtime, MSG_KILL, PID_NONE, a->proc.pid, 0);
     world_settle(&w);
     assert_true(has_name(&w, 2, "n", 1, b));
     mem_net_cut(&w.net, 0, 1, false);
@@ -77,7 +77,7 @@ static void drop(struct world *w, struct registration_entry *e)
 static struct pid remote(struct world *w, const char *id, uint32_t slot)
 {
     uint32_t node;
-    assert_int_equal(nodes_learn(&w->hosts[0].rig.rt.nodes, (uint8_t)id[0], id, strlen(id), &node), 0);
+    assert_int_equal(nodes_learn(&w->hosts[0].runtime.rt.nodes, (uint8_t)id[0], id, strlen(id), &node), 0);
     return (struct pid){node, slot, 1};
 }
 
@@ -140,7 +140,7 @@ static void dead_local_process_does_not_win_a_name(void **state)
     struct registration_entry *higher = registration(&w, "n", remote(&w, "c@h:1", 1), 10, NULL, 0);
     assert_ptr_equal(registrations_own_loser(t, "n", 1), mine);
     assert_true(registrations_is_alive(t, a));
-    rig_signal(&w.hosts[0].rig, MSG_KILL, PID_NONE, a, 0);
+    stepped_signal(&w.hosts[0].runtime, MSG_KILL, PID_NONE, a, 0);
     assert_false(registrations_is_alive(t, a));
     assert_null(registrations_own_loser(t, "n", 1));
     drop(&w, higher);

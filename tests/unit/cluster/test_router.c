@@ -35,7 +35,7 @@ static void call_to_a_dead_process_fails_with_noproc(void **state)
     world_mesh(&w);
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 1, 'B');
     struct pid pid = world_pid(&w, 1, b->proc.pid, 0);
-    rig_signal(&w.hosts[1].rig, MSG_KILL, PID_NONE, b->proc.pid, 0);
+    stepped_signal(&w.hosts[1].runtime, MSG_KILL, PID_NONE, b->proc.pid, 0);
     host_expect(&w, 1, "B gone;");
     host_call(&w, 0, a, pid, 7);
     host_expect(&w, 0, "A failed noproc;");
@@ -50,10 +50,10 @@ static void messages_and_signals_between_two_processes_stay_in_order(void **stat
     world_mesh(&w);
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 1, 'B');
     struct pid pid = world_pid(&w, 1, b->proc.pid, 0);
-    struct thread *t = &w.hosts[0].rig.threads[1];
+    struct thread *t = &w.hosts[0].runtime.threads[1];
     assert_int_equal(actor_send(t, MSG_SEND, a->proc.pid, pid, 0, 1), 0);
     assert_int_equal(actor_send(t, MSG_CAST, a->proc.pid, pid, 0, 2), 0);
-    proc_send_signal(t, MSG_STOP, a->proc.pid, pid, 0, w.hosts[0].rig.rt.reasons[REASON_SHUTDOWN]);
+    proc_send_signal(t, MSG_STOP, a->proc.pid, pid, 0, w.hosts[0].runtime.rt.reasons[REASON_SHUTDOWN]);
     assert_int_equal(actor_send(t, MSG_SEND, a->proc.pid, pid, 0, 3), 0);
     world_settle(&w);
     host_expect(&w, 1, "B send 1;B cast 2;B stop shutdown;B terminate shutdown;B gone;");
@@ -67,11 +67,12 @@ static void a_link_breaks_across_nodes(void **state)
     world_init(&w, 2);
     world_mesh(&w);
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 1, 'B');
-    rig_enter(a);
-    assert_int_equal(process_link(&w.hosts[0].rig.threads[1], &a->proc, world_pid(&w, 1, b->proc.pid, 0)), 0);
-    rig_leave(&w.hosts[0].rig, 1, a);
+    stepped_enter(a);
+    assert_int_equal(process_link(&w.hosts[0].runtime.threads[1], &a->proc, world_pid(&w, 1, b->proc.pid, 0)),
+                     0);
+    stepped_leave(&w.hosts[0].runtime, 1, a);
     world_settle(&w);
-    rig_signal(&w.hosts[1].rig, MSG_STOP, PID_NONE, b->proc.pid, 0);
+    stepped_signal(&w.hosts[1].runtime, MSG_STOP, PID_NONE, b->proc.pid, 0);
     world_settle(&w);
     host_expect(&w, 0, "A terminate shutdown;A gone;");
     world_fini(&w);
@@ -81,10 +82,10 @@ static struct actor *watch(struct world *w, struct actor *b)
 {
     uint64_t ref;
     struct actor *a = host_actor(w, 0, 'A');
-    rig_enter(a);
+    stepped_enter(a);
     assert_int_equal(
-        process_monitor(&w->hosts[0].rig.threads[1], &a->proc, world_pid(w, 1, b->proc.pid, 0), &ref), 0);
-    rig_leave(&w->hosts[0].rig, 1, a);
+        process_monitor(&w->hosts[0].runtime.threads[1], &a->proc, world_pid(w, 1, b->proc.pid, 0), &ref), 0);
+    stepped_leave(&w->hosts[0].runtime, 1, a);
     world_settle(w);
     return a;
 }
@@ -97,7 +98,7 @@ static void a_monitor_fires_once_across_nodes(void **state)
     world_mesh(&w);
     struct actor *b = host_actor(&w, 1, 'B');
     watch(&w, b);
-    rig_signal(&w.hosts[1].rig, MSG_STOP, PID_NONE, b->proc.pid, 0);
+    stepped_signal(&w.hosts[1].runtime, MSG_STOP, PID_NONE, b->proc.pid, 0);
     world_settle(&w);
     mem_net_kill(&w.net, 1);
     world_run(&w, 20);
@@ -129,8 +130,8 @@ static void a_child_whose_supervisors_node_is_lost_ends_with_noconnection(void *
     world_mesh(&w);
     struct actor *s = host_actor(&w, 0, 'S'), *b = host_actor(&w, 1, 'B');
     b->proc.parent = world_pid(&w, 0, s->proc.pid, 1);
-    assert_int_equal(links_add(&w.hosts[1].rig.threads[1], &b->proc, LINK_PARENT, b->proc.parent, 0, NULL),
-                     0);
+    assert_int_equal(
+        links_add(&w.hosts[1].runtime.threads[1], &b->proc, LINK_PARENT, b->proc.parent, 0, NULL), 0);
     mem_net_kill(&w.net, 0);
     world_run(&w, 20);
     host_expect(&w, 1, "down a refused;B terminate noconnection;B gone;");
@@ -147,13 +148,13 @@ static void message_for_an_older_incarnation_is_bounced(void **state)
     struct actor *b = host_actor(&w, 1, 'B');
     struct pid old = world_pid(&w, 1, b->proc.pid, 0);
     mem_net_kill(&w.net, 1);
-    uint64_t now = w.hosts[1].rig.now_ns;
+    uint64_t now = w.hosts[1].runtime.now_ns;
     host_fini(&w.hosts[1]);
     world_run(&w, 0);
     host_init(&w, 1);
-    world_rebirth(&w.hosts[1].rig, 77);
-    w.hosts[1].rig.now_ns = now + 100 * RIG_MS;
-    w.hosts[0].rig.now_ns = now + 100 * RIG_MS;
+    world_rebirth(&w.hosts[1].runtime, 77);
+    w.hosts[1].runtime.now_ns = now + 100 * STEPPED_MS;
+    w.hosts[0].runtime.now_ns = now + 100 * STEPPED_MS;
     host_start(&w.hosts[1], seeds, 1);
     world_run(&w, 50);
     host_expect(&w, 0, "down b replaced;up b joined;");
@@ -173,7 +174,7 @@ static void message_for_an_unknown_incarnation_cannot_be_sent(void **state)
     world_mesh(&w);
     struct actor *a = host_actor(&w, 0, 'A');
     struct msg *m = actor_msg(MSG_CALL, a->proc.pid, (struct pid){NODE_UNKNOWN, 5, 1}, 9, 1);
-    assert_int_equal(proc_send(&w.hosts[0].rig.threads[1], &m), ERR_NOCONNECTION);
+    assert_int_equal(proc_send(&w.hosts[0].runtime.threads[1], &m), ERR_NOCONNECTION);
     msg_free(m);
     world_fini(&w);
 }
@@ -186,18 +187,19 @@ static void a_named_process_of_another_node_is_reached(void **state)
     world_init(&w, 2);
     world_mesh(&w);
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 1, 'B');
-    struct rig *rig = &w.hosts[1].rig;
-    assert_int_equal(names_register(&rig->rt.names, &rig->rt.table, "srv", 3, b->proc.pid, &owner), 0);
+    struct stepped_runtime *runtime = &w.hosts[1].runtime;
+    assert_int_equal(names_register(&runtime->rt.names, &runtime->rt.table, "srv", 3, b->proc.pid, &owner),
+                     0);
     struct msg *m = actor_msg(MSG_CAST, a->proc.pid, PID_NONE, 0, 5);
-    assert_int_equal(router_send_named(&w.hosts[0].cluster->router, &w.hosts[0].rig.threads[1], w.hosts[1].id,
-                                       strlen(w.hosts[1].id), "srv", 3, &m),
+    assert_int_equal(router_send_named(&w.hosts[0].cluster->router, &w.hosts[0].runtime.threads[1],
+                                       w.hosts[1].id, strlen(w.hosts[1].id), "srv", 3, &m),
                      0);
     world_settle(&w);
     host_expect(&w, 1, "B cast 5;");
     m = actor_msg(MSG_CAST, a->proc.pid, PID_NONE, 0, 5);
-    assert_int_equal(
-        router_send_named(&w.hosts[0].cluster->router, &w.hosts[0].rig.threads[1], "x@h:1", 5, "srv", 3, &m),
-        ERR_NOCONNECTION);
+    assert_int_equal(router_send_named(&w.hosts[0].cluster->router, &w.hosts[0].runtime.threads[1], "x@h:1",
+                                       5, "srv", 3, &m),
+                     ERR_NOCONNECTION);
     msg_free(m);
     world_fini(&w);
 }
@@ -210,7 +212,7 @@ static void full_link_rejects_casts_and_ends_the_session_if_a_signal_does_not_fi
     world_mesh(&w);
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 1, 'B');
     struct pid pid = world_pid(&w, 1, b->proc.pid, 0);
-    struct thread *t = &w.hosts[0].rig.threads[1];
+    struct thread *t = &w.hosts[0].runtime.threads[1];
     w.net.refuse_sends = 1;
     assert_int_equal(actor_send(t, MSG_CAST, a->proc.pid, pid, 0, 1), ERR_OVERLOADED);
     w.net.refuse_sends = 1;
@@ -253,8 +255,8 @@ static void mandatory_message_is_shortened_on_a_full_link(void **state)
     world_mesh(&w);
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 1, 'B');
     struct pid pid = world_pid(&w, 1, b->proc.pid, 0), back = world_pid(&w, 0, a->proc.pid, 1);
-    struct thread *t = &w.hosts[0].rig.threads[1];
-    struct thread *there = &w.hosts[1].rig.threads[1];
+    struct thread *t = &w.hosts[0].runtime.threads[1];
+    struct thread *there = &w.hosts[1].runtime.threads[1];
     w.net.room = 10000;
     struct msg *m = great(MSG_REPLY, a, pid, 7, 20000);
     assert_int_equal(proc_send_patiently(t, &m), ERR_OVERLOADED);
@@ -304,7 +306,7 @@ static void a_small_signal_has_room_on_a_full_link(void **state)
     world_mesh(&w);
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 1, 'B');
     struct pid pid = world_pid(&w, 1, b->proc.pid, 0);
-    struct thread *t = &w.hosts[0].rig.threads[1];
+    struct thread *t = &w.hosts[0].runtime.threads[1];
     w.net.room = 1;
     assert_int_equal(actor_send(t, MSG_CAST, a->proc.pid, pid, 0, 1), ERR_OVERLOADED);
     proc_send_must(t, great(MSG_STOP, a, pid, 0, 2000));
@@ -355,7 +357,7 @@ static void random_bytes_change_nothing(void **state)
             bytes[0] = (uint8_t)(1 + check_random(&seed) % 10);
         if (mem_net_peer(&w.net, 0, 1))
             mem_net_inject(&w.net, 1, 0, bytes, len);
-        w.hosts[0].rig.len = w.hosts[1].rig.len = 0;
+        w.hosts[0].runtime.len = w.hosts[1].runtime.len = 0;
         world_run(&w, 5);
     }
     world_fini(&w);

@@ -3,20 +3,20 @@
 /* Everything of the world runs but one worker of host 0. */
 static void run_without_worker(struct world *w, uint64_t ms)
 {
-    struct rig *slow = &w->hosts[0].rig;
+    struct stepped_runtime *slow = &w->hosts[0].runtime;
     for (uint64_t passed = 0; passed < ms; passed += WORLD_STEP_MS) {
         bool any = true;
         for (int i = 0; i < w->count; i++)
-            w->hosts[i].rig.now_ns += WORLD_STEP_MS * RIG_MS;
+            w->hosts[i].runtime.now_ns += WORLD_STEP_MS * STEPPED_MS;
         while (any) {
             any = mem_net_step(&w->net, slow->now_ns);
             slow->threads[0].now_ns = slow->now_ns;
-            any |= rig_drain(slow, 0);
+            any |= stepped_drain(slow, 0);
             any |= timers_run(&slow->threads[0], slow->now_ns) > 0;
-            any |= rig_drain(slow, 1);
-            any |= rig_run_process(&slow->threads[1]);
+            any |= stepped_drain(slow, 1);
+            any |= stepped_run_process(&slow->threads[1]);
             for (int i = 1; i < w->count; i++)
-                rig_turn(&w->hosts[i].rig);
+                stepped_turn(&w->hosts[i].runtime);
         }
     }
 }
@@ -52,13 +52,13 @@ static void messages_received_during_the_wait_are_queued_in_order(void **state)
     world_mesh(&w);
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 1, 'B');
     lose_and_meet_again(&w);
-    w.hosts[0].rig.len = 0;
+    w.hosts[0].runtime.len = 0;
     struct pid pid = world_pid(&w, 0, a->proc.pid, 1);
-    struct thread *t = &w.hosts[1].rig.threads[1];
+    struct thread *t = &w.hosts[1].runtime.threads[1];
     for (int i = 0; i < 3; i++)
         assert_int_equal(actor_send(t, MSG_SEND, b->proc.pid, pid, 0, i), 0);
     run_without_worker(&w, 20);
-    assert_int_equal(w.hosts[0].rig.len, 0);
+    assert_int_equal(w.hosts[0].runtime.len, 0);
     world_settle(&w);
     host_expect(&w, 0, "up b healed;A send 0;A send 1;A send 2;");
     world_fini(&w);

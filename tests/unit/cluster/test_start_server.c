@@ -8,13 +8,13 @@ static int spare_thread(void *ctx, const char *name, size_t len, bool hidden)
     assert_false(hidden);
     assert_int_equal(len, 5);
     assert_memory_equal(name, "thing", 5);
-    rig_note(&((struct host *)ctx)->rig, "add");
+    stepped_note(&((struct host *)ctx)->runtime, "add");
     return 2;
 }
 
 static void owned(void *ctx, uint32_t thread, struct pid pid)
 {
-    rig_note(&((struct host *)ctx)->rig, "own %u %d", thread, !pid_is_none(pid));
+    stepped_note(&((struct host *)ctx)->runtime, "own %u %d", thread, !pid_is_none(pid));
 }
 
 static void a_cancelled_start_is_killed_and_answered(void **state)
@@ -23,14 +23,14 @@ static void a_cancelled_start_is_killed_and_answered(void **state)
     struct spawn_options options = {0};
     (void)state;
     begin(&w, 2);
-    w.hosts[1].rig.born = &slow_role;
+    w.hosts[1].runtime.born = &slow_role;
     struct actor *a = host_actor(&w, 0, 'A');
     struct pid cancel = spawn(&w, a, 1, &options);
     world_run(&w, 20);
-    assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 1);
-    proc_send_signal(&w.hosts[0].rig.threads[1], MSG_KILL, a->proc.pid, cancel, 0, NULL);
+    assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 1);
+    proc_send_signal(&w.hosts[0].runtime.threads[1], MSG_KILL, a->proc.pid, cancel, 0, NULL);
     world_run(&w, 20);
-    assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 0);
+    assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 0);
     host_expect(&w, 0, "A failed init_failed;");
     world_fini(&w);
 }
@@ -46,7 +46,7 @@ static void start_cancelled_after_completion_is_stopped(void **state)
     struct pid cancel = spawn(&w, a, 1, &options);
     world_settle(&w);
     host_expect(&w, 0, "A reply <b@127.0.0.1:4001/1001.1.1>;");
-    proc_send_signal(&w.hosts[0].rig.threads[1], MSG_CALL_ENDED, a->proc.pid, cancel, 0, NULL);
+    proc_send_signal(&w.hosts[0].runtime.threads[1], MSG_CALL_ENDED, a->proc.pid, cancel, 0, NULL);
     world_settle(&w);
     host_expect(&w, 1, "n stop shutdown;n terminate shutdown;n gone;");
     cluster_stats(w.hosts[1].cluster, &stats);
@@ -60,14 +60,14 @@ static void start_that_times_out_is_ended_on_the_target_node(void **state)
     struct spawn_options options = {.timeout_ms = 1000};
     (void)state;
     begin(&w, 2);
-    w.hosts[1].rig.born = &slow_role;
+    w.hosts[1].runtime.born = &slow_role;
     struct actor *a = host_actor(&w, 0, 'A');
     spawn(&w, a, 1, &options);
     world_run(&w, 900);
     host_expect(&w, 0, "");
     world_run(&w, 200);
     host_expect(&w, 0, "A failed timeout;");
-    assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 0);
+    assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 0);
     world_fini(&w);
 }
 
@@ -77,13 +77,13 @@ static void starts_requested_by_a_lost_node_are_killed(void **state)
     struct spawn_options options = {0};
     (void)state;
     begin(&w, 2);
-    w.hosts[1].rig.born = &slow_role;
+    w.hosts[1].runtime.born = &slow_role;
     struct actor *a = host_actor(&w, 0, 'A');
     spawn(&w, a, 1, &options);
     world_run(&w, 20);
     mem_net_kill(&w.net, 0);
     world_run(&w, 20);
-    assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 0);
+    assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 0);
     world_fini(&w);
 }
 
@@ -95,16 +95,16 @@ static void unconfirmed_process_is_stopped_when_the_session_ends(void **state)
     begin(&w, 2);
     struct actor *a = host_actor(&w, 0, 'A');
     spawn(&w, a, 1, &options);
-    mem_net_step(&w.net, w.hosts[0].rig.now_ns);
+    mem_net_step(&w.net, w.hosts[0].runtime.now_ns);
     mem_net_mute(&w.net, 0, 1, true);
     world_settle(&w);
-    assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 1);
+    assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 1);
     world_run(&w, 4000);
     host_expect(&w, 0, "down b timeout;A failed noconnection;");
     host_expect(&w, 1, "down a timeout;n stop noconnection;n terminate noconnection;n gone;");
     mem_net_mute(&w.net, 0, 1, false);
     world_run(&w, 50);
-    assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 0);
+    assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 0);
     world_fini(&w);
 }
 
@@ -122,7 +122,7 @@ static void confirmed_process_outlives_the_session(void **state)
     mem_net_cut(&w.net, 0, 1, true);
     world_run(&w, 4000);
     host_expect(&w, 1, "down a timeout;");
-    assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 1);
+    assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 1);
     world_fini(&w);
 }
 
@@ -161,7 +161,7 @@ static void remote_process_can_get_a_dedicated_worker(void **state)
     spawn(&w, a, 1, &options);
     world_settle(&w);
     host_expect(&w, 1, "add;own 2 1;");
-    struct slot *slot = table_slot(&w.hosts[1].rig.rt.table, 1);
+    struct slot *slot = table_slot(&w.hosts[1].runtime.rt.table, 1);
     assert_int_equal(atomic_load(&slot->thread), 2);
     w.hosts[1].cluster->callbacks.add_thread = NULL;
     spawn(&w, b, 1, &options);
@@ -177,7 +177,7 @@ static void a_newer_placement_waits_until_the_older_copy_is_gone(void **state)
     struct spawn_options second = {.path = "root/c", .epoch = {1, 2}, .depth = 2};
     (void)state;
     begin(&w, 2);
-    w.hosts[1].rig.born = &lingering_role;
+    w.hosts[1].runtime.born = &lingering_role;
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 0, 'B');
     spawn(&w, a, 1, &first);
     world_settle(&w);
@@ -200,7 +200,7 @@ static void draining_node_accepts_no_children_and_notifies_its_peers_immediately
     struct candidate seen[2];
     begin(&w, 2);
     struct actor *a = host_actor(&w, 0, 'A');
-    cluster_set_draining(w.hosts[1].cluster, &w.hosts[1].rig.threads[1], true);
+    cluster_set_draining(w.hosts[1].cluster, &w.hosts[1].runtime.threads[1], true);
     spawn(&w, a, 1, &child);
     world_settle(&w);
     host_expect(&w, 0, "A failed no_available_node;");
@@ -208,7 +208,7 @@ static void draining_node_accepts_no_children_and_notifies_its_peers_immediately
     assert_true(seen[1].draining && seen[1].connected);
     assert_int_equal(view_candidates(&w.hosts[1].cluster->view, seen, 2), 2);
     assert_true(seen[0].draining && !seen[1].draining);
-    cluster_set_draining(w.hosts[1].cluster, &w.hosts[1].rig.threads[1], false);
+    cluster_set_draining(w.hosts[1].cluster, &w.hosts[1].runtime.threads[1], false);
     world_settle(&w);
     view_candidates(&w.hosts[0].cluster->view, seen, 2);
     assert_false(seen[1].draining);
@@ -240,7 +240,7 @@ static void local_start_also_waits_for_older_copies(void **state)
     char epoch[24];
     (void)state;
     begin(&w, 1);
-    w.hosts[0].rig.born = &lingering_role;
+    w.hosts[0].runtime.born = &lingering_role;
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 0, 'B');
     spawn(&w, a, 0, &first);
     world_settle(&w);
@@ -296,7 +296,7 @@ static void malformed_requests_are_refused_and_start_nothing(void **state)
     }
     assert_int_equal(start_receive_cancel(s, 7, (const uint8_t *)"\x92\x05\x01", 3), 0);
     assert_int_equal(start_receive_cancel(s, 7, (const uint8_t *)"\x92\x05\x00", 3), 0);
-    assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 0);
+    assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 0);
     world_fini(&w);
 }
 
@@ -307,7 +307,7 @@ static void cancelled_deferred_start_never_runs(void **state)
     struct spawn_options first = {.path = "root/c", .epoch = {1, 1}, .depth = 2};
     struct spawn_options second = {.path = "root/c", .epoch = {1, 2}, .depth = 2};
     begin(&w, 2);
-    w.hosts[1].rig.born = &lingering_role;
+    w.hosts[1].runtime.born = &lingering_role;
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 0, 'B');
     spawn(&w, a, 1, &first);
     world_settle(&w);
@@ -315,12 +315,12 @@ static void cancelled_deferred_start_never_runs(void **state)
     struct pid cancel = spawn(&w, b, 1, &second);
     world_run(&w, 20);
     assert_false(list_empty(&server_of(&w, 1)->held));
-    proc_send_signal(&w.hosts[0].rig.threads[1], MSG_KILL, b->proc.pid, cancel, 0, NULL);
+    proc_send_signal(&w.hosts[0].runtime.threads[1], MSG_KILL, b->proc.pid, cancel, 0, NULL);
     world_run(&w, 20);
     host_expect(&w, 0, "B failed init_failed;");
     assert_true(list_empty(&server_of(&w, 1)->held));
     world_run(&w, 600);
-    assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 0);
+    assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 0);
     world_fini(&w);
 }
 
@@ -332,7 +332,7 @@ static void deferred_start_is_refused_if_a_newer_one_has_arrived(void **state)
     struct spawn_options second = {.path = "root/c", .epoch = {1, 2}, .depth = 2};
     struct spawn_options third = {.path = "root/c", .epoch = {1, 3}, .depth = 2};
     begin(&w, 2);
-    w.hosts[1].rig.born = &lingering_role;
+    w.hosts[1].runtime.born = &lingering_role;
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 0, 'B'), *c = host_actor(&w, 0, 'C');
     spawn(&w, a, 1, &first);
     world_settle(&w);
@@ -342,7 +342,7 @@ static void deferred_start_is_refused_if_a_newer_one_has_arrived(void **state)
     host_expect(&w, 0, "A reply <b@127.0.0.1:4001/1001.1.1>;B failed superseded;");
     world_run(&w, 200);
     host_expect(&w, 0, "C reply <b@127.0.0.1:4001/1001.2.1>;");
-    assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 1);
+    assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 1);
     assert_true(list_empty(&server_of(&w, 1)->held));
     world_run(&w, START_STOP_MS); /* until nobody is to be broken off any more */
     world_fini(&w);
@@ -351,12 +351,12 @@ static void deferred_start_is_refused_if_a_newer_one_has_arrived(void **state)
 /* Its terminate does not return. */
 static void stubborn_terminate(struct thread *t, struct actor *a)
 {
-    rig_terminate(t, a);
+    stepped_terminate(t, a);
     actor_sleep(t, a, TIME_FOREVER);
 }
 
 static const struct actor_role stubborn_role = {
-    .message = rig_message, .resume = slow_resume, .terminate = stubborn_terminate, .gone = rig_gone};
+    .message = stepped_message, .resume = slow_resume, .terminate = stubborn_terminate, .gone = stepped_gone};
 
 static void process_that_does_not_exit_in_time_is_killed(void **state)
 {
@@ -364,9 +364,9 @@ static void process_that_does_not_exit_in_time_is_killed(void **state)
     struct world w;
     begin(&w, 1);
     struct host *h = &w.hosts[0];
-    struct actor *a = actor_new(&h->rig.threads[1], &stubborn_role, 'A', &h->rig);
-    rig_turn(&h->rig);
-    start_stop(&h->rig.rt, a->proc.pid, REASON_SHUTDOWN);
+    struct actor *a = actor_new(&h->runtime.threads[1], &stubborn_role, 'A', &h->runtime);
+    stepped_turn(&h->runtime);
+    start_stop(&h->runtime.rt, a->proc.pid, REASON_SHUTDOWN);
     world_settle(&w);
     host_expect(&w, 0, "A stop shutdown;A terminate shutdown;");
     world_run(&w, START_STOP_MS - WORLD_STEP_MS);
@@ -383,8 +383,9 @@ static void duplicate_start_request_runs_once(void **state)
     struct spawn spawn = {.what = SPAWN_BEHAVIOR, .name = {"thing", 5}, .timeout_ms = 1000};
     begin(&w, 2);
     struct actor *a = host_actor(&w, 0, 'A');
-    struct envelope_ends theirs = {&w.hosts[1].rig.rt.nodes, w.hosts[1].cluster->membership.nodes[0]->index};
-    struct envelope_ends ends = {&w.hosts[0].rig.rt.nodes, 0};
+    struct envelope_ends theirs = {&w.hosts[1].runtime.rt.nodes,
+                                   w.hosts[1].cluster->membership.nodes[0]->index};
+    struct envelope_ends ends = {&w.hosts[0].runtime.rt.nodes, 0};
     assert_int_equal(
         routes_find(&w.hosts[0].cluster->routes, w.hosts[1].id, strlen(w.hosts[1].id), &ends.peer), 0);
     struct msg *m = spawn_pack(ends.nodes, &spawn);
@@ -397,7 +398,7 @@ static void duplicate_start_request_runs_once(void **state)
         assert_int_equal(start_receive_spawn(server_of(&w, 1), &theirs, frame.data, frame.len), 0);
     world_settle(&w);
     assert_int_equal(server_of(&w, 1)->served.count, 1);
-    assert_int_equal(atomic_load(&w.hosts[1].rig.rt.table.count), 1);
+    assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 1);
     m->ref = 9; /* no other node's start */
     buf_clear(&frame);
     assert_int_equal(envelope_encode(&frame, &ends, m, NULL, 0), 0);

@@ -1,12 +1,12 @@
-/* world.h - up to five hosts, each a test runtime (../proc/rig.h) with a cluster layer. The hosts are
- * connected by an in-memory network, and share a clock that only the test advances.
+/* world.h - up to five hosts, each a test runtime (../proc/stepped_runtime.h) with a cluster layer. The hosts
+ * are connected by an in-memory network, and share a clock that only the test advances.
  * Owns:    the hosts and the network.
  * Threads: one.
  * The test fails if anything is still alive at the end. */
 #ifndef TESTS_WORLD_H
 #define TESTS_WORLD_H
 
-#include "../proc/rig.h"
+#include "../proc/stepped_runtime.h"
 #include "cluster/cluster.h"
 #include "cluster/state.h"
 #include "mem_transport.h"
@@ -20,7 +20,7 @@
 #endif
 
 struct host {
-    struct rig rig;
+    struct stepped_runtime runtime;
     struct cluster *cluster;
     struct mem_net *net;
     int index;
@@ -75,21 +75,21 @@ static inline uint32_t world_choose(void *ctx, struct thread *from)
 static inline uint32_t world_threads(void *ctx)
 {
     (void)ctx;
-    return RIG_THREADS;
+    return STEPPED_THREADS;
 }
 
 static inline void world_up(void *ctx, uint32_t node, const char *id, const char *reason)
 {
     struct host *h = ctx;
     (void)node;
-    rig_note(&h->rig, "up %c %s", id[0], reason);
+    stepped_note(&h->runtime, "up %c %s", id[0], reason);
 }
 
 static inline void world_down(void *ctx, uint32_t node, const char *id, const char *reason)
 {
     struct host *h = ctx;
     (void)node;
-    rig_note(&h->rig, "down %c %s", id[0], reason);
+    stepped_note(&h->runtime, "down %c %s", id[0], reason);
 }
 
 static inline bool world_hash(void *ctx, const char *name, size_t len, uint8_t hash[32])
@@ -104,15 +104,15 @@ static inline bool world_hash(void *ctx, const char *name, size_t len, uint8_t h
 /* --- setup --- */
 
 /* Gives the host a new `life` number, which must be unique among the hosts. */
-static inline void world_rebirth(struct rig *rig, uint64_t life)
+static inline void world_rebirth(struct stepped_runtime *runtime, uint64_t life)
 {
-    struct ports ports = rig->rt.ports;
-    rt_fini(&rig->rt);
-    rig->seed = life + 1;
-    assert_int_equal(rt_init(&rig->rt, &rig->env, NULL), 0);
-    nodes_fini(&rig->rt.nodes);
-    assert_int_equal(nodes_init(&rig->rt.nodes, 1000 + life), 0);
-    rig->rt.ports = ports;
+    struct ports ports = runtime->rt.ports;
+    rt_fini(&runtime->rt);
+    runtime->seed = life + 1;
+    assert_int_equal(rt_init(&runtime->rt, &runtime->env, NULL), 0);
+    nodes_fini(&runtime->rt.nodes);
+    assert_int_equal(nodes_init(&runtime->rt.nodes, 1000 + life), 0);
+    runtime->rt.ports = ports;
 }
 
 static inline void host_init(struct world *w, int index)
@@ -125,16 +125,16 @@ static inline void host_init(struct world *w, int index)
         .node_up = world_up,
         .node_down = world_down,
     };
-    rig_init(&h->rig);
-    world_rebirth(&h->rig, (uint64_t)index);
+    stepped_init(&h->runtime);
+    world_rebirth(&h->runtime, (uint64_t)index);
     h->net = &w->net;
     h->index = index;
     h->done = h->stopped = 0;
     h->has_hash = false;
     snprintf(h->id, sizeof h->id, "%c%s@127.0.0.1:%d", 'a' + index % 26, index < 26 ? "" : "x", 4000 + index);
-    h->rig.rt.ports.choose_thread = world_choose;
-    assert_int_equal(cluster_new(&h->cluster, &h->rig.rt, &h->rig.threads[0], &callbacks), 0);
-    cluster_fill_ports(h->cluster, &h->rig.rt.ports);
+    h->runtime.rt.ports.choose_thread = world_choose;
+    assert_int_equal(cluster_new(&h->cluster, &h->runtime.rt, &h->runtime.threads[0], &callbacks), 0);
+    cluster_fill_ports(h->cluster, &h->runtime.rt.ports);
 }
 
 static inline void world_init(struct world *w, int count)
@@ -144,25 +144,25 @@ static inline void world_init(struct world *w, int count)
     w->count = count;
     for (int i = 0; i < count; i++)
         host_init(w, i);
-    w->net.now_ns = w->hosts[0].rig.now_ns;
+    w->net.now_ns = w->hosts[0].runtime.now_ns;
 }
 
 /* --- time --- */
 
 static inline void world_settle(struct world *w)
 {
-    mem_net_step(&w->net, w->hosts[0].rig.now_ns);
+    mem_net_step(&w->net, w->hosts[0].runtime.now_ns);
     do {
         for (int i = 0; i < w->count; i++)
-            rig_turn(&w->hosts[i].rig);
-    } while (mem_net_step(&w->net, w->hosts[0].rig.now_ns));
+            stepped_turn(&w->hosts[i].runtime);
+    } while (mem_net_step(&w->net, w->hosts[0].runtime.now_ns));
 }
 
 static inline void world_run(struct world *w, uint64_t ms)
 {
     for (uint64_t passed = 0; passed < ms; passed += WORLD_STEP_MS) {
         for (int i = 0; i < w->count; i++)
-            w->hosts[i].rig.now_ns += WORLD_STEP_MS * RIG_MS;
+            w->hosts[i].runtime.now_ns += WORLD_STEP_MS * STEPPED_MS;
         world_settle(w);
     }
 }
@@ -188,7 +188,7 @@ static inline void host_start(struct host *h, const char *const *seeds, size_t s
         .seeds = seeds,
         .seed_count = seed_count,
     };
-    uint64_t birth = nodes_get(&h->rig.rt.nodes, 0)->life;
+    uint64_t birth = nodes_get(&h->runtime.rt.nodes, 0)->life;
     struct transport *t =
         mem_net_start(h->net, h->index, h->id, incarnation, birth, cluster_events(), h->cluster);
     assert_int_equal(cluster_start(h->cluster, t, &config, world_done, h), 0);
@@ -205,8 +205,8 @@ static inline void world_mesh(struct world *w)
     for (int i = 0; i < w->count; i++) {
         assert_int_equal(w->hosts[i].done, 1);
         assert_int_equal(view_candidates(&w->hosts[i].cluster->view, NULL, 0), w->count);
-        w->hosts[i].rig.len = 0;
-        w->hosts[i].rig.journal[0] = 0;
+        w->hosts[i].runtime.len = 0;
+        w->hosts[i].runtime.journal[0] = 0;
     }
 }
 
@@ -214,8 +214,8 @@ static inline void world_mesh(struct world *w)
 static inline void world_forget(struct world *w)
 {
     for (int i = 0; i < w->count; i++) {
-        w->hosts[i].rig.len = 0;
-        w->hosts[i].rig.journal[0] = 0;
+        w->hosts[i].runtime.len = 0;
+        w->hosts[i].runtime.journal[0] = 0;
     }
 }
 
@@ -232,19 +232,19 @@ static inline void world_meet(struct world *w)
     world_run(w, 50);
 }
 
-#define host_expect(w, i, text) rig_expect(&(w)->hosts[i].rig, text)
+#define host_expect(w, i, text) stepped_expect(&(w)->hosts[i].runtime, text)
 
 static inline void host_fini(struct host *h)
 {
     if (cluster_status(h->cluster) != CLUSTER_STOPPED)
         cluster_stop(h->cluster, world_stopped, h);
-    rig_turn(&h->rig);
+    stepped_turn(&h->runtime);
     struct pid pid;
-    for (uint32_t index = 0; table_next(&h->rig.rt.table, &index, &pid);)
-        proc_send_signal(&h->rig.threads[0], MSG_KILL, PID_NONE, pid, 0, NULL);
-    rig_turn(&h->rig);
+    for (uint32_t index = 0; table_next(&h->runtime.rt.table, &index, &pid);)
+        proc_send_signal(&h->runtime.threads[0], MSG_KILL, PID_NONE, pid, 0, NULL);
+    stepped_turn(&h->runtime);
     cluster_delete(h->cluster);
-    rig_fini(&h->rig);
+    stepped_fini(&h->runtime);
 }
 
 static inline void world_fini(struct world *w)
@@ -258,7 +258,7 @@ static inline void world_fini(struct world *w)
 
 static inline struct actor *host_actor(struct world *w, int i, char name)
 {
-    return rig_actor(&w->hosts[i].rig, 1, name);
+    return stepped_actor(&w->hosts[i].runtime, 1, name);
 }
 
 /* Converts a pid from one host's representation to another's. */
@@ -266,16 +266,16 @@ static inline struct pid world_pid(struct world *w, int from, struct pid pid, in
 {
     char text[PID_TEXT_MAX];
     struct pid seen;
-    size_t len = pid_format(&w->hosts[from].rig.rt.nodes, pid, text);
-    assert_int_equal(pid_parse(&w->hosts[to].rig.rt.nodes, text, len, &seen), 0);
+    size_t len = pid_format(&w->hosts[from].runtime.rt.nodes, pid, text);
+    assert_int_equal(pid_parse(&w->hosts[to].runtime.rt.nodes, text, len, &seen), 0);
     return seen;
 }
 
 static inline void host_call(struct world *w, int i, struct actor *a, struct pid to, int64_t n)
 {
-    rig_enter(a);
-    actor_call(&w->hosts[i].rig.threads[1], a, to, n, 5000 * RIG_MS);
-    process_end_turn(&w->hosts[i].rig.threads[1], &a->proc);
+    stepped_enter(a);
+    actor_call(&w->hosts[i].runtime.threads[1], a, to, n, 5000 * STEPPED_MS);
+    process_end_turn(&w->hosts[i].runtime.threads[1], &a->proc);
     world_settle(w);
 }
 

@@ -1,15 +1,15 @@
 /* test_dependent.c - a process that is a dependent of another one ends with it, and before it. */
 #include "proc/dependent.h"
-#include "rig.h"
+#include "stepped_runtime.h"
 
 static void sleep_in_terminate(struct thread *t, struct actor *a)
 {
-    rig_terminate(t, a);
-    actor_sleep(t, a, 50 * RIG_MS);
+    stepped_terminate(t, a);
+    actor_sleep(t, a, 50 * STEPPED_MS);
 }
 
 struct pair {
-    struct rig rig;
+    struct stepped_runtime runtime;
     struct actor_role slow;
     struct actor *parent;    /* w, on thread 1 */
     struct actor *dependent; /* p, on thread 2; takes 50 ms to end */
@@ -17,23 +17,24 @@ struct pair {
 
 static void pair_init(struct pair *s)
 {
-    rig_init(&s->rig);
-    s->slow = rig_role;
+    stepped_init(&s->runtime);
+    s->slow = stepped_role;
     s->slow.terminate = sleep_in_terminate;
-    s->parent = rig_actor(&s->rig, 1, 'w');
-    s->dependent = rig_actor(&s->rig, 2, 'p');
+    s->parent = stepped_actor(&s->runtime, 1, 'w');
+    s->dependent = stepped_actor(&s->runtime, 2, 'p');
     s->dependent->role = &s->slow;
-    rig_enter(s->parent);
-    dependent_add(&s->rig.threads[1], &s->parent->proc, s->dependent->proc.pid, 5000);
-    rig_leave(&s->rig, 1, s->parent);
-    rig_expect(&s->rig, "");
+    stepped_enter(s->parent);
+    dependent_add(&s->runtime.threads[1], &s->parent->proc, s->dependent->proc.pid, 5000);
+    stepped_leave(&s->runtime, 1, s->parent);
+    stepped_expect(&s->runtime, "");
     assert_true(pid_eq(s->dependent->proc.parent, s->parent->proc.pid));
 }
 
-static void stop(struct rig *rig, const struct actor *a)
+static void stop(struct stepped_runtime *runtime, const struct actor *a)
 {
-    proc_send_signal(&rig->threads[0], MSG_STOP, PID_NONE, a->proc.pid, 0, rig->rt.reasons[REASON_NORMAL]);
-    rig_turn(rig);
+    proc_send_signal(&runtime->threads[0], MSG_STOP, PID_NONE, a->proc.pid, 0,
+                     runtime->rt.reasons[REASON_NORMAL]);
+    stepped_turn(runtime);
 }
 
 static void parent_exit_completes_after_its_dependent_exits(void **state)
@@ -41,13 +42,13 @@ static void parent_exit_completes_after_its_dependent_exits(void **state)
     (void)state;
     struct pair s;
     pair_init(&s);
-    stop(&s.rig, s.parent);
-    rig_expect(&s.rig, "w stop normal;w terminate normal;p terminate shutdown;");
-    rig_pass_ms(&s.rig, 49);
-    rig_expect(&s.rig, "");
-    rig_pass_ms(&s.rig, 1);
-    rig_expect(&s.rig, "p timeout;p gone;w gone;");
-    rig_fini(&s.rig);
+    stop(&s.runtime, s.parent);
+    stepped_expect(&s.runtime, "w stop normal;w terminate normal;p terminate shutdown;");
+    stepped_pass_ms(&s.runtime, 49);
+    stepped_expect(&s.runtime, "");
+    stepped_pass_ms(&s.runtime, 1);
+    stepped_expect(&s.runtime, "p timeout;p gone;w gone;");
+    stepped_fini(&s.runtime);
 }
 
 static void dependent_that_exits_on_its_own_is_removed(void **state)
@@ -55,12 +56,12 @@ static void dependent_that_exits_on_its_own_is_removed(void **state)
     (void)state;
     struct pair s;
     pair_init(&s);
-    stop(&s.rig, s.dependent);
-    rig_pass_ms(&s.rig, 50);
-    rig_expect(&s.rig, "p stop normal;p terminate normal;p timeout;p gone;");
-    stop(&s.rig, s.parent);
-    rig_expect(&s.rig, "w stop normal;w terminate normal;w gone;");
-    rig_fini(&s.rig);
+    stop(&s.runtime, s.dependent);
+    stepped_pass_ms(&s.runtime, 50);
+    stepped_expect(&s.runtime, "p stop normal;p terminate normal;p timeout;p gone;");
+    stop(&s.runtime, s.parent);
+    stepped_expect(&s.runtime, "w stop normal;w terminate normal;w gone;");
+    stepped_fini(&s.runtime);
 }
 
 static void killing_an_exiting_parent_kills_the_dependent(void **state)
@@ -68,10 +69,10 @@ static void killing_an_exiting_parent_kills_the_dependent(void **state)
     (void)state;
     struct pair s;
     pair_init(&s);
-    stop(&s.rig, s.parent);
-    rig_signal(&s.rig, MSG_KILL, PID_NONE, s.parent->proc.pid, 0);
-    rig_expect(&s.rig, "w stop normal;w terminate normal;p terminate shutdown;p gone;w gone;");
-    rig_fini(&s.rig);
+    stop(&s.runtime, s.parent);
+    stepped_signal(&s.runtime, MSG_KILL, PID_NONE, s.parent->proc.pid, 0);
+    stepped_expect(&s.runtime, "w stop normal;w terminate normal;p terminate shutdown;p gone;w gone;");
+    stepped_fini(&s.runtime);
 }
 
 static void dependent_given_to_a_dead_process_is_ended(void **state)
@@ -79,20 +80,21 @@ static void dependent_given_to_a_dead_process_is_ended(void **state)
     (void)state;
     struct pair s;
     pair_init(&s);
-    struct actor *giver = rig_actor(&s.rig, 1, 'g'), *other = rig_actor(&s.rig, 2, 'o');
+    struct actor *giver = stepped_actor(&s.runtime, 1, 'g'), *other = stepped_actor(&s.runtime, 2, 'o');
     struct pid gone = giver->proc.pid;
     gone.gen += 2;
-    dependent_give(&s.rig.threads[1], &giver->proc, s.parent->proc.pid, other->proc.pid, 100);
-    rig_turn(&s.rig);
+    dependent_give(&s.runtime.threads[1], &giver->proc, s.parent->proc.pid, other->proc.pid, 100);
+    stepped_turn(&s.runtime);
     assert_int_equal(s.parent->proc.links->dependents, 2);
-    dependent_give(&s.rig.threads[1], &giver->proc, gone, giver->proc.pid, 100);
-    rig_turn(&s.rig);
-    rig_expect(&s.rig, "g terminate killed;g gone;");
-    stop(&s.rig, s.parent);
-    rig_pass_ms(&s.rig, 50);
-    rig_expect(&s.rig, "w stop normal;w terminate normal;o terminate shutdown;o gone;p terminate shutdown;p "
-                       "timeout;p gone;w gone;");
-    rig_fini(&s.rig);
+    dependent_give(&s.runtime.threads[1], &giver->proc, gone, giver->proc.pid, 100);
+    stepped_turn(&s.runtime);
+    stepped_expect(&s.runtime, "g terminate killed;g gone;");
+    stop(&s.runtime, s.parent);
+    stepped_pass_ms(&s.runtime, 50);
+    stepped_expect(&s.runtime,
+                   "w stop normal;w terminate normal;o terminate shutdown;o gone;p terminate shutdown;p "
+                   "timeout;p gone;w gone;");
+    stepped_fini(&s.runtime);
 }
 
 static void parent_that_drops_its_dependents_exits_immediately(void **state)
@@ -100,13 +102,13 @@ static void parent_that_drops_its_dependents_exits_immediately(void **state)
     (void)state;
     struct pair s;
     pair_init(&s);
-    stop(&s.rig, s.parent);
+    stop(&s.runtime, s.parent);
     dependent_forget_all(&s.parent->proc);
-    process_finish(&s.rig.threads[1], &s.parent->proc);
-    rig_expect(&s.rig, "w stop normal;w terminate normal;p terminate shutdown;w gone;");
-    rig_pass_ms(&s.rig, 50);
-    rig_expect(&s.rig, "p timeout;p gone;");
-    rig_fini(&s.rig);
+    process_finish(&s.runtime.threads[1], &s.parent->proc);
+    stepped_expect(&s.runtime, "w stop normal;w terminate normal;p terminate shutdown;w gone;");
+    stepped_pass_ms(&s.runtime, 50);
+    stepped_expect(&s.runtime, "p timeout;p gone;");
+    stepped_fini(&s.runtime);
 }
 
 int main(void)

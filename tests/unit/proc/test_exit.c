@@ -1,19 +1,19 @@
 /* test_exit.c - how a process ends, who hears of it, and what is said of one that has ended. */
-#include "rig.h"
+#include "stepped_runtime.h"
 
 static void first_exit_reason_wins(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
-    rig_enter(a);
-    process_begin_exit(&rig.threads[1], &a->proc, rig.rt.reasons[REASON_SUPERSEDED], 0);
-    process_begin_exit(&rig.threads[1], &a->proc, rig.rt.reasons[REASON_RUNAWAY], 0);
-    rig_leave(&rig, 1, a);
-    rig_expect(&rig, "a terminate superseded;a gone;");
-    assert_int_equal(rig.crashes, 1);
-    rig_fini(&rig);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a');
+    stepped_enter(a);
+    process_begin_exit(&runtime.threads[1], &a->proc, runtime.rt.reasons[REASON_SUPERSEDED], 0);
+    process_begin_exit(&runtime.threads[1], &a->proc, runtime.rt.reasons[REASON_RUNAWAY], 0);
+    stepped_leave(&runtime, 1, a);
+    stepped_expect(&runtime, "a terminate superseded;a gone;");
+    assert_int_equal(runtime.crashes, 1);
+    stepped_fini(&runtime);
 }
 
 static void down_checks_the_name(struct thread *t, struct actor *a, struct msg *m)
@@ -23,42 +23,43 @@ static void down_checks_the_name(struct thread *t, struct actor *a, struct msg *
         assert_int_equal(names_register(&t->rt->names, &t->rt->table, "db", 2, a->proc.pid, &owner), 0);
         assert_null(table_find(&t->rt->table, m->from));
     }
-    rig_message(t, a, m);
+    stepped_message(t, a, m);
 }
 
 static void name_is_freed_before_the_exit_is_visible(void **state)
 {
     (void)state;
-    struct rig rig;
-    static const struct actor_role role = {.message = down_checks_the_name, .gone = rig_gone};
+    struct stepped_runtime runtime;
+    static const struct actor_role role = {.message = down_checks_the_name, .gone = stepped_gone};
     uint64_t ref;
-    rig_init(&rig);
-    struct actor *a = rig_actor_as(&rig, 1, 'a', &role), *b = rig_actor(&rig, 1, 'b');
-    assert_int_equal(names_register(&rig.rt.names, &rig.rt.table, "db", 2, b->proc.pid, NULL), 0);
-    rig_enter(a);
-    process_monitor(&rig.threads[1], &a->proc, b->proc.pid, &ref);
-    rig_leave(&rig, 1, a);
-    rig_signal(&rig, MSG_KILL, PID_NONE, b->proc.pid, 0);
-    rig_expect(&rig, "b gone;a down killed;");
-    assert_true(pid_eq(names_whereis(&rig.rt.names, "db", 2), a->proc.pid));
-    rig_fini(&rig);
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor_as(&runtime, 1, 'a', &role), *b = stepped_actor(&runtime, 1, 'b');
+    assert_int_equal(names_register(&runtime.rt.names, &runtime.rt.table, "db", 2, b->proc.pid, NULL), 0);
+    stepped_enter(a);
+    process_monitor(&runtime.threads[1], &a->proc, b->proc.pid, &ref);
+    stepped_leave(&runtime, 1, a);
+    stepped_signal(&runtime, MSG_KILL, PID_NONE, b->proc.pid, 0);
+    stepped_expect(&runtime, "b gone;a down killed;");
+    assert_true(pid_eq(names_whereis(&runtime.rt.names, "db", 2), a->proc.pid));
+    stepped_fini(&runtime);
 }
 
 /* A question of this kind to the actor: what it is owed, or what waits. */
-static void question(struct rig *rig, struct actor *to, enum msg_kind kind, struct pid from, uint64_t ref)
+static void question(struct stepped_runtime *runtime, struct actor *to, enum msg_kind kind, struct pid from,
+                     uint64_t ref)
 {
     struct msg *m = actor_msg(kind, from, to->proc.pid, ref, -1);
     calls_add(&to->proc.calls, m);
-    (void)rig;
+    (void)runtime;
 }
 
 /* The answer `a` waits for. */
-static void await(struct rig *rig, struct actor *a, uint64_t ref)
+static void await(struct stepped_runtime *runtime, struct actor *a, uint64_t ref)
 {
-    rig_enter(a);
+    stepped_enter(a);
     a->wait = (struct wait){.kind = WAIT_REPLY, .ref = ref};
-    process_wait(&rig->threads[1], &a->proc, &a->wait, TIME_FOREVER);
-    process_end_turn(&rig->threads[1], &a->proc);
+    process_wait(&runtime->threads[1], &a->proc, &a->wait, TIME_FOREVER);
+    process_end_turn(&runtime->threads[1], &a->proc);
 }
 
 static void each_pending_request_gets_the_reply_for_its_kind(void **state)
@@ -68,44 +69,44 @@ static void each_pending_request_gets_the_reply_for_its_kind(void **state)
     static const char *const answers[] = {"b gone;a failed call_failed;", "b gone;a failed call_failed;",
                                           "b gone;a failed init_failed;", "b gone;a reply nil;"};
     for (int i = 0; i < 4; i++) {
-        struct rig rig;
-        rig_init(&rig);
-        struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-        await(&rig, a, 77);
-        question(&rig, b, kinds[i], a->proc.pid, 77);
-        rig_signal(&rig, MSG_KILL, PID_NONE, b->proc.pid, 0);
-        rig_expect(&rig, answers[i]);
-        rig_fini(&rig);
+        struct stepped_runtime runtime;
+        stepped_init(&runtime);
+        struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
+        await(&runtime, a, 77);
+        question(&runtime, b, kinds[i], a->proc.pid, 77);
+        stepped_signal(&runtime, MSG_KILL, PID_NONE, b->proc.pid, 0);
+        stepped_expect(&runtime, answers[i]);
+        stepped_fini(&runtime);
     }
 }
 
 static void error_reply_carries_the_exit_reason(void **state)
 {
     (void)state;
-    struct rig rig;
+    struct stepped_runtime runtime;
     struct read reason;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    await(&rig, a, 77);
-    question(&rig, b, MSG_CALL, a->proc.pid, 77);
-    rig_enter(b);
-    process_begin_exit(&rig.threads[2], &b->proc, rig.rt.reasons[REASON_RUNAWAY], PROC_NO_TERMINATE);
-    process_finish(&rig.threads[2], &b->proc);
-    rig_drain(&rig, 1);
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
+    await(&runtime, a, 77);
+    question(&runtime, b, MSG_CALL, a->proc.pid, 77);
+    stepped_enter(b);
+    process_begin_exit(&runtime.threads[2], &b->proc, runtime.rt.reasons[REASON_RUNAWAY], PROC_NO_TERMINATE);
+    process_finish(&runtime.threads[2], &b->proc);
+    stepped_drain(&runtime, 1);
     assert_non_null(a->wait.reply);
     assert_true(a->wait.reply->flags & MSG_FAILED);
     assert_true(read_find(a->wait.reply->data, a->wait.reply->len, "reason", &reason));
-    const struct blob *runaway = rig.rt.reasons[REASON_RUNAWAY];
+    const struct blob *runaway = runtime.rt.reasons[REASON_RUNAWAY];
     assert_memory_equal(reason.at, runaway->data, runaway->len);
-    rig_turn(&rig);
-    rig_expect(&rig, "b gone;a failed call_failed;");
-    rig_fini(&rig);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "b gone;a failed call_failed;");
+    stepped_fini(&runtime);
 }
 
 static void bounce_from_a_dead_process_depends_on_the_message_kind(void **state)
 {
     (void)state;
-    struct rig rig;
+    struct stepped_runtime runtime;
     static const struct {
         enum msg_kind kind;
         const char *heard;
@@ -118,14 +119,14 @@ static void bounce_from_a_dead_process_depends_on_the_message_kind(void **state)
         {MSG_SEND, ""},
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        rig_init(&rig);
-        struct actor *a = rig_actor(&rig, 1, 'a');
-        await(&rig, a, 9);
+        stepped_init(&runtime);
+        struct actor *a = stepped_actor(&runtime, 1, 'a');
+        await(&runtime, a, 9);
         struct msg *m = actor_msg(cases[i].kind, a->proc.pid, (struct pid){0, 4000, 1}, 9, 1);
-        process_bounce(&rig.threads[1], m);
-        rig_turn(&rig);
-        rig_expect(&rig, cases[i].heard);
-        rig_fini(&rig);
+        process_bounce(&runtime.threads[1], m);
+        stepped_turn(&runtime);
+        stepped_expect(&runtime, cases[i].heard);
+        stepped_fini(&runtime);
     }
 }
 
@@ -137,117 +138,118 @@ static void note_how(struct thread *t, struct actor *a)
     gone_how = a->proc.exit_how;
 }
 
-static const struct actor_role how_role = {.message = rig_message, .gone = note_how};
+static const struct actor_role how_role = {.message = stepped_message, .gone = note_how};
 
 static void exit_cause_distinguishes_superseded_and_unsaved_exits_from_crashes(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
-    rig_enter(a);
-    process_begin_exit(&rig.threads[1], &a->proc, rig.rt.reasons[REASON_SUPERSEDED], PROC_NO_TERMINATE);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a');
+    stepped_enter(a);
+    process_begin_exit(&runtime.threads[1], &a->proc, runtime.rt.reasons[REASON_SUPERSEDED],
+                       PROC_NO_TERMINATE);
     a->role = &how_role;
-    rig_leave(&rig, 1, a);
+    stepped_leave(&runtime, 1, a);
     assert_int_equal(gone_how, EXIT_SUPERSEDED);
-    a = rig_actor(&rig, 1, 'a');
+    a = stepped_actor(&runtime, 1, 'a');
     a->role = &how_role;
-    rig_signal(&rig, MSG_KILL, PID_NONE, a->proc.pid, 0);
+    stepped_signal(&runtime, MSG_KILL, PID_NONE, a->proc.pid, 0);
     assert_int_equal(gone_how, EXIT_BY_ITSELF);
-    a = rig_actor(&rig, 1, 'a');
+    a = stepped_actor(&runtime, 1, 'a');
     a->role = &how_role;
     a->proc.exit_how = EXIT_BY_MESSAGE; /* a kill during terminate is not the message's fault */
-    rig_signal(&rig, MSG_KILL, PID_NONE, a->proc.pid, 0);
+    stepped_signal(&runtime, MSG_KILL, PID_NONE, a->proc.pid, 0);
     assert_int_equal(gone_how, EXIT_BY_ITSELF);
-    rig_fini(&rig);
+    stepped_fini(&runtime);
 }
 
 static void a_process_that_is_ending_is_shown_as_stopping(void **state)
 {
     (void)state;
-    struct rig rig;
+    struct stepped_runtime runtime;
     const char *s;
     size_t len;
     struct buf buf;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
-    rig_enter(a);
-    process_begin_exit(&rig.threads[1], &a->proc, rig.rt.reasons[REASON_SHUTDOWN], 0);
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a');
+    stepped_enter(a);
+    process_begin_exit(&runtime.threads[1], &a->proc, runtime.rt.reasons[REASON_SHUTDOWN], 0);
     buf_init(&buf);
-    assert_int_equal(process_info(&rig.threads[1], &a->proc, &buf), 0);
+    assert_int_equal(process_info(&runtime.threads[1], &a->proc, &buf), 0);
     assert_true(read_find_string(buf.data, buf.len, "status", &s, &len));
     assert_memory_equal(s, "stopping", len);
     buf_fini(&buf);
-    rig_leave(&rig, 1, a);
-    rig_expect(&rig, "a terminate shutdown;a gone;");
-    rig_fini(&rig);
+    stepped_leave(&runtime, 1, a);
+    stepped_expect(&runtime, "a terminate shutdown;a gone;");
+    stepped_fini(&runtime);
 }
 
 static void a_refused_start_frees_its_slot_and_answers(void **state)
 {
     (void)state;
-    struct rig rig;
+    struct stepped_runtime runtime;
     struct slot *slot;
     struct pid pid;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
-    assert_int_equal(table_reserve(&rig.rt.table, 1, false, 0, &slot, &pid), 0);
-    assert_int_equal(names_register(&rig.rt.names, &rig.rt.table, "n", 1, pid, NULL), 0);
-    await(&rig, a, 5);
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a');
+    assert_int_equal(table_reserve(&runtime.rt.table, 1, false, 0, &slot, &pid), 0);
+    assert_int_equal(names_register(&runtime.rt.names, &runtime.rt.table, "n", 1, pid, NULL), 0);
+    await(&runtime, a, 5);
     struct msg *spawn = actor_msg(MSG_SPAWN, a->proc.pid, pid, 5, 1);
-    process_refuse(&rig.threads[1], slot, spawn, (const uint8_t *)"\xa2no", 3);
-    rig_turn(&rig);
-    rig_expect(&rig, "a failed no;");
-    assert_null(table_find(&rig.rt.table, pid));
-    assert_true(pid_is_none(names_whereis(&rig.rt.names, "n", 1)));
-    rig_fini(&rig);
+    process_refuse(&runtime.threads[1], slot, spawn, (const uint8_t *)"\xa2no", 3);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "a failed no;");
+    assert_null(table_find(&runtime.rt.table, pid));
+    assert_true(pid_is_none(names_whereis(&runtime.rt.names, "n", 1)));
+    stepped_fini(&runtime);
 }
 
-static void send_by_address(struct rig *rig, enum msg_kind kind, struct pid from, struct pid to, uint64_t ref,
-                            int64_t n)
+static void send_by_address(struct stepped_runtime *runtime, enum msg_kind kind, struct pid from,
+                            struct pid to, uint64_t ref, int64_t n)
 {
     struct msg *m = actor_msg(kind, from, to, ref, n);
     m->flags |= MSG_ADDRESSED;
     m->code = ref ? 0 : 2;
-    assert_int_equal(proc_send(&rig->threads[1], &m), 0);
+    assert_int_equal(proc_send(&runtime->threads[1], &m), 0);
 }
 
 static uint32_t three_threads(const void *sched)
 {
     (void)sched;
-    return RIG_THREADS;
+    return STEPPED_THREADS;
 }
 
 static void addressed_messages_in_the_mailbox_are_returned_and_others_dropped(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *router = rig_actor(&rig, 1, 'r'), *a = rig_actor(&rig, 1, 'a');
-    send_by_address(&rig, MSG_CAST, router->proc.pid, a->proc.pid, 7, 1);
-    assert_int_equal(actor_send(&rig.threads[1], MSG_CAST, router->proc.pid, a->proc.pid, 0, 2), 0);
-    send_by_address(&rig, MSG_SEND, router->proc.pid, a->proc.pid, 8, 3);
-    rig_signal(&rig, MSG_KILL, PID_NONE, a->proc.pid, 0);
-    rig_turn(&rig);
-    rig_expect(&rig, "a gone;r info 1;r info 3;");
-    rig_fini(&rig);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *router = stepped_actor(&runtime, 1, 'r'), *a = stepped_actor(&runtime, 1, 'a');
+    send_by_address(&runtime, MSG_CAST, router->proc.pid, a->proc.pid, 7, 1);
+    assert_int_equal(actor_send(&runtime.threads[1], MSG_CAST, router->proc.pid, a->proc.pid, 0, 2), 0);
+    send_by_address(&runtime, MSG_SEND, router->proc.pid, a->proc.pid, 8, 3);
+    stepped_signal(&runtime, MSG_KILL, PID_NONE, a->proc.pid, 0);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "a gone;r info 1;r info 3;");
+    stepped_fini(&runtime);
 }
 
 static void marker_is_returned_after_a_message_still_in_the_inbox(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    rig.rt.ports.thread_count = three_threads;
-    struct actor *router = rig_actor(&rig, 1, 'r'), *a = rig_actor(&rig, 2, 'a');
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    runtime.rt.ports.thread_count = three_threads;
+    struct actor *router = stepped_actor(&runtime, 1, 'r'), *a = stepped_actor(&runtime, 2, 'a');
     struct pid pid = a->proc.pid;
-    send_by_address(&rig, MSG_CAST, router->proc.pid, pid, 7, 1);
-    process_begin_exit(&rig.threads[2], &a->proc, rig.rt.reasons[REASON_KILLED], PROC_NO_TERMINATE);
-    assert_true(rig_run_process(&rig.threads[2]));
-    send_by_address(&rig, MSG_SEND, router->proc.pid, pid, 0, 99);
-    rig_turn(&rig);
-    rig_expect(&rig, "a gone;r info 1;r info 99;");
-    rig_fini(&rig);
+    send_by_address(&runtime, MSG_CAST, router->proc.pid, pid, 7, 1);
+    process_begin_exit(&runtime.threads[2], &a->proc, runtime.rt.reasons[REASON_KILLED], PROC_NO_TERMINATE);
+    assert_true(stepped_run_process(&runtime.threads[2]));
+    send_by_address(&runtime, MSG_SEND, router->proc.pid, pid, 0, 99);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "a gone;r info 1;r info 99;");
+    stepped_fini(&runtime);
 }
 
 int main(void)

@@ -1,4 +1,4 @@
-#include "rig.h"
+#include "stepped_runtime.h"
 
 #include "base/alloc.h"
 #include "fault_alloc.h"
@@ -7,7 +7,7 @@
 /* Every allocation of each scenario fails once in turn: the caller is told, and nothing is left behind. */
 
 struct fixture {
-    struct rig rig;
+    struct stepped_runtime runtime;
     struct actor *a; /* on thread 1 */
     struct actor *b; /* on thread 2 */
 };
@@ -18,16 +18,16 @@ static int try_once(scenario play, size_t n, bool *failed)
 {
     struct fixture s;
     size_t blocks = fault_alloc_live();
-    rig_init(&s.rig);
-    s.a = rig_actor(&s.rig, 1, 'A');
-    s.b = rig_actor(&s.rig, 2, 'B');
-    rig_enter(s.a);
+    stepped_init(&s.runtime);
+    s.a = stepped_actor(&s.runtime, 1, 'A');
+    s.b = stepped_actor(&s.runtime, 2, 'B');
+    stepped_enter(s.a);
     fault_alloc_fail_at(n);
     int err = play(&s);
     *failed = fault_alloc_failed();
     fault_alloc_fail_at(0);
-    rig_leave(&s.rig, 1, s.a);
-    rig_fini(&s.rig);
+    stepped_leave(&s.runtime, 1, s.a);
+    stepped_fini(&s.runtime);
     assert_int_equal(fault_alloc_live(), blocks);
     return err;
 }
@@ -50,18 +50,18 @@ static void each_allocation_fails(scenario play, bool spare)
 static int monitor(struct fixture *s)
 {
     uint64_t ref;
-    return process_monitor(&s->rig.threads[1], &s->a->proc, s->b->proc.pid, &ref);
+    return process_monitor(&s->runtime.threads[1], &s->a->proc, s->b->proc.pid, &ref);
 }
 
 static int monitor_remote(struct fixture *s)
 {
     uint64_t ref;
-    return process_monitor(&s->rig.threads[1], &s->a->proc, rig_remote_pid(&s->rig), &ref);
+    return process_monitor(&s->runtime.threads[1], &s->a->proc, stepped_remote_pid(&s->runtime), &ref);
 }
 
 static int link_to(struct fixture *s)
 {
-    return process_link(&s->rig.threads[1], &s->a->proc, s->b->proc.pid);
+    return process_link(&s->runtime.threads[1], &s->a->proc, s->b->proc.pid);
 }
 
 static int link_many(struct fixture *s)
@@ -75,7 +75,7 @@ static int link_many(struct fixture *s)
 static int name(struct fixture *s)
 {
     struct pid owner;
-    return names_register(&s->rig.rt.names, &s->rig.rt.table, "server", 6, s->a->proc.pid, &owner);
+    return names_register(&s->runtime.rt.names, &s->runtime.rt.table, "server", 6, s->a->proc.pid, &owner);
 }
 
 static int send(struct fixture *s)
@@ -86,7 +86,7 @@ static int send(struct fixture *s)
         return ERR_NOMEM;
     m->from = s->a->proc.pid;
     m->to = s->b->proc.pid;
-    int err = proc_send(&s->rig.threads[1], &m);
+    int err = proc_send(&s->runtime.threads[1], &m);
     msg_free(m);
     return err;
 }
@@ -94,10 +94,10 @@ static int send(struct fixture *s)
 static int spawn(struct fixture *s)
 {
     struct spawn wish = {.what = SPAWN_BEHAVIOR, .name = {"worker", 6}, .timeout_ms = TIME_FOREVER};
-    struct msg *m = spawn_pack(&s->rig.rt.nodes, &wish);
+    struct msg *m = spawn_pack(&s->runtime.rt.nodes, &wish);
     if (!m)
         return ERR_NOMEM;
-    int err = spawn_send(&s->rig.threads[1], 2, &m, NULL);
+    int err = spawn_send(&s->runtime.threads[1], 2, &m, NULL);
     msg_free(m);
     return err;
 }
@@ -106,7 +106,7 @@ static int meet(struct fixture *s)
 {
     static const char id[] = "other@10.0.0.9:4000";
     uint32_t host;
-    return nodes_learn(&s->rig.rt.nodes, 77, id, sizeof id - 1, &host);
+    return nodes_learn(&s->runtime.rt.nodes, 77, id, sizeof id - 1, &host);
 }
 
 static int encode(struct fixture *s)
@@ -120,7 +120,7 @@ static int encode(struct fixture *s)
     build_array(&b, 100);
     for (int i = 0; i < 99; i++)
         build_string(&b, text, sizeof text);
-    build_pid_of(&b, &s->rig.rt.nodes, s->a->proc.pid);
+    build_pid_of(&b, &s->runtime.rt.nodes, s->a->proc.pid);
     int err = build_done(&b);
     buf_fini(&buf);
     return err;
@@ -133,7 +133,7 @@ static void do_nothing(struct thread *t, void *arg)
 
 static int post(struct fixture *s)
 {
-    return thread_post(&s->rig.threads[1], 2, do_nothing, NULL);
+    return thread_post(&s->runtime.threads[1], 2, do_nothing, NULL);
 }
 
 /* --- tests --- */

@@ -1,58 +1,59 @@
 /* test_inbox.c - messages that reach a thread: for a process, for a reserved slot, for nobody, for the thread itself. */
 #include "proc/inbox.h"
 
-#include "rig.h"
+#include "stepped_runtime.h"
 
 static void message_is_delivered_or_bounced(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
     struct pid gone = {a->proc.pid.node, a->proc.pid.slot, a->proc.pid.gen + 2};
-    inbox_deliver(&rig.threads[1], actor_msg(MSG_CAST, PID_NONE, a->proc.pid, 0, 7));
-    rig_turn(&rig);
-    rig_expect(&rig, "a cast 7;");
-    rig_enter(b);
+    inbox_deliver(&runtime.threads[1], actor_msg(MSG_CAST, PID_NONE, a->proc.pid, 0, 7));
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "a cast 7;");
+    stepped_enter(b);
     b->wait = (struct wait){.kind = WAIT_REPLY, .ref = 70, .target = gone};
-    process_wait(&rig.threads[2], &b->proc, &b->wait, TIME_FOREVER);
-    rig_leave(&rig, 2, b);
-    inbox_deliver(&rig.threads[1], actor_msg(MSG_CALL, b->proc.pid, gone, 70, 1));
-    rig_turn(&rig);
-    rig_expect(&rig, "b failed noproc;");
-    rig_fini(&rig);
+    process_wait(&runtime.threads[2], &b->proc, &b->wait, TIME_FOREVER);
+    stepped_leave(&runtime, 2, b);
+    inbox_deliver(&runtime.threads[1], actor_msg(MSG_CALL, b->proc.pid, gone, 70, 1));
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "b failed noproc;");
+    stepped_fini(&runtime);
 }
 
 static void abandoned_start_frees_its_slot(void **state)
 {
     (void)state;
-    struct rig rig;
+    struct stepped_runtime runtime;
     struct slot *slot;
     struct pid pid;
-    rig_init(&rig);
-    assert_int_equal(table_reserve(&rig.rt.table, 1, false, 0, &slot, &pid), 0);
-    inbox_deliver(&rig.threads[1], actor_msg(MSG_CAST, PID_NONE, pid, 0, 1)); /* too early: nobody is there */
-    assert_non_null(table_find(&rig.rt.table, pid));
-    inbox_deliver(&rig.threads[1], actor_msg(MSG_KILL, PID_NONE, pid, 0, 0));
-    assert_null(table_find(&rig.rt.table, pid));
-    rig_fini(&rig);
+    stepped_init(&runtime);
+    assert_int_equal(table_reserve(&runtime.rt.table, 1, false, 0, &slot, &pid), 0);
+    inbox_deliver(&runtime.threads[1],
+                  actor_msg(MSG_CAST, PID_NONE, pid, 0, 1)); /* too early: nobody is there */
+    assert_non_null(table_find(&runtime.rt.table, pid));
+    inbox_deliver(&runtime.threads[1], actor_msg(MSG_KILL, PID_NONE, pid, 0, 0));
+    assert_null(table_find(&runtime.rt.table, pid));
+    stepped_fini(&runtime);
 }
 
 static void message_before_the_start_does_not_leak_mailbox_capacity(void **state)
 {
     (void)state;
-    struct rig rig;
+    struct stepped_runtime runtime;
     struct slot *slot;
     struct pid pid;
-    rig_init(&rig);
-    assert_int_equal(table_reserve(&rig.rt.table, 1, false, 0, &slot, &pid), 0);
-    assert_int_equal(actor_send(&rig.threads[1], MSG_CAST, PID_NONE, pid, 0, 1), 0);
-    assert_int_equal(actor_send(&rig.threads[2], MSG_CAST, PID_NONE, pid, 0, 1), 0);
+    stepped_init(&runtime);
+    assert_int_equal(table_reserve(&runtime.rt.table, 1, false, 0, &slot, &pid), 0);
+    assert_int_equal(actor_send(&runtime.threads[1], MSG_CAST, PID_NONE, pid, 0, 1), 0);
+    assert_int_equal(actor_send(&runtime.threads[2], MSG_CAST, PID_NONE, pid, 0, 1), 0);
     assert_int_equal(table_messages(slot), 2); /* on their way */
-    rig_turn(&rig);
+    stepped_turn(&runtime);
     assert_int_equal(table_load(slot), 0);
-    table_release(&rig.rt.table, slot);
-    rig_fini(&rig);
+    table_release(&runtime.rt.table, slot);
+    stepped_fini(&runtime);
 }
 
 static void count(struct thread *t, void *arg)
@@ -63,13 +64,13 @@ static void count(struct thread *t, void *arg)
 static void a_task_runs_on_the_thread_it_was_posted_to(void **state)
 {
     (void)state;
-    struct rig rig;
+    struct stepped_runtime runtime;
     uint32_t sum = 0;
-    rig_init(&rig);
-    assert_int_equal(thread_post(&rig.threads[0], 2, count, &sum), 0);
-    rig_turn(&rig);
+    stepped_init(&runtime);
+    assert_int_equal(thread_post(&runtime.threads[0], 2, count, &sum), 0);
+    stepped_turn(&runtime);
     assert_int_equal(sum, 2);
-    rig_fini(&rig);
+    stepped_fini(&runtime);
 }
 
 int main(void)

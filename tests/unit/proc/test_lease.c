@@ -1,88 +1,89 @@
 /* test_lease.c - guarded processes run only while the host's lease is valid. */
 #include "proc/lease.h"
 
-#include "rig.h"
+#include "stepped_runtime.h"
 
 static uint32_t three_threads(const void *sched)
 {
     (void)sched;
-    return RIG_THREADS;
+    return STEPPED_THREADS;
 }
 
 /* A guarded actor on thread 1 that has a message, and was paused when its turn began. */
-static struct actor *paused_actor(struct rig *rig)
+static struct actor *paused_actor(struct stepped_runtime *runtime)
 {
-    struct actor *a = rig_actor(rig, 1, 'a');
-    rig->rt.ports.thread_count = three_threads;
+    struct actor *a = stepped_actor(runtime, 1, 'a');
+    runtime->rt.ports.thread_count = three_threads;
     a->proc.role |= ROLE_GUARDED;
-    lease_set(&rig->threads[2], 0);
-    assert_int_equal(actor_send(&rig->threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 1), 0);
-    rig_enter(a);
-    assert_false(lease_allows(&rig->rt, &a->proc));
-    lease_pause(&rig->threads[1], &a->proc);
-    rig_turn(rig);
-    rig_expect(rig, "");
+    lease_set(&runtime->threads[2], 0);
+    assert_int_equal(actor_send(&runtime->threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 1), 0);
+    stepped_enter(a);
+    assert_false(lease_allows(&runtime->rt, &a->proc));
+    lease_pause(&runtime->threads[1], &a->proc);
+    stepped_turn(runtime);
+    stepped_expect(runtime, "");
     return a;
 }
 
 static void lease_is_valid_until_its_deadline_and_affects_only_guarded_processes(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 1, 'b');
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 1, 'b');
     a->proc.role |= ROLE_GUARDED;
-    assert_true(lease_allows(&rig.rt, &a->proc));
-    lease_set(&rig.threads[1], rig.now_ns + 10 * RIG_MS);
-    rig_pass_ms(&rig, 9);
-    assert_true(lease_allows(&rig.rt, &a->proc));
-    rig_pass_ms(&rig, 1);
-    assert_false(lease_allows(&rig.rt, &a->proc));
-    assert_true(lease_allows(&rig.rt, &b->proc));
-    rig_fini(&rig);
+    assert_true(lease_allows(&runtime.rt, &a->proc));
+    lease_set(&runtime.threads[1], runtime.now_ns + 10 * STEPPED_MS);
+    stepped_pass_ms(&runtime, 9);
+    assert_true(lease_allows(&runtime.rt, &a->proc));
+    stepped_pass_ms(&runtime, 1);
+    assert_false(lease_allows(&runtime.rt, &a->proc));
+    assert_true(lease_allows(&runtime.rt, &b->proc));
+    stepped_fini(&runtime);
 }
 
 static void a_renewal_resumes_paused_processes_unless_it_comes_too_late(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    paused_actor(&rig);
-    lease_set(&rig.threads[2], rig.now_ns);
-    rig_turn(&rig);
-    rig_expect(&rig, "");
-    lease_set(&rig.threads[2], rig.now_ns + RIG_MS);
-    rig_turn(&rig);
-    rig_expect(&rig, "a cast 1;");
-    rig_fini(&rig);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    paused_actor(&runtime);
+    lease_set(&runtime.threads[2], runtime.now_ns);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "");
+    lease_set(&runtime.threads[2], runtime.now_ns + STEPPED_MS);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "a cast 1;");
+    stepped_fini(&runtime);
 }
 
 static void a_paused_process_stops_without_handling_its_messages(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = paused_actor(&rig);
-    proc_send_stop(&rig.threads[2], PID_NONE, a->proc.pid, rig.rt.reasons[REASON_SHUTDOWN], TIME_FOREVER);
-    rig_turn(&rig);
-    rig_expect(&rig, "a terminate shutdown;a gone;");
-    rig_fini(&rig);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = paused_actor(&runtime);
+    proc_send_stop(&runtime.threads[2], PID_NONE, a->proc.pid, runtime.rt.reasons[REASON_SHUTDOWN],
+                   TIME_FOREVER);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "a terminate shutdown;a gone;");
+    stepped_fini(&runtime);
 }
 
 static void a_new_lease_does_not_resume_the_processes_of_a_lost_one(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = paused_actor(&rig), *b = rig_actor(&rig, 1, 'b');
-    lease_fence(&rig.threads[2]);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = paused_actor(&runtime), *b = stepped_actor(&runtime, 1, 'b');
+    lease_fence(&runtime.threads[2]);
     b->proc.role |= ROLE_GUARDED;
-    b->proc.lease_generation = lease_generation(&rig.rt);
-    lease_set(&rig.threads[2], rig.now_ns + RIG_MS);
-    assert_false(lease_allows(&rig.rt, &a->proc));
-    assert_true(lease_allows(&rig.rt, &b->proc));
-    rig_turn(&rig);
-    rig_fini(&rig);
+    b->proc.lease_generation = lease_generation(&runtime.rt);
+    lease_set(&runtime.threads[2], runtime.now_ns + STEPPED_MS);
+    assert_false(lease_allows(&runtime.rt, &a->proc));
+    assert_true(lease_allows(&runtime.rt, &b->proc));
+    stepped_turn(&runtime);
+    stepped_fini(&runtime);
 }
 
 int main(void)

@@ -1,68 +1,68 @@
 #include "proc/loss.h"
 #include "proc/process.h"
 
-#include "rig.h"
+#include "stepped_runtime.h"
 
 /* Leaves its calls, and terminate, unfinished: they wait. */
 static void slow_terminate(struct thread *t, struct actor *a)
 {
-    rig_terminate(t, a);
-    actor_sleep(t, a, 100 * RIG_MS);
+    stepped_terminate(t, a);
+    actor_sleep(t, a, 100 * STEPPED_MS);
 }
 
 static const struct actor_role slow_role = {
-    .message = rig_message, .resume = rig_resume, .terminate = slow_terminate, .gone = rig_gone};
+    .message = stepped_message, .resume = stepped_resume, .terminate = slow_terminate, .gone = stepped_gone};
 
 /* --- turns --- */
 
 static void messages_are_handled_in_the_order_of_their_arrival(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a');
     for (int i = 1; i <= 3; i++)
-        actor_send(&rig.threads[2], i == 2 ? MSG_SEND : MSG_CAST, PID_NONE, a->proc.pid, 0, i);
-    rig_turn(&rig);
-    rig_expect(&rig, "a cast 1;a send 2;a cast 3;");
+        actor_send(&runtime.threads[2], i == 2 ? MSG_SEND : MSG_CAST, PID_NONE, a->proc.pid, 0, i);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "a cast 1;a send 2;a cast 3;");
     assert_int_equal(a->proc.handled, 3);
     assert_int_equal(table_messages(a->proc.slot), 0);
     assert_int_equal(table_bytes(a->proc.slot), 0);
-    rig_fini(&rig);
+    stepped_fini(&runtime);
 }
 
 static void process_moves_from_ready_to_running_to_idle(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = actor_new(&rig.threads[1], &rig_role, 'a', &rig);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = actor_new(&runtime.threads[1], &stepped_role, 'a', &runtime);
     assert_int_equal(a->proc.state, PROC_READY);
     assert_false(a->proc.flags & PROC_STARTED);
-    rig_turn(&rig);
+    stepped_turn(&runtime);
     assert_int_equal(a->proc.state, PROC_IDLE);
     assert_true(a->proc.flags & PROC_STARTED);
-    process_ready(&rig.threads[1], &a->proc);
-    process_ready(&rig.threads[1], &a->proc); /* once in the queue is enough */
+    process_ready(&runtime.threads[1], &a->proc);
+    process_ready(&runtime.threads[1], &a->proc); /* once in the queue is enough */
     assert_int_equal(a->proc.state, PROC_READY);
-    rig_turn(&rig);
+    stepped_turn(&runtime);
     assert_int_equal(a->proc.state, PROC_IDLE);
-    rig_fini(&rig);
+    stepped_fini(&runtime);
 }
 
 static void long_mailbox_does_not_starve_other_processes(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 1, 'b');
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 1, 'b');
     for (int i = 0; i < 65; i++)
-        actor_send(&rig.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
-    actor_send(&rig.threads[1], MSG_CAST, PID_NONE, b->proc.pid, 0, 2);
-    rig_turn(&rig);
+        actor_send(&runtime.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
+    actor_send(&runtime.threads[1], MSG_CAST, PID_NONE, b->proc.pid, 0, 2);
+    stepped_turn(&runtime);
     static const char end[] = "a cast 1;b cast 2;a cast 1;";
-    assert_string_equal(rig.journal + rig.len - strlen(end), end);
-    rig_fini(&rig);
+    assert_string_equal(runtime.journal + runtime.len - strlen(end), end);
+    stepped_fini(&runtime);
 }
 
 /* --- ending --- */
@@ -70,205 +70,209 @@ static void long_mailbox_does_not_starve_other_processes(void **state)
 static void stop_is_queued_in_order_with_messages(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
-    actor_send(&rig.threads[2], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
-    proc_send_signal(&rig.threads[2], MSG_STOP, PID_NONE, a->proc.pid, 0, rig.rt.reasons[REASON_SHUTDOWN]);
-    actor_send(&rig.threads[2], MSG_CAST, PID_NONE, a->proc.pid, 0, 2);
-    rig_turn(&rig);
-    rig_expect(&rig, "a cast 1;a stop shutdown;a terminate shutdown;a gone;");
-    rig_fini(&rig);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a');
+    actor_send(&runtime.threads[2], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
+    proc_send_signal(&runtime.threads[2], MSG_STOP, PID_NONE, a->proc.pid, 0,
+                     runtime.rt.reasons[REASON_SHUTDOWN]);
+    actor_send(&runtime.threads[2], MSG_CAST, PID_NONE, a->proc.pid, 0, 2);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "a cast 1;a stop shutdown;a terminate shutdown;a gone;");
+    stepped_fini(&runtime);
 }
 
 /* Asks like a process that calls: the answer ends its wait. */
-static void ask(struct rig *rig, struct actor *a, uint32_t thread, enum msg_kind kind, struct pid to)
+static void ask(struct stepped_runtime *runtime, struct actor *a, uint32_t thread, enum msg_kind kind,
+                struct pid to)
 {
-    rig_enter(a);
-    a->wait = (struct wait){.kind = WAIT_REPLY, .ref = rt_next_ref(&rig->rt), .target = to};
-    process_wait(&rig->threads[thread], &a->proc, &a->wait, TIME_FOREVER);
-    proc_send_signal(&rig->threads[thread], kind, a->proc.pid, to, a->wait.ref,
-                     rig->rt.reasons[REASON_SHUTDOWN]);
-    rig_leave(rig, thread, a);
+    stepped_enter(a);
+    a->wait = (struct wait){.kind = WAIT_REPLY, .ref = rt_next_ref(&runtime->rt), .target = to};
+    process_wait(&runtime->threads[thread], &a->proc, &a->wait, TIME_FOREVER);
+    proc_send_signal(&runtime->threads[thread], kind, a->proc.pid, to, a->wait.ref,
+                     runtime->rt.reasons[REASON_SHUTDOWN]);
+    stepped_leave(runtime, thread, a);
 }
 
 static void stop_requester_is_notified_after_the_exit(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor_as(&rig, 2, 'b', &slow_role),
-                 *c = rig_actor(&rig, 1, 'c');
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor_as(&runtime, 2, 'b', &slow_role),
+                 *c = stepped_actor(&runtime, 1, 'c');
     struct pid pid = b->proc.pid;
-    ask(&rig, a, 1, MSG_STOP, pid);
-    ask(&rig, c, 1, MSG_STOP, pid); /* while terminate runs */
-    rig_expect(&rig, "b stop shutdown;b terminate shutdown;");
-    rig_pass_ms(&rig, 100);
-    rig_expect(&rig, "b timeout;b gone;a reply nil;c reply nil;");
-    ask(&rig, a, 1, MSG_STOP, pid); /* gone already: that is what was wanted */
-    rig_expect(&rig, "a reply nil;");
-    rig_fini(&rig);
+    ask(&runtime, a, 1, MSG_STOP, pid);
+    ask(&runtime, c, 1, MSG_STOP, pid); /* while terminate runs */
+    stepped_expect(&runtime, "b stop shutdown;b terminate shutdown;");
+    stepped_pass_ms(&runtime, 100);
+    stepped_expect(&runtime, "b timeout;b gone;a reply nil;c reply nil;");
+    ask(&runtime, a, 1, MSG_STOP, pid); /* gone already: that is what was wanted */
+    stepped_expect(&runtime, "a reply nil;");
+    stepped_fini(&runtime);
 }
 
-static void stop_within(struct rig *rig, struct actor *a, struct pid from, uint64_t timeout_ms)
+static void stop_within(struct stepped_runtime *runtime, struct actor *a, struct pid from,
+                        uint64_t timeout_ms)
 {
-    proc_send_stop(&rig->threads[1], from, a->proc.pid, rig->rt.reasons[REASON_SHUTDOWN], timeout_ms);
-    rig_turn(rig);
+    proc_send_stop(&runtime->threads[1], from, a->proc.pid, runtime->rt.reasons[REASON_SHUTDOWN], timeout_ms);
+    stepped_turn(runtime);
 }
 
 static void waiting_handler_is_interrupted_after_half_the_stop_timeout(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    rig_call(&rig, a, 1, b->proc.pid, -1, 0);
-    actor_send(&rig.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
-    stop_within(&rig, a, PID_NONE, 1000);
-    rig_pass_ms(&rig, 499);
-    rig_expect(&rig, "b call -1;");
-    rig_pass_ms(&rig, 2);
-    rig_expect(&rig, "a terminate shutdown;a gone;"); /* never resumed */
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
+    stepped_call(&runtime, a, 1, b->proc.pid, -1, 0);
+    actor_send(&runtime.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
+    stop_within(&runtime, a, PID_NONE, 1000);
+    stepped_pass_ms(&runtime, 499);
+    stepped_expect(&runtime, "b call -1;");
+    stepped_pass_ms(&runtime, 2);
+    stepped_expect(&runtime, "a terminate shutdown;a gone;"); /* never resumed */
     assert_int_equal(b->proc.calls.count, 0);
-    rig_fini(&rig);
+    stepped_fini(&runtime);
 }
 
 static void waiting_handler_finishes_before_the_stop_is_handled(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    rig_call(&rig, a, 1, b->proc.pid, -1, 50);
-    actor_send(&rig.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
-    stop_within(&rig, a, PID_NONE, TIME_FOREVER);
-    actor_send(&rig.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 2); /* behind the stop */
-    rig_expect(&rig, "b call -1;");
-    rig_pass_ms(&rig, 51);
-    rig_expect(&rig, "a timeout;a cast 1;a stop shutdown;a terminate shutdown;a gone;");
-    rig_fini(&rig);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
+    stepped_call(&runtime, a, 1, b->proc.pid, -1, 50);
+    actor_send(&runtime.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
+    stop_within(&runtime, a, PID_NONE, TIME_FOREVER);
+    actor_send(&runtime.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 2); /* behind the stop */
+    stepped_expect(&runtime, "b call -1;");
+    stepped_pass_ms(&runtime, 51);
+    stepped_expect(&runtime, "a timeout;a cast 1;a stop shutdown;a terminate shutdown;a gone;");
+    stepped_fini(&runtime);
 }
 
 static void handler_waiting_on_its_stopper_is_interrupted_early(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    rig_call(&rig, a, 1, b->proc.pid, -1, 0);
-    stop_within(&rig, a, b->proc.pid, TIME_FOREVER);
-    rig_expect(&rig, "b call -1;");
-    rig_pass_ms(&rig, 101);
-    rig_expect(&rig, "a terminate shutdown;a gone;");
-    rig_fini(&rig);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
+    stepped_call(&runtime, a, 1, b->proc.pid, -1, 0);
+    stop_within(&runtime, a, b->proc.pid, TIME_FOREVER);
+    stepped_expect(&runtime, "b call -1;");
+    stepped_pass_ms(&runtime, 101);
+    stepped_expect(&runtime, "a terminate shutdown;a gone;");
+    stepped_fini(&runtime);
 }
 
 static void a_kill_skips_terminate(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a');
     for (int i = 0; i < 3; i++)
-        actor_send(&rig.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, i);
-    rig_signal(&rig, MSG_KILL, PID_NONE, a->proc.pid, 0);
-    rig_expect(&rig, "a gone;");
-    rig_fini(&rig);
+        actor_send(&runtime.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, i);
+    stepped_signal(&runtime, MSG_KILL, PID_NONE, a->proc.pid, 0);
+    stepped_expect(&runtime, "a gone;");
+    stepped_fini(&runtime);
 }
 
 static void a_kill_ends_a_terminate_that_waits(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor_as(&rig, 1, 'a', &slow_role), *b = rig_actor(&rig, 2, 'b');
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor_as(&runtime, 1, 'a', &slow_role), *b = stepped_actor(&runtime, 2, 'b');
     uint64_t ref;
-    rig_enter(b);
-    process_monitor(&rig.threads[2], &b->proc, a->proc.pid, &ref);
-    rig_leave(&rig, 2, b);
-    rig_signal(&rig, MSG_STOP, PID_NONE, a->proc.pid, 0);
-    rig_expect(&rig, "a stop shutdown;a terminate shutdown;");
-    rig_signal(&rig, MSG_STOP, PID_NONE, a->proc.pid, 0); /* a second one changes nothing */
-    rig_expect(&rig, "");
-    rig_signal(&rig, MSG_KILL, PID_NONE, a->proc.pid, 0);
-    rig_expect(&rig, "a gone;b down killed;");
-    rig_fini(&rig);
+    stepped_enter(b);
+    process_monitor(&runtime.threads[2], &b->proc, a->proc.pid, &ref);
+    stepped_leave(&runtime, 2, b);
+    stepped_signal(&runtime, MSG_STOP, PID_NONE, a->proc.pid, 0);
+    stepped_expect(&runtime, "a stop shutdown;a terminate shutdown;");
+    stepped_signal(&runtime, MSG_STOP, PID_NONE, a->proc.pid, 0); /* a second one changes nothing */
+    stepped_expect(&runtime, "");
+    stepped_signal(&runtime, MSG_KILL, PID_NONE, a->proc.pid, 0);
+    stepped_expect(&runtime, "a gone;b down killed;");
+    stepped_fini(&runtime);
 }
 
 static void supervisor_exit_ends_a_child_that_traps_exits(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a');
     a->proc.flags |= PROC_TRAPS;
-    proc_send_signal(&rig.threads[2], MSG_PARENT_EXIT, PID_NONE, a->proc.pid, 0,
-                     rig.rt.reasons[REASON_KILLED]);
-    rig_turn(&rig);
-    rig_expect(&rig, "a terminate killed;a gone;");
-    rig_fini(&rig);
+    proc_send_signal(&runtime.threads[2], MSG_PARENT_EXIT, PID_NONE, a->proc.pid, 0,
+                     runtime.rt.reasons[REASON_KILLED]);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "a terminate killed;a gone;");
+    stepped_fini(&runtime);
 }
 
 /* What a start function made is known to its supervisor by the answer alone. */
 static void child_exits_if_its_supervisor_dies_before_the_start_reply(void **state)
 {
     (void)state;
-    struct rig rig;
+    struct stepped_runtime runtime;
     struct buf value;
     struct build b;
-    rig_init(&rig);
-    struct actor *sup = rig_actor(&rig, 2, 's'), *child = rig_actor(&rig, 1, 'c'),
-                 *other = rig_actor(&rig, 1, 'o');
+    stepped_init(&runtime);
+    struct actor *sup = stepped_actor(&runtime, 2, 's'), *child = stepped_actor(&runtime, 1, 'c'),
+                 *other = stepped_actor(&runtime, 1, 'o');
     struct pid gone = sup->proc.pid;
-    rig_signal(&rig, MSG_KILL, PID_NONE, gone, 0);
+    stepped_signal(&runtime, MSG_KILL, PID_NONE, gone, 0);
     buf_init(&value);
     build_init(&b, &value);
-    build_pid_of(&b, &rig.rt.nodes, child->proc.pid);
-    assert_int_equal(proc_send_child_reply(&rig.threads[1], other->proc.pid, gone, 7, value.data, value.len),
-                     0);
-    proc_send_pid_reply(&rig.threads[1], child->proc.pid, gone, 8,
+    build_pid_of(&b, &runtime.rt.nodes, child->proc.pid);
+    assert_int_equal(
+        proc_send_child_reply(&runtime.threads[1], other->proc.pid, gone, 7, value.data, value.len), 0);
+    proc_send_pid_reply(&runtime.threads[1], child->proc.pid, gone, 8,
                         other->proc.pid); /* an answer like any other */
-    rig_turn(&rig);
-    rig_expect(&rig, "s gone;c terminate killed;c gone;");
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "s gone;c terminate killed;c gone;");
     buf_fini(&value);
-    rig_fini(&rig);
+    stepped_fini(&runtime);
 }
 
 static void all_pending_callers_are_notified_of_the_exit(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b'), *c = rig_actor(&rig, 1, 'c');
-    rig_call(&rig, a, 1, b->proc.pid, -1, 0); /* taken, not answered */
-    rig_enter(b);
-    actor_sleep(&rig.threads[2], b, TIME_FOREVER);
-    rig_leave(&rig, 2, b);
-    rig_call(&rig, c, 1, b->proc.pid, -2, 0); /* waits in the mailbox */
-    rig_signal(&rig, MSG_KILL, PID_NONE, b->proc.pid, 0);
-    rig_expect(&rig, "b call -1;b gone;a failed call_failed;c failed call_failed;");
-    rig_fini(&rig);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b'),
+                 *c = stepped_actor(&runtime, 1, 'c');
+    stepped_call(&runtime, a, 1, b->proc.pid, -1, 0); /* taken, not answered */
+    stepped_enter(b);
+    actor_sleep(&runtime.threads[2], b, TIME_FOREVER);
+    stepped_leave(&runtime, 2, b);
+    stepped_call(&runtime, c, 1, b->proc.pid, -2, 0); /* waits in the mailbox */
+    stepped_signal(&runtime, MSG_KILL, PID_NONE, b->proc.pid, 0);
+    stepped_expect(&runtime, "b call -1;b gone;a failed call_failed;c failed call_failed;");
+    stepped_fini(&runtime);
 }
 
 static void caller_exit_removes_its_pending_call(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    rig_call(&rig, a, 1, b->proc.pid, -1, 0);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
+    stepped_call(&runtime, a, 1, b->proc.pid, -1, 0);
     assert_int_equal(b->proc.calls.count, 1);
-    rig_signal(&rig, MSG_KILL, PID_NONE, a->proc.pid, 0);
+    stepped_signal(&runtime, MSG_KILL, PID_NONE, a->proc.pid, 0);
     assert_int_equal(b->proc.calls.count, 0);
-    rig_fini(&rig);
+    stepped_fini(&runtime);
 }
 
 static void calls_stay_pending_until_individually_cancelled(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a');
     struct pid from = {0, 900, 1};
     for (uint64_t ref = 1; ref <= 4; ref++)
         calls_add(&a->proc.calls, actor_msg(MSG_CALL, from, a->proc.pid, ref, 0));
@@ -283,14 +287,14 @@ static void calls_stay_pending_until_individually_cancelled(void **state)
         assert_null(calls_remove(&a->proc.calls, from, order[i]));
     }
     assert_int_equal(a->proc.calls.count, 0);
-    rig_fini(&rig);
+    stepped_fini(&runtime);
 }
 
 /* --- plain processes --- */
 
-static struct actor *plain(struct rig *rig, char name, unsigned flags)
+static struct actor *plain(struct stepped_runtime *runtime, char name, unsigned flags)
 {
-    struct actor *a = rig_actor(rig, 1, name);
+    struct actor *a = stepped_actor(runtime, 1, name);
     a->proc.flags |= PROC_PLAIN | flags;
     return a;
 }
@@ -298,81 +302,83 @@ static struct actor *plain(struct rig *rig, char name, unsigned flags)
 static void plain_process_is_stopped_in_order_or_while_waiting(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = plain(&rig, 'a', 0), *b = plain(&rig, 'b', PROC_TRAPS), *c = rig_actor(&rig, 2, 'c');
-    actor_send(&rig.threads[1], MSG_SEND, PID_NONE, a->proc.pid, 0, 1);
-    rig_enter(a); /* its turn has not come */
-    proc_send_signal(&rig.threads[1], MSG_STOP, PID_NONE, a->proc.pid, 0, rig.rt.reasons[REASON_SHUTDOWN]);
-    rig_leave(&rig, 1, a);
-    rig_expect(&rig, "a send 1;a stop shutdown;a gone;");
-    ask(&rig, c, 2, MSG_STOP, b->proc.pid); /* traps, but it is not its supervisor who asks */
-    rig_expect(&rig, "b stop shutdown;b gone;c reply nil;");
-    struct actor *d = plain(&rig, 'd', 0);
-    rig_call(&rig, d, 1, c->proc.pid, -1, 0);
-    actor_send(&rig.threads[1], MSG_SEND, PID_NONE, d->proc.pid, 0, 1);
-    stop_within(&rig, d, PID_NONE, TIME_FOREVER);
-    rig_expect(&rig, "c call -1;d gone;");
-    rig_fini(&rig);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = plain(&runtime, 'a', 0), *b = plain(&runtime, 'b', PROC_TRAPS),
+                 *c = stepped_actor(&runtime, 2, 'c');
+    actor_send(&runtime.threads[1], MSG_SEND, PID_NONE, a->proc.pid, 0, 1);
+    stepped_enter(a); /* its turn has not come */
+    proc_send_signal(&runtime.threads[1], MSG_STOP, PID_NONE, a->proc.pid, 0,
+                     runtime.rt.reasons[REASON_SHUTDOWN]);
+    stepped_leave(&runtime, 1, a);
+    stepped_expect(&runtime, "a send 1;a stop shutdown;a gone;");
+    ask(&runtime, c, 2, MSG_STOP, b->proc.pid); /* traps, but it is not its supervisor who asks */
+    stepped_expect(&runtime, "b stop shutdown;b gone;c reply nil;");
+    struct actor *d = plain(&runtime, 'd', 0);
+    stepped_call(&runtime, d, 1, c->proc.pid, -1, 0);
+    actor_send(&runtime.threads[1], MSG_SEND, PID_NONE, d->proc.pid, 0, 1);
+    stop_within(&runtime, d, PID_NONE, TIME_FOREVER);
+    stepped_expect(&runtime, "c call -1;d gone;");
+    stepped_fini(&runtime);
 }
 
 static void a_plain_process_that_traps_gets_its_supervisors_stop_as_a_message(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = plain(&rig, 'a', PROC_TRAPS), *s = rig_actor(&rig, 2, 's');
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = plain(&runtime, 'a', PROC_TRAPS), *s = stepped_actor(&runtime, 2, 's');
     a->proc.parent = s->proc.pid;
-    ask(&rig, s, 2, MSG_STOP, a->proc.pid);
-    rig_expect(&rig, "a exit shutdown;");
-    rig_enter(a);
-    process_begin_exit(&rig.threads[1], &a->proc, rig.rt.reasons[REASON_NORMAL], 0);
-    rig_leave(&rig, 1, a);
-    rig_expect(&rig, "a gone;s reply nil;s child_exit normal;");
-    rig_fini(&rig);
+    ask(&runtime, s, 2, MSG_STOP, a->proc.pid);
+    stepped_expect(&runtime, "a exit shutdown;");
+    stepped_enter(a);
+    process_begin_exit(&runtime.threads[1], &a->proc, runtime.rt.reasons[REASON_NORMAL], 0);
+    stepped_leave(&runtime, 1, a);
+    stepped_expect(&runtime, "a gone;s reply nil;s child_exit normal;");
+    stepped_fini(&runtime);
 }
 
 static void adopting_supervisor_is_notified_of_the_exit_once(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = plain(&rig, 'a', PROC_TRAPS), *s = rig_actor(&rig, 2, 's'),
-                 *o = rig_actor(&rig, 2, 'o');
-    rig_enter(s);
-    assert_int_equal(process_become_parent(&rig.threads[2], &s->proc, a->proc.pid, DEPENDENT_NONE, 3, 5000),
-                     0);
-    rig_leave(&rig, 2, s);
-    rig_enter(o);
-    assert_int_equal(process_become_parent(&rig.threads[2], &o->proc, a->proc.pid, DEPENDENT_NONE, 1, 5000),
-                     0);
-    rig_leave(&rig, 2, o);
-    rig_expect(&rig, "");
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = plain(&runtime, 'a', PROC_TRAPS), *s = stepped_actor(&runtime, 2, 's'),
+                 *o = stepped_actor(&runtime, 2, 'o');
+    stepped_enter(s);
+    assert_int_equal(
+        process_become_parent(&runtime.threads[2], &s->proc, a->proc.pid, DEPENDENT_NONE, 3, 5000), 0);
+    stepped_leave(&runtime, 2, s);
+    stepped_enter(o);
+    assert_int_equal(
+        process_become_parent(&runtime.threads[2], &o->proc, a->proc.pid, DEPENDENT_NONE, 1, 5000), 0);
+    stepped_leave(&runtime, 2, o);
+    stepped_expect(&runtime, "");
     assert_true(pid_eq(a->proc.parent, s->proc.pid)); /* the first one stays its parent */
     assert_int_equal(a->proc.attempt, 3);
-    ask(&rig, s, 2, MSG_STOP, a->proc.pid);
-    rig_expect(&rig, "a exit shutdown;");
-    rig_enter(a);
-    process_begin_exit(&rig.threads[1], &a->proc, rig.rt.reasons[REASON_NORMAL], 0);
-    rig_leave(&rig, 1, a);
-    rig_expect(&rig, "a gone;o down normal;s reply nil;s down normal;");
-    rig_fini(&rig);
+    ask(&runtime, s, 2, MSG_STOP, a->proc.pid);
+    stepped_expect(&runtime, "a exit shutdown;");
+    stepped_enter(a);
+    process_begin_exit(&runtime.threads[1], &a->proc, runtime.rt.reasons[REASON_NORMAL], 0);
+    stepped_leave(&runtime, 1, a);
+    stepped_expect(&runtime, "a gone;o down normal;s reply nil;s down normal;");
+    stepped_fini(&runtime);
 }
 
 static void process_without_request_support_rejects_requests_even_when_busy(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 1, 'b');
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 1, 'b');
     struct proc_kind kind = *a->proc.kind;
     kind.no_requests = true;
     a->proc.kind = &kind;
-    rig_enter(a); /* in the middle of a turn that takes its time */
-    ask(&rig, b, 1, MSG_REQUEST, a->proc.pid);
-    rig_expect(&rig, "b failed unhandled_call;");
-    rig_leave(&rig, 1, a);
-    rig_fini(&rig);
+    stepped_enter(a); /* in the middle of a turn that takes its time */
+    ask(&runtime, b, 1, MSG_REQUEST, a->proc.pid);
+    stepped_expect(&runtime, "b failed unhandled_call;");
+    stepped_leave(&runtime, 1, a);
+    stepped_fini(&runtime);
 }
 
 /* --- info and the lost node --- */
@@ -380,18 +386,18 @@ static void process_without_request_support_rejects_requests_even_when_busy(void
 static void info_shows_the_process_status(void **state)
 {
     (void)state;
-    struct rig rig;
+    struct stepped_runtime runtime;
     const char *s;
     size_t len;
     int64_t n;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    names_register(&rig.rt.names, &rig.rt.table, "db", 2, b->proc.pid, NULL);
-    ask(&rig, a, 1, MSG_GET_INFO, b->proc.pid);
-    rig_enter(a);
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
+    names_register(&runtime.rt.names, &runtime.rt.table, "db", 2, b->proc.pid, NULL);
+    ask(&runtime, a, 1, MSG_GET_INFO, b->proc.pid);
+    stepped_enter(a);
     struct buf buf;
     buf_init(&buf);
-    assert_int_equal(process_info(&rig.threads[2], &b->proc, &buf), 0);
+    assert_int_equal(process_info(&runtime.threads[2], &b->proc, &buf), 0);
     assert_int_equal(term_check(buf.data, buf.len, 0), 0);
     assert_true(read_find_string(buf.data, buf.len, "status", &s, &len));
     assert_memory_equal(s, "idle", len);
@@ -402,25 +408,26 @@ static void info_shows_the_process_status(void **state)
     assert_true(read_find_int(buf.data, buf.len, "started_at", &n));
     assert_int_equal(n, 1000);
     buf_fini(&buf);
-    rig_leave(&rig, 1, a);
-    rig_fini(&rig);
+    stepped_leave(&runtime, 1, a);
+    stepped_fini(&runtime);
 }
 
 static void a_call_to_a_lost_node_ends_with_noconnection(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b'), *c = rig_actor(&rig, 1, 'c');
-    rig_call(&rig, a, 1, rig_remote_pid(&rig), 1, 0);
-    rig_call(&rig, c, 1, b->proc.pid, -1, 0);
-    rig.len = 0;
-    loss_of_calls(&rig.threads[1], rig.remote);
-    rig_turn(&rig);
-    rig_expect(&rig, "a failed noconnection;");
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b'),
+                 *c = stepped_actor(&runtime, 1, 'c');
+    stepped_call(&runtime, a, 1, stepped_remote_pid(&runtime), 1, 0);
+    stepped_call(&runtime, c, 1, b->proc.pid, -1, 0);
+    runtime.len = 0;
+    loss_of_calls(&runtime.threads[1], runtime.remote);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "a failed noconnection;");
     assert_int_equal(c->proc.state, PROC_WAITING);
-    assert_true(list_empty(&rig.threads[1].remote_waits));
-    rig_fini(&rig);
+    assert_true(list_empty(&runtime.threads[1].remote_waits));
+    stepped_fini(&runtime);
 }
 
 int main(void)

@@ -1,80 +1,80 @@
 #include "proc/rt.h"
 
-#include "rig.h"
+#include "stepped_runtime.h"
 
 static void a_task(struct thread *t, void *arg)
 {
-    rig_note(arg, "task on %u", t->index);
+    stepped_note(arg, "task on %u", t->index);
 }
 
 static void a_task_runs_on_the_thread_it_was_posted_to(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    assert_int_equal(thread_post(&rig.threads[0], 2, a_task, &rig), 0);
-    assert_int_equal(thread_post(&rig.threads[1], 1, a_task, &rig), 0);
-    rig_expect(&rig, ""); /* never at once */
-    rig_turn(&rig);
-    rig_expect(&rig, "task on 1;task on 2;");
-    rig_fini(&rig);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    assert_int_equal(thread_post(&runtime.threads[0], 2, a_task, &runtime), 0);
+    assert_int_equal(thread_post(&runtime.threads[1], 1, a_task, &runtime), 0);
+    stepped_expect(&runtime, ""); /* never at once */
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "task on 1;task on 2;");
+    stepped_fini(&runtime);
 }
 
 static void a_copying_task(struct thread *t, void *arg)
 {
-    struct rig *rig;
-    memcpy(&rig, arg, sizeof rig);
-    rig_note(rig, "%s on %u", (const char *)arg + sizeof rig, t->index);
+    struct stepped_runtime *runtime;
+    memcpy(&runtime, arg, sizeof runtime);
+    stepped_note(runtime, "%s on %u", (const char *)arg + sizeof runtime, t->index);
 }
 
 static void task_can_carry_an_inline_argument(void **state)
 {
     (void)state;
-    struct rig rig, *at = &rig;
+    struct stepped_runtime runtime, *at = &runtime;
     char bytes[sizeof at + 5];
-    rig_init(&rig);
+    stepped_init(&runtime);
     memcpy(bytes, &at, sizeof at);
     memcpy(bytes + sizeof at, "copy", 5);
-    assert_int_equal(thread_post_copy(&rig.threads[0], 2, a_copying_task, bytes, sizeof bytes), 0);
+    assert_int_equal(thread_post_copy(&runtime.threads[0], 2, a_copying_task, bytes, sizeof bytes), 0);
     memset(bytes, 0, sizeof bytes);
-    rig_turn(&rig);
-    rig_expect(&rig, "copy on 2;");
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "copy on 2;");
     /* One that is never run is freed with the thread's inbox. */
-    assert_int_equal(thread_post_copy(&rig.threads[0], 2, a_copying_task, "", 1), 0);
-    struct mpsc_node *node = mpsc_pop(&rig.inbox[2]);
+    assert_int_equal(thread_post_copy(&runtime.threads[0], 2, a_copying_task, "", 1), 0);
+    struct mpsc_node *node = mpsc_pop(&runtime.inbox[2]);
     assert_non_null(node);
     msg_free(container_of(node, struct msg, node));
-    rig_fini(&rig);
+    stepped_fini(&runtime);
 }
 
 static void refs_are_unique(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
     uint64_t last = 0;
     for (int i = 0; i < 100; i++) {
-        uint64_t ref = rt_next_ref(&rig.rt);
+        uint64_t ref = rt_next_ref(&runtime.rt);
         assert_true(ref > last);
         last = ref;
     }
-    rig_fini(&rig);
+    stepped_fini(&runtime);
 }
 
 static void all_common_exit_reasons_are_preallocated(void **state)
 {
     (void)state;
-    struct rig rig;
+    struct stepped_runtime runtime;
     char text[64];
-    rig_init(&rig);
+    stepped_init(&runtime);
     for (int i = 0; i < REASON_COUNT; i++) {
-        assert_non_null(rig.rt.reasons[i]);
-        assert_int_equal(term_check(rig.rt.reasons[i]->data, rig.rt.reasons[i]->len, 0), 0);
+        assert_non_null(runtime.rt.reasons[i]);
+        assert_int_equal(term_check(runtime.rt.reasons[i]->data, runtime.rt.reasons[i]->len, 0), 0);
     }
-    struct blob *b = rig.rt.reasons[REASON_NODE_DOWN];
+    struct blob *b = runtime.rt.reasons[REASON_NODE_DOWN];
     term_reason_text(b->data, b->len, text, sizeof text);
     assert_string_equal(text, "node_down");
-    rig_fini(&rig);
+    stepped_fini(&runtime);
 }
 
 static void two_hosts_get_different_birth_numbers(void **state)

@@ -1,157 +1,157 @@
 #include "proc/wait.h"
 
-#include "rig.h"
+#include "stepped_runtime.h"
 
 static void a_call_ends_with_its_reply(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    rig_call(&rig, a, 1, b->proc.pid, 5, 1000);
-    rig_expect(&rig, "b call 5;a reply 5;");
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
+    stepped_call(&runtime, a, 1, b->proc.pid, 5, 1000);
+    stepped_expect(&runtime, "b call 5;a reply 5;");
     assert_int_equal(b->proc.calls.count, 0);
     assert_int_equal(a->proc.state, PROC_IDLE);
-    rig_fini(&rig);
+    stepped_fini(&runtime);
 }
 
 static void call_times_out_and_the_late_reply_is_dropped(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    rig_call(&rig, a, 1, b->proc.pid, -1, 10);
-    rig_expect(&rig, "b call -1;");
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
+    stepped_call(&runtime, a, 1, b->proc.pid, -1, 10);
+    stepped_expect(&runtime, "b call -1;");
     assert_int_equal(a->proc.state, PROC_WAITING);
     uint64_t ref = a->wait.ref;
-    rig_pass_ms(&rig, 9);
-    rig_expect(&rig, "");
-    rig_pass_ms(&rig, 1);
-    rig_expect(&rig, "a timeout;");
+    stepped_pass_ms(&runtime, 9);
+    stepped_expect(&runtime, "");
+    stepped_pass_ms(&runtime, 1);
+    stepped_expect(&runtime, "a timeout;");
     assert_int_equal(b->proc.calls.count, 0); /* it was told */
-    proc_send_reply(&rig.threads[2], b->proc.pid, a->proc.pid, ref, NULL, 0);
-    rig_turn(&rig);
-    rig_expect(&rig, "");
-    rig_fini(&rig);
+    proc_send_reply(&runtime.threads[2], b->proc.pid, a->proc.pid, ref, NULL, 0);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "");
+    stepped_fini(&runtime);
 }
 
 static void process_that_starts_after_the_spawn_timeout_is_stopped(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
     struct msg *m = msg_new_must(MSG_REPLY, NULL, 0);
     m->code = REPLY_STARTED;
     m->from = b->proc.pid;
     m->to = a->proc.pid;
     m->ref = 77;
-    proc_send_must(&rig.threads[2], m);
-    rig_turn(&rig);
-    rig_expect(&rig, "b stop shutdown;b terminate shutdown;b gone;");
-    rig_fini(&rig);
+    proc_send_must(&runtime.threads[2], m);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "b stop shutdown;b terminate shutdown;b gone;");
+    stepped_fini(&runtime);
 }
 
 static void reply_with_another_ref_does_not_wake_the_process(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    rig_call(&rig, a, 1, b->proc.pid, -1, 0);
-    proc_send_reply(&rig.threads[2], b->proc.pid, a->proc.pid, a->wait.ref + 1, NULL, 0);
-    rig_turn(&rig);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
+    stepped_call(&runtime, a, 1, b->proc.pid, -1, 0);
+    proc_send_reply(&runtime.threads[2], b->proc.pid, a->proc.pid, a->wait.ref + 1, NULL, 0);
+    stepped_turn(&runtime);
     assert_int_equal(a->proc.state, PROC_WAITING);
-    rig_expect(&rig, "b call -1;");
-    rig_fini(&rig);
+    stepped_expect(&runtime, "b call -1;");
+    stepped_fini(&runtime);
 }
 
 static void only_the_first_of_two_simultaneous_replies_is_used(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a'), *b = rig_actor(&rig, 2, 'b');
-    rig_call(&rig, a, 1, b->proc.pid, -1, 0);
-    rig_expect(&rig, "b call -1;");
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
+    stepped_call(&runtime, a, 1, b->proc.pid, -1, 0);
+    stepped_expect(&runtime, "b call -1;");
     static const uint8_t one[] = {1}, two[] = {2};
-    proc_send_reply(&rig.threads[2], b->proc.pid, a->proc.pid, a->wait.ref, one, 1);
-    proc_send_reply(&rig.threads[2], b->proc.pid, a->proc.pid, a->wait.ref, two, 1);
-    rig_turn(&rig);
-    rig_expect(&rig, "a reply 1;");
-    rig_fini(&rig);
+    proc_send_reply(&runtime.threads[2], b->proc.pid, a->proc.pid, a->wait.ref, one, 1);
+    proc_send_reply(&runtime.threads[2], b->proc.pid, a->proc.pid, a->wait.ref, two, 1);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "a reply 1;");
+    stepped_fini(&runtime);
 }
 
 static void messages_stay_queued_while_the_process_waits(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
-    rig_enter(a);
-    actor_sleep(&rig.threads[1], a, 10 * RIG_MS);
-    rig_leave(&rig, 1, a);
-    actor_send(&rig.threads[2], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
-    rig_turn(&rig);
-    rig_expect(&rig, "");
-    rig_pass_ms(&rig, 10);
-    rig_expect(&rig, "a timeout;a cast 1;");
-    rig_fini(&rig);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a');
+    stepped_enter(a);
+    actor_sleep(&runtime.threads[1], a, 10 * STEPPED_MS);
+    stepped_leave(&runtime, 1, a);
+    actor_send(&runtime.threads[2], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "");
+    stepped_pass_ms(&runtime, 10);
+    stepped_expect(&runtime, "a timeout;a cast 1;");
+    stepped_fini(&runtime);
 }
 
 static void a_behaviour_in_receive_is_woken_by_sends_but_not_by_casts(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
-    rig_enter(a);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a');
+    stepped_enter(a);
     a->wait = (struct wait){.kind = WAIT_MESSAGE};
-    process_wait(&rig.threads[1], &a->proc, &a->wait, TIME_FOREVER);
-    rig_leave(&rig, 1, a);
-    actor_send(&rig.threads[2], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
-    rig_turn(&rig);
+    process_wait(&runtime.threads[1], &a->proc, &a->wait, TIME_FOREVER);
+    stepped_leave(&runtime, 1, a);
+    actor_send(&runtime.threads[2], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
+    stepped_turn(&runtime);
     assert_int_equal(a->proc.state, PROC_WAITING);
-    actor_send(&rig.threads[2], MSG_SEND, PID_NONE, a->proc.pid, 0, 2);
-    rig_turn(&rig);
-    rig_expect(&rig, "a woken;a cast 1;a send 2;");
-    rig_fini(&rig);
+    actor_send(&runtime.threads[2], MSG_SEND, PID_NONE, a->proc.pid, 0, 2);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "a woken;a cast 1;a send 2;");
+    stepped_fini(&runtime);
 }
 
 static void process_wake_ends_an_event_wait_once(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
-    process_wake(&rig.threads[1], &a->proc); /* nobody waits: nothing */
-    rig_enter(a);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a');
+    process_wake(&runtime.threads[1], &a->proc); /* nobody waits: nothing */
+    stepped_enter(a);
     a->wait = (struct wait){.kind = WAIT_EVENT};
-    process_wait(&rig.threads[1], &a->proc, &a->wait, TIME_FOREVER);
-    rig_leave(&rig, 1, a);
-    process_wake(&rig.threads[1], &a->proc);
-    process_wake(&rig.threads[1], &a->proc);
-    rig_turn(&rig);
-    rig_expect(&rig, "a woken;");
-    rig_fini(&rig);
+    process_wait(&runtime.threads[1], &a->proc, &a->wait, TIME_FOREVER);
+    stepped_leave(&runtime, 1, a);
+    process_wake(&runtime.threads[1], &a->proc);
+    process_wake(&runtime.threads[1], &a->proc);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "a woken;");
+    stepped_fini(&runtime);
 }
 
 static void a_wait_that_ended_within_the_turn_never_parks(void **state)
 {
     (void)state;
-    struct rig rig;
-    rig_init(&rig);
-    struct actor *a = rig_actor(&rig, 1, 'a');
-    rig_enter(a);
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *a = stepped_actor(&runtime, 1, 'a');
+    stepped_enter(a);
     a->wait = (struct wait){.kind = WAIT_EVENT};
-    process_wait(&rig.threads[1], &a->proc, &a->wait, 5 * RIG_MS);
-    process_wake(&rig.threads[1], &a->proc);
-    process_end_turn(&rig.threads[1], &a->proc);
+    process_wait(&runtime.threads[1], &a->proc, &a->wait, 5 * STEPPED_MS);
+    process_wake(&runtime.threads[1], &a->proc);
+    process_end_turn(&runtime.threads[1], &a->proc);
     assert_int_equal(a->proc.state, PROC_READY);
-    rig_turn(&rig);
-    rig_expect(&rig, "a woken;");
-    rig_fini(&rig);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "a woken;");
+    stepped_fini(&runtime);
 }
 
 int main(void)

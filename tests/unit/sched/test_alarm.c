@@ -1,10 +1,10 @@
 /* test_alarm.c - what is told of workers in trouble: events with their fields, lines of the log. */
-#include "../proc/rig.h"
+#include "../proc/stepped_runtime.h"
 #include "sched/alarm.h"
 
 struct told {
     struct pid hub;
-    struct rig rig;
+    struct stepped_runtime runtime;
     struct log log;
     char line[1024];
     char event[1024];
@@ -41,18 +41,19 @@ static const struct system_process_ops hub_ops = {.name = "hub", .handle = take_
 static void told_init(struct told *t)
 {
     memset(t, 0, sizeof *t);
-    rig_init(&t->rig);
+    stepped_init(&t->runtime);
     t->log = (struct log){take_line, t, LOG_DEBUG};
-    t->rig.rt.log = &t->log;
-    assert_int_equal(system_process_new(&t->rig.threads[0], &hub_ops, t, true, NULL, &t->hub, NULL, NULL), 0);
-    t->rig.rt.events = t->hub;
+    t->runtime.rt.log = &t->log;
+    assert_int_equal(system_process_new(&t->runtime.threads[0], &hub_ops, t, true, NULL, &t->hub, NULL, NULL),
+                     0);
+    t->runtime.rt.events = t->hub;
 }
 
 static void told_fini(struct told *t)
 {
-    proc_send_signal(&t->rig.threads[0], MSG_KILL, PID_NONE, t->hub, 0, NULL);
-    rig_turn(&t->rig);
-    rig_fini(&t->rig);
+    proc_send_signal(&t->runtime.threads[0], MSG_KILL, PID_NONE, t->hub, 0, NULL);
+    stepped_turn(&t->runtime);
+    stepped_fini(&t->runtime);
 }
 
 static void long_turn_emits_an_event_and_a_log_line(void **state)
@@ -60,9 +61,9 @@ static void long_turn_emits_an_event_and_a_log_line(void **state)
     (void)state;
     struct told t;
     told_init(&t);
-    struct actor *a = rig_actor(&t.rig, 1, 'a');
-    alarm_long_turn(&t.rig.threads[0], 1, a->proc.pid, 5000, "stack traceback: here");
-    rig_turn(&t.rig);
+    struct actor *a = stepped_actor(&t.runtime, 1, 'a');
+    alarm_long_turn(&t.runtime.threads[0], 1, a->proc.pid, 5000, "stack traceback: here");
+    stepped_turn(&t.runtime);
     assert_int_equal(t.events, 1);
     assert_non_null(strstr(t.event, "type = \"long_turn\""));
     assert_non_null(strstr(t.event, "worker = 1"));
@@ -80,8 +81,8 @@ static void unknown_fields_are_left_empty(void **state)
     (void)state;
     struct told t;
     told_init(&t);
-    alarm_long_turn(&t.rig.threads[0], 2, PID_NONE, 7, NULL);
-    rig_turn(&t.rig);
+    alarm_long_turn(&t.runtime.threads[0], 2, PID_NONE, 7, NULL);
+    stepped_turn(&t.runtime);
     assert_non_null(strstr(t.event, "pid = nil"));
     assert_non_null(strstr(t.event, "traceback = nil"));
     assert_string_equal(t.line,
@@ -95,14 +96,14 @@ static void worker_loss_reports_the_reason_and_process_count(void **state)
     (void)state;
     struct told t;
     told_init(&t);
-    alarm_worker_lost(&t.rig.threads[0], 2, PID_NONE, REASON_WORKER_STUCK, 31);
-    rig_turn(&t.rig);
+    alarm_worker_lost(&t.runtime.threads[0], 2, PID_NONE, REASON_WORKER_STUCK, 31);
+    stepped_turn(&t.runtime);
     assert_non_null(strstr(t.event, "type = \"worker_stuck\""));
     assert_non_null(strstr(t.event, "reason = \"worker_stuck\""));
     assert_non_null(strstr(t.event, "processes = 31"));
     assert_string_equal(t.line, "error worker lost: thread is stuck who= running= processes=31");
-    alarm_worker_lost(&t.rig.threads[0], 2, PID_NONE, REASON_OUT_OF_MEMORY, 1);
-    rig_turn(&t.rig);
+    alarm_worker_lost(&t.runtime.threads[0], 2, PID_NONE, REASON_OUT_OF_MEMORY, 1);
+    stepped_turn(&t.runtime);
     assert_non_null(strstr(t.event, "reason = \"out_of_memory\""));
     assert_string_equal(t.line, "error worker lost: out of memory who= running= processes=1");
     told_fini(&t);
@@ -113,11 +114,11 @@ static void terminated_process_is_logged_without_an_event(void **state)
     (void)state;
     struct told t;
     told_init(&t);
-    alarm_ended(&t.rig.threads[0], PID_NONE, "shop/a", REASON_RUNAWAY, "trace");
+    alarm_ended(&t.runtime.threads[0], PID_NONE, "shop/a", REASON_RUNAWAY, "trace");
     assert_string_equal(t.line, "error runaway process killed process= traceback=trace child=shop/a");
-    alarm_ended(&t.rig.threads[0], PID_NONE, NULL, REASON_OUT_OF_MEMORY, NULL);
+    alarm_ended(&t.runtime.threads[0], PID_NONE, NULL, REASON_OUT_OF_MEMORY, NULL);
     assert_string_equal(t.line, "error process killed: out of memory process= traceback=");
-    rig_turn(&t.rig);
+    stepped_turn(&t.runtime);
     assert_int_equal(t.events, 0);
     told_fini(&t);
 }
@@ -127,9 +128,9 @@ static void alarm_is_logged_without_an_event_hub(void **state)
     (void)state;
     struct told t;
     told_init(&t);
-    t.rig.rt.events = PID_NONE;
-    alarm_long_turn(&t.rig.threads[0], 1, PID_NONE, 1, NULL);
-    rig_turn(&t.rig);
+    t.runtime.rt.events = PID_NONE;
+    alarm_long_turn(&t.runtime.threads[0], 1, PID_NONE, 1, NULL);
+    stepped_turn(&t.runtime);
     assert_int_equal(t.events, 0);
     assert_non_null(strstr(t.line, "a process has been running for a long time without waiting"));
     told_fini(&t);

@@ -14,7 +14,7 @@ static void children_start_in_order_before_the_pid_is_returned(void **state)
     tree_start(&w, "{ children = { { id = \"a\", behavior = \"ok\" }, { id = \"b\", behavior = \"slow\" }, "
                    "{ id = \"c\", behavior = \"ok\" } } }");
     tree_expect(&w, "init a;+child_started a;init b;");
-    rig_pass_ms(&w.rig, 100);
+    stepped_pass_ms(&w.runtime, 100);
     tree_expect(&w, "+child_started b;init c;+child_started c;+supervisor_started;#1 <pid>;");
     assert_int_equal(w.live, 3);
     assert_true(pid_eq(tree_find(&w, "a")->parent, w.sup));
@@ -32,7 +32,7 @@ static void failed_start_stops_the_started_children_in_reverse(void **state)
                    "{ id = \"c\", behavior = \"bad\" }, { id = \"d\", behavior = \"ok\" } } }");
     tree_expect(&w,
                 "register top;init a;+child_started a;init b;+child_started b;init c;gone c;end b shutdown;");
-    rig_pass_ms(&w.rig, 50);
+    stepped_pass_ms(&w.runtime, 50);
     tree_expect(&w, "gone b;+child_stopped b shutdown;end a shutdown;gone a;+child_stopped a shutdown;"
                     "#1 !child_start_failed c {code=error,message=boom};");
     assert_string_equal(tree_text(w.last.data, w.last.len, text, sizeof text),
@@ -60,13 +60,13 @@ static void crashed_child_restarts_on_the_same_thread(void **state)
     tree_init(&w);
     tree_up(&w, THREE("one_for_one"));
     struct pid before = tree_find(&w, "b")->pid;
-    uint32_t thread = atomic_load(&table_find(&w.rig.rt.table, before)->thread);
+    uint32_t thread = atomic_load(&table_find(&w.runtime.rt.table, before)->thread);
     w.spread++; /* the next new child would go elsewhere */
     tree_crash(&w, "b");
     tree_expect(&w, "end b crash;gone b;init b;+child_restarted b 1 crash;");
     struct pid after = tree_find(&w, "b")->pid;
     assert_false(pid_eq(before, after));
-    assert_int_equal(atomic_load(&table_find(&w.rig.rt.table, after)->thread), thread);
+    assert_int_equal(atomic_load(&table_find(&w.runtime.rt.table, after)->thread), thread);
     tree_fini(&w);
 }
 

@@ -64,7 +64,7 @@ static void many_dynamic_children_stop_at_once(void **state)
     tree_start(&w, "{ strategy = \"simple_one_for_one\", child_template = { behavior = \"ok\" } }");
     for (int i = 0; i < MANY; i++)
         tree_post(&w, REQ_START_CHILD, "{}");
-    rig_turn(&w.rig);
+    stepped_turn(&w.runtime);
     assert_int_equal(w.live, MANY);
     double begun = cpu_ms();
     tree_stop(&w);
@@ -167,7 +167,7 @@ static void hurt_at_random(struct tree *w, uint64_t *seed)
     struct tree_kid *kid =
         w->kid_count ? &w->kids[w->kid_count - 1 - pick(seed, w->kid_count < 12 ? w->kid_count : 12)] : NULL;
     if (kid && kid->actor)
-        actor_send(&w->rig.threads[0], MSG_CAST, w->desk, kid->pid, 0, 1 + pick(seed, 2));
+        actor_send(&w->runtime.threads[0], MSG_CAST, w->desk, kid->pid, 0, 1 + pick(seed, 2));
     if (w->remote_count == 0)
         return;
     struct tree_remote *f = &w->remote[pick(seed, w->remote_count)];
@@ -185,8 +185,9 @@ static void lose_or_regain(struct tree *w)
         tree_lose_remote(w);
     } else {
         w->remote_there = true;
-        w->remote_error = w->rig.wire_error = 0;
-        system_process_notify_all(&w->rig.threads[0], REQ_NODE_UP, w->rig.remote, (const uint8_t *)"\xc0", 1);
+        w->remote_error = w->runtime.wire_error = 0;
+        system_process_notify_all(&w->runtime.threads[0], REQ_NODE_UP, w->runtime.remote,
+                                  (const uint8_t *)"\xc0", 1);
     }
 }
 
@@ -194,17 +195,17 @@ static void lose_or_regain(struct tree *w)
 static void turn_a_little(struct tree *w, uint64_t *seed)
 {
     for (uint32_t i = pick(seed, 6); i > 0; i--) {
-        struct thread *t = &w->rig.threads[pick(seed, RIG_THREADS)];
-        t->now_ns = w->rig.now_ns;
+        struct thread *t = &w->runtime.threads[pick(seed, STEPPED_THREADS)];
+        t->now_ns = w->runtime.now_ns;
         switch (pick(seed, 4)) {
         case 0:
-            rig_drain(&w->rig, t->index);
+            stepped_drain(&w->runtime, t->index);
             break;
         case 1:
             timers_run(t, t->now_ns);
             break;
         default:
-            rig_run_process(t);
+            stepped_run_process(t);
         }
     }
 }
@@ -212,11 +213,11 @@ static void turn_a_little(struct tree *w, uint64_t *seed)
 static void end_at_random(struct tree *w, uint64_t *seed)
 {
     static const enum msg_kind kinds[] = {MSG_KILL, MSG_PARENT_EXIT, MSG_EXIT};
-    const struct blob *reason = w->rig.rt.reasons[REASON_NORMAL];
+    const struct blob *reason = w->runtime.rt.reasons[REASON_NORMAL];
     uint32_t how = pick(seed, 5);
     if (how < 3)
-        proc_send_signal(&w->rig.threads[0], kinds[how], w->desk, w->sup, 0,
-                         w->rig.rt.reasons[REASON_SHUTDOWN]);
+        proc_send_signal(&w->runtime.threads[0], kinds[how], w->desk, w->sup, 0,
+                         w->runtime.rt.reasons[REASON_SHUTDOWN]);
     else
         tree_ask_raw(w, MSG_STOP, 0, reason->data, reason->len);
 }
@@ -238,7 +239,7 @@ static void live_and_die(uint64_t seed)
         else if (what < 7)
             hurt_at_random(&w, &seed);
         else if (what == 7)
-            w.rig.now_ns += (1 + pick(&seed, 120)) * RIG_MS;
+            w.runtime.now_ns += (1 + pick(&seed, 120)) * STEPPED_MS;
         else if (what == 8 && pick(&seed, 3) == 0)
             lose_or_regain(&w);
         turn_a_little(&w, &seed);
@@ -246,12 +247,13 @@ static void live_and_die(uint64_t seed)
     end_at_random(&w, &seed);
     turn_a_little(&w, &seed);
     for (int i = 0; i < 40; i++)
-        rig_pass_ms(&w.rig, 50);
+        stepped_pass_ms(&w.runtime, 50);
     assert_int_equal(driver_list(&w.driver, false, NULL, 0), 0);
     for (uint32_t i = 0; i < w.kid_count; i++)
         if (w.kids[i].actor && strcmp(w.kids[i].behavior, "stubborn") == 0)
-            proc_send_signal(&w.rig.threads[0], MSG_KILL, w.desk, w.kids[i].pid, 0, NULL);
-    rig_turn(&w.rig); /* told to end by a killed supervisor, they do not: nobody is left to kill them */
+            proc_send_signal(&w.runtime.threads[0], MSG_KILL, w.desk, w.kids[i].pid, 0, NULL);
+    stepped_turn(
+        &w.runtime); /* told to end by a killed supervisor, they do not: nobody is left to kill them */
     assert_int_equal(w.live, 0);
     for (uint32_t i = 0; i < w.remote_count; i++)
         assert_false(w.remote[i].alive || w.remote[i].open);

@@ -43,7 +43,7 @@ static void an_inner_supervisor_stops_with_its_parent(void **state)
     tree_ask(&w, REQ_COUNT_CHILDREN, "nil");
     tree_expect(&w, "#2 {specs=2,active=2,supervisors=1,workers=1};");
     tree_stop(&w);
-    rig_pass_ms(&w.rig, 50);
+    stepped_pass_ms(&w.runtime, 50);
     tree_expect(
         &w, "end y shutdown;gone y;+child_stopped y shutdown;end x shutdown;gone x;+child_stopped x shutdown;"
             "+supervisor_stopped shutdown;+child_stopped in shutdown;end a shutdown;gone a;"
@@ -58,7 +58,7 @@ static void inner_supervisor_that_gives_up_is_restarted(void **state)
     tree_init(&w);
     tree_up(&w, NESTED);
     tree_crash(&w, "x");
-    rig_pass_ms(&w.rig, 50);
+    stepped_pass_ms(&w.runtime, 50);
     tree_expect(&w,
                 "end x crash;gone x;end y shutdown;gone y;+child_stopped y shutdown;+child_stopped x crash;"
                 "+supervisor_stopped max_restarts_exceeded;init x;+child_started x;init y;+child_started y;"
@@ -79,7 +79,7 @@ static void aborting_an_inner_supervisor_stops_its_started_children(void **state
     tree_expect(&w, "init x;+child_started x;init y;");
     tree_stop(&w);
     tree_expect(&w, "gone y;end x shutdown;");
-    rig_pass_ms(&w.rig, 50);
+    stepped_pass_ms(&w.runtime, 50);
     tree_expect(&w, "gone x;+child_stopped x shutdown;#1 !child_start_failed in shutdown;#2 nil;");
     assert_int_equal(w.live, 0);
     tree_fini(&w);
@@ -120,7 +120,7 @@ static void a_child_starts_on_another_node(void **state)
         "failure_restarts=0,"
         "started_at=1000,uptime_ms=0};");
     tree_remote_end(&w, tree_remote(&w, "a%b"), REASON_KILLED);
-    rig_turn(&w.rig);
+    stepped_turn(&w.runtime);
     tree_expect(&w, "far spawn a%b to%2Fp/a%25b 2;+child_restarted a%b 1 killed;");
     tree_stop(&w);
     tree_expect(&w, "far stop a%b;+child_stopped a%b shutdown;+supervisor_stopped normal;#3 nil;");
@@ -162,9 +162,10 @@ static void a_pinned_child_waits_for_its_node(void **state)
     tree_lose_remote(&w);
     tree_expect(&w, "+node_failure_detected [a];+child_pending a the node is unknown;");
     w.remote_there = true;
-    w.remote_error = w.rig.wire_error = 0;
-    system_process_notify_all(&w.rig.threads[0], REQ_NODE_UP, w.rig.remote, (const uint8_t *)"\xc0", 1);
-    rig_turn(&w.rig);
+    w.remote_error = w.runtime.wire_error = 0;
+    system_process_notify_all(&w.runtime.threads[0], REQ_NODE_UP, w.runtime.remote, (const uint8_t *)"\xc0",
+                              1);
+    stepped_turn(&w.runtime);
     tree_expect(&w,
                 "far spawn a sup_1@local@127.0.0.1:0#7956156453446585/a 2;+child_restarted a 1 node_down;");
     tree_fini(&w);
@@ -179,7 +180,7 @@ static void supervisor_exits_when_its_parent_node_is_lost(void **state)
     struct tree w;
     tree_init(&w);
     w.remote_there = true;
-    w.parent = rig_remote_pid(&w.rig);
+    w.parent = stepped_remote_pid(&w.runtime);
     tree_up(&w,
             "{ children = { { id = \"a\", behavior = \"ok\" }, { id = \"b\", behavior = \"ok\", " ON_REMOTE
             " } } }");
@@ -197,7 +198,7 @@ static void without_a_cluster_there_is_only_this_node(void **state)
     struct tree w;
     tree_init(&w);
     w.remote_there = true;
-    w.rig.rt.ports.spawn_remote = NULL;
+    w.runtime.rt.ports.spawn_remote = NULL;
     tree_start(&w, "{ children = { { id = \"a\", behavior = \"ok\", " ON_REMOTE " } } }");
     tree_expect(&w, "#1 !noconnection a ;");
     tree_fini(&w);
@@ -216,9 +217,9 @@ static void a_superseded_supervisor_does_not_start(void **state)
 
 static void supersede(struct tree *w)
 {
-    proc_send_signal(&w->rig.threads[0], MSG_STOP, PID_NONE, tree_find(w, "a")->pid, 0,
-                     w->rig.rt.reasons[REASON_SUPERSEDED]);
-    rig_turn(&w->rig);
+    proc_send_signal(&w->runtime.threads[0], MSG_STOP, PID_NONE, tree_find(w, "a")->pid, 0,
+                     w->runtime.rt.reasons[REASON_SUPERSEDED]);
+    stepped_turn(&w->runtime);
     tree_expect(w, "end a superseded;gone a;+child_pending a superseded;");
 }
 
@@ -230,7 +231,7 @@ static void superseded_child_does_not_count_as_a_restart(void **state)
     tree_up(&w,
             "{ restart_intensity = { max_restarts = 0 }, children = { { id = \"a\", behavior = \"ok\" } } }");
     supersede(&w);
-    rig_pass_ms(&w.rig, 1200);
+    stepped_pass_ms(&w.runtime, 1200);
     tree_expect(&w, "init a;+child_restarted a 1 superseded;");
     tree_fini(&w);
 }
@@ -242,26 +243,26 @@ static void repeatedly_superseded_child_waits_longer(void **state)
     tree_init(&w);
     tree_up(&w, "{ children = { { id = \"a\", behavior = \"ok\" } } }");
     supersede(&w);
-    rig_pass_ms(&w.rig, 1200);
+    stepped_pass_ms(&w.runtime, 1200);
     tree_expect(&w, "init a;+child_restarted a 1 superseded;");
     supersede(&w);
-    rig_pass_ms(&w.rig, 1200);
+    stepped_pass_ms(&w.runtime, 1200);
     tree_expect(&w, "");
-    rig_pass_ms(&w.rig, 1200);
+    stepped_pass_ms(&w.runtime, 1200);
     tree_expect(&w, "init a;+child_restarted a 2 superseded;");
-    rig_pass_ms(&w.rig, SUP_PENDING_MAX_MS);
+    stepped_pass_ms(&w.runtime, SUP_PENDING_MAX_MS);
     supersede(&w);
-    rig_pass_ms(&w.rig, 1200);
+    stepped_pass_ms(&w.runtime, 1200);
     tree_expect(&w, "init a;+child_restarted a 3 superseded;");
     tree_fini(&w);
 }
 
 static void expect_far_spawn(struct tree *w)
 {
-    assert_memory_equal(w->rig.journal, "far spawn a ", 12);
-    assert_null(strchr(w->rig.journal, '+'));
-    w->rig.len = 0;
-    w->rig.journal[0] = 0;
+    assert_memory_equal(w->runtime.journal, "far spawn a ", 12);
+    assert_null(strchr(w->runtime.journal, '+'));
+    w->runtime.len = 0;
+    w->runtime.journal[0] = 0;
 }
 
 static void refuse_as_superseded(struct tree *w, struct tree_remote *f)
@@ -271,8 +272,8 @@ static void refuse_as_superseded(struct tree *w, struct tree_remote *f)
                                    "\xaa"
                                    "superseded";
     f->open = false;
-    proc_send_failure(&w->rig.threads[0], f->pid, f->asker, f->ref, error, sizeof error - 1);
-    rig_turn(&w->rig);
+    proc_send_failure(&w->runtime.threads[0], f->pid, f->asker, f->ref, error, sizeof error - 1);
+    stepped_turn(&w->runtime);
 }
 
 /* That the newer copy still lives is no news to one who gave way to it before; to others it says that they are not the newest. */
@@ -284,30 +285,30 @@ static void superseded_remote_child_is_retried_until_the_newer_copy_ends(void **
     w.remote_there = true;
     tree_up(&w, "{ children = { { id = \"a\", behavior = \"ok\", " ON_REMOTE " } } }");
     struct tree_remote *a = tree_remote(&w, "a");
-    struct msg *m = msg_new_blob(MSG_CHILD_EXIT, w.rig.rt.reasons[REASON_SUPERSEDED]);
+    struct msg *m = msg_new_blob(MSG_CHILD_EXIT, w.runtime.rt.reasons[REASON_SUPERSEDED]);
     m->from = a->pid;
     m->to = a->parent;
     m->code = EXIT_SUPERSEDED;
     a->alive = false;
-    proc_send_must(&w.rig.threads[0], m);
-    rig_turn(&w.rig);
+    proc_send_must(&w.runtime.threads[0], m);
+    stepped_turn(&w.runtime);
     w.remote_holds = true;
     tree_expect(&w, "+child_pending a superseded;");
-    rig_pass_ms(&w.rig, 1200);
+    stepped_pass_ms(&w.runtime, 1200);
     expect_far_spawn(&w);
     refuse_as_superseded(&w, tree_remote(&w, "a"));
     tree_expect(&w, "");
-    rig_pass_ms(&w.rig, 2400);
+    stepped_pass_ms(&w.runtime, 2400);
     expect_far_spawn(&w);
     tree_remote_up(&w, tree_remote(&w, "a"));
-    rig_turn(&w.rig);
+    stepped_turn(&w.runtime);
     tree_expect(&w, "+child_restarted a 1 superseded;");
     tree_ask(&w, REQ_RESTART_CHILD, "\"a\"");
-    rig_turn(&w.rig);
-    w.rig.len = 0;
+    stepped_turn(&w.runtime);
+    w.runtime.len = 0;
     refuse_as_superseded(&w, tree_remote(&w, "a"));
-    assert_non_null(strstr(w.rig.journal, "+supervisor_stopped superseded;"));
-    w.rig.len = 0;
+    assert_non_null(strstr(w.runtime.journal, "+supervisor_stopped superseded;"));
+    w.runtime.len = 0;
     tree_fini(&w);
 }
 
@@ -322,13 +323,13 @@ static void inner_supervisor_superseded_during_startup_does_not_count_as_a_resta
                "supervisor = { "
                "restart_intensity = { max_restarts = 0 }, children = { { id = \"a\", behavior = \"ok\" }, "
                "{ id = \"s\", behavior = \"slow\" } } } } } }");
-    rig_pass_ms(&w.rig, 200);
-    w.rig.len = 0;
+    stepped_pass_ms(&w.runtime, 200);
+    w.runtime.len = 0;
     tree_crash(&w, "a");
-    w.rig.len = 0;
-    proc_send_signal(&w.rig.threads[0], MSG_STOP, PID_NONE, tree_find(&w, "a")->actor->proc.parent, 0,
-                     w.rig.rt.reasons[REASON_SUPERSEDED]);
-    rig_turn(&w.rig);
+    w.runtime.len = 0;
+    proc_send_signal(&w.runtime.threads[0], MSG_STOP, PID_NONE, tree_find(&w, "a")->actor->proc.parent, 0,
+                     w.runtime.rt.reasons[REASON_SUPERSEDED]);
+    stepped_turn(&w.runtime);
     tree_expect(&w,
                 "gone s;end a superseded;gone a;+child_stopped a superseded;+child_pending in superseded;");
     tree_ask(&w, REQ_COUNT_CHILDREN, "nil");
@@ -350,8 +351,8 @@ static void global_name_is_registered_before_children_start(void **state)
     tree_expect(&w, "register top;");
     tree_ask(&w, REQ_STATS, "nil");
     tree_expect(&w, "#2 !supervisor_not_found  ;");
-    proc_send_reply(&w.rig.threads[0], w.desk, w.name_asker, w.name_ref, NULL, 0);
-    rig_turn(&w.rig);
+    proc_send_reply(&w.runtime.threads[0], w.desk, w.name_asker, w.name_ref, NULL, 0);
+    stepped_turn(&w.runtime);
     tree_expect(&w, "init a;+child_started a;+supervisor_started;#1 <pid>;");
     tree_fini(&w);
 }
@@ -390,8 +391,8 @@ static void loser_of_a_name_conflict_stops_as_superseded(void **state)
     struct msg *m = msg_new_copy(MSG_INFO, info.data, info.len);
     buf_fini(&info);
     m->to = w.sup;
-    proc_send_must(&w.rig.threads[0], m);
-    rig_turn(&w.rig);
+    proc_send_must(&w.runtime.threads[0], m);
+    stepped_turn(&w.runtime);
     tree_expect(&w, "end a superseded;gone a;+child_stopped a superseded;+supervisor_stopped superseded;");
     tree_fini(&w);
 }

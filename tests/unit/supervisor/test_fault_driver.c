@@ -84,8 +84,8 @@ static bool try_once(const struct scenario *s, size_t n)
     tree_init(&w);
     begin(&w, s);
     fault_alloc_fail_at(n);
-    rig_turn(&w.rig);
-    rig_pass_ms(&w.rig, 10000);
+    stepped_turn(&w.runtime);
+    stepped_pass_ms(&w.runtime, 10000);
     bool failed = fault_alloc_failed();
     fault_alloc_fail_at(0);
     bool refused = refused_for_memory(&w);
@@ -134,7 +134,7 @@ static struct pid first;
 static void crash_b(struct tree *w)
 {
     first = pid_of(w, "a");
-    assert_int_equal(actor_send(&w->rig.threads[0], MSG_CAST, w->desk, pid_of(w, "b"), 0, 1), 0);
+    assert_int_equal(actor_send(&w->runtime.threads[0], MSG_CAST, w->desk, pid_of(w, "b"), 0, 1), 0);
 }
 
 static void back_with_first_untouched(struct tree *w, bool refused)
@@ -250,7 +250,7 @@ static void restart_that_fails_for_lack_of_memory_can_be_retried(void **state)
 
 static void ask_for_stop(struct tree *w)
 {
-    const struct blob *reason = w->rig.rt.reasons[REASON_NORMAL];
+    const struct blob *reason = w->runtime.rt.reasons[REASON_NORMAL];
     tree_ask_raw(w, MSG_STOP, 0, reason->data, reason->len);
 }
 

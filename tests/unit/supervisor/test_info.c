@@ -33,7 +33,7 @@ static void queries_are_answered_while_an_init_is_slow(void **state)
     tree_ask(&w, REQ_CHILDREN, "{ from = 9 }");
     tree_ask(&w, REQ_CHILDREN, "{ limit = 0 }");
     tree_expect(&w, "#9 [];#10 [];");
-    rig_pass_ms(&w.rig, 100);
+    stepped_pass_ms(&w.runtime, 100);
     tree_expect(&w, "+child_started s;#2 [<pid>,s];");
     tree_fini(&w);
 }
@@ -142,7 +142,7 @@ static void without_an_event_hub_nothing_is_sent(void **state)
     (void)state;
     struct tree w;
     tree_init(&w);
-    w.rig.rt.events = PID_NONE;
+    w.runtime.rt.events = PID_NONE;
     tree_start(&w, "{ children = { { id = \"a\", behavior = \"ok\" } } }");
     tree_expect(&w, "init a;#1 <pid>;");
     tree_fini(&w);
@@ -159,7 +159,7 @@ static void stopping_supervisor_is_not_reported_as_running_but_answers_queries(v
     tree_ask(&w, REQ_COUNT_CHILDREN, "nil");
     tree_ask(&w, REQ_STAYS_STOPPED, "\"a\"");
     tree_expect(&w, "end a shutdown;#3 false;#4 {specs=1,active=1,supervisors=0,workers=1};#5 false;");
-    rig_pass_ms(&w.rig, 50);
+    stepped_pass_ms(&w.runtime, 50);
     tree_expect(&w, "gone a;+child_stopped a shutdown;+supervisor_stopped normal;#2 nil;");
     tree_fini(&w);
 }
@@ -186,15 +186,15 @@ static void sink(void *ctx, enum log_level level, const char *text, const struct
         if (*fields[i].value && strcmp(fields[i].name, "process") != 0)
             snprintf(line + strlen(line), sizeof line - strlen(line), " %s=%s", fields[i].name,
                      fields[i].value);
-    rig_note(ctx, "%s: %s%s", log_level_name(level), text, line);
+    stepped_note(ctx, "%s: %s%s", log_level_name(level), text, line);
 }
 
 static void up(struct tree *w, struct log *log, const char *spec)
 {
     tree_init(w);
-    w->rig.rt.events = PID_NONE; /* only the log is looked at */
-    *log = (struct log){.sink = sink, .ctx = &w->rig, .level = LOG_INFO};
-    w->rig.rt.log = log;
+    w->runtime.rt.events = PID_NONE; /* only the log is looked at */
+    *log = (struct log){.sink = sink, .ctx = &w->runtime, .level = LOG_INFO};
+    w->runtime.rt.log = log;
     tree_up(w, spec);
 }
 
@@ -234,16 +234,16 @@ static void repeated_restart_failure_logs_are_rate_limited(void **state)
     w.bad_inits = 100;
     tree_crash(&w, "a");
     uint32_t lines = 0;
-    for (const char *at = w.rig.journal; (at = strstr(at, "restart failed")) != NULL; at++)
+    for (const char *at = w.runtime.journal; (at = strstr(at, "restart failed")) != NULL; at++)
         lines++;
     assert_true(lines > 0 && lines < 20);
-    w.rig.len = 0;
-    w.rig.journal[0] = 0;
+    w.runtime.len = 0;
+    w.runtime.journal[0] = 0;
     tree_stop(&w);
-    assert_non_null(
-        strstr(w.rig.journal, "too many failed restarts; further reports are suppressed supervisor=shop"));
-    w.rig.len = 0;
-    w.rig.journal[0] = 0;
+    assert_non_null(strstr(w.runtime.journal,
+                           "too many failed restarts; further reports are suppressed supervisor=shop"));
+    w.runtime.len = 0;
+    w.runtime.journal[0] = 0;
     tree_fini(&w);
 }
 
@@ -255,7 +255,7 @@ static void child_killed_after_its_shutdown_timeout_is_logged(void **state)
     up(&w, &log,
        "{ name = \"shop\", children = { { id = \"a\", behavior = \"stubborn\", shutdown_timeout = 200 } } }");
     tree_stop(&w);
-    rig_pass_ms(&w.rig, 200);
+    stepped_pass_ms(&w.runtime, 200);
     tree_expect(&w, "end a shutdown;warn: child did not exit within its shutdown_timeout and was killed "
                     "supervisor=shop child=shop/a shutdown_timeout=200;gone a;#2 nil;");
     tree_fini(&w);
@@ -270,8 +270,8 @@ static void pending_child_is_logged_with_the_cause_for_each_node(void **state)
     w.remote_there = true;
     tree_ask(&w, REQ_START_CHILD,
              "{ id = \"a\", behavior = \"ok\", node_selector = { node = \"" REMOTE_NODE "\" } }");
-    w.rig.len = 0;
-    w.rig.journal[0] = 0;
+    w.runtime.len = 0;
+    w.runtime.journal[0] = 0;
     w.idle_nodes = 1;
     tree_lose_remote(&w);
     tree_expect(&w,

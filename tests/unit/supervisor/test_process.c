@@ -23,7 +23,7 @@ static void killed_supervisor_ends_its_subtree_and_answers_all_requests(void **s
         "end a killed;gone a;gone s;#2 !child_start_failed s shutdown;#3 !supervisor_not_found  ;"
         "+child_stopped n killed;+child_stopped a killed;+supervisor_stopped killed;+child_stopped x killed;"
         "+supervisor_stopped killed;end x killed;");
-    rig_pass_ms(&w.rig, 50);
+    stepped_pass_ms(&w.runtime, 50);
     tree_expect(&w, "gone x;");
     assert_int_equal(w.live, 0);
     tree_ask(&w, REQ_STATS, "nil");
@@ -37,8 +37,8 @@ static void exit_of_a_linked_process_stops_the_supervisor_gracefully(void **stat
     struct tree w;
     tree_init(&w);
     tree_post_start(&w, THREE("one_for_one"), SPAWN_LINK);
-    rig_turn(&w.rig);
-    w.rig.len = 0;
+    stepped_turn(&w.runtime);
+    w.runtime.len = 0;
     tree_signal(&w, MSG_EXIT, REASON_NORMAL);
     tree_expect(&w,
                 "init a;+child_started a;init b;+child_started b;init c;+child_started c;+supervisor_started;"
@@ -110,9 +110,9 @@ static void supervisor_rejects_ordinary_calls(void **state)
     tree_init(&w);
     tree_up(&w, "{ children = {} }");
     w.asked++;
-    assert_int_equal(actor_send(&w.rig.threads[0], MSG_CALL, w.desk, w.sup, w.asked, 1), 0);
-    assert_int_equal(actor_send(&w.rig.threads[0], MSG_SEND, w.desk, w.sup, 0, 1), 0);
-    rig_turn(&w.rig);
+    assert_int_equal(actor_send(&w.runtime.threads[0], MSG_CALL, w.desk, w.sup, w.asked, 1), 0);
+    assert_int_equal(actor_send(&w.runtime.threads[0], MSG_SEND, w.desk, w.sup, 0, 1), 0);
+    stepped_turn(&w.runtime);
     tree_expect(&w, "#2 !unhandled_call  ;");
     tree_fini(&w);
 }
@@ -149,12 +149,12 @@ static void concurrent_stops_are_all_answered(void **state)
     const struct blob *reason;
     tree_init(&w);
     tree_up(&w, "{ children = { { id = \"a\", behavior = \"lazy\" } } }");
-    reason = w.rig.rt.reasons[REASON_NORMAL];
+    reason = w.runtime.rt.reasons[REASON_NORMAL];
     for (int i = 0; i < 3; i++)
         tree_ask_raw(&w, MSG_STOP, 0, reason->data, reason->len);
-    rig_turn(&w.rig);
+    stepped_turn(&w.runtime);
     tree_expect(&w, "end a shutdown;");
-    rig_pass_ms(&w.rig, 50);
+    stepped_pass_ms(&w.runtime, 50);
     tree_expect(&w, "gone a;+child_stopped a shutdown;+supervisor_stopped normal;#2 nil;#3 nil;#4 nil;");
     tree_fini(&w);
 }

@@ -28,7 +28,7 @@ static void start_on_a_lost_node_fails(void **state)
     tree_lose_remote(&w);
     tree_expect(&w, "#2 !noconnection a ;");
     tree_remote_up(&w, tree_remote(&w, "a"));
-    rig_turn(&w.rig);
+    stepped_turn(&w.runtime);
     tree_expect(&w, "");
     tree_fini(&w);
 }
@@ -43,7 +43,7 @@ static void node_that_refuses_a_restart_is_excluded(void **state)
                 "{ id = \"b\", behavior = \"ok\", " ON_REMOTE " } } }");
     w.remote_error = ERR_NOCONNECTION;
     tree_remote_end(&w, tree_remote(&w, "b"), REASON_KILLED);
-    rig_turn(&w.rig);
+    stepped_turn(&w.runtime);
     tree_expect(&w, "+child_pending b the node is excluded;");
     tree_fini(&w);
 }
@@ -77,9 +77,9 @@ static void a_start_that_takes_too_long_is_cancelled(void **state)
     tree_init(&w);
     tree_up(&w, "{ children = {} }");
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"never\", start_timeout = 300 }");
-    rig_pass_ms(&w.rig, 299);
+    stepped_pass_ms(&w.runtime, 299);
     tree_expect(&w, "init a;");
-    rig_pass_ms(&w.rig, 1);
+    stepped_pass_ms(&w.runtime, 1);
     tree_expect(&w, "gone a;#2 !timeout a ;");
     tree_ask(&w, REQ_CHILDREN, "nil");
     tree_expect(&w, "#3 [];");
@@ -94,13 +94,13 @@ static void a_start_that_completes_too_late_is_stopped(void **state)
     tree_up(&w, "{ children = {} }");
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"slow\", start_timeout = 100 }");
     tree_expect(&w, "init a;");
-    w.rig.now_ns += 100 * RIG_MS;
-    for (uint32_t i = 1; i < RIG_THREADS; i++) { /* the child's thread is ahead of the supervisor's */
-        struct thread *t = &w.rig.threads[i];
-        t->now_ns = w.rig.now_ns;
+    w.runtime.now_ns += 100 * STEPPED_MS;
+    for (uint32_t i = 1; i < STEPPED_THREADS; i++) { /* the child's thread is ahead of the supervisor's */
+        struct thread *t = &w.runtime.threads[i];
+        t->now_ns = w.runtime.now_ns;
         timers_run(t, t->now_ns);
     }
-    rig_turn(&w.rig);
+    stepped_turn(&w.runtime);
     tree_expect(&w, "end a shutdown;gone a;#2 !timeout a ;");
     assert_int_equal(w.live, 0);
     tree_fini(&w);
@@ -129,7 +129,7 @@ static void a_start_function_that_takes_too_long_is_ended(void **state)
     tree_init(&w);
     w.function = TREE_IS_SILENT;
     tree_start(&w, "{ children = { { id = \"s\", start = function, start_timeout = 100 } } }");
-    rig_pass_ms(&w.rig, 100);
+    stepped_pass_ms(&w.runtime, 100);
     tree_expect(&w, "function [];#1 !timeout s ;");
     tree_fini(&w);
 }
@@ -142,12 +142,12 @@ static void remote_process_that_starts_too_late_is_stopped(void **state)
     w.remote_there = w.remote_holds = w.remote_disobeys = true;
     tree_up(&w, "{ children = {} }");
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\", start_timeout = 100, " ON_REMOTE " }");
-    rig_pass_ms(&w.rig, 100);
+    stepped_pass_ms(&w.runtime, 100);
     tree_expect(&w, "far spawn a sup_1@local@127.0.0.1:0#7956156453446585/a 2;far cancel a;");
     tree_remote_up(&w, tree_remote(&w, "a"));
-    rig_turn(&w.rig);
+    stepped_turn(&w.runtime);
     tree_expect(&w, "far stop a;");
-    rig_pass_ms(&w.rig, 5000);
+    stepped_pass_ms(&w.runtime, 5000);
     tree_expect(&w, "far kill a;#2 !timeout a ;");
     tree_fini(&w);
 }
@@ -161,11 +161,11 @@ static void reply_from_another_incarnation_of_the_node_is_ignored(void **state)
     w.remote_there = w.remote_holds = true;
     tree_up(&w, "{ children = {} }");
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\", " ON_REMOTE " }");
-    assert_int_equal(nodes_learn(&w.rig.rt.nodes, 8, REMOTE_NODE, strlen(REMOTE_NODE), &again), 0);
+    assert_int_equal(nodes_learn(&w.runtime.rt.nodes, 8, REMOTE_NODE, strlen(REMOTE_NODE), &again), 0);
     struct tree_remote *f = tree_remote(&w, "a");
     f->pid.node = again;
     tree_remote_up(&w, f);
-    rig_turn(&w.rig);
+    stepped_turn(&w.runtime);
     tree_expect(&w,
                 "far spawn a sup_1@local@127.0.0.1:0#7956156453446585/a 2;far stop a;#2 !noconnection a ;");
     tree_fini(&w);
@@ -191,9 +191,9 @@ static void unsolicited_reply_is_ignored(void **state)
     struct tree w;
     tree_init(&w);
     tree_up(&w, "{ children = { { id = \"a\", behavior = \"ok\" } } }");
-    proc_send_pid_reply(&w.rig.threads[1], w.desk, w.sup, 99999, tree_find(&w, "a")->pid);
-    proc_send_error(&w.rig.threads[1], w.desk, w.sup, 99998, ERR_TIMEOUT, NULL);
-    rig_turn(&w.rig);
+    proc_send_pid_reply(&w.runtime.threads[1], w.desk, w.sup, 99999, tree_find(&w, "a")->pid);
+    proc_send_error(&w.runtime.threads[1], w.desk, w.sup, 99998, ERR_TIMEOUT, NULL);
+    stepped_turn(&w.runtime);
     tree_ask(&w, REQ_COUNT_CHILDREN, "nil");
     tree_expect(&w, "#2 {specs=1,active=1,supervisors=0,workers=1};");
     tree_fini(&w);
@@ -247,7 +247,7 @@ static void extra_process_of_a_start_function_stops_before_the_next_child(void *
     up_with_a_dependent(&w);
     tree_stop(&w);
     tree_expect(&w, "end z shutdown;gone z;+child_stopped z shutdown;end made shutdown;end in shutdown;");
-    rig_pass_ms(&w.rig, 50);
+    stepped_pass_ms(&w.runtime, 50);
     tree_expect(&w, "gone in;+child_stopped in shutdown;+supervisor_stopped shutdown;gone made;"
                     "+child_stopped f shutdown;end a shutdown;gone a;+child_stopped a shutdown;"
                     "+supervisor_stopped normal;#3 nil;");
@@ -261,7 +261,7 @@ static void extra_process_ends_when_the_child_crashes(void **state)
     up_with_a_dependent(&w);
     tree_crash(&w, "made");
     tree_expect(&w, "end made crash;end in shutdown;");
-    rig_pass_ms(&w.rig, 50);
+    stepped_pass_ms(&w.runtime, 50);
     tree_expect(&w, "gone in;+child_stopped in shutdown;+supervisor_stopped shutdown;gone made;"
                     "function [];+child_restarted f 1 crash;init made;");
     tree_fini(&w);
@@ -273,7 +273,7 @@ static void child_ends_when_an_extra_supervisor_gives_up(void **state)
     struct tree w;
     up_with_a_dependent(&w);
     tree_crash(&w, "in");
-    rig_pass_ms(&w.rig, 50);
+    stepped_pass_ms(&w.runtime, 50);
     tree_expect(&w, "end in crash;gone in;+child_stopped in crash;"
                     "+supervisor_stopped max_restarts_exceeded;end made max_restarts_exceeded;gone made;"
                     "function [];+child_restarted f 1 max_restarts_exceeded;init made;");
@@ -286,7 +286,7 @@ static void killed_supervisor_ends_the_extra_processes(void **state)
     struct tree w;
     up_with_a_dependent(&w);
     tree_signal(&w, MSG_KILL, REASON_KILLED);
-    rig_pass_ms(&w.rig, 50);
+    stepped_pass_ms(&w.runtime, 50);
     tree_expect(&w, "end made killed;end a killed;gone a;"
                     "+child_stopped z killed;+child_stopped f killed;+child_stopped a killed;"
                     "+supervisor_stopped killed;+child_stopped in killed;+supervisor_stopped killed;gone "
@@ -310,9 +310,9 @@ static void failed_start_is_reported_after_its_spawned_processes_exit(void **sta
     (void)state;
     struct tree w;
     begin_to_fail(&w);
-    rig_pass_ms(&w.rig, 49); /* it has failed in time */
+    stepped_pass_ms(&w.runtime, 49); /* it has failed in time */
     tree_expect(&w, "");
-    rig_pass_ms(&w.rig, 1);
+    stepped_pass_ms(&w.runtime, 1);
     tree_expect(&w, "gone made;#2 !child_start_failed f {code=error,message=no idea};");
     tree_fini(&w);
 }
@@ -324,7 +324,7 @@ static void stop_waits_for_the_processes_of_a_failed_start(void **state)
     begin_to_fail(&w);
     tree_stop(&w);
     tree_expect(&w, "#2 !child_start_failed f shutdown;");
-    rig_pass_ms(&w.rig, 50);
+    stepped_pass_ms(&w.runtime, 50);
     tree_expect(&w, "gone made;+supervisor_stopped normal;#3 nil;");
     tree_fini(&w);
 }
@@ -366,10 +366,10 @@ static void lose_both(struct tree *w)
     struct msg *m = msg_new_copy(MSG_NOTICE, buf.data, buf.len);
     m->code = REQ_WORKER_LOST;
     m->to = w->sup;
-    proc_send_must(&w->rig.threads[0], m);
+    proc_send_must(&w->runtime.threads[0], m);
     buf_fini(&buf);
-    rig_drain(&w->rig, THREAD_SYSTEM);
-    while (rig_drain(&w->rig, 1) || rig_run_process(&w->rig.threads[1])) {
+    stepped_drain(&w->runtime, THREAD_SYSTEM);
+    while (stepped_drain(&w->runtime, 1) || stepped_run_process(&w->runtime.threads[1])) {
     }
 }
 
@@ -385,13 +385,13 @@ static void two_start_functions_may_return_the_same_dead_process(void **state)
     w.function = TREE_RETURNS;
     lose_both(&w);
     w.function = TREE_MAKES_A_CHILD;
-    rig_turn(&w.rig);
+    stepped_turn(&w.runtime);
     tree_ask(&w, REQ_COUNT_CHILDREN, "nil");
-    assert_true(strstr(w.rig.journal, "{specs=2,active=2,supervisors=0,workers=2}"));
-    w.rig.len = 0;
-    w.rig.journal[0] = 0;
+    assert_true(strstr(w.runtime.journal, "{specs=2,active=2,supervisors=0,workers=2}"));
+    w.runtime.len = 0;
+    w.runtime.journal[0] = 0;
     for (uint32_t i = 0; i < 2; i++) /* the worker's */
-        proc_send_signal(&w.rig.threads[0], MSG_KILL, PID_NONE, w.kids[i].pid, 0, NULL);
+        proc_send_signal(&w.runtime.threads[0], MSG_KILL, PID_NONE, w.kids[i].pid, 0, NULL);
     w.quiet = true;
     tree_fini(&w);
 }
@@ -444,9 +444,9 @@ static void selector_times_out_after_one_second(void **state)
     tree_up(&w, CHOSEN);
     w.function = TREE_IS_SILENT;
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
-    rig_pass_ms(&w.rig, 999);
+    stepped_pass_ms(&w.runtime, 999);
     tree_expect(&w, "function [[local@127.0.0.1:0],a];");
-    rig_pass_ms(&w.rig, 1);
+    stepped_pass_ms(&w.runtime, 1);
     tree_expect(&w, "#2 !no_available_node a the selector did not return within 1 s;");
     tree_fini(&w);
 }
@@ -460,15 +460,15 @@ static void a_selector_on_a_busy_worker_is_not_waited_for(void **state)
     w.function = TREE_IS_SILENT;
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
     tree_expect(&w, "function [[local@127.0.0.1:0],a];");
-    w.rig.now_ns += 1000 * RIG_MS;
-    struct thread *system = &w.rig.threads[0];
-    system->now_ns = w.rig.now_ns;
+    w.runtime.now_ns += 1000 * STEPPED_MS;
+    struct thread *system = &w.runtime.threads[0];
+    system->now_ns = w.runtime.now_ns;
     for (int i = 0; i < 8; i++) { /* thread 1 stands still */
-        rig_drain(&w.rig, 0);
+        stepped_drain(&w.runtime, 0);
         timers_run(system, system->now_ns);
     }
     tree_expect(&w, "#2 !no_available_node a the selector did not return within 1 s;");
-    rig_turn(&w.rig);
+    stepped_turn(&w.runtime);
     tree_fini(&w);
 }
 
@@ -542,11 +542,11 @@ static void supervisor_killed_during_selection_answers_the_waiting_caller(void *
     tree_up(&w, CHOSEN);
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
     tree_ask(&w, REQ_START_CHILD, "{ id = \"b\", behavior = \"ok\" }");
-    w.rig.len = 0;
-    w.rig.journal[0] = 0;
+    w.runtime.len = 0;
+    w.runtime.journal[0] = 0;
     tree_signal(&w, MSG_KILL, REASON_KILLED);
-    assert_non_null(strstr(w.rig.journal, "#2 !"));
-    assert_non_null(strstr(w.rig.journal, "#3 !"));
+    assert_non_null(strstr(w.runtime.journal, "#2 !"));
+    assert_non_null(strstr(w.runtime.journal, "#3 !"));
     tree_fini(&w);
 }
 

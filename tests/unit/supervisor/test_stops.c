@@ -18,9 +18,9 @@ static struct tree_remote *stop_twins(struct tree *w)
     f->pid.slot = here.slot;
     f->pid.gen = here.gen;
     tree_remote_up(w, f);
-    rig_turn(&w->rig);
-    w->rig.wire_error = ERR_NOCONNECTION; /* nothing reaches it; its end is told by the test */
-    w->rig.len = 0;
+    stepped_turn(&w->runtime);
+    w->runtime.wire_error = ERR_NOCONNECTION; /* nothing reaches it; its end is told by the test */
+    w->runtime.len = 0;
     tree_stop(w);
     tree_expect(w, "end child_1 shutdown;");
     return f;
@@ -37,11 +37,11 @@ static void stop_runs_in_reverse_order_and_kills_slow_children(void **state)
                 "\"brutal_kill\" } } }");
     tree_stop(&w);
     tree_expect(&w, "gone d;+child_stopped d killed;end c shutdown;");
-    rig_pass_ms(&w.rig, 50);
+    stepped_pass_ms(&w.runtime, 50);
     tree_expect(&w, "gone c;+child_stopped c shutdown;end b shutdown;");
-    rig_pass_ms(&w.rig, 199);
+    stepped_pass_ms(&w.runtime, 199);
     tree_expect(&w, "");
-    rig_pass_ms(&w.rig, 1);
+    stepped_pass_ms(&w.runtime, 1);
     tree_expect(&w, "gone b;+child_stopped b killed;end a shutdown;gone a;+child_stopped a shutdown;"
                     "+supervisor_stopped normal;#2 nil;");
     tree_stop(&w);
@@ -61,7 +61,7 @@ static void simple_one_for_one_stops_all_at_once(void **state)
                     "init child_2;+child_started child_2;#3 [<pid>,child_2];");
     tree_stop(&w);
     tree_expect(&w, "end child_1 shutdown;end child_2 shutdown;");
-    rig_pass_ms(&w.rig, 50);
+    stepped_pass_ms(&w.runtime, 50);
     assert_int_equal(w.live, 0);
     tree_expect(&w,
                 "gone child_1;gone child_2;+child_stopped child_1 shutdown;+child_stopped child_2 shutdown;"
@@ -90,9 +90,9 @@ static void stops_on_two_nodes_are_tracked_separately(void **state)
     struct tree w;
     tree_init(&w);
     tree_remote_end(&w, stop_twins(&w), REASON_SHUTDOWN);
-    rig_turn(&w.rig);
+    stepped_turn(&w.runtime);
     tree_expect(&w, "+child_stopped child_2 shutdown;");
-    rig_pass_ms(&w.rig, 100);
+    stepped_pass_ms(&w.runtime, 100);
     tree_expect(&w, "gone child_1;+child_stopped child_1 killed;+supervisor_stopped normal;#4 nil;");
     tree_fini(&w);
 }
@@ -103,10 +103,10 @@ static void children_with_the_same_slot_on_two_nodes_stop_independently(void **s
     struct tree w;
     tree_init(&w);
     struct tree_remote *f = stop_twins(&w);
-    rig_pass_ms(&w.rig, 100);
+    stepped_pass_ms(&w.runtime, 100);
     tree_expect(&w, "gone child_1;+child_stopped child_1 killed;");
     tree_remote_end(&w, f, REASON_SHUTDOWN);
-    rig_turn(&w.rig);
+    stepped_turn(&w.runtime);
     tree_expect(&w, "+child_stopped child_2 shutdown;+supervisor_stopped normal;#4 nil;");
     tree_fini(&w);
 }
@@ -146,11 +146,11 @@ static void infinite_shutdown_timeout_never_kills(void **state)
     tree_up(&w,
             "{ children = { { id = \"a\", behavior = \"stubborn\", shutdown_timeout = \"infinity\" } } }");
     tree_ask(&w, REQ_TERMINATE_CHILD, "\"a\"");
-    rig_pass_ms(&w.rig, 10000000);
+    stepped_pass_ms(&w.runtime, 10000000);
     tree_expect(&w, "end a shutdown;");
     struct pid a = tree_find(&w, "a")->pid;
-    proc_send_signal(&w.rig.threads[0], MSG_KILL, w.desk, a, 0, NULL);
-    rig_turn(&w.rig);
+    proc_send_signal(&w.runtime.threads[0], MSG_KILL, w.desk, a, 0, NULL);
+    stepped_turn(&w.runtime);
     tree_expect(&w, "gone a;+child_stopped a killed;#2 nil;");
     tree_fini(&w);
 }
@@ -163,13 +163,13 @@ static void kill_is_sent_exactly_at_the_shutdown_timeout(void **state)
     tree_up(&w, "{ children = { { id = \"a\", behavior = \"stubborn\", shutdown_timeout = 100 }, "
                 "{ id = \"b\", behavior = \"lazy\", shutdown_timeout = 100 } } }");
     tree_stop(&w);
-    rig_pass_ms(&w.rig, 49);
+    stepped_pass_ms(&w.runtime, 49);
     tree_expect(&w, "end b shutdown;");
-    rig_pass_ms(&w.rig, 1);
+    stepped_pass_ms(&w.runtime, 1);
     tree_expect(&w, "gone b;+child_stopped b shutdown;end a shutdown;");
-    rig_pass_ms(&w.rig, 99);
+    stepped_pass_ms(&w.runtime, 99);
     tree_expect(&w, "");
-    rig_pass_ms(&w.rig, 1);
+    stepped_pass_ms(&w.runtime, 1);
     tree_expect(&w, "gone a;+child_stopped a killed;+supervisor_stopped normal;#2 nil;");
     tree_fini(&w);
 }

@@ -1,5 +1,5 @@
-/* tree.h - real supervisors on the manually stepped runtime of ../proc/rig.h. Their children are C processes
- * whose behaviour names describe what they do. Events are recorded in this form:
+/* tree.h - real supervisors on the manually stepped runtime of ../proc/stepped_runtime.h. Their children are
+ * C processes whose behaviour names describe what they do. Events are recorded in this form:
  *
  *   init a, end a <reason>, gone a     a child's init begins, its terminate runs, it has exited
  *   +child_started a ...               an event
@@ -14,7 +14,7 @@
 #ifndef TESTS_SUP_TREE_H
 #define TESTS_SUP_TREE_H
 
-#include "../proc/rig.h"
+#include "../proc/stepped_runtime.h"
 #include "../sup/literal.h"
 #include "proc/dependent.h"
 #include "proc/request.h"
@@ -54,7 +54,7 @@ struct tree_remote {
 };
 
 struct tree {
-    struct rig rig; /* must be the first member, because it is the ports' ctx */
+    struct stepped_runtime runtime; /* must be the first member, because it is the ports' ctx */
     struct driver driver;
     struct pid desk; /* the process that sends requests, receives events and acts as the system service */
     struct pid sup;  /* the most recently started supervisor */
@@ -91,17 +91,17 @@ struct tree {
     int placed_error;
 };
 
-static inline struct tree *tree_of(void *rig)
+static inline struct tree *tree_of(void *runtime)
 {
-    return rig;
+    return runtime;
 }
 
 #define tree_note(w, ...)                                                                                    \
     do {                                                                                                     \
         if (!(w)->quiet)                                                                                     \
-            rig_note(&(w)->rig, __VA_ARGS__);                                                                \
+            stepped_note(&(w)->runtime, __VA_ARGS__);                                                        \
     } while (0)
-#define tree_expect(w, text) rig_expect(&(w)->rig, text)
+#define tree_expect(w, text) stepped_expect(&(w)->runtime, text)
 
 /* --- terms as text --- */
 
@@ -214,7 +214,7 @@ static inline void tree_kid_init(struct thread *t, struct actor *a)
         w->bad_inits -= w->bad_inits > 0;
         tree_begin_exit(t, a, tree_raised("boom"));
     } else if (strcmp(what, "slow") == 0) {
-        actor_sleep(t, a, 100 * RIG_MS);
+        actor_sleep(t, a, 100 * STEPPED_MS);
     } else if (strcmp(what, "never") == 0) {
         actor_sleep(t, a, TIME_FOREVER);
     }
@@ -250,7 +250,7 @@ static inline void tree_kid_terminate(struct thread *t, struct actor *a)
         term_reason_text(a->proc.exit->data, a->proc.exit->len, text, sizeof text);
     tree_note(w, "end %s %s", tree_kid_of(a)->id, text);
     if (strcmp(what, "lazy") == 0)
-        actor_sleep(t, a, 50 * RIG_MS);
+        actor_sleep(t, a, 50 * STEPPED_MS);
     else if (strcmp(what, "stubborn") == 0)
         actor_sleep(t, a, TIME_FOREVER);
 }
@@ -290,7 +290,7 @@ static inline struct pid tree_make_kid(struct tree *w, struct thread *t, const c
     struct actor *kid = tree_new_kid(w, "made", 4, what, strlen(what));
     struct slot *slot;
     struct pid pid;
-    assert_int_equal(table_reserve(&w->rig.rt.table, t->index, false, 0, &slot, &pid), 0);
+    assert_int_equal(table_reserve(&w->runtime.rt.table, t->index, false, 0, &slot, &pid), 0);
     process_init(t, &kid->proc, &actor_kind, slot, pid, NULL);
     tree_kid_of(kid)->pid = pid;
     return pid;
@@ -306,7 +306,7 @@ static inline void tree_refuse(struct tree *w, struct thread *t, struct actor *a
     build_map(&b, 2);
     build_kstring(&b, "message", "refused");
     build_key(&b, "process");
-    build_pid_of(&b, &w->rig.rt.nodes, pid);
+    build_pid_of(&b, &w->runtime.rt.nodes, pid);
     assert_int_equal(build_done(&b), 0);
     tree_begin_exit(t, a, blob_new(buf.data, buf.len));
     buf_fini(&buf);
@@ -325,7 +325,7 @@ static inline void tree_return(struct tree *w, struct thread *t, struct actor *a
 {
     struct buf buf;
     struct build b;
-    if (driver_adopt(&w->rig.rt, child, calls_find_kind(&a->proc.calls, MSG_SPAWN)->from) != ADOPTED) {
+    if (driver_adopt(&w->runtime.rt, child, calls_find_kind(&a->proc.calls, MSG_SPAWN)->from) != ADOPTED) {
         tree_refuse(w, t, a, child);
         return;
     }
@@ -334,7 +334,7 @@ static inline void tree_return(struct tree *w, struct thread *t, struct actor *a
     w->beside = PID_NONE;
     buf_init(&buf);
     build_init(&b, &buf);
-    build_pid_of(&b, &w->rig.rt.nodes, child);
+    build_pid_of(&b, &w->runtime.rt.nodes, child);
     tree_answer(t, a, &buf);
     buf_fini(&buf);
 }
@@ -396,7 +396,7 @@ static inline void tree_spawn(void *ctx, struct thread *t, struct slot *slot, st
     struct spawn s;
     struct pid owner, from = m->from, pid = m->to;
     bool found = false;
-    assert_int_equal(spawn_unpack(&w->rig.rt.nodes, m, &s), 0);
+    assert_int_equal(spawn_unpack(&w->runtime.rt.nodes, m, &s), 0);
     if (s.what == SPAWN_SUPERVISOR) {
         driver_spawn(&w->driver, t, slot, m);
         return;
@@ -424,7 +424,7 @@ static inline void tree_spawn(void *ctx, struct thread *t, struct slot *slot, st
 
 static inline void tree_reply(struct tree *w, struct pid by, struct pid to, uint64_t ref, struct pid pid)
 {
-    proc_send_pid_reply(&w->rig.threads[0], by, to, ref, pid);
+    proc_send_pid_reply(&w->runtime.threads[0], by, to, ref, pid);
 }
 
 /* Simulates the return of init on the remote node. */
@@ -446,14 +446,14 @@ static inline int tree_spawn_remote(void *ctx, struct thread *t, const char *nod
     assert_int_equal(len, strlen(REMOTE_NODE));
     assert_memory_equal(node, REMOTE_NODE, len);
     assert_true(w->remote_count < TREE_REMOTE);
-    assert_int_equal(spawn_unpack(&w->rig.rt.nodes, *take, &s), 0);
+    assert_int_equal(spawn_unpack(&w->runtime.rt.nodes, *take, &s), 0);
     struct tree_remote *f = &w->remote[w->remote_count++];
-    *f = (struct tree_remote){.pid = {w->rig.remote, 1000 + w->remote_count, 1},
+    *f = (struct tree_remote){.pid = {w->runtime.remote, 1000 + w->remote_count, 1},
                               .asker = (*take)->from,
                               .parent = s.parent,
                               .ref = (*take)->ref};
     memcpy(f->id, s.child_id.s, s.child_id.len);
-    *cancel = (struct pid){w->rig.remote, UINT32_MAX, w->remote_count};
+    *cancel = (struct pid){w->runtime.remote, UINT32_MAX, w->remote_count};
     assert_int_equal(s.hash.len, w->hashes ? 32 : 0);
     tree_note(w, "far spawn %s %.*s %d", f->id, (int)s.path.len, s.path.s, (int)(s.epoch.len / 8));
     msg_free(*take);
@@ -477,7 +477,8 @@ static inline struct tree_remote *tree_remote(struct tree *w, const char *id)
 static inline void tree_remote_end(struct tree *w, struct tree_remote *f, enum reason reason)
 {
     f->alive = false;
-    proc_send_signal(&w->rig.threads[0], MSG_CHILD_EXIT, f->pid, f->parent, 0, w->rig.rt.reasons[reason]);
+    proc_send_signal(&w->runtime.threads[0], MSG_CHILD_EXIT, f->pid, f->parent, 0,
+                     w->runtime.rt.reasons[reason]);
 }
 
 /* Cancels a remote start as cluster/remote.c does: kills a process that is still starting, and stops one that
@@ -487,7 +488,7 @@ static inline void tree_remote_cancel(struct tree *w, struct tree_remote *f)
     if (f->alive)
         tree_remote_end(w, f, REASON_SHUTDOWN);
     if (f->open)
-        proc_send_error(&w->rig.threads[0], f->pid, f->asker, f->ref, ERR_INITFAILED, NULL);
+        proc_send_error(&w->runtime.threads[0], f->pid, f->asker, f->ref, ERR_INITFAILED, NULL);
     f->open = false;
 }
 
@@ -496,8 +497,8 @@ static inline int tree_wire(void *ctx, struct thread *t, struct msg **take)
     struct tree *w = ctx;
     struct msg *m = *take;
     (void)t;
-    if (w->rig.wire_error)
-        return w->rig.wire_error;
+    if (w->runtime.wire_error)
+        return w->runtime.wire_error;
     bool cancel = m->to.slot == UINT32_MAX;
     struct tree_remote *f = &w->remote[cancel ? m->to.gen - 1 : m->to.slot - 1001];
     const char *kind = m->kind == MSG_STOP          ? "stop"
@@ -520,9 +521,9 @@ static inline size_t tree_candidates(void *ctx, struct candidate *out, size_t ca
     struct tree *w = ctx;
     size_t count = 0;
     struct candidate here = {
-        .node = 0, .id = nodes_self_id(&w->rig.rt.nodes), .local = true, .connected = true};
-    struct candidate idle = {.node = w->rig.remote + 1, .id = "idle@10.0.0.3:4000"};
-    struct candidate remote = {.node = w->rig.remote, .id = REMOTE_NODE, .connected = true};
+        .node = 0, .id = nodes_self_id(&w->runtime.rt.nodes), .local = true, .connected = true};
+    struct candidate idle = {.node = w->runtime.remote + 1, .id = "idle@10.0.0.3:4000"};
+    struct candidate remote = {.node = w->runtime.remote, .id = REMOTE_NODE, .connected = true};
     out[count++] = here;
     for (uint32_t i = 0; i < w->idle_nodes; i++, count++)
         if (count < cap)
@@ -648,7 +649,7 @@ static inline void tree_desk_handle(struct thread *t, struct system_process *n, 
     else if (m->kind == MSG_REQUEST && m->code == REQ_GLOBAL_REGISTER)
         tree_take_name(w, t, m);
     else if (m->kind == MSG_DOWN || m->kind == MSG_EXIT)
-        tree_note(w, "%s %s", m->kind == MSG_DOWN ? "down" : "exit", rig_payload(m, text, sizeof text));
+        tree_note(w, "%s %s", m->kind == MSG_DOWN ? "down" : "exit", stepped_payload(m, text, sizeof text));
     msg_free(m);
 }
 
@@ -673,7 +674,7 @@ static inline uint64_t tree_ask_raw(struct tree *w, enum msg_kind kind, enum req
     m->from = w->desk;
     m->to = w->sup;
     m->ref = ++w->asked;
-    proc_send_must(&w->rig.threads[0], m);
+    proc_send_must(&w->runtime.threads[0], m);
     return w->asked;
 }
 
@@ -688,15 +689,15 @@ static inline uint64_t tree_post(struct tree *w, enum request code, const char *
 static inline uint64_t tree_ask(struct tree *w, enum request code, const char *text)
 {
     uint64_t ref = tree_post(w, code, text);
-    rig_turn(&w->rig);
+    stepped_turn(&w->runtime);
     return ref;
 }
 
 static inline uint64_t tree_stop(struct tree *w)
 {
-    const struct blob *reason = w->rig.rt.reasons[REASON_NORMAL];
+    const struct blob *reason = w->runtime.rt.reasons[REASON_NORMAL];
     uint64_t ref = tree_ask_raw(w, MSG_STOP, 0, reason->data, reason->len);
-    rig_turn(&w->rig);
+    stepped_turn(&w->runtime);
     return ref;
 }
 
@@ -704,8 +705,8 @@ static inline void tree_cast(struct tree *w, const char *id, int64_t n)
 {
     struct tree_kid *kid = tree_find(w, id);
     assert_non_null(kid);
-    assert_int_equal(actor_send(&w->rig.threads[0], MSG_CAST, w->desk, kid->pid, 0, n), 0);
-    rig_turn(&w->rig);
+    assert_int_equal(actor_send(&w->runtime.threads[0], MSG_CAST, w->desk, kid->pid, 0, n), 0);
+    stepped_turn(&w->runtime);
 }
 
 static inline void tree_crash(struct tree *w, const char *id)
@@ -715,17 +716,17 @@ static inline void tree_crash(struct tree *w, const char *id)
 
 static inline void tree_signal(struct tree *w, enum msg_kind kind, enum reason reason)
 {
-    proc_send_signal(&w->rig.threads[0], kind, w->desk, w->sup, 0, w->rig.rt.reasons[reason]);
-    rig_turn(&w->rig);
+    proc_send_signal(&w->runtime.threads[0], kind, w->desk, w->sup, 0, w->runtime.rt.reasons[reason]);
+    stepped_turn(&w->runtime);
 }
 
 static inline void tree_lose_remote(struct tree *w)
 {
     w->remote_there = false;
-    w->rig.wire_error = ERR_NOCONNECTION;
+    w->runtime.wire_error = ERR_NOCONNECTION;
     w->remote_error = ERR_NOCONNECTION;
-    rig_lose_remote(&w->rig);
-    rig_turn(&w->rig);
+    stepped_lose_remote(&w->runtime);
+    stepped_turn(&w->runtime);
 }
 
 /* Sends the SPAWN for a supervisor, and returns the number of the request. */
@@ -738,25 +739,25 @@ static inline uint64_t tree_post_start(struct tree *w, const char *text, uint32_
                       .spec_len = spec.len,
                       .timeout_ms = TIME_FOREVER,
                       .parent = w->parent};
-    struct msg *m = spawn_pack(&w->rig.rt.nodes, &s);
+    struct msg *m = spawn_pack(&w->runtime.rt.nodes, &s);
     buf_fini(&spec);
     assert_non_null(m);
     m->from = w->desk;
     m->ref = ++w->asked;
-    assert_int_equal(spawn_send(&w->rig.threads[0], 1, &m, &w->sup), 0);
+    assert_int_equal(spawn_send(&w->runtime.threads[0], 1, &m, &w->sup), 0);
     return w->asked;
 }
 
 static inline uint64_t tree_start(struct tree *w, const char *text)
 {
     uint64_t ref = tree_post_start(w, text, 0);
-    rig_turn(&w->rig);
+    stepped_turn(&w->runtime);
     return ref;
 }
 
 static inline bool tree_is_supervisor(struct tree *w, struct pid pid)
 {
-    const struct system_process *n = system_process_find(&w->rig.rt, pid);
+    const struct system_process *n = system_process_find(&w->runtime.rt, pid);
     return n && strcmp(n->ops->name, "supervisor") == 0;
 }
 
@@ -764,8 +765,8 @@ static inline bool tree_is_supervisor(struct tree *w, struct pid pid)
 static inline void tree_up(struct tree *w, const char *text)
 {
     tree_start(w, text);
-    w->rig.len = 0;
-    w->rig.journal[0] = 0;
+    w->runtime.len = 0;
+    w->runtime.journal[0] = 0;
     assert_true(tree_is_supervisor(w, w->sup));
 }
 
@@ -774,15 +775,15 @@ static inline void tree_up(struct tree *w, const char *text)
 static inline void tree_init(struct tree *w)
 {
     memset(w, 0, sizeof *w);
-    rig_init(&w->rig);
+    stepped_init(&w->runtime);
     w->kids = zalloc_must(TREE_KIDS, sizeof *w->kids);
     w->answered_cap = 65536;
     w->answered = zalloc_must(w->answered_cap, 1);
     w->choice = REMOTE_NODE;
     buf_init(&w->last);
-    w->rig.rt.ports.spawn = tree_spawn;
-    w->rig.rt.ports.spawn_remote = tree_spawn_remote;
-    w->rig.rt.ports.wire = tree_wire;
+    w->runtime.rt.ports.spawn = tree_spawn;
+    w->runtime.rt.ports.spawn_remote = tree_spawn_remote;
+    w->runtime.rt.ports.wire = tree_wire;
     struct place_ports ports = {.ctx = w,
                                 .candidates = tree_candidates,
                                 .node_record = tree_node_record,
@@ -792,11 +793,11 @@ static inline void tree_init(struct tree *w)
                                 .placed = tree_placed,
                                 .place_waits = tree_place_waits,
                                 .behavior_hash = tree_behavior_hash};
-    driver_init(&w->driver, &w->rig.rt, &ports);
+    driver_init(&w->driver, &w->runtime.rt, &ports);
     assert_int_equal(
-        system_process_new(&w->rig.threads[0], &tree_desk_ops, w, true, NULL, &w->desk, NULL, NULL), 0);
-    w->rig.rt.events = w->rig.rt.system = w->desk;
-    atomic_store(&w->rig.rt.event_listeners, 1); /* the `desk` process is the subscriber */
+        system_process_new(&w->runtime.threads[0], &tree_desk_ops, w, true, NULL, &w->desk, NULL, NULL), 0);
+    w->runtime.rt.events = w->runtime.rt.system = w->desk;
+    atomic_store(&w->runtime.rt.event_listeners, 1); /* the `desk` process is the subscriber */
 }
 
 /* Kills the remaining processes, and checks that every request received exactly one reply. */
@@ -807,10 +808,10 @@ static inline void tree_fini(struct tree *w)
         tree_signal(w, MSG_KILL, REASON_KILLED);
     for (uint64_t i = 1; i <= w->asked && i < w->answered_cap; i++)
         assert_int_equal(w->answered[i], 1);
-    proc_send_signal(&w->rig.threads[0], MSG_KILL, PID_NONE, w->desk, 0, NULL);
-    rig_turn(&w->rig);
-    delay_drop_all(&w->rig.threads[0]);
-    rig_fini(&w->rig);
+    proc_send_signal(&w->runtime.threads[0], MSG_KILL, PID_NONE, w->desk, 0, NULL);
+    stepped_turn(&w->runtime);
+    delay_drop_all(&w->runtime.threads[0]);
+    stepped_fini(&w->runtime);
     assert_int_equal(w->live, 0);
     driver_fini(&w->driver);
     buf_fini(&w->last);

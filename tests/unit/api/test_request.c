@@ -1,14 +1,14 @@
 /* test_request.c - calls, casts, starts and monitors from a program; several hosts in it. */
-#include "keeper.h"
+#include "number_server.h"
 
 /* --- a host for each test --- */
 
 static int setup(void **state)
 {
-    struct hosted *f = hosted_setup_with(state, "keeper", &keeper);
-    dz_native_behavior other = keeper;
+    struct hosted *f = hosted_setup_with(state, "number_server", &number_server);
+    dz_native_behavior other = number_server;
     other.cast = NULL;
-    assert_string_equal(dz_error_name(dz_host_register_behavior(f->host, "keeper", &other)), "exists");
+    assert_string_equal(dz_error_name(dz_host_register_behavior(f->host, "number_server", &other)), "exists");
     return dz_host_start(f->host);
 }
 
@@ -18,7 +18,7 @@ static void c_process_handles_casts_and_calls_in_order(void **state)
     dz_process p;
     dz_reader value;
     int64_t n = 0;
-    assert_int_equal(spawn(f, "keeper", "k", &p), 0);
+    assert_int_equal(spawn(f, "number_server", "k", &p), 0);
     assert_true(dz_process_equal(dz_host_whereis(f->host, "k"), p));
     dz_builder_clear(f->b);
     dz_builder_int(f->b, 42);
@@ -34,7 +34,7 @@ static void each_kind_of_failed_call_returns_its_error_code(void **state)
 {
     struct hosted *f = *state;
     dz_process p, none;
-    assert_int_equal(spawn(f, "keeper", "k", &p), 0);
+    assert_int_equal(spawn(f, "number_server", "k", &p), 0);
     assert_string_equal(dz_error_name(call(f, p, "what", 5000, NULL)), "unhandled_call");
     assert_string_equal(dz_error_name(call(f, p, "silence", 20, NULL)), "timeout");
     assert_string_equal(dz_error_name(call(f, p, "crash", 5000, NULL)), "call_failed");
@@ -88,7 +88,7 @@ static void timed_out_call_is_removed_from_the_callee(void **state)
 {
     struct hosted *f = *state;
     dz_process p;
-    assert_int_equal(spawn(f, "keeper", "k", &p), 0);
+    assert_int_equal(spawn(f, "number_server", "k", &p), 0);
     assert_string_equal(dz_error_name(call(f, p, "silence", 20, NULL)), "timeout");
     hosted_until(f, owes_nothing);
 }
@@ -111,7 +111,7 @@ static int passing_call(dz_context *context, void *state, dz_reader *message, dz
 static void reply_from_another_process_clears_the_pending_call(void **state)
 {
     static const dz_native_behavior passing = {
-        .size = sizeof passing, .init = keeper_init, .call = passing_call, .free_state = free};
+        .size = sizeof passing, .init = number_server_init, .call = passing_call, .free_state = free};
     struct hosted *f = *state;
     dz_process asked_one, other;
     dz_answer *answer = dz_answer_new();
@@ -160,12 +160,12 @@ static void process_of_another_host_is_distinguished(void **state)
 /* Two hosts that were set up alike number their processes alike. */
 static void process_of_an_identically_configured_host_is_distinguished(void **state)
 {
-    struct hosted *f = *state, *other = hosted_setup_with((void **)&other, "keeper", &keeper);
+    struct hosted *f = *state, *other = hosted_setup_with((void **)&other, "number_server", &number_server);
     dz_process ours, theirs;
     struct pid pid;
     assert_int_equal(dz_host_start(other->host), 0);
-    assert_int_equal(spawn(f, "keeper", "k", &ours), 0);
-    assert_int_equal(spawn(other, "keeper", "k", &theirs), 0);
+    assert_int_equal(spawn(f, "number_server", "k", &ours), 0);
+    assert_int_equal(spawn(other, "number_server", "k", &theirs), 0);
     assert_false(dz_process_equal(ours, theirs));
     assert_int_equal(process_resolve(f->host, ours, &pid), 0);
     assert_int_equal(process_resolve(f->host, theirs, &pid), ERR_ARGUMENT);
@@ -181,13 +181,14 @@ static void duplicate_name_or_failing_init_fails_the_spawn(void **state)
 {
     struct hosted *f = *state;
     dz_process p, other;
-    assert_int_equal(spawn(f, "keeper", "k", &p), 0);
-    assert_string_equal(dz_error_name(spawn(f, "keeper", "k", &other)), "name_taken");
+    assert_int_equal(spawn(f, "number_server", "k", &p), 0);
+    assert_string_equal(dz_error_name(spawn(f, "number_server", "k", &other)), "name_taken");
     assert_int_equal(dz_host_spawn(f->host, "", NULL, NULL, NULL, NULL), ERR_ARGUMENT);
-    assert_int_equal(dz_host_spawn(f->host, "keeper", NULL, &(dz_spawn_options){.name = ""}, NULL, NULL),
-                     ERR_ARGUMENT);
+    assert_int_equal(
+        dz_host_spawn(f->host, "number_server", NULL, &(dz_spawn_options){.name = ""}, NULL, NULL),
+        ERR_ARGUMENT);
     hosted_value(f, "{ \"x\" }");
-    assert_int_equal(dz_host_spawn(f->host, "keeper", f->b, NULL, dz_answer_done, f->answer), 0);
+    assert_int_equal(dz_host_spawn(f->host, "number_server", f->b, NULL, dz_answer_done, f->answer), 0);
     assert_string_equal(dz_error_name(dz_answer_wait(f->answer, NULL)), "init_failed");
     assert_int_equal(dz_host_process_count(f->host), 1);
 }
@@ -206,7 +207,7 @@ static void a_monitor_fires_once_with_the_reason(void **state)
     struct seen seen = SEEN_INIT;
     dz_process p;
     uint64_t first, second;
-    assert_int_equal(spawn(f, "keeper", NULL, &p), 0);
+    assert_int_equal(spawn(f, "number_server", NULL, &p), 0);
     assert_int_equal(dz_host_monitor(f->host, p, on_down, &seen, &first), 0);
     assert_int_equal(dz_host_monitor(f->host, p, on_down, &seen, &second), 0);
     assert_true(dz_host_demonitor(f->host, second));
@@ -227,7 +228,7 @@ static void pending_calls_fail_when_the_host_stops(void **state)
 {
     struct hosted *f = *state;
     dz_process p;
-    assert_int_equal(spawn(f, "keeper", NULL, &p), 0);
+    assert_int_equal(spawn(f, "number_server", NULL, &p), 0);
     dz_builder_clear(f->b);
     dz_builder_string(f->b, "silence");
     assert_int_equal(dz_host_call(f->host, p, f->b, DZ_FOREVER, dz_answer_done, f->answer), 0);
@@ -243,7 +244,7 @@ static void hosts_in_one_program_are_isolated(void **state)
     struct hosted *f = *state;
     dz_host *hosts[4];
     dz_process p;
-    assert_int_equal(spawn(f, "keeper", "k", &p), 0);
+    assert_int_equal(spawn(f, "number_server", "k", &p), 0);
     for (size_t i = 0; i < 4; i++) {
         assert_int_equal(dz_host_new(&hosts[i], NULL), 0);
         assert_int_equal(dz_host_start(hosts[i]), 0);
@@ -258,7 +259,7 @@ static void builder_must_contain_exactly_one_value(void **state)
 {
     struct hosted *f = *state;
     dz_process p;
-    assert_int_equal(spawn(f, "keeper", NULL, &p), 0);
+    assert_int_equal(spawn(f, "number_server", NULL, &p), 0);
     dz_builder_clear(f->b);
     dz_builder_array(f->b, 2);
     dz_builder_int(f->b, 1);

@@ -1,5 +1,5 @@
 /* test_supervisor.c - supervisors started and asked by a program. */
-#include "keeper.h"
+#include "number_server.h"
 
 static int prefer_first(void *ctx, const dz_reader *nodes, const char *child_id, char *out, size_t size)
 {
@@ -21,7 +21,7 @@ static int asked;
 
 static int setup(void **state)
 {
-    struct hosted *f = hosted_setup_with(state, "keeper", &keeper);
+    struct hosted *f = hosted_setup_with(state, "number_server", &number_server);
     asked = 0;
     assert_int_equal(dz_host_register_selector(f->host, "first", prefer_first, &asked), 0);
     return dz_host_start(f->host);
@@ -35,7 +35,7 @@ static void on_event(void *ctx, const dz_reader *event)
 }
 
 static const char spec[] = "{ node_selector = { selector = \"first\" },"
-                           "  children = { { id = \"k\", behavior = \"keeper\", name = \"k\" } } }";
+                           "  children = { { id = \"k\", behavior = \"number_server\", name = \"k\" } } }";
 
 static void supervisor_calls_the_c_selector_and_emits_events(void **state)
 {
@@ -78,13 +78,13 @@ static void supervisor_can_be_queried_and_modified(void **state)
     dz_reader value, id;
     uint32_t count;
     assert_int_equal(hosted_supervise(f, spec, &sup), 0);
-    hosted_value(f, "{ id = \"second\", behavior = \"keeper\", args = { 7 } }");
+    hosted_value(f, "{ id = \"second\", behavior = \"number_server\", args = { 7 } }");
     assert_int_equal(
         hosted_wait(f, dz_host_start_child(f->host, sup, f->b, dz_answer_done, f->answer), &value), 0);
     assert_true(dz_reader_process(&value, &child) && dz_reader_is(&value, "second"));
     assert_int_equal(call(f, child, "get", 5000, &value), 0);
     assert_true(dz_reader_int(&value, NULL));
-    hosted_value(f, "{ id = \"second\", behavior = \"keeper\" }");
+    hosted_value(f, "{ id = \"second\", behavior = \"number_server\" }");
     assert_int_equal(hosted_wait(f, dz_host_start_child(f->host, sup, f->b, dz_answer_done, f->answer), NULL),
                      ERR_DUPLICATECHILD);
     assert_int_equal(
@@ -113,7 +113,7 @@ static void dead_process_or_non_supervisor_is_not_found(void **state)
     struct hosted *f = *state;
     dz_process plain, sup;
     dz_reader error, code;
-    assert_int_equal(spawn(f, "keeper", NULL, &plain), 0);
+    assert_int_equal(spawn(f, "number_server", NULL, &plain), 0);
     assert_int_equal(hosted_wait(f, dz_host_stats(f->host, plain, dz_answer_done, f->answer), &error),
                      ERR_NOSUPERVISOR);
     assert_true(dz_reader_find(&error, "code", &code) && dz_reader_is(&code, "supervisor_not_found"));

@@ -1,10 +1,10 @@
-/* keeper.h - a C behaviour that stores a number, and helpers to start and call it. */
-#ifndef TESTS_API_KEEPER_H
-#define TESTS_API_KEEPER_H
+/* number_server.h - a C behaviour that stores a number, and helpers to start and call it. */
+#ifndef TESTS_API_NUMBER_SERVER_H
+#define TESTS_API_NUMBER_SERVER_H
 
 #include "hosted.h"
 
-static inline int keeper_init(dz_context *context, dz_reader *args, void **state)
+static inline int number_server_init(dz_context *context, dz_reader *args, void **state)
 {
     uint32_t count = 0;
     int64_t start = 0;
@@ -17,8 +17,8 @@ static inline int keeper_init(dz_context *context, dz_reader *args, void **state
     return 0;
 }
 
-static inline int keeper_call(dz_context *context, void *state, dz_reader *message, dz_from from,
-                              dz_builder *reply)
+static inline int number_server_call(dz_context *context, void *state, dz_reader *message, dz_from from,
+                                     dz_builder *reply)
 {
     int64_t *number = state;
     if (dz_reader_is(message, "crash"))
@@ -36,18 +36,18 @@ static inline int keeper_call(dz_context *context, void *state, dz_reader *messa
     return 0;
 }
 
-static inline int keeper_cast(dz_context *context, void *state, dz_reader *message)
+static inline int number_server_cast(dz_context *context, void *state, dz_reader *message)
 {
     (void)context;
     dz_reader_int(message, state);
     return 0;
 }
 
-static const dz_native_behavior keeper = {
-    .size = sizeof keeper,
-    .init = keeper_init,
-    .call = keeper_call,
-    .cast = keeper_cast,
+static const dz_native_behavior number_server = {
+    .size = sizeof number_server,
+    .init = number_server_init,
+    .call = number_server_call,
+    .cast = number_server_cast,
     .free_state = free,
 };
 
